@@ -132,6 +132,9 @@ clusterd_program(corosync-probe tests/integration/corosync_group.cc ALONE
 clusterd_program(cpg-garbage tests/integration/cpg_garbage.cc ALONE LIBS PkgConfig::libcpg)
 clusterd_program(libvirt-probe tests/integration/libvirt_driver.cc ALONE
   DEPENDS agent_libvirt LIBS PkgConfig::libvirt Threads::Threads)
+add_library(true-timerfd MODULE tests/integration/true_timerfd.cc)
+set_target_properties(true-timerfd PROPERTIES
+  LIBRARY_OUTPUT_DIRECTORY ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
 
 # The web page of states that are made up: large, or too rare to wait for.
 clusterd_program(web-states tests/web/states.cc ALONE

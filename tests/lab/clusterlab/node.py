@@ -69,7 +69,7 @@ class Node:
         for folder in self._own_folders:
             os.makedirs(self.disk(folder), exist_ok=True)
             os.makedirs(folder, exist_ok=True)  # a mount point on the host, stays empty there
-        for kind in ("held", "crash", "state"):
+        for kind in ("held", "crash", "clock", "state"):
             os.makedirs(self.control(kind), exist_ok=True)
         machine_id = uuid.uuid4()
         write_file(self.disk("/etc/machine-id"), machine_id.hex + "\n")
@@ -232,6 +232,10 @@ class Node:
         self._tell_init()
 
     # --- the rest ----------------------------------------------------------------------------
+
+    def set_wall_clock(self, ahead_seconds):
+        """Steps the wall clock of the services that were started since the first call."""
+        write_file(self.control("clock", "wall"), f"{ahead_seconds:+d}\n")
 
     @property
     def boot_id(self):

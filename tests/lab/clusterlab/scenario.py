@@ -24,6 +24,7 @@ import traceback
 
 from . import capabilities
 from .cluster import Cluster, down, leftovers
+from .configs import WATCHDOG_FILE
 from .system import complete_path
 from .topology import DEFAULT_BIN, PREFIX_LENGTH, directory_of
 from .witness_process import WitnessProcess
@@ -137,7 +138,8 @@ def _keep_logs(name, cluster):
             copy = os.path.join(target, os.path.relpath(path, source))
             os.makedirs(os.path.dirname(copy), exist_ok=True)
             if os.path.isdir(path):
-                shutil.copytree(path, copy, dirs_exist_ok=True, ignore_dangling_symlinks=True)
+                shutil.copytree(path, copy, dirs_exist_ok=True, ignore_dangling_symlinks=True,
+                                ignore=shutil.ignore_patterns(os.path.basename(WATCHDOG_FILE)))
             else:
                 shutil.copyfile(path, copy)
     return target

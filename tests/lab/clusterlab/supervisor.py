@@ -7,6 +7,7 @@ next deadline. It never polls.
 The control folder belongs to the lab, outside of the node:
     held/NAME     the service is not started while this file exists
     crash/NAME    seconds of life after which the service is killed, each time it starts
+    clock/wall    seconds by which the wall clock is wrong, for services started while it exists
     state/NAME    written here: what the service is doing (JSON)
 """
 
@@ -15,6 +16,7 @@ import dataclasses
 import errno
 import os
 import select
+import shutil
 import signal
 import socket
 import struct
@@ -102,13 +104,23 @@ class Supervisor:
             try:
                 service.process = subprocess.Popen(
                     service.argv, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd="/",
-                    env=self._environment | _watchdog_variables(service), start_new_session=True,
+                    env=self._environment | _watchdog_variables(service) | self._clock_variables(),
+                    start_new_session=True,
                 )
             except OSError as error:
                 log.write(f"init: {service.argv[0]}: {error}\n".encode())
                 self._plan_restart(service, now, str(error))
                 return
         self._set_state(service, "starting" if service.notifies else "running")
+
+    def _clock_variables(self):
+        """No namespace has a wall clock of its own: libfaketime reads the file at every look."""
+        if self._flag("clock", "wall") is None:
+            return {}
+        timers = shutil.which("libtrue-timerfd.so", path=self._environment["PATH"])
+        return {"LD_PRELOAD": f"{timers} /usr/$LIB/faketime/libfaketime.so.1",
+                "FAKETIME_TIMESTAMP_FILE": os.path.join(self._control, "clock", "wall"),
+                "FAKETIME_NO_CACHE": "1", "FAKETIME_DONT_FAKE_MONOTONIC": "1", "NO_FAKE_STAT": "1"}
 
     def _plan_restart(self, service, now, reason):
         if now - service.started > CALM_AFTER:

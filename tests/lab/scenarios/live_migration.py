@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """A host is drained while its guests serve, and what happens when something dies on the way.
 
-A guest whose disk is being copied stays. Then three leave n1, two at a time; none is restarted, and
+A guest whose disk is being copied stays. Then three leave n1, one at a time; none is restarted, and
 it is told for how long their web pages are silent. Then migrations are made slow, and the daemon of
 the source, its libvirtd, the target, its network and the source itself die in the middle of one:
 whatever happens, the VM runs once, and where the cluster says. The witness sees no VM twice.
@@ -34,7 +34,8 @@ DEADLINE = 90.0
 def body(scenario):
     cluster = scenario.cluster
     with scenario.witness() as witness:
-        found_and_wait(cluster, HOMES, workers=["n1"], backup="n4", migration=FAST)
+        found_and_wait(cluster, HOMES, workers=["n1"], backup="n4", migration=FAST,
+                       settings="limits: { parallel_migrations_per_node: 1 }")
         a_job_keeps_it(scenario, cluster)
         drains(scenario, cluster)
         returns_home(scenario, cluster)

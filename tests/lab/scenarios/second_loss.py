@@ -2,7 +2,7 @@
 """A second host dies while the first failover is under way: both are recovered, side by side.
 
 Five nodes, so that three that are left still have the quorum. The first host's BMC takes its time:
-the second one dies before the first proof.
+the second one, which is the coordinator by then, dies before the first proof.
 """
 
 import os
@@ -13,7 +13,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.view import (  # noqa: E402
-    events, found_and_wait, kinds, last_event, vms, wait_agents, wait_vms)
+    events, found_and_wait, kinds, last_event, status, vms, wait_agents, wait_vms)
 from clusterlab.wait import wait_until  # noqa: E402
 
 HOMES = {"vm1": "n1", "vm2": "n2", "vm3": "n3"}
@@ -36,6 +36,7 @@ def two_die(scenario, cluster):
     cluster.node("n1").power_cut()
     wait_until(lambda: "fence_started" in kinds(cluster, "n4", seen), 10.0, "a fence begins")
     expect(vms(cluster, "n4")["vm1"]["state"] == "unknown", "vm1 waits for the proof")
+    expect(status(cluster, "n4")["cluster"]["coordinator"] == "n2", "n2 coordinates that fence")
     cluster.node("n2").power_cut()
     homes = {"vm1": "n5", "vm2": "n5", "vm3": "n3"}
     scenario.measured("both VMs run on n5 after", wait_vms(cluster, "n4", homes))
