@@ -12,19 +12,6 @@ void disarm(ClusterState& state, const OrderCluster& body) {
   record(state, EventKind::order, std::nullopt, std::nullopt, "order: disarm");
 }
 
-// Absences are judged from now on: whoever is still missing may be on the way back, so it is looked
-// at first and fenced after startup_wait, as at a cold start (R19).
-void judge_absences_anew(ClusterState& state) {
-  for (auto& [id, node] : state.nodes) {
-    if (node.unmanaged_since) node.unmanaged_since = state.time;
-    if (!node.loss || node.loss->ordered) continue;
-    node.loss->since = state.time;
-    node.loss->look_first = true;
-    node.loss->last_reading = Power::unknown;
-    node.loss->next_attempt = state.time;
-  }
-}
-
 void arm(ClusterState& state) {
   state.armed = true;
   judge_absences_anew(state);

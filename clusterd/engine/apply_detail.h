@@ -96,6 +96,9 @@ void update_authority(ClusterState& state);
 // Turns clean departures whose grace is over into losses.
 void expire_departures(ClusterState& state);
 void mark_lost(ClusterState& state, NodeId id, bool cold_start);
+// Absences are judged from now on: whoever is still missing may be on the way back, so it is looked
+// at first and fenced after startup_wait, as at a cold start (R19).
+void judge_absences_anew(ClusterState& state);
 // Opens a failover record for the losses that happened at this entry, if they held VMs.
 void open_failover(ClusterState& state, const std::set<NodeId>& lost, ClusterTime ring,
                    NodeId coordinator);

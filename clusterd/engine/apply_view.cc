@@ -66,6 +66,7 @@ void welcome(ClusterState& state, NodeId id, Member& member, const ActiveView& b
   member.inventory_done =
       known && previous->second.inventory_done && previous->second.phase == MemberPhase::synced &&
       member.phase == MemberPhase::synced;
+  if (!member.inventory_done) node.facts.no_quorum = false;  // it may never get to take that back
   if (member.boot == BootId{}) return;  // silent so far: nothing is known of it but its place
 
   const bool other_machine = node.machine != MachineId{} && node.machine != member.machine;
@@ -216,6 +217,7 @@ std::set<NodeId> miss_absent(ClusterState& state, const ActiveView& before, bool
 std::string on(Entry& entry, const Activate& body) {
   ClusterState& state = entry.state;
   const ActiveView before = state.view;
+  const OpId previous{state.position.epoch, LogIndex{state.position.index.value - 1}};
   state.position.epoch = body.epoch;
   if (body.founding) {
     state.cluster = body.founding->cluster;
@@ -225,6 +227,7 @@ std::string on(Entry& entry, const Activate& body) {
            "cluster " + state.name + " was founded");
   }
   if (!body.trusted && !body.admits) {
+    if (state.accepted) state.last_trusted = previous;
     // Whoever comes up anew with it may have missed what others have done meanwhile.
     if (state.accepted || body.cold) state.doubted_since = state.time;
     state.accepted = false;
@@ -237,6 +240,8 @@ std::string on(Entry& entry, const Activate& body) {
   for (auto& [id, member] : state.view.members) welcome(state, id, member, before, body.cold);
   ask_the_new(state, booted);
   forget_outlasted(state);
+  // The power was away: those who were missed before may be on their way back like these.
+  if (body.cold && !booted.empty()) judge_absences_anew(state);
   const std::set<NodeId> lost = miss_absent(state, before, body.cold);
   abandon_power(state);
   update_authority(state);
@@ -346,6 +351,17 @@ void mark_lost(ClusterState& state, NodeId id, bool cold_start) {
          node_name(state, id) + (cold_start ? " has not come back" : " was lost"));
 }
 
+void judge_absences_anew(ClusterState& state) {
+  for (auto& [id, node] : state.nodes) {
+    if (node.unmanaged_since) node.unmanaged_since = state.time;
+    if (!node.loss || node.loss->ordered) continue;
+    node.loss->since = state.time;
+    node.loss->look_first = true;
+    node.loss->last_reading = Power::unknown;
+    node.loss->next_attempt = state.time;
+  }
+}
+
 void expire_departures(ClusterState& state) {
   std::set<NodeId> lost;
   for (auto& [id, node] : state.nodes) {
@@ -368,7 +384,8 @@ void update_authority(ClusterState& state) {
   for (const auto& [id, votes] : state.view.votes) {
     if (synced_member(state, id) != nullptr) continue;
     const NodeState& node = state.nodes[id];
-    const bool dead = node.boot != BootId{} && node.dead.contains(node.boot);
+    // One that has never joined is dead by an operator's word alone.
+    const bool dead = node.dead.contains(node.boot);
     if (!dead && !node.departure) others_gone = false;
     if (!dead || state.view.ring_only.contains(id)) some_awake = true;
   }

@@ -213,8 +213,11 @@ std::string on(Entry& entry, const InventoryDone& body) {
   if (!speaker(entry)) return "an earlier daemon said this";
   Member& member = state.view.members.at(entry.sender);
   if (member.phase != MemberPhase::synced) return "is not synced";
-  member.inventory_done = true;
   NodeState& node = state.nodes[entry.sender];
+  // That is told whether libvirt has answered or not, and says nothing else.
+  node.facts.no_quorum = body.facts.no_quorum;
+  if (body.facts.no_quorum) return {};
+  member.inventory_done = true;
   if (node.facts.problem != body.facts.problem && !body.facts.problem.empty()) {
     record(state, EventKind::alarm, entry.sender, std::nullopt,
            node_name(state, entry.sender) + ": " + body.facts.problem);

@@ -124,7 +124,8 @@ bool has_room(const ClusterState& state, NodeId id, const Calls& under_way) {
 std::vector<NodeId> fence_executors(const ClusterState& state, NodeId target) {
   std::vector<NodeId> able;
   for (const auto& [id, member] : state.view.members) {
-    if (id != target && member.phase == MemberPhase::synced) able.push_back(id);
+    const bool acts = member.phase == MemberPhase::synced && !state.nodes.at(id).facts.no_quorum;
+    if (id != target && acts) able.push_back(id);
   }
   const auto reaches_all = [&calibration = state.nodes.at(target).calibration](NodeId id) {
     return std::none_of(calibration.begin(), calibration.end(), [&](const auto& device) {

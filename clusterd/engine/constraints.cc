@@ -147,8 +147,8 @@ std::optional<Exclusion> node_exclusion(const ClusterState& state, NodeId id, Cl
     return Exclusion{id, ExclusionKind::settling, "a fence of it ended a moment ago"};
   }
   if (node.maintenance) return Exclusion{id, ExclusionKind::maintenance, "is in maintenance"};
-  if (!node.facts.problem.empty()) {
-    return Exclusion{id, ExclusionKind::hypervisor, node.facts.problem};
+  if (std::string problem = host_problem(state, id); !problem.empty()) {
+    return Exclusion{id, ExclusionKind::hypervisor, std::move(problem)};
   }
   return std::nullopt;
 }

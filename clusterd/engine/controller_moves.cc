@@ -164,6 +164,28 @@ void Controller::Impl::stay_without_quorum() {
                         vm->second.operation && vm->second.operation->executor == self_host();
     if (leaves) call_off(op, local, "its host has lost the quorum");
   }
+  if (!synced_here()) return;
+  // Others may have one, and would wait for ever for what this host has not begun.
+  if (!state.nodes.at(self.node).facts.no_quorum) return;  // they would give it to this one again
+  if (state.nodes.at(*coordinator(state)).facts.no_quorum) return;
+  for (const auto& [id, vm] : state.vms) {
+    const auto& start = vm.operation;
+    const bool ours = start && start->kind == VmOpKind::start && start->executor == self_host();
+    if (!ours || vm_operations.contains(start->id)) continue;
+    LocalVmOperation& local = open_local(id, *start);
+    if (first_time(start->id)) local.closing.detail = "its host has lost the quorum";
+    find_out(start->id, local);
+  }
+  for (const auto& [id, node] : state.nodes) {
+    if (!node.power || node.power->executor != self_host()) continue;
+    const OpId& op = node.power->id;
+    if (power_operations.contains(op)) continue;
+    const Outcome outcome = first_time(op) ? Outcome::failed_without_effect : Outcome::unknown;
+    LocalPowerOperation& local = power_operations[op];
+    local.ended = true;
+    local.closing = PowerClosed{op, id, outcome, {}, {}, "its executor has lost the quorum"};
+    wake_at(now);  // it is told in the next step
+  }
 }
 
 // Only this host's libvirt knows. Nothing is decided by it, so it stands in no log.

@@ -41,6 +41,7 @@ void Controller::Impl::hello() {
   said.accepted = state.accepted;
   said.wait_for_all = view->quorum.wait_for_all;
   said.ha_domains = ha_domains;
+  said.last_trusted = state.last_trusted;
   hello_sent = now;
   multicast(said);
 }
@@ -398,6 +399,10 @@ void Controller::Impl::activate_in_turn() {
   if (now < due) {
     wake_at(due);
     return;
+  }
+  if (mine != order.begin()) {
+    waiting = "waits for " + hellos.at(order.front()).hello.name +
+              ", whose state is the best: `clusterctl status` there tells whether it has a quorum";
   }
   multicast_once(std::move(activate));
 }

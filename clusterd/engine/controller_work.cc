@@ -458,6 +458,7 @@ void Controller::Impl::report() {
   }
   news = false;
   report_due.reset();
+  facts.no_quorum = !view->quorum.quorate;
   const Member* member = synced_member(state, self.node);
   std::erase_if(stop_causes, [&](const auto& s) { return !state.vms.contains(s.first); });
   std::erase_if(facts.undeclared, [&](const auto& d) { return state.vms.contains(d.first); });
@@ -493,8 +494,10 @@ void Controller::Impl::report() {
   seen.erase(next, seen.end());
   // Reports of this batch stand before it in the group's order.
   const bool first = !member->inventory_done && complete;
-  const bool other_facts = member->inventory_done && state.nodes.at(self.node).facts != facts;
-  if (!listed || (!first && !other_facts)) return;
+  const HostFacts& known = state.nodes.at(self.node).facts;
+  const bool other_facts = member->inventory_done && known != facts;
+  const bool tells = facts.no_quorum ? !known.no_quorum : listed && (first || other_facts);
+  if (!tells) return;
   multicast_once(InventoryDone{facts});
   report_due = now + kSendPatience;
 }

@@ -10,8 +10,17 @@
 namespace clusterd {
 namespace {
 
+// How much a state knows of what was promised and done. Views in doubt do neither, so their epochs
+// and entries do not count: they would outrank a host that knows more.
+auto knowledge(const Hello& hello) {
+  const Position& at = hello.position;
+  const OpId last = hello.accepted ? OpId{at.epoch, at.index} : hello.last_trusted;
+  return std::make_tuple(at.established, last.epoch, hello.in_last_activate || !hello.accepted,
+                         last.index);
+}
+
 auto rank(const Hello& hello) {
-  return std::make_tuple(hello.position.established, hello.position.epoch, hello.in_last_activate,
+  return std::make_tuple(knowledge(hello), hello.position.epoch, hello.in_last_activate,
                          hello.position.index);
 }
 
@@ -76,7 +85,7 @@ bool survivors_are_here(const ClusterState& state, const Hellos& hellos) {
   if (!state.accepted || state.cluster == ClusterId{}) return false;
   return std::all_of(state.nodes.begin(), state.nodes.end(), [&](const auto& entry) {
     const auto& [id, node] = entry;
-    if (node.boot != BootId{} && node.dead.contains(node.boot)) return true;
+    if (node.dead.contains(node.boot)) return true;
     const auto heard = hellos.find(id);
     return heard != hellos.end() && heard->second.hello.boot == node.boot &&
            can_win(heard->second.hello) && heard->second.hello.cluster == state.cluster;
@@ -89,7 +98,8 @@ bool silent_may_know_more(const ViewChanged& view, const Hellos& hellos) {
     const auto heard = hellos.find(id);
     if (heard != hellos.end() && can_win(heard->second.hello)) silent -= votes;
   }
-  const std::uint64_t device = view.quorum.device_votes;
+  // The arbiter may have voted for them, whatever it does now.
+  const std::uint64_t device = view.quorum.device_most;
   return silent != 0 && 2 * (silent + device) > all_votes(view.quorum) + device;
 }
 
@@ -128,8 +138,7 @@ bool reopens(const Hello& late, const Hello& opened_by, Epoch active) {
   if (!can_win(late) || late.cluster == ClusterId{} || late.cluster != opened_by.cluster) {
     return false;
   }
-  return late.position.established > opened_by.position.established ||
-         late.position.epoch >= active;
+  return knowledge(late) > knowledge(opened_by) || late.position.epoch >= active;
 }
 
 std::uint32_t common_level(const ViewChanged& view, const Hellos& hellos, std::uint32_t used) {

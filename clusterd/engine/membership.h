@@ -63,7 +63,7 @@ using Hellos = std::map<NodeId, HeardHello>;
 [[nodiscard]] Epoch opening_epoch(const Hellos& hellos, NodeId sender, const Activate& activate);
 
 // True if a Hello that comes when the view is active shows that the wrong state opened it: its
-// sender has been in a later established epoch, or in one that the view believes to be the first to
+// sender knows more (R9), or has been in an epoch that the view believes to be the first to
 // use. `opened_by`: what the sender of the opening Activate had said; `active`: the view's epoch.
 // All members judge alike, since all have delivered the same.
 [[nodiscard]] bool reopens(const Hello& late, const Hello& opened_by, Epoch active);

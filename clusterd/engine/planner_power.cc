@@ -162,7 +162,7 @@ std::string wait_for_fence(const ClusterState& state, NodeId id, ClusterTime now
   };
   if (now < back) {
     text = "it is back in the ring, its daemon is not: " + fenced(back);
-  } else if ((loss.cold_start || loss.look_first) && loss.attempts == 0 &&
+  } else if ((loss.cold_start || loss.look_first) && loss.last_reading != Power::off &&
              now < loss.since + startup) {
     text = "it may be on its way back: " + fenced(loss.since + startup);
   } else if (loss.attempts == 0 && now < first) {

@@ -168,10 +168,22 @@ std::optional<Host> active_on(const VmState& vm) {
 }
 
 std::optional<NodeId> coordinator(const ClusterState& state) {
+  std::optional<NodeId> first;
   for (const auto& [id, member] : state.view.members) {
-    if (member.phase == MemberPhase::synced) return id;
+    if (member.phase != MemberPhase::synced) continue;
+    if (!state.nodes.at(id).facts.no_quorum) return id;
+    if (!first) first = id;
   }
-  return std::nullopt;
+  return first;
+}
+
+std::string host_problem(const ClusterState& state, NodeId id) {
+  const HostFacts& facts = state.nodes.at(id).facts;
+  const auto acts = facts.no_quorum ? coordinator(state) : std::nullopt;
+  if (!acts || state.nodes.at(*acts).facts.no_quorum) return facts.problem;
+  return "it has no quorum and the others have: see whether it reaches the arbiter "
+         "(`corosync-qdevice-tool -s`); if it does, it waits for all hosts: `corosync-cmapctl -s "
+         "quorum.cancel_wait_for_all u8 1` there";
 }
 
 bool may_start(const ClusterState& state) { return start_brake(state).empty(); }

@@ -61,8 +61,11 @@ namespace clusterd {
 // Why a VM in this state stands still, for people; empty: it does not.
 [[nodiscard]] std::string pause_reason(DomainState state);
 
-// The lowest synced member: it plans. nullopt without an active view.
+// The lowest synced member that has a quorum, by its own last word: it plans. An arbiter may vote
+// for the others alone. If none has one, the lowest. nullopt without an active view.
 [[nodiscard]] std::optional<NodeId> coordinator(const ClusterState& state);
+// Why this node can run nothing now, for people; empty: it can.
+[[nodiscard]] std::string host_problem(const ClusterState& state, NodeId node);
 // Why this view may do nothing to VMs, for people: not established, not accepted; empty: it may.
 [[nodiscard]] std::string view_brake(const ClusterState& state);
 // True when VMs may be started at all: the view is established, the state accepted, the cluster

@@ -66,13 +66,12 @@ Word node_word(const ClusterState& state, NodeId id, ClusterTime now) {
       return {"unmanaged", "its daemon does not acknowledge; " + without_daemon(state, id)};
     }
     if (node.departure) return {"left", "its daemon is leaving, its VMs run on"};
+    const std::string problem = host_problem(state, id);
     if (!member->inventory_done) {
-      return {"joining",
-              node.facts.problem.empty() ? "its VMs are being counted" : node.facts.problem};
+      return {"joining", problem.empty() ? "its VMs are being counted" : problem};
     }
     if (node.maintenance) return {"maintenance", maintenance_text(state, id)};
-    if (node.facts.problem.empty()) return {"online", quarantine_text(node, now)};
-    return {"online", node.facts.problem};
+    return {"online", problem.empty() ? quarantine_text(node, now) : problem};
   }
   const auto death = node.dead.find(node.boot);
   if (const std::string witness = sign_of_life(state, id);
@@ -313,8 +312,8 @@ void report_alarms(const ClusterState& state, const std::set<std::string>& down,
   if (!state.config.cluster.name.empty() && state.config.nodes.empty()) return;
   for (const auto& [id, node] : state.nodes) {
     const bool present = member_of(state, id) != nullptr;
-    if (present && !node.facts.problem.empty()) {
-      shout("node " + node.name + " can start nothing: " + node.facts.problem);
+    if (const std::string problem = host_problem(state, id); present && !problem.empty()) {
+      shout("node " + node.name + " can start nothing: " + problem);
     }
     for (const auto& [device, calibration] : node.calibration) {
       for (const auto& [reader, why] : calibration.unheard) {

@@ -33,10 +33,11 @@ struct QuorumFacts {
   std::map<NodeId, std::string> names;      // the whole nodelist
   std::uint32_t device_votes = 0;           // of a quorum device, currently cast
   bool wait_for_all = false;                // the flag is on at this node
+  std::uint32_t device_most = 0;            // what the device casts for a side that it votes for
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.quorate, s.votes, s.names, s.device_votes, s.wait_for_all);
+    f(s.quorate, s.votes, s.names, s.device_votes, s.wait_for_all, s.device_most);
   }
   friend bool operator==(const QuorumFacts&, const QuorumFacts&) = default;
 };

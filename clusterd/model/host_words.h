@@ -43,11 +43,12 @@ struct HostFacts {
   bool may_sleep = false;  // it can be suspended: what says off of it may wake up with its VMs
   std::map<VmId, UndeclaredDomain> undeclared;  // that run there, at most kUndeclaredLimit
   std::string version;                          // of clusterd there; empty: not known
+  bool no_quorum = false;  // others in its view may have one: each host asks the arbiter itself
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.total, s.cpu_model, s.problem, s.cpu_vendor, s.cpu_features, s.cpu_models, s.machines,
-      s.virt_type, s.may_sleep, s.undeclared, s.version);
+      s.virt_type, s.may_sleep, s.undeclared, s.version, s.no_quorum);
   }
   friend bool operator==(const HostFacts&, const HostFacts&) = default;
 };

@@ -39,11 +39,12 @@ struct Hello {
   bool accepted = true;           // false: this history began untrusted and nobody accepted it
   bool wait_for_all = false;
   bool ha_domains = false;        // this host knows protected domains (founding needs none)
+  OpId last_trusted;              // ClusterState::last_trusted
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.name, s.cluster, s.machine, s.boot, s.feature_level, s.position, s.in_last_activate,
-      s.condition, s.unbroken, s.accepted, s.wait_for_all, s.ha_domains);
+      s.condition, s.unbroken, s.accepted, s.wait_for_all, s.ha_domains, s.last_trusted);
   }
 };
 

@@ -513,12 +513,13 @@ struct ClusterState {
   std::map<std::string, Stall> stalls;  // by what VMs require: of the guests that need it
   std::optional<ClusterTime> shut_down;  // since when all VMs are parked, until `cluster start`
   ClusterTime doubted_since;  // when it was accepted last: what it knows of hosts may be older
+  OpId last_trusted;          // while it is not accepted: the last entry before the doubt (R9)
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.feature_level, s.cluster, s.name, s.position, s.time, s.view, s.accepted, s.armed, s.config,
       s.nodes, s.vms, s.next_event, s.history, s.failovers, s.durable_floor, s.disarm, s.stalls,
-      s.shut_down, s.doubted_since);
+      s.shut_down, s.doubted_since, s.last_trusted);
   }
   friend bool operator==(const ClusterState&, const ClusterState&) = default;
 };

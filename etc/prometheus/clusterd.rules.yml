@@ -24,7 +24,7 @@ groups:
           runbook_url: file:///usr/share/doc/clusterd/operations.html#no-quorum
 
       - alert: ClusterdNotFollowing
-        expr: clusterd_synced == 0
+        expr: clusterd_synced == 0 or clusterd_quorate == 0
         for: 5m
         labels: { severity: warning }
         annotations:

@@ -77,7 +77,10 @@ void Player::add_faults() {
 void Player::add_network() {
   commands_["partition"] = [this](const Words& words) { partition(words); };
   commands_["take-out"] = [this](const Words& w) {
-    cluster().network().take_out(node(word(w, 1)).id());
+    cluster().network().set_listed(node(word(w, 1)).id(), false);
+  };
+  commands_["put-in"] = [this](const Words& w) {
+    cluster().network().set_listed(node(word(w, 1)).id(), true);
   };
   commands_["heal"] = [this](const Words&) { cluster().heal(); };
   commands_["disturb"] = [this](const Words& w) {
@@ -87,7 +90,9 @@ void Player::add_network() {
     cluster().network().set_flow(node(word(w, 1)).id(), either(word(w, 2), "open", "closed"));
   };
   commands_["arbiter"] = [this](const Words& w) {
-    cluster().network().set_arbiter(either(word(w, 1), "answers", "silent"));
+    const bool answers = either(word(w, 1), "answers", "silent");
+    if (w.size() == 2) return cluster().network().set_arbiter(answers);
+    cluster().network().set_arbiter(node(word(w, 2)).id(), answers);
   };
   commands_["garbage"] = [this](const Words& w) {
     const auto sent = cluster().network().multicast(node(word(w, 1)).id(), "CLDM?? not a message");
@@ -361,6 +366,7 @@ void Player::apply(const Words& words) {
     apply.upsert.domain_xml[vm.domain.xml] = xml;
     all.vms[name] = vm;
   }
+  if (change[0] == "node") all.nodes.merge(cluster().declarations().nodes);  // it may be new
   declare(all, change);
   if (change[0] == "vm") apply.upsert.vms[name] = all.vms.at(name);
   if (change[0] == "node") apply.upsert.nodes[name] = all.nodes.at(name);

@@ -231,14 +231,13 @@ std::pair<VmDeclaration, std::string> SimCluster::new_vm(std::uint32_t number) c
   return {vm, xml};
 }
 
-void SimCluster::power_on_all() {
-  for (auto& [id, host] : nodes_) host->power_on();
-}
-
 std::string SimCluster::found() {
-  power_on_all();
-  const auto together = [this] {
-    return std::all_of(nodes_.begin(), nodes_.end(), [](const auto& node) {
+  const std::uint32_t founders = options_.nodes - options_.later;
+  const auto later = nodes_.upper_bound(NodeId(founders));
+  for (auto host = later; host != nodes_.end(); ++host) network().set_listed(host->first, false);
+  for (auto host = nodes_.begin(); host != later; ++host) host->second->power_on();
+  const auto together = [&] {
+    return std::all_of(nodes_.begin(), later, [](const auto& node) {
       return node.second->running() && node.second->local().in_view && node.second->local().quorate;
     });
   };
@@ -246,13 +245,16 @@ std::string SimCluster::found() {
   run_for(seconds(5));
   const ControlReply init = ask(NodeId(1), InitCluster{"sim"});
   if (init.code != ReplyCode::done) return "init: " + init.message;
-  const auto active = [this] { return active_nodes().size() == nodes_.size(); };
+  const auto active = [&] { return active_nodes().size() == founders; };
   if (!run_until(active, seconds(30))) return "the founded cluster is not active on every node";
   // Every host tells what it has before anything is placed, or preferences meet empty nodes.
   run_for(seconds(3));
   ApplyConfiguration apply;
   apply.base = node(1).state().config.version;
   apply.upsert = declarations();
+  for (auto host = later; host != nodes_.end(); ++host) {
+    apply.upsert.nodes.erase(name_of(host->first));
+  }
   set_hard_rules();
   ControlReply applied = ask(NodeId(1), apply);
   const bool for_reserve = applied.message.find("would lose the reserve") != std::string::npos;
@@ -412,6 +414,7 @@ const SimNode* SimCluster::authority() const {
 
 std::string SimCluster::unsettled() const {
   for (const auto& [id, node] : nodes_) {
+    if (!network_.is_listed(id)) continue;
     if (!node->host().powered) return name_of(id) + " is off";
     if (!node->responsive()) return name_of(id) + " does not respond";
     const LocalView local = node->local();
@@ -421,6 +424,7 @@ std::string SimCluster::unsettled() const {
   if (best == nullptr) return "nobody has authority";
   const ClusterState& state = best->state();
   for (const auto& [id, node] : nodes_) {
+    if (!network_.is_listed(id)) continue;
     const auto member = state.view.members.find(id);
     if (member == state.view.members.end()) return name_of(id) + " is no member";
     if (member->second.phase != MemberPhase::synced) return name_of(id) + " is not synced";

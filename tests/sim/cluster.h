@@ -19,6 +19,7 @@ struct SimOptions {
   std::uint64_t seed = 1;
   std::uint32_t nodes = 4;
   std::uint32_t backups = 1;  // the last ones
+  std::uint32_t later = 0;    // so many of the last ones are off at first, and known to nobody
   // Behind the BMC a second level of fencing: two outlets, and the host has current from either.
   bool outlets = false;
   std::uint32_t vms = 9;  // spread over the workers by preference
@@ -124,7 +125,6 @@ class SimCluster {
   void tell_history(const ClusterState& state);
   [[nodiscard]] std::vector<std::string> outlets_of(const std::string& node) const;
   void power(NodeId node, bool on);
-  void power_on_all();
 
   SimOptions options_;
   SimEnv env_;

@@ -376,9 +376,18 @@ void Nemesis::flow_closed(Prng& prng) {
         [this, id] { cluster_.network().set_flow(id, true); });
 }
 
+// For everybody, or for one host alone.
 void Nemesis::arbiter_gone(Prng& prng) {
-  cluster_.network().set_arbiter(false);
-  later(between(prng, seconds(1), seconds(60)), [this] { cluster_.network().set_arbiter(true); });
+  SimNetwork& network = cluster_.network();
+  const SimTime back = between(prng, seconds(1), seconds(60));
+  if (prng.chance(500)) {
+    network.set_arbiter(false);
+    later(back, [&network] { network.set_arbiter(true); });
+    return;
+  }
+  const NodeId id = any_node(prng).id();
+  network.set_arbiter(id, false);
+  later(back, [&network, id] { network.set_arbiter(id, true); });
 }
 
 // ---- guests and libvirt ------------------------------------------------------------------------

@@ -64,6 +64,19 @@ void SimNetwork::partition(const std::map<NodeId, int>& sides) {
 void SimNetwork::set_arbiter(bool answers) {
   arbiter_ = answers;
   assign_device();
+  if (!answers) return;
+  for (const auto& [id, station] : stations_) set_arbiter(id, true);
+}
+
+void SimNetwork::set_arbiter(NodeId node, bool answers) {
+  Station& station = stations_.at(node);
+  if (station.asks_arbiter == answers) return;
+  station.asks_arbiter = answers;
+  assign_device();
+  if (!station.ring || options_.device_votes == 0) return;
+  // As in the lab: who has begun to wait for all goes on with that in this ring.
+  if (!answers) update_waiting(*station.ring);
+  if (reachable(station)) tell_quorum(node);
 }
 
 std::vector<std::set<NodeId>> SimNetwork::components() const {
@@ -193,8 +206,14 @@ void SimNetwork::recover(const std::set<NodeId>& hosts) {
 void SimNetwork::assign_device() {
   if (options_.device_votes == 0) return;
   std::set<NodeId> best;
+  std::ptrdiff_t most = 0;
   for (const auto& part : components()) {
-    if (part.size() > best.size()) best = part;  // ties: the side seen first
+    const auto asking = std::count_if(part.begin(), part.end(), [&](NodeId node) {
+      return stations_.at(node).asks_arbiter;
+    });
+    if (asking <= most) continue;  // ties: the side seen first
+    best = part;
+    most = asking;
   }
   std::set<Ring*> seen;
   std::vector<std::pair<NodeId, std::uint32_t>> changes;
@@ -314,8 +333,9 @@ void SimNetwork::trim(Ring& ring, const std::map<NodeId, Station>& stations) {
 
 // ---- daemons -----------------------------------------------------------------------------------
 
-void SimNetwork::take_out(NodeId node) {
-  taken_out_.insert(node);
+void SimNetwork::set_listed(NodeId node, bool named) {
+  taken_out_.erase(node);
+  if (!named) taken_out_.insert(node);
   for (const auto& [id, station] : stations_) {
     if (reachable(station) && station.ring) tell_quorum(id);
   }
@@ -328,24 +348,23 @@ std::size_t SimNetwork::listed(const std::set<NodeId>& hosts) const {
                                                 [&](NodeId node) { return hosts.contains(node); }));
 }
 
-bool SimNetwork::has_votes(const Ring& ring) const {
+bool SimNetwork::has_votes(const Station& station) const {
   const std::size_t all = stations_.size() - taken_out_.size();
-  const std::size_t here = listed(ring.hosts) + ring.device_votes;
+  const std::size_t here = listed(station.ring->hosts) + device_votes(station);
   if (options_.two_node && all == 2) return here >= 1;
   return 2 * here > all + options_.device_votes;
 }
 
 void SimNetwork::update_waiting(const Ring& ring) {
   if (!options_.wait_for_all) return;
-  const bool votes = has_votes(ring);
-  const bool ends = votes && (listed(ring.hosts) == stations_.size() - taken_out_.size() ||
-                              std::any_of(ring.hosts.begin(), ring.hosts.end(), [&](NodeId node) {
-                                return !stations_.at(node).waits_for_all;
-                              }));
+  const bool ends = listed(ring.hosts) == stations_.size() - taken_out_.size() ||
+                    std::any_of(ring.hosts.begin(), ring.hosts.end(), [&](NodeId node) {
+                      return !stations_.at(node).waits_for_all;
+                    });
   for (const NodeId node : ring.hosts) {
     Station& station = stations_.at(node);
     if (station.ring.get() != &ring) continue;  // it has gone on, and this ring is a memory
-    station.waits_for_all = !votes || (station.waits_for_all && !ends);
+    station.waits_for_all = !has_votes(station) || (station.waits_for_all && !ends);
   }
 }
 
@@ -356,9 +375,10 @@ QuorumFacts SimNetwork::facts(const Station& station) const {
     facts.votes[id] = 1;
     facts.names[id] = name_of(id);
   }
-  facts.device_votes = station.ring->device_votes;
+  facts.device_votes = device_votes(station);
+  facts.device_most = options_.device_votes;
   facts.wait_for_all = options_.wait_for_all;
-  facts.quorate = has_votes(*station.ring) && !station.waits_for_all;
+  facts.quorate = has_votes(station) && !station.waits_for_all;
   return facts;
 }
 

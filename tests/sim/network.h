@@ -45,10 +45,12 @@ class SimNetwork {
   void heal() { partition({}); }
   // Somebody whom the ring cannot hear talks into it (a one-way loss): it forms anew.
   void disturb(NodeId node);
-  // The arbiter answers nobody, or again.
+  // The arbiter answers nobody, or again; or only this host cannot ask it.
   void set_arbiter(bool answers);
-  // Somebody deletes it from corosync.conf, on all hosts.
-  void take_out(NodeId node);
+  void set_arbiter(NodeId node, bool answers);
+  // Somebody adds it to corosync.conf or deletes it there, on all hosts.
+  void set_listed(NodeId node, bool named);
+  [[nodiscard]] bool is_listed(NodeId node) const { return !taken_out_.contains(node); }
 
   // ---- daemons ----
   // `wake` is called after each call of the listener.
@@ -115,6 +117,7 @@ class SimNetwork {
     bool writable_wanted = false;
     Told told;
     std::set<NodeId> silent;  // what its daemon was told of its links
+    bool asks_arbiter = true;
   };
 
   [[nodiscard]] bool reachable(const Station& station) const {
@@ -139,7 +142,10 @@ class SimNetwork {
   void offer_writable(Station& station);
   void update_waiting(const Ring& ring);
   [[nodiscard]] std::size_t listed(const std::set<NodeId>& hosts) const;
-  [[nodiscard]] bool has_votes(const Ring& ring) const;
+  [[nodiscard]] std::uint32_t device_votes(const Station& station) const {
+    return station.asks_arbiter ? station.ring->device_votes : 0U;
+  }
+  [[nodiscard]] bool has_votes(const Station& station) const;
   [[nodiscard]] QuorumFacts facts(const Station& station) const;
   static void trim(Ring& ring, const std::map<NodeId, Station>& stations);
 

@@ -200,6 +200,12 @@ SimOptions draw(const RunOptions& options) {
   if (balance.chance(250)) {
     sim.balance = std::chrono::ceil<Duration>(std::max<SimTime>(minutes(1), options.duration / 10));
   }
+  // As etc/corosync/four-nodes-and-arbiter.conf has it: the last host can go on alone.
+  Prng arbiter(options.seed ^ 0x61726269746572);
+  if (sim.nodes > 2 && arbiter.chance(200)) {
+    sim.network.device_votes = sim.nodes - 1;
+    sim.network.wait_for_all = true;
+  }
   sim.trace_lines = options.trace_lines;
   sim.echo = options.echo;
   sim.node.record = options.record;

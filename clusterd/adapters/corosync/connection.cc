@@ -207,6 +207,7 @@ Result<VoteFacts> Connection::read_votes() const {
   // Votes of this node can be changed at run time; those of others are told by their own nodes.
   read.facts.votes[self_] = info.node_votes;
   read.facts.wait_for_all = (info.flags & VOTEQUORUM_INFO_WAIT_FOR_ALL) != 0;
+  read.facts.device_most = info.qdevice_votes;
   if ((info.flags & VOTEQUORUM_INFO_QDEVICE_CAST_VOTE) != 0) {
     read.facts.device_votes = info.qdevice_votes;
   }

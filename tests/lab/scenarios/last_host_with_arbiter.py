@@ -1,18 +1,20 @@
 #!/usr/bin/python3
 """Three hosts lose their power one after the other: the backup host runs all VMs in the end, alone.
 
-Its arbiter votes as etc/corosync/four-nodes-and-arbiter.conf says. Then the arbiter ends, too: the
-host that is left goes on, and `clusterctl doctor` tells.
+Its arbiter votes as etc/corosync/four-nodes-and-arbiter.conf says. When the first one dies, the
+host that would coordinate cannot ask it, and alone has no quorum. At last the arbiter ends, too:
+the host that is left goes on, and `clusterctl doctor` tells.
 """
 
 import os
+import signal
 import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
 from clusterlab.scenario import expect, run  # noqa: E402
-from clusterlab.view import doctor, found_and_wait, wait_agents, wait_vms  # noqa: E402
+from clusterlab.view import doctor, found_and_wait, status, wait_agents, wait_vms  # noqa: E402
 from clusterlab.wait import holds_for, wait_until  # noqa: E402
 
 HOMES = {"vm1": "n1", "vm2": "n2", "vm3": "n3"}
@@ -26,11 +28,15 @@ def body(scenario):
         told = arbiter_findings(cluster)
         expect(told == [("ok", "the arbiter answers, and votes for this host")], f"{told}")
         homes = dict(HOMES)
+        scenario.step("n2 loses its way to the arbiter")
+        cluster.node("n2").hold_service("qdevice", signal.SIGTERM)
         for vm, host in HOMES.items():
             scenario.step(f"power cut of {host}")
             cluster.node(host).power_cut()
             homes[vm] = LAST
             scenario.measured(f"{vm} runs on {LAST} after", wait_vms(cluster, LAST, homes))
+            if host == "n1":
+                goes_on_without_n2(cluster)
         wait_agents(cluster, homes)
         expect([process.node for process in cluster.qemu_processes()] == [LAST] * len(HOMES),
                f"every VM runs once, on {LAST}")
@@ -44,10 +50,22 @@ def body(scenario):
     scenario.saw_no_vm_twice(witness)
 
 
-def arbiter_findings(cluster):
-    """What the doctor on the last host says of the arbiter but for its patience, which the lab's
+def goes_on_without_n2(cluster):
+    told = status(cluster, LAST)
+    expect(told["cluster"]["coordinator"] == "n3", f"n3 coordinates: {told['cluster']}")
+    expect(any("n2 can start nothing" in alarm for alarm in told["alarms"]), f"{told['alarms']}")
+    cluster.node("n2").release_service("qdevice")
+    wait_until(lambda: "votes for this host" in str(arbiter_findings(cluster, "n2")), 30.0,
+               "n2 reaches the arbiter")
+    cluster.node("n2").run(["corosync-cmapctl", "-s", "quorum.cancel_wait_for_all", "u8", "1"])
+    wait_until(lambda: status(cluster, LAST)["cluster"]["coordinator"] == "n2", 30.0,
+               "n2 has its quorum again")
+
+
+def arbiter_findings(cluster, asked=LAST):
+    """What the doctor on a host says of the arbiter but for its patience, which the lab's
     short token makes a warning."""
-    return [(verdict, text) for verdict, _, text in doctor(cluster, LAST)[1]
+    return [(verdict, text) for verdict, _, text in doctor(cluster, asked)[1]
             if text.startswith("the arbiter") and "believes" not in text]
 
 

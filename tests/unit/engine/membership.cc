@@ -163,9 +163,19 @@ TEST_CASE("membership: trust needs intact states on a strict majority, or an unb
 TEST_CASE("membership: a late Hello opens the view again only if it knows more") {
   View view;
   const Hello opened_by = view.says(n1, Epoch(5), LogIndex(10));
-  Hello late = view.says(n2, Epoch(5), LogIndex(99));
-  CHECK_FALSE(reopens(late, opened_by, Epoch(6)));  // a longer log of an epoch that is over
+  Hello late = view.says(n2, Epoch(5), LogIndex(10));
+  CHECK_FALSE(reopens(late, opened_by, Epoch(6)));
 
+  SECTION("its log is longer") {
+    late.position.index = LogIndex(11);
+    CHECK(reopens(late, opened_by, Epoch(6)));
+  }
+  SECTION("not if it has become longer in doubt") {
+    late.position.index = LogIndex(11);
+    late.accepted = false;
+    late.last_trusted = OpId{Epoch(5), LogIndex(9)};
+    CHECK_FALSE(reopens(late, opened_by, Epoch(6)));
+  }
   SECTION("it was in a later established epoch") {
     late.position.established = Epoch(1);
     CHECK(reopens(late, opened_by, Epoch(6)));
