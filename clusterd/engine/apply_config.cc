@@ -519,12 +519,7 @@ std::string nobody_has_looked(const ClusterState& state, const Host& host) {
 // R26: the operator's word is refused against contrary evidence.
 std::string order_confirm(ClusterState& state, NodeState& node, const OrderNode& body) {
   const std::string name = node_name(state, body.host.node);
-  const Member* member = member_of(state, body.host.node);
-  // One that has not said Hello yet may be this very boot.
-  const bool silent = member != nullptr && member->boot == BootId{};
-  if (silent || in_view(state, body.host) || state.view.ring_only.contains(body.host.node)) {
-    return name + " is alive in the ring";
-  }
+  if (may_be_in_ring(state, body.host)) return name + " is alive in the ring";
   if (node.boot != body.host.boot) return name + " has another boot now: look again";
   if (counts_as_dead(state, node)) return name + " is proven dead already";
   if (std::string no = body.force ? "" : nobody_has_looked(state, body.host); !no.empty())

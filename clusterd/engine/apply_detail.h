@@ -96,6 +96,8 @@ void update_authority(ClusterState& state);
 // Turns clean departures whose grace is over into losses.
 void expire_departures(ClusterState& state);
 void mark_lost(ClusterState& state, NodeId id, bool cold_start);
+// This boot is a member, or its node is in the ring and has not said which boot it is (R16).
+[[nodiscard]] bool may_be_in_ring(const ClusterState& state, const Host& host);
 // Absences are judged from now on: whoever is still missing may be on the way back, so it is looked
 // at first and fenced after startup_wait, as at a cold start (R19).
 void judge_absences_anew(ClusterState& state);

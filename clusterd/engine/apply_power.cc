@@ -389,9 +389,7 @@ std::string on(Entry& entry, const FoundOff& body) {
   const auto found = state.nodes.find(body.target.node);
   if (found == state.nodes.end()) return "no such node";
   const NodeState& node = found->second;
-  if (in_view(state, body.target) || state.view.ring_only.contains(body.target.node)) {
-    return "the target is alive in the ring";
-  }
+  if (may_be_in_ring(state, body.target)) return "the target is alive in the ring";
   if (is_replaced(state, body.target.node)) return "another machine has its place";
   if (!node.loss || node.loss->boot != body.target.boot) return "the target is not lost";
   if (body.level.empty()) return "no device says so";

@@ -351,6 +351,12 @@ void mark_lost(ClusterState& state, NodeId id, bool cold_start) {
          node_name(state, id) + (cold_start ? " has not come back" : " was lost"));
 }
 
+bool may_be_in_ring(const ClusterState& state, const Host& host) {
+  const Member* member = member_of(state, host.node);
+  const bool silent = member != nullptr && member->boot == BootId{};
+  return silent || in_view(state, host) || state.view.ring_only.contains(host.node);
+}
+
 void judge_absences_anew(ClusterState& state) {
   for (auto& [id, node] : state.nodes) {
     if (node.unmanaged_since) node.unmanaged_since = state.time;

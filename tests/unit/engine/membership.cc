@@ -162,8 +162,9 @@ TEST_CASE("membership: trust needs intact states on a strict majority, or an unb
 
 TEST_CASE("membership: a late Hello opens the view again only if it knows more") {
   View view;
-  const Hello opened_by = view.says(n1, Epoch(5), LogIndex(10));
+  Hello opened_by = view.says(n1, Epoch(5), LogIndex(10));
   Hello late = view.says(n2, Epoch(5), LogIndex(10));
+  opened_by.in_last_activate = late.in_last_activate = true;
   CHECK_FALSE(reopens(late, opened_by, Epoch(6)));
 
   SECTION("its log is longer") {
