@@ -99,4 +99,5 @@ def nobody_was_harmed(cluster, before, seen):
 
 
 if __name__ == "__main__":
-    run(body)
+    # Corosync's default. With the lab's second one that has crashed is back too late, at times.
+    run(body, token_ms=3000)
