@@ -261,13 +261,14 @@ void Checkers::check_healthy(const SimHost& host, NodeId target) {
   if (!standing.known) return;
   const auto victim = standing.state->nodes.find(target);
   if (victim == standing.state->nodes.end() || !victim->second.power) return;
-  const ClusterTime decided = victim->second.power->since;
-  const auto lost = std::count_if(standing.state->nodes.begin(), standing.state->nodes.end(),
-                                  [&](const auto& node) {
-                                    const auto& loss = node.second.loss;
-                                    return loss && !loss->cold_start && loss->since <= decided &&
-                                           decided - loss->since <= kLostLately;
-                                  });
+  const PowerOperation& fence = *victim->second.power;
+  const auto& nodes = standing.state->nodes;
+  const auto lost = std::count_if(nodes.begin(), nodes.end(), [&](const auto& node) {
+    const auto& loss = node.second.loss;
+    // By the log, too: the cluster's time may have stood still since (seed 35209).
+    return loss && !loss->cold_start && loss->at <= fence.id.index && loss->since <= fence.since &&
+           fence.since - loss->since <= kLostLately;
+  });
   const std::size_t hosts = env_.world.hosts().size();
   if (static_cast<std::size_t>(lost) * 100 <= hosts * (100 - rules_.min_healthy_percent)) return;
   fail("S6", name_of(host.id) + " fences " + name_of(target) + " although " + std::to_string(lost) +
