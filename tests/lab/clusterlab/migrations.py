@@ -3,7 +3,7 @@
 import os
 import re
 
-from .view import status, vms, wait_agents
+from .view import status, vms
 from .wait import wait_until
 
 DEADLINE = 90.0
@@ -43,8 +43,8 @@ def runs_once(scenario, cluster, name, asked="n4"):
         told = status(cluster, asked)
         vm = {vm["name"]: vm for vm in told["vms"]}.get(name)
         where = vm and vm["state"] == "running" and not told["operations"] and vm["node"]
-        return where
-    taken = wait_until(settled, DEADLINE, f"{name} runs")
-    wait_agents(cluster, {name: where})
+        # It may have arrived on a host that has just died, and that nobody misses yet.
+        return where and cluster.agent_ping(where, name)
+    taken = wait_until(settled, DEADLINE, f"{name} runs, and its agent answers", 0.2)
     scenario.step(f"    {name} runs on {where} after {taken:.1f} s")
     return where
