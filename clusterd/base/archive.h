@@ -20,6 +20,7 @@
 // memory than the input can justify, never a nesting deeper than the type itself.
 #pragma once
 
+#include <algorithm>
 #include <array>
 #include <bit>
 #include <cstdint>
@@ -230,7 +231,8 @@ class Reader {
     } else if constexpr (is_text<T>) {
       const std::uint32_t size = count();
       if (!ok_) return;
-      value.assign(rest_.substr(0, size));
+      value.clear();
+      if (size > 0) value.append(rest_.data(), size);  // most texts are empty
       rest_.remove_prefix(size);
     } else if constexpr (!std::is_same_v<T, std::monostate>) {
       read_parts(value);
@@ -264,11 +266,13 @@ class Reader {
     } else if constexpr (is_map<T>::value) {
       const std::uint32_t size = count();
       value.clear();
+      auto last = value.end();
       for (std::uint32_t i = 0; ok_ && i < size; ++i) {
         typename T::key_type key{};
         read(key);
-        if (!value.empty() && !(value.rbegin()->first < key)) ok_ = false;
-        read(value.emplace_hint(value.end(), std::move(key), typename T::mapped_type{})->second);
+        if (i > 0 && !(last->first < key)) ok_ = false;
+        last = value.try_emplace(value.end(), std::move(key));
+        read(last->second);
       }
     } else if constexpr (is_variant<T>::value) {
       std::uint8_t index = 0;
@@ -341,12 +345,25 @@ class Reader {
 class StringSink {
  public:
   void bytes(const void* data, std::size_t size) {
-    out_.append(static_cast<const char*>(data), size);
+    if (size > out_.size() - used_) grow(size);
+    std::char_traits<char>::copy(out_.data() + used_, static_cast<const char*>(data), size);
+    used_ += size;
   }
-  [[nodiscard]] std::string take() && { return std::move(out_); }
+  [[nodiscard]] std::string take() && {
+    out_.resize(used_);
+    return std::move(out_);
+  }
 
  protected:
+  // Fields are small: std::string::append would be two calls for each, and this is a store.
   std::string out_;
+  std::size_t used_ = 0;  // bytes of it
+
+ private:
+  [[gnu::noinline]] void grow(std::size_t more) {
+    constexpr std::size_t kLeast = 120;  // most messages fit
+    out_.resize(used_ + std::max({more, used_ / 2, kLeast}));
+  }
 };
 
 // Hands on what daemons of a feature level know.
@@ -385,11 +402,11 @@ class SizedSink : public StringSink {
  public:
   // Begins a struct; close() takes what this gave, and writes its length there.
   [[nodiscard]] std::size_t open() {
-    out_.append(sizeof(std::uint32_t), '\0');
-    return out_.size();
+    write(*this, std::uint32_t{0});
+    return used_;
   }
   void close(std::size_t at) {
-    const auto size = static_cast<std::uint32_t>(out_.size() - at);
+    const auto size = static_cast<std::uint32_t>(used_ - at);
     for (std::size_t i = 0; i < sizeof size; ++i) {
       out_[at - sizeof size + i] = static_cast<char>(size >> (8 * i));
     }

@@ -14,15 +14,16 @@ constexpr std::size_t kChecksumSize = sizeof(Digest::value);
 }  // namespace
 
 std::string encode_state(const ClusterState& state) {
-  StringSink body;
-  LevelSink known(body, state.feature_level);
-  write(known, state);
-  const std::string bytes = std::move(body).take();
   StringSink sink;
   write_header(sink, kSnapshotMagic, state.feature_level);
-  write(sink, digest_of(bytes));
-  sink.bytes(bytes.data(), bytes.size());
-  return std::move(sink).take();
+  write(sink, Digest{});  // the checksum's place
+  LevelSink known(sink, state.feature_level);
+  write(known, state);
+  std::string bytes = std::move(sink).take();
+  StringSink checksum;
+  write(checksum, digest_of(std::string_view(bytes).substr(kHeaderSize + kChecksumSize)));
+  bytes.replace(kHeaderSize, kChecksumSize, std::move(checksum).take());
+  return bytes;
 }
 
 std::variant<ClusterState, WireError> decode_state(std::string_view bytes, std::uint32_t known) {

@@ -382,6 +382,7 @@ void Relations::read(const Configuration& config, const std::set<std::string>* o
     const VmId self = vm.domain.uuid;
     const bool all = only == nullptr || only->contains(name);
     const auto relate = [&](const std::set<std::string>& names, auto list) {
+      if (names.empty()) return;
       for (const std::string& other_name : all ? names : *only) {
         if (!all && !names.contains(other_name)) continue;
         const auto other = config.vms.find(other_name);

@@ -24,7 +24,7 @@ Controller::Impl::Impl(const NodeIdentity& identity, StartingPoint start, Instan
   CLUSTERD_ASSERT(self.incarnation != Incarnation{});
   now = deadline = started = time_anchor = judge_from = last_drain = at;
   lease.dog.problem = "this daemon has no watchdog";
-  state = std::move(start.state);
+  state_to_change() = std::move(start.state);
   condition = start.condition;
   wall_at_start = start.wall;
   durable = sync_asked = state.position.index;
@@ -34,7 +34,7 @@ Controller::Impl::Impl(const NodeIdentity& identity, StartingPoint start, Instan
   for (const auto& [id, vm] : state.vms) guarded.insert(id);
 }
 
-Effects Controller::Impl::step(Instant at, const Event& event) {
+const Effects& Controller::Impl::step(Instant at, const Event& event) {
   now = std::max(now, at);
   effects.clear();
   const auto* delivered = std::get_if<Delivered>(&event);
@@ -47,7 +47,7 @@ Effects Controller::Impl::step(Instant at, const Event& event) {
     news = true;
   }
   std::visit([this](const auto& what) { on(what); }, event);
-  return std::move(effects);
+  return effects;
 }
 
 void Controller::Impl::on(const ViewChanged& event) {
@@ -239,7 +239,7 @@ void Controller::Impl::leave() {
   if (!leaving) return;
   // A watchdog that is still armed would reset the host: the others must know first that it is not.
   const Duration most{lease.dog.open ? 12000 : 5000};
-  const bool said = state.nodes.contains(self.node) && state.nodes[self.node].departure;
+  const bool said = state.nodes.contains(self.node) && state.nodes.at(self.node).departure;
   // Guests that come here are told to stay where they are, once the goodbye was heard.
   const auto comes = [&](const auto& local) {
     const auto vm = state.vms.find(local.second.vm);
@@ -280,15 +280,13 @@ ClusterTime Controller::Impl::cluster_now() const {
 }
 
 bool Controller::Impl::synced_here() const {
-  if (!activated || !member_synced || diverged) return false;
-  const Member* member = synced_member(state, self.node);
-  return member != nullptr && member->incarnation == self.incarnation;
+  return activated && member_synced && !diverged && indexed().is_synced;
 }
 
 bool Controller::Impl::may_act() const { return synced_here() && view && view->quorum.quorate; }
 
 bool Controller::Impl::is_coordinator() const {
-  return may_act() && coordinator(state) == self.node;
+  return may_act() && indexed().coordinates;
 }
 
 Controller::Controller(const NodeIdentity& self, StartingPoint start, Instant now)
@@ -296,7 +294,7 @@ Controller::Controller(const NodeIdentity& self, StartingPoint start, Instant no
 Controller::Controller(std::unique_ptr<Impl> impl) : impl_(std::move(impl)) {}
 Controller::~Controller() = default;
 
-Effects Controller::step(Instant now, const Event& event) { return impl_->step(now, event); }
+const Effects& Controller::step(Instant now, const Event& event) { return impl_->step(now, event); }
 Instant Controller::next_deadline() const { return impl_->deadline; }
 const NodeIdentity& Controller::self() const { return impl_->self; }
 const ClusterState& Controller::state() const { return impl_->state; }

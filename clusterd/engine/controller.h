@@ -60,8 +60,8 @@ class Controller {
 
   // Never blocks, throws, logs, or fails. `now` never decreases. The caller executes the effects
   // in order before the next step, and hands over InputsDrained whenever its queue ran empty and
-  // when next_deadline() has come.
-  [[nodiscard]] Effects step(Instant now, const Event& event);
+  // when next_deadline() has come. The effects are valid until the next step.
+  [[nodiscard]] const Effects& step(Instant now, const Event& event);
 
   // When an InputsDrained step is due at the latest.
   [[nodiscard]] Instant next_deadline() const;

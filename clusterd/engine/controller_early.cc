@@ -33,6 +33,7 @@ bool Controller::Impl::reads_early() const {
 }
 
 void Controller::Impl::look_early() {
+  if (silent.empty() && early.empty()) return;
   for (auto look = early.begin(); look != early.end();) {
     const auto node = state.nodes.find(look->first);
     // Heard again, proven dead, or there with another boot: its silence is over.

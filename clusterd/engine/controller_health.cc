@@ -52,17 +52,17 @@ void Controller::Impl::watch_guests() {
     return;
   }
   watch_due.reset();
-  for (const auto& [id, vm] : state.vms) {
-    const HealthPolicy* const policy = watched_policy(id, vm);
+  for (const auto& [id, vm, held, awaited] : indexed().vms) {
+    const HealthPolicy* const policy = held ? watched_policy(id, *vm) : nullptr;
     const auto found = watches.find(id);
     if (policy == nullptr) {
       if (found == watches.end()) continue;
       effects.push_back(UnwatchGuest{id});
       watches.erase(found);
     } else if (found == watches.end()) {
-      begin_watch(id, vm, *policy, *policy);
+      begin_watch(id, *vm, *policy, *policy);
     } else if (found->second.policy != *policy) {
-      begin_watch(id, vm, *policy, HealthPolicy(found->second.policy));
+      begin_watch(id, *vm, *policy, HealthPolicy(found->second.policy));
     }
   }
   for (auto watch = watches.begin(); watch != watches.end();) {
@@ -77,10 +77,9 @@ void Controller::Impl::watch_guests() {
   resume_guests();
 }
 
-// nullptr: it is not watched now.
+// Precondition: this host holds it. nullptr: it is not watched now.
 const HealthPolicy* Controller::Impl::watched_policy(const VmId& id, const VmState& vm) const {
   const auto holder = vm.holders.find(self_host());
-  if (holder == vm.holders.end()) return nullptr;  // most are elsewhere
   const auto look = seen.find(id);
   const bool runs = look != seen.end() && holder->second.state == DomainState::running &&
                     look->second.state == DomainState::running;
@@ -146,8 +145,7 @@ void Controller::Impl::on(const GuestResumed& event) {
 }
 
 bool Controller::Impl::is_resumed(const VmState& vm) const {
-  const bool alone = vm.holders.size() == 1 && vm.holders.contains(self_host());
-  return alone && !vm.operation && desired(vm) == DesiredState::running &&
+  return vm.holders.size() == 1 && !vm.operation && desired(vm) == DesiredState::running &&
          on_io_error(state, vm) != OnIoError::alert;
 }
 
@@ -179,10 +177,10 @@ bool Controller::Impl::had_last_chance(const VmId& id, const VmState& vm) {
 // tells that a disk is back.
 void Controller::Impl::resume_guests() {
   const bool free = may_act() && state.armed && !lease_is_over();
-  for (const auto& [id, look] : seen) {
-    if (look.state != DomainState::paused_io_error) continue;
-    const auto vm = state.vms.find(id);
-    if (vm == state.vms.end() || !is_resumed(vm->second)) continue;
+  for (const auto& [id, vm, held, awaited] : indexed().vms) {
+    const auto look = held ? seen.find(id) : seen.end();
+    if (look == seen.end() || look->second.state != DomainState::paused_io_error) continue;
+    if (!is_resumed(*vm)) continue;
     WaitsForDisk& waits = diskless[id];
     if (waits.told) continue;
     const bool anew = waits.pause == Duration(0) || now - waits.next > kResumeMost;

@@ -16,6 +16,7 @@
 #include "clusterd/engine/membership.h"
 #include "clusterd/engine/planner.h"
 #include "clusterd/engine/queries.h"
+#include "clusterd/engine/replica_index.h"
 
 namespace clusterd {
 
@@ -277,7 +278,7 @@ struct Controller::Impl : ControllerMemory {
   Impl(const NodeIdentity& identity, StartingPoint start, Instant at);
 
   // ---- controller.cc: events in, order of work -----------------------------------------------
-  Effects step(Instant at, const Event& event);
+  const Effects& step(Instant at, const Event& event);
   void on(const ViewChanged& event);
   void on(const QuorumChanged& event);
   void on(const Delivered& event);
@@ -384,7 +385,7 @@ struct Controller::Impl : ControllerMemory {
   void resume_guests();
   void resume(const VmId& id, WaitsForDisk& waits);
   [[nodiscard]] bool had_last_chance(const VmId& id, const VmState& vm);
-  // Precondition: an I/O error has paused it here.
+  // Precondition: this host holds it, and an I/O error has paused it here.
   [[nodiscard]] bool is_resumed(const VmState& vm) const;
 
   // ---- controller_early.cc: reading the power of who fell silent (R18) ------------------------
@@ -468,7 +469,19 @@ struct Controller::Impl : ControllerMemory {
   [[nodiscard]] bool is_coordinator() const;
   [[nodiscard]] const Timers& timers() const { return state.config.cluster.timers; }
   [[nodiscard]] Host self_host() const { return {self.node, self.boot}; }
+  [[nodiscard]] const ReplicaIndex& indexed() const {
+    if (std::exchange(index_is_void, false)) last_index.read(state, self_host(), self.incarnation);
+    return last_index;
+  }
+  // The only way to change the replica: it voids the index.
+  [[nodiscard]] ClusterState& state_to_change() {
+    index_is_void = true;
+    return ControllerMemory::state;
+  }
 
+  const ClusterState& state = ControllerMemory::state;
+  mutable ReplicaIndex last_index;
+  mutable bool index_is_void = true;
   const NodeIdentity self;
   Effects effects;    // of the step under way
   std::string asker;  // whose request the step under way is

@@ -37,7 +37,7 @@ void Controller::Impl::renew_by_pings() {
 }
 
 void Controller::Impl::say_ping() {
-  std::optional<Duration> every = ping_every(state);
+  std::optional<Duration> every = indexed().ping_every;
   // A daemon that has lost its state must keep its host alive all the same, until it has another.
   if (!every && lease.dog.open) every = ping_interval(lease.length);
   if (!view || !every) return;
@@ -90,7 +90,7 @@ bool says_the_same(const WatchdogWord& known, const WatchdogWord& word) {
 }  // namespace
 
 WatchdogWord Controller::Impl::watchdog_word() const {
-  const bool needed = is_guarded(state, self.node) && !leaving;
+  const bool needed = indexed().guarded && !leaving;
   WatchdogWord word;
   word.boot = self.boot;
   if (needed) word.problem = lease.wanted ? lease.dog.problem : watchdog_problem();
@@ -112,7 +112,7 @@ WatchdogWord Controller::Impl::watchdog_word() const {
 void Controller::Impl::tell_watchdog() {
   if (!synced_here()) return;
   const auto& known = state.nodes.at(self.node).watchdog;
-  lease.wanted = is_guarded(state, self.node) && !leaving && watchdog_problem().empty();
+  lease.wanted = indexed().guarded && !leaving && watchdog_problem().empty();
   const WatchdogWord word = watchdog_word();
   // What was sent last is what they know; nothing else is under way.
   const bool heard = lease.serial == 0 || (known && known->serial == lease.serial);
@@ -161,8 +161,8 @@ bool Controller::Impl::lease_is_over() const {
 // also if whoever says it wakes from a sleep.
 void Controller::Impl::outlast() {
   if (!may_act() || !state.accepted) return;
-  for (const auto& [id, node] : state.nodes) {
-    if (!node.loss) continue;
+  for (const NodeId id : indexed().lost) {
+    const NodeState& node = state.nodes.at(id);
     const Host host{id, node.loss->boot};
     if (!no_lease(state, host).empty()) continue;
     if (node.loss->outlasted_by.contains(self.node)) {

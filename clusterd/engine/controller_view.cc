@@ -151,7 +151,7 @@ void Controller::Impl::deliver_activate(const LogEntry& entry, const Activate& a
 void Controller::Impl::apply_entry(const LogEntry& entry) {
   const ClusterTime before = state.time;
   const bool founded = state.cluster == ClusterId{};
-  const Applied applied = apply(state, entry);
+  const Applied applied = apply(state_to_change(), entry);
   if (state.time != before || !time_known) time_anchor = now;
   time_known = true;
   if (!applied.refusal.empty()) {
@@ -264,8 +264,8 @@ void Controller::Impl::on(const SnapshotArrived& event) {
   std::vector<LogEntry> buffered = std::move(joining->buffered);
   joining->buffered.clear();
   joining->caught_up = true;
-  state = event.state;
-  for (const LogEntry& entry : buffered) apply(state, entry);
+  state_to_change() = event.state;
+  for (const LogEntry& entry : buffered) apply(state_to_change(), entry);
   time_anchor = now;
   time_known = true;
   condition = StoreCondition::intact;
@@ -318,12 +318,13 @@ void Controller::Impl::keep_view() {
 // A member that was silent when the view was installed has spoken: a further Activate brings it
 // in as a joiner. So does one when the last old daemon is taken out of corosync.conf.
 void Controller::Impl::admit_late() {
+  if (!is_coordinator()) return;
   const bool unheard =
       std::any_of(state.view.members.begin(), state.view.members.end(),
                   [](const auto& member) { return member.second.boot == BootId{}; });
   const bool rises = state.feature_level < self.feature_level &&
                      common_level(*view, hellos, state.feature_level) > state.feature_level;
-  if (!(unheard || rises) || !is_coordinator()) return;
+  if (!unheard && !rises) return;
   std::map<NodeId, Member> members = state.view.members;
   bool late = rises;
   for (auto& [id, member] : members) {
@@ -509,17 +510,15 @@ void Controller::Impl::start_over() {
 }
 
 bool Controller::Impl::stable(LogIndex index) const {
-  return std::all_of(state.view.members.begin(), state.view.members.end(), [&](const auto& member) {
-    if (member.second.phase != MemberPhase::synced) return true;
-    const auto ack = acks.find(member.first);
+  return std::ranges::all_of(indexed().synced, [&](NodeId member) {
+    const auto ack = acks.find(member);
     return ack != acks.end() && ack->second.applied >= index;
   });
 }
 
 bool Controller::Impl::durable_everywhere(LogIndex index) const {
-  return std::all_of(state.view.members.begin(), state.view.members.end(), [&](const auto& member) {
-    if (member.second.phase != MemberPhase::synced) return true;
-    const auto ack = acks.find(member.first);
+  return std::ranges::all_of(indexed().synced, [&](NodeId member) {
+    const auto ack = acks.find(member);
     return ack != acks.end() && ack->second.durable >= index;
   });
 }
@@ -530,11 +529,8 @@ void Controller::Impl::judge() {
   while (!applied_at.empty() && stable(applied_at.front().first)) applied_at.pop_front();
   while (!floors_at.empty() && durable_everywhere(floors_at.front().first)) floors_at.pop_front();
   // The coordinator judges after one ack_timeout, the k-th synced member after k.
-  std::int64_t turn = 1;
-  for (const auto& [id, member] : state.view.members) {
-    if (id == self.node) break;
-    if (member.phase == MemberPhase::synced) ++turn;
-  }
+  const std::vector<NodeId>& synced = indexed().synced;
+  const std::int64_t turn = std::ranges::find(synced, self.node) - synced.begin() + 1;
   const Duration patience = timers().ack_timeout * turn;
   const auto overdue = [&](const auto& waits) {
     if (waits.empty()) return false;

@@ -18,11 +18,11 @@ constexpr std::size_t kRemembered = 4096;  // operations that this daemon has ca
 // what it rests on; epoch and quorum are checked at this very moment.
 void Controller::Impl::dispatch() {
   if (!may_act() || lease_is_over()) return stay_without_quorum();
-  for (const auto& [id, vm] : state.vms) {
-    dispatch_vm(id, vm);
-    if (vm.leftover) dispatch_move(id, vm, *vm.leftover);
+  for (const ReplicaIndex::Vm& vm : indexed().busy) {
+    dispatch_vm(vm.id, *vm.state);
+    if (vm.state->leftover) dispatch_move(vm.id, *vm.state, *vm.state->leftover);
   }
-  for (const auto& [id, node] : state.nodes) dispatch_power(id, node);
+  for (const NodeId id : indexed().under_power_operation) dispatch_power(id, state.nodes.at(id));
 }
 
 // False if this daemon has carried it out before: it then took over an older state, in which the
@@ -97,7 +97,7 @@ std::vector<std::vector<NamedDevice>> Controller::Impl::devices_of(NodeId node, 
 }
 
 void Controller::Impl::dispatch_power(NodeId id, const NodeState& node) {
-  if (!node.power || node.power->executor != self_host()) return;
+  if (node.power->executor != self_host()) return;
   const PowerOperation& operation = *node.power;
   if (power_operations.contains(operation.id)) return;
   if (!stable(operation.id.index) || !durable_everywhere(state.durable_floor)) return;
@@ -464,7 +464,7 @@ void Controller::Impl::report() {
   std::erase_if(facts.undeclared, [&](const auto& d) { return state.vms.contains(d.first); });
   bool complete = !listing && !list_needed;
   auto next = seen.begin();  // both are in the order of their ids
-  for (const auto& [id, vm] : state.vms) {
+  for (const auto& [id, replicated, held, awaited] : indexed().vms) {
     while (next != seen.end() && next->first < id) next = seen.erase(next);  // undeclared since
     if (next == seen.end() || next->first != id) {
       if (complete && hypervisor_up) look(id);
@@ -472,15 +472,15 @@ void Controller::Impl::report() {
       continue;
     }
     const Seen& mine = (next++)->second;
-    const auto holder = vm.holders.find(self_host());
-    const bool held = holder != vm.holders.end();
-    const bool awaited = vm.awaiting.contains(self.node);
-    const bool open = vm.operation && vm.operation->executor == self_host();
     const bool absent = mine.state == DomainState::absent;
+    if (absent && !awaited && !held) continue;  // most are elsewhere
+    const VmState& vm = *replicated;
+    const auto holder = vm.holders.find(self_host());
+    const bool open = vm.operation && vm.operation->executor == self_host();
     const bool moves = vm.operation && is_move(vm.operation->kind);
     if (moves && !awaited && takes_part(*vm.operation, self_host())) continue;
     if (vm.leftover && !awaited && vm.leftover->executor == self_host()) continue;
-    if (absent && !awaited && (!held || open)) continue;
+    if (absent && !awaited && open) continue;
     Report word = report_of(id, vm, mine);
     if (!absent && held && sighting_of(word, holder->second) == holder->second) continue;
     if (absent && mine.generation != vm.generation) {

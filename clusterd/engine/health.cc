@@ -8,18 +8,22 @@ namespace {
 
 struct Check {
   std::string name;  // as in GuestChecked
-  std::string spoken;
   std::uint32_t failures = 1;
   bool required = false;
+
+  [[nodiscard]] std::string spoken() const {
+    return name == kAgentCheck ? "the guest agent" : "probe " + name;
+  }
 };
 
 std::vector<Check> checks_of(const HealthPolicy& policy) {
   std::vector<Check> checks;
+  checks.reserve(policy.probes.size() + 1);
   if (const auto& agent = policy.guest_agent) {
-    checks.push_back({kAgentCheck, "the guest agent", agent->failures, agent->required});
+    checks.push_back({kAgentCheck, agent->failures, agent->required});
   }
   for (const Probe& probe : policy.probes) {
-    checks.push_back({probe.name, "probe " + probe.name, probe.failures, probe.required});
+    checks.push_back({probe.name, probe.failures, probe.required});
   }
   return checks;
 }
@@ -29,12 +33,12 @@ std::string times(std::uint32_t count) {
 }
 
 std::string failed(const Check& check, const CheckMemory& memory) {
-  return check.spoken + " failed " + times(memory.failures) +
+  return check.spoken() + " failed " + times(memory.failures) +
          (memory.detail.empty() ? "" : ": " + memory.detail);
 }
 
 std::string never(const Check& check) {
-  return check.spoken + " has not answered since the start";
+  return check.spoken() + " has not answered since the start";
 }
 
 // What was known of a guest before a daemon began to watch it. A hang it must see itself.
@@ -57,7 +61,7 @@ Verdict word_of(const GuestWatch& watch, const Check& check, const CheckMemory& 
     return Verdict{Health::degraded, "the guest agent is silent, but the guest writes or sends"};
   }
   if (!memory.answered) {
-    if (booting) return Verdict{Health::booting, check.spoken + " has not answered yet"};
+    if (booting) return Verdict{Health::booting, check.spoken() + " has not answered yet"};
     if (!check.required) return Verdict{Health::none, never(check)};
     if (loops(watch)) return Verdict{Health::unhealthy, never(check) + ": it reboots in a loop"};
     const bool too_often = memory.failures >= check.failures;

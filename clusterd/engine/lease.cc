@@ -40,6 +40,7 @@ void LeaseTracker::look_at_clock(Instant now) {
 
 std::optional<Instant> LeaseTracker::renewed(const std::map<NodeId, std::uint32_t>& votes) const {
   std::vector<std::uint64_t> others;
+  others.reserve(answered.size());
   for (const auto& [id, newest] : answered) {
     if (votes.contains(id)) others.push_back(newest);
   }

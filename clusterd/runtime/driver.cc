@@ -33,21 +33,21 @@ Driver::Driver(const NodeIdentity& self, Loaded loaded, DriverPorts ports,
 
 // ---- inputs ----------------------------------------------------------------------------------
 
-void Driver::on_view(const ViewChanged& view) { group_inputs_.emplace_back(view); }
-void Driver::on_quorum(const QuorumChanged& quorum) { group_inputs_.emplace_back(quorum); }
+void Driver::on_view(const ViewChanged& view) { group_inputs_.push(view); }
+void Driver::on_quorum(const QuorumChanged& quorum) { group_inputs_.push(quorum); }
 void Driver::on_silent(const std::set<NodeId>& hosts) {
-  group_inputs_.emplace_back(PeersSilent{hosts});
+  group_inputs_.push(PeersSilent{hosts});
 }
 void Driver::on_message(GroupMember sender, std::string_view bytes) {
-  group_inputs_.emplace_back(Packet{sender, std::string(bytes)});
+  group_inputs_.push(Packet{sender, std::string(bytes)});
 }
-void Driver::on_lost(const std::string& reason) { group_inputs_.emplace_back(Lost{reason}); }
-void Driver::on_writable() { group_inputs_.emplace_back(Writable{}); }
+void Driver::on_lost(const std::string& reason) { group_inputs_.push(Lost{reason}); }
+void Driver::on_writable() { group_inputs_.push(Writable{}); }
 
 void Driver::post(Event event) {
   {
     const std::lock_guard<std::mutex> lock(posted_mutex_);
-    posted_.push_back(std::move(event));
+    posted_.push(std::move(event));
   }
   if (callbacks_.wake) callbacks_.wake();
 }
@@ -82,19 +82,15 @@ void Driver::run_pending(Instant now) {
 void Driver::drain() {
   for (std::size_t n = 0; n < kInputsPerRound && !exited_; ++n) {
     if (!group_inputs_.empty()) {
-      GroupInput input = std::move(group_inputs_.front());
-      group_inputs_.pop_front();
+      GroupInput input = group_inputs_.pop();
       std::visit([this](auto& what) { handle(what); }, input);
       continue;
     }
-    Event event;
-    {
-      const std::lock_guard<std::mutex> lock(posted_mutex_);
-      if (posted_.empty()) return;
-      event = std::move(posted_.front());
-      posted_.pop_front();
-    }
-    handle_posted(std::move(event));
+    std::unique_lock<std::mutex> lock(posted_mutex_);
+    if (posted_.empty()) return;
+    Event event = posted_.pop();
+    lock.unlock();
+    handle_posted(event);
   }
 }
 
@@ -177,7 +173,7 @@ void Driver::deliver(GroupMember sender, const std::string& bytes) {
   if (callbacks_.applied) callbacks_.applied(controller_.state());
 }
 
-void Driver::handle_posted(Event event) {
+void Driver::handle_posted(Event& event) {
   tidy(event);
   if (const auto* request = std::get_if<ClientRequest>(&event)) {
     // A request that no member would accept as a message is answered here.
@@ -205,7 +201,7 @@ void Driver::step(const Event& event) {
   if (exited_) return;
   ++counters_.steps;
   if (ports_.recorder != nullptr) ports_.recorder->before(controller_, now_, event);
-  const Effects effects = controller_.step(now_, event);
+  const Effects& effects = controller_.step(now_, event);
   if (ports_.recorder != nullptr) ports_.recorder->after(effects);
   for (const Effect& effect : effects) {
     if (exited_) return;

@@ -7,7 +7,6 @@
 #pragma once
 
 #include <cstdint>
-#include <deque>
 #include <functional>
 #include <mutex>
 #include <string>
@@ -23,6 +22,7 @@
 #include "clusterd/ports/sink.h"
 #include "clusterd/ports/store.h"
 #include "clusterd/ports/watchdog.h"
+#include "clusterd/runtime/fifo.h"
 #include "clusterd/runtime/load.h"
 #include "clusterd/runtime/outbox.h"
 #include "clusterd/runtime/reassembly.h"
@@ -123,7 +123,7 @@ class Driver final : public GroupListener, public EventSink {
   void handle(Writable&);
   void handle(PeersSilent& silent);
   void handle(Lost& lost);
-  void handle_posted(Event event);
+  void handle_posted(Event& event);
   void deliver(GroupMember sender, const std::string& bytes);
   void reject(NodeId sender, std::string_view kind, const std::string& sentence);
   void count_rejected(NodeId sender, std::string_view kind);
@@ -176,9 +176,9 @@ class Driver final : public GroupListener, public EventSink {
   Outbox outbox_;
   Reassembly reassembly_;
   Instant now_;
-  std::deque<GroupInput> group_inputs_;
+  Fifo<GroupInput> group_inputs_;
   mutable std::mutex posted_mutex_;
-  std::deque<Event> posted_;  // guarded by posted_mutex_
+  Fifo<Event> posted_;  // guarded by posted_mutex_
   ViewChanged last_view_;
   // The message under delivery, as it goes to the log; empty outside of a delivery.
   std::string record_;

@@ -189,7 +189,8 @@ void Group::change_view() {
 
 void Group::step(Daemon& daemon, const Event& event) {
   if (daemon.exited) return;
-  for (const Effect& effect : daemon.controller->step(daemon.now, event)) perform(daemon, effect);
+  const Effects effects = daemon.controller->step(daemon.now, event);
+  for (const Effect& effect : effects) perform(daemon, effect);
   check_position(daemon);
 }
 

@@ -114,11 +114,12 @@ int run_all(const Job& job, ReplayCommand& recordings) {
     std::snprintf(reproduce_line, sizeof(reproduce_line), "%s\n", reproduce(run).c_str());
     RunResult result = run_seed(run);
     recordings.take(run.seed, result);
-    simulated += std::chrono::duration<double>(result.simulated).count();
-    steps += result.steps;
+    const unsigned runs = run.seed % kTwice == 0 ? 2 : 1;
+    simulated += runs * std::chrono::duration<double>(result.simulated).count();
+    steps += runs * result.steps;
     slowest.look(run.seed, result);
     fingerprint = fingerprint * 31 + result.fingerprint;
-    if (run.seed % kTwice == 0 && run_seed(run).fingerprint != result.fingerprint) {
+    if (runs == 2 && run_seed(run).fingerprint != result.fingerprint) {
       std::printf("seed %" PRIu64 " runs differently the second time\n%s\n", run.seed,
                   reproduce(run).c_str());
       return kSafety;

@@ -56,17 +56,6 @@ Uuid SimEnv::uuid() {
   return uuid;
 }
 
-void SimEnv::on_host(SimHost& host, SimTime delay, std::function<void()> what) {
-  queue.after(delay, [this, &host, session = host.session, run = std::move(what)] {
-    if (!host.powered || host.session != session) return;
-    if (host.frozen) {
-      host.deferred.push_back([this, &host, run] { on_host(host, SimTime(0), run); });
-    } else {
-      run();
-    }
-  });
-}
-
 void SimEnv::freeze(SimHost& host) {
   if (host.powered) host.frozen = true;
 }
@@ -74,7 +63,7 @@ void SimEnv::freeze(SimHost& host) {
 void SimEnv::thaw(SimHost& host) {
   if (!host.frozen) return;
   host.frozen = false;
-  for (auto& run : std::exchange(host.deferred, {})) run();
+  for (auto& run : std::exchange(host.deferred, {})) on_host(host, SimTime(0), std::move(run));
 }
 
 std::string name_of(VmId vm) {

@@ -114,7 +114,17 @@ struct SimEnv {
   Uuid uuid();
   // Runs `what` after `delay` on a host: never if it has been switched off or rebooted meanwhile,
   // and not before it thaws if it is frozen.
-  void on_host(SimHost& host, SimTime delay, std::function<void()> what);
+  template <class F>
+  void on_host(SimHost& host, SimTime delay, F what) {
+    queue.after(delay, [&host, session = host.session, run = std::move(what)]() mutable {
+      if (!host.powered || host.session != session) return;
+      if (host.frozen) {
+        host.deferred.emplace_back(std::move(run));
+      } else {
+        run();
+      }
+    });
+  }
   void freeze(SimHost& host);
   void thaw(SimHost& host);
 

@@ -1,0 +1,23 @@
+#include "clusterd/runtime/fifo.h"
+
+#include <catch2/catch.hpp>
+#include <string>
+
+#include "clusterd/base/prng.h"
+
+TEST_CASE("fifo: everything comes out once and in order, however long the queue gets") {
+  clusterd::Fifo<std::string> fifo;
+  clusterd::Prng prng(1);
+  int in = 0;
+  int out = 0;
+  for (const unsigned pushes : {900U, 500U, 100U, 0U, 500U}) {  // of a thousand
+    for (int step = 0; step < 1000; ++step) {
+      if (prng.chance(pushes)) {
+        fifo.push(std::to_string(in++));
+      } else if (out < in) {
+        REQUIRE(fifo.pop() == std::to_string(out++));
+      }
+      REQUIRE(fifo.empty() == (out == in));
+    }
+  }
+}
