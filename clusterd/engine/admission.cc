@@ -106,14 +106,12 @@ std::string all_of(const ClusterState& state, const std::vector<NodeId>& nodes) 
 // "if n3 is lost, big finds no place; 2 GiB more on n2 would keep it".
 std::string what_is_lost(const ClusterState& state, const Reserve& reserve) {
   std::string text;
-  if (reserve.blocking.empty()) {
+  if (reserve.blocking.empty() || !reserve.blocking.front().vm) {
     text = "it could not be proven within the limit of work, which counts as no";
   } else {
     const Blocking& first = reserve.blocking.front();
-    const auto vm = first.vm ? state.vms.find(*first.vm) : state.vms.end();
     text = "if " + all_of(state, first.down) + (first.down.size() == 1 ? " is" : " are") +
-           " lost, " + (vm == state.vms.end() ? "not every VM" : vm->second.name) + " finds " +
-           (vm == state.vms.end() ? "a place" : "no place");
+           " lost, " + state.vms.at(*first.vm).name + " finds no place";
   }
   if (reserve.remedy) {
     const bool two = reserve.remedy->memory && reserve.remedy->move;

@@ -14,7 +14,7 @@ std::optional<std::set<NodeId>> needed_hosts(const Reserve* reserve) {
   if (reserve == nullptr) return std::nullopt;
   std::set<NodeId> needed;
   if (reserve->tolerated > 0) return needed;
-  if (reserve->blocking.empty() || reserve->blocking.size() >= kBlockingShown) return std::nullopt;
+  if (reserve->blocking.empty() || reserve->more_may_block) return std::nullopt;
   for (const Blocking& set : reserve->blocking) needed.insert(set.down.begin(), set.down.end());
   return needed;
 }

@@ -163,11 +163,13 @@ Duration Downtime::until_started(const VmId& id, NodeId lost, int depth) const {
 
 // Until it is healthy, if anybody asks: as long as its agent took to answer.
 Duration Downtime::until_up(const VmId& id, NodeId lost, int depth) const {
-  const Duration started = until_started(id, lost, depth);
+  if (const auto known = up_.find({id, depth}); known != up_.end()) return known->second;
+  Duration up = until_started(id, lost, depth);
   const auto boot = boots_.find(id);
   const bool asked = health_policy(state_, state_.vms.at(id)) != nullptr;
-  if (!asked || boot == boots_.end()) return started;
-  return started + std::max(boot->second - start(id), Duration(0));
+  if (asked && boot != boots_.end()) up += std::max(boot->second - start(id), Duration(0));
+  up_[{id, depth}] = up;
+  return up;
 }
 
 // As the last fence of this host took, or as its first usable level answered, or as long as its

@@ -9,6 +9,7 @@
 
 #include <map>
 #include <optional>
+#include <utility>
 
 #include "clusterd/model/report.h"
 
@@ -42,6 +43,8 @@ class Downtime {
   std::map<VmId, std::int64_t> rounds_;  // of starts before its own, if its host died; else none
   std::map<NodeId, Duration> fences_;  // the same, to a proof
   Duration longest_start_{0};          // of any VM; 0: none was seen
+  // Answers of until_up(), by VM and depth: many chains of start_after lead to the same VM.
+  mutable std::map<std::pair<VmId, int>, Duration> up_;
 };
 
 }  // namespace clusterd

@@ -185,7 +185,7 @@ class Course {
     return true;
   }
 
-  // Once nothing else is left to do: fences of hosts that are back end, and hosts that settle
+  // Once nothing else is left to do: fences that were cancelled end, and hosts that settle
   // after one take VMs again.
   bool pass_time() {
     ClusterTime settled = now_;
@@ -252,6 +252,9 @@ Forecast forecast(const ClusterState& state, const std::set<NodeId>& down, Clust
                   const std::set<NodeId>& drained) {
   Course course(state, now);
   course.lose(down);
+  for (const auto& [id, node] : state.nodes) {
+    if (node.fence_ordered) course.lose({id});
+  }
   course.drain(drained);
   course.run();
   return std::move(course).result();

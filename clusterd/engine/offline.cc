@@ -196,7 +196,10 @@ class Offline {
       view.members[id] = {node.boot, Incarnation(1), node.machine, phase, state != "joining"};
       node.maintenance = state == "maintenance";
       if (state == "condemned") node.dead[node.boot] = Death{};
-      if (state == "online" && saved != nullptr) node.facts.problem = saved->reason;
+      if (state != "online" || saved == nullptr) return;
+      if (saved->quarantined) node.unclean_exits.assign(kUncleanExits, out_.state.time);
+      // A quarantine is given as the reason only where there is no problem.
+      if (!saved->reason.starts_with("in quarantine")) node.facts.problem = saved->reason;
     }
   }
 

@@ -185,7 +185,7 @@ class Packer {
       if (idle[bin] || problem_.bins[bin].lodgers.empty()) continue;
       std::sort(leave[bin].begin(), leave[bin].end());
       leave[bin].erase(std::unique(leave[bin].begin(), leave[bin].end()), leave[bin].end());
-      Eviction::Answer answer = eviction(bin).cheapest(loads[bin], leave[bin]).value();
+      Eviction::Answer answer = eviction(bin).cheapest(loads[bin], leave[bin]);
       priced_ = priced_ && answer.cheapest;
       leave[bin] = std::move(answer.leave);
       cost += answer.cost;
@@ -246,11 +246,11 @@ class Packer {
     const std::vector<Index> banished = banished_with(i, bin);
     const PackingSize all = load(bin) + item(i).size;
     if (weigh_) {
-      const Eviction::Answer answer = eviction(bin).cheapest(all, banished).value();
+      const Eviction::Answer answer = eviction(bin).cheapest(all, banished);
       priced_ = priced_ && answer.cheapest;
       return std::max(bins_[bin].cost, answer.cost);
     }
-    const PackingCost cost{eviction(bin).fewest(all, banished, exact_).value(), 0, 0};
+    const PackingCost cost{eviction(bin).fewest(all, banished, exact_), 0, 0};
     return std::max(bins_[bin].cost, cost);
   }
 
@@ -539,18 +539,6 @@ PackingCost& PackingCost::operator-=(const PackingCost& other) {
   price -= other.price;
   memory -= other.memory;
   return *this;
-}
-
-std::string_view name_of(PackingVerdict verdict) {
-  switch (verdict) {
-    case PackingVerdict::fits:
-      return "fits";
-    case PackingVerdict::does_not_fit:
-      return "does_not_fit";
-    case PackingVerdict::unknown:
-      return "unknown";
-  }
-  return "unknown";
 }
 
 PackingResult pack(const PackingProblem& problem, const PackingEffort& effort) {

@@ -80,7 +80,6 @@ enum class PackingVerdict : std::uint8_t { fits, does_not_fit, unknown };
 constexpr PackingVerdict enum_last(PackingVerdict) {
   return PackingVerdict::unknown;
 }
-[[nodiscard]] std::string_view name_of(PackingVerdict verdict);
 
 struct PackingResult {
   PackingVerdict verdict = PackingVerdict::unknown;

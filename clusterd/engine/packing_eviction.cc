@@ -4,6 +4,7 @@
 #include <numeric>
 #include <tuple>
 
+#include "clusterd/base/assert.h"
 #include "clusterd/engine/capacity.h"
 
 namespace clusterd {
@@ -53,8 +54,7 @@ PackingSize Eviction::lack(const PackingSize& load, const std::vector<Index>& an
   return less(all, bin_.room);
 }
 
-std::optional<std::uint64_t> Eviction::bound(const PackingSize& lack,
-                                             const std::vector<Index>& anyway) const {
+std::uint64_t Eviction::bound(const PackingSize& lack, const std::vector<Index>& anyway) const {
   const auto count = [&](const std::vector<Index>& order, auto dimension) {
     std::uint64_t left = lack.*dimension;
     std::uint64_t taken = 0;
@@ -64,12 +64,10 @@ std::optional<std::uint64_t> Eviction::bound(const PackingSize& lack,
       left = clusterd::less(left, bin_.lodgers[i].size.*dimension);
       ++taken;
     }
-    return left == 0 ? std::optional(taken) : std::nullopt;
+    CLUSTERD_ASSERT(left == 0);
+    return taken;
   };
-  const auto memory = count(by_memory_, &PackingSize::memory);
-  const auto vcpus = count(by_vcpus_, &PackingSize::vcpus);
-  if (!memory || !vcpus) return std::nullopt;
-  return std::max(*memory, *vcpus);
+  return std::max(count(by_memory_, &PackingSize::memory), count(by_vcpus_, &PackingSize::vcpus));
 }
 
 // Looks through the sets of a given number of lodgers, cheapest first.
@@ -121,23 +119,19 @@ struct Eviction::Search {
   PackingCost best_cost;
 };
 
-std::optional<std::uint64_t> Eviction::fewest(const PackingSize& load,
-                                              const std::vector<Index>& anyway, bool& exact) const {
+std::uint64_t Eviction::fewest(const PackingSize& load, const std::vector<Index>& anyway,
+                               bool& exact) const {
   const PackingSize lacks = lack(load, anyway);
-  const auto least = bound(lacks, anyway);
-  if (!least) return std::nullopt;
   // The largest of one dimension do, if only that is short.
-  if (lacks.memory == 0 || lacks.vcpus == 0) return *least + anyway.size();
-  const auto answer = cheapest(load, anyway);
-  exact = exact && answer->fewest;
-  return answer->leave.size();
+  if (lacks.memory == 0 || lacks.vcpus == 0) return bound(lacks, anyway) + anyway.size();
+  const Answer answer = cheapest(load, anyway);
+  exact = exact && answer.fewest;
+  return answer.leave.size();
 }
 
-std::optional<Eviction::Answer> Eviction::cheapest(const PackingSize& load,
-                                                   const std::vector<Index>& anyway) const {
+Eviction::Answer Eviction::cheapest(const PackingSize& load,
+                                    const std::vector<Index>& anyway) const {
   const PackingSize lacks = lack(load, anyway);
-  const auto least = bound(lacks, anyway);
-  if (!least) return std::nullopt;
   Answer answer;
   const auto without = [&](std::vector<Index> order) {
     order.erase(
@@ -146,7 +140,7 @@ std::optional<Eviction::Answer> Eviction::cheapest(const PackingSize& load,
     return order;
   };
   const std::uint64_t others = bin_.lodgers.size() - anyway.size();
-  for (std::uint64_t count = *least; count <= others; ++count) {
+  for (std::uint64_t count = bound(lacks, anyway); count <= others; ++count) {
     Search search(bin_, without(by_price_), false);
     search.choose(0, count, lacks, {});
     answer.cheapest = answer.cheapest && search.tries <= kTries;

@@ -15,8 +15,7 @@ class Search {
          std::uint64_t steps, const std::map<VmId, NodeId>& taken)
       : fleet_(input.state, input.now, FleetUse::plan, taken), mode_(mode), steps_(steps) {
     for (Index node = 0; node < fleet_.nodes().size(); ++node) {
-      const auto known = input.state.nodes.find(fleet_.nodes()[node].id);
-      if (known != input.state.nodes.end() && known->second.loss) lost_.push_back(node);
+      if (input.state.nodes.at(fleet_.nodes()[node].id).loss) lost_.push_back(node);
     }
     for (const Party* party : parties) {
       std::vector<Index> vms;

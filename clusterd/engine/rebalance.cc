@@ -239,7 +239,7 @@ class Balancer {
     carry_out(move.vm, move.to);
     Reserve after = prover_.prove(state_, now_);
     const bool unproven = rules_.unattended && after.proof != Proof::exact;
-    if (unproven || after.tolerated < reserve_.tolerated || (reserve_.ok && !after.ok)) {
+    if (unproven || after.tolerated < reserve_.tolerated) {
       carry_out(move.vm, move.from);
       return false;
     }

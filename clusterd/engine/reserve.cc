@@ -217,6 +217,7 @@ ReserveProver::Level ReserveProver::prove_level(const Fleet& fleet, const std::v
 
 void ReserveProver::prove_levels(const Fleet& fleet, Reserve& reserve) {
   const std::vector<Index> nodes = worst_first(fleet);
+  const bool nobody_to_place = work_of(fleet, nodes, 1) == 0;
   for (std::uint32_t hosts = 1; hosts <= nodes.size(); ++hosts) {
     const bool required = hosts <= reserve.required;
     if (!required && effort_.beyond == 0) {
@@ -224,12 +225,14 @@ void ReserveProver::prove_levels(const Fleet& fleet, Reserve& reserve) {
       break;
     }
     const bool all = required || work_of(fleet, nodes, hosts) <= effort_.beyond;
-    Level level = prove_level(fleet, nodes, hosts, all ? kMost : kWorstSets);
+    Level level;
+    if (!nobody_to_place) level = prove_level(fleet, nodes, hosts, all ? kMost : kWorstSets);
     if (level.refuted.empty() && level.unknown.empty() && level.complete) {
       reserve.tolerated = hosts;
       continue;
     }
     const bool decided = !level.refuted.empty();
+    reserve.more_may_block = !level.complete || (decided && !level.unknown.empty());
     reserve.blocking = std::move(decided ? level.refuted : level.unknown);
     std::sort(reserve.blocking.begin(), reserve.blocking.end(),
               [](const Blocking& a, const Blocking& b) { return a.down < b.down; });
@@ -262,7 +265,10 @@ std::optional<Remedy> ReserveProver::remedy(const ClusterState& state, const Fle
 
 Reserve ReserveProver::prove(const ClusterState& state, ClusterTime now) {
   const std::map<VmId, NodeId> planned = places_of(plan_vms(state, now).placements);
-  if (!rules_ || version_ != state.config.version) rules_.emplace(state.config);
+  if (!rules_ || epoch_ != state.position.epoch || version_ != state.config.version) {
+    rules_.emplace(state.config);
+  }
+  epoch_ = state.position.epoch;
   version_ = state.config.version;
   const Fleet fleet(state, now, FleetUse::proof, *rules_, planned);
   renumber(fleet);

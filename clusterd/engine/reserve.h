@@ -42,6 +42,7 @@ struct Reserve {
   bool at_least = false;
   bool ok = false;  // what is required is tolerated, proven
   Proof proof = Proof::exact;
+  bool more_may_block = false;     // than those that follow
   std::vector<Blocking> blocking;  // sets of tolerated + 1 hosts; ascending, at most kBlockingShown
   std::optional<Remedy> remedy;    // one that is known, unless ok
   friend bool operator==(const Reserve&, const Reserve&) = default;
@@ -64,10 +65,10 @@ struct ReserveEffort {
                                  const ReserveEffort& effort = {});
 
 // The same answers again and again, as the state of one cluster changes: states with the same
-// version of the configuration must have the same one. It keeps where the VMs of every set went and
-// looks for another place only if that no longer holds. What reserve_of() cannot decide within
-// its limits this may know from before: so what every replica must answer alike (apply) asks
-// reserve_of().
+// epoch and version of the configuration must have the same one. It keeps where the VMs of every
+// set went and looks for another place only if that no longer holds. What reserve_of() cannot
+// decide within its limits this may know from before: so what every replica must answer alike
+// (apply) asks reserve_of().
 class ReserveProver {
  public:
   explicit ReserveProver(const ReserveEffort& effort = {}) : effort_(effort) {}
@@ -104,6 +105,7 @@ class ReserveProver {
   [[nodiscard]] std::optional<Remedy> remedy(const ClusterState& state, const Fleet& fleet);
 
   const ReserveEffort effort_;
+  Epoch epoch_;  // a new one may go on with another history, whose versions mean something else
   ConfigVersion version_;
   std::optional<FleetRules> rules_;  // of that version
   std::vector<VmId> vms_;            // what the indices of known_ mean

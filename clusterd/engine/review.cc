@@ -20,10 +20,10 @@ std::vector<std::pair<std::string, std::string>> changed_by_profile(const Config
   for (const auto& [name, vm] : after.vms) {
     const auto stored = before.vms.find(name);
     if (vm.profile.empty() || stored == before.vms.end() || stored->second != vm) continue;
-    const auto old_profile = before.profiles.find(vm.profile);
     const auto new_profile = after.profiles.find(vm.profile);
-    if (old_profile == before.profiles.end() || new_profile == after.profiles.end()) continue;
-    if (old_profile->second != new_profile->second) changed.emplace_back(name, vm.profile);
+    if (new_profile == after.profiles.end()) continue;
+    if (before.profiles.at(vm.profile) == new_profile->second) continue;
+    changed.emplace_back(name, vm.profile);
   }
   return changed;
 }
@@ -51,11 +51,26 @@ Consequence waiting(const ClusterState& state, const Placement& placement) {
 
 // The host where a VM runs that was not declared until now.
 std::optional<NodeId> runs_already(const ClusterState& state, const VmId& vm) {
-  const auto host = std::find_if(
-      state.nodes.begin(), state.nodes.end(),
-      [&](const auto& node) { return node.second.facts.undeclared.contains(vm); });
-  if (host == state.nodes.end()) return std::nullopt;
-  return host->first;
+  for (const auto& [id, node] : state.nodes) {
+    if (node.facts.undeclared.contains(vm) && !is_dead(state, {id, node.boot})) return id;
+  }
+  return std::nullopt;
+}
+
+// adopted() takes every host's word on a new VM as given, but a dead one that had it gives none
+// (R5). Makes these VMs wait, and tells of them.
+std::vector<Consequence> await_dead_hosts(const ClusterState& before, ClusterState& after) {
+  std::vector<Consequence> steps;
+  for (auto& [id, vm] : after.vms) {
+    if (before.vms.contains(id) || !should_run(vm) || !vm.holders.empty()) continue;
+    // A living host that had it would be a holder.
+    for (const auto& [node_id, node] : after.nodes) {
+      if (had_undeclared(node, id)) vm.awaiting.insert(node_id);
+    }
+    const std::string why = unreported(after, id, vm);
+    if (!why.empty()) steps.push_back({vm.name, NextStep::wait, {}, why});
+  }
+  return steps;
 }
 
 // VMs that run, and whose new size has to wait.
@@ -88,7 +103,7 @@ std::vector<Consequence> next_steps(const ClusterState& state, ClusterTime now) 
   }
   for (const Placement& placement : plan.placements) {
     if (std::holds_alternative<Chosen>(placement.result)) continue;
-    if (state.vms.contains(placement.vm)) steps.push_back(waiting(state, placement));
+    steps.push_back(waiting(state, placement));
   }
   return steps;
 }
@@ -104,14 +119,15 @@ ConfigurationReview review(const ClusterState& state, const ChangeConfiguration&
       std::any_of(result.judged.findings.begin(), result.judged.findings.end(),
                   [](const Finding& finding) { return finding.severity == Severity::error; });
   if (refused) return result;
-  const ClusterState copy = adopted(state, result.judged.next);
+  ClusterState copy = adopted(state, result.judged.next);
   std::vector<Finding>& findings = result.judged.findings;
   for (Finding& warning : few_hosts_of_all(copy)) findings.push_back(std::move(warning));
   std::stable_sort(findings.begin(), findings.end(),
                    [](const Finding& a, const Finding& b) { return a.path < b.path; });
-  result.consequences = next_steps(copy, now);
+  result.reserve = report_reserve(copy, reserve_of(copy, now));  // as admission sees it
+  result.consequences = await_dead_hosts(state, copy);
+  for (Consequence& step : next_steps(copy, now)) result.consequences.push_back(std::move(step));
   add_resized(state, copy, result.consequences);
-  result.reserve = report_reserve(copy, reserve_of(copy, now));
   result.brake = start_brake(copy);
   return result;
 }

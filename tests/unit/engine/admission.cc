@@ -346,3 +346,37 @@ TEST_CASE("admission: hosts that have not told what they have make no verdict po
   CHECK(has(applied.note, "cannot be judged"));
   CHECK(has(applied.note, "n2"));
 }
+
+TEST_CASE("admission: all hosts are named that may not be lost together") {
+  ClusterBuilder cluster = three_hosts().node("n4", {.memory = gib(8)});
+  cluster.settings([](ClusterSettings& s) { s.reserve_host_failures = 3; });
+  const ClusterState after = cluster.build();
+  cluster.order("vm3", DesiredState::stopped).vm_state("vm3").holders.clear();
+  const auto objection = objection_to(cluster.state(), after, after.time);
+  CHECK(has(objection.value().text, "3 host failures: if n1, n2 and n3 are lost, "));
+}
+
+TEST_CASE("admission: where no memory would keep the reserve, a move may") {
+  ClusterBuilder cluster = ClusterBuilder().node("n1").node("n2").node("n3");
+  cluster.vm("db", {.on = "n1", .placement = {.away_from = {"a", "b"}}}).vm("a", {.on = "n2"});
+  cluster.vm("b");
+  const ClusterState before = ClusterBuilder(cluster).order("b", DesiredState::stopped).build();
+  const auto objection = objection_to(before, cluster.run("b", "n3").state(), before.time);
+  CHECK(has(objection.value().text, "db finds no place; a moved from n2 to n3 would keep it"));
+}
+
+TEST_CASE("admission: a reserve that is too hard to prove counts as lost") {
+  // Even sizes leave a GiB of every odd host unused, which only trying them all would show.
+  ClusterBuilder cluster = ClusterBuilder().node("n1", {.memory = gib(2000)});
+  for (std::uint64_t i = 0; i < 12; ++i) {
+    cluster.node("odd" + std::to_string(i), {.memory = gib(101 + 2 * i)});
+  }
+  const ClusterState before = cluster.build();
+  for (std::uint64_t i = 0; i < 42; ++i) {
+    const std::uint64_t size = i == 0 ? 16 : 26 + 2 * (i % 7);
+    cluster.vm("vm" + std::to_string(i), {.on = "n1", .memory = gib(size)});
+  }
+  const Objection objection = objection_to(before, cluster.state(), before.time).value();
+  CHECK(objection.hinders);
+  CHECK(has(objection.text, "could not be proven within the limit of work"));
+}

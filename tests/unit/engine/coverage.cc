@@ -50,13 +50,31 @@ TEST_CASE("coverage: VMs of a host that may not be lost have no proven place") {
   const Reserve needs_n2 = reserve_with({{{lab.node_id("n2")}, lab.vm_id("b")}});
   CHECK(coverage_of(lab.build(), &needs_n2).placed == 1);
   CHECK(coverage_of(lab.build(), nullptr).placed == 0);
-  const Reserve too_many = reserve_with(
-      std::vector<Blocking>(kBlockingShown, Blocking{{lab.node_id("n2")}, std::nullopt}));
-  CHECK(coverage_of(lab.build(), &too_many).placed == 0);
+  const Reserve undecided{.proof = Proof::unknown};
+  CHECK(coverage_of(lab.build(), &undecided).placed == 0);
 }
 
 TEST_CASE("coverage: whom nobody would start elsewhere is not recovered") {
   Lab lab;
   lab.node_declaration("n1").fencing.clear();
   CHECK(coverage_of(lab.state(), nullptr).recovered == 1);
+}
+
+TEST_CASE("coverage: a host that is not named among the blocking ones is not proven by that") {
+  using test::gib;
+  ClusterBuilder cluster;
+  SECTION("its loss is undecided, and that of another one refuted") {
+    for (const char* name : {"n1", "n2", "n3"}) cluster.node(name, {.memory = gib(10)});
+    for (const char* name : {"a", "b"}) cluster.vm(name, {.on = "n1", .memory = gib(6)});
+    cluster.vm("c", {.on = "n1", .memory = gib(5)});
+    cluster.vm("pinned", {.on = "n2", .memory = gib(1), .placement = {.allow = {"n2"}}});
+  }
+  SECTION("they are too many to name") {
+    for (std::size_t n = 0; n <= kBlockingShown; ++n) {
+      const std::string name = "n" + std::to_string(n);
+      cluster.node(name, {.memory = gib(4)}).vm(name, {.on = name});
+    }
+  }
+  const Reserve reserve = reserve_of(cluster.state(), cluster.state().time, {.set_steps = 0});
+  CHECK(coverage_of(cluster.state(), &reserve).placed == 0);
 }

@@ -55,6 +55,25 @@ TEST_CASE("downtime: is the sum of what was seen of the host's devices and the V
     lab.happened(EventKind::node_dead, 70000, "", "n1");
     CHECK(lab.predicted("web")->fenced == Duration(200));
   }
+  SECTION("a quick one counts from its own beginning, not from the loss") {
+    lab.happened(EventKind::node_lost, 5000, "", "n1");
+    lab.happened(EventKind::fence_started, 5300, "", "n1");
+    lab.happened(EventKind::node_dead, 5800, "", "n1");
+    lab.happened(EventKind::failover_done, 7000, "", "");
+    CHECK(lab.predicted("web")->fenced == Duration(500));
+  }
+  SECTION("a start that failed does not last until somebody starts it by hand") {
+    lab.happened(EventKind::vm_starting, 5000, "web", "n1");
+    lab.happened(EventKind::vm_failed, 6000, "web", "n1");
+    lab.happened(EventKind::vm_running, 90'000, "web", "n1");
+    CHECK(lab.predicted("web")->started == Duration(700));
+  }
+  SECTION("where no level has all its devices answering, the watchdog is waited for") {
+    lab.node_declaration("n1").fencing = {{"pdu", "bmc"}};
+    lab.node_state("n1").watchdog = WatchdogWord{.boot = lab.host("n1").boot, .armed = true};
+    lab.state().config.cluster.watchdog.wait = Duration(90'000);
+    CHECK(lab.predicted("web")->fenced == Duration(90'000));
+  }
   SECTION("a slow device is waited for four times") {
     lab.node_state("n1").calibration["bmc"].took = Duration(20'000);
     CHECK(lab.predicted("web")->fenced == Duration(79'400));
@@ -124,6 +143,35 @@ TEST_CASE("downtime: a host that may start few at a time keeps the others waitin
   CHECK(lab.predicted("last")->started == Duration(2100));
 }
 
+TEST_CASE("downtime: only hosts that take VMs share the starts, and only a limit queues them") {
+  Lab lab;
+  lab.vm("first", {.on = "n1", .priority = 900});
+  lab.declaration("web").policy = {};
+  lab.happened(EventKind::vm_starting, 1000, "web", "n1");
+  lab.happened(EventKind::vm_running, 1700, "web", "n1");
+  lab.state().config.cluster.parallel_starts_per_node = 1;
+  SECTION("undeclared") { lab.state().config.nodes.erase("n3"); }
+  SECTION("set aside") { lab.state().view.members.at(NodeId(3)).phase = MemberPhase::demoted; }
+  CHECK(lab.predicted("web")->started == Duration(1400));
+  lab.state().config.cluster.parallel_starts_per_node.reset();
+  CHECK(lab.predicted("web")->started == Duration(700));
+}
+
+TEST_CASE("downtime: a chain of VMs is followed as far as they run, for eight links") {
+  Lab lab;
+  lab.happened(EventKind::vm_starting, 1000, "web", "n1");
+  lab.happened(EventKind::vm_running, 2000, "web", "n1");
+  lab.vm("v0", {.on = "n1"});
+  for (int i = 1; i <= 9; ++i) {
+    lab.vm("v" + std::to_string(i), {.on = "n1", .start_after = {"v" + std::to_string(i - 1)}});
+  }
+  lab.declaration("v8").policy.health.emplace().guest_agent.emplace();  // never seen to boot
+  CHECK(lab.predicted("v9")->started == Duration(9000));
+  SECTION("not wanted") { lab.order("v7", DesiredState::stopped); }
+  SECTION("nowhere") { lab.vm_state("v7").holders.clear(); }
+  CHECK(lab.predicted("v9")->started == Duration(2000));
+}
+
 TEST_CASE("downtime: what is not known is not guessed") {
   Lab lab;
   CHECK_FALSE(lab.predicted("web"));  // no start was ever seen
@@ -131,6 +179,7 @@ TEST_CASE("downtime: what is not known is not guessed") {
   lab.happened(EventKind::vm_running, 1700, "web", "n1");
   CHECK_FALSE(Downtime(lab.state(), Duration(0)).predicted(lab.vm_state("web"), lab.vm_id("web")));
   SECTION("nobody could prove the host's death") { lab.node_declaration("n1").fencing.clear(); }
+  SECTION("its device was not timed") { lab.node_state("n1").calibration["bmc"].took = {}; }
   SECTION("it runs nowhere") { lab.vm_state("web").holders.clear(); }
   SECTION("it should not run") { lab.order("web", DesiredState::stopped); }
   CHECK_FALSE(lab.predicted("web"));
@@ -150,4 +199,19 @@ TEST_CASE("downtime: the last failover is measured from the death on, for a day"
   CHECK(measured(record.ring + Duration(5000)) == kDetection + Duration(1500));
   CHECK_FALSE(measured(record.ring + Duration(std::chrono::hours(24))));
   CHECK_FALSE(Downtime(lab.state(), kDetection).measured(lab.vm_id("db"), record.ring));
+}
+
+TEST_CASE("downtime: tiers of VMs take one start each, however many chains lead through them") {
+  Lab lab;
+  lab.state().config.cluster.parallel_starts_per_node.reset();
+  lab.happened(EventKind::vm_starting, 1000, "web", "n1");
+  lab.happened(EventKind::vm_running, 1100, "web", "n1");
+  std::set<std::string> below;
+  for (int tier = 1; tier <= 8; ++tier) {
+    std::set<std::string> names;
+    for (int i = 0; i < 30; ++i) names.insert("vm" + std::to_string(100 * tier + i));
+    for (const std::string& name : names) lab.vm(name, {.on = "n1", .start_after = below});
+    below = names;
+  }
+  CHECK(lab.predicted("vm800").value().started == Duration(800));
 }

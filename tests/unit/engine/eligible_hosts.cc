@@ -124,3 +124,15 @@ TEST_CASE("eligible hosts: a review warns, before the change and of VMs that it 
                         "vms.b: only n1 may run it: n2: exclusive: takes only VMs that allow it; "
                         "n3: avoid: must not run on n3"});
 }
+
+TEST_CASE("eligible hosts: a host that is not declared is none, and a deleted VM has none") {
+  ClusterBuilder cluster = three();
+  cluster.state().config.nodes.erase("n1");
+  cluster.declaration("a").policy.placement->avoid = {"n2"};
+  CHECK(few(cluster, "a").starts_with("only n3 may run it: n2: "));
+  SECTION("it may still run") { cluster.vm_state("a").tombstone = true; }
+  SECTION("it is gone") { cluster.state().vms.clear(); }
+  const ClusterState state = cluster.build();
+  CHECK(eligible_hosts(state, Relations(state.config), cluster.vm_id("a")).may.empty());
+  CHECK(few(cluster, "a").empty());
+}

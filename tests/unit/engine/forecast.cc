@@ -271,3 +271,68 @@ TEST_CASE("forecast: a drain that would be refused for the quorum says so before
   CHECK(forecast(state, {n1}, state.time, {n2}).drain_refused.starts_with("with n2 switched off"));
   CHECK(forecast(state, {n1, n2}, state.time).drain_refused.empty());
 }
+
+TEST_CASE("forecast: hosts that nobody has seen change nothing") {
+  Asked asked = classic();
+  ClusterState& state = asked.cluster.state();
+  state.nodes[NodeId(5)].name = "n5";  // in corosync.conf only
+  const Forecast told = forecast(state, {NodeId(5), NodeId(6)}, state.time, {NodeId(7)});
+  CHECK(told.actions.empty());
+  CHECK(told.after.nodes == state.nodes);
+}
+
+TEST_CASE("forecast: a drain stops and starts who does not migrate alive") {
+  Asked asked;
+  asked.cluster.node("n1").node("n2").vm("a", {.on = "n1"}).vm("b", {.on = "n1"});
+  asked.cluster.declaration("a").policy.migration = MigrationPolicy::restart;
+  const ClusterState state = asked.cluster.build();
+  CHECK(told(state, forecast(state, {}, state.time, {NodeId(1)})) ==
+        Lines{"a stop n1 -", "b migrate n1 n2", "a start n1 n2"});
+}
+
+TEST_CASE("forecast: an overfull host without a daemon is not in degraded mode") {
+  Asked asked = classic();
+  asked.cluster.vm("big", {.on = "n1", .memory = gib(30)});
+  asked.cluster.state().view.members.erase(NodeId(1));
+  asked.cluster.state().view.ring_only.insert(NodeId(1));
+  CHECK(asked.down({}).degraded.empty());
+}
+
+TEST_CASE("forecast: a fence of a lost host, or a look at a device, changes nobody's place") {
+  Asked asked = classic();
+  asked.cluster.lose("n2");
+  const Lines before = asked.actions({});
+  asked.cluster.node_state("n2").power = PowerOperation{.kind = PowerOpKind::fence};
+  asked.cluster.node_state("n4").power = PowerOperation{.kind = PowerOpKind::read_power};
+  CHECK(asked.actions({}) == before);
+}
+
+TEST_CASE("forecast: a VM that has never run comes from nowhere, however often it was tried") {
+  Asked asked;
+  asked.cluster.node("n1").vm("a").vm_state("a").next_cause = Cause::relocation;
+  CHECK(asked.actions({}) == Lines{"a start - n1"});
+}
+
+TEST_CASE("forecast: all leave whom any member of a group keeps away from, each of them once") {
+  Asked asked;
+  asked.cluster.node("n1").node("n2");
+  for (const char* name : {"x", "y"}) asked.cluster.vm(name, {.on = "n2", .preemptible = true});
+  asked.cluster.vm("a", {.on = "n1", .placement = {.away_from = {"y"}}});
+  asked.cluster.vm("b", {.on = "n1", .placement = {.away_from = {"x"}}});
+  asked.cluster.declaration("a").policy.placement->together_with = {"b"};
+  asked.cluster.vm_state("x").restart_ordered = true;
+  CHECK(asked.actions({"n1"}) ==
+        Lines{"x stop n2 -", "y preempt n2 -", "a start n1 n2", "b start n1 n2"});
+}
+
+TEST_CASE("forecast: a host that an operator fences is down, unless he has cancelled that") {
+  Asked asked;
+  asked.cluster.node("n1").node("n2").node("n3", {.memory = gib(1)});
+  asked.cluster.vm("a", {.on = "n1"}).vm("b", {.on = "n2"});
+  NodeState& n2 = asked.cluster.node_state("n2");
+  n2.fence_ordered = n2.boot;
+  n2.power = PowerOperation{.kind = PowerOpKind::fence, .target = asked.cluster.host("n2")};
+  CHECK(homeless(asked.cluster.build(), asked.down({"n1"})) == Lines{"a", "b"});
+  n2.fence_ordered.reset();
+  CHECK(asked.actions({"n1"}) == Lines{"a start n1 n2"});
+}

@@ -51,6 +51,11 @@ TEST_CASE("constraints: a VM starts only where its machine type exists") {
     host.facts().machines = {"pc-i440fx-2.9", "pc-i440fx-2.12"};
     CHECK(host.refusal() == "machine: needs pc-i440fx-9.0, this host has up to pc-i440fx-2.12");
   }
+  SECTION("a distribution's own names are no versions") {
+    host.facts().machines = {"pc-i440fx-2.9", "pc-i440fx-jammy", "pc-i440fx-8.1+pve0",
+                             "pc-i440fx-8."};
+    CHECK(host.refusal() == "machine: needs pc-i440fx-9.0, this host has up to pc-i440fx-2.9");
+  }
   SECTION("an old type that this QEMU has dropped") {
     host.domain().machine = "pc-i440fx-1.3";
     CHECK(host.refusal() == "machine: needs pc-i440fx-1.3, which this host does not have");
@@ -83,6 +88,10 @@ TEST_CASE("constraints: a custom CPU model must be usable on the host") {
   CHECK(host.refusal() == "cpu: needs CPU model EPYC-Milan, not usable here");
   SECTION("it is") {
     host.facts().cpu_models.insert("EPYC-Milan");
+    CHECK(host.refusal().empty());
+  }
+  SECTION("the domain names none") {
+    host.domain().cpu.model.clear();
     CHECK(host.refusal().empty());
   }
   SECTION("libvirt is told not to check") {

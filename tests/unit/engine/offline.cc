@@ -200,3 +200,47 @@ TEST_CASE("offline: without the host's own capacity what VMs may have leads back
   CHECK(room.memory == 71'234'567'891);
   CHECK(room.vcpus == 124);
 }
+
+TEST_CASE("offline: of many VMs that no file declares the first ten are named") {
+  ClusterBuilder cluster = ClusterBuilder().node("n1");
+  const Configuration files = cluster.state().config;
+  for (char name = 'a'; name <= 'l'; ++name) cluster.vm(std::string(1, name));
+  const StatusReport saved = saved_of(cluster.build());
+  CHECK_THAT(offline_state(files, &saved).findings.at(0).message,
+             Catch::StartsWith("no file declares a, b, c, d, e, f, g, h, i, j and 2 more of"));
+}
+
+TEST_CASE("offline: what is amiss in a saved status is amiss in the plan") {
+  ClusterBuilder cluster = ClusterBuilder().node("n1").node("n2").vm("web", {.on = "n1"});
+  StatusReport saved = saved_of(cluster.build());
+  const auto read = [&] { return offline_state(cluster.state().config, &saved); };
+  SECTION("a host that nobody declared takes nothing, and needs no size") {
+    saved.nodes.push_back({.id = NodeId(3), .name = "n3", .state = "online"});
+    CHECK(errors(read()).empty());
+    CHECK(node_exclusion(read().state, NodeId(3), {}).value().kind == ExclusionKind::undeclared);
+  }
+  SECTION("one that is being fenced is lost") {
+    saved.nodes[1].state = "fencing";
+    CHECK(saved_of(read().state).nodes[1].state == "lost");
+  }
+  SECTION("a paused VM") {
+    saved.vms[0].state = "paused";
+    CHECK(saved_of(read().state).vms[0].state == "paused");
+  }
+  SECTION("a VM on a host that is not there") {
+    saved.vms[0].node = "n9";
+    CHECK(errors(read()) ==
+          Lines{"vms.web: the saved status has it on n9, but does not know that node"});
+  }
+}
+
+TEST_CASE("offline: a host in quarantine stays the last resort, unless it has a problem") {
+  ClusterBuilder cluster = ClusterBuilder().node("n1").node("n2");
+  const std::string problem = GENERATE("", "libvirt does not answer");
+  cluster.node_state("n2").facts.problem = problem;
+  cluster.node_state("n2").unclean_exits.assign(kUncleanExits, cluster.state().time);
+  const StatusReport saved = saved_of(cluster.build());
+  const ClusterState state = offline_state(cluster.state().config, &saved).state;
+  CHECK(saved_of(state).nodes[1].quarantined);
+  CHECK(node_exclusion(state, NodeId(2), state.time).has_value() == !problem.empty());
+}

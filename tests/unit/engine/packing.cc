@@ -133,6 +133,11 @@ TEST_CASE("packing: nobody leaves an overfull bin to which nothing goes") {
   const PackingResult result = pack(problem);
   CHECK(packing_fault(problem, result).value_or("") == "");
   CHECK(result.cost.lodgers == 0);
+  // If somebody does, it must be of use.
+  problem.bins[0].lodgers.push_back({{1, 1}, 1});
+  PackingResult in_vain = result;
+  in_vain.leave[0] = {1};
+  CHECK(packing_fault(problem, in_vain) == "a bin is overfull");
 }
 
 TEST_CASE("packing: 40 items and 255 bins with 40 lodgers each are a matter of milliseconds") {
@@ -171,4 +176,91 @@ TEST_CASE("packing: a fault in an answer is found") {
   CHECK(packing_fault(problem, result) == "a bin is overfull");
   result.bin_of.pop_back();
   CHECK(packing_fault(problem, result) == "an item has no bin");
+  result = good;
+  result.leave.pop_back();
+  CHECK(packing_fault(problem, result) == "a bin does not say who leaves");
+  CHECK(packing_fault(problem, {}) == "it is no packing");
+}
+
+TEST_CASE("packing: the cheapest lodger need not be one of the cheapest pair") {
+  PackingProblem problem = problem_of({6}, {12});
+  problem.bins[0].lodgers = {{{1, 1}, 1}, {{3, 1}, 2}, {{3, 1}, 2}, {{5, 1}, 4}};
+  CHECK(pack(problem).leave.at(0) == std::vector<Index>{1, 2});
+  SECTION("and what is found when the work is used up is not called the best") {
+    for (std::uint64_t limit = 0; limit < pack(problem).steps; ++limit) {
+      const PackingResult result = pack(problem, {.limit = limit});
+      CHECK(packing_fault(problem, result).value_or("") == "");
+      CHECK_FALSE(result.cheapest);
+    }
+  }
+}
+
+TEST_CASE("packing: of two bins the one is taken whose lodger is cheaper, then smaller") {
+  const Index better = GENERATE(0U, 1U);
+  PackingProblem problem = problem_of({4}, {4, 4});
+  problem.bins[better].lodgers = {{{2, 1}, 1}};
+  problem.bins[1 - better].lodgers = {GENERATE(PackingLodger{{1, 1}, 2}, PackingLodger{{3, 1}, 1})};
+  CHECK(pack(problem).bin_of == std::vector<Index>{better});
+}
+
+TEST_CASE("packing: among too many lodgers to try, the largest leave") {
+  const bool by_memory = GENERATE(true, false);
+  const auto size = [&](std::uint64_t n) {
+    return by_memory ? PackingSize{n, 0} : PackingSize{0, n};
+  };
+  PackingBin full{size(40 * 9 + 12 * 10), std::vector<PackingLodger>(40, {size(9), 1})};
+  full.lodgers.insert(full.lodgers.end(), 12, {size(10), 2});
+  const PackingProblem problem{{{size(120), {0}, {}, {}}}, {full}};
+  const PackingResult result = pack(problem);
+  CHECK(packing_fault(problem, result).value_or("") == "");
+  CHECK(result.cost.lodgers == 12);
+  CHECK(result.fewest);
+  CHECK_FALSE(result.cheapest);
+}
+
+TEST_CASE("packing: where the fewest lodgers are too hard to find, enough of them leave") {
+  PackingBin full{{220, 220}, std::vector<PackingLodger>(20, {{10, 1}, 1})};
+  full.lodgers.insert(full.lodgers.end(), 20, {{1, 10}, 1});
+  const PackingProblem problem{{{{80, 80}, {0}, {}, {}}}, {full}};
+  const PackingResult result = pack(problem);
+  CHECK(packing_fault(problem, result).value_or("") == "");
+  CHECK(result.cost.lodgers < 40);
+  CHECK_FALSE(result.fewest);
+}
+
+TEST_CASE("packing: that the largest lodgers are not enough proves that one more must leave") {
+  PackingBin full{{40 * 9 + 12 * 10, 1}, std::vector<PackingLodger>(40, {{9, 0}, 1})};
+  full.lodgers.insert(full.lodgers.end(), 12, {{10, 0}, 2});
+  full.lodgers.push_back({{0, 1}, 3});
+  const PackingResult result = pack({{{{120, 1}, {0}, {}, {}}}, {full}});
+  CHECK(result.cost.lodgers == 13);
+  CHECK(result.fewest);
+}
+
+TEST_CASE("packing: rooms whose sum has more than 64 bits are not taken for small ones") {
+  PackingProblem problem = problem_of({3, 2, 2}, {});
+  problem.bins = {bin(1ULL << 63, 1ULL << 63), bin(1ULL << 63, 1ULL << 63)};
+  for (PackingItem& item : problem.items) item.bins = {0, 1};
+  // A chain that has to alternate; its ends are placed first, and alike.
+  problem.items.insert(problem.items.end(), 2, {{1, 1}, {0, 1}, {}, {}});
+  keep_apart(problem, 1, 3);
+  keep_apart(problem, 3, 4);
+  keep_apart(problem, 4, 2);
+  CHECK(verdict(problem) == PackingVerdict::fits);
+}
+
+TEST_CASE("packing: a crowd is found among items that each have bins of their own") {
+  const std::vector<std::uint64_t> ones(70, 1);
+  PackingProblem problem = problem_of(ones, ones);
+  for (Index i = 0; i < 70; ++i) problem.items[i].bins = {i};
+  problem.items[1].bins = {0};
+  CHECK(verdict(problem) == PackingVerdict::does_not_fit);
+}
+
+TEST_CASE("packing: thousands of items are not searched: what heuristics miss is unknown") {
+  PackingProblem problem = problem_of(std::vector<std::uint64_t>(2001, 1), {3000});
+  problem.bins[0].room.vcpus = 3000;
+  CHECK(verdict(problem) == PackingVerdict::fits);
+  keep_apart(problem, 0, 1);
+  CHECK(verdict(problem) == PackingVerdict::unknown);
 }

@@ -239,3 +239,25 @@ TEST_CASE("placement: a single VM can be placed against a plan in the making") {
   input.take(cluster.vm_id("b"), {gib(1), 1}, NodeId(1));
   CHECK(std::get<Chosen>(place(input, demand)).node == NodeId(2));
 }
+
+TEST_CASE("placement: of several demands for one VM the first counts") {
+  const ClusterBuilder cluster = three_nodes().vm("a");
+  const StartDemand first{cluster.vm_id("a"), Cause::desired, NodeId(3), ""};
+  const StartDemand second{cluster.vm_id("a"), Cause::desired, NodeId(2), ""};
+  CHECK(plan_of(cluster.build(), {first, second}) == Words{{"a", "n3"}});
+}
+
+TEST_CASE("placement: a VM that is demanded where it may be active takes its room once") {
+  ClusterBuilder cluster = ClusterBuilder().node("n1", {.memory = gib(8)});
+  cluster.vm("a", {.on = "n1"}).vm("b");
+  CHECK(plan_of(cluster.build(), {{.vm = cluster.vm_id("a")}, {.vm = cluster.vm_id("b")}}) ==
+        Words{{"a", "n1"}, {"b", "n1"}});
+}
+
+TEST_CASE("placement: a deleted VM gets no place") {
+  ClusterBuilder cluster = three_nodes().vm("a", {.on = "n1"});
+  cluster.vm_state("a").tombstone = true;
+  const PlacementInput input(cluster.state(), cluster.state().time);
+  CHECK(std::get<NoCandidate>(place(input, {.vm = cluster.vm_id("a")})).reason ==
+        "it is not declared");
+}

@@ -75,3 +75,10 @@ TEST_CASE("capacity: reserving is seen at once, and unknown nodes offer nothing"
   CHECK(capacity.of(kN1).memory_free() == gib(63));
   CHECK(capacity.of(kN2).memory_free() == 0);
 }
+
+TEST_CASE("capacity: a sum of more than 64 bits does not read as little") {
+  Need need;
+  need.add({1ULL << 63, 1});
+  need.add({1ULL << 63, 1});
+  CHECK(need.memory == UINT64_MAX);
+}

@@ -199,6 +199,16 @@ TEST_CASE("constraints: start_after waits for a VM that is seen running, for a b
     cluster.vm_state("db").operation.emplace();
     CHECK(waits(Duration(0)));  // not through with its start
   }
+  SECTION("it is paused") {
+    cluster.run("db", "n1").vm_state("db").holders.begin()->second.state = DomainState::paused;
+    CHECK(waits(Duration(0)));
+  }
+  SECTION("its checks have said nothing yet, or nothing that they ask will ever answer") {
+    cluster.run("db", "n1").declaration("db").policy.health.emplace().guest_agent.emplace();
+    CHECK(waits(Duration(0)) == "start_after: db is not healthy yet");
+    cluster.vm_state("db").holders.begin()->second.health_reason = "its agent has never answered";
+    CHECK_FALSE(waits(Duration(0)));
+  }
   SECTION("its host is lost: the last sighting is no longer believed") {
     cluster.run("db", "n1").lose("n1");
     CHECK(waits(Duration(0)));
@@ -207,4 +217,14 @@ TEST_CASE("constraints: start_after waits for a VM that is seen running, for a b
     cluster.order("db", DesiredState::stopped);
     CHECK_FALSE(waits(Duration(0)));
   }
+}
+
+TEST_CASE("constraints: a partner that is stopped to leave its host holds nobody there") {
+  ClusterBuilder cluster = pair().vm("b", {.on = "n2", .placement = {.together_with = {"a"}}});
+  VmOperation& stop = cluster.vm_state("b").operation.emplace();
+  stop.kind = VmOpKind::stop;
+  stop.cause = Cause::restart_order;
+  CHECK(refusal(cluster) == "together_with: b is on n2");
+  stop.cause = Cause::maintenance;
+  CHECK(refusal(cluster).empty());
 }

@@ -106,6 +106,15 @@ TEST_CASE("who cannot be moved stays", "[rebalance]") {
     cluster.vm_state("a").holders.begin()->second.state = DomainState::paused;
     CHECK(moves_of(cluster) == Lines{"b n1>n2 load", "c n1>n2 load"});
   }
+  SECTION("about to be restarted") {
+    cluster.vm_state("a").restart_ordered = true;
+    CHECK(moves_of(cluster) == Lines{"b n1>n2 load", "c n1>n2 load"});
+  }
+  SECTION("its host's daemon is set aside") {
+    cluster.declaration("a").policy.placement->prefer.nodes = {"n2"};
+    cluster.state().view.members.at(NodeId(1)).phase = MemberPhase::demoted;
+    CHECK(moves_of(cluster).empty());
+  }
   SECTION("not wanted") {
     cluster.order("a", DesiredState::stopped);
     CHECK(moves_of(cluster) == Lines{"b n1>n2 load", "c n1>n2 load"});
@@ -136,6 +145,8 @@ TEST_CASE("a move breaks no hard rule", "[rebalance]") {
     CHECK(moves_of(cluster) == Lines{"a n1>n2 load"});
     two.cpu_features = Digest(2);
     CHECK(moves_of(cluster).empty());
+    two.cpu_features = {};  // not known
+    CHECK(moves_of(cluster) == Lines{"a n1>n2 load"});
   }
   SECTION("the node takes nothing") {
     cluster.node_state("n2").maintenance = true;
@@ -145,6 +156,23 @@ TEST_CASE("a move breaks no hard rule", "[rebalance]") {
     const ClusterTime now = cluster.state().time;
     cluster.node_state("n2").unclean_exits = {now, now, now};
     CHECK(moves_of(cluster).empty());
+  }
+  SECTION("the node is in quarantine, although it is wished for") {
+    cluster.declaration("a").policy.placement->prefer.nodes = {"n2"};
+    cluster.node_state("n2").unclean_exits.assign(kUncleanExits, cluster.state().time);
+    CHECK(moves_of(cluster).empty());
+  }
+  SECTION("the node is not declared, or of no known size: it is not the emptiest one either") {
+    cluster.state().config.nodes.erase("n2");
+    cluster.node("n3", {.memory = 0});
+    CHECK(moves_of(cluster).empty());
+    CHECK(rebalance(cluster.state(), cluster.state().time).spread_before == 0);
+  }
+  SECTION("the node has lost the storage") {
+    for (const char* name : {"n1", "n2"}) cluster.node_declaration(name).provides = {"san"};
+    cluster.declaration("a").policy.requires_ = {"san"};
+    cluster.node_state("n2").storages["san"].lost = true;
+    CHECK(moves_of(cluster) == Lines{"b n1>n2 load"});
   }
   SECTION("it failed there") {
     cluster.vm_state("a").failures.avoid_until[cluster.node_id("n2")] =
@@ -186,7 +214,18 @@ TEST_CASE("nothing is moved while a host is lost or nothing may start", "[rebala
 TEST_CASE("at most so many moves", "[rebalance]") {
   ClusterBuilder cluster = two_hosts();
   for (const char* name : {"a", "b", "c", "d"}) cluster.vm(name, {.on = "n1", .memory = gib(8)});
+  CHECK(moves_of(cluster, {.most_proofs = 1}) == Lines{"a n1>n2 load"});
   CHECK(moves_of(cluster, {.most_moves = 1}) == Lines{"a n1>n2 load"});
+}
+
+TEST_CASE("only an operator moves while the reserve cannot be proven", "[rebalance]") {
+  ClusterBuilder cluster = two_hosts().node("n3");
+  for (const char* name : {"a", "b"}) cluster.vm(name, {.on = "n1", .memory = gib(8)});
+  cluster.declaration("a").policy.placement->prefer.nodes = {"n2"};
+  cluster.declaration("b").policy.migration = MigrationPolicy::never;
+  cluster.declaration("a").policy.placement->avoid = {"n3"};
+  CHECK(moves_of(cluster, {.effort = {.all_steps = 0}}) == Lines{"a n1>n2 wish"});
+  CHECK(moves_of(cluster, {.effort = {.all_steps = 0}, .unattended = true}).empty());
 }
 
 }  // namespace

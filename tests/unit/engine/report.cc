@@ -105,6 +105,23 @@ TEST_CASE("report: what a node is, and why") {
   SECTION("maintenance") {
     told.cluster.node_state("n1").maintenance = true;
     CHECK(told.node() == "maintenance: it is drained, and empty");
+    told.cluster.run("web", "n1");
+    CHECK(told.node().starts_with("maintenance: it is drained; 1 VM is still there"));
+    told.cluster.vm("db", {.on = "n1"});
+    CHECK(told.node().starts_with("maintenance: it is drained; 2 VMs are still there"));
+  }
+  SECTION("in quarantine") {
+    ClusterTime& now = told.cluster.state().time;
+    told.cluster.node_state("n1").unclean_exits.assign(kUncleanExits, now);
+    now = now + minutes(59);
+    CHECK(told.node().starts_with("online: in quarantine for another 1 minute: "));
+  }
+  SECTION("drained and empty, its daemon may stay stopped") {
+    told.cluster.node_state("n1").departure = Departure{boot, {}};
+    told.cluster.node_state("n1").maintenance = true;
+    told.cluster.state().view.members.erase(NodeId(1));
+    told.cluster.state().view.ring_only.insert(NodeId(1));
+    CHECK(told.node().starts_with("left: its daemon was stopped"));
   }
   SECTION("leaving, and left") {
     told.cluster.node_state("n1").departure = Departure{boot, {}};
@@ -128,6 +145,8 @@ TEST_CASE("report: what a node is, and why") {
     told.cluster.state().view.ring_only.insert(NodeId(1));
     CHECK(told.node() ==
           "unmanaged: its daemon is gone, its host is alive: its VMs run on unwatched");
+    told.cluster.node_state("n1").power = PowerOperation{.kind = PowerOpKind::fence};
+    CHECK(told.status().operations.at(0).cause == "the daemon of n1 is gone");
   }
   SECTION("dead") {
     told.cluster.prove_dead("n1");
@@ -244,7 +263,36 @@ TEST_CASE("report: what a VM on a host is") {
     CHECK(word.starts_with("unknown: n1 is lost and not proven dead: "));
     CHECK(word.ends_with("; n2 is reserved for it"));
   }
+  SECTION("its group") {
+    told.cluster.declaration("web").policy.group = "shop";
+    CHECK(told.status().vms.at(0).group == "shop");
+  }
+  SECTION("deleted, and still there") {
+    told.cluster.vm_state("web").started_with = {gib(1), 1};
+    told.cluster.vm_state("web").tombstone = true;
+    CHECK(told.vm() == "running: ");
+  }
+  SECTION("to be stopped after another one") {
+    told.cluster.vm("www", {.on = "n2", .start_after = {"web"}});
+    told.cluster.order("web", DesiredState::stopped).order("www", DesiredState::stopped);
+    told.cluster.vm_state("www").eligible_since = told.cluster.state().time;
+    CHECK(told.vm() == "running: it is stopped after www, which starts after it");
+  }
+  SECTION("to be moved once more") {
+    told.cluster.vm_state("web").moving = {
+        .ordered = true, .next = told.cluster.state().time + minutes(1), .problem = "no route"};
+    CHECK(told.vm() ==
+          "running: it is to move to n2 (an operator moves it): its last move failed (no route): "
+          "the next try follows");
+  }
+  SECTION("without its disk for too long, and with nowhere to go") {
+    told.cluster.declaration("web").policy.on_io_error = OnIoError::relocate;
+    told.sighting() = Sighting{.state = DomainState::paused_io_error};
+    told.cluster.node_state("n2").maintenance = true;
+    CHECK_THAT(told.vm(), Catch::Contains("from its host, and it stays: no node can take it (n2"));
+  }
   SECTION("twice") {
+    told.cluster.node("n3").vm_state("web").holders[told.cluster.host("n3")] = Sighting{};
     told.cluster.run("web", "n2");
     CHECK(told.vm() == "duplicate: it is active on n1 and n2: stop all but one by hand");
     CHECK(told.status().alarms.at(0).starts_with("VM web: it is active on n1 and n2"));
@@ -363,11 +411,12 @@ TEST_CASE("report: a VM that nothing will start is shouted about after a minute"
     state.time = state.time + Duration(1);
     CHECK(shouted());
   }
-  SECTION("not while hosts may still be booting after a cold start") {
+  SECTION("not while hosts may still be booting after a cold start, or `arm`") {
     told.cluster.declaration("web").domain.size.memory = gib(500);
     told.cluster.lose("n2");
     CHECK(shouted());
-    told.cluster.node_state("n2").loss->cold_start = true;
+    Loss& loss = *told.cluster.node_state("n2").loss;
+    (GENERATE(true, false) ? loss.cold_start : loss.look_first) = true;
     CHECK_FALSE(shouted());
     state.time = state.time + state.config.cluster.startup_wait;
     CHECK(shouted());
@@ -433,4 +482,38 @@ TEST_CASE("report: explain says what it knows, what went wrong last, and how eac
   CHECK(explained->history.front().sequence == 5);
   CHECK(explained->history.back().sequence == 25);
   CHECK_FALSE(explain_vm(state, told.local, "nobody", state.time));
+}
+
+TEST_CASE("report: a storage without heartbeats is told apart from a lost one") {
+  Told told;
+  told.cluster.state().config.cluster.storage_heartbeats["san"] = "/dev/san";
+  told.cluster.node_declaration("n1").provides = {"san"};
+  StorageWord& word = told.cluster.node_state("n1").storages["san"];
+  word.problem = "it is read-only";
+  CHECK(told.status().alarms.back() == "node n1 writes no heartbeats on san: it is read-only");
+  word.lost = true;
+  CHECK(told.status().alarms.back() == "node n1 has lost san: it is read-only");
+}
+
+TEST_CASE("report: a guest that keeps rebooting is shouted about until its VM is deleted") {
+  Told told;
+  ClusterState& state = told.cluster.run("web", "n1").state();
+  const auto before = told.status().alarms;
+  for (std::uint64_t i = 1; i <= 3; ++i) {
+    state.history[i] = {i, state.time, EventKind::vm_rebooted, {}, told.cluster.vm_id("web")};
+  }
+  CHECK(told.status().alarms.back() == "VM web: its guest has rebooted 3 times within an hour");
+  state.vms.clear();
+  state.config.vms.clear();
+  CHECK(told.status().alarms == before);
+}
+
+TEST_CASE("report: explain speaks of balancing only while that holds a VM back") {
+  Told told;
+  ClusterState& state = told.cluster.run("web", "n1").state();
+  state.config.cluster.balance.mode = BalanceMode::automatic;
+  const auto why = [&] { return explain_vm(state, told.local, "web", state.time).value().why; };
+  CHECK(why().empty());
+  told.cluster.vm_state("web").moving.rests_until = state.time + minutes(1);
+  CHECK(why().at(0) == "balancing leaves it where it is for now: it was moved lately");
 }

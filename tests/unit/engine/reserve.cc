@@ -2,6 +2,7 @@
 
 #include <catch2/catch.hpp>
 
+#include "clusterd/engine/report.h"
 #include "tests/support/cluster_builder.h"
 
 namespace {
@@ -198,6 +199,12 @@ TEST_CASE("reserve: the remedy is the least memory on one host, or a small VM mo
   const Reserve lost = reserve(cluster);
   CHECK(lost.blocking == std::vector<Blocking>{{{NodeId(1)}, cluster.vm_id("db1")}});
   CHECK(remedy(lost) == "1 GiB more on n3, or web1 moved from n2 to n1");
+  // What could not be verified within the limits is not offered.
+  CHECK(remedy(reserve(cluster, {.all_steps = 0})).empty());
+  for (std::uint64_t steps = 0; steps < 200; steps += 10) {
+    const auto found = reserve(cluster, {.remedy_steps = steps}).remedy;
+    if (found && found->move) CHECK(found->move == lost.remedy->move);
+  }
   cluster.settings([](ClusterSettings& s) { s.overcommit.memory = 500; });
   for (const char* name : {"n1", "n2", "n3"}) cluster.node_state(name).facts.total.memory = gib(20);
   CHECK(reserve(cluster).remedy->memory->bytes == gib(2));
@@ -220,4 +227,77 @@ TEST_CASE("reserve: a prover that has seen the state before answers alike") {
     const ClusterState state = cluster.build();
     CHECK(prover.prove(state, state.time) == reserve_of(state, state.time));
   }
+}
+
+TEST_CASE("reserve: a prover does not rely on places that hold no more") {
+  // Both VMs of n1 go to n3.
+  ClusterBuilder cluster = three({2, 3}, 9, 0);
+  ReserveProver prover;
+  ClusterState& state = cluster.state();
+  SECTION("they must keep apart now") {
+    REQUIRE(prover.prove(state, state.time).ok);
+    cluster.declaration("v1").policy.placement->away_from = {"v2"};
+  }
+  SECTION("VMs are deleted, and another one grows") {
+    cluster.vm("last", {.on = "n1", .memory = gib(1)});
+    REQUIRE(prover.prove(state, state.time).ok);
+    for (const char* name : {"v1", "last"}) {
+      state.vms.erase(cluster.vm_id(name));
+      state.config.vms.erase(name);
+    }
+    cluster.declaration("v2").domain.size.memory = gib(11);
+  }
+  SECTION("a state is taken over that does not know the host") {
+    cluster.vm("w3", {.on = "n3", .memory = gib(1)});
+    REQUIRE(prover.prove(state, state.time).ok);
+    cluster.prove_dead("n3");
+    state.nodes.erase(NodeId(3));
+  }
+  state.config.version = state.config.version.next();
+  const Reserve again = prover.prove(state, state.time);
+  CHECK_FALSE(again.ok);
+  CHECK(again == reserve(cluster));
+}
+
+TEST_CASE("reserve: a host whose loss is too hard a question is named, and no VM is blamed") {
+  const ClusterBuilder cluster = three({6, 6, 5}, 0, 0);
+  const ReserveReport told = report_reserve(cluster.build(), reserve(cluster, {.set_steps = 0}));
+  CHECK_FALSE(told.ok);
+  CHECK(told.proof == "unknown");
+  REQUIRE(told.blocking.size() == 1);
+  CHECK(told.blocking[0].down == std::vector<std::string>{"n1"});
+  CHECK(told.blocking[0].vm.empty());
+}
+
+TEST_CASE("reserve: no remedy is looked for when more than 64 sets of hosts fail") {
+  ClusterBuilder cluster = ClusterBuilder().node("spare", {.memory = gib(1)});
+  const auto add_full = [&](const std::string& name) {
+    cluster.node(name, {.memory = gib(4)}).vm(name, {.on = name});
+  };
+  for (int n = 1; n <= 64; ++n) add_full("n" + std::to_string(n));
+  CHECK(remedy(reserve(cluster)) == "3 GiB more on spare");
+  add_full("n65");
+  CHECK_FALSE(reserve(cluster).remedy);
+}
+
+TEST_CASE("reserve: without a guaranteed VM all hosts may be lost, however many sets they make") {
+  ClusterBuilder cluster;
+  for (int n = 1; n <= 64; ++n) cluster.node("n" + std::to_string(n));
+  cluster.vm("batch", {.on = "n1", .preemptible = true});
+  const Reserve found = reserve(cluster);
+  CHECK(found.ok);
+  CHECK(found.tolerated == 64);
+  CHECK_FALSE(found.at_least);
+}
+
+TEST_CASE("reserve: another history has its own rules under the same version") {
+  ClusterBuilder ours = three({}, 0, 0);
+  ClusterBuilder theirs = ours;
+  ours.vm("a", {.on = "n1"});
+  theirs.vm("a", {.on = "n1", .placement = {.allow = {"n1"}}});
+  theirs.state().position.epoch = ours.state().position.epoch.next();
+  REQUIRE(ours.state().config.version == theirs.state().config.version);
+  ReserveProver prover;
+  CHECK(prover.prove(ours.state(), ours.state().time).ok);
+  CHECK_FALSE(prover.prove(theirs.state(), theirs.state().time).ok);
 }
