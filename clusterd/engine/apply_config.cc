@@ -418,6 +418,12 @@ std::size_t active_vms(const ClusterState& state, const Host& host) {
       }));
 }
 
+void fence_now(Loss& loss, ClusterTime now) {
+  loss.ordered = true;
+  loss.held = false;
+  loss.next_attempt = now;
+}
+
 // A host that is alive is only switched off by somebody who says that he knows it.
 std::string order_fence_alive(ClusterState& state, NodeState& node, const OrderNode& body) {
   const std::string name = node_name(state, body.host.node);
@@ -435,7 +441,11 @@ std::string order_fence_alive(ClusterState& state, NodeState& node, const OrderN
         return member.first != body.host.node && member.second.phase == MemberPhase::synced;
       });
   if (!somebody) return "no other node could fence " + name + ": nobody fences himself";
-  node.fence_ordered = body.host.boot;
+  if (node.loss) {
+    fence_now(*node.loss, state.time);  // it is back in the ring, its daemon is not
+  } else {
+    node.fence_ordered = body.host.boot;
+  }
   record(state, EventKind::order, body.host.node, std::nullopt,
          "order: fence " + name + ", although it is alive");
   demand_durable(state);
@@ -457,9 +467,7 @@ std::string order_fence(ClusterState& state, NodeState& node, const OrderNode& b
            name + " --force`";
   }
   if (!node.loss || node.loss->boot != body.host.boot) return name + " is not lost";
-  node.loss->ordered = true;
-  node.loss->held = false;
-  node.loss->next_attempt = state.time;
+  fence_now(*node.loss, state.time);
   record(state, EventKind::order, body.host.node, std::nullopt, "order: fence " + name);
   demand_durable(state);
   return {};

@@ -328,7 +328,10 @@ std::string order_maintenance(Entry& entry, const OrderNode& body) {
   if (!drain && !node.maintenance) return name + " is not drained";
   // Who drains it for longer, or is asked by a shutdown of a host that somebody has drained.
   if (drain && node.maintenance) {
-    if (!body.until_boot) node.drained_boot.reset();
+    if (body.until_boot || !node.drained_boot) return {};
+    node.drained_boot.reset();
+    record(state, EventKind::order, id, std::nullopt, "order: drain " + name + ", beyond its boot");
+    demand_durable(state);
     return {};
   }
   if (drain && !body.force) {

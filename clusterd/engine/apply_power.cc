@@ -464,6 +464,8 @@ void let_in_successor(ClusterState& state, const Host& dead) {
   node.machine = member->machine;
   node.boot = member->boot;
   node.replaced = false;
+  node.departure.reset();
+  if (node.drained_boot) end_maintenance(state, dead.node);
 }
 
 // The newest are kept for `status` and history; older boots stand in no holders any more.

@@ -144,7 +144,9 @@ void abandon_power(ClusterState& state) {
     if (node.loss) {
       note_fallen(state, id, *node.power);
       ++node.loss->attempts;
-      node.loss->next_attempt = state.time;
+      // The next one takes over at once, unless executors die one after the other (S6).
+      const ClusterTime paused = node.power->since + state.config.cluster.timers.fence_backoff;
+      node.loss->next_attempt = node.loss->attempts > 3 ? paused : state.time;
       node.loss->last_failure =
           "its executor " + node_name(state, node.power->executor.node) + " dropped out";
     }

@@ -62,6 +62,7 @@ void Controller::Impl::on(const ViewChanged& event) {
 void Controller::Impl::open_view() {
   view_since = lease.next_ping = now;
   hellos.clear();
+  foreigners.clear();
   hello_delivered = false;
   activated = false;
   member_synced = false;

@@ -80,6 +80,10 @@ void Controller::Impl::request(ClientId client, const InitCluster& what) {
     answer(client, view->quorum.quorate ? ReplyCode::refused : ReplyCode::unavailable, no);
     return;
   }
+  if (founding) {
+    answer(client, ReplyCode::refused, "cluster " + founding->second + " is being founded already");
+    return;
+  }
   founding = {client, what.name};
 }
 
@@ -127,7 +131,7 @@ void Controller::Impl::request(ClientId client, const VmCommand& what) {
         add_to_list(disabled, state.vms.at(vm).name);
       }
     }
-  } else if (const auto vm = vm_by_name(state, what.name); vm && state.vms.contains(*vm)) {
+  } else if (const auto vm = vm_by_name(state, what.name)) {
     if (!state.vms.at(*vm).tombstone) vms.push_back(*vm);
   }
   if (vms.empty()) {
@@ -268,6 +272,10 @@ std::optional<ControlReply> Controller::Impl::vm_outcome(Waiter& waiter) const {
     case VmOrderKind::migrate:
       return move_outcome(waiter, found->first, vm);
     case VmOrderKind::stay:
+      if (vm.operation && vm.operation->kind == VmOpKind::take_over) {
+        const std::string to = node_name(state, vm.operation->executor.node);
+        return ControlReply{ReplyCode::refused, "too late: " + vm.name + " has left for " + to};
+      }
       if (vm.operation && is_move(vm.operation->kind)) return std::nullopt;
       return ControlReply{
           ReplyCode::done,
@@ -321,8 +329,10 @@ void Controller::Impl::tell_progress(Waiter& waiter, std::string progress) {
 void Controller::Impl::tell_missing_daemon(Waiter& waiter) {
   const VmState& vm = state.vms.at(*waiter.wait_vm);
   for (const auto& [host, sighting] : vm.holders) {
-    if (!state.view.ring_only.contains(host.node)) continue;
-    tell_progress(waiter, vm.name + " waits for the daemon on " + node_name(state, host.node));
+    const bool away = state.view.ring_only.contains(host.node);
+    if (!away && !state.nodes.at(host.node).facts.no_quorum) continue;
+    const char* const what = away ? " waits for the daemon on " : " waits for a quorum on ";
+    return tell_progress(waiter, vm.name + what + node_name(state, host.node));
   }
 }
 

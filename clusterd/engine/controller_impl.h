@@ -185,6 +185,7 @@ struct ControllerMemory {
   std::optional<ViewChanged> view;
   Instant view_since;
   Hellos hellos;
+  std::set<NodeId> foreigners;  // whose Hello was of another cluster
   bool hello_delivered = false;
   Instant hello_sent;
   bool activated = false;  // a valid Activate was delivered in this view
@@ -270,7 +271,7 @@ struct ControllerMemory {
       s.time_known, s.silent, s.early, s.purge, s.next_local_op, s.condemned_told, s.purged_once,
       s.watches, s.next_watch, s.rebooted, s.watch_due, s.changed_meanwhile, s.lease, s.only_pings,
       s.diskless, s.storages, s.heartbeat, s.storages_looked, s.slept, s.with_guard,
-      s.balance_next, s.copies);
+      s.balance_next, s.copies, s.foreigners);
   }
 };
 

@@ -94,6 +94,9 @@ std::string Controller::Impl::stays(const VmState& vm) const {
   if (target == nullptr || target->boot != operation.target->boot) {
     return node_name(state, operation.target->node) + " has dropped out";
   }
+  if (state.nodes.at(operation.target->node).facts.no_quorum) {
+    return node_name(state, operation.target->node) + " has lost the quorum";
+  }
   return {};
 }
 

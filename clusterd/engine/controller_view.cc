@@ -50,6 +50,7 @@ void Controller::Impl::hear(const Delivered& event, const Hello& said) {
   const bool foreign =
       state.cluster != ClusterId{} && said.cluster != ClusterId{} && said.cluster != state.cluster;
   if (foreign) {
+    foreigners.insert(event.sender.node);
     waiting = said.name + " belongs to another cluster (" + said.cluster.str() + ")";
     log(waiting + ": it is left out");
     return;
@@ -308,6 +309,11 @@ void Controller::Impl::keep_view() {
     admit_late();
   } else if (!view->quorum.quorate) {
     waiting = "this node is not quorate: nothing is started, moved or fenced from here";
+  } else if (foreigners.size() > hellos.size()) {
+    // The quorum is theirs.
+    waiting = "this host has the state of cluster " + state.name + " (" + state.cluster.str() +
+              "), and most hosts of its ring belong to another cluster: correct corosync.conf, or "
+              "stop clusterd here and move its state away to join them";
   } else if (founding && check_founding(*view, hellos).empty()) {
     found();
   } else {

@@ -114,6 +114,7 @@ void Controller::Impl::dispatch_power(NodeId id, const NodeState& node) {
     local.ended = true;
     local.closing = PowerClosed{operation.id, id, Outcome::failed_without_effect, {}, {},
                                 disarm_text(state)};
+    wake_at(now);  // it is told in the next step
     return;
   }
   // A living host is read on all its devices (calibration), a lost one level by level.
@@ -176,7 +177,7 @@ void Controller::Impl::on(const VmOperationEnded& event) {
   if (event.outcome == Outcome::unknown) {
     // Told at once, then looked for until libvirt tells the truth.
     if (activated && member_synced) multicast(local.closing);
-    local.look_again = now;
+    local.look_again = std::max(local.look_again, now);  // what fails at once keeps its back-off
     return;
   }
   local.ended = true;

@@ -87,6 +87,9 @@ Word operation_word(const ClusterState& state, const VmState& vm, ClusterTime no
     return {"stuck", "the daemon on " + where + " does not tell how operation " +
                          operation.id.str() + " ended: it is gone, or joins only now"};
   }
+  if (state.nodes.at(operation.executor.node).facts.no_quorum) {
+    return {"stuck", "operation " + operation.id.str() + " waits until " + where + " has a quorum"};
+  }
   if (operation.unknown || now > operation.deadline) {
     return {"stuck", "libvirt on " + where + " does not let go of operation " + operation.id.str() +
                          (operation.detail.empty() ? "" : ": " + operation.detail)};

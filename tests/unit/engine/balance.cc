@@ -81,6 +81,9 @@ TEST_CASE("balance: only where it is declared, and only while nothing else goes 
   SECTION("a VM is being stopped") {
     cluster.vm_state("d").operation.emplace();
   }
+  SECTION("a copy is to be destroyed") {
+    cluster.vm_state("d").leftover.emplace();
+  }
   SECTION("a VM is to move") {
     cluster.vm_state("d").moving.ordered = true;
   }
@@ -161,4 +164,10 @@ TEST_CASE("balance: where an operator has moved a VM, it rests") {
   order.order = VmOrderKind::stay;  // he has said where it is to be all the same
   REQUIRE(say(state, n1, order).empty());
   CHECK(state.vms.at(id).moving.rests_until > state.time);
+}
+
+TEST_CASE("balance: nobody moves while a VM waits to start") {
+  ClusterBuilder cluster = uneven();
+  cluster.vm("late").vm_state("late").failures.next_try = cluster.state().time + kHold;
+  CHECK(next(cluster).empty());
 }

@@ -194,3 +194,31 @@ TEST_CASE("early confirmation: the failover tells how long before the ring the p
   CHECK(record.fenced.at(n1) == lab.state().time);
   CHECK(record.ring - record.found_off.at(n1) == Duration(800));
 }
+
+TEST_CASE("calibration: who got no answer asks again when nobody else is left") {
+  Lab lab;
+  Calibration& bmc = lab.cluster.node_state("n1").calibration.at("bmc-n1");
+  bmc.unheard[n2];
+  bmc.missed = 1;
+  lab.cluster.prove_dead("n3");
+  const OperatePower first =
+      plan_power(lab.state(), lab.state().time + Duration(300000)).intents.at(0);
+  CHECK(first.target.node == n1);
+  CHECK(first.executor == n2);
+}
+
+TEST_CASE("calibration: a host waits while one of its boxes is busy with a declared host") {
+  Lab lab;
+  for (const char* name : {"n1", "n2"}) {
+    const std::string a = std::string("a-") + name;
+    const std::string b = std::string("b-") + name;
+    lab.state().config.fence_devices[a].options["ip"] = "pdu-a";
+    lab.state().config.fence_devices[b].options["ip"] = "pdu-b";
+    lab.state().config.fence_devices[b].parallel_calls = 2;
+    lab.cluster.node_declaration(name).fencing = {{a, b}};
+  }
+  lab.cluster.prove_dead("n1").node_state("n1").power.emplace().kind = PowerOpKind::power_on;
+  CHECK(plan_power(lab.state(), lab.state().time).intents.empty());
+  lab.state().config.nodes.erase("n1");
+  CHECK(plan_power(lab.state(), lab.state().time).intents.size() == 1);
+}

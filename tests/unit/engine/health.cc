@@ -154,7 +154,16 @@ TEST_CASE("health: a check that asks something else has not answered") {
   CHECK_FALSE(same_check("web", one, other));
   other.guest_agent.reset();
   CHECK_FALSE(same_check(kAgentCheck, one, other));
+  CHECK_FALSE(same_check(kAgentCheck, other, one));
   CHECK_FALSE(same_check("mail", one, one));
+  CHECK_FALSE(same_check("web", one, HealthPolicy{}));
+}
+
+TEST_CASE("health: a failure without a detail is told without one") {
+  Guest guest;
+  guest.up();
+  note_check(guest.watch, {VmId{}, 1, "web", CheckOutcome::failed, ""});
+  CHECK(guest.reason() == "probe web failed once");
 }
 
 TEST_CASE("health: a check that the policy does not have says nothing") {

@@ -173,3 +173,16 @@ TEST_CASE("heartbeat: only a synced daemon's word counts") {
   CHECK(bench.see("n2", "n3", Presence::in_ring) == "only a synced member may say this");
   CHECK(bench.state().nodes.at(NodeId(2)).storages.empty());
 }
+
+TEST_CASE("heartbeat: a lost host is looked for where it writes, by members that are synced") {
+  Bench bench;
+  REQUIRE(bench.say("n1", TellStorage{{{"san", {}}}}).empty());
+  const NodeId lost = bench.cluster.lose("n3").node_id("n3");
+  REQUIRE(is_looked_for(bench.state(), lost));
+  SECTION("it does not reach the storage") { bench.cluster.node_declaration("n3").provides = {}; }
+  SECTION("it is not declared") { bench.state().config.nodes.erase("n3"); }
+  SECTION("who looks is set aside") {
+    bench.state().view.members.begin()->second.phase = MemberPhase::demoted;
+  }
+  CHECK_FALSE(is_looked_for(bench.state(), lost));
+}

@@ -137,3 +137,45 @@ TEST_CASE("io errors: restart.relocations bounds how often a guest changes its h
   lab.now = lab.now + Duration(1000);
   CHECK(lab.brake().reason.empty());
 }
+
+TEST_CASE("io errors: a guest that is paused, or given up, shows nothing of the storage") {
+  Lab lab;
+  VmState& db = lab.builder.vm_state("db");
+  SECTION("paused") { db.holders.begin()->second.state = DomainState::paused; }
+  SECTION("given up") {
+    db.holders.clear();
+    db.next_cause = Cause::relocation;
+    CHECK(lab.brake().reason.starts_with("another guest shows first"));
+    db.failures.given_up = true;
+  }
+  CHECK(lab.brake().alone);
+}
+
+TEST_CASE("io errors: a deleted VM is not touched, and shows that the storage fails") {
+  Lab lab;
+  lab.pause("db", "n2");
+  lab.builder.vm_state("db").tombstone = true;
+  CHECK(lab.brake().reason.starts_with("guests on n2 have lost their disks, too"));
+  lab.builder.vm_state("web").tombstone = true;
+  CHECK(on_io_error(lab.builder.state(), lab.builder.vm_state("web")) == OnIoError::alert);
+  CHECK(lab.brake().reason == "it waits for its disk");
+}
+
+TEST_CASE("io errors: a stop that has failed is repeated only after its pause") {
+  Lab lab;
+  lab.builder.vm_state("web").next_stop = lab.now + Duration(1);
+  CHECK(stopped_for_disks(plan_vms(lab.builder.state(), lab.now)).empty());
+  CHECK(stopped_for_disks(plan_vms(lab.builder.state(), lab.now + Duration(1))).size() == 1);
+}
+
+TEST_CASE("io errors: the guest that goes first holds up nobody whose storage is reached") {
+  Lab lab;
+  lab.builder.vm("app", {.on = "n1", .needs = {"nfs"}});
+  lab.builder.declaration("app").policy.on_io_error = OnIoError::relocate;
+  lab.builder.declaration("web").policy.requires_ = std::set<std::string>{"san"};
+  lab.builder.declaration("db").policy.requires_ = std::set<std::string>{"nfs"};
+  lab.builder.node_declaration("n2").provides = {"san", "nfs"};
+  lab.pause("app", "n1");
+  CHECK(lab.brake().alone);
+  CHECK(stopped_for_disks(plan_vms(lab.builder.state(), lab.now + Duration(60000))).size() == 2);
+}

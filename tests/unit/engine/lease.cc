@@ -114,3 +114,24 @@ TEST_CASE("lease: who says that a host is dead, and who keeps it alive, have a n
     }
   }
 }
+
+TEST_CASE("lease: a watchdog is waited for only for the lost boot, and only if it is trusted") {
+  ClusterBuilder cluster = ClusterBuilder().node("n1").node("n2").node("n3").lose("n1");
+  const Host lost = cluster.host("n1");
+  ClusterState& state = cluster.state();
+  state.nodes.at(n1).watchdog = WatchdogWord{.boot = lost.boot, .armed = true, .unsafe = "soft"};
+  CHECK(no_lease(state, lost) == "soft (fencing.allow_unsafe_watchdog)");
+  state.config.cluster.watchdog.allow_unsafe = true;
+  CHECK(no_lease(state, lost).empty());
+  CHECK(no_lease(state, {n1, kOther.boot}) == "the target is not lost");
+  CHECK(watchdog_wait(state, n2, state.time).empty());
+}
+
+TEST_CASE("lease: no watchdog guards a host that can have no VM") {
+  ClusterBuilder cluster = ClusterBuilder().node("n1");
+  cluster.state().config.cluster.on_quorum_loss = OnQuorumLoss::self_fence;
+  CHECK_FALSE(is_guarded(cluster.state(), n1));
+  CHECK(is_guarded(cluster.vm("web").state(), n1));
+  cluster.state().config.nodes.clear();
+  CHECK_FALSE(is_guarded(cluster.state(), n1));
+}

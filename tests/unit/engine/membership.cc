@@ -127,6 +127,9 @@ TEST_CASE("membership: an Activate that tells untruths does not count") {
   SECTION("a boot is misquoted") {
     activate.members.at(n3).boot.uuid = numbered_uuid(7, 7);
   }
+  SECTION("a machine is misquoted") {
+    activate.members.at(n3).machine.uuid = numbered_uuid(7, 7);
+  }
   SECTION("a daemon is misquoted") {
     activate.members.at(n3).incarnation = Incarnation(99);
   }
@@ -148,6 +151,11 @@ TEST_CASE("membership: trust needs intact states on a strict majority, or an unb
   SECTION("a second one that lost its data") {
     view.says(n2, Epoch(4), LogIndex(1)).condition = StoreCondition::amnesiac;
     CHECK_FALSE(is_trusted(view.hellos, best, 3));
+  }
+  SECTION("a second one of another cluster, which is not synced either") {
+    view.says(n2, Epoch(5), LogIndex(10)).cluster.uuid = numbered_uuid(3, 2);
+    CHECK_FALSE(is_trusted(view.hellos, best, 3));
+    CHECK(view.built(n1).members.at(n2).phase == MemberPhase::joining);
   }
   SECTION("a member that never lost quorum") {
     best.unbroken = true;

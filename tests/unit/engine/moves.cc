@@ -249,3 +249,35 @@ TEST_CASE("moves: a VM returns to the host that it had to leave, if it is declar
   state.nodes.at(n1).maintenance = true;
   CHECK(plan_moves(state, state.time).moves.empty());
 }
+
+TEST_CASE("moves: a VM that is declared to return stays") {
+  ClusterBuilder builder = three_and_a_backup();
+  builder.vm("web", {.on = "n2"}).vm_state("web").moving.home = n1;
+  VmPolicy& policy = builder.declaration("web").policy;
+  policy.failback = Failback::automatic;
+  const ClusterTime now = builder.state().time;
+  SECTION("if it would have to be shut down") { policy.migration = MigrationPolicy::restart; }
+  SECTION("while its host is in quarantine") {
+    builder.node_state("n1").unclean_exits = {now, now, now};
+  }
+  SECTION("if it is there already") { builder.vm_state("web").moving.home = n2; }
+  CHECK(plan_moves(builder.state(), now).moves.empty());
+}
+
+TEST_CASE("moves: who leaves a drained host goes where he was ordered to, unless that is lost") {
+  ClusterBuilder builder = three_and_a_backup();
+  const VmId web = builder.vm("web", {.on = "n1"}).vm_id("web");
+  ClusterState& state = builder.state();
+  REQUIRE(say(state, n1, OrderVm{web, VmOrderKind::migrate, 1, n3}).refusal.empty());
+  state.nodes.at(n1).maintenance = true;
+  CHECK(goes_to(plan_moves(state, state.time), web) == n3);
+  builder.lose("n3");
+  CHECK(goes_to(plan_moves(state, state.time), web) == n2);
+}
+
+TEST_CASE("moves: of a pair one host may be drained, not both") {
+  ClusterState state = ClusterBuilder().node("n1").node("n2").build();
+  state.view.wait_for_all = true;
+  CHECK(drain_brake(state, {n1}).empty());
+  CHECK(drain_brake(state, {n1, n2}).find("no quorum") != std::string::npos);
+}

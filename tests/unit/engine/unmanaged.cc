@@ -114,6 +114,12 @@ TEST_CASE("unmanaged: what is no trouble of this one host costs no host") {
     lab.cluster.node_declaration("n1").fencing.clear();
     CHECK(lab.hindered() == "it has no fence device");
   }
+  SECTION("not declared") {
+    lab.state().config.nodes.erase("n1");
+    CHECK(lab.hindered() == "it has no fence device");
+  }
+  CHECK(unmanaged_text(lab.state(), NodeId(1), lab.state().time)
+            .ends_with("it is not fenced for that: " + lab.hindered()));
   CHECK_FALSE(lab.plans());
   CHECK_FALSE(lab.refusal().empty());
 }

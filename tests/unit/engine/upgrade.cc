@@ -43,6 +43,9 @@ TEST_CASE("upgrade: what not every daemon knows waits, and the old ones are name
   CHECK(needs_upgrade(state, 2) ==
         "it needs feature level 2, and the cluster uses 1 until every node has said that it knows "
         "more: upgrade clusterd on n2, n4 (away)");
+  cluster.come_back("n4");
+  for (auto& [id, member] : state.view.members) member.feature_level = 2;
+  CHECK(needs_upgrade(state, 2).ends_with("has said that it knows more"));
   state.feature_level = 2;
   CHECK(needs_upgrade(state, 2).empty());
 }
