@@ -295,6 +295,17 @@ void Checkers::on_report(VmId vm, const VmReport& report) {
   fail("L2", name_of(vm) + " is " + report.state + ", and nothing tells why");
 }
 
+// Daemons that answer each other's entries for ever touch nothing in the world, but they do it as
+// fast as the ring turns. The most that is honest: every node reports every VM, a few times over.
+void Checkers::check_flood(NodeId node, Run& run, const ClusterState& state) {
+  if (env_.queue.now() - run.counts_since > std::chrono::seconds(10)) {
+    run.counts_since = env_.queue.now();
+    run.entries = 0;
+  }
+  if (++run.entries <= 500 + 10 * state.nodes.size() * state.vms.size()) return;
+  fail("L3", name_of(node) + " has applied " + std::to_string(run.entries) + " entries in 10 s");
+}
+
 void Checkers::on_applied(NodeId node, std::uint32_t process, const ClusterState& state) {
   const Position& at = state.position;
   Run& run = runs_[node];
@@ -303,7 +314,9 @@ void Checkers::on_applied(NodeId node, std::uint32_t process, const ClusterState
     fail("S7", name_of(node) + " goes back from epoch " + std::to_string(run.last.epoch.value) +
                    " to " + std::to_string(at.epoch.value));
   }
-  run = {process, at};
+  run.process = process;
+  run.last = at;
+  check_flood(node, run, state);
   const auto where = [&] {
     return name_of(node) + " at " + std::to_string(at.epoch.value) + "." +
            std::to_string(at.index.value);

@@ -116,7 +116,10 @@ class Checkers final : public WorldObserver, public DispatchObserver {
   struct Run {
     std::uint32_t process = 0;
     Position last;
+    SimTime counts_since{0};
+    std::size_t entries = 0;  // applied since then
   };
+  void check_flood(NodeId node, Run& run, const ClusterState& state);
   void check_watchdogs(NodeId node, const ClusterState& state);
 
   SimEnv& env_;

@@ -40,6 +40,12 @@ void SimHypervisor::post_later(SimTime delay, Event event) {
   });
 }
 
+// As the adapter: nothing was done, but who cannot look cannot say so.
+void SimHypervisor::not_reached(OpId op, VmId vm) {
+  post_later(seconds(5), VmOperationEnded{op, vm, Outcome::unknown, DomainState::absent,
+                                          "libvirtd does not answer"});
+}
+
 // ---- start -------------------------------------------------------------------------------------
 
 void SimHypervisor::hang_next_start(SimTime before_hook, SimTime after_hook) {
@@ -187,6 +193,7 @@ void SimHypervisor::stop(const DispatchStop& order) {
   env_.trace.say([&] {
     return name_of(host_.id) + "      stop " + name_of(order.vm) + " op " + order.op.str();
   });
+  if (!available_) return not_reached(order.op, order.vm);
   const SimTime dumped = dump_memory(order);
   const bool obeys = env_.prng.chance(700);
   SimTime delay = env_.between(milliseconds(200), seconds(4));

@@ -113,6 +113,7 @@ class SimHypervisor final : public Hypervisor {
 
   void post(Event event);
   void post_later(SimTime delay, Event event);
+  void not_reached(OpId op, VmId vm);
   Plan draw_plan();
   void pass_hook(const DispatchStart& order, const Plan& plan, std::uint64_t session);
   void appear(VmId vm, OpId op);

@@ -147,7 +147,16 @@ void SimHypervisor::cancel(const CancelMigration& order) {
 
 void SimHypervisor::take_over(const DispatchTakeOver& order) {
   observer_.on_take_over(host_, order);
+  if (!available_) return not_reached(order.op, order.vm);
+  answered_.erase(order.op);  // each try has its answer
   SimTime time = env_.between(milliseconds(5), milliseconds(60));
+  if (const std::uint32_t fails = env_.faults.start_fails; fails != 0 && env_.prng.chance(fails)) {
+    if (env_.prng.chance(300)) host_.arriving.erase(order.vm);  // its QEMU dies
+    if (observe(order.vm).state == DomainState::paused) {
+      return post_later(time, VmOperationEnded{order.op, order.vm, Outcome::unknown,
+                                               DomainState::paused, "it cannot be resumed"});
+    }
+  }
   if (env_.prng.chance(env_.faults.start_hangs)) time = env_.between(seconds(20), seconds(200));
   env_.on_host(host_, time,
                [this, order, session = session_] { finish_take_over(order, session); });

@@ -70,10 +70,17 @@ const std::vector<Nemesis::Kind>& Nemesis::all_kinds() {
 
 Nemesis::Nemesis(SimCluster& cluster, std::uint64_t seed, bool every_kind) : cluster_(cluster) {
   Prng prng(seed);
+  // Under half of all kinds a cluster is seldom whole for long enough to finish a migration.
+  Prng mix(seed ^ 0x666577);
+  const bool few = mix.chance(200);
+  const bool around_libvirt = few && mix.chance(500);
+  static constexpr Strike kLibvirt[] = {&Nemesis::start_trouble, &Nemesis::stop_trouble,
+                                        &Nemesis::libvirt_gone, &Nemesis::migration_trouble};
   for (const Kind& kind : all_kinds()) {
     // Each draws all it could need: leaving a kind out changes none of the others.
     Prng own(prng.next());
-    if (!every_kind && own.chance(500)) continue;
+    const bool favoured = around_libvirt && std::ranges::count(kLibvirt, kind.strike) != 0;
+    if (!every_kind && own.chance(favoured ? 250 : few ? 900 : 500)) continue;
     // From a few seconds to minutes, each order of magnitude alike.
     std::int64_t mean = 4;
     while (mean < 250 && own.chance(650)) mean *= 2;

@@ -312,6 +312,20 @@ TEST_CASE("checkers: S5 catches another entry, and another state, at the same po
   CHECK(forked.rule() == "S5");
 }
 
+TEST_CASE("checkers: L3 catches a log that grows as fast as the ring turns") {
+  const auto rule_at = [](std::chrono::milliseconds pause) {
+    Bench bench;
+    for (std::uint64_t index = 1; index <= 2000; ++index) {
+      bench.state.position = Position{Epoch(1), Epoch(1), LogIndex(index), Digest(index)};
+      bench.env.queue.advance_to(bench.env.queue.now() + pause);
+      bench.checkers.on_applied(NodeId(1), 1, bench.state);
+    }
+    return bench.rule();
+  };
+  CHECK(rule_at(std::chrono::milliseconds(100)).empty());
+  CHECK(rule_at(std::chrono::milliseconds(1)) == "L3");
+}
+
 TEST_CASE("checkers: L1 sees a VM that should run and does not, and one that should not") {
   SimCluster cluster(SimOptions{});
   REQUIRE(cluster.found() == "");
