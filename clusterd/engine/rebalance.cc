@@ -21,7 +21,10 @@ constexpr std::int64_t kWhole = 1'000'000;
 
 // Of `offered`; in MiB where bytes are meant, so that the product stays within 64 bits.
 std::int64_t share(std::uint64_t used, std::uint64_t offered) {
-  return static_cast<std::int64_t>(used * kWhole / std::max<std::uint64_t>(offered, 1));
+  // A host of no known size offers nothing; four squares of this still fit into 64 bits.
+  constexpr std::uint64_t kMost = 1000 * kWhole;
+  const std::uint64_t part = used * kWhole / std::max<std::uint64_t>(offered, 1);
+  return static_cast<std::int64_t>(std::min(part, kMost));
 }
 
 // What is in use of a host: memory, vCPUs.
