@@ -441,11 +441,8 @@ std::string order_fence_alive(ClusterState& state, NodeState& node, const OrderN
         return member.first != body.host.node && member.second.phase == MemberPhase::synced;
       });
   if (!somebody) return "no other node could fence " + name + ": nobody fences himself";
-  if (node.loss) {
-    fence_now(*node.loss, state.time);  // it is back in the ring, its daemon is not
-  } else {
-    node.fence_ordered = body.host.boot;
-  }
+  node.fence_ordered = body.host.boot;
+  if (node.loss) fence_now(*node.loss, state.time);  // it is back in the ring, its daemon is not
   record(state, EventKind::order, body.host.node, std::nullopt,
          "order: fence " + name + ", although it is alive");
   demand_durable(state);

@@ -177,6 +177,7 @@ void close_fence(Entry& entry, const PowerClosed& body, NodeState& node,
     problem = no_proof(node, body.level, target.boot);
     note_fallen(state, target.node, operation);
     if (problem.empty()) problem = perhaps_another(state, *node.loss);
+    if (problem.empty() && may_be_in_ring(state, target)) problem = "off, but it is in the ring";
   }
   if (problem.empty()) {
     prove_dead(state, target, DeathCause::fenced,
@@ -186,6 +187,7 @@ void close_fence(Entry& entry, const PowerClosed& body, NodeState& node,
   }
   Loss& loss = *node.loss;
   ++loss.attempts;
+  node.fence_ordered.reset();  // from now on its return calls the fence off, as any lost host's
   const bool says_on = std::any_of(body.readings.begin(), body.readings.end(),
                                    [](const auto& told) { return told.second == Power::on; });
   loss.last_reading = says_on ? Power::on : Power::unknown;  // R26 asks for it

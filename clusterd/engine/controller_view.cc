@@ -302,6 +302,7 @@ bool Controller::Impl::awaits_state(NodeId id, const Member& member) const {
 void Controller::Impl::keep_view() {
   static constexpr Duration kAgain{500};
   if (!view) return;
+  const auto ours = [&](const auto& heard) { return heard.second.hello.cluster == state.cluster; };
   if (!hello_delivered) {
     if (now - hello_sent >= kAgain) hello();
     wake_at(hello_sent + kAgain);
@@ -309,10 +310,10 @@ void Controller::Impl::keep_view() {
     admit_late();
   } else if (!view->quorum.quorate) {
     waiting = "this node is not quorate: nothing is started, moved or fenced from here";
-  } else if (foreigners.size() > hellos.size()) {
+  } else if (std::ssize(foreigners) > std::ranges::count_if(hellos, ours)) {
     // The quorum is theirs.
     waiting = "this host has the state of cluster " + state.name + " (" + state.cluster.str() +
-              "), and most hosts of its ring belong to another cluster: correct corosync.conf, or "
+              "), and more hosts of its ring belong to another cluster: correct corosync.conf, or "
               "stop clusterd here and move its state away to join them";
   } else if (founding && check_founding(*view, hellos).empty()) {
     found();
