@@ -10,8 +10,11 @@ set(CMAKE_ARCHIVE_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/lib)
 
 set(CLUSTERD_SANITIZE "" CACHE STRING "What -fsanitize= gets for all code of ours; empty: nothing")
 option(CLUSTERD_WERROR "Treat warnings as errors" OFF)
+option(CLUSTERD_COVERAGE "Let clusterd/engine count what it executes, for tests/coverage" OFF)
 set(CLUSTERD_TESTS "unit;sim;ctl;seeds;speed;tidy;web;packaging;lab" CACHE STRING
     "Kinds of tests that ctest knows here: unit sim ctl seeds speed tidy web packaging lab fuzz")
+set(CLUSTERD_UNIT_TESTS "" CACHE STRING
+    "Only unit and property tests whose path below tests/ begins with this regular expression")
 
 list(APPEND CMAKE_MODULE_PATH ${CMAKE_SOURCE_DIR}/cmake)
 include(clusterd_compiler)

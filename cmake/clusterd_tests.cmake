@@ -5,6 +5,8 @@
 
 function(clusterd_test_entries kind)
   file(GLOB_RECURSE files CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/tests/${kind}/*.cc)
+  list(FILTER files INCLUDE REGEX "/tests/${CLUSTERD_UNIT_TESTS}")
+  target_sources(unit_tests PRIVATE ${files})
   foreach(file ${files})
     get_filename_component(stem ${file} NAME_WLE)
     file(RELATIVE_PATH name ${CMAKE_SOURCE_DIR}/tests/${kind} ${file})
@@ -20,10 +22,7 @@ endfunction()
 
 function(clusterd_unit_tests)
   find_package(Catch2 2.13 REQUIRED)
-  file(GLOB_RECURSE sources CONFIGURE_DEPENDS
-    ${CMAKE_SOURCE_DIR}/tests/unit/*.cc
-    ${CMAKE_SOURCE_DIR}/tests/property/*.cc
-    ${CMAKE_SOURCE_DIR}/tests/support/*.cc)
+  file(GLOB_RECURSE sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/tests/support/*.cc)
   if(NOT sources)
     return()
   endif()
@@ -193,6 +192,15 @@ endfunction()
 
 if("unit" IN_LIST CLUSTERD_TESTS)
   clusterd_unit_tests()
+endif()
+if(CLUSTERD_COVERAGE)
+  # Counters are placed before anything is inlined, and no call has a way out for an exception (the
+  # engine neither throws nor catches): so a branch of gcov's is one that somebody has written.
+  # All other layers are the release build's, which the compiler cache has.
+  target_compile_options(clusterd_engine PRIVATE
+    --coverage -fprofile-filter-files=clusterd/engine/ -O1 -fno-early-inlining -fno-exceptions)
+  target_link_options(clusterd_engine INTERFACE --coverage)
+  target_compile_options(unit_tests PRIVATE -O0) # the quickest to compile
 endif()
 if("sim" IN_LIST CLUSTERD_TESTS)
   clusterd_sim_tests()

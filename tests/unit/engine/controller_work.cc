@@ -357,6 +357,26 @@ TEST_CASE_METHOD(WatchedGuest, "controller: a guest that was deleted meanwhile i
   CHECK(count<Report>(n2) == 0);
 }
 
+TEST_CASE_METHOD(WatchedGuest, "controller: an answer from before a reboot counts for nothing") {
+  const std::uint64_t before = watch();
+  tell(n2, GuestRebooted{kWeb});
+  tell(n2, GuestChecked{kWeb, before, kAgentCheck, CheckOutcome::passed});
+  CHECK(health() == Health::booting);
+}
+
+TEST_CASE_METHOD(ControllerBench, "controller: a disk that fails again much later is a new case") {
+  for (const std::size_t before : {0U, 1U}) {
+    becomes(n2, paused_io_error);
+    wait(4s);
+    CHECK(count<ResumeGuest>(n2) == before);
+    wait(2s);
+    CHECK(count<ResumeGuest>(n2) == before + 1);
+    becomes(n2, running);
+    tell(n2, GuestResumed{kWeb});
+    wait(120s);
+  }
+}
+
 TEST_CASE_METHOD(WatchedGuest, "controller: what a check has answered goes with that check") {
   VmDeclaration changed = state().config.vms.at("web");
   changed.policy.health->probes = {Probe{.name = "app", .port = 80, .failures = 1}};

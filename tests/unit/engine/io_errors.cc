@@ -179,3 +179,14 @@ TEST_CASE("io errors: the guest that goes first holds up nobody whose storage is
   CHECK(lab.brake().alone);
   CHECK(stopped_for_disks(plan_vms(lab.builder.state(), lab.now + Duration(60000))).size() == 2);
 }
+
+TEST_CASE("io errors: a guest does not flee to a host where another one has lost its disk") {
+  Lab lab;
+  lab.builder.vm("mail", {.on = "n3"}).node("n4").vm("dns", {.on = "n4"});
+  lab.now = lab.now + Duration(60000);  // their disks have worked for a while
+  lab.builder.declaration("web").policy.placement->prefer.nodes = {"n2"};
+  lab.pause("db", "n2");
+  const VmPlan plan = plan_vms(lab.builder.state(), lab.now);
+  REQUIRE(plan.moves.size() == 1);
+  CHECK(std::get<Chosen>(plan.moves[0].result).node != lab.builder.node_id("n2"));
+}
