@@ -304,6 +304,9 @@ std::optional<ControlReply> Controller::Impl::move_outcome(Waiter& waiter, const
     return ControlReply{
         there ? ReplyCode::done : ReplyCode::refused, vm.name + " runs on " + where, {}, false};
   }
+  if (!should_run(vm)) {
+    return ControlReply{ReplyCode::refused, vm.name + " is not moved: it is stopped or disabled"};
+  }
   if (waiter.looked == state.position.index) return std::nullopt;
   waiter.looked = state.position.index;
   for (const Move& move : plan_moves(state, cluster_now()).moves) {

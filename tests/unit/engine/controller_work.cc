@@ -116,6 +116,16 @@ TEST_CASE_METHOD(Migration, "controller: what libvirt refuses at once is tried a
   CHECK(count<DispatchStop>(n3) == 3);
 }
 
+TEST_CASE_METHOD(Migration, "controller: a move that waits is answered when its VM is stopped") {
+  ends<DispatchMigration>(n2, Outcome::failed_without_effect, running);
+  const ControlReply& again = ask(VmCommand{"web", VmOrderKind::migrate, true, "n1"});
+  REQUIRE(again.more);  // the copy on n3 goes first
+  ask(VmCommand{"web", VmOrderKind::stop});
+  ends<DispatchStop>(n2, Outcome::done, absent);
+  CHECK_FALSE(again.more);
+  CHECK(again.code == ReplyCode::refused);
+}
+
 TEST_CASE_METHOD(Migration, "controller: who calls a migration off too late is told so") {
   const ControlReply& stay = ask(VmCommand{"web", VmOrderKind::stay});
   ends<DispatchMigration>(n2, Outcome::done, absent);
