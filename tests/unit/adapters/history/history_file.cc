@@ -134,6 +134,11 @@ TEST_CASE("history file: it is bounded, and of 100,000 events each question is a
   everything.newest = 0;
   CHECK(archived.found(everything).front() == last - HistoryFile::kMostEvents + 1);
 
+#ifdef __SANITIZE_THREAD__
+  constexpr double kMost = 0.5;  // it intercepts each of SQLite's locks and copies
+#else
+  constexpr double kMost = 0.1;  // seconds
+#endif
   const auto took = [&](const GetHistory& wanted, std::size_t count) {
     // Processor time, and the best of some: other tests run beside this one.
     double best = 1e9;
@@ -151,16 +156,16 @@ TEST_CASE("history file: it is bounded, and of 100,000 events each question is a
   };
   GetHistory of_vm;
   of_vm.vm = "vm7";
-  CHECK(took(of_vm, 40) < 0.1);
+  CHECK(took(of_vm, 40) < kMost);
   GetHistory of_node;
   of_node.node = "n2";
   of_node.newest = 40;
-  CHECK(took(of_node, 41) < 0.1);
+  CHECK(took(of_node, 41) < kMost);
   GetHistory of_a_night;
   of_a_night.since = at(last / 2);
   of_a_night.until = at(last / 2 + 999);
-  CHECK(took(of_a_night, 1000) < 0.1);
+  CHECK(took(of_a_night, 1000) < kMost);
   of_a_night.vm = "nobody";
-  CHECK(took(of_a_night, 0) < 0.1);
-  CHECK(took(everything, GetHistory::kMostEvents + 1) < 0.1);
+  CHECK(took(of_a_night, 0) < kMost);
+  CHECK(took(everything, GetHistory::kMostEvents + 1) < kMost);
 }
