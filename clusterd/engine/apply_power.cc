@@ -54,6 +54,9 @@ std::string no_proof(const NodeState& node, const std::vector<std::string>& leve
            "doctor` there says how to prevent that)";
   }
   for (const std::string& device : level) {
+    if (is_refuted(node, device, boot)) {
+      return device + " says off, as it did when this host was in the ring: no proof";
+    }
     if (!off_counts(node, device, boot)) {
       return device + " says off, but never said on while this boot was a member: no proof";
     }
@@ -91,25 +94,34 @@ bool all_off(const PowerClosed& body) {
          });
 }
 
+// The end of a fence is told only after the ring has carried a message and its acknowledgements
+// (others_are_there), which no ring does whose member is off. So the devices have not switched this
+// host, and must not be believed when it is cut off next (R17). Gives what is to be said of that.
+std::string refute(ClusterState& state, const Host& target, const std::vector<std::string>& level) {
+  for (const std::string& device : level) {
+    state.nodes.at(target.node).calibration[device] = Calibration{
+        .boot = target.boot, .reading = Power::off, .at = state.time, .past = DevicePast::refuted};
+  }
+  return joined(level, " + ") + " says off, but it is in the ring";
+}
+
 // A living host was to be switched off, by an operator or for want of its daemon: that is over.
-// What its devices say proves nothing yet, as the boot is in the view (R16). When it falls out of
-// the ring it is fenced as any lost host, which is done in a moment; a goodbye that it said counts
-// no more.
-void close_ordered(Entry& entry, const PowerClosed& body, NodeState& node, NodeId id) {
-  ClusterState& state = entry.state;
+// What its devices say proves nothing yet, as it is not lost (R16). A goodbye that it said counts
+// no more: it is fenced as any lost host, which is done in a moment. `problem`: why it is not off.
+void close_ordered(ClusterState& state, const PowerClosed& body, const std::string& problem) {
+  const NodeId id = body.target;
+  NodeState& node = state.nodes.at(id);
   node.fence_ordered.reset();
   if (node.unmanaged_since) node.unmanaged_since = state.time;
-  if (body.outcome == Outcome::done && all_off(body)) {
+  if (problem.empty()) {
     if (node.departure) node.departure->deadline = state.time;
     record(state, EventKind::fence_device, id, std::nullopt,
            joined(body.level, " + ") + " says off: " + node_name(state, id) +
-               " should leave the ring now");
+               " is waited for no longer");
     return;
   }
   record(state, EventKind::fence_failed, id, std::nullopt,
-         "fencing " + node_name(state, id) + " failed: " +
-             (body.detail.empty() ? "its fence devices did not confirm that it is off"
-                                  : body.detail) +
+         "fencing " + node_name(state, id) + " failed: " + problem +
              "; it is alive, and the order is over");
 }
 
@@ -163,22 +175,22 @@ void close_fence(Entry& entry, const PowerClosed& body, NodeState& node,
                  const PowerOperation& operation) {
   const Host& target = operation.target;
   ClusterState& state = entry.state;
+  const bool off = body.outcome == Outcome::done && all_off(body);
+  std::string problem;
+  if (!off) {
+    problem =
+        body.detail.empty() ? "its fence devices did not confirm that it is off" : body.detail;
+  } else if (may_be_in_ring(state, target)) {
+    problem = refute(state, target, body.level);
+  }
   if (!node.loss && (node.fence_ordered == target.boot || node.unmanaged_since)) {
-    close_ordered(entry, body, node, target.node);
-    return;
+    return close_ordered(state, body, problem);
   }
   if (!node.loss || node.loss->boot != target.boot) return;
   const Timers& timers = state.config.cluster.timers;
-  std::string problem;
-  if (body.outcome != Outcome::done || !all_off(body)) {
-    problem =
-        body.detail.empty() ? "its fence devices did not confirm that it is off" : body.detail;
-  } else {
-    problem = no_proof(node, body.level, target.boot);
-    note_fallen(state, target.node, operation);
-    if (problem.empty()) problem = perhaps_another(state, *node.loss);
-    if (problem.empty() && may_be_in_ring(state, target)) problem = "off, but it is in the ring";
-  }
+  if (off) note_fallen(state, target.node, operation);
+  if (problem.empty()) problem = no_proof(node, body.level, target.boot);
+  if (problem.empty()) problem = perhaps_another(state, *node.loss);
   if (problem.empty()) {
     prove_dead(state, target, DeathCause::fenced,
                joined(body.level, " + ") + " says off, asked by " + node_name(state, entry.sender),
@@ -195,7 +207,6 @@ void close_fence(Entry& entry, const PowerClosed& body, NodeState& node,
   loss.next_attempt =
       state.time + backoff(timers.fence_backoff, timers.fence_backoff_max, loss.attempts);
   node.settle_until = state.time + timers.fence_settle;
-  const bool off = body.outcome == Outcome::done && all_off(body);
   const bool boots = off && let_boot(state, node, target, body);
   record(state, EventKind::fence_failed, target.node, std::nullopt,
          "fencing " + node_name(state, target.node) + " failed: " + problem +
@@ -241,10 +252,11 @@ void note_heard(NodeState& node, NodeId reader, Calibration& known) {
 void calibrate(ClusterState& state, NodeState& node, const PowerOperation& operation,
                const std::string& device, Power reading, const std::string& detail) {
   const Host& target = operation.target;
+  if (is_refuted(node, device, target.boot)) return;  // an "on" does not show that it can switch
   const bool believed = off_counts(node, device, target.boot);
   Calibration& known = node.calibration[device];
   if (known.boot != target.boot) {
-    known = Calibration{target.boot, Power::unknown, {}, {}, known.took, false, known.unheard};
+    known = Calibration{target.boot, Power::unknown, {}, {}, known.took, {}, known.unheard};
   }
   if (reading != Power::unknown) {
     note_heard(node, operation.executor.node, known);
@@ -265,7 +277,7 @@ void calibrate(ClusterState& state, NodeState& node, const PowerOperation& opera
   known.detail = detail;
   known.took = std::max(state.time - operation.since, Duration(1));  // 0: never asked
   // That it does not answer now takes nothing back (R17).
-  known.was_on = reading == Power::unknown && believed;
+  known.past = reading == Power::unknown && believed ? DevicePast::was_on : DevicePast::nothing;
 }
 
 void close_reading(Entry& entry, const PowerClosed& body, NodeState& node,
@@ -538,61 +550,6 @@ void prove_dead(ClusterState& state, const Host& host, DeathCause cause, std::st
   let_in_successor(state, host);
   update_authority(state);
   demand_durable(state);
-}
-
-void open_failover(ClusterState& state, const std::set<NodeId>& lost, ClusterTime ring,
-                   NodeId planner) {
-  FailoverRecord failover;
-  failover.id = state.position.epoch.value;
-  while (state.failovers.contains(failover.id)) ++failover.id;
-  failover.epoch = state.position.epoch;
-  failover.ring = ring;
-  failover.activated = state.time;
-  failover.coordinator = planner;
-  for (const NodeId& id : lost) {
-    const NodeState& node = state.nodes.at(id);
-    for (auto& [vm_id, vm] : state.vms) {
-      const Host host{id, node.boot};
-      if (!vm.holders.contains(host) || !should_run(vm)) continue;
-      VmRecovery recovery;
-      recovery.from = host;
-      failover.vms.emplace(vm_id, recovery);
-      failover.names.emplace(vm_id, vm.name);
-      failover.fenced[id] = std::nullopt;
-    }
-  }
-  if (failover.vms.empty()) return;
-  for (const auto& [id, when] : failover.fenced) state.nodes.at(id).loss->failover = failover.id;
-  for (const auto& [vm_id, recovery] : failover.vms) state.vms.at(vm_id).failover = failover.id;
-  state.failovers.emplace(failover.id, std::move(failover));
-  while (state.failovers.size() > kFailoverLimit) state.failovers.erase(state.failovers.begin());
-}
-
-namespace {
-
-bool active_in_view(const ClusterState& state, const VmState& vm) {
-  return std::any_of(vm.holders.begin(), vm.holders.end(), [&](const auto& holder) {
-    return is_active(holder.second.state) && in_view(state, holder.first);
-  });
-}
-
-}  // namespace
-
-void settle_failovers(ClusterState& state) {
-  for (auto& [id, failover] : state.failovers) {
-    if (failover.done) continue;
-    const bool waiting =
-        std::any_of(failover.vms.begin(), failover.vms.end(), [&](const auto& entry) {
-          const auto vm = state.vms.find(entry.first);
-          if (vm == state.vms.end() || vm->second.failover != failover.id) return false;
-          return should_run(vm->second) && !active_in_view(state, vm->second);
-        });
-    // A host that came back before its proof ends the failover too: nothing was moved.
-    if (waiting) continue;
-    failover.done = true;
-    record(state, EventKind::failover_done, std::nullopt, std::nullopt,
-           "failover " + std::to_string(failover.id) + " is over");
-  }
 }
 
 }  // namespace clusterd::apply_detail

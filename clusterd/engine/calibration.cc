@@ -44,6 +44,7 @@ std::optional<Due> due_reading(const ClusterState& state, NodeId id, ClusterTime
         due = true;
         continue;
       }
+      if (found->second.past == DevicePast::refuted) continue;
       if (busy && off_counts(node, device, member->boot)) continue;
       const ClusterTime at = due_time(state, node, found->second, readers);
       due = due || at <= now;

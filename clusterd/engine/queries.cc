@@ -36,7 +36,13 @@ bool is_calibrated(const NodeState& node, const std::string& device, BootId boot
 bool off_counts(const NodeState& node, const std::string& device, BootId boot) {
   const auto found = node.calibration.find(device);
   return found != node.calibration.end() && found->second.boot == boot &&
-         (found->second.reading == Power::on || found->second.was_on);
+         (found->second.reading == Power::on || found->second.past == DevicePast::was_on);
+}
+
+bool is_refuted(const NodeState& node, const std::string& device, BootId boot) {
+  const auto found = node.calibration.find(device);
+  return found != node.calibration.end() && found->second.boot == boot &&
+         found->second.past == DevicePast::refuted;
 }
 
 bool is_replaced(const ClusterState& state, NodeId node) {

@@ -23,6 +23,8 @@ namespace clusterd {
 [[nodiscard]] bool is_calibrated(const NodeState& node, const std::string& device, BootId boot);
 // "On" was its last answer, though it may not have answered since: its "off" proves a death (R17).
 [[nodiscard]] bool off_counts(const NodeState& node, const std::string& device, BootId boot);
+// It has claimed to have switched this boot off, which lived on: nothing that it says of it counts.
+[[nodiscard]] bool is_refuted(const NodeState& node, const std::string& device, BootId boot);
 // Another machine has joined under the node id of this one, which is not proven dead: what its
 // fence devices say is said of the other machine.
 [[nodiscard]] bool is_replaced(const ClusterState& state, NodeId node);

@@ -321,6 +321,12 @@ void report_alarms(const ClusterState& state, const std::set<std::string>& down,
         shout(node_name(state, reader) + " cannot reach fence device " + device + " of " +
               node.name + ": " + why);
       }
+      if (is_refuted(node, device, node.boot)) {
+        shout("fence device " + device + " did not switch " + node.name +
+              " off, and said that it had: it proves nothing until its declaration is corrected "
+              "or the host boots again");
+        continue;
+      }
       if (!present || calibration.reading == Power::on) continue;
       shout("fence device " + device + " of " + node.name + " " +
             (calibration.reading == Power::off ? "says off although the host is alive"

@@ -100,6 +100,14 @@ struct Death {
   friend bool operator==(const Death&, const Death&) = default;
 };
 
+// What outlasts the last reading of a fence device.
+enum class DevicePast : std::uint8_t {
+  nothing,
+  was_on,   // it is unknown now, and "on" was the last answer
+  refuted,  // it claimed to have switched this boot off, which lived on: its reading stays "off"
+};
+constexpr DevicePast enum_last(DevicePast) { return DevicePast::refuted; }
+
 // The last reading of a fence device while its host was a member (R17). One unanswered question is
 // none yet: the way of the node that asked may be broken, so another one asks.
 struct Calibration {
@@ -108,13 +116,13 @@ struct Calibration {
   ClusterTime at;       // nothing: it has neither answered for this boot nor been found silent
   Prose detail;         // why it is unknown
   Duration took{0};     // until all devices of the host had answered
-  bool was_on = false;  // it is unknown now, and "on" was the last answer
+  DevicePast past = DevicePast::nothing;
   std::map<NodeId, Prose> unheard;  // nodes that got no answer when they asked last, and why
   std::uint32_t missed = 0;         // how many joined these since it answered last
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.boot, s.reading, s.at, s.detail, s.took, s.was_on, s.unheard, s.missed);
+    f(s.boot, s.reading, s.at, s.detail, s.took, s.past, s.unheard, s.missed);
   }
   friend bool operator==(const Calibration&, const Calibration&) = default;
 };

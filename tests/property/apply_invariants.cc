@@ -316,7 +316,7 @@ void check_vms(const Step& step) {
 
 // R17: "on" was the last that this device said of this boot.
 void require_believed(const Calibration& last, BootId boot) {
-  REQUIRE((last.reading == Power::on || last.was_on));
+  REQUIRE((last.reading == Power::on || last.past == DevicePast::was_on));
   REQUIRE(last.boot == boot);
 }
 
