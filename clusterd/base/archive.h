@@ -36,6 +36,7 @@
 #include <variant>
 #include <vector>
 
+#include "clusterd/base/journal.h"
 #include "clusterd/base/prose.h"
 #include "clusterd/base/strong_id.h"
 #include "clusterd/base/time.h"
@@ -71,6 +72,8 @@ struct is_map : std::false_type {};
 template <class K, class V>
 struct is_map<std::map<K, V>> : std::true_type {};
 template <class T>
+struct is_map<Journal<T>> : std::true_type {};
+template <class T>
 struct is_variant : std::false_type {};
 template <class... Ts>
 struct is_variant<std::variant<Ts...>> : std::true_type {};
@@ -102,8 +105,12 @@ concept compares = requires {
 };
 }  // namespace archive_detail
 
+// Of what is made of other values.
 template <class Sink, class T>
-void write(Sink& sink, const T& value) {
+void write_parts(Sink& sink, const T& value);
+
+template <class Sink, class T>
+inline void write(Sink& sink, const T& value) {
   using namespace archive_detail;
   if constexpr (std::is_same_v<T, bool>) {
     const std::uint8_t byte = value ? 1 : 0;
@@ -135,12 +142,19 @@ void write(Sink& sink, const T& value) {
     write(sink, value.empty());
   } else if constexpr (is_text<T>) {
     write(sink, static_cast<std::uint32_t>(value.size()));
-    sink.bytes(value.data(), value.size());
-  } else if constexpr (std::is_same_v<T, std::monostate>) {
+    if (!value.empty()) sink.bytes(value.data(), value.size());
   } else if constexpr (is_optional<T>::value) {
     write(sink, value.has_value());
     if (value) write(sink, *value);
-  } else if constexpr (is_list<T>::value || is_set<T>::value) {
+  } else if constexpr (!std::is_same_v<T, std::monostate>) {
+    write_parts(sink, value);
+  }
+}
+
+template <class Sink, class T>
+void write_parts(Sink& sink, const T& value) {
+  using namespace archive_detail;
+  if constexpr (is_list<T>::value || is_set<T>::value) {
     write(sink, static_cast<std::uint32_t>(value.size()));
     for (const auto& element : value) write(sink, element);
   } else if constexpr (is_map<T>::value) {
@@ -194,7 +208,6 @@ class Reader {
   template <class T>
   void read(T& value) {
     using namespace archive_detail;
-    if (!ok_) return;
     if constexpr (std::is_same_v<T, bool>) {
       std::uint8_t byte = 0;
       read(byte);
@@ -207,10 +220,10 @@ class Reader {
       if (ok_) value = static_cast<T>(byte);
     } else if constexpr (std::is_integral_v<T> && std::endian::native == std::endian::little) {
       value = 0;
-      take(&value, sizeof value);
+      take(value);
     } else if constexpr (std::is_integral_v<T>) {
       std::array<unsigned char, sizeof(T)> raw{};
-      take(raw.data(), raw.size());
+      take(raw);
       std::uint64_t bits = 0;
       for (std::size_t i = raw.size(); i-- > 0;) bits = (bits << 8) | raw[i];
       value = static_cast<T>(bits);
@@ -227,7 +240,7 @@ class Reader {
     } else if constexpr (std::is_same_v<T, ClusterTime>) {
       read(value.ms);
     } else if constexpr (std::is_same_v<T, Uuid>) {
-      take(value.bytes.data(), value.bytes.size());
+      take(value.bytes);
     } else if constexpr (is_text<T>) {
       const std::uint32_t size = count();
       if (!ok_) return;
@@ -255,7 +268,7 @@ class Reader {
       for (std::uint32_t i = 0; ok_ && i < size; ++i) read(value.emplace_back());
     } else if constexpr (is_set<T>::value) {
       const std::uint32_t size = count();
-      value.clear();
+      if (!value.empty()) value.clear();
       for (std::uint32_t i = 0; ok_ && i < size; ++i) {
         typename T::value_type element{};
         read(element);
@@ -265,7 +278,7 @@ class Reader {
       }
     } else if constexpr (is_map<T>::value) {
       const std::uint32_t size = count();
-      value.clear();
+      if (!value.empty()) value.clear();
       auto last = value.end();
       for (std::uint32_t i = 0; ok_ && i < size; ++i) {
         typename T::key_type key{};
@@ -277,12 +290,25 @@ class Reader {
     } else if constexpr (is_variant<T>::value) {
       std::uint8_t index = 0;
       read(index);
-      read_alternative(value, index, std::make_index_sequence<std::variant_size_v<T>>{});
+      if (ok_) read_alternative(value, index, std::make_index_sequence<std::variant_size_v<T>>{});
     } else if constexpr (is_pair<T>::value) {
       read(value.first);
       read(value.second);
     } else {
       read_struct(value);
+    }
+  }
+  template <class T>
+  void read_parts(Journal<T>& value) {
+    const std::size_t size = count();
+    value.clear();
+    // With room to grow, but not more than a few times the input.
+    value.reserve(std::min(size + size / 2, 8 * rest_.size() / sizeof(T)));
+    for (std::size_t i = 0; ok_ && i < size; ++i) {
+      std::uint64_t number = 0;
+      read(number);
+      if (i > 0 && number <= value.rbegin()->first) ok_ = false;
+      if (ok_) read(value[number]);
     }
   }
   template <class T>
@@ -313,13 +339,15 @@ class Reader {
   void read_known(T& member) {
     if (!rest_.empty()) read(member);
   }
-  void take(void* out, std::size_t size) {
-    if (!ok_ || rest_.size() < size) {
+  // Of a size that the compiler knows: a load, not a call of memcpy.
+  template <class Raw>
+  void take(Raw& out) {
+    if (rest_.size() < sizeof out) [[unlikely]] {
       ok_ = false;
       return;
     }
-    std::memcpy(out, rest_.data(), size);
-    rest_.remove_prefix(size);
+    std::memcpy(&out, rest_.data(), sizeof out);
+    rest_.remove_prefix(sizeof out);
   }
   // A count is believed only as far as the remaining input can hold that many bytes.
   std::uint32_t count() {
@@ -344,6 +372,8 @@ class Reader {
 // Appends to a string; the Sink of wire and disk.
 class StringSink {
  public:
+  // Makes room for so many more bytes at once.
+  void expect(std::size_t more) { out_.resize(used_ + more); }
   void bytes(const void* data, std::size_t size) {
     if (size > out_.size() - used_) grow(size);
     std::char_traits<char>::copy(out_.data() + used_, static_cast<const char*>(data), size);
@@ -362,7 +392,7 @@ class StringSink {
  private:
   [[gnu::noinline]] void grow(std::size_t more) {
     constexpr std::size_t kLeast = 120;  // most messages fit
-    out_.resize(used_ + std::max({more, used_ / 2, kLeast}));
+    expect(std::max({more, used_ / 2, kLeast}));
   }
 };
 

@@ -15,6 +15,7 @@ constexpr std::size_t kChecksumSize = sizeof(Digest::value);
 
 std::string encode_state(const ClusterState& state) {
   StringSink sink;
+  sink.expect(128 * state.history.size() + 1024 * (state.vms.size() + state.nodes.size()));
   write_header(sink, kSnapshotMagic, state.feature_level);
   write(sink, Digest{});  // the checksum's place
   LevelSink known(sink, state.feature_level);

@@ -8,6 +8,19 @@
 namespace clusterd {
 namespace {
 
+// ASCII without control characters, as nearly every text is. In blocks, which compilers vectorise.
+bool is_printable(std::string_view text) {
+  constexpr std::size_t kBlock = 16;
+  const auto odd = [](char c) { return static_cast<unsigned char>(c - ' ') > '~' - ' '; };
+  if (text.size() < kBlock) return std::none_of(text.begin(), text.end(), odd);
+  std::array<unsigned char, kBlock> found{};
+  for (std::size_t at = 0; at < text.size(); at += kBlock) {
+    const char* block = text.data() + std::min(at, text.size() - kBlock);  // the last one overlaps
+    for (std::size_t i = 0; i < kBlock; ++i) found[i] |= static_cast<unsigned char>(odd(block[i]));
+  }
+  return found == decltype(found){};
+}
+
 // Walks over every field of a value, the way the archive does, and keeps the first problem.
 class Validator {
  public:
@@ -25,9 +38,11 @@ class Validator {
   }
 
   void text(const std::string& value, std::size_t limit) {
+    if (value.empty()) return;
+    if (value.size() > limit || !is_printable(value)) odd_text(value, limit);
+  }
+  void odd_text(const std::string& value, std::size_t limit) {
     if (value.size() > limit) fail("a text of " + std::to_string(value.size()) + " bytes");
-    const auto plain = [](char c) { return c >= ' ' && c <= '~'; };
-    if (std::all_of(value.begin(), value.end(), plain)) return;  // nearly all there is
     require(is_utf8(value), "a text that is not UTF-8");
     require(!has_control(value), "a control character in a text");
   }

@@ -20,21 +20,29 @@ std::string encode_as(std::string_view magic, const T& value) {
 }
 
 template <class T>
-std::variant<T, WireError> decode_as(std::string_view magic, std::string_view bytes,
-                                     std::uint32_t known) {
+std::optional<WireError> read_as(std::string_view magic, std::string_view bytes,
+                                 std::uint32_t known, T& value) {
   if (bytes.size() < kHeaderSize) return WireError{WireFault::too_short, ""};
   if (bytes.size() > limits::kMessage) return WireError{WireFault::too_long, ""};
   if (bytes.substr(0, magic.size()) != magic) return WireError{WireFault::not_ours, ""};
   const std::uint32_t level = header_level(bytes);
   if (level == 0) return WireError{WireFault::malformed, "level 0"};
   if (level > known) return WireError{WireFault::version, std::to_string(level)};
-  T value;
   Reader reader(bytes.substr(kHeaderSize), level);
   reader.read(value);
   if (!reader.complete()) return WireError{WireFault::malformed, ""};
   // One value, one encoding.
   if (level > 1 && level_of(value) != level) return WireError{WireFault::malformed, "its level"};
-  return value;
+  return std::nullopt;
+}
+
+// In the caller's place: a message is not moved.
+template <class T>
+std::variant<T, WireError> decode_as(std::string_view magic, std::string_view bytes,
+                                     std::uint32_t known) {
+  std::variant<T, WireError> decoded;
+  if (auto error = read_as(magic, bytes, known, std::get<T>(decoded))) decoded = std::move(*error);
+  return decoded;
 }
 
 }  // namespace
@@ -58,7 +66,8 @@ std::string WireError::sentence() const {
 }
 
 std::string encode(const Message& message, std::uint32_t used) {
-  if (level_of(message) <= used) return encode_as(kMessageMagic, message);
+  std::string whole = encode_as(kMessageMagic, message);
+  if (header_level(whole) <= used) return whole;
   StringSink bytes;
   LevelSink sink(bytes, used);
   write(sink, message);
@@ -72,7 +81,7 @@ std::variant<Message, WireError> decode(std::string_view bytes, std::uint32_t kn
   auto decoded = decode_as<Message>(kMessageMagic, bytes, known);
   if (const auto* message = std::get_if<Message>(&decoded)) {
     if (auto problem = validate(*message); !problem.empty()) {
-      return WireError{WireFault::invalid, std::move(problem)};
+      decoded = WireError{WireFault::invalid, std::move(problem)};
     }
   }
   return decoded;

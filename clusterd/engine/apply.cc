@@ -63,11 +63,10 @@ void note_author(ClusterState& state, const LogEntry& entry, std::uint64_t first
     record(state, EventKind::order, std::nullopt, std::nullopt, "an order is refused: " + refusal);
   }
   const auto order = state.history.lower_bound(first);
-  if (order != state.history.end() && !author.reason.empty()) {
-    order->second.text += ": " + author.reason;
-  }
-  for (auto event = order; event != state.history.end(); ++event) {
-    event->second.by = author.name + " on " + node_name(state, entry.sender);
+  for (auto told = order; told != state.history.end(); ++told) {
+    HistoryEvent& event = state.history[told->first];
+    event.by = author.name + " on " + node_name(state, entry.sender);
+    if (told == order && !author.reason.empty()) event.text += ": " + author.reason;
   }
 }
 
@@ -105,16 +104,15 @@ namespace apply_detail {
 HistoryEvent& record(ClusterState& state, EventKind kind, std::optional<NodeId> node,
                      std::optional<VmId> vm, std::string text) {
   const std::uint64_t sequence = state.next_event++;
-  HistoryEvent event;
+  state.history.keep_newest(kHistoryLimit - 1);
+  HistoryEvent& event = state.history[sequence];
   event.sequence = sequence;
   event.at = state.time;
   event.kind = kind;
   event.node = node;
   event.vm = vm;
   event.text = std::move(text);
-  const auto added = state.history.emplace(sequence, std::move(event)).first;
-  while (state.history.size() > kHistoryLimit) state.history.erase(state.history.begin());
-  return added->second;
+  return event;
 }
 
 void demand_durable(ClusterState& state) { state.durable_floor = state.position.index; }

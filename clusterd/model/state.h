@@ -12,6 +12,7 @@
 #include <string>
 #include <vector>
 
+#include "clusterd/base/journal.h"
 #include "clusterd/base/prose.h"
 #include "clusterd/model/declarations.h"
 #include "clusterd/model/host_words.h"
@@ -514,7 +515,7 @@ struct ClusterState {
   std::map<NodeId, NodeState> nodes;
   std::map<VmId, VmState> vms;
   std::uint64_t next_event = 1;
-  std::map<std::uint64_t, HistoryEvent> history;  // the newest kHistoryLimit
+  Journal<HistoryEvent> history;  // the newest kHistoryLimit
   std::map<std::uint64_t, FailoverRecord> failovers;  // the newest kFailoverLimit
   LogIndex durable_floor;  // effects wait until every synced member has fsynced this (R1)
   Disarm disarm;           // the present one, while it is not armed

@@ -37,6 +37,11 @@ TEST_CASE("validate: texts are bounded, UTF-8, and without control characters") 
   CHECK(closed("Gerät antwortet nicht\n\tzweite Zeile").empty());
   CHECK_FALSE(closed(std::string(limits::kDetail + 1, 'x')).empty());
   CHECK_FALSE(closed("\xff\xfe").empty());
+  for (std::size_t size = 1; size <= 50; ++size) {
+    for (std::size_t at = 0; at < size; ++at) {
+      REQUIRE_FALSE(closed(std::string(size, 'x').replace(at, 1, "\x1b")).empty());
+    }
+  }
   CHECK_FALSE(closed(std::string("a\0b", 3)).empty());
   CHECK_FALSE(closed("\x1b[31m").empty());
 }

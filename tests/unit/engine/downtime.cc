@@ -87,7 +87,7 @@ TEST_CASE("downtime: what a failover has shown counts more than anything before"
   lab.happened(EventKind::node_lost, 9000, "", "n1");
   lab.happened(EventKind::node_dead, 9000, "", "n1");  // found off already
   lab.happened(EventKind::vm_starting, 9000, "web", "n2");
-  lab.state().history.rbegin()->second.cause = Cause::host_lost;
+  lab.state().history[lab.state().history.rbegin()->first].cause = Cause::host_lost;
   lab.happened(EventKind::vm_running, 9800, "web", "n2");
   CHECK(lab.predicted("web")->started == Duration(800));
   CHECK(lab.predicted("web")->fenced == Duration(0));

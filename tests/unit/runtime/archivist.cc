@@ -46,7 +46,7 @@ struct Cluster {
       event.vm = state.vms.begin()->first;
       event.text = "event " + std::to_string(event.sequence);
       state.history[event.sequence] = event;
-      if (state.history.size() > kHistoryLimit) state.history.erase(state.history.begin());
+      state.history.keep_newest(kHistoryLimit);
     }
   }
 };

@@ -64,7 +64,7 @@ HistoryEvent& happened(ClusterState& state, EventKind kind) {
   HistoryEvent event;
   event.sequence = state.next_event++;
   event.kind = kind;
-  return state.history.emplace(event.sequence, event).first->second;
+  return state.history[event.sequence] = event;
 }
 
 void start(ClusterState& state, Cause cause) {
