@@ -43,7 +43,7 @@ find_package(yaml-cpp REQUIRED)
 find_package(prometheus-cpp REQUIRED)
 find_package(nlohmann_json REQUIRED)
 find_package(CLI11 REQUIRED)
-find_package(mimalloc QUIET)
+find_library(TCMALLOC libtcmalloc_minimal.a)
 
 # --- Layers: the table of docs/architecture.md, section "Layers"; tests/tidy reads the includes ---
 
@@ -53,6 +53,11 @@ clusterd_layer(base clusterd/base LIBS PkgConfig::xxhash)
 clusterd_layer(model clusterd/model DEPENDS base)
 clusterd_layer(engine clusterd/engine DEPENDS base model)
 clusterd_layer(codec clusterd/codec DEPENDS base model LIBS nlohmann_json::nlohmann_json)
+if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU" AND NOT CLUSTERD_SANITIZE)
+  # These are nothing but tiny templates: g++ runs out of its budget, and calls one for each field.
+  set_property(SOURCE clusterd/codec/snapshot.cc clusterd/codec/wire.cc clusterd/codec/validate.cc
+    clusterd/model/state_digest.cc PROPERTY COMPILE_OPTIONS --param=inline-unit-growth=400)
+endif()
 clusterd_layer(config clusterd/config DEPENDS base model 
   LIBS yaml-cpp PkgConfig::pugixml PkgConfig::gnutls)
 clusterd_layer(ports clusterd/ports DEPENDS base model)
@@ -94,9 +99,10 @@ clusterd_layer(simlib tests/sim DEPENDS base model engine codec ports runtime EX
 target_compile_definitions(clusterd_simlib PRIVATE CLUSTERD_VERSION="${PROJECT_VERSION}")
 
 clusterd_program(clusterd-sim tests/sim/main.cc ALONE DEPENDS simlib)
-# A fifth of a simulation is spent on memory; this allocator makes a third more of the rest.
-if(mimalloc_FOUND AND NOT CLUSTERD_SANITIZE)
-  target_link_libraries(clusterd-sim PRIVATE mimalloc)
+# A third of a simulation is allocating and walking maps: calls that do not cross into a shared
+# library, and this allocator, were the fastest (docs/testing.md, "Throughput").
+if(TCMALLOC AND NOT CLUSTERD_SANITIZE)
+  target_link_libraries(clusterd-sim PRIVATE ${TCMALLOC} -static-libstdc++)
 endif()
 clusterd_program(scenario_tests tests/scenario/main.cc DEPENDS simlib)
 clusterd_program(replay_tests tests/replay/main.cc DEPENDS simlib)

@@ -325,8 +325,7 @@ void Checkers::on_applied(NodeId node, std::uint32_t process, const ClusterState
   std::uint64_t runs = 0;
   for (const auto& [id, member] : state.view.members) runs += id.value + member.incarnation.value;
   const auto key = std::tuple(at.epoch, at.index, runs);
-  const auto [known, fresh] = chain_at_.emplace(key, at.chain);
-  if (!fresh && known->second != at.chain) {
+  if (chain_at_.try_emplace(key, at.chain).first->second != at.chain) {
     fail("S5", where() + " has applied other entries than another member of the same view");
   }
   check_watchdogs(node, state);

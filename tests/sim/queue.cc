@@ -11,16 +11,18 @@ void SimQueue::at(SimTime when, std::function<void()> what) {
     whats_.emplace_back();
   }
   whats_[free_.back()] = std::move(what);
-  heap_.push_back({std::max(when, now_), sequence_++, free_.back()});
+  when = std::max(when, now_);
+  items_.emplace_back();
+  auto place = items_.end() - 1;
+  for (; place != items_.begin() && place[-1].when <= when; --place) *place = place[-1];
+  *place = {when, free_.back()};
   free_.pop_back();
-  std::push_heap(heap_.begin(), heap_.end(), Later{});
 }
 
 bool SimQueue::step(SimTime limit) {
-  if (heap_.empty() || heap_.front().when > limit) return false;
-  std::pop_heap(heap_.begin(), heap_.end(), Later{});
-  const Item item = heap_.back();
-  heap_.pop_back();
+  if (items_.empty() || items_.back().when > limit) return false;
+  const Item item = items_.back();
+  items_.pop_back();
   const std::function<void()> what = std::exchange(whats_[item.what], nullptr);
   free_.push_back(item.what);
   now_ = item.when;

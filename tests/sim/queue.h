@@ -32,20 +32,15 @@ class SimQueue {
  private:
   struct Item {
     SimTime when;
-    std::uint64_t sequence;
-    std::size_t what;  // in whats_, so that ordering the heap moves numbers only
-  };
-  struct Later {
-    bool operator()(const Item& a, const Item& b) const {
-      return a.when != b.when ? a.when > b.when : a.sequence > b.sequence;
-    }
+    std::size_t what;  // in whats_, so that keeping the order moves numbers only
   };
 
-  std::vector<Item> heap_;
+  // The next one last. Most things happen within a millisecond, before nearly all that waits: they
+  // are put near the end, where a heap would take each through all of its levels twice.
+  std::vector<Item> items_;
   std::vector<std::function<void()>> whats_;
   std::vector<std::size_t> free_;  // of whats_
   SimTime now_{0};
-  std::uint64_t sequence_ = 0;
   std::uint64_t executed_ = 0;
   std::uint64_t fingerprint_ = 0;
 };
