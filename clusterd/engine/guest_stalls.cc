@@ -14,6 +14,17 @@ bool stalled(const Guests& guests) {
   return guests.failing >= 2 && guests.failing * 2 > guests.judged;
 }
 
+// Anywhere. Mostly they do not, and nobody's declaration need be looked up.
+bool several_fail(const ClusterState& state) {
+  std::size_t failing = 0;
+  for (const auto& [id, vm] : state.vms) {
+    for (const auto& [host, seen] : vm.holders) {
+      if (seen.health == Health::suspect || seen.health == Health::unhealthy) ++failing;
+    }
+  }
+  return failing >= 2;
+}
+
 // Started a moment ago, and not yet judged.
 bool boots(const ClusterState& state, const VmState& vm, const Sighting& sighting,
            ClusterTime now) {
@@ -123,6 +134,8 @@ bool heals(const ClusterState& state, const VmState& vm) {
 }
 
 bool note_stalls(ClusterState& state, const VmId& vm, const Host& host, Moment moment) {
+  const bool stalls = !state.stalls.empty() || state.nodes.at(host.node).stall;
+  if (!stalls && !several_fail(state)) return false;
   const ClusterTime now = state.time;
   bool began = note(state.nodes.at(host.node).stall, of_host(state, host, now), now, moment);
   for (const std::string& name : groups_of(state, state.vms.at(vm))) {

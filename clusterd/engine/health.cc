@@ -166,9 +166,10 @@ Judgement judge(const GuestWatch& watch, Instant now) {
   Judgement judgement;
   Verdict& worst = judgement.verdict;
   std::string unheard;
+  const CheckMemory nothing;
   for (const Check& check : checks_of(watch.policy)) {
     const auto found = watch.checks.find(check.name);
-    const CheckMemory memory = found == watch.checks.end() ? CheckMemory{} : found->second;
+    const CheckMemory& memory = found == watch.checks.end() ? nothing : found->second;
     if (!memory.answered && booting) judgement.next = grace;
     Verdict word = word_of(watch, check, memory, booting);
     if (word.health == Health::none) {

@@ -155,7 +155,7 @@ Activate build_activate(NodeId self, const ViewChanged& view, const Hellos& hell
                         const ClusterState& state, ClusterTime ring) {
   const Hello& own = hellos.at(self).hello;
   Activate activate;
-  std::set<std::string> configured;
+  std::set<std::string_view> configured;
   for (const auto& [name, node] : state.config.nodes) configured.insert(name);
   for (const auto& [id, name] : view.quorum.names) configured.insert(name);
   const bool unbroken = std::any_of(hellos.begin(), hellos.end(),

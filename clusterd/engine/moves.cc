@@ -86,11 +86,13 @@ std::variant<Chosen, NoCandidate> find_place(PlacementInput& input, const Mover&
 
 // The host that it had to leave is well again, and it is declared to return there.
 std::optional<NodeId> returns_to(const ClusterState& state, const VmState& vm, NodeId from,
-                                 const ResolvedVm& rules, ClusterTime now) {
+                                 ClusterTime now) {
   const auto& home = vm.moving.home;
-  if (!home || *home == from || rules.failback != Failback::automatic) return std::nullopt;
-  if (rules.migration != MigrationPolicy::live || node_exclusion(state, *home, now) ||
-      quarantined_until(state.nodes.at(*home), now)) {
+  const VmDeclaration* declaration = home && *home != from ? vm_declaration(state, vm) : nullptr;
+  if (declaration == nullptr) return std::nullopt;
+  const Failback* failback = said(state.config, *declaration, &VmPolicy::failback);
+  if (failback == nullptr || *failback != Failback::automatic) return std::nullopt;
+  if (node_exclusion(state, *home, now) || quarantined_until(state.nodes.at(*home), now)) {
     return std::nullopt;
   }
   return home;
@@ -121,7 +123,8 @@ std::optional<Mover> mover(const ClusterState& state, const VmId& id, const VmSt
                     is_active(sighting.state);
   const bool drained = state.nodes.at(host.node).maintenance;
   const bool fleeing = here && flees(disks, id, vm, host, now, next, alone);
-  if (!here || !(vm.moving.ordered || drained || vm.moving.home || fleeing)) return std::nullopt;
+  const std::optional<NodeId> home = returns_to(state, vm, host.node, now);
+  if (!here || !(vm.moving.ordered || drained || home || fleeing)) return std::nullopt;
   auto rules = resolved(state, vm);
   if (!rules) return std::nullopt;
   if (fleeing) return Mover{{id, host, Cause::io_error, false, {}}, std::move(*rules), {}};
@@ -134,8 +137,8 @@ std::optional<Mover> mover(const ClusterState& state, const VmId& id, const VmSt
     // Who must leave does not wait for a host that is lost.
     if (drained && result.to && node_exclusion(state, *result.to, now)) result.to.reset();
   } else if (!drained) {
-    result.to = returns_to(state, vm, host.node, result.rules, now);
-    if (!result.to) return std::nullopt;
+    if (result.rules.migration != MigrationPolicy::live) return std::nullopt;
+    result.to = home;
     result.move.cause = Cause::failback;
   }
   return result;

@@ -169,7 +169,7 @@ Score score(const PlacementInput& input, const Party& party, const PlacementNode
 }
 
 std::variant<Chosen, NoCandidate> choose(const PlacementInput& input, const Party& party,
-                                         Mode mode = Mode::normal) {
+                                         Mode mode, Detail detail) {
   if (!party.impossible.empty()) return NoCandidate{party.impossible, {}};
   const PlacementNode* best = nullptr;
   Score best_score{};
@@ -182,6 +182,7 @@ std::variant<Chosen, NoCandidate> choose(const PlacementInput& input, const Part
   }
   if (best != nullptr) return Chosen{best->id};
   NoCandidate none;
+  if (detail == Detail::omit) return none;
   for (const PlacementNode& node : input.nodes) {
     auto why = exclusion(input, party, node, mode, Detail::tell);
     CLUSTERD_ASSERT(why.has_value());
@@ -220,8 +221,8 @@ struct Choice {
 
 class Plan {
  public:
-  Plan(const ClusterState& state, ClusterTime now)
-      : state_(state), input_(state, now), present_(input_.capacity) {
+  Plan(const ClusterState& state, ClusterTime now, Detail detail)
+      : state_(state), detail_(detail), input_(state, now), present_(input_.capacity) {
     for (const auto& [id, vm] : state.vms) {
       // An operation whose end is unknown may stay open for long; it must not block a slot.
       const auto& open = vm.operation;
@@ -332,7 +333,7 @@ class Plan {
   void place(const std::vector<std::size_t>& parties, Mode mode = Mode::normal) {
     for (const std::size_t i : parties) {
       if (choices_[i].node()) continue;
-      choices_[i].result = choose(input_, parties_[i], mode);
+      choices_[i].result = choose(input_, parties_[i], mode, detail_);
       if (const auto node = choices_[i].node()) take(i, *node, mode);
     }
   }
@@ -493,6 +494,7 @@ class Plan {
   }
 
   const ClusterState& state_;
+  const Detail detail_;
   PlacementInput input_;
   Capacity present_;  // what is used now, and by those of this plan that start at once
   std::map<NodeId, std::uint32_t> starting_;
@@ -559,12 +561,13 @@ std::variant<Chosen, NoCandidate> place(const PlacementInput& input, const Start
       members.push_back(std::move(other));
     }
   }
-  return choose(input, party_of(std::move(members)));
+  return choose(input, party_of(std::move(members)), Mode::normal, Detail::tell);
 }
 
 std::vector<Placement> plan_starts(const ClusterState& state,
-                                   const std::vector<StartDemand>& demands, ClusterTime now) {
-  return Plan(state, now).run(demands);
+                                   const std::vector<StartDemand>& demands, ClusterTime now,
+                                   Detail detail) {
+  return Plan(state, now, detail).run(demands);
 }
 
 }  // namespace clusterd

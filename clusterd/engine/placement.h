@@ -85,10 +85,10 @@ struct Placement {
 // before it keep one. Who then still has none and ran before may have memory in degraded mode.
 //
 // The answers come in that order, after those about VMs that are not declared.
-// O(VMs + demands * nodes).
+// O(VMs + demands * nodes). With Detail::omit a NoCandidate names no nodes.
 [[nodiscard]] std::vector<Placement> plan_starts(const ClusterState& state,
                                                  const std::vector<StartDemand>& demands,
-                                                 ClusterTime now);
+                                                 ClusterTime now, Detail detail = Detail::tell);
 
 // One node as placement sees it, looked up once instead of once a VM.
 struct PlacementNode {

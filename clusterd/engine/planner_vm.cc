@@ -191,13 +191,13 @@ VmPlan plan_vms(const ClusterState& state, ClusterTime now, Detail detail) {
   const bool any_now = std::any_of(demands.begin(), demands.end(),
                                    [](const StartDemand& one) { return one.hold.empty(); });
   if (detail == Detail::tell ? !demands.empty() || lost : free && any_now) {
-    plan.placements = plan_starts(state, demands, now);
+    plan.placements = plan_starts(state, demands, now, detail);
   }
   for (const auto& [id, node] : state.nodes) {
     if (node.settle_until > now) sooner(plan.next, node.settle_until);
   }
   if (!free) {
-    add_moves(state, now, plan);
+    if (detail == Detail::tell) add_moves(state, now, plan);
     return plan;
   }
   plan_preemptions(state, now, plan);
