@@ -86,7 +86,9 @@ endfunction()
 # In the build that is fast enough for it.
 function(clusterd_seed_tests)
   add_test(NAME sim.seeds COMMAND clusterd-sim --seed 1 --seeds 300)
-  set_tests_properties(sim.seeds PROPERTIES LABELS sim TIMEOUT 600)
+  file(GLOB files CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/tests/scenario/cases/*.scn)
+  add_test(NAME sim.scenarios_without_luck COMMAND scenario_tests --other-seeds ${files})
+  set_tests_properties(sim.seeds sim.scenarios_without_luck PROPERTIES LABELS sim TIMEOUT 600)
 endfunction()
 
 function(clusterd_tidy_tests)

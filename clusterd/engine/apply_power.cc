@@ -98,9 +98,10 @@ bool all_off(const PowerClosed& body) {
 // (others_are_there), which no ring does whose member is off. So the devices have not switched this
 // host, and must not be believed when it is cut off next (R17). Gives what is to be said of that.
 std::string refute(ClusterState& state, const Host& target, const std::vector<std::string>& level) {
-  for (const std::string& device : level) {
-    state.nodes.at(target.node).calibration[device] = Calibration{
-        .boot = target.boot, .reading = Power::off, .at = state.time, .past = DevicePast::refuted};
+  // Not one that was declared anew meanwhile: of that nothing is known.
+  for (auto& [device, known] : state.nodes.at(target.node).calibration) {
+    if (std::find(level.begin(), level.end(), device) == level.end()) continue;
+    known = Calibration{target.boot, Power::off, state.time, {}, known.took, DevicePast::refuted};
   }
   return joined(level, " + ") + " says off, but it is in the ring";
 }
@@ -118,7 +119,7 @@ void close_ordered(ClusterState& state, const PowerClosed& body, const std::stri
     record(state, EventKind::fence_device, id, std::nullopt,
            joined(body.level, " + ") + " says off: " + node_name(state, id) +
                " is waited for no longer");
-    return;
+    return expire_departures(state);
   }
   record(state, EventKind::fence_failed, id, std::nullopt,
          "fencing " + node_name(state, id) + " failed: " + problem +

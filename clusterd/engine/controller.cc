@@ -16,6 +16,15 @@ namespace {
 constexpr Duration kNap{1500};
 constexpr Duration kDoze{500};  // so that a nap is noticed
 
+// The one VM that an entry changes, if it is of those that change no other, nor declarations, the
+// view or a proof.
+const VmId* subject_of(const Body& body) {
+  if (const auto* report = std::get_if<Report>(&body)) return &report->vm;
+  if (const auto* start = std::get_if<StartVm>(&body)) return &start->vm;
+  if (const auto* closed = std::get_if<VmClosed>(&body)) return &closed->vm;
+  return nullptr;
+}
+
 }  // namespace
 
 Controller::Impl::Impl(const NodeIdentity& identity, StartingPoint start, Instant at)
@@ -34,19 +43,18 @@ Controller::Impl::Impl(const NodeIdentity& identity, StartingPoint start, Instan
   for (const auto& [id, vm] : state.vms) guarded.insert(id);
 }
 
-const Effects& Controller::Impl::step(Instant at, const Event& event) {
+const Effects& Controller::Impl::step(Instant at, Event&& event) {
   now = std::max(now, at);
   effects.clear();
-  const auto* delivered = std::get_if<Delivered>(&event);
-  const bool drained = std::holds_alternative<InputsDrained>(event);
-  const bool ping = delivered != nullptr && std::holds_alternative<Ping>(delivered->message.body);
-  const bool acknowledged =
-      delivered != nullptr && std::holds_alternative<Ack>(delivered->message.body);
-  if (!drained && !ping) only_pings = false;
-  if (!acknowledged && !ping && !drained && !std::holds_alternative<StoreSynced>(event)) {
-    news = true;
+  if (const auto* delivered = std::get_if<Delivered>(&event)) {
+    on(*delivered);
+  } else if (const auto* drained = std::get_if<InputsDrained>(&event)) {
+    on(*drained);
+  } else {
+    uneventful = false;
+    news = news || !std::holds_alternative<StoreSynced>(event);
+    std::visit([this](auto& what) { on(std::move(what)); }, event);
   }
-  std::visit([this](const auto& what) { on(what); }, event);
   return effects;
 }
 
@@ -90,24 +98,36 @@ void Controller::Impl::on(const Delivered& event) {
   const auto& members = view->members;
   if (std::find(members.begin(), members.end(), event.sender) == members.end()) return;
   const Body& body = event.message.body;
+  if (const auto* ack = std::get_if<Ack>(&body)) return hear_ack(event, *ack);
+  if (const auto* ping = std::get_if<Ping>(&body)) return hear_ping(event, *ping);
+  uneventful = false;
   if (const auto* said = std::get_if<Hello>(&body)) {
     hear(event, *said);
-  } else if (const auto* ack = std::get_if<Ack>(&body)) {
-    // Only of the active epoch, and of the daemon that is a member now.
-    const Member* member = member_of(state, event.sender.node);
-    const bool current = activated && event.message.epoch == state.position.epoch &&
-                         member != nullptr &&
-                         member->incarnation == event.message.incarnation;
-    if (!current) return;
-    acks[event.sender.node] = *ack;
-    count_digest(event.sender.node, *ack);
-  } else if (const auto* ping = std::get_if<Ping>(&body)) {
-    hear_ping(event, *ping);
   } else if (const auto* copy = std::get_if<CopyProgress>(&body)) {
     hear_copy(event, *copy);
   } else if (is_log_entry(body)) {
     deliver_entry(event);
   }
+}
+
+// What is to be looked at again after an entry. Most are about one VM on another host, and cost
+// this one no walk over all that are declared.
+void Controller::Impl::note_change(const Body& body, const Position& before) {
+  changed = true;
+  const VmId* subject = subject_of(body);
+  const auto vm = subject == nullptr ? state.vms.end() : state.vms.find(*subject);
+  if (vm == state.vms.end()) {
+    news = true;
+    return guard_vms();
+  }
+  if (last_index.position == before) {
+    last_index.update(state, self_host(), self.incarnation, vm->first);
+    index_is_void = false;
+  }
+  if (storages_looked == before) storages_looked = state.position;
+  const auto mine = seen.find(vm->first);
+  news = news || mine == seen.end() || mine->second.state != DomainState::absent ||
+         vm->second.holders.contains(self_host()) || vm->second.awaiting.contains(self.node);
 }
 
 // All verdicts, plans and acknowledgements are made here, once the inputs ran empty (R14).
@@ -117,7 +137,7 @@ void Controller::Impl::on(const InputsDrained&) {
   if (now - last_drain > kLag && now > deadline + kLag) judge_from = now;
   slept = slept || now - last_drain > kNap;
   last_drain = now;
-  if (std::exchange(only_pings, true) && now < deadline) return renew_by_pings();
+  if (std::exchange(uneventful, true) && now < deadline) return renew_by_pings();
   // With a device's votes less than most of the nodes may go on: they must know whether they slept.
   const bool device = state.view.device_votes > 0 || (view && view->quorum.device_votes > 0);
   deadline = now + (device ? kDoze : kCalm);
@@ -248,7 +268,7 @@ void Controller::Impl::leave() {
            vm->second.operation && vm->second.operation->executor != self_host();
   };
   const bool works = !std::all_of(vm_operations.begin(), vm_operations.end(), comes);
-  const bool known = said && vm_operations.empty() && stable(state.position.index);
+  const bool known = said && vm_operations.empty() && stable(last_awaited);
   const bool nobody_hears = state.cluster == ClusterId{} || !view || !view->quorum.quorate;
   if (known || now - *leaving >= most || nobody_hears) {
     const char* dog = lease.dog.open ? ", until its watchdog resets this host: start it again" : "";
@@ -295,7 +315,9 @@ Controller::Controller(const NodeIdentity& self, StartingPoint start, Instant no
 Controller::Controller(std::unique_ptr<Impl> impl) : impl_(std::move(impl)) {}
 Controller::~Controller() = default;
 
-const Effects& Controller::step(Instant now, const Event& event) { return impl_->step(now, event); }
+const Effects& Controller::step(Instant now, Event&& event) {
+  return impl_->step(now, std::move(event));
+}
 Instant Controller::next_deadline() const { return impl_->deadline; }
 const NodeIdentity& Controller::self() const { return impl_->self; }
 const ClusterState& Controller::state() const { return impl_->state; }

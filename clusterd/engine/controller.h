@@ -61,7 +61,10 @@ class Controller {
   // Never blocks, throws, logs, or fails. `now` never decreases. The caller executes the effects
   // in order before the next step, and hands over InputsDrained whenever its queue ran empty and
   // when next_deadline() has come. The effects are valid until the next step.
-  [[nodiscard]] const Effects& step(Instant now, const Event& event);
+  [[nodiscard]] const Effects& step(Instant now, Event&& event);
+  [[nodiscard]] const Effects& step(Instant now, const Event& event) {
+    return step(now, Event(event));
+  }
 
   // When an InputsDrained step is due at the latest.
   [[nodiscard]] Instant next_deadline() const;

@@ -118,10 +118,11 @@ struct LocalPowerOperation {
   bool ended = false;
   PowerClosed closing;
   LogIndex called;  // whoever has acknowledged this was there after a fence; {}: not said yet
+  Instant ended_at;
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.ended, s.closing, s.called);
+    f(s.ended, s.closing, s.called, s.ended_at);
   }
 };
 
@@ -197,7 +198,8 @@ struct ControllerMemory {
   bool slept = false;  // since the last view, so long that a ring may have formed without this host
   std::map<NodeId, Ack> acks;
   Ack last_ack;
-  std::deque<std::pair<LogIndex, Instant>> applied_at;  // not yet acknowledged by all
+  LogIndex last_awaited;  // the newest entry whose acknowledgements anybody may wait for
+  std::deque<std::pair<LogIndex, Instant>> applied_at;  // not acknowledged by all, due since
   std::deque<std::pair<LogIndex, Instant>> floors_at;   // not yet durable everywhere
   std::map<std::uint64_t, Digest> digests;  // own, by position
   std::map<std::uint64_t, std::map<NodeId, Digest>> told_digests;  // acknowledged, by position
@@ -225,7 +227,8 @@ struct ControllerMemory {
   std::optional<std::uint64_t> listing;
   std::map<VmId, Generation> listing_generations;
   bool news = true;    // something that report() looks at may have changed
-  bool only_pings = false;            // nothing else came since the inputs last ran empty
+  // Since the last round came only pings, and Acks of what others have yet to acknowledge.
+  bool uneventful = false;
   std::optional<Instant> report_due;  // when what was sent is sent again
   Instant list_again;
   bool list_needed = true;
@@ -269,9 +272,9 @@ struct ControllerMemory {
       s.hypervisor_problem, s.facts, s.listed, s.guarded, s.waiters, s.next_command, s.founding,
       s.leaving, s.waiting, s.plan_due, s.opened_by, s.news, s.report_due, s.installing,
       s.time_known, s.silent, s.early, s.purge, s.next_local_op, s.condemned_told, s.purged_once,
-      s.watches, s.next_watch, s.rebooted, s.watch_due, s.changed_meanwhile, s.lease, s.only_pings,
+      s.watches, s.next_watch, s.rebooted, s.watch_due, s.changed_meanwhile, s.lease, s.uneventful,
       s.diskless, s.storages, s.heartbeat, s.storages_looked, s.slept, s.with_guard,
-      s.balance_next, s.copies, s.foreigners);
+      s.balance_next, s.copies, s.foreigners, s.last_awaited);
   }
 };
 
@@ -279,13 +282,13 @@ struct Controller::Impl : ControllerMemory {
   Impl(const NodeIdentity& identity, StartingPoint start, Instant at);
 
   // ---- controller.cc: events in, order of work -----------------------------------------------
-  const Effects& step(Instant at, const Event& event);
+  const Effects& step(Instant at, Event&& event);
   void on(const ViewChanged& event);
   void on(const QuorumChanged& event);
   void on(const Delivered& event);
   void on(const InputsDrained& event);
   void on(const StoreSynced& event);
-  void on(const SnapshotArrived& event);
+  void on(SnapshotArrived&& event);
   void on(const DomainChanged& event);
   void on(const LookedUp& event);
   void on(const DomainsListed& event);
@@ -305,8 +308,9 @@ struct Controller::Impl : ControllerMemory {
   void on(const GuestResumed& event);
   void on(const StorageSeen& event);
   void on(const CopyProgress& event);
+  void note_change(const Body& body, const Position& before);
 
-  // ---- controller_view.cc: membership, the log, state transfer, acknowledgements --------------
+  // ---- controller_view.cc: membership, the log, state transfer --------------------------------
   void open_view();
   void hello();
   void hear(const Delivered& event, const Hello& hello);
@@ -314,11 +318,7 @@ struct Controller::Impl : ControllerMemory {
   void deliver_activate(const LogEntry& entry, const Activate& activate);
   void apply_entry(const LogEntry& entry);
   void after_apply();
-  void adopt(ClusterState state);
   void guard_vms();
-  void make_durable();
-  void sync_log();
-  void keep_log();
   void keep_view();  // say Hello, found or activate when it is our turn, admit the late
   void admit_late();
   void found();
@@ -326,13 +326,19 @@ struct Controller::Impl : ControllerMemory {
   void say_synced();
   [[nodiscard]] bool awaits_state(NodeId id, const Member& member) const;
   void transfer();          // Mark and Snapshot for joining members
+  void establish();         // says that every synced member has written this view down (R8)
+  void keep_time();
+  void leave();
+
+  // ---- controller_acks.cc: syncs, acknowledgements, digests ------------------------------------
+  void expect_acks(const Body& body);
+  void hear_ack(const Delivered& event, const Ack& ack);
+  void sync_log();
+  void keep_log();
   void acknowledge();
   void count_digest(NodeId node, const Ack& ack);  // R29
   void start_over();        // if this replica has diverged from the others
-  void establish();         // says that every synced member has written this view down (R8)
   void judge();             // Demote who does not acknowledge (R13, drain before judge)
-  void keep_time();
-  void leave();
   [[nodiscard]] bool stable(LogIndex index) const;
   [[nodiscard]] bool durable_everywhere(LogIndex index) const;
 
@@ -349,6 +355,7 @@ struct Controller::Impl : ControllerMemory {
   void look_at_undeclared(const VmId& vm);
   void note_undeclared(const LookedUp& event, bool again);
   void look_anew(const VmId& vm);
+  void look_for_new(const std::vector<VmId>& unseen);
   void take_inventory();
   void retry_looks();
   void report();

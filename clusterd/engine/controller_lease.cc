@@ -113,10 +113,11 @@ void Controller::Impl::tell_watchdog() {
   if (!synced_here()) return;
   const auto& known = state.nodes.at(self.node).watchdog;
   lease.wanted = indexed().guarded && !leaving && watchdog_problem().empty();
-  const WatchdogWord word = watchdog_word();
+  const bool nothing =
+      !known && !self_fences(state) && lease.dog.last_reset.empty() && !lease.dog.open;
+  const WatchdogWord word = nothing ? WatchdogWord{} : watchdog_word();
   // What was sent last is what they know; nothing else is under way.
   const bool heard = lease.serial == 0 || (known && known->serial == lease.serial);
-  const bool nothing = !known && !self_fences(state) && word.last_reset.empty() && !lease.dog.open;
   const bool differs = !nothing && !(known && heard && says_the_same(*known, word));
   if (differs && multicast_once(TellWatchdog{word})) lease.serial = word.serial;
 
@@ -125,7 +126,7 @@ void Controller::Impl::tell_watchdog() {
   if (!heard || (ours && (differs || !is_known(known->at)))) return;
   lease.length = state.config.cluster.watchdog.lease;
   lease.timeout = hardware_timeout(state.config.cluster.watchdog);
-  lease.nodes = word.nodes;
+  lease.nodes = nodes_here();
   if (!lease.dog.open || lease.wanted || !ours || lease.closes) return;
   effects.push_back(CloseWatchdog{});
   lease.closes = true;  // it is open until its keeper says that it is not

@@ -43,12 +43,11 @@ void Controller::Impl::watch_storages() {
     heartbeat = order;
     effects.push_back(std::move(order));
   }
-  if (!synced_here()) return;
-  auto words = storage_words();
-  if (words == state.nodes.at(self.node).storages) {
-    storages_looked = state.position;
+  // Nobody becomes synced but by an entry.
+  if (synced_here() && storage_words() != state.nodes.at(self.node).storages) {
+    multicast_once(TellStorage{storage_words()});
   } else {
-    multicast_once(TellStorage{std::move(words)});
+    storages_looked = state.position;
   }
 }
 

@@ -1,18 +1,14 @@
-// Membership, the log, state transfer, acknowledgements, and judging who stays silent.
+// Membership, the log, and state transfer.
 #include <algorithm>
 
 #include "clusterd/base/archive.h"
 #include "clusterd/engine/controller_impl.h"
 #include "clusterd/engine/upgrade.h"
-#include "clusterd/model/state_digest.h"
 
 namespace clusterd {
 namespace {
 
-constexpr std::uint64_t kDigestEvery = 64;  // R29
-constexpr std::size_t kDigestsKept = 4;
 constexpr Duration kTransferPatience{30000};
-constexpr std::size_t kWatched = 4096;  // unacknowledged positions remembered, for judging only
 
 // This state is of another machine, which had the place of this one and is not proven dead.
 bool is_successor(const NodeState& node, const NodeIdentity& self) {
@@ -79,6 +75,7 @@ void Controller::Impl::deliver_entry(const Delivered& event) {
   // is noticed here and asked for anew.
   const bool counts = activated && event.message.epoch == view_epoch;
   if (own) note_own(event.message.body);
+  news = news || own;
   if (!counts) return;
   const auto* condemn = std::get_if<Condemn>(&event.message.body);
   const bool condemned = condemn != nullptr && condemn->host == self_host();
@@ -143,7 +140,6 @@ void Controller::Impl::deliver_activate(const LogEntry& entry, const Activate& a
   acks.clear();
   applied_at.clear();
   floors_at.clear();
-  last_ack = Ack{};
   apply_entry(entry);
   const Member* member = member_of(state, self.node);
   if (member != nullptr && !member->inventory_done) list_needed = true;
@@ -151,6 +147,7 @@ void Controller::Impl::deliver_activate(const LogEntry& entry, const Activate& a
 
 void Controller::Impl::apply_entry(const LogEntry& entry) {
   const ClusterTime before = state.time;
+  const Position from = state.position;
   const bool founded = state.cluster == ClusterId{};
   const Applied applied = apply(state_to_change(), entry);
   if (state.time != before || !time_known) time_anchor = now;
@@ -163,13 +160,7 @@ void Controller::Impl::apply_entry(const LogEntry& entry) {
     if (!applied.refusal.empty()) note_refused(entry.message.body);
     note_delivered(entry.message.body, applied);
   }
-  changed = true;
-  applied_at.emplace_back(state.position.index, now);
-  if (applied_at.size() > kWatched) applied_at.pop_front();
-  if (state.durable_floor == state.position.index) {
-    floors_at.emplace_back(state.durable_floor, now);
-    if (floors_at.size() > kWatched) floors_at.pop_front();
-  }
+  expect_acks(entry.message.body);
   if (const auto* call = std::get_if<Advance>(&entry.message.body)) {
     const auto local = power_operations.find(call->fence);
     if (local != power_operations.end()) local->second.called = state.position.index;
@@ -186,14 +177,11 @@ void Controller::Impl::apply_entry(const LogEntry& entry) {
   } else {
     effects.push_back(AppendToLog{});
   }
+  note_change(entry.message.body, from);
   after_apply();
 }
 
 void Controller::Impl::after_apply() {
-  if (state.position.index.value % kDigestEvery == 0) {
-    digests[state.position.index.value] = state_digest(state);
-    while (digests.size() > kDigestsKept) digests.erase(digests.begin());
-  }
   const Member* member = member_of(state, self.node);
   const bool ours = member != nullptr && member->incarnation == self.incarnation;
   if (ours && member->phase == MemberPhase::synced) {
@@ -205,7 +193,7 @@ void Controller::Impl::after_apply() {
     if (diverged) effects.push_back(SetStateAside{});
     effects.push_back(Exit{1, "the other members set this daemon aside; starting over"});
   }
-  make_durable();
+  if (state.durable_floor > sync_asked) sync_log();
 }
 
 // The files that make libvirt's hook guard a VM become durable before the position that knows
@@ -224,34 +212,7 @@ void Controller::Impl::guard_vms() {
   std::erase_if(with_guard, [&](const VmId& id) { return !state.vms.contains(id); });
 }
 
-void Controller::Impl::make_durable() {
-  guard_vms();
-  if (state.durable_floor > sync_asked) sync_log();
-}
-
-void Controller::Impl::sync_log() {
-  sync_asked = state.position.index;
-  unsynced_since.reset();
-  effects.push_back(SyncLog{sync_asked});
-}
-
-// What nothing waits for becomes durable a moment later: a power cut of all hosts costs the
-// history no more than this.
-void Controller::Impl::keep_log() {
-  static constexpr Duration kLatest{1000};
-  if (state.position.index <= sync_asked || condition != StoreCondition::intact) {
-    unsynced_since.reset();
-    return;
-  }
-  if (!unsynced_since) unsynced_since = now;
-  if (now - *unsynced_since >= kLatest) {
-    sync_log();
-  } else {
-    deadline = std::min(deadline, *unsynced_since + kLatest);
-  }
-}
-
-void Controller::Impl::on(const SnapshotArrived& event) {
+void Controller::Impl::on(SnapshotArrived&& event) {
   if (!joining || joining->caught_up || joining->mark != event.mark) return;
   const bool foreign = state.cluster != ClusterId{} && event.state.cluster != state.cluster;
   if (foreign) {
@@ -265,7 +226,8 @@ void Controller::Impl::on(const SnapshotArrived& event) {
   std::vector<LogEntry> buffered = std::move(joining->buffered);
   joining->buffered.clear();
   joining->caught_up = true;
-  state_to_change() = event.state;
+  state_to_change() = std::move(event.state);
+  last_index = {};  // it may be of this very position, and points into the state before
   for (const LogEntry& entry : buffered) apply(state_to_change(), entry);
   time_anchor = now;
   time_known = true;
@@ -276,7 +238,8 @@ void Controller::Impl::on(const SnapshotArrived& event) {
   digests.clear();
   list_needed = true;
   guard_vms();
-  sync_asked = state.position.index;
+  last_ack = Ack{};
+  last_awaited = sync_asked = state.position.index;
   installing = durable = sync_asked;  // durable when the effect is carried out, or this daemon ends
   effects.push_back(InstallState{sync_asked});
 }
@@ -433,133 +396,6 @@ void Controller::Impl::transfer() {
   begun->second = now;
   const std::uint64_t mark = (self.incarnation.value << 16) + next_mark++;
   multicast(Mark{mark});
-}
-
-void Controller::Impl::acknowledge() {
-  if (!activated || !member_synced) return;
-  Ack ack;
-  ack.applied = state.position.index;
-  ack.durable = durable;
-  if (!digests.empty()) {
-    ack.digest_at = LogIndex(digests.rbegin()->first);
-    ack.digest = digests.rbegin()->second;
-  }
-  if (ack.applied == last_ack.applied && ack.durable == last_ack.durable) return;
-  last_ack = ack;
-  multicast(ack);
-}
-
-namespace {
-
-// What the state at one position is, by the synced members' word: the digest of more than half of
-// them; when all have spoken, the most frequent one, of equals the lowest node's.
-std::optional<Digest> agreed(const ClusterState& state, const std::map<NodeId, Digest>& told) {
-  std::size_t synced = 0;
-  std::size_t spoken = 0;
-  std::map<Digest, std::size_t> count;
-  std::optional<Digest> best;
-  for (const auto& [id, member] : state.view.members) {
-    if (member.phase != MemberPhase::synced) continue;
-    ++synced;
-    const auto word = told.find(id);
-    if (word == told.end()) continue;
-    ++spoken;
-    ++count[word->second];
-    if (!best) best = word->second;
-  }
-  for (const auto& [digest, times] : count) {
-    if (times > count[*best]) best = digest;
-  }
-  const bool decided = best && (count[*best] * 2 > synced || spoken == synced);
-  return decided ? best : std::nullopt;
-}
-
-}  // namespace
-
-// Who differs stops acting and starts over with the others' state; they set it aside, and say so.
-void Controller::Impl::count_digest(NodeId node, const Ack& ack) {
-  if (ack.digest_at == LogIndex{}) return;
-  std::map<NodeId, Digest>& told = told_digests[ack.digest_at.value];
-  const bool fresh = told.insert_or_assign(node, ack.digest).second;
-  if (!fresh) return;  // said before: only the position acknowledged has moved
-  const std::optional<Digest> truth = agreed(state, told);
-  const auto own = told.find(self.node);
-  if (truth && own != told.end()) {
-    const std::string where = " at position " + std::to_string(ack.digest_at.value);
-    if (own->second != *truth && !diverged) {
-      diverged = now;
-      log("this replica differs from the other members'" + where +
-          ": it does nothing any more, and takes theirs over; the state is kept as "
-          "state.diverged for a report of this bug");
-    }
-    const auto first = std::find_if(told.begin(), told.end(), [&](const auto& word) {
-      return word.second == *truth && synced_member(state, word.first) != nullptr;
-    });
-    for (const auto& [id, digest] : told) {
-      const Member* other = synced_member(state, id);
-      if (digest == *truth || other == nullptr || first->first != self.node) continue;
-      multicast_once(Demote{
-          id, other->incarnation,
-          "its replica differs from the other members'" + where + ": it starts over with theirs"});
-    }
-  }
-  while (told_digests.size() > kDigestsKept) told_digests.erase(told_digests.begin());
-}
-
-// The others' Demote comes first, if there are enough of them: it stands in the history.
-void Controller::Impl::start_over() {
-  static constexpr Duration kPatience{2000};
-  if (!diverged) return;
-  wake_at(*diverged + kPatience);
-  if (now - *diverged < kPatience) return;
-  effects.push_back(SetStateAside{});
-  effects.push_back(Exit{1, "this replica differs from the other members': starting over"});
-}
-
-bool Controller::Impl::stable(LogIndex index) const {
-  return std::ranges::all_of(indexed().synced, [&](NodeId member) {
-    const auto ack = acks.find(member);
-    return ack != acks.end() && ack->second.applied >= index;
-  });
-}
-
-bool Controller::Impl::durable_everywhere(LogIndex index) const {
-  return std::ranges::all_of(indexed().synced, [&](NodeId member) {
-    const auto ack = acks.find(member);
-    return ack != acks.end() && ack->second.durable >= index;
-  });
-}
-
-// Who does not acknowledge holds everybody's effects up: after a while it is set aside (R13).
-void Controller::Impl::judge() {
-  if (!may_act()) return;
-  while (!applied_at.empty() && stable(applied_at.front().first)) applied_at.pop_front();
-  while (!floors_at.empty() && durable_everywhere(floors_at.front().first)) floors_at.pop_front();
-  // The coordinator judges after one ack_timeout, the k-th synced member after k.
-  const std::vector<NodeId>& synced = indexed().synced;
-  const std::int64_t turn = std::ranges::find(synced, self.node) - synced.begin() + 1;
-  const Duration patience = timers().ack_timeout * turn;
-  const auto overdue = [&](const auto& waits) {
-    if (waits.empty()) return false;
-    const Instant due = std::max(waits.front().second, judge_from) + patience;
-    if (now < due) wake_at(due);
-    return now >= due;
-  };
-  const bool applied_late = overdue(applied_at);
-  const bool durable_late = overdue(floors_at);
-  if (!applied_late && !durable_late) return;
-  for (const auto& [id, member] : state.view.members) {
-    if (member.phase != MemberPhase::synced || id == self.node) continue;
-    const auto found = acks.find(id);
-    const Ack ack = found == acks.end() ? Ack{} : found->second;
-    const bool behind = (applied_late && ack.applied < applied_at.front().first) ||
-                        (durable_late && ack.durable < floors_at.front().first);
-    // Without it there would be no majority: nothing but its answer helps.
-    if (!behind || !synced_majority(state, id)) continue;
-    const std::string reason =
-        "its daemon has not acknowledged for " + std::to_string(patience.count()) + " ms";
-    multicast_once(Demote{id, member.incarnation, reason});
-  }
 }
 
 // A view acts on its right to when nobody in it can forget that right: a state that claims a newer

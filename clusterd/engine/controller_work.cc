@@ -8,6 +8,7 @@ namespace {
 
 constexpr Duration kListAgain{2000};
 constexpr Duration kLookDelayMost{30000};
+constexpr Duration kPowerFades{2000};
 constexpr std::size_t kRemembered = 4096;  // operations that this daemon has carried out
 
 }  // namespace
@@ -201,6 +202,7 @@ void Controller::Impl::on(const PowerOperationEnded& event) {
   const auto found = power_operations.find(event.op);
   if (found == power_operations.end() || found->second.ended) return;
   found->second.ended = true;
+  found->second.ended_at = now;
   found->second.closing =
       PowerClosed{event.op, event.target, event.outcome, event.readings, event.level, event.detail};
 }
@@ -213,7 +215,12 @@ bool Controller::Impl::others_are_there(const OpId& op, const LocalPowerOperatio
   const bool fenced = open && open->id == op && open->kind == PowerOpKind::fence;
   if (!fenced || local.closing.outcome != Outcome::done) return true;
   if (local.called != LogIndex{}) return stable(local.called);
-  multicast_once(Advance{op});
+  // A target that is in the ring after all this refutes its devices: a relay may take a moment.
+  if (view->ring.contains(local.closing.target) && now < local.ended_at + kPowerFades) {
+    wake_at(local.ended_at + kPowerFades);
+  } else {
+    multicast_once(Advance{op});
+  }
   return false;
 }
 
@@ -395,11 +402,14 @@ void Controller::Impl::on(const DomainsListed& event) {
     return;
   }
   for (const auto& [id, generation] : listing_generations) {
-    seen[id] = Seen{DomainState::absent, false, StopCause::none, generation};
+    // The list may overtake the look that the end of a guest has asked for.
+    const bool told = looks.contains(id) && stop_causes.contains(id);
+    const StopCause cause = told ? stop_causes.at(id) : seen[id].cause;
+    seen[id] = Seen{DomainState::absent, false, cause, generation};
   }
   for (const DomainObservation& domain : event.domains) {
     const auto asked = listing_generations.find(domain.vm);
-    if (asked == listing_generations.end()) continue;
+    if (asked == listing_generations.end() || domain.state == DomainState::absent) continue;
     seen[domain.vm] = Seen{domain.state, domain.agent, StopCause::none, asked->second};
   }
   facts = event.facts;
@@ -411,11 +421,10 @@ namespace {
 
 // A reason alone makes no new report, as it may change with every check; but that nothing has ever
 // answered is one.
-Sighting sighting_of(const Report& word, const Sighting& known) {
-  const bool constant = word.health == Health::none;
-  return {word.state,  word.agent,
-          known.at,    word.health,
-          constant ? word.health_reason : known.health_reason, word.answered};
+bool says_the_same(const Report& word, const Sighting& known) {
+  return word.state == known.state && word.agent == known.agent && word.health == known.health &&
+         word.answered == known.answered &&
+         (word.health != Health::none || word.health_reason == known.health_reason);
 }
 
 }  // namespace
@@ -449,6 +458,15 @@ Report Controller::Impl::report_of(const VmId& id, const VmState& vm, const Seen
   return word;
 }
 
+// One list for many: they are reported together, and so placed together, by their priorities. If
+// lists fail, for the sake of any one domain perhaps, these are asked for one by one.
+void Controller::Impl::look_for_new(const std::vector<VmId>& unseen) {
+  if (unseen.empty() || listing || !listed || !hypervisor_up) return;
+  if (unseen.size() == 1 || list_needed) return look(unseen.front());
+  list_needed = true;
+  take_inventory();
+}
+
 // Level triggered (R7): says again what differs from what the state says about this host, until
 // it does not differ any more.
 void Controller::Impl::report() {
@@ -464,11 +482,12 @@ void Controller::Impl::report() {
   std::erase_if(stop_causes, [&](const auto& s) { return !state.vms.contains(s.first); });
   std::erase_if(facts.undeclared, [&](const auto& d) { return state.vms.contains(d.first); });
   bool complete = !listing && !list_needed;
+  std::vector<VmId> unseen;  // declared a moment ago
   auto next = seen.begin();  // both are in the order of their ids
   for (const auto& [id, replicated, held, awaited] : indexed().vms) {
     while (next != seen.end() && next->first < id) next = seen.erase(next);  // undeclared since
     if (next == seen.end() || next->first != id) {
-      if (complete && hypervisor_up) look(id);
+      if (!looks.contains(id)) unseen.push_back(id);
       complete = false;
       continue;
     }
@@ -483,7 +502,7 @@ void Controller::Impl::report() {
     if (vm.leftover && !awaited && vm.leftover->executor == self_host()) continue;
     if (absent && !awaited && open) continue;
     Report word = report_of(id, vm, mine);
-    if (!absent && held && sighting_of(word, holder->second) == holder->second) continue;
+    if (!absent && held && says_the_same(word, holder->second)) continue;
     if (absent && mine.generation != vm.generation) {
       if (hypervisor_up) look(id);
       complete = false;
@@ -493,6 +512,7 @@ void Controller::Impl::report() {
     report_due = now + kSendPatience;
   }
   seen.erase(next, seen.end());
+  look_for_new(unseen);
   // Reports of this batch stand before it in the group's order.
   const bool first = !member->inventory_done && complete;
   const HostFacts& known = state.nodes.at(self.node).facts;

@@ -1,17 +1,43 @@
 #include "clusterd/engine/replica_index.h"
 
+#include <algorithm>
+
 #include "clusterd/engine/lease.h"
 #include "clusterd/engine/queries.h"
 
 namespace clusterd {
+namespace {
+
+ReplicaIndex::Vm row(const VmId& id, const VmState& vm, const Host& self) {
+  return {id, &vm, vm.holders.contains(self), vm.awaiting.contains(self.node)};
+}
+
+bool is_busy(const VmState& vm) { return vm.operation || vm.leftover; }
+
+}  // namespace
 
 void ReplicaIndex::read(const ClusterState& state, const Host& self, Incarnation run) {
   vms.clear();
   busy.clear();
   for (const auto& [id, vm] : state.vms) {
-    vms.push_back({id, &vm, vm.holders.contains(self), vm.awaiting.contains(self.node)});
-    if (vm.operation || vm.leftover) busy.push_back(vms.back());
+    vms.push_back(row(id, vm, self));
+    if (is_busy(vm)) busy.push_back(vms.back());
   }
+  read_nodes(state, self, run);
+}
+
+void ReplicaIndex::update(const ClusterState& state, const Host& self, Incarnation run,
+                          const VmId& changed) {
+  Vm& vm = *std::ranges::lower_bound(vms, changed, {}, &Vm::id);
+  vm = row(changed, *vm.state, self);
+  auto place = std::ranges::lower_bound(busy, changed, {}, &Vm::id);
+  if (place != busy.end() && place->id == changed) place = busy.erase(place);
+  if (is_busy(*vm.state)) busy.insert(place, vm);
+  read_nodes(state, self, run);
+}
+
+void ReplicaIndex::read_nodes(const ClusterState& state, const Host& self, Incarnation run) {
+  position = state.position;
   synced.clear();
   for (const auto& [id, member] : state.view.members) {
     if (member.phase == MemberPhase::synced) synced.push_back(id);

@@ -23,7 +23,11 @@ struct ReplicaIndex {
   // Forgets what it had and reads `state` for the daemon `run` on `self`. Cannot fail;
   // O(VMs + nodes). It points into `state`, and is void as soon as that changes.
   void read(const ClusterState& state, const Host& self, Incarnation run);
+  // The same, if of all VMs only `changed` differs from the last time, and is still there.
+  // O(log VMs + busy ones + nodes).
+  void update(const ClusterState& state, const Host& self, Incarnation run, const VmId& changed);
 
+  Position position;           // of the state that was read
   std::vector<Vm> vms;         // all, by id
   std::vector<Vm> busy;        // those with an operation or a leftover, by id
   std::vector<NodeId> synced;  // members, ascending
@@ -33,6 +37,9 @@ struct ReplicaIndex {
   bool coordinates = false;                   // coordinator() of queries.h names this node
   bool guarded = false;                       // is_synced, and is_guarded() of lease.h
   std::optional<Duration> ping_every;         // of lease.h
+
+ private:
+  void read_nodes(const ClusterState& state, const Host& self, Incarnation run);
 };
 
 }  // namespace clusterd

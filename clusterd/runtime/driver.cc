@@ -73,7 +73,7 @@ void Driver::run_pending(Instant now) {
   }
   if (exited_) return;
   outbox_.pump();
-  if (idle()) cut_snapshot_when_due();
+  cut_snapshot_when_due();
   if (callbacks_.state) callbacks_.state(controller_.state(), controller_.local_view());
 }
 
@@ -182,7 +182,7 @@ void Driver::handle_posted(Event& event) {
       return;
     }
   }
-  step(event);
+  step(std::move(event));
 }
 
 void Driver::reject(NodeId sender, std::string_view kind, const std::string& sentence) {
@@ -197,11 +197,11 @@ void Driver::count_rejected(NodeId sender, std::string_view kind) {
 
 // ---- effects ---------------------------------------------------------------------------------
 
-void Driver::step(const Event& event) {
+void Driver::step(Event&& event) {
   if (exited_) return;
   ++counters_.steps;
   if (ports_.recorder != nullptr) ports_.recorder->before(controller_, now_, event);
-  const Effects& effects = controller_.step(now_, event);
+  const Effects& effects = controller_.step(now_, std::move(event));
   if (ports_.recorder != nullptr) ports_.recorder->after(effects);
   for (const Effect& effect : effects) {
     if (exited_) return;
@@ -259,7 +259,7 @@ void Driver::install(std::optional<LogIndex> upto) {
 void Driver::cut_snapshot_when_due() {
   if (!store_in_use_) return;
   if (records_ < kRecordsPerSnapshot && record_bytes_ < kBytesPerSnapshot) return;
-  install(std::nullopt);
+  if (idle()) install(std::nullopt);
 }
 
 void Driver::execute(const SendSnapshot& effect) {

@@ -76,7 +76,7 @@ class Driver final : public GroupListener, public EventSink {
   static constexpr std::size_t kRecordsPerSnapshot = 4096;
   static constexpr std::size_t kBytesPerSnapshot = 32 * 1024 * 1024;
   // A daemon that had to replay this many begins with a snapshot: its successor is there sooner.
-  static constexpr std::size_t kReplayedPerSnapshot = 64;
+  static constexpr std::size_t kReplayedPerSnapshot = 16;
 
   Driver(const NodeIdentity& self, Loaded loaded, DriverPorts ports, DriverCallbacks callbacks,
          Instant now);
@@ -127,7 +127,7 @@ class Driver final : public GroupListener, public EventSink {
   void deliver(GroupMember sender, const std::string& bytes);
   void reject(NodeId sender, std::string_view kind, const std::string& sentence);
   void count_rejected(NodeId sender, std::string_view kind);
-  void step(const Event& event);
+  void step(Event&& event);
   void cut_snapshot_when_due();
 
   void execute(const Multicast& effect);

@@ -1,5 +1,6 @@
-// scenario_tests [--expectations] FILE...: plays scenario files. CLUSTERD_REWRITE=1 writes their
-// timelines anew; with --expectations a timeline may differ, only what is expected must hold.
+// scenario_tests [--expectations | --other-seeds] FILE...: plays scenario files. CLUSTERD_REWRITE=1
+// writes their timelines anew. With --expectations a timeline may differ, only what is expected
+// must hold; with --other-seeds also with other delays, unless the file names its seed.
 #include <cstdio>
 #include <cstdlib>
 #include <fstream>
@@ -64,15 +65,33 @@ bool play(const char* file, bool rewrite, bool any_timeline) {
   return static_cast<bool>(out);
 }
 
+bool holds_without_luck(const char* file) {
+  constexpr std::uint64_t kLastSeed = 12;
+  const std::string text = read(file);
+  for (std::uint64_t seed = 2; seed <= kLastSeed; ++seed) {
+    const auto played = clusterd::scenario::Player(seed).play(text);
+    if (played.failures.empty()) continue;
+    std::printf("%s: with `cluster seed=%s`: %s\n", file, std::to_string(seed).c_str(),
+                played.failures.front().c_str());
+    return false;
+  }
+  return true;
+}
+
 }  // namespace
 
 int main(int argc, char** argv) {
   const char* set = std::getenv("CLUSTERD_REWRITE");
   const bool rewrite = set != nullptr && std::string(set) == "1";
-  const bool any_timeline = argc > 1 && std::string(argv[1]) == "--expectations";
+  const std::string option = argc > 1 ? argv[1] : "";
+  const bool other_seeds = option == "--other-seeds";
+  const bool any_timeline = other_seeds || option == "--expectations";
   const int first = any_timeline ? 2 : 1;
   int failed = 0;
-  for (int i = first; i < argc; ++i) failed += play(argv[i], rewrite, any_timeline) ? 0 : 1;
+  for (int i = first; i < argc; ++i) {
+    const bool holds = play(argv[i], rewrite, any_timeline);
+    if (!holds || (other_seeds && !holds_without_luck(argv[i]))) ++failed;
+  }
   std::printf("%d of %d scenarios failed\n", failed, argc - first);
   return failed == 0 && argc > first ? 0 : 1;
 }

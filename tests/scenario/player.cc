@@ -22,7 +22,8 @@ constexpr std::size_t kTraceLines = 1000000;
 // ---- the file
 // ------------------------------------------------------------------------------------
 
-Player::Player() {
+Player::Player(std::uint64_t seed) {
+  options_.seed = seed;
   options_.trace_lines = kTraceLines;
   options_.backups = 1;
   add_declaring();

@@ -25,7 +25,8 @@ struct Played {
 
 class Player {
  public:
-  Player();
+  // `seed`: of a scenario that names none.
+  explicit Player(std::uint64_t seed = 1);
   ~Player();
 
   // `text` is the whole file. A line that cannot be understood, an expectation that does not hold

@@ -46,11 +46,7 @@ void SimNetwork::freeze_changed(NodeId node) {
   const RingPtr ring = station.ring;
   if (station.host->frozen || !ring || !ring->broken || station.received != ring->end()) return;
   if (!env_.prng.chance(500)) return;
-  while (!station.outbox.empty()) {
-    Outgoing out = std::move(station.outbox.front());
-    station.outbox.pop_front();
-    order(ring, node, std::move(out));
-  }
+  while (!station.outbox.empty()) order(ring, station);
 }
 
 void SimNetwork::partition(const std::map<NodeId, int>& sides) {
@@ -150,6 +146,7 @@ void SimNetwork::form(const std::set<NodeId>& hosts) {
     // What a host leaves behind has no token any more.
     if (station.ring) station.ring->broken = true;
     station.ring = ring;
+    ring->stations.push_back(&station);
     station.received = 0;
     if (station.process != 0) ring->members.push_back({node, station.process});
     // The list of local processes travels with the new ring: joins and leaves need no message.
@@ -198,7 +195,7 @@ void SimNetwork::recover(const std::set<NodeId>& hosts) {
   }
   for (const RingPtr& ring : rings) {
     for (const NodeId node : hosts) {
-      if (stations_.at(node).ring == ring) advance(node, ring, held[ring]);
+      if (stations_.at(node).ring == ring) advance(stations_.at(node), held[ring]);
     }
   }
 }
@@ -239,10 +236,7 @@ void SimNetwork::assign_device() {
 
 void SimNetwork::pump(const RingPtr& ring) {
   if (!ring || ring->broken || ring->token_due) return;
-  const bool waiting = std::any_of(ring->hosts.begin(), ring->hosts.end(), [&](NodeId node) {
-    return !stations_.at(node).outbox.empty();
-  });
-  if (!waiting) return;
+  if (std::ranges::all_of(ring->stations, [](Station* one) { return one->outbox.empty(); })) return;
   ring->token_due = true;
   env_.queue.after(env_.between(microseconds(100), microseconds(600)), [this, ring] {
     ring->token_due = false;
@@ -251,33 +245,34 @@ void SimNetwork::pump(const RingPtr& ring) {
 }
 
 void SimNetwork::pass_token(const RingPtr& ring) {
-  const std::vector<NodeId> hosts(ring->hosts.begin(), ring->hosts.end());
+  const std::vector<Station*>& hosts = ring->stations;
   const std::uint64_t before = ring->end();
   ring->turn = (ring->turn + 1) % hosts.size();
   for (std::size_t i = 0; i < hosts.size() && !ring->broken; ++i) {
-    const NodeId node = hosts[(ring->turn + i) % hosts.size()];
-    Station& station = stations_.at(node);
+    Station& station = *hosts[(ring->turn + i) % hosts.size()];
     for (std::size_t n = 0; n < kPerToken && !station.outbox.empty() && !ring->broken; ++n) {
-      Outgoing out = std::move(station.outbox.front());
-      station.outbox.pop_front();
-      order(ring, node, std::move(out));
+      order(ring, station);
     }
     offer_writable(station);
   }
   if (ring->end() != before) {
-    for (const NodeId node : hosts) {
+    for (Station* station : hosts) {
+      if (station->received == ring->end()) continue;  // the last one who sent
       env_.queue.after(env_.between(microseconds(50), microseconds(500)),
-                       [this, node, ring, upto = ring->end()] {
-                         const Station& station = stations_.at(node);
-                         if (station.ring == ring && !ring->broken) advance(node, ring, upto);
+                       [this, station, ring, upto = ring->end()] {
+                         if (station->ring == ring && !ring->broken) advance(*station, upto);
                        });
     }
   }
-  trim(*ring, stations_);
+  trim(*ring);
   pump(ring);
 }
 
-void SimNetwork::order(const RingPtr& ring, NodeId node, Outgoing out) {
+// The oldest of what it has sent gets its place.
+void SimNetwork::order(const RingPtr& ring, Station& sender) {
+  Outgoing out = std::move(sender.outbox.front());
+  sender.outbox.pop_front();
+  const NodeId node = sender.host->id;
   const GroupMember member{node, out.process};
   Entry entry;
   entry.sender = member;
@@ -292,38 +287,36 @@ void SimNetwork::order(const RingPtr& ring, NodeId node, Outgoing out) {
   }
   ring->log.push_back(std::move(entry));
   // The sender has its message before anybody else holds it.
-  advance(node, ring, ring->end());
+  advance(sender, ring->end());
   if (on_ordered && out.kind == Kind::message) on_ordered(node, ring->log.back().bytes);
 }
 
-void SimNetwork::advance(NodeId node, const RingPtr& ring, std::uint64_t upto) {
-  Station& station = stations_.at(node);
+void SimNetwork::advance(Station& station, std::uint64_t upto) {
+  const Ring& ring = *station.ring;
   while (station.received < upto) {
-    const Entry& entry = ring->log.at(station.received - ring->base);
+    const Entry& entry = ring.log.at(station.received - ring.base);
     ++station.received;
-    deliver(node, entry);
+    deliver(station, entry);
   }
 }
 
-void SimNetwork::deliver(NodeId node, const Entry& entry) {
-  Station& station = stations_.at(node);
+void SimNetwork::deliver(Station& station, const Entry& entry) {
   if (station.process == 0) return;
   if (entry.is_change) {
-    const GroupMember self{node, station.process};
+    const GroupMember self{station.host->id, station.process};
     station.in_group =
         std::find(entry.members.begin(), entry.members.end(), self) != entry.members.end();
-    if (station.in_group) tell_view(node, entry.members);
+    if (station.in_group) tell_view(self.node, entry.members);
   } else if (station.in_group) {
     station.listener->on_message(entry.sender, entry.bytes);
     station.wake();
   }
 }
 
-void SimNetwork::trim(Ring& ring, const std::map<NodeId, Station>& stations) {
+void SimNetwork::trim(Ring& ring) {
   std::uint64_t least = ring.end();
-  for (const NodeId node : ring.hosts) {
-    const Station& station = stations.at(node);
-    if (station.ring.get() == &ring) least = std::min(least, station.received);
+  for (const Station* station : ring.stations) {
+    if (station->ring.get() == &ring) least = std::min(least, station->received);
   }
   while (ring.base < least) {
     ring.log.pop_front();

@@ -81,8 +81,10 @@ class SimNetwork {
     bool is_change = false;
     std::vector<GroupMember> members;  // of a change
   };
+  struct Station;
   struct Ring {
     std::set<NodeId> hosts;
+    std::vector<Station*> stations;  // of these
     std::deque<Entry> log;
     std::uint64_t base = 0;  // entries before the log's front
     std::vector<GroupMember> members;
@@ -133,9 +135,9 @@ class SimNetwork {
   void assign_device();
   void pump(const RingPtr& ring);
   void pass_token(const RingPtr& ring);
-  void order(const RingPtr& ring, NodeId node, Outgoing out);
-  void advance(NodeId node, const RingPtr& ring, std::uint64_t upto);
-  void deliver(NodeId node, const Entry& entry);
+  void order(const RingPtr& ring, Station& sender);
+  void advance(Station& station, std::uint64_t upto);
+  void deliver(Station& station, const Entry& entry);
   void tell_view(NodeId node, const std::vector<GroupMember>& members,
                  const std::set<NodeId>& strange = {});
   void tell_quorum(NodeId node);
@@ -147,7 +149,7 @@ class SimNetwork {
   }
   [[nodiscard]] bool has_votes(const Station& station) const;
   [[nodiscard]] QuorumFacts facts(const Station& station) const;
-  static void trim(Ring& ring, const std::map<NodeId, Station>& stations);
+  static void trim(Ring& ring);
 
   SimEnv& env_;
   SimNetworkOptions options_;

@@ -67,6 +67,36 @@ TEST_CASE_METHOD(ControllerBench, "controller: an earlier daemon acknowledges fo
   CHECK_FALSE(reply.more);
 }
 
+TEST_CASE_METHOD(ControllerBench, "controller: reports share one Ack, an order has one at once") {
+  wait(5s);
+  const std::size_t before = count<Ack>(n3);
+  becomes(n2, DomainState::crashed);
+  becomes(n2, DomainState::running);
+  CHECK(count<Ack>(n3) == before);
+  wait(5s);
+  CHECK(count<Ack>(n3) == before + 1);
+  CHECK(last<Ack>(n3).applied == state().position.index);
+  CHECK_FALSE(ask(VmCommand{"web", VmOrderKind::disable}).more);
+  CHECK(count<Ack>(n3) == before + 2);
+}
+
+TEST_CASE_METHOD(ControllerBench, "controller: new VMs are listed, or looked for if that fails") {
+  ApplyConfiguration change;
+  for (const std::uint32_t number : {7U, 8U}) {
+    VmDeclaration& vm = change.upsert.vms["vm" + std::to_string(number)];
+    vm = state().config.vms.at("web");
+    vm.domain.uuid = VmId{numbered_uuid(3, number)};
+  }
+  nodes[n3].effects.clear();
+  nodes[n3].blind = true;
+  apply(change);
+  CHECK(count<LookUp>(n3) == 0);
+  nodes[n3].blind = false;
+  tell(n3, DomainsListed{last<ListDomains>(n3).look, false, {}, {}});
+  CHECK(count<ListDomains>(n3) == 1);
+  for (const auto& [id, vm] : state().vms) CHECK(vm.awaiting.empty());
+}
+
 TEST_CASE_METHOD(ControllerBench, "controller: a host of another cluster is left out") {
   ClusterState other = state(n3);
   other.cluster.uuid = numbered_uuid(1, 2);
