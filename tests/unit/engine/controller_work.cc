@@ -330,6 +330,7 @@ TEST_CASE_METHOD(ControllerBench, "controller: a guest that runs elsewhere too i
   changed.policy.on_io_error = OnIoError::relocate;
   apply({.upsert = {.vms = {{"web", changed}}}});
   becomes(n2, paused_io_error);
+  say(n1, Advance{});  // n2 owes no Ack when it gets busy
   nodes[n2].busy = true;
   wait(31s);
   REQUIRE(web().operation);
