@@ -9,19 +9,13 @@
 #include "clusterd/codec/validate.h"
 #include "clusterd/model/control.h"
 #include "clusterd/model/state_digest.h"
+#include "tests/support/bytes_of.h"
 #include "tests/support/random_value.h"
 
 using namespace clusterd;
 using namespace clusterd::test;
 
 namespace {
-
-template <class T>
-std::string bytes_of(const T& value) {
-  StringSink sink;
-  write(sink, value);
-  return std::move(sink).take();
-}
 
 // True if the bytes decode; then they must be the encoding of what they decode to.
 template <class T>

@@ -5,16 +5,12 @@
 
 #include "clusterd/base/archive.h"
 #include "clusterd/base/prng.h"
+#include "tests/support/bytes_of.h"
 
 namespace clusterd {
 namespace {
 
-template <class T>
-std::string bytes_of(const T& value) {
-  StringSink sink;
-  write(sink, value);
-  return std::move(sink).take();
-}
+using test::bytes_of;
 
 TEST_CASE("journal: it holds, finds and encodes what a map would") {
   Journal<std::string> journal;

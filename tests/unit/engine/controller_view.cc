@@ -170,6 +170,7 @@ TEST_CASE_METHOD(ControllerBench, "controller: a machine that is kept out never 
 TEST_CASE_METHOD(ControllerBench, "controller: a silent member is judged behind any backlog") {
   nodes[n3].busy = true;
   for (std::uint64_t n = 1; n <= 4200; ++n) {
+    now += 1ms;  // those of one moment are remembered as one
     const Message message{state().position.epoch, at(n3).self().incarnation, {}, Advance{}};
     for (const NodeId id : group) step(id, Delivered{{n3, 1}, message, Digest(n)});
   }

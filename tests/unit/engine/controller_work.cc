@@ -341,6 +341,14 @@ TEST_CASE_METHOD(ControllerBench, "controller: a guest that runs elsewhere too i
   CHECK(count<DispatchStop>(n2) == 1);
 }
 
+TEST_CASE_METHOD(ControllerBench, "controller: a stop that a start has overtaken is answered") {
+  const ControlReply& reply = ask(VmCommand{"web", VmOrderKind::stop});
+  REQUIRE(reply.more);
+  ask(VmCommand{"web", VmOrderKind::start});
+  CHECK_FALSE(reply.more);
+  CHECK(reply.code == ReplyCode::refused);
+}
+
 TEST_CASE_METHOD(WatchedGuest, "controller: only the end of the repair under way counts") {
   tell(n2, GuestRepaired{kWeb, watch(), true});
   check(CheckOutcome::failed);
