@@ -473,7 +473,9 @@ bool SimCluster::balances(SimTime soon) const {
   const BalanceBrake brake = balance_brake(node.state(), time);
   // A quarantine may last for an hour.
   if (!brake.reason.empty()) return brake.next && SimTime(*brake.next - time) <= soon;
-  return next_balance_move(node.state(), time).has_value();
+  // A host where a VM has failed is forgiven by time alone, and may be the better one (seed 13004).
+  const ClusterTime then = time + std::chrono::ceil<Duration>(soon);
+  return next_balance_move(node.state(), time) || next_balance_move(node.state(), then);
 }
 
 // What its checks can notice, and the cluster must heal, is not healed yet.
