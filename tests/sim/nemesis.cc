@@ -64,6 +64,7 @@ const std::vector<Nemesis::Kind>& Nemesis::all_kinds() {
       {"other_version", &Nemesis::other_version},
       {"wall_clock_steps", &Nemesis::wall_clock_steps},
       {"clock_drifts", &Nemesis::clock_drifts},
+      {"device_lies", &Nemesis::device_lies},
   };
   return kinds;
 }
@@ -478,6 +479,19 @@ void Nemesis::device_ignores(Prng& prng) {
   SimDevice& device = any_device(prng);
   device.ignores = true;
   later(between(prng, seconds(5), seconds(120)), [&device] { device.ignores = false; });
+}
+
+// It comes out of a power cut confused, and says "off" of the boot that follows. A lie that begins
+// after an "on" of the same boot is beyond docs/failure-model.md.
+void Nemesis::device_lies(Prng& prng) {
+  SimDevice& device = any_device(prng);
+  SimNode& node = cluster_.node(device.target);
+  node.power_off();
+  power_back_later(prng, node.id());
+  device.says_off = true;
+  if (prng.chance(700)) device.ignores = true;
+  later(between(prng, seconds(30), seconds(400)),
+        [&device] { device.says_off = device.ignores = false; });
 }
 
 void Nemesis::agent_trouble(Prng& prng) {

@@ -91,6 +91,7 @@ class Nemesis {
   void device_silent(Prng& prng);
   void device_refuses(Prng& prng);
   void device_ignores(Prng& prng);  // says yes, does nothing
+  void device_lies(Prng& prng);     // says "off" of a host that runs
   void agent_trouble(Prng& prng);
   // ---- disks ----
   void slow_disk(Prng& prng);
