@@ -1,6 +1,10 @@
 #include "clusterd/base/digest.h"
 
 #include <xxhash.h>
+// The same functions with the widest vectors that the processor has: twice as fast for a state.
+#if defined(__x86_64__) && __has_include(<xxh_x86dispatch.h>)
+#include <xxh_x86dispatch.h>
+#endif
 
 #include "clusterd/base/assert.h"
 

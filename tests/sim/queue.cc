@@ -6,16 +6,23 @@
 namespace clusterd::sim {
 
 void SimQueue::at(SimTime when, std::function<void()> what) {
+  constexpr std::ptrdiff_t kSoon = 12;  // so many are passed one by one
   if (free_.empty()) {
     free_.push_back(whats_.size());
     whats_.emplace_back();
   }
-  whats_[free_.back()] = std::move(what);
+  whats_[free_.back()].swap(what);
   when = std::max(when, now_);
-  items_.emplace_back();
-  auto place = items_.end() - 1;
-  for (; place != items_.begin() && place[-1].when <= when; --place) *place = place[-1];
-  *place = {when, free_.back()};
+  const auto later = [when](const Item& item) { return item.when > when; };
+  const auto soon = items_.end() - std::min(std::ssize(items_), kSoon);
+  if (soon != items_.begin() && !later(*soon)) {
+    items_.insert(std::partition_point(items_.begin(), soon, later), {when, free_.back()});
+  } else {
+    items_.emplace_back();
+    auto place = items_.end() - 1;
+    for (; place != items_.begin() && !later(place[-1]); --place) *place = place[-1];
+    *place = {when, free_.back()};
+  }
   free_.pop_back();
 }
 
@@ -23,7 +30,7 @@ bool SimQueue::step(SimTime limit) {
   if (items_.empty() || items_.back().when > limit) return false;
   const Item item = items_.back();
   items_.pop_back();
-  const std::function<void()> what = std::exchange(whats_[item.what], nullptr);
+  const std::function<void()> what = std::move(whats_[item.what]);
   free_.push_back(item.what);
   now_ = item.when;
   ++executed_;

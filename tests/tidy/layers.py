@@ -45,7 +45,7 @@ class Layer:
 
 # The longest folder that matches decides.
 LAYERS = {
-    "clusterd/base": Layer([], ["xxhash.h"], forbidden={"filesystem"} | CHANCE, clocks=False),
+    "clusterd/base": Layer([], ["xxh"], forbidden={"filesystem"} | CHANCE, clocks=False),
     "clusterd/model": Layer(["clusterd/base"], forbidden=IO | THREADS | CHANCE, clocks=False),
     "clusterd/engine": Layer(PURE, forbidden=IO | THREADS | CHANCE, clocks=False),
     "clusterd/codec": Layer(PURE, ["nlohmann/"], forbidden=IO | THREADS),
@@ -89,7 +89,7 @@ LAYERS = {
 ROOTS = ("clusterd", "resource-agents", "fencing", "tests")
 LIBRARIES = ("CLI/", "catch2/", "corosync/", "curl/", "gnutls/", "kainjow/", "libvirt/",
              "microhttpd.h", "nlohmann/", "png.h", "prometheus/", "pugixml.hpp", "qb/",
-             "sqlite3.h", "xxhash.h", "yaml-cpp/", "zlib.h")
+             "sqlite3.h", "xxh", "yaml-cpp/", "zlib.h")
 
 # What would make two runs differ, in code of the pure layers (docs/architecture.md).
 IMPURE = re.compile(r"\b(unordered_\w+|random_device|\w+_distribution|mt19937\w*|"
