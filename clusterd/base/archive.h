@@ -36,6 +36,7 @@
 #include <variant>
 #include <vector>
 
+#include "clusterd/base/flat_map.h"
 #include "clusterd/base/journal.h"
 #include "clusterd/base/prose.h"
 #include "clusterd/base/strong_id.h"
@@ -68,9 +69,13 @@ struct is_set : std::false_type {};
 template <class T>
 struct is_set<std::set<T>> : std::true_type {};
 template <class T>
+struct is_set<FlatSet<T>> : std::true_type {};
+template <class T>
 struct is_map : std::false_type {};
 template <class K, class V>
 struct is_map<std::map<K, V>> : std::true_type {};
+template <class K, class V>
+struct is_map<FlatMap<K, V>> : std::true_type {};
 template <class T>
 struct is_map<Journal<T>> : std::true_type {};
 template <class T>
@@ -98,6 +103,9 @@ concept has_level = requires(Sink sink) {
 template <class T>
 concept is_text = std::is_base_of_v<std::string, T>;
 
+template <class T>
+concept is_container = is_list<T>::value || is_set<T>::value || is_map<T>::value;
+
 // A sink for digests.
 template <class Sink>
 concept compares = requires {
@@ -109,8 +117,9 @@ concept compares = requires {
 template <class Sink, class T>
 void write_parts(Sink& sink, const T& value);
 
+// A state is tens of thousands of small or empty fields: none of those costs a call.
 template <class Sink, class T>
-inline void write(Sink& sink, const T& value) {
+[[gnu::always_inline]] inline void write(Sink& sink, const T& value) {
   using namespace archive_detail;
   if constexpr (std::is_same_v<T, bool>) {
     const std::uint8_t byte = value ? 1 : 0;
@@ -146,6 +155,9 @@ inline void write(Sink& sink, const T& value) {
   } else if constexpr (is_optional<T>::value) {
     write(sink, value.has_value());
     if (value) write(sink, *value);
+  } else if constexpr (is_container<T>) {
+    write(sink, static_cast<std::uint32_t>(value.size()));
+    if (!value.empty()) write_parts(sink, value);
   } else if constexpr (!std::is_same_v<T, std::monostate>) {
     write_parts(sink, value);
   }
@@ -155,10 +167,8 @@ template <class Sink, class T>
 void write_parts(Sink& sink, const T& value) {
   using namespace archive_detail;
   if constexpr (is_list<T>::value || is_set<T>::value) {
-    write(sink, static_cast<std::uint32_t>(value.size()));
     for (const auto& element : value) write(sink, element);
   } else if constexpr (is_map<T>::value) {
-    write(sink, static_cast<std::uint32_t>(value.size()));
     for (const auto& [key, element] : value) {
       write(sink, key);
       write(sink, element);
@@ -206,7 +216,7 @@ class Reader {
   [[nodiscard]] bool complete() const { return ok_ && rest_.empty(); }
 
   template <class T>
-  void read(T& value) {
+  [[gnu::always_inline]] void read(T& value) {
     using namespace archive_detail;
     if constexpr (std::is_same_v<T, bool>) {
       std::uint8_t byte = 0;
@@ -241,12 +251,10 @@ class Reader {
       read(value.ms);
     } else if constexpr (std::is_same_v<T, Uuid>) {
       take(value.bytes);
-    } else if constexpr (is_text<T>) {
-      const std::uint32_t size = count();
-      if (!ok_) return;
-      value.clear();
-      if (size > 0) value.append(rest_.data(), size);  // most texts are empty
-      rest_.remove_prefix(size);
+    } else if constexpr (is_text<T> || is_container<T>) {
+      if (!value.empty() || !skip_zero<std::uint32_t>()) read_parts(value);
+    } else if constexpr (is_optional<T>::value) {
+      if (value || !skip_zero<std::uint8_t>()) read_parts(value);
     } else if constexpr (!std::is_same_v<T, std::monostate>) {
       read_parts(value);
     }
@@ -257,7 +265,11 @@ class Reader {
   template <class T>
   void read_parts(T& value) {
     using namespace archive_detail;
-    if constexpr (is_optional<T>::value) {
+    if constexpr (is_text<T>) {
+      const std::uint32_t size = count();
+      value = T(rest_.data(), size);
+      rest_.remove_prefix(size);
+    } else if constexpr (is_optional<T>::value) {
       bool present = false;
       read(present);
       value.reset();  // its default may be a value
@@ -341,7 +353,7 @@ class Reader {
   }
   // Of a size that the compiler knows: a load, not a call of memcpy.
   template <class Raw>
-  void take(Raw& out) {
+  [[gnu::always_inline]] void take(Raw& out) {
     if (rest_.size() < sizeof out) [[unlikely]] {
       ok_ = false;
       return;
@@ -349,8 +361,18 @@ class Reader {
     std::memcpy(&out, rest_.data(), sizeof out);
     rest_.remove_prefix(sizeof out);
   }
+  // Passes over a count or a flag that says "nothing"; false: something else stands there.
+  template <class Count>
+  [[gnu::always_inline]] bool skip_zero() {
+    constexpr Count kZero = 0;
+    if (rest_.size() < sizeof kZero || std::memcmp(rest_.data(), &kZero, sizeof kZero) != 0) {
+      return false;
+    }
+    rest_.remove_prefix(sizeof kZero);
+    return true;
+  }
   // A count is believed only as far as the remaining input can hold that many bytes.
-  std::uint32_t count() {
+  [[gnu::always_inline]] std::uint32_t count() {
     std::uint32_t n = 0;
     read(n);
     if (n > rest_.size()) ok_ = false;

@@ -175,7 +175,7 @@ class StatusReader {
   }
 
   std::set<std::string> names_;
-  std::set<NodeId> ids_;
+  FlatSet<NodeId> ids_;
   std::set<std::string> vms_;
 };
 

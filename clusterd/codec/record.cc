@@ -11,16 +11,14 @@ constexpr std::size_t kSenderSize = sizeof(NodeId::value);
 
 std::string encode_record(NodeId sender, std::string_view message_bytes) {
   StringSink sink;
+  sink.expect(kSenderSize + message_bytes.size());
   write(sink, sender);
   sink.bytes(message_bytes.data(), message_bytes.size());
   return std::move(sink).take();
 }
 
 Digest record_digest(NodeId sender, std::string_view message_bytes) {
-  Hasher hasher;
-  write(hasher, sender);
-  hasher.bytes(message_bytes.data(), message_bytes.size());
-  return hasher.digest();
+  return digest_of(encode_record(sender, message_bytes));
 }
 
 std::variant<Record, WireError> decode_record(std::string_view bytes, std::uint32_t known) {

@@ -19,7 +19,7 @@ struct Record {
 };
 
 [[nodiscard]] std::string encode_record(NodeId sender, std::string_view message_bytes);
-// Of the bytes that encode_record makes, without making them.
+// Of the bytes that encode_record makes.
 [[nodiscard]] Digest record_digest(NodeId sender, std::string_view message_bytes);
 [[nodiscard]] std::variant<Record, WireError> decode_record(std::string_view bytes,
                                                             std::uint32_t known = kFeatureLevel);

@@ -25,13 +25,32 @@ bool is_printable(std::string_view text) {
 class Validator {
  public:
   template <class T>
-  void check(const T& value);
+  [[gnu::always_inline]] void check(const T& value) {
+    using namespace archive_detail;
+    if constexpr (std::is_integral_v<T> || std::is_enum_v<T> || is_strong_id<T>::value ||
+                  std::is_same_v<T, Uuid> || std::is_same_v<T, std::monostate>) {
+      // every value is valid by itself
+    } else if constexpr (std::is_same_v<T, Duration>) {
+      duration(value);
+    } else if constexpr (std::is_same_v<T, ClusterTime>) {
+      require(value >= ClusterTime{} && value <= limits::kLatest, "a time out of range");
+    } else if constexpr (is_optional<T>::value) {
+      if (value) check(*value);
+    } else if constexpr (is_text<T> || is_container<T>) {
+      if (!value.empty()) check_parts(value);
+    } else {
+      check_parts(value);
+    }
+  }
 
   [[nodiscard]] std::string take() && { return std::move(problem_); }
 
  private:
-  void fail(std::string problem) {
-    if (problem_.empty()) problem_ = std::move(problem);
+  template <class T>
+  void check_parts(const T& value);
+
+  [[gnu::cold]] void fail(std::string_view problem) {
+    if (problem_.empty()) problem_ = problem;
   }
   void require(bool condition, const char* problem) {
     if (!condition) fail(problem);
@@ -197,25 +216,16 @@ class Validator {
 };
 
 template <class T>
-void Validator::check(const T& value) {
+void Validator::check_parts(const T& value) {
   using namespace archive_detail;
   if (!problem_.empty()) return;
-  if constexpr (std::is_integral_v<T> || std::is_enum_v<T> || is_strong_id<T>::value ||
-                std::is_same_v<T, Uuid> || std::is_same_v<T, std::monostate>) {
-    // every value is valid by itself
-  } else if constexpr (std::is_same_v<T, Duration>) {
-    duration(value);
-  } else if constexpr (std::is_same_v<T, ClusterTime>) {
-    require(value >= ClusterTime{} && value <= limits::kLatest, "a time out of range");
-  } else if constexpr (is_text<T>) {
+  if constexpr (is_text<T>) {
     text(value, limits::kText);
   } else if constexpr (std::is_same_v<T, Snapshot>) {
     require(value.state.size() <= limits::kSnapshot, "a snapshot that is too large");
   } else if constexpr (std::is_same_v<T, std::map<Digest, std::string>>) {
     require(value.size() <= limits::kElements, "too many domain XMLs");
     for (const auto& [digest, xml] : value) text(xml, limits::kDomainXml);
-  } else if constexpr (is_optional<T>::value) {
-    if (value) check(*value);
   } else if constexpr (is_list<T>::value || is_set<T>::value) {
     require(value.size() <= limits::kElements, "a list with too many elements");
     for (const auto& element : value) {

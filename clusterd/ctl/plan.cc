@@ -92,7 +92,7 @@ int plan(const Options& options, const PlanOptions& wanted) {
     std::fprintf(stderr, "%s\n", problem->c_str());
     return kRefused;
   }
-  const auto& down = std::get<std::set<NodeId>>(named);
+  const auto& down = std::get<FlatSet<NodeId>>(named);
   // Who loses hosts or moves VMs asks about a cluster that runs: as the planner would have started
   // it.
   const bool starts_first = (!down.empty() || wanted.rebalance) && !has_saved;

@@ -2,7 +2,6 @@
 #pragma once
 
 #include <functional>
-#include <set>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -25,7 +24,7 @@ class Doorbell final : public GroupListener {
     driver_.on_quorum(quorum);
     ring_();
   }
-  void on_silent(const std::set<NodeId>& hosts) override {
+  void on_silent(const FlatSet<NodeId>& hosts) override {
     driver_.on_silent(hosts);
     ring_();
   }

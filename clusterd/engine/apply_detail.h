@@ -82,7 +82,7 @@ void leave_off(NodeState& node);
 // Applies a death proof: condemns the boot, releases what it held, closes what it executed (R16).
 // `devices`: what the devices of a fence did. Precondition: the boot is not in the view.
 void prove_dead(ClusterState& state, const Host& host, DeathCause cause, std::string detail,
-                std::map<std::string, Outcome> devices = {});
+                FlatMap<std::string, Outcome> devices = {});
 // Counts a failure of this VM on this node and decides what comes next: again here, elsewhere,
 // or slow retries. `away`: not again here. Returns the event that tells of it, as `record` does.
 HistoryEvent& count_failure(ClusterState& state, VmId id, VmState& vm, NodeId node,
@@ -102,7 +102,7 @@ void mark_lost(ClusterState& state, NodeId id, bool cold_start);
 // at first and fenced after startup_wait, as at a cold start (R19).
 void judge_absences_anew(ClusterState& state);
 // Opens a failover record for the losses that happened at this entry, if they held VMs.
-void open_failover(ClusterState& state, const std::set<NodeId>& lost, ClusterTime ring,
+void open_failover(ClusterState& state, const FlatSet<NodeId>& lost, ClusterTime ring,
                    NodeId coordinator);
 // What members of an earlier view said of a silent host proves nothing in this one (R20).
 void forget_outlasted(ClusterState& state);

@@ -5,7 +5,7 @@
 
 namespace clusterd::apply_detail {
 
-void open_failover(ClusterState& state, const std::set<NodeId>& lost, ClusterTime ring,
+void open_failover(ClusterState& state, const FlatSet<NodeId>& lost, ClusterTime ring,
                    NodeId planner) {
   FailoverRecord failover;
   failover.id = state.position.epoch.value;
@@ -21,8 +21,8 @@ void open_failover(ClusterState& state, const std::set<NodeId>& lost, ClusterTim
       if (!vm.holders.contains(host) || !should_run(vm)) continue;
       VmRecovery recovery;
       recovery.from = host;
-      failover.vms.emplace(vm_id, recovery);
-      failover.names.emplace(vm_id, vm.name);
+      failover.vms.try_emplace(vm_id, recovery);
+      failover.names.try_emplace(vm_id, vm.name);
       failover.fenced[id] = std::nullopt;
     }
   }

@@ -65,9 +65,8 @@ std::string no_proof(const NodeState& node, const std::vector<std::string>& leve
 }
 
 // What each device of a fence did, for the history and the metrics: done only if its "off" counts.
-std::map<std::string, Outcome> answers(const NodeState& node, const PowerClosed& body,
-                                       BootId boot) {
-  std::map<std::string, Outcome> answers;
+FlatMap<std::string, Outcome> answers(const NodeState& node, const PowerClosed& body, BootId boot) {
+  FlatMap<std::string, Outcome> answers;
   for (const auto& [device, reading] : body.readings) {
     Outcome& outcome = answers[device];
     switch (reading) {
@@ -290,8 +289,8 @@ void close_reading(Entry& entry, const PowerClosed& body, NodeState& node,
       calibrate(state, node, operation, device, reading, body.detail);
     }
     const auto gone = [&](const auto& asked) { return member_of(state, asked.first) == nullptr; };
-    std::erase_if(node.asked_by, gone);
-    for (auto& [device, known] : node.calibration) std::erase_if(known.unheard, gone);
+    erase_if(node.asked_by, gone);
+    for (auto& [device, known] : node.calibration) erase_if(known.unheard, gone);
     node.asked_by[operation.executor.node] = state.time;
     return;
   }
@@ -420,7 +419,7 @@ std::string on(Entry& entry, const FoundOff& body) {
     if (node.calibration.at(device).at > off_at)
       return device + " was asked since, and the host lived";
   }
-  std::map<std::string, Outcome> devices;
+  FlatMap<std::string, Outcome> devices;
   for (const std::string& device : body.level) devices[device] = Outcome::done;
   const auto failover = state.failovers.find(node.loss->failover);
   if (failover != state.failovers.end()) {
@@ -511,7 +510,7 @@ void leave_off(NodeState& node) {
 }
 
 void prove_dead(ClusterState& state, const Host& host, DeathCause cause, std::string detail,
-                std::map<std::string, Outcome> devices) {
+                FlatMap<std::string, Outcome> devices) {
   NodeState& node = state.nodes[host.node];
   // A fence that is called off, or has proven nothing, may have switched it off: its watchdog then
   // starts nothing.

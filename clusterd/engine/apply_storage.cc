@@ -48,7 +48,7 @@ std::string on(Entry& entry, const TellStorage& body) {
   const Member* member = synced_member(state, entry.sender);
   if (member == nullptr) return "only a synced member may say this";
   if (member->incarnation != entry.message.incarnation) return "an earlier daemon said this";
-  std::set<NodeId> known;
+  FlatSet<NodeId> known;
   for (const auto& [id, node] : state.nodes) {
     if (!sign_of_life(state, id).empty()) known.insert(id);
   }

@@ -108,9 +108,9 @@ void welcome(ClusterState& state, NodeId id, Member& member, const ActiveView& b
 }
 
 // Hosts that have booted, as far as the state knows, since it heard of them last.
-std::set<NodeId> booted_since(const ClusterState& state, const ActiveView& before,
-                              const ActiveView& now) {
-  std::set<NodeId> booted;
+FlatSet<NodeId> booted_since(const ClusterState& state, const ActiveView& before,
+                             const ActiveView& now) {
+  FlatSet<NodeId> booted;
   for (const auto& [id, member] : now.members) {
     const auto node = state.nodes.find(id);
     const bool known = node != state.nodes.end() && node->second.boot == member.boot;
@@ -123,7 +123,7 @@ std::set<NodeId> booted_since(const ClusterState& state, const ActiveView& befor
 }
 
 // Somebody may start it there by hand: a VM that has never run waits for their word, too.
-void ask_the_new(ClusterState& state, const std::set<NodeId>& booted) {
+void ask_the_new(ClusterState& state, const FlatSet<NodeId>& booted) {
   for (auto& [id, vm] : state.vms) {
     if (!vm.last_host && vm.holders.empty()) vm.awaiting.insert(booted.begin(), booted.end());
   }
@@ -180,8 +180,8 @@ void hold_fence(ClusterState& state, NodeState& node) {
 }
 
 // Hosts that the new view no longer has: lost, unmanaged, or gone with a goodbye.
-std::set<NodeId> miss_absent(ClusterState& state, const ActiveView& before, bool cold) {
-  std::set<NodeId> lost;
+FlatSet<NodeId> miss_absent(ClusterState& state, const ActiveView& before, bool cold) {
+  FlatSet<NodeId> lost;
   for (auto& [id, node] : state.nodes) {
     if (!state.view.ring_only.contains(id)) {
       node.unmanaged_since.reset();
@@ -238,13 +238,13 @@ std::string on(Entry& entry, const Activate& body) {
                           body.device_votes, body.wait_for_all, Authority::restricted};
   if (body.admits) keep_phases(state.view, before);
   for (const auto& [id, name] : body.names) state.nodes[id].name = name;
-  const std::set<NodeId> booted = booted_since(state, before, state.view);
+  const FlatSet<NodeId> booted = booted_since(state, before, state.view);
   for (auto& [id, member] : state.view.members) welcome(state, id, member, before, body.cold);
   ask_the_new(state, booted);
   forget_outlasted(state);
   // The power was away: those who were missed before may be on their way back like these.
   if (body.cold && !booted.empty()) judge_absences_anew(state);
-  const std::set<NodeId> lost = miss_absent(state, before, body.cold);
+  const FlatSet<NodeId> lost = miss_absent(state, before, body.cold);
   abandon_power(state);
   update_authority(state);
   std::string members;
@@ -371,7 +371,7 @@ void judge_absences_anew(ClusterState& state) {
 }
 
 void expire_departures(ClusterState& state) {
-  std::set<NodeId> lost;
+  FlatSet<NodeId> lost;
   for (auto& [id, node] : state.nodes) {
     if (!node.departure || node.loss || !gone_unproven(state, id)) continue;
     if (state.time < node.departure->deadline) continue;

@@ -249,10 +249,10 @@ std::string on(Entry& entry, const StartVm& body) {
   vm.generation = vm.generation.next();
   vm.holders[body.on] = Sighting{};
   vm.awaiting.clear();  // from here on the cluster knows where it runs
-  const DomainFacts& domain = vm_declaration(state, vm)->domain;
-  vm.disks = domain.disks;
-  vm.started_with = domain.size;
-  vm.size = resolved(state, vm)->size;
+  const VmDeclaration& declaration = *vm_declaration(state, vm);
+  vm.disks = declaration.domain.disks;
+  vm.started_with = declaration.domain.size;
+  vm.size = size_of(state.config, declaration);
   VmOperation operation;
   operation.id = entry.id;
   operation.kind = VmOpKind::start;
@@ -381,7 +381,7 @@ void fail_stop(ClusterState& state, const VmClosed& body, VmState& vm, const Hos
 
 // To a host where no guest waits for its disk, if any has room.
 void flee(ClusterState& state, const VmId& id, VmState& vm, NodeId from) {
-  const std::set<NodeId> failing = DiskBrakes(state, state.time).failing(id, from);
+  const FlatSet<NodeId> failing = DiskBrakes(state, state.time).failing(id, from);
   count_failure(state, id, vm, from, "its disk could not be reached from there", true);
   const auto here = vm.failures.avoid_until.find(from);
   if (here == vm.failures.avoid_until.end()) return;
@@ -489,8 +489,7 @@ HistoryEvent& count_failure(ClusterState& state, VmId id, VmState& vm, NodeId no
   FailureRecord& failures = vm.failures;
   const auto expired = [&](ClusterTime at) { return state.time - at > restart.window; };
   std::erase_if(failures.recent, expired);
-  std::erase_if(failures.avoid_until,
-                [&](const auto& avoid) { return avoid.second <= state.time; });
+  erase_if(failures.avoid_until, [&](const auto& avoid) { return avoid.second <= state.time; });
   if (failures.recent.empty() && failures.avoid_until.empty()) {
     failures.relocations = 0;
     failures.backoff = 0;

@@ -62,9 +62,7 @@ void NodeCapacity::give_back(const Resources& size) {
 }
 
 Capacity::Capacity(const ClusterState& state) {
-  for (const auto& [id, node] : state.nodes) {
-    nodes_.emplace_hint(nodes_.end(), id, offer_of(state, node));
-  }
+  for (const auto& [id, node] : state.nodes) nodes_[id] = offer_of(state, node);
   for (const auto& [id, vm] : state.vms) {
     const Resources& size = vm.size;
     for_each_holding_node(state, vm, [&](NodeId node) { reserve(size, node); });

@@ -8,7 +8,6 @@
 
 #include <cstddef>
 #include <cstdint>
-#include <map>
 
 #include "clusterd/model/state.h"
 
@@ -66,7 +65,7 @@ class Capacity {
   void release(const Resources& size, NodeId node);
 
  private:
-  std::map<NodeId, NodeCapacity> nodes_;
+  FlatMap<NodeId, NodeCapacity> nodes_;
 };
 
 // What the node offers while nothing uses it.

@@ -380,9 +380,9 @@ void Relations::read(const Configuration& config, const std::set<std::string>* o
     if (found == nullptr) continue;
     const PlacementRules& rules = *found;
     const VmId self = vm.domain.uuid;
-    const bool all = only == nullptr || only->contains(name);
-    const auto relate = [&](const std::set<std::string>& names, auto list) {
+    const auto relate = [&, &name = name](const std::set<std::string>& names, auto list) {
       if (names.empty()) return;
+      const bool all = only == nullptr || only->contains(name);
       for (const std::string& other_name : all ? names : *only) {
         if (!all && !names.contains(other_name)) continue;
         const auto other = config.vms.find(other_name);

@@ -46,8 +46,8 @@ Controller::Impl::Impl(const NodeIdentity& identity, StartingPoint start, Instan
 const Effects& Controller::Impl::step(Instant at, Event&& event) {
   now = std::max(now, at);
   effects.clear();
-  if (const auto* delivered = std::get_if<Delivered>(&event)) {
-    on(*delivered);
+  if (auto* delivered = std::get_if<Delivered>(&event)) {
+    on(std::move(*delivered));
   } else if (const auto* drained = std::get_if<InputsDrained>(&event)) {
     on(*drained);
   } else {
@@ -92,7 +92,7 @@ void Controller::Impl::on(const QuorumChanged& event) {
   changed = true;
 }
 
-void Controller::Impl::on(const Delivered& event) {
+void Controller::Impl::on(Delivered&& event) {
   if (!view) return;
   // What a daemon had queued before its end may come when its host has another one in the view.
   const auto& members = view->members;
@@ -106,7 +106,7 @@ void Controller::Impl::on(const Delivered& event) {
   } else if (const auto* copy = std::get_if<CopyProgress>(&body)) {
     hear_copy(event, *copy);
   } else if (is_log_entry(body)) {
-    deliver_entry(event);
+    deliver_entry({event.sender.node, std::move(event.message), event.digest});
   }
 }
 

@@ -98,7 +98,7 @@ namespace {
 
 // What the state at one position is, by the synced members' word: the digest of more than half of
 // them; when all have spoken, the most frequent one, of equals the lowest node's.
-std::optional<Digest> agreed(const ClusterState& state, const std::map<NodeId, Digest>& told) {
+std::optional<Digest> agreed(const ClusterState& state, const FlatMap<NodeId, Digest>& told) {
   std::size_t synced = 0;
   std::size_t spoken = 0;
   std::map<Digest, std::size_t> count;
@@ -124,7 +124,7 @@ std::optional<Digest> agreed(const ClusterState& state, const std::map<NodeId, D
 // Who differs stops acting and starts over with the others' state; they set it aside, and say so.
 void Controller::Impl::count_digest(NodeId node, const Ack& ack) {
   if (ack.digest_at == LogIndex{}) return;
-  std::map<NodeId, Digest>& told = told_digests[ack.digest_at.value];
+  FlatMap<NodeId, Digest>& told = told_digests[ack.digest_at.value];
   const bool fresh = told.insert_or_assign(node, ack.digest).second;
   if (!fresh) return;  // said before: only the position acknowledged has moved
   const std::optional<Digest> truth = agreed(state, told);

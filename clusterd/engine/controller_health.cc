@@ -52,43 +52,36 @@ void Controller::Impl::watch_guests() {
     return;
   }
   watch_due.reset();
-  for (const auto& [id, vm, held, awaited] : indexed().vms) {
-    const HealthPolicy* const policy = held ? watched_policy(id, *vm) : nullptr;
-    const auto found = watches.find(id);
-    if (policy == nullptr) {
-      if (found == watches.end()) continue;
-      effects.push_back(UnwatchGuest{id});
-      watches.erase(found);
-    } else if (found == watches.end()) {
-      begin_watch(id, *vm, *policy, *policy);
-    } else if (found->second.policy != *policy) {
-      begin_watch(id, *vm, *policy, HealthPolicy(found->second.policy));
+  auto next = watches.begin();  // both are in the order of their ids
+  const auto unwatch = [&] {
+    effects.push_back(UnwatchGuest{next->first});
+    next = watches.erase(next);
+  };
+  for (const ReplicaIndex::Vm& vm : indexed().vms) {
+    if (vm.health == nullptr || !is_watched(vm)) continue;
+    while (next != watches.end() && next->first < vm.id) unwatch();
+    if (next == watches.end() || next->first != vm.id) {
+      begin_watch(vm.id, *vm.state, *vm.health, *vm.health);
+    } else if (const HealthPolicy& before = (next++)->second.policy; before != *vm.health) {
+      begin_watch(vm.id, *vm.state, *vm.health, HealthPolicy(before));
     }
   }
-  for (auto watch = watches.begin(); watch != watches.end();) {
-    if (state.vms.contains(watch->first)) {
-      ++watch;
-      continue;
-    }
-    effects.push_back(UnwatchGuest{watch->first});
-    watch = watches.erase(watch);
-  }
+  while (next != watches.end()) unwatch();
   for (auto& [id, watch] : watches) judge_guest(id, watch);
   resume_guests();
 }
 
-// Precondition: this host holds it. nullptr: it is not watched now.
-const HealthPolicy* Controller::Impl::watched_policy(const VmId& id, const VmState& vm) const {
-  const auto holder = vm.holders.find(self_host());
-  const auto look = seen.find(id);
-  const bool runs = look != seen.end() && holder->second.state == DomainState::running &&
+// Precondition: this host holds it.
+bool Controller::Impl::is_watched(const ReplicaIndex::Vm& vm) const {
+  const auto look = seen.find(vm.id);
+  const bool runs = look != seen.end() && vm.held->state == DomainState::running &&
                     look->second.state == DomainState::running;
-  const bool to_stop = vm.operation && vm.operation->kind == VmOpKind::stop &&
-                       vm.operation->cause == Cause::unhealthy &&
-                       !vm_operations.contains(vm.operation->id);
-  const bool busy = vm.operation && !to_stop;
-  if (!runs || busy || desired(vm) != DesiredState::running) return nullptr;
-  return health_policy(state, vm);
+  const auto& operation = vm.state->operation;
+  const bool to_stop = operation && operation->kind == VmOpKind::stop &&
+                       operation->cause == Cause::unhealthy &&
+                       !vm_operations.contains(operation->id);
+  const bool busy = operation && !to_stop;
+  return runs && !busy && desired(*vm.state) == DesiredState::running;
 }
 
 // `before`: the policy under which the checks of this guest have answered until now.
@@ -177,8 +170,8 @@ bool Controller::Impl::had_last_chance(const VmId& id, const VmState& vm) {
 // tells that a disk is back.
 void Controller::Impl::resume_guests() {
   const bool free = may_act() && state.armed && !lease_is_over();
-  for (const auto& [id, vm, held, awaited] : indexed().vms) {
-    const auto look = held ? seen.find(id) : seen.end();
+  for (const auto& [id, vm, held, health, awaited] : indexed().vms) {
+    const auto look = held != nullptr ? seen.find(id) : seen.end();
     if (look == seen.end() || look->second.state != DomainState::paused_io_error) continue;
     if (!is_resumed(*vm)) continue;
     WaitsForDisk& waits = diskless[id];

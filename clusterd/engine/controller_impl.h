@@ -186,7 +186,7 @@ struct ControllerMemory {
   std::optional<ViewChanged> view;
   Instant view_since;
   Hellos hellos;
-  std::set<NodeId> foreigners;  // whose Hello was of another cluster
+  FlatSet<NodeId> foreigners;  // whose Hello was of another cluster
   bool hello_delivered = false;
   Instant hello_sent;
   bool activated = false;  // a valid Activate was delivered in this view
@@ -196,13 +196,13 @@ struct ControllerMemory {
   std::optional<Joining> joining;
   bool unbroken = false;
   bool slept = false;  // since the last view, so long that a ring may have formed without this host
-  std::map<NodeId, Ack> acks;
+  FlatMap<NodeId, Ack> acks;
   Ack last_ack;
   LogIndex last_awaited;  // the newest entry whose acknowledgements anybody may wait for
   std::deque<std::pair<LogIndex, Instant>> applied_at;  // not acknowledged by all, due since
   std::deque<std::pair<LogIndex, Instant>> floors_at;   // not yet durable everywhere
   std::map<std::uint64_t, Digest> digests;  // own, by position
-  std::map<std::uint64_t, std::map<NodeId, Digest>> told_digests;  // acknowledged, by position
+  std::map<std::uint64_t, FlatMap<NodeId, Digest>> told_digests;  // acknowledged, by position
   std::optional<Instant> diverged;  // since when this replica is known to differ
   Instant judge_from;
   Instant last_drain;
@@ -213,7 +213,7 @@ struct ControllerMemory {
   // Work here.
   std::map<OpId, LocalVmOperation> vm_operations;
   std::map<OpId, LocalPowerOperation> power_operations;
-  std::set<NodeId> silent;  // hosts of which nothing is heard
+  FlatSet<NodeId> silent;  // hosts of which nothing is heard
   std::map<NodeId, EarlyLook> early;
   std::optional<std::map<VmId, PurgeStep>> purge;  // set: this boot is condemned
   bool purged_once = false;  // every VM was found absent, and all are looked at once more
@@ -285,7 +285,7 @@ struct Controller::Impl : ControllerMemory {
   const Effects& step(Instant at, Event&& event);
   void on(const ViewChanged& event);
   void on(const QuorumChanged& event);
-  void on(const Delivered& event);
+  void on(Delivered&& event);
   void on(const InputsDrained& event);
   void on(const StoreSynced& event);
   void on(SnapshotArrived&& event);
@@ -314,7 +314,7 @@ struct Controller::Impl : ControllerMemory {
   void open_view();
   void hello();
   void hear(const Delivered& event, const Hello& hello);
-  void deliver_entry(const Delivered& event);
+  void deliver_entry(const LogEntry& entry);
   void deliver_activate(const LogEntry& entry, const Activate& activate);
   void apply_entry(const LogEntry& entry);
   void after_apply();
@@ -359,7 +359,7 @@ struct Controller::Impl : ControllerMemory {
   void take_inventory();
   void retry_looks();
   void report();
-  [[nodiscard]] Report report_of(const VmId& id, const VmState& vm, const Seen& mine) const;
+  [[nodiscard]] Report report_of(const ReplicaIndex::Vm& vm, const Seen& mine) const;
   void plan();
   [[nodiscard]] std::optional<ClusterTime> balance(ClusterTime at);
   [[nodiscard]] std::vector<std::vector<NamedDevice>> devices_of(NodeId node, bool flat) const;
@@ -384,7 +384,7 @@ struct Controller::Impl : ControllerMemory {
 
   // ---- controller_health.cc: the guests that run here -----------------------------------------
   void watch_guests();
-  [[nodiscard]] const HealthPolicy* watched_policy(const VmId& id, const VmState& vm) const;
+  [[nodiscard]] bool is_watched(const ReplicaIndex::Vm& vm) const;
   void begin_watch(const VmId& id, const VmState& vm, const HealthPolicy& policy,
                    const HealthPolicy& before);
   void judge_guest(const VmId& id, GuestWatch& watch);
@@ -478,7 +478,10 @@ struct Controller::Impl : ControllerMemory {
   [[nodiscard]] const Timers& timers() const { return state.config.cluster.timers; }
   [[nodiscard]] Host self_host() const { return {self.node, self.boot}; }
   [[nodiscard]] const ReplicaIndex& indexed() const {
-    if (std::exchange(index_is_void, false)) last_index.read(state, self_host(), self.incarnation);
+    if (index_is_void) [[unlikely]] {
+      last_index.read(state, self_host(), self.incarnation);
+      index_is_void = false;
+    }
     return last_index;
   }
   // The only way to change the replica: it voids the index.

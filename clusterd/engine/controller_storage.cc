@@ -27,7 +27,7 @@ std::map<std::string, StorageWord> Controller::Impl::storage_words() const {
       if (asked == storage.others.end() || asked->second != host.host) continue;  // an old answer
       const bool in_ring = host.host.presence == Presence::in_ring;
       if (in_ring && !host.beats) word.unseen.insert(id);
-      if (!in_ring && host.beats) word.alive.emplace(id, host.host);
+      if (!in_ring && host.beats) word.alive.try_emplace(id, host.host);
     }
   }
   return words;

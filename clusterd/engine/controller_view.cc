@@ -64,20 +64,19 @@ void Controller::Impl::hear(const Delivered& event, const Hello& said) {
   }
 }
 
-void Controller::Impl::deliver_entry(const Delivered& event) {
-  const LogEntry entry{event.sender.node, event.message, event.digest};
-  const bool own = event.message.incarnation == self.incarnation;
-  if (const auto* activate = std::get_if<Activate>(&event.message.body)) {
+void Controller::Impl::deliver_entry(const LogEntry& entry) {
+  const bool own = entry.message.incarnation == self.incarnation;
+  if (const auto* activate = std::get_if<Activate>(&entry.message.body)) {
     deliver_activate(entry, *activate);
     return;
   }
   // Void until a view is installed, and for ever if it came from another epoch (R2, R4). Our own
   // is noticed here and asked for anew.
-  const bool counts = activated && event.message.epoch == view_epoch;
-  if (own) note_own(event.message.body);
+  const bool counts = activated && entry.message.epoch == view_epoch;
+  if (own) note_own(entry.message.body);
   news = news || own;
   if (!counts) return;
-  const auto* condemn = std::get_if<Condemn>(&event.message.body);
+  const auto* condemn = std::get_if<Condemn>(&entry.message.body);
   const bool condemned = condemn != nullptr && condemn->host == self_host();
   const bool in_force = member_synced && synced_member(state, self.node) != nullptr;
   if (condemned && !in_force) begin_purge();
@@ -87,7 +86,7 @@ void Controller::Impl::deliver_entry(const Delivered& event) {
   }
   // Nobody takes another state before all have heard of its own: it may be the newer one.
   if (!joining || !hello_delivered) return;
-  if (const auto* mark = std::get_if<Mark>(&event.message.body)) {
+  if (const auto* mark = std::get_if<Mark>(&entry.message.body)) {
     joining->mark = mark->mark;
     joining->buffered.clear();
     return;
@@ -295,7 +294,7 @@ void Controller::Impl::admit_late() {
   const bool rises = state.feature_level < self.feature_level &&
                      common_level(*view, hellos, state.feature_level) > state.feature_level;
   if (!unheard && !rises) return;
-  std::map<NodeId, Member> members = state.view.members;
+  FlatMap<NodeId, Member> members = state.view.members;
   bool late = rises;
   for (auto& [id, member] : members) {
     const auto heard = hellos.find(id);

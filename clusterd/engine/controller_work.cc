@@ -430,31 +430,30 @@ bool says_the_same(const Report& word, const Sighting& known) {
 }  // namespace
 
 // While an operation on it is under way a guest is not watched, and keeps the last verdict.
-Report Controller::Impl::report_of(const VmId& id, const VmState& vm, const Seen& mine) const {
-  Report word{id, mine.generation, mine.state, mine.cause, mine.agent, {}, {}, {}};
+Report Controller::Impl::report_of(const ReplicaIndex::Vm& vm, const Seen& mine) const {
+  Report word{vm.id, mine.generation, mine.state, mine.cause, mine.agent, {}, {}, {}};
   if (mine.state == DomainState::absent) return word;
-  const bool crashed = mine.state == DomainState::crashed;
-  if (crashed && !vm.operation && health_policy(state, vm) != nullptr) {
+  const bool busy = vm.state->operation.has_value();
+  if (mine.state == DomainState::crashed && !busy && health_policy(state, *vm.state) != nullptr) {
     word.health = Health::unhealthy;
     word.health_reason = pause_reason(mine.state);
     return word;
   }
-  if (const auto watch = watches.find(id); watch != watches.end()) {
+  if (const auto watch = watches.find(vm.id); watch != watches.end()) {
     word.health = watch->second.verdict.health;
     word.health_reason = watch->second.verdict.reason;
     word.answered = answered(watch->second);
     return word;
   }
-  const auto known = vm.holders.find(self_host());
-  if (known == vm.holders.end()) return word;
-  if (!vm.operation) {
+  if (vm.held == nullptr) return word;
+  if (!busy) {
     // It stands still, or nobody may touch it: what has answered is asked again afterwards.
-    if (health_policy(state, vm) != nullptr) word.answered = known->second.answered;
+    if (vm.health != nullptr) word.answered = vm.held->answered;
     return word;
   }
-  word.health = known->second.health;
-  word.health_reason = known->second.health_reason;
-  word.answered = known->second.answered;
+  word.health = vm.held->health;
+  word.health_reason = vm.held->health_reason;
+  word.answered = vm.held->answered;
   return word;
 }
 
@@ -484,7 +483,8 @@ void Controller::Impl::report() {
   bool complete = !listing && !list_needed;
   std::vector<VmId> unseen;  // declared a moment ago
   auto next = seen.begin();  // both are in the order of their ids
-  for (const auto& [id, replicated, held, awaited] : indexed().vms) {
+  for (const ReplicaIndex::Vm& row : indexed().vms) {
+    const auto& [id, replicated, held, health, awaited] = row;
     while (next != seen.end() && next->first < id) next = seen.erase(next);  // undeclared since
     if (next == seen.end() || next->first != id) {
       if (!looks.contains(id)) unseen.push_back(id);
@@ -493,16 +493,15 @@ void Controller::Impl::report() {
     }
     const Seen& mine = (next++)->second;
     const bool absent = mine.state == DomainState::absent;
-    if (absent && !awaited && !held) continue;  // most are elsewhere
+    if (absent && !awaited && held == nullptr) continue;  // most are elsewhere
     const VmState& vm = *replicated;
-    const auto holder = vm.holders.find(self_host());
     const bool open = vm.operation && vm.operation->executor == self_host();
     const bool moves = vm.operation && is_move(vm.operation->kind);
     if (moves && !awaited && takes_part(*vm.operation, self_host())) continue;
     if (vm.leftover && !awaited && vm.leftover->executor == self_host()) continue;
     if (absent && !awaited && open) continue;
-    Report word = report_of(id, vm, mine);
-    if (!absent && held && says_the_same(word, holder->second)) continue;
+    Report word = report_of(row, mine);
+    if (!absent && held != nullptr && says_the_same(word, *held)) continue;
     if (absent && mine.generation != vm.generation) {
       if (hypervisor_up) look(id);
       complete = false;

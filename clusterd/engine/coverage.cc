@@ -1,7 +1,6 @@
 #include "clusterd/engine/coverage.h"
 
 #include <optional>
-#include <set>
 
 #include "clusterd/engine/health.h"
 #include "clusterd/engine/protection.h"
@@ -10,9 +9,9 @@ namespace clusterd {
 namespace {
 
 // Hosts that may not be lost even alone; nullopt: not known of all, which counts as all.
-std::optional<std::set<NodeId>> needed_hosts(const Reserve* reserve) {
+std::optional<FlatSet<NodeId>> needed_hosts(const Reserve* reserve) {
   if (reserve == nullptr) return std::nullopt;
-  std::set<NodeId> needed;
+  FlatSet<NodeId> needed;
   if (reserve->tolerated > 0) return needed;
   if (reserve->blocking.empty() || reserve->more_may_block) return std::nullopt;
   for (const Blocking& set : reserve->blocking) needed.insert(set.down.begin(), set.down.end());

@@ -124,8 +124,7 @@ void Downtime::queue_starts() {
       const auto* declared = vm_declaration(state_, state_.vms.at(id));
       const auto* priority =
           declared == nullptr ? nullptr : said(state_.config, *declared, &VmPolicy::priority);
-      order.emplace_back(-std::int64_t{priority == nullptr ? ResolvedVm{}.priority : *priority},
-                         id);
+      order.emplace_back(-std::int64_t{priority == nullptr ? kDefaultPriority : *priority}, id);
     }
     std::sort(order.begin(), order.end());
     for (std::size_t i = at_once; i < order.size(); ++i) {

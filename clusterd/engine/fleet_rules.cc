@@ -14,16 +14,11 @@ FleetRules::Vm read(const Configuration& config, const std::string& name, const 
   const VmPolicy* const profile = profile_of(config, vm);
   const auto* priority = said(vm.policy, profile, &VmPolicy::priority);
   const auto* preemptible = said(vm.policy, profile, &VmPolicy::preemptible);
-  const auto* memory = said(vm.policy, profile, &VmPolicy::memory);
-  const auto* vcpus = said(vm.policy, profile, &VmPolicy::vcpus);
-  Resources size = vm.domain.size;
-  if (memory != nullptr) size.memory = *memory;
-  if (vcpus != nullptr) size.vcpus = *vcpus;
   FleetRules::Vm out;
   out.id = vm.domain.uuid;
   out.name = name;
-  out.need = packing_size(size);
-  out.priority = priority != nullptr ? *priority : ResolvedVm{}.priority;
+  out.need = packing_size(size_of(config, vm));
+  out.priority = priority != nullptr ? *priority : kDefaultPriority;
   out.may_stop = preemptible != nullptr && *preemptible;
   return out;
 }

@@ -26,7 +26,7 @@ class Course {
     }
   }
 
-  void lose(const std::set<NodeId>& nodes) {
+  void lose(const FlatSet<NodeId>& nodes) {
     for (const NodeId& id : nodes) {
       const auto found = state_.nodes.find(id);
       if (found == state_.nodes.end()) continue;
@@ -43,7 +43,7 @@ class Course {
     }
   }
 
-  void drain(const std::set<NodeId>& nodes) {
+  void drain(const FlatSet<NodeId>& nodes) {
     drain_refused_ = drain_brake(state_, nodes);
     for (const NodeId& id : nodes) {
       const auto found = state_.nodes.find(id);
@@ -248,8 +248,8 @@ std::string vm_name(const ClusterState& state, const VmId& id) {
 
 }  // namespace
 
-Forecast forecast(const ClusterState& state, const std::set<NodeId>& down, ClusterTime now,
-                  const std::set<NodeId>& drained) {
+Forecast forecast(const ClusterState& state, const FlatSet<NodeId>& down, ClusterTime now,
+                  const FlatSet<NodeId>& drained) {
   Course course(state, now);
   course.lose(down);
   for (const auto& [id, node] : state.nodes) {
@@ -260,9 +260,9 @@ Forecast forecast(const ClusterState& state, const std::set<NodeId>& down, Clust
   return std::move(course).result();
 }
 
-std::variant<std::set<NodeId>, std::string> nodes_named(const ClusterState& state,
-                                                        const std::set<std::string>& names) {
-  std::set<NodeId> found;
+std::variant<FlatSet<NodeId>, std::string> nodes_named(const ClusterState& state,
+                                                       const std::set<std::string>& names) {
+  FlatSet<NodeId> found;
   std::string unknown;
   for (const std::string& name : names) {
     if (const auto id = node_by_name(state, name)) {

@@ -65,11 +65,11 @@ struct Forecast {
 // back-offs, start_after, parallel_starts_per_node, a host that settles after a fence, a missing
 // quorum, `disarm`. `drained`: these nodes are drained besides.
 // Costs a copy of the state, mostly two to four plans, and a proof of the reserve.
-[[nodiscard]] Forecast forecast(const ClusterState& state, const std::set<NodeId>& down,
-                                ClusterTime now, const std::set<NodeId>& drained = {});
+[[nodiscard]] Forecast forecast(const ClusterState& state, const FlatSet<NodeId>& down,
+                                ClusterTime now, const FlatSet<NodeId>& drained = {});
 
 // The nodes of these names, or why not: which one is unknown, and which ones are known.
-[[nodiscard]] std::variant<std::set<NodeId>, std::string> nodes_named(
+[[nodiscard]] std::variant<FlatSet<NodeId>, std::string> nodes_named(
     const ClusterState& state, const std::set<std::string>& names);
 
 // The same in words, with names; `state` is the one that was asked about.

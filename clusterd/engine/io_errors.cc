@@ -59,7 +59,7 @@ bool moved_enough(const VmState& vm, const RestartPolicy& restart, ClusterTime n
   return (forgiven ? 0 : failures.relocations) >= restart.relocations;
 }
 
-std::string names_of(const ClusterState& state, const std::set<NodeId>& nodes) {
+std::string names_of(const ClusterState& state, const FlatSet<NodeId>& nodes) {
   std::string names;
   for (const NodeId node : nodes) add_to_list(names, node_name(state, node));
   return names;
@@ -71,7 +71,7 @@ OnIoError on_io_error(const ClusterState& state, const VmState& vm) {
   const VmDeclaration* declaration = vm_declaration(state, vm);
   if (declaration == nullptr) return OnIoError::alert;
   const OnIoError* const said = clusterd::said(state.config, *declaration, &VmPolicy::on_io_error);
-  return said == nullptr ? ResolvedVm{}.on_io_error : *said;
+  return said == nullptr ? kDefaultOnIoError : *said;
 }
 
 const DiskBrakes::Others& DiskBrakes::look_around(const VmId& vm, NodeId besides) {
@@ -86,15 +86,14 @@ const DiskBrakes::Others& DiskBrakes::look_around(const VmId& vm, NodeId besides
   return others;
 }
 
-const std::set<NodeId>& DiskBrakes::failing(const VmId& vm, NodeId besides) {
+const FlatSet<NodeId>& DiskBrakes::failing(const VmId& vm, NodeId besides) {
   return look_around(vm, besides).failing;
 }
 
 DiskBrake DiskBrakes::of(const VmId& vm, const Host& host) {
   DiskBrake brake;
   const VmState& known = state_.vms.at(vm);
-  const auto policy = resolved(state_, known);
-  if (!policy || policy->on_io_error != OnIoError::relocate) {
+  if (on_io_error(state_, known) != OnIoError::relocate) {
     brake.reason = "it waits for its disk";
     return brake;
   }
@@ -106,7 +105,7 @@ DiskBrake DiskBrakes::of(const VmId& vm, const Host& host) {
                    " s after that, it starts on another host";
     return brake;
   }
-  if (moved_enough(known, policy->restart, now_)) {
+  if (moved_enough(known, resolved(state_, known)->restart, now_)) {
     brake.reason = "it has changed its host as often as restart.relocations allows: it waits";
     return brake;
   }

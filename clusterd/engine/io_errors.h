@@ -40,12 +40,12 @@ class DiskBrakes {
   [[nodiscard]] std::string outlook(const VmId& vm, const Host& host);
   // Other hosts on which a guest waits for a disk that may lie on the same storage: what two VMs
   // `require` tells; one that requires nothing may share everybody's.
-  [[nodiscard]] const std::set<NodeId>& failing(const VmId& vm, NodeId besides);
+  [[nodiscard]] const FlatSet<NodeId>& failing(const VmId& vm, NodeId besides);
 
   // What the guests of the other hosts tell about the storage.
   struct Others {
-    std::set<NodeId> failing;          // a guest there has lost its disk, too
-    std::set<NodeId> well;             // guests there run, and have done so for a while
+    FlatSet<NodeId> failing;           // a guest there has lost its disk, too
+    FlatSet<NodeId> well;              // guests there run, and have done so for a while
     bool tried = false;                // a guest is on its way to another host, or just came up
     std::optional<ClusterTime> proof;  // when that one has run long enough
   };

@@ -38,7 +38,7 @@ void LeaseTracker::look_at_clock(Instant now) {
   }
 }
 
-std::optional<Instant> LeaseTracker::renewed(const std::map<NodeId, std::uint32_t>& votes) const {
+std::optional<Instant> LeaseTracker::renewed(const FlatMap<NodeId, std::uint32_t>& votes) const {
   std::vector<std::uint64_t> others;
   others.reserve(answered.size());
   for (const auto& [id, newest] : answered) {
@@ -122,7 +122,7 @@ std::string no_lease(const ClusterState& state, const Host& host) {
 bool is_outlasted(const ClusterState& state, NodeId node) {
   // Its watchdog has not done what it should have.
   if (!sign_of_life(state, node).empty()) return false;
-  const std::set<NodeId>& by = state.nodes.at(node).loss->outlasted_by;
+  const FlatSet<NodeId>& by = state.nodes.at(node).loss->outlasted_by;
   const auto count = std::count_if(by.begin(), by.end(),
                                    [&](NodeId id) { return synced_member(state, id) != nullptr; });
   // What it does not know of cannot keep it alive, but may count here: it is no witness.

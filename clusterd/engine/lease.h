@@ -8,7 +8,6 @@
 #pragma once
 
 #include <cstdint>
-#include <map>
 #include <optional>
 #include <string>
 
@@ -34,8 +33,8 @@ struct HeardHost {
 };
 
 struct LeaseTracker {
-  std::map<NodeId, HeardHost> heard;
-  std::map<NodeId, std::uint64_t> answered;  // the newest ping of this host that each has heard
+  FlatMap<NodeId, HeardHost> heard;
+  FlatMap<NodeId, std::uint64_t> answered;   // the newest ping of this host that each has heard
   std::uint64_t sent = 0;                    // the newest one
   Instant next_ping;
   WatchdogChanged dog;  // as the port told last
@@ -58,8 +57,7 @@ struct LeaseTracker {
   void look_at_clock(Instant now);
   // When the newest ping was sent that half of the `nodes` have heard, this host included. Only who
   // has a vote counts; an arbiter has no word here.
-  [[nodiscard]] std::optional<Instant> renewed(
-      const std::map<NodeId, std::uint32_t>& votes) const;
+  [[nodiscard]] std::optional<Instant> renewed(const FlatMap<NodeId, std::uint32_t>& votes) const;
   // Since when no ping of this boot was heard here; nullopt: one came just now. `started`: when
   // this daemon did, as it cannot speak for those before it.
   [[nodiscard]] std::optional<Instant> silent_since(const Host& host, Instant started) const;

@@ -1,7 +1,6 @@
 #include "clusterd/engine/membership.h"
 
 #include <algorithm>
-#include <set>
 #include <tuple>
 
 #include "clusterd/base/text.h"
@@ -28,7 +27,7 @@ bool can_win(const Hello& hello) {
   return hello.condition == StoreCondition::intact;
 }
 
-std::uint64_t votes_of(const QuorumFacts& quorum, const std::set<NodeId>& hosts) {
+std::uint64_t votes_of(const QuorumFacts& quorum, const FlatSet<NodeId>& hosts) {
   std::uint64_t sum = 0;
   for (const auto& [id, votes] : quorum.votes) sum += hosts.contains(id) ? votes : 0;
   return sum;
@@ -105,7 +104,7 @@ bool silent_may_know_more(const ViewChanged& view, const Hellos& hellos) {
 
 bool goes_on(const ViewChanged& before, const ViewChanged& now, bool slept) {
   if (now.quorum.votes.size() <= 2) return true;
-  std::set<NodeId> stayed = now.ring;
+  FlatSet<NodeId> stayed = now.ring;
   for (const NodeId id : now.strangers) stayed.erase(id);
   const bool nobody_left =
       std::includes(stayed.begin(), stayed.end(), before.ring.begin(), before.ring.end());
@@ -155,7 +154,7 @@ Activate build_activate(NodeId self, const ViewChanged& view, const Hellos& hell
                         const ClusterState& state, ClusterTime ring) {
   const Hello& own = hellos.at(self).hello;
   Activate activate;
-  std::set<std::string_view> configured;
+  FlatSet<std::string_view> configured;
   for (const auto& [name, node] : state.config.nodes) configured.insert(name);
   for (const auto& [id, name] : view.quorum.names) configured.insert(name);
   const bool unbroken = std::any_of(hellos.begin(), hellos.end(),
@@ -179,7 +178,7 @@ Activate build_activate(NodeId self, const ViewChanged& view, const Hellos& hell
       if (hello.unbroken) activate.cold = false;
       if (!hello.wait_for_all) activate.wait_for_all = false;
     }
-    activate.members.emplace(process.node, member);
+    activate.members.try_emplace(process.node, member);
   }
   for (const NodeId& host : view.ring) {
     if (!activate.members.contains(host)) activate.ring_only.insert(host);
@@ -221,9 +220,9 @@ std::string check_activate(NodeId sender, const Activate& activate, const ViewCh
                            const Hellos& hellos) {
   const auto from = hellos.find(sender);
   if (from == hellos.end()) return "its sender has not said Hello in this view";
-  std::set<NodeId> nodes;
+  FlatSet<NodeId> nodes;
   for (const GroupMember& process : view.members) nodes.insert(process.node);
-  std::set<NodeId> named;
+  FlatSet<NodeId> named;
   for (const auto& [id, member] : activate.members) named.insert(id);
   if (nodes != named) return "its members are not those of this view";
   if (!synced_know(activate)) return "a synced member does not know its feature level";

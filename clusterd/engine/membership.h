@@ -4,7 +4,6 @@
 // Every member sees the same Hellos before the first Activate, so that all decide alike.
 #pragma once
 
-#include <map>
 #include <optional>
 #include <string>
 #include <vector>
@@ -24,7 +23,7 @@ struct HeardHello {
     f(s.hello, s.incarnation);
   }
 };
-using Hellos = std::map<NodeId, HeardHello>;
+using Hellos = FlatMap<NodeId, HeardHello>;
 
 // R9: true when `a`'s state is to be preferred to `b`'s; ids break ties, lower is better.
 [[nodiscard]] bool better_state(NodeId a_id, const Hello& a, NodeId b_id, const Hello& b);

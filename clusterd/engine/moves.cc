@@ -1,7 +1,6 @@
 #include "clusterd/engine/moves.h"
 
 #include <algorithm>
-#include <map>
 #include <tuple>
 #include <utility>
 
@@ -50,7 +49,7 @@ std::variant<Chosen, NoCandidate> find_place(PlacementInput& input, const Mover&
   const Move& move = mover.move;
   const HostFacts& here = input.state.nodes.at(move.from.node).facts;
   const std::vector<PlacementNode> nodes = input.nodes;
-  std::set<NodeId> diskless;
+  FlatSet<NodeId> diskless;
   if (move.cause == Cause::io_error) {
     diskless = disks.failing(move.vm, move.from.node);
   }
@@ -243,7 +242,7 @@ class Removal {
   DiskBrakes disks_;
   std::vector<Mover> movers_;
   std::set<VmId> leaving_;
-  std::map<NodeId, std::uint32_t> busy_;
+  FlatMap<NodeId, std::uint32_t> busy_;
   MovePlan plan_;
 };
 

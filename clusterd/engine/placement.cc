@@ -27,15 +27,13 @@ constexpr std::uint64_t kSearchSteps = 300'000;
 std::optional<Traveller> traveller(const PlacementInput& input, const StartDemand& demand) {
   const auto known = input.state.vms.find(demand.vm);
   if (known == input.state.vms.end()) return std::nullopt;
-  auto rules = resolved(input.state, known->second);
-  if (!rules) return std::nullopt;
-  Traveller result;
-  result.demand = demand;
-  result.state = &known->second;
-  result.rules = std::move(*rules);
-  result.relations = &input.relations.of(demand.vm);
-  result.guaranteed = !is_preemptible(input.state, input.relations, demand.vm);
-  return result;
+  const VmDeclaration* declaration = vm_declaration(input.state, known->second);
+  if (declaration == nullptr) return std::nullopt;
+  return Traveller{.demand = demand,
+                   .state = &known->second,
+                   .rules = resolve(input.state.config, *declaration),
+                   .relations = &input.relations.of(demand.vm),
+                   .guaranteed = !is_preemptible(input.state, input.relations, demand.vm)};
 }
 
 bool is_new(const Traveller& t) {
@@ -497,7 +495,7 @@ class Plan {
   const Detail detail_;
   PlacementInput input_;
   Capacity present_;  // what is used now, and by those of this plan that start at once
-  std::map<NodeId, std::uint32_t> starting_;
+  FlatMap<NodeId, std::uint32_t> starting_;
   std::map<VmId, Traveller> asked_;
   std::map<VmId, Placement> refused_;
   std::vector<Party> parties_;

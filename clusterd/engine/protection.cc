@@ -1,7 +1,6 @@
 #include "clusterd/engine/protection.h"
 
 #include <algorithm>
-#include <set>
 
 #include "clusterd/engine/lease.h"
 
@@ -22,7 +21,7 @@ bool can_be_fenced(const ClusterState& state, NodeId id) {
 }
 
 std::map<Exposure, std::size_t> unprotected_vms(const ClusterState& state) {
-  std::set<NodeId> fenceable;
+  FlatSet<NodeId> fenceable;
   for (const auto& [id, node] : state.nodes) {
     if (can_be_fenced(state, id)) fenceable.insert(id);
   }

@@ -206,7 +206,7 @@ std::string shutdown_text(const ClusterState& state) {
   return "the cluster is shut down: `clusterctl cluster start` starts its VMs again";
 }
 
-std::string drain_brake(const ClusterState& state, const std::set<NodeId>& nodes) {
+std::string drain_brake(const ClusterState& state, const FlatSet<NodeId>& nodes) {
   std::uint64_t all = state.view.device_votes;
   std::uint64_t left = state.view.device_votes;
   std::string names;

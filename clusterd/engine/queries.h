@@ -2,7 +2,6 @@
 #pragma once
 
 #include <optional>
-#include <set>
 #include <string>
 
 #include "clusterd/model/node_name.h"
@@ -77,7 +76,7 @@ namespace clusterd {
 [[nodiscard]] std::string start_brake(const ClusterState& state);
 // Why these nodes may not be drained besides those that are, for people: Corosync would lose its
 // quorum if all of them were off at once; empty: they may.
-[[nodiscard]] std::string drain_brake(const ClusterState& state, const std::set<NodeId>& nodes);
+[[nodiscard]] std::string drain_brake(const ClusterState& state, const FlatSet<NodeId>& nodes);
 // "the cluster is disarmed (WHY): ..."; empty: it is armed.
 [[nodiscard]] std::string disarm_text(const ClusterState& state);
 // "the cluster is shut down: ..."; empty: it is not.

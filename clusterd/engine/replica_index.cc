@@ -8,8 +8,12 @@
 namespace clusterd {
 namespace {
 
-ReplicaIndex::Vm row(const VmId& id, const VmState& vm, const Host& self) {
-  return {id, &vm, vm.holders.contains(self), vm.awaiting.contains(self.node)};
+ReplicaIndex::Vm row(const ClusterState& state, const VmId& id, const VmState& vm,
+                     const Host& self) {
+  const bool awaited = vm.awaiting.contains(self.node);
+  const auto holder = vm.holders.find(self);
+  if (holder == vm.holders.end()) return {id, &vm, nullptr, nullptr, awaited};
+  return {id, &vm, &holder->second, health_policy(state, vm), awaited};
 }
 
 bool is_busy(const VmState& vm) { return vm.operation || vm.leftover; }
@@ -20,7 +24,7 @@ void ReplicaIndex::read(const ClusterState& state, const Host& self, Incarnation
   vms.clear();
   busy.clear();
   for (const auto& [id, vm] : state.vms) {
-    vms.push_back(row(id, vm, self));
+    vms.push_back(row(state, id, vm, self));
     if (is_busy(vm)) busy.push_back(vms.back());
   }
   read_nodes(state, self, run);
@@ -29,7 +33,7 @@ void ReplicaIndex::read(const ClusterState& state, const Host& self, Incarnation
 void ReplicaIndex::update(const ClusterState& state, const Host& self, Incarnation run,
                           const VmId& changed) {
   Vm& vm = *std::ranges::lower_bound(vms, changed, {}, &Vm::id);
-  vm = row(changed, *vm.state, self);
+  vm = row(state, changed, *vm.state, self);
   auto place = std::ranges::lower_bound(busy, changed, {}, &Vm::id);
   if (place != busy.end() && place->id == changed) place = busy.erase(place);
   if (is_busy(*vm.state)) busy.insert(place, vm);

@@ -16,8 +16,9 @@ struct ReplicaIndex {
   struct Vm {
     VmId id;
     const VmState* state = nullptr;
-    bool held = false;     // this host is among its holders
-    bool awaited = false;  // this host has yet to say whether it has it
+    const Sighting* held = nullptr;        // by this host; null: it is none of its holders
+    const HealthPolicy* health = nullptr;  // health_policy() of queries.h, if it is held
+    bool awaited = false;                  // this host has yet to say whether it has it
   };
 
   // Forgets what it had and reads `state` for the daemon `run` on `self`. Cannot fail;

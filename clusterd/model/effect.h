@@ -335,7 +335,7 @@ struct CloseWatchdog {
 
 struct WatchedStorage {
   std::string path;                      // a device or a file, the same on all hosts
-  std::map<NodeId, WatchedHost> others;  // who write there, too
+  FlatMap<NodeId, WatchedHost> others;   // who write there, too
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {

@@ -3,7 +3,6 @@
 
 #include <map>
 #include <optional>
-#include <set>
 #include <string>
 #include <variant>
 #include <vector>
@@ -29,8 +28,8 @@ struct GroupMember {
 // What Corosync says of votes; read together with the view, told again when it changes.
 struct QuorumFacts {
   bool quorate = false;
-  std::map<NodeId, std::uint32_t> votes;    // the whole nodelist
-  std::map<NodeId, std::string> names;      // the whole nodelist
+  FlatMap<NodeId, std::uint32_t> votes;     // the whole nodelist
+  FlatMap<NodeId, std::string> names;       // the whole nodelist
   std::uint32_t device_votes = 0;           // of a quorum device, currently cast
   bool wait_for_all = false;                // the flag is on at this node
   std::uint32_t device_most = 0;            // what the device casts for a side that it votes for
@@ -45,12 +44,12 @@ struct QuorumFacts {
 // A configuration change of the group, after CPG's and quorum's ring ids agreed.
 struct ViewChanged {
   std::vector<GroupMember> members;  // ascending; includes this node
-  std::set<NodeId> ring;             // hosts in the ring, with or without a daemon
+  FlatSet<NodeId> ring;              // hosts in the ring, with or without a daemon
   QuorumFacts quorum;
   // Hosts of this ring that were not with this node all the time since the last view, as far as is
   // known: they have booted, or were in other rings. A host that slept has left all others behind,
   // although it never saw itself alone.
-  std::set<NodeId> strangers;
+  FlatSet<NodeId> strangers;
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
@@ -70,7 +69,7 @@ struct QuorumChanged {
 
 // Hosts of which this one hears nothing, on any link: long before the ring loses them.
 struct PeersSilent {
-  std::set<NodeId> silent;
+  FlatSet<NodeId> silent;
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
@@ -325,7 +324,7 @@ struct StorageSeen {
   std::string storage;
   bool lost = false;                 // see StorageWord
   std::string problem;               // see StorageWord
-  std::map<NodeId, SeenHost> hosts;  // those of whom it is known
+  FlatMap<NodeId, SeenHost> hosts;   // those of whom it is known
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {

@@ -11,8 +11,8 @@ void StorageWatch::begin(Watched& watched, Instant now) const {
   watched = Watched{watched.host, now, 0, false, 0, now};
 }
 
-void StorageWatch::watch(const std::map<NodeId, WatchedHost>& others, Instant now) {
-  std::erase_if(others_, [&](const auto& known) { return !others.contains(known.first); });
+void StorageWatch::watch(const FlatMap<NodeId, WatchedHost>& others, Instant now) {
+  erase_if(others_, [&](const auto& known) { return !others.contains(known.first); });
   for (const auto& [id, host] : others) {
     const auto [known, fresh] = others_.try_emplace(id);
     if (!fresh && known->second.host == host) continue;
@@ -21,7 +21,7 @@ void StorageWatch::watch(const std::map<NodeId, WatchedHost>& others, Instant no
   }
 }
 
-void StorageWatch::see(const std::map<NodeId, Heart>& hearts, Instant begun, Instant now) {
+void StorageWatch::see(const FlatMap<NodeId, Heart>& hearts, Instant begun, Instant now) {
   const bool blind = now - answered_ >= kHeartbeatPatience;
   answered_ = now;
   ever_ = true;

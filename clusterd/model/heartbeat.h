@@ -7,7 +7,6 @@
 #pragma once
 
 #include <cstdint>
-#include <map>
 #include <optional>
 #include <string>
 
@@ -45,9 +44,9 @@ class StorageWatch {
 
   // Whom to look for from now on. What was seen of a host counts no more once its boot or its
   // presence is another one.
-  void watch(const std::map<NodeId, WatchedHost>& others, Instant now);
+  void watch(const FlatMap<NodeId, WatchedHost>& others, Instant now);
   // A look that began at `begun` has written our own heartbeat and found these.
-  void see(const std::map<NodeId, Heart>& hearts, Instant begun, Instant now);
+  void see(const FlatMap<NodeId, Heart>& hearts, Instant begun, Instant now);
   void fail(LookFailure how, std::string problem);
 
   // nullopt: too early to tell. `storage` stays empty.
@@ -64,7 +63,7 @@ class StorageWatch {
   };
   void begin(Watched& watched, Instant now) const;
 
-  std::map<NodeId, Watched> others_;
+  FlatMap<NodeId, Watched> others_;
   Instant answered_;  // last
   bool ever_ = false;
   LookFailure failure_ = LookFailure::silent;

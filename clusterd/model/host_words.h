@@ -101,8 +101,8 @@ struct WatchedHost {
 struct StorageWord {
   bool lost = false;    // it cannot use it: no VM that requires it is started there
   std::string problem;  // why, or why it sees no heartbeats there; empty: nothing is wrong
-  std::map<NodeId, WatchedHost> alive;  // not in the ring, and writing heartbeats there
-  std::set<NodeId> unseen;              // in the ring, and their heartbeats are not there
+  FlatMap<NodeId, WatchedHost> alive;  // not in the ring, and writing heartbeats there
+  FlatSet<NodeId> unseen;              // in the ring, and their heartbeats are not there
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {

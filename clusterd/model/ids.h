@@ -6,6 +6,7 @@
 #include <cstdint>
 #include <string>
 
+#include "clusterd/base/flat_map.h"
 #include "clusterd/base/strong_id.h"
 #include "clusterd/base/uuid.h"
 

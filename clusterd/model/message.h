@@ -89,7 +89,7 @@ struct HeardPing {
 struct Ping {
   BootId boot;
   std::uint64_t sent = 0;  // milliseconds of the sender's clock, read before it was sent
-  std::map<NodeId, HeardPing> heard;
+  FlatMap<NodeId, HeardPing> heard;
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
@@ -126,10 +126,10 @@ struct Founding {
 // The only command that installs a view (R3). `members` is exactly the delivered membership.
 struct Activate {
   Epoch epoch;  // the new one: opening_epoch(), or next_epoch() if it `admits`
-  std::map<NodeId, Member> members;
-  std::map<NodeId, std::string> names;  // of the whole nodelist
-  std::set<NodeId> ring_only;
-  std::map<NodeId, std::uint32_t> votes;
+  FlatMap<NodeId, Member> members;
+  FlatMap<NodeId, std::string> names;  // of the whole nodelist
+  FlatSet<NodeId> ring_only;
+  FlatMap<NodeId, std::uint32_t> votes;
   std::uint32_t device_votes = 0;
   bool wait_for_all = false;
   bool trusted = false;

@@ -25,8 +25,6 @@ void overlay(ResolvedVm& vm, const VmPolicy& said) {
   if (said.rto) vm.rto = said.rto;
   take(vm.preemptible, said.preemptible);
   take(vm.on_io_error, said.on_io_error);
-  take(vm.size.memory, said.memory);
-  take(vm.size.vcpus, said.vcpus);
 }
 
 // (total - reserved) * thousandths / 1000; split so that the product of real sizes cannot
@@ -44,13 +42,20 @@ T share(T total, T reserved, std::uint32_t thousandths) {
 
 ResolvedVm resolve(const Configuration& config, const VmDeclaration& vm) {
   ResolvedVm resolved;
-  resolved.size = vm.domain.size;
+  resolved.size = size_of(config, vm);
   resolved.virt_type = vm.domain.virt_type;
   resolved.machine = vm.domain.machine;
   resolved.cpu = vm.domain.cpu;
   if (const VmPolicy* profile = profile_of(config, vm)) overlay(resolved, *profile);
   overlay(resolved, vm.policy);
   return resolved;
+}
+
+Resources size_of(const Configuration& config, const VmDeclaration& vm) {
+  Resources size = vm.domain.size;
+  if (const auto* memory = said(config, vm, &VmPolicy::memory)) size.memory = *memory;
+  if (const auto* vcpus = said(config, vm, &VmPolicy::vcpus)) size.vcpus = *vcpus;
+  return size;
 }
 
 const VmPolicy* profile_of(const Configuration& config, const VmDeclaration& vm) {

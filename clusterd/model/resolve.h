@@ -5,8 +5,11 @@
 
 namespace clusterd {
 
+inline constexpr std::uint32_t kDefaultPriority = 500;
+inline constexpr OnIoError kDefaultOnIoError = OnIoError::wait;
+
 struct ResolvedVm {
-  std::uint32_t priority = 500;
+  std::uint32_t priority = kDefaultPriority;
   std::set<std::string> requires_;
   DesiredState state = DesiredState::running;
   PlacementRules placement;
@@ -18,7 +21,7 @@ struct ResolvedVm {
   HealthPolicy health;
   std::optional<Duration> rto;
   bool preemptible = false;
-  OnIoError on_io_error = OnIoError::wait;
+  OnIoError on_io_error = kDefaultOnIoError;
   Resources size;
   std::string virt_type;  // these three as in DomainFacts
   std::string machine;
@@ -27,6 +30,9 @@ struct ResolvedVm {
 
 // Pure. A profile that does not exist counts as empty (check() reports it).
 [[nodiscard]] ResolvedVm resolve(const Configuration& config, const VmDeclaration& vm);
+
+// Its `size` alone.
+[[nodiscard]] Resources size_of(const Configuration& config, const VmDeclaration& vm);
 
 // The profile that the VM names; nullptr: none, or one that does not exist.
 [[nodiscard]] const VmPolicy* profile_of(const Configuration& config, const VmDeclaration& vm);

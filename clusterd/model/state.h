@@ -68,9 +68,9 @@ constexpr Authority enum_last(Authority) { return Authority::established; }
 
 // The view that the last Activate installed.
 struct ActiveView {
-  std::map<NodeId, Member> members;
-  std::set<NodeId> ring_only;  // host in the ring without a daemon: unmanaged, not lost (R22)
-  std::map<NodeId, std::uint32_t> votes;  // Corosync's nodelist
+  FlatMap<NodeId, Member> members;
+  FlatSet<NodeId> ring_only;  // host in the ring without a daemon: unmanaged, not lost (R22)
+  FlatMap<NodeId, std::uint32_t> votes;   // Corosync's nodelist
   std::uint32_t device_votes = 0;         // a quorum device's votes, currently cast
   bool wait_for_all = false;              // on at every member
   Authority authority = Authority::restricted;
@@ -118,7 +118,7 @@ struct Calibration {
   Prose detail;         // why it is unknown
   Duration took{0};     // until all devices of the host had answered
   DevicePast past = DevicePast::nothing;
-  std::map<NodeId, Prose> unheard;  // nodes that got no answer when they asked last, and why
+  FlatMap<NodeId, Prose> unheard;   // nodes that got no answer when they asked last, and why
   std::uint32_t missed = 0;         // how many joined these since it answered last
 
   template <class Self, class F>
@@ -163,13 +163,13 @@ struct Loss {
   bool look_first = false;  // since `arm`: it may be on its way back, as at a cold start
   // Members of this view that have outlasted its watchdog: each has answered no ping of it for the
   // whole wait (R20).
-  std::set<NodeId> outlasted_by;
+  FlatSet<NodeId> outlasted_by;
   LogIndex outlasted_at;  // of the last of these words
   bool said_goodbye = false;  // it left in an orderly way, and did not come back in time
   LogIndex at;                // of the entry by which it was lost
   // Who fell silent during a fence of this host that ended with "off", and when (Loss::at): a
   // device that is wired to him may have switched him off in its place (R17).
-  std::map<NodeId, LogIndex> fell_meanwhile;
+  FlatMap<NodeId, LogIndex> fell_meanwhile;
   // One of them is dead by another word than that of his devices: either of the two may be off.
   bool mistakable = false;
 
@@ -229,7 +229,7 @@ struct NodeState {
   std::map<std::string, StorageWord> storages;  // what this node says of them
   std::optional<ClusterTime> unmanaged_since;   // in the ring without its daemon
   bool replaced = false;  // another machine came in its place since: the devices may speak of that
-  std::map<NodeId, ClusterTime> asked_by;  // when each member read its fence devices last
+  FlatMap<NodeId, ClusterTime> asked_by;  // when each member read its fence devices last
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
@@ -312,7 +312,7 @@ struct Sighting {
 struct FailureRecord {
   std::vector<ClusterTime> recent;           // failures within the restart window
   std::uint32_t relocations = 0;             // used up in the window
-  std::map<NodeId, ClusterTime> avoid_until; // nodes where it failed too often
+  FlatMap<NodeId, ClusterTime> avoid_until;  // nodes where it failed too often
   std::uint32_t backoff = 0;                 // doublings of the delay before the next try
   ClusterTime next_try;                      // not before this
   bool given_up = false;                     // shown as `failed`; slow retry at next_try
@@ -348,7 +348,7 @@ struct VmState {
   std::map<Host, Sighting> holders;
   // Nodes that have not yet said whether it runs there. Of a new VM nothing else is known: it
   // starts when all have answered, or can run nothing (queries.h, may_run_unasked).
-  std::set<NodeId> awaiting;
+  FlatSet<NodeId> awaiting;
   std::optional<VmOperation> operation;
   std::optional<DesiredState> ordered;  // `vm start|stop|enable|disable`; wins over the file ...
   DesiredState declared = DesiredState::running;  // ... until the file's word changes (three-way)
@@ -436,7 +436,7 @@ struct HistoryEvent {
   std::optional<VmId> vm;
   Prose text;                              // one sentence for a person
   std::optional<Cause> cause;  // vm_starting: why; vm_failed: what it was stopped for, if it was
-  std::map<std::string, Outcome> devices;  // node_dead by a fence, fence_failed: what each did
+  FlatMap<std::string, Outcome> devices;  // node_dead by a fence, fence_failed: what each did
   std::string by;  // order, configuration: who wanted it, "alice on n1"
 
   template <class Self, class F>
@@ -468,15 +468,15 @@ struct FailoverRecord {
   Epoch epoch;
   ClusterTime ring;       // the coordinator saw the new ring
   ClusterTime activated;
-  std::map<NodeId, std::optional<ClusterTime>> fenced;  // lost nodes -> when proven dead
-  std::map<NodeId, Prose> proof;                        // ... and how
-  std::map<VmId, VmRecovery> vms;
-  std::map<VmId, std::string> names;
+  FlatMap<NodeId, std::optional<ClusterTime>> fenced;  // lost nodes -> when proven dead
+  FlatMap<NodeId, Prose> proof;                        // ... and how
+  FlatMap<VmId, VmRecovery> vms;
+  FlatMap<VmId, std::string> names;
   NodeId coordinator;
   bool done = false;  // every VM of it is active or no longer wanted
-  std::map<NodeId, Prose> cut_off;  // lost nodes that lived on, and who saw it
+  FlatMap<NodeId, Prose> cut_off;  // lost nodes that lived on, and who saw it
   // Lost nodes that were found off early (R18) -> when that proof was ready; mostly before `ring`.
-  std::map<NodeId, ClusterTime> found_off;
+  FlatMap<NodeId, ClusterTime> found_off;
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {

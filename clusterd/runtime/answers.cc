@@ -41,7 +41,7 @@ ControlReply what_if(const WhatIf& request, const ClusterState& state, ClusterTi
     }
   }
   const Forecast told =
-      forecast(state, std::get<std::set<NodeId>>(down), now, std::get<std::set<NodeId>>(drained));
+      forecast(state, std::get<FlatSet<NodeId>>(down), now, std::get<FlatSet<NodeId>>(drained));
   ForecastReport report = report_forecast(state, told);
   if (const auto& known = reserve.look(state, now)) {
     report.reserve_before = report_reserve(state, *known);

@@ -35,7 +35,7 @@ Driver::Driver(const NodeIdentity& self, Loaded loaded, DriverPorts ports,
 
 void Driver::on_view(const ViewChanged& view) { group_inputs_.push(view); }
 void Driver::on_quorum(const QuorumChanged& quorum) { group_inputs_.push(quorum); }
-void Driver::on_silent(const std::set<NodeId>& hosts) {
+void Driver::on_silent(const FlatSet<NodeId>& hosts) {
   group_inputs_.push(PeersSilent{hosts});
 }
 void Driver::on_message(GroupMember sender, std::string_view bytes) {
@@ -48,13 +48,13 @@ void Driver::post(Event event) {
   {
     const std::lock_guard<std::mutex> lock(posted_mutex_);
     posted_.push(std::move(event));
+    any_posted_ = true;
   }
   if (callbacks_.wake) callbacks_.wake();
 }
 
 bool Driver::idle() const {
-  const std::lock_guard<std::mutex> lock(posted_mutex_);
-  return group_inputs_.empty() && posted_.empty();
+  return group_inputs_.empty() && !any_posted_;
 }
 
 Instant Driver::next_deadline() const {
@@ -86,9 +86,10 @@ void Driver::drain() {
       std::visit([this](auto& what) { handle(what); }, input);
       continue;
     }
+    if (!any_posted_) return;
     std::unique_lock<std::mutex> lock(posted_mutex_);
-    if (posted_.empty()) return;
     Event event = posted_.pop();
+    any_posted_ = !posted_.empty();
     lock.unlock();
     handle_posted(event);
   }
@@ -166,7 +167,7 @@ void Driver::deliver(GroupMember sender, const std::string& bytes) {
   Digest digest;
   if (is_log_entry(message.body)) {
     record_ = encode_record(sender.node, bytes);
-    digest = record_digest(sender.node, bytes);
+    digest = digest_of(record_);
   }
   step(Delivered{sender, std::move(message), digest});
   record_.clear();

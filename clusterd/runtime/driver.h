@@ -6,6 +6,7 @@
 // any thread.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <functional>
 #include <mutex>
@@ -90,7 +91,7 @@ class Driver final : public GroupListener, public EventSink {
 
   void on_view(const ViewChanged& view) override;
   void on_quorum(const QuorumChanged& quorum) override;
-  void on_silent(const std::set<NodeId>& hosts) override;
+  void on_silent(const FlatSet<NodeId>& hosts) override;
   void on_message(GroupMember sender, std::string_view bytes) override;
   void on_lost(const std::string& reason) override;
   void on_writable() override;
@@ -177,8 +178,9 @@ class Driver final : public GroupListener, public EventSink {
   Reassembly reassembly_;
   Instant now_;
   Fifo<GroupInput> group_inputs_;
-  mutable std::mutex posted_mutex_;
+  std::mutex posted_mutex_;
   Fifo<Event> posted_;  // guarded by posted_mutex_
+  std::atomic<bool> any_posted_ = false;  // ... which is held to change this, not to read it
   ViewChanged last_view_;
   // The message under delivery, as it goes to the log; empty outside of a delivery.
   std::string record_;

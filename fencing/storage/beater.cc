@@ -47,7 +47,7 @@ HeartbeatWord look(SlotDevice& device, const HeartbeatOrder& order) {
     word.failure = failed->how;
     word.problem = std::move(failed->problem);
   } else {
-    word.hearts = std::get<std::map<NodeId, Heart>>(std::move(seen));
+    word.hearts = std::get<FlatMap<NodeId, Heart>>(std::move(seen));
   }
   return word;
 }

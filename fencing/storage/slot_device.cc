@@ -78,8 +78,8 @@ std::variant<bool, LookFailed> SlotDevice::claim(const ClusterId& cluster) {
   return true;
 }
 
-std::variant<std::map<NodeId, Heart>, LookFailed> SlotDevice::look(const Slot& ours,
-                                                                   std::uint32_t highest) {
+std::variant<FlatMap<NodeId, Heart>, LookFailed> SlotDevice::look(const Slot& ours,
+                                                                  std::uint32_t highest) {
   const std::uint32_t self = ours.host.node.value;
   highest = std::max(highest, self);
   if (highest > kHighestSlot) {
@@ -103,7 +103,7 @@ std::variant<std::map<NodeId, Heart>, LookFailed> SlotDevice::look(const Slot& o
     return fail(LookFailure::unfit, "it belongs to another cluster, " + owner->cluster.str() +
                                         ": if that is gone, fill its first MiB with zeros");
   }
-  std::map<NodeId, Heart> hearts;
+  FlatMap<NodeId, Heart> hearts;
   for (std::uint32_t number = 1; number <= highest; ++number) {
     const auto slot = decode_slot(block(number));
     const bool fits = slot && slot->cluster == ours.cluster && slot->host.node.value == number;

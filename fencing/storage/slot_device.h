@@ -3,7 +3,6 @@
 #pragma once
 
 #include <cstdint>
-#include <map>
 #include <memory>
 #include <string>
 #include <variant>
@@ -28,8 +27,8 @@ class SlotDevice {
   // Writes our slot and gives the heartbeats of the nodes up to `highest`. Storage that is blank
   // becomes the cluster's. Nothing is written where anything else lies: another cluster's slots, a
   // file system, a partition table. After a failure the next call opens it anew.
-  [[nodiscard]] std::variant<std::map<NodeId, Heart>, LookFailed> look(const Slot& ours,
-                                                                       std::uint32_t highest);
+  [[nodiscard]] std::variant<FlatMap<NodeId, Heart>, LookFailed> look(const Slot& ours,
+                                                                      std::uint32_t highest);
 
  private:
   struct Free {

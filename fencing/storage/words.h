@@ -40,7 +40,7 @@ struct HeartbeatWord {
   std::uint64_t took = 0;  // microseconds
   std::optional<LookFailure> failure;
   std::string problem;
-  std::map<NodeId, Heart> hearts;  // if it did not fail
+  FlatMap<NodeId, Heart> hearts;  // if it did not fail
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {

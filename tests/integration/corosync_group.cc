@@ -35,7 +35,7 @@ void print(const std::string& event, const std::string& rest) {
   std::fflush(stdout);
 }
 
-std::string listed(const std::set<NodeId>& hosts) {
+std::string listed(const FlatSet<NodeId>& hosts) {
   std::string list;
   for (const NodeId node : hosts) list += (list.empty() ? "" : ",") + std::to_string(node.value);
   return "[" + list + "]";
@@ -66,7 +66,7 @@ class Probe final : public GroupListener {
                       ",\"strangers\":" + listed(view.strangers) + "," + shown(view.quorum));
   }
   void on_quorum(const QuorumChanged& quorum) override { print("quorum", shown(quorum.quorum)); }
-  void on_silent(const std::set<NodeId>& hosts) override {
+  void on_silent(const FlatSet<NodeId>& hosts) override {
     print("silent", "\"hosts\":" + listed(hosts));
   }
   void on_message(GroupMember sender, std::string_view bytes) override {

@@ -361,7 +361,7 @@ void check_outlasted(const Step& step, NodeId id, BootId boot) {
   REQUIRE(was.watchdog);
   REQUIRE(was.watchdog->boot == boot);
   REQUIRE(was.watchdog->armed);
-  const std::set<NodeId>& by = was.loss->outlasted_by;
+  const FlatSet<NodeId>& by = was.loss->outlasted_by;
   const auto synced =
       std::count_if(by.begin(), by.end(), [&](NodeId witness) { return step.synced(witness); });
   REQUIRE(static_cast<std::size_t>(synced) * 2 > step.before.view.votes.size());

@@ -203,7 +203,7 @@ class Oracle {
     return machine && (cpu || !domain.cpu.checked);
   }
 
-  bool rules_hold(const VmId& vm, NodeId id, const std::map<VmId, std::set<NodeId>>& after,
+  bool rules_hold(const VmId& vm, NodeId id, const std::map<VmId, FlatSet<NodeId>>& after,
                   const std::set<VmId>& moving) const {
     const std::string& name = state_.nodes.at(id).name;
     const PlacementRules& own = rules(vm);
@@ -231,8 +231,8 @@ class Oracle {
   }
 
   const ClusterState& state_;
-  std::map<VmId, std::set<NodeId>> may_be_;
-  std::map<VmId, std::set<NodeId>> stays_;
+  std::map<VmId, FlatSet<NodeId>> may_be_;
+  std::map<VmId, FlatSet<NodeId>> stays_;
 };
 
 std::optional<NodeId> place_of(const Placement& placement) {
@@ -300,7 +300,7 @@ void check_complete(const ClusterState& state, const std::vector<StartDemand>& d
 
 void check_starts(const ClusterState& state, const std::vector<StartDemand>& demands,
                   const std::vector<Placement>& plan) {
-  std::map<NodeId, std::uint32_t> starts;
+  FlatMap<NodeId, std::uint32_t> starts;
   for (const Placement& placement : plan) {
     const auto* chosen = std::get_if<Chosen>(&placement.result);
     if (chosen == nullptr) continue;

@@ -95,8 +95,8 @@ class Group {
   std::map<NodeId, Daemon> daemons_;
   std::vector<Item> stream_;
   std::uint64_t incarnations_ = 0;
-  std::map<NodeId, std::uint64_t> boots_;
-  std::set<NodeId> fenced_;
+  FlatMap<NodeId, std::uint64_t> boots_;
+  FlatSet<NodeId> fenced_;
   std::optional<NodeId> cut_off_;                          // alone, and not quorate
   std::map<std::pair<LogIndex, Digest>, Digest> digests_;  // by index and chain
   std::set<std::pair<Incarnation, OpId>> dispatched_;
@@ -158,7 +158,7 @@ void Group::cut(NodeId id) {
 
 // A boot that was proven dead stays out until it boots again.
 void Group::reboot_condemned() {
-  std::set<NodeId> condemned;
+  FlatSet<NodeId> condemned;
   for (const auto& [id, daemon] : daemons_) {
     for (const auto& [other, judge] : daemons_) {
       const auto& nodes = judge.controller->state().nodes;

@@ -161,7 +161,7 @@ class Oracle {
 
   std::vector<NodeId> online;
 
-  std::vector<VmId> displaced(const std::set<NodeId>& lost) const {
+  std::vector<VmId> displaced(const FlatSet<NodeId>& lost) const {
     std::vector<VmId> result;
     for (const auto& [id, vm] : state_.vms) {
       if (guaranteed(id) && !stays(id, {}).empty() && stays(id, lost).empty()) {
@@ -171,7 +171,7 @@ class Oracle {
     return result;
   }
 
-  bool recoverable(const std::set<NodeId>& lost) const {
+  bool recoverable(const FlatSet<NodeId>& lost) const {
     std::map<VmId, NodeId> going;
     return try_all(displaced(lost), 0, lost, going);
   }
@@ -179,7 +179,7 @@ class Oracle {
   std::uint32_t tolerated() const {
     std::uint32_t most = 0;
     for (std::uint32_t k = 1; k <= online.size(); ++k) {
-      for (const std::set<NodeId>& lost : sets(k)) {
+      for (const FlatSet<NodeId>& lost : sets(k)) {
         if (!recoverable(lost)) return most;
       }
       most = k;
@@ -187,10 +187,10 @@ class Oracle {
     return most;
   }
 
-  std::vector<std::set<NodeId>> sets(std::size_t hosts) const {
-    std::vector<std::set<NodeId>> result;
+  std::vector<FlatSet<NodeId>> sets(std::size_t hosts) const {
+    std::vector<FlatSet<NodeId>> result;
     for (std::uint32_t bits = 0; bits < 1U << online.size(); ++bits) {
-      std::set<NodeId> set;
+      FlatSet<NodeId> set;
       for (std::size_t i = 0; i < online.size(); ++i) {
         if ((bits >> i & 1U) != 0) set.insert(online[i]);
       }
@@ -249,8 +249,8 @@ class Oracle {
            state_.config.nodes.count(node.name) != 0;
   }
 
-  std::set<NodeId> stays(const VmId& vm, const std::set<NodeId>& lost) const {
-    std::set<NodeId> where;
+  FlatSet<NodeId> stays(const VmId& vm, const FlatSet<NodeId>& lost) const {
+    FlatSet<NodeId> where;
     const auto found = stays_.find(vm);
     if (found == stays_.end()) return where;
     for (const NodeId node : found->second) {
@@ -291,7 +291,7 @@ class Oracle {
            vcpus <= 2ULL * total.vcpus;
   }
 
-  bool may_go(const VmId& vm, NodeId id, const std::set<NodeId>& lost,
+  bool may_go(const VmId& vm, NodeId id, const FlatSet<NodeId>& lost,
               const std::map<VmId, NodeId>& going) const {
     if (lost.count(id) != 0 || !rules_allow(vm, id)) return false;
     for (const auto& [other, nodes] : may_be_) {
@@ -305,7 +305,7 @@ class Oracle {
     bool held = false;  // of a group that is apart already any part will do
     bool here = false;
     for (const VmId& other : bound) {
-      const std::set<NodeId> where = stays(other, lost);
+      const FlatSet<NodeId> where = stays(other, lost);
       held = held || !where.empty();
       here = here || where.count(id) != 0;
     }
@@ -317,7 +317,7 @@ class Oracle {
     return true;
   }
 
-  bool try_all(const std::vector<VmId>& vms, std::size_t next, const std::set<NodeId>& lost,
+  bool try_all(const std::vector<VmId>& vms, std::size_t next, const FlatSet<NodeId>& lost,
                std::map<VmId, NodeId>& going) const {
     if (next == vms.size()) return true;
     for (const NodeId node : online) {
@@ -331,8 +331,8 @@ class Oracle {
 
   const ClusterState& state_;
   std::map<VmId, std::set<VmId>> groups_;  // together_with; at least the VM itself
-  std::map<VmId, std::set<NodeId>> may_be_;
-  std::map<VmId, std::set<NodeId>> stays_;
+  std::map<VmId, FlatSet<NodeId>> may_be_;
+  std::map<VmId, FlatSet<NodeId>> stays_;
   std::map<VmId, std::uint64_t> counted_;
 };
 
@@ -343,7 +343,7 @@ std::size_t check_sets(const ClusterState& state, const Oracle& oracle) {
   const Fleet fleet(state, state.time, FleetUse::proof, planned(state));
   std::size_t failing = 0;
   for (std::size_t hosts = 1; hosts <= oracle.online.size(); ++hosts) {
-    for (const std::set<NodeId>& set : oracle.sets(hosts)) {
+    for (const FlatSet<NodeId>& set : oracle.sets(hosts)) {
       std::vector<Fleet::Index> lost;
       for (const NodeId id : set) lost.push_back(fleet.node(id).value());
       const std::vector<Fleet::Index> displaced = fleet.displaced(lost);
@@ -378,13 +378,13 @@ void check_reserve(const ClusterState& state, const Oracle& oracle, const Reserv
   REQUIRE(reserve.tolerated == oracle.tolerated());
   REQUIRE(reserve.required == state.config.cluster.reserve_host_failures);
   REQUIRE(reserve.ok == (reserve.tolerated >= reserve.required));
-  std::vector<std::set<NodeId>> failing;
-  for (const std::set<NodeId>& set : oracle.sets(reserve.tolerated + 1)) {
+  std::vector<FlatSet<NodeId>> failing;
+  for (const FlatSet<NodeId>& set : oracle.sets(reserve.tolerated + 1)) {
     if (!oracle.recoverable(set)) failing.push_back(set);
   }
   REQUIRE(reserve.blocking.size() == std::min(failing.size(), kBlockingShown));
   for (const Blocking& blocking : reserve.blocking) {
-    const std::set<NodeId> down(blocking.down.begin(), blocking.down.end());
+    const FlatSet<NodeId> down(blocking.down.begin(), blocking.down.end());
     REQUIRE(std::count(failing.begin(), failing.end(), down) == 1);
     const std::vector<VmId> displaced = oracle.displaced(down);
     REQUIRE(std::count(displaced.begin(), displaced.end(), blocking.vm.value()) == 1);

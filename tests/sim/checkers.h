@@ -58,7 +58,7 @@ struct HardRules {
   std::set<VmId> preemptible;
   std::map<VmId, std::set<VmId>> away_from;
   // Hosts that may never run it, and why: "lacks dmz".
-  std::map<VmId, std::map<NodeId, std::string>> barred;
+  std::map<VmId, FlatMap<NodeId, std::string>> barred;
   std::uint32_t min_healthy_percent = 0;  // of all hosts, or nobody is fenced; 0: not judged
   Duration balance_rest{0};  // balancing leaves a VM alone so long that it has moved; 0: not judged
 };

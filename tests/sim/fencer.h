@@ -8,7 +8,6 @@
 #include <functional>
 #include <map>
 #include <memory>
-#include <set>
 #include <string>
 #include <vector>
 
@@ -29,7 +28,7 @@ struct SimDevice {
   bool ignores = false;       // answers: done; does nothing
   bool says_off = false;      // it lies
   std::string agent_problem;  // not empty: the agent cannot ask the device at all
-  std::set<NodeId> deaf_to;   // hosts whose way to it is broken
+  FlatSet<NodeId> deaf_to;    // hosts whose way to it is broken
   SimTime latency{std::chrono::milliseconds(150)};
 };
 

@@ -54,7 +54,7 @@ void SimHeartbeat::look(Instant begun) {
   looking_ = false;
   const Instant now = clock_();
   for (const auto& [name, storage] : order_.storages) {
-    std::map<NodeId, Heart>& hearts = env_.hearts[storage.path];
+    FlatMap<NodeId, Heart>& hearts = env_.hearts[storage.path];
     hearts[host_.id] =
         Heart{order_.self.boot, static_cast<std::uint64_t>(now.time_since_epoch().count())};
     const auto known = storages_.find(name);

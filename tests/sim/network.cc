@@ -75,12 +75,12 @@ void SimNetwork::set_arbiter(NodeId node, bool answers) {
   if (reachable(station)) tell_quorum(node);
 }
 
-std::vector<std::set<NodeId>> SimNetwork::components() const {
-  std::map<int, std::set<NodeId>> by_side;
+std::vector<FlatSet<NodeId>> SimNetwork::components() const {
+  std::map<int, FlatSet<NodeId>> by_side;
   for (const auto& [id, station] : stations_) {
     if (reachable(station)) by_side[station.side].insert(id);
   }
-  std::vector<std::set<NodeId>> all;
+  std::vector<FlatSet<NodeId>> all;
   for (auto& [side, hosts] : by_side) all.push_back(std::move(hosts));
   return all;
 }
@@ -90,7 +90,7 @@ void SimNetwork::tell_links() {
   if (!options_.tells_links) return;
   for (auto& [id, station] : stations_) {
     if (!reachable(station) || station.process == 0) continue;
-    std::set<NodeId> silent;
+    FlatSet<NodeId> silent;
     for (const auto& [other, there] : stations_) {
       if (!reachable(there) || there.side != station.side) silent.insert(other);
     }
@@ -109,7 +109,7 @@ void SimNetwork::topology_changed() {
     if (!station.ring) continue;
     const bool whole = std::find(parts.begin(), parts.end(), station.ring->hosts) != parts.end();
     const bool part_of_larger =
-        std::any_of(parts.begin(), parts.end(), [&](const std::set<NodeId>& part) {
+        std::any_of(parts.begin(), parts.end(), [&](const FlatSet<NodeId>& part) {
           return std::includes(part.begin(), part.end(), station.ring->hosts.begin(),
                                station.ring->hosts.end());
         });
@@ -130,14 +130,14 @@ void SimNetwork::reform() {
   }
 }
 
-void SimNetwork::form(const std::set<NodeId>& hosts) {
+void SimNetwork::form(const FlatSet<NodeId>& hosts) {
   const auto parts = components();
   // Somebody came or went meanwhile: a later reform is due.
   if (std::find(parts.begin(), parts.end(), hosts) == parts.end()) return;
   const RingPtr old = stations_.at(*hosts.begin()).ring;
   if (old && !old->broken && old->hosts == hosts) return;
   recover(hosts);
-  const std::map<NodeId, std::set<NodeId>> strange = strangers(hosts);
+  const std::map<NodeId, FlatSet<NodeId>> strange = strangers(hosts);
   const auto ring = std::make_shared<Ring>();
   ring->hosts = hosts;
   ring->born = env_.queue.now();
@@ -168,13 +168,13 @@ void SimNetwork::form(const std::set<NodeId>& hosts) {
 }
 
 // For each host those that do not come with it from one ring.
-std::map<NodeId, std::set<NodeId>> SimNetwork::strangers(const std::set<NodeId>& hosts) const {
-  std::map<NodeId, std::set<NodeId>> strange;
+std::map<NodeId, FlatSet<NodeId>> SimNetwork::strangers(const FlatSet<NodeId>& hosts) const {
+  std::map<NodeId, FlatSet<NodeId>> strange;
   for (const NodeId node : hosts) {
     const Station& here = stations_.at(node);
-    std::set<NodeId>& others = strange[node] = hosts;
+    FlatSet<NodeId>& others = strange[node] = hosts;
     others.erase(node);
-    std::erase_if(others, [&](NodeId other) {
+    erase_if(others, [&](NodeId other) {
       const Station& there = stations_.at(other);
       return here.ring != nullptr && there.ring == here.ring;
     });
@@ -184,7 +184,7 @@ std::map<NodeId, std::set<NodeId>> SimNetwork::strangers(const std::set<NodeId>&
 
 // Hosts that go together from one ring into the next deliver the same messages of the old one:
 // everything that any of them holds.
-void SimNetwork::recover(const std::set<NodeId>& hosts) {
+void SimNetwork::recover(const FlatSet<NodeId>& hosts) {
   std::map<RingPtr, std::uint64_t> held;
   std::vector<RingPtr> rings;  // in an order that does not depend on addresses
   for (const NodeId node : hosts) {
@@ -202,7 +202,7 @@ void SimNetwork::recover(const std::set<NodeId>& hosts) {
 
 void SimNetwork::assign_device() {
   if (options_.device_votes == 0) return;
-  std::set<NodeId> best;
+  FlatSet<NodeId> best;
   std::ptrdiff_t most = 0;
   for (const auto& part : components()) {
     const auto asking = std::count_if(part.begin(), part.end(), [&](NodeId node) {
@@ -335,7 +335,7 @@ void SimNetwork::set_listed(NodeId node, bool named) {
 }
 
 // How many of these corosync.conf names.
-std::size_t SimNetwork::listed(const std::set<NodeId>& hosts) const {
+std::size_t SimNetwork::listed(const FlatSet<NodeId>& hosts) const {
   return hosts.size() -
          static_cast<std::size_t>(std::count_if(taken_out_.begin(), taken_out_.end(),
                                                 [&](NodeId node) { return hosts.contains(node); }));
@@ -376,7 +376,7 @@ QuorumFacts SimNetwork::facts(const Station& station) const {
 }
 
 void SimNetwork::tell_view(NodeId node, const std::vector<GroupMember>& members,
-                           const std::set<NodeId>& strange) {
+                           const FlatSet<NodeId>& strange) {
   Station& station = stations_.at(node);
   ViewChanged view{members, station.ring->hosts, facts(station), strange};
   if (station.told.quorate != view.quorum.quorate) station.told.since = env_.queue.now();

@@ -10,7 +10,6 @@
 #include <functional>
 #include <map>
 #include <memory>
-#include <set>
 #include <string>
 #include <vector>
 
@@ -83,7 +82,7 @@ class SimNetwork {
   };
   struct Station;
   struct Ring {
-    std::set<NodeId> hosts;
+    FlatSet<NodeId> hosts;
     std::vector<Station*> stations;  // of these
     std::deque<Entry> log;
     std::uint64_t base = 0;  // entries before the log's front
@@ -118,20 +117,20 @@ class SimNetwork {
     bool flow_open = true;
     bool writable_wanted = false;
     Told told;
-    std::set<NodeId> silent;  // what its daemon was told of its links
+    FlatSet<NodeId> silent;  // what its daemon was told of its links
     bool asks_arbiter = true;
   };
 
   [[nodiscard]] bool reachable(const Station& station) const {
     return station.up && !station.host->frozen;
   }
-  [[nodiscard]] std::vector<std::set<NodeId>> components() const;
+  [[nodiscard]] std::vector<FlatSet<NodeId>> components() const;
   void topology_changed();
   void tell_links();
   void reform();
-  void form(const std::set<NodeId>& hosts);
-  void recover(const std::set<NodeId>& hosts);
-  [[nodiscard]] std::map<NodeId, std::set<NodeId>> strangers(const std::set<NodeId>& hosts) const;
+  void form(const FlatSet<NodeId>& hosts);
+  void recover(const FlatSet<NodeId>& hosts);
+  [[nodiscard]] std::map<NodeId, FlatSet<NodeId>> strangers(const FlatSet<NodeId>& hosts) const;
   void assign_device();
   void pump(const RingPtr& ring);
   void pass_token(const RingPtr& ring);
@@ -139,11 +138,11 @@ class SimNetwork {
   void advance(Station& station, std::uint64_t upto);
   void deliver(Station& station, const Entry& entry);
   void tell_view(NodeId node, const std::vector<GroupMember>& members,
-                 const std::set<NodeId>& strange = {});
+                 const FlatSet<NodeId>& strange = {});
   void tell_quorum(NodeId node);
   void offer_writable(Station& station);
   void update_waiting(const Ring& ring);
-  [[nodiscard]] std::size_t listed(const std::set<NodeId>& hosts) const;
+  [[nodiscard]] std::size_t listed(const FlatSet<NodeId>& hosts) const;
   [[nodiscard]] std::uint32_t device_votes(const Station& station) const {
     return station.asks_arbiter ? station.ring->device_votes : 0U;
   }
@@ -154,7 +153,7 @@ class SimNetwork {
   SimEnv& env_;
   SimNetworkOptions options_;
   std::map<NodeId, Station> stations_;
-  std::set<NodeId> taken_out_;
+  FlatSet<NodeId> taken_out_;
   bool arbiter_ = true;
 };
 

@@ -132,7 +132,7 @@ struct SimEnv {
   Prng prng;
   SimTrace trace;
   SimFaults faults;
-  std::map<std::string, std::map<NodeId, Heart>> hearts;  // on shared storage, by its path
+  std::map<std::string, FlatMap<NodeId, Heart>> hearts;  // on shared storage, by its path
   std::map<VmId, SimTime> broken_apps;            // dead until then, whatever is done
   std::map<NodeId, SimHypervisor*> hypervisors;   // they reach each other ...
   std::function<bool(NodeId, NodeId)> connected;  // ... where the network lets them

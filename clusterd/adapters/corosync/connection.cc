@@ -112,8 +112,8 @@ Status Connection::open_cmap(const CorosyncCallbacks& callbacks, void* context) 
   return ok_status();
 }
 
-std::set<NodeId> Connection::read_silent(const std::set<NodeId>& hosts) const {
-  std::set<NodeId> silent;
+FlatSet<NodeId> Connection::read_silent(const FlatSet<NodeId>& hosts) const {
+  FlatSet<NodeId> silent;
   if (stats_ == 0) return silent;
   for (const NodeId& host : hosts) {
     if (host == self_) continue;
@@ -157,7 +157,7 @@ std::optional<double> Connection::statistic(const std::string& key) const {
   return std::nullopt;
 }
 
-RingSnapshot Connection::read_ring(const std::map<NodeId, std::string>& hosts) const {
+RingSnapshot Connection::read_ring(const FlatMap<NodeId, std::string>& hosts) const {
   constexpr double kMilli = 1e-3;
   constexpr double kMicro = 1e-6;
   RingSnapshot ring;

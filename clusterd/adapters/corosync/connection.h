@@ -7,10 +7,8 @@
 #include <corosync/quorum.h>
 #include <corosync/votequorum.h>
 
-#include <map>
 #include <memory>
 #include <optional>
-#include <set>
 #include <string>
 
 #include "clusterd/base/result.h"
@@ -51,10 +49,10 @@ class Connection {
   [[nodiscard]] Result<VoteFacts> read_votes() const;
   // Which of these hosts are down on every link that knet has to them. Empty when Corosync's
   // transport has no such links, or does not tell.
-  [[nodiscard]] std::set<NodeId> read_silent(const std::set<NodeId>& hosts) const;
+  [[nodiscard]] FlatSet<NodeId> read_silent(const FlatSet<NodeId>& hosts) const;
   // What the statistics say of the ring and of the links to these hosts, which have these names;
   // they do not know `token`, `consensus` and `ring_change`.
-  [[nodiscard]] RingSnapshot read_ring(const std::map<NodeId, std::string>& hosts) const;
+  [[nodiscard]] RingSnapshot read_ring(const FlatMap<NodeId, std::string>& hosts) const;
   // Queues the departure; the group change that takes this process out is the answer.
   void leave();
 

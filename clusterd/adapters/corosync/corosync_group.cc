@@ -24,14 +24,14 @@ constexpr std::uint64_t kLooksForAll = 25;  // one in so many looks at links rea
 // Only ever reached when something is wedged: Corosync delivers nothing during a ring change.
 constexpr std::size_t kMaxHeld = 64 * 1024 * 1024;
 
-std::set<NodeId> node_set(const std::uint32_t* nodes, std::size_t count) {
-  std::set<NodeId> set;
+FlatSet<NodeId> node_set(const std::uint32_t* nodes, std::size_t count) {
+  FlatSet<NodeId> set;
   for (std::size_t i = 0; i < count; ++i) set.insert(NodeId(nodes[i]));
   return set;
 }
 
-std::set<NodeId> hosts_down(const cpg_address* list, std::size_t count) {
-  std::set<NodeId> hosts;
+FlatSet<NodeId> hosts_down(const cpg_address* list, std::size_t count) {
+  FlatSet<NodeId> hosts;
   for (std::size_t i = 0; i < count; ++i) {
     if (list[i].reason == CPG_REASON_NODEDOWN) hosts.insert(NodeId(list[i].nodeid));
   }
@@ -301,8 +301,8 @@ void CorosyncGroup::publish_quorum() {
 void CorosyncGroup::read_links() {
   links_timer_ = Loop::kNoTimer;
   if (!connection_) return;
-  std::set<NodeId> hosts;
-  std::map<NodeId, std::string> names;  // empty: the links alone are read
+  FlatSet<NodeId> hosts;
+  FlatMap<NodeId, std::string> names;  // empty: the links alone are read
   if (votes_) {
     for (const auto& [id, votes] : votes_->facts.votes) hosts.insert(id);
     if (options_.ring_read && looks_++ % kLooksForAll == 0) names = votes_->facts.names;
@@ -320,7 +320,7 @@ void CorosyncGroup::read_links() {
   });
 }
 
-void CorosyncGroup::links_read(std::set<NodeId> silent, std::optional<RingSnapshot> ring) {
+void CorosyncGroup::links_read(FlatSet<NodeId> silent, std::optional<RingSnapshot> ring) {
   links_timer_ = loop_.add_timer(options_.link_interval, [this] { read_links(); });
   if (ring && votes_) {
     const auto seconds = [](Duration d) { return static_cast<double>(d.count()) / 1000; };

@@ -63,8 +63,8 @@ class CorosyncGroup final : public Group {
   // What quorum's two callbacks said last; complete when both speak of one ring.
   struct QuorumStream {
     std::optional<RingId> nodelist_ring;
-    std::set<NodeId> nodes;
-    std::set<NodeId> joined;
+    FlatSet<NodeId> nodes;
+    FlatSet<NodeId> joined;
     std::optional<RingId> quorum_ring;
     bool quorate = false;
   };
@@ -81,7 +81,7 @@ class CorosyncGroup final : public Group {
   void read_votes_in(Duration pause);
   void publish_quorum();
   void read_links();
-  void links_read(std::set<NodeId> silent, std::optional<RingSnapshot> ring);
+  void links_read(FlatSet<NodeId> silent, std::optional<RingSnapshot> ring);
   void flush();
   void watch_agreement();
   void agreement_missing();
@@ -108,7 +108,7 @@ class CorosyncGroup final : public Group {
   Loop::TimerId send_timer_ = Loop::kNoTimer;
   Loop::TimerId votes_timer_ = Loop::kNoTimer;
   Loop::TimerId links_timer_ = Loop::kNoTimer;
-  std::set<NodeId> silent_;  // as the listener was told
+  FlatSet<NodeId> silent_;   // as the listener was told
   std::uint64_t looks_ = 0;  // at links
   Counters counters_;
   std::string problem_;

@@ -23,13 +23,13 @@ std::string ring_text(RingId ring) {
 
 }  // namespace
 
-void ViewPairing::group_changed(std::vector<GroupMember> members, std::set<NodeId> parted,
+void ViewPairing::group_changed(std::vector<GroupMember> members, FlatSet<NodeId> parted,
                                 GroupChangeKind kind) {
   std::sort(members.begin(), members.end());
   stream_.push_back(GroupChange{std::move(members), std::move(parted), kind});
 }
 
-void ViewPairing::ring_changed(RingId ring, std::set<NodeId> nodes) {
+void ViewPairing::ring_changed(RingId ring, FlatSet<NodeId> nodes) {
   stream_.push_back(RingChange{ring, std::move(nodes)});
 }
 
@@ -100,11 +100,11 @@ void ViewPairing::flush(GroupListener& listener) {
   tell_quorum(listener);
 }
 
-void ViewPairing::announce(GroupListener& listener, std::set<NodeId> nodes, QuorumFacts facts) {
+void ViewPairing::announce(GroupListener& listener, FlatSet<NodeId> nodes, QuorumFacts facts) {
   view_due_ = false;
   ++views_;
   told_ = std::move(facts);
-  std::set<NodeId> strange = strangers(nodes);
+  FlatSet<NodeId> strange = strangers(nodes);
   told_ring_ = ring_;
   told_nodes_ = nodes;
   parted_.clear();
@@ -114,8 +114,8 @@ void ViewPairing::announce(GroupListener& listener, std::set<NodeId> nodes, Quor
 
 // Both of Corosync's services tell who came, and neither all: CPG knows hosts by their daemons,
 // quorum may be silent about a ring that lasted for a moment.
-std::set<NodeId> ViewPairing::strangers(const std::set<NodeId>& nodes) const {
-  std::set<NodeId> strange;
+FlatSet<NodeId> ViewPairing::strangers(const FlatSet<NodeId>& nodes) const {
+  FlatSet<NodeId> strange;
   if (told_ring_ == ring_) return strange;
   for (const NodeId node : nodes) {
     const bool joined = std::any_of(snapshots_.begin(), snapshots_.end(), [&](const auto& one) {

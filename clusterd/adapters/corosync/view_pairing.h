@@ -12,7 +12,6 @@
 
 #include <deque>
 #include <optional>
-#include <set>
 #include <string>
 #include <variant>
 #include <vector>
@@ -32,9 +31,9 @@ enum class GroupChangeKind { within_ring, with_ring };
 
 struct QuorumSnapshot {
   RingId ring;
-  std::set<NodeId> nodes;
+  FlatSet<NodeId> nodes;
   QuorumFacts facts;
-  std::set<NodeId> joined{};  // hosts that were not in the ring before with this one
+  FlatSet<NodeId> joined{};  // hosts that were not in the ring before with this one
 };
 
 class ViewPairing {
@@ -43,9 +42,9 @@ class ViewPairing {
 
   // CPG's stream, in its order.
   // `parted`: hosts that left, though they may be back: they went on without this one.
-  void group_changed(std::vector<GroupMember> members, std::set<NodeId> parted,
+  void group_changed(std::vector<GroupMember> members, FlatSet<NodeId> parted,
                      GroupChangeKind kind);
-  void ring_changed(RingId ring, std::set<NodeId> nodes);
+  void ring_changed(RingId ring, FlatSet<NodeId> nodes);
   void message(GroupMember sender, std::string bytes);
   // Quorum's, in its own.
   void quorum_known(QuorumSnapshot snapshot);
@@ -68,12 +67,12 @@ class ViewPairing {
  private:
   struct GroupChange {
     std::vector<GroupMember> members;
-    std::set<NodeId> parted;
+    FlatSet<NodeId> parted;
     GroupChangeKind kind = GroupChangeKind::within_ring;
   };
   struct RingChange {
     RingId ring;
-    std::set<NodeId> nodes;
+    FlatSet<NodeId> nodes;
   };
   struct Message {
     GroupMember sender;
@@ -84,8 +83,8 @@ class ViewPairing {
   [[nodiscard]] const QuorumSnapshot* snapshot_of(RingId ring) const;
   [[nodiscard]] bool superseded() const;
   [[nodiscard]] bool delivers_before_next_ring() const;
-  void announce(GroupListener& listener, std::set<NodeId> nodes, QuorumFacts facts);
-  [[nodiscard]] std::set<NodeId> strangers(const std::set<NodeId>& nodes) const;
+  void announce(GroupListener& listener, FlatSet<NodeId> nodes, QuorumFacts facts);
+  [[nodiscard]] FlatSet<NodeId> strangers(const FlatSet<NodeId>& nodes) const;
   void tell_quorum(GroupListener& listener);
   void take(GroupListener& listener);
   void deliver(GroupListener& listener, const Message& message);
@@ -96,7 +95,7 @@ class ViewPairing {
   // Where the story stands in CPG's stream.
   std::vector<GroupMember> members_;
   std::optional<RingId> ring_;
-  std::set<NodeId> ring_nodes_;
+  FlatSet<NodeId> ring_nodes_;
   bool ring_due_ = false;  // members left or came with their hosts: the ring change must follow
   bool view_due_ = false;  // something changed since the last announcement
   bool gone_ = false;
@@ -107,8 +106,8 @@ class ViewPairing {
   // What the listener knows.
   std::uint64_t views_ = 0;
   std::optional<RingId> told_ring_;
-  std::set<NodeId> told_nodes_;
-  std::set<NodeId> parted_;  // since then
+  FlatSet<NodeId> told_nodes_;
+  FlatSet<NodeId> parted_;  // since then
   QuorumFacts told_;
 };
 

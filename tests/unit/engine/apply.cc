@@ -84,7 +84,7 @@ const HistoryEvent& last_event(const ClusterState& state, EventKind kind) {
   return state.history.begin()->second;
 }
 
-using Answers = std::map<std::string, Outcome>;
+using Answers = FlatMap<std::string, Outcome>;
 
 }  // namespace
 
@@ -198,7 +198,7 @@ TEST_CASE("apply: a fence that timed out is never a death") {
 TEST_CASE("apply: the return of a boot cancels its fence, and a late answer proves nothing") {
   Lab lab("n1");
   lab.calibrate(Power::on);
-  const std::map<NodeId, Member> all = lab.state.view.members;
+  const FlatMap<NodeId, Member> all = lab.state.view.members;
   lab.lose_n1();
   const OpId op = lab.fence_n1();
   Activate back;
@@ -217,7 +217,7 @@ TEST_CASE("apply: the return of a boot cancels its fence, and a late answer prov
 
 TEST_CASE("apply: a new boot of the same machine proves the old one dead") {
   Lab lab("n1");
-  std::map<NodeId, Member> members = lab.state.view.members;
+  FlatMap<NodeId, Member> members = lab.state.view.members;
   members.at(n1).boot.uuid = test::numbered_uuid(9, 9);
   members.at(n1).incarnation = Incarnation(77);
   const Host old = host_of(lab.state, n1);

@@ -34,7 +34,7 @@ TEST_CASE("view: a member that no nodelist has named is asked about VMs that hav
   LoggedCluster lab;
   lab.vm("db");
   lab.another_machine_joins(n4);
-  CHECK(lab.vm_state("db").awaiting == std::set{n4});
+  CHECK(lab.vm_state("db").awaiting == FlatSet<NodeId>{n4});
 }
 
 TEST_CASE("view: a drain until the next boot outlasts other views, and its repetition") {

@@ -145,7 +145,7 @@ TEST_CASE("calibration: members take turns at asking a device") {
   Lab lab;
   const NodeId first = read_again(lab, Power::on);
   const NodeId second = read_again(lab, Power::on);
-  CHECK(std::set<NodeId>{first, second} == std::set<NodeId>{n2, n3});
+  CHECK(FlatSet<NodeId>{first, second} == FlatSet<NodeId>{n2, n3});
   CHECK(read_again(lab, Power::on) == first);
 }
 

@@ -36,7 +36,7 @@ struct ControllerBench {
 
   const ClusterState first;
   std::map<NodeId, Node> nodes;
-  std::set<NodeId> group;  // any other hears only itself
+  FlatSet<NodeId> group;  // any other hears only itself
   std::deque<std::pair<NodeId, Event>> queue;
   Instant now{std::chrono::hours(1)};
   std::uint64_t serial = 100;
@@ -63,7 +63,7 @@ struct ControllerBench {
   static QuorumFacts quorum(bool quorate) {
     return {quorate, {{n1, 1}, {n2, 1}, {n3, 1}}, {{n1, "n1"}, {n2, "n2"}, {n3, "n3"}}};
   }
-  void form(const std::set<NodeId>& members) {
+  void form(const FlatSet<NodeId>& members) {
     group = members;
     ViewChanged view{{}, members, quorum(members.size() > 1), {}};
     for (const NodeId id : members) view.members.push_back({id, 1});
@@ -156,7 +156,7 @@ struct ControllerBench {
 
  private:
   void spread(NodeId from, const Event& event) {
-    for (const NodeId id : group.contains(from) ? group : std::set{from}) {
+    for (const NodeId id : group.contains(from) ? group : FlatSet<NodeId>{from}) {
       queue.emplace_back(id, event);
     }
   }

@@ -34,8 +34,8 @@ struct Asked {
   [[nodiscard]] Forecast down(const std::set<std::string>& names) const {
     const ClusterState state = cluster.build();
     const auto nodes = nodes_named(state, names);
-    REQUIRE(std::holds_alternative<std::set<NodeId>>(nodes));
-    return forecast(state, std::get<std::set<NodeId>>(nodes), state.time);
+    REQUIRE(std::holds_alternative<FlatSet<NodeId>>(nodes));
+    return forecast(state, std::get<FlatSet<NodeId>>(nodes), state.time);
   }
   [[nodiscard]] std::vector<std::string> actions(const std::set<std::string>& names) const {
     return told(cluster.build(), down(names));

@@ -86,7 +86,7 @@ TEST_CASE("io errors: when other hosts have lost their disks, too, it is the sto
   CHECK(lab.brake().reason.starts_with("guests on n2 have lost their disks, too"));
   CHECK(lab.refusal() == lab.brake().reason);
   CHECK(DiskBrakes(lab.builder.state(), lab.now).failing(lab.builder.vm_id("web"), NodeId(1)) ==
-        std::set{NodeId(2)});
+        FlatSet<NodeId>{NodeId(2)});
   SECTION("but not if the two need different ones") {
     lab.builder.declaration("web").policy.requires_ = std::set<std::string>{"san"};
     lab.builder.declaration("db").policy.requires_ = std::set<std::string>{"nfs"};

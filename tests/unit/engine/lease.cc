@@ -16,7 +16,7 @@ constexpr NodeId n2{2};
 constexpr NodeId n3{3};
 constexpr NodeId n4{4};
 constexpr NodeId n5{5};
-const std::map<NodeId, std::uint32_t> kFive = {{n1, 1}, {n2, 1}, {n3, 1}, {n4, 1}, {n5, 1}};
+const FlatMap<NodeId, std::uint32_t> kFive = {{n1, 1}, {n2, 1}, {n3, 1}, {n4, 1}, {n5, 1}};
 const Host kSelf{n1, {numbered_uuid(2, 1)}};
 const Host kOther{n2, {numbered_uuid(2, 2)}};
 
@@ -101,7 +101,7 @@ TEST_CASE("lease: who says that a host is dead, and who keeps it alive, have a n
       WatchdogWord word;
       word.nodes = theirs;
       state.nodes.at(n1).watchdog = word;
-      std::set<NodeId>& witnesses = state.nodes.at(n1).loss->outlasted_by;
+      FlatSet<NodeId>& witnesses = state.nodes.at(n1).loss->outlasted_by;
       while (witnesses.size() < ours - 1 && !is_outlasted(state, n1)) {
         witnesses.insert(NodeId(static_cast<std::uint32_t>(witnesses.size()) + 2));
       }

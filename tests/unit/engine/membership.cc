@@ -141,7 +141,7 @@ TEST_CASE("membership: an Activate that tells untruths does not count") {
 
 TEST_CASE("membership: trust needs intact states on a strict majority, or an unbroken chain") {
   View view;
-  Hello& best = view.says(n1, Epoch(5), LogIndex(10));
+  const Hello best = view.says(n1, Epoch(5), LogIndex(10));
   CHECK_FALSE(is_trusted(view.hellos, best, 3));
   SECTION("a second intact one of three") {
     view.says(n2, Epoch(4), LogIndex(1));
@@ -158,7 +158,7 @@ TEST_CASE("membership: trust needs intact states on a strict majority, or an unb
     CHECK(view.built(n1).members.at(n2).phase == MemberPhase::joining);
   }
   SECTION("a member that never lost quorum") {
-    best.unbroken = true;
+    view.hellos.at(n1).hello.unbroken = true;
     CHECK(is_trusted(view.hellos, best, 3));
   }
   SECTION("... but of an older epoch than the winner's") {

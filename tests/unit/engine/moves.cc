@@ -161,11 +161,11 @@ TEST_CASE("moves: everybody leaves a drained host, workers first, the backup nod
   state.nodes.at(n1).maintenance = true;
   const MovePlan plan = plan_moves(state, state.time);
   REQUIRE(plan.moves.size() == 4);
-  std::set<NodeId> targets;
+  FlatSet<NodeId> targets;
   for (const Move& move : plan.moves) {
     if (const auto to = goes_to(plan, move.vm)) targets.insert(*to);
   }
-  CHECK(targets == std::set<NodeId>{n2, n3, n4});
+  CHECK(targets == FlatSet<NodeId>{n2, n3, n4});
   const auto without = std::count_if(plan.moves.begin(), plan.moves.end(), [](const Move& move) {
     return std::holds_alternative<NoCandidate>(move.result);
   });

@@ -29,8 +29,9 @@ TEST_CASE("failover phases: the last of a phase counts, and nobody may be missin
   record.ring = at(0);
   record.activated = at(10);
   record.fenced = {{NodeId(1), at(300)}, {NodeId(2), std::nullopt}};
-  VmRecovery& first = record.vms[VmId{test::numbered_uuid(3, 1)}];
-  VmRecovery& second = record.vms[VmId{test::numbered_uuid(3, 2)}];
+  record.vms = {{VmId{test::numbered_uuid(3, 1)}, {}}, {VmId{test::numbered_uuid(3, 2)}, {}}};
+  VmRecovery& first = record.vms.begin()[0].second;
+  VmRecovery& second = record.vms.begin()[1].second;
   first.planned = at(400);
   first.active = at(900);
   CHECK(told(record) == "activated 10, fenced -, planned -, first_active 900, last_active -, "

@@ -14,7 +14,7 @@ const RingId kFirst{1, 4};
 const RingId kSecond{1, 8};
 const RingId kThird{1, 12};
 
-std::string text_of(const std::set<NodeId>& nodes) {
+std::string text_of(const FlatSet<NodeId>& nodes) {
   std::string text;
   for (const NodeId node : nodes) text += std::to_string(node.value);
   return text;
@@ -32,7 +32,7 @@ class Listener final : public GroupListener {
   void on_quorum(const QuorumChanged& quorum) override {
     story.push_back("quorum" + shown(quorum.quorum));
   }
-  void on_silent(const std::set<NodeId>&) override {}
+  void on_silent(const FlatSet<NodeId>&) override {}
   void on_message(GroupMember, std::string_view bytes) override {
     story.push_back("message " + std::string(bytes));
   }
@@ -51,14 +51,14 @@ class Listener final : public GroupListener {
   std::vector<std::string> story;
 };
 
-QuorumSnapshot snapshot(RingId ring, std::set<NodeId> nodes, bool quorate) {
+QuorumSnapshot snapshot(RingId ring, FlatSet<NodeId> nodes, bool quorate) {
   QuorumSnapshot made{ring, std::move(nodes), {}};
   made.facts.quorate = quorate;
   return made;
 }
 
-const std::set<NodeId> kAll{NodeId(1), NodeId(2), NodeId(3)};
-const std::set<NodeId> kPair{NodeId(1), NodeId(2)};
+const FlatSet<NodeId> kAll{NodeId(1), NodeId(2), NodeId(3)};
+const FlatSet<NodeId> kPair{NodeId(1), NodeId(2)};
 
 using Story = std::vector<std::string>;
 

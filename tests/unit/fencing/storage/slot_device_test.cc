@@ -48,7 +48,7 @@ struct SharedFile {
   }
 };
 
-using Hearts = std::map<NodeId, Heart>;
+using Hearts = FlatMap<NodeId, Heart>;
 
 Hearts seen(SlotDevice& device, const Slot& ours) {
   auto looked = device.look(ours, 3);
