@@ -1,7 +1,9 @@
 // The driver: what it refuses, what it persists, and when it gives up.
 #include "clusterd/runtime/driver.h"
 
+#include <atomic>
 #include <catch2/catch.hpp>
+#include <thread>
 
 #include "clusterd/base/prng.h"
 #include "clusterd/codec/snapshot.h"
@@ -209,4 +211,21 @@ TEST_CASE("load: the state of a newer clusterd is left alone") {
   CHECK(loaded.value().start.state == ClusterState{});
   CHECK(loaded.value().too_new);
   CHECK(loaded.value().problem.starts_with("it is of feature level 2, and this clusterd "));
+}
+
+TEST_CASE("driver: nothing is lost that other threads post while it runs") {
+  constexpr std::size_t kEach = 2000;
+  DriverBench bench;
+  std::atomic<int> posting = 2;
+  const auto post = [&](std::size_t first) {
+    for (std::size_t client = first; client < first + kEach; ++client) {
+      bench.driver->post(ClientRequest{ClientId(client), VmCommand{"nobody"}, "uid 0"});
+    }
+    --posting;
+  };
+  const std::jthread one(post, 1);
+  const std::jthread other(post, 1 + kEach);
+  while (posting > 0) bench.driver->run_pending(bench.now);
+  bench.driver->run_pending(bench.now);
+  CHECK(bench.control.replies.size() == 2 * kEach);
 }
