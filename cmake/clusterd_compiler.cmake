@@ -19,6 +19,15 @@ if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
   target_compile_options(clusterd_options INTERFACE -Wno-unused-lambda-capture)
 endif()
 
+# The flags of `dpkg-buildflags` with hardening=+all on Debian 12, and the stack clash protection
+# that Debian 13 adds. Sanitized builds leave them out: fortified calls bypass the sanitizers.
+if(NOT CLUSTERD_SANITIZE)
+  target_compile_options(clusterd_options INTERFACE
+    -fstack-protector-strong -fstack-clash-protection -Wformat -Werror=format-security
+    -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=2)
+  target_link_options(clusterd_options INTERFACE LINKER:-z,relro LINKER:-z,now)
+endif()
+
 if(CLUSTERD_WERROR)
   target_compile_options(clusterd_options INTERFACE -Werror)
 endif()
