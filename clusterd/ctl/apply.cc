@@ -3,8 +3,12 @@
 #include <cstdio>
 #include <vector>
 
+#include "clusterd/base/archive.h"
 #include "clusterd/ctl/show.h"
 #include "clusterd/ctl/told.h"
+#include "clusterd/engine/state_size.h"
+#include "clusterd/model/limits.h"
+#include "clusterd/model/merge.h"
 #include "fencing/agent/agent_metadata.h"
 
 namespace clusterd::ctl {
@@ -17,6 +21,7 @@ std::vector<Finding> findings_of(const Json& review) {
   for (const Json& finding : review.at("findings")) {
     findings.push_back({finding.at("path"), finding.at("message"),
                         finding.at("severity") == "error" ? Severity::error : Severity::warning});
+    finding.at("related").get_to(findings.back().related);
   }
   return findings;
 }
@@ -32,11 +37,14 @@ bool follows_from(const Finding& finding, const LoadedDeclarations& loaded) {
 int review_and_send(const Options& options, ApplyConfiguration request,
                     const LoadedDeclarations& loaded, bool dry_run) {
   request.dry_run = true;
-  const ControlReply reply = ask(options, request);
+  // The daemon would close the connection instead of reviewing a request of this size.
+  const bool too_large = encoded_size(request.upsert) > limits::kSnapshot;
+  const ControlReply reply = too_large ? ControlReply{ReplyCode::refused} : ask(options, request);
   Json review = Json::parse(reply.json, nullptr, false);
   const bool reviewed = reply.code == ReplyCode::done && !review.is_discarded();
   std::vector<Finding> findings;
   if (reviewed) findings = findings_of(review);
+  if (too_large) findings = check_state_limits({}, merge({}, request.upsert));
   std::erase_if(findings, [&](const Finding& finding) { return follows_from(finding, loaded); });
   bool refused = false;
   for (const Told& told : placed(findings, loaded, "stored configuration")) {

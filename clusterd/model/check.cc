@@ -5,6 +5,8 @@
 
 #include "clusterd/base/text.h"
 #include "clusterd/model/check_placement.h"
+#include "clusterd/model/fence_option.h"
+#include "clusterd/model/fence_target.h"
 #include "clusterd/model/resolve.h"
 #include "clusterd/model/watchdog.h"
 
@@ -22,6 +24,7 @@ class Checker {
   std::vector<Finding> run() {
     settings();
     nodes();
+    fence_devices();
     for (const auto& [name, profile] : config_.profiles) policy("profiles." + name, name, profile);
     for (const auto& [name, vm] : config_.vms) {
       policy("vms." + name, name, vm.policy);
@@ -138,7 +141,20 @@ class Checker {
         warn(path + ".exclusive", "takes no VM: none names it in placement.allow");
       }
     }
+  }
+
+  void fence_devices() {
+    for (const SharedTarget& shared : shared_power_targets(config_)) {
+      findings_.push_back(finding_of(shared));
+    }
     for (const auto& [name, device] : config_.fence_devices) {
+      for (const auto& [option, value] : device.options) {
+        if (!is_secret_option(option, value)) continue;
+        findings_.push_back({"fence_devices." + name + ".options." + option,
+                             "is a secret, and every local user can read options. Put the value "
+                             "into a file (root, 0600) on every node and name it under secrets",
+                             Severity::error, FindingCode::secret_in_options});
+      }
       for (const auto& [option, file] : device.secrets) {
         if (device.options.contains(option)) {
           error("fence_devices." + name + ".secrets." + option, "is given as an option too");
