@@ -111,6 +111,12 @@ template <class Sink>
 concept compares = requires {
   Sink::kCompares;
 };
+
+// A sink that decides how much of each Prose is written.
+template <class Sink>
+concept shortens = requires(Sink sink) {
+  sink.shorten(std::string_view());
+};
 }  // namespace archive_detail
 
 // Of what is made of other values.
@@ -149,6 +155,10 @@ template <class Sink, class T>
     sink.bytes(value.bytes.data(), value.bytes.size());
   } else if constexpr (std::is_same_v<T, Prose> && compares<Sink>) {
     write(sink, value.empty());
+  } else if constexpr (std::is_same_v<T, Prose> && shortens<Sink>) {
+    const std::string_view kept = sink.shorten(value);
+    write(sink, static_cast<std::uint32_t>(kept.size()));
+    if (!kept.empty()) sink.bytes(kept.data(), kept.size());
   } else if constexpr (is_text<T>) {
     write(sink, static_cast<std::uint32_t>(value.size()));
     if (!value.empty()) sink.bytes(value.data(), value.size());
@@ -449,7 +459,19 @@ template <class T>
   }
 }
 
-// The same for Layout::sized.
+// Returns the length of the value's encoding in bytes, without producing the encoding. The cost
+// depends on the number of fields, not on the length of texts. Cannot fail.
+template <class T>
+[[nodiscard]] std::size_t encoded_size(const T& value) {
+  struct {
+    std::size_t total = 0;
+    void bytes(const void*, std::size_t size) { total += size; }
+  } counter;
+  write(counter, value);
+  return counter.total;
+}
+
+// A StringSink for Layout::sized.
 class SizedSink : public StringSink {
  public:
   // Begins a struct; close() takes what this gave, and writes its length there.

@@ -11,6 +11,9 @@
 
 namespace clusterd {
 
+// Returns the snapshot of `state`. Prose is shortened as far as necessary to stay within
+// limits::kText and limits::kSnapshot, which does not change the state digest. If that is not
+// enough, the result is too long for decode_state().
 [[nodiscard]] std::string encode_state(const ClusterState& state);
 // `known`: the highest level that is understood.
 [[nodiscard]] std::variant<ClusterState, WireError> decode_state(

@@ -2,6 +2,7 @@
 #include <algorithm>
 
 #include "clusterd/engine/apply_detail.h"
+#include "clusterd/engine/state_size.h"
 
 namespace clusterd::apply_detail {
 
@@ -30,7 +31,7 @@ void open_failover(ClusterState& state, const FlatSet<NodeId>& lost, ClusterTime
   for (const auto& [id, when] : failover.fenced) state.nodes.at(id).loss->failover = failover.id;
   for (const auto& [vm_id, recovery] : failover.vms) state.vms.at(vm_id).failover = failover.id;
   state.failovers.emplace(failover.id, std::move(failover));
-  while (state.failovers.size() > kFailoverLimit) state.failovers.erase(state.failovers.begin());
+  trim_failovers(state);
 }
 
 namespace {

@@ -247,8 +247,29 @@ void Driver::execute(const SetStateAside&) {
   }
 }
 
+// Returns nullopt and raises the alert if no daemon could load the snapshot.
+std::optional<std::string> Driver::readable_snapshot() {
+  std::string snapshot = encode_state(controller_.state());
+  const auto decoded = decode_state(snapshot);
+  const auto* error = std::get_if<WireError>(&decoded);
+  if (error == nullptr) return snapshot;
+  log("ERROR: the snapshot of the cluster state (" + std::to_string(snapshot.size()) +
+      " bytes) is not written or sent, because no daemon could load it (" + error->sentence() +
+      "). Nodes cannot join. If it is too long, delete VMs; otherwise report a bug");
+  count_rejected(self_.node, "snapshot");
+  return std::nullopt;
+}
+
 void Driver::install(std::optional<LogIndex> upto) {
-  const Status status = ports_.store.install(encode_state(controller_.state()), upto);
+  const std::optional<std::string> snapshot = readable_snapshot();
+  if (!snapshot) {
+    if (upto) return give_up("the state cannot be written: its snapshot would be unreadable");
+    // The previous snapshot and the log still hold the state. The next attempt is at the next cut.
+    records_ = 0;
+    record_bytes_ = 0;
+    return;
+  }
+  const Status status = ports_.store.install(*snapshot, upto);
   if (!status) return give_up("the state cannot be written: " + status.error().message);
   store_in_use_ = true;
   records_ = 0;
@@ -264,9 +285,10 @@ void Driver::cut_snapshot_when_due() {
 }
 
 void Driver::execute(const SendSnapshot& effect) {
+  std::optional<std::string> snapshot = readable_snapshot();
+  if (!snapshot) return;
   send(Message{controller_.state().position.epoch, self_.incarnation,
-               controller_.cluster_time(now_),
-               Snapshot{effect.mark, encode_state(controller_.state())}});
+               controller_.cluster_time(now_), Snapshot{effect.mark, std::move(*snapshot)}});
 }
 
 // Without the guard a VM could be started twice behind the cluster's back; this host must not
@@ -303,6 +325,7 @@ void Driver::execute(const Reply& effect) { ports_.control.reply(effect.client, 
 void Driver::execute(const WatchGuest& effect) { ports_.prober.watch(effect); }
 void Driver::execute(const UnwatchGuest& effect) { ports_.prober.unwatch(effect); }
 void Driver::execute(const RepairGuest& effect) { ports_.prober.repair(effect); }
+void Driver::execute(const ExcludeFromProbes& effect) { ports_.prober.exclude(effect); }
 void Driver::execute(const KeepWatchdog& effect) {
   if (ports_.watchdog != nullptr) ports_.watchdog->keep(effect);
 }

@@ -150,6 +150,7 @@ class Driver final : public GroupListener, public EventSink {
   void execute(const WatchGuest& effect);
   void execute(const UnwatchGuest& effect);
   void execute(const RepairGuest& effect);
+  void execute(const ExcludeFromProbes& effect);
   void execute(const ResumeGuest& effect);
   void execute(const DispatchMigration& effect);
   void execute(const CancelMigration& effect);
@@ -162,6 +163,7 @@ class Driver final : public GroupListener, public EventSink {
   void execute(const LogLine& effect);
 
   void send(const Message& message);
+  [[nodiscard]] std::optional<std::string> readable_snapshot();
   void install(std::optional<LogIndex> upto);
   void give_up(const std::string& reason);
   void log(const std::string& line);

@@ -191,7 +191,7 @@ Status FileStore::append(std::string_view record) {
   const std::lock_guard<std::mutex> lock(mutex_);
   if (!failure_.empty()) return Error{failure_};
   if (generation_ == StoreGeneration()) return Error{"there is no snapshot to append to"};
-  if (record.size() > kMaxRecord) return Error{"the record is larger than 64 MiB"};
+  if (record.size() > kMaxRecord) return Error{"the record is larger than any valid message"};
   if (pending_.size() + record.size() > kMaxPending) {
     failure_ = "the disk does not keep up: 128 MiB wait to be written";
     return Error{failure_};

@@ -16,6 +16,7 @@
 
 #include "clusterd/base/frames.h"
 #include "clusterd/base/strong_id.h"
+#include "clusterd/model/limits.h"
 
 namespace clusterd {
 
@@ -26,7 +27,8 @@ using LogEnd = FrameEnd;
 
 inline constexpr std::size_t kLogBlock = 4096;
 inline constexpr std::size_t kLogStart = 3 * kLogBlock;
-inline constexpr std::size_t kMaxRecord = 64 * 1024 * 1024;
+// A record is a sender's node id and a message. Every message that a daemon accepts must fit.
+inline constexpr std::size_t kMaxRecord = sizeof(std::uint32_t) + limits::kMessage;
 
 struct Damage {
   std::string what;

@@ -8,6 +8,7 @@
 #include "clusterd/base/prng.h"
 #include "clusterd/codec/snapshot.h"
 #include "clusterd/codec/wire.h"
+#include "clusterd/model/limits.h"
 #include "clusterd/model/state_digest.h"
 #include "tests/unit/codec/samples.h"
 #include "tests/unit/runtime/driver_bench.h"
@@ -48,6 +49,34 @@ TEST_CASE("driver: what the store holds after a crash is the state before it") {
   CHECK(bench.problem.empty());
   CHECK(bench.condition == StoreCondition::intact);
   CHECK(state_digest(bench.state()) == state_digest(before));
+}
+
+TEST_CASE("driver: an unreadable snapshot is reported and does not replace a readable one") {
+  DriverBench bench;
+  bench.found();
+  ClusterState full = bench.state();
+  full.history.clear();
+  for (std::uint64_t i = 0; i < limits::kSnapshot / limits::kDomainXml; ++i) {
+    full.config.domain_xml[Digest(i)].assign(limits::kDomainXml, 'x');
+  }
+  const std::size_t excess = encode_state(full).size() - limits::kSnapshot;
+  full.config.domain_xml[Digest(0)].resize(limits::kDomainXml - excess);
+  bench.store.content = {StoreCondition::intact, "", encode_state(full), {}};
+  bench.start();
+  bench.view();
+  bench.settle();  // the events of the new view exceed the limit
+
+  // A rejected change is logged too, and this one is long enough to make a snapshot due.
+  ApplyConfiguration large;
+  large.base = full.config.version.next();
+  for (std::uint64_t i = 0; i <= Driver::kBytesPerSnapshot / limits::kDomainXml; ++i) {
+    large.upsert.domain_xml[Digest(i)].assign(limits::kDomainXml, 'x');
+  }
+  REQUIRE(bench.ask(large).code == ReplyCode::refused);
+  CHECK(bench.rejected[{NodeId(1), "snapshot"}] == 1);
+  CHECK(bench.exit_reason.empty());
+  bench.start();
+  CHECK(bench.condition == StoreCondition::intact);
 }
 
 TEST_CASE("driver: a configuration larger than one message travels in pieces") {

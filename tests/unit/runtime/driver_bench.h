@@ -90,6 +90,7 @@ struct BenchProber final : Prober {
   void watch(const WatchGuest&) override {}
   void unwatch(const UnwatchGuest&) override {}
   void repair(const RepairGuest&) override {}
+  void exclude(const ExcludeFromProbes&) override {}
 };
 
 struct BenchControl final : Control {
