@@ -4,6 +4,7 @@
 #include <nlohmann/json.hpp>
 
 #include "clusterd/codec/json_report.h"
+#include "clusterd/model/fence_option.h"
 
 namespace clusterd {
 namespace {
@@ -27,6 +28,23 @@ const char* name_of(OnUnhealthy action) {
 const char* name_of(OnIoError action) {
   static constexpr const char* kNames[] = {"wait", "relocate", "alert"};
   return kNames[static_cast<std::size_t>(action)];
+}
+const char* name_of(FindingCode code) {
+  static constexpr const char* kNames[] = {"unspecified", "shared_power_target",
+                                           "secret_in_options", "limit_exceeded"};
+  return kNames[static_cast<std::size_t>(code)];
+}
+
+// Marks a value as confidential. It still takes part in comparisons, and dump() replaces it. JSON
+// text has no binary type, so no other value can be mistaken for one of these.
+Json confidential(const Json& value) {
+  return Json::binary(Json::to_cbor(value));
+}
+
+void hide_confidential(Json& json) {
+  if (json.is_binary()) json = "[hidden]";
+  if (!json.is_structured()) return;
+  for (Json& member : json) hide_confidential(member);
 }
 
 template <class T>
@@ -110,8 +128,12 @@ Json json_of(const ClusterSettings& s) {
 }
 
 Json json_of(const FenceDevice& device) {
+  Json options = Json::object();
+  for (const auto& [name, value] : device.options) {
+    options[name] = is_confidential_option(name, value) ? confidential(value) : Json(value);
+  }
   return {{"agent", device.agent},
-          {"options", device.options},
+          {"options", options},
           {"secrets", device.secrets},
           {"timeout_ms", device.timeout.count()},
           {"retries", limit(device.retries)},
@@ -153,15 +175,15 @@ Json json_of(const Probe& probe) {
       break;
     case ProbeKind::http:
       json["http"] = {{"port", probe.port},
-                      {"path", probe.path},
+                      {"path", confidential(probe.path)},
                       {"expect", probe.expect},
                       {"body", probe.body}};
       break;
     case ProbeKind::exec:
-      json["exec"] = {{"command", probe.command}};
+      json["exec"] = {{"command", confidential(probe.command)}};
       break;
     case ProbeKind::script:
-      json["script"] = {{"command", probe.command}};
+      json["script"] = {{"command", confidential(probe.command)}};
       break;
     case ProbeKind::heartbeat:
       json["heartbeat"] = {{"port", probe.port}};
@@ -174,10 +196,12 @@ Json json_of(const HealthPolicy& health) {
   Json json{{"boot_grace_ms", health.boot_grace.count()},
             {"on_unhealthy", name_of(health.on_unhealthy)},
             {"address", health.address},
+            {"networks", health.networks},
             {"memory_dump_ms", health.memory_dump.count()},
             {"probes", Json::object()}};
   if (!health.repair.empty()) {
-    json["repair"] = {{"command", health.repair}, {"timeout_ms", health.repair_timeout.count()}};
+    json["repair"] = {{"command", confidential(health.repair)},
+                      {"timeout_ms", health.repair_timeout.count()}};
   }
   if (health.guest_agent) {
     json["guest_agent"] = {{"interval_ms", health.guest_agent->interval.count()},
@@ -229,7 +253,7 @@ Json json_of(const VmDeclaration& vm) {
                     {"machine", vm.domain.machine},
                     {"macs", vm.domain.macs},
                     {"disks", vm.domain.disks},
-                    {"xml_digest", vm.domain.xml.value},
+                    {"xml", confidential(vm.domain.xml.value)},
                     {"virt_type", vm.domain.virt_type},
                     {"cpu",
                      {{"mode", name_of(cpu.mode)},
@@ -254,7 +278,8 @@ Json json_of(const Configuration& config) {
           {"vms", object_of(config.vms)}};
 }
 
-std::string dump(const Json& json) {
+std::string dump(Json json) {
+  hide_confidential(json);
   return json.dump(-1, ' ', false, Json::error_handler_t::replace);
 }
 
@@ -297,13 +322,15 @@ Json json_of(const Consequence& consequence) {
 std::string configuration_json(const Configuration& config) {
   Json json = json_of(config);
   json["version"] = config.version.value;
-  return dump(json);
+  return dump(std::move(json));
 }
 
 std::string review_json(const Configuration& before, const ConfigurationReview& review) {
   Json findings = Json::array();
   for (const Finding& finding : review.judged.findings) {
     findings.push_back({{"path", finding.path},
+                        {"code", name_of(finding.code)},
+                        {"related", finding.related},
                         {"message", finding.message},
                         {"severity", finding.severity == Severity::error ? "error" : "warning"}});
   }

@@ -8,12 +8,13 @@
 
 namespace clusterd {
 
-// The stored configuration with everything that was said, secrets' file names only, and without
-// domain XML (its digest tells two apart).
+// Returns the stored configuration in a form that every local user may read. Domain XML, probe and
+// repair commands, HTTP probe paths and confidential fence options are replaced with "[hidden]".
 [[nodiscard]] std::string configuration_json(const Configuration& config);
 
 // {"version", "findings", "changes", "through_profile", "consequences", "reserve", "brake"};
-// `version` is the one that the review was made for.
+// `version` is the one that the review was made for. "changes" lists a change of a hidden value,
+// but shows neither the old nor the new value.
 [[nodiscard]] std::string review_json(const Configuration& before,
                                       const ConfigurationReview& review);
 

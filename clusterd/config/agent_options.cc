@@ -134,13 +134,6 @@ class OptionCheck {
 
 }  // namespace
 
-bool is_secret_option(const std::string& name) {
-  static const std::set<std::string> kSecret{"apikey", "secret_key", "token", "hexadecimal_kg"};
-  if (name.ends_with("_script") || name.ends_with("_file")) return false;
-  return name.find("passw") != std::string::npos || name.find("passphrase") != std::string::npos ||
-         kSecret.contains(name);
-}
-
 void check_agent_options(const std::string& path, const FenceDevice& device,
                          const std::string& metadata, const Places& places, ConfigErrors& errors) {
   const auto fail = [&](const std::string& why) {

@@ -8,10 +8,6 @@
 
 namespace clusterd {
 
-// True for options that hold a secret by their name (password, passphrase, token ...). The
-// ClusterLabs metadata has no type for them.
-[[nodiscard]] bool is_secret_option(const std::string& name);
-
 // Appends an error if the agent does not switch power; else for every option that it does not know,
 // that has an unfit value, that is not an operator's, or that it needs and nobody gave, and for a
 // `timeout` in which it cannot switch. `metadata` is what the agent prints, possibly with warnings

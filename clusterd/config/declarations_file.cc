@@ -123,14 +123,6 @@ class Loader {
   }
 
   void check_device(const YamlValue& value, const FenceDevice& device) {
-    for (const auto& [name, text] : device.options) {
-      if (!is_secret_option(name)) continue;
-      const auto place = find_place(out_.places, value.path() + ".options." + name);
-      out_.errors.push_back({place.value_or(value.place()),
-                             value.path() + ".options." + name +
-                                 ": a secret does not stand here: put it into a file "
-                                 "(root, 0600) on every node and name that under secrets"});
-    }
     if (!metadata_ || device.agent.empty()) return;
     auto known = asked_.find(device.agent);
     if (known == asked_.end()) {

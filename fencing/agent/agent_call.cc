@@ -54,6 +54,26 @@ std::string unfit_file(const struct stat& info) {
   return {};
 }
 
+// Returns the first trusted agent of that name, so that a user cannot block fencing by putting a
+// file into an earlier directory. Otherwise returns an untrusted one, or an empty string.
+std::string locate_agent(const std::string& name, std::string_view rest, uid_t user) {
+  std::string untrusted;
+  while (!rest.empty()) {
+    const std::size_t end = std::min(rest.find(':'), rest.size());
+    const std::string_view folder = rest.substr(0, end);
+    rest.remove_prefix(std::min(end + 1, rest.size()));
+    if (!folder.starts_with('/')) continue;  // never relative to where the daemon happens to be
+    const std::string program = std::string(folder) + "/" + name;
+    struct stat info {};
+    if (::stat(program.c_str(), &info) == 0 && S_ISREG(info.st_mode) &&
+        ::access(program.c_str(), X_OK) == 0) {
+      if (!check_command({program}, user)) return program;
+      if (untrusted.empty()) untrusted = program;
+    }
+  }
+  return untrusted;
+}
+
 }  // namespace
 
 Result<WipedText> read_secret(const std::string& path) {
@@ -94,20 +114,27 @@ Result<std::string> find_agent(const std::string& name, const std::string& searc
   if (!name.starts_with("fence_") || !plain_word(name)) {
     return Error{"agent " + name + ": only agents named fence_... are run"};
   }
-  std::string_view rest = search_path;
-  while (!rest.empty()) {
-    const std::size_t end = std::min(rest.find(':'), rest.size());
-    const std::string_view folder = rest.substr(0, end);
-    rest.remove_prefix(std::min(end + 1, rest.size()));
-    if (!folder.starts_with('/')) continue;  // never relative to where the daemon happens to be
-    const std::string program = std::string(folder) + "/" + name;
-    struct stat info {};
-    if (::stat(program.c_str(), &info) == 0 && S_ISREG(info.st_mode) &&
-        ::access(program.c_str(), X_OK) == 0) {
-      return program;
-    }
+  const std::string program = locate_agent(name, search_path, ::geteuid());
+  if (program.empty()) return Error{"agent " + name + " is not installed on this node"};
+  if (const auto untrusted = check_command({program}, ::geteuid())) {
+    return Error{"agent " + untrusted->message()};
   }
-  return Error{"agent " + name + " is not installed on this node"};
+  return program;
+}
+
+std::optional<UntrustedPath> check_device_files(const FenceDevice& device,
+                                                const std::string& search_path, uid_t user) {
+  const std::string program = locate_agent(device.agent, search_path, user);
+  if (auto untrusted = check_command({program}, user)) return untrusted;
+  for (const auto& [name, value] : device.options) {
+    // These two files can name programs to run.
+    if (!is_command_option(name) && name != "kubeconfig" && name != "openrc") continue;
+    if (auto untrusted = check_command(command_words(value), user)) return untrusted;
+  }
+  for (const auto& [name, path] : device.secrets) {
+    if (auto untrusted = check_path(path, user)) return untrusted;
+  }
+  return std::nullopt;
 }
 
 Result<AgentCall> prepare_call(const FenceDevice& device, std::string_view action,
@@ -123,6 +150,9 @@ Result<AgentCall> prepare_call(const FenceDevice& device, std::string_view actio
       return Error{"option " + key + " " + problem};
     }
     add_line(call.input, key, value);
+    if (!value.empty() && is_confidential_option(key, value)) {
+      call.secrets.emplace_back().append(value);
+    }
   }
   for (const auto& [key, path] : device.secrets) {
     if (!plain_word(key) || !unfit_fence_option(key, "").empty()) {
@@ -132,6 +162,9 @@ Result<AgentCall> prepare_call(const FenceDevice& device, std::string_view actio
     if (!secret) return secret.error().in(key);
     call.secrets.push_back(std::move(secret).value());
     add_line(call.input, key, call.secrets.back().view());
+  }
+  if (const auto untrusted = check_device_files(device, search_path, ::geteuid())) {
+    return Error{untrusted->message()};
   }
   if (const std::string problem = unfit_fence_value(node); !problem.empty()) {
     return Error{"the node's name " + problem};

@@ -10,6 +10,7 @@
 #include <string_view>
 #include <vector>
 
+#include "clusterd/adapters/process/trusted_path.h"
 #include "clusterd/base/result.h"
 #include "clusterd/model/declarations.h"
 #include "fencing/agent/wiped_text.h"
@@ -33,9 +34,17 @@ struct AgentCall {
 [[nodiscard]] std::string agent_search_path(const std::string& given);
 
 // The program of that name; only a plain name that begins with fence_ is accepted, so that a
-// declaration cannot run any other program as root.
+// declaration cannot run any other program as root. Fails if every program of that name could be
+// modified by another user.
 [[nodiscard]] Result<std::string> find_agent(const std::string& name,
                                              const std::string& search_path);
+
+// Examines the device's agent, its secret files and the programs that its options name
+// (password_script, ipmitool_path and the like). Returns the first one that a user other than root
+// and `user` could replace, or nullopt. prepare_call() fails for such a device.
+[[nodiscard]] std::optional<UntrustedPath> check_device_files(const FenceDevice& device,
+                                                              const std::string& search_path,
+                                                              uid_t user);
 
 // The value in a secret file, without its final newline. The file must be a regular one, owned by
 // root and closed to group and others.

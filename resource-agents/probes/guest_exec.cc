@@ -2,16 +2,18 @@
 
 #include <algorithm>
 
+#include "resource-agents/probes/hide_arguments.h"
+
 namespace clusterd::probes {
 namespace {
 
 constexpr Duration kShortest{1000};   // the agent's time for one command
 constexpr Duration kPollAlone{5000};
 
-Verdict verdict_of(const ExecStatus& status) {
+Verdict verdict_of(const ExecStatus& status, const std::vector<std::string>& command) {
   std::string detail = status.killed ? "ended by signal " + std::to_string(*status.killed)
                                      : "exit code " + std::to_string(status.code);
-  if (!status.words.empty()) detail += ": " + status.words;
+  if (!status.words.empty()) detail += ": " + hide_arguments(status.words, command);
   const bool good = !status.killed && status.code == 0;
   return {good ? Verdict::Kind::passed : Verdict::Kind::failed, std::move(detail)};
 }
@@ -137,7 +139,7 @@ void GuestExec::exited(const Key& key, Run& run, const ExecStatus& status) {
   if (run.earlier) {
     expire(run);
   } else {
-    answer(run, verdict_of(status));
+    answer(run, verdict_of(status, run.command));
   }
   forget(key);
 }

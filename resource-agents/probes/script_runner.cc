@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "resource-agents/probes/hide_arguments.h"
+
 namespace clusterd::probes {
 namespace {
 
@@ -37,6 +39,7 @@ ScriptRunner::Id ScriptRunner::run(std::vector<std::string> command,
   const Id id = next_++;
   const bool full = scripts_.size() >= most_;
   Script& script = scripts_.emplace(id, Script{std::nullopt, std::move(done), ""}).first->second;
+  script.command = command;
   Verdict problem;
   if (full) {
     problem.detail = "too many scripts run on this host already";
@@ -53,6 +56,7 @@ ScriptRunner::Id ScriptRunner::run(std::vector<std::string> command,
       const auto& failed = std::get<NotSpawned>(spawned);
       problem.detail = "the script was not started: " + failed.problem;
       if (!failed.host_is_short) problem.kind = Verdict::Kind::failed;
+      if (failed.untrusted) problem = {Verdict::Kind::unknown, failed.problem};
     }
   }
   scheduler_.at(Clock::now(), [this, id, problem] { finish(id, problem); });
@@ -87,7 +91,7 @@ void ScriptRunner::ended(Id id) {
   read(id);
   Script& script = scripts_.at(id);
   const ChildProcess::Ended how = script.process->reap();
-  const std::string words = last_words(script.output, kWords);
+  const std::string words = last_words(hide_arguments(script.output, script.command), kWords);
   std::string detail =
       (how.by_signal ? "killed by signal " : "exit code ") + std::to_string(how.code);
   if (!words.empty()) detail += ": " + words;

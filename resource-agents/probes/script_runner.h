@@ -29,7 +29,7 @@ class ScriptRunner {
   ScriptRunner& operator=(const ScriptRunner&) = delete;
 
   // `done` is called once, never from within run(). The command is an absolute path and its
-  // arguments; no shell.
+  // arguments; no shell. A script that another user could modify gets the verdict unknown.
   Id run(std::vector<std::string> command, std::vector<std::string> environment, Done done);
   // Kills it with all its descendants; `done` is not called any more.
   void kill(Id id);
@@ -41,6 +41,7 @@ class ScriptRunner {
     std::optional<ChildProcess> process;  // none: it was not started
     Done done;                            // empty: killed
     std::string output;                   // the end of it
+    std::vector<std::string> command = {};
   };
 
   void watch(Id id);

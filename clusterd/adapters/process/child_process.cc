@@ -16,6 +16,7 @@
 #include <utility>
 #include <vector>
 
+#include "clusterd/adapters/process/trusted_path.h"
 #include "clusterd/base/assert.h"
 
 namespace clusterd {
@@ -136,6 +137,9 @@ void stop_tree(pid_t root, std::vector<pid_t>& found) {
 
 std::variant<ChildProcess, NotSpawned> ChildProcess::spawn(const ProgramOrder& order) {
   CLUSTERD_ASSERT(!order.command.empty());
+  if (const auto untrusted = check_command(order.command, ::geteuid())) {
+    return NotSpawned{.problem = untrusted->message(), .untrusted = true};
+  }
   Pipe input;
   Pipe output;
   SpawnPlan plan;

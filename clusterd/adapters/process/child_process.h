@@ -28,10 +28,12 @@ struct ProgramOrder {
 struct NotSpawned {
   std::string problem;
   bool host_is_short = false;  // of processes, memory or descriptors: no fault of the program
+  bool untrusted = false;      // another user could have modified the program (trusted_path.h)
 };
 
 class ChildProcess {
  public:
+  // Starts the program, unless check_command() finds that another user could have modified it.
   [[nodiscard]] static std::variant<ChildProcess, NotSpawned> spawn(const ProgramOrder& order);
   // Kills it if it still runs; waits for that at most a second.
   ~ChildProcess();

@@ -41,6 +41,31 @@ TEST_CASE("fence agent call: options, secrets, node name and action go to standa
   CHECK(call.value().secrets[0].view() == "s3cret=\"#");
 }
 
+TEST_CASE("fence agent call: no file is used that another user could replace") {
+  FakeAgents agents;
+  agents.agent("fence_x", "");
+  FenceDevice device{"fence_x"};
+  const std::string open = agents.folder + "/open";
+  std::filesystem::create_directory(open);
+  std::filesystem::permissions(open, std::filesystem::perms::all);
+  SECTION("the agent") { REQUIRE(::chmod((agents.folder + "/fence_x").c_str(), 0777) == 0); }
+  SECTION("a secret") { device.secrets["password"] = agents.secret("open/password", "s3cret"); }
+  SECTION("a password script") { device.options["password_script"] = open + "/print bmc"; }
+  SECTION("a tool") { device.options["ipmitool_path"] = open + "/ipmitool"; }
+  CHECK(check_device_files(device, agents.folder, ::geteuid()).has_value());
+  CHECK_FALSE(prepare_call(device, "off", "n1", agents.folder).ok());
+}
+
+TEST_CASE("fence agent call: an untrusted agent does not hide a trusted one later in the path") {
+  FakeAgents planted;
+  FakeAgents installed;
+  planted.agent("fence_x", "");
+  installed.agent("fence_x", "");
+  REQUIRE(::chmod(planted.folder.c_str(), 0777) == 0);
+  CHECK(find_agent("fence_x", planted.folder + ":" + installed.folder).value() ==
+        installed.folder + "/fence_x");
+}
+
 TEST_CASE("fence agent call: no target argument is made up") {
   FakeAgents agents;
   agents.agent("fence_x", "");

@@ -1,0 +1,141 @@
+#include "clusterd/adapters/process/trusted_path.h"
+
+#include <sys/stat.h>
+
+#include <algorithm>
+#include <array>
+#include <cerrno>
+#include <deque>
+#include <filesystem>
+#include <fstream>
+#include <set>
+
+namespace clusterd {
+namespace {
+
+namespace fs = std::filesystem;
+using Cause = UntrustedPath::Cause;
+
+constexpr int kMaxLinks = 40;              // Linux follows no more (path_resolution(7))
+constexpr std::size_t kShebangSize = 256;  // Linux reads no more (execve(2))
+
+std::vector<std::string> split(const std::string& text, const char* separators) {
+  std::vector<std::string> parts;
+  for (auto begin = text.find_first_not_of(separators); begin != text.npos;) {
+    const auto end = text.find_first_of(separators, begin);
+    parts.push_back(text.substr(begin, end - begin));
+    begin = text.find_first_not_of(separators, end);
+  }
+  return parts;
+}
+
+// With an access control list the group bits are its mask, so they cover named users too.
+bool is_shared(const struct stat& info) {
+  return !S_ISLNK(info.st_mode) && (info.st_mode & (S_IWGRP | S_IWOTH)) != 0;
+}
+
+// Returns true for programs that run the file named in their arguments.
+bool runs_argument(const std::string& program) {
+  static const std::set<std::string> kNames{
+      "ash",  "bash",  "dash", "env", "exec",   "sudo", "expect", "ksh",   "lua",     "nice",
+      "node", "nohup", "perl", "php", "python", "ruby", "sh",     "tclsh", "timeout", "zsh"};
+  const std::string name = fs::path(program).filename();
+  return kNames.contains(name.substr(0, name.find_last_not_of("0123456789.") + 1));
+}
+
+// Returns the words of the "#!" line, or none if the file is no readable script.
+std::vector<std::string> interpreter_of(const std::string& program) {
+  std::error_code error;
+  if (!fs::is_regular_file(program, error)) return {};
+  std::array<char, kShebangSize + 1> line{};
+  std::ifstream(program).get(line.data(), line.size());
+  const std::string text = line.data();
+  return text.starts_with("#!") ? command_words(text.substr(2)) : std::vector<std::string>();
+}
+
+// Returns the program of `command` and the files that it is told to run. Words that are no absolute
+// paths are skipped, because they are options or are searched in PATH.
+std::vector<std::string> programs_of(const std::vector<std::string>& command) {
+  std::vector<std::string> programs;
+  for (std::size_t i = 0; i < command.size(); ++i) {
+    const std::string& word = command[i];
+    if (i > 0 && command[i - 1].starts_with('-') && command[i - 1].ends_with('c')) {
+      // This is the command line of `sh -c`.
+      for (const std::string& simple_command : split(word, ";&|\n")) {
+        const std::vector<std::string> more = programs_of(command_words(simple_command));
+        programs.insert(programs.end(), more.begin(), more.end());
+      }
+      break;
+    }
+    // A child process starts in the root directory, so a relative program is below it.
+    const bool is_path = i == 0 ? word.find('/') != word.npos : word.starts_with('/');
+    if (is_path) programs.push_back(word);
+    if ((i == 0 || is_path) && !runs_argument(word)) break;
+  }
+  return programs;
+}
+
+}  // namespace
+
+std::string UntrustedPath::message() const {
+  const std::string subject =
+      component == path ? path : path + " depends on " + component + ", which";
+  switch (cause) {
+    case Cause::owner:
+      return subject + " is not owned by root: run `chown -h root " + component + "`";
+    case Cause::writable:
+      return subject + " is writable by users other than root: run `chmod go-w " + component + "`";
+    case Cause::creatable:
+      break;
+  }
+  return subject + " does not exist and can be created by any user: use another directory";
+}
+
+std::optional<UntrustedPath> check_path(const std::string& path, uid_t user) {
+  const fs::path whole(path);
+  std::deque<fs::path> rest(whole.begin(), whole.end());
+  fs::path directory = "/";  // never contains a symbolic link
+  bool in_shared_directory = false;
+  for (int links = 0; !rest.empty() && links <= kMaxLinks;) {
+    const fs::path here = (directory / rest.front()).lexically_normal();
+    rest.pop_front();
+    struct stat info {};
+    if (::lstat(here.c_str(), &info) != 0) {
+      if (errno != ENOENT || !in_shared_directory) return std::nullopt;
+      return UntrustedPath{path, here, Cause::creatable};
+    }
+    if (info.st_uid != 0 && info.st_uid != user) return UntrustedPath{path, here, Cause::owner};
+    const bool sticky = S_ISDIR(info.st_mode) && (info.st_mode & S_ISVTX) != 0;
+    const bool has_content = !S_ISCHR(info.st_mode);  // /dev/null has none
+    if (is_shared(info) && !sticky && has_content) {
+      return UntrustedPath{path, here, Cause::writable};
+    }
+    if (S_ISLNK(info.st_mode)) {
+      std::error_code error;
+      const fs::path target = fs::read_symlink(here, error);
+      if (error) return std::nullopt;
+      rest.insert(rest.begin(), target.begin(), target.end());
+      ++links;
+    } else {
+      directory = here;
+      in_shared_directory = is_shared(info);
+    }
+  }
+  return std::nullopt;
+}
+
+std::optional<UntrustedPath> check_command(const std::vector<std::string>& command, uid_t user) {
+  for (const std::string& program : programs_of(command)) {
+    if (auto untrusted = check_path(program, user)) return untrusted;
+    for (const std::string& interpreter : programs_of(interpreter_of(program))) {
+      if (auto untrusted = check_path(interpreter, user)) return untrusted;
+    }
+  }
+  return std::nullopt;
+}
+
+std::vector<std::string> command_words(const std::string& line) {
+  return split(line, " \t\r\n\"'");
+}
+
+}  // namespace clusterd
