@@ -1,0 +1,48 @@
+// A VM that left the cluster by an external migration, one that clusterd did not start, may run on
+// a host that the cluster cannot query. It is held: no node starts it until an operator releases
+// it (protocol R30, docs/decisions/0029).
+#pragma once
+
+#include <cstdint>
+
+#include "clusterd/base/time.h"
+#include "clusterd/model/ids.h"
+
+namespace clusterd {
+
+// What a node knows about an external migration of a domain away from that node.
+enum class ExternalMigration : std::uint8_t {
+  none,
+  in_progress,  // the domain is still on the node
+  departed,     // the last run of the domain on the node ended during such a migration
+};
+constexpr ExternalMigration enum_last(ExternalMigration) {
+  return ExternalMigration::departed;
+}
+
+enum class HoldCause : std::uint8_t {
+  migrated,     // the node reported that the domain left
+  source_lost,  // the node was confirmed dead during the migration, which may have completed
+};
+constexpr HoldCause enum_last(HoldCause) {
+  return HoldCause::source_lost;
+}
+
+// Returns the stable code of `cause` in JSON and in metrics (docs/api.md).
+[[nodiscard]] constexpr const char* code_of(HoldCause cause) {
+  return cause == HoldCause::migrated ? "migrated" : "source_lost";
+}
+
+struct Hold {
+  HoldCause cause = HoldCause::migrated;
+  NodeId source;  // the node that the VM left
+  ClusterTime since;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.cause, s.source, s.since);
+  }
+  friend bool operator==(const Hold&, const Hold&) = default;
+};
+
+}  // namespace clusterd

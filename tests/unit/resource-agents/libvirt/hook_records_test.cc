@@ -1,0 +1,93 @@
+#include <catch2/catch.hpp>
+#include <fstream>
+
+#include "resource-agents/libvirt/hook/records.h"
+#include "tests/support/temporary_folder.h"
+
+using namespace clusterd;
+using namespace clusterd::hook;
+
+namespace {
+
+const VmId kVm{*Uuid::parse("11111111-2222-3333-4444-555555555555")};
+
+struct HookedHost {
+  test::TemporaryFolder folder;
+  libvirt::HookRecords records{folder.path};
+  FilePresence protection = FilePresence::present;
+  std::string state = "state='running' reason='booted'";
+
+  Status call(const std::string& operation, const std::string& job, const std::string& more = "") {
+    std::ofstream(folder.path + "/g.xml") << "<domstatus " << state << ">" << job << "</domstatus>";
+    const std::string xml = "<domain><uuid>" + kVm.str() + "</uuid>" + more + "</domain>";
+    const GuardFiles files{[this](const Uuid&) { return protection; }, {}, {}};
+    return update_records({"g", operation, "end", xml}, files, records, folder.path);
+  }
+  [[nodiscard]] bool departed() const { return records.departures().value().contains(kVm); }
+};
+
+}  // namespace
+
+TEST_CASE("hook records: only another program's outgoing migration is a departure") {
+  const auto [job, external] = GENERATE(table<std::string, bool>({
+      {"", false},
+      {"<job async='migration out' phase='confirm3' flags='0x101'/>", true},  // virsh --live
+      {"<job async='migration out' phase='confirm3'/>", true},
+      {"<job async='migration out' phase='confirm3' flags='0x1023'/>", false},  // clusterd
+      {"<job async='migration out' phase='confirm3' flags='0x13023'/>", false},
+      {"<job async='migration out' phase='confirm3' flags='0x9023'/>", true},  // with post-copy
+      {"<job async='migration in' phase='prepare' flags='0x1'/>", false},
+      {"<job async='save' flags='0x0'/>", false},
+  }));
+  CAPTURE(job);
+  HookedHost host;
+  REQUIRE(host.call("stopped", job).ok());
+  CHECK(host.departed() == external);
+  REQUIRE(host.call("prepare", "").ok());
+  CHECK_FALSE(host.departed());
+}
+
+TEST_CASE("hook records: a source that libvirt left paused without a job is a departure") {
+  const auto [job, external] = GENERATE(table<std::string, bool>({
+      {"", true},
+      {"<job type='destroy' async='none'/>", true},
+      {"<job async='migration out' phase='confirm3' flags='0x1023'/>", false},  // clusterd
+      {"<job async='migration in' phase='finish3'/>", false},
+  }));
+  CAPTURE(job);
+  HookedHost host;
+  host.state = "state='paused' reason='migration'";
+  REQUIRE(host.call("stopped", job).ok());
+  CHECK(host.departed() == external);
+}
+
+TEST_CASE("hook records: a domain outside the cluster leaves no departure record") {
+  HookedHost host;
+  host.protection = FilePresence::absent;
+  REQUIRE(host.call("stopped", "<job async='migration out' flags='0x1'/>").ok());
+  CHECK_FALSE(host.departed());
+}
+
+TEST_CASE("hook records: a damaged status file is an error") {
+  CHECK_FALSE(HookedHost().call("stopped", "<job").ok());
+}
+
+TEST_CASE("hook records: the user of a DAC label is recorded by number or by name") {
+  HookedHost host;
+  for (const std::string label : {"+4242:+1", "nobody:nogroup", "no-such-user:x"}) {
+    const std::string xml = "<seclabel model='dac'><label>" + label + "</label></seclabel>";
+    REQUIRE(host.call("reconnect", "", xml).ok());
+  }
+  CHECK(host.records.qemu_users().value() == std::set<uid_t>{4242, 65534});
+}
+
+TEST_CASE("QEMU's users: they are unknown unless every DAC base label can be resolved") {
+  const auto users = [](const std::string& model, const std::string& label) {
+    return libvirt::default_qemu_users("<capabilities><host><secmodel><model>" + model +
+                                       "</model><baselabel type='kvm'>" + label +
+                                       "</baselabel></secmodel></host></capabilities>");
+  };
+  CHECK(users("dac", "+64055:+64055") == std::set<uid_t>{64055});
+  CHECK_FALSE(users("dac", "+:+"));
+  CHECK_FALSE(users("selinux", "+1:+1"));
+}
