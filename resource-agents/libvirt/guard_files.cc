@@ -7,6 +7,7 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <charconv>
 #include <cstring>
 #include <memory>
 #include <vector>
@@ -63,6 +64,15 @@ Status write_whole(const std::string& path, const std::string& content, bool dur
   if (written != static_cast<ssize_t>(content.size())) return system_error("write " + path);
   if (durable && ::fsync(file.fd()) != 0) return system_error("fsync " + path);
   return ok_status();
+}
+
+// Creates the empty file `name` in `directory`, durably.
+Status add_file(const std::string& directory, const std::string& name) {
+  Status made = make_directory(directory);
+  if (!made) return made;
+  Status written = write_whole(directory + "/" + name, "", true);
+  if (!written) return written;
+  return sync_directory(directory);
 }
 
 // The entries of a directory; none if it does not exist.
@@ -134,12 +144,8 @@ Status Protection::load() {
 
 Status Protection::add(VmId vm) {
   const std::lock_guard lock(mutex_);
-  Status made = make_directory(directory_);
-  if (!made) return made;
-  Status written = write_whole(directory_ + "/" + vm.str(), "", true);
-  if (!written) return written;
-  Status synced = sync_directory(directory_);
-  if (!synced) return synced;
+  Status added = add_file(directory_, vm.str());
+  if (!added) return added;
   vms_.insert(vm);
   return ok_status();
 }
@@ -147,6 +153,49 @@ Status Protection::add(VmId vm) {
 std::set<VmId> Protection::all() const {
   const std::lock_guard lock(mutex_);
   return vms_;
+}
+
+Status HookRecords::add_departure(VmId vm) const {
+  return add_file(departed_, vm.str());
+}
+
+Status HookRecords::remove_departure(VmId vm) const {
+  const std::string path = departed_ + "/" + vm.str();
+  if (::access(path.c_str(), F_OK) != 0 && (errno == ENOENT || errno == ENOTDIR)) {
+    return ok_status();  // checked first, because unlink fails on a read-only file system
+  }
+  if (::unlink(path.c_str()) != 0 && errno != ENOENT) return system_error("remove " + path);
+  return sync_directory(departed_);
+}
+
+Result<std::set<VmId>> HookRecords::departures() const {
+  const auto names = names_in(departed_);
+  if (!names) return names.error();
+  std::set<VmId> vms;
+  for (const auto& name : names.value()) {
+    if (const auto uuid = Uuid::parse(name)) vms.insert(VmId{*uuid});
+  }
+  return vms;
+}
+
+Status HookRecords::add_qemu_user(uid_t user) const {
+  const std::string name = std::to_string(user);
+  // This runs at every start of a domain, which should not wait for two fsync calls.
+  if (::access((users_ + "/" + name).c_str(), F_OK) == 0) return ok_status();
+  return add_file(users_, name);
+}
+
+Result<std::set<uid_t>> HookRecords::qemu_users() const {
+  const auto names = names_in(users_);
+  if (!names) return names.error();
+  std::set<uid_t> users;
+  for (const auto& name : names.value()) {
+    uid_t user = 0;
+    if (std::from_chars(name.data(), name.data() + name.size(), user).ec == std::errc{}) {
+      users.insert(user);
+    }
+  }
+  return users;
 }
 
 }  // namespace clusterd::libvirt

@@ -5,6 +5,8 @@
 // no grant survives a reboot and none of these calls blocks.
 #pragma once
 
+#include <sys/types.h>
+
 #include <map>
 #include <mutex>
 #include <set>
@@ -54,6 +56,27 @@ class Protection {
   std::string directory_;
   mutable std::mutex mutex_;
   std::set<VmId> vms_;
+};
+
+// What libvirt's hook records for the daemon, also while the daemon is down. Each record is an
+// empty file in `state_dir`, durable when the call returns. Every call can fail with an I/O error.
+class HookRecords {
+ public:
+  explicit HookRecords(const std::string& state_dir)
+      : departed_(state_dir + "/departed"), users_(state_dir + "/qemu-users") {}
+
+  // `departed/UUID`: the last run of the VM on this host ended during an external migration.
+  [[nodiscard]] Status add_departure(VmId vm) const;
+  [[nodiscard]] Status remove_departure(VmId vm) const;
+  [[nodiscard]] Result<std::set<VmId>> departures() const;
+
+  // `qemu-users/UID`: libvirt has run a QEMU as this user, for example by a domain's DAC label.
+  [[nodiscard]] Status add_qemu_user(uid_t user) const;
+  [[nodiscard]] Result<std::set<uid_t>> qemu_users() const;
+
+ private:
+  std::string departed_;
+  std::string users_;
 };
 
 }  // namespace clusterd::libvirt

@@ -46,6 +46,10 @@ void on_agent(virConnectPtr, virDomainPtr domain, int state, int, void* opaque) 
   }
 }
 
+void on_iteration(virConnectPtr, virDomainPtr domain, int iteration, void* opaque) {
+  if (iteration <= 1) handlers_of(opaque).migration_began(id_of(domain));
+}
+
 void on_reboot(virConnectPtr, virDomainPtr domain, void* opaque) {
   handlers_of(opaque).rebooted(id_of(domain), "");
 }
@@ -185,11 +189,12 @@ void Link::serve(const std::shared_ptr<State>& state, virConnectPtr connection) 
   // after serve(). Drivers inside this process accept a free callback and then never call it.
   const bool has_close =
       virConnectRegisterCloseCallback(connection, on_close, state.get(), nullptr) == 0;
-  const std::array<std::pair<int, virConnectDomainEventGenericCallback>, 4> wanted{{
+  const std::array<std::pair<int, virConnectDomainEventGenericCallback>, 5> wanted{{
       {VIR_DOMAIN_EVENT_ID_LIFECYCLE, generic(on_lifecycle)},  // I/O errors show as SUSPENDED
       {VIR_DOMAIN_EVENT_ID_AGENT_LIFECYCLE, generic(on_agent)},
       {VIR_DOMAIN_EVENT_ID_REBOOT, generic(on_reboot)},
       {VIR_DOMAIN_EVENT_ID_WATCHDOG, generic(on_watchdog)},
+      {VIR_DOMAIN_EVENT_ID_MIGRATION_ITERATION, generic(on_iteration)},
   }};
   std::vector<int> callbacks;
   for (const auto& [id, callback] : wanted) {

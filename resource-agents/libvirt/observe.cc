@@ -1,12 +1,17 @@
 #include "resource-agents/libvirt/observe.h"
 
+#include <unistd.h>
+
 #include <cstdlib>
 #include <memory>
 #include <thread>
 
 #include "resource-agents/libvirt/domain_xml.h"
+#include "resource-agents/libvirt/external_migration.h"
+#include "resource-agents/libvirt/guard_files.h"
 #include "resource-agents/libvirt/host_capabilities.h"
 #include "resource-agents/libvirt/process_scan.h"
+#include "resource-agents/libvirt/qemu_users.h"
 
 namespace clusterd::libvirt {
 namespace {
@@ -27,6 +32,9 @@ Result<std::optional<DomainLook>> describe(Session& session, const AgentBoard& a
   using Answer = Result<std::optional<DomainLook>>;
   const VmId vm = id_of(domain);
   const std::string about = "domain " + vm.str();
+  // Read before the state: a migration that completes in between must not appear to be aborted.
+  const auto migrates = migrates_externally(virDomainGetName(domain));
+  if (!migrates) return migrates.error();
   int state = 0;
   int reason = 0;
   const int told = session.call("virDomainGetState", [&] {
@@ -47,6 +55,11 @@ Result<std::optional<DomainLook>> describe(Session& session, const AgentBoard& a
     if (last_error_code() == VIR_ERR_NO_DOMAIN) return Answer(std::nullopt);
     return last_error("description of " + about);
   }
+  // The hook records the user too, but has not seen a domain that is older than its installation.
+  if (const auto user = qemu_user_of(xml.get()); user && *user != 0) {
+    const Status recorded = HookRecords(session.state_dir()).add_qemu_user(*user);
+    if (!recorded) return recorded.error();
+  }
   const DomainFacts facts = read_domain_facts(xml.get());
   DomainLook look;
   // The number stands in the handle: no call. It may be older than the state; then the agent's
@@ -54,22 +67,41 @@ Result<std::optional<DomainLook>> describe(Session& session, const AgentBoard& a
   look.domain_id = static_cast<int>(virDomainGetID(domain));
   look.agent_connected = facts.agent_connected;
   look.observation = {vm, *known, agents.has_answered(vm, look.domain_id), facts.started_by, {}};
+  if (migrates.value()) look.observation.external = ExternalMigration::in_progress;
   look.xml = xml.get();
   return Answer(look);
 }
 
-// Ok if no process is this VM's QEMU, or may be.
-Status no_process(VmId vm) {
+// The processes that may be a QEMU of this host, by VM.
+Result<std::map<VmId, pid_t>> qemu_processes(Session& session) {
+  const auto capabilities = session.capabilities_xml();
+  if (!capabilities) return capabilities.error();
+  QemuUsers users = default_qemu_users(capabilities.value());
+  const auto recorded = HookRecords(session.state_dir()).qemu_users();
+  if (!recorded) return recorded.error();
+  if (users) users->insert(recorded.value().begin(), recorded.value().end());
+  return processes_by_uuid(users);
+}
+
+// The state of a VM that has no active domain: `unknown` if a process has its UUID, else `absent`.
+Result<DomainLook> without_domain(Session& session, VmId vm) {
+  DomainLook look;
+  look.observation.vm = vm;
   for (int tries = 1;; ++tries) {
-    const auto processes = processes_by_uuid();
-    if (processes && !processes.value().contains(vm)) return ok_status();
+    const auto processes = qemu_processes(session);
+    if (processes && !processes.value().contains(vm)) break;
     if (tries == kProcessTries) {
       if (!processes) return processes.error();
-      return Error{"libvirt knows no active domain " + vm.str() + ", but process " +
-                   std::to_string(processes.value().at(vm)) + " carries its UUID"};
+      look.observation.state = DomainState::unknown;
+      look.process = processes.value().at(vm);
+      break;
     }
     std::this_thread::sleep_for(kProcessPause);
   }
+  const auto departures = HookRecords(session.state_dir()).departures();
+  if (!departures) return departures.error();
+  if (departures.value().contains(vm)) look.observation.external = ExternalMigration::departed;
+  return look;
 }
 
 void add_problem(std::string& problems, const std::string& problem) {
@@ -94,8 +126,8 @@ Result<std::string> persistence_of(Session& session, virDomainPtr domain) {
   if (virDomainGetAutostart(domain, &autostart) == 0 && autostart != 0) problem += ", autostart";
   session.count("virDomainHasManagedSaveImage");
   if (virDomainHasManagedSaveImage(domain, 0) == 1) problem += ", a managed save image";
-  return problem + " on this host: `virsh undefine --managed-save " + virDomainGetName(domain) +
-         "` there";
+  return problem + " on this host: `virsh undefine --managed-save --keep-nvram --keep-tpm " +
+         virDomainGetName(domain) + "` there";
 }
 
 // Everything but the host's size; `note` says what of it libvirt does not tell. No reason to do
@@ -107,11 +139,9 @@ Status read_capabilities_of(Session& session, const std::string& virt_type, Host
     return ok_status();
   }
   facts.virt_type = virt_type;
-  const Text host(session.call("virConnectGetCapabilities", [&] {
-    return virConnectGetCapabilities(session.connection());
-  }));
-  if (!host) return last_error("read the host's capabilities");
-  read_capabilities(host.get(), facts);
+  const auto host = session.capabilities_xml();
+  if (!host) return host.error();
+  read_capabilities(host.value(), facts);
   const Text domains(session.call("virConnectGetDomainCapabilities", [&] {
     return virConnectGetDomainCapabilities(session.connection(), nullptr, nullptr, nullptr,
                                            virt_type.c_str(), 0);
@@ -156,7 +186,7 @@ Result<Domains> all_domains(Session& session) {
 // for absent, and nobody but the operator can end it.
 Status add_orphans(Session& session, const AgentBoard& agents, const std::set<VmId>& wanted,
                    std::map<VmId, DomainLook>& looks, std::string& problem) {
-  const auto processes = processes_by_uuid();
+  const auto processes = qemu_processes(session);
   if (!processes) return processes.error();
   for (const auto& [vm, pid] : processes.value()) {
     if (wanted.count(vm) == 0 || looks.count(vm) != 0) continue;
@@ -168,7 +198,7 @@ Status add_orphans(Session& session, const AgentBoard& agents, const std::set<Vm
       continue;
     }
     DomainLook orphan;
-    orphan.observation = {vm, DomainState::running, false, std::nullopt};
+    orphan.observation = {vm, DomainState::unknown, false, std::nullopt};
     looks[vm] = orphan;
     add_problem(problem, again.error().message);
   }
@@ -214,6 +244,18 @@ Status fill_listing(Session& session, const AgentBoard& agents, const ListReques
   for (const auto& [vm, problem] : persistent) add_problem(facts.problem, problem);
   Status orphans = add_orphans(session, agents, wanted, looks, facts.problem);
   if (!orphans) return orphans;
+  // Read after the domains: the hook writes a record before libvirt removes the domain.
+  const auto departures = HookRecords(session.state_dir()).departures();
+  if (!departures) return departures.error();
+  for (const VmId& vm : departures.value()) {
+    if (!wanted.contains(vm)) continue;
+    DomainObservation& observation = looks[vm].observation;  // absent, if it is new
+    if (observation.state != DomainState::absent && observation.state != DomainState::unknown) {
+      continue;
+    }
+    observation.vm = vm;
+    observation.external = ExternalMigration::departed;
+  }
   for (const auto& [vm, look] : looks) {
     listing.answer.domains.push_back(look.observation);
     listing.looks.push_back(look);
@@ -251,7 +293,7 @@ std::optional<DomainState> domain_state(int state, int reason) {
   return std::nullopt;
 }
 
-Result<DomainLook> look_at(Session& session, const AgentBoard& agents, VmId vm) {
+Result<DomainLook> observe_vm(Session& session, const AgentBoard& agents, VmId vm) {
   const Domain domain(session.call("virDomainLookupByUUID", [&] {
     return virDomainLookupByUUID(session.connection(), vm.uuid.bytes.data());
   }));
@@ -261,11 +303,26 @@ Result<DomainLook> look_at(Session& session, const AgentBoard& agents, VmId vm) 
     if (!described) return described.error();
     if (described.value()) return *described.value();
   }
-  Status gone = no_process(vm);
-  if (!gone) return gone.error();
-  DomainLook absent;
-  absent.observation.vm = vm;
-  return absent;
+  return without_domain(session, vm);
+}
+
+Result<DomainLook> look_at(Session& session, const AgentBoard& agents, VmId vm) {
+  auto look = observe_vm(session, agents, vm);
+  if (!look || look.value().observation.state != DomainState::unknown) return look;
+  return Error{"libvirt knows no active domain " + vm.str() + ", but process " +
+               std::to_string(look.value().process) + " carries its UUID"};
+}
+
+VmOperationEnded with_departure(const Session& session, VmOperationEnded ended) {
+  if (ended.outcome == Outcome::unknown || ended.state != DomainState::absent) return ended;
+  const auto departures = HookRecords(session.state_dir()).departures();
+  if (!departures) {
+    ended.outcome = Outcome::unknown;
+    ended.detail = departures.error().message;
+  } else if (departures.value().contains(ended.vm)) {
+    ended.external = ExternalMigration::departed;
+  }
+  return ended;
 }
 
 Listing list_domains(Session& session, const AgentBoard& agents, const ListRequest& request) {
@@ -275,6 +332,13 @@ Listing list_domains(Session& session, const AgentBoard& agents, const ListReque
   listing.answer.ok = filled.ok();
   if (!filled) listing.note = listing.answer.facts.problem = "libvirt: " + filled.error().message;
   return listing;
+}
+
+void check_hook(const std::string& hook, HostFacts& facts) {
+  if (::access(hook.c_str(), X_OK) == 0) return;
+  facts.problem = "libvirt's hook " + hook + " is not installed, so nothing would keep a VM " +
+                  "from being started by hand: install the package clusterd again" +
+                  (facts.problem.empty() ? "" : "; " + facts.problem);
 }
 
 Result<std::string> definition_of(Session& session, const std::string& name) {

@@ -1,13 +1,16 @@
 #include "resource-agents/libvirt/process_scan.h"
 
+#include <elf.h>
 #include <fcntl.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <array>
 #include <cerrno>
+#include <cstring>
 #include <filesystem>
 #include <optional>
+#include <sstream>
 #include <string_view>
 #include <system_error>
 #include <utility>
@@ -109,14 +112,62 @@ std::optional<Uuid> uuid_of_remains(const std::string& process, std::string& pro
   return std::nullopt;
 }
 
+// The numbers on the line `key` of a /proc/PID/status. A process cannot forge such a line, because
+// the kernel escapes a newline in its name.
+std::vector<unsigned long> status_numbers(const std::string& status, const std::string& key) {
+  std::vector<unsigned long> numbers;
+  const auto line = status.find("\n" + key + ":");
+  if (line == std::string::npos) return numbers;
+  const auto begin = line + key.size() + 2;
+  std::istringstream text(status.substr(begin, status.find('\n', begin) - begin));
+  for (unsigned long number = 0; text >> number;) numbers.push_back(number);
+  return numbers;
+}
+
+bool may_run_qemu(unsigned long user, const QemuUsers& users) {
+  return user == 0 || !users || users->contains(static_cast<uid_t>(user));
+}
+
+// True only if `status` proves that the process is no QEMU of this host. The real uid decides: the
+// effective one is root's in a setuid program, and the owner of /proc/PID is root for any process
+// that makes itself non-dumpable. The kernel reports uids in the reader's user namespace.
+bool is_foreign(const std::string& status, const QemuUsers& users, std::size_t own_depth) {
+  const auto uids = status_numbers(status, "Uid");
+  if (!uids.empty() && !may_run_qemu(uids.front(), users)) return true;
+  return own_depth > 0 && status_numbers(status, "NSpid").size() > own_depth;
+}
+
+// True if another user started the process as a setuid program. Some of those, such as sudo at its
+// password prompt, also set their real uid to 0. The auxiliary vector keeps the ids of the exec.
+bool is_foreign_setuid(const std::string& process, const QemuUsers& users, std::string& problem) {
+  const std::string vector = read_file(process + "/auxv", problem);
+  std::optional<unsigned long> real;
+  std::optional<unsigned long> effective;
+  std::array<unsigned long, 2> entry{};  // type and value
+  for (std::size_t at = 0; at + sizeof entry <= vector.size(); at += sizeof entry) {
+    std::memcpy(entry.data(), vector.data() + at, sizeof entry);
+    if (entry[0] == AT_UID) real = entry[1];
+    if (entry[0] == AT_EUID) effective = entry[1];
+  }
+  return real && effective && real != effective && !may_run_qemu(*real, users);
+}
+
 }  // namespace
 
-Result<std::map<VmId, pid_t>> processes_by_uuid(const std::string& proc_directory) {
+Result<std::map<VmId, pid_t>> processes_by_uuid(const QemuUsers& users,
+                                                const std::string& proc_directory) {
   std::string problem;
   std::map<VmId, pid_t> found;
   const auto processes = numbers_in(proc_directory, problem);
+  const std::size_t own_depth =
+      status_numbers(read_file(proc_directory + "/self/status", problem), "NSpid").size();
   for (const std::string& pid : processes) {
     const std::string process = proc_directory + "/" + pid;
+    // The status comes first: reading it cannot block, whereas a user can make the read of a
+    // command line block for ever. If the pid is reused in between, the next scan corrects that.
+    if (is_foreign(read_file(process + "/status", problem), users, own_depth)) continue;
+    // A process that exits before this read has no command line afterwards either.
+    if (is_foreign_setuid(process, users, problem)) continue;
     const std::string line = read_file(process + "/cmdline", problem);
     const auto uuid = line.empty() ? uuid_of_remains(process, problem) : uuid_argument(line);
     if (uuid) found.emplace(VmId{*uuid}, std::stoi(pid));

@@ -1,6 +1,7 @@
 #include "resource-agents/libvirt/session.h"
 
 #include <algorithm>
+#include <cstdlib>
 #include <thread>
 
 namespace clusterd::libvirt {
@@ -60,6 +61,7 @@ Status Session::ensure(Clock::time_point deadline) {
     if (connection_ && virConnectIsAlive(connection_.get()) == 1) return ok_status();
     connection_.reset();
     capabilities_.reset();
+    capabilities_xml_.clear();
     Result<Connection> opened = open_connection(uri_, calls_);
     if (opened) {
       connection_ = std::move(opened).value();
@@ -70,6 +72,17 @@ Status Session::ensure(Clock::time_point deadline) {
     std::this_thread::sleep_for(pause);
     pause = std::min(pause * 2, kLongestPause);
   }
+}
+
+Result<std::string> Session::capabilities_xml() {
+  if (capabilities_xml_.empty()) {
+    const std::unique_ptr<char, void (*)(void*)> xml(
+        call("virConnectGetCapabilities", [&] { return virConnectGetCapabilities(connection()); }),
+        std::free);
+    if (!xml) return last_error("read the host's capabilities");
+    capabilities_xml_ = xml.get();
+  }
+  return capabilities_xml_;
 }
 
 Error last_error(const std::string& doing) {

@@ -80,7 +80,9 @@ using Domain = std::unique_ptr<virDomain, FreeDomain>;
 
 class Session {
  public:
-  Session(std::string uri, CallCounter& calls) : uri_(std::move(uri)), calls_(calls) {}
+  // `state_dir` is where libvirt's hook keeps its records.
+  Session(std::string uri, CallCounter& calls, std::string state_dir = "/var/lib/clusterd")
+      : uri_(std::move(uri)), calls_(calls), state_dir_(std::move(state_dir)) {}
 
   // A living connection, opened again if need be, trying until `deadline`.
   [[nodiscard]] Status ensure(Clock::time_point deadline);
@@ -95,11 +97,16 @@ class Session {
   // What this host can run, kept by whoever has read it, so that it is read once a connection; a
   // new connection, maybe to a newer libvirt, forgets it.
   [[nodiscard]] std::optional<HostFacts>& capabilities() { return capabilities_; }
+  // The XML of `virsh capabilities`, read once for each connection. Fails if libvirt does.
+  [[nodiscard]] Result<std::string> capabilities_xml();
+  [[nodiscard]] const std::string& state_dir() const { return state_dir_; }
 
  private:
   std::string uri_;
   CallCounter& calls_;
+  std::string state_dir_;
   Connection connection_;
+  std::string capabilities_xml_;  // empty: not read yet
   std::optional<HostFacts> capabilities_;
 };
 

@@ -1,5 +1,6 @@
 #include "resource-agents/libvirt/guard_files.h"
 
+#include <elf.h>
 #include <signal.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
@@ -133,7 +134,7 @@ TEST_CASE("process scan: a process that carries -uuid is found, a bare UUID is n
   // Until exec has happened the child shows this program's own arguments.
   std::map<VmId, pid_t> found;
   for (int tries = 0; tries < 1000 && found.count(planted) == 0; ++tries) {
-    const auto scan = processes_by_uuid();
+    const auto scan = processes_by_uuid(std::nullopt);
     REQUIRE(scan.ok());
     found = scan.value();
   }
@@ -142,10 +143,50 @@ TEST_CASE("process scan: a process that carries -uuid is found, a bare UUID is n
   REQUIRE(found.count(planted) == 1);
   CHECK(found.at(planted) == child);
   CHECK(found.count(bare) == 0);
-  const auto after = processes_by_uuid();
+  const auto after = processes_by_uuid(std::nullopt);
   REQUIRE(after.ok());
   CHECK(after.value().count(planted) == 0);
-  CHECK_FALSE(processes_by_uuid("/nowhere").ok());
+  CHECK_FALSE(processes_by_uuid(std::nullopt, "/nowhere").ok());
+}
+
+TEST_CASE("process scan: only root and QEMU's users count, and only outside containers") {
+  struct Case {
+    const char* uids;  // real, effective, saved, file system
+    const char* pids;  // in each PID namespace
+    unsigned long started_by;
+    bool counts;
+  };
+  const Case one = GENERATE(Case{"0 0 0 0", "9 7", 0, true},  // root
+                            Case{"107 107 107 107", "9 7", 107, true},
+                            Case{"1000 1000 1000 1000", "9 7", 1000, false},
+                            Case{"1000 0 0 0", "9 7", 1000, false},  // setuid
+                            Case{"0 0 0 0", "9 7", 1000, false},     // setuid, then setresuid
+                            Case{"0 0 0 0", "9 7 1", 0, false});     // in a container
+  CAPTURE(one.uids, one.pids, one.started_by);
+  const test::TemporaryFolder proc;
+  write(proc.path + "/self/status", "Name:\tclusterd\nNSpid:\t8\t6\n");
+  write(proc.path + "/7/status",
+        std::string("Name:\tUid: 0\nUid:\t") + one.uids + "\nNSpid:\t" + one.pids + "\n");
+  write(proc.path + "/7/cmdline", std::string("qemu\0-uuid\0", 11) + vm().str());
+  const unsigned long auxv[] = {AT_UID, one.started_by, AT_EUID, 0, AT_NULL, 0};
+  write(proc.path + "/7/auxv", std::string(reinterpret_cast<const char*>(auxv), sizeof auxv));
+  CHECK(processes_by_uuid(std::set<uid_t>{107}, proc.path).value().contains(vm()) == one.counts);
+  const bool contained = std::string(one.pids) == "9 7 1";
+  CHECK(processes_by_uuid(std::nullopt, proc.path).value().contains(vm()) == !contained);
+}
+
+TEST_CASE("process scan: another user's process is not read beyond its status") {
+  const test::TemporaryFolder proc;
+  add_remains(proc.path, 500, 'D', "/run/libvirt/qemu/vm1.pid");
+  std::filesystem::create_symlink("cmdline", proc.path + "/500/cmdline");  // reading it fails
+  write(proc.path + "/500/status", "Name:\tqemu\nUid:\t1000\t1000\t1000\t1000\n");
+  CHECK(processes_by_uuid(std::set<uid_t>{107}, proc.path).ok());
+  CHECK_FALSE(processes_by_uuid(std::set<uid_t>{1000}, proc.path).ok());
+  // The same user's sudo has root's real uid.
+  write(proc.path + "/500/status", "Name:\tsudo\nUid:\t0\t0\t0\t0\n");
+  const unsigned long auxv[] = {AT_UID, 1000, AT_EUID, 0, AT_NULL, 0};
+  write(proc.path + "/500/auxv", std::string(reinterpret_cast<const char*>(auxv), sizeof auxv));
+  CHECK(processes_by_uuid(std::set<uid_t>{107}, proc.path).ok());
 }
 
 TEST_CASE("process scan: a killed QEMU that cannot end is there, whatever it still tells") {
@@ -154,30 +195,30 @@ TEST_CASE("process scan: a killed QEMU that cannot end is there, whatever it sti
   add_remains(proc.path, 100, 'Z', number);               // not waited for yet
   add_remains(proc.path, 300, 'D', "/backup/vm1.qcow2");  // qemu-img
   write(proc.path + "/400/cmdline", "");                  // ends while it is looked at
-  const auto nobody = processes_by_uuid(proc.path);
+  const auto nobody = processes_by_uuid(std::nullopt, proc.path);
   REQUIRE(nobody.ok());
   CHECK(nobody.value().empty());
   std::string thread;
   for (const char state : {'R', 'D'}) {  // it has given its memory back, and is about to wait
     std::filesystem::remove_all(proc.path + "/500");
     thread = add_remains(proc.path, 500, state, number);
-    const auto somebody = processes_by_uuid(proc.path);
+    const auto somebody = processes_by_uuid(std::nullopt, proc.path);
     REQUIRE_FALSE(somebody.ok());
     CHECK(somebody.error().message.find("domain vm1 ") != std::string::npos);
   }
   write(thread + "/attr/current", "libvirt-" + vm().str() + " (enforce)\n");
-  const auto labelled = processes_by_uuid(proc.path);
+  const auto labelled = processes_by_uuid(std::nullopt, proc.path);
   REQUIRE(labelled.ok());
   CHECK(labelled.value() == std::map<VmId, pid_t>{{vm(), 500}});
   // A thread that is in the middle of a write has all of it.
   const auto writer = VmId{*Uuid::parse("aaaaaaaa-0000-4000-8000-00000000feed")};
   write(add_remains(proc.path, 600, 'D', number) + "/cmdline",
         "qemu-system-x86_64" + std::string("\0-uuid\0", 7) + writer.str() + '\0');
-  const auto both = processes_by_uuid(proc.path);
+  const auto both = processes_by_uuid(std::nullopt, proc.path);
   REQUIRE(both.ok());
   CHECK(both.value() == std::map<VmId, pid_t>{{vm(), 500}, {writer, 600}});
   // As good as any reason why a process that lives cannot be read.
   std::filesystem::create_directory(proc.path + "/700");
   std::filesystem::create_symlink("cmdline", proc.path + "/700/cmdline");
-  CHECK_FALSE(processes_by_uuid(proc.path).ok());
+  CHECK_FALSE(processes_by_uuid(std::nullopt, proc.path).ok());
 }
