@@ -12,6 +12,7 @@
 #include "clusterd/base/overloaded.h"
 #include "clusterd/engine/placement_detail.h"
 #include "clusterd/engine/queries.h"
+#include "clusterd/engine/start_retry.h"
 
 namespace clusterd {
 
@@ -121,6 +122,7 @@ std::optional<Exclusion> exclusion(const PlacementInput& input, const Party& par
       return no;
     }
   }
+  if (auto no = start_exclusion(input, party, node.id, detail)) return no;
   return room_exclusion(node.id, room_for(input, party, node.id, input.capacity.of(node.id)),
                         party.need, detail, mode);
 }
@@ -143,7 +145,7 @@ bool avoided(const PlacementInput& input, const Party& party, const PlacementNod
 }
 
 // Compared from left to right; smaller is better.
-using Score = std::array<std::uint64_t, 7>;
+using Score = std::array<std::uint64_t, 8>;
 
 Score score(const PlacementInput& input, const Party& party, const PlacementNode& node, Mode mode) {
   constexpr std::uint64_t kMost = std::numeric_limits<std::uint64_t>::max();
@@ -156,14 +158,15 @@ Score score(const PlacementInput& input, const Party& party, const PlacementNode
   const std::uint64_t moved = leader.demand.stay_on == node.id ? 0 : 1;
   const std::uint64_t broken = broken_wishes(input, party, node.id);
   const std::uint64_t last_resort = avoided(input, party, node) ? 1 : 0;
+  const std::uint64_t retry = retry_rank(input, party, node.id);
   if (leader.demand.cause == Cause::host_lost) {
-    return {last_resort, moved, backup ? 0U : 1U, rank, broken, kMost - left, 0};
+    return {retry, last_resort, moved, backup ? 0U : 1U, rank, broken, kMost - left, 0};
   }
   // Free memory as a share, in millionths; in MiB, so that the product stays within 64 bits.
   const std::uint64_t whole = std::max<std::uint64_t>(room.memory >> 20, 1);
   const std::uint64_t share = (left >> 20) * 1000000 / whole;
   const bool last = leader.state->last_host && leader.state->last_host->node == node.id;
-  return {last_resort, moved, rank, backup ? 1U : 0U, broken, last ? 0U : 1U, kMost - share};
+  return {retry, last_resort, moved, rank, backup ? 1U : 0U, broken, last ? 0U : 1U, kMost - share};
 }
 
 std::variant<Chosen, NoCandidate> choose(const PlacementInput& input, const Party& party,
@@ -244,7 +247,7 @@ class Plan {
     if (homeless(guaranteed)) place_degraded(guaranteed);
     place(guaranteed);
     place(preemptible);
-    for (std::size_t i = 0; i < parties_.size(); ++i) settle(parties_[i], choices_[i]);
+    for (const std::size_t i : start_order(parties_)) settle(parties_[i], choices_[i]);
     return std::move(result_);
   }
 
@@ -450,6 +453,8 @@ class Plan {
       answer(member, Waits{node, WaitKind::held, member.demand.hold, {}});
     } else if (member.companion) {
       return;
+    } else if (const auto* failure = delaying_failure(state_, *member.state, node, input_.now)) {
+      answer(member, Waits{node, WaitKind::held, describe(failure->error, {}), {}});
     } else if (searched_ && !goes_now(member, node, mode)) {
       const auto leaving = leave_.find(node);
       answer(member, Waits{node, WaitKind::preemption, "others make room for it first",

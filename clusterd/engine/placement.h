@@ -84,7 +84,8 @@ struct Placement {
 // run may be sent away; if even so not all fit, each in that order is given a place as long as all
 // before it keep one. Who then still has none and ran before may have memory in degraded mode.
 //
-// The answers come in that order, after those about VMs that are not declared.
+// The answers come in that order, after those about VMs that are not declared. VMs whose last start
+// failed come last (start_retry.h).
 // O(VMs + demands * nodes). With Detail::omit a NoCandidate names no nodes.
 [[nodiscard]] std::vector<Placement> plan_starts(const ClusterState& state,
                                                  const std::vector<StartDemand>& demands,

@@ -35,6 +35,17 @@ struct Party {
   [[nodiscard]] bool ran_before() const;
 };
 
+// The functions of start_retry.h with the same names, for a whole party.
+[[nodiscard]] std::optional<Exclusion> start_exclusion(const PlacementInput& input,
+                                                       const Party& party, NodeId node,
+                                                       Detail detail);
+[[nodiscard]] std::uint64_t retry_rank(const PlacementInput& input, const Party& party,
+                                       NodeId node);
+[[nodiscard]] bool may_preempt_on(const PlacementInput& input, const Party& party, NodeId node);
+// Returns the indexes of `parties` in the order in which they get the slots of
+// parallel_starts_per_node. Retries come last and take turns, so that they starve no other start.
+[[nodiscard]] std::vector<std::size_t> start_order(const std::vector<Party>& parties);
+
 struct Found {
   std::vector<std::optional<NodeId>> node_of;  // of every party; nullopt: no place
   std::map<NodeId, std::vector<VmId>> leave;   // who makes room; ascending

@@ -23,6 +23,10 @@ class Search {
         vms.push_back(fleet_.vm(member.demand.vm).value());
       }
       std::sort(vms.begin(), vms.end());
+      for (Index node = 0; node < fleet_.nodes().size(); ++node) {
+        if (may_preempt_on(input, *party, fleet_.nodes()[node].id)) continue;
+        for (const Index vm : vms) failed_on_[vm].insert(node);
+      }
       parties_.push_back(party->impossible.empty() ? std::move(vms) : std::vector<Index>{});
     }
   }
@@ -50,8 +54,20 @@ class Search {
     return static_cast<std::ptrdiff_t>(list.size());
   }
 
+  // The search may preempt on any node, so it gets none where the start is expected to fail again.
+  [[nodiscard]] FleetProblem problem_of(const std::vector<Index>& vms) const {
+    FleetProblem problem = fleet_.problem(vms, lost_, mode_);
+    for (std::size_t item = 0; item < problem.vms.size(); ++item) {
+      const auto failed = failed_on_.find(problem.vms[item].front());
+      if (failed == failed_on_.end()) continue;
+      std::erase_if(problem.packing.items[item].bins,
+                    [&](Index node) { return failed->second.contains(node); });
+    }
+    return problem;
+  }
+
   [[nodiscard]] bool fits_alone(std::size_t party) const {
-    const PackingProblem alone = fleet_.problem(parties_[party], lost_, mode_).packing;
+    const PackingProblem alone = problem_of(parties_[party]).packing;
     return std::all_of(alone.items.begin(), alone.items.end(), [&](const PackingItem& item) {
       return std::any_of(item.bins.begin(), item.bins.end(), [&](std::uint32_t bin) {
         return item.size.fits_in(alone.bins[bin].room);
@@ -72,7 +88,7 @@ class Search {
         vms.insert(vms.end(), parties_[party].begin(), parties_[party].end());
       }
       std::sort(vms.begin(), vms.end());
-      const FleetProblem problem = fleet_.problem(vms, lost_, mode_);
+      const FleetProblem problem = problem_of(vms);
       const PackingResult result = pack(problem.packing, {.limit = steps_});
       steps_ -= std::min(steps_, result.steps);
       switch (result.verdict) {
@@ -115,6 +131,7 @@ class Search {
   std::uint64_t steps_;
   std::vector<Index> lost_;                  // hosts, ascending
   std::vector<std::vector<Index>> parties_;  // their VMs; empty: no node can ever take them
+  std::map<Index, FlatSet<Index>> failed_on_;  // by VM: the nodes that the search must not use
 };
 
 }  // namespace

@@ -4,6 +4,7 @@
 #include "clusterd/engine/guest_stalls.h"
 #include "clusterd/engine/planner.h"
 #include "clusterd/engine/queries.h"
+#include "clusterd/engine/start_retry.h"
 
 namespace clusterd {
 namespace {
@@ -144,6 +145,7 @@ std::optional<StartDemand> demand(const ClusterState& state, const VmId& id, con
     wanted.stay_on = returned_home(state, vm);
   }
   wanted.hold = hold(state, wanted, vm, now, next);
+  schedule_retry(vm, now, next);
   return wanted;
 }
 

@@ -26,8 +26,8 @@ struct Declared {
     NodeDeclaration& node = config_.nodes[name];
     if (memory) node.capacity = Resources{*memory * kGib, 64};
     node.provides = provides;
-    node.fencing = {{"bmc"}};
-    config_.fence_devices["bmc"].agent = "fence_x";
+    node.fencing = {{"bmc-" + name}};
+    config_.fence_devices["bmc-" + name].agent = "fence_x";
     return *this;
   }
   Declared& vm(const std::string& name, const Rules& rules = {}) {

@@ -1,0 +1,79 @@
+// Why a VM failed to start, and what the cluster remembers about it (docs/decisions/0030).
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string_view>
+
+#include "clusterd/base/flat_map.h"
+#include "clusterd/base/prose.h"
+#include "clusterd/base/time.h"
+#include "clusterd/model/ids.h"
+
+namespace clusterd {
+
+enum class StartErrorClass : std::uint8_t {
+  transient,  // expected to end without intervention: retry every few seconds
+  node,       // another node may succeed: try the next one at once
+  vm,         // no node is expected to succeed: retry slowly
+};
+
+enum class StartError : std::uint8_t {
+  // transient
+  image_locked,
+  resource_busy,
+  libvirt_unavailable,
+  interrupted,  // by a daemon restart or a loss of quorum; libvirt reported no error
+  // specific to the node
+  network_unavailable,
+  storage_unavailable,
+  secret_missing,
+  device_missing,
+  out_of_memory,
+  unsupported,
+  timeout,
+  unrecognized,
+  // specific to the VM
+  invalid_definition,
+};
+constexpr StartError enum_last(StartError) {
+  return StartError::invalid_definition;
+}
+
+// Returns the class that decides how the cluster reacts to `error`.
+[[nodiscard]] StartErrorClass class_of(StartError error);
+// Return the stable codes of docs/api.md, which equal the names of the enumerators.
+[[nodiscard]] std::string_view name_of(StartError error);
+[[nodiscard]] std::string_view name_of(StartErrorClass error_class);
+
+// The most recent failed start of one VM on one node.
+struct FailedStart {
+  StartError error = StartError::unrecognized;
+  Prose message;            // the end of libvirt's message; may be empty
+  Incarnation incarnation;  // of the node's daemon; the entry does not apply to a later daemon
+  ClusterTime at;
+  ClusterTime retry_at;     // the earliest time of the next attempt
+  std::uint32_t count = 0;  // consecutive failures of this class on this node
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.error, s.message, s.incarnation, s.at, s.retry_at, s.count);
+  }
+  friend bool operator==(const FailedStart&, const FailedStart&) = default;
+};
+
+// The failed starts of one VM. They do not count against its restart policy.
+struct StartFailures {
+  std::optional<ClusterTime> since;  // the first failure; nullopt: the VM has run since the last
+  std::uint32_t attempts = 0;        // failed starts from `since` on
+  NodeId last;                       // the node of the most recent failure
+  FlatMap<NodeId, FailedStart> nodes;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.since, s.attempts, s.last, s.nodes);
+  }
+  friend bool operator==(const StartFailures&, const StartFailures&) = default;
+};
+
+}  // namespace clusterd

@@ -1,0 +1,15 @@
+// Classifies the error of a failed virDomainCreateXML call (docs/decisions/0030).
+#pragma once
+
+#include <string_view>
+
+#include "clusterd/model/start_error.h"
+
+namespace clusterd::libvirt {
+
+// Returns the start error for a libvirt error: `code` is a virErrorNumber, `domain` a
+// virErrorDomain. `message` is read only if libvirt has no specific code for the failure, as for
+// every error of QEMU itself. Cannot fail: any other error is `unrecognized`.
+[[nodiscard]] StartError classify_start_error(int code, int domain, std::string_view message);
+
+}  // namespace clusterd::libvirt

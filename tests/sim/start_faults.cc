@@ -1,0 +1,103 @@
+#include "tests/sim/start_faults.h"
+
+#include "clusterd/engine/constraints.h"
+#include "clusterd/engine/moves.h"
+#include "clusterd/engine/queries.h"
+#include "tests/sim/nemesis.h"
+
+namespace clusterd::sim {
+namespace {
+
+using std::chrono::seconds;
+
+// From the release of a lock to the running VM (docs/decisions/0030).
+constexpr SimTime kAfterRelease = seconds(5);
+// For one failed start and the choice of the next node.
+constexpr SimTime kPerNode = seconds(2);
+
+SimTime between(Prng& prng, SimTime low, SimTime high) {
+  return SimTime(prng.between(low.count(), high.count()));
+}
+
+// Returns the nodes that can take the VM without preemption. Returns none if the VM does not run,
+// or if a rule other than capacity may delay its restart.
+std::vector<NodeId> restart_targets(const SimNode& authority, VmId id) {
+  const ClusterState& state = authority.state();
+  const auto vm = state.vms.find(id);
+  if (vm == state.vms.end() || !should_run(vm->second) || !active_on(vm->second)) return {};
+  if (!may_start(state) || !resolved(state, vm->second)->start_after.empty()) return {};
+  // A VM that waits for room would take the room that the restart releases.
+  for (const auto& [other_id, other] : state.vms) {
+    if (other.operation || (should_run(other) && other.holders.empty())) return {};
+  }
+  if (!plan_moves(state, authority.cluster_time()).moves.empty()) return {};
+  std::vector<NodeId> targets;
+  for (const auto& [node, unused] : state.nodes) {
+    if (!refuses(state, id, node, authority.cluster_time())) targets.push_back(node);
+  }
+  return targets;
+}
+
+}  // namespace
+
+std::optional<StartError> start_fault(const SimEnv& env, VmId vm, NodeId node) {
+  const auto error = env.start_errors.find({vm, node});
+  if (error != env.start_errors.end()) return error->second;
+  const auto lock = env.locked_images.find(vm);
+  if (lock == env.locked_images.end() || lock->second <= env.queue.now()) return std::nullopt;
+  return StartError::image_locked;
+}
+
+void Nemesis::stale_locks(Prng& prng) {
+  SimNode& node = any_node(prng);
+  const SimTime until = cluster_.now() + between(prng, seconds(5), seconds(120));
+  for (const auto& [vm, domain] : node.host().domains) cluster_.env().locked_images[vm] = until;
+  node.power_off();
+  power_back_later(prng, node.id());
+}
+
+void Nemesis::unstartable_vm(Prng& prng) {
+  const VmId vm = vm_id(static_cast<std::uint32_t>(prng.below(cluster_.options().vms) + 1));
+  constexpr auto kErrors = static_cast<std::uint64_t>(enum_last(StartError{})) + 1;
+  for (std::uint32_t number = 1; number <= cluster_.options().nodes; ++number) {
+    if (prng.chance(300)) continue;
+    const std::pair key(vm, NodeId(number));
+    cluster_.env().start_errors[key] = static_cast<StartError>(prng.below(kErrors));
+    later(between(prng, seconds(5), seconds(300)),
+          [this, key] { cluster_.env().start_errors.erase(key); });
+  }
+}
+
+void check_start_retries(SimCluster& cluster, Prng& prng) {
+  SimEnv& env = cluster.env();
+  const SimNode* authority = cluster.authority();
+  const VmId id = vm_id(static_cast<std::uint32_t>(prng.below(cluster.options().vms) + 1));
+  if (authority == nullptr || cluster.violated()) return;
+  const std::vector<NodeId> targets = restart_targets(*authority, id);
+  if (targets.empty()) return;
+
+  const bool locked = prng.chance(500);
+  const NodeId only = targets[prng.below(targets.size())];
+  if (locked) env.locked_images[id] = SimTime::max();
+  for (const auto& [node, unused] : authority->state().nodes) {
+    if (!locked && node != only) env.start_errors[{id, node}] = StartError::network_unavailable;
+  }
+  env.trace.say([&] { return "start retries of " + name_of(id) + " are checked"; });
+  const auto runs = [&] { return !env.world.active_on(id).empty(); };
+  cluster.send(authority->id(),
+               VmCommand{authority->state().vms.at(id).name, VmOrderKind::restart});
+  if (!cluster.run_until([&] { return !runs(); }, seconds(600))) {
+    cluster.checkers().fail("L1", name_of(id) + " was not stopped for its restart");
+  }
+  if (locked) cluster.run_for(between(prng, seconds(1), seconds(200)));
+  env.locked_images.erase(id);
+  const SimTime limit = locked ? kAfterRelease : kPerNode * (cluster.options().nodes + 1);
+  if (!cluster.run_until(runs, limit)) {
+    cluster.checkers().fail(
+        "L1", name_of(id) + (locked ? " does not run within 5 s of the release of its image lock"
+                                    : " was not tried on " + name_of(only) + " in time"));
+  }
+  env.start_errors.clear();
+}
+
+}  // namespace clusterd::sim
