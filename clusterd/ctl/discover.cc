@@ -24,7 +24,8 @@ void tell_next_steps(const std::string& name, const std::string& file,
                      const LoadedDeclarations& loaded) {
   std::printf("written: %s and its domain XML. Look them over, then\n\n"
               "  clusterctl apply -f %s\n"
-              "  virsh undefine %s      # if libvirt keeps a definition: it runs on without\n",
+              "  virsh undefine --keep-nvram --keep-tpm %s"
+              "      # if the domain is persistent; it keeps running\n",
               file.c_str(), file.c_str(), name.c_str());
   const auto vm = loaded.declarations.vms.find(name);
   if (vm == loaded.declarations.vms.end() || vm->second.domain.disks.empty()) return;

@@ -63,6 +63,17 @@ pugi::xml_node write_operation(pugi::xml_node domain, OpId op) {
   return operation;
 }
 
+// Selects the emulated TPMs whose state libvirt deletes when a transient domain stops.
+constexpr const char* kVolatileTpms =
+    "/domain/devices/tpm/backend[@type='emulator' and not(@persistent_state='yes')]";
+
+void keep_tpm_state(pugi::xml_document& document) {
+  for (const auto& found : document.select_nodes(kVolatileTpms)) {
+    found.node().remove_attribute("persistent_state");
+    found.node().append_attribute("persistent_state") = "yes";
+  }
+}
+
 std::string text_of(const pugi::xml_document& document) {
   std::ostringstream out;
   document.save(out, "", pugi::format_raw);
@@ -102,6 +113,7 @@ Result<std::string> prepare_domain_xml(const std::string& declared, const StartT
     auto io = disk.child("driver").attribute("io");
     if (std::strcmp(io.value(), "io_uring") == 0) io.set_value("threads");
   }
+  keep_tpm_state(document);
   write_operation(domain, tag.op).append_attribute("generation") =
       std::to_string(tag.generation.value).c_str();
   return text_of(document);
@@ -110,8 +122,14 @@ Result<std::string> prepare_domain_xml(const std::string& declared, const StartT
 std::string tag_operation(const std::string& xml, OpId op) {
   pugi::xml_document document;
   if (!document.load_buffer(xml.data(), xml.size()) || !document.child("domain")) return {};
+  keep_tpm_state(document);
   write_operation(document.child("domain"), op);
   return text_of(document);
+}
+
+bool has_volatile_tpm(std::string_view xml) {
+  pugi::xml_document document;
+  return document.load_buffer(xml.data(), xml.size()) && document.select_node(kVolatileTpms);
 }
 
 // A port may write into a file, or have what it says logged beside its own purpose.

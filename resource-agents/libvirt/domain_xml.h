@@ -4,6 +4,7 @@
 #include <optional>
 #include <set>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "clusterd/base/result.h"
@@ -27,12 +28,18 @@ struct StartTag {
 // inside, which is final), on_crash without any restart by libvirt (it would be invisible to
 // restart limits), no io_uring (a killed QEMU ends while its writes are under way, and nothing
 // tells of them), and the operation in the metadata. An error if it is no domain or names another
-// UUID.
+// UUID. Emulated TPMs get persistent_state='yes', because libvirt otherwise deletes their state
+// when a transient domain stops.
 [[nodiscard]] Result<std::string> prepare_domain_xml(const std::string& declared,
                                                      const StartTag& tag);
 
 // A live domain's XML with another operation in its metadata; empty if it is no domain.
+// Emulated TPMs get persistent_state='yes', as in prepare_domain_xml.
 [[nodiscard]] std::string tag_operation(const std::string& xml, OpId op);
+
+// Returns true if the domain has an emulated TPM without persistent_state='yes', and false
+// otherwise or if the XML is invalid.
+[[nodiscard]] bool has_volatile_tpm(std::string_view xml);
 
 // What a live domain's XML tells beyond its state.
 struct DomainFacts {

@@ -84,4 +84,17 @@ struct Verdict {
                      uuid->str() + " on this host"};
 }
 
+enum class TpmAction { none, save, restore };
+
+// Returns what to do with the TPM state (tpm_state.h) of `domain` in a call that is allowed.
+// libvirt calls `release` after swtpm has exited and before it deletes the state, however the
+// domain stopped, and also after a start that failed or was refused.
+[[nodiscard]] inline TpmAction tpm_action(const Call& call, const Uuid& domain,
+                                          const GuardFiles& files) {
+  if (call.operation == "prepare") return TpmAction::restore;
+  const bool endangered = call.operation == "release" && libvirt::has_volatile_tpm(call.xml) &&
+                          files.protection(domain) != FilePresence::absent;
+  return endangered ? TpmAction::save : TpmAction::none;
+}
+
 }  // namespace clusterd::hook

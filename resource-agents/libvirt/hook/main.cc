@@ -17,12 +17,17 @@
 #include <string>
 
 #include "resource-agents/libvirt/hook/decision.h"
+#include "resource-agents/libvirt/hook/records.h"
+#include "resource-agents/libvirt/tpm_state.h"
 
 #ifndef CLUSTERD_STATE_DIR
 #define CLUSTERD_STATE_DIR "/var/lib/clusterd"
 #endif
 #ifndef CLUSTERD_RUN_DIR
 #define CLUSTERD_RUN_DIR "/run/clusterd"
+#endif
+#ifndef CLUSTERD_SWTPM_DIR
+#define CLUSTERD_SWTPM_DIR "/var/lib/libvirt/swtpm"  // fixed in libvirt for qemu:///system
 #endif
 
 namespace {
@@ -72,6 +77,21 @@ std::string read_standard_input() {
   }
 }
 
+clusterd::Status preserve_tpm(const clusterd::hook::Call& call,
+                              const clusterd::hook::GuardFiles& files) {
+  const auto domain = clusterd::hook::uuid_of_domain(call.xml);
+  if (!domain) return clusterd::ok_status();
+  switch (clusterd::hook::tpm_action(call, *domain, files)) {
+    case clusterd::hook::TpmAction::save:
+      return clusterd::libvirt::save_tpm_state(CLUSTERD_SWTPM_DIR, *domain);
+    case clusterd::hook::TpmAction::restore:
+      return clusterd::libvirt::restore_tpm_state(CLUSTERD_SWTPM_DIR, *domain);
+    case clusterd::hook::TpmAction::none:
+      break;
+  }
+  return clusterd::ok_status();
+}
+
 }  // namespace
 
 int main(int argc, char** argv) {
@@ -87,6 +107,19 @@ int main(int argc, char** argv) {
       any_protection};
   const auto verdict = clusterd::hook::decide(call, files);
   if (verdict.allowed) {
+    const auto recorded = clusterd::hook::update_records(
+        call, files, clusterd::libvirt::HookRecords(CLUSTERD_STATE_DIR),
+        clusterd::libvirt::kStatusDirectory);
+    if (!recorded) {
+      std::fprintf(stderr, "clusterd: %s\n", recorded.error().message.c_str());
+      // libvirt only logs a failed `stopped` hook. Any other failure would end the domain.
+      if (call.operation == "stopped") return 1;
+    }
+    // A start must fail if the state cannot be restored: libvirt would create a new, empty TPM.
+    if (const auto preserved = preserve_tpm(call, files); !preserved) {
+      std::fprintf(stderr, "clusterd: %s\n", preserved.error().message.c_str());
+      return 1;
+    }
     const bool written = std::fputs(verdict.xml.c_str(), stdout) >= 0 && std::fflush(stdout) == 0;
     return written ? 0 : 1;
   }
