@@ -34,6 +34,21 @@ bool is_control(char c) {
   return byte < 0x20 || byte == 0x7f;
 }
 
+// Takes one well-formed character. Returns true if it can control a terminal, break a line or
+// reorder the text around it. The bidirectional characters are those that have the property
+// Bidi_Control (Unicode Standard Annex 9, section 2).
+bool is_unsafe(std::string_view bytes) {
+  if (bytes.size() == 1) return is_control(bytes.front());
+  std::uint32_t code = static_cast<unsigned char>(bytes.front()) & (0x7fU >> bytes.size());
+  for (const char c : bytes.substr(1)) code = code << 6 | (static_cast<unsigned char>(c) & 0x3fU);
+  const bool c1 = code <= 0x9f;
+  const bool separator = code == 0x2028 || code == 0x2029;
+  const bool bidirectional = code == 0x061c || code == 0x200e || code == 0x200f ||
+                             (code >= 0x202a && code <= 0x202e) ||
+                             (code >= 0x2066 && code <= 0x2069);
+  return c1 || separator || bidirectional;
+}
+
 }  // namespace
 
 std::size_t utf8_prefix(std::string_view text) {
@@ -65,7 +80,7 @@ std::string tidy_text(std::string_view text, std::size_t limit) {
     const std::size_t size = character(text);
     const std::size_t step = size == 0 ? 1 : size;
     if (tidy.size() + step > limit) break;
-    if (size == 0 || is_control(text.front())) {
+    if (size == 0 || is_unsafe(text.substr(0, size))) {
       tidy += '?';
     } else {
       tidy.append(text.substr(0, size));
@@ -73,6 +88,20 @@ std::string tidy_text(std::string_view text, std::size_t limit) {
     text.remove_prefix(step);
   }
   return tidy;
+}
+
+std::string sanitize_line(std::string_view text, std::size_t limit) {
+  std::string line;
+  bool gap = false;
+  for (const char c : tidy_text(text, limit)) {
+    const bool breaks = c == '\n' || c == '\r' || c == '\t';
+    if (!breaks) {
+      if (gap && !line.empty()) line += ' ';
+      line += c;
+    }
+    gap = breaks;
+  }
+  return line;
 }
 
 std::string trimmed(std::string_view text) {

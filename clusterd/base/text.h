@@ -22,9 +22,15 @@ namespace clusterd {
 // True if the text has a control character; tab, newline and carriage return are none.
 [[nodiscard]] bool has_control(std::string_view text);
 
-// The same text made fit to travel: bytes that are no UTF-8 and control characters become '?',
-// and what is longer than `limit` bytes is cut at a character's end.
+// Sanitizes untrusted text. Invalid UTF-8, C0 and C1 control characters, bidirectional formatting
+// characters and the Unicode line and paragraph separators become '?'. Tab, newline and carriage
+// return are kept. The result is cut after a whole character, to at most `limit` bytes.
 [[nodiscard]] std::string tidy_text(std::string_view text, std::size_t limit);
+
+// Like tidy_text, but for a table cell or a log line: each run of tabs and line breaks becomes one
+// space, or is removed if it is at either end of the text.
+[[nodiscard]] std::string sanitize_line(std::string_view text,
+                                        std::size_t limit = std::string_view::npos);
 
 // The text without the white space of XML (space, tab, line breaks) at both ends.
 [[nodiscard]] std::string trimmed(std::string_view text);

@@ -4,6 +4,8 @@
 #include <cstdint>
 #include <cstdio>
 
+#include "clusterd/base/text.h"
+
 namespace clusterd::ctl {
 namespace {
 
@@ -12,6 +14,11 @@ char lower(char letter) {
 }
 
 }  // namespace
+
+void Table::add(std::vector<std::string> row) {
+  for (std::string& cell : row) cell = sanitize_line(cell);
+  rows_.push_back(std::move(row));
+}
 
 std::string Table::str() const {
   std::vector<std::size_t> widths;

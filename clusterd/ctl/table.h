@@ -9,7 +9,8 @@ namespace clusterd::ctl {
 class Table {
  public:
   explicit Table(std::vector<std::string> header) : rows_{std::move(header)} {}
-  void add(std::vector<std::string> row) { rows_.push_back(std::move(row)); }
+  // Appends a row. Each cell is reduced to one line of printable text.
+  void add(std::vector<std::string> row);
   [[nodiscard]] bool empty() const { return rows_.size() == 1; }
   [[nodiscard]] std::string str() const;
   [[nodiscard]] std::string markdown() const;  // its heads in lower case

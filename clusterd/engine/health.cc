@@ -57,6 +57,9 @@ bool loops(const GuestWatch& watch) {
 // What one check says of the guest; none: nothing, as it has never answered and need not.
 Verdict word_of(const GuestWatch& watch, const Check& check, const CheckMemory& memory,
                 bool booting) {
+  if (memory.unknown) {
+    return Verdict{Health::unknown, check.spoken() + " was not run: " + memory.detail};
+  }
   if (memory.busy) {
     return Verdict{Health::degraded, "the guest agent is silent, but the guest writes or sends"};
   }
@@ -85,10 +88,12 @@ int gravity(Health health) {
       return 2;
     case Health::booting:
       return 3;
-    case Health::suspect:
+    case Health::unknown:
       return 4;
-    case Health::unhealthy:
+    case Health::suspect:
       return 5;
+    case Health::unhealthy:
+      return 6;
   }
   return 0;
 }
@@ -119,6 +124,8 @@ void note_check(GuestWatch& watch, const GuestChecked& ended) {
   CheckMemory& memory = watch.checks[ended.check];
   memory.heard = true;
   memory.busy = ended.outcome == CheckOutcome::busy && memory.answered;
+  if (memory.unknown) memory.detail.clear();
+  memory.unknown = ended.outcome == CheckOutcome::unknown;
   switch (ended.outcome) {
     case CheckOutcome::passed:
       memory.answered = true;
@@ -131,6 +138,10 @@ void note_check(GuestWatch& watch, const GuestChecked& ended) {
     case CheckOutcome::failed:
       memory.detail = ended.detail;
       ++memory.failures;
+      break;
+    case CheckOutcome::unknown:
+      memory.detail = ended.detail;
+      memory.failures = 0;
       break;
   }
 }

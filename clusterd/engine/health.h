@@ -23,11 +23,12 @@ struct CheckMemory {
   bool heard = false;          // has told anything since this watch began
   bool busy = false;           // the last word: only the agent is silent
   std::uint32_t failures = 0;  // in a row
-  std::string detail;          // of the last failure
+  std::string detail;          // of the last failure, or the reason why the result is unknown
+  bool unknown = false;        // the last result was CheckOutcome::unknown
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.answered, s.heard, s.busy, s.failures, s.detail);
+    f(s.answered, s.heard, s.busy, s.failures, s.detail, s.unknown);
   }
 };
 

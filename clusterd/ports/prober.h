@@ -19,6 +19,9 @@ class Prober {
   // Answered once, at the latest when the policy's repair_timeout is over; not at all if the watch
   // has ended.
   virtual void repair(const RepairGuest& order) = 0;
+  // Replaces the hosts whose addresses are rejected when a guest agent reports them. Applies to
+  // every probe that begins after the call. Cannot fail.
+  virtual void exclude(const ExcludeFromProbes& hosts) = 0;
 };
 
 }  // namespace clusterd

@@ -10,7 +10,7 @@
 namespace clusterd {
 namespace {
 
-void tidy(std::string& text) { text = tidy_text(text, limits::kDetail); }
+void tidy(std::string& text) { text = sanitize_line(text, limits::kDetail); }
 
 // Names that libvirt lists. So many that a list was cut would look like a host that lacks the
 // rest: then nothing is known.
@@ -18,7 +18,7 @@ void tidy(std::set<std::string>& names) {
   constexpr std::size_t kMost = 4096;
   std::set<std::string> tidied;
   for (const std::string& name : names) {
-    if (!name.empty()) tidied.insert(tidy_text(name, limits::kName));
+    if (!name.empty()) tidied.insert(sanitize_line(name, limits::kName));
   }
   if (tidied.size() > kMost) tidied.clear();
   names = std::move(tidied);
@@ -30,8 +30,8 @@ void tidy(Resources& size) {
 }
 
 void tidy(UndeclaredDomain& domain) {
-  domain.name = tidy_text(domain.name, limits::kName);
-  domain.os = tidy_text(domain.os, limits::kName);
+  domain.name = sanitize_line(domain.name, limits::kName);
+  domain.os = sanitize_line(domain.os, limits::kName);
   tidy(domain.size);
 }
 

@@ -1,9 +1,7 @@
 #include "resource-agents/libvirt/agent_calls.h"
 
-#include <arpa/inet.h>
 #include <libvirt/libvirt-qemu.h>
 #include <libvirt/libvirt.h>
-#include <netinet/in.h>
 
 #include <algorithm>
 #include <cstdlib>
@@ -11,11 +9,16 @@
 #include <set>
 #include <string_view>
 
+#include "clusterd/base/ip_address.h"
 #include "clusterd/base/text.h"
 #include "resource-agents/libvirt/domain_xml.h"
 
 namespace clusterd::libvirt {
 namespace {
+
+// Limits the addresses that are taken from the declared interfaces, and those from the others.
+constexpr std::size_t kMaxAddresses = 128;
+constexpr std::size_t kMaxAddressBytes = 64;  // longer than any valid address
 
 struct FreeText {
   void operator()(char* text) const { std::free(text); }  // NOLINT: libvirt allocates by malloc
@@ -74,18 +77,15 @@ AgentFailure::Kind agent_failure_kind(int code, const std::string& message) {
   return garbled ? Kind::silent : Kind::not_asked;
 }
 
-bool reachable_address(const std::string& text) {
-  in_addr four{};
-  if (::inet_pton(AF_INET, text.c_str(), &four) == 1) {
-    const std::uint32_t bits = ntohl(four.s_addr);
-    const bool local = bits >> 24 == 127 || bits >> 24 == 0 || bits >> 16 == 0xa9fe;
-    return !local && bits >> 28 < 0xe;
-  }
-  in6_addr six{};
-  if (::inet_pton(AF_INET6, text.c_str(), &six) != 1) return false;
-  return !IN6_IS_ADDR_UNSPECIFIED(&six) && !IN6_IS_ADDR_LOOPBACK(&six) &&
-         !IN6_IS_ADDR_LINKLOCAL(&six) && !IN6_IS_ADDR_MULTICAST(&six) &&
-         !IN6_IS_ADDR_V4MAPPED(&six);
+bool is_automatic_address(std::string_view interface, std::string_view text) {
+  const auto address = IpAddress::parse(text.substr(0, text.find('%')));  // Windows adds the zone
+  if (!address) return false;
+  const auto is_in = [&](const char* network) {
+    return IpNetwork::parse(network)->contains(*address);
+  };
+  const bool loopback =
+      interface == "lo" || interface == "lo0" || interface.starts_with("Loopback");
+  return is_in("fe80::/10") || (loopback && (is_in("127.0.0.0/8") || is_in("::1")));
 }
 
 int whole_seconds(Duration length) {
@@ -157,7 +157,10 @@ AgentAnswer<std::vector<std::string>> read_addresses(Session& session, VmId vm,
     const bool ours = nic.hwaddr != nullptr && macs.count(lower_ascii(nic.hwaddr)) != 0;
     for (unsigned int n = 0; n < nic.naddrs; ++n) {
       const std::string address = nic.addrs[n].addr;
-      if (reachable_address(address)) (ours ? known : others).push_back(address);
+      auto& list = ours ? known : others;
+      if (list.size() < kMaxAddresses && !is_automatic_address(nic.name, address)) {
+        list.push_back(address.substr(0, kMaxAddressBytes));
+      }
     }
   }
   known.insert(known.end(), others.begin(), others.end());

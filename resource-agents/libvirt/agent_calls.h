@@ -3,6 +3,7 @@
 #pragma once
 
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "resource-agents/libvirt/guest_agent.h"
@@ -13,9 +14,10 @@ namespace clusterd::libvirt {
 // Whose fault a failed call is, from libvirt's error code and its message.
 [[nodiscard]] AgentFailure::Kind agent_failure_kind(int code, const std::string& message);
 
-// False for text that is no IP address, and for addresses by which no other host reaches a guest:
-// loopback, link-local, multicast, unspecified.
-[[nodiscard]] bool reachable_address(const std::string& text);
+// Takes the name of a guest's interface and one of its addresses. Returns true if even a guest
+// without a working network has that address: a loopback address on the loopback interface, or an
+// IPv6 link-local address.
+[[nodiscard]] bool is_automatic_address(std::string_view interface, std::string_view text);
 
 // libvirt counts in whole seconds, at least one.
 [[nodiscard]] int whole_seconds(Duration length);

@@ -12,6 +12,7 @@
 #include <string_view>
 
 #include "clusterd/ports/hypervisor.h"
+#include "clusterd/base/text.h"
 #include "resource-agents/libvirt/agent_calls.h"
 #include "resource-agents/libvirt/domain_xml.h"
 #include "resource-agents/libvirt/screenshot.h"
@@ -63,7 +64,7 @@ std::string text_of(const virTypedParameter& value) {
 std::string text_of(const virTypedParameter* values, int count) {
   std::string text;
   for (int i = 0; i < count; ++i) {
-    text += std::string(values[i].field) + " " + text_of(values[i]) + "\n";
+    text += sanitize_line(std::string(values[i].field) + " " + text_of(values[i])) + "\n";
   }
   return text;
 }
@@ -164,7 +165,7 @@ Result<std::string> last_lines(const std::string& path, std::size_t limit) {
   if (got < 0) return Error{path + ": " + std::strerror(problem)};
   text.resize(static_cast<std::size_t>(got));
   const std::size_t line = begin == 0 ? std::string::npos : text.find('\n');
-  return line == std::string::npos ? text : text.substr(line + 1);
+  return tidy_text(line == std::string::npos ? text : text.substr(line + 1), limit);
 }
 
 void collect_evidence(Session& session, EvidenceFiles& files, const std::string& evidence, VmId vm,

@@ -172,7 +172,7 @@ std::vector<KeptEvidence> EvidenceFiles::list(VmId vm) const {
     }
     if (const auto verdict = read_whole(one / kVerdict)) {
       kept.verdict =
-          tidy_text(verdict.value().substr(0, verdict.value().find('\n')), kVerdictShown);
+          sanitize_line(verdict.value().substr(0, verdict.value().find('\n')), kVerdictShown);
     }
     all.push_back(std::move(kept));
   }

@@ -20,6 +20,7 @@ void WorkerPool::shut_down() {
     state_->stopping = true;
     for (auto& queue : state_->waiting) queue.clear();
     state_->deadlines.clear();
+    state_->timed.clear();
     for (auto& came : state_->work_came) came.notify_all();
     state_->timer.notify_all();
     state_->thread_ended.wait_for(lock, state_->options.parting, [&] {
@@ -39,8 +40,7 @@ std::optional<WorkerPool::Lane> WorkerPool::lane_of(const Work& work) {
     case WorkKind::look:
       return Lane{1, *work.vm};
     case WorkKind::agent:
-      return Lane{2, *work.vm};
-    case WorkKind::probe:
+    case WorkKind::slow_agent:
       return Lane{3, *work.vm};
     case WorkKind::trouble:
       return Lane{4, *work.vm};
@@ -70,6 +70,16 @@ void WorkerPool::submit(Work work) {
     }
   }
   state_->work_came[kind].notify_one();
+}
+
+void WorkerPool::call_at(Clock::time_point due, std::function<void()> task) {
+  const auto item = std::make_shared<Item>();
+  item->work.expired = std::move(task);
+  const std::lock_guard lock(state_->mutex);
+  if (state_->stopping) return;
+  state_->timed.insert(item);
+  state_->deadlines.emplace(due, item);
+  state_->timer.notify_one();
 }
 
 std::size_t WorkerPool::stuck() const {
@@ -176,6 +186,7 @@ void WorkerPool::timer_loop(const std::shared_ptr<State>& state) {
       state->deadlines.erase(first);
     } else if (due <= Clock::now()) {
       state->deadlines.erase(first);
+      state->timed.erase(item);
       expire(*state, lock, *item);
     } else {
       state->timer.wait_until(lock, due);

@@ -36,10 +36,10 @@ class Ticket {
   std::atomic<bool> claimed_{false};
 };
 
-// start and stop share the VM's lane; looks, the ping after a boot (`agent`), the questions of
-// probes, and what is done with a guest in trouble, whose QEMU may hang, have lanes of their own;
-// so has the dump of its memory, which takes minutes.
-enum class WorkKind : std::size_t { start, stop, look, agent, probe, trouble, dump };
+// start and stop share the VM's lane; looks and what is done with a guest in trouble, whose QEMU
+// may hang, have lanes of their own; so has the dump of its memory, which takes minutes. All calls
+// to a VM's guest agent share one lane, and are `agent` or `slow_agent` work (slow_agents.h).
+enum class WorkKind : std::size_t { start, stop, look, agent, slow_agent, trouble, dump };
 inline constexpr std::size_t kWorkKinds = 7;
 
 struct Work {
@@ -52,8 +52,8 @@ struct Work {
 
 struct WorkerOptions {
   // By WorkKind. Each question to a hung agent holds one of libvirtd's own workers as well, of
-  // which there are 20 (max_workers): probes must leave most of them to starts and looks.
-  std::array<std::size_t, kWorkKinds> threads{24, 64, 32, 16, 8, 4, 1};
+  // which there are 20 (max_workers): the two kinds of agent calls together leave 8 of them free.
+  std::array<std::size_t, kWorkKinds> threads{24, 64, 32, 6, 6, 4, 1};
   std::chrono::milliseconds idle{10000};    // a thread without work ends after this
   std::chrono::milliseconds parting{2000};  // the destructor waits so long for running work
 };
@@ -68,6 +68,9 @@ class WorkerPool {
   WorkerPool& operator=(const WorkerPool&) = delete;
 
   void submit(Work work);
+  // Calls `task` on the timer's thread at `due`, unless the pool is shut down first. The task must
+  // not block.
+  void call_at(Clock::time_point due, std::function<void()> task);
   // Drops what waits, then waits a moment for running work; gives up threads that are stuck. The
   // owner calls it first: the destructor may then run on such a thread, when it wakes up at last.
   void shut_down();
@@ -99,6 +102,7 @@ class WorkerPool {
     std::array<std::size_t, kWorkKinds> live{};
     std::array<std::size_t, kWorkKinds> idle{};
     std::set<Lane> busy;
+    std::set<ItemPtr> timed;  // of call_at: items that only expire
     std::multimap<Clock::time_point, std::weak_ptr<Item>> deadlines;
     std::size_t stuck = 0;
     bool stopping = false;

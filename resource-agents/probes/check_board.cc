@@ -49,12 +49,13 @@ std::vector<std::string> script_environment(const WatchGuest& order, const std::
 }  // namespace
 
 CheckBoard::CheckBoard(const GuestProberOptions& options, Scheduler& scheduler, GuestAgent& agent,
-                       Teller& teller, Tally& tally)
+                       Teller& teller, Tally& tally, const HostResolver& resolver)
     : scheduler_(scheduler),
       agent_(agent),
       teller_(teller),
       tally_(tally),
       prng_(options.seed),
+      filter_(resolver, options.allow_loopback),
       net_(scheduler),
       scripts_(scheduler, options.scripts),
       exec_(scheduler, agent, {.first = options.first_pause, .longest = options.longest_pause}),
@@ -217,10 +218,28 @@ void CheckBoard::on_output(QuestionId id, const Verdict& silent,
 
 // ---- network -------------------------------------------------------------------------------
 
+void CheckBoard::choose_address(Watch& watch, const std::vector<std::string>& reported) {
+  const AddressChoice choice = filter_.choose(reported, watch.order.policy.networks);
+  if (const auto* address = std::get_if<IpAddress>(&choice)) {
+    watch.address = address->str();
+    watch.rejected.reset();
+  } else {
+    watch.address.clear();
+    watch.rejected = std::get<RejectedAddress>(choice);
+  }
+}
+
+// Returns the address to probe, or an empty string. A cached address is checked again on every use,
+// because it may have been assigned to a node or a fence device since the agent reported it.
+const std::string& CheckBoard::usable_address(Watch& watch) {
+  if (!watch.order.policy.address.empty()) return watch.order.policy.address;
+  if (!watch.address.empty()) choose_address(watch, {watch.address});
+  return watch.address;
+}
+
 void CheckBoard::ask_network(const Found& found) {
   const Probe& probe = *found.check.probe;
-  const std::string& declared = found.watch.order.policy.address;
-  const std::string& address = declared.empty() ? found.watch.address : declared;
+  const std::string& address = usable_address(found.watch);
   if (address.empty()) return ask_address(found);
   found.question.net =
       net_.ask({probe.kind, address, probe.port, probe.path, probe.expect, probe.body},
@@ -250,16 +269,21 @@ void CheckBoard::on_addresses(VmId vm, Teller::Serial serial,
   Verdict none{Verdict::Kind::failed, "no address of the guest is known: its agent names none"};
   if (const auto* failure = std::get_if<AgentFailure>(&answer)) {
     none = verdict_of(*failure, "no address of the guest is known");
-    watch->address = watch->last_address;
+    if (!watch->reported.empty()) choose_address(*watch, watch->reported);
   } else if (const auto& list = std::get<std::vector<std::string>>(answer); !list.empty()) {
-    watch->address = list.front();
+    watch->reported = list;
+    choose_address(*watch, list);
+  } else {
+    watch->rejected.reset();
   }
+  const bool no_address = usable_address(*watch).empty();
+  if (watch->rejected) none = {Verdict::Kind::unknown, watch->rejected->message()};
   const bool silent = none.kind == Verdict::Kind::silent;
   for (const QuestionId id : std::exchange(watch->waiting, {})) {
     const auto found = find(id);
     if (!found) continue;
     found->question.no_address = false;
-    if (watch->address.empty()) {
+    if (no_address) {
       weigh(id, none);
     } else if (silent && found->question.overdue) {
       // The application did not answer at its last address, and the agent names no other one.
@@ -294,10 +318,9 @@ void CheckBoard::ask_script(const Found& found) {
   if (scripts_.alive(found.check.script)) {
     return conclude(id, {Verdict::Kind::unclear, "the run before this one is still being killed"});
   }
-  const std::string& declared = found.watch.order.policy.address;
   found.check.script = scripts_.run(
       found.check.probe->command,
-      script_environment(found.watch.order, declared.empty() ? found.watch.address : declared),
+      script_environment(found.watch.order, usable_address(found.watch)),
       [this, id](Verdict verdict) { conclude(id, std::move(verdict)); });
 }
 
@@ -362,7 +385,10 @@ void CheckBoard::conclude(QuestionId id, Verdict verdict) {
   schedule(place.vm, watch, place.check);
   const bool fails =
       verdict.kind == Verdict::Kind::failed || verdict.kind == Verdict::Kind::timed_out;
-  if (fails && !asks_agent(check.probe)) {
+  if (fails && watch.rejected && check.probe && check.probe->kind == ProbeKind::script) {
+    // The script ran without CLUSTERD_ADDRESS, which may be the cause of its failure.
+    verdict = {Verdict::Kind::unknown, watch.rejected->message()};
+  } else if (fails && !asks_agent(check.probe)) {
     ask_whether_frozen(place.vm, watch);
     if (watch.frozen) verdict.kind = Verdict::Kind::unclear;
   }
@@ -383,6 +409,9 @@ void CheckBoard::conclude(QuestionId id, Verdict verdict) {
       if (!on_time) break;
       count(tally_.busy, "busy");
       return tell(watch, check, CheckOutcome::busy, verdict.detail);
+    case Verdict::Kind::unknown:
+      tell(watch, check, CheckOutcome::unknown, verdict.detail);
+      break;
     case Verdict::Kind::unclear:
       break;
   }
@@ -398,11 +427,12 @@ void CheckBoard::tell(Watch& watch, Check& check, CheckOutcome outcome,
                       const std::string& detail) {
   const bool network = check.probe && check.probe->port != 0;
   // A guest may have come back with another address.
-  if (network && outcome != CheckOutcome::passed && !watch.address.empty()) {
-    watch.last_address = std::exchange(watch.address, "");
-  }
-  const bool known = outcome == CheckOutcome::passed && check.told == CheckOutcome::passed;
+  if (network && outcome != CheckOutcome::passed) watch.address.clear();
+  const bool known = check.told == outcome &&
+                     (outcome == CheckOutcome::passed ||
+                      (outcome == CheckOutcome::unknown && check.told_detail == detail));
   check.told = outcome;
+  check.told_detail = detail;
   if (known) return;
   teller_.tell(watch.order.vm, watch.serial,
                GuestChecked{watch.order.vm, watch.order.watch, check.name, outcome,

@@ -13,6 +13,7 @@
 #include "clusterd/base/prng.h"
 #include "clusterd/model/effect.h"
 #include "resource-agents/libvirt/guest_agent.h"
+#include "resource-agents/probes/address_filter.h"
 #include "resource-agents/probes/guest_exec.h"
 #include "resource-agents/probes/guest_prober.h"
 #include "resource-agents/probes/net_client.h"
@@ -30,7 +31,7 @@ struct Tally {
 class CheckBoard {
  public:
   CheckBoard(const GuestProberOptions& options, Scheduler& scheduler, GuestAgent& agent,
-             Teller& teller, Tally& tally);
+             Teller& teller, Tally& tally, const HostResolver& resolver);
   ~CheckBoard();
   CheckBoard(const CheckBoard&) = delete;
   CheckBoard& operator=(const CheckBoard&) = delete;
@@ -59,6 +60,7 @@ class CheckBoard {
     Scheduler::Timer timer;
     std::optional<Question> question;     // under way
     std::optional<CheckOutcome> told;     // last
+    std::string told_detail;              // of the last outcome
     std::optional<GuestOutput> output;    // at the last ping that failed, if none passed since
     std::optional<std::string> heartbeat;  // last read
     ScriptRunner::Id script = 0;          // last run
@@ -68,7 +70,8 @@ class CheckBoard {
     WatchGuest order;
     std::vector<Check> checks;
     std::string address;                // as the agent said; empty: not known, or to be asked anew
-    std::string last_address;           // if the agent does not say another one
+    std::vector<std::string> reported;  // the agent's last addresses; used while it is silent
+    std::optional<RejectedAddress> rejected;  // set while no reported address may be probed
     bool asking_address = false;
     std::vector<QuestionId> waiting;    // for the address
     bool frozen = false;                // its agent said so when it was asked last
@@ -95,6 +98,8 @@ class CheckBoard {
   void on_ping(QuestionId id, const AgentAnswer<AgentAlive>& answer);
   void weigh(QuestionId id, Verdict verdict);
   void on_output(QuestionId id, const Verdict& silent, const AgentAnswer<GuestOutput>& answer);
+  void choose_address(Watch& watch, const std::vector<std::string>& reported);
+  const std::string& usable_address(Watch& watch);
   void ask_network(const Found& found);
   void ask_address(const Found& found);
   void on_addresses(VmId vm, Teller::Serial serial,
@@ -113,6 +118,7 @@ class CheckBoard {
   Teller& teller_;
   Tally& tally_;
   Prng prng_;
+  AddressFilter filter_;
   NetClient net_;
   ScriptRunner scripts_;
   GuestExec exec_;

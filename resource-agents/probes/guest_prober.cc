@@ -10,11 +10,13 @@ struct GuestProber::Shared {
   Shared(const GuestProberOptions& options, GuestAgent& agent, EventSink& sink)
       : teller(sink),
         scheduler(options.late_after),
-        board(options, scheduler, agent, teller, tally) {}
+        resolver(options.read_links, options.resolve_interval),
+        board(options, scheduler, agent, teller, tally, resolver) {}
 
   probes::Teller teller;
   probes::Tally tally;
   probes::Scheduler scheduler;
+  probes::HostResolver resolver;
   probes::CheckBoard board;
   std::thread thread;
 };
@@ -45,6 +47,8 @@ void GuestProber::unwatch(const UnwatchGuest& order) {
 void GuestProber::repair(const RepairGuest& order) {
   shared_->scheduler.inbox()->post([board = &shared_->board, order] { board->repair(order); });
 }
+
+void GuestProber::exclude(const ExcludeFromProbes& hosts) { shared_->resolver.set(hosts); }
 
 ProbeCounts GuestProber::counts() const {
   const probes::Tally& tally = shared_->tally;

@@ -12,7 +12,10 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <set>
+#include <string>
 
+#include "clusterd/base/result.h"
 #include "clusterd/ports/prober.h"
 #include "clusterd/ports/sink.h"
 #include "resource-agents/libvirt/guest_agent.h"
@@ -32,6 +35,13 @@ struct GuestProberOptions {
   std::function<void(const char* outcome)> counted;
   // ... and how long it took, by the kind of check; as `counted`.
   std::function<void(const char* check, double seconds)> timed;
+  // Returns the addresses or host names of all Corosync links, which a guest must not direct probes
+  // to. May be empty. It runs on a separate thread that can outlive the prober, and may block.
+  std::function<Result<std::set<std::string>>()> read_links;
+  // The links are read and the host names of nodes and fence devices are resolved this often.
+  Duration resolve_interval{30000};
+  // Accepts an address in 127.0.0.0/8 from a guest agent. For tests, whose servers listen there.
+  bool allow_loopback = false;
 };
 
 // Questions by how they ended, since the start.
@@ -55,6 +65,7 @@ class GuestProber final : public Prober {
   void watch(const WatchGuest& order) override;
   void unwatch(const UnwatchGuest& order) override;
   void repair(const RepairGuest& order) override;
+  void exclude(const ExcludeFromProbes& hosts) override;
 
   // For the metrics; thread-safe.
   [[nodiscard]] ProbeCounts counts() const;

@@ -18,7 +18,8 @@ struct Verdict {
   // timed_out, silent and busy count only if this host was on time itself; unclear says nothing.
   // silent: the guest's agent does not answer. Whoever hears it looks for another sign of life, and
   // makes it busy if there is one.
-  enum class Kind : std::uint8_t { passed, failed, timed_out, silent, busy, unclear };
+  // unknown: this host refuses to run the check. Unlike unclear it is reported, with its detail.
+  enum class Kind : std::uint8_t { passed, failed, timed_out, silent, busy, unclear, unknown };
 
   Kind kind = Kind::unclear;
   std::string detail;
@@ -37,11 +38,7 @@ struct Verdict {
 
 // One line of valid UTF-8 without control characters, at most kDetail bytes.
 [[nodiscard]] inline std::string tidy_detail(std::string_view text) {
-  std::string detail = tidy_text(text, kDetail);
-  for (char& c : detail) {
-    if (c == '\n' || c == '\r' || c == '\t') c = ' ';
-  }
-  return detail;
+  return sanitize_line(text, kDetail);
 }
 
 // What an agent's failure says of the guest; `doing`, if there is any, in front of its words.

@@ -52,3 +52,16 @@ TEST_CASE("text: names are joined, and nothing stands in front of the first") {
   CHECK(joined(std::set<std::string>{}) == "");
   CHECK(joined(std::set<std::string>{"n2", "n1"}) == "n1, n2");
 }
+
+TEST_CASE("text: C1 controls, bidirectional controls and line separators are replaced") {
+  for (const char* unsafe :
+       {"\xc2\x80", "\xc2\x85", "\xc2\x9b", "\xc2\x9f", "\x9b", "\xd8\x9c", "\xe2\x80\x8e",
+        "\xe2\x80\x8f", "\xe2\x80\xa8", "\xe2\x80\xa9", "\xe2\x80\xaa", "\xe2\x80\xae",
+        "\xe2\x81\xa6", "\xe2\x81\xa9"}) {
+    CHECK(tidy_text(std::string("a") + unsafe + "z", 100) == "a?z");
+  }
+  const std::string printable = "\xc2\xa0\xd7\xa9\xe2\x80\xaf\xf0\x9f\x99\x82";
+  CHECK(sanitize_line(printable) == printable);
+  CHECK(sanitize_line("\nqemu: one\r\n\tqemu: two\xc2\x9b\n") == "qemu: one qemu: two?");
+  CHECK(sanitize_line("one\ntwo", 5) == "one t");
+}

@@ -209,3 +209,16 @@ TEST_CASE("health: the checks that fail are told with their last answers") {
   CHECK(failing_checks(guest.watch) ==
         std::vector<std::string>{"probe web failed 2 times in a row: no"});
 }
+
+TEST_CASE("health: an unknown check is neither healthy nor a failure, and hides no other failure") {
+  Guest guest;
+  guest.up();
+  guest.says("web", CheckOutcome::failed);
+  guest.says("web", CheckOutcome::unknown, 50);
+  CHECK(guest.health() == Health::unknown);
+  CHECK(failing_checks(guest.watch).empty());
+  guest.says(kAgentCheck, CheckOutcome::failed, 3);
+  CHECK(guest.health() == Health::unhealthy);
+  guest.up();
+  CHECK(guest.health() == Health::healthy);
+}

@@ -61,3 +61,9 @@ TEST_CASE("tidy: a list that is too long is not known, rather than cut") {
   facts.machines.insert("one more");
   CHECK(tidied(facts).machines.empty());
 }
+
+TEST_CASE("tidy: a multi-line error from QEMU enters the engine as one line") {
+  Event event = VmOperationEnded{.detail = "qemu: one\nqemu: two\n"};
+  tidy(event);
+  CHECK(std::get<VmOperationEnded>(event).detail == "qemu: one qemu: two");
+}

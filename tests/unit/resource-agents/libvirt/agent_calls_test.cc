@@ -42,15 +42,15 @@ TEST_CASE("agent calls: only what speaks against the guest is silent") {
         Kind::not_asked);
 }
 
-TEST_CASE("agent calls: addresses that lead to no guest are left out") {
-  for (const char* good : {"192.168.1.5", "10.0.0.1", "fd00::5", "2001:db8::1"}) {
-    CHECK(reachable_address(good));
-  }
-  for (const char* bad : {"", "web", "127.0.0.1", "169.254.3.4", "0.0.0.0", "224.0.0.1",
-                          "255.255.255.255", "::", "::1", "fe80::1", "ff02::1",
-                          "::ffff:127.0.0.1", "10.0.0.1@evil", "10.0.0.1/24"}) {
-    INFO(bad);
-    CHECK_FALSE(reachable_address(bad));
+TEST_CASE("agent calls: only the addresses that every guest has are omitted") {
+  CHECK(is_automatic_address("lo", "127.0.0.1"));
+  CHECK(is_automatic_address("Loopback Pseudo-Interface 1", "::1"));
+  CHECK(is_automatic_address("eth0", "fe80::1"));
+  CHECK(is_automatic_address("Ethernet", "fe80::1%6"));
+  CHECK_FALSE(is_automatic_address("lo", "10.0.0.1"));
+  for (const char* kept : {"192.168.1.5", "fd00::5", "127.0.0.1", "169.254.169.254", "web"}) {
+    INFO(kept);
+    CHECK_FALSE(is_automatic_address("eth0", kept));
   }
 }
 

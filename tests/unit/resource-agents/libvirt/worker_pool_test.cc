@@ -3,6 +3,8 @@
 #include <catch2/catch.hpp>
 #include <future>
 
+#include "resource-agents/libvirt/slow_agents.h"
+
 using namespace clusterd;
 using namespace clusterd::libvirt;
 using namespace std::chrono_literals;
@@ -157,4 +159,39 @@ TEST_CASE("workers: the end does not wait for a stuck call") {
   }
   CHECK(Clock::now() - begun < 10s);
   gate.opener.set_value();
+}
+
+TEST_CASE("workers: slow agents leave libvirtd's workers free and do not delay the other agents") {
+  constexpr std::size_t kLibvirtWorkers = 20;
+  const auto threads = [](WorkKind kind) {
+    return WorkerOptions{}.threads[static_cast<std::size_t>(kind)];
+  };
+  CHECK(threads(WorkKind::agent) + threads(WorkKind::slow_agent) <= kLibvirtWorkers - 8);
+  Bench bench;
+  Gate gate;
+  SlowAgents agents;
+  const auto now = Clock::now();
+  for (std::uint8_t i = 1; i <= 30; ++i) {
+    agents.record(vm(i), now - 3s, now);
+    agents.record(vm(i), now, now);  // a quick reply does not end the penalty
+    bench.pool.submit(blocked(agents.kind_for(vm(i), now), vm(i), gate, 60s, answer()));
+  }
+  CHECK(bench.pool.threads() == threads(WorkKind::slow_agent));
+  agents.record(vm(99), now - 5ms, now);
+  const auto other = answer();
+  bench.pool.submit(quick(agents.kind_for(vm(99), now), vm(99), other));
+  CHECK(other->get_future().get() == "done");
+  CHECK(agents.kind_for(vm(1), now + SlowAgents::kPenalty) == WorkKind::agent);
+  gate.opener.set_value();
+}
+
+TEST_CASE("workers: a timed task runs when it is due, without a worker thread") {
+  Bench bench;
+  const auto called = std::make_shared<std::promise<Clock::time_point>>();
+  auto when = called->get_future();
+  const auto due = Clock::now() + 20ms;
+  bench.pool.call_at(due, [called] { called->set_value(Clock::now()); });
+  REQUIRE(soon(when));
+  CHECK(when.get() >= due);
+  CHECK(bench.pool.threads() == 0);
 }

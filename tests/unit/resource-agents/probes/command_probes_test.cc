@@ -247,18 +247,35 @@ TEST_CASE("probes: a script passes as an OCF agent's monitor does when its servi
 TEST_CASE("probes: a script fails by any other end, with its last words") {
   Bench bench;
   bench.start();
-  const std::string fails = "echo fine; echo 'no \033db' >&2; exit 7";
+  const std::string fails = "echo $((1233 + 1)); echo 'no \033db' >&2; exit 7";
   bench.prober->watch(watch_order(vm(1), 1, {script_probe(fails)}));
   bench.prober->watch(watch_order(vm(2), 1, {script_probe("kill -9 $$")}));
   Probe missing = probe(ProbeKind::script);
   missing.command = {"/nowhere/check"};
   bench.prober->watch(watch_order(vm(3), 1, {missing}));
   CHECK(bench.sink.first(vm(1)).outcome == kFailed);
-  CHECK(bench.sink.first(vm(1)).detail == "exit code 7: fine / no ?db");
+  CHECK(bench.sink.first(vm(1)).detail == "exit code 7: 1234 / no ?db");
   CHECK(bench.sink.first(vm(2)).outcome == kFailed);
   CHECK(contains(bench.sink.first(vm(2)).detail, "killed by signal 9"));
   CHECK(bench.sink.first(vm(3)).outcome == kFailed);
   CHECK(contains(bench.sink.first(vm(3)).detail, "not started: /nowhere/check"));
+}
+
+TEST_CASE("probes: the output of a script does not repeat its arguments") {
+  Probe script = script_probe("echo \"$1 ${2#-p} ${3#*:*:}\"; exit 1");
+  script.command.insert(script.command.end(), {"sh", "a!b?", "-ps3cret", "http://u:t0ken@h"});
+  CHECK(Bench().first_of(script).detail == "exit code 1: [hidden] [hidden] [hidden]@h");
+}
+
+TEST_CASE("probes: a script that any user can edit is not run, and its result is unknown") {
+  const test::TemporaryFolder folder;
+  const std::string file = folder.path + "/check";
+  std::ofstream(file) << "#!/bin/sh\ntouch " << file << ".ran\n";
+  std::filesystem::permissions(file, std::filesystem::perms::all);
+  Probe script = probe(ProbeKind::script);
+  script.command = {file};
+  CHECK(Bench().first_of(script).outcome == CheckOutcome::unknown);
+  CHECK_FALSE(std::filesystem::exists(file + ".ran"));
 }
 
 TEST_CASE("probes: a probe without a command fails, and is no reason to crash") {

@@ -247,6 +247,7 @@ inline GuestProberOptions quick(Duration late_after = 20s) {
   options.late_after = late_after;
   options.first_pause = 5ms;
   options.longest_pause = 20ms;
+  options.allow_loopback = true;
   return options;
 }
 
@@ -310,6 +311,8 @@ struct StringMaker<clusterd::CheckOutcome> {
         return "failed";
       case clusterd::CheckOutcome::busy:
         return "busy";
+      case clusterd::CheckOutcome::unknown:
+        return "unknown";
     }
     return "?";
   }
