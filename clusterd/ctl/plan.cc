@@ -7,13 +7,14 @@
 
 #include "clusterd/codec/json_report.h"
 #include "clusterd/codec/json_status.h"
+#include "clusterd/codec/validate.h"
 #include "clusterd/ctl/show.h"
 #include "clusterd/ctl/told.h"
 #include "clusterd/engine/forecast.h"
 #include "clusterd/engine/offline.h"
 #include "clusterd/engine/queries.h"
 #include "clusterd/engine/rebalance.h"
-#include "clusterd/engine/report.h"
+#include "clusterd/engine/tolerance.h"
 #include "clusterd/model/limits.h"
 #include "clusterd/model/merge.h"
 
@@ -45,10 +46,16 @@ bool follows_from(const Finding& finding, const LoadedDeclarations& loaded) {
 // The cluster of the files, with what hinders it on standard error; nullopt: something does.
 std::optional<OfflineState> read_cluster(const PlanOptions& wanted, bool& has_saved) {
   LoadedDeclarations loaded = load_declarations(wanted.declarations, {}, Purpose::plan);
+  // The daemon enforces some limits that the loader does not.
+  const std::string invalid =
+      loaded.errors.empty() ? validate(ApplyConfiguration{{}, loaded.declarations}) : "";
+  if (!invalid.empty()) {
+    loaded.errors.push_back({{wanted.declarations}, "a daemon would reject this: " + invalid});
+  }
   const auto saved = read_saved(wanted.state, loaded.errors);
   has_saved = saved.has_value();
-  OfflineState offline =
-      offline_state(merge(Configuration{}, loaded.declarations), saved ? &*saved : nullptr);
+  OfflineState offline = offline_state(merge(Configuration{}, loaded.declarations),
+                                       saved ? &*saved : nullptr, wanted.quorum_device);
   std::erase_if(offline.findings,
                 [&](const Finding& finding) { return follows_from(finding, loaded); });
   bool refused = false;
@@ -68,6 +75,16 @@ std::vector<ForecastReport::Place> places(const ClusterState& state) {
     if (host) places.push_back({name, node_name(state, host->node)});
   }
   return places;
+}
+
+void print_assumptions(const OfflineState& offline, std::size_t nodes, QuorumDevice device) {
+  if (offline.votes_assumed && device == QuorumDevice::none) {
+    std::printf("assumed: one Corosync vote for each node, %s (see --quorum-device and --state)\n",
+                nodes == 2 ? "two_node" : "no QDevice");
+  }
+  if (offline.fencing_assumed) {
+    std::puts("assumed: every node can be fenced, although the files declare no fencing");
+  }
 }
 
 int tell_moves(const Options& options, const ClusterState& state) {
@@ -98,15 +115,16 @@ int plan(const Options& options, const PlanOptions& wanted) {
   const bool starts_first = (!down.empty() || wanted.rebalance) && !has_saved;
   if (starts_first) state = forecast(state, {}, state.time).after;
   if (wanted.rebalance) return tell_moves(options, state);
-  const Forecast told = forecast(state, down, state.time);
+  const Forecast told = forecast_failure(state, down, state.time);
   ForecastReport report = report_forecast(state, told);
-  report.reserve_before = report_reserve(state, reserve_of(state, state.time));
+  report.reserve_before = report_reserve(state, reserve_of(state, state.time), state.time);
   if (starts_first) report.assumed = places(state);
   const std::string json = to_json(report);
   if (options.json) {
     std::printf("%s\n", json.c_str());
   } else {
     std::fputs(show_forecast(Json::parse(json), options.terminal).c_str(), stdout);
+    print_assumptions(*offline, state.nodes.size(), wanted.quorum_device);
   }
   return told.feasible ? 0 : kRefused;
 }

@@ -6,6 +6,7 @@
 #include <string>
 
 #include "clusterd/ctl/session.h"
+#include "clusterd/engine/offline.h"
 
 namespace clusterd::ctl {
 
@@ -14,6 +15,7 @@ struct PlanOptions {
   std::string state;           // a saved `status --json`; empty: nothing runs yet
   std::set<std::string> down;  // nodes that die
   bool rebalance = false;      // which moves would pay, instead of what would happen
+  QuorumDevice quorum_device = QuorumDevice::none;  // any other value replaces the saved votes
 };
 
 // Reads, plans and prints. Every error of the files is told at once on standard error as

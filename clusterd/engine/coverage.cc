@@ -20,10 +20,10 @@ std::optional<FlatSet<NodeId>> needed_hosts(const Reserve* reserve) {
 
 }  // namespace
 
-CoverageReport coverage_of(const ClusterState& state, const Reserve* reserve) {
+CoverageReport coverage_of(const ClusterState& state, const Reserve* reserve, bool quorate) {
   CoverageReport report;
   std::size_t exposed = 0;
-  for (const auto& [why, count] : unprotected_vms(state)) {
+  for (const auto& [why, count] : unprotected_vms(state, quorate)) {
     if (why == Exposure::undeclared) report.active += count;
     if (why != Exposure::undeclared) exposed += count;
   }

@@ -7,7 +7,9 @@
 namespace clusterd {
 
 // `reserve`: as it is known now; nullptr: it is not, and then no VM has a proven place. Preemptible
-// VMs have none either: they may be stopped for others. O(VMs + nodes).
-[[nodiscard]] CoverageReport coverage_of(const ClusterState& state, const Reserve* reserve);
+// VMs have none either: they may be stopped for others. `quorate` is whether the reporting node has
+// quorum. O(VMs + nodes * nodes).
+[[nodiscard]] CoverageReport coverage_of(const ClusterState& state, const Reserve* reserve,
+                                         bool quorate = true);
 
 }  // namespace clusterd

@@ -7,8 +7,9 @@
 #include "clusterd/base/text.h"
 #include "clusterd/engine/apply_detail.h"
 #include "clusterd/engine/planner.h"
+#include "clusterd/engine/protection.h"
 #include "clusterd/engine/queries.h"
-#include "clusterd/engine/report.h"
+#include "clusterd/engine/tolerance.h"
 
 namespace clusterd {
 namespace {
@@ -20,13 +21,14 @@ bool is_preemption(const StopVm& stop) {
 // A copy of the state in which things go on as planned.
 class Course {
  public:
-  Course(const ClusterState& state, ClusterTime now) : state_(state), now_(now) {
+  Course(const ClusterState& state, ClusterTime now)
+      : state_(state), now_(now), accepted_(state.accepted), armed_(state.armed) {
     for (const auto& [id, vm] : state.vms) {
       if (const auto node = was_on(vm)) origin_.emplace(id, *node);
     }
   }
 
-  void lose(const FlatSet<NodeId>& nodes) {
+  void lose(const FlatSet<NodeId>& nodes, DeathCause cause = DeathCause::operator_word) {
     for (const NodeId& id : nodes) {
       const auto found = state_.nodes.find(id);
       if (found == state_.nodes.end()) continue;
@@ -38,9 +40,22 @@ class Course {
       found->second.departure.reset();
       for (const BootId& boot : boots) {
         if (boot == BootId{} || is_dead(state_, {id, boot})) continue;
-        apply_detail::prove_dead(state_, {id, boot}, DeathCause::operator_word, "supposed");
+        apply_detail::prove_dead(state_, {id, boot}, cause, "supposed");
       }
     }
+  }
+
+  // The node leaves the ring and is not confirmed dead, so its VMs stay where they are.
+  void lose_unconfirmed(NodeId id) {
+    const NodeState& node = state_.nodes.at(id);
+    unconfirmed_.insert(id);
+    state_.view.members.erase(id);
+    state_.view.ring_only.erase(id);
+    if (!node.loss && !is_dead(state_, {id, node.boot})) apply_detail::mark_lost(state_, id, false);
+  }
+
+  void lose_quorum(const FlatSet<NodeId>& nodes) {
+    for (const NodeId id : nodes) state_.nodes.at(id).facts.no_quorum = true;
   }
 
   void drain(const FlatSet<NodeId>& nodes) {
@@ -59,6 +74,8 @@ class Course {
     const std::size_t most = 2 * state_.vms.size() + 2;
     for (std::size_t round = 0; round < most; ++round) {
       plan_ = plan_vms(state_, now_);
+      // The planner keeps room for the VMs of a lost node, but they start only after its fence.
+      std::erase_if(plan_.placements, [&](const Placement& one) { return is_stranded(one.vm); });
       if (!carry_out() && !pass_time()) return;
     }
   }
@@ -77,6 +94,9 @@ class Course {
       }
     }
     result.reserve = reserve_of(state_, now_);
+    state_.accepted = accepted_;
+    state_.armed = armed_;
+    state_.time = now_;
     result.after = std::move(state_);
     return result;
   }
@@ -88,6 +108,13 @@ class Course {
     if (!vm.holders.empty()) return vm.holders.begin()->first.node;
     if (vm.next_cause != Cause::desired && vm.last_host) return vm.last_host->node;
     return std::nullopt;
+  }
+
+  [[nodiscard]] bool is_stranded(const VmId& id) const {
+    const auto& holders = state_.vms.at(id).holders;
+    return std::any_of(holders.begin(), holders.end(), [&](const auto& holder) {
+      return unconfirmed_.contains(holder.first.node);
+    });
   }
 
   // The planner tells no intents before this; where everything would go does not depend on it.
@@ -221,6 +248,9 @@ class Course {
 
   ClusterState state_;
   ClusterTime now_;
+  bool accepted_;  // as before remove_brakes()
+  bool armed_;
+  FlatSet<NodeId> unconfirmed_;
   VmPlan plan_;
   std::map<VmId, NodeId> origin_;
   std::vector<PlannedAction> actions_;
@@ -260,6 +290,47 @@ Forecast forecast(const ClusterState& state, const FlatSet<NodeId>& down, Cluste
   return std::move(course).result();
 }
 
+Forecast forecast_failure(const ClusterState& state, const FlatSet<NodeId>& down, ClusterTime now,
+                          const FlatSet<NodeId>& drained, bool quorate) {
+  FailureOutcome outcome;
+  if (!down.empty()) outcome = FailureModel(state, now, quorate).outcome(down);
+  const auto confirmed = [&](NodeId id) {
+    return !outcome.halted && !outcome.unconfirmed.contains(id);
+  };
+  // A node that is already lost is unconfirmed for the same reasons as one that fails now.
+  const auto stranded = [&](NodeId id) {
+    return (down.contains(id) || state.nodes.at(id).loss) && !confirmed(id);
+  };
+  Course course(state, now);
+  for (const auto& [id, node] : state.nodes) {
+    if (stranded(id)) {
+      course.lose_unconfirmed(id);
+    } else if (down.contains(id) || node.fence_ordered) {
+      // A device fence counts against fencing.per_hour in the reserve that remains.
+      const bool by_device = can_fence_by_device(state, id, std::nullopt);
+      course.lose({id}, by_device ? DeathCause::fenced : DeathCause::operator_word);
+    }
+  }
+  course.lose_quorum(outcome.without_quorum);
+  course.drain(drained);
+  if (!outcome.halted) course.run();
+  Forecast result = std::move(course).result();
+  result.down = down;
+  result.quorate = quorate;
+  result.blocked_by = outcome.halted;
+  const Relations relations(state.config);
+  for (const auto& [id, vm] : state.vms) {
+    for (const auto& [host, sighting] : vm.holders) {
+      if (!should_run(vm) || !stranded(host.node)) continue;
+      result.unrecovered[id] = host.node;
+      if (!result.blocked_by) result.blocked_by = {outcome.unconfirmed.at(host.node), host.node};
+      if (!is_preemptible(state, relations, id)) result.feasible = false;
+    }
+  }
+  if (outcome.halted) result.feasible = false;
+  return result;
+}
+
 std::variant<FlatSet<NodeId>, std::string> nodes_named(const ClusterState& state,
                                                        const std::set<std::string>& names) {
   FlatSet<NodeId> found;
@@ -294,7 +365,14 @@ ForecastReport report_forecast(const ClusterState& state, const Forecast& foreca
     }
     report.unplaced.push_back(std::move(told));
   }
-  report.reserve = report_reserve(state, forecast.reserve);
+  report.reserve =
+      report_reserve(forecast.after, forecast.reserve, forecast.after.time, forecast.quorate);
+  if (forecast.blocked_by) {
+    report.blocked_by = report_limit(state, *forecast.blocked_by, forecast.down);
+  }
+  for (const auto& [vm, from] : forecast.unrecovered) {
+    report.unrecovered.push_back({vm_name(state, vm), node_name(state, from)});
+  }
   for (const NodeId& id : forecast.degraded) report.degraded.push_back(node_name(state, id));
   for (const Move& move : forecast.staying) {
     const auto* none = std::get_if<NoCandidate>(&move.result);

@@ -13,6 +13,7 @@
 #include <variant>
 #include <vector>
 
+#include "clusterd/engine/failure_model.h"
 #include "clusterd/engine/moves.h"
 #include "clusterd/engine/placement.h"
 #include "clusterd/engine/reserve.h"
@@ -57,6 +58,11 @@ struct Forecast {
   std::vector<NodeId> degraded;        // nodes with more memory in use than they normally offer
   Reserve reserve;                     // when all of it has happened
   ClusterState after;                  // the copy, then
+  // Only forecast_failure() sets the following fields.
+  FlatSet<NodeId> down;
+  std::optional<Blocker> blocked_by;  // why `unrecovered` would not be started elsewhere
+  FlatMap<VmId, NodeId> unrecovered;  // VMs that would stay down, and their failed nodes
+  bool quorate = true;                // the reporting node has quorum
 };
 
 // `down`: these hosts die at once, and are proven dead; nodes that the state does not know are
@@ -67,6 +73,14 @@ struct Forecast {
 // Costs a copy of the state, mostly two to four plans, and a proof of the reserve.
 [[nodiscard]] Forecast forecast(const ClusterState& state, const FlatSet<NodeId>& down,
                                 ClusterTime now, const FlatSet<NodeId>& drained = {});
+
+// The same as forecast(), but with quorum and fencing (failure_model.h): the VMs of a node that
+// would not be confirmed dead stay down, and nothing starts if the survivors could not act. In that
+// case, or if a guaranteed VM stays down, the result is not feasible. `quorate` is whether the
+// reporting node has quorum. This is the answer that users get.
+[[nodiscard]] Forecast forecast_failure(const ClusterState& state, const FlatSet<NodeId>& down,
+                                        ClusterTime now, const FlatSet<NodeId>& drained = {},
+                                        bool quorate = true);
 
 // The nodes of these names, or why not: which one is unknown, and which ones are known.
 [[nodiscard]] std::variant<FlatSet<NodeId>, std::string> nodes_named(

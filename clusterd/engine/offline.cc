@@ -4,6 +4,9 @@
 
 #include "clusterd/base/digest.h"
 #include "clusterd/base/text.h"
+#include "clusterd/engine/lease.h"
+#include "clusterd/engine/protection.h"
+#include "clusterd/engine/state_size.h"
 #include "clusterd/model/resolve.h"
 
 namespace clusterd {
@@ -44,13 +47,18 @@ class Offline {
     out_.state.config = std::move(declared);
   }
 
-  OfflineState build() && {
+  OfflineState build(QuorumDevice device) && {
     complete_nodes();
     complete_vms();
     settings();
     nodes();
     for (const auto& [name, vm] : out_.state.config.vms) add_vm(name, vm);
     for (Finding& finding : check(out_.state.config, Purpose::plan)) {
+      out_.findings.push_back(std::move(finding));
+    }
+    add_votes(device);
+    add_fencing();
+    for (Finding& finding : check_state_limits({}, out_.state.config)) {
       out_.findings.push_back(std::move(finding));
     }
     return std::move(out_);
@@ -184,7 +192,7 @@ class Offline {
     const std::string state = saved == nullptr ? "online" : saved->state;
     if (state == "unmanaged") {
       view.ring_only.insert(id);
-    } else if (state == "lost" || state == "fencing") {
+    } else if (state == "lost" || state == "fencing" || state == "unknown") {
       node.loss.emplace();
       node.loss->boot = node.boot;
     } else if (state == "left") {
@@ -203,6 +211,59 @@ class Offline {
     }
   }
 
+  // Uses the saved votes if they cover the same nodes and no device is asked for. Otherwise it
+  // assumes the settings that `clusterctl doctor` recommends.
+  void add_votes(QuorumDevice device) {
+    ClusterState& state = out_.state;
+    const auto count = static_cast<std::uint32_t>(state.nodes.size());
+    out_.votes_assumed = device != QuorumDevice::none || saved_ == nullptr ||
+                         saved_->nodes.size() != count ||
+                         std::all_of(saved_->nodes.begin(), saved_->nodes.end(),
+                                     [](const NodeReport& node) { return node.votes.quorum == 0; });
+    if (!out_.votes_assumed) {
+      state.view.wait_for_all = saved_->wait_for_all;
+      for (auto& [id, node] : state.nodes) {
+        node.facts.votes = saved_node(node.name)->votes;
+        if (node.facts.votes.quorum != 0) state.view.votes[id] = node.facts.votes.votes;
+      }
+      return;
+    }
+    const bool two_node = count == 2 && device == QuorumDevice::none;
+    VoteStatus votes{.votes = 1, .device_needs_half = device == QuorumDevice::ffsplit};
+    if (device == QuorumDevice::ffsplit) votes.device_votes = 1;
+    if (device == QuorumDevice::lms && count > 0) votes.device_votes = count - 1;
+    votes.quorum = two_node ? 1 : (count + votes.device_votes) / 2 + 1;
+    state.view.wait_for_all = two_node || device == QuorumDevice::lms;
+    for (auto& [id, node] : state.nodes) node.facts.votes = votes;
+  }
+
+  // A saved status decides which nodes can be fenced. For other nodes, the declared devices and
+  // watchdogs count as working. Input without any fencing is a capacity study, in which every node
+  // counts as fenceable.
+  void add_fencing() {
+    ClusterState& state = out_.state;
+    out_.fencing_assumed =
+        saved_ == nullptr && !self_fences(state) &&
+        std::all_of(state.config.nodes.begin(), state.config.nodes.end(),
+                    [](const auto& node) { return node.second.fencing.empty(); });
+    for (auto& [name, declaration] : state.config.nodes) {
+      const NodeId id = ids_.at(name);
+      const NodeReport* saved = saved_node(name);
+      if (saved != nullptr && !saved->fenceable) continue;
+      const bool watchdog = saved == nullptr ? self_fences(state)
+                                             : saved->watchdog && saved->watchdog->counts;
+      if (watchdog) {
+        WatchdogWord& status = state.nodes.at(id).watchdog.emplace();
+        status.boot = state.nodes.at(id).boot;
+        status.armed = true;
+        status.nodes = static_cast<std::uint32_t>(state.nodes.size());
+      } else if (declaration.fencing.empty() && (out_.fencing_assumed || saved != nullptr)) {
+        declaration.fencing = {{"assumed"}};
+      }
+      assume_devices_work(state, id);
+    }
+  }
+
   void add_vm(const std::string& name, const VmDeclaration& declaration) {
     const ResolvedVm policy = resolve(out_.state.config, declaration);
     VmState& vm = out_.state.vms[declaration.domain.uuid];
@@ -216,6 +277,7 @@ class Offline {
     const bool new_word = saved.declared && *saved.declared != policy.state;
     if (!new_word && saved.desired != policy.state) vm.ordered = saved.desired;
     vm.guest_off = saved.state == "stopped" && saved.desired == DesiredState::running;
+    if (saved.state == "held") vm.hold = Hold{};
     if (saved.node.empty()) return;
     const auto node = ids_.find(saved.node);
     if (node == ids_.end()) {
@@ -237,8 +299,8 @@ class Offline {
 
 }  // namespace
 
-OfflineState offline_state(Configuration declared, const StatusReport* saved) {
-  return Offline(std::move(declared), saved).build();
+OfflineState offline_state(Configuration declared, const StatusReport* saved, QuorumDevice device) {
+  return Offline(std::move(declared), saved).build(device);
 }
 
 }  // namespace clusterd

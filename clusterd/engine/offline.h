@@ -14,13 +14,20 @@
 
 namespace clusterd {
 
+// The algorithm of the quorum device that a plan assumes. Source: corosync-qdevice(8).
+enum class QuorumDevice : std::uint8_t { none, ffsplit, lms };
+
 struct OfflineState {
   ClusterState state;             // whole only without an error among the findings
   std::vector<Finding> findings;  // of the configuration (check.h) and of the status
+  bool votes_assumed = false;     // no saved status gave Corosync's votes
+  bool fencing_assumed = false;   // no fencing is declared, so every node counts as fenceable
 };
 
 // `declared`: as files declare it, VMs with sizes of their own and no XML included. `saved`: may
-// be null; must be the daemon's own (codec/json_status.h).
-[[nodiscard]] OfflineState offline_state(Configuration declared, const StatusReport* saved);
+// be null; must be the daemon's own (codec/json_status.h). With a `device`, or if `saved` has no
+// votes, every node has one vote; two nodes without a device then use two_node.
+[[nodiscard]] OfflineState offline_state(Configuration declared, const StatusReport* saved,
+                                         QuorumDevice device = QuorumDevice::none);
 
 }  // namespace clusterd

@@ -22,6 +22,7 @@ constexpr const char* kStream = "/api/v1/events";
 HttpAnswer http_answer(ControlReply reply) {
   // A refusal with JSON is an answer, too: what-if says so that not every VM has a place.
   if (!reply.json.empty()) return {200, "application/json", std::move(reply.json)};
+  if (reply.code == ReplyCode::usage) return api_error(400, reply.message);
   return api_error(reply.code == ReplyCode::unavailable ? 503 : 404, reply.message);
 }
 

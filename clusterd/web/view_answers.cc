@@ -46,7 +46,8 @@ Json unplaced_view(const Json& unplaced) {
 // Each event with the time of day, and the day where it changes.
 Json event_view(const Json& event) {
   static const std::set<std::string> kGrave = {"node_lost",    "fence_failed", "vm_failed",
-                                               "vm_duplicate", "alarm",        "vm_unhealthy"};
+                                               "vm_duplicate", "alarm",        "vm_unhealthy",
+                                               "vm_held"};
   Json view = event;
   view["clock"] = clock_of(event.at("at").get<std::string>());
   view["grave"] = kGrave.contains(event.at("kind"));
@@ -67,6 +68,9 @@ Json forecast_view(const Json& forecast) {
             vm.at("reason").get<std::string>() + "):",
         vm.at("vm"));
   }
+  for (const Json& vm : forecast.at("unrecovered")) {
+    add("would stay down:", vm.at("vm"));
+  }
   Json told = Json::array();
   for (auto& [text, names] : steps) {
     Json step = named_group(text, std::move(names));
@@ -83,14 +87,22 @@ Json forecast_view(const Json& forecast) {
     headline = count_text(unplaced, "VM", "VMs") + " would find no place";
     if (feasible) headline += ", none that is guaranteed one";
   }
+  const Json& blocked_by = forecast.at("blocked_by");
+  if (!blocked_by.is_null()) {
+    const std::size_t down = forecast.at("unrecovered").size() + unplaced;
+    headline = down == 0 ? "The cluster could not start any VM"
+                         : count_text(down, "VM", "VMs") + " would not be recovered";
+  }
   const Json& refused = forecast.at("drain_refused");
   if (!refused.is_null()) headline = "The drain would be refused";
   const Json after = reserve_view(forecast.at("reserve"));
+  const bool partial = unplaced + staying > 0 || !blocked_by.is_null();
   return {{"tone", name_of(!feasible || !refused.is_null() ? Tone::bad
-                           : unplaced + staying > 0        ? Tone::warn
+                           : partial                       ? Tone::warn
                                                            : Tone::ok)},
           {"headline", headline},
           {"refused", refused},
+          {"blocked_by", blocked_by},
           {"steps", told},
           {"unplaced", unplaced_view(forecast.at("unplaced"))},
           {"after",

@@ -84,7 +84,9 @@ Json vm_row(const Json& vm, std::int64_t now, const Axis& axis) {
           {"when", when_text(active) + (agent ? ", agent " + seconds_text(*agent) : "")}};
 }
 
-std::string headline_of(const Json& record, std::size_t running) {
+// `detection`: the longest time in milliseconds from a failure to the new ring, if it is known.
+std::string headline_of(const Json& record, std::size_t running,
+                        std::optional<std::int64_t> detection) {
   std::string text;
   for (const Json& lost : record.at("lost")) {
     add_to_list(text, lost.at("node").get<std::string>());
@@ -97,8 +99,10 @@ std::string headline_of(const Json& record, std::size_t running) {
     return text + ", " + std::to_string(running) + " of " + count_text(vms, "VM", "VMs") +
            " recovered";
   }
-  return text + ", " + count_text(vms, "VM runs", "VMs run") + " again after " +
-         seconds_text(*last);
+  text += ", " + count_text(vms, "VM runs", "VMs run") + " again after ";
+  if (!detection) return text + seconds_text(*last) + " plus an unknown detection time";
+  return text + "at most " + seconds_text(*detection + *last) + ", including " +
+         seconds_text(*detection) + " for detection";
 }
 
 Json phases_view(const Json& record) {
@@ -112,7 +116,7 @@ Json phases_view(const Json& record) {
   return phases;
 }
 
-Json failover_view(const Json& record, ClusterTime now) {
+Json failover_view(const Json& record, ClusterTime now, std::optional<std::int64_t> detection) {
   const std::string ring = record.at("ring_at");
   const std::int64_t age = (now - parse_time(ring).value_or(now)).count();
   const std::int64_t activated = ms_of(record.at("phases_ms"), "activated").value_or(0);
@@ -137,7 +141,7 @@ Json failover_view(const Json& record, ClusterTime now) {
   const std::size_t left_out = vms.size() > kMostRows ? vms.size() - kMostRows : 0;
   for (std::size_t i = left_out; i < vms.size(); ++i) rows.push_back(vm_row(vms[i], age, axis));
   return {{"id", record.at("id")},
-          {"headline", headline_of(record, running)},
+          {"headline", headline_of(record, running, detection)},
           {"day", day_of(ring)},
           {"clock", clock_of(ring)},
           {"ticks", axis.ticks()},
@@ -156,7 +160,7 @@ Json failovers_view(const Json& failovers, const std::string& now) {
   Json views = Json::array();
   for (auto record = records.rbegin(); record != records.rend(); ++record) {
     if (views.size() == kMostFailovers) break;
-    views.push_back(failover_view(*record, time));
+    views.push_back(failover_view(*record, time, ms_of(failovers, "detection_ms")));
   }
   return views;
 }

@@ -24,6 +24,7 @@ std::string word_of(const Json& vm) {
   static const std::set<std::string> kTold = {"booting", "degraded", "suspect", "unhealthy"};
   const std::string state = text_of(vm, "state");
   const std::string health = text_of(vm, "health");
+  if (health == "unknown" && state != "unknown") return state + ", health unknown";
   return state + (kTold.contains(health) ? ", " + health : "");
 }
 
@@ -85,6 +86,7 @@ std::string joined(const std::vector<std::string>& names) {
 
 struct Census {
   std::vector<std::string> twice;  // VMs that are active on several hosts
+  std::vector<std::string> held;   // VMs that wait for an operator to release them
   std::vector<std::string> lost;   // nodes that are gone and not proven dead
   std::vector<std::string> dead;   // nodes that are
   std::size_t online = 0;          // nodes
@@ -97,6 +99,9 @@ Census census_of(const Json& status) {
   for (const Json& vm : status.at("vms")) {
     const std::string state = text_of(vm, "state");
     if (state == "duplicate") census.twice.push_back(vm.at("name"));
+    if (state == "held" && text_of(vm, "desired") != "ignored") {
+      census.held.push_back(vm.at("name"));
+    }
     census.running += state == "running" ? 1U : 0U;
     const bool there = state == "running" || state == "duplicate" || state == "migrating";
     census.missing += !there && text_of(vm, "desired") == "running" ? 1U : 0U;
@@ -130,6 +135,7 @@ Headline headline_of(const Json& status, const Census& census) {
   if (!cluster.at("active")) return {Tone::warn, "This node does not follow the cluster now"};
   if (!cluster.at("armed")) return {Tone::warn, "Disarmed: nothing is started, stopped or fenced"};
   if (!census.lost.empty()) return {Tone::bad, are(census.lost) + "lost"};
+  if (!census.held.empty()) return {Tone::bad, are(census.held) + "held after a migration"};
   if (census.missing > 0) {
     const bool soon = !status.at("operations").empty();
     return {soon ? Tone::busy : Tone::bad,
@@ -137,6 +143,11 @@ Headline headline_of(const Json& status, const Census& census) {
   }
   if (alarms > 0) return {Tone::warn, count_text(alarms, "thing needs", "things need") + " you"};
   if (!census.dead.empty()) return {Tone::warn, are(census.dead) + "dead; every VM runs"};
+  if (const Json& reserve = cluster.at("reserve");
+      !status.at("vms").empty() && !reserve.is_null() && !reserve.at("ok")) {
+    return {Tone::warn,
+            "Insufficient reserve, limited by " + text_of(reserve.at("limit"), "code")};
+  }
   return {Tone::ok, "All is well"};
 }
 
@@ -180,7 +191,9 @@ Json verdict_view(const Json& status) {
   const std::string waiting = text_of(status.at("cluster"), "waiting");
   Json facts = Json::array();
   if (!waiting.empty()) facts.push_back("Waiting: " + waiting + ".");
-  if (!status.at("vms").empty()) {
+  if (status.at("cluster").at("founded") && !status.at("cluster").at("active")) {
+    facts.push_back("The current state of the VMs and of unreachable nodes is unknown here.");
+  } else if (!status.at("vms").empty()) {
     std::string told = count_text(census.running, "VM runs", "VMs run") + " on " +
                        count_text(census.online, "node", "nodes");
     if (census.missing > 0) {
@@ -226,8 +239,9 @@ Json nodes_view(const Json& status) {
     const std::uint64_t total = node.at("memory_total");
     const std::uint64_t used = node.at("memory_used");
     const std::string state = text_of(node, "state");
-    node["tone"] =
-        name_of(node.at("degraded") && state == "online" ? Tone::warn : tone_of_node(state));
+    // A node that is reachable from an outdated replica is alive, but may be unable to act.
+    const bool doubtful = node.at("degraded") || !status.at("cluster").at("active");
+    node["tone"] = name_of(doubtful && state == "online" ? Tone::warn : tone_of_node(state));
     node["backup"] = node.at("role") == "backup";
     node["memory_percent"] = total == 0 ? 0 : std::min<std::uint64_t>(100, used * 100 / total);
     node["memory_text"] = total == 0 ? "memory not known" : share_text(used, total);
@@ -257,6 +271,15 @@ Json reserve_view(const Json& reserve) {
   } else {
     text = "No host may be lost now.";
   }
+  const Json& limit = reserve.at("limit");
+  const Json& capacity = reserve.at("capacity");
+  const std::string code = limit.at("code");
+  std::string detail;
+  if (code != "capacity") {
+    detail = ": " + text_of(limit, "message") + ". Capacity alone would tolerate " +
+             (capacity.at("at_least") ? "at least " : "") +
+             count_text(capacity.at("tolerated"), "failure", "failures");
+  }
   if (!reserve.at("ok")) {
     text += " Asked for is " + hosts_text(required) + ".";
     if (reserve.at("proof") != "exact") text += " The search for a proof came to no end.";
@@ -267,12 +290,17 @@ Json reserve_view(const Json& reserve) {
   }
   Json blocking = Json::array();
   for (const Json& one : reserve.at("blocking")) {
-    if (reserve.at("ok")) break;  // these stand against more than is asked for
+    if (capacity.at("ok")) break;  // these stand against more than is asked for
     const std::string vm = text_of(one, "vm");
     blocking.push_back("Without " + joined(one.at("down")) +
                        (vm.empty() ? " it could not be decided." : " " + vm + " finds no place."));
   }
-  return {{"text", text}, {"pips", pips}, {"blocking", blocking}, {"remedy", reserve.at("remedy")}};
+  return {{"text", text},
+          {"pips", pips},
+          {"limit_code", code},
+          {"limit", "Limited by " + code + detail + "."},
+          {"blocking", blocking},
+          {"remedy", reserve.at("remedy")}};
 }
 
 }  // namespace clusterd::web

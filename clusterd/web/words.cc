@@ -70,12 +70,14 @@ Tone tone_of_vm(std::string_view state, std::string_view health) {
   static const std::map<std::string_view, Tone> kTones = {
       {"running", Tone::ok},     {"starting", Tone::busy}, {"stopping", Tone::busy},
       {"migrating", Tone::busy}, {"stopped", Tone::off},   {"failed", Tone::bad},
-      {"unknown", Tone::bad},    {"stuck", Tone::bad},     {"duplicate", Tone::bad}};
+      {"unknown", Tone::bad},    {"stuck", Tone::bad},     {"duplicate", Tone::bad},
+      {"held", Tone::bad}};
   const auto found = kTones.find(state);
   const Tone tone = found == kTones.end() ? Tone::warn : found->second;
   if (tone != Tone::ok) return tone;
   if (health == "unhealthy") return Tone::bad;
-  return health == "degraded" || health == "suspect" ? Tone::warn : Tone::ok;
+  const bool doubtful = health == "degraded" || health == "suspect" || health == "unknown";
+  return doubtful ? Tone::warn : Tone::ok;
 }
 
 }  // namespace clusterd::web

@@ -90,6 +90,42 @@ async function withoutScripts(browser) {
   });
 }
 
+async function withoutQuorum(browser) {
+  await serving("alone", async (origin) => {
+    const page = await openPage(browser, origin, "/?vm=web1&down=n3");
+    assert.equal(await page.locator("main .ok").count(), 0, "nothing is green");
+    assert.equal(await page.locator("#node-n1 > .state").innerText(), "unknown");
+    assert.match(await page.locator("#vm .state").innerText(), /^unknown/);
+    assert.equal(await page.locator("#reserve .pip.have").count(), 0);
+    assert.equal(await page.locator("#reserve [data-limit=quorum]").count(), 1);
+    assert.deepEqual(await violations(page), []);
+    await picture(page, "alone-light");
+    await page.finish();
+    console.log("alone: without quorum no node or VM is shown as healthy");
+  });
+}
+
+async function quorumLimit(browser) {
+  await serving("calm", async (origin) => {
+    const page = await openPage(browser, origin, "/?down=n1&down=n4");
+    assert.equal(await page.locator("#forecast h3 .shape.bad").count(), 1);
+    assert.equal(await page.locator("#forecast [data-limit=quorum]").count(), 1);
+    await page.finish();
+    console.log("calm: what-if does not recover the loss of two nodes of four");
+  });
+}
+
+async function detectionTime(browser) {
+  await serving("large", async (origin) => {
+    const page = await openPage(browser, origin);
+    const headline = await page.locator("#failovers h3").innerText();
+    // states.cc: detection takes 2.2 s, and the last VM runs 5.3 s after the new ring.
+    assert.deepEqual(headline.match(/[\d.]+(?= s\b)/g).map(Number), [7.5, 2.2], headline);
+    await page.finish();
+    console.log("large: the failover headline includes the detection time");
+  });
+}
+
 async function large(browser) {
   await serving("large", async (origin) => {
     const times = [];
@@ -122,6 +158,9 @@ try {
   await everyLook(browser, "duplicate", "db2 runs on several hosts at once");
   await byKeyboard(browser);
   await withoutScripts(browser);
+  await withoutQuorum(browser);
+  await quorumLimit(browser);
+  await detectionTime(browser);
   await large(browser);
 } finally {
   await browser.close();

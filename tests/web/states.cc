@@ -10,6 +10,7 @@
 
 #include "clusterd/adapters/http/http_server.h"
 #include "clusterd/adapters/qb/main_loop.h"
+#include "clusterd/engine/protection.h"
 #include "clusterd/runtime/mirror.h"
 #include "clusterd/web/site.h"
 #include "tests/support/cluster_builder.h"
@@ -52,6 +53,7 @@ ClusterBuilder cluster_of(int workers, int vms) {
   }
   for (const auto& [id, node] : state.nodes) {
     state.config.nodes.at(node.name).fencing = {{"bmc-" + node.name}};
+    assume_devices_work(state, id);
   }
   happened(state, 90 * 60'000, EventKind::activated, "epoch 12: all nodes");
   return cluster;
@@ -118,11 +120,15 @@ ClusterState large() {
   return cluster.build();
 }
 
-int serve(ClusterState state, const std::string& port) {
+// `alone`: the serving node, n2, has lost the other nodes and its quorum, so `state` is outdated.
+int serve(ClusterState state, bool alone, const std::string& port) {
   auto loop = MainLoop::create();
   if (!loop) return 1;
   LocalView local;
-  local.in_view = local.quorate = local.active = local.hypervisor_up = true;
+  local.in_view = local.hypervisor_up = true;
+  local.quorate = local.active = !alone;
+  local.group = {NodeId(2)};
+  local.detection = Duration(2200);
   Mirror mirror(*loop.value(), [&] { return Mirror::Source{state, local, state.time}; });
   web::Site site("n2", [&] { return mirror.look(); });
   HttpServerOptions options;
@@ -145,11 +151,12 @@ int serve(ClusterState state, const std::string& port) {
 
 int main(int count, char** words) {
   const std::map<std::string, std::function<ClusterState()>> states = {
-      {"calm", calm}, {"lost", lost}, {"duplicate", duplicate}, {"large", large}};
+      {"calm", calm},   {"lost", lost},  {"duplicate", duplicate},
+      {"large", large}, {"alone", calm}};
   const auto wanted = states.find(count > 1 ? words[1] : "");
   if (wanted == states.end()) {
-    std::fputs("usage: web-states calm|lost|duplicate|large [PORT]\n", stderr);
+    std::fputs("usage: web-states calm|lost|duplicate|large|alone [PORT]\n", stderr);
     return 2;
   }
-  return serve(wanted->second(), count > 2 ? words[2] : "0");
+  return serve(wanted->second(), wanted->first == "alone", count > 2 ? words[2] : "0");
 }

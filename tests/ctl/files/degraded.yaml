@@ -1,6 +1,7 @@
 # n4 takes the VMs of one host at their full memory, those of two in degraded mode.
 cluster:
   name: degraded
+  fencing: { min_healthy: 25% }
   overcommit: { degraded_memory: 1.5 }
 nodes:
   n1: { capacity: { memory: 12GiB, vcpus: 8 } }

@@ -13,7 +13,8 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
 from clusterlab.scenario import expect, run  # noqa: E402
-from clusterlab.view import found_and_wait, wait_agents, wait_online, wait_vms  # noqa: E402
+from clusterlab.view import (  # noqa: E402
+    found_and_wait, wait_agents, wait_online, wait_reserve, wait_vms)
 from clusterlab.wait import holds_for, wait_until  # noqa: E402
 
 HOMES = {"vm1": "n1", "vm2": "n1", "vm3": "n2", "vm4": "n2"}
@@ -24,12 +25,14 @@ def body(scenario):
     cluster = scenario.cluster
     with scenario.witness() as witness:
         found_and_wait(cluster, HOMES, workers=["n1", "n2"], vms_per_node=2)
+        wait_reserve(cluster, "n1", 1, "capacity")  # with two_node, one vote is a quorum
         scenario.step("the network between them is cut: each takes the other one for lost")
         cluster.partition(["n1"], ["n2"])
         wait_until(lambda: len(powered(cluster)) == 1, DEADLINE, "one of them is off")
         [winner] = powered(cluster)
         everything_runs_on(scenario, cluster, winner)
         holds_for(lambda: powered(cluster) == [winner], 8.0, "the winner lives", 0.5)
+        wait_reserve(cluster, winner, 0, "capacity")
         cluster.heal()
         loser = "n2" if winner == "n1" else "n1"
         cluster.node(loser).boot()

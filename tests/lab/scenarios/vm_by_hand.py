@@ -12,7 +12,8 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
 from clusterlab.scenario import expect, run  # noqa: E402
-from clusterlab.view import found_and_wait, status, vms, wait_online, wait_vms  # noqa: E402
+from clusterlab.view import (  # noqa: E402
+    found_and_wait, node_state, status, vms, wait_online, wait_reserve, wait_vms)
 from clusterlab.wait import wait_until  # noqa: E402
 
 HOMES = {"vm1": "n1"}
@@ -29,6 +30,10 @@ def body(scenario):
         scenario.step("only n4 is left")
         wait_until(lambda: not status(cluster, "n4")["cluster"]["quorate"], DEADLINE,
                    "n4 has no quorum")
+        wait_until(lambda: node_state(cluster, "n4", "n1") == "unknown", DEADLINE,
+                   "n4 does not report the powered-off n1 as online")
+        expect(vms(cluster, "n4")["vm1"]["state"] == "unknown", "nor its VM as running")
+        wait_reserve(cluster, "n4", 0, "quorum")
         last = cluster.node("n4")
         folder = os.path.join(cluster.topology.directory, "export")
         cluster.ctl("n4", "config", "export", "--to", folder)

@@ -15,9 +15,11 @@ struct Lab : ClusterBuilder {
     node("n1").node("n2").vm("a", {.on = "n1"}).vm("b", {.on = "n2", .preemptible = true});
     vm("c", {.on = "n2"}).order("c", DesiredState::ignored).vm("off");
     for (const char* name : {"n1", "n2"}) {
+      node_state(name).facts.votes = {1, 1};  // two_node
       node_declaration(name).fencing = {{"bmc"}};
       node_state(name).calibration["bmc"] = {node_state(name).boot, Power::on, {}, "", {}};
     }
+    state().view.wait_for_all = true;
     declaration("a").policy.health = HealthPolicy{};
     declaration("a").policy.health->guest_agent = GuestAgentCheck{};
     node_state("n1").facts.undeclared[VmId{test::numbered_uuid(9, 1)}] = {"stranger", {}, ""};

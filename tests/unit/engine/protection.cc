@@ -13,6 +13,8 @@ namespace {
 struct Lab : ClusterBuilder {
   Lab() {
     node("n1").node("n2").vm("a", {.on = "n1"}).vm("b", {.on = "n2"});
+    state().view.wait_for_all = true;
+    for (auto& [id, node] : state().nodes) node.facts.votes = {1, 1};  // two_node
     node_declaration("n1").fencing = {{"bmc-n1"}};
     node_declaration("n2").fencing = {{"bmc-n2"}, {"pdu-a", "pdu-b"}};
     reads("n1", "bmc-n1", Power::on);

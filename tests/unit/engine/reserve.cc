@@ -2,7 +2,8 @@
 
 #include <catch2/catch.hpp>
 
-#include "clusterd/engine/report.h"
+#include "clusterd/engine/protection.h"
+#include "clusterd/engine/tolerance.h"
 #include "tests/support/cluster_builder.h"
 
 namespace {
@@ -260,8 +261,13 @@ TEST_CASE("reserve: a prover does not rely on places that hold no more") {
 }
 
 TEST_CASE("reserve: a host whose loss is too hard a question is named, and no VM is blamed") {
-  const ClusterBuilder cluster = three({6, 6, 5}, 0, 0);
-  const ReserveReport told = report_reserve(cluster.build(), reserve(cluster, {.set_steps = 0}));
+  ClusterBuilder cluster = three({6, 6, 5}, 0, 0);
+  for (auto& [id, node] : cluster.state().nodes) {
+    cluster.node_declaration(node.name).fencing = {{"bmc"}};
+    assume_devices_work(cluster.state(), id);
+  }
+  const ReserveReport told =
+      report_reserve(cluster.build(), reserve(cluster, {.set_steps = 0}), cluster.state().time);
   CHECK_FALSE(told.ok);
   CHECK(told.proof == "unknown");
   REQUIRE(told.blocking.size() == 1);

@@ -1,0 +1,38 @@
+// Tolerance: the number of node failures that the cluster would really recover. It is the capacity
+// proof (reserve.h), reduced by quorum and fencing (failure_model.h). Only reports use it;
+// admission, placement and balancing use the capacity proof alone (decision 0031).
+#pragma once
+
+#include <cstdint>
+
+#include "clusterd/engine/failure_model.h"
+#include "clusterd/engine/reserve.h"
+#include "clusterd/model/report.h"
+
+namespace clusterd {
+
+struct Tolerance {
+  std::uint32_t tolerated = 0;  // every set of up to this many nodes is recovered
+  bool at_least = false;        // larger sets were not all evaluated
+  Blocker limit;                // what prevents more
+  FlatSet<NodeId> down;         // a set of `tolerated` + 1 nodes that meets the limit, if known
+};
+
+// The number of sets that tolerance_of() evaluates, multiplied by the number of nodes.
+inline constexpr std::uint64_t kToleranceSteps = 50'000;
+
+// Returns the smaller of `capacity` and the largest number of nodes for which `model` blocks no
+// set. The result is exact unless `at_least` is set, which happens after `steps`. Cannot fail.
+[[nodiscard]] Tolerance tolerance_of(const FailureModel& model, const Reserve& capacity,
+                                     std::uint64_t steps = kToleranceSteps);
+
+// Returns the reserve as users see it. `capacity` is the capacity proof of `state`; `quorate` is
+// whether the reporting node has quorum.
+[[nodiscard]] ReserveReport report_reserve(const ClusterState& state, const Reserve& capacity,
+                                           ClusterTime now, bool quorate = true);
+
+// Returns `blocker` with the node names of `state` and a message. `down` is the set that failed.
+[[nodiscard]] LimitReport report_limit(const ClusterState& state, const Blocker& blocker,
+                                       const FlatSet<NodeId>& down);
+
+}  // namespace clusterd
