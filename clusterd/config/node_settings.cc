@@ -58,7 +58,6 @@ std::variant<NodeSettings, ConfigErrors> load_node_settings(const std::string& f
                 {"web_config", web_config},
                 {"state_dir", key(settings.state_dir)},
                 {"run_dir", key(settings.run_dir)},
-                {"ipc_name", key(settings.ipc_name)},
                 {"boot_id_file", key(settings.boot_id_file)},
                 {"machine_id_file", key(settings.machine_id_file)},
                 {"watchdog_device", key(settings.watchdog_device)},

@@ -18,7 +18,6 @@ struct NodeSettings {
   std::string metrics_listen = "127.0.0.1:9465";
   std::string state_dir = "/var/lib/clusterd";
   std::string run_dir = "/run/clusterd";
-  std::string ipc_name = "clusterd";
   std::string boot_id_file = "/proc/sys/kernel/random/boot_id";
   std::string machine_id_file = "/etc/machine-id";
   std::string watchdog_device;  // empty: none

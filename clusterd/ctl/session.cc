@@ -3,7 +3,8 @@
 #include <chrono>
 #include <cstdio>
 
-#include "clusterd/adapters/qb/ipc_client.h"
+#include "clusterd/adapters/control/control_client.h"
+#include "clusterd/model/permission.h"
 
 namespace clusterd::ctl {
 namespace {
@@ -18,11 +19,8 @@ ControlReply unknown(const std::string& why) {
           {}, false};
 }
 
-// Some need permission for what they read, and change nothing either.
 bool changes_something(const ControlRequest& request) {
-  return !only_reads(request) && !std::holds_alternative<DescribeDomain>(request) &&
-         !std::holds_alternative<GetEvidence>(request) &&
-         !std::holds_alternative<ExportConfiguration>(request);
+  return classify(request).kind == RequestKind::change;
 }
 
 ControlReply silent(const ControlRequest& request) {
@@ -34,7 +32,7 @@ ControlReply silent(const ControlRequest& request) {
 }  // namespace
 
 ControlReply ask(const Options& options, const ControlRequest& request) {
-  auto connected = IpcClient::connect(options.ipc_name);
+  auto connected = ControlClient::connect(options.run_dir);
   if (!connected) return unavailable(connected.error().message);
   const auto client = std::move(connected).value();
   const bool changes = changes_something(request);

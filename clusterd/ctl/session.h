@@ -12,7 +12,7 @@ namespace clusterd::ctl {
 
 // What every command knows of its surroundings.
 struct Options {
-  std::string ipc_name = "clusterd";
+  std::string run_dir = "/run/clusterd";
   Duration timeout{120000};  // of a change; then the outcome is unknown
   bool json = false;
   bool terminal = false;     // progress and colour only then

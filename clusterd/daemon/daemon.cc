@@ -17,27 +17,27 @@
 #include "clusterd/adapters/corosync/corosync_settings.h"
 #include "clusterd/adapters/corosync/worker.h"
 #include "clusterd/adapters/history/history_file.h"
+#include "clusterd/adapters/host/secure_directory.h"
 #include "clusterd/adapters/host/sleep.h"
 #include "clusterd/adapters/host/virtual_machine.h"
-#include "clusterd/adapters/http/http_server.h"
 #include "clusterd/adapters/metrics/metrics_exporter.h"
 #include "clusterd/adapters/process/program_queue.h"
 #include "clusterd/adapters/qb/event_queue.h"
-#include "clusterd/adapters/qb/ipc_server.h"
 #include "clusterd/adapters/qb/log.h"
 #include "clusterd/adapters/qb/main_loop.h"
 #include "clusterd/adapters/store/file_recording.h"
 #include "clusterd/adapters/store/file_store.h"
 #include "clusterd/adapters/store/replay_guard.h"
-#include "clusterd/base/archive.h"
 #include "clusterd/base/text.h"
-#include "clusterd/codec/json_report.h"
+#include "clusterd/daemon/control_service.h"
 #include "clusterd/daemon/group_links.h"
+#include "clusterd/daemon/host_queries.h"
+#include "clusterd/daemon/http_listener.h"
 #include "clusterd/daemon/identity.h"
 #include "clusterd/engine/queries.h"
-#include "clusterd/runtime/answers.h"
 #include "clusterd/runtime/archivist.h"
 #include "clusterd/runtime/driver.h"
+#include "clusterd/runtime/log_limiter.h"
 #include "clusterd/runtime/mirror.h"
 #include "clusterd/runtime/news.h"
 #include "clusterd/runtime/observer.h"
@@ -85,11 +85,9 @@ class Daemon {
  private:
   void consume(Event event);
   void log(LogLevel level, const std::string& line);
-  void describe(ClientId client, const std::string& domain);
-  void tell_history(ClientId client, const GetHistory& wanted);
   void keep_history(const ClusterState& state);
-  void show_evidence(ClientId client, const GetEvidence& wanted);
   [[nodiscard]] LocalView local_view() const;
+  [[nodiscard]] std::unique_ptr<Mirror> make_mirror(Duration timeout) const;
   [[nodiscard]] MetricsSnapshot take_metrics();
   void ring();
   void turn();
@@ -98,10 +96,12 @@ class Daemon {
   void end(int code, const std::string& reason);
   [[nodiscard]] HttpServerOptions http_options(const std::string& listen,
                                                const NodeSettings& settings, const char* source);
-  [[nodiscard]] Status make_metrics(const NodeSettings& settings);
-  [[nodiscard]] Status make_ports(const NodeSettings& settings);
+  [[nodiscard]] std::unique_ptr<HttpListener> listen(Website& site, HttpServerOptions options,
+                                                     const char* setting);
+  void make_metrics(const NodeSettings& settings);
+  void make_ports(const NodeSettings& settings);
   [[nodiscard]] FileStoreOptions store_options();
-  [[nodiscard]] Status make_control(const NodeSettings& settings);
+  void make_control(const NodeSettings& settings);
   void make_recorder(const NodeSettings& settings);
   void make_archive(const NodeSettings& settings);
   [[nodiscard]] DriverCallbacks callbacks();
@@ -114,6 +114,7 @@ class Daemon {
   Log& log_;
   ReserveWatch reserve_;
   News news_;
+  LogLimiter http_log_;
   int exit_code_ = 0;
   Duration detection_{0};  // what Corosync needs to notice a dead host; 0: it has not told yet
   IdentityFiles identity_files_;
@@ -124,7 +125,8 @@ class Daemon {
   // In the order of their making; destroyed in reverse, so that nobody talks to the dead.
   LateGroup group_;
   std::unique_ptr<MetricsExporter> metrics_;
-  std::unique_ptr<HttpServer> metrics_server_;
+  std::unique_ptr<HttpListener> metrics_server_;
+  std::unique_ptr<HostQueries> host_queries_;  // outlives the threads of hypervisor_
   std::unique_ptr<EventQueue> events_;
   std::string state_folder_;
   std::unique_ptr<FileStore> store_;
@@ -133,8 +135,8 @@ class Daemon {
   std::unique_ptr<GuestProber> prober_;
   std::unique_ptr<KeptWatchdog> watchdog_;
   std::unique_ptr<KeptHeartbeat> heartbeat_;
-  std::unique_ptr<IpcServer> control_;
   std::shared_ptr<Archive> archive_;  // none: it cannot be written
+  std::unique_ptr<ControlService> control_;
   std::unique_ptr<Archivist> archivist_;
   std::unique_ptr<Worker> disk_;  // for the archive
   std::unique_ptr<Observer> observer_;
@@ -146,37 +148,23 @@ class Daemon {
   std::unique_ptr<CorosyncGroup> corosync_;
   std::unique_ptr<Mirror> mirror_;  // these three: for the web page, if there is one
   std::unique_ptr<web::Site> site_;
-  std::unique_ptr<HttpServer> web_;
+  std::unique_ptr<HttpListener> web_;
 };
 
-// Reading requests are answered here, from the replica; everything else is the controller's.
 void Daemon::consume(Event event) {
   if (!driver_) return;
   if (const auto* request = std::get_if<ClientRequest>(&event)) {
-    if (const auto* wanted = std::get_if<DescribeDomain>(&request->request)) {
-      return describe(request->client, wanted->name);
+    const RequestKind kind = classify(request->request).kind;
+    if (kind == RequestKind::host_query) {
+      return host_queries_->start(request->client, request->request);
     }
-    if (const auto* wanted = std::get_if<GetHistory>(&request->request)) {
-      return tell_history(request->client, *wanted);
-    }
-    if (const auto* wanted = std::get_if<GetEvidence>(&request->request)) {
-      return show_evidence(request->client, *wanted);
-    }
-    if (std::holds_alternative<ExportConfiguration>(request->request)) {
-      StringSink configuration;
-      write(configuration, driver_->controller().state().config);
-      control_->reply(request->client,
-                      {ReplyCode::done, std::move(configuration).take(), {}, false});
-      return;
-    }
-    const bool here = only_reads(request->request) &&
-                      !std::holds_alternative<TestFencing>(request->request);
-    if (here) {
-      const Controller& controller = driver_->controller();
-      control_->reply(request->client,
-                      answer(request->request, controller.state(), local_view(),
-                             controller.cluster_time(boottime()), reserve_));
-      return;
+    // A full outbox ends the daemon, so commands leave most of it to the protocol.
+    if (kind == RequestKind::change && driver_->unsent() > Outbox::kMaxWaiting / 4) {
+      metrics_->count_rejected("local_client", "too_many_requests");
+      return control_->reply(request->client,
+                             {ReplyCode::unavailable,
+                              "clusterd did not accept the command, because too many messages are "
+                              "waiting for Corosync: try again later"});
     }
   }
   driver_->post(std::move(event));
@@ -186,26 +174,6 @@ void Daemon::consume(Event event) {
 void Daemon::log(LogLevel level, const std::string& line) {
   log_.log(level, line);
   if (metrics_) metrics_->count_log_message(word(level));
-}
-
-// What nobody has declared stands in no replica: libvirt is asked.
-void Daemon::describe(ClientId client, const std::string& domain) {
-  hypervisor_->describe(domain, [this, client](const Result<std::string>& xml) {
-    ControlReply reply;
-    reply.code = xml ? ReplyCode::done : ReplyCode::refused;
-    reply.message = xml ? xml.value() : xml.error().message;
-    loop_.post([this, client, reply] { control_->reply(client, reply); });
-  });
-}
-
-// The older part is read from the disk: another thread waits for it.
-void Daemon::tell_history(ClientId client, const GetHistory& wanted) {
-  disk_->submit([this, client, archive = archive_,
-                 recent = recent_history(wanted, driver_->controller().state())] {
-    return [this, client, reply = whole_history(recent, archive.get())] {
-      control_->reply(client, reply);
-    };
-  });
 }
 
 void Daemon::keep_history(const ClusterState& state) {
@@ -219,42 +187,22 @@ void Daemon::keep_history(const ClusterState& state) {
   });
 }
 
-// It lies on the disk of the host that ran the guest: this one's is read, of others the history
-// tells.
-void Daemon::show_evidence(ClientId client, const GetEvidence& wanted) {
-  const auto answer = [this, client](ControlReply reply) {
-    loop_.post([this, client, reply = std::move(reply)] { control_->reply(client, reply); });
-  };
-  const ClusterState& state = driver_->controller().state();
-  const auto vm = vm_by_name(state, wanted.vm);
-  if (!vm) {
-    return answer(
-        {ReplyCode::refused, "there is no VM " + wanted.vm + ": `clusterctl get vms`", {}, false});
-  }
-  if (!wanted.file.empty()) {
-    return hypervisor_->read_evidence(
-        *vm, wanted.evidence, wanted.file, [answer](Result<std::string> file) {
-          answer({file ? ReplyCode::done : ReplyCode::refused,
-                  file ? std::move(file).value() : file.error().message,
-                  {},
-                  false});
-        });
-  }
-  hypervisor_->list_evidence(*vm, [this, client, id = *vm](std::vector<KeptEvidence> kept) {
-    loop_.post([this, client, id, kept = std::move(kept)] {
-      const Controller& controller = driver_->controller();
-      control_->reply(client, {ReplyCode::done,
-                               {},
-                               evidence_json(controller.state(), id, controller.self().node, kept),
-                               false});
-    });
-  });
-}
-
 LocalView Daemon::local_view() const {
   LocalView local = driver_->controller().local_view();
   local.detection = detection_;
+  for (const HttpListener* listener : {metrics_server_.get(), web_.get()}) {
+    if (listener != nullptr && listener->problem()) local.alarms.push_back(*listener->problem());
+  }
   return local;
+}
+
+// The only source of answers to state queries, from clusterctl and over HTTP.
+std::unique_ptr<Mirror> Daemon::make_mirror(Duration timeout) const {
+  const auto source = [this] {
+    const Controller& controller = driver_->controller();
+    return Mirror::Source{controller.state(), local_view(), controller.cluster_time(boottime())};
+  };
+  return std::make_unique<Mirror>(loop_, source, timeout, archive_);
 }
 
 void Daemon::ring() {
@@ -317,25 +265,29 @@ HttpServerOptions Daemon::http_options(const std::string& listen, const NodeSett
   options.on_rejected = [this, source](const char* kind) {
     metrics_->count_rejected(source, kind);
   };
-  options.log = [this](const std::string& line) {
-    loop_.post([this, line] { log(LogLevel::warning, line); });
+  options.log = [this](const std::string& text) {
+    const auto line = http_log_.admit(boottime(), text);
+    if (line) loop_.post([this, line] { log(LogLevel::warning, *line); });
   };
   return options;
 }
 
-Status Daemon::make_metrics(const NodeSettings& settings) {
+std::unique_ptr<HttpListener> Daemon::listen(Website& site, HttpServerOptions options,
+                                             const char* setting) {
+  return std::make_unique<HttpListener>(loop_, site, std::move(options), setting,
+                                        [this](const std::string& line) {
+                                          log(LogLevel::warning, line);
+                                          ring();  // the next turn publishes the alarm
+                                        });
+}
+
+void Daemon::make_metrics(const NodeSettings& settings) {
   metrics_ = std::make_unique<MetricsExporter>(CLUSTERD_VERSION);
   HttpServerOptions options = http_options(settings.metrics_listen, settings, "metrics");
   options.reuse = Duration(0);  // they change without notice
   options.any_name = true;      // Prometheus calls a node as its own settings do
-  auto server = HttpServer::open(*metrics_, std::move(options));
-  if (!server) {
-    return Error{"metrics: " + server.error().message + "; end what else listens there, or set " +
-                 "metrics_listen in this node's settings to another ADDRESS:PORT"};
-  }
-  metrics_server_ = std::move(server).value();
+  metrics_server_ = listen(*metrics_, std::move(options), "metrics_listen");
   observer_ = std::make_unique<Observer>(loop_, *metrics_, [this] { return take_metrics(); });
-  return ok_status();
 }
 
 MetricsSnapshot Daemon::take_metrics() {
@@ -349,7 +301,7 @@ MetricsSnapshot Daemon::take_metrics() {
   return snapshot;
 }
 
-Status Daemon::make_ports(const NodeSettings& settings) {
+void Daemon::make_ports(const NodeSettings& settings) {
   events_ = std::make_unique<EventQueue>(loop_, [this](Event event) { consume(std::move(event)); });
   state_folder_ = settings.state_dir + "/state";
   store_ = std::make_unique<FileStore>(state_folder_, *events_, store_options());
@@ -374,6 +326,7 @@ Status Daemon::make_ports(const NodeSettings& settings) {
   fencer_ = std::make_unique<AgentFencer>(*events_);
   GuestProberOptions probing;
   probing.seed = std::random_device{}();
+  probing.read_links = read_link_addresses;
   probing.counted = [this](const char* outcome) { metrics_->count_guest_check(outcome); };
   probing.timed = [this](const char* check, double seconds) {
     metrics_->observe(Timed::guest_check, check, seconds);
@@ -394,7 +347,7 @@ Status Daemon::make_ports(const NodeSettings& settings) {
     };
     notify_ = std::make_unique<ProgramQueue>(std::move(notify));
   }
-  return make_control(settings);
+  make_control(settings);
 }
 
 FileStoreOptions Daemon::store_options() {
@@ -430,17 +383,14 @@ void Daemon::make_archive(const NodeSettings& settings) {
   archive_ = std::move(archive).value();
 }
 
-Status Daemon::make_control(const NodeSettings& settings) {
-  IpcServerOptions ipc;
-  ipc.name = settings.ipc_name;
-  auto control = IpcServer::create(
-      loop_, *events_, ipc, [this](const IpcServer::Rejection& refused) {
-        metrics_->count_rejected("local_client", refused.kind);
-        log(LogLevel::warning, "refused a request of " + refused.source + ": " + refused.reason);
-      });
-  if (!control) return control.error();
-  control_ = std::move(control).value();
-  return ok_status();
+void Daemon::make_control(const NodeSettings& settings) {
+  // systemd replaces a daemon whose loop hangs for this long (WatchdogSec).
+  static constexpr Duration kLoopTimeout{8000};
+  ControlService::Hooks hooks;
+  hooks.make_mirror = [this] { return make_mirror(kLoopTimeout); };
+  hooks.consume = [this](Event event) { consume(std::move(event)); };
+  hooks.warn = [this](const std::string& line) { log(LogLevel::warning, line); };
+  control_ = std::make_unique<ControlService>(loop_, *metrics_, settings.run_dir, std::move(hooks));
 }
 
 DriverCallbacks Daemon::callbacks() {
@@ -461,8 +411,8 @@ DriverCallbacks Daemon::callbacks() {
       }
     };
   }
-  callbacks.state = [this](const ClusterState& state, const LocalView& local) {
-    if (!observer_->look(state, local)) return;
+  callbacks.state = [this](const ClusterState& state, const LocalView&) {
+    if (!observer_->look(state, local_view())) return;
     keep_history(state);
     if (web_) web_->changed();
   };
@@ -513,6 +463,8 @@ Status Daemon::make_driver(const NodeIdentity& self, const std::string& run_dir)
       DriverPorts{group_, *store_, *hypervisor_, *fencer_, *control_, *prober_, recorder_.get(),
                   watchdog_.get(), heartbeat_.get()},
       callbacks(), boottime());
+  host_queries_ =
+      std::make_unique<HostQueries>(loop_, *hypervisor_, driver_->controller(), *control_);
   doorbell_ = std::make_unique<Doorbell>(*driver_, [this] { ring(); });
   CorosyncGroup::Options options;
   options.ring_read = [this](RingSnapshot ring) {
@@ -525,27 +477,14 @@ Status Daemon::make_driver(const NodeIdentity& self, const std::string& run_dir)
   return ok_status();
 }
 
-// A daemon without its page still recovers VMs: an address that is taken is no reason to end.
 void Daemon::make_web(const NodeSettings& settings, const std::string& name) {
   if (settings.web_listen == "none") return;
-  mirror_ = std::make_unique<Mirror>(
-      loop_,
-      [this] {
-        const Controller& controller = driver_->controller();
-        return Mirror::Source{controller.state(), controller.local_view(),
-                              controller.cluster_time(boottime())};
-      },
-      Mirror::kPatience, archive_);
+  mirror_ = make_mirror(Mirror::kPatience);
   site_ = std::make_unique<web::Site>(name, [this] { return mirror_->look(); });
   HttpServerOptions options = http_options(settings.web_listen, settings, "web");
   options.names.insert(lower_ascii(name));
   for (const std::string& other : settings.web_names) options.names.insert(lower_ascii(other));
-  auto server = HttpServer::open(*site_, std::move(options));
-  if (server) {
-    web_ = std::move(server).value();
-  } else {
-    log(LogLevel::warning, "there is no web page (web_listen): " + server.error().message);
-  }
+  web_ = listen(*site_, std::move(options), "web_listen");
 }
 
 IdentityFiles identity_files(const NodeSettings& settings) {
@@ -555,10 +494,11 @@ IdentityFiles identity_files(const NodeSettings& settings) {
 Result<int> Daemon::run(const NodeSettings& settings, const NodeIdentity& self,
                         const std::string& name) {
   identity_files_ = identity_files(settings);
-  if (const Status made = make_metrics(settings); !made) return made.error();
-  if (const Status made = make_ports(settings); !made) return made.error();
+  make_metrics(settings);
+  make_ports(settings);
   if (const Status made = make_watchdog(settings, self); !made) return made.error();
   if (const Status made = make_driver(self, settings.run_dir); !made) return made.error();
+  if (const Status started = control_->start(); !started) return started.error();
   make_web(settings, name);
   for (const int signal : {SIGTERM, SIGINT}) {
     const Status set = loop_.on_signal(signal, [this] { consume(StopRequested{}); });
@@ -577,6 +517,8 @@ Result<int> Daemon::run(const NodeSettings& settings, const NodeIdentity& self,
 }  // namespace
 
 Result<int> run_daemon(const NodeSettings& settings) {
+  if (const Status safe = secure_directory(settings.run_dir, 0755); !safe) return safe.error();
+  if (const Status safe = secure_directory(settings.state_dir, 0700); !safe) return safe.error();
   const auto lock = HostLock::take(settings.run_dir);
   if (!lock) return lock.error();
   const auto nodelist = read_nodelist();

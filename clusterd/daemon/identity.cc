@@ -71,16 +71,14 @@ Status renew_boot(const IdentityFiles& files) {
   std::ofstream out(half, std::ios::trunc);
   out << kernel.value().str() << " " << fresh.str() << "\n";
   out.close();
-  if (!out || std::rename(half.c_str(), files.renewed_boot.c_str()) != 0) {
+  if (!out || chmod(half.c_str(), 0600) != 0 ||
+      std::rename(half.c_str(), files.renewed_boot.c_str()) != 0) {
     return Error{"cannot write " + files.renewed_boot + ": " + reason()};
   }
   return ok_status();
 }
 
 Result<std::unique_ptr<HostLock>> HostLock::take(const std::string& run_dir) {
-  if (mkdir(run_dir.c_str(), 0755) != 0 && errno != EEXIST) {
-    return Error{"cannot make " + run_dir + ": " + reason()};
-  }
   const std::string file = run_dir + "/clusterd.lock";
   const int fd = open(file.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
   if (fd < 0) return Error{"cannot open " + file + ": " + reason()};

@@ -28,7 +28,7 @@ struct IdentityFiles {
 // Held until destruction, by the kernel: a crash releases it.
 class HostLock {
  public:
-  // Makes `run_dir` (0755) if needed. An error: another daemon holds it, or it cannot be made.
+  // Locks a file in `run_dir` that only root can open. Fails if another daemon holds the lock.
   [[nodiscard]] static Result<std::unique_ptr<HostLock>> take(const std::string& run_dir);
   ~HostLock();
   HostLock(const HostLock&) = delete;

@@ -1,4 +1,5 @@
 // clusterd: the daemon, one a host.
+#include <csignal>
 #include <cstdio>
 #include <cstring>
 #include <string>
@@ -25,6 +26,7 @@ std::string hook_mismatch(const clusterd::NodeSettings& node) {
 }  // namespace
 
 int main(int argc, char** argv) {
+  std::signal(SIGPIPE, SIG_IGN);  // a closed log pipe or socket must not end this process
   std::string file = "/etc/clusterd/clusterd.yaml";
   bool check_only = false;
   for (int i = 1; i < argc; ++i) {

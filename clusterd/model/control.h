@@ -1,6 +1,7 @@
-// What clusterctl asks and the daemon answers, over local IPC.
+// What clusterctl asks and the daemon answers, over the control socket.
+// model/permission.h defines who may send each request.
 //
-// A reading request is answered at once from the local replica. A changing request is answered
+// A reading request is answered from a copy of the local replica. A changing request is answered
 // when its effect is stable and durable on every synced member; with `wait`, VM orders are
 // answered when the VM has reached the ordered state.
 #pragma once
@@ -8,7 +9,6 @@
 #include <cstdint>
 #include <optional>
 #include <string>
-#include <type_traits>
 #include <variant>
 
 #include "clusterd/model/message.h"
@@ -173,15 +173,6 @@ using ControlRequest =
     std::variant<GetStatus, GetConfiguration, ExplainVm, GetHistory, GetFailovers, InitCluster,
                  ApplyConfiguration, VmCommand, NodeCommand, RecoverCluster, TestFencing, WhatIf,
                  ClusterCommand, DescribeDomain, GetEvidence, ExportConfiguration>;
-
-// True for requests that only read; anybody may send those.
-[[nodiscard]] inline bool only_reads(const ControlRequest& request) {
-  static_assert(std::is_same_v<std::variant_alternative_t<4, ControlRequest>, GetFailovers>,
-                "the first five only read");
-  const auto* apply = std::get_if<ApplyConfiguration>(&request);
-  return request.index() < 5 || std::holds_alternative<TestFencing>(request) ||
-         std::holds_alternative<WhatIf>(request) || (apply != nullptr && apply->dry_run);
-}
 
 // What an apply says to the group.
 [[nodiscard]] inline ChangeConfiguration change_of(const ApplyConfiguration& apply) {

@@ -1,12 +1,14 @@
 #include "clusterd/runtime/answers.h"
 
+#include "clusterd/base/archive.h"
 #include "clusterd/base/overloaded.h"
 #include "clusterd/codec/json_config.h"
 #include "clusterd/codec/json_report.h"
-#include "clusterd/engine/coverage.h"
+#include "clusterd/codec/validate.h"
 #include "clusterd/engine/forecast.h"
-#include "clusterd/engine/report.h"
+#include "clusterd/engine/report_current.h"
 #include "clusterd/engine/review.h"
+#include "clusterd/engine/tolerance.h"
 
 namespace clusterd {
 namespace {
@@ -23,16 +25,12 @@ ControlReply explain(const ExplainVm& request, const ClusterState& state, const 
 
 ControlReply status(const ClusterState& state, const LocalView& local, ClusterTime now,
                     ReserveWatch& reserve) {
-  StatusReport report = report_status(state, local, now);
-  if (const auto& known = reserve.look(state, now)) {
-    report.reserve = report_reserve(state, *known);
-    report.coverage = coverage_of(state, &*known);
-  }
-  return json(to_json(report));
+  const auto& known = reserve.look(state, now);
+  return json(to_json(report_current_status(state, local, now, known ? &*known : nullptr)));
 }
 
-ControlReply what_if(const WhatIf& request, const ClusterState& state, ClusterTime now,
-                     ReserveWatch& reserve) {
+ControlReply what_if(const WhatIf& request, const ClusterState& state, const LocalView& local,
+                     ClusterTime now, ReserveWatch& reserve) {
   const auto down = nodes_named(state, request.down);
   const auto drained = nodes_named(state, request.drain);
   for (const auto* nodes : {&down, &drained}) {
@@ -40,15 +38,21 @@ ControlReply what_if(const WhatIf& request, const ClusterState& state, ClusterTi
       return {ReplyCode::refused, *problem, {}, false};
     }
   }
-  const Forecast told =
-      forecast(state, std::get<FlatSet<NodeId>>(down), now, std::get<FlatSet<NodeId>>(drained));
+  const Forecast told = forecast_failure(state, std::get<FlatSet<NodeId>>(down), now,
+                                         std::get<FlatSet<NodeId>>(drained), local.quorate);
   ForecastReport report = report_forecast(state, told);
   if (const auto& known = reserve.look(state, now)) {
-    report.reserve_before = report_reserve(state, *known);
+    report.reserve_before = report_reserve(state, *known, now, local.quorate);
   }
   ControlReply reply = json(to_json(report));
   if (!told.feasible || !told.drain_refused.empty()) reply.code = ReplyCode::refused;
   return reply;
+}
+
+ControlReply export_configuration(const Configuration& config) {
+  StringSink encoded;
+  write(encoded, config);
+  return {ReplyCode::done, std::move(encoded).take(), {}, false};
 }
 
 }  // namespace
@@ -75,6 +79,11 @@ ControlReply whole_history(const RecentHistory& recent, Archive* archive) {
 ControlReply answer(const ControlRequest& request, const ClusterState& state,
                     const LocalView& local, ClusterTime now, ReserveWatch& reserve,
                     Archive* archive) {
+  if (const std::string problem = validate(request); !problem.empty()) {
+    // A dry run fails with the same code as the change itself.
+    const bool dry_run = std::holds_alternative<ApplyConfiguration>(request);
+    return {dry_run ? ReplyCode::refused : ReplyCode::usage, "invalid request: " + problem};
+  }
   return std::visit(
       overloaded{
           [&](const GetStatus&) { return status(state, local, now, reserve); },
@@ -90,7 +99,8 @@ ControlReply answer(const ControlRequest& request, const ClusterState& state,
             return json(review_json(
                 state.config, review(state, change_of(what), now)));
           },
-          [&](const WhatIf& what) { return what_if(what, state, now, reserve); },
+          [&](const WhatIf& what) { return what_if(what, state, local, now, reserve); },
+          [&](const ExportConfiguration&) { return export_configuration(state.config); },
           [](const auto&) {
             return ControlReply{ReplyCode::usage, "this request does not only read", {}, false};
           }},

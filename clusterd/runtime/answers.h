@@ -8,8 +8,9 @@
 
 namespace clusterd {
 
-// Precondition: the request only reads and is no TestFencing. With an `archive` a history goes back
-// further than the state's, and asking for it may block for as long as the disk needs.
+// Validates and answers a request of RequestKind::state_query, for clusterctl and the HTTP API
+// alike. The caller has checked the permission. With an `archive` a history goes back further than
+// the state's, and asking for it may block for as long as the disk needs.
 [[nodiscard]] ControlReply answer(const ControlRequest& request, const ClusterState& state,
                                   const LocalView& local, ClusterTime now, ReserveWatch& reserve,
                                   Archive* archive = nullptr);

@@ -99,6 +99,13 @@ Mirror::Ask Mirror::look() {
   };
 }
 
+ControlReply Mirror::query(const ControlRequest& request) {
+  if (refresh()) return answer_of(request, true);
+  return {ReplyCode::unavailable,
+          "the main loop of clusterd does not respond: see `journalctl -u clusterd`, or run the "
+          "command on another node"};
+}
+
 ControlReply Mirror::answer_of(const ControlRequest& request, bool present) {
   if (!image_) {
     return {ReplyCode::unavailable, "the daemon is busy and has told nothing yet", {}, false};
@@ -107,6 +114,7 @@ ControlReply Mirror::answer_of(const ControlRequest& request, bool present) {
   const auto age = std::chrono::duration_cast<Duration>(Clock::now() - image_->at);
   if (!present) {
     local.active = false;
+    local.group.clear();
     local.waiting = "the daemon has not answered for " + std::to_string(age.count() / 1000) +
                     " s: what stands here is the last it told";
   }

@@ -38,6 +38,9 @@ class Mirror {
   // The present moment, which counts until the next look. Of one thread, not the loop's. Blocks
   // until the loop has told it, or its patience ends.
   [[nodiscard]] Ask look();
+  // Answers one request from the state as it is after this call began. Unlike look(), it returns
+  // ReplyCode::unavailable instead of an older state if the loop does not respond in time.
+  [[nodiscard]] ControlReply query(const ControlRequest& request);
   // The loop answers no more: who waits for it goes on at once. Any thread.
   void close();
 

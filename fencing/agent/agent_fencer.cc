@@ -1,10 +1,10 @@
 #include "fencing/agent/agent_fencer.h"
 
-#include <signal.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
 
-#include <list>
+#include <algorithm>
+#include <deque>
 #include <map>
 #include <mutex>
 #include <optional>
@@ -14,6 +14,7 @@
 #include <variant>
 #include <vector>
 
+#include "clusterd/adapters/process/start_thread.h"
 #include "clusterd/base/assert.h"
 #include "clusterd/base/overloaded.h"
 #include "fencing/agent/fence_test.h"
@@ -29,13 +30,7 @@ class AgentFencer::Worker {
         runner_(agent_search_path(options.search_path)),
         wake_fd_(::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)) {
     CLUSTERD_ASSERT(wake_fd_ >= 0);
-    // Signals are the main loop's: a thread inherits what is blocked when it is made.
-    sigset_t all;
-    sigset_t before;
-    sigfillset(&all);
-    ::pthread_sigmask(SIG_SETMASK, &all, &before);
-    thread_ = std::thread([this] { run(); });
-    ::pthread_sigmask(SIG_SETMASK, &before, nullptr);
+    thread_ = start_thread_without_signals([this] { run(); });
   }
 
   ~Worker() {
@@ -60,9 +55,9 @@ class AgentFencer::Worker {
   }
 
  private:
-  struct Test {
-    std::unique_ptr<FenceTest> test;
-    bool ended = false;
+  struct WaitingTest {
+    RunFenceTest order;
+    std::vector<ClientId> clients;
   };
 
   void run() {
@@ -80,10 +75,10 @@ class AgentFencer::Worker {
       }
       for (const OpId& op : ended_) operations_.erase(op);
       ended_.clear();
-      tests_.remove_if([](const Test& test) { return test.ended; });
+      start_next_test();
     }
     operations_.clear();
-    tests_.clear();
+    test_.reset();
   }
 
   void take(DispatchPower& order) {
@@ -104,14 +99,40 @@ class AgentFencer::Worker {
     found->second->cancel();
   }
 
+  // A request never joins the test in progress, whose results may be older than the request.
   void take(RunFenceTest& order) {
-    Test& slot = tests_.emplace_back();
-    slot.test = std::make_unique<FenceTest>(runner_, std::move(order),
-                                            [this, &slot](FenceTestEnded event) {
-                                              slot.ended = true;
-                                              sink_.post(std::move(event));
-                                            });
-    slot.test->begin();
+    const ClientId client = order.client;
+    std::size_t waiting = 0;
+    for (const WaitingTest& test : waiting_tests_) waiting += test.clients.size();
+    if (waiting >= kMaxWaitingTests) {
+      return sink_.post(FenceTestEnded{.client = client, .queue_full = true});
+    }
+    const auto for_same_nodes = [&](const WaitingTest& test) {
+      const auto same_name = [](const auto& a, const auto& b) { return a.first == b.first; };
+      return std::equal(test.order.nodes.begin(), test.order.nodes.end(), order.nodes.begin(),
+                        order.nodes.end(), same_name);
+    };
+    const auto same = std::find_if(waiting_tests_.begin(), waiting_tests_.end(), for_same_nodes);
+    WaitingTest& test = same != waiting_tests_.end() ? *same : waiting_tests_.emplace_back();
+    test.order = std::move(order);  // the newest request has the current devices
+    test.clients.push_back(client);
+  }
+
+  void start_next_test() {
+    while (!testing_ && !waiting_tests_.empty()) {
+      WaitingTest next = std::move(waiting_tests_.front());
+      waiting_tests_.pop_front();
+      const auto ended = [this, clients = std::move(next.clients)](FenceTestEnded event) {
+        testing_ = false;
+        for (const ClientId client : clients) {
+          event.client = client;
+          sink_.post(event);
+        }
+      };
+      testing_ = true;
+      test_ = std::make_unique<FenceTest>(runner_, std::move(next.order), ended);
+      test_->begin();
+    }
   }
 
   void take(Stop&) { stopped_ = true; }
@@ -123,7 +144,9 @@ class AgentFencer::Worker {
   bool stopped_ = false;
   // After runner_: their calls are cancelled there when they go.
   std::map<OpId, std::unique_ptr<PowerRun>> operations_;
-  std::list<Test> tests_;
+  std::unique_ptr<FenceTest> test_;  // the one in progress, or the last one
+  bool testing_ = false;
+  std::deque<WaitingTest> waiting_tests_;
   std::set<OpId> ended_;  // answered, and destroyed once nothing of them is on the stack
   std::mutex mutex_;
   std::vector<Order> orders_;  // guarded by mutex_

@@ -21,6 +21,10 @@ struct AgentFencerOptions {
 
 class AgentFencer final : public Fencer {
  public:
+  // One fence test runs at a time, and this many requests may wait for it. Waiting requests for the
+  // same nodes share one run. A further request ends at once with `queue_full`.
+  static constexpr std::size_t kMaxWaitingTests = 64;
+
   // `sink` outlives this.
   explicit AgentFencer(EventSink& sink, AgentFencerOptions options = {});
   // Kills every agent that runs; open operations are not answered.

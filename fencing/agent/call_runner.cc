@@ -127,7 +127,7 @@ int CallRunner::patience(Clock::time_point now) const {
 }
 
 void CallRunner::admit(Clock::time_point now) {
-  for (const Urgency urgency : {Urgency::urgent, Urgency::quiet}) {
+  for (const Urgency urgency : {Urgency::urgent, Urgency::quiet, Urgency::test}) {
     for (auto& [id, call] : calls_) {
       const auto* waiting = std::get_if<Waiting>(&call.state);
       if (waiting == nullptr || waiting->not_before > now) continue;
@@ -148,7 +148,8 @@ bool CallRunner::make_room(const Call& call, Clock::time_point now) {
   bool overlaps = false;
   for (const auto& [id, other] : calls_) {
     if (!std::holds_alternative<Running>(other.state)) continue;
-    if (other.order.urgency == Urgency::quiet) ++quiet;
+    const Urgency rank = other.order.urgency;
+    if (rank != Urgency::urgent && rank >= call.order.urgency) ++quiet;
     if (other.box != call.box || overlaps) continue;
     overlaps = other.order.device.name == device.name;
     if (overlaps) hindering.clear();
@@ -158,7 +159,7 @@ bool CallRunner::make_room(const Call& call, Clock::time_point now) {
     return urgent || quiet < kQuietCalls;
   }
   const auto gives_way = std::find_if(hindering.begin(), hindering.end(), [this](CallId id) {
-    return calls_.at(id).order.urgency == Urgency::quiet;
+    return calls_.at(id).order.urgency != Urgency::urgent;
   });
   if (!urgent || gives_way == hindering.end()) return false;
   kill(*gives_way, calls_.at(*gives_way), GaveWay{}, now);

@@ -24,7 +24,9 @@ namespace clusterd {
 
 // A fence or power-on comes before readings and tests, and a running reading of the same device
 // gives way to it: a recovery waits for the one, nobody's VMs for the other.
-enum class Urgency { quiet, urgent };
+// A call of `clusterctl fence-test` has the lowest urgency: it starts after waiting readings, and
+// does not count against their limit.
+enum class Urgency { test, quiet, urgent };
 
 struct CallOrder {
   NamedDevice device;

@@ -84,6 +84,7 @@ void FenceTest::ask(const std::string& name, Node& node, const std::vector<Named
   order.level = devices;
   order.action = action;
   order.node = name;
+  order.urgency = Urgency::test;
   node.round = std::make_unique<Round>(runner_, std::move(order),
                                        [this, next, &name, &node](std::vector<CallResult> results) {
                                          (this->*next)(name, node, std::move(results));

@@ -21,7 +21,7 @@ void fuzz_one(std::string_view input) {
   const auto& settings = std::get<NodeSettings>(loaded);
   for (const std::string* value :
        {&settings.libvirt_uri, &settings.virt_type, &settings.metrics_listen, &settings.state_dir,
-        &settings.run_dir, &settings.ipc_name, &settings.boot_id_file, &settings.machine_id_file,
+        &settings.run_dir, &settings.boot_id_file, &settings.machine_id_file,
         &settings.web_listen}) {
     fuzz::check_told(*value);
   }

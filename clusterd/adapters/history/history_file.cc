@@ -126,6 +126,11 @@ Result<std::unique_ptr<HistoryFile>> HistoryFile::open_as_it_is(const std::strin
                       SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_NOMUTEX, nullptr);
   Database database(handle);  // there is one also after most errors
   if (result != SQLITE_OK) return error_of(handle);
+  // A user who can read the file can lock it. SQLite gives its other files the same mode.
+  using std::filesystem::perms;
+  std::error_code problem;
+  std::filesystem::permissions(file, perms::owner_read | perms::owner_write, problem);
+  if (problem) return Error{"cannot restrict " + file + " to root: " + problem.message()};
   sqlite3_busy_timeout(handle, kPatience);
   // A full disk is no damage.
   const auto failed = [&](const Error& error) {

@@ -5,7 +5,9 @@
 #include <gnutls/gnutls.h>
 #include <gnutls/x509.h>
 #include <microhttpd.h>
+#include <netinet/in.h>
 
+#include <algorithm>
 #include <memory>
 #include <stdexcept>
 
@@ -13,6 +15,7 @@ namespace clusterd {
 namespace {
 
 constexpr int kRest = 4;  // times what the last wrong password took
+constexpr std::size_t kMaxSuspects = 256;
 
 struct MhdFree {
   void operator()(char* text) const { MHD_free(text); }
@@ -29,6 +32,24 @@ bool is_vouched_for(MHD_Connection* connection) {
   unsigned problems = 0;
   const auto session = static_cast<gnutls_session_t>(info->tls_session);
   return gnutls_certificate_verify_peers(session, &wanted, 1, &problems) == 0 && problems == 0;
+}
+
+// Returns the client's address as a key. A local user can choose any address of 127.0.0.0/8 and an
+// IPv6 host any address of its /64, so each of these ranges is one key.
+std::string source_of(MHD_Connection* connection) {
+  const sockaddr* address =
+      MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CLIENT_ADDRESS)->client_addr;
+  std::string ipv4;
+  if (address->sa_family == AF_INET6) {
+    const in6_addr& ipv6 = reinterpret_cast<const sockaddr_in6*>(address)->sin6_addr;
+    const std::string bytes(reinterpret_cast<const char*>(&ipv6), sizeof ipv6);
+    if (!IN6_IS_ADDR_V4MAPPED(&ipv6)) return bytes.substr(0, 8);
+    ipv4 = bytes.substr(12);
+  } else {
+    const in_addr& plain = reinterpret_cast<const sockaddr_in*>(address)->sin_addr;
+    ipv4.assign(reinterpret_cast<const char*>(&plain), sizeof plain);
+  }
+  return ipv4.front() == IN_LOOPBACKNET ? "loopback" : ipv4;
 }
 
 bool is_hash_of(const std::string& hash, const std::string& password) {
@@ -53,10 +74,11 @@ Access AccessCheck::of(MHD_Connection* connection) {
   const MhdText user(MHD_basic_auth_get_username_password(connection, &said));
   const MhdText password(said);
   if (user == nullptr || password == nullptr) return Access::no_password;
-  return judge(user.get(), password.get());
+  return check_password(user.get(), password.get(), source_of(connection));
 }
 
-Access AccessCheck::judge(const std::string& user, const std::string& password) {
+Access AccessCheck::check_password(const std::string& user, const std::string& password,
+                                   const std::string& source) {
   Digest digest{};
   const std::string proof = user + ":" + password;
   if (gnutls_hmac_fast(GNUTLS_MAC_SHA256, salt_.data(), salt_.size(), proof.data(), proof.size(),
@@ -69,7 +91,9 @@ Access AccessCheck::judge(const std::string& user, const std::string& password) 
     return Access::granted;
   }
   const auto begin = Clock::now();
-  if (begin < next_guess_) return Access::later;
+  const bool suspect = std::find(suspects_.begin(), suspects_.end(), source) != suspects_.end();
+  Clock::time_point& next_guess = suspect ? next_of_suspects_ : next_of_others_;
+  if (begin < next_guess) return Access::later;
   // Who is unknown costs as much, so that nobody can time who is known.
   const auto entry = access_.users.find(user);
   const bool exists = entry != access_.users.end();
@@ -79,7 +103,9 @@ Access AccessCheck::judge(const std::string& user, const std::string& password) 
     return Access::granted;
   }
   const auto end = Clock::now();
-  next_guess_ = end + kRest * (end - begin);
+  next_guess = end + kRest * (end - begin);
+  if (!suspect) suspects_.push_back(source);
+  if (suspects_.size() > kMaxSuspects) suspects_.pop_front();
   return Access::wrong_password;
 }
 

@@ -3,6 +3,7 @@
 
 #include <array>
 #include <chrono>
+#include <deque>
 #include <map>
 #include <string>
 
@@ -22,24 +23,30 @@ enum class Access {
 
 // A password that is wrong costs as much time as one that is right (bcrypt: a tenth of a second and
 // more), and everybody is served by one thread: guessing may take a fifth of it. Who has proved
-// himself once is known from then on, and waits for no guesser.
+// himself once is known from then on, and waits for no guesser. Addresses that have recently sent a
+// wrong password share one pause and all others share a second one, so that a guesser does not
+// delay the first login from another address.
 class AccessCheck {
  public:
   // `access` outlives this.
   explicit AccessCheck(const WebAccess& access);
 
   [[nodiscard]] Access of(MHD_Connection* connection);
+  // Checks the password of a client at the address `source`. Returns granted, wrong_password, or
+  // later if the password was not checked because of a pause.
+  [[nodiscard]] Access check_password(const std::string& user, const std::string& password,
+                                      const std::string& source);
 
  private:
   using Clock = std::chrono::steady_clock;
   using Digest = std::array<unsigned char, 32>;
 
-  [[nodiscard]] Access judge(const std::string& user, const std::string& password);
-
   const WebAccess& access_;
   Digest salt_{};
   std::map<std::string, Digest> known_;  // what each user proved himself with, unreadable
-  Clock::time_point next_guess_;
+  std::deque<std::string> suspects_;  // the latest addresses that sent a wrong password
+  Clock::time_point next_of_suspects_;
+  Clock::time_point next_of_others_;
 };
 
 }  // namespace clusterd

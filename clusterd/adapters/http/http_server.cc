@@ -9,12 +9,13 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <csignal>
 #include <cstring>
 #include <exception>
+#include <utility>
 #include <vector>
 
 #include "clusterd/adapters/http/request_line.h"
+#include "clusterd/adapters/process/start_thread.h"
 #include "clusterd/base/text.h"
 
 namespace clusterd {
@@ -187,13 +188,7 @@ Status HttpServer::start() {
       Callbacks::leave_escaped, nullptr, MHD_OPTION_ARRAY, tls.data(), MHD_OPTION_END);
   if (daemon_ == nullptr || wake_.get() < 0) return Error{"libmicrohttpd does not start"};
   std::move(listening).value().socket.release();  // libmicrohttpd closes it
-  // Signals belong to the main loop's thread.
-  sigset_t all;
-  sigset_t before;
-  sigfillset(&all);
-  pthread_sigmask(SIG_SETMASK, &all, &before);
-  thread_ = std::thread([this] { run(); });
-  pthread_sigmask(SIG_SETMASK, &before, nullptr);
+  thread_ = start_thread_without_signals([this] { run(); });
   return ok_status();
 }
 
@@ -262,13 +257,16 @@ int HttpServer::patience_of_poll() const {
   return static_cast<int>(std::max<std::int64_t>(wait, 0));
 }
 
+bool HttpServer::connections_are_scarce() const {
+  return visitors_.size() * 4 > options_.max_connections * 3;
+}
+
 // Whoever sends a byte now and then is never idle, and would stay for ever.
 void HttpServer::sweep(Clock::time_point now) {
-  const bool scarce = visitors_.size() * 4 > options_.max_connections * 3;
   for (const Visitor& visitor : visitors_) {
     if (visitor.streaming) continue;
-    const Duration patience = scarce ? options_.patience / 10 : options_.patience;
-    if (now - visitor.since > (visitor.taking ? options_.delivery : patience)) cut(visitor);
+    const Duration timeout = visitor.taking ? options_.delivery : options_.patience;
+    if (now - visitor.since > (connections_are_scarce() ? timeout / 10 : timeout)) cut(visitor);
   }
 }
 
@@ -416,8 +414,15 @@ bool HttpServer::send(MHD_Connection* to, const std::shared_ptr<PreparedAnswer>&
 }
 
 bool HttpServer::open_stream(MHD_Connection* to, std::uint64_t after) {
-  if (streams_.size() >= options_.max_streams) {
-    return refuse(to, 503, "too_many_clients", "too many event streams are open");
+  // Rejecting the new stream would let one client keep all places. An evicted browser reconnects
+  // and continues after its last event.
+  const auto is_live = [](const Stream& stream) { return !stream.evicted; };
+  if (std::cmp_greater_equal(std::count_if(streams_.begin(), streams_.end(), is_live),
+                             options_.max_streams)) {
+    Stream& oldest = *std::find_if(streams_.begin(), streams_.end(), is_live);
+    oldest.evicted = true;
+    options_.on_rejected("too_many_clients");
+    cut(*oldest.visitor);  // wait() finds the closed socket and ends the stream
   }
   Stream stream{this, to, &Callbacks::visitor_of(to), after, "retry: 2000\n\n"};
   stream.text += site_.news(stream.seen);
@@ -441,6 +446,8 @@ bool HttpServer::queue(MHD_Connection* to, int status, MHD_Response* response) {
   Visitor& visitor = Callbacks::visitor_of(to);
   visitor.taking = true;
   visitor.since = Clock::now();
+  // Otherwise a client could keep every connection with a cheap request now and then.
+  if (connections_are_scarce()) MHD_add_response_header(response, "Connection", "close");
   MHD_add_response_header(response, "Content-Security-Policy", kContentPolicy);
   MHD_add_response_header(response, "X-Content-Type-Options", "nosniff");
   MHD_add_response_header(response, "Referrer-Policy", "no-referrer");

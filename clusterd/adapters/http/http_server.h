@@ -35,10 +35,10 @@ struct HttpServerOptions {
   bool any_name = false;                  // clients may call it whatever they like
   WebAccess access;                       // TLS and passwords
   std::size_t max_connections = 256;
-  std::size_t max_streams = 64;
+  std::size_t max_streams = 64;               // a further stream replaces the oldest one
   std::size_t max_unsent = 64 * 1024 * 1024;  // bytes of answers, all together
   Duration patience{10'000};   // for a request to be whole; a tenth while connections are scarce
-  Duration delivery{60'000};   // for an answer to be taken
+  Duration delivery{60'000};   // for an answer to be taken; a tenth likewise
   Duration heartbeat{15'000};  // of streams: finds out who has vanished
   Duration pause{500};         // between two tellings of streams
   Duration reuse{1000};  // how long an answer serves all who ask for it; at most until changed()
@@ -78,6 +78,7 @@ class HttpServer final {
     std::string text;      // to be sent, and how much of it has been
     std::size_t sent = 0;
     bool parked = false;  // suspended until there is something to send
+    bool evicted = false;  // it has made room for a newer stream, and is about to end
   };
   struct Body;       // of an answer that is being sent
   struct Callbacks;  // what libmicrohttpd calls
@@ -87,6 +88,7 @@ class HttpServer final {
   void run();
   void wait();
   [[nodiscard]] int patience_of_poll() const;
+  [[nodiscard]] bool connections_are_scarce() const;
   void sweep(Clock::time_point now);
   void tell_streams(Clock::time_point now);
   void feed(Stream& stream, std::string_view text);

@@ -4,6 +4,8 @@
 
 #include <algorithm>
 
+#include "clusterd/base/text.h"
+
 namespace clusterd {
 
 namespace {
@@ -53,6 +55,7 @@ void Log::log(LogLevel level, std::string_view text) {
     for (char& c : line) {
       if (static_cast<unsigned char>(c) < 0x20 || c == 0x7f) c = ' ';
     }
+    line = sanitize_line(line);
     qb_log_from_external_source("log", "clusterd", "%s%s", priority(level), 0, 0, lead,
                                 line.c_str());
     text.remove_prefix(size);

@@ -1,10 +1,12 @@
 // clusterd-heartbeat: writes this host's heartbeats on shared storage for clusterd, also while that
 // restarts. It has no settings: the daemon names the storage.
+#include <csignal>
 #include <cstdio>
 
 #include "fencing/storage/beater.h"
 
 int main(int argc, char**) {
+  std::signal(SIGPIPE, SIG_IGN);  // a closed log pipe or socket must not end this process
   if (argc > 1) {
     std::fputs("usage: clusterd-heartbeat (without arguments; clusterd tells it what to do)\n",
                stderr);

@@ -2,12 +2,14 @@
 // It has no settings: the daemon names the device, its timeout, and how long the host may live.
 #include <sys/mman.h>
 
+#include <csignal>
 #include <cstdio>
 #include <cstring>
 
 #include "fencing/watchdog/keeper.h"
 
 int main(int argc, char**) {
+  std::signal(SIGPIPE, SIG_IGN);  // a closed log pipe or socket must not end this process
   if (argc > 1) {
     std::fputs("usage: clusterd-watchdog (without arguments; clusterd tells it what to do)\n",
                stderr);

@@ -68,7 +68,6 @@ def body(scenario):
         garbage_on_the_control_socket(scenario, cluster)
         garbage_in_the_group(scenario, cluster)
         pages_are_clean(scenario, cluster)
-        taken_address(scenario, cluster)
         lost_host_is_seen(scenario, cluster, query)
     protected_page(scenario, cluster)
 
@@ -110,11 +109,11 @@ def pages_are_clean(scenario, cluster):
 
 
 def garbage_on_the_control_socket(scenario, cluster):
-    scenario.step(f"{FRAMES} frames of garbage, and {FRAMES} times raw bytes, on n1's socket")
-    script = os.path.join(os.path.dirname(capabilities.__file__), "ipc_garbage.py")
+    scenario.step(f"{FRAMES} invalid messages on n1's control socket")
+    script = os.path.join(os.path.dirname(capabilities.__file__), "hostile_client.py")
     before = pids(cluster)
-    said = cluster.node("n1").run(["python3", "-B", script, "clusterd", str(FRAMES)], timeout=60)
-    expect(int(said.stdout) == FRAMES, f"refusals that arrived: {said.stdout}")
+    said = cluster.node("n1").run(["python3", "-B", script, "0", "garbage", FRAMES], timeout=60)
+    expect(json.loads(said.stdout)["refused"] == FRAMES, f"refusals that arrived: {said.stdout}")
     counted = value(cluster, "n1", REJECTED, source="local_client", reason="malformed")
     expect(counted == FRAMES, f"all of them are counted, and nothing else: {counted}")
     expect(pids(cluster) == before, "no daemon died")
@@ -140,26 +139,6 @@ def garbage_in_the_group(scenario, cluster):
     expect(RANDOM + BROKEN - 2 <= counts["n1"] <= RANDOM + BROKEN + FLIPPED,
            "whatever cannot decode is refused")
     expect(pids(cluster) == before, "no daemon died")
-
-
-def taken_address(scenario, cluster):
-    scenario.step("n2's daemon does not start beside a stranger on its address, and does after it")
-    node = cluster.node("n2")
-    node.hold_service("clusterd")
-    wait_until(lambda: node.services()["clusterd"]["state"] == "held", DEADLINE, "it is down")
-    starts = node.services()["clusterd"]["starts"]
-    stranger = node.popen(["busybox", "nc", "-l", "-p", "9465"])
-    try:
-        wait_until(lambda: listens(node, 9465), DEADLINE, "the stranger listens")
-        node.release_service("clusterd")
-        wait_until(lambda: node.services()["clusterd"]["starts"] > starts, DEADLINE, "a start")
-        wait_until(lambda: node.services()["clusterd"]["last_exit"] == "exit code 1", DEADLINE,
-                   "it ends by itself")
-        expect(listens(node, 9465), "the stranger is still there")
-    finally:
-        node.run(["pkill", "-KILL", "-x", "busybox"], check=False)
-        stranger.wait()
-    wait_until(lambda: online_nodes(cluster, "n2") == set(ALL), DEADLINE, "n2 is back")
 
 
 def lost_host_is_seen(scenario, cluster, query):
@@ -261,10 +240,6 @@ def online_nodes(cluster, name):
 
 def pids(cluster):
     return {name: cluster.node(name).service_pid("clusterd") for name in ALL}
-
-
-def listens(node, port):
-    return f":{port} " in node.run(["ss", "-Hltn"]).stdout
 
 
 if __name__ == "__main__":

@@ -66,10 +66,10 @@ TEST_CASE("node settings: an absent or empty file gives the defaults") {
 }
 
 TEST_CASE("node settings: what is written counts") {
-  const auto loaded = load_text("state_dir: /x\nipc_name: other\nnotify: /opt/tell\n");
+  const auto loaded = load_text("state_dir: /x\nboot_id_file: other\nnotify: /opt/tell\n");
   REQUIRE(std::holds_alternative<NodeSettings>(loaded));
   CHECK(std::get<NodeSettings>(loaded).state_dir == "/x");
-  CHECK(std::get<NodeSettings>(loaded).ipc_name == "other");
+  CHECK(std::get<NodeSettings>(loaded).boot_id_file == "other");
   CHECK(std::get<NodeSettings>(loaded).notify == "/opt/tell");
   CHECK(std::get<NodeSettings>(loaded).recording_size == 64U << 20);
   const auto off = load_text("recording_size: 0MiB\n");
@@ -86,7 +86,7 @@ TEST_CASE("node settings: what is written counts") {
 }
 
 TEST_CASE("node settings: all errors are told at once, each with its place") {
-  CHECK(errors_of("state_dri: /x\nrun_dir: [a]\nipc_name: a\nipc_name: b\n") ==
+  CHECK(errors_of("state_dri: /x\nrun_dir: [a]\nnotify: a\nnotify: b\n") ==
         std::vector<std::string>{"1:1", "2:10", "4:1"});
   CHECK(errors_of("recording_size: 1MiB\n") == std::vector<std::string>{"1:17"});
   CHECK(errors_of("virt_type: xen\n") == std::vector<std::string>{"1:12"});

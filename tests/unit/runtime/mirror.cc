@@ -2,10 +2,12 @@
 #include "clusterd/runtime/mirror.h"
 
 #include <catch2/catch.hpp>
+#include <future>
 #include <thread>
 
 #include "clusterd/adapters/qb/main_loop.h"
 #include "clusterd/runtime/answers.h"
+#include "clusterd/runtime/query_worker.h"
 #include "tests/support/cluster_builder.h"
 
 using namespace clusterd;
@@ -85,6 +87,7 @@ TEST_CASE("mirror: when the loop hangs the last that is known is told, as such")
   const std::string old = mirror.look()(GetStatus{}).json;
   CHECK(old.find("\"active\":false") != std::string::npos);
   CHECK(old.find("the daemon has not answered for") != std::string::npos);
+  CHECK(mirror.query(GetStatus{}).code == ReplyCode::unavailable);
   hang = false;
   hang.notify_all();
   running.on_loop([] {});
@@ -103,4 +106,58 @@ TEST_CASE("mirror: before the first word, and after the end, nobody waits for lo
   std::thread closer([&] { mirror.close(); });
   CHECK(mirror.look()(GetStatus{}).code == ReplyCode::unavailable);
   closer.join();
+}
+
+TEST_CASE("mirror: an invalid query is rejected before the engine sees it") {
+  ClusterBuilder cluster;
+  cluster.node("n1");
+  const Running running;
+  Mirror mirror(*running.loop, [&] {
+    return Mirror::Source{cluster.state(), present(), cluster.state().time};
+  });
+  GetHistory too_late;
+  too_late.since = ClusterTime{std::numeric_limits<std::int64_t>::max()};
+  for (const ControlRequest& request :
+       std::vector<ControlRequest>{ExplainVm{"\x1b[2J"}, WhatIf{{"\xff"}}, too_late}) {
+    CHECK(mirror.query(request).code == ReplyCode::usage);
+    CHECK(mirror.look()(request).code == ReplyCode::usage);
+  }
+  ApplyConfiguration dry_run;
+  dry_run.dry_run = true;
+  dry_run.upsert.profiles["p"].vcpus = ~0U;
+  const ControlReply reply = mirror.query(dry_run);
+  CHECK(reply.code == ReplyCode::refused);
+  CHECK(reply.json.empty());
+}
+
+TEST_CASE("query worker: users and request types take turns, and a cancelled query is dropped") {
+  struct Replies final : Control {
+    void reply(ClientId client, const ControlReply&) override {
+      order.push_back(client.value);
+      if (order.size() == 5) complete.set_value();
+    }
+    std::vector<std::uint64_t> order;
+    std::promise<void> complete;
+  } replies;
+  const auto complete = replies.complete.get_future();
+  ClusterBuilder cluster;
+  cluster.node("n1");
+  const Running running;
+  const auto make_mirror = [&] {
+    return std::make_unique<Mirror>(*running.loop, [&] {
+      return Mirror::Source{cluster.state(), present(), cluster.state().time};
+    });
+  };
+  std::promise<void> submitted;
+  QueryWorker worker(replies, make_mirror,
+                     [gate = submitted.get_future().share()] { gate.wait(); });
+  for (std::uint64_t client = 1; client <= 4; ++client) {
+    worker.submit(ClientId(client), 1000, GetStatus{});
+  }
+  worker.submit(ClientId(5), 1000, GetFailovers{});
+  worker.submit(ClientId(6), 1001, GetStatus{});
+  worker.cancel(ClientId(2));
+  submitted.set_value();
+  complete.wait();
+  CHECK(replies.order == std::vector<std::uint64_t>{1, 5, 6, 3, 4});
 }

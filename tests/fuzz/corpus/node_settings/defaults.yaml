@@ -8,6 +8,5 @@ web_listen: 127.0.0.1:9466
 web_names: [ha.example.org]
 state_dir: /var/lib/clusterd
 run_dir: /run/clusterd
-ipc_name: clusterd
 boot_id_file: /proc/sys/kernel/random/boot_id
 machine_id_file: /etc/machine-id

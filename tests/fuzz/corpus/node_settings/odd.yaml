@@ -1,3 +1,3 @@
-{ipc_name: "a\tb", state_dir: |
+{notify: "a\tb", state_dir: |
   /var
 , watchdog_device: }

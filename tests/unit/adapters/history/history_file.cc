@@ -169,3 +169,14 @@ TEST_CASE("history file: it is bounded, and of 100,000 events each question is a
   CHECK(took(of_a_night, 0) < kMost);
   CHECK(took(everything, GetHistory::kMostEvents + 1) < kMost);
 }
+
+TEST_CASE("history file: no other user can open it, and so none can lock it") {
+  Archived archived;
+  archived.open();
+  REQUIRE(archived.file->keep(lines(1, 3)).ok());
+  namespace fs = std::filesystem;
+  for (const auto& entry : fs::directory_iterator(fs::path(archived.path()).parent_path())) {
+    INFO(entry.path());
+    CHECK(entry.status().permissions() == (fs::perms::owner_read | fs::perms::owner_write));
+  }
+}

@@ -242,9 +242,12 @@ TEST_CASE(
   CHECK(two.read("event: changed").find("data: after 8\n\n") != std::string::npos);
   served.server->changed();
   CHECK(one.read("event: changed").find("data: after 9\n\n") != std::string::npos);
-  CHECK(http_get(served.port(), "/events").status == 503);
-  served.server.reset();  // ends with streams open
-  CHECK(one.closed_within(5000));
+  const HttpClient three(served.port());
+  three.write(ask);
+  CHECK(three.read("data: after 7\n\n").find("text/event-stream") != std::string::npos);
+  CHECK(one.closed_within(5000));  // the oldest stream makes room
+  served.server.reset();           // ends with streams open
+  CHECK(two.closed_within(5000));
 }
 
 TEST_CASE("http server: who leaves a stream makes room for the next one at once") {
@@ -359,6 +362,32 @@ TEST_CASE("http server: passwords are asked for, and guessing does not lock out 
   CHECK(looked_at >= 1);
   CHECK(served.rejected("wrong_password") == looked_at);
   for (const char* broken : {"", "%%%", "YWxpY2U=", "OjpAAAA"}) CHECK(status(login(broken)) >= 401);
+}
+
+TEST_CASE("http server: while connections are scarce, none is kept alive after its reply") {
+  Served served([](HttpServerOptions& options) {
+    options.max_connections = 4;
+    options.patience = Duration(3'600'000);
+  });
+  std::vector<HttpClient> crowd;
+  for (int i = 0; i < 4; ++i) {
+    crowd.emplace_back(served.port()).write("GET /mine HTTP/1.1\r\nHost: localhost\r\n\r\n");
+    REQUIRE(parse_reply(crowd.back().read("/mine")).status == 200);
+  }
+  REQUIRE(crowd.back().closed_within(5000));
+  CHECK(http_get(served.port(), "/other").status == 200);
+}
+
+TEST_CASE("http server: wrong passwords from one address do not lock out a first login elsewhere") {
+  WebAccess access;
+  access.users = {{"alice", hash_of("wonder land")}};
+  AccessCheck check(access);
+  // The first failure marks the address. The pause that it causes for other addresses is over by
+  // the time that the guesser has had many more turns. Its last turn starts a pause of its own.
+  for (int checked = 0; checked < 50;) {
+    if (check.check_password("alice", "guess", "loopback") == Access::wrong_password) ++checked;
+  }
+  CHECK(check.check_password("alice", "wonder land", "192.0.2.1") == Access::granted);
 }
 
 TEST_CASE("http server: an address that is none, or is taken, is an error that says so") {

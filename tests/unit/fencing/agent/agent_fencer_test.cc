@@ -374,6 +374,41 @@ touch now.$dev; ls now.* | wc -l >> seen; sleep 0.05; rm now.$dev; good)");
   for (std::size_t together = 0; seen >> together;) CHECK(together <= CallRunner::kQuietCalls);
 }
 
+TEST_CASE_METHOD(Fixture, "fencer: waiting tests are bounded, share one run, and delay no fence") {
+  // The agent's first call hangs until the fence kills it.
+  agents.agent("fence_hang", "if [ ! -e testing ]; then touch testing; sleep 60; fi\ngood");
+  const auto request = [&](std::uint64_t client) {
+    fencer.test({ClientId(client), {{"n3", {{device("bmc", "fence_hang", Duration(60'000))}}}}});
+  };
+  request(0);
+  REQUIRE(eventually([&] { return std::filesystem::exists(agents.folder + "/testing"); }));
+  constexpr std::uint64_t kFlood = 20'000;
+  for (std::uint64_t client = 1; client <= kFlood; ++client) request(client);
+  CHECK(sink.test(ClientId(kFlood)).queue_full);
+  CHECK(sink.test(ClientId(AgentFencer::kMaxWaitingTests + 1)).queue_full);
+  CHECK(run(order(PowerOpKind::fence, {{device("bmc", "fence_hang")}})).outcome == Outcome::done);
+  CHECK_FALSE(sink.test(ClientId(0)).ok);
+  for (std::uint64_t client = 1; client <= AgentFencer::kMaxWaitingTests; ++client) {
+    CHECK_FALSE(sink.test(ClientId(client)).queue_full);
+  }
+  // At most: the first test, the shared test, and the fence's verification.
+  CHECK(agents.count("status bmc") <= 3);
+}
+
+TEST_CASE_METHOD(Fixture, "fencer: a test whose devices hang does not delay a power status query") {
+  agents.agent("fence_hang", "sleep 60");
+  agents.agent("fence_good", "good");
+  RunFenceTest what;
+  for (std::size_t i = 0; i < 2 * CallRunner::kQuietCalls; ++i) {
+    const std::string node = "n" + std::to_string(i);
+    what.nodes[node] = {{device("bmc-" + node, "fence_hang", Duration(60'000))}};
+  }
+  fencer.test(what);
+  REQUIRE(eventually([&] { return agents.calls().size() == CallRunner::kQuietCalls; }));
+  const auto ended = run(order(PowerOpKind::read_power, {{device("pdu", "fence_good")}}));
+  CHECK(ended.outcome == Outcome::done);
+}
+
 TEST_CASE("fence test: JSON strings are escaped") {
   CHECK(json_string("a\"b\\c\n\x01\x7f\xff") == "\"a\\\"b\\\\c\\u000a\\u0001??\"");
 }

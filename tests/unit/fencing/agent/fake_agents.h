@@ -125,6 +125,9 @@ class PowerSink final : public EventSink {
   FenceTestEnded test() {
     return wait<FenceTestEnded>([](const FenceTestEnded&) { return true; });
   }
+  FenceTestEnded test(ClientId client) {
+    return wait<FenceTestEnded>([&](const FenceTestEnded& e) { return e.client == client; });
+  }
   std::size_t count() {
     const std::lock_guard<std::mutex> lock(mutex_);
     return events_.size();

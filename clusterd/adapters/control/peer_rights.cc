@@ -1,8 +1,9 @@
-#include "clusterd/adapters/qb/peer_rights.h"
+#include "clusterd/adapters/control/peer_rights.h"
 
 #include <grp.h>
 #include <pwd.h>
 
+#include <algorithm>
 #include <cstdio>
 #include <memory>
 #include <optional>
@@ -33,11 +34,26 @@ std::optional<std::string> user_name(uid_t uid) {
   return std::nullopt;
 }
 
-bool has_member(const ::group& entry, const std::string& name) {
-  for (char** member = entry.gr_mem; *member != nullptr; ++member) {
-    if (name == *member) return true;
+struct LocalGroup {
+  gid_t id;
+  std::vector<std::string> members;
+};
+
+std::optional<LocalGroup> find_group(const std::string& name) {
+  const File file(std::fopen("/etc/group", "re"));
+  if (!file) return std::nullopt;
+  std::vector<char> buffer(kLine);
+  ::group entry{};
+  ::group* found = nullptr;
+  while (fgetgrent_r(file.get(), &entry, buffer.data(), buffer.size(), &found) == 0) {
+    if (name != entry.gr_name) continue;
+    LocalGroup group{entry.gr_gid, {}};
+    for (char** member = entry.gr_mem; *member != nullptr; ++member) {
+      group.members.emplace_back(*member);
+    }
+    return group;
   }
-  return false;
+  return std::nullopt;
 }
 
 std::string user_or_number(uid_t uid) {
@@ -56,20 +72,20 @@ std::string user_of(uid_t uid, pid_t process) {
   return user + " (" + user_or_number(login) + ")";
 }
 
-bool may_change(uid_t uid, gid_t gid, const std::string& group) {
-  if (uid == 0) return true;
-  const File file(std::fopen("/etc/group", "re"));
-  if (!file) return false;
-  std::vector<char> buffer(kLine);
-  ::group entry{};
-  ::group* found = nullptr;
-  while (fgetgrent_r(file.get(), &entry, buffer.data(), buffer.size(), &found) == 0) {
-    if (group != entry.gr_name) continue;
-    if (entry.gr_gid == gid) return true;
-    const auto name = user_name(uid);
-    return name && has_member(entry, *name);
-  }
-  return false;
+Role role_of(uid_t uid, gid_t gid, const std::string& group) {
+  if (uid == 0) return Role::root;
+  const auto found = find_group(group);
+  if (!found) return Role::user;
+  if (found->id == gid) return Role::administrator;
+  const auto name = user_name(uid);
+  return name && std::count(found->members.begin(), found->members.end(), *name) > 0
+             ? Role::administrator
+             : Role::user;
+}
+
+std::optional<gid_t> group_id(const std::string& group) {
+  const auto found = find_group(group);
+  return found ? std::optional(found->id) : std::nullopt;
 }
 
 }  // namespace clusterd

@@ -1,0 +1,123 @@
+// ControlServer: serves one control socket on a thread of its own (decision 0027).
+//
+// The server identifies each client by SO_PEERCRED, enforces the limits of its role, decodes its
+// request and checks the permission. Only permitted requests reach the handlers.
+#pragma once
+
+#include <sys/types.h>
+
+#include <atomic>
+#include <chrono>
+#include <deque>
+#include <functional>
+#include <map>
+#include <memory>
+#include <mutex>
+#include <string>
+#include <thread>
+#include <vector>
+
+#include "clusterd/adapters/control/protocol.h"
+#include "clusterd/model/permission.h"
+#include "clusterd/ports/control.h"
+
+namespace clusterd {
+
+struct ControlPeer {
+  uid_t uid = 0;
+  pid_t pid = 0;
+  Role role = Role::user;
+};
+
+// Each role has its own allowance, so that the clients of one role cannot exhaust another's.
+struct RoleLimits {
+  std::size_t connections_per_uid;
+  std::size_t connections;
+  std::size_t request_bytes;
+  // Requests that are unanswered and replies that are unread. The last message may exceed these.
+  std::size_t buffered_bytes_per_uid;
+  std::size_t buffered_bytes;
+};
+// Returns the limits of `role`, as SECURITY.md lists them.
+[[nodiscard]] RoleLimits limits_of(Role role);
+
+enum class ClientFault { malformed, not_permitted, too_many_clients, slow_client };
+// Returns the `reason` label of clusterd_rejected_messages_total for `fault`.
+[[nodiscard]] const char* name_of(ClientFault fault);
+
+struct ControlServerOptions {
+  std::string path;                  // of the socket; only root may be able to write its directory
+  std::string group = "clusterd";    // its members are administrators
+  bool admin_only = false;           // the socket's mode is 0660 root:group instead of 0666
+  ClientId first_client{1};          // clients are numbered upwards from here
+  Duration request_timeout{10'000};  // from the connection to the last byte of the request
+  Duration reply_timeout{30'000};    // for the client to read the replies that wait for it
+};
+
+// All handlers are called on the server's thread and must not block. They may call reply().
+struct ControlHandlers {
+  std::function<void(ClientId, const ControlPeer&, ControlRequest)> on_request;
+  // The connection was closed before the final reply to its request.
+  std::function<void(ClientId, const ControlPeer&, RequestKind)> on_gone;
+  std::function<void(const ControlPeer&, ClientFault, const std::string& reason)> on_rejected;
+};
+
+class ControlServer final : public Control {
+ public:
+  ControlServer(ControlServerOptions options, ControlHandlers handlers);
+  ~ControlServer() override;
+  ControlServer(const ControlServer&) = delete;
+  ControlServer& operator=(const ControlServer&) = delete;
+
+  // Creates the socket and starts the thread. An existing socket is replaced, so the caller must
+  // hold the host lock. Fails if the socket cannot be created. Call it once.
+  [[nodiscard]] Status start();
+  // Sends what fits of the waiting replies and closes all connections. No handler is called after
+  // it has returned, and reply() has no effect.
+  void stop();
+
+  // May be called from any thread.
+  void reply(ClientId client, const ControlReply& reply) override;
+  // Returns the number of open connections. May be called from any thread.
+  [[nodiscard]] std::size_t clients() const { return client_count_; }
+
+ private:
+  using Clock = std::chrono::steady_clock;
+  struct Outgoing {
+    ClientId client;
+    std::string message;
+    bool last = false;
+  };
+  struct Connection;
+
+  void run();
+  void wait_and_serve();
+  void accept_one();
+  void read_from(Connection& connection);
+  void dispatch(Connection& connection, std::string_view body);
+  void take_replies();
+  void write_to(Connection& connection);
+  void enqueue(Connection& connection, std::string message);
+  void reject(Connection& connection, ClientFault fault, const std::string& reason);
+  void drop(Connection& connection, const std::string& reason);
+  void close_finished();
+  [[nodiscard]] bool has_room_for(const ControlPeer& peer) const;
+  [[nodiscard]] bool may_buffer(const Connection& connection, std::size_t more) const;
+  void wake() const;
+
+  const ControlServerOptions options_;
+  const ControlHandlers handlers_;
+  const int wake_fd_;
+  int listener_ = -1;
+  // The next three belong to the server's thread.
+  std::map<ClientId, std::unique_ptr<Connection>> connections_;
+  ClientId next_client_;
+  Clock::time_point accept_after_;
+  std::mutex mutex_;
+  std::vector<Outgoing> replies_;  // guarded by mutex_
+  std::atomic<std::size_t> client_count_ = 0;
+  std::atomic<bool> stopping_ = false;
+  std::thread thread_;
+};
+
+}  // namespace clusterd

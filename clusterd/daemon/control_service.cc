@@ -1,0 +1,99 @@
+#include "clusterd/daemon/control_service.h"
+
+#include <sys/resource.h>
+
+#include "clusterd/adapters/control/peer_rights.h"
+#include "fencing/watchdog/boottime.h"
+
+namespace clusterd {
+namespace {
+
+// Clients of the admin socket are numbered from 1, those of the public socket from here.
+constexpr ClientId kFirstPublicClient{1ULL << 62};
+// A client can disconnect and send again while the main loop is busy, so the limit on connections
+// does not bound this queue.
+constexpr std::size_t kMaxPosted = 512;
+// Nice values. The main loop runs at -5 (clusterd.service).
+constexpr int kAdminQueryNice = 0;
+constexpr int kUserQueryNice = 5;
+
+std::size_t index_of(Role role) {
+  return static_cast<std::size_t>(role);
+}
+
+}  // namespace
+
+ControlService::ControlService(Loop& loop, Metrics& metrics, const std::string& run_dir,
+                               Hooks hooks)
+    : loop_(loop),
+      metrics_(metrics),
+      hooks_(std::move(hooks)),
+      admin_({.path = run_dir + control::kAdminSocket, .admin_only = true}, handlers()),
+      public_({.path = run_dir + control::kPublicSocket, .first_client = kFirstPublicClient},
+              handlers()) {
+  for (const Role role : {Role::root, Role::administrator, Role::user}) {
+    const int nice = role == Role::user ? kUserQueryNice : kAdminQueryNice;
+    workers_[index_of(role)] = std::make_unique<QueryWorker>(
+        *this, hooks_.make_mirror, [nice] { ::setpriority(PRIO_PROCESS, 0, nice); });
+  }
+}
+
+// The servers call the workers and the workers call the servers, so the servers stop first and are
+// destroyed last.
+ControlService::~ControlService() {
+  admin_.stop();
+  public_.stop();
+  workers_ = {};
+}
+
+Status ControlService::start() {
+  if (const Status started = admin_.start(); !started) return started;
+  return public_.start();
+}
+
+void ControlService::reply(ClientId client, const ControlReply& reply) {
+  (client < kFirstPublicClient ? admin_ : public_).reply(client, reply);
+}
+
+ControlHandlers ControlService::handlers() {
+  ControlHandlers handlers;
+  handlers.on_request = [this](ClientId client, const ControlPeer& peer, ControlRequest request) {
+    route(client, peer, std::move(request));
+  };
+  handlers.on_gone = [this](ClientId client, const ControlPeer& peer, RequestKind kind) {
+    if (kind == RequestKind::state_query) return workers_[index_of(peer.role)]->cancel(client);
+    post(ClientGone{client});
+  };
+  handlers.on_rejected = [this](const ControlPeer& peer, ClientFault fault,
+                                const std::string& reason) {
+    metrics_.count_rejected("local_client", name_of(fault));
+    const auto line = log_limiters_[index_of(peer.role)].admit(
+        boottime(), "rejected a control client with uid " + std::to_string(peer.uid) + " (" +
+                        name_of(fault) + "): " + reason);
+    if (line) loop_.post([this, line] { hooks_.warn(*line); });
+  };
+  return handlers;
+}
+
+void ControlService::route(ClientId client, const ControlPeer& peer, ControlRequest request) {
+  if (classify(request).kind == RequestKind::state_query) {
+    return workers_[index_of(peer.role)]->submit(client, peer.uid, std::move(request));
+  }
+  if (posted_ >= kMaxPosted) {
+    metrics_.count_rejected("local_client", "too_many_requests");
+    return reply(client, {ReplyCode::unavailable,
+                          "clusterd has too many commands waiting and did not accept this one: "
+                          "try again later"});
+  }
+  post(ClientRequest{client, std::move(request), user_of(peer.uid, peer.pid)});
+}
+
+void ControlService::post(Event event) {
+  ++posted_;
+  loop_.post([this, event = std::move(event)]() mutable {
+    --posted_;
+    hooks_.consume(std::move(event));
+  });
+}
+
+}  // namespace clusterd

@@ -1,0 +1,82 @@
+#include "clusterd/runtime/query_worker.h"
+
+#include <exception>
+
+namespace clusterd {
+namespace {
+
+// A mirror holds a copy of the whole state, which is freed after this time without a query.
+constexpr Duration kKeepMirror{60'000};
+
+ControlReply reply_to(const ControlRequest& request, Mirror& mirror) {
+  try {
+    return mirror.query(request);
+  } catch (const std::exception& error) {
+    return {ReplyCode::refused,
+            std::string("clusterd failed to answer the query: ") + error.what() +
+                ". Report this as a bug",
+            {},
+            false};
+  }
+}
+
+}  // namespace
+
+QueryWorker::QueryWorker(Control& replies, MakeMirror make_mirror, std::function<void()> on_start)
+    : replies_(replies),
+      make_mirror_(std::move(make_mirror)),
+      thread_([this, start = std::move(on_start)] {
+        start();
+        run();
+      }) {}
+
+QueryWorker::~QueryWorker() {
+  {
+    const std::lock_guard<std::mutex> lock(mutex_);
+    stopping_ = true;
+    if (mirror_) mirror_->close();
+  }
+  changed_.notify_all();
+  thread_.join();
+}
+
+void QueryWorker::submit(ClientId client, std::uint32_t uid, ControlRequest request) {
+  const QueueKey key{uid, request.index()};
+  const std::lock_guard<std::mutex> lock(mutex_);
+  queues_[key].push_back({client, std::move(request)});
+  changed_.notify_all();
+}
+
+void QueryWorker::cancel(ClientId client) {
+  const std::lock_guard<std::mutex> lock(mutex_);
+  for (auto& [key, queue] : queues_) {
+    std::erase_if(queue, [&](const Query& query) { return query.client == client; });
+  }
+  std::erase_if(queues_, [](const auto& entry) { return entry.second.empty(); });
+}
+
+QueryWorker::Query QueryWorker::take_next() {
+  auto next = queues_.upper_bound(last_served_);
+  if (next == queues_.end()) next = queues_.begin();
+  last_served_ = next->first;
+  Query query = std::move(next->second.front());
+  next->second.pop_front();
+  if (next->second.empty()) queues_.erase(next);
+  return query;
+}
+
+void QueryWorker::run() {
+  const auto has_work = [this] { return stopping_ || !queues_.empty(); };
+  for (;;) {
+    std::unique_lock<std::mutex> lock(mutex_);
+    if (mirror_ && !changed_.wait_for(lock, kKeepMirror, has_work)) mirror_.reset();
+    changed_.wait(lock, has_work);
+    if (stopping_) return;
+    if (!mirror_) mirror_ = make_mirror_();
+    const Query query = take_next();
+    lock.unlock();
+    replies_.reply(query.client, reply_to(query.request, *mirror_));
+  }
+}
+
+}  // namespace clusterd

@@ -1,0 +1,216 @@
+#!/usr/bin/python3
+"""An unprivileged local user cannot impersonate the daemon, keep it from starting, starve it, lock
+root out, or delay a fence. The HTTP API and clusterctl return the same answers.
+"""
+
+import contextlib
+import json
+import os
+import signal
+import subprocess
+import sys
+import time
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
+
+from clusterlab import configs, hostile_client  # noqa: E402
+from clusterlab.scenario import expect, run  # noqa: E402
+from clusterlab.view import (  # noqa: E402
+    events, last_event, status, vms, wait_online, wait_vms)
+from clusterlab.wait import wait_until  # noqa: E402
+
+USER, ROOT = 65534, 0
+DEADLINE = 30.0
+METRICS_PORT = int(configs.METRICS_ADDRESS.split(":")[1])
+REJECTED = "clusterd_rejected_messages_total"
+CLUSTERCTL = "/run/clusterctl"  # a copy, because the user may be unable to enter the build folder
+REFUSED, UNAVAILABLE = 1, 3
+LOG_LINES_PER_MINUTE = 10
+COROSYNC_SOCKETS = {"@cfg", "@cmap", "@cpg", "@quorum", "@votequorum"}
+
+
+@contextlib.contextmanager
+def hostile(node, uid, *words):
+    """Runs an action of hostile_client.py during the `with` block, and yields its report."""
+    argv = ["python3", "-B", hostile_client.__file__, *map(str, (uid, *words))]
+    with node.popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        yield json.loads(process.stdout.readline())
+        expect(process.poll() is None, f"{words} was still running at the end")
+
+
+def as_user(node, *words):
+    return node.run(["setpriv", f"--reuid={USER}", f"--regid={USER}", "--clear-groups",
+                     CLUSTERCTL, *words], check=False)
+
+
+def rejected(cluster, name, reason):
+    return cluster.metrics(name).value(REJECTED, source="local_client", reason=reason) or 0
+
+
+def get(node, port, path):
+    return node.run(["busybox", "wget", "-q", "-O", "-", f"http://127.0.0.1:{port}{path}"]).stdout
+
+
+def log_lines(node):
+    with open(node.disk("/var/log/clusterd.log"), "rb") as log:
+        return len(log.readlines())
+
+
+def socket_is_the_only_way_in(scenario, cluster):
+    scenario.step("the user can reach the public socket and nothing else; garbage is refused")
+    node = cluster.node("n1")
+    pid = node.service_pid("clusterd")
+    with hostile(node, USER, "survey") as found:
+        expect(set(found["abstract"]) <= COROSYNC_SOCKETS, f"no abstract socket: {found}")
+        expect(found["writable"] == [hostile_client.PUBLIC_SOCKET], f"nothing else: {found}")
+    with hostile(node, USER, "garbage", 200) as sent:
+        expect(sent["refused"] == 200, f"every invalid message is refused: {sent}")
+    expect(json.loads(as_user(node, "status", "--json").stdout)["cluster"]["active"],
+           "the user may read")
+    expect(node.service_pid("clusterd") == pid, "the daemon was not restarted")
+    scenario.step("clusterctl does not trust a listener that is not root")
+    node.run(["install", "-d", "-o", USER, "/run/impostor"])
+    with hostile(node, USER, "impersonate", "/run/impostor"):
+        result = cluster.ctl_result("n1", "--run-dir", "/run/impostor", "vm", "stop", "vm1")
+        expect(result.returncode == UNAVAILABLE, f"no daemon was reached: {result}")
+
+
+def sigpipe_is_ignored(scenario, cluster):
+    scenario.step("the daemon and its helper programs ignore SIGPIPE")
+    for service in ("clusterd", "watchdog", "heartbeat"):
+        with open(f"/proc/{cluster.node('n1').service_pid(service)}/status", "rb") as file:
+            mask = next(line for line in file if line.startswith(b"SigIgn:")).split()[1]
+        expect(int(mask, 16) >> (signal.SIGPIPE - 1) & 1, f"{service} ignores SIGPIPE")
+
+
+def user_may_not_administer(scenario, cluster):
+    scenario.step("the user may not test fencing, send a dry run or change anything")
+    before = rejected(cluster, "n1", "not_permitted")
+    commands = (["fence-test"], ["delete", "vm", "vm1", "--dry-run"], ["vm", "stop", "vm1"])
+    for command in commands:
+        result = as_user(cluster.node("n1"), *command)
+        expect(result.returncode == REFUSED and not result.stdout, f"{command}: {result}")
+    expect(rejected(cluster, "n1", "not_permitted") == before + len(commands), "all are counted")
+
+
+def readers_starve_nobody(scenario, cluster):
+    scenario.step("idle connections and a flood of queries do not affect root or the cluster")
+    node = cluster.node("n1")
+    lines, epoch = log_lines(node), status(cluster, "n1")["cluster"]["epoch"]
+    seen = last_event(cluster, "n1")
+    with contextlib.ExitStack() as attacks:
+        attacks.enter_context(
+            hostile(node, USER, "flood", 60, "what-if", "status", "configuration"))
+        attacks.enter_context(hostile(node, USER - 1, "idle", 500))
+        expect(as_other_user_succeeds(node), "a third user is still served")
+        for uid in range(USER - 10, USER - 1):  # together they exceed the limit for all users
+            attacks.enter_context(hostile(node, uid, "idle", 20))
+        slowest = 0.0
+        for order, desired in (("disable", "ignored"), ("enable", "running")) * 5:
+            begin = time.monotonic()
+            cluster.ctl("n1", "vm", order, "vm1")
+            expect(vms(cluster, "n1")["vm1"]["desired"] == desired, "root reads its own change")
+            slowest = max(slowest, time.monotonic() - begin)
+        scenario.measured("root's slowest change and query", slowest, 5.0)
+    expect(rejected(cluster, "n1", "too_many_clients") >= 500 - 16, "the limit was enforced")
+    expect(status(cluster, "n1")["cluster"]["epoch"] == epoch, "the view did not change")
+    caused = [event["kind"] for event in events(cluster, "n2", seen)]
+    expect(len(set(caused)) == 1, f"the history has only root's commands: {caused}")
+    expect(log_lines(node) - lines <= len(caused) + 2 * LOG_LINES_PER_MINUTE, "the log is limited")
+
+
+def as_other_user_succeeds(node):
+    return node.run(["setpriv", "--reuid=1", "--regid=1", "--clear-groups", CLUSTERCTL, "status"],
+                    check=False).returncode == 0
+
+
+def daemon_starts_despite_the_user(scenario, cluster):
+    scenario.step("the user takes ports, socket names and locks while the services are down")
+    node = cluster.node("n2")
+    services = ("clusterd", "watchdog", "heartbeat", "corosync")
+    for service in services:
+        node.hold_service(service, signal.SIGTERM)
+        wait_until(lambda s=service: node.service_pid(s) is None, DEADLINE, f"{service} has ended")
+    with hostile(node, USER, "impersonate_corosync"):
+        expect(node.run(["clusterd"], check=False).returncode == 1, "no Corosync was found")
+    ports = (METRICS_PORT, configs.WEB_PORT)
+
+    def ports_in_alarms():
+        alarms = status(cluster, "n2")["alarms"]
+        return [port for port in ports if any(f":{port}" in alarm for alarm in alarms)]
+    with hostile(node, USER, "occupy", *ports) as taken:
+        for service in reversed(services):
+            node.release_service(service)
+        wait_online(cluster, deadline=DEADLINE)
+        expect(taken["opened"] == ["/run/clusterd"], f"no file can be opened or locked: {taken}")
+        expect(all(node.service_pid(service) for service in services), "all services run")
+        expect(ports_in_alarms() == list(ports), "status has an alarm for each port")
+        pid = node.service_pid("clusterd")
+    wait_until(lambda: not ports_in_alarms(), DEADLINE, "the alarms end when the ports are free")
+    wait_until(lambda: cluster.metrics("n2").value("clusterd_alarms")
+               == len(status(cluster, "n2")["alarms"]), DEADLINE, "the metrics are current")
+    expect(json.loads(get(node, configs.WEB_PORT, "/api/v1/status")), "the API is served")
+    expect(node.service_pid("clusterd") == pid, "the daemon did not need a restart")
+
+
+def fence_goes_before_tests(scenario, cluster):
+    scenario.step("n1 loses power while root floods the other nodes with fence tests")
+    with contextlib.ExitStack() as attacks:
+        for name in ("n2", "n3"):
+            attacks.enter_context(hostile(cluster.node(name), ROOT, "flood", 2, "fence-test"))
+        wait_until(lambda: cluster.ctl_result("n2", "fence-test").returncode == UNAVAILABLE,
+                   DEADLINE, "the queue of fence tests is full")
+        cluster.node("n1").power_cut()
+        scenario.measured("vm1 runs on n3 after", wait_vms(cluster, "n2", {"vm1": "n3"}, DEADLINE))
+    wait_until(lambda: cluster.ctl_result("n2", "fence-test", "n3").returncode == 0, DEADLINE,
+               "fence tests are accepted again")
+
+
+def api_equals_clusterctl(scenario, cluster):
+    scenario.step("the HTTP API and clusterctl return the same answer to every query")
+    node = cluster.node("n2")
+    failovers = cluster.ctl("n2", "failover", "list", "--json")["failovers"]
+    commands = {
+        "/api/v1/status": ("", ["status"]),
+        "/api/v1/history": ("?vm=vm1", ["history", "--vm", "vm1"]),
+        "/api/v1/failovers": ("", ["failover", "list"]),
+        "/api/v1/vms/{name}/explain": ("", ["explain", "vm", "vm1"]),
+        "/api/v1/what-if": ("?down=n3", ["what-if", "--down", "n3"]),
+    }
+    number = str(failovers[0]["id"]) if failovers else "1"
+    commands["/api/v1/failovers/{id}"] = ("", ["failover", "show", number])
+    routes = set(json.loads(get(node, configs.WEB_PORT, "/api/v1/openapi.json"))["paths"])
+    expect(routes - set(commands) <= {"/api/v1/events", "/api/v1/openapi.json"},
+           f"every route has a command: {routes}")
+
+    def difference(route):
+        query, words = commands[route]
+        path = route.format(name="vm1", id=number) + query
+        pair = [json.loads(get(node, configs.WEB_PORT, path)),
+                json.loads(cluster.ctl_result("n2", *words, "--json").stdout)]
+        if route == "/api/v1/status":
+            for answer in pair:
+                del answer["cluster"]["time"]
+        return pair[0] != pair[1]
+    for route in commands:
+        # The state can change between the two queries.
+        wait_until(lambda r=route: not difference(r), 10.0, f"equal answers for {route}", 0.3)
+
+
+def body(scenario):
+    cluster = scenario.cluster
+    cluster.found(workers=["n1"], backup="n3", vms_per_node=1)
+    wait_vms(cluster, "n2", {"vm1": "n1"})
+    wait_until(lambda: vms(cluster, "n2")["vm1"]["downtime_ms"], DEADLINE, "a predicted downtime")
+    cluster.node("n1").run(["install", f"{cluster.topology.bin_directory}/clusterctl", CLUSTERCTL])
+    for part in PARTS:
+        part(scenario, cluster)
+
+
+PARTS = (api_equals_clusterctl, socket_is_the_only_way_in, sigpipe_is_ignored,
+         user_may_not_administer, readers_starve_nobody, daemon_starts_despite_the_user,
+         fence_goes_before_tests, api_equals_clusterctl)
+
+if __name__ == "__main__":
+    run(body, node_count=3)

@@ -1,0 +1,348 @@
+// The control server and client on real sockets. The tests run as root, as the daemon does.
+#include "clusterd/adapters/control/control_server.h"
+
+#include <sys/prctl.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include <catch2/catch.hpp>
+#include <condition_variable>
+#include <set>
+
+#include "clusterd/adapters/control/control_client.h"
+#include "clusterd/adapters/control/peer_rights.h"
+#include "tests/support/temporary_folder.h"
+
+namespace clusterd {
+namespace {
+
+constexpr Duration kTimeout{20'000};
+constexpr std::size_t kMiB = 1024 * 1024;
+// Every Debian system has this group, and no user is listed as its member.
+constexpr const char* kGroup = "daemon";
+
+struct Identity {
+  uid_t uid;
+  gid_t gid;
+};
+constexpr Identity kRoot{0, 0};
+constexpr Identity kAdministrator{60000, 1};
+constexpr Identity kUser{65534, 65534};
+
+// Changes the effective ids of the calling thread only. The C library would change all threads.
+class ActingAs {
+ public:
+  explicit ActingAs(Identity who) {
+    REQUIRE(::syscall(SYS_setresgid, -1, who.gid, -1) == 0);
+    REQUIRE(::syscall(SYS_setresuid, -1, who.uid, -1) == 0);
+  }
+  ~ActingAs() {
+    CHECK(::syscall(SYS_setresuid, -1, 0, -1) == 0);
+    CHECK(::syscall(SYS_setresgid, -1, 0, -1) == 0);
+    CHECK(::prctl(PR_SET_DUMPABLE, 1) == 0);  // the change cleared it, and LeakSanitizer needs it
+  }
+};
+
+using Client = std::unique_ptr<ControlClient>;
+using Faults = std::vector<ClientFault>;
+
+struct Seen {
+  std::vector<ClientId> requests;
+  std::vector<ControlPeer> peers;
+  std::vector<ClientId> gone;
+  Faults faults;
+};
+
+class Service {
+ public:
+  // Without `reply` the requests stay unanswered.
+  explicit Service(std::optional<ControlReply> reply = ControlReply{},
+                   ControlServerOptions options = {}) {
+    REQUIRE(::chmod(folder.path.c_str(), 0755) == 0);
+    options.group = kGroup;
+    options.path =
+        folder.path + (options.admin_only ? control::kAdminSocket : control::kPublicSocket);
+    path = options.path;
+    ControlHandlers handlers;
+    handlers.on_request = [this, reply](ClientId client, const ControlPeer& peer, ControlRequest) {
+      record([&] {
+        seen_.requests.push_back(client);
+        seen_.peers.push_back(peer);
+      });
+      if (reply) server->reply(client, *reply);
+    };
+    handlers.on_gone = [this](ClientId client, const ControlPeer&, RequestKind) {
+      record([&] { seen_.gone.push_back(client); });
+    };
+    handlers.on_rejected = [this](const ControlPeer&, ClientFault fault, const std::string&) {
+      record([&] { seen_.faults.push_back(fault); });
+    };
+    server = std::make_unique<ControlServer>(options, handlers);
+    REQUIRE(server->start().ok());
+  }
+  ~Service() { server->stop(); }
+
+  // Returns nullptr if the connection is rejected.
+  Client connect(Identity who) const {
+    const ActingAs acting(who);
+    auto client = ControlClient::connect(folder.path, kTimeout);
+    return client ? std::move(client).value() : nullptr;
+  }
+  Client send(Identity who, const ControlRequest& request) const {
+    Client client = connect(who);
+    REQUIRE(client);
+    REQUIRE(client->send(request, kTimeout).ok());
+    return client;
+  }
+  ControlReply ask(Identity who, const ControlRequest& request) const {
+    return next_reply(*send(who, request));
+  }
+  static ControlReply next_reply(ControlClient& client) {
+    const auto reply = client.receive(kTimeout);
+    REQUIRE((reply.ok() && reply.value()));
+    return *reply.value();
+  }
+  // Returns what the handlers have seen as soon as `condition` holds for it.
+  Seen seen(const std::function<bool(const Seen&)>& condition = [](const Seen&) { return true; }) {
+    std::unique_lock<std::mutex> lock(mutex_);
+    REQUIRE(changed_.wait_for(lock, kTimeout, [&] { return condition(seen_); }));
+    return seen_;
+  }
+
+  test::TemporaryFolder folder;
+  std::string path;
+  std::unique_ptr<ControlServer> server;
+
+ private:
+  void record(const std::function<void()>& change) {
+    const std::lock_guard<std::mutex> lock(mutex_);
+    change();
+    changed_.notify_all();
+  }
+
+  std::mutex mutex_;
+  std::condition_variable changed_;
+  Seen seen_;
+};
+
+class RawSocket {
+ public:
+  RawSocket() : fd_(::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0)) {}
+  ~RawSocket() { ::close(fd_); }
+  bool connect(const std::string& path) const { return call(::connect, path); }
+  bool listen(const std::string& path) const { return call(::bind, path) && ::listen(fd_, 1) == 0; }
+  void send(const std::string& bytes) const {
+    REQUIRE(::send(fd_, bytes.data(), bytes.size(), MSG_NOSIGNAL) ==
+            static_cast<ssize_t>(bytes.size()));
+  }
+  // Accepts a connection. Returns 0 if its peer closed it without sending anything.
+  ssize_t accept_and_count() const {
+    const int peer = ::accept(fd_, nullptr, nullptr);
+    char byte = 0;
+    const ssize_t got = ::recv(peer, &byte, 1, 0);
+    ::close(peer);
+    return got;
+  }
+
+ private:
+  bool call(int (*function)(int, const sockaddr*, socklen_t), const std::string& path) const {
+    const sockaddr_un address = control::socket_address(path).value();
+    return function(fd_, reinterpret_cast<const sockaddr*>(&address), sizeof address) == 0;
+  }
+  const int fd_;
+};
+
+ApplyConfiguration dry_run(std::size_t bytes = 1) {
+  ApplyConfiguration apply;
+  apply.dry_run = true;
+  apply.delete_vms.insert(std::string(bytes, 'x'));
+  return apply;
+}
+
+TEST_CASE("control: every request type is accepted from exactly the roles in this table") {
+  struct Row {
+    ControlRequest request;
+    bool root, administrator, user;
+  };
+  const std::vector<Row> table = {
+      {GetStatus{}, true, true, true},
+      {GetConfiguration{}, true, true, true},
+      {ExplainVm{}, true, true, true},
+      {GetHistory{}, true, true, true},
+      {GetFailovers{}, true, true, true},
+      {WhatIf{}, true, true, true},
+      {dry_run(), true, true, false},
+      {ExportConfiguration{}, true, true, false},
+      {DescribeDomain{}, true, true, false},
+      {GetEvidence{}, true, true, false},
+      {TestFencing{}, true, true, false},
+      {InitCluster{}, true, true, false},
+      {ApplyConfiguration{}, true, true, false},
+      {VmCommand{}, true, true, false},
+      {NodeCommand{}, true, true, false},
+      {ClusterCommand{}, true, true, false},
+      {RecoverCluster{}, true, true, false},
+  };
+  Service service;
+  std::set<std::size_t> types;
+  for (const Row& row : table) {
+    types.insert(row.request.index());
+    for (const auto& [who, permitted] : {std::pair(kRoot, row.root), std::pair(kUser, row.user),
+                                         std::pair(kAdministrator, row.administrator)}) {
+      INFO("request type " << row.request.index() << " from uid " << who.uid);
+      const Seen before = service.seen();
+      CHECK(service.ask(who, row.request).code ==
+            (permitted ? ReplyCode::done : ReplyCode::refused));
+      const Seen after = service.seen();
+      CHECK(after.requests.size() - before.requests.size() == (permitted ? 1 : 0));
+      if (!permitted) CHECK(after.faults.back() == ClientFault::not_permitted);
+    }
+    // The main loop never handles a request of an unprivileged user.
+    if (row.user) CHECK(classify(row.request).kind == RequestKind::state_query);
+  }
+  INFO("a new request type needs a row here and in SECURITY.md");
+  CHECK(types.size() == std::variant_size_v<ControlRequest>);
+}
+
+TEST_CASE("control: the peer is identified by the kernel's credentials") {
+  Service service;
+  for (const Identity who : {kRoot, kAdministrator, kUser}) service.ask(who, GetStatus{});
+  const auto peers = service.seen().peers;
+  CHECK(peers.at(0).role == Role::root);
+  CHECK(peers.at(1).role == Role::administrator);
+  CHECK(peers.at(2).role == Role::user);
+  CHECK(peers.at(2).uid == kUser.uid);
+  CHECK(peers.at(2).pid == ::getpid());
+  CHECK(role_of(kAdministrator.uid, kAdministrator.gid, "no such group") == Role::user);
+}
+
+TEST_CASE("control: only root and the group can open the admin socket") {
+  Service service(ControlReply{}, {.admin_only = true});
+  CHECK(service.ask(kRoot, GetStatus{}).code == ReplyCode::done);
+  CHECK(service.ask(kAdministrator, GetStatus{}).code == ReplyCode::done);
+  const ActingAs acting(kUser);
+  CHECK_FALSE(RawSocket().connect(service.path));
+}
+
+TEST_CASE("control: the client sends nothing to a listener that is not root") {
+  const test::TemporaryFolder folder;
+  REQUIRE(::chmod(folder.path.c_str(), 0777) == 0);
+  const RawSocket impostor;
+  {
+    const ActingAs acting(kUser);
+    REQUIRE(impostor.listen(folder.path + control::kPublicSocket));
+  }
+  const auto client = ControlClient::connect(folder.path, kTimeout);
+  REQUIRE_FALSE(client.ok());
+  CHECK(client.error().message.find(std::to_string(kUser.uid)) != std::string::npos);
+  CHECK(impostor.accept_and_count() == 0);
+}
+
+TEST_CASE("control: connecting fails if no daemon listens, or if it does not respond") {
+  const test::TemporaryFolder folder;
+  CHECK_FALSE(ControlClient::connect(folder.path).ok());
+  const RawSocket hung;
+  REQUIRE(hung.listen(folder.path + control::kPublicSocket));
+  CHECK_FALSE(ControlClient::connect(folder.path, Duration(50)).ok());
+}
+
+TEST_CASE("control: large requests and replies arrive whole, and a user's request must be small") {
+  const std::string json(5 * kMiB, 'j');
+  Service service(ControlReply{.json = json});
+  CHECK((service.ask(kRoot, dry_run(5 * kMiB)).json == json));
+  CHECK(service.ask(kUser, ExplainVm{std::string(kMiB, 'x')}).code == ReplyCode::refused);
+  CHECK(service.seen().requests.size() == 1);
+}
+
+TEST_CASE("control: replies arrive in order, and the final one closes the connection") {
+  Service service(std::nullopt);
+  const Client client = service.send(kRoot, VmCommand{});
+  const ClientId id = service.seen([](const Seen& s) { return !s.requests.empty(); }).requests[0];
+  for (int i = 0; i <= 100; ++i) {
+    service.server->reply(id, {.message = std::to_string(i), .more = i != 99});
+  }
+  for (int i = 0; i < 100; ++i) CHECK(Service::next_reply(*client).message == std::to_string(i));
+  CHECK_FALSE(client->receive(kTimeout).ok());
+  CHECK(service.seen().gone.empty());
+}
+
+TEST_CASE("control: a client that disconnects before its final reply is reported as gone") {
+  Service service(std::nullopt);
+  Client client = service.send(kUser, GetStatus{});
+  service.seen([](const Seen& s) { return !s.requests.empty(); });
+  client.reset();
+  const Seen seen = service.seen([](const Seen& s) { return !s.gone.empty(); });
+  CHECK(seen.gone == seen.requests);
+}
+
+TEST_CASE("control: invalid messages are rejected and counted") {
+  Service service;
+  const std::string good = control::encode(ControlRequest(GetStatus{}));
+  std::size_t count = 0;
+  // The bytes of the magic, the version, the length and the request type.
+  for (const std::size_t offset : {0U, 4U, 11U, 12U}) {
+    std::string bad = good;
+    bad[offset] = 0x7f;
+    const RawSocket socket;
+    REQUIRE(socket.connect(service.path));
+    socket.send(bad);
+    ++count;
+    service.seen([&](const Seen& s) { return s.faults.size() == count; });
+  }
+  CHECK(service.seen().faults == Faults(count, ClientFault::malformed));
+  CHECK(service.seen().requests.empty());
+  CHECK(service.ask(kUser, GetStatus{}).code == ReplyCode::done);
+}
+
+TEST_CASE("control: the connections of one user, or of one role, do not lock others out") {
+  Service service(ControlReply{}, {.request_timeout = Duration(600'000)});
+  std::vector<Client> idle;
+  const auto exhaust = [&](Identity who, Role role) {
+    const RoleLimits limits = limits_of(role);
+    for (std::size_t open = 0; open < limits.connections; ++who.uid) {
+      for (std::size_t i = 0; i < limits.connections_per_uid; ++i, ++open) {
+        REQUIRE(idle.emplace_back(service.connect(who)));
+      }
+      CHECK_FALSE(service.connect(who));
+    }
+    CHECK_FALSE(service.connect(who));
+  };
+  exhaust({61000, kUser.gid}, Role::user);
+  exhaust(kAdministrator, Role::administrator);
+  CHECK(service.ask(kRoot, VmCommand{}).code == ReplyCode::done);
+  for (const ClientFault fault : service.seen().faults) {
+    CHECK(fault == ClientFault::too_many_clients);
+  }
+}
+
+TEST_CASE("control: a client is dropped if it does not complete its request or read its reply") {
+  const auto has_fault = [](const Seen& s) { return !s.faults.empty(); };
+  SECTION("request") {
+    Service service(ControlReply{}, {.request_timeout = Duration(50)});
+    const RawSocket socket;
+    REQUIRE(socket.connect(service.path));
+    CHECK(service.seen(has_fault).faults == Faults{ClientFault::slow_client});
+  }
+  SECTION("reply") {
+    Service service(ControlReply{.json = std::string(5 * kMiB, 'j')},
+                    {.reply_timeout = Duration(50)});
+    const Client client = service.send(kUser, GetStatus{});
+    CHECK(service.seen(has_fault).faults == Faults{ClientFault::slow_client});
+  }
+}
+
+TEST_CASE("control: the unread replies of one user are limited, and other users are served") {
+  const std::string json(limits_of(Role::user).buffered_bytes_per_uid, 'j');
+  Service service(ControlReply{.json = json}, {.reply_timeout = Duration(600'000)});
+  const Client first = service.send(kUser, GetStatus{});
+  const Client second = service.send(kUser, GetStatus{});
+  CHECK_FALSE(second->receive(kTimeout).ok());
+  CHECK(service.seen().faults == Faults{ClientFault::slow_client});
+  CHECK(service.ask({61000, kUser.gid}, GetStatus{}).json.size() == json.size());
+  CHECK(Service::next_reply(*first).json.size() == json.size());
+}
+
+}  // namespace
+}  // namespace clusterd
