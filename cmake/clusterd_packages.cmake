@@ -32,8 +32,8 @@ install(FILES etc/clusterd/clusterd.yaml DESTINATION /etc/clusterd)
 install(DIRECTORY etc/corosync etc/prometheus etc/grafana etc/notify etc/examples/
   DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples USE_SOURCE_PERMISSIONS PATTERN generate.py EXCLUDE)
 install(PROGRAMS fencing/contract/fence-contract DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples)
-install(FILES docs/operations.md docs/configuration.md docs/metrics.md docs/api.md
-  docs/failure-model.md DESTINATION ${CMAKE_INSTALL_DOCDIR})
+install(FILES SECURITY.md docs/operations.md docs/configuration.md docs/metrics.md docs/api.md
+  docs/failure-model.md SECURITY.md DESTINATION ${CMAKE_INSTALL_DOCDIR})
 install(DIRECTORY docs/pictures DESTINATION ${CMAKE_INSTALL_DOCDIR})
 
 # --- clusterctl and the simulator -----------------------------------------------------------------
@@ -110,8 +110,9 @@ clusterd_package(clusterd admin "HA cluster manager for virtual machines"
 "Hosts form a quorum through Corosync. When one dies, the others prove that it
 is dead, through its fence device, and start its virtual machines elsewhere.
 Two running copies of one machine destroy data: clusterd never risks them."
-  DEPENDS "corosync, libvirt-daemon-system, systemd"
-  RECOMMENDS "clusterctl, fence-agents, qemu-system-x86"
+  # fence-agents recommends the programs that its PDU agents run, but not ipmitool.
+  DEPENDS "corosync, libvirt-daemon-system, systemd, fence-agents, ipmitool"
+  RECOMMENDS "clusterctl, qemu-system-x86"
   SUGGESTS "corosync-qdevice, clusterd-sim, prometheus")
 clusterd_package(clusterctl admin "command line of the HA cluster manager clusterd"
 "Shows what a cluster does and why, changes what it runs, foresees what the

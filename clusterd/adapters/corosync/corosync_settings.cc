@@ -8,7 +8,7 @@
 #include <string_view>
 
 #include "clusterd/adapters/corosync/cmap_nodelist.h"
-#include "clusterd/adapters/process/tool.h"
+#include "clusterd/adapters/corosync/trusted_connect.h"
 #include "clusterd/base/text.h"
 
 namespace clusterd {
@@ -16,7 +16,9 @@ namespace {
 
 class Cmap {
  public:
-  Cmap() { code_ = cmap_initialize(&handle_); }
+  Cmap() {
+    code_ = connect_if_trusted("cmap", [this] { return cmap_initialize(&handle_); });
+  }
   ~Cmap() {
     if (code_ == CS_OK) cmap_finalize(handle_);
   }
@@ -50,12 +52,10 @@ std::size_t fewest_links(cmap_handle_t cmap) {
   return fewest == links.end() ? 0 : fewest->second;
 }
 
-// A key that stands nowhere has Corosync's default: nothing is authenticated.
-bool is_set(const std::string& algorithm) { return !algorithm.empty() && algorithm != "none"; }
-
 Status read_quorum(CorosyncSettings& settings) {
   votequorum_handle_t quorum{};
-  cs_error_t rc = votequorum_initialize(&quorum, nullptr);
+  cs_error_t rc =
+      connect_if_trusted("votequorum", [&] { return votequorum_initialize(&quorum, nullptr); });
   if (rc != CS_OK) return corosync_error("libvotequorum: cannot connect", rc);
   votequorum_info info{};
   rc = votequorum_getinfo(quorum, settings.self.value, &info);
@@ -192,9 +192,10 @@ class Judge {
     if (s_.authenticated) {
       say(Gravity::good, "members authenticate each other");
     } else {
-      say(Gravity::weak,
-          "members do not authenticate each other: whoever reaches the network may order starts "
-          "and fences. Set crypto_cipher and crypto_hash, run corosync-keygen");
+      say(Gravity::insecure,
+          "Corosync traffic is not authenticated, so any machine that can reach the cluster "
+          "network can run commands as root on every node. Run corosync-keygen, and set "
+          "crypto_hash and crypto_cipher in corosync.conf");
     }
   }
 
@@ -235,24 +236,15 @@ Result<CorosyncSettings> read_corosync_settings() {
   if (const std::string transport = text("totem.transport"); !transport.empty()) {
     settings.transport = transport;
   }
-  settings.authenticated = is_set(text("totem.crypto_hash")) ||
-                           is_set(text("totem.crypto_cipher")) || text("totem.secauth") == "on";
+  // `secauth: on` only changes the default of crypto_hash from none to sha256: corosync.conf(5).
+  const std::string hash = text("totem.crypto_hash");
+  settings.authenticated = hash.empty() ? text("totem.secauth") == "on" : hash != "none";
   settings.token = span("runtime.config.totem.token");
   settings.consensus = span("runtime.config.totem.consensus");
   settings.ring_change = longest_ring_change(cmap.get());
   settings.arbiter = read_arbiter(cmap.get());
   if (const Status read = read_quorum(settings); !read) return read.error();
   return settings;
-}
-
-std::optional<bool> arbiter_answers() {
-  const auto told = output_of("/usr/sbin/corosync-qdevice-tool -s", 5);
-  static constexpr std::string_view kKey = "State:";
-  const std::size_t at = told ? told->find(kKey) : std::string::npos;
-  if (at == std::string::npos) return std::nullopt;
-  const std::size_t begin = at + kKey.size();
-  return trimmed(std::string_view(*told).substr(begin, told->find('\n', begin) - begin)) ==
-         "Connected";
 }
 
 std::vector<SettingFinding> judge(const CorosyncSettings& settings) {

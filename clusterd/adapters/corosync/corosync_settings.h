@@ -27,7 +27,7 @@ struct ArbiterSettings {
   bool runs = false;            // corosync-qdevice does, on this host
   bool alive = false;           // ... and tells Corosync how it votes
   bool votes_here = false;      // ... for this host's side
-  std::optional<bool> answers;  // see arbiter_answers
+  std::optional<bool> answers;  // see qdevice_connected
 };
 
 // As the running Corosync uses it. Sources: corosync.conf(5), votequorum(5).
@@ -50,12 +50,7 @@ struct CorosyncSettings {
 // Blocks for some round trips: for startup and tools. An error: Corosync does not run.
 [[nodiscard]] Result<CorosyncSettings> read_corosync_settings();
 
-// Whether corosync-qdevice on this host is connected to the arbiter; nullopt: it does not tell.
-// With lms and wait_for_all it goes on voting without a connection, until a host is lost, so that
-// its vote tells nothing. Runs corosync-qdevice-tool, for 5 s at most: for tools.
-[[nodiscard]] std::optional<bool> arbiter_answers();
-
-enum class Gravity { good, weak, refused };
+enum class Gravity { good, weak, insecure, refused };
 
 struct SettingFinding {
   Gravity gravity = Gravity::good;

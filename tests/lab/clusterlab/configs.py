@@ -10,6 +10,11 @@ WEB_PORT = 9466  # on every address: the lab's browser sits on the switch
 BMC_USER = "admin"
 
 
+def corosync_key(topology):
+    """Returns the 256 characters of a lab's authkey. It is no secret: the lab has no way out."""
+    return (topology.prefix * 256)[:256]
+
+
 def corosync_conf(topology):
     # Corosync's parser wants every brace to end its line.
     nodes = "".join(_nodelist_entry(node) for node in topology.nodes)
@@ -23,8 +28,8 @@ totem {{
     version: 2
     cluster_name: {topology.prefix}
     transport: knet
-    crypto_cipher: none
-    crypto_hash: none
+    crypto_cipher: aes256
+    crypto_hash: sha256
     token: {topology.token_ms}
     token_coefficient: 0
 }}
@@ -83,6 +88,8 @@ def libvirtd_conf(host_uuid):
     # The short keepalive lets a migration to a silent host fail after 4 s instead of 29.
     return f"""auth_unix_rw = "none"
 unix_sock_group = "root"
+unix_sock_ro_perms = "0770"
+unix_sock_rw_perms = "0770"
 listen_tls = 0
 listen_tcp = 1
 auth_tcp = "none"

@@ -44,7 +44,7 @@ class GuestImage:
 
 def guest_image():
     """The image for this machine's newest Debian kernel; builds it if the cache has none."""
-    version = _newest_kernel()
+    version = newest_kernel()
     name = f"{version}-{_recipe_hash(version)}"
     folder = os.path.join(CACHE_DIRECTORY, name)
     image = GuestImage(os.path.join(folder, "vmlinux"), os.path.join(folder, "initramfs.cpio"))
@@ -88,7 +88,7 @@ def preload_capabilities(node):
         shutil.copytree(CAPABILITY_CACHE, node.disk(CAPABILITIES), dirs_exist_ok=True)
 
 
-def _newest_kernel():
+def newest_kernel():
     """The version of the newest kernel in /boot, a cloud kernel if there is one."""
     versions = [path.partition("vmlinuz-")[2] for path in glob.glob("/boot/vmlinuz-*-amd64")]
     versions = [version for version in versions if os.path.isdir(f"/lib/modules/{version}/kernel")]

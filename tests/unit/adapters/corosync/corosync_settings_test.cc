@@ -144,7 +144,7 @@ TEST_CASE("what is weak is told with what to do about it") {
   }
   SECTION("no authentication") {
     settings.authenticated = false;
-    CHECK(one_begins(complaints(settings, Gravity::weak), "members do not authenticate"));
+    CHECK(complaints(settings, Gravity::insecure).size() == 1);
   }
   SECTION("a token that is too short, and one that is too long") {
     settings.token = Duration(500);
