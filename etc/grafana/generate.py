@@ -19,10 +19,11 @@ FOLLOWS = "on (instance) (clusterd_synced == 1 and clusterd_quorate == 1)"
 
 GOOD, MIDDLING, BAD, DARK, CALM = "green", "orange", "red", "dark-red", "blue"
 NODE_STATES = {"online": GOOD, "joining": CALM, "maintenance": CALM, "left": CALM,
-               "unmanaged": MIDDLING, "lost": BAD, "fencing": BAD, "dead": DARK, "condemned": DARK}
+               "unmanaged": MIDDLING, "lost": BAD, "fencing": BAD, "dead": DARK, "condemned": DARK,
+               "unknown": "gray"}
 VM_STATES = {"running": GOOD, "starting": CALM, "stopping": CALM, "migrating": CALM,
              "stopped": "gray", "preempted": MIDDLING, "waiting": BAD, "paused": MIDDLING,
-             "stuck": MIDDLING, "failed": BAD, "unknown": BAD, "duplicate": DARK}
+             "stuck": MIDDLING, "failed": BAD, "unknown": BAD, "duplicate": DARK, "held": BAD}
 HEALTHS = {"healthy": GOOD, "booting": CALM, "none": "gray", "unknown": "gray",
            "degraded": MIDDLING, "suspect": MIDDLING, "unhealthy": BAD}
 
@@ -56,8 +57,11 @@ def mappings(words):
 def panel(kind, title, question, *queries, width=12, height=7, unit="short", words=None,
           limits=None, minimum=None):
     """`queries`: (expression, legend). `limits`: [(from, colour)], the first from anything."""
+    # Value mappings colour the states. The mode "thresholds" would override them in a timeline.
+    colour_mode = ({"mode": "fixed", "fixedColor": "gray"} if words
+                   else {"mode": "thresholds" if limits else "palette-classic"})
     defaults = {"unit": unit, "min": minimum, "mappings": mappings(words) if words else [],
-                "color": {"mode": "thresholds" if limits or words else "palette-classic"},
+                "color": colour_mode,
                 "thresholds": {"mode": "absolute", "steps": [
                     {"value": value, "color": colour}
                     for value, colour in (limits or [(None, GOOD)])]}}
@@ -139,7 +143,7 @@ def overview():
               words=NODE_STATES, width=24),
         panel("timeseries", "VMs that do not run as they should", "Was anybody without service?",
               (told("state", "clusterd_vms",
-                    'state=~"waiting|failed|unknown|stuck|duplicate|paused"'), "{{state}}"),
+                    'state=~"waiting|failed|unknown|stuck|duplicate|paused|held"'), "{{state}}"),
               minimum=0),
         panel("timeseries", "VMs", "What do the VMs do?", (vms, "{{state}}"), minimum=0),
     ])
@@ -147,7 +151,7 @@ def overview():
 
 def node():
     this = 'node="$node"'
-    own = f'{CLUSTER},instance=~"$node.*"'
+    own = f'{CLUSTER},instance=~"$node([.:].*)?"'  # n1:9465 or n1.example.org:9465, not n10
     return dashboard("clusterd-node", "clusterd: node", [
         panel("state-timeline", "State", "Was this host there?",
               (as_number("clusterd_node_state", "node", "state", NODE_STATES, this), "{{node}}"),
@@ -247,6 +251,10 @@ def capacity():
     return dashboard("clusterd-capacity", "clusterd: capacity and reserve", [
         panel("timeseries", "Host failures", "Since when is the reserve lost?",
               (told("cluster", "clusterd_reserve_tolerated_failures"), "can be borne"),
+              (told("cluster", "clusterd_reserve_capacity_failures"), "by capacity alone"),
+              (told("limit", "clusterd_reserve_tolerated_failures",
+                    wanted=" * on (cluster, instance) group_left (limit) clusterd_reserve_limit"),
+               "limited by {{limit}}"),
               (told("cluster", "clusterd_reserve_required_failures"), "must be"), minimum=0),
         panel("timeseries", "Coverage", "Which share of the VMs that run is taken care of?",
               (told("by", "clusterd_coverage_ratio"), "{{by}}"), unit="percentunit", minimum=0),

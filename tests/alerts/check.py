@@ -154,6 +154,32 @@ def panels(dashboard):
         yield from panels(panel)
 
 
+def check_colours(where, panel, metrics):
+    """Yields the reasons why a state timeline could draw a state in the wrong colour."""
+    defaults = panel["fieldConfig"]["defaults"]
+    # In this mode Grafana's state timeline replaces each value by its threshold step before it
+    # applies the value mappings (prepareTimelineFields in Grafana's TimelineChart/utils.ts).
+    if defaults["color"]["mode"] == "thresholds":
+        yield f"{where}: the colour mode thresholds overrides the value mappings"
+    drawn = {option["text"] for mapping in defaults["mappings"]
+             for option in mapping["options"].values()}
+    for target in panel["targets"]:
+        for metric in set(re.findall(r"clusterd_\w+_(?:state|health)\b", target["expr"])):
+            states = set(re.findall(r"`(\w+)`", metrics[metric][1])) if metric in metrics else set()
+            for state in sorted(states - drawn):
+                yield f"{where}: the state {state} of {metric} has no colour"
+
+
+def check_instances(where, expression):
+    """Yields a problem if a selector for the node n1 misses its targets or matches others."""
+    targets = {"n1": True, "n1:9465": True, "n1.example.org:9465": True,
+               "n10:9465": False, "n1-b:9465": False}
+    for pattern in re.findall(r'instance=~"([^"]*\$node[^"]*)"', expression):
+        for target, wanted in targets.items():
+            if bool(re.fullmatch(pattern.replace("$node", "n1"), target)) != wanted:
+                yield f"{where}: {pattern} {'misses' if wanted else 'matches'} {target} for n1"
+
+
 def check_dashboard(name, dashboard, metrics):
     """A dashboard that shows what there is, each panel with a question and a unit of its own."""
     seen = set()
@@ -171,6 +197,9 @@ def check_dashboard(name, dashboard, metrics):
         for target in panel.get("targets", []):
             plain = re.sub(r"\$\w+", "*", target["expr"])
             yield from check_expression(where, plain, metrics)
+            yield from check_instances(where, target["expr"])
+        if panel["type"] == "state-timeline":
+            yield from check_colours(where, panel, metrics)
     for variable in dashboard["templating"]["list"]:
         if variable["type"] == "query":
             yield from check_expression(f"{name}: variable {variable['name']}",
