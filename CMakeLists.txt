@@ -66,6 +66,7 @@ clusterd_layer(web clusterd/web DEPENDS base model ports LIBS nlohmann_json::nlo
 clusterd_assets(clusterd_web clusterd/web/assets)
 
 clusterd_layer(adapters_qb clusterd/adapters/qb DEPENDS ${edge} LIBS PkgConfig::libqb)
+clusterd_layer(adapters_control clusterd/adapters/control DEPENDS ${edge} LIBS Threads::Threads)
 clusterd_layer(adapters_corosync clusterd/adapters/corosync DEPENDS ${edge} adapters_process
   LIBS PkgConfig::libcpg PkgConfig::libquorum PkgConfig::libvotequorum PkgConfig::libcmap
        PkgConfig::libcfg PkgConfig::libcorosync_common)
@@ -108,9 +109,9 @@ clusterd_program(scenario_tests tests/scenario/main.cc DEPENDS simlib)
 clusterd_program(replay_tests tests/replay/main.cc DEPENDS simlib)
 clusterd_program(clusterd clusterd/daemon/main.cc
   DEPENDS base model engine codec config ports runtime web
-          adapters_qb adapters_corosync adapters_history adapters_host adapters_http
-          adapters_metrics adapters_process adapters_store agent_libvirt agent_probes fencing_agent
-          fencing_watchdog fencing_storage
+          adapters_qb adapters_control adapters_corosync adapters_history adapters_host
+          adapters_http adapters_metrics adapters_process adapters_store agent_libvirt agent_probes
+          fencing_agent fencing_watchdog fencing_storage
   LIBS PkgConfig::systemd Threads::Threads)
 if(TARGET clusterd)
   set_property(SOURCE clusterd/daemon/daemon.cc APPEND PROPERTY
@@ -119,8 +120,8 @@ endif()
 # Without its main, so that the unit tests can use it.
 clusterd_layer(ctl clusterd/ctl
   DEPENDS base model codec config engine fencing_agent
-          adapters_qb adapters_corosync adapters_host # qb: its IPC client; corosync: its settings
-  LIBS nlohmann_json::nlohmann_json PkgConfig::libqb yaml-cpp EXCLUDE main.cc)
+          adapters_control adapters_corosync adapters_host adapters_process # corosync: its settings
+  LIBS nlohmann_json::nlohmann_json yaml-cpp EXCLUDE main.cc)
 clusterd_program(clusterctl clusterd/ctl/main.cc ALONE
   DEPENDS ctl LIBS CLI11::CLI11 nlohmann_json::nlohmann_json)
 if(TARGET clusterctl)
@@ -133,7 +134,10 @@ clusterd_program(clusterd-heartbeat fencing/storage/keeper/main.cc
   DEPENDS base fencing_storage LIBS Threads::Threads)
 clusterd_program(clusterd-qemu-hook resource-agents/libvirt/hook/main.cc
   DEPENDS base model LIBS PkgConfig::pugixml)
-target_sources(clusterd-qemu-hook PRIVATE resource-agents/libvirt/domain_xml.cc)
+target_sources(clusterd-qemu-hook PRIVATE
+  resource-agents/libvirt/external_migration.cc resource-agents/libvirt/guard_files.cc
+  resource-agents/libvirt/qemu_users.cc resource-agents/libvirt/domain_xml.cc
+  resource-agents/libvirt/tpm_state.cc)
 
 # Programs that lab tests run inside a node, each from one file: an adapter against the real thing.
 clusterd_program(corosync-probe tests/integration/corosync_group.cc ALONE

@@ -161,8 +161,8 @@ function(clusterd_fuzz_tests)
     clusterd/runtime/reassembly.cc clusterd/runtime/tidy.cc
     clusterd/adapters/store/format.cc
     clusterd/adapters/http/request_line.cc
-    clusterd/adapters/qb/ipc_frames.cc
-    clusterd/adapters/process/child_process.cc
+    clusterd/adapters/control/protocol.cc
+    clusterd/adapters/process/child_process.cc clusterd/adapters/process/trusted_path.cc
     clusterd/web/api.cc clusterd/web/words.cc
     resource-agents/libvirt/domain_xml.cc resource-agents/libvirt/host_capabilities.cc
     resource-agents/libvirt/screenshot.cc
@@ -172,7 +172,7 @@ function(clusterd_fuzz_tests)
     fencing/agent/round.cc fencing/agent/wiped_text.cc fencing/storage/slots.cc)
   target_link_libraries(fuzz_support PUBLIC
     clusterd_options clusterd_watched clusterd_config clusterd_model clusterd_base
-    PkgConfig::libqb PkgConfig::pugixml PNG::PNG yaml-cpp nlohmann_json::nlohmann_json)
+    PkgConfig::pugixml PNG::PNG yaml-cpp nlohmann_json::nlohmann_json)
   add_custom_target(fuzz_targets)
   file(GLOB files CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/tests/fuzz/*.cc)
   foreach(file ${files})

@@ -67,6 +67,14 @@ Json json_of(const std::vector<NodeReport::Storage>& storages) {
   return json;
 }
 
+Json json_of(const VoteStatus& votes) {
+  if (votes.quorum == 0) return nullptr;
+  return {{"own", votes.votes},
+          {"quorum", votes.quorum},
+          {"device", votes.device_votes},
+          {"device_needs_half", votes.device_needs_half}};
+}
+
 Json json_of(const NodeReport& node) {
   Json devices = Json::array();
   for (const auto& device : node.fence_devices) {
@@ -98,6 +106,7 @@ Json json_of(const NodeReport& node) {
       {"cpu_pool", node.cpu_pool.empty() ? Json(nullptr) : Json(node.cpu_pool)},
       {"fenceable", node.fenceable},
       {"quarantined", node.quarantined},
+      {"votes", json_of(node.votes)},
       {"watchdog", json_of(node.watchdog)},
       {"storages", json_of(node.storages)},
       {"version", node.version.empty() ? Json(nullptr) : Json(node.version)},
@@ -112,6 +121,27 @@ Json json_of(const std::optional<DowntimeReport>& downtime) {
           {"fenced", downtime->fenced.count()},
           {"started", downtime->started.count()},
           {"total", downtime->total().count()}};
+}
+
+Json json_of(const std::optional<StartErrorReport>& failed) {
+  if (!failed) return nullptr;
+  return {{"code", std::string(name_of(failed->error))},
+          {"class", std::string(name_of(class_of(failed->error)))},
+          {"node", failed->node},
+          {"message", failed->message},
+          {"at", rfc3339(failed->at)}};
+}
+
+Json json_of(const std::optional<StartBlockedReport>& blocked) {
+  if (!blocked) return nullptr;
+  return {{"error", json_of(std::optional(blocked->cause))},
+          {"since", rfc3339(blocked->since)},
+          {"attempts", blocked->attempts}};
+}
+
+Json json_of(const std::optional<HoldReport>& hold) {
+  if (!hold) return nullptr;
+  return {{"cause", code_of(hold->cause)}, {"node", hold->node}, {"since", rfc3339(hold->since)}};
 }
 
 Json json_of(const VmReport& vm) {
@@ -131,6 +161,8 @@ Json json_of(const VmReport& vm) {
           {"rto_ms", ms_or_null(vm.rto)},
           {"downtime_ms", json_of(vm.downtime)},
           {"measured_downtime_ms", ms_or_null(vm.measured_downtime)},
+          {"start_blocked", json_of(vm.start_blocked)},
+          {"hold", json_of(vm.hold)},
           {"copied", vm.copied ? Json{{"percent", vm.copied->percent}, {"left", vm.copied->left}}
                                : Json(nullptr)}};
 }
@@ -148,6 +180,15 @@ Json word_or_null(const std::string& word) {
   return word.empty() ? Json(nullptr) : Json(word);
 }
 
+Json json_of(const LimitReport& limit) {
+  const LimitNames names = names_of(limit.cause);
+  return {{"code", names.code},
+          {"cause", names.cause},
+          {"down", limit.down},
+          {"node", word_or_null(limit.node)},
+          {"message", limit.message}};
+}
+
 Json json_of(const std::optional<ReserveReport>& reserve) {
   if (!reserve) return nullptr;
   Json blocking = Json::array();
@@ -159,6 +200,11 @@ Json json_of(const std::optional<ReserveReport>& reserve) {
           {"at_least", reserve->at_least},
           {"ok", reserve->ok},
           {"proof", reserve->proof},
+          {"limit", json_of(reserve->limit)},
+          {"capacity",
+           {{"tolerated", reserve->capacity.tolerated},
+            {"at_least", reserve->capacity.at_least},
+            {"ok", reserve->capacity.ok}}},
           {"blocking", blocking},
           {"remedy", word_or_null(reserve->remedy)}};
 }
@@ -256,8 +302,7 @@ const char* name_of(EventKind kind) {
       "vm_failed",      "vm_guest_off", "vm_unexpected", "vm_duplicate", "agent_answers",
       "configuration",  "order",        "fence_device",  "alarm",        "failover_done",
       "vm_unhealthy",   "vm_healthy",   "vm_rebooted",   "vm_moving",    "vm_moved",
-      "vm_not_moved",   "watchdog",     "vm_evidence",
-      "storage"};
+      "vm_not_moved",   "watchdog",     "vm_evidence",   "storage",      "vm_held"};
   static_assert(sizeof kNames / sizeof *kNames ==
                 static_cast<std::size_t>(enum_last(EventKind{})) + 1);
   return kNames[static_cast<std::size_t>(kind)];
@@ -274,6 +319,7 @@ std::string to_json(const StatusReport& report) {
       {"coordinator", report.coordinator.empty() ? Json(nullptr) : Json(report.coordinator)},
       {"members", report.members},
       {"armed", report.armed},
+      {"wait_for_all", report.wait_for_all},
       {"reserve", json_of(report.reserve)},
       {"waiting", report.waiting},
       {"config_version", report.config_version},
@@ -312,8 +358,10 @@ std::string to_json(const StatusReport& report) {
 std::string to_json(const ExplainReport& report) {
   Json nodes = Json::array();
   for (const auto& candidate : report.nodes) {
-    nodes.push_back(
-        {{"node", candidate.node}, {"fits", candidate.fits}, {"reason", candidate.reason}});
+    nodes.push_back({{"node", candidate.node},
+                     {"fits", candidate.fits},
+                     {"reason", candidate.reason},
+                     {"start_error", json_of(candidate.start_error)}});
   }
   Json history = Json::array();
   for (const HistoryEvent& event : report.history) history.push_back(json_of(event, nullptr));
@@ -352,7 +400,13 @@ std::string to_json(const ForecastReport& report) {
   for (const auto& vm : report.staying) {
     staying.push_back({{"vm", vm.vm}, {"node", vm.node}, {"reason", vm.reason}});
   }
+  Json unrecovered = Json::array();
+  for (const auto& place : report.unrecovered) {
+    unrecovered.push_back({{"vm", place.vm}, {"node", place.node}});
+  }
   return dump({{"feasible", report.feasible},
+               {"blocked_by", report.blocked_by ? json_of(*report.blocked_by) : Json(nullptr)},
+               {"unrecovered", std::move(unrecovered)},
                {"actions", std::move(actions)},
                {"unplaced", std::move(unplaced)},
                {"staying", std::move(staying)},

@@ -11,6 +11,9 @@ namespace {
 
 using Json = nlohmann::json;
 
+// The sum over all nodes must fit in 32 bits.
+constexpr std::uint64_t kMostVotes = 0xffffffff / (limits::kNodes + 1);
+
 // An object of the text, and where it stands.
 class Object {
  public:
@@ -65,6 +68,15 @@ class Object {
     return value->is_boolean() ? value->get<bool>() : otherwise;
   }
 
+  // Returns the nested object at `key`, or nullopt if it is absent or (with a problem) no object.
+  std::optional<Object> object(const char* key) const {
+    const Json* value = find(key);
+    if (value == nullptr) return std::nullopt;
+    if (value->is_object()) return Object(*value, path_ + "." + key, problems_);
+    fail(key, "must be an object");
+    return std::nullopt;
+  }
+
   std::optional<DesiredState> wanted(const char* key) const {
     const std::string said = text(key);
     if (said.empty()) return std::nullopt;
@@ -89,6 +101,9 @@ class Object {
 class StatusReader {
  public:
   void read(const Json& json) {
+    if (const auto cluster = json.find("cluster"); cluster != json.end() && cluster->is_object()) {
+      report.wait_for_all = Object(*cluster, "cluster", problems).boolean("wait_for_all", false);
+    }
     each(json, "nodes", limits::kNodes, [&](const Object& object) { node(object); });
     each(json, "vms", limits::kElements, [&](const Object& object) { vm(object); });
   }
@@ -139,6 +154,17 @@ class StatusReader {
       } else {
         object.fail("capacity", "must be an object");
       }
+    }
+    node.fenceable = object.boolean("fenceable", true);
+    if (const auto watchdog = object.object("watchdog")) {
+      node.watchdog = NodeReport::Watchdog{.counts = watchdog->boolean("counts", false)};
+    }
+    if (const auto votes = object.object("votes")) {
+      const auto count = [&](const char* key) {
+        return static_cast<std::uint32_t>(votes->number(key, kMostVotes));
+      };
+      node.votes = {count("own"), count("quorum"), count("device"),
+                    votes->boolean("device_needs_half", false)};
     }
     // These stand for room: a host's, times an overcommit of up to a hundred.
     node.memory_total = object.number("memory_total", limits::kMemory * 100);

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "clusterd/base/archive.h"
+#include "clusterd/base/ip_address.h"
 #include "clusterd/base/text.h"
 
 namespace clusterd {
@@ -136,9 +137,17 @@ class Validator {
   }
   void rules(const HealthPolicy& p) {
     require(p.probes.size() <= 64, "more than 64 probes");
+    require(p.networks.size() <= limits::kHealthNetworks, "too many networks in a health policy");
+    for (const std::string& network : p.networks) {
+      require(IpNetwork::parse(network).has_value(), "an invalid network in a health policy");
+    }
     require(p.repair.size() <= 256, "a repair command with more than 256 words");
   }
   void rules(const VmPolicy& p) {
+    // These become keys of ClusterState::stalls, and keys must be names.
+    if (p.requires_) {
+      for (const std::string& required : *p.requires_) name(required);
+    }
     if (p.memory) require(*p.memory <= limits::kMemory, "a memory size out of range");
     if (p.vcpus) require(*p.vcpus <= limits::kVcpus, "a number of processors out of range");
   }

@@ -1,7 +1,6 @@
-#include <arpa/inet.h>
-
 #include <algorithm>
 
+#include "clusterd/base/ip_address.h"
 #include "clusterd/config/read_sections.h"
 #include "clusterd/model/limits.h"
 
@@ -151,10 +150,24 @@ void read_repair(const YamlValue& value, HealthPolicy& health) {
   }
 }
 
-bool is_address(const std::string& text) {
-  in6_addr any{};
-  return inet_pton(AF_INET, text.c_str(), &any) == 1 ||
-         inet_pton(AF_INET6, text.c_str(), &any) == 1;
+std::vector<std::string> read_networks(const YamlValue& value) {
+  std::vector<std::string> networks;
+  std::size_t count = 0;
+  const bool is_list = value.items([&](const YamlValue& item) {
+    ++count;
+    const auto text = item.text(limits::kName);
+    if (text && IpNetwork::parse(*text)) {
+      networks.push_back(*text);
+    } else if (text) {
+      item.error("invalid network \"" + sanitize_line(*text) +
+                 "\": expected CIDR notation without host bits, such as 192.0.2.0/24");
+    }
+  });
+  if (is_list && (count == 0 || count > limits::kHealthNetworks)) {
+    value.error("expected 1 to " + std::to_string(limits::kHealthNetworks) +
+                " networks; omit the key to allow every network");
+  }
+  return networks;
 }
 
 HealthPolicy read_health(const YamlValue& value) {
@@ -172,11 +185,12 @@ HealthPolicy read_health(const YamlValue& value) {
        {"address",
         [&](const YamlValue& v) {
           set(health.address, v.text(limits::kName));
-          if (!health.address.empty() && !is_address(health.address)) {
+          if (!health.address.empty() && !IpAddress::parse(health.address)) {
             v.error("'" + health.address + "' is no IP address");
             health.address.clear();
           }
         }},
+       {"networks", [&](const YamlValue& v) { health.networks = read_networks(v); }},
        {"repair", [&](const YamlValue& v) { read_repair(v, health); }},
        {"memory_dump", [&](const YamlValue& v) { set(health.memory_dump, wait(v, kNoWait)); }},
        {"guest_agent", [&](const YamlValue& v) { agent = v; }},

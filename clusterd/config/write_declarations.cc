@@ -96,8 +96,8 @@ struct Keys {
         "interval", "timeout", "failures",     kind + ".body", "required"};
   }
   static auto of(const HealthPolicy&) {
-    return array{"boot_grace", "guest_agent",    "probes",         "on_unhealthy",
-                 "address",    "repair.command", "repair.timeout", "memory_dump"};
+    return array{"boot_grace",     "guest_agent",    "probes",   "on_unhealthy", "address",
+                 "repair.command", "repair.timeout", "networks", "memory_dump"};
   }
   static auto of(const VmPolicy&) {
     return array{"priority",  "requires",    "state",       "placement",

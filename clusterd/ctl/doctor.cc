@@ -12,10 +12,13 @@
 #include <vector>
 
 #include "clusterd/adapters/corosync/corosync_settings.h"
+#include "clusterd/adapters/corosync/qdevice_status.h"
 #include "clusterd/adapters/host/disk_locks.h"
 #include "clusterd/adapters/host/migration_way.h"
 #include "clusterd/adapters/host/sleep.h"
 #include "clusterd/base/text.h"
+#include "clusterd/config/node_settings.h"
+#include "clusterd/ctl/config_audit.h"
 #include "clusterd/ctl/export.h"
 #include "clusterd/ctl/show.h"
 #include "clusterd/model/cut_off.h"
@@ -27,12 +30,14 @@ namespace {
 
 constexpr const char* kHook = "/etc/libvirt/hooks/qemu.d/clusterd";
 constexpr const char* kStateFolder = "/var/lib/clusterd";
+constexpr const char* kNodeSettings = "/etc/clusterd/clusterd.yaml";
 constexpr const char* kSecrets = "/etc/clusterd/secrets";
 
 enum class Verdict { ok, warning, problem };
 
 struct Check {
-  std::string about;  // corosync, host, cluster, storage, downtime, disks, migration
+  std::string about;  // corosync, host, cluster, storage, downtime, disks, migration, fencing,
+                      // programs
   Verdict verdict = Verdict::ok;
   std::string text;
 };
@@ -47,11 +52,11 @@ CorosyncSettings examine_corosync(Checks& checks) {
     return {};
   }
   CorosyncSettings settings = read.value();
-  if (settings.arbiter) settings.arbiter->answers = arbiter_answers();
+  if (settings.arbiter) settings.arbiter->answers = qdevice_connected();
   for (const SettingFinding& finding : judge(settings)) {
-    const Verdict verdict = finding.gravity == Gravity::refused ? Verdict::problem
-                            : finding.gravity == Gravity::weak  ? Verdict::warning
-                                                                : Verdict::ok;
+    const Verdict verdict = finding.gravity == Gravity::good   ? Verdict::ok
+                            : finding.gravity == Gravity::weak ? Verdict::warning
+                                                               : Verdict::problem;
     checks.push_back({"corosync", verdict, finding.text});
   }
   checks.push_back({"corosync", Verdict::ok,
@@ -66,6 +71,19 @@ void examine_folder(const char* folder, Checks& checks) {
   if ((found.st_mode & (S_IRWXG | S_IRWXO)) == 0) return;
   checks.push_back({"host", Verdict::warning,
                     std::string(folder) + " is open to others than root: chmod 0700 " + folder});
+}
+
+// libvirtd stops accepting all clients, including clusterd, while 20 connections have not
+// authenticated (max_anonymous_clients in libvirtd.conf).
+void examine_libvirt_sockets(Checks& checks) {
+  for (const std::string socket : {"/run/libvirt/libvirt-sock", "/run/libvirt/libvirt-sock-ro"}) {
+    struct stat found{};
+    if (stat(socket.c_str(), &found) != 0 || (found.st_mode & S_IWOTH) == 0) continue;
+    checks.push_back({"libvirt", Verdict::warning,
+                      "every local user can connect to " + socket +
+                          ", and can block all starts on this node by holding connections open: "
+                          "run `chmod o= " + socket + "`, and see SECURITY.md"});
+  }
 }
 
 void examine_host(Checks& checks) {
@@ -89,6 +107,7 @@ void examine_host(Checks& checks) {
   }
   examine_folder(kStateFolder, checks);
   examine_folder(kSecrets, checks);
+  examine_libvirt_sockets(checks);
 }
 
 std::string phases(const Json& downtime) {
@@ -212,6 +231,25 @@ void examine_migration(const Json& status, const Configuration& config, NodeId s
   }
 }
 
+void examine_fence_targets(const Configuration& config, Checks& checks) {
+  for (const SharedTarget& shared : resolve_shared_targets(config)) {
+    checks.push_back({"fencing", Verdict::problem, finding_of(shared).message});
+  }
+}
+
+void examine_programs(const Configuration& config, Checks& checks) {
+  const auto loaded = load_node_settings(kNodeSettings);
+  const auto* settings = std::get_if<NodeSettings>(&loaded);
+  if (settings == nullptr) {
+    checks.push_back({"programs", Verdict::warning,
+                      "the notify program was not checked: " +
+                          std::get<ConfigErrors>(loaded).front().str()});
+  }
+  for (std::string& message : untrusted_programs(config, settings ? settings->notify : "")) {
+    checks.push_back({"programs", Verdict::problem, std::move(message)});
+  }
+}
+
 void examine_cluster(const Options& options, const CorosyncSettings& corosync, Checks& checks) {
   const ControlReply reply = ask(options, GetStatus{});
   if (reply.code != ReplyCode::done) {
@@ -233,6 +271,12 @@ void examine_cluster(const Options& options, const CorosyncSettings& corosync, C
       checks.push_back({"disks", finding.gap ? Verdict::warning : Verdict::ok, finding.text});
     }
     examine_migration(status, *config, corosync.self, checks);
+    examine_fence_targets(*config, checks);
+    examine_programs(*config, checks);
+  } else {
+    checks.push_back({"cluster", Verdict::warning,
+                      "disks, migration, fence devices and programs were not checked: " +
+                          std::get<ControlReply>(stored).message});
   }
   for (const Json& node : status.at("nodes")) {
     examine_storage(node, checks);
@@ -248,7 +292,8 @@ void examine_cluster(const Options& options, const CorosyncSettings& corosync, C
   if (!reserve.is_null() && !reserve.at("ok").get<bool>()) {
     checks.push_back(
         {"cluster", Verdict::warning,
-         "the reserve does not hold: `clusterctl status` names the hosts and a remedy"});
+         "the reserve does not hold, limited by " + reserve.at("limit").value("code", "") + ": " +
+             reserve.at("limit").value("message", "")});
   }
   if (waiting.empty() && status.at("alarms").empty()) {
     checks.push_back(

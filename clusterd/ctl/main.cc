@@ -117,6 +117,11 @@ void add_forecasts(CLI::App& app, Run& run) {
       ->required();
   offline->add_option("--state", wanted.state, "a saved `status --json`: where things stand");
   offline->add_option("--down", wanted.down, "a node that dies; may be given several times");
+  static const std::map<std::string, QuorumDevice> kDevices{{"ffsplit", QuorumDevice::ffsplit},
+                                                            {"lms", QuorumDevice::lms}};
+  const auto set_device = [](const std::string& name) { wanted.quorum_device = kDevices.at(name); };
+  offline->add_option_function<std::string>("--quorum-device", set_device, "assume a quorum device")
+      ->check(CLI::IsMember(kDevices));
   offline->add_flag("--rebalance", wanted.rebalance, "which moves of running VMs would pay")
       ->excludes("--down");
   offline->callback([&run] { run = [](const Options& options) { return plan(options, wanted); }; });
@@ -288,6 +293,7 @@ void add_vm(CLI::App& app, Run& run) {
   order("migrate", VmOrderKind::migrate, "to another host, while it runs")
       ->add_option("--to", command.to, "the host; else the one that suits best");
   order("stay", VmOrderKind::stay, "ends its migration, if it has not left yet");
+  order("release", VmOrderKind::release, "ends a hold: confirms that no copy runs elsewhere");
   add_evidence(*vm, run);
 }
 
@@ -485,7 +491,7 @@ int main(int argc, char** argv) {
   app.require_subcommand(1);
   app.fallthrough();
   app.add_flag("--json", options.json, "stable JSON instead of tables");
-  app.add_option("--ipc-name", options.ipc_name, "the daemon's ipc_name");
+  app.add_option("--run-dir", options.run_dir, "the directory of the daemon's control sockets");
   app.add_option("--timeout", timeout_s, "seconds to wait for the outcome of a change")
       ->check(CLI::Range(1, 86400));
   add_reading(app, run);

@@ -73,7 +73,15 @@ std::string reserve_line(const std::string& what, const Json& reserve, bool colo
       (reserve.at("at_least").get<bool>() ? "at least " : "") + text(reserve, "tolerated") +
       " host failures can be borne, " + text(reserve, "required") + " must be";
   if (text(reserve, "proof") != "exact") line += " (not decided within the limit of work)";
-  line += "\n";
+  const Json& limit = reserve.at("limit");
+  line += "; limited by " + text(limit, "code") + "\n";
+  if (text(limit, "code") != "capacity") {
+    const Json& capacity = reserve.at("capacity");
+    line += "  " + text(limit, "message") + "\n  capacity alone would tolerate " +
+            (capacity.at("at_least").get<bool>() ? "at least " : "") + text(capacity, "tolerated") +
+            "\n";
+    if (capacity.at("ok").get<bool>()) return line;
+  }
   for (const Json& one : reserve.at("blocking")) {
     const std::string vm = text(one, "vm");
     line += "  without " + join(one.at("down")) +
@@ -341,6 +349,11 @@ std::string show_forecast(const Json& forecast, bool colour) {
     }
   }
   if (!unplaced.empty()) part(unplaced.str());
+  Table unrecovered({"NOT RECOVERED", "FAILED NODE"});
+  for (const Json& vm : forecast.at("unrecovered")) {
+    unrecovered.add({text(vm, "vm"), text(vm, "node")});
+  }
+  if (!unrecovered.empty()) part(unrecovered.str());
   Table staying({"STAYS", "ON", "REASON"});
   for (const Json& vm : forecast.at("staying")) {
     staying.add({text(vm, "vm"), text(vm, "node"), text(vm, "reason")});
@@ -353,6 +366,11 @@ std::string show_forecast(const Json& forecast, bool colour) {
   out += reserve_line("reserve then", forecast.at("reserve"), colour);
   if (const std::string why = text(forecast, "drain_refused"); !why.empty()) {
     out += painted("the drain would be refused", "1;31", colour) + ": " + why + "\n";
+  }
+  if (const Json& limit = forecast.at("blocked_by"); !limit.is_null()) {
+    out += painted("NOT RECOVERED", "1;31", colour) + " (" + text(limit, "code") +
+           "): " + text(limit, "message") + "\n";
+    if (guaranteed == 0) return out;
   }
   if (forecast.at("feasible").get<bool>()) {
     return out + painted("feasible", "32", colour) + ": every guaranteed VM has a place\n";

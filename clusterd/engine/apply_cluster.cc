@@ -35,6 +35,7 @@ void start_all(ClusterState& state) {
   for (auto& [id, vm] : state.vms) {
     if (!vm.parked) continue;
     vm.parked = false;
+    vm.failures.starts = {};
     vm.eligible_since = state.time;
   }
   record(state, EventKind::order, std::nullopt, std::nullopt, "order: start the cluster's VMs");

@@ -6,7 +6,9 @@
 #include "clusterd/engine/admission.h"
 #include "clusterd/engine/apply_detail.h"
 #include "clusterd/engine/heartbeat.h"
+#include "clusterd/engine/hold.h"
 #include "clusterd/engine/review.h"
+#include "clusterd/engine/state_size.h"
 #include "clusterd/engine/unmanaged.h"
 #include "clusterd/engine/upgrade.h"
 #include "clusterd/model/check.h"
@@ -86,7 +88,7 @@ void adopt_declaration(ClusterState& state, const std::string& name,
   vm.tombstone = false;
   // A guest that runs keeps the disks that it was started with.
   const auto& disks = declaration.domain.disks;
-  if (vm.holders.empty() || vm.disks.empty()) vm.disks = disks;
+  if ((vm.holders.empty() && !vm.hold) || vm.disks.empty()) vm.disks = disks;
   const bool starts = vm.operation && vm.operation->kind == VmOpKind::start;  // with old or new XML
   if (starts) vm.disks.insert(disks.begin(), disks.end());
   if (is_new) {
@@ -106,6 +108,7 @@ void adopt_declaration(ClusterState& state, const std::string& name,
     vm.declared = policy.state;
     vm.ordered.reset();
     vm.guest_off = false;
+    vm.failures.starts = {};
     vm.eligible_since = state.time;
   }
 }
@@ -117,7 +120,7 @@ void bury_undeclared(ClusterState& state) {
   for (auto vm = state.vms.begin(); vm != state.vms.end();) {
     const bool gone = !declared.contains(vm->first);
     if (gone) vm->second.tombstone = true;
-    const bool held = !vm->second.holders.empty() || vm->second.leftover;
+    const bool held = !vm->second.holders.empty() || vm->second.leftover || vm->second.hold;
     vm = gone && !held ? state.vms.erase(vm) : std::next(vm);
   }
 }
@@ -174,7 +177,7 @@ std::vector<Finding> against(const ClusterState& state, const ChangeConfiguratio
 std::vector<Finding> disks_in_use(const ClusterState& state, const Configuration& next) {
   std::map<std::string, VmId> writers;
   for (const auto& [id, vm] : state.vms) {
-    if (vm.holders.empty()) continue;
+    if (vm.holders.empty() && !vm.hold) continue;
     for (const std::string& disk : vm.disks) writers.emplace(disk, id);
   }
   std::vector<Finding> findings;
@@ -183,14 +186,14 @@ std::vector<Finding> disks_in_use(const ClusterState& state, const Configuration
       const auto writer = writers.find(disk);
       if (writer == writers.end() || writer->second == vm.domain.uuid) continue;
       const VmState& other = state.vms.at(writer->second);
-      const std::string where = node_name(state, other.holders.begin()->first.node);
+      const std::string on = other.hold ? "" : node_name(state, other.holders.begin()->first.node);
       const std::string uuid = writer->second.str();
-      findings.push_back({"vms." + name + ".domain",
-                          "its disk " + disk + " is in use by " +
-                              (other.tombstone ? "a deleted VM that may run on " + where +
-                                                     ": `virsh shutdown " + uuid + "` there"
-                                               : other.name + " (" + uuid + "), which may run on " +
-                                                     where + ": stop that one first"),
+      const std::string user =
+          other.hold ? "the held VM " + other.name + ": " + hold_reason(state, other)
+          : other.tombstone
+              ? "a deleted VM that may run on " + on + ": `virsh shutdown " + uuid + "` there"
+              : other.name + " (" + uuid + "), which may run on " + on + ": stop that one first";
+      findings.push_back({"vms." + name + ".domain", "its disk " + disk + " is in use by " + user,
                           Severity::error});
     }
   }
@@ -228,6 +231,12 @@ void forget_readings(ClusterState& state, const Configuration& next) {
 
 void adopt(ClusterState& state, Configuration config) {
   forget_readings(state, config);
+  for (auto& [id, vm] : state.vms) {  // a corrected domain XML is tried at once, on every node
+    const VmDeclaration* before = vm_declaration(state, vm);
+    const auto after = config.vms.find(vm.name);
+    if (before == nullptr || after == config.vms.end()) continue;
+    if (before->domain.xml != after->second.domain.xml) vm.failures.starts = {};
+  }
   state.config = std::move(config);
   for (const auto& [name, vm] : state.config.vms) adopt_declaration(state, name, vm);
   bury_undeclared(state);
@@ -274,6 +283,9 @@ Judged judge(const ClusterState& state, const ChangeConfiguration& body) {
   judged.next.version = state.config.version.next();
   for (Finding& finding : check(judged.next)) judged.findings.push_back(std::move(finding));
   for (Finding& finding : apply_detail::disks_in_use(state, judged.next)) {
+    judged.findings.push_back(std::move(finding));
+  }
+  for (Finding& finding : check_state_limits(state, judged.next)) {
     judged.findings.push_back(std::move(finding));
   }
   const auto& findings = judged.findings;
@@ -327,6 +339,8 @@ std::string_view name_of(VmOrderKind order) {
       return "migrate";
     case VmOrderKind::stay:
       return "stay";
+    case VmOrderKind::release:
+      return "release";
   }
   return {};
 }
@@ -352,6 +366,11 @@ void obey(VmState& vm, VmOrderKind order, ClusterTime now) {
     case VmOrderKind::disable:
       vm.ordered = DesiredState::ignored;
       break;
+    case VmOrderKind::release:
+      vm.hold.reset();
+      vm.next_cause = Cause::restart_order;  // a recovery, so degraded mode applies
+      vm.eligible_since = now;
+      break;
     case VmOrderKind::migrate:
     case VmOrderKind::stay:
       return;  // order_move
@@ -372,6 +391,8 @@ std::optional<Objection> objection_to_order(const ClusterState& state, const Ord
   if (!should_run(wanted)) return std::nullopt;
   ClusterState after = state;
   after.vms.at(body.vm) = std::move(wanted);
+  // A release is the only way to end a hold, and the VM was admitted before it left.
+  if (body.order == VmOrderKind::release) after.config.cluster.admission = Admission::warn;
   return objection_to(state, after, state.time);
 }
 
@@ -380,8 +401,10 @@ std::optional<Objection> objection_to_order(const ClusterState& state, const Ord
 std::string on(Entry& entry, const OrderVm& body) {
   ClusterState& state = entry.state;
   const auto found = state.vms.find(body.vm);
-  if (found == state.vms.end() || found->second.tombstone) return "no such VM";
+  if (found == state.vms.end()) return "no such VM";
   VmState& vm = found->second;
+  if (vm.tombstone) return release_deleted(state, body, vm);
+  if (auto forbidden = hold_forbids(state, vm, body.order)) return std::move(*forbidden);
   if (body.order == VmOrderKind::migrate || body.order == VmOrderKind::stay) {
     return order_move(entry, body);
   }

@@ -10,6 +10,7 @@
 #include "clusterd/engine/admission.h"
 #include "clusterd/engine/apply_detail.h"
 #include "clusterd/engine/balance.h"
+#include "clusterd/engine/hold.h"
 #include "clusterd/engine/moves.h"
 
 namespace clusterd::apply_detail {
@@ -23,6 +24,7 @@ std::string check_migration(const Entry& entry, const MigrateVm& body) {
   if (holder == vm.holders.end() || vm.holders.size() != 1)
     return "that host does not hold it alone";
   if (holder->second.state != DomainState::running) return "it does not run";
+  if (is_migrating_out(vm)) return "an external migration of it is in progress";
   if (vm.leftover) return "what its last migration has left is still to be destroyed";
   if (body.cause == Cause::balance) {
     if (std::string no = balance_refusal(state, vm, state.time); !no.empty()) return no;
@@ -99,13 +101,13 @@ void leave_source(ClusterState& state, VmId id, VmState& vm, const Host& source,
 void close_source(Entry& entry, const VmClosed& body, VmState& vm, const Host& source) {
   ClusterState& state = entry.state;
   if (body.state == DomainState::absent) {
-    const bool copied = body.outcome == Outcome::done;
+    const bool copied = body.outcome == Outcome::done && !vm.hold;
     if (!copied && body.cause == StopCause::guest_shutdown) {
       vm.guest_off = true;
       record(state, EventKind::vm_guest_off, source.node, body.vm,
              vm.name + " was shut down from inside while it moved; `clusterctl vm start " +
                  vm.name + "` starts it");
-    } else if (!copied) {
+    } else if (!copied && !vm.hold) {
       record(state, EventKind::vm_not_moved, source.node, body.vm,
              vm.name + " was lost on its way and starts anew: " + body.detail);
     }
@@ -124,8 +126,10 @@ void close_take_over(Entry& entry, const VmClosed& body, VmState& vm, const Host
   const VmOperation operation = *vm.operation;
   vm.operation.reset();
   if (body.state == DomainState::absent) {
-    record(state, EventKind::vm_not_moved, host.node, body.vm,
-           vm.name + " was lost on its way and starts anew: " + body.detail);
+    if (!vm.hold) {
+      record(state, EventKind::vm_not_moved, host.node, body.vm,
+             vm.name + " was lost on its way and starts anew: " + body.detail);
+    }
     release(state, body.vm, host);
     return;
   }
@@ -222,7 +226,7 @@ void close_leftover(Entry& entry, const VmClosed& body, VmState& vm) {
 
 void forget_leftover(ClusterState& state, VmId id, VmState& vm) {
   vm.leftover.reset();
-  if (vm.tombstone && vm.holders.empty()) state.vms.erase(id);
+  if (vm.tombstone && vm.holders.empty() && !vm.hold) state.vms.erase(id);
 }
 
 bool lose_party(ClusterState& state, VmId id, VmState& vm, const Host& dead) {
@@ -285,6 +289,9 @@ std::string order_move(Entry& entry, const OrderVm& body) {
            node_name(state, vm.leftover->executor.node) + " is still to be destroyed there";
   }
   if (vm.moving.ordered) return vm.name + " is to be moved already";
+  if (is_migrating_out(vm)) {
+    return vm.name + " is being migrated outside clusterd: wait, or run `virsh domjobabort`";
+  }
   const auto here = active_on(vm);
   if (!here || !should_run(vm) || vm.holders.size() != 1) return vm.name + " does not run";
   if (body.to == here->node) return vm.name + " is on " + node_name(state, here->node) + " already";

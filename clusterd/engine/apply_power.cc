@@ -4,6 +4,7 @@
 #include "clusterd/base/text.h"
 #include "clusterd/engine/apply_detail.h"
 #include "clusterd/engine/calibration.h"
+#include "clusterd/engine/hold.h"
 #include "clusterd/engine/unmanaged.h"
 
 namespace clusterd::apply_detail {
@@ -456,6 +457,9 @@ void release_all(ClusterState& state, const Host& host) {
   for (const VmId& id : copied) forget_leftover(state, id, state.vms.at(id));
   for (const VmId& id : held) {
     VmState& vm = state.vms.at(id);
+    if (vm.holders.at(host).migrating_out) {
+      place_hold(state, id, vm, host.node, HoldCause::source_lost);
+    }
     if (lose_party(state, id, vm, host)) continue;
     if (vm.operation && vm.operation->executor == host) vm.operation.reset();
     vm.last_host = host;

@@ -4,8 +4,11 @@
 
 #include "clusterd/engine/apply_detail.h"
 #include "clusterd/engine/guest_stalls.h"
+#include "clusterd/engine/hold.h"
 #include "clusterd/engine/io_errors.h"
 #include "clusterd/engine/placement.h"
+#include "clusterd/engine/repeated_pause.h"
+#include "clusterd/engine/start_retry.h"
 
 namespace clusterd::apply_detail {
 
@@ -28,10 +31,9 @@ void note_running(ClusterState& state, VmId id, VmState& vm, const Host& host) {
   vm.last_host = host;
   vm.guest_off = false;
   vm.failures.given_up = false;
+  record_start_success(vm, host.node);
   vm.next_cause = Cause::desired;
   if (vm.moving.home == host.node) vm.moving.home.reset();
-  record(state, EventKind::vm_running, host.node, id,
-         vm.name + " runs on " + node_name(state, host.node));
   VmRecovery* recovery = recovery_of(state, id, vm);
   if (recovery != nullptr && !recovery->active) recovery->active = state.time;
 }
@@ -44,7 +46,8 @@ void note_agent(ClusterState& state, VmId id, VmState& vm, const Host& host) {
 }
 
 // Somebody else holds it too: never resolved by killing one, always shouted about.
-void note_unexpected(ClusterState& state, VmId id, const VmState& vm, const Host& host) {
+void note_unexpected(ClusterState& state, VmId id, const VmState& vm, const Host& host,
+                     DomainState found) {
   const auto elsewhere = active_on(vm);
   if (elsewhere && *elsewhere != host) {
     record(state, EventKind::vm_duplicate, host.node, id,
@@ -53,7 +56,9 @@ void note_unexpected(ClusterState& state, VmId id, const VmState& vm, const Host
     return;
   }
   record(state, EventKind::vm_unexpected, host.node, id,
-         vm.name + " was found on " + node_name(state, host.node) + " and is adopted");
+         vm.name + " was found on " + node_name(state, host.node) +
+             (found == DomainState::unknown ? " as a process that libvirt does not manage"
+                                            : " and is adopted"));
 }
 
 // The change of a verdict, for the history; a suspicion that passes is not worth a line.
@@ -84,10 +89,17 @@ void see(ClusterState& state, VmId id, VmState& vm, const Host& host, Sighting n
   const Sighting before = std::exchange(sighting, std::move(now));
   const bool was_running = before.state == DomainState::running;
   const std::string paused = before.state == sighting.state ? "" : pause_reason(sighting.state);
-  if (sighting.state == DomainState::running && !was_running) note_running(state, id, vm, host);
+  const bool unrecorded = is_repeated_pause(state, id, before.state, sighting.state);
+  if (sighting.state == DomainState::running && !was_running) {
+    note_running(state, id, vm, host);
+    if (!unrecorded) {
+      record(state, EventKind::vm_running, host.node, id,
+             vm.name + " runs on " + node_name(state, host.node));
+    }
+  }
   // Who is being stopped may be halted for the dump of its memory.
   const bool stopping = vm.operation && vm.operation->kind == VmOpKind::stop;
-  if (!paused.empty() && !stopping) {
+  if (!paused.empty() && !stopping && !unrecorded) {
     record(state, EventKind::alarm, host.node, id,
            vm.name + " stands still on " + node_name(state, host.node) + ": " + paused);
   }
@@ -118,11 +130,19 @@ std::string stop_reason(StopCause cause) {
 std::string gone(Entry& entry, const Host& host, const Report& body, VmState& vm) {
   ClusterState& state = entry.state;
   vm.awaiting.erase(host.node);
-  if (!vm.holders.contains(host)) return {};
+  if (!vm.holders.contains(host)) {
+    // The generation is irrelevant: starts on other nodes do not change this node's record.
+    const bool departed = body.external == ExternalMigration::departed;
+    if (departed && was_lost_with(state, body.vm, vm, host.node)) {
+      place_hold(state, body.vm, vm, host.node, HoldCause::migrated);
+    }
+    return {};
+  }
   // R7: only a look that began after the last intent may remove a holder.
   if (body.generation != vm.generation) return "stale: an intent came after this look began";
   if (vm.operation && takes_part(*vm.operation, host)) return "an operation is open there";
-  if (vm.holders.at(host).state == DomainState::absent) {  // it was only believed to be here
+  const bool held = hold_if_departed(state, body.vm, vm, host, body.external, body.cause);
+  if (held || vm.holders.at(host).state == DomainState::absent) {  // or was only believed here
     release(state, body.vm, host);
     return {};
   }
@@ -199,12 +219,15 @@ std::string on(Entry& entry, const Report& body) {
   const bool expected =
       known != vm.holders.end() && (vm.operation || known->second.state != DomainState::absent);
   if (!expected) {
-    note_unexpected(state, body.vm, vm, *host);
+    note_unexpected(state, body.vm, vm, *host, body.state);
     demand_durable(state);
   }
   if (is_active(body.state)) vm.awaiting.clear();
-  see(state, body.vm, vm, *host,
-      Sighting{body.state, body.agent, {}, body.health, body.health_reason, body.answered});
+  Sighting now{body.state, body.agent, {}, body.health, body.health_reason, body.answered};
+  now.migrating_out =
+      is_migrating_out(body, known != vm.holders.end() && known->second.migrating_out);
+  if (now.migrating_out) demand_durable(state);  // R30: it must outlive a power failure of all
+  see(state, body.vm, vm, *host, std::move(now));
   return {};
 }
 
@@ -244,7 +267,8 @@ std::string on(Entry& entry, const StartVm& body) {
   ClusterState& state = entry.state;
   if (std::string no = check_start(entry, body); !no.empty()) return no;
   VmState& vm = state.vms.at(body.vm);
-  note_impatience(state, body.vm, vm);
+  const bool first_attempt = !vm.failures.starts.since;
+  if (first_attempt) note_impatience(state, body.vm, vm);
   const Timers& timers = state.config.cluster.timers;
   vm.generation = vm.generation.next();
   vm.holders[body.on] = Sighting{};
@@ -265,10 +289,13 @@ std::string on(Entry& entry, const StartVm& body) {
   vm.restart_ordered = false;
   vm.moving.ordered = false;  // that was about another run of it
   vm.moving.to.reset();
-  record(state, EventKind::vm_starting, body.on.node, body.vm,
-         vm.name + " starts on " + node_name(state, body.on.node) +
-             (overfull(state, body.on.node) ? ", in degraded mode" : ""))
-      .cause = body.cause;
+  // A retry may repeat every few seconds for hours, and would displace the rest of the history.
+  if (!is_retry(state, vm, body.on.node, state.time)) {
+    HistoryEvent& event = record(state, EventKind::vm_starting, body.on.node, body.vm,
+                                 vm.name + " starts on " + node_name(state, body.on.node) +
+                                     (overfull(state, body.on.node) ? ", in degraded mode" : ""));
+    if (first_attempt) event.cause = body.cause;  // the metrics count one restart
+  }
   if (VmRecovery* recovery = recovery_of(state, body.vm, vm)) {
     if (!recovery->planned) recovery->planned = state.time;
     recovery->to = body.on.node;
@@ -349,10 +376,12 @@ std::string on(Entry& entry, const StopVm& body) {
 
 namespace {
 
-void close_start(Entry& entry, const VmClosed& body, VmState& vm, const Host& host) {
+void close_start(Entry& entry, const VmClosed& body, VmState& vm, const VmOperation& operation) {
   ClusterState& state = entry.state;
+  const Host& host = operation.executor;
   const bool alive = body.state != DomainState::absent;
   if (alive) {
+    record_start_success(vm, host.node);
     Sighting now = vm.holders[host];
     now.state = body.state;
     see(state, body.vm, vm, host, std::move(now));
@@ -361,9 +390,18 @@ void close_start(Entry& entry, const VmClosed& body, VmState& vm, const Host& ho
     }
     return;
   }
-  count_failure(state, body.vm, vm, host.node,
-                "its start failed" + (body.detail.empty() ? "" : ": " + body.detail));
-  release(state, body.vm, host);
+  vm.failures.reason = "the start on " + node_name(state, host.node) +
+                       " failed: " + describe(body.start_error, body.detail);
+  if (record_start_failure(state, vm, operation, body.start_error, body.detail)) {
+    record(state, EventKind::vm_failed, host.node, body.vm,
+           vm.name + " failed to start on " + node_name(state, host.node) + ": " +
+               describe(body.start_error, body.detail));
+  }
+  // The VM has not run, so the waits that count from eligible_since must not begin again.
+  const ClusterTime eligible_since = vm.eligible_since;
+  const bool declared = !vm.tombstone;
+  release(state, body.vm, host);  // may erase a tombstone
+  if (declared) vm.eligible_since = eligible_since;
 }
 
 // It is there still. Ordered again at once, it would only fill the history.
@@ -460,12 +498,19 @@ std::string on(Entry& entry, const VmClosed& body) {
   const VmOpKind kind = vm.operation->kind;
   const Cause cause = vm.operation->cause;
   vm.awaiting.erase(host->node);
+  // A discarded copy has never run, so a departure record on its node is about an earlier run.
+  const bool held = body.state == DomainState::absent && kind != VmOpKind::discard &&
+                    hold_if_departed(state, body.vm, vm, *host, body.external, StopCause::none);
   if (is_move(kind)) {
     close_move(entry, body, vm, *host);
     return {};
   }
-  vm.operation.reset();
-  if (kind == VmOpKind::start) close_start(entry, body, vm, *host);
+  const VmOperation operation = *std::exchange(vm.operation, std::nullopt);
+  if (held) {
+    release(state, body.vm, *host);
+    return {};
+  }
+  if (kind == VmOpKind::start) close_start(entry, body, vm, operation);
   if (kind == VmOpKind::stop) close_stop(entry, body, vm, *host, cause);
   return {};
 }
@@ -478,7 +523,7 @@ void release(ClusterState& state, VmId id, const Host& host) {
   found->second.stops_failed = 0;
   found->second.next_stop = ClusterTime{};
   const VmState& vm = found->second;
-  if (vm.tombstone && vm.holders.empty() && !vm.leftover) state.vms.erase(found);
+  if (vm.tombstone && vm.holders.empty() && !vm.leftover && !vm.hold) state.vms.erase(found);
 }
 
 HistoryEvent& count_failure(ClusterState& state, VmId id, VmState& vm, NodeId node,

@@ -72,6 +72,7 @@ bool disturbs(const HistoryEvent& event) {
     case EventKind::vm_guest_off:
     case EventKind::vm_unexpected:
     case EventKind::vm_duplicate:
+    case EventKind::vm_held:
     case EventKind::configuration:
     case EventKind::order:
     case EventKind::alarm:

@@ -99,6 +99,8 @@ std::string_view name_of(ExclusionKind kind) {
       return "memory";
     case ExclusionKind::vcpus:
       return "vcpus";
+    case ExclusionKind::start_failed:
+      return "start_failed";
     case ExclusionKind::move:
       return "move";
   }

@@ -43,6 +43,7 @@ enum class ExclusionKind : std::uint8_t {
   together_with,
   memory,
   vcpus,
+  start_failed,  // a start failed, and its retry is not due yet (start_retry.h)
   move,  // it is to leave this host, or to go to another one
 };
 constexpr ExclusionKind enum_last(ExclusionKind) {

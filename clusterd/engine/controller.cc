@@ -335,6 +335,9 @@ LocalView Controller::local_view() const {
   local.hypervisor_up = impl_->hypervisor_up;
   local.waiting = impl_->waiting;
   local.copies = impl_->copies;
+  if (impl_->view) {
+    for (const GroupMember& member : impl_->view->members) local.group.insert(member.node);
+  }
   return local;
 }
 

@@ -9,6 +9,7 @@
 #include <memory>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "clusterd/base/time.h"
 #include "clusterd/engine/apply.h"
@@ -49,6 +50,8 @@ struct LocalView {
   std::string waiting;    // what stands between this node and work; empty: nothing
   std::map<VmId, CopyProgress> copies;  // of guests on their way, as their sources told last
   Duration detection{0};  // what Corosync needs to notice a dead host; 0: the daemon does not know
+  std::vector<std::string> alarms;  // about this daemon only, such as a port that it cannot bind
+  FlatSet<NodeId> group = {};  // nodes whose daemon is in the current view, activated or not
 };
 
 class Controller {

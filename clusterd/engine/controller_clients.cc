@@ -1,11 +1,15 @@
 // Local clients: what they ask for becomes log entries, and is answered when it is safe.
 #include <algorithm>
+#include <utility>
 
 #include "clusterd/base/archive.h"
 #include "clusterd/base/overloaded.h"
 #include "clusterd/base/text.h"
 #include "clusterd/engine/controller_impl.h"
+#include "clusterd/engine/hold.h"
+#include "clusterd/engine/planner.h"
 #include "clusterd/engine/protection.h"
+#include "clusterd/engine/start_retry.h"
 #include "clusterd/engine/upgrade.h"
 
 namespace clusterd {
@@ -51,6 +55,10 @@ void Controller::Impl::on(const ClientGone& event) {
 }
 
 void Controller::Impl::on(const FenceTestEnded& event) {
+  if (event.queue_full) {
+    return answer(event.client, ReplyCode::unavailable,
+                  "too many fence tests are waiting on this node: try again when they have ended");
+  }
   ControlReply reply;
   reply.code = event.ok ? ReplyCode::done : ReplyCode::refused;
   reply.json = event.json;
@@ -123,6 +131,9 @@ void Controller::Impl::request(ClientId client, const ApplyConfiguration& what) 
 void Controller::Impl::request(ClientId client, const VmCommand& what) {
   std::vector<VmId> vms;
   std::string disabled;
+  if (what.group && what.order == VmOrderKind::release) {
+    return answer(client, ReplyCode::usage, "a group cannot be released: release each VM by name");
+  }
   if (what.group) {
     for (const VmId& vm : vms_of_group(state, what.name)) {
       if (desired(state.vms.at(vm)) != DesiredState::ignored) {
@@ -132,7 +143,8 @@ void Controller::Impl::request(ClientId client, const VmCommand& what) {
       }
     }
   } else if (const auto vm = vm_by_name(state, what.name)) {
-    if (!state.vms.at(*vm).tombstone) vms.push_back(*vm);
+    const bool releases = what.order == VmOrderKind::release;
+    if (releases || !state.vms.at(*vm).tombstone) vms.push_back(*vm);
   }
   if (vms.empty()) {
     answer(client, ReplyCode::refused,
@@ -229,12 +241,38 @@ std::optional<ControlReply> Controller::Impl::disarmed_outcome(const VmState& vm
                       {}, false};
 }
 
+namespace {
+
+// Returns the refusal for a VM that no node can start. `checked` is the log position of the last
+// check, which needs a whole plan.
+std::optional<ControlReply> failed_start_reply(const ClusterState& state, const VmId& id,
+                                               ClusterTime now, LogIndex& checked) {
+  const VmState& vm = state.vms.at(id);
+  const auto blocked = report_start_blocked(state, vm, now);
+  if (!blocked || class_of(blocked->cause.error) == StartErrorClass::transient) return std::nullopt;
+  if (std::exchange(checked, state.position.index) == state.position.index) return std::nullopt;
+  const VmPlan plan = plan_vms(state, now);
+  const auto planned = std::find_if(plan.placements.begin(), plan.placements.end(),
+                                    [&](const Placement& one) { return one.vm == id; });
+  const Placement* placement = planned == plan.placements.end() ? nullptr : &*planned;
+  if (!starts_exhausted(state, vm, placement, now)) return std::nullopt;
+  return ControlReply{ReplyCode::refused, vm.name + ": " + describe(*blocked, vm.name, true)};
+}
+
+}  // namespace
+
 // nullopt: not there yet. A wait that cannot end well now is told as progress, once a reason.
 std::optional<ControlReply> Controller::Impl::vm_outcome(Waiter& waiter) const {
   const auto found = state.vms.find(*waiter.wait_vm);
   if (found == state.vms.end()) return ControlReply{ReplyCode::done, "it is gone", {}, false};
   const VmState& vm = found->second;
   const auto host = active_on(vm);
+  const bool starts = waiter.order == VmOrderKind::start || waiter.order == VmOrderKind::restart;
+  const bool stopped = waiter.order == VmOrderKind::stop && vm.holders.empty() && !vm.operation;
+  if (vm.hold && (starts || stopped || waiter.order == VmOrderKind::migrate)) {
+    // The cluster cannot stop the outside copy. A stop command stands and applies after a release.
+    return ControlReply{ReplyCode::refused, vm.name + " is held: " + hold_reason(state, vm)};
+  }
   const bool stops = waiter.order == VmOrderKind::stop || waiter.order == VmOrderKind::restart;
   if (stops && vm.stops_failed > 0) {
     return ControlReply{
@@ -252,6 +290,9 @@ std::optional<ControlReply> Controller::Impl::vm_outcome(Waiter& waiter) const {
       if (vm.failures.given_up) {
         return ControlReply{ReplyCode::refused, vm.name + " failed: " + vm.failures.reason, {},
                             false};
+      }
+      if (auto failed = failed_start_reply(state, found->first, cluster_now(), waiter.looked)) {
+        return failed;
       }
       if (!should_run(vm)) {
         return ControlReply{ReplyCode::refused,
@@ -285,6 +326,8 @@ std::optional<ControlReply> Controller::Impl::vm_outcome(Waiter& waiter) const {
     case VmOrderKind::enable:
     case VmOrderKind::disable:
       return ControlReply{ReplyCode::done, "", {}, false};
+    case VmOrderKind::release:
+      return ControlReply{ReplyCode::done, vm.name + " was released", {}, false};
   }
   return std::nullopt;
 }
@@ -337,6 +380,9 @@ void Controller::Impl::tell_missing_daemon(Waiter& waiter) {
     const char* const what = away ? " waits for the daemon on " : " waits for a quorum on ";
     return tell_progress(waiter, vm.name + what + node_name(state, host.node));
   }
+  const auto blocked = report_start_blocked(state, vm, cluster_now());
+  if (!blocked) return;
+  tell_progress(waiter, vm.name + " has not started yet: " + describe(blocked->cause.error, {}));
 }
 
 // nullopt: some still run.

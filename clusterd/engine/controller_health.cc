@@ -4,6 +4,7 @@
 
 #include "clusterd/engine/controller_impl.h"
 #include "clusterd/engine/io_errors.h"
+#include "clusterd/engine/probe_exclusions.h"
 
 namespace clusterd {
 namespace {
@@ -52,6 +53,7 @@ void Controller::Impl::watch_guests() {
     return;
   }
   watch_due.reset();
+  const auto first_effect = static_cast<std::ptrdiff_t>(effects.size());
   auto next = watches.begin();  // both are in the order of their ids
   const auto unwatch = [&] {
     effects.push_back(UnwatchGuest{next->first});
@@ -67,6 +69,13 @@ void Controller::Impl::watch_guests() {
     }
   }
   while (next != watches.end()) unwatch();
+  if (!watches.empty()) {
+    ExcludeFromProbes hosts = hosts_excluded_from_probes(state.config);
+    if (hosts != probe_exclusions) {
+      probe_exclusions = hosts;
+      effects.insert(effects.begin() + first_effect, std::move(hosts));  // before any WatchGuest
+    }
+  }
   for (auto& [id, watch] : watches) judge_guest(id, watch);
   resume_guests();
 }

@@ -26,10 +26,11 @@ struct Seen {
   bool agent = false;
   StopCause cause = StopCause::none;
   Generation generation;
+  ExternalMigration external = ExternalMigration::none;
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.state, s.agent, s.cause, s.generation);
+    f(s.state, s.agent, s.cause, s.generation, s.external);
   }
 };
 
@@ -238,6 +239,7 @@ struct ControllerMemory {
   bool listed = false;  // facts are real
   std::map<VmId, GuestWatch> watches;  // of the guests that run here
   std::uint64_t next_watch = 1;
+  ExcludeFromProbes probe_exclusions;  // the last list that was sent to the prober
   std::optional<Instant> watch_due;  // when time alone may change a verdict
   std::map<VmId, std::string> rebooted;  // why, until the guest is up again
   std::set<VmId> guarded;  // have had their hook's file here in this boot: a purge looks for them
@@ -272,6 +274,7 @@ struct ControllerMemory {
       s.hypervisor_problem, s.facts, s.listed, s.guarded, s.waiters, s.next_command, s.founding,
       s.leaving, s.waiting, s.plan_due, s.opened_by, s.news, s.report_due, s.installing,
       s.time_known, s.silent, s.early, s.purge, s.next_local_op, s.condemned_told, s.purged_once,
+      s.probe_exclusions,
       s.watches, s.next_watch, s.rebooted, s.watch_due, s.changed_meanwhile, s.lease, s.uneventful,
       s.diskless, s.storages, s.heartbeat, s.storages_looked, s.slept, s.with_guard,
       s.balance_next, s.copies, s.foreigners, s.last_awaited);
@@ -358,6 +361,8 @@ struct Controller::Impl : ControllerMemory {
   void look_for_new(const std::vector<VmId>& unseen);
   void take_inventory();
   void retry_looks();
+  // Stores what a query found, and polls again if its end will cause no libvirt event.
+  void note_seen(const VmId& vm, const Seen& found);
   void report();
   [[nodiscard]] Report report_of(const ReplicaIndex::Vm& vm, const Seen& mine) const;
   void plan();

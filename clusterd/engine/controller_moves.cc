@@ -58,6 +58,12 @@ LocalVmOperation& Controller::Impl::open_local(const VmId& id, const VmOperation
   LocalVmOperation& local = vm_operations[operation.id];
   local.vm = id;
   local.kind = operation.kind;
+  // A new run begins here. The migration that ended the previous one must not cause a hold (R30).
+  const auto cause = stop_causes.find(id);
+  const bool arrives = operation.kind == VmOpKind::start || operation.target == self_host();
+  if (arrives && cause != stop_causes.end() && cause->second == StopCause::migrated) {
+    stop_causes.erase(cause);
+  }
   return local;
 }
 

@@ -2,6 +2,7 @@
 #include <algorithm>
 
 #include "clusterd/engine/controller_impl.h"
+#include "clusterd/engine/hold.h"
 
 namespace clusterd {
 namespace {
@@ -69,10 +70,11 @@ void Controller::Impl::dispatch_vm(const VmId& id, const VmState& vm) {
   const bool alone = std::all_of(vm.holders.begin(), vm.holders.end(), [&](const auto& holder) {
     return holder.first == self_host();
   });
-  if (!first || !ours || !alone || declaration == nullptr) {
+  if (!first || !ours || !alone || vm.hold || declaration == nullptr) {
     // It may have begun earlier, or somebody has reported it since the intent: take the grant back
     // and find out (R4, R5, R23).
     if (!alone) local.closing.detail = "another host was found to hold it";
+    if (vm.hold) local.closing.detail = "the VM was held before the start began";
     find_out(operation.id, local);
     return;
   }
@@ -170,6 +172,8 @@ void Controller::Impl::on(const VmOperationEnded& event) {
   if (local.ended) return;
   local.closing =
       VmClosed{event.op, event.vm, event.outcome, event.state, event.detail, {}, event.evidence};
+  local.closing.start_error = event.start_error;
+  local.closing.external = event.external;
   if (!local.ended_for.empty()) local.closing.detail = local.ended_for;
   const auto cause = stop_causes.find(event.vm);
   if (local.kind == VmOpKind::migrate && cause != stop_causes.end()) {
@@ -302,7 +306,8 @@ void Controller::Impl::on(const LookedUp& event) {
                                DomainState::absent,
                                "libvirt does not tell whether it runs",
                                {},
-                               local.closing.evidence};
+                               local.closing.evidence,
+                               local.closing.start_error};
       local.look_again = now + local.look_delay;
       local.look_delay = std::min(local.look_delay * 2, kLookDelayMost);
       return;
@@ -321,7 +326,10 @@ void Controller::Impl::on(const LookedUp& event) {
     }
     std::string detail = local.closing.detail;
     if (detail.empty()) detail = "it was begun earlier";
-    local.closing = VmClosed{op, local.vm, *outcome, found, detail, {}, local.closing.evidence};
+    const VmClosed& earlier = local.closing;
+    local.closing =
+        VmClosed{op, local.vm, *outcome, found, detail, {}, earlier.evidence, earlier.start_error};
+    local.closing.external = event.found->external;
     if (const auto cause = stop_causes.find(local.vm);
         local.kind == VmOpKind::migrate && cause != stop_causes.end()) {
       local.closing.cause = cause->second;
@@ -340,16 +348,25 @@ void Controller::Impl::on(const LookedUp& event) {
     const StopCause cause = stop_causes.count(event.vm) != 0 ? stop_causes[event.vm]
                                                              : StopCause::none;
     const bool absent = event.found->state == DomainState::absent;
-    if (!absent && !done.again) stop_causes.erase(event.vm);  // of an earlier run
-    seen[event.vm] = Seen{event.found->state, event.found->agent,
-                          absent ? cause : StopCause::none, done.generation};
+    // A process that outlives its domain may be the end of the run that the cause describes.
+    const bool exists = !absent && event.found->state != DomainState::unknown;
+    if (exists && !done.again) stop_causes.erase(event.vm);  // of an earlier run
     listing_generations.erase(event.vm);  // an inventory under way may have looked earlier
-  }
-  if (!event.found) {
+    if (done.again) look(event.vm);
+    note_seen(event.vm, {event.found->state, event.found->agent, absent ? cause : StopCause::none,
+                         done.generation, event.found->external});
+  } else {
     looks[event.vm].retry = now + kLookDelay;
-  } else if (done.again) {
-    look(event.vm);
   }
+}
+
+void Controller::Impl::note_seen(const VmId& vm, const Seen& found) {
+  const Seen before = std::exchange(seen[vm], found);
+  const bool unknown = found.state == DomainState::unknown;
+  // The last inventory may have reported that process as this node's problem.
+  if (before.state == DomainState::unknown && !unknown) list_needed = true;
+  const bool polled = unknown || found.external == ExternalMigration::in_progress;
+  if (polled && !looks.contains(vm)) looks[vm].retry = now + kLookDelay;
 }
 
 // A libvirt that does not tell what a VM does may go on like that for hours.
@@ -409,8 +426,10 @@ void Controller::Impl::on(const DomainsListed& event) {
   }
   for (const DomainObservation& domain : event.domains) {
     const auto asked = listing_generations.find(domain.vm);
-    if (asked == listing_generations.end() || domain.state == DomainState::absent) continue;
-    seen[domain.vm] = Seen{domain.state, domain.agent, StopCause::none, asked->second};
+    if (asked == listing_generations.end()) continue;
+    const StopCause cause =
+        domain.state == DomainState::absent ? seen[domain.vm].cause : StopCause::none;
+    note_seen(domain.vm, {domain.state, domain.agent, cause, asked->second, domain.external});
   }
   facts = event.facts;
   listed = true;
@@ -422,9 +441,11 @@ namespace {
 // A reason alone makes no new report, as it may change with every check; but that nothing has ever
 // answered is one.
 bool says_the_same(const Report& word, const Sighting& known) {
+  const bool reason_counts = word.health == Health::none || word.health == Health::unknown;
   return word.state == known.state && word.agent == known.agent && word.health == known.health &&
          word.answered == known.answered &&
-         (word.health != Health::none || word.health_reason == known.health_reason);
+         is_migrating_out(word, known.migrating_out) == known.migrating_out &&
+         (!reason_counts || word.health_reason == known.health_reason);
 }
 
 }  // namespace
@@ -432,6 +453,7 @@ bool says_the_same(const Report& word, const Sighting& known) {
 // While an operation on it is under way a guest is not watched, and keeps the last verdict.
 Report Controller::Impl::report_of(const ReplicaIndex::Vm& vm, const Seen& mine) const {
   Report word{vm.id, mine.generation, mine.state, mine.cause, mine.agent, {}, {}, {}};
+  word.external = mine.external;
   if (mine.state == DomainState::absent) return word;
   const bool busy = vm.state->operation.has_value();
   if (mine.state == DomainState::crashed && !busy && health_policy(state, *vm.state) != nullptr) {
@@ -477,6 +499,7 @@ void Controller::Impl::report() {
   news = false;
   report_due.reset();
   facts.no_quorum = !view->quorum.quorate;
+  facts.votes = vote_status(view->quorum, self.node);
   const Member* member = synced_member(state, self.node);
   std::erase_if(stop_causes, [&](const auto& s) { return !state.vms.contains(s.first); });
   std::erase_if(facts.undeclared, [&](const auto& d) { return state.vms.contains(d.first); });
@@ -493,7 +516,9 @@ void Controller::Impl::report() {
     }
     const Seen& mine = (next++)->second;
     const bool absent = mine.state == DomainState::absent;
-    if (absent && !awaited && held == nullptr) continue;  // most are elsewhere
+    const bool left_before_boot = mine.external == ExternalMigration::departed &&
+                                  was_lost_with(state, id, *replicated, self.node);
+    if (absent && !awaited && held == nullptr && !left_before_boot) continue;  // most are elsewhere
     const VmState& vm = *replicated;
     const bool open = vm.operation && vm.operation->executor == self_host();
     const bool moves = vm.operation && is_move(vm.operation->kind);

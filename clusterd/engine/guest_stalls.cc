@@ -40,6 +40,7 @@ void count(Guests& guests, const ClusterState& state, const VmState& vm,
   switch (sighting.health) {
     case Health::none:
     case Health::booting:
+    case Health::unknown:
       return;
     case Health::healthy:
     case Health::degraded:

@@ -26,6 +26,7 @@ bool may_share(const std::set<std::string>& one, const std::set<std::string>& ot
 
 // Between its stop and its start on another host.
 bool relocates(const VmState& vm) {
+  if (vm.failures.starts.since) return false;  // its start fails, possibly for hours
   if (vm.operation) {
     return vm.operation->cause == Cause::io_error || vm.operation->cause == Cause::relocation;
   }

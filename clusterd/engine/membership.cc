@@ -260,4 +260,9 @@ std::string check_activate(NodeId sender, const Activate& activate, const ViewCh
   return {};
 }
 
+VoteStatus vote_status(const QuorumFacts& quorum, NodeId self) {
+  return {static_cast<std::uint32_t>(votes_of(quorum, {self})), quorum.quorum,
+          quorum.device_disconnected ? 0 : quorum.device_votes, quorum.device_needs_half};
+}
+
 }  // namespace clusterd

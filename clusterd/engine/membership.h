@@ -84,4 +84,8 @@ using Hellos = FlatMap<NodeId, HeardHello>;
 // Founding (R10): empty, or why no cluster can be founded in this view.
 [[nodiscard]] std::string check_founding(const ViewChanged& view, const Hellos& hellos);
 
+// Returns what the node `self` reports about its votes. A disconnected quorum device counts as
+// having no votes, because it cannot vote in the next membership.
+[[nodiscard]] VoteStatus vote_status(const QuorumFacts& quorum, NodeId self);
+
 }  // namespace clusterd

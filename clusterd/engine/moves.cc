@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "clusterd/engine/cpu_pools.h"
+#include "clusterd/engine/hold.h"
 #include "clusterd/engine/io_errors.h"
 #include "clusterd/engine/queries.h"
 
@@ -113,7 +114,7 @@ std::optional<Mover> mover(const ClusterState& state, const VmId& id, const VmSt
                            ClusterTime now, DiskBrakes& disks, std::optional<ClusterTime>& next,
                            bool& alone) {
   if (vm.operation || vm.leftover || vm.restart_ordered || !should_run(vm) ||
-      vm.holders.size() != 1) {
+      vm.holders.size() != 1 || is_migrating_out(vm)) {
     return std::nullopt;
   }
   const auto& [host, sighting] = *vm.holders.begin();

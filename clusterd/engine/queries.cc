@@ -118,7 +118,7 @@ DesiredState desired(const VmState& vm) {
 }
 
 bool should_run(const VmState& vm) {
-  return desired(vm) == DesiredState::running && !vm.guest_off;
+  return desired(vm) == DesiredState::running && !vm.guest_off && !vm.hold;
 }
 
 bool ran_before(const VmState& vm) {
@@ -138,6 +138,7 @@ bool is_active(DomainState state) {
   switch (state) {
     case DomainState::absent:
     case DomainState::paused_incoming:
+    case DomainState::unknown:
       return false;
     case DomainState::running:
     case DomainState::paused:
@@ -161,6 +162,7 @@ std::string pause_reason(DomainState state) {
     case DomainState::paused_incoming:
     case DomainState::running:
     case DomainState::shutting_down:
+    case DomainState::unknown:
       return {};
   }
   return {};
@@ -298,9 +300,6 @@ bool synced_majority(const ClusterState& state, std::optional<NodeId> without) {
   return ours * 2 > all && synced_half(state, without);
 }
 
-namespace {
-
-// Empty, or why no further host may be fenced now: fences that are open count, too.
 std::string too_many_fences(const ClusterState& state, ClusterTime now) {
   static constexpr Duration kHour{3600000};
   const auto& most = state.config.cluster.fences_per_hour;
@@ -317,6 +316,8 @@ std::string too_many_fences(const ClusterState& state, ClusterTime now) {
          " hosts were fenced within the last hour, and no more than " + std::to_string(*most) +
          " may be (override: `clusterctl node fence`)";
 }
+
+namespace {
 
 // The priorities of the VMs that this node may run, added up.
 std::uint64_t weight_of(const ClusterState& state, NodeId node) {

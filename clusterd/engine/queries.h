@@ -48,7 +48,8 @@ namespace clusterd {
 // What the cluster is asked to do with this VM: the operator's order, else the file's word. A
 // deleted VM is ignored. While the cluster is shut down, what should run counts as stopped.
 [[nodiscard]] DesiredState desired(const VmState& vm);
-// True when it should run and nothing but placement and time stands against it.
+// True when it should run and nothing but placement and time stands against it. False for a held
+// VM.
 [[nodiscard]] bool should_run(const VmState& vm);
 // How long its guest may take to shut down before it is destroyed: what is declared, or less if it
 // is stopped to make room (timers.preempt_timeout) or is unhealthy (timers.unhealthy_timeout); none
@@ -90,6 +91,9 @@ namespace clusterd {
 // So are more than half of the votes, a cast device vote included (R8).
 [[nodiscard]] bool synced_majority(const ClusterState& state,
                                    std::optional<NodeId> without = std::nullopt);
+// Returns why `fencing.per_hour` allows no further fence now, or an empty string if it allows one.
+// Open fences count, too.
+[[nodiscard]] std::string too_many_fences(const ClusterState& state, ClusterTime now);
 // Why no lost host may be fenced now (`fencing.per_hour`, `fencing.min_healthy`), for people;
 // empty: it may (S6).
 [[nodiscard]] std::string fence_brake(const ClusterState& state, ClusterTime now);

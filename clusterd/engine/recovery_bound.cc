@@ -5,6 +5,7 @@
 #include "clusterd/engine/guest_stalls.h"
 #include "clusterd/engine/health.h"
 #include "clusterd/engine/io_errors.h"
+#include "clusterd/engine/start_retry.h"
 #include "clusterd/model/limits.h"
 #include "clusterd/model/resolve.h"
 #include "clusterd/model/watchdog.h"
@@ -77,8 +78,12 @@ Duration start(const Configuration& configuration) {
   const bool ordered = std::any_of(
       configuration.vms.begin(), configuration.vms.end(),
       [&](const auto& vm) { return !resolve(configuration, vm.second).start_after.empty(); });
-  return timers.start_timeout * (1 + waves) +
-         std::max(timers.restart_backoff_max, timers.failed_retry) +
+  // After a failed start, a node is not used for preemption until the error has expired.
+  const bool preempts =
+      std::any_of(configuration.vms.begin(), configuration.vms.end(),
+                  [&](const auto& vm) { return resolve(configuration, vm.second).preemptible; });
+  const Duration retry = preempts ? start_error_retention(timers) : timers.failed_retry;
+  return timers.start_timeout * (1 + waves) + std::max(timers.restart_backoff_max, retry) +
          (ordered ? timers.start_after_timeout : Duration{0});
 }
 

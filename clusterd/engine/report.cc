@@ -4,8 +4,8 @@
 #include <set>
 
 #include "clusterd/base/overloaded.h"
+#include "clusterd/base/text.h"
 #include "clusterd/engine/balance.h"
-#include "clusterd/engine/coverage.h"
 #include "clusterd/engine/cpu_pools.h"
 #include "clusterd/engine/downtime.h"
 #include "clusterd/engine/eligible_hosts.h"
@@ -13,8 +13,10 @@
 #include "clusterd/engine/lease.h"
 #include "clusterd/engine/protection.h"
 #include "clusterd/engine/queries.h"
+#include "clusterd/engine/report_current.h"
 #include "clusterd/engine/report_storage.h"
 #include "clusterd/engine/report_vm.h"
+#include "clusterd/engine/start_retry.h"
 #include "clusterd/engine/unmanaged.h"
 #include "clusterd/engine/upgrade.h"
 
@@ -148,6 +150,7 @@ NodeReport report_node(const ClusterState& state, NodeId id, const Capacity& cap
   }
   report.fenceable = can_be_fenced(state, id);
   report.quarantined = quarantined_until(node, now).has_value();
+  report.votes = node.facts.votes;
   report.cpu_vendor = node.facts.cpu_vendor;
   report.cpu_model = node.facts.cpu_model;
   report.watchdog = report_watchdog(state, node);
@@ -271,6 +274,8 @@ void report_alarms(const ClusterState& state, const std::set<std::string>& down,
   }
   for (const VmReport& vm : report.vms) {
     if (vm.state == "duplicate") shout("VM " + vm.name + ": " + vm.reason);
+    const bool undecided = vm.state == "held" && vm.desired != DesiredState::ignored;
+    if (undecided) shout("VM " + vm.name + " is held: " + vm.reason);
   }
   if (!state.armed) {
     shout("nothing is started, stopped or fenced: " + disarm_text(state));
@@ -304,6 +309,13 @@ void report_alarms(const ClusterState& state, const std::set<std::string>& down,
     if (down.contains(vm.name)) shout("VM " + vm.name + " should run and does not: " + vm.reason);
     const bool unwell = vm.state == "running" && vm.health == "unhealthy";
     if (unwell) shout("VM " + vm.name + " is unhealthy: " + vm.reason);
+  }
+  for (const auto& [id, vm] : state.vms) {
+    for (const auto& [host, sighting] : vm.holders) {
+      if (sighting.state != DomainState::unknown) continue;
+      shout("VM " + vm.name + " is blocked by a process on " + node_name(state, host.node) +
+            " that libvirt does not manage: run `pgrep -af " + id.str() + "` there");
+    }
   }
   for (const auto& [vm, times] : reboots_of_late(state, now)) {
     shout("VM " + state.vms.at(vm).name + ": its guest has rebooted " + std::to_string(times) +
@@ -346,6 +358,7 @@ StatusReport report_status(const ClusterState& state, const LocalView& local, Cl
   report.active = local.active;
   report.epoch = state.position.epoch.value;
   report.armed = state.armed;
+  report.wait_for_all = state.view.wait_for_all;
   report.waiting = local.waiting;
   report.config_version = state.config.version.value;
   report.feature_level = state.feature_level;
@@ -375,26 +388,8 @@ StatusReport report_status(const ClusterState& state, const LocalView& local, Cl
             [](const VmReport& a, const VmReport& b) { return a.name < b.name; });
   report_operations(state, report);
   report_alarms(state, down, now, report);
+  report.alarms.insert(report.alarms.end(), local.alarms.begin(), local.alarms.end());
   report_undeclared(state, report);
-  report.coverage = coverage_of(state, nullptr);
-  return report;
-}
-
-ReserveReport report_reserve(const ClusterState& state, const Reserve& reserve) {
-  ReserveReport report;
-  report.required = reserve.required;
-  report.tolerated = reserve.tolerated;
-  report.at_least = reserve.at_least;
-  report.ok = reserve.ok;
-  report.proof = name_of(reserve.proof);
-  for (const Blocking& blocking : reserve.blocking) {
-    ReserveReport::Blocking told;
-    for (const NodeId& id : blocking.down) told.down.push_back(node_name(state, id));
-    const auto vm = blocking.vm ? state.vms.find(*blocking.vm) : state.vms.end();
-    if (vm != state.vms.end()) told.vm = vm->second.name;
-    report.blocking.push_back(std::move(told));
-  }
-  if (reserve.remedy) report.remedy = reserve.remedy->text;
   return report;
 }
 
@@ -409,12 +404,15 @@ std::optional<ExplainReport> explain_vm(const ClusterState& state, const LocalVi
   ExplainReport report;
   report.vm = report_vm(state, id, vm, prospects, now);
   report_copy(local, id, vm, report.vm);
+  mark_if_stale(local, report.vm);
   if (!local.active) {
     report.why.push_back("this node does not follow the cluster now (" + local.waiting +
                          "): what stands here is the last it knew");
   }
   if (!report.vm.reason.empty()) report.why.push_back(report.vm.reason);
-  if (!vm.failures.reason.empty()) report.why.push_back("last failure: " + vm.failures.reason);
+  if (!vm.failures.reason.empty() && !report.vm.start_blocked) {
+    report.why.push_back("last failure: " + vm.failures.reason);
+  }
   if (std::string few = few_hosts(state, Relations(state.config), id); !few.empty()) {
     report.why.push_back(std::move(few));
   }
@@ -429,6 +427,13 @@ std::optional<ExplainReport> explain_vm(const ClusterState& state, const LocalVi
                             here ? "it is here"
                             : no ? sentence(*no)
                                  : ""});
+    ExplainReport::Candidate& candidate = report.nodes.back();
+    candidate.start_error = report_start_error(state, vm, node_id, now);
+    if (const auto& failed = candidate.start_error) {
+      candidate.fits = false;
+      add_to_list(candidate.reason,
+                  "the last start failed: " + describe(failed->error, failed->message), "; ");
+    }
   }
   for (auto event = state.history.rbegin(); event != state.history.rend(); ++event) {
     if (event->second.vm != id) continue;

@@ -7,12 +7,10 @@
 
 namespace clusterd {
 
-// Without the reserve, which costs more than all the rest: whoever shows it adds it.
+// Describes the replica as it is, without the reserve and the coverage. Use report_current_status()
+// for anything that is shown to users.
 [[nodiscard]] StatusReport report_status(const ClusterState& state, const LocalView& local,
                                          ClusterTime now);
-
-// A reserve in words, with the names of `state`.
-[[nodiscard]] ReserveReport report_reserve(const ClusterState& state, const Reserve& reserve);
 
 // nullopt: no VM of this name.
 [[nodiscard]] std::optional<ExplainReport> explain_vm(const ClusterState& state,

@@ -4,7 +4,9 @@
 
 #include "clusterd/base/overloaded.h"
 #include "clusterd/base/text.h"
+#include "clusterd/engine/hold.h"
 #include "clusterd/engine/queries.h"
+#include "clusterd/engine/start_retry.h"
 
 namespace clusterd {
 namespace {
@@ -75,6 +77,8 @@ Word active_word(const ClusterState& state, const VmState& vm, const Host& host)
     case DomainState::absent:
     case DomainState::paused_incoming:
       return {"migrating", ""};
+    case DomainState::unknown:
+      return {"unknown", ""};
   }
   return {};
 }
@@ -130,25 +134,59 @@ std::string move_text(const ClusterState& state, const VmId& id, const VmPlan& p
                     found->result);
 }
 
+bool may_be_running(const Sighting& sighting) {
+  return is_active(sighting.state) || sighting.state == DomainState::unknown;
+}
+
 // "n1 and n2"
 std::string hosts_of(const ClusterState& state, const VmState& vm) {
   std::string names;
   for (const auto& [host, sighting] : vm.holders) {
-    if (!is_active(sighting.state)) continue;
+    if (!may_be_running(sighting)) continue;
     add_to_list(names, node_name(state, host.node), " and ");
   }
   return names;
+}
+
+// The state of a VM whose process or migration clusterd does not control; otherwise nullopt.
+std::optional<Word> outside_control(const ClusterState& state, const VmId& id, const VmState& vm) {
+  for (const auto& [host, sighting] : vm.holders) {
+    if (sighting.state == DomainState::unknown) {
+      return Word{"unknown", "a process on " + node_name(state, host.node) +
+                                 " has the UUID of the VM, but libvirt does not manage it. The VM "
+                                 "starts on no node until that process ends: run `pgrep -af " +
+                                 id.str() + "` there"};
+    }
+    if (sighting.state == DomainState::paused_incoming && !vm.operation) {
+      return Word{"paused", "libvirt has paused the VM on " + node_name(state, host.node) +
+                                " for a migration that clusterd does not control. If it stays "
+                                "paused, check whether it runs on the destination before you "
+                                "resume or destroy it"};
+    }
+    if (sighting.migrating_out && !vm.operation) {
+      return Word{"migrating", "clusterd did not start this migration, and will hold the VM if it "
+                               "leaves " + node_name(state, host.node)};
+    }
+  }
+  return std::nullopt;
 }
 
 Word vm_word(const ClusterState& state, const VmId& id, const VmState& vm, Prospects& prospects,
              ClusterTime now) {
   const VmPlan& plan = prospects.plan;
   const auto active = std::count_if(vm.holders.begin(), vm.holders.end(), [](const auto& holder) {
-    return is_active(holder.second.state);
+    return may_be_running(holder.second);
   });
   if (active > 1) {
     return {"duplicate", "it is active on " + hosts_of(state, vm) + ": stop all but one by hand"};
   }
+  if (vm.hold && active > 0) {
+    return {"duplicate", "it is active on " + hosts_of(state, vm) + ", and may also run outside " +
+                             "the cluster after a migration from " +
+                             node_name(state, vm.hold->source) + ": stop the VM here, or stop " +
+                             "the outside copy and run `clusterctl vm release " + vm.name + "`"};
+  }
+  if (vm.hold) return {"held", hold_reason(state, vm)};
   for (const auto& [host, sighting] : vm.holders) {
     const bool unreachable = !in_view(state, host) && !state.view.ring_only.contains(host.node);
     if (!unreachable) continue;
@@ -164,6 +202,7 @@ Word vm_word(const ClusterState& state, const VmId& id, const VmState& vm, Prosp
     }
     return {"unknown", reason};
   }
+  if (auto outside = outside_control(state, id, vm)) return std::move(*outside);
   if (const auto host = active_on(vm); host && vm.stops_failed > 0) {
     return {"stuck", "on " + node_name(state, host->node) + ": " + vm.failures.reason};
   }
@@ -202,10 +241,31 @@ Word vm_word(const ClusterState& state, const VmId& id, const VmState& vm, Prosp
   return {vm.next_cause == Cause::preempted ? "preempted" : "waiting", reason};
 }
 
+// Replaces the state of a VM whose starts fail. The state stays the same during a retry, so that
+// an alert on it is not reset by each attempt.
+void report_failed_starts(const ClusterState& state, const VmId& id, const VmState& vm,
+                          const VmPlan& plan, ClusterTime now, VmReport& report) {
+  report.start_blocked = report_start_blocked(state, vm, now);
+  const bool down = report.state == "waiting" || report.state == "starting" ||
+                    report.state == "preempted" || report.state == "failed";
+  if (!report.start_blocked || !down || !may_start(state)) return;
+  const Placement* planned = placement_of(plan, id);
+  const bool exhausted = starts_exhausted(state, vm, planned, now);
+  const bool transient = class_of(report.start_blocked->cause.error) == StartErrorClass::transient;
+  if (transient) report.state = "waiting";
+  if (exhausted) report.state = "failed";
+  std::string reason = describe(*report.start_blocked, vm.name, exhausted);
+  // Capacity, a placement rule or start_after may keep the VM down as well.
+  const auto* waits = planned == nullptr ? nullptr : std::get_if<Waits>(&planned->result);
+  const bool retry_pending = waits != nullptr && delaying_failure(state, vm, waits->node, now);
+  if (!vm.operation && !retry_pending && !report.reason.empty()) reason += "; " + report.reason;
+  report.reason = std::move(reason);
+}
+
 // Without checks the agent's first answer is all that is known.
 std::string health_word(const VmState& vm, const std::optional<Host>& active, bool unknown) {
-  static constexpr const char* kNames[] = {"none",     "booting", "healthy",
-                                           "degraded", "suspect", "unhealthy"};
+  static constexpr const char* kNames[] = {"none",    "booting",   "healthy", "degraded",
+                                           "suspect", "unhealthy", "unknown"};
   if (!active) return "none";
   if (unknown) return "unknown";
   const Sighting& sighting = vm.holders.at(*active);
@@ -268,6 +328,8 @@ VmReport report_vm(const ClusterState& state, const VmId& id, const VmState& vm,
   report.size = vm.size;
   report.state = word.state;
   report.reason = word.reason;
+  if (vm.hold) report.hold = {vm.hold->cause, node_name(state, vm.hold->source), vm.hold->since};
+  report_failed_starts(state, id, vm, prospects.plan, now, report);
   report.health = health_word(vm, active_on(vm), word.state == "unknown");
   if (const auto policy = resolved(state, vm)) {
     report.priority = policy->priority;
@@ -323,6 +385,7 @@ bool waits_in_vain(const ClusterState& state, const VmId& id, const VmState& vm,
   if (!may_start(state) || now - vm.eligible_since <= kPatience || hosts_may_boot(state, now)) {
     return false;
   }
+  if (const auto since = vm.failures.starts.since; since && now - *since > kPatience) return true;
   const Placement* planned = placement_of(prospects.plan, id);
   const bool placed = planned != nullptr && !std::holds_alternative<NoCandidate>(planned->result);
   return !placed || vm.failures.next_try > now;

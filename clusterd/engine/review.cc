@@ -6,8 +6,9 @@
 #include "clusterd/base/text.h"
 #include "clusterd/engine/eligible_hosts.h"
 #include "clusterd/engine/planner.h"
+#include "clusterd/engine/protection.h"
 #include "clusterd/engine/queries.h"
-#include "clusterd/engine/report.h"
+#include "clusterd/engine/tolerance.h"
 #include "clusterd/engine/report_vm.h"
 #include "clusterd/engine/reserve.h"
 
@@ -108,6 +109,20 @@ std::vector<Consequence> next_steps(const ClusterState& state, ClusterTime now) 
   return steps;
 }
 
+// Prepares `state` for the question which nodes must be fenced, and can be: the planned VMs count
+// as started, and fence devices that were never queried count as working.
+void assume_applied(ClusterState& state, const std::vector<Consequence>& consequences) {
+  for (const Consequence& next : consequences) {
+    const auto node = node_by_name(state, next.node);
+    const auto vm = vm_by_name(state, next.vm);
+    if (!node || !vm || (next.step != NextStep::start && next.step != NextStep::wait)) continue;
+    state.vms.at(*vm).holders[{*node, state.nodes.at(*node).boot}];
+  }
+  for (auto& [id, node] : state.nodes) {
+    if (member_of(state, id) != nullptr) assume_devices_work(state, id);
+  }
+}
+
 }  // namespace
 
 ConfigurationReview review(const ClusterState& state, const ChangeConfiguration& change,
@@ -124,11 +139,13 @@ ConfigurationReview review(const ClusterState& state, const ChangeConfiguration&
   for (Finding& warning : few_hosts_of_all(copy)) findings.push_back(std::move(warning));
   std::stable_sort(findings.begin(), findings.end(),
                    [](const Finding& a, const Finding& b) { return a.path < b.path; });
-  result.reserve = report_reserve(copy, reserve_of(copy, now));  // as admission sees it
+  const Reserve capacity = reserve_of(copy, now);  // as admission sees it
   result.consequences = await_dead_hosts(state, copy);
   for (Consequence& step : next_steps(copy, now)) result.consequences.push_back(std::move(step));
   add_resized(state, copy, result.consequences);
   result.brake = start_brake(copy);
+  assume_applied(copy, result.consequences);
+  result.reserve = report_reserve(copy, capacity, now);
   return result;
 }
 

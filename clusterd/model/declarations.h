@@ -310,13 +310,16 @@ struct HealthPolicy {
   Duration repair_timeout{30000};
   // Its memory is dumped before it is stopped for its health, for at most this long; 0: never.
   Duration memory_dump{0};
+  // An address that the guest agent reports is probed only if it is in one of these networks (CIDR
+  // notation). An empty list allows every network.
+  std::vector<std::string> networks;
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.boot_grace, s.guest_agent, s.probes, s.on_unhealthy, s.address, s.repair, s.repair_timeout,
-      s.memory_dump);
+      s.networks, s.memory_dump);
   }
-  static constexpr std::size_t known_at(std::uint32_t level) { return level < 2 ? 7 : 8; }
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 2 ? 8 : 9; }
   friend bool operator==(const HealthPolicy&, const HealthPolicy&) = default;
 };
 

@@ -246,6 +246,19 @@ struct UnwatchGuest {
   }
 };
 
+// Lists the hosts that a guest must not direct probes to, as IP addresses or host names. Replaces
+// the previous list. The engine emits it before the first WatchGuest and after every change.
+struct ExcludeFromProbes {
+  std::set<std::string> nodes;
+  std::set<std::string> fence_devices;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.nodes, s.fence_devices);
+  }
+  friend bool operator==(const ExcludeFromProbes&, const ExcludeFromProbes&) = default;
+};
+
 // Runs the policy's repair command in a watched guest; answers GuestRepaired.
 struct RepairGuest {
   VmId vm;
@@ -384,7 +397,8 @@ using Effect =
                  Protect, DispatchStart, DispatchStop, RevokeAndLook, LookUp, ListDomains,
                  DispatchPower, CancelPower, RunFenceTest, Reply, Exit, LogLine, WatchGuest,
                  UnwatchGuest, RepairGuest, DispatchMigration, CancelMigration, AdmitMigration,
-                 DispatchTakeOver, KeepWatchdog, CloseWatchdog, ResumeGuest, KeepHeartbeat>;
+                 DispatchTakeOver, KeepWatchdog, CloseWatchdog, ResumeGuest, KeepHeartbeat,
+                 ExcludeFromProbes>;
 using Effects = std::vector<Effect>;
 
 }  // namespace clusterd

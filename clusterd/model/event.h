@@ -33,10 +33,16 @@ struct QuorumFacts {
   std::uint32_t device_votes = 0;           // of a quorum device, currently cast
   bool wait_for_all = false;                // the flag is on at this node
   std::uint32_t device_most = 0;            // what the device casts for a side that it votes for
+  std::uint32_t quorum = 0;                 // votes needed; includes two_node and expected_votes
+  bool device_needs_half = false;           // the device's algorithm is ffsplit
+  // corosync-qdevice has no connection to its server. With the algorithm lms it still casts its
+  // votes, but withdraws them at the next membership change.
+  bool device_disconnected = false;
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.quorate, s.votes, s.names, s.device_votes, s.wait_for_all, s.device_most);
+    f(s.quorate, s.votes, s.names, s.device_votes, s.wait_for_all, s.device_most, s.quorum,
+      s.device_needs_half, s.device_disconnected);
   }
   friend bool operator==(const QuorumFacts&, const QuorumFacts&) = default;
 };
@@ -128,10 +134,11 @@ struct DomainObservation {
   bool agent = false;            // the guest agent has answered since the start
   std::optional<OpId> started_by;  // from the domain's metadata
   std::optional<UndeclaredDomain> undeclared;  // what it is, if the LookUp asked for that
+  ExternalMigration external = ExternalMigration::none;
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.vm, s.state, s.agent, s.started_by, s.undeclared);
+    f(s.vm, s.state, s.agent, s.started_by, s.undeclared, s.external);
   }
 };
 
@@ -159,7 +166,7 @@ struct LookedUp {
 };
 
 // Answer to ListDomains: every active domain that was asked for or is protected; all others that
-// are active stand in facts.undeclared.
+// are active stand in facts.undeclared. An absent domain is listed if it is `departed`.
 struct DomainsListed {
   std::uint64_t look = 0;
   bool ok = false;
@@ -181,10 +188,13 @@ struct VmOperationEnded {
   DomainState state = DomainState::absent;
   std::string detail;
   std::string evidence{};  // see VmClosed
+  // For a start that is not `done`: the error that libvirt returned, if it returned in time.
+  StartError start_error = StartError::timeout;
+  ExternalMigration external = ExternalMigration::none;  // valid unless unknown
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.op, s.vm, s.outcome, s.state, s.detail, s.evidence);
+    f(s.op, s.vm, s.outcome, s.state, s.detail, s.evidence, s.start_error, s.external);
   }
 };
 
@@ -214,8 +224,10 @@ struct HypervisorConnection {
 
 // `busy`: the agent does not answer, and meanwhile the guest writes to its disks or sends: it is
 // the agent, not the guest.
-enum class CheckOutcome : std::uint8_t { passed, failed, busy };
-constexpr CheckOutcome enum_last(CheckOutcome) { return CheckOutcome::busy; }
+// `unknown`: the host refuses to run the check, for example because the guest reports an address
+// that must not be probed. GuestChecked::detail gives the reason. It never counts as a failure.
+enum class CheckOutcome : std::uint8_t { passed, failed, busy, unknown };
+constexpr CheckOutcome enum_last(CheckOutcome) { return CheckOutcome::unknown; }
 
 inline constexpr const char* kAgentCheck = "guest agent";  // no probe can be called so
 
@@ -281,10 +293,11 @@ struct FenceTestEnded {
   ClientId client;
   std::string json;
   bool ok = false;
+  bool queue_full = false;  // the test was not run, and `json` is empty
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.client, s.json, s.ok);
+    f(s.client, s.json, s.ok, s.queue_full);
   }
 };
 

@@ -29,6 +29,21 @@ struct UndeclaredDomain {
 };
 inline constexpr std::size_t kUndeclaredLimit = 250;  // of one host; further ones are not told
 
+// The votes of one node, as its own Corosync reports them. Only reports use these values; the
+// protocol decides on ActiveView.
+struct VoteStatus {
+  std::uint32_t votes = 0;
+  std::uint32_t quorum = 0;        // votes that this node needs for quorum; 0: not reported yet
+  std::uint32_t device_votes = 0;  // of a quorum device that is connected and votes for this node
+  bool device_needs_half = false;  // ffsplit: the device votes only for at least half of the nodes
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.votes, s.quorum, s.device_votes, s.device_needs_half);
+  }
+  friend bool operator==(const VoteStatus&, const VoteStatus&) = default;
+};
+
 // What a node's libvirt says the host has. Every node's are replicated: names only, each once.
 struct HostFacts {
   Resources total;
@@ -44,11 +59,12 @@ struct HostFacts {
   std::map<VmId, UndeclaredDomain> undeclared;  // that run there, at most kUndeclaredLimit
   std::string version;                          // of clusterd there; empty: not known
   bool no_quorum = false;  // others in its view may have one: each host asks the arbiter itself
+  VoteStatus votes;
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.total, s.cpu_model, s.problem, s.cpu_vendor, s.cpu_features, s.cpu_models, s.machines,
-      s.virt_type, s.may_sleep, s.undeclared, s.version, s.no_quorum);
+      s.virt_type, s.may_sleep, s.undeclared, s.version, s.no_quorum, s.votes);
   }
   friend bool operator==(const HostFacts&, const HostFacts&) = default;
 };

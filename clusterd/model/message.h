@@ -215,10 +215,12 @@ struct Report {
   Health health = Health::none;  // the sender's verdict on the guest
   std::string health_reason;
   std::set<std::string> answered;  // checks that have passed since the guest booted
+  ExternalMigration external = ExternalMigration::none;
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.vm, s.generation, s.state, s.cause, s.agent, s.health, s.health_reason, s.answered);
+    f(s.vm, s.generation, s.state, s.cause, s.agent, s.health, s.health_reason, s.answered,
+      s.external);
   }
 };
 
@@ -304,10 +306,12 @@ struct VmClosed {
   std::string detail;
   StopCause cause = StopCause::none;  // of a guest that is gone from the source of its migration
   std::string evidence{};  // name of what was kept of the guest before its stop; empty: nothing was
+  StartError start_error = StartError::interrupted;  // valid for a start that ended as absent
+  ExternalMigration external = ExternalMigration::none;  // valid unless unknown
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.op, s.vm, s.outcome, s.state, s.detail, s.cause, s.evidence);
+    f(s.op, s.vm, s.outcome, s.state, s.detail, s.cause, s.evidence, s.start_error, s.external);
   }
 };
 
@@ -403,9 +407,19 @@ struct ChangeConfiguration {
 };
 
 // migrate: to another host, alive; stay: ends that, where it still can be.
-enum class VmOrderKind : std::uint8_t { start, stop, restart, enable, disable, migrate, stay };
+// release: ends a hold; the operator confirms that the VM does not run outside the cluster.
+enum class VmOrderKind : std::uint8_t {
+  start,
+  stop,
+  restart,
+  enable,
+  disable,
+  migrate,
+  stay,
+  release,
+};
 constexpr VmOrderKind enum_last(VmOrderKind) {
-  return VmOrderKind::stay;
+  return VmOrderKind::release;
 }
 
 struct OrderVm {

@@ -24,8 +24,9 @@ enum class DomainState : std::uint8_t {
   paused_incoming,
   shutting_down,
   crashed,  // the domain object exists, the guest has panicked
+  unknown,  // a QEMU process has the UUID, but libvirt has no such active domain
 };
-constexpr DomainState enum_last(DomainState) { return DomainState::crashed; }
+constexpr DomainState enum_last(DomainState) { return DomainState::unknown; }
 
 // Why a domain that was there is gone or paused, as libvirt's event told; `none` when unknown.
 enum class StopCause : std::uint8_t {
@@ -46,7 +47,8 @@ enum class Health : std::uint8_t {
   degraded,   // its agent is silent, but it writes or sends
   suspect,    // a check failed, not yet as often as it may
   unhealthy,  // a check failed as often as it may
+  unknown,    // the host refuses to run a check (CheckOutcome::unknown), and no other check fails
 };
-constexpr Health enum_last(Health) { return Health::unhealthy; }
+constexpr Health enum_last(Health) { return Health::unknown; }
 
 }  // namespace clusterd

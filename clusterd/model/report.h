@@ -6,6 +6,7 @@
 #include <string>
 #include <vector>
 
+#include "clusterd/model/recovery_limit.h"
 #include "clusterd/model/state.h"
 
 namespace clusterd {
@@ -22,6 +23,14 @@ struct KeptEvidence {
   std::vector<File> files;
 };
 
+// Why the failure of a set of nodes would not be recovered.
+struct LimitReport {
+  LimitCause cause = LimitCause::no_placement;
+  std::vector<std::string> down;  // the failed nodes; empty if the limit applies to any failure
+  std::string node;               // the node that cannot be fenced; empty for other limits
+  std::string message;            // the condition and the next step, for people
+};
+
 // What the cluster can bear, and what stands against more (docs/api.md).
 struct ReserveReport {
   std::uint32_t required = 0;   // host failures that were declared
@@ -29,6 +38,14 @@ struct ReserveReport {
   bool at_least = false;        // more may be: larger sets of hosts were too many to look at
   bool ok = false;
   std::string proof;  // exact, unknown
+  LimitReport limit;  // what prevents the recovery of `tolerated` + 1 failures
+  // The result if only capacity counted. Admission uses it; `blocking` and `remedy` belong to it.
+  struct Capacity {
+    std::uint32_t tolerated = 0;
+    bool at_least = false;
+    bool ok = false;
+  };
+  Capacity capacity;
   struct Blocking {
     std::vector<std::string> down;  // hosts whose loss together is one too many
     std::string vm;                 // one that finds no place then; empty: the search took too long
@@ -65,6 +82,7 @@ struct NodeReport {
   std::string cpu_pool;  // the same on hosts between which live migration is possible
   bool fenceable = false;    // its death could be proven without a person
   bool quarantined = false;  // it went without a goodbye too often
+  VoteStatus votes;
   struct Watchdog {
     bool armed = false;   // it is, or was when the host was lost
     bool counts = false;  // ... and the survivors may rely on it
@@ -96,6 +114,28 @@ struct DowntimeReport {
   friend bool operator==(const DowntimeReport&, const DowntimeReport&) = default;
 };
 
+// A failed start of a VM on one node.
+struct StartErrorReport {
+  StartError error = StartError::unrecognized;
+  std::string node;
+  std::string message;  // the end of libvirt's message; may be empty
+  ClusterTime at;
+};
+
+// Why a VM that should run has not started yet, although the cluster has tried to start it.
+struct StartBlockedReport {
+  StartErrorReport cause;
+  ClusterTime since;           // the first failed start
+  std::uint32_t attempts = 0;  // failed starts from then on
+};
+
+// Why a VM is held (model/hold.h).
+struct HoldReport {
+  HoldCause cause = HoldCause::migrated;
+  std::string node;  // the node that the VM left
+  ClusterTime since;
+};
+
 struct VmReport {
   std::string name;
   std::string uuid;
@@ -118,6 +158,8 @@ struct VmReport {
   };
   std::optional<Copied>
       copied;  // to the host it moves to; nullopt: it does not, or nothing is told
+  std::optional<StartBlockedReport> start_blocked{};
+  std::optional<HoldReport> hold{};
 };
 
 // A VM that runs and that nobody declared.
@@ -158,6 +200,7 @@ struct StatusReport {
   std::string coordinator;
   std::vector<std::string> members;
   bool armed = true;
+  bool wait_for_all = false;        // Corosync's option is on at every member
   std::string waiting;              // what stands between the cluster and work; empty: nothing
   std::vector<std::string> alarms;  // gravest first
   std::optional<ReserveReport> reserve;  // nullopt: not known, as no cluster is founded
@@ -197,6 +240,8 @@ struct ForecastReport {
     std::vector<Reason> reasons;  // of each node
   };
   std::vector<Unplaced> unplaced;
+  std::optional<LimitReport> blocked_by;  // why `unrecovered` would not be started elsewhere
+  std::vector<Place> unrecovered;         // VMs that would stay down, and their failed nodes
   std::vector<std::string> degraded;  // nodes that would run on degraded_memory
   struct Staying {
     std::string vm;
@@ -231,6 +276,7 @@ struct ExplainReport {
     std::string node;
     bool fits = false;   // it could run there, or does
     std::string reason;  // why it could not, or that it is there
+    std::optional<StartErrorReport> start_error{};  // the last start there failed
   };
   std::vector<Candidate> nodes;
   std::vector<HistoryEvent> history;  // its latest events

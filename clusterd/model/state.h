@@ -15,8 +15,10 @@
 #include "clusterd/base/journal.h"
 #include "clusterd/base/prose.h"
 #include "clusterd/model/declarations.h"
+#include "clusterd/model/hold.h"
 #include "clusterd/model/host_words.h"
 #include "clusterd/model/outcome.h"
+#include "clusterd/model/start_error.h"
 
 namespace clusterd {
 
@@ -301,10 +303,11 @@ struct Sighting {
   Health health = Health::none;
   std::string health_reason;  // which check, and how it failed; empty when there is nothing to say
   std::set<std::string> answered;  // checks that have passed since the guest booted
+  bool migrating_out = false;      // an external migration is in progress (model/hold.h)
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.state, s.agent, s.at, s.health, s.health_reason, s.answered);
+    f(s.state, s.agent, s.at, s.health, s.health_reason, s.answered, s.migrating_out);
   }
   friend bool operator==(const Sighting&, const Sighting&) = default;
 };
@@ -317,10 +320,12 @@ struct FailureRecord {
   ClusterTime next_try;                      // not before this
   bool given_up = false;                     // shown as `failed`; slow retry at next_try
   Prose reason;                              // of the last failure
+  StartFailures starts;                      // counted separately from all of the above
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.recent, s.relocations, s.avoid_until, s.backoff, s.next_try, s.given_up, s.reason);
+    f(s.recent, s.relocations, s.avoid_until, s.backoff, s.next_try, s.given_up, s.reason,
+      s.starts);
   }
   friend bool operator==(const FailureRecord&, const FailureRecord&) = default;
 };
@@ -375,13 +380,14 @@ struct VmState {
   std::optional<VmOperation> leftover;
   // What its domain XML gave the guest when it was started; nothing: nobody knows.
   Resources started_with;
+  std::optional<Hold> hold;  // it may run outside the cluster; only `vm release` clears this
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.name, s.generation, s.holders, s.awaiting, s.operation, s.ordered, s.declared,
       s.restart_ordered, s.guest_off, s.tombstone, s.size, s.next_cause, s.eligible_since,
       s.last_host, s.failover, s.failures, s.stops_failed, s.next_stop, s.moving, s.parked, s.disks,
-      s.leftover, s.started_with);
+      s.leftover, s.started_with, s.hold);
   }
   friend bool operator==(const VmState&, const VmState&) = default;
 };
@@ -423,9 +429,10 @@ enum class EventKind : std::uint8_t {
   watchdog,
   vm_evidence,
   storage,
+  vm_held,
 };
 constexpr EventKind enum_last(EventKind) {
-  return EventKind::storage;
+  return EventKind::vm_held;
 }
 
 struct HistoryEvent {

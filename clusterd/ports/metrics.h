@@ -35,6 +35,8 @@ struct MetricsSnapshot {
     std::string node;  // where it is, or may be; empty: nowhere
     std::optional<Duration> rto;
     std::optional<Duration> measured_failover;
+    std::optional<StartError> start_blocked{};  // the error that keeps it from starting
+    std::optional<HoldCause> held{};            // set while an operator has yet to decide
   };
   struct Device {  // a fence device
     std::string node;
@@ -54,7 +56,11 @@ struct MetricsSnapshot {
   };
   struct Reserve {
     std::uint32_t required = 0;
-    std::uint32_t tolerated = 0;
+    std::uint32_t tolerated = 0;           // node failures that would be recovered
+    std::uint32_t capacity_tolerated = 0;  // the same if only capacity counted
+    std::string limit = {};                // what prevents more: a limit code of docs/api.md
+    std::string cause = {};                // ... and its cause
+    std::string node = {};                 // the node that cannot be fenced; empty for other limits
   };
 
   bool quorate = false;

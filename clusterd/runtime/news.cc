@@ -21,6 +21,7 @@ bool is_news(EventKind kind) {
     case EventKind::fence_device:
     case EventKind::vm_failed:
     case EventKind::vm_duplicate:
+    case EventKind::vm_held:
     case EventKind::vm_unhealthy:
     case EventKind::vm_healthy:
     case EventKind::order:

@@ -3,9 +3,8 @@
 #include <algorithm>
 #include <utility>
 
-#include "clusterd/engine/coverage.h"
 #include "clusterd/engine/protection.h"
-#include "clusterd/engine/report.h"
+#include "clusterd/engine/report_current.h"
 
 namespace clusterd {
 namespace {
@@ -18,6 +17,7 @@ const char* name_of(Exposure why) {
     case Exposure::braked: return "braked";
     case Exposure::alone: return "no_other_node";
     case Exposure::unfenceable: return "no_fencing";
+    case Exposure::no_quorum: return "no_quorum";
     case Exposure::undeclared: return "undeclared";
   }
   return "";
@@ -39,7 +39,18 @@ MetricsSnapshot::Node shown(const NodeReport& node) {
 MetricsSnapshot::Vm shown(const VmReport& vm) {
   std::optional<Duration> predicted;
   if (vm.downtime) predicted = vm.downtime->total();
-  return {vm.name, vm.state, vm.health, predicted, vm.node, vm.rto, vm.measured_downtime};
+  std::optional<StartError> blocked;
+  if (vm.start_blocked) blocked = vm.start_blocked->cause.error;
+  std::optional<HoldCause> held;
+  if (vm.hold && vm.desired != DesiredState::ignored) held = vm.hold->cause;
+  return {vm.name, vm.state, vm.health, predicted, vm.node, vm.rto, vm.measured_downtime,
+          blocked, held};
+}
+
+MetricsSnapshot::Reserve shown(const ReserveReport& reserve) {
+  const LimitNames names = names_of(reserve.limit.cause);
+  return {reserve.required,        reserve.tolerated,        reserve.capacity.tolerated,
+          std::string(names.code), std::string(names.cause), reserve.limit.node};
 }
 
 // Of no VMs all are taken care of.
@@ -58,24 +69,26 @@ std::map<std::string, double> shares(const CoverageReport& coverage) {
 
 MetricsSnapshot snapshot_of(const ClusterState& state, const LocalView& local, ClusterTime now,
                             const std::optional<Reserve>& reserve) {
-  const StatusReport report = report_status(state, local, now);
+  const StatusReport report =
+      report_current_status(state, local, now, reserve ? &*reserve : nullptr);
   MetricsSnapshot snapshot;
   snapshot.quorate = report.quorate;
   snapshot.synced = report.active;
   snapshot.armed = report.armed;
   snapshot.epoch = report.epoch;
   snapshot.alarms = report.alarms.size();
-  for (const auto& [why, count] : unprotected_vms(state)) {
+  for (const auto& [why, count] : unprotected_vms(state, local.quorate)) {
     snapshot.unprotected_vms[name_of(why)] = count;
   }
-  snapshot.coverage = shares(coverage_of(state, reserve ? &*reserve : nullptr));
-  if (reserve) snapshot.reserve = {reserve->required, reserve->tolerated};
+  snapshot.coverage = shares(report.coverage);
+  if (report.reserve) snapshot.reserve = shown(*report.reserve);
   for (const auto& [id, failover] : state.failovers) {
     if (!failover.done) ++snapshot.failovers_under_way;
     snapshot.last_failover = failover.ring;
   }
   for (const NodeReport& node : report.nodes) {
     snapshot.nodes.push_back(shown(node));
+    if (node.state == "unknown") continue;
     if (member_of(state, node.id) == nullptr) continue;  // only of a living host it means something
     for (const NodeReport::Storage& storage : node.storages) {
       snapshot.storages.push_back({node.name, storage.name, !storage.lost});
@@ -154,7 +167,8 @@ Observer::Observer(Loop& loop, Metrics& metrics, Take take)
 Observer::~Observer() { loop_.cancel_timer(timer_); }
 
 bool Observer::look(const ClusterState& state, const LocalView& local) {
-  const Mark mark{state.position, state.time, local.quorate, local.active};
+  const Mark mark{state.position, state.time,  local.quorate,
+                  local.active,   local.group, local.alarms.size()};
   if (seen_ == mark) return false;
   seen_ = mark;
   history_.look(state, local.active);

@@ -74,6 +74,8 @@ class Observer {
     ClusterTime time;
     bool quorate = false;
     bool active = false;
+    FlatSet<NodeId> group;
+    std::size_t local_alarms = 0;
     friend bool operator==(const Mark&, const Mark&) = default;
   };
 

@@ -8,7 +8,6 @@
 # web_names: [ha.example.org]  # what browsers call it, beside addresses and the node's name
 # state_dir: /var/lib/clusterd
 # run_dir: /run/clusterd
-# ipc_name: clusterd
 # boot_id_file: /proc/sys/kernel/random/boot_id
 # machine_id_file: /etc/machine-id
 # notify: /etc/clusterd/notify     # run for each event; /usr/share/doc/clusterd/examples/notify

@@ -139,6 +139,7 @@ vms:
     memory: 4GiB
     vcpus: 2
     health:
+      networks: [10.0.12.0/24] # an address that the guest agent reports is probed only in these
       probes:
         - { name: http, http: { port: 80, path: /healthz, expect: 200 }, timeout: 2s }
         - { name: ssh, tcp: { port: 22 } }

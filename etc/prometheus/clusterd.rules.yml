@@ -49,14 +49,17 @@ groups:
           summary: "Cluster {{ $labels.cluster }} has been disarmed for two hours: nothing is recovered"
           runbook_url: file:///usr/share/doc/clusterd/operations.html#work-on-the-network-or-on-storage
 
+      # A disarmed cluster has its own alert, which allows two hours for planned work.
       - alert: ClusterdReserveLost
         expr: >
-          max by (cluster) (clusterd_reserve_tolerated_failures and on (instance) clusterd:follows)
-          < max by (cluster) (clusterd_reserve_required_failures and on (instance) clusterd:follows)
+          max by (cluster, limit) (
+          (clusterd_reserve_tolerated_failures < clusterd_reserve_required_failures)
+          * on (cluster, instance) group_left (limit) clusterd_reserve_limit
+          and on (instance) clusterd:follows unless on (instance) clusterd_armed == 0)
         for: 5s
         labels: { severity: warning }
         annotations:
-          summary: "Cluster {{ $labels.cluster }} can bear only {{ $value }} more host failures"
+          summary: "Cluster {{ $labels.cluster }} would recover only {{ $value }} more node failures, limited by {{ $labels.limit }}"
           runbook_url: file:///usr/share/doc/clusterd/operations.html#the-reserve-is-lost
 
       - alert: ClusterdVersionSkew
@@ -257,6 +260,14 @@ groups:
           summary: "VM {{ $labels.vm }} runs on two hosts and destroys its data"
           runbook_url: file:///usr/share/doc/clusterd/operations.html#a-vm-runs-twice
 
+      - alert: ClusterdVmHeld
+        expr: >
+          max by (cluster, vm, cause) (clusterd_vm_held and on (instance) clusterd:follows)
+        labels: { severity: critical }
+        annotations:
+          summary: "VM {{ $labels.vm }} may run outside the cluster and is held: {{ $labels.cause }}"
+          runbook_url: file:///usr/share/doc/clusterd/operations.html#a-vm-is-held
+
       - alert: ClusterdVmDown
         expr: >
           max by (cluster, vm, state) (clusterd_vm_state{state=~"waiting|unknown|failed|paused"}
@@ -286,6 +297,17 @@ groups:
         annotations:
           summary: "The guest of VM {{ $labels.vm }} fails its checks"
           runbook_url: file:///usr/share/doc/clusterd/operations.html#a-guest-is-unhealthy
+
+      - alert: ClusterdVmHealthUnknown
+        expr: >
+          max by (cluster, vm) (clusterd_vm_health{health="unknown"}
+          and on (instance, vm) clusterd_vm_state{state="running"}
+          and on (instance) clusterd:follows)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A health check of VM {{ $labels.vm }} cannot run"
+          runbook_url: file:///usr/share/doc/clusterd/operations.html#a-health-check-cannot-run
 
       - alert: ClusterdVmFlaps
         expr: >

@@ -54,7 +54,8 @@ class GuestAgent {
   virtual void command(VmId vm, std::string json, Duration timeout,
                        Answered<std::string> answered) = 0;
   // The guest's IP addresses as its agent names them, the likeliest to reach it first: those of
-  // interfaces that libvirt knows, in the agent's order. No loopback, link-local, multicast ones.
+  // interfaces that libvirt knows, in the agent's order. The addresses of the loopback interface
+  // and IPv6 link-local addresses are omitted. The rest is untrusted (see probes::AddressFilter).
   virtual void addresses(VmId vm, Duration timeout,
                          Answered<std::vector<std::string>> answered) = 0;
   // Asks neither agent nor guest: it is answered within seconds.

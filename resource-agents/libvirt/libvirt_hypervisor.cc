@@ -1,7 +1,6 @@
 #include "resource-agents/libvirt/libvirt_hypervisor.h"
 
 #include <libvirt/libvirt.h>
-#include <unistd.h>
 
 #include <atomic>
 #include <mutex>
@@ -17,6 +16,7 @@
 #include "resource-agents/libvirt/migration.h"
 #include "resource-agents/libvirt/observe.h"
 #include "resource-agents/libvirt/operations.h"
+#include "resource-agents/libvirt/slow_agents.h"
 #include "resource-agents/libvirt/worker_pool.h"
 
 namespace clusterd {
@@ -50,7 +50,8 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
         grants(options.run_dir),
         protection(options.state_dir),
         evidence(options.state_dir, options.evidence_size),
-        pool([this] { return std::make_unique<Session>(options.uri, calls); }, {}) {}
+        pool([this] { return std::make_unique<Session>(options.uri, calls, options.state_dir); },
+             {}) {}
 
   void connect();
   void close();
@@ -72,7 +73,7 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
                    const libvirt::Tools tools{core->grants, core->stops, core->agents, ticket};
                    VmOperationEnded ended = how(session, tools, order, until);
                    ended.evidence = kept;
-                   core->finish(std::move(ended), ticket);
+                   core->finish(libvirt::with_departure(session, std::move(ended)), ticket);
                  },
                  [core, op = order.op, vm = order.vm, silence, kept] {
                    core->give_up(op, vm, silence, kept);
@@ -96,12 +97,22 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
                    Clock::time_point deadline);
   void ping_if_new(const libvirt::DomainLook& look);
   void submit_ping(VmId vm);
-  void ping(Session& session, Ticket& ticket, VmId vm, Clock::time_point deadline);
+  void ping(VmId vm, int attempt);
   template <class T>
   using Answered = std::function<void(AgentAnswer<T>)>;
   template <class T>
   void ask(WorkKind kind, std::optional<VmId> lane, Duration timeout,
            std::function<AgentAnswer<T>(Session&)> call, Answered<T> answered);
+  template <class T, class Call>
+  void call_agent(VmId vm, Duration timeout, Call call, Answered<T> answered) {
+    const auto timed = [self = shared_from_this(), vm, call](Session& session) {
+      const auto begin = Clock::now();
+      AgentAnswer<T> answer = call(session);
+      self->slow_agents.record(vm, begin, Clock::now());
+      return answer;
+    };
+    ask<T>(slow_agents.kind_for(vm, Clock::now()), vm, timeout, timed, std::move(answered));
+  }
 
   const LibvirtOptions options;
   std::mutex log_mutex;
@@ -114,6 +125,7 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
   std::atomic<bool> dumping{false};  // a guest's memory
   libvirt::StopBoard stops;
   libvirt::AgentBoard agents;
+  libvirt::SlowAgents slow_agents;
   std::set<VmId> signalled;  // event thread only: QEMU got a signal, STOPPED has yet to come
   libvirt::WorkerPool pool;
   std::unique_ptr<libvirt::EventLoop> loop;
@@ -133,6 +145,7 @@ void LibvirtHypervisor::Core::connect() {
     outbox.post(HypervisorConnection{false, problem});
   };
   handlers.lifecycle = [this](VmId vm, int event, int detail) { on_lifecycle(vm, event, detail); };
+  handlers.migration_began = [this](VmId vm) { outbox.post(DomainChanged{vm, StopCause::none}); };
   handlers.agent_connected = [this](VmId vm) { submit_ping(vm); };
   handlers.rebooted = [this](VmId vm, const std::string& reason) {
     outbox.post(GuestRebooted{vm, reason});
@@ -287,8 +300,9 @@ void LibvirtHypervisor::Core::answer_look(Session& session, Ticket& ticket, cons
   if (ready && end == End::departure) {
     ready = libvirt::go_on(session, vm, VIR_DOMAIN_PAUSED_MIGRATION);
   }
-  auto seen =
-      ready ? libvirt::look_at(session, agents, vm) : Result<libvirt::DomainLook>(ready.error());
+  // An operation stays open while a process exists that libvirt does not know.
+  const auto query = end == End::nothing ? libvirt::observe_vm : libvirt::look_at;
+  auto seen = ready ? query(session, agents, vm) : Result<libvirt::DomainLook>(ready.error());
   if (!ticket.claim()) {
     // The controller was told nullopt; now there is something to be seen.
     if (seen) outbox.post(DomainChanged{vm, StopCause::none});
@@ -300,7 +314,7 @@ void LibvirtHypervisor::Core::answer_look(Session& session, Ticket& ticket, cons
     return;
   }
   DomainObservation found = seen.value().observation;
-  if (describe && found.state != DomainState::absent) {
+  if (describe && !seen.value().xml.empty()) {
     found.undeclared = libvirt::read_undeclared_domain(seen.value().xml);
   }
   outbox.post(LookedUp{vm, look, std::move(found)});
@@ -320,12 +334,7 @@ void LibvirtHypervisor::Core::answer_list(Session& session, Ticket& ticket,
   }
   listing.answer.facts.may_sleep = options.may_sleep;
   listing.answer.facts.version = options.version;
-  if (!options.hook.empty() && ::access(options.hook.c_str(), X_OK) != 0) {
-    std::string& problem = listing.answer.facts.problem;
-    problem = "libvirt's hook " + options.hook + " is not installed, so nothing would keep a VM " +
-              "from being started by hand: install the package clusterd again" +
-              (problem.empty() ? "" : "; " + problem);
-  }
+  if (!options.hook.empty()) libvirt::check_hook(options.hook, listing.answer.facts);
   if (!ticket.claim()) return;
   outbox.post(std::move(listing.answer));
   for (const auto& look : listing.looks) ping_if_new(look);
@@ -339,32 +348,22 @@ void LibvirtHypervisor::Core::ping_if_new(const libvirt::DomainLook& look) {
 }
 
 void LibvirtHypervisor::Core::submit_ping(VmId vm) {
-  if (!agents.begin_ping(vm)) return;
-  const auto longest = options.agent_timeout * kPingTries + kFirstPingPause * (1 << kPingTries);
-  const auto deadline = Clock::now() + longest;
-  const auto self = shared_from_this();
-  pool.submit({WorkKind::agent, vm, deadline,
-               [self, vm, deadline](Session& session, Ticket& ticket) {
-                 self->ping(session, ticket, vm, deadline);
-                 self->agents.end_ping(vm);
-               },
-               [self, vm] { self->agents.end_ping(vm); }});
+  if (agents.begin_ping(vm)) ping(vm, 1);
 }
 
-void LibvirtHypervisor::Core::ping(Session& session, Ticket& ticket, VmId vm,
-                                   Clock::time_point deadline) {
-  auto pause = kFirstPingPause;
-  for (int tries = 1; tries <= kPingTries && session.ensure(deadline); ++tries) {
-    const auto answer = libvirt::ping_agent(session, vm, options.agent_timeout);
+void LibvirtHypervisor::Core::ping(VmId vm, int attempt) {
+  const Duration timeout = options.agent_timeout;
+  const auto call = [=](Session& session) { return libvirt::ping_agent(session, vm, timeout); };
+  call_agent<int>(vm, timeout, call, [self = shared_from_this(), vm, attempt](const auto& answer) {
     if (const int* domain_id = std::get_if<int>(&answer)) {
-      agents.answered(vm, *domain_id);
-      outbox.post(DomainChanged{vm, StopCause::none});
-      break;
+      self->agents.answered(vm, *domain_id);
+      self->outbox.post(DomainChanged{vm, StopCause::none});
+    } else if (attempt < kPingTries) {
+      return self->pool.call_at(Clock::now() + kFirstPingPause * (1 << (attempt - 1)),
+                                [self, vm, attempt] { self->ping(vm, attempt + 1); });
     }
-    if (ticket.claimed() || !stops.pause(pause)) break;
-    pause *= 2;
-  }
-  (void)ticket.claim();  // nobody waits for an answer; this only calls the timer off
+    self->agents.end_ping(vm);
+  });
 }
 
 // A question of a probe.
@@ -549,8 +548,8 @@ std::set<VmId> LibvirtHypervisor::protected_vms() const {
 }
 
 void LibvirtHypervisor::ping(VmId vm, Duration timeout, Answered<AgentAlive> answered) {
-  core_->ask<AgentAlive>(
-      WorkKind::probe, vm, timeout,
+  core_->call_agent<AgentAlive>(
+      vm, timeout,
       [vm, timeout](Session& session) -> AgentAnswer<AgentAlive> {
         auto answer = libvirt::ping_agent(session, vm, timeout);
         if (auto* failed = std::get_if<AgentFailure>(&answer)) return std::move(*failed);
@@ -561,8 +560,8 @@ void LibvirtHypervisor::ping(VmId vm, Duration timeout, Answered<AgentAlive> ans
 
 void LibvirtHypervisor::command(VmId vm, std::string json, Duration timeout,
                                 Answered<std::string> answered) {
-  core_->ask<std::string>(
-      WorkKind::probe, vm, timeout,
+  core_->call_agent<std::string>(
+      vm, timeout,
       [vm, timeout, json = std::move(json)](Session& session) {
         return libvirt::ask_agent(session, vm, json, timeout);
       },
@@ -571,8 +570,8 @@ void LibvirtHypervisor::command(VmId vm, std::string json, Duration timeout,
 
 void LibvirtHypervisor::addresses(VmId vm, Duration timeout,
                                   Answered<std::vector<std::string>> answered) {
-  core_->ask<std::vector<std::string>>(
-      WorkKind::probe, vm, timeout,
+  core_->call_agent<std::vector<std::string>>(
+      vm, timeout,
       [vm, timeout](Session& session) { return libvirt::read_addresses(session, vm, timeout); },
       std::move(answered));
 }

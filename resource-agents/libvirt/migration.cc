@@ -12,6 +12,7 @@
 #include "clusterd/base/text.h"
 #include "clusterd/model/libvirt_uri.h"
 #include "resource-agents/libvirt/domain_xml.h"
+#include "resource-agents/libvirt/external_migration.h"
 #include "resource-agents/libvirt/observe.h"
 
 namespace clusterd::libvirt {
@@ -45,8 +46,7 @@ class Parameters {
 // PAUSED: libvirt starts the source's guest again when the target's last answer gets lost, and the
 // target's would run as well. Never UNSAFE, never post-copy.
 unsigned int flags_of(const MigrationSettings& how) {
-  unsigned int flags =
-      VIR_MIGRATE_LIVE | VIR_MIGRATE_PEER2PEER | VIR_MIGRATE_PAUSED | VIR_MIGRATE_ABORT_ON_ERROR;
+  unsigned int flags = kOwnMigrationFlags;  // any other must be in kOptionalMigrationFlags
   if (how.auto_converge) flags |= VIR_MIGRATE_AUTO_CONVERGE;
   if (how.transport == MigrationTransport::tls) flags |= VIR_MIGRATE_TLS;
   return flags;

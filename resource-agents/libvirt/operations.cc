@@ -2,7 +2,10 @@
 
 #include <libvirt/libvirt.h>
 
+#include <algorithm>
+
 #include "resource-agents/libvirt/agent_calls.h"
+#include "resource-agents/libvirt/classify_error.h"
 #include "resource-agents/libvirt/domain_xml.h"
 #include "resource-agents/libvirt/observe.h"
 
@@ -14,8 +17,9 @@ constexpr Duration kOrderPatience{1000};
 
 // A failed create has had no effect only if the grant is gone and then nothing is found.
 VmOperationEnded judge_failed_start(Session& session, const Tools& tools,
-                                    const DispatchStart& order, const std::string& why) {
-  VmOperationEnded ended{order.op, order.vm, Outcome::unknown, DomainState::absent, why};
+                                    const DispatchStart& order, StartError error,
+                                    const std::string& why) {
+  VmOperationEnded ended{order.op, order.vm, Outcome::unknown, DomainState::absent, why, {}, error};
   const Status revoked = tools.grants.revoke(order.vm, order.op);
   if (!revoked) {
     ended.detail += "; " + revoked.error().message;
@@ -40,6 +44,7 @@ VmOperationEnded judge_failed_start(Session& session, const Tools& tools,
     // On its way up or down by somebody else's hand: not ours to call.
     case DomainState::paused_incoming:
     case DomainState::shutting_down:
+    case DomainState::unknown:
       break;
   }
   return ended;
@@ -59,8 +64,12 @@ VmOperationEnded stop_ended(const DispatchStop& order, const Result<DomainLook>&
 
 // The agent answers this order only to refuse it. virDomainShutdown would wait a minute for the
 // guest's end, on one of the 20 threads that libvirtd has for all of its callers.
-bool takes_order(Session& session, VmId vm) {
-  const auto alive = ping_agent(session, vm, kAgentPatience);
+//
+// A guest can delay each of up to three exchanges of a ping until just before the timeout, so the
+// timeout is a sixth of `shutdown_timeout`: the ping then ends within the first half.
+bool takes_order(Session& session, VmId vm, Duration shutdown_timeout) {
+  const Duration sixth = std::chrono::floor<std::chrono::seconds>(shutdown_timeout / 6);
+  const auto alive = ping_agent(session, vm, std::clamp(sixth, kOrderPatience, kAgentPatience));
   if (std::holds_alternative<AgentFailure>(alive)) return false;
   const auto told = ask_agent(session, vm, R"({"execute":"guest-shutdown"})", kOrderPatience);
   const auto* failed = std::get_if<AgentFailure>(&told);
@@ -70,12 +79,12 @@ bool takes_order(Session& session, VmId vm) {
 
 // Asks the guest to shut down: its agent, or by the ACPI button, which alone is pressed if
 // `button`.
-void ask_to_shut_down(Session& session, VmId vm, bool button) {
-  const Domain domain = find_domain(session, vm);
+void ask_to_shut_down(Session& session, const DispatchStop& order, bool button) {
+  const Domain domain = find_domain(session, order.vm);
   if (!domain) return;  // the look that follows tells
   // The time for destroying, which needs no monitor, would pass.
   if (monitor_hangs(session, domain.get())) return;
-  if (!button && takes_order(session, vm)) return;
+  if (!button && takes_order(session, order.vm, order.shutdown_timeout)) return;
   session.count("virDomainShutdownFlags");
   virDomainShutdownFlags(domain.get(), VIR_DOMAIN_SHUTDOWN_ACPI_POWER_BTN);
 }
@@ -102,11 +111,11 @@ bool wait_until_absent(Session& session, const Tools& tools, VmId vm, StopBoard:
 bool shut_down(Session& session, const Tools& tools, const DispatchStop& order) {
   const auto begun = Clock::now();  // not when it was ordered: it may have waited for a thread
   auto since = tools.stops.mark();
-  ask_to_shut_down(session, order.vm, false);
+  ask_to_shut_down(session, order, false);
   const auto half = begun + order.shutdown_timeout / 2;
   if (wait_until_absent(session, tools, order.vm, since, half)) return true;
   if (is_over(tools)) return false;
-  ask_to_shut_down(session, order.vm, true);
+  ask_to_shut_down(session, order, true);
   return wait_until_absent(session, tools, order.vm, since, begun + order.shutdown_timeout);
 }
 
@@ -114,21 +123,35 @@ bool shut_down(Session& session, const Tools& tools, const DispatchStop& order) 
 
 VmOperationEnded perform_start(Session& session, const Tools& tools, const DispatchStart& order,
                                Clock::time_point deadline) {
+  // The record describes an earlier run. If it stayed, a failed start would cause a hold.
+  const Status cleared = HookRecords(session.state_dir()).remove_departure(order.vm);
   const Status connected = session.ensure(deadline);
   if (!connected) {
-    return {order.op, order.vm, Outcome::unknown, DomainState::absent, connected.error().message};
+    return {.op = order.op,
+            .vm = order.vm,
+            .outcome = Outcome::unknown,
+            .detail = connected.error().message,
+            .start_error = StartError::libvirt_unavailable};
   }
   const auto xml =
       prepare_domain_xml(order.xml, {order.op, order.vm, order.name, order.generation});
-  if (!xml) return judge_failed_start(session, tools, order, xml.error().message);
+  if (!xml) {
+    return judge_failed_start(session, tools, order, StartError::invalid_definition,
+                              xml.error().message);
+  }
   // The grant is refused when the operation's time is over: its expiry has revoked it.
-  const Status granted = tools.grants.issue(order.vm, order.op);
-  if (!granted) return judge_failed_start(session, tools, order, granted.error().message);
+  const Status granted = cleared ? tools.grants.issue(order.vm, order.op) : cleared;
+  if (!granted) {
+    return judge_failed_start(session, tools, order, StartError::unrecognized,
+                              granted.error().message);
+  }
   const Domain domain(session.call("virDomainCreateXML", [&] {
     return virDomainCreateXML(session.connection(), xml.value().c_str(), VIR_DOMAIN_NONE);
   }));
   if (!domain) {
-    return judge_failed_start(session, tools, order, last_error("create the domain").message);
+    const std::string why = last_error("create the domain").message;
+    const StartError error = classify_start_error(last_error_code(), virGetLastErrorDomain(), why);
+    return judge_failed_start(session, tools, order, error, why);
   }
   // A grant that stays would let anybody start the VM again after it has stopped.
   const Status revoked = tools.grants.revoke(order.vm, order.op);

@@ -6,6 +6,7 @@
 #include <memory>
 
 #include "clusterd/adapters/corosync/corosync_settings.h"
+#include "clusterd/adapters/corosync/trusted_connect.h"
 
 namespace clusterd {
 
@@ -63,6 +64,9 @@ Error corosync_error(const std::string& what, cs_error_t code) {
   if (code == CS_ERR_LIBRARY) why = "Corosync does not run: `systemctl status corosync`";
   if (code == CS_ERR_TRY_AGAIN) why = "Corosync is not ready yet";
   if (code == CS_ERR_ACCESS) why = "only root may";
+  if (code == CS_ERR_SECURITY) {
+    why = "a process that is not root holds Corosync's socket: find it with `ss -xlp` and stop it";
+  }
   if (code == CS_ERR_EXIST) why = "exists already";
   if (code == CS_ERR_NOT_EXIST) why = "does not exist";
   if (code == CS_ERR_NO_MEMORY || code == CS_ERR_NO_SPACE) why = "no room (look at /dev/shm)";
@@ -95,9 +99,34 @@ Result<Nodelist> read_nodelist(cmap_handle_t cmap) {
   return list;
 }
 
+Result<std::set<std::string>> read_link_addresses() {
+  constexpr int kMaxLinks = 8;  // KNET_MAX_LINK
+  cmap_handle_t cmap{};
+  const cs_error_t rc = connect_if_trusted("cmap", [&] { return cmap_initialize(&cmap); });
+  if (rc != CS_OK) return corosync_error("libcmap: cannot connect to Corosync", rc);
+  const auto nodes = positions(cmap);
+  std::set<std::string> addresses;
+  if (nodes) {
+    for (const auto& [position, present] : nodes.value()) {
+      const std::string prefix = "nodelist.node." + std::to_string(position) + ".ring";
+      for (int link = 0; link < kMaxLinks; ++link) {
+        addresses.insert(string_at(cmap, prefix + std::to_string(link) + "_addr"));
+      }
+    }
+  }
+  // string_at cannot distinguish a missing key from a lost connection, so test the connection last.
+  const auto still = positions(cmap);
+  cmap_finalize(cmap);
+  if (!nodes) return nodes.error();
+  if (!still) return still.error();
+  if (still.value().empty()) return Error{"corosync.conf has no nodelist; clusterd needs one"};
+  addresses.erase("");
+  return addresses;
+}
+
 Result<Nodelist> read_nodelist() {
   cmap_handle_t cmap{};
-  const cs_error_t rc = cmap_initialize(&cmap);
+  const cs_error_t rc = connect_if_trusted("cmap", [&] { return cmap_initialize(&cmap); });
   if (rc != CS_OK) return corosync_error("libcmap: cannot connect to Corosync", rc);
   Result<Nodelist> list = read_nodelist(cmap);
   cmap_finalize(cmap);

@@ -4,6 +4,7 @@
 #include <corosync/cmap.h>
 
 #include <map>
+#include <set>
 #include <string>
 
 #include "clusterd/base/result.h"
@@ -29,6 +30,10 @@ struct Nodelist {
 [[nodiscard]] Result<Nodelist> read_nodelist();
 // The same on an open connection.
 [[nodiscard]] Result<Nodelist> read_nodelist(cmap_handle_t cmap);
+
+// Returns the address or host name of every link of every node in the running Corosync's nodelist.
+// Blocks like read_nodelist. Returns an error if Corosync does not run or has no nodelist.
+[[nodiscard]] Result<std::set<std::string>> read_link_addresses();
 
 // What stands at a key; empty or `otherwise` when it is not there, or of another type.
 [[nodiscard]] std::string string_at(cmap_handle_t cmap, const std::string& key);

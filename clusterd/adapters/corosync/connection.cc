@@ -5,6 +5,7 @@
 #include <cstring>
 
 #include "clusterd/adapters/corosync/cmap_nodelist.h"
+#include "clusterd/adapters/corosync/trusted_connect.h"
 
 namespace clusterd {
 namespace {
@@ -46,8 +47,10 @@ Status Connection::open_cpg(const CorosyncCallbacks& callbacks, void* context) {
   model.cpg_confchg_fn = callbacks.group_change;
   model.cpg_totem_confchg_fn = callbacks.ring_change;
   model.flags = CPG_MODEL_V1_DELIVER_INITIAL_TOTEM_CONF;
-  cs_error_t rc = cpg_model_initialize(&cpg_, CPG_MODEL_V1,
-                                       reinterpret_cast<cpg_model_data_t*>(&model), context);
+  cs_error_t rc = connect_if_trusted("cpg", [&] {
+    return cpg_model_initialize(&cpg_, CPG_MODEL_V1, reinterpret_cast<cpg_model_data_t*>(&model),
+                                context);
+  });
   if (rc != CS_OK) {
     cpg_ = 0;
     return corosync_error("libcpg: cannot connect", rc);
@@ -67,8 +70,10 @@ Status Connection::open_quorum(const CorosyncCallbacks& callbacks, void* context
   model.quorum_notify_fn = callbacks.quorum;
   model.nodelist_notify_fn = callbacks.nodelist;
   std::uint32_t type = 0;
-  cs_error_t rc = quorum_model_initialize(
-      &quorum_, QUORUM_MODEL_V1, reinterpret_cast<quorum_model_data_t*>(&model), &type, context);
+  cs_error_t rc = connect_if_trusted("quorum", [&] {
+    return quorum_model_initialize(&quorum_, QUORUM_MODEL_V1,
+                                   reinterpret_cast<quorum_model_data_t*>(&model), &type, context);
+  });
   if (rc != CS_OK) {
     quorum_ = 0;
     return corosync_error("libquorum: cannot connect", rc);
@@ -87,14 +92,15 @@ Status Connection::open_quorum(const CorosyncCallbacks& callbacks, void* context
 // A device's vote that comes or goes otherwise has to be asked for.
 Status Connection::open_votes() {
   votequorum_callbacks_t none{};
-  const cs_error_t rc = votequorum_initialize(&votes_, &none);
+  const cs_error_t rc =
+      connect_if_trusted("votequorum", [&] { return votequorum_initialize(&votes_, &none); });
   if (rc == CS_OK) return ok_status();
   votes_ = 0;
   return corosync_error("libvotequorum: cannot connect", rc);
 }
 
 Status Connection::open_cmap(const CorosyncCallbacks& callbacks, void* context) {
-  cs_error_t rc = cmap_initialize(&cmap_);
+  cs_error_t rc = connect_if_trusted("cmap", [&] { return cmap_initialize(&cmap_); });
   if (rc != CS_OK) {
     cmap_ = 0;
     return corosync_error("libcmap: cannot connect", rc);
@@ -208,6 +214,11 @@ Result<VoteFacts> Connection::read_votes() const {
   read.facts.votes[self_] = info.node_votes;
   read.facts.wait_for_all = (info.flags & VOTEQUORUM_INFO_WAIT_FOR_ALL) != 0;
   read.facts.device_most = info.qdevice_votes;
+  read.facts.quorum = info.quorum;
+  // ffsplit is the default algorithm of the model `net` (corosync-qdevice(8)).
+  const std::string algorithm = string_at(cmap_, "quorum.device.net.algorithm");
+  read.facts.device_needs_half = string_at(cmap_, "quorum.device.model") == "net" &&
+                                 (algorithm.empty() || algorithm == "ffsplit");
   if ((info.flags & VOTEQUORUM_INFO_QDEVICE_CAST_VOTE) != 0) {
     read.facts.device_votes = info.qdevice_votes;
   }

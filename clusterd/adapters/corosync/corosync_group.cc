@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "clusterd/adapters/corosync/cmap_nodelist.h"
+#include "clusterd/adapters/corosync/qdevice_status.h"
 
 namespace clusterd {
 
@@ -116,7 +117,7 @@ struct CorosyncGroup::Calls {
 
 CorosyncGroup::CorosyncGroup(Loop& loop, GroupListener& listener, const Options& options)
     : loop_(loop), listener_(listener), options_(options), pause_(options.first_pause),
-      worker_(loop), links_worker_(loop) {
+      worker_(loop), links_worker_(loop), device_worker_(loop) {
   open();
 }
 
@@ -274,8 +275,20 @@ void CorosyncGroup::votes_read(const Result<VoteFacts>& result) {
   votes_ = result.value();
   const bool device = votes_->device_patience > Duration(0);
   read_votes_in(device ? kVotesWithDevice : kVotesWithoutDevice);
+  if (device) poll_device();
   publish_quorum();
   flush();
+}
+
+// The result is published with the next reading of the votes.
+void CorosyncGroup::poll_device() {
+  if (std::exchange(polling_device_, true)) return;
+  device_worker_.submit([this]() -> Worker::Completion {
+    return [this, connected = qdevice_connected()] {
+      polling_device_ = false;
+      device_disconnected_ = connected == false;
+    };
+  });
 }
 
 void CorosyncGroup::read_votes_in(Duration pause) {
@@ -291,6 +304,7 @@ void CorosyncGroup::publish_quorum() {
   if (!said.quorum_ring || said.quorum_ring != said.nodelist_ring || said.nodes.empty()) return;
   QuorumSnapshot snapshot{*said.quorum_ring, said.nodes, votes_->facts, said.joined};
   snapshot.facts.quorate = said.quorate;
+  snapshot.facts.device_disconnected = device_disconnected_;
   pairing_->quorum_known(std::move(snapshot));
 }
 

@@ -79,6 +79,7 @@ class CorosyncGroup final : public Group {
   void read_votes();
   void votes_read(const Result<VoteFacts>& result);
   void read_votes_in(Duration pause);
+  void poll_device();
   void publish_quorum();
   void read_links();
   void links_read(FlatSet<NodeId> silent, std::optional<RingSnapshot> ring);
@@ -96,6 +97,8 @@ class CorosyncGroup final : public Group {
   std::optional<VoteFacts> votes_;
   bool reading_votes_ = false;
   bool votes_stale_ = false;
+  bool polling_device_ = false;
+  bool device_disconnected_ = false;  // as corosync-qdevice last reported
   bool told_lost_ = false;
   bool leaving_ = false;
   bool left_ = false;
@@ -116,6 +119,7 @@ class CorosyncGroup final : public Group {
   // votequorum does not answer while a ring forms, which is when they matter.
   Worker worker_;
   Worker links_worker_;
+  Worker device_worker_;  // a hung corosync-qdevice must delay neither votes nor links
 };
 
 }  // namespace clusterd

@@ -4,11 +4,12 @@
 
 #include <atomic>
 #include <condition_variable>
-#include <csignal>
 #include <deque>
 #include <mutex>
 #include <thread>
 #include <utility>
+
+#include "clusterd/adapters/process/start_thread.h"
 
 namespace clusterd {
 
@@ -23,13 +24,7 @@ struct Worker::Shared {
 
 Worker::Worker(Loop& loop) : shared_(std::make_shared<Shared>()) {
   shared_->loop = &loop;
-  // Signals belong to the main loop's thread.
-  sigset_t all;
-  sigset_t before;
-  sigfillset(&all);
-  pthread_sigmask(SIG_SETMASK, &all, &before);
-  std::thread(run, shared_).detach();
-  pthread_sigmask(SIG_SETMASK, &before, nullptr);
+  start_thread_without_signals([shared = shared_] { run(shared); }).detach();
 }
 
 Worker::~Worker() {

@@ -15,12 +15,12 @@ using prometheus::MetricType;
 using Page = std::vector<MetricFamily>;
 
 // As docs/api.md names them.
-constexpr std::array<std::string_view, 9> kNodeStates = {"online",    "joining",   "maintenance",
-                                                         "unmanaged", "lost",      "fencing",
-                                                         "dead",      "condemned", "left"};
-constexpr std::array<std::string_view, 12> kVmStates = {
-    "running", "starting",  "stopping", "migrating", "stopped", "waiting",
-    "paused",  "preempted", "failed",   "unknown",   "stuck",   "duplicate"};
+constexpr std::array<std::string_view, 10> kNodeStates = {
+    "online",  "joining", "maintenance", "unmanaged", "lost",
+    "fencing", "dead",    "condemned",   "left",      "unknown"};
+constexpr std::array<std::string_view, 13> kVmStates = {
+    "running",   "starting", "stopping", "migrating", "stopped",   "waiting", "paused",
+    "preempted", "failed",   "unknown",  "stuck",     "duplicate", "held"};
 
 double seconds(Duration d) { return static_cast<double>(d.count()) / 1000.0; }
 
@@ -120,6 +120,20 @@ void add_vm_states(Page& page, const MetricsSnapshot& now) {
     add_gauge(counts, {{"state", state}}, static_cast<double>(count));
   }
   for (MetricFamily* each : {&states, &health, &places, &counts}) page.push_back(std::move(*each));
+  MetricFamily blocked =
+      gauge("clusterd_vm_start_blocked", "The error that keeps a VM from starting; always 1.");
+  for (const auto& vm : now.vms) {
+    if (!vm.start_blocked) continue;
+    const std::string code(name_of(*vm.start_blocked));
+    const std::string error_class(name_of(class_of(*vm.start_blocked)));
+    add_gauge(blocked, {{"vm", vm.name}, {"code", code}, {"class", error_class}}, 1);
+  }
+  page.push_back(std::move(blocked));
+  MetricFamily held = gauge("clusterd_vm_held", "The VM is held for an operator; always 1.");
+  for (const auto& vm : now.vms) {
+    if (vm.held) add_gauge(held, {{"vm", vm.name}, {"cause", code_of(*vm.held)}}, 1);
+  }
+  page.push_back(std::move(held));
 }
 
 void add_downtimes(Page& page, const MetricsSnapshot& now) {
@@ -163,8 +177,16 @@ void add_protection(Page& page, const MetricsSnapshot& now) {
                               "Host failures that the cluster has been told to bear.",
                               now.reserve->required));
   page.push_back(single_gauge("clusterd_reserve_tolerated_failures",
-                              "Host failures that the cluster can bear now.",
+                              "Node failures that would be recovered now.",
                               now.reserve->tolerated));
+  page.push_back(single_gauge("clusterd_reserve_capacity_failures",
+                              "Node failures that would be recovered if only capacity counted.",
+                              now.reserve->capacity_tolerated));
+  MetricFamily limit =
+      gauge("clusterd_reserve_limit", "What prevents the recovery of more failures; always 1.");
+  const MetricsSnapshot::Reserve& reserve = *now.reserve;
+  add_gauge(limit, {{"limit", reserve.limit}, {"cause", reserve.cause}, {"node", reserve.node}}, 1);
+  page.push_back(std::move(limit));
 }
 
 void add_cluster(Page& page, const MetricsSnapshot& now) {
@@ -246,11 +268,11 @@ const CounterShown& shown_as(Count what) {
 
 void MetricsPage::publish(MetricsSnapshot snapshot) {
   const std::lock_guard<std::mutex> lock(mutex_);
-  snapshot_ = std::move(snapshot);
+  snapshot_ = std::make_shared<MetricsSnapshot>(std::move(snapshot));
   std::set<std::string_view> nodes;
   std::set<std::string_view> vms;
-  for (const auto& node : snapshot_.nodes) nodes.insert(node.name);
-  for (const auto& vm : snapshot_.vms) vms.insert(vm.name);
+  for (const auto& node : snapshot_->nodes) nodes.insert(node.name);
+  for (const auto& vm : snapshot_->vms) vms.insert(vm.name);
   std::erase_if(counters_[Count::fence],
                 [&](const auto& one) { return !nodes.contains(one.first[0]); });
   std::erase_if(counters_[Count::restart],
@@ -368,16 +390,21 @@ void MetricsPage::add_times(Page& page) const {
 }
 
 Page MetricsPage::families() const {
-  const std::lock_guard<std::mutex> lock(mutex_);
+  // The main loop takes this lock in every turn and any user can scrape in a loop, so the series of
+  // the nodes and VMs are built without it.
+  std::unique_lock<std::mutex> lock(mutex_);
+  const auto snapshot = snapshot_;
+  lock.unlock();
   Page page;
   page.push_back(gauge("clusterd_build_info", "The version that runs; always 1."));
   add_gauge(page.back(), {{"version", version_}}, 1);
-  add_cluster(page, snapshot_);
-  add_protection(page, snapshot_);
-  add_node_states(page, snapshot_);
-  add_nodes(page, snapshot_);
-  add_vm_states(page, snapshot_);
-  add_downtimes(page, snapshot_);
+  add_cluster(page, *snapshot);
+  add_protection(page, *snapshot);
+  add_node_states(page, *snapshot);
+  add_nodes(page, *snapshot);
+  add_vm_states(page, *snapshot);
+  add_downtimes(page, *snapshot);
+  lock.lock();
   add_ring(page, ring_);
   page.push_back(gauge("clusterd_queue_length", "What waits in this daemon, by queue."));
   for (const auto& [queue, length] : queues_) {

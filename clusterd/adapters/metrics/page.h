@@ -1,4 +1,4 @@
-// MetricsPage: everything that one scrape shows, put together under one lock.
+// MetricsPage: everything that one scrape shows.
 #pragma once
 
 #include <prometheus/metric_family.h>
@@ -6,6 +6,7 @@
 #include <array>
 #include <cstdint>
 #include <map>
+#include <memory>
 #include <mutex>
 #include <string>
 #include <vector>
@@ -74,7 +75,8 @@ class MetricsPage {
 
   const std::string version_;
   mutable std::mutex mutex_;
-  MetricsSnapshot snapshot_;  // guarded by mutex_, and all below
+  // Guarded by mutex_, as are all below.
+  std::shared_ptr<const MetricsSnapshot> snapshot_ = std::make_shared<MetricsSnapshot>();
   RingSnapshot ring_;
   std::map<std::string, std::size_t> queues_;
   std::map<Count, Counter> counters_;
