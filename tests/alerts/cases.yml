@@ -17,6 +17,7 @@ calm:
   'clusterd_build_info{instance="n2",version="0.1.0"}': 1
   'clusterd_reserve_required_failures{instance="n1"}': 1
   'clusterd_reserve_tolerated_failures{instance="n1"}': 1
+  'clusterd_reserve_limit{instance="n1",limit="quorum",cause="too_few_votes"}': 1
   'clusterd_failovers_under_way{instance="n1"}': 0
   'clusterd_node_state{instance="n1",node="n1",state="online"}': 1
   'clusterd_node_state{instance="n1",node="n2",state="online"}': 1
@@ -68,7 +69,8 @@ cases:
     # What a daemon says that does not follow is old.
     not: { 'clusterd_reserve_tolerated_failures{instance="n1"}': 0,
            'clusterd_synced{instance="n1"}': 0 }
-    summary: "Cluster prod can bear only 0 more host failures"
+    labels: { limit: quorum }
+    summary: "Cluster prod would recover only 0 more node failures, limited by quorum"
   ClusterdVersionSkew:
     when: { 'clusterd_build_info{instance="n2",version="0.1.0"}': null,
             'clusterd_build_info{instance="n2",version="0.2.0"}': 1 }
@@ -183,6 +185,11 @@ cases:
     not: { 'clusterd_vm_state{instance="n1",vm="web1",state="migrating"}': 1 }
     labels: { vm: web1 }
     summary: "VM web1 runs on two hosts and destroys its data"
+  ClusterdVmHeld:
+    when: { 'clusterd_vm_held{instance="n1",vm="web1",cause="migrated"}': 1 }
+    not: { 'clusterd_vm_state{instance="n1",vm="web1",state="held"}': 1 }
+    labels: { vm: web1, cause: migrated }
+    summary: "VM web1 may run outside the cluster and is held: migrated"
   ClusterdVmDown:
     when: { 'clusterd_vm_state{instance="n1",vm="web1",state="paused"}': 1 }
     not: { 'clusterd_vm_state{instance="n1",vm="web1",state="stopped"}': 1 }
@@ -198,6 +205,15 @@ cases:
     not: { 'clusterd_vm_health{instance="n1",vm="web1",health="suspect"}': 1 }
     labels: { vm: web1 }
     summary: "The guest of VM web1 fails its checks"
+  ClusterdVmHealthUnknown:
+    when:
+      'clusterd_vm_health{instance="n1",vm="web1",health="unknown"}': 1
+      'clusterd_vm_state{instance="n1",vm="web1",state="running"}': 1
+    not:
+      'clusterd_vm_health{instance="n1",vm="web2",health="unknown"}': 1
+      'clusterd_vm_state{instance="n1",vm="web2",state="unknown"}': 1
+    labels: { vm: web1 }
+    summary: "A health check of VM web1 cannot run"
   ClusterdVmFlaps:
     when: { 'clusterd_vm_restarts_total{instance="n1",vm="web1",cause="restart_in_place"}': 0+1x2000 }
     not: { 'clusterd_vm_restarts_total{instance="n1",vm="web1",cause="host_lost"}': 0+1x2000 }

@@ -3,6 +3,7 @@
 #include "clusterd/adapters/http/request_line.h"
 #include "clusterd/base/assert.h"
 #include "clusterd/base/text.h"
+#include "clusterd/model/permission.h"
 #include "clusterd/web/api.h"
 #include "tests/fuzz/support/fuzz.h"
 
@@ -24,7 +25,7 @@ void fuzz_one(std::string_view input) {
   }
   const auto wanted = web::api_request(request);
   if (const auto* asked = std::get_if<ControlRequest>(&wanted)) {
-    CLUSTERD_ASSERT(only_reads(*asked) && !std::holds_alternative<TestFencing>(*asked));
+    CLUSTERD_ASSERT(classify(*asked).needs == Permission::read);
   } else {
     CLUSTERD_ASSERT(std::get<HttpAnswer>(wanted).status >= 400);
   }

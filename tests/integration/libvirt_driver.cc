@@ -107,7 +107,7 @@ pid_t libvirtd_pid() {
   return pid;
 }
 pid_t qemu_pid(VmId id) {
-  const auto found = libvirt::processes_by_uuid();
+  const auto found = libvirt::processes_by_uuid(std::nullopt);
   if (!found || found.value().count(id) == 0) return 0;
   return found.value().at(id);
 }
@@ -129,6 +129,8 @@ const char* shown(const std::optional<DomainObservation>& seen) {
       return "shutting down";
     case DomainState::crashed:
       return "crashed";
+    case DomainState::unknown:
+      return "unknown";
   }
   return "?";
 }

@@ -26,7 +26,13 @@ void check_vm(const ClusterState& state, const VmReport& report) {
   REQUIRE(report.name == vm.name);
   const bool gone =
       report.state == "stopped" || report.state == "waiting" || report.state == "failed";
-  REQUIRE(gone == (vm.holders.empty() && !vm.operation));
+  if (report.state == "held") {
+    REQUIRE(vm.hold);
+  } else if (report.start_blocked && vm.operation) {  // a retry keeps the state of the failure
+    REQUIRE((!gone || vm.operation->kind == VmOpKind::start));
+  } else {
+    REQUIRE(gone == (vm.holders.empty() && !vm.operation));
+  }
   REQUIRE(report.node.empty() == vm.holders.empty());
   const bool wanted = report.desired == DesiredState::running;
   if (wanted && report.state != "running") REQUIRE_FALSE(report.reason.empty());

@@ -1,5 +1,5 @@
 // What a scenario expects: empty if it is so, otherwise what is the case instead.
-#include "clusterd/engine/report.h"
+#include "clusterd/engine/report_current.h"
 #include "clusterd/engine/reserve.h"
 #include "tests/scenario/player.h"
 
@@ -27,6 +27,7 @@ std::string Player::check(Words condition) const {
   }
   if (first == "settled") return cluster().unsettled();
   if (first == "reserve" && word(condition, 1) == "holds") return lost_reserve();
+  if (first == "tolerates" || first == "reported") return check_current(condition);
   if (first == "answer") {
     static const std::map<std::string, ReplyCode> kCodes = {{"done", ReplyCode::done},
                                                             {"refused", ReplyCode::refused},
@@ -40,6 +41,31 @@ std::string Player::check(Words condition) const {
   if (first.starts_with("vm")) return check_vm(condition);
   if (first.starts_with("n")) return check_node(condition);
   return check_count(condition);
+}
+
+// What users get from the first daemon that responds, whether or not it is synced:
+// tolerates 1 too_few_votes | reported n2 unknown | reported vm2 unknown
+std::string Player::check_current(const Words& condition) const {
+  for (std::uint32_t n = 1; n <= options_.nodes; ++n) {
+    const sim::SimNode& at = cluster().node(n);
+    if (!at.responsive()) continue;
+    const Reserve capacity = reserve_of(at.state(), at.state().time);
+    const StatusReport report =
+        report_current_status(at.state(), at.local(), at.state().time, &capacity);
+    std::string actual;
+    if (condition[0] == "tolerates") {
+      actual = std::to_string(report.reserve->tolerated) + " " +
+               std::string(names_of(report.reserve->limit.cause).cause);
+    }
+    for (const NodeReport& node : report.nodes) {
+      if (node.name == word(condition, 1)) actual = node.name + " " + node.state;
+    }
+    for (const VmReport& vm : report.vms) {
+      if (vm.name == word(condition, 1)) actual = vm.name + " " + vm.state;
+    }
+    return actual == joined(condition, 1) ? "" : "the status has '" + actual + "'";
+  }
+  return "no daemon answers";
 }
 
 // Empty if as many hosts may be lost as the cluster wants, else the first set that may not.

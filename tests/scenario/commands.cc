@@ -215,6 +215,26 @@ void Player::add_world() {
            [](sim::SimHypervisor& h, VmId vm) { h.set_domain_state(vm, DomainState::crashed); });
   in_guest("resume",
            [](sim::SimHypervisor& h, VmId vm) { h.set_domain_state(vm, DomainState::running); });
+  in_guest("libvirt-forgets",
+           [](sim::SimHypervisor& h, VmId vm) { h.set_domain_state(vm, DomainState::unknown); });
+  in_guest("end-process", [](sim::SimHypervisor& h, VmId vm) { h.end_unknown_process(vm); });
+  commands_["virsh-migrate"] = [this](const Words& w) {
+    const VmId vm = sim::vm_id(vm_number(word(w, 1)));
+    const auto on = cluster().env().world.active_on(vm);
+    if (on.empty()) throw Failure(word(w, 1) + " runs nowhere");
+    sim::SimHypervisor& source = cluster().node(on.front()).hypervisor();
+    if (word(w, 2) == "begin") {
+      if (!source.begin_external_migration(vm)) throw Failure("libvirt rejects the migration");
+    } else if (either(word(w, 2), "complete", "abort")) {
+      source.complete_external_migration(vm);
+    } else {
+      source.abort_external_migration(vm);
+    }
+  };
+  commands_["outside"] = [this](const Words& w) {
+    auto& copy = cluster().env().world.outside[sim::vm_id(vm_number(word(w, 1)))];
+    copy.running = either(word(w, 2), "runs", "stops");
+  };
   add_guests();
   // storage n1 lost: whatever writes there is paused by an I/O error; back: it can be resumed.
   commands_["storage"] = [this](const Words& w) {
@@ -280,6 +300,22 @@ void Player::add_libvirt() {
   };
   commands_["fail-starts"] = [this](const Words& w) {
     node(word(w, 1)).hypervisor().fail_next_starts(static_cast<int>(number(word(w, 2))));
+  };
+  // lock-image vm1 90s: every start of the VM fails for this long, on every node.
+  commands_["lock-image"] = [this](const Words& w) {
+    const VmId vm = sim::vm_id(vm_number(word(w, 1)));
+    cluster().env().locked_images[vm] = cluster().now() + span(word(w, 2));
+  };
+  // start-error vm1 n2 network_unavailable: every start of the VM there fails so; `none` ends it.
+  commands_["start-error"] = [this](const Words& w) {
+    const std::pair key(sim::vm_id(vm_number(word(w, 1))), node(word(w, 2)).id());
+    auto& errors = cluster().env().start_errors;
+    errors.erase(key);
+    for (int code = 0; code <= static_cast<int>(enum_last(StartError{})); ++code) {
+      const auto error = static_cast<StartError>(code);
+      if (name_of(error) == word(w, 3)) errors[key] = error;
+    }
+    if (word(w, 3) != "none" && !errors.contains(key)) throw Failure("unknown start error");
   };
   // How long before the hook is asked, and from then to the answer.
   commands_["hang-start"] = [this](const Words& w) {
@@ -381,7 +417,7 @@ void Player::ask(const Words& words) {
       {"start", VmOrderKind::start},     {"stop", VmOrderKind::stop},
       {"restart", VmOrderKind::restart}, {"enable", VmOrderKind::enable},
       {"disable", VmOrderKind::disable}, {"migrate", VmOrderKind::migrate},
-      {"stay", VmOrderKind::stay}};
+      {"stay", VmOrderKind::stay},       {"release", VmOrderKind::release}};
   static const std::map<std::string, NodeOrderKind> kNodeOrders = {
       {"fence", NodeOrderKind::fence},
       {"confirm-dead", NodeOrderKind::confirm_dead},

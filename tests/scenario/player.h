@@ -67,6 +67,7 @@ class Player {
   [[nodiscard]] std::string check(Words condition) const;
   [[nodiscard]] std::string check_vm(const Words& condition) const;
   [[nodiscard]] std::string check_node(const Words& condition) const;
+  [[nodiscard]] std::string check_current(const Words& condition) const;
   [[nodiscard]] std::string check_count(const Words& condition) const;
   [[nodiscard]] StatusReport status() const;
   // The newest established state, without one the best that any daemon has; none: nullptr.

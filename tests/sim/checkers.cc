@@ -43,6 +43,11 @@ void Checkers::fail(std::string rule, std::string detail) {
 }
 
 void Checkers::check_alone(const SimHost& host, VmId vm, const char* when) {
+  const auto outside = env_.world.outside.find(vm);
+  if (outside != env_.world.outside.end() && outside->second.running) {
+    fail("S1", name_of(vm) + " on " + name_of(host.id) + " " + when +
+                   " while it runs outside the cluster");
+  }
   for (const auto& [id, other] : env_.world.hosts()) {
     if (id == host.id || !other.powered) continue;
     const std::string who = name_of(vm) + " on " + name_of(host.id) + " " + when;
@@ -141,6 +146,9 @@ void Checkers::on_stop(const SimHost& host, const DispatchStop& order) {
 
 void Checkers::on_resume(const SimHost& host, VmId vm) {
   check_may_act(host, "resumes " + name_of(vm));
+  // A node learns only later that an external migration has taken the domain away. libvirt cannot
+  // resume a domain that is gone, so such a request has no effect (seed 8435).
+  if (host.departed.contains(vm) && !host.domains.contains(vm)) return;
   check_alone(host, vm, "is resumed");
 }
 

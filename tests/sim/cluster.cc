@@ -39,7 +39,7 @@ std::string bar(const VmDeclaration& vm, const std::string& host, const NodeDecl
 // Somebody wants it to run, and its guest has not gone by itself.
 bool is_wanted(const VmState& vm) {
   return vm.ordered.value_or(vm.declared) == DesiredState::running && !vm.guest_off &&
-         !vm.tombstone;
+         !vm.tombstone && !vm.hold;
 }
 
 }  // namespace
@@ -444,6 +444,9 @@ std::string SimCluster::unsettled() const {
   if (!state.accepted) return "an operator must accept the state";
   for (const auto& [id, vm] : state.vms) {
     if (vm.operation || vm.leftover) return name_of(id) + " has an open operation";
+    if (vm.hold && !env_.world.outside.contains(id)) {
+      return name_of(id) + " is held, but had no external migration";
+    }
     // After a failed migration it waits, for minutes perhaps, before it tries again.
     const bool leaves = vm.moving.next > state.time &&
                         std::any_of(vm.holders.begin(), vm.holders.end(), [&](const auto& holder) {

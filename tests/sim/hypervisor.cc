@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "tests/sim/start_faults.h"
+
 namespace clusterd::sim {
 
 using std::chrono::milliseconds;
@@ -31,6 +33,10 @@ void SimHypervisor::set_available(bool available) {
 }
 
 void SimHypervisor::post(Event event) {
+  auto* ended = std::get_if<VmOperationEnded>(&event);
+  if (ended != nullptr && ended->state == DomainState::absent) {
+    ended->external = external_migration(ended->vm);
+  }
   if (post_) post_(std::move(event));
 }
 
@@ -73,6 +79,7 @@ void SimHypervisor::start(const DispatchStart& order) {
   env_.trace.say([&] {
     return name_of(host_.id) + "      start " + name_of(order.vm) + " op " + order.op.str();
   });
+  host_.departed.erase(order.vm);
   host_.grants[order.vm] = order.op;
   host_.starting[order.vm] = order.op;
   const Plan plan = draw_plan();
@@ -92,13 +99,16 @@ void SimHypervisor::pass_hook(const DispatchStart& order, const Plan& plan,
   }
   const auto grant = host_.grants.find(order.vm);
   const bool granted = grant != host_.grants.end() && grant->second == order.op;
+  const std::optional<StartError> fault = start_fault(env_, order.vm, host_.id);
+  const bool fails = plan.fails || fault;
   const bool starts =
-      granted && !plan.fails && !host_.active(order.vm) && host_.arriving.count(order.vm) == 0;
+      granted && !fails && !host_.active(order.vm) && host_.arriving.count(order.vm) == 0;
   if (starts) appear(order.vm, order.op);
-  env_.on_host(host_, plan.after_hook, [this, order, starts, session] {
+  env_.on_host(host_, plan.after_hook, [this, order, starts, fault, session] {
     if (session != session_ || !answered_.insert(order.op).second) return;
     if (!available_) {
-      end(order, Outcome::unknown, DomainState::absent, "the connection to libvirt was lost");
+      end(order, Outcome::unknown, DomainState::absent, "the connection to libvirt was lost",
+          StartError::libvirt_unavailable);
       return;
     }
     if (starts) {
@@ -111,21 +121,22 @@ void SimHypervisor::pass_hook(const DispatchStart& order, const Plan& plan,
     const DomainState state = observe(order.vm).state;
     const Outcome outcome =
         state == DomainState::absent ? Outcome::failed_without_effect : Outcome::unknown;
-    end(order, outcome, state, "QEMU did not start");
+    end(order, outcome, state, "QEMU did not start", fault.value_or(StartError::unrecognized));
   });
 }
 
 void SimHypervisor::end(const DispatchStart& order, Outcome outcome, DomainState state,
-                        std::string detail) {
+                        std::string detail, StartError error) {
   if (outcome == Outcome::done && state == DomainState::absent) {
     // It came up and is gone already; the event about it tells the rest.
     state = DomainState::running;
   }
-  post(VmOperationEnded{order.op, order.vm, outcome, state, std::move(detail)});
+  post(VmOperationEnded{order.op, order.vm, outcome, state, std::move(detail), {}, error});
 }
 
 void SimHypervisor::appear(VmId vm, OpId op) {
   env_.trace.say([&] { return name_of(host_.id) + "      active " + name_of(vm); });
+  host_.departed.erase(vm);
   env_.world.domain_active(host_, vm, SimDomain{.started_by = op});
   changed(vm, StopCause::none);
   if (host_.storage_lost) env_.on_host(host_, seconds(1), [this, vm] { miss_disk(vm); });
@@ -254,6 +265,7 @@ void SimHypervisor::finish_stop(const DispatchStop& order, std::uint64_t session
 void SimHypervisor::vanish(VmId vm, StopCause cause) {
   if (!host_.active(vm)) return;
   env_.trace.say([&] { return name_of(host_.id) + "      gone " + name_of(vm); });
+  if (host_.migrating_out.erase(vm) != 0) host_.departed.insert(vm);  // by the hook
   env_.world.domain_gone(host_, vm);
   changed(vm, cause);
 }
@@ -268,6 +280,7 @@ void SimHypervisor::changed(VmId vm, StopCause cause) {
 DomainObservation SimHypervisor::observe(VmId vm) const {
   DomainObservation seen;
   seen.vm = vm;
+  seen.external = external_migration(vm);
   const auto domain = host_.domains.find(vm);
   if (const auto comes = host_.arriving.find(vm); comes != host_.arriving.end()) {
     seen.state = comes->second.complete ? DomainState::paused : DomainState::paused_incoming;
@@ -300,6 +313,7 @@ void SimHypervisor::revoke_and_look(const RevokeAndLook& order) {
   // not left stays.
   revoke(order.vm, order.op);
   host_.leaving.erase(order.vm);
+  if (available_) abort_external_migration(order.vm);
   if (order.leaves && available_) go_on(order.vm);
   answer_look(order.vm, order.look, false);
 }

@@ -79,6 +79,14 @@ class SimHypervisor final : public Hypervisor {
   // `virsh start`: false if the hook refuses. Past it: somebody runs QEMU without libvirt's hook.
   enum class Hook : std::uint8_t { asked, bypassed };
   bool start_by_hand(VmId vm, Hook hook = Hook::asked);
+  // Starts `virsh migrate` to a host outside the cluster. Returns false, without effect, unless the
+  // VM runs here and no other migration of it is in progress.
+  bool begin_external_migration(VmId vm);
+  // Completes or aborts that migration. Has no effect if the domain has stopped since.
+  void complete_external_migration(VmId vm);
+  void abort_external_migration(VmId vm);
+  // Ends a QEMU process that libvirt does not know (DomainState::unknown). There is no event.
+  void end_unknown_process(VmId vm);
   // Somebody removes the file by which the hook knows the VM.
   void lose_guard(VmId vm) { host_.guarded.erase(vm); }
   // Somebody defines a VM of the cluster here, or removes that definition (empty).
@@ -122,7 +130,8 @@ class SimHypervisor final : public Hypervisor {
   void vanish(VmId vm, StopCause cause);
   void changed(VmId vm, StopCause cause);
   void answer_look(VmId vm, std::uint64_t look, bool describe);
-  void end(const DispatchStart& order, Outcome outcome, DomainState state, std::string detail);
+  void end(const DispatchStart& order, Outcome outcome, DomainState state, std::string detail,
+           StartError error = StartError::timeout);
   void revoke(VmId vm, OpId op);
   void finish_stop(const DispatchStop& order, std::uint64_t session);
   void come_up(VmId vm);
@@ -133,6 +142,7 @@ class SimHypervisor final : public Hypervisor {
   void finish_take_over(const DispatchTakeOver& order, std::uint64_t session);
   void go_on(VmId vm);
   [[nodiscard]] DomainObservation observe(VmId vm) const;
+  [[nodiscard]] ExternalMigration external_migration(VmId vm) const;
   // What a domain looks like to somebody who does not know it.
   [[nodiscard]] static UndeclaredDomain label(VmId vm) {
     return {name_of(vm), {1ULL << 30, 1}, "debian 12"};

@@ -46,6 +46,9 @@ void SimHypervisor::end_copy(const DispatchMigration& order, std::uint64_t sessi
 void SimHypervisor::copy(const DispatchMigration& order, std::uint64_t session) {
   if (!host_.active(order.vm)) return end_copy(order, session, "there is no such domain");
   if (host_.leaving.count(order.vm) == 0) return end_copy(order, session, "it was cancelled");
+  if (host_.migrating_out.contains(order.vm)) {
+    return end_copy(order, session, "another migration is in progress");
+  }
   SimHypervisor& target = *env_.hypervisors.at(order.target);
   if (!env_.connected(host_.id, order.target) || !target.available_) {
     env_.on_host(host_, env_.between(seconds(1), seconds(5)), [this, order, session] {
@@ -57,6 +60,7 @@ void SimHypervisor::copy(const DispatchMigration& order, std::uint64_t session) 
   const bool granted = grant != target.host_.grants.end() && grant->second == order.op;
   const bool taken = target.host_.active(order.vm) || target.host_.arriving.count(order.vm) != 0;
   if (!granted || taken) return end_copy(order, session, "the target's hook refused it");
+  target.host_.departed.erase(order.vm);
   target.host_.arriving[order.vm] = SimArrival{order.op, host_.domains.at(order.vm)};
   target.watch_arrival(order.vm, order.op, host_.id);
   SimTime time = env_.between(milliseconds(500), seconds(12));

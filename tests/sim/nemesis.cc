@@ -65,6 +65,9 @@ const std::vector<Nemesis::Kind>& Nemesis::all_kinds() {
       {"wall_clock_steps", &Nemesis::wall_clock_steps},
       {"clock_drifts", &Nemesis::clock_drifts},
       {"device_lies", &Nemesis::device_lies},
+      {"external_migration", &Nemesis::external_migration},
+      {"stale_locks", &Nemesis::stale_locks},
+      {"unstartable_vm", &Nemesis::unstartable_vm},
   };
   return kinds;
 }
@@ -565,6 +568,7 @@ void Nemesis::quiet() {
   cut_armed_ = false;
   cluster_.env().trace.say([] { return std::string("nemesis is quiet"); });
   cluster_.env().faults = SimFaults{};
+  cluster_.env().start_errors.clear();
   for (auto& [vm, until] : cluster_.env().broken_apps) until = std::min(until, cluster_.now());
   cluster_.heal();
   cluster_.network().set_arbiter(true);

@@ -84,8 +84,12 @@ class Nemesis {
   void destroyed_by_hand(Prng& prng);
   void started_by_hand(Prng& prng);
   void start_trouble(Prng& prng);
+  void stale_locks(Prng& prng);       // a host dies, and the locks on its images outlive it
+  void unstartable_vm(Prng& prng);    // one VM cannot start on some nodes, or on any
   void stop_trouble(Prng& prng);
   void migration_trouble(Prng& prng);
+  void external_migration(Prng& prng);  // `virsh migrate` to a host outside the cluster
+  void watch_external_migration(VmId vm, std::uint64_t session, BootId boot);
   void libvirt_gone(Prng& prng);
   // ---- fence devices ----
   void device_silent(Prng& prng);

@@ -341,11 +341,24 @@ std::size_t SimNetwork::listed(const FlatSet<NodeId>& hosts) const {
                                                 [&](NodeId node) { return hosts.contains(node); }));
 }
 
+std::uint32_t SimNetwork::votes_of(NodeId node) const {
+  if (taken_out_.contains(node)) return 0;
+  const auto found = options_.votes.find(node);
+  return found == options_.votes.end() ? 1 : found->second;
+}
+
+// The votes that a ring needs. Source: votequorum(5).
+std::uint32_t SimNetwork::quorum() const {
+  if (options_.two_node && stations_.size() - taken_out_.size() == 2) return 1;
+  std::uint32_t all = options_.device_votes;
+  for (const auto& [id, station] : stations_) all += votes_of(id);
+  return std::max(all, options_.expected_votes) / 2 + 1;
+}
+
 bool SimNetwork::has_votes(const Station& station) const {
-  const std::size_t all = stations_.size() - taken_out_.size();
-  const std::size_t here = listed(station.ring->hosts) + device_votes(station);
-  if (options_.two_node && all == 2) return here >= 1;
-  return 2 * here > all + options_.device_votes;
+  std::uint32_t here = device_votes(station);
+  for (const NodeId id : station.ring->hosts) here += votes_of(id);
+  return here >= quorum();
 }
 
 void SimNetwork::update_waiting(const Ring& ring) {
@@ -365,11 +378,12 @@ QuorumFacts SimNetwork::facts(const Station& station) const {
   QuorumFacts facts;
   for (const auto& [id, other] : stations_) {
     if (taken_out_.contains(id)) continue;
-    facts.votes[id] = 1;
+    facts.votes[id] = votes_of(id);
     facts.names[id] = name_of(id);
   }
   facts.device_votes = device_votes(station);
   facts.device_most = options_.device_votes;
+  facts.quorum = quorum();
   facts.wait_for_all = options_.wait_for_all;
   facts.quorate = has_votes(station) && !station.waits_for_all;
   return facts;

@@ -26,6 +26,8 @@ struct SimNetworkOptions {
   bool wait_for_all = false;
   bool two_node = false;  // one vote of two is a quorum; implies wait_for_all
   bool tells_links = false;  // knet says who is silent before the ring knows (R18)
+  std::map<NodeId, std::uint32_t> votes = {};  // quorum_votes; a node without an entry has one
+  std::uint32_t expected_votes = 0;            // counts only if it exceeds the sum of all votes
 };
 
 class SimNetwork {
@@ -146,6 +148,8 @@ class SimNetwork {
   [[nodiscard]] std::uint32_t device_votes(const Station& station) const {
     return station.asks_arbiter ? station.ring->device_votes : 0U;
   }
+  [[nodiscard]] std::uint32_t votes_of(NodeId node) const;
+  [[nodiscard]] std::uint32_t quorum() const;
   [[nodiscard]] bool has_votes(const Station& station) const;
   [[nodiscard]] QuorumFacts facts(const Station& station) const;
   static void trim(Ring& ring);

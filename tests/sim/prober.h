@@ -26,6 +26,7 @@ class SimProber final : public Prober {
   void watch(const WatchGuest& order) override;
   void unwatch(const UnwatchGuest& order) override;
   void repair(const RepairGuest& order) override;
+  void exclude(const ExcludeFromProbes&) override {}  // simulated guests have no addresses
 
   // ---- faults and events of the world; no effect on a guest that is not here ----
   // It stands still, with all in it, or goes on.

@@ -9,6 +9,7 @@
 #include "clusterd/model/watchdog.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/nemesis.h"
+#include "tests/sim/start_faults.h"
 #include "tests/sim/workload.h"
 
 namespace clusterd::sim {
@@ -291,6 +292,7 @@ void live(SimCluster& cluster, const RunOptions& options, RunResult& result) {
         return;
       }
     }
+    check_start_retries(cluster, seeds);
     // What was under way when the last VM came up may end.
     cluster.run_for(minutes(1));
   }

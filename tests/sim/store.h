@@ -41,6 +41,7 @@ class SimStore final : public Store {
 
   [[nodiscard]] bool initialised() const { return initialised_; }
   [[nodiscard]] std::size_t records() const { return records_.size(); }
+  [[nodiscard]] bool all_durable() const { return durable_ >= records_.size(); }
 
  private:
   SimEnv& env_;

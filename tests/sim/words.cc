@@ -25,7 +25,7 @@ const char* word(Power value) {
 }
 const char* word(DomainState value) {
   return named(std::array{"absent", "running", "paused", "paused by an I/O error",
-                          "the target of a migration", "shutting down", "crashed"},
+                          "the target of a migration", "shutting down", "crashed", "unknown"},
                value);
 }
 const char* word(StopCause value) {
@@ -40,15 +40,17 @@ const char* word(Cause value) {
                value);
 }
 const char* word(Health value) {
-  return named(std::array{"not judged", "booting", "healthy", "degraded", "suspect", "unhealthy"},
+  return named(std::array{"not judged", "booting", "healthy", "degraded", "suspect", "unhealthy",
+                          "unknown"},
                value);
 }
 const char* word(PowerOpKind value) {
   return named(std::array{"fence", "read the power of", "switch on"}, value);
 }
 const char* word(VmOrderKind value) {
-  return named(std::array{"start", "stop", "restart", "enable", "disable", "migrate", "stay"},
-               value);
+  return named(
+      std::array{"start", "stop", "restart", "enable", "disable", "migrate", "stay", "release"},
+      value);
 }
 const char* word(ClusterOrderKind value) {
   return named(std::array{"disarm", "arm", "shutdown", "start"}, value);
@@ -235,7 +237,8 @@ class Teller {
   }
 
   std::string operator()(const GuestChecked& e) const {
-    static constexpr std::array kEnds = {"passed", "failed", "found the agent silent alone"};
+    static constexpr std::array kEnds = {"passed", "failed", "found the agent silent alone",
+                                         "was not run"};
     return "a check of " + vm(e.vm) + ", " + e.check + ", " + std::string(named(kEnds, e.outcome)) +
            because(e.detail);
   }
@@ -322,6 +325,9 @@ class Teller {
   }
   std::string operator()(const UnwatchGuest& e) const {
     return "watches the guest of " + vm(e.vm) + " no more";
+  }
+  std::string operator()(const ExcludeFromProbes&) const {
+    return "excludes the nodes and fence devices from probes";
   }
   std::string operator()(const RepairGuest& e) const { return "REPAIRS the guest of " + vm(e.vm); }
   std::string operator()(const KeepWatchdog& e) const {

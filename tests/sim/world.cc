@@ -37,6 +37,7 @@ void SimWorld::power_off(SimHost& host) {
   host.grants.clear();
   host.starting.clear();
   host.leaving.clear();
+  host.migrating_out.clear();
   host.arriving.clear();
   while (!host.domains.empty()) domain_gone(host, host.domains.begin()->first);
   for (WorldObserver* observer : observers_) observer->on_power(host);

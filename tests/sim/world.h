@@ -51,6 +51,8 @@ struct SimHost {
   std::map<VmId, OpId> leaving;   // migrations from here that nobody has ended
   std::map<VmId, SimArrival> arriving;
   std::set<VmId> guarded;                       // on disk: the hook refuses these without a grant
+  std::set<VmId> migrating_out;                 // by an external migration
+  std::set<VmId> departed;                      // on disk: the hook's departure records
   std::vector<std::function<void()>> deferred;  // what waits for the host to thaw
 
   [[nodiscard]] bool active(VmId vm) const { return domains.count(vm) != 0; }
@@ -80,8 +82,16 @@ struct SimFaults {
   std::uint32_t left_between = 0;  // ... as its libvirt died: the guest stands still on both hosts
 };
 
+// A VM that an external migration has taken to a host outside the cluster.
+struct SimOutsideCopy {
+  NodeId source;
+  bool running = true;  // it counts as an active copy (S1)
+};
+
 class SimWorld {
  public:
+  std::map<VmId, SimOutsideCopy> outside;  // every VM that an external migration was started for
+
   SimHost& add(NodeId id, MachineId machine);
   [[nodiscard]] SimHost& host(NodeId id) { return hosts_.at(id); }
   [[nodiscard]] const std::map<NodeId, SimHost>& hosts() const { return hosts_; }
@@ -134,6 +144,8 @@ struct SimEnv {
   SimFaults faults;
   std::map<std::string, FlatMap<NodeId, Heart>> hearts;  // on shared storage, by its path
   std::map<VmId, SimTime> broken_apps;            // dead until then, whatever is done
+  std::map<VmId, SimTime> locked_images;          // every start of the VM fails until then
+  std::map<std::pair<VmId, NodeId>, StartError> start_errors;  // every start there fails with it
   std::map<NodeId, SimHypervisor*> hypervisors;   // they reach each other ...
   std::function<bool(NodeId, NodeId)> connected;  // ... where the network lets them
   SimWorld world;

@@ -101,6 +101,11 @@ class RandomValue {
                       "fields() does not list every member");
         (fill(members), ...);
       });
+      if constexpr (requires { value.networks; }) {  // random text is no CIDR notation
+        for (std::string& network : value.networks) {
+          if (!prng_.chance(odd_)) network = "10." + std::to_string(prng_.below(256)) + ".0.0/16";
+        }
+      }
     }
   }
 

@@ -23,6 +23,7 @@ MAX_FILE = 600
 ALLOWED = set()
 
 EDGE = ["clusterd/base", "clusterd/model", "clusterd/ports"]
+START_THREAD = "clusterd/adapters/process/start_thread.h"
 PURE = ["clusterd/base", "clusterd/model"]
 CORE = PURE + ["clusterd/engine", "clusterd/codec", "clusterd/ports", "clusterd/runtime"]
 
@@ -45,7 +46,8 @@ class Layer:
 
 # The longest folder that matches decides.
 LAYERS = {
-    "clusterd/base": Layer([], ["xxh"], forbidden={"filesystem"} | CHANCE, clocks=False),
+    "clusterd/base": Layer([], ["xxh", "arpa/inet.h"],
+                           forbidden={"filesystem"} | CHANCE, clocks=False),
     "clusterd/model": Layer(["clusterd/base"], forbidden=IO | THREADS | CHANCE, clocks=False),
     "clusterd/engine": Layer(PURE, forbidden=IO | THREADS | CHANCE, clocks=False),
     "clusterd/codec": Layer(PURE, ["nlohmann/"], forbidden=IO | THREADS),
@@ -54,11 +56,13 @@ LAYERS = {
     "clusterd/runtime": Layer(PURE + ["clusterd/engine", "clusterd/codec", "clusterd/ports"]),
     "clusterd/web": Layer(EDGE, ["kainjow/", "nlohmann/"]),
     "clusterd/adapters/qb": Layer(EDGE, ["qb/"], system=True),
+    "clusterd/adapters/control": Layer(EDGE + [START_THREAD], system=True),
     "clusterd/adapters/corosync": Layer(EDGE + ["clusterd/adapters/process"], ["corosync/"],
                                         system=True),
     "clusterd/adapters/history": Layer(EDGE, ["sqlite3.h"], system=True),
     "clusterd/adapters/host": Layer(EDGE + ["clusterd/adapters/process"], system=True),
-    "clusterd/adapters/http": Layer(EDGE, ["gnutls/", "microhttpd.h", "zlib.h"], system=True),
+    "clusterd/adapters/http": Layer(EDGE + [START_THREAD], ["gnutls/", "microhttpd.h", "zlib.h"],
+                                    system=True),
     "clusterd/adapters/metrics": Layer(EDGE, ["prometheus/"], system=True),
     "clusterd/adapters/process": Layer(EDGE, system=True),
     "clusterd/adapters/store": Layer(EDGE, system=True),
@@ -66,14 +70,17 @@ LAYERS = {
                                      "resource-agents",
                                      "fencing"], ["qb/"], system=True),
     "clusterd/ctl": Layer(PURE + ["clusterd/codec", "clusterd/config", "clusterd/engine",
-                                  "clusterd/adapters/qb/ipc_client.h",
+                                  "clusterd/adapters/control/control_client.h",
                                   "clusterd/adapters/corosync/corosync_settings.h",
+                                  "clusterd/adapters/corosync/qdevice_status.h",
                                   "clusterd/adapters/host/disk_locks.h",
                                   "clusterd/adapters/host/migration_way.h",
                                   "clusterd/adapters/host/sleep.h",
                                   "clusterd/adapters/host/virtual_machine.h",
+                                  "clusterd/adapters/process/trusted_path.h",
+                                  "fencing/agent/agent_call.h",
                                   "fencing/agent/agent_metadata.h"],
-                          ["CLI/", "nlohmann/", "qb/"], system=True),
+                          ["CLI/", "nlohmann/"], system=True),
     "resource-agents/libvirt": Layer(EDGE, ["libvirt/", "png.h", "pugixml.hpp"], system=True),
     "resource-agents/probes": Layer(EDGE + ["clusterd/adapters/process",
                                             "resource-agents/libvirt/guest_agent.h"],
@@ -131,6 +138,8 @@ def check_foreign_include(path, target):
         return
     folder = layer_of(path)
     layer = LAYERS[folder]
+    if target in layer.libraries:
+        return
     if target.startswith(LIBRARIES):
         if not target.startswith(tuple(layer.libraries)):
             yield "third-party", f"{folder} may not include <{target}>"

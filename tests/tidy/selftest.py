@@ -77,7 +77,7 @@ CLEAN = [
     ("clusterd/engine/d.cc", "const std::map<int, int> table{\n" + "    {1, 2},\n" * 90 + "};\n"),
     ("clusterd/codec/json_text.cc", "#include <nlohmann/json.hpp>\n"),
     ("clusterd/adapters/qb/a.cc", "#include <qb/qbloop.h>\n#include <unistd.h>\n"),
-    ("clusterd/ctl/a.cc", '#include "clusterd/adapters/qb/ipc_client.h"\n'),
+    ("clusterd/ctl/a.cc", '#include "clusterd/adapters/control/control_client.h"\n'),
     ("clusterd/daemon/main.cc", '#include "clusterd/adapters/qb/loop.h"\n'
                                 '#include "resource-agents/libvirt/link.h"\n'),
     ("resource-agents/libvirt/hook/a.cc", '#include "resource-agents/libvirt/hook/decision.h"\n'),

@@ -72,7 +72,7 @@ def in_words(reserve):
         raise PeerError("clusterctl plan tells no reserve")
     if reserve["proof"] != "exact":
         return "unknown"
-    return "yes" if reserve["tolerated"] >= 1 else "no"
+    return "yes" if reserve["capacity"]["tolerated"] >= 1 else "no"
 
 
 def answer(output):

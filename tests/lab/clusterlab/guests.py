@@ -39,6 +39,7 @@ class Guest:
     screen: bool = False  # it has a graphics card, which costs boot time
     watchdog: bool = False  # an i6300esb, which resets it
     arguments: str = ""  # of its kernel, beside the usual ones
+    devices: str = ""  # XML of additional devices
 
     @property
     def uuid(self):
@@ -118,7 +119,7 @@ class Guest:
     </channel>
     {"<video><model type='vga'/></video>" if self.screen else ""}
     {"<watchdog model='i6300esb' action='reset'/>" if self.watchdog else ""}
-    <memballoon model='none'/>
+    {self.devices}<memballoon model='none'/>
   </devices>
 </domain>
 """

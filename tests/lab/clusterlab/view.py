@@ -22,6 +22,14 @@ def node_state(cluster, asked, name):
     return states.get(name)
 
 
+def wait_reserve(cluster, asked, tolerated, limit, deadline=30.0):
+    """Waits until `asked` reports this number of recoverable failures and this limit code."""
+    def reported():
+        reserve = status(cluster, asked)["cluster"].get("reserve")
+        return reserve and (reserve["tolerated"], reserve["limit"]["code"]) == (tolerated, limit)
+    return wait_until(reported, deadline, f"{asked} tolerates {tolerated}, limited by {limit}")
+
+
 def vms(cluster, asked):
     """name -> what `status` says of each VM."""
     return {vm["name"]: vm for vm in status(cluster, asked)["vms"]}

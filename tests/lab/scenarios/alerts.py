@@ -129,8 +129,8 @@ def all_is_well_again(scenario, cluster, monitoring):
     scenario.step("n1 returns: every alert ends")
     cluster.node("n1").boot()
     ends(scenario, monitoring, "ClusterdNodeLost", "n1")
-    ends(scenario, monitoring, "ClusterdReserveLost")
     ends(scenario, monitoring, "ClusterdFenceDeviceBroken", "n2", READ_AGAIN + DEADLINE)
+    ends(scenario, monitoring, "ClusterdReserveLost")
     ends(scenario, monitoring, "ClusterdFailover", "", SHOWN + DEADLINE)
     expected = {"ClusterdFenceDeviceBroken", "ClusterdVmUndeclared", "ClusterdNodeLost",
                 "ClusterdFailover", "ClusterdReserveLost"}

@@ -43,7 +43,11 @@ bool documented(const std::string& wanted) {
 }
 
 ReserveReport some_reserve() {
-  return {1, 0, false, false, "exact", {{{"n3"}, "big"}}, "give n2 4 GiB more"};
+  return {.required = 1,
+          .proof = "exact",
+          .limit = {LimitCause::no_fence_method, {"n1"}, "n1", "why"},
+          .blocking = {{{"n3"}, "big"}},
+          .remedy = "give n2 4 GiB more"};
 }
 
 }  // namespace
@@ -53,12 +57,15 @@ TEST_CASE("json: a status has the shape of docs/api.md") {
   report.reserve = some_reserve();
   report.nodes.resize(1);
   report.nodes[0].capacity = {1, 1};
+  report.nodes[0].votes = {1, 2};
   report.nodes[0].fence_devices.push_back({"bmc", Power::on, true});
   report.nodes[0].watchdog.emplace();
   report.nodes[0].storages.emplace_back();
   report.vms.resize(1);
   report.vms[0].downtime = DowntimeReport{};
   report.vms[0].copied.emplace();
+  report.vms[0].start_blocked.emplace();
+  report.vms[0].hold.emplace();
   report.undeclared.resize(1);
   report.operations.resize(1);
   const Json json = Json::parse(to_json(report));
@@ -104,7 +111,7 @@ TEST_CASE("json: a forecast has the shape of docs/api.md, which is the contract'
   CHECK(documented(shape(json.at("unplaced"))));
   CHECK(documented(shape(json.at("staying"))));
   CHECK(text ==
-        R"({"feasible":false,)"
+        R"({"feasible":false,"blocked_by":null,"unrecovered":[],)"
         R"("actions":[{"vm":"web1","action":"start","from":"n1","to":"n4"},)"
         R"({"vm":"ci7","action":"preempt","from":"n4","to":null}],)"
         R"("unplaced":[{"vm":"big","guaranteed":true,"reason":null,)"
@@ -112,6 +119,8 @@ TEST_CASE("json: a forecast has the shape of docs/api.md, which is the contract'
         R"("staying":[{"vm":"old","node":"n1","reason":"migration: never"}],)"
         R"("degraded":["n4"],"assumed":[{"vm":"web1","node":"n1"}],)"
         R"("reserve":{"required":1,"tolerated":0,"at_least":false,"ok":false,"proof":"exact",)"
+        R"("limit":{"code":"fencing","cause":"no_fence_method","down":["n1"],"node":"n1",)"
+        R"("message":"why"},"capacity":{"tolerated":0,"at_least":false,"ok":false},)"
         R"("blocking":[{"down":["n3"],"vm":"big"}],"remedy":"give n2 4 GiB more"},)"
         R"("reserve_before":null,"drain_refused":null})");
 }

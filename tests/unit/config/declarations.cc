@@ -198,6 +198,7 @@ vms:
         - { name: web, http: { port: 80, body: ok } }
       preset: fast
       address: fd00::7
+      networks: [192.0.2.0/24, "fd00::/64"]
       repair: { command: [/bin/mend], timeout: 7s }
       on_unhealthy: relocate
 )");
@@ -214,6 +215,7 @@ vms:
   CHECK(health.probes.at(1).required);
   CHECK(health.probes.at(2).body == "ok");
   CHECK(health.address == "fd00::7");
+  CHECK(health.networks == std::vector<std::string>{"192.0.2.0/24", "fd00::/64"});
   CHECK(health.repair == std::vector<std::string>{"/bin/mend"});
   CHECK(health.repair_timeout == Duration(7000));
   CHECK(health.on_unhealthy == OnUnhealthy::relocate);
@@ -242,6 +244,14 @@ TEST_CASE("declarations: what cannot be asked, each at its place") {
                  "lab.yaml:14:11: a port is needed",
                  "lab.yaml:15:11: a probe has one of tcp, http, exec, script, heartbeat",
                  "lab.yaml:16:11: a second probe named c"});
+}
+
+TEST_CASE("declarations: invalid health networks are errors, and so is an empty list") {
+  expect_errors(kNodes + R"(profiles:
+  a: { health: { networks: [192.0.2.1/24, lan] } }
+  b: { health: { networks: [] } }
+)",
+                {"lab.yaml:5:29: 192.0.2.1/24", "lab.yaml:5:43: lan", "lab.yaml:6:28: networks"});
 }
 
 TEST_CASE("declarations: five errors in one file are five errors") {
@@ -445,7 +455,7 @@ TEST_CASE("declarations: fence devices against what their agents say") {
        "lab.yaml:6:33: lanplus of fence_x is a switch",
        "lab.yaml:6:48: ipport of fence_x is a whole number",
        "lab.yaml:6:59: auth of fence_x is one of md5, none",
-       "lab.yaml:6:74: a secret does not stand here"});
+       "lab.yaml:6:74: options.password"});
   expect_errors(nodes + "fence_devices:\n  b: { agent: fence_odd }\n",
                 {"lab.yaml:4:3: fence_devices.b.options: fence_odd needs the option ??"});
   expect_errors(nodes + "fence_devices:\n  b: { agent: fence_absent }\n  c: {}\n",

@@ -133,6 +133,8 @@ class Loadable {
   void rules(HealthPolicy& h) {
     for (std::size_t i = 0; i < h.probes.size(); ++i) h.probes[i].name += std::to_string(i);
     h.address = one_of({"", "192.0.2.7", "fd00::7"});
+    h.networks.clear();
+    if (h.address.empty()) h.networks = {"192.0.2.0/24", "fd00::/64", "::/0"};
     if (h.repair.empty()) {
       h.repair_timeout = HealthPolicy{}.repair_timeout;
     } else {

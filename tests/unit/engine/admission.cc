@@ -236,9 +236,12 @@ TEST_CASE("review: the reserve after the change is shown, unless it would be ref
   const ClusterState state = cluster.build();
   const ConfigurationReview good = review(state, with_vm(cluster, "web", 4), state.time);
   REQUIRE(good.reserve);
-  CHECK(good.reserve->ok);
+  CHECK(good.reserve->capacity.ok);
   CHECK(good.reserve->required == 1);
-  CHECK(good.reserve->tolerated == 1);
+  CHECK(good.reserve->capacity.tolerated == 1);
+  // These nodes cannot be fenced. That is reported, and does not reject the change.
+  CHECK(good.reserve->tolerated == 0);
+  CHECK(good.reserve->limit.cause == LimitCause::no_fence_method);
   ChangeConfiguration warned = with_vm(cluster, "web", 4);
   warned.upsert.vms["db"] = warned.upsert.vms["web"];
   warned.upsert.vms["db"].domain.uuid = VmId{numbered_uuid(3, 98)};
@@ -247,7 +250,7 @@ TEST_CASE("review: the reserve after the change is shown, unless it would be ref
   warned.upsert.cluster->admission = Admission::warn;
   const ConfigurationReview broken = review(state, warned, state.time);
   REQUIRE(broken.reserve);
-  CHECK_FALSE(broken.reserve->ok);
+  CHECK_FALSE(broken.reserve->capacity.ok);
   CHECK_FALSE(broken.reserve->blocking.empty());
 }
 

@@ -19,6 +19,14 @@ VmId declare_db(LoggedCluster& lab) {
 
 }  // namespace
 
+TEST_CASE("apply: a device cannot be edited to switch the target of another node") {
+  LoggedCluster lab;
+  ChangeConfiguration change = lab.change();
+  change.upsert.fence_devices["bmc-n3"] = lab.state().config.fence_devices.at("bmc-n2");
+  CHECK_FALSE(lab.say(change).refusal.empty());
+  CHECK(lab.state().config.version == change.base);
+}
+
 TEST_CASE("configuration: a host that has never joined is deleted without a proof") {
   LoggedCluster lab;
   SECTION("it is in corosync.conf") { lab.never_joined("n4"); }

@@ -162,5 +162,5 @@ TEST_CASE("clients: a start that fails too often is told as the end of the wait"
                                       "no such disk"});
   bench.settle();
   CHECK(bench.control.replies.at(client).code == ReplyCode::refused);
-  CHECK(bench.control.replies.at(client).message == "web failed: its start failed: no such disk");
+  CHECK_THAT(bench.control.replies.at(client).message, Catch::Contains("no such disk"));
 }

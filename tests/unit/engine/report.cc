@@ -228,8 +228,7 @@ TEST_CASE("report: what a VM on a host is") {
         {DomainState::crashed,
          "paused: its guest has panicked, or hung until its watchdog fired; `clusterctl vm restart "
          "web` boots it anew"},
-        {DomainState::absent, "unknown: its host has not yet said whether it runs"},
-        {DomainState::paused_incoming, "unknown: its host has not yet said whether it runs"}};
+        {DomainState::absent, "unknown: its host has not yet said whether it runs"}};
     for (const auto& [state, word] : words) {
       told.sighting().state = state;
       CHECK(told.vm() == word);
@@ -469,11 +468,13 @@ TEST_CASE("report: explain says what it knows, what went wrong last, and how eac
   const ClusterState state = told.cluster.build();
   const auto explained = explain_vm(state, told.local, "web", state.time);
   REQUIRE(explained);
-  REQUIRE(explained->why.size() == 2);
+  CHECK(explained->vm.state == "unknown");
+  REQUIRE(explained->why.size() == 3);
   CHECK(explained->why[0] ==
         "this node does not follow the cluster now (it is not quorate): what "
         "stands here is the last it knew");
-  CHECK(explained->why[1] == "last failure: its QEMU process died");
+  CHECK(explained->why[1] == explained->vm.reason);
+  CHECK(explained->why[2] == "last failure: its QEMU process died");
   CHECK(explained->nodes.at(0).reason == "it is here");
   CHECK(explained->nodes.at(0).fits);
   CHECK(explained->nodes.at(1).reason.empty());

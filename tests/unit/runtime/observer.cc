@@ -241,6 +241,20 @@ TEST_CASE("observer: no snapshot is made once it is gone") {
   CHECK_FALSE(loop.expiry);
 }
 
+TEST_CASE("observer: without quorum a snapshot shows no reserve and no outdated state") {
+  ClusterBuilder builder;
+  builder.node("n1").node("n2").node("n3").vm("web", {.on = "n2"});
+  const ClusterState& state = builder.state();
+  const MetricsSnapshot snapshot =
+      snapshot_of(state, {.group = {NodeId(1)}}, state.time, reserve_of(state, state.time));
+  CHECK(snapshot.reserve->tolerated == 0);
+  CHECK(snapshot.reserve->capacity_tolerated == 2);
+  CHECK(snapshot.reserve->limit == "quorum");
+  CHECK(snapshot.nodes[1].state == "unknown");
+  CHECK(snapshot.vms[0].state == "unknown");
+  CHECK(snapshot.unprotected_vms.at("braked") == 1);
+}
+
 TEST_CASE("observer: a snapshot shows nodes, VMs and who is not protected") {
   ClusterBuilder builder;
   builder.node("n1").node("n2").node("n3").vm("web", {.on = "n1"}).vm("db", {.on = "n2"});
@@ -254,7 +268,7 @@ TEST_CASE("observer: a snapshot shows nodes, VMs and who is not protected") {
   CHECK(snapshot.alarms > 0);
   CHECK(snapshot.unprotected_vms == std::map<std::string, std::size_t>{
                                         {"braked", 0}, {"no_fencing", 2}, {"no_other_node", 0},
-                                        {"undeclared", 0}});
+                                        {"no_quorum", 0}, {"undeclared", 0}});
   REQUIRE(snapshot.nodes.size() == 3);
   CHECK(snapshot.nodes[0].state == "online");
   CHECK(snapshot.nodes[1].state == "lost");

@@ -15,7 +15,8 @@ Json vm(const std::string& name, const std::string& state, const std::string& re
 }
 
 Json status_of(Json vms) {
-  return {{"nodes",
+  return {{"cluster", {{"active", true}}},
+          {"nodes",
            {{{"name", "n1"},
              {"state", "online"},
              {"reason", ""},
@@ -80,6 +81,8 @@ TEST_CASE("web view: who would leave a drained host, and who would stay") {
         {{"vm", "app"}, {"action", "migrate"}, {"from", "n1"}, {"to", "n2"}}}},
       {"staying", {{{"vm", "old"}, {"node", "n1"}, {"reason", "migration: never"}}}},
       {"unplaced", Json::array()},
+      {"unrecovered", Json::array()},
+      {"blocked_by", nullptr},
       {"drain_refused", nullptr},
       {"reserve", nullptr}};
   const Json view = forecast_view(forecast);

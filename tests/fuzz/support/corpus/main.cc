@@ -4,7 +4,7 @@
 #include <fstream>
 #include <iostream>
 
-#include "clusterd/adapters/qb/ipc_frames.h"
+#include "clusterd/adapters/control/protocol.h"
 #include "clusterd/adapters/store/format.h"
 #include "clusterd/base/assert.h"
 #include "clusterd/codec/record.h"
@@ -130,21 +130,15 @@ void add_ipc(const Corpus& corpus) {
                                              NodeCommand{"n1", NodeOrderKind::confirm_dead, true}};
   for (const auto& request : requests) {
     const std::string name = "request-" + std::to_string(request.index());
-    const std::string message = ipc::pack(5, request);
-    corpus.add("ipc", name, message.substr(ipc::kHeaderSize));
+    corpus.add("ipc", name, control::encode(request).substr(control::kHeaderSize));
   }
-  const std::string framed = ipc::cut_frame(ipc::pack(5, requests.back()), 0);
-  corpus.add("ipc", "framed", bytes_of({0}) + chunk_of(framed));
-  const std::string reply = ipc::pack(5, ControlReply{ReplyCode::refused, "no", "{}", true});
-  corpus.add("ipc", "reply", reply.substr(ipc::kHeaderSize));
-  // One message in two frames, and a frame that claims too much.
-  const std::string frame = ipc::cut_frame(reply, 0);
-  const std::string head = frame.substr(0, sizeof(ipc::FrameHeader));
-  const std::size_t half = sizeof(ipc::FrameHeader) + ipc::kHeaderSize + 2;
-  corpus.add("ipc", "two-frames",
-             bytes_of({0}) + chunk_of(frame.substr(0, half)) + bytes_of({0}) +
-                 chunk_of(head + frame.substr(half)));
-  corpus.add("ipc", "claims-too-much", bytes_of({200}) + chunk_of(frame));
+  const std::string message = control::encode(requests.back());
+  corpus.add("ipc", "framed", chunk_of(message));
+  const std::string reply = control::encode(ControlReply{ReplyCode::refused, "no", "{}", true});
+  corpus.add("ipc", "reply", reply.substr(control::kHeaderSize));
+  corpus.add("ipc", "two-frames", chunk_of(reply.substr(0, 5)) + chunk_of(reply.substr(5) + reply));
+  corpus.add("ipc", "claims-too-much",
+             chunk_of(message.substr(0, control::kHeaderSize - 1) + "\x7f"));
 }
 
 // Without the zeros behind it, which the target adds.

@@ -102,7 +102,7 @@ MetricsSnapshot snapshot() {
   now.quorate = true;
   now.synced = true;
   now.epoch = 12;
-  now.reserve = MetricsSnapshot::Reserve{1, 2};
+  now.reserve = MetricsSnapshot::Reserve{1, 2, 3, "fencing", "min_healthy", "n1"};
   now.nodes = {{"n1", "online", true, false, {64ULL << 30, 32}, {16ULL << 30, 8}, true},
                {"n2", "unmanaged"}};
   now.vms = {{"web1", "running", "healthy", Duration(8500), "n1", Duration(60000), Duration(7250)},
@@ -110,6 +110,8 @@ MetricsSnapshot snapshot() {
   now.devices = {{"n1", "bmc-n1", true, Duration(120), 2}, {"n2", "bmc-n2", false, Duration(0)}};
   now.undeclared = {{"n2", "stranger"}};
   now.storages = {{"n1", "san-a", true}, {"n2", "san-a", false}};
+  now.vms.at(1).start_blocked = StartError::image_locked;
+  now.vms.at(1).held = HoldCause::migrated;
   now.unprotected_vms = {{"no_fencing", 3}};
   now.coverage = {{"recovery", 0.75}};
   now.last_failover = ClusterTime{1767225600500};
@@ -184,6 +186,8 @@ TEST_CASE("metrics: a real scrape with everything in it passes promtool") {
            "clusterd_epoch 12",
            "clusterd_reserve_required_failures 1",
            "clusterd_reserve_tolerated_failures 2",
+           "clusterd_reserve_capacity_failures 3",
+           "clusterd_reserve_limit{limit=\"fencing\",cause=\"min_healthy\",node=\"n1\"} 1",
            "clusterd_node_state{node=\"n1\",state=\"online\"} 1",
            "clusterd_node_state{node=\"n1\",state=\"lost\"} 0",
            "clusterd_unmanaged_nodes 1",

@@ -159,6 +159,7 @@ TEST_CASE("libvirt: a start that libvirt refuses has failed without effect") {
   const auto refused = node.ended();
   REQUIRE(refused);
   CHECK(refused->outcome == Outcome::failed_without_effect);
+  CHECK(refused->start_error == StartError::unsupported);  // VIR_ERR_CONFIG_UNSUPPORTED
   CHECK_FALSE(refused->detail.empty());
   CHECK_FALSE(std::filesystem::exists(node.directory + "/run/grants/" + vm(3).str()));
 }
