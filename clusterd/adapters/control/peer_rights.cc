@@ -1,0 +1,91 @@
+#include "clusterd/adapters/control/peer_rights.h"
+
+#include <grp.h>
+#include <pwd.h>
+
+#include <algorithm>
+#include <cstdio>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+namespace clusterd {
+
+namespace {
+
+struct Closer {
+  void operator()(std::FILE* file) const { std::fclose(file); }
+};
+using File = std::unique_ptr<std::FILE, Closer>;
+
+// A line of /etc/group with thousands of members still fits.
+constexpr std::size_t kLine = 1024 * 1024;
+
+std::optional<std::string> user_name(uid_t uid) {
+  const File file(std::fopen("/etc/passwd", "re"));
+  if (!file) return std::nullopt;
+  std::vector<char> buffer(kLine);
+  passwd entry{};
+  passwd* found = nullptr;
+  while (fgetpwent_r(file.get(), &entry, buffer.data(), buffer.size(), &found) == 0) {
+    if (entry.pw_uid == uid) return entry.pw_name;
+  }
+  return std::nullopt;
+}
+
+struct LocalGroup {
+  gid_t id;
+  std::vector<std::string> members;
+};
+
+std::optional<LocalGroup> find_group(const std::string& name) {
+  const File file(std::fopen("/etc/group", "re"));
+  if (!file) return std::nullopt;
+  std::vector<char> buffer(kLine);
+  ::group entry{};
+  ::group* found = nullptr;
+  while (fgetgrent_r(file.get(), &entry, buffer.data(), buffer.size(), &found) == 0) {
+    if (name != entry.gr_name) continue;
+    LocalGroup group{entry.gr_gid, {}};
+    for (char** member = entry.gr_mem; *member != nullptr; ++member) {
+      group.members.emplace_back(*member);
+    }
+    return group;
+  }
+  return std::nullopt;
+}
+
+std::string user_or_number(uid_t uid) {
+  return user_name(uid).value_or("uid " + std::to_string(uid));
+}
+
+}  // namespace
+
+std::string user_of(uid_t uid, pid_t process) {
+  constexpr uid_t kNobody = static_cast<uid_t>(-1);  // it was no login that began this process
+  const std::string user = user_or_number(uid);
+  const File file(std::fopen(("/proc/" + std::to_string(process) + "/loginuid").c_str(), "re"));
+  uid_t login = kNobody;
+  if (!file || std::fscanf(file.get(), "%u", &login) != 1) return user;
+  if (login == uid || login == kNobody) return user;
+  return user + " (" + user_or_number(login) + ")";
+}
+
+Role role_of(uid_t uid, gid_t gid, const std::string& group) {
+  if (uid == 0) return Role::root;
+  const auto found = find_group(group);
+  if (!found) return Role::user;
+  if (found->id == gid) return Role::administrator;
+  const auto name = user_name(uid);
+  return name && std::count(found->members.begin(), found->members.end(), *name) > 0
+             ? Role::administrator
+             : Role::user;
+}
+
+std::optional<gid_t> group_id(const std::string& group) {
+  const auto found = find_group(group);
+  return found ? std::optional(found->id) : std::nullopt;
+}
+
+}  // namespace clusterd
