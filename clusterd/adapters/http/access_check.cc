@@ -16,6 +16,7 @@ namespace {
 
 constexpr int kRest = 4;  // times what the last wrong password took
 constexpr std::size_t kMaxSuspects = 256;
+constexpr std::chrono::seconds kSuspectFor{60};  // after its last wrong password
 
 struct MhdFree {
   void operator()(char* text) const { MHD_free(text); }
@@ -43,6 +44,7 @@ std::string source_of(MHD_Connection* connection) {
   if (address->sa_family == AF_INET6) {
     const in6_addr& ipv6 = reinterpret_cast<const sockaddr_in6*>(address)->sin6_addr;
     const std::string bytes(reinterpret_cast<const char*>(&ipv6), sizeof ipv6);
+    if (IN6_IS_ADDR_LOOPBACK(&ipv6)) return "loopback";
     if (!IN6_IS_ADDR_V4MAPPED(&ipv6)) return bytes.substr(0, 8);
     ipv4 = bytes.substr(12);
   } else {
@@ -91,7 +93,9 @@ Access AccessCheck::check_password(const std::string& user, const std::string& p
     return Access::granted;
   }
   const auto begin = Clock::now();
-  const bool suspect = std::find(suspects_.begin(), suspects_.end(), source) != suspects_.end();
+  while (!suspects_.empty() && suspects_.front().until <= begin) suspects_.pop_front();
+  const auto is_source = [&](const Suspect& other) { return other.source == source; };
+  const bool suspect = std::ranges::any_of(suspects_, is_source);
   Clock::time_point& next_guess = suspect ? next_of_suspects_ : next_of_others_;
   if (begin < next_guess) return Access::later;
   // Who is unknown costs as much, so that nobody can time who is known.
@@ -104,7 +108,8 @@ Access AccessCheck::check_password(const std::string& user, const std::string& p
   }
   const auto end = Clock::now();
   next_guess = end + kRest * (end - begin);
-  if (!suspect) suspects_.push_back(source);
+  std::erase_if(suspects_, is_source);
+  suspects_.push_back({source, end + kSuspectFor});
   if (suspects_.size() > kMaxSuspects) suspects_.pop_front();
   return Access::wrong_password;
 }

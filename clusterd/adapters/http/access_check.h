@@ -40,11 +40,15 @@ class AccessCheck {
  private:
   using Clock = std::chrono::steady_clock;
   using Digest = std::array<unsigned char, 32>;
+  struct Suspect {
+    std::string source;
+    Clock::time_point until;
+  };
 
   const WebAccess& access_;
   Digest salt_{};
   std::map<std::string, Digest> known_;  // what each user proved himself with, unreadable
-  std::deque<std::string> suspects_;  // the latest addresses that sent a wrong password
+  std::deque<Suspect> suspects_;  // the latest addresses that sent a wrong password
   Clock::time_point next_of_suspects_;
   Clock::time_point next_of_others_;
 };
