@@ -6,6 +6,14 @@
 
 namespace clusterd {
 
+std::optional<VmId> held_vm_by_name(const ClusterState& state, const std::string& name) {
+  std::optional<VmId> found;
+  for (const auto& [id, vm] : state.vms) {
+    if (vm.hold && vm.name == name && (!found || vm.tombstone)) found = id;
+  }
+  return found;
+}
+
 bool was_lost_with(const ClusterState& state, VmId id, const VmState& vm, NodeId node) {
   if (vm.hold) return false;
   if (vm.next_cause == Cause::host_lost && vm.last_host && vm.last_host->node == node) return true;

@@ -58,6 +58,12 @@ void pass_to_target(ClusterState& state, VmState& vm, VmOpKind kind) {
   vm.operation = at_target(state, *vm.operation, kind);
 }
 
+// When libvirt drops an incoming copy, the hook cannot distinguish it from a domain that has left,
+// and writes a departure record. That record must not count as news from a fenced node.
+void ignore_departures_from(const ClusterState& state, VmId id, VmState& vm, NodeId target) {
+  if (was_lost_with(state, id, vm, target)) vm.failover = 0;
+}
+
 // The guest is still at the source, which has never said anything else: the VM is free again, and
 // its copy is no holder.
 void leave_copy(ClusterState& state, VmState& vm) {
@@ -101,7 +107,8 @@ void leave_source(ClusterState& state, VmId id, VmState& vm, const Host& source,
 void close_source(Entry& entry, const VmClosed& body, VmState& vm, const Host& source) {
   ClusterState& state = entry.state;
   if (body.state == DomainState::absent) {
-    const bool copied = body.outcome == Outcome::done && !vm.hold;
+    const bool departed = vm.hold && vm.hold->source == source.node;
+    const bool copied = body.outcome == Outcome::done && !departed;
     if (!copied && body.cause == StopCause::guest_shutdown) {
       vm.guest_off = true;
       record(state, EventKind::vm_guest_off, source.node, body.vm,
@@ -118,6 +125,7 @@ void close_source(Entry& entry, const VmClosed& body, VmState& vm, const Host& s
   now.state = body.state;
   see(state, body.vm, vm, source, std::move(now));
   note_not_moved(state, body.vm, vm, source, body.detail);
+  ignore_departures_from(state, body.vm, vm, vm.operation->target->node);
   leave_copy(state, vm);
 }
 
@@ -160,6 +168,7 @@ std::string on(Entry& entry, const MigrateVm& body) {
   VmState& vm = state.vms.at(body.vm);
   vm.generation = vm.generation.next();
   vm.holders[body.to] = Sighting{};
+  ignore_departures_from(state, body.vm, vm, body.to.node);
   VmOperation operation;
   operation.id = entry.id;
   operation.kind = VmOpKind::migrate;

@@ -142,9 +142,11 @@ void Controller::Impl::request(ClientId client, const VmCommand& what) {
         add_to_list(disabled, state.vms.at(vm).name);
       }
     }
+  } else if (const auto held = held_vm_by_name(state, what.name);
+             held && what.order == VmOrderKind::release) {
+    vms.push_back(*held);
   } else if (const auto vm = vm_by_name(state, what.name)) {
-    const bool releases = what.order == VmOrderKind::release;
-    if (releases || !state.vms.at(*vm).tombstone) vms.push_back(*vm);
+    if (!state.vms.at(*vm).tombstone) vms.push_back(*vm);
   }
   if (vms.empty()) {
     answer(client, ReplyCode::refused,

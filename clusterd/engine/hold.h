@@ -8,6 +8,11 @@
 
 namespace clusterd {
 
+// Returns a held VM called `name`, or nullopt. A deleted VM is returned before a declared one that
+// has taken its name, so that a release starts no VM by mistake.
+[[nodiscard]] std::optional<VmId> held_vm_by_name(const ClusterState& state,
+                                                  const std::string& name);
+
 // Returns true if the latest recovery of `vm`, finished or not, is due to the death of `node` and
 // no hold has been placed since. The node's departure record is then new to the cluster.
 [[nodiscard]] bool was_lost_with(const ClusterState& state, VmId id, const VmState& vm,

@@ -302,7 +302,7 @@ void check_vms(const Step& step) {
   }
   for (const auto& [id, is] : step.after.vms) {
     REQUIRE(declared.contains(id) == !is.tombstone);
-    if (is.tombstone) REQUIRE((!is.holders.empty() || is.leftover));
+    if (is.tombstone) REQUIRE((!is.holders.empty() || is.leftover || is.hold));
     if (step.before.vms.contains(id)) continue;
     REQUIRE(step.did<ChangeConfiguration>() != nullptr);
     REQUIRE(is.holders.empty());

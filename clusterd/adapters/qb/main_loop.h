@@ -3,7 +3,7 @@
 // Its timers are not libqb's: those count whole milliseconds and spin for the rest of the last one
 // (libqb 2.0, 0.4 ms of processor time for each timer that fires).
 //
-// At most one exists in a process: libqb's IPC server finds the loop by being the default one.
+// At most one exists in a process, because libqb keeps its signal handlers in global state.
 #pragma once
 
 #include <qb/qbloop.h>

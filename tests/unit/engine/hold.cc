@@ -160,6 +160,48 @@ TEST_CASE("hold: the record of a fenced node counts during and after the recover
   CHECK_FALSE(lab.vm_state("web").hold);
 }
 
+TEST_CASE("hold: the record that a dropped incoming copy leaves on its target places none") {
+  Departures lab;
+  const auto fails = [&](NodeId source) {
+    const OpId op = lab.vm_state("web").operation.value().id;
+    lab.must(VmClosed{op, lab.web, Outcome::failed_without_effect, DomainState::running}, source);
+  };
+  lab.dies("n1");
+  REQUIRE(lab.starts());
+  const OpId start = lab.vm_state("web").operation.value().id;
+  lab.must(VmClosed{start, lab.web, Outcome::done, DomainState::running}, n2);
+  NodeId target = n1;
+  const auto migrate_to = [&](const char* name) {
+    lab.must(MigrateVm{lab.web, lab.vm_state("web").generation, lab.host("n2"), lab.host(name)});
+  };
+  SECTION("the target had lost the VM earlier") {
+    lab.n1_returns();
+    lab.state().view.members.at(n1).phase = MemberPhase::synced;
+    lab.must(InventoryDone{lab.node_state("n1").facts}, n1);
+    lab.wait(std::chrono::hours(1));
+    migrate_to("n1");
+    fails(n2);
+  }
+  SECTION("the target dies during the migration") {
+    lab.n1_returns();
+    target = n3;
+    migrate_to("n3");
+    lab.dies("n3");
+    fails(n2);
+    lab.joins(n3, BootId{numbered_uuid(8, 3)}, lab.node_state("n3").machine);
+  }
+  lab.must(Report{.vm = lab.web, .external = ExternalMigration::departed}, target);
+  CHECK_FALSE(lab.vm_state("web").hold);
+}
+
+TEST_CASE("hold: a hold from another node's record does not discard a completed migration") {
+  Departures lab;
+  lab.must(MigrateVm{lab.web, {}, lab.host("n1"), lab.host("n2")});
+  lab.vm_state("web").hold = Hold{HoldCause::migrated, n3, lab.now()};
+  lab.close(Outcome::done, ExternalMigration::none);
+  CHECK(lab.vm_state("web").operation.value().kind == VmOpKind::take_over);
+}
+
 TEST_CASE("hold: a release is a recovery, which admission control does not reject") {
   Departures lab;
   lab.depart();
@@ -182,6 +224,15 @@ TEST_CASE("hold: it survives when the VM is deleted and declared again") {
   again.upsert.domain_xml[declaration.domain.xml] = "<domain/>";
   lab.must(again);
   CHECK(lab.vm_state("web").hold);
+}
+
+TEST_CASE("hold: a deleted VM is found for its release after another one has taken its name") {
+  Departures lab;
+  lab.depart();
+  lab.delete_vm("web");
+  lab.state().vms[VmId{numbered_uuid(3, 99)}].name = "web";
+  CHECK(held_vm_by_name(lab.state(), "web") == lab.web);
+  CHECK_FALSE(held_vm_by_name(lab.state(), "other"));
 }
 
 TEST_CASE("hold: a VM that only an operator can unblock raises an alarm") {
