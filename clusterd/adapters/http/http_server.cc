@@ -221,10 +221,13 @@ void HttpServer::run() {
     const auto now = Clock::now();
     tell_streams(now);
     sweep(now);
-    MHD_run(daemon_);
-    // At its limit libmicrohttpd stops listening. It begins again in the run after that in which
-    // connections have ended, and when all have, nothing else would wake us for it.
-    if (visitors_.empty()) MHD_run(daemon_);
+    // At its limit libmicrohttpd stops listening. It resumes only in the run after the one in which
+    // a connection has ended, and no event would cause that run.
+    std::size_t connections = 0;
+    do {
+      connections = visitors_.size();
+      MHD_run(daemon_);
+    } while (visitors_.size() < connections);
   }
 }
 

@@ -375,7 +375,10 @@ TEST_CASE("http server: while connections are scarce, none is kept alive after i
     REQUIRE(parse_reply(crowd.back().read("/mine")).status == 200);
   }
   REQUIRE(crowd.back().closed_within(5000));
-  CHECK(http_get(served.port(), "/other").status == 200);
+  const HttpClient next(served.port());
+  next.write("GET /other HTTP/1.1\r\nHost: localhost\r\n\r\n");
+  CHECK(next.closed_within(20'000));  // long before libmicrohttpd ends an idle connection
+  CHECK(served.site.asked == 2);      // the crowd shared one cached answer
 }
 
 TEST_CASE("http server: wrong passwords from one address do not lock out a first login elsewhere") {
