@@ -1,6 +1,7 @@
 # clusterd_assets(TARGET folder)
 #
-# Compiles the text files of `folder` into TARGET, as the function asset() of clusterd/web/assets.h.
+# Embeds the text files of `folder` in TARGET. The function asset() in clusterd/web/assets.h returns
+# their content.
 function(clusterd_assets target folder)
   file(GLOB files CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/${folder}/*)
   set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${files})

@@ -1,12 +1,14 @@
-# Warnings, sanitizers and the compiler cache, as the target `clusterd_options` that all code of
-# ours links, and `clusterd_watched`.
+# Defines the compiler and linker flags. Every target links `clusterd_options`, and the product
+# also links `clusterd_sanitized`.
 
 add_library(clusterd_options INTERFACE)
 target_include_directories(clusterd_options INTERFACE ${CMAKE_SOURCE_DIR})
 target_compile_options(clusterd_options INTERFACE
   -Wall -Wextra -Wpedantic -Wshadow -Wconversion -Wswitch -Wnon-virtual-dtor -Wold-style-cast
-  # Designated initialisers leave the other fields at their defaults; that is what they are for.
-  -Wno-missing-field-initializers)
+  # Designated initializers deliberately leave the other fields at their defaults.
+  -Wno-missing-field-initializers
+  # Keeps the checkout's path out of __FILE__, so that objects are the same in every checkout.
+  -fmacro-prefix-map=${CMAKE_SOURCE_DIR}/=)
 
 if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
   # g++ 12 reports these inside the standard library when optimising (variant, optional, string).
@@ -15,8 +17,10 @@ if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
 endif()
 
 if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
-  # It also reports a capture of `this` that only an empty pack of members leaves unused.
-  target_compile_options(clusterd_options INTERFACE -Wno-unused-lambda-capture)
+  # Clang reports a captured `this` that only an empty parameter pack leaves unused. Unlike g++, it
+  # also includes sign conversions in -Wconversion.
+  target_compile_options(clusterd_options INTERFACE
+    -Wno-unused-lambda-capture -Wno-sign-conversion)
 endif()
 
 # The flags of `dpkg-buildflags` with hardening=+all on Debian 12, and the stack clash protection
@@ -32,24 +36,35 @@ if(CLUSTERD_WERROR)
   target_compile_options(clusterd_options INTERFACE -Werror)
 endif()
 
-# What is watched by the sanitizers: the product, not its unit tests, which take twice as long to
-# compile with them and are half of all files. Everybody links their runtime.
-add_library(clusterd_watched INTERFACE)
+# The sanitizers instrument the product but not the unit tests, which would take twice as long to
+# compile. Every program links their runtime.
+add_library(clusterd_sanitized INTERFACE)
 if(CLUSTERD_SANITIZE)
   set(flags -fsanitize=${CLUSTERD_SANITIZE} -fno-sanitize-recover=all)
-  target_compile_options(clusterd_watched INTERFACE ${flags})
+  target_compile_options(clusterd_sanitized INTERFACE ${flags})
   target_compile_options(clusterd_options INTERFACE -fno-omit-frame-pointer)
   target_link_options(clusterd_options INTERFACE ${flags})
 endif()
+if("fuzz" IN_LIST CLUSTERD_TESTS)
+  # Edge counters guide libFuzzer and barely slow the other tests. The preset `fuzz` also traces
+  # comparisons, which finds more in a long run but is expensive.
+  target_compile_options(clusterd_sanitized INTERFACE
+    -fsanitize-coverage=inline-8bit-counters,pc-table)
+endif()
 if(CLUSTERD_SANITIZE STREQUAL "thread")
-  # It must see every atomic, or it reports races that are none.
-  target_link_libraries(clusterd_options INTERFACE clusterd_watched)
+  # The thread sanitizer reports false races unless it sees every atomic operation.
+  target_link_libraries(clusterd_options INTERFACE clusterd_sanitized)
+endif()
+
+find_program(MOLD mold)
+if(MOLD)
+  target_link_options(clusterd_options INTERFACE -fuse-ld=mold)
 endif()
 
 find_program(CCACHE ccache)
 if(CCACHE)
-  # A precompiled header needs this sloppiness, or ccache refuses every file that uses one. The base
-  # folder makes what one checkout has compiled serve another one, such as that of a CI run.
+  # ccache skips files that use a precompiled header unless it has this sloppiness setting. The base
+  # directory lets different checkouts share cached objects.
   set(CMAKE_CXX_COMPILER_LAUNCHER
     ${CMAKE_COMMAND} -E env
     "CCACHE_SLOPPINESS=pch_defines,time_macros,include_file_mtime,include_file_ctime"
@@ -57,5 +72,7 @@ if(CCACHE)
     ${CCACHE})
   if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
     target_compile_options(clusterd_options INTERFACE -fpch-preprocess)
+  else()
+    target_compile_options(clusterd_options INTERFACE "SHELL:-Xclang -fno-pch-timestamp")
   endif()
 endif()

@@ -1,58 +1,78 @@
-# clusterd_layer(NAME path [DEPENDS layer ...] [LIBS target ...] [EXCLUDE file ...])
+# Functions that define the libraries and programs. They find source files by glob, so adding a file
+# needs no edit. The presets compile the files of a folder together (a unity build), because most of
+# the compile time goes into templates that those files share. File-local names must therefore be
+# unique within a folder.
+
+# clusterd_layer(NAME path [RECURSIVE] [HOT] [DEPENDS layer...] [LIBS target...] [EXCLUDE file...])
 #
-# Makes the static library `clusterd_NAME` from path/*.cc, or an interface library when the folder
-# has headers only. A folder that does not exist yet is skipped, and so is a dependency on it.
-# Adding or removing a file needs no edit here: the next build notices.
+# Defines the static library `clusterd_NAME` from path/*.cc, or an interface library if the folder
+# has only headers. RECURSIVE includes subfolders. HOT marks code in which the simulator spends its
+# time, and which is therefore optimized even in a debug build.
 function(clusterd_layer name path)
-  cmake_parse_arguments(PARSE_ARGV 2 arg "" "" "DEPENDS;LIBS;EXCLUDE")
-  file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/${path}/*.cc)
-  file(GLOB headers CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/${path}/*.h)
+  cmake_parse_arguments(PARSE_ARGV 2 arg "RECURSIVE;HOT" "" "DEPENDS;LIBS;EXCLUDE")
+  set(glob GLOB)
+  if(arg_RECURSIVE)
+    set(glob GLOB_RECURSE)
+  endif()
+  file(${glob} sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/${path}/*.cc)
   foreach(file ${arg_EXCLUDE})
     list(REMOVE_ITEM sources ${CMAKE_SOURCE_DIR}/${path}/${file})
   endforeach()
-  if(NOT sources AND NOT headers)
-    return()
-  endif()
+  list(TRANSFORM arg_DEPENDS PREPEND clusterd_)
   if(sources)
-    add_library(clusterd_${name} STATIC ${sources} ${headers})
+    add_library(clusterd_${name} STATIC ${sources})
     target_link_libraries(clusterd_${name}
-      PUBLIC clusterd_options PRIVATE clusterd_watched ${arg_LIBS})
+      PUBLIC clusterd_options ${arg_DEPENDS} PRIVATE clusterd_sanitized ${arg_LIBS})
+    if(arg_HOT)
+      target_compile_options(clusterd_${name} PRIVATE $<$<CONFIG:Debug>:-O1>)
+    endif()
+    if(CLUSTERD_MUTANTS AND name MATCHES "^engine")
+      # A mutant then recompiles only the file that it changes.
+      set_target_properties(clusterd_${name} PROPERTIES UNITY_BUILD OFF)
+      target_compile_options(clusterd_${name} PRIVATE -O0)
+    endif()
   else()
-    add_library(clusterd_${name} INTERFACE ${headers})
-    target_link_libraries(clusterd_${name} INTERFACE clusterd_options ${arg_LIBS})
+    add_library(clusterd_${name} INTERFACE)
+    target_link_libraries(clusterd_${name} INTERFACE clusterd_options ${arg_DEPENDS} ${arg_LIBS})
   endif()
-  clusterd_link_layers(clusterd_${name} ${arg_DEPENDS})
   set_property(GLOBAL APPEND PROPERTY clusterd_layers clusterd_${name})
 endfunction()
 
-# clusterd_program(NAME path/main.cc [ALONE] [DEPENDS layer ...] [LIBS target ...])
+# clusterd_program(NAME path/main.cc [ALONE] [DEPENDS layer...] [LIBS target...])
 #
-# Makes the executable NAME. With main.cc go all other *.cc of its folder, unless it stands ALONE.
+# Defines the executable NAME from all *.cc files beside main.cc, or from that file ALONE.
 function(clusterd_program name main)
   cmake_parse_arguments(PARSE_ARGV 2 arg "ALONE" "" "DEPENDS;LIBS")
-  get_filename_component(path ${main} DIRECTORY)
-  file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/${path}/*.cc)
-  if(NOT ${CMAKE_SOURCE_DIR}/${main} IN_LIST sources)
-    return()
+  set(sources ${CMAKE_SOURCE_DIR}/${main})
+  if(NOT arg_ALONE)
+    get_filename_component(path ${main} DIRECTORY)
+    file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/${path}/*.cc)
   endif()
-  if(arg_ALONE)
-    set(sources ${CMAKE_SOURCE_DIR}/${main})
-  endif()
+  list(TRANSFORM arg_DEPENDS PREPEND clusterd_)
   add_executable(${name} ${sources})
-  target_link_libraries(${name} PRIVATE clusterd_options clusterd_watched ${arg_LIBS})
-  clusterd_link_layers(${name} ${arg_DEPENDS})
+  target_link_libraries(${name}
+    PRIVATE clusterd_options clusterd_sanitized ${arg_DEPENDS} ${arg_LIBS})
 endfunction()
 
-# Links the layers that exist so far.
-function(clusterd_link_layers target)
-  get_target_property(type ${target} TYPE)
-  set(scope PUBLIC)
-  if(type STREQUAL "INTERFACE_LIBRARY")
-    set(scope INTERFACE)
-  endif()
-  foreach(layer ${ARGN})
-    if(TARGET clusterd_${layer})
-      target_link_libraries(${target} ${scope} clusterd_${layer})
+# clusterd_engine(module...)
+#
+# Defines one library for each folder of clusterd/engine, and `clusterd_engine` for the controller.
+# With the lint tests, it also links each module into an empty program together with only the
+# modules before it. A call to a later module is then a link error.
+function(clusterd_engine)
+  set(empty ${CMAKE_BINARY_DIR}/generated/empty_main.cc)
+  file(CONFIGURE OUTPUT ${empty} CONTENT "int main() {}\n")
+  add_library(empty_main OBJECT EXCLUDE_FROM_ALL ${empty})
+  set(earlier model)
+  foreach(module ${ARGN})
+    clusterd_layer(engine_${module} clusterd/engine/${module} HOT DEPENDS ${earlier})
+    if("lint" IN_LIST CLUSTERD_TESTS)
+      add_executable(order_${module} $<TARGET_OBJECTS:clusterd_engine_${module}>)
+      target_link_libraries(order_${module} PRIVATE empty_main clusterd_${earlier})
+      set_target_properties(order_${module} PROPERTIES
+        RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/module_order)
     endif()
+    set(earlier engine_${module})
   endforeach()
+  clusterd_layer(engine clusterd/engine HOT DEPENDS ${earlier})
 endfunction()

@@ -1,9 +1,9 @@
-# What is installed on hosts, and the Debian packages made of it:
+# Installation rules and Debian packages:
 #
 #   cmake --build --preset release --target package      build/release/*.deb
 #
-# A program, unit or manual belongs to one component, and a component is a package. Units, examples
-# and manuals are found by their folders: a new one needs no edit here.
+# Every installed file belongs to one component, and each component becomes a package. Units,
+# examples, manual pages and runbooks are found by directory, so adding one needs no edit here.
 
 include(GNUInstallDirs)
 set(CMAKE_INSTALL_DEFAULT_COMPONENT_NAME clusterd)
@@ -18,7 +18,8 @@ foreach(program clusterd clusterd-watchdog clusterd-heartbeat clusterd-qemu-hook
     install(TARGETS ${program} RUNTIME DESTINATION ${CMAKE_INSTALL_SBINDIR})
   endif()
 endforeach()
-# A link: AppArmor lets libvirt run what lies in /usr/sbin, and /etc is no place for a program.
+# The hook is a symbolic link: programs do not belong in /etc, and libvirt's AppArmor profile allows
+# it to run programs in /usr/sbin.
 install(CODE [[
   file(MAKE_DIRECTORY "$ENV{DESTDIR}/etc/libvirt/hooks/qemu.d")
   file(CREATE_LINK "${CMAKE_INSTALL_PREFIX}/sbin/clusterd-qemu-hook"
@@ -32,9 +33,9 @@ install(FILES etc/clusterd/clusterd.yaml DESTINATION /etc/clusterd)
 install(DIRECTORY etc/corosync etc/prometheus etc/grafana etc/notify etc/examples/
   DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples USE_SOURCE_PERMISSIONS PATTERN generate.py EXCLUDE)
 install(PROGRAMS fencing/contract/fence-contract DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples)
-install(FILES SECURITY.md docs/operations.md docs/configuration.md docs/metrics.md docs/api.md
-  docs/failure-model.md SECURITY.md DESTINATION ${CMAKE_INSTALL_DOCDIR})
-install(DIRECTORY docs/pictures DESTINATION ${CMAKE_INSTALL_DOCDIR})
+install(FILES docs/README.md SECURITY.md DESTINATION ${CMAKE_INSTALL_DOCDIR})
+install(DIRECTORY docs/tutorial docs/how-to docs/reference docs/explanation docs/runbooks
+  docs/pictures docs/decisions DESTINATION ${CMAKE_INSTALL_DOCDIR})
 
 # --- clusterctl and the simulator -----------------------------------------------------------------
 
@@ -47,10 +48,10 @@ install(FILES ${packaging}/completion/clusterctl.zsh RENAME _clusterctl
   DESTINATION ${CMAKE_INSTALL_DATADIR}/zsh/vendor-completions COMPONENT clusterctl)
 install(TARGETS clusterd-sim RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR} COMPONENT clusterd-sim)
 
-# --- Manuals: docs/man/NAME.SECTION.md, and what the programs say of themselves -------------------
+# --- Manual pages, from docs/reference/man/NAME.SECTION.md and each program's --help --------------
 
 find_program(LOWDOWN lowdown REQUIRED)
-file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/docs/man/*.md)
+file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/docs/reference/man/*.md)
 foreach(source ${sources})
   get_filename_component(manual ${source} NAME_WLE)
   string(REGEX MATCH "^(.*)\\.([0-9])$" whole ${manual})
@@ -60,7 +61,7 @@ foreach(source ${sources})
   if(program IN_LIST CPACK_COMPONENTS_ALL)
     set(component ${program})
   elseif(NOT TARGET ${program} AND NOT section EQUAL 5)
-    continue() # of a program that is not built
+    continue() # The program is not part of this build.
   endif()
   set(page ${documents}/${manual}.gz)
   add_custom_command(OUTPUT ${page}
@@ -69,13 +70,24 @@ foreach(source ${sources})
   install(FILES ${page} DESTINATION ${CMAKE_INSTALL_MANDIR}/man${section} COMPONENT ${component})
   list(APPEND pages ${page})
 endforeach()
-# Alerts link to its sections, which a browser finds in HTML only.
-set(runbooks ${documents}/operations.html)
-add_custom_command(OUTPUT ${runbooks}
-  COMMAND ${LOWDOWN} -s -thtml -o ${runbooks} ${CMAKE_SOURCE_DIR}/docs/operations.md
-  DEPENDS ${CMAKE_SOURCE_DIR}/docs/operations.md VERBATIM)
-install(FILES ${runbooks} DESTINATION ${CMAKE_INSTALL_DOCDIR})
-add_custom_target(manuals ALL DEPENDS ${pages} ${runbooks})
+
+# --- Runbooks as HTML, which the alerts link to ---------------------------------------------------
+
+file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/docs/runbooks/*.md)
+file(MAKE_DIRECTORY ${documents}/runbooks)
+# Links between runbooks lead to the HTML pages. Other links lead to the installed Markdown files.
+set(rewrite_links [[s/href="([A-Za-z]+)\.md/href="\1.html/g]])
+foreach(source ${sources})
+  get_filename_component(runbook ${source} NAME_WLE)
+  set(page ${documents}/runbooks/${runbook}.html)
+  add_custom_command(OUTPUT ${page}
+    COMMAND ${LOWDOWN} -s -thtml -M title=${runbook} -o ${page} ${source}
+    COMMAND sed -E -i ${rewrite_links} ${page}
+    DEPENDS ${source} VERBATIM)
+  install(FILES ${page} DESTINATION ${CMAKE_INSTALL_DOCDIR}/runbooks)
+  list(APPEND pages ${page})
+endforeach()
+add_custom_target(manuals ALL DEPENDS ${pages})
 
 # --- Packages -------------------------------------------------------------------------------------
 
@@ -90,7 +102,7 @@ set(CPACK_INSTALL_DEFAULT_DIRECTORY_PERMISSIONS
 set(CPACK_DEB_COMPONENT_INSTALL ON)
 set(CPACK_COMPONENTS_GROUPING ONE_PER_GROUP)
 set(CPACK_DEBIAN_FILE_NAME DEB-DEFAULT)
-set(CPACK_DEBIAN_PACKAGE_RELEASE 1 CACHE STRING "The packages' revision: 0.1.0-REVISION")
+set(CPACK_DEBIAN_PACKAGE_RELEASE 1 CACHE STRING "Debian revision, as in 0.1.0-REVISION")
 set(CPACK_DEBIAN_PACKAGE_SHLIBDEPS ON)
 set(CPACK_DEBIAN_COMPRESSION_TYPE xz)
 
@@ -107,21 +119,23 @@ macro(clusterd_package name section summary description)
 endmacro()
 
 clusterd_package(clusterd admin "HA cluster manager for virtual machines"
-"Hosts form a quorum through Corosync. When one dies, the others prove that it
-is dead, through its fence device, and start its virtual machines elsewhere.
-Two running copies of one machine destroy data: clusterd never risks them."
-  # fence-agents recommends the programs that its PDU agents run, but not ipmitool.
+"clusterd keeps libvirt virtual machines running on a Corosync cluster. When a
+node fails, clusterd fences it and restarts its virtual machines on the other
+nodes. To protect their disks, it waits until the node is confirmed dead."
+  # fence-agents recommends the programs that its PDU agents need, but not ipmitool.
   DEPENDS "corosync, libvirt-daemon-system, systemd, fence-agents, ipmitool"
   RECOMMENDS "clusterctl, qemu-system-x86"
   SUGGESTS "corosync-qdevice, clusterd-sim, prometheus")
-clusterd_package(clusterctl admin "command line of the HA cluster manager clusterd"
-"Shows what a cluster does and why, changes what it runs, foresees what the
-loss of a host would mean, and examines a host before the bad night."
+clusterd_package(clusterctl admin "command-line client for the clusterd HA cluster manager"
+"clusterctl shows the status and history of a cluster, applies configuration,
+predicts the effect of node failures, and checks nodes for problems that would
+prevent a failover."
   RECOMMENDS "bash-completion"
   SUGGESTS "clusterd")
-clusterd_package(clusterd-sim admin "simulator of clusterd, and replay of its recordings"
-"Replays what the daemon of a host recorded, bit for bit, and explains each of
-its decisions. Runs whole clusters under faults in virtual time."
+clusterd_package(clusterd-sim admin "simulator and replay tool for clusterd"
+"clusterd-sim replays the recording of a clusterd daemon and explains each
+decision. It also simulates whole clusters with injected faults in virtual
+time."
   SUGGESTS "clusterd")
 
 # Maintainer scripts, copyright and changelogs.

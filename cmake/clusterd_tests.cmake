@@ -1,7 +1,6 @@
-# What ctest knows. Every source file of tests/unit and tests/property is one ctest entry
-# (`unit.engine.placement`), run from one executable by Catch's file filter: good names, and no
-# test discovery at build time. The filter knows a file's name, not its folder: of two files with
-# the same name each entry runs both. Helpers of tests live in tests/support.
+# Registers the tests with CTest. Each source file in tests/unit and tests/property is one CTest
+# entry, such as `unit.engine.scheduler.placement`, which runs `unit_tests` with Catch's file
+# filter. The filter ignores folders, so test files must have distinct names.
 
 function(clusterd_test_entries kind)
   file(GLOB_RECURSE files CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/tests/${kind}/*.cc)
@@ -10,6 +9,10 @@ function(clusterd_test_entries kind)
   foreach(file ${files})
     get_filename_component(stem ${file} NAME_WLE)
     file(RELATIVE_PATH name ${CMAKE_SOURCE_DIR}/tests/${kind} ${file})
+    # The tests of one folder are compiled together. Each file therefore has its own namespace.
+    get_filename_component(folder ${kind}/${name} DIRECTORY)
+    string(MAKE_C_IDENTIFIER ${folder} group)
+    set_source_files_properties(${file} PROPERTIES UNITY_GROUP ${group})
     string(REGEX REPLACE "(_test)?\\.cc$" "" name ${name})
     string(REPLACE "/" "." name ${name})
     # A file without a test is a failure, not a silent success.
@@ -23,26 +26,28 @@ endfunction()
 function(clusterd_unit_tests)
   find_package(Catch2 2.13 REQUIRED)
   file(GLOB_RECURSE sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/tests/support/*.cc)
-  if(NOT sources)
-    return()
-  endif()
   add_executable(unit_tests ${sources})
   get_property(layers GLOBAL PROPERTY clusterd_layers)
   target_link_libraries(unit_tests PRIVATE
     clusterd_options ${layers} Catch2::Catch2WithMain nlohmann_json::nlohmann_json CURL::libcurl
     PkgConfig::gnutls PkgConfig::crypt)
-  # Only this file knows where the tree is: the others' objects serve every checkout (ccache).
+  # Only this file depends on the checkout's path, so ccache can share all other objects.
   set_source_files_properties(${CMAKE_SOURCE_DIR}/tests/support/source_file.cc PROPERTIES
     COMPILE_DEFINITIONS CLUSTERD_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
-  target_precompile_headers(unit_tests PRIVATE <catch2/catch.hpp>)
+  set_target_properties(unit_tests PROPERTIES UNITY_BUILD_MODE GROUP)
+  target_precompile_headers(unit_tests PRIVATE <catch2/catch.hpp> <nlohmann/json.hpp>
+    <deque> <filesystem> <fstream> <mutex> <thread>)
   clusterd_test_entries(unit)
   clusterd_test_entries(property)
+  # This test needs ipmi_sim and the fence agents from tests/lab/packages.
+  target_sources(unit_tests PRIVATE ${CMAKE_SOURCE_DIR}/tests/integration/fence_ipmi.cc)
+  add_test(NAME integration.fence_ipmi
+    COMMAND unit_tests --filenames-as-tags --warn NoTests "[#fence_ipmi]")
+  set_tests_properties(integration.fence_ipmi PROPERTIES LABELS full TIMEOUT 300)
 endfunction()
 
 function(clusterd_sim_tests)
-  if(NOT TARGET clusterd-sim)
-    return()
-  endif()
+  clusterd_program(replay_tests tests/replay/main.cc DEPENDS simlib)
   add_test(NAME sim.seeds_sanitized COMMAND clusterd-sim --seed 1 --seeds 20 --check-replay)
   set_tests_properties(sim.seeds_sanitized PROPERTIES LABELS sim TIMEOUT 600)
   file(GLOB files CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/tests/scenario/cases/*.scn)
@@ -59,56 +64,57 @@ function(clusterd_sim_tests)
   endforeach()
 endfunction()
 
-# Transcripts of commands that need no daemon; the contract of fence agents.
+# Transcripts of the commands that need no daemon, and the contract test for fence agents.
 function(clusterd_ctl_tests)
-  if(NOT TARGET clusterctl)
-    return()
-  endif()
   add_test(NAME ctl.transcripts COMMAND ${CMAKE_SOURCE_DIR}/tests/ctl/transcripts.py
     ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
   add_test(NAME ctl.fence_contract COMMAND ${CMAKE_SOURCE_DIR}/tests/ctl/fence_contract.py)
   set_tests_properties(ctl.transcripts ctl.fence_contract PROPERTIES LABELS ctl TIMEOUT 300)
 endfunction()
 
-# How long things take, in the build that hosts run.
+# Needs an optimized build. tests/bench/README.md describes the benchmarks.
 function(clusterd_speed_tests)
+  clusterd_program(placement_bench tests/bench/placement.cc ALONE DEPENDS engine notices)
+  clusterd_program(plan_file_bench tests/bench/plan_file.cc ALONE DEPENDS codec config engine)
   add_test(NAME speed.plan COMMAND ${CMAKE_SOURCE_DIR}/tests/ctl/plan_speed.py
     ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
   set_tests_properties(speed.plan PROPERTIES LABELS speed TIMEOUT 300 RUN_SERIAL ON)
 endfunction()
 
-# The web page in a real browser, over states that are made up.
+# Tests the web page in a real browser, with synthetic states that are large or rare.
 function(clusterd_web_tests)
+  clusterd_program(web-states tests/web/states.cc ALONE
+    DEPENDS runtime web adapters_http adapters_qb LIBS Threads::Threads)
   add_test(NAME web.page COMMAND ${CMAKE_SOURCE_DIR}/tests/web/page.mjs $<TARGET_FILE:web-states>)
   set_tests_properties(web.page PROPERTIES LABELS web TIMEOUT 300 RUN_SERIAL ON)
 endfunction()
 
-# In the build that is fast enough for it.
-function(clusterd_seed_tests)
+# Needs an optimized build.
+function(clusterd_seeds_tests)
   add_test(NAME sim.seeds COMMAND clusterd-sim --seed 1 --seeds 300)
   file(GLOB files CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/tests/scenario/cases/*.scn)
   add_test(NAME sim.scenarios_without_luck COMMAND scenario_tests --other-seeds ${files})
   set_tests_properties(sim.seeds sim.scenarios_without_luck PROPERTIES LABELS sim TIMEOUT 600)
 endfunction()
 
-function(clusterd_tidy_tests)
-  foreach(name layers coverage)
-    set(script ${CMAKE_SOURCE_DIR}/tests/tidy/${name}.py)
-    add_test(NAME tidy.${name} COMMAND /usr/bin/python3 ${script}
+function(clusterd_lint_tests)
+  foreach(name layers terms coverage)
+    set(script ${CMAKE_SOURCE_DIR}/tests/lint/${name}.py)
+    add_test(NAME lint.${name} COMMAND /usr/bin/python3 ${script}
       WORKING_DIRECTORY ${CMAKE_SOURCE_DIR})
-    add_test(NAME tidy.${name}_selftest COMMAND /usr/bin/python3 ${script} --selftest
+    add_test(NAME lint.${name}_selftest COMMAND /usr/bin/python3 ${script} --selftest
       WORKING_DIRECTORY ${CMAKE_SOURCE_DIR})
-    set_tests_properties(tidy.${name} tidy.${name}_selftest PROPERTIES LABELS tidy TIMEOUT 120)
+    set_tests_properties(lint.${name} lint.${name}_selftest PROPERTIES LABELS lint TIMEOUT 120)
   endforeach()
   # Alert rules, metrics, runbooks and dashboards.
-  add_test(NAME tidy.alerts COMMAND ${CMAKE_SOURCE_DIR}/tests/alerts/check.py)
-  add_test(NAME tidy.alerts_selftest COMMAND ${CMAKE_SOURCE_DIR}/tests/alerts/check.py --selftest)
-  set_tests_properties(tidy.alerts tidy.alerts_selftest PROPERTIES LABELS tidy TIMEOUT 300)
-  add_test(NAME tidy.mutants COMMAND ${CMAKE_SOURCE_DIR}/tests/mutants/run --fits)
-  set_tests_properties(tidy.mutants PROPERTIES LABELS tidy TIMEOUT 60)
+  add_test(NAME lint.alerts COMMAND ${CMAKE_SOURCE_DIR}/tests/alerts/check.py)
+  add_test(NAME lint.alerts_selftest COMMAND ${CMAKE_SOURCE_DIR}/tests/alerts/check.py --selftest)
+  set_tests_properties(lint.alerts lint.alerts_selftest PROPERTIES LABELS lint TIMEOUT 300)
+  add_test(NAME lint.mutants COMMAND ${CMAKE_SOURCE_DIR}/tests/mutants/run --fits)
+  set_tests_properties(lint.mutants PROPERTIES LABELS lint TIMEOUT 60)
 endfunction()
 
-# The Debian packages, in a clean Debian; and what the manuals say, against the programs.
+# Installs the packages in a clean Debian system, and compares the manuals with the programs.
 function(clusterd_packaging_tests)
   if(NOT TARGET manuals)
     return()
@@ -117,14 +123,24 @@ function(clusterd_packaging_tests)
     ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
   add_test(NAME packaging.packages COMMAND ${CMAKE_SOURCE_DIR}/tests/packaging/packages
     ${CMAKE_BINARY_DIR})
-  # The first run on a machine makes the clean Debian.
+  # The first run on a machine creates the clean Debian system.
   set_tests_properties(packaging.manuals packaging.packages PROPERTIES
     LABELS packaging TIMEOUT 1200)
 endfunction()
 
-# Every executable tests/lab/scenarios/*.py is a test; `# ctest: full` among its first ten lines
-# keeps it for `tests/run --full`, `# ctest: full timeout=2400` lets it run for so many seconds.
+# Every executable tests/lab/scenarios/*.py is a test. The line `# ctest: full` among its first ten
+# lines restricts it to `tests/run --full`, and `# ctest: full timeout=2400` also sets a timeout in
+# seconds.
 function(clusterd_lab_tests)
+  # These programs run inside a lab node, and test one adapter against the real service.
+  clusterd_program(corosync-probe tests/integration/corosync_group.cc ALONE
+    DEPENDS adapters_qb adapters_corosync)
+  clusterd_program(cpg-garbage tests/integration/cpg_garbage.cc ALONE LIBS PkgConfig::libcpg)
+  clusterd_program(libvirt-probe tests/integration/libvirt_driver.cc ALONE
+    DEPENDS agent_libvirt LIBS PkgConfig::libvirt Threads::Threads)
+  add_library(true-timerfd MODULE tests/integration/true_timerfd.cc)
+  set_target_properties(true-timerfd PROPERTIES
+    LIBRARY_OUTPUT_DIRECTORY ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
   file(GLOB files CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/tests/lab/scenarios/*.py)
   foreach(file ${files})
     execute_process(COMMAND test -x ${file} RESULT_VARIABLE not_executable)
@@ -149,35 +165,18 @@ function(clusterd_lab_tests)
   endforeach()
 endfunction()
 
-# Every tests/fuzz/NAME.cc is a libFuzzer target `fuzz_NAME`; `// runs: N` among its first ten lines
-# is how many inputs ctest tries. Of most layers only the decoders are compiled: sanitized templates
-# take their time.
+# Every tests/fuzz/NAME.cc is a libFuzzer target `fuzz_NAME`. Its line `// runs: N` sets the number
+# of inputs that CTest tries.
 function(clusterd_fuzz_tests)
-  add_library(fuzz_support STATIC EXCLUDE_FROM_ALL
-    tests/fuzz/support/entry.cc
-    clusterd/codec/json_status.cc
-    clusterd/codec/record.cc clusterd/codec/recording.cc clusterd/codec/snapshot.cc
-    clusterd/codec/validate.cc clusterd/codec/wire.cc
-    clusterd/runtime/reassembly.cc clusterd/runtime/tidy.cc
-    clusterd/adapters/store/format.cc
-    clusterd/adapters/http/request_line.cc
-    clusterd/adapters/control/protocol.cc
-    clusterd/adapters/process/child_process.cc clusterd/adapters/process/trusted_path.cc
-    clusterd/web/api.cc clusterd/web/words.cc
-    resource-agents/libvirt/domain_xml.cc resource-agents/libvirt/host_capabilities.cc
-    resource-agents/libvirt/screenshot.cc
-    resource-agents/probes/agent_words.cc
-    fencing/agent/agent_call.cc fencing/agent/agent_process.cc fencing/agent/call_runner.cc
-    fencing/agent/fence_test.cc fencing/agent/plug_list.cc fencing/agent/redact.cc
-    fencing/agent/round.cc fencing/agent/wiped_text.cc fencing/storage/slots.cc)
-  target_link_libraries(fuzz_support PUBLIC
-    clusterd_options clusterd_watched clusterd_config clusterd_model clusterd_base
+  add_library(fuzz_support STATIC tests/fuzz/support/entry.cc)
+  get_property(layers GLOBAL PROPERTY clusterd_layers)
+  target_link_libraries(fuzz_support PUBLIC clusterd_options clusterd_sanitized ${layers}
     PkgConfig::pugixml PNG::PNG yaml-cpp nlohmann_json::nlohmann_json)
   add_custom_target(fuzz_targets)
   file(GLOB files CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/tests/fuzz/*.cc)
   foreach(file ${files})
     get_filename_component(name ${file} NAME_WLE)
-    add_executable(fuzz_${name} EXCLUDE_FROM_ALL ${file})
+    add_executable(fuzz_${name} ${file})
     target_link_libraries(fuzz_${name} PRIVATE fuzz_support)
     target_link_options(fuzz_${name} PRIVATE -fsanitize=fuzzer)
     add_dependencies(fuzz_targets fuzz_${name})
@@ -192,42 +191,18 @@ function(clusterd_fuzz_tests)
   target_link_libraries(fuzz_corpus PRIVATE fuzz_support)
 endfunction()
 
-if("unit" IN_LIST CLUSTERD_TESTS)
-  clusterd_unit_tests()
-endif()
+foreach(kind ${CLUSTERD_TESTS})
+  cmake_language(CALL clusterd_${kind}_tests)
+endforeach()
 if(CLUSTERD_COVERAGE)
-  # Counters are placed before anything is inlined, and no call has a way out for an exception (the
-  # engine neither throws nor catches): so a branch of gcov's is one that somebody has written.
-  # All other layers are the release build's, which the compiler cache has.
-  target_compile_options(clusterd_engine PRIVATE
-    --coverage -fprofile-filter-files=clusterd/engine/ -O1 -fno-early-inlining -fno-exceptions)
-  target_link_options(clusterd_engine INTERFACE --coverage)
-  target_compile_options(unit_tests PRIVATE -O0) # the quickest to compile
-endif()
-if("sim" IN_LIST CLUSTERD_TESTS)
-  clusterd_sim_tests()
-endif()
-if("ctl" IN_LIST CLUSTERD_TESTS)
-  clusterd_ctl_tests()
-endif()
-if("speed" IN_LIST CLUSTERD_TESTS)
-  clusterd_speed_tests()
-endif()
-if("web" IN_LIST CLUSTERD_TESTS)
-  clusterd_web_tests()
-endif()
-if("seeds" IN_LIST CLUSTERD_TESTS)
-  clusterd_seed_tests()
-endif()
-if("tidy" IN_LIST CLUSTERD_TESTS)
-  clusterd_tidy_tests()
-endif()
-if("fuzz" IN_LIST CLUSTERD_TESTS)
-  clusterd_fuzz_tests()
-endif()
-if("packaging" IN_LIST CLUSTERD_TESTS)
-  clusterd_packaging_tests()
-endif()
-if("lab" IN_LIST CLUSTERD_TESTS)
-  clusterd_lab_tests()
+  # Without early inlining and exceptions, which the engine does not use, every branch that gcov
+  # counts is a branch in the source.
+  get_property(engine GLOBAL PROPERTY clusterd_layers)
+  list(FILTER engine INCLUDE REGEX "^clusterd_engine")
+  foreach(target ${engine})
+    target_compile_options(${target} PRIVATE
+      --coverage -fprofile-filter-files=clusterd/engine/ -O1 -fno-early-inlining -fno-exceptions)
+    target_link_options(${target} INTERFACE --coverage)
+  endforeach()
+  target_compile_options(unit_tests PRIVATE -O0)
 endif()
