@@ -1,7 +1,7 @@
-// CLUSTERD_ASSERT: our own invariants, always on, one condition each.
+// CLUSTERD_ASSERT checks an internal invariant, in every build configuration.
 //
-// Never used on anything that came from outside (wire, YAML, libvirt, an agent, an operator):
-// such input is validated and refused with a message.
+// Never use it on external input (the network, YAML, libvirt, agents or operators). Validate such
+// input and reject it with a message.
 #pragma once
 
 namespace clusterd {

@@ -1,7 +1,7 @@
 #include "clusterd/base/digest.h"
 
 #include <xxhash.h>
-// The same functions with the widest vectors that the processor has: twice as fast for a state.
+// Selects the widest vector instructions at run time, which doubles the speed for large input.
 #if defined(__x86_64__) && __has_include(<xxh_x86dispatch.h>)
 #include <xxh_x86dispatch.h>
 #endif
@@ -21,7 +21,7 @@ void Hasher::Free::operator()(XXH3_state_s* state) const {
   XXH3_freeState(state);
 }
 
-void Hasher::pass_on(const void* data, std::size_t size) {
+void Hasher::flush(const void* data, std::size_t size) {
   if (!state_) {
     state_.reset(XXH3_createState());
     CLUSTERD_ASSERT(state_ && XXH3_64bits_reset(state_.get()) == XXH_OK);
@@ -33,7 +33,7 @@ void Hasher::pass_on(const void* data, std::size_t size) {
 
 Digest Hasher::digest() {
   if (!state_) return digest_of({buffer_.data(), used_});
-  pass_on(nullptr, 0);
+  flush(nullptr, 0);
   return Digest(XXH3_64bits_digest(state_.get()));
 }
 

@@ -1,7 +1,7 @@
-// Digest: a 64-bit fingerprint (XXH3) used to compare replicas and chain log entries.
+// A Digest is a 64-bit hash (XXH3) that compares replicas and chains log entries.
 //
-// It finds divergence and bit flips, it does not resist an attacker: members of the group are
-// trusted not to forge (Corosync authenticates them). Equal on every machine and in every version.
+// It detects divergence and corruption, but does not resist an attacker: Corosync authenticates the
+// members of the group. The value is the same on every machine and in every version.
 // Source: Y. Collet, xxHash, https://github.com/Cyan4973/xxHash (doc/xxhash_spec.md).
 #pragma once
 
@@ -22,7 +22,7 @@ using Digest = StrongId<struct DigestTag>;
 
 [[nodiscard]] Digest digest_of(std::string_view bytes);
 
-// The same of bytes that come in pieces.
+// Computes the same digest as digest_of() from input that arrives in pieces.
 class Hasher {
  public:
   Hasher();
@@ -31,7 +31,7 @@ class Hasher {
   Hasher& operator=(const Hasher&) = delete;
 
   void bytes(const void* data, std::size_t size) {
-    if (size > buffer_.size() - used_) return pass_on(data, size);
+    if (size > buffer_.size() - used_) return flush(data, size);
     std::memcpy(buffer_.data() + used_, data, size);
     used_ += size;
   }
@@ -41,9 +41,9 @@ class Hasher {
   struct Free {
     void operator()(XXH3_state_s* state) const;
   };
-  void pass_on(const void* data, std::size_t size);
+  void flush(const void* data, std::size_t size);
 
-  // Fields are small: most of them need no call. What fits in here as a whole needs no state.
+  // Most fields are small and are only copied here. Short input needs no xxHash state at all.
   std::array<char, 1024> buffer_;
   std::size_t used_ = 0;
   std::unique_ptr<XXH3_state_s, Free> state_;

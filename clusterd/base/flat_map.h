@@ -1,9 +1,9 @@
-// FlatMap and FlatSet: std::map and std::set in one sorted vector, as C++23 has them and g++ 12 has
-// not. For what has an element for each node: it is copied, decoded and searched at every message,
-// and costs one allocation instead of one an element. Both are encoded as their models are.
+// FlatMap and FlatSet are a map and a set in one sorted vector, like C++23's flat containers, which
+// g++ 12 lacks. They hold per-node data, which is copied and decoded for every message, with one
+// allocation. They are encoded like std::map and std::set.
 //
-// Finding is O(log n); inserting and erasing are O(n), but at the end amortised O(1). Unlike in
-// their models, whatever changes the number of elements voids references and iterators.
+// Lookup is O(log n). Insertion and removal are O(n), or amortized O(1) at the end. Both invalidate
+// references and iterators.
 #pragma once
 
 #include <algorithm>
@@ -17,7 +17,7 @@
 
 namespace clusterd {
 
-// What both have in common. `Value` is the key, or a pair that begins with it.
+// The common base of both. `Value` is the key, or a pair whose first member is the key.
 template <class Key, class Value>
 class SortedVector {
   static constexpr bool kIsSet = std::is_same_v<Key, Value>;
@@ -30,7 +30,7 @@ class SortedVector {
       std::conditional_t<kIsSet, const_iterator, typename std::vector<Value>::iterator>;
 
   SortedVector() = default;
-  // Of elements with equal keys the first counts, here and wherever one is inserted.
+  // If several elements have the same key, the first one is kept. The same holds for insert().
   SortedVector(std::initializer_list<Value> values) { insert(values.begin(), values.end()); }
   template <std::input_iterator From>
   SortedVector(From first, From last) {
@@ -45,7 +45,7 @@ class SortedVector {
   [[nodiscard]] std::size_t size() const { return values_.size(); }
   [[nodiscard]] bool empty() const { return values_.empty(); }
 
-  // end(): there is none with this key.
+  // Returns end() if no element has this key.
   [[nodiscard]] const_iterator find(const Key& key) const {
     const auto place = place_of(key);
     return is_at(place, key) ? place : end();
@@ -54,7 +54,7 @@ class SortedVector {
   [[nodiscard]] bool contains(const Key& key) const { return is_at(place_of(key), key); }
   [[nodiscard]] std::size_t count(const Key& key) const { return contains(key) ? 1 : 0; }
 
-  // The element with its key, and whether that is new.
+  // Returns the element with the value's key, and whether it was inserted.
   std::pair<iterator, bool> insert(Value value) { return add(key_of(value), std::move(value)); }
   iterator insert(const_iterator /*hint*/, Value value) { return insert(std::move(value)).first; }
   template <std::input_iterator From>
@@ -62,22 +62,22 @@ class SortedVector {
     for (; first != last; ++first) insert(*first);
   }
 
-  // Gives the element after it.
+  // Returns the following element.
   iterator erase(const_iterator place) { return values_.erase(place); }
-  // Both give how many have gone.
+  // Both return the number of removed elements.
   std::size_t erase(Key key) {
     return erase_if(*this, [&](const Value& value) { return key_of(value) == key; });
   }
   template <class Predicate>
-  friend std::size_t erase_if(SortedVector& from, Predicate goes) {
-    return std::erase_if(from.values_, goes);
+  friend std::size_t erase_if(SortedVector& from, Predicate matches) {
+    return std::erase_if(from.values_, matches);
   }
   void clear() { values_.clear(); }
 
   friend bool operator==(const SortedVector&, const SortedVector&) = default;
 
  protected:
-  // Makes an element of `parts` unless there is one with this key.
+  // Constructs an element from `parts`, unless the key is already present.
   template <class... Parts>
   std::pair<iterator, bool> add(const Key& key, Parts&&... parts) {
     if (empty() || key_of(values_.back()) < key) {
@@ -93,7 +93,8 @@ class SortedVector {
   std::vector<Value> values_;
 
  private:
-  static constexpr std::ptrdiff_t kFew = 8;  // are walked sooner than halved; most clusters' nodes
+  // Most clusters have at most this many nodes, for which a linear search beats a binary one.
+  static constexpr std::ptrdiff_t kFew = 8;
 
   static const Key& key_of(const Value& value) {
     if constexpr (kIsSet) {
@@ -102,7 +103,7 @@ class SortedVector {
       return value.first;
     }
   }
-  // The first element whose key is not below this one.
+  // Returns the first element whose key is not less than `key`.
   [[nodiscard]] const_iterator place_of(const Key& key) const {
     auto first = begin();
     auto last = end();
@@ -122,14 +123,14 @@ class SortedVector {
 template <class Key>
 using FlatSet = SortedVector<Key, Key>;
 
-// Nobody may change a key through an iterator.
+// Callers must not change a key through an iterator.
 template <class Key, class T>
 class FlatMap : public SortedVector<Key, std::pair<Key, T>> {
  public:
   using mapped_type = T;
   using SortedVector<Key, std::pair<Key, T>>::SortedVector;
 
-  // The element with this key, and whether it is new: then its value is made of `parts`.
+  // Returns the element with this key, and whether it was newly constructed from `parts`.
   template <class... Parts>
   auto try_emplace(const Key& key, Parts&&... parts) {
     return this->add(key, std::piecewise_construct, std::forward_as_tuple(key),
@@ -139,15 +140,15 @@ class FlatMap : public SortedVector<Key, std::pair<Key, T>> {
   auto try_emplace(Hint, Key&& key) {
     return try_emplace(key).first;
   }
-  // The same, but one that is there gets the value, too.
+  // Like try_emplace, but also overwrites an existing value.
   auto insert_or_assign(const Key& key, T value) {
     const auto element = try_emplace(key);
     element.first->second = std::move(value);
     return element;
   }
-  // Makes a T{} if there is none.
+  // Inserts T{} if the key is missing.
   T& operator[](const Key& key) { return try_emplace(key).first->second; }
-  // Both throw std::out_of_range if there is none with this key.
+  // Both throw std::out_of_range if the key is missing.
   [[nodiscard]] const T& at(const Key& key) const {
     return this->values_.at(static_cast<std::size_t>(this->find(key) - this->begin())).second;
   }

@@ -1,7 +1,7 @@
 #include "clusterd/base/frames.h"
 
-#include "clusterd/base/archive.h"
 #include "clusterd/base/assert.h"
+#include "clusterd/base/serialize.h"
 
 namespace clusterd {
 namespace {

@@ -1,8 +1,8 @@
-// Frames: records one behind the other, each with its length and a checksum; the store's log and
-// recordings are made of them.
+// Frames are consecutive records, each with a length and a checksum. The stored log and recordings
+// consist of them.
 //
-// A frame's chain is the digest of the chain before it, its length and its payload: no frame is
-// believed behind another one, or in another file, than it was written in.
+// The checksum is a chain: it covers the previous checksum, the length and the payload. A frame is
+// therefore valid only at the position, and in the file, where it was written.
 #pragma once
 
 #include <cstddef>
@@ -15,7 +15,7 @@
 
 namespace clusterd {
 
-// Where frames end: the next one begins there and continues this chain.
+// The end of a sequence of frames. The next frame starts at `offset` and continues `chain`.
 struct FrameEnd {
   std::uint64_t offset = 0;
   Digest chain;
@@ -24,11 +24,11 @@ struct FrameEnd {
 inline constexpr std::size_t kFrameHeader = 12;
 inline constexpr std::size_t kMaxFrame = 256 * 1024 * 1024;  // bytes of one payload
 
-// Appends a frame's bytes to `out` and moves `end` behind it. Precondition: at most kMaxFrame.
+// Appends one frame to `out` and advances `end`. The payload must not exceed kMaxFrame.
 void append_frame(std::string& out, FrameEnd& end, std::string_view payload);
 
-// The payload of the frame that begins at `end`, which moves behind it; nothing, and `end` stays,
-// when there is no whole one. Precondition: end.offset is within `bytes`.
+// Returns the payload of the frame that starts at `end`, and advances `end`. Returns nullopt and
+// leaves `end` unchanged if the frame is incomplete or corrupt. end.offset must be within `bytes`.
 [[nodiscard]] std::optional<std::string_view> next_frame(std::string_view bytes, FrameEnd& end);
 
 }  // namespace clusterd

@@ -1,8 +1,8 @@
-// Journal: numbered entries, of which new ones come at the end and old ones go at the front. It is
-// read and encoded like a std::map, and lies in one block: thousands are copied, decoded and hashed
-// without a node for each. (A flat map would move all of them whenever the oldest goes.)
+// A Journal holds numbered entries that are appended at the end and dropped from the front. It is
+// read and encoded like a std::map, but uses one allocation, so that thousands of entries are cheap
+// to copy, decode and hash. A flat map would shift all entries whenever the oldest is dropped.
 //
-// Whatever changes the number of entries voids references and iterators.
+// Adding or removing entries invalidates references and iterators.
 #pragma once
 
 #include <algorithm>
@@ -21,14 +21,14 @@ class Journal {
   using mapped_type = T;
   using value_type = std::pair<key_type, T>;
 
-  [[nodiscard]] auto begin() const { return entries_.begin() + (entries_.empty() ? 0 : gone_); }
+  [[nodiscard]] auto begin() const { return entries_.begin() + (entries_.empty() ? 0 : dropped_); }
   [[nodiscard]] auto end() const { return entries_.end(); }
   [[nodiscard]] auto rbegin() const { return entries_.rbegin(); }
   [[nodiscard]] auto rend() const { return std::reverse_iterator(begin()); }
   [[nodiscard]] std::size_t size() const { return static_cast<std::size_t>(end() - begin()); }
   [[nodiscard]] bool empty() const { return entries_.empty(); }
 
-  // The first entry whose number is not below, or is above, this one; else end(). O(log n).
+  // Return the first entry whose number is at least, or greater than, `number`; otherwise end().
   [[nodiscard]] auto lower_bound(key_type number) const {
     return std::partition_point(begin(), end(), [=](auto& entry) { return entry.first < number; });
   }
@@ -36,22 +36,22 @@ class Journal {
     return std::partition_point(begin(), end(), [=](auto& entry) { return entry.first <= number; });
   }
 
-  // The entry of this number, which is made if there is none: at the end in amortised O(1).
+  // Returns the entry with this number, and creates it if needed. Appending is amortized O(1).
   T& operator[](key_type number) {
-    if (empty()) gone_ = 0;
+    if (empty()) dropped_ = 0;
     const auto place = empty() || entries_.back().first < number ? end() : lower_bound(number);
     const auto at = place - entries_.cbegin();
     if (place == end() || place->first != number) entries_.emplace(place)->first = number;
     return entries_.begin()[at].second;
   }
 
-  // Lets all go but the newest `most`. Amortised O(1) for each that goes.
-  void keep_newest(std::size_t most) {
-    if (size() <= most) return;
-    gone_ = static_cast<std::ptrdiff_t>(entries_.size() - most);
-    if (gone_ < std::ssize(entries_) / 8) return;
+  // Drops all but the newest `count` entries, in amortized O(1) for each dropped entry.
+  void keep_newest(std::size_t count) {
+    if (size() <= count) return;
+    dropped_ = static_cast<std::ptrdiff_t>(entries_.size() - count);
+    if (dropped_ < std::ssize(entries_) / 8) return;
     entries_.erase(entries_.begin(), begin());
-    gone_ = 0;
+    dropped_ = 0;
   }
   void clear() { entries_.clear(); }
   void reserve(std::size_t entries) { entries_.reserve(entries); }
@@ -62,7 +62,8 @@ class Journal {
 
  private:
   std::vector<value_type> entries_;
-  std::ptrdiff_t gone_ = 0;  // of the first entries_; means nothing without any, as after a move
+  // The number of dropped entries at the front. It is meaningless while entries_ is empty.
+  std::ptrdiff_t dropped_ = 0;
 };
 
 }  // namespace clusterd

@@ -1,4 +1,4 @@
-// overloaded: builds one visitor for std::visit from several lambdas.
+// Builds one visitor for std::visit from several lambdas.
 #pragma once
 
 namespace clusterd {

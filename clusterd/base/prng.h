@@ -1,4 +1,4 @@
-// Prng: a small seeded generator; the same seed gives the same numbers on every machine.
+// A small seeded random number generator. A seed gives the same sequence on every machine.
 //
 // For the simulator and property tests, never for decisions of the engine.
 // Source: S. Vigna, "splitmix64.c" (public domain), the generator that seeds xoshiro.

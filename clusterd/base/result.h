@@ -1,6 +1,6 @@
-// Result<T>: a value or an Error that says what happened, to what, why, and what to do next.
+// Result<T> holds a value, or an Error that names the object, the cause and the next step.
 //
-// Used at the edges (adapters, loaders). The engine reports refusals as typed data instead.
+// Adapters and loaders use it. The engine returns a Notice instead (base/notice.h).
 #pragma once
 
 #include <string>
@@ -14,7 +14,7 @@ namespace clusterd {
 struct Error {
   std::string message;
 
-  // The same error with what the caller was doing in front: "context: message".
+  // Returns the error with the caller's activity as a prefix: "context: message".
   [[nodiscard]] Error in(const std::string& context) const { return {context + ": " + message}; }
 };
 
@@ -45,8 +45,10 @@ class [[nodiscard]] Result {
   std::variant<T, Error> data_;
 };
 
-// A result without a value: "it worked" or why it did not.
+// The result of an operation that returns no value.
 using Status = Result<std::monostate>;
-[[nodiscard]] inline Status ok_status() { return Status(std::monostate{}); }
+[[nodiscard]] inline Status ok_status() {
+  return Status(std::monostate{});
+}
 
 }  // namespace clusterd

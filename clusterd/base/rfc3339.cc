@@ -1,5 +1,7 @@
 #include "clusterd/base/rfc3339.h"
 
+#include <fmt/core.h>
+
 #include <array>
 #include <chrono>
 
@@ -45,6 +47,18 @@ std::optional<ClusterTime> parse_time(std::string_view text) {
   const auto days = std::chrono::sys_days(day).time_since_epoch();
   const std::int64_t minutes = std::int64_t{days.count()} * 1440 + parts[3] * 60 + parts[4];
   return ClusterTime{(minutes * 60 + parts[5]) * 1000 + ms};
+}
+
+std::string format_time(ClusterTime time) {
+  using namespace std::chrono;
+  const sys_time<Duration> point{Duration(time.ms)};
+  const sys_days day = floor<days>(point);
+  const year_month_day date(day);
+  const hh_mm_ss clock(point - day);
+  return fmt::format("{:04}-{:02}-{:02}T{:02}:{:02}:{:02}.{:03}Z", static_cast<int>(date.year()),
+                     static_cast<unsigned>(date.month()), static_cast<unsigned>(date.day()),
+                     clock.hours().count(), clock.minutes().count(), clock.seconds().count(),
+                     clock.subseconds().count());
 }
 
 }  // namespace clusterd

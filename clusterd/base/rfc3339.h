@@ -1,14 +1,19 @@
-// Times as people and other programs write them.
+// Reads and writes times in the format of RFC 3339, always in UTC.
 #pragma once
 
 #include <optional>
+#include <string>
 #include <string_view>
 
 #include "clusterd/base/time.h"
 
 namespace clusterd {
 
-// Of RFC 3339 in UTC, with or without fractions: "2026-12-17T03:12:07.250Z". nullopt: it is none.
+// Parses a time such as "2026-12-17T03:12:07.250Z"; the fraction is optional. Returns nullopt for
+// any other text.
 [[nodiscard]] std::optional<ClusterTime> parse_time(std::string_view text);
+
+// Returns the time in the same format, with milliseconds. Cannot fail.
+[[nodiscard]] std::string format_time(ClusterTime time);
 
 }  // namespace clusterd

@@ -1,4 +1,4 @@
-// StrongId: an integer that cannot be mistaken for another integer.
+// A StrongId is an integer that does not convert to other integers.
 //
 // Every number with a meaning (node id, epoch, log index, ...) is its own type, so that
 // `fence(epoch, node)` does not compile. There is no arithmetic except `next()`.
@@ -16,7 +16,7 @@ struct StrongId {
   constexpr StrongId() = default;
   constexpr explicit StrongId(Rep v) : value(v) {}
 
-  // The number after this one; ids of counters (epoch, index, generation) only ever grow.
+  // Returns the next value of a counter, such as an epoch, a log index or a generation.
   [[nodiscard]] constexpr StrongId next() const { return StrongId(static_cast<Rep>(value + 1)); }
 
   friend constexpr auto operator<=>(const StrongId&, const StrongId&) = default;

@@ -5,7 +5,7 @@
 namespace clusterd {
 namespace {
 
-// Bytes of the well-formed character at the front; 0 if there is none.
+// Returns the length in bytes of the first character, or 0 if it is not well-formed.
 std::size_t character(std::string_view text) {
   const auto byte = [&](std::size_t i) {
     return i < text.size() ? static_cast<unsigned char>(text[i]) : 0U;
@@ -54,7 +54,7 @@ bool is_unsafe(std::string_view bytes) {
 std::size_t utf8_prefix(std::string_view text) {
   std::size_t good = 0;
   while (good < text.size()) {
-    if (static_cast<unsigned char>(text[good]) < 0x80) {  // nearly all there is
+    if (static_cast<unsigned char>(text[good]) < 0x80) {  // the common case
       ++good;
       continue;
     }
@@ -65,7 +65,9 @@ std::size_t utf8_prefix(std::string_view text) {
   return good;
 }
 
-bool is_utf8(std::string_view text) { return utf8_prefix(text) == text.size(); }
+bool is_utf8(std::string_view text) {
+  return utf8_prefix(text) == text.size();
+}
 
 bool has_control(std::string_view text) {
   for (const char c : text) {
@@ -74,26 +76,26 @@ bool has_control(std::string_view text) {
   return false;
 }
 
-std::string tidy_text(std::string_view text, std::size_t limit) {
-  std::string tidy;
+std::string sanitize_text(std::string_view text, std::size_t limit) {
+  std::string clean;
   while (!text.empty()) {
     const std::size_t size = character(text);
     const std::size_t step = size == 0 ? 1 : size;
-    if (tidy.size() + step > limit) break;
+    if (clean.size() + step > limit) break;
     if (size == 0 || is_unsafe(text.substr(0, size))) {
-      tidy += '?';
+      clean += '?';
     } else {
-      tidy.append(text.substr(0, size));
+      clean.append(text.substr(0, size));
     }
     text.remove_prefix(step);
   }
-  return tidy;
+  return clean;
 }
 
 std::string sanitize_line(std::string_view text, std::size_t limit) {
   std::string line;
   bool gap = false;
-  for (const char c : tidy_text(text, limit)) {
+  for (const char c : sanitize_text(text, limit)) {
     const bool breaks = c == '\n' || c == '\r' || c == '\t';
     if (!breaks) {
       if (gap && !line.empty()) line += ' ';
@@ -111,8 +113,8 @@ std::string trimmed(std::string_view text) {
   return std::string(text.substr(first, text.find_last_not_of(kSpace) - first + 1));
 }
 
-std::string last_words(std::string_view output, std::size_t limit) {
-  std::string words;
+std::string last_lines(std::string_view output, std::size_t limit) {
+  std::string kept;
   while (!output.empty()) {
     const std::size_t start = output.find_last_of("\n\r") + 1;  // npos + 1 is 0
     std::string line;
@@ -121,13 +123,13 @@ std::string last_words(std::string_view output, std::size_t limit) {
     const std::size_t end = line.find_last_not_of(' ');
     if (end == line.npos) continue;
     line.resize(end + 1);
-    if (words.size() + line.size() + 3 > limit) {
-      if (words.empty()) words = line.substr(0, limit);
+    if (kept.size() + line.size() + 3 > limit) {
+      if (kept.empty()) kept = line.substr(0, limit);
       break;
     }
-    words = words.empty() ? line : line + " / " + words;
+    kept = kept.empty() ? line : line + " / " + kept;
   }
-  return words;
+  return kept;
 }
 
 std::string lower_ascii(std::string_view text) {
@@ -136,11 +138,6 @@ std::string lower_ascii(std::string_view text) {
     if (c >= 'A' && c <= 'Z') c = static_cast<char>(c - 'A' + 'a');
   }
   return lower;
-}
-
-std::string seconds_text(Duration span) {
-  const auto tenths = (span.count() + 50) / 100;
-  return std::to_string(tenths / 10) + "." + std::to_string(tenths % 10) + " s";
 }
 
 void add_to_list(std::string& list, std::string_view item, std::string_view between) {

@@ -1,7 +1,5 @@
-// Text that may leave this process: valid UTF-8, bounded, without control characters.
-//
-// Everything that an agent, libvirt or an operator said ends up in messages, JSON and logs; what
-// is checked here once need not be feared there.
+// Validates and sanitizes text. Output from agents, libvirt and operators ends up in messages, JSON
+// and logs, so it must be valid UTF-8, bounded and free of control characters.
 #pragma once
 
 #include <cstddef>
@@ -12,42 +10,39 @@
 
 namespace clusterd {
 
-// Bytes at the front that are well-formed UTF-8 (no overlong forms, no surrogates, nothing above
-// U+10FFFF); all of them if the whole text is.
+// Returns the length in bytes of the longest prefix that is well-formed UTF-8: no overlong forms,
+// no surrogates and nothing above U+10FFFF.
 [[nodiscard]] std::size_t utf8_prefix(std::string_view text);
 
-// True for well-formed UTF-8.
 [[nodiscard]] bool is_utf8(std::string_view text);
 
-// True if the text has a control character; tab, newline and carriage return are none.
+// Returns whether the text has a control character other than tab, newline and carriage return.
 [[nodiscard]] bool has_control(std::string_view text);
 
 // Sanitizes untrusted text. Invalid UTF-8, C0 and C1 control characters, bidirectional formatting
 // characters and the Unicode line and paragraph separators become '?'. Tab, newline and carriage
 // return are kept. The result is cut after a whole character, to at most `limit` bytes.
-[[nodiscard]] std::string tidy_text(std::string_view text, std::size_t limit);
+[[nodiscard]] std::string sanitize_text(std::string_view text, std::size_t limit);
 
-// Like tidy_text, but for a table cell or a log line: each run of tabs and line breaks becomes one
-// space, or is removed if it is at either end of the text.
+// Like sanitize_text, but for a table cell or a log line: each run of tabs and line breaks becomes
+// one space, or is removed if it is at either end of the text.
 [[nodiscard]] std::string sanitize_line(std::string_view text,
                                         std::size_t limit = std::string_view::npos);
 
-// The text without the white space of XML (space, tab, line breaks) at both ends.
+// Returns the text without leading and trailing spaces, tabs and line breaks.
 [[nodiscard]] std::string trimmed(std::string_view text);
 
-// The last lines that say something, joined by " / ", printable ASCII only, at most `limit` bytes.
-[[nodiscard]] std::string last_words(std::string_view output, std::size_t limit);
+// Returns as many of the last non-empty lines as fit in `limit` bytes, joined by " / ". Characters
+// other than printable ASCII become '?'.
+[[nodiscard]] std::string last_lines(std::string_view output, std::size_t limit);
 
-// A to Z made small, all else as it was.
+// Converts A to Z to lower case and leaves all other bytes unchanged.
 [[nodiscard]] std::string lower_ascii(std::string_view text);
 
-// "2.5 s", to the nearest tenth.
-[[nodiscard]] std::string seconds_text(Duration span);
-
-// Adds an item to a list in words, with `between` in front of it unless it is the first.
+// Appends `item` to `list`, after `between` unless the list is empty.
 void add_to_list(std::string& list, std::string_view item, std::string_view between = ", ");
 
-// "n1, n2", of any range of texts.
+// Joins a range of strings, for example to "n1, n2".
 template <class Items>
 [[nodiscard]] std::string joined(const Items& items, std::string_view between = ", ") {
   std::string list;

@@ -1,10 +1,12 @@
-// Time without a clock.
+// Time types that have no clock.
 //
-// Instant: a node's own monotonic time; meaningless on another node or after a reboot.
-// ClusterTime: replicated time, carried by commands, milliseconds since the Unix epoch as the
-// founding node believed; only this one may stand in replicated state (protocol R15).
-// Neither type can be read here: `now` is always an argument, and `EngineClock::now()` does not
-// exist, so that engine code which tries to read a clock does not compile.
+// An Instant is a node's own monotonic time. It is meaningless on another node or after a reboot. A
+// ClusterTime is replicated time, in milliseconds since the Unix epoch, and starts from the wall
+// clock of the node that created the cluster. Only ClusterTime may appear in replicated state
+// (R15).
+//
+// `EngineClock::now()` does not exist, so engine code that tries to read a clock does not compile.
+// The current time is always an argument.
 #pragma once
 
 #include <chrono>

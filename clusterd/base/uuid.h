@@ -1,4 +1,4 @@
-// Uuid: 128 bits that identify a VM, a machine, a boot or a cluster.
+// A Uuid identifies a VM, a machine, a boot or a cluster.
 #pragma once
 
 #include <array>
@@ -19,12 +19,12 @@ struct Uuid {
   // Reads 32 hex digits in either case, with hyphens anywhere between byte pairs (as libvirt,
   // /proc/sys/kernel/random/boot_id and /etc/machine-id write them); nothing else is accepted.
   [[nodiscard]] static std::optional<Uuid> parse(std::string_view text);
-  // 8-4-4-4-12 in lower case.
+  // Returns the canonical form: 8-4-4-4-12 hex digits in lower case.
   [[nodiscard]] std::string str() const;
   [[nodiscard]] bool is_nil() const { return *this == Uuid{}; }
 
-  // Byte by byte, as two numbers: maps of VMs spend most of their time here, and a call of memcmp
-  // costs several times as much.
+  // Orders by bytes, but compares two 64-bit numbers. This is the hot path of every map of VMs, and
+  // memcmp is several times slower.
   friend std::strong_ordering operator<=>(const Uuid& a, const Uuid& b) {
     if (const auto high = a.half(0) <=> b.half(0); high != 0) return high;
     return a.half(8) <=> b.half(8);
@@ -34,7 +34,7 @@ struct Uuid {
   }
 
  private:
-  // Eight bytes from `at` on, the first the most significant.
+  // Returns eight bytes from offset `at` as a big-endian number.
   [[nodiscard]] std::uint64_t half(std::size_t at) const {
     std::uint64_t number = 0;
     std::memcpy(&number, bytes.data() + at, sizeof number);

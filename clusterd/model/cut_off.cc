@@ -1,25 +1,15 @@
 #include "clusterd/model/cut_off.h"
 
-#include "clusterd/base/text.h"
+#include "clusterd/notices/fencing.h"
 
 namespace clusterd {
 
-std::string when_cut_off(const CutOff& host) {
-  if (host.two_node) {
-    return "if the two hosts lose each other, each tries to fence the other one, and the winner "
-           "runs all VMs (fencing.priority_delay lets one go first)";
-  }
-  std::string text = "if this host loses the others, ";
-  text += host.reset ? "it is reset after at most " + seconds_text(*host.reset)
-                     : "its VMs run on, and nothing is started here";
-  if (!host.provable) {
-    return text +
-           "; its VMs start elsewhere only after `clusterctl node confirm-dead`, as nothing "
-           "else proves its death";
-  }
-  text += "; its VMs start elsewhere ";
-  if (host.elsewhere) text += "after about " + seconds_text(*host.elsewhere) + ", ";
-  return text + "when its death is proven";
+Notice describe_cut_off(const CutOff& node) {
+  if (node.two_node) return notice::isolation_fence_race();
+  const Notice local =
+      node.reset ? notice::isolation_resets_node(*node.reset) : notice::isolation_freezes_node();
+  if (!node.fenceable) return notice::isolation_needs_operator(local);
+  return notice::isolation_recovered(local, node.elsewhere);
 }
 
 }  // namespace clusterd

@@ -1,21 +1,21 @@
-// Cut off: what becomes of a host and its VMs when it loses the other hosts, for people. Pure.
+// Predicts what happens to a node and its VMs when the node is isolated from the others.
 #pragma once
 
 #include <optional>
-#include <string>
 
+#include "clusterd/base/notice.h"
 #include "clusterd/base/time.h"
 
 namespace clusterd {
 
 struct CutOff {
-  bool two_node = false;              // either host has a majority alone
-  std::optional<Duration> reset;      // its watchdog has fired by then; nullopt: none is armed
-  bool provable = false;              // its death can be proven without a person
-  std::optional<Duration> elsewhere;  // until its VMs run on other hosts; nullopt: not known
+  bool two_node = false;              // each of the two nodes has quorum by itself
+  std::optional<Duration> reset;      // time until its watchdog resets it; nullopt: not armed
+  bool fenceable = false;             // its death can be confirmed without an operator
+  std::optional<Duration> elsewhere;  // the time until its VMs run on other nodes, if known
 };
 
-// One sentence, in the future.
-[[nodiscard]] std::string when_cut_off(const CutOff& host);
+// Returns the prediction for `clusterctl doctor`. Cannot fail.
+[[nodiscard]] Notice describe_cut_off(const CutOff& node);
 
 }  // namespace clusterd

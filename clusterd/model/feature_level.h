@@ -1,22 +1,23 @@
-// Feature levels: what daemons of different versions understand of each other (protocol R29).
+// Feature levels let daemons of different versions work together (protocol rule R29).
 //
-// A level names an encoding and a meaning of the log. A daemon knows its own level and all below;
-// the cluster uses one that every node's daemon knows, and goes up when the last one was upgraded
-// (membership.h, common_level). It never goes down.
+// A level defines the encoding and the meaning of the log. A daemon supports its own level and all
+// lower ones. The cluster uses a level that every node supports, raises it when the last node has
+// been upgraded (common_level in engine/membership), and never lowers it.
 //
-// To add to what the cluster replicates: list new members last, let the struct say from which level
-// on it has them (known_at, base/archive.h), and raise kFeatureLevel once a release. New messages
-// and enumerators may be said, and `apply` and what validates for it may judge differently, only by
-// state.feature_level; wording is free where it is Prose. Hello, Ping, Activate and Condemn do not
-// grow: daemons that are too old hear them, too. What a daemon says by itself leaves out what is
-// too new (codec/wire.h); what people ask for is refused (engine/upgrade.h).
+// To extend the replicated data, append the new members, declare their first level with `known_at`
+// (base/serialize.h), and raise kFeatureLevel once per release. New messages, new enumerators and
+// any change in what `apply` or its validation accepts must depend on state.feature_level. Notices
+// and DisplayText may change freely. Hello, Ping, InstallView and NotifyFenced must not grow,
+// because daemons that are too old receive them too. A daemon omits members above the cluster's
+// level from its messages (codec/wire.h), and rejects a command that needs them
+// (engine/core/upgrade.h).
 #pragma once
 
 #include <cstdint>
 
 namespace clusterd {
 
-// 1: the first. 2: HealthPolicy::memory_dump.
+// Level 2 added HealthPolicy::memory_dump.
 inline constexpr std::uint32_t kFeatureLevel = 2;
 
 }  // namespace clusterd

@@ -28,7 +28,7 @@ constexpr HoldCause enum_last(HoldCause) {
   return HoldCause::source_lost;
 }
 
-// Returns the stable code of `cause` in JSON and in metrics (docs/api.md).
+// Returns the stable code of `cause` in JSON and in metrics (docs/reference/api.md).
 [[nodiscard]] constexpr const char* code_of(HoldCause cause) {
   return cause == HoldCause::migrated ? "migrated" : "source_lost";
 }

@@ -1,5 +1,5 @@
-// The identities of the cluster. Evidence is always about a *boot* of a machine, never about a
-// machine: death of a boot is a stable fact, death of a node is not (protocol R16).
+// Identifier types. Reports and fencing confirmations refer to a boot, which is one run of a host's
+// kernel: a boot that has ended (is "dead") never returns, but its machine can (protocol rule R16).
 #pragma once
 
 #include <compare>
@@ -13,13 +13,15 @@
 namespace clusterd {
 
 using NodeId = StrongId<struct NodeIdTag, std::uint32_t>;  // Corosync's node id, never 0
-using Epoch = StrongId<struct EpochTag>;                   // number of Activates; 0: not founded
-using LogIndex = StrongId<struct LogIndexTag>;             // applied log entries since founding
-using Generation = StrongId<struct GenerationTag>;         // +1 per intent on a VM
-using Incarnation = StrongId<struct IncarnationTag>;       // one run of a daemon, random, never 0
-using ConfigVersion = StrongId<struct ConfigVersionTag>;   // +1 per accepted configuration change
+using Epoch = StrongId<struct EpochTag>;        // grows with each view; 0: not initialized
+using LogIndex = StrongId<struct LogIndexTag>;  // counts the applied log entries
+// counts logged starts, stops, migrations of a VM
+using Generation = StrongId<struct GenerationTag>;
+using Incarnation = StrongId<struct IncarnationTag>;      // one run of a daemon, random, never 0
+using ConfigVersion = StrongId<struct ConfigVersionTag>;  // counts accepted changes
+using ClientId = StrongId<struct ClientIdTag>;            // one open request of a local client
 
-// An id made of a Uuid; the tag keeps a boot from being passed for a machine.
+// An identifier that is a UUID. The tag makes each kind of identifier a distinct type.
 template <class Tag>
 struct UuidId {
   Uuid uuid;
@@ -32,12 +34,12 @@ struct UuidId {
   friend auto operator<=>(const UuidId&, const UuidId&) = default;
 };
 using BootId = UuidId<struct BootIdTag>;        // one boot of one machine
-using MachineId = UuidId<struct MachineIdTag>;  // a machine, over all its boots
+using MachineId = UuidId<struct MachineIdTag>;  // a machine, across all its boots
 using ClusterId = UuidId<struct ClusterIdTag>;  // created by `init`
 using VmId = UuidId<struct VmIdTag>;            // the libvirt domain's UUID
 
-// What may run VMs, and what a death proof names.
-struct Host {
+// One boot of a node. The state records VMs as running on a boot, not on a node.
+struct NodeBoot {
   NodeId node;
   BootId boot;
 
@@ -45,13 +47,14 @@ struct Host {
   static void fields(Self& s, F&& f) {
     f(s.node, s.boot);
   }
-  friend auto operator<=>(const Host&, const Host&) = default;
+  friend auto operator<=>(const NodeBoot&, const NodeBoot&) = default;
 };
 
-// Of what a condemned boot does to its VMs: later than every intent.
-inline constexpr Epoch kPurgeEpoch{~std::uint64_t{0}};
+// The epoch of the operations by which a fenced node destroys its own VMs. It is higher than any
+// real epoch, so these operations supersede every logged one.
+inline constexpr Epoch kCleanupEpoch{~std::uint64_t{0}};
 
-// An operation is named by the log position of its intent.
+// Identifies an operation by the position of its intent, the log entry that authorized it.
 struct OpId {
   Epoch epoch;
   LogIndex index;
@@ -60,7 +63,7 @@ struct OpId {
   static void fields(Self& s, F&& f) {
     f(s.epoch, s.index);
   }
-  // "epoch.index", as every user interface prints it.
+  // Returns "epoch.index", the form that all user interfaces show.
   [[nodiscard]] std::string str() const {
     return std::to_string(epoch.value) + "." + std::to_string(index.value);
   }

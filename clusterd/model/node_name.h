@@ -1,4 +1,4 @@
-// What people call a host.
+// The display name of a node.
 #pragma once
 
 #include <string>
@@ -7,7 +7,7 @@
 
 namespace clusterd {
 
-// "n1", or "node 7" when Corosync never told its name.
+// Returns the name from Corosync's nodelist, or "node 7" if node 7 has none.
 [[nodiscard]] inline std::string node_name(const ClusterState& state, NodeId node) {
   const auto found = state.nodes.find(node);
   if (found != state.nodes.end() && !found->second.name.empty()) return found->second.name;

@@ -1,21 +1,26 @@
-// How an operation on the world ended. `unknown` is a value: a timed-out start may have started,
-// a timed-out fence proves nothing. No code may turn it into one of the other two.
+// The outcomes of operations and the observed states of hosts and domains. `unknown` is a value: a
+// start that timed out may have succeeded, and a fence that timed out confirms nothing. No code may
+// convert it to one of the other values.
 #pragma once
 
 #include <cstdint>
-#include <string>
 
 namespace clusterd {
 
 enum class Outcome : std::uint8_t { done, failed_without_effect, unknown };
-constexpr Outcome enum_last(Outcome) { return Outcome::unknown; }
+constexpr Outcome enum_last(Outcome) {
+  return Outcome::unknown;
+}
 
-// The power of a host as its devices tell it. `unknown`: no answer, or not a clear one.
+// The power status that a fence device reports. `unknown`: no reply, or an ambiguous one.
 enum class Power : std::uint8_t { on, off, unknown };
-constexpr Power enum_last(Power) { return Power::unknown; }
+constexpr Power enum_last(Power) {
+  return Power::unknown;
+}
 
-// What a node knows about one domain. `absent` means that libvirt says so *and* no process
-// carries the UUID (protocol R23); `paused_incoming` is the target of a migration not yet done.
+// The state of a domain on one node. `absent` means that libvirt has no such active domain and that
+// no process has its UUID (protocol rule R23). `paused_incoming` is the target of an unfinished
+// migration.
 enum class DomainState : std::uint8_t {
   absent,
   running,
@@ -23,32 +28,38 @@ enum class DomainState : std::uint8_t {
   paused_io_error,
   paused_incoming,
   shutting_down,
-  crashed,  // the domain object exists, the guest has panicked
+  crashed,  // the domain exists, but the guest has panicked
   unknown,  // a QEMU process has the UUID, but libvirt has no such active domain
 };
-constexpr DomainState enum_last(DomainState) { return DomainState::unknown; }
+constexpr DomainState enum_last(DomainState) {
+  return DomainState::unknown;
+}
 
-// Why a domain that was there is gone or paused, as libvirt's event told; `none` when unknown.
+// Why a domain stopped or paused, according to libvirt's event; `none` if that is not known.
 enum class StopCause : std::uint8_t {
   none,
-  guest_shutdown,  // the guest powered itself off: not a failure
-  destroyed,       // somebody (we, or virsh) destroyed it
+  guest_shutdown,  // the guest powered itself off, which is not a failure
+  destroyed,       // by clusterd or another libvirt client
   crashed,         // guest panic
   failed,          // QEMU died
   migrated,
 };
-constexpr StopCause enum_last(StopCause) { return StopCause::migrated; }
+constexpr StopCause enum_last(StopCause) {
+  return StopCause::migrated;
+}
 
-// What is known of a guest from inside. `none`: nobody asks, or nothing has ever answered.
+// The result of a guest's health checks. `none`: it has no checks, or none has ever passed.
 enum class Health : std::uint8_t {
   none,
-  booting,    // since its start not all that is asked has answered
+  booting,  // not every check has passed since the start
   healthy,
-  degraded,   // its agent is silent, but it writes or sends
-  suspect,    // a check failed, not yet as often as it may
-  unhealthy,  // a check failed as often as it may
-  unknown,    // the host refuses to run a check (CheckOutcome::unknown), and no other check fails
+  degraded,   // the guest agent does not respond, but the guest does disk or network I/O
+  suspect,    // a check has failed, but not yet reached its failure threshold
+  unhealthy,  // a check has reached its failure threshold
+  unknown,    // a check was not run (CheckOutcome::unknown), and no other check fails
 };
-constexpr Health enum_last(Health) { return Health::unknown; }
+constexpr Health enum_last(Health) {
+  return Health::unknown;
+}
 
 }  // namespace clusterd

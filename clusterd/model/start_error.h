@@ -1,12 +1,12 @@
-// Why a VM failed to start, and what the cluster remembers about it (docs/decisions/0030).
+// Why a VM failed to start, and the state that the cluster keeps about it (docs/decisions/0030).
 #pragma once
 
 #include <cstdint>
 #include <optional>
 #include <string_view>
 
+#include "clusterd/base/display_text.h"
 #include "clusterd/base/flat_map.h"
-#include "clusterd/base/prose.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/ids.h"
 
@@ -42,14 +42,14 @@ constexpr StartError enum_last(StartError) {
 
 // Returns the class that decides how the cluster reacts to `error`.
 [[nodiscard]] StartErrorClass class_of(StartError error);
-// Return the stable codes of docs/api.md, which equal the names of the enumerators.
+// Return the stable codes of docs/reference/states.md, which equal the names of the enumerators.
 [[nodiscard]] std::string_view name_of(StartError error);
 [[nodiscard]] std::string_view name_of(StartErrorClass error_class);
 
 // The most recent failed start of one VM on one node.
 struct FailedStart {
   StartError error = StartError::unrecognized;
-  Prose message;            // the end of libvirt's message; may be empty
+  DisplayText message;      // the end of libvirt's message; may be empty
   Incarnation incarnation;  // of the node's daemon; the entry does not apply to a later daemon
   ClusterTime at;
   ClusterTime retry_at;     // the earliest time of the next attempt
@@ -64,7 +64,7 @@ struct FailedStart {
 
 // The failed starts of one VM. They do not count against its restart policy.
 struct StartFailures {
-  std::optional<ClusterTime> since;  // the first failure; nullopt: the VM has run since the last
+  std::optional<ClusterTime> since;  // first failure since the VM last ran; nullopt: none
   std::uint32_t attempts = 0;        // failed starts from `since` on
   NodeId last;                       // the node of the most recent failure
   FlatMap<NodeId, FailedStart> nodes;

@@ -1,6 +1,6 @@
 #include "clusterd/model/state_digest.h"
 
-#include "clusterd/base/archive.h"
+#include "clusterd/base/serialize.h"
 
 namespace clusterd {
 

@@ -6,8 +6,8 @@
 
 namespace clusterd {
 
-// Over the canonical encoding of the feature level in use: equal states have equal digests on every
-// machine, and for every version that is a member; Prose does not count.
+// Returns the hash of the state's canonical encoding at the cluster's feature level, without
+// notices. Equal states have equal digests on all members, whatever their version.
 [[nodiscard]] Digest state_digest(const ClusterState& state);
 
 }  // namespace clusterd

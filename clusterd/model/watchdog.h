@@ -1,34 +1,128 @@
-// The arithmetic of self-fencing (protocol R20): how long a host lives without the others, and how
-// long they wait for its watchdog. Pure; the two inequalities stand here and nowhere else.
+// Self-fencing by watchdog (protocol rule R20): state, messages, event and requests.
 #pragma once
 
+#include <cstdint>
+#include <optional>
 #include <string>
 
-#include "clusterd/model/declarations.h"
+#include "clusterd/base/notice.h"
+#include "clusterd/base/time.h"
+#include "clusterd/model/ids.h"
 
 namespace clusterd {
 
-// Whole seconds, as watchdogs count.
-[[nodiscard]] Duration hardware_timeout(const WatchdogSettings& settings);
-// Counted from the last ping of a host that was answered, it has been reset by then, unless it
-// froze in the wrong moment (shortest_wait): some hardware fires only when its timeout is over
-// twice.
-[[nodiscard]] Duration latest_reset(const WatchdogSettings& settings);
-// Between two pings of one host.
-[[nodiscard]] Duration ping_interval(Duration lease);
+// The state of a node's watchdog, as that node reported it. The watchdog is fed only during a
+// lease, which is renewed whenever enough nodes acknowledge a ping (R20).
+struct WatchdogStatus {
+  BootId boot;
+  bool armed = false;  // it resets the node unless half of the nodes acknowledge the node's pings
+  // The largest values that this boot has reported. A lease from an earlier report may still run.
+  Duration lease{0};
+  Duration timeout{0};
+  std::uint32_t nodes = 0;  // cluster size; half of it, counting this node, renews the lease
+  std::string device;       // the driver's name for the device
+  std::string unsafe;       // why the device may fail to reset the node; empty if it is reliable
+  std::optional<Notice> problem;  // why it is not armed although the configuration requires it
+  std::string last_reset;  // the time and cause of the last watchdog reset; empty if there was none
+  std::uint64_t serial = 0;  // the sender's sequence number for this report
+  LogIndex at;               // the log entry of this report
 
-// Safety: counted from the last ping of a host that was answered, it is dead after this time:
-// (lease + 2 x 2 timeouts) x (1 + 2 drifts) + a margin. Some hardware resets only at its second
-// expiry, and can be fed until then; and the host may freeze for nearly as long between the last
-// look at its clock and the feeding, which then comes too late and counts once more. Both times
-// saturate at 0 and limits::kDuration.
-[[nodiscard]] Duration shortest_wait(Duration lease, Duration timeout);
-// The same with its numbers, for people.
-[[nodiscard]] std::string wait_text(Duration lease, Duration timeout);
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.boot, s.armed, s.lease, s.timeout, s.nodes, s.device, s.unsafe, s.problem, s.last_reset,
+      s.serial, s.at);
+  }
+  friend bool operator==(const WatchdogStatus&, const WatchdogStatus&) = default;
+};
 
-// Liveness: a shorter lease would run out while a ring that has lost a host forms anew, which may
-// take `ring`: two pings + ring + what daemons are busy with + a margin.
-[[nodiscard]] Duration shortest_lease(Duration ring);
-[[nodiscard]] std::string lease_text(Duration ring);
+// Acknowledges the latest ping that the sender has received from one node.
+struct ReceivedPing {
+  BootId boot;
+  std::uint64_t sent = 0;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.boot, s.sent);
+  }
+  friend bool operator==(const ReceivedPing&, const ReceivedPing&) = default;
+};
+
+// Requests a renewal of the sender's lease and acknowledges the pings of other nodes (R20). Pings
+// do not need an installed view. The pings of a boot that is confirmed dead are not acknowledged.
+struct Ping {
+  BootId boot;
+  std::uint64_t sent = 0;  // the sender's clock in milliseconds, read before sending
+  FlatMap<NodeId, ReceivedPing> received;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.boot, s.sent, s.received);
+  }
+};
+
+// Log entry with the sender's watchdog status. "Armed" is sent after the device is open, and "not
+// armed" before it is closed, so that no node relies on a closed watchdog. `apply` sets
+// `status.at`.
+struct ReportWatchdog {
+  WatchdogStatus status;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.status);
+  }
+};
+
+// Log entry: the sender has acknowledged no ping of this boot for the whole watchdog wait (R20).
+// The coordinator sends a final entry with `agreed` after a majority has reported this and every
+// synced member has applied those reports. A renewal needs half of the nodes, and thus one of that
+// majority, so the lease has certainly ended.
+struct WatchdogExpired {
+  NodeBoot host;
+  bool agreed = false;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.host, s.agreed);
+  }
+};
+
+// Event from the watchdog port, sent at startup and after every change.
+struct WatchdogChanged {
+  bool open = false;    // the watchdog resets this node after `until`
+  Instant until;        // the last deadline that was set, possibly by an earlier daemon
+  Duration lease{0};    // the lease length that was set with it
+  Duration timeout{0};  // the timeout that the hardware reports
+  std::string device;
+  std::string unsafe;      // see WatchdogStatus
+  std::string problem;     // why the device cannot be opened or fed
+  std::string last_reset;  // see WatchdogStatus
+  Duration ring{0};        // the longest time that Corosync needs to form a ring after a loss
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.open, s.until, s.lease, s.timeout, s.device, s.unsafe, s.problem, s.last_reset, s.ring);
+  }
+};
+
+// Opens the watchdog if necessary and has it fed until `until`, even if this daemon exits. The port
+// replies with WatchdogChanged when the device opens or fails to open.
+struct RenewWatchdog {
+  Instant until;
+  Duration lease{0};    // passed on to the next daemon
+  Duration timeout{0};  // the requested hardware timeout
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.until, s.lease, s.timeout);
+  }
+};
+
+// Stops the watchdog without a reset. Issued only after a majority has "not armed" on disk.
+struct CloseWatchdog {
+  template <class Self, class F>
+  static void fields(Self&, F&& f) {
+    f();
+  }
+};
 
 }  // namespace clusterd

@@ -1,5 +1,5 @@
-// WebAccess: how a node protects what it serves over HTTP, the metrics and the web page. Never
-// replicated and never shown: it holds the server's key.
+// The TLS settings and passwords that protect a node's metrics and web page. They contain the
+// server's private key, so they are never replicated or displayed.
 #pragma once
 
 #include <map>
@@ -9,18 +9,18 @@ namespace clusterd {
 
 enum class TlsVersion { tls12, tls13 };
 
-// All text is PEM.
+// All strings are in PEM format.
 struct WebTls {
-  std::string certificates;  // the server's own, then those up to its CA; empty: there is no TLS
+  std::string certificates;  // the server's certificate chain; empty: TLS is disabled
   std::string key;
-  std::string client_ca;  // clients need a certificate of one of these; empty: they need none
-  TlsVersion oldest = TlsVersion::tls12;
-  TlsVersion newest = TlsVersion::tls13;
+  std::string client_ca;  // the CAs for client certificates; empty: none is required
+  TlsVersion min_version = TlsVersion::tls12;
+  TlsVersion max_version = TlsVersion::tls13;
 };
 
 struct WebAccess {
   WebTls tls;
-  std::map<std::string, std::string> users;  // their passwords' bcrypt hashes; none: no passwords
+  std::map<std::string, std::string> users;  // name to bcrypt hash; empty: no password is required
 };
 
 }  // namespace clusterd

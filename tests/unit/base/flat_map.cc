@@ -6,17 +6,17 @@
 #include <stdexcept>
 #include <string>
 
-#include "clusterd/base/archive.h"
 #include "clusterd/base/prng.h"
+#include "clusterd/base/serialize.h"
 #include "tests/support/bytes_of.h"
 
-namespace clusterd {
+namespace clusterd::flat_map_test {
 namespace {
 
 using test::bytes_of;
 using Key = std::uint64_t;
 
-// What is encoded as `model` is decodes to `flat`, whatever stood there before.
+// Requires that `flat` encodes like `model`, and that decoding into `before` gives `flat`.
 template <class Flat, class Model>
 void require_alike(const Flat& flat, const Model& model, Flat before) {
   const std::string bytes = bytes_of(model);
@@ -26,8 +26,8 @@ void require_alike(const Flat& flat, const Model& model, Flat before) {
   REQUIRE((reader.complete() && before == flat));
 }
 
-TEST_CASE("flat map: it holds, finds and encodes what a map would") {
-  const Key keys = GENERATE(Key{3}, Key{200});  // walked, and halved
+TEST_CASE("flat map: it stores, finds and encodes like std::map") {
+  const Key keys = GENERATE(Key{3}, Key{200});  // for the linear and the binary search
   FlatMap<Key, std::string> flat;
   std::map<Key, std::string> map;
   Prng prng(keys);
@@ -56,7 +56,7 @@ TEST_CASE("flat map: it holds, finds and encodes what a map would") {
   }
 }
 
-TEST_CASE("flat set: it holds and encodes what a set would") {
+TEST_CASE("flat set: it stores and encodes like std::set") {
   FlatSet<Key> flat{7, 3, 7, 5};
   std::set<Key> set{7, 3, 7, 5};
   Prng prng(1);
@@ -84,4 +84,4 @@ TEST_CASE("flat map: keys that do not ascend do not decode") {
 }
 
 }  // namespace
-}  // namespace clusterd
+}  // namespace clusterd::flat_map_test

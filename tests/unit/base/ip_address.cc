@@ -2,6 +2,8 @@
 
 #include <catch2/catch.hpp>
 
+namespace ip_address_test {
+
 using namespace clusterd;
 
 TEST_CASE("ip address: all spellings of an address are equal, and ambiguous ones are invalid") {
@@ -34,3 +36,5 @@ TEST_CASE("ip address: a network contains the addresses of its family that have 
     CHECK_FALSE(IpNetwork::parse(text));
   }
 }
+
+}  // namespace ip_address_test

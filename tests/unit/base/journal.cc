@@ -3,16 +3,16 @@
 #include <catch2/catch.hpp>
 #include <map>
 
-#include "clusterd/base/archive.h"
 #include "clusterd/base/prng.h"
+#include "clusterd/base/serialize.h"
 #include "tests/support/bytes_of.h"
 
-namespace clusterd {
+namespace clusterd::journal_test {
 namespace {
 
 using test::bytes_of;
 
-TEST_CASE("journal: it holds, finds and encodes what a map would") {
+TEST_CASE("journal: it stores, finds and encodes like std::map") {
   Journal<std::string> journal;
   std::map<std::uint64_t, std::string> map;
   Prng prng(1);
@@ -20,9 +20,9 @@ TEST_CASE("journal: it holds, finds and encodes what a map would") {
     const std::uint64_t number = step + prng.below(4);
     journal[number] += "x";
     map[number] += "x";
-    const std::size_t most = prng.chance(5) ? prng.below(3) : 40;
-    journal.keep_newest(most);
-    while (map.size() > most) map.erase(map.begin());
+    const std::size_t limit = prng.chance(5) ? prng.below(3) : 40;
+    journal.keep_newest(limit);
+    while (map.size() > limit) map.erase(map.begin());
 
     const std::string bytes = bytes_of(map);
     REQUIRE(bytes_of(journal) == bytes);
@@ -51,4 +51,4 @@ TEST_CASE("journal: numbers that do not ascend are not read") {
 }
 
 }  // namespace
-}  // namespace clusterd
+}  // namespace clusterd::journal_test

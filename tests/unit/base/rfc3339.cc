@@ -2,6 +2,8 @@
 
 #include <catch2/catch.hpp>
 
+namespace rfc3339_test {
+
 using namespace clusterd;
 
 TEST_CASE("rfc3339: a time in UTC is read to the millisecond") {
@@ -13,7 +15,7 @@ TEST_CASE("rfc3339: a time in UTC is read to the millisecond") {
   CHECK(parse_time("2024-02-29T00:00:00Z"));
 }
 
-TEST_CASE("rfc3339: what is no such time is refused") {
+TEST_CASE("rfc3339: other formats and impossible times are rejected") {
   for (const char* bad : {"", "now", "2026-12-17", "2026-12-17T03:12:07", "2026-12-17T03:12:07Zx",
                           "2026-12-17T03:12:07+01:00", "2026-13-17T03:12:07Z",
                           "2026-02-29T00:00:00Z", "2026-12-17T24:00:00Z", "2026-12-17T03:60:00Z",
@@ -22,3 +24,5 @@ TEST_CASE("rfc3339: what is no such time is refused") {
     CHECK_FALSE(parse_time(bad));
   }
 }
+
+}  // namespace rfc3339_test

@@ -2,27 +2,32 @@
 
 #include <catch2/catch.hpp>
 
+#include "clusterd/notices/fencing.h"
+
+namespace cut_off_test {
+
 using namespace clusterd;
 
-TEST_CASE("cut off: VMs run on until the others have proven the host's death") {
-  CHECK(when_cut_off({.provable = true, .elsewhere = Duration(7200)}) ==
-        "if this host loses the others, its VMs run on, and nothing is started here; its VMs start "
-        "elsewhere after about 7.2 s, when its death is proven");
+TEST_CASE("isolation: VMs keep running until the node is confirmed dead") {
+  CHECK(describe_cut_off({.fenceable = true, .elsewhere = Duration(7200)}) ==
+        notice::isolation_recovered(notice::isolation_freezes_node(), Duration(7200)));
 }
 
-TEST_CASE("cut off: a watchdog resets the host first") {
-  CHECK(when_cut_off({.reset = Duration(11000), .provable = true, .elsewhere = Duration(21000)}) ==
-        "if this host loses the others, it is reset after at most 11.0 s; its VMs start elsewhere "
-        "after about 21.0 s, when its death is proven");
+TEST_CASE("isolation: an armed watchdog resets the node first") {
+  CHECK(
+      describe_cut_off(
+          {.reset = Duration(11000), .fenceable = true, .elsewhere = Duration(21000)}) ==
+      notice::isolation_recovered(notice::isolation_resets_node(Duration(11000)), Duration(21000)));
 }
 
-TEST_CASE("cut off: no time is told that nobody knows, and a person where one is needed") {
-  CHECK(when_cut_off({.provable = true}).find("elsewhere when its death is proven") !=
-        std::string::npos);
-  CHECK(when_cut_off({}).find("only after `clusterctl node confirm-dead`") != std::string::npos);
+TEST_CASE("isolation: an unknown downtime is omitted, and an unfenceable node needs an operator") {
+  CHECK(describe_cut_off({.fenceable = true}) ==
+        notice::isolation_recovered(notice::isolation_freezes_node(), std::nullopt));
+  CHECK(describe_cut_off({}) == notice::isolation_needs_operator);
 }
 
-TEST_CASE("cut off: two hosts fence each other") {
-  CHECK(when_cut_off({.two_node = true, .provable = true}).find("the winner runs all VMs") !=
-        std::string::npos);
+TEST_CASE("isolation: two nodes fence each other") {
+  CHECK(describe_cut_off({.two_node = true, .fenceable = true}) == notice::isolation_fence_race);
 }
+
+}  // namespace cut_off_test

@@ -1,16 +1,18 @@
-#include "clusterd/model/failover_phases.h"
+#include "clusterd/model/api/failover_phases.h"
 
 #include <catch2/catch.hpp>
 #include <string>
 
 #include "tests/support/cluster_builder.h"
 
+namespace failover_phases_test {
+
 using namespace clusterd;
 
 namespace {
 
-// "activated 10, planned -": all phases but `ring`.
-std::string told(const FailoverRecord& record) {
+// Returns all phases except `ring`, as "view_installed 10, fenced -, ...".
+std::string phases(const FailoverRecord& record) {
   std::string text;
   for (const FailoverPhase& phase : phases_of(record)) {
     if (phase.name == std::string("ring")) continue;
@@ -20,32 +22,39 @@ std::string told(const FailoverRecord& record) {
   return text;
 }
 
-ClusterTime at(std::int64_t ms) { return ClusterTime{1'000'000 + ms}; }
+ClusterTime at(std::int64_t ms) {
+  return ClusterTime{1'000'000 + ms};
+}
 
 }  // namespace
 
-TEST_CASE("failover phases: the last of a phase counts, and nobody may be missing") {
+TEST_CASE("failover phases: a phase is reached when its last node or VM reaches it") {
   FailoverRecord record;
   record.ring = at(0);
-  record.activated = at(10);
+  record.view_installed = at(10);
   record.fenced = {{NodeId(1), at(300)}, {NodeId(2), std::nullopt}};
   record.vms = {{VmId{test::numbered_uuid(3, 1)}, {}}, {VmId{test::numbered_uuid(3, 2)}, {}}};
   VmRecovery& first = record.vms.begin()[0].second;
   VmRecovery& second = record.vms.begin()[1].second;
   first.planned = at(400);
   first.active = at(900);
-  CHECK(told(record) == "activated 10, fenced -, planned -, first_active 900, last_active -, "
-                        "create_returned -, agents -");
+  CHECK(phases(record) ==
+        "view_installed 10, fenced -, planned -, first_active 900, last_active -, "
+        "create_returned -, agents -");
   record.fenced[NodeId(2)] = at(200);
   second = VmRecovery{{}, {}, at(450), at(800), at(850), at(5000)};
   first.create_returned = at(950);
   first.agent = at(4000);
-  CHECK(told(record) == "activated 10, fenced 300, planned 450, first_active 800, "
-                        "last_active 900, create_returned 950, agents 5000");
+  CHECK(phases(record) ==
+        "view_installed 10, fenced 300, planned 450, first_active 800, "
+        "last_active 900, create_returned 950, agents 5000");
 }
 
-TEST_CASE("failover phases: a record without hosts and VMs has reached nothing") {
+TEST_CASE("failover phases: a record without nodes and VMs reaches no later phase") {
   FailoverRecord record;
-  CHECK(told(record) == "activated 0, fenced -, planned -, first_active -, last_active -, "
-                        "create_returned -, agents -");
+  CHECK(phases(record) ==
+        "view_installed 0, fenced -, planned -, first_active -, last_active -, "
+        "create_returned -, agents -");
 }
+
+}  // namespace failover_phases_test

@@ -1,7 +1,12 @@
-#include "clusterd/model/fence_target.h"
+#include "clusterd/model/config/fence_target.h"
 
 #include <catch2/catch.hpp>
 #include <sstream>
+
+#include "clusterd/notices/config.h"
+#include "clusterd/notices/render.h"
+
+namespace fence_target_test {
 
 using namespace clusterd;
 
@@ -9,13 +14,13 @@ namespace {
 
 // Parses "AGENT KEY=VALUE ...". A value that starts with '<' names a secret file.
 FenceDevice device(const std::string& text) {
-  std::istringstream words(text);
+  std::istringstream tokens(text);
   FenceDevice parsed;
-  words >> parsed.agent;
+  tokens >> parsed.agent;
   parsed.agent = "fence_" + parsed.agent;
-  for (std::string word; words >> word;) {
-    const std::string key = word.substr(0, word.find('='));
-    const std::string value = word.substr(key.size() + 1);
+  for (std::string token; tokens >> token;) {
+    const std::string key = token.substr(0, token.find('='));
+    const std::string value = token.substr(key.size() + 1);
     (value.starts_with('<') ? parsed.secrets : parsed.options)[key] = value;
   }
   return parsed;
@@ -29,9 +34,9 @@ Configuration two_nodes(const std::string& one, const std::string& other) {
   return config;
 }
 
-std::vector<Finding> findings(const Configuration& config, FindingCode code) {
+std::vector<Finding> findings(const Configuration& config, NoticeCode code) {
   std::vector<Finding> found = check(config);
-  std::erase_if(found, [&](const Finding& finding) { return finding.code != code; });
+  std::erase_if(found, [&](const Finding& finding) { return finding.notice != code; });
   return found;
 }
 
@@ -40,8 +45,8 @@ using Pairs = std::vector<std::pair<std::string, std::string>>;
 void expect_shared(const Pairs& pairs, std::size_t count) {
   for (const auto& [one, other] : pairs) {
     CAPTURE(one, other);
-    CHECK(findings(two_nodes(one, other), FindingCode::shared_power_target).size() == count);
-    CHECK(findings(two_nodes(other, one), FindingCode::shared_power_target).size() == count);
+    CHECK(findings(two_nodes(one, other), notice::config_power_target_shared).size() == count);
+    CHECK(findings(two_nodes(other, one), notice::config_power_target_shared).size() == count);
   }
 }
 
@@ -50,7 +55,7 @@ void expect_shared(const Pairs& pairs, std::size_t count) {
 TEST_CASE("fence targets: one device on two nodes is an error that names both uses") {
   Configuration config = two_nodes("x", "x");
   config.nodes["n2"].fencing = {{"b"}, {"a"}};
-  const auto found = findings(config, FindingCode::shared_power_target);
+  const auto found = findings(config, notice::config_fence_device_shared);
   REQUIRE(found.size() == 1);
   CHECK(found[0].severity == Severity::error);
   CHECK(found[0].path == "nodes.n2.fencing[1][a]");
@@ -126,8 +131,8 @@ TEST_CASE("fence targets: host names are compared by their resolved addresses") 
 
 TEST_CASE("fence options: a credential is rejected under options and accepted under secrets") {
   const auto rejected = [](const std::string& option) {
-    const auto found = findings(two_nodes("x " + option, "x"), FindingCode::secret_in_options);
-    for (const Finding& finding : found) CHECK(finding.message.find("s3cret") == std::string::npos);
+    const auto found = findings(two_nodes("x " + option, "x"), notice::config_secret_in_options);
+    for (const Finding& one : found) CHECK(render(one.notice).find("s3cret") == std::string::npos);
     return found.size() == 1;
   };
   for (const std::string name :
@@ -144,3 +149,5 @@ TEST_CASE("fence options: a credential is rejected under options and accepted un
     CHECK_FALSE(rejected(option));
   }
 }
+
+}  // namespace fence_target_test

@@ -1,25 +1,33 @@
-// fields(): what a struct does not list there would be lost on the wire, on disk and in recordings.
+// A member that fields() does not list would be lost on the wire, on disk and in checkpoints.
 #include <catch2/catch.hpp>
 
+#include <cstdlib>
+#include <filesystem>
+#include <fstream>
 #include <set>
 #include <string>
 #include <type_traits>
 #include <typeinfo>
 #include <utility>
 
-#include "clusterd/base/archive.h"
-#include "clusterd/engine/controller_impl.h"
+#include "clusterd/base/serialize.h"
+#include "clusterd/engine/components.h"
 #include "clusterd/model/effect.h"
+#include "tests/support/source_file.h"
+
+namespace fields_test {
 
 using namespace clusterd;
 
 namespace {
 
-// Converts to whatever an aggregate's member is; the count of them that it takes is its size.
-// Source of the idea: A. Polukhin, Boost.PFR.
+// Converts to any type. The number of these that an aggregate's initializer takes is its number of
+// members. Source of the idea: A. Polukhin, Boost.PFR.
 struct Anything {
   template <class T>
-  operator T() const;
+  operator T() const {
+    std::abort();
+  }
 };
 
 template <class T, std::size_t... I>
@@ -38,17 +46,17 @@ constexpr std::size_t members() {
   }
 }
 
-// Counts the structs below a type, each once, and checks that they list all their members.
+// Visits each struct below a type once, and checks that it lists all its members.
 class Walk {
  public:
   template <class T>
   void visit() {
-    using namespace archive_detail;
+    using namespace serialize_detail;
     if constexpr (std::is_integral_v<T> || std::is_enum_v<T> || is_strong_id<T>::value ||
                   std::is_same_v<T, Duration> || std::is_same_v<T, Instant> ||
                   std::is_same_v<T, ClusterTime> || std::is_same_v<T, Uuid> ||
-                  archive_detail::is_text<T> || std::is_same_v<T, std::monostate>) {
-      // no members of ours
+                  serialize_detail::is_text<T> || std::is_same_v<T, std::monostate>) {
+      // These have no fields().
     } else if constexpr (is_optional<T>::value || is_list<T>::value || is_set<T>::value) {
       visit<typename T::value_type>();
     } else if constexpr (is_map<T>::value) {
@@ -59,19 +67,32 @@ class Walk {
       visit<typename T::second_type>();
     } else if constexpr (is_variant<T>::value) {
       alternatives(static_cast<T*>(nullptr));
-    } else {
-      if (!seen_.insert(typeid(T).name()).second) return;
-      const T value{};
-      T::fields(value, [this](const auto&... listed) {
-        INFO(typeid(T).name());
-        CHECK(sizeof...(listed) == members<T>());
-        (visit<std::remove_cvref_t<decltype(listed)>>(), ...);
-      });
+    } else if (seen_.insert(typeid(T).name()).second) {
+      visit_object(T{});
     }
   }
   [[nodiscard]] std::size_t count() const { return seen_.size(); }
 
  private:
+  // Only the members of an aggregate can be counted. The second test case covers classes.
+  template <class T>
+  void visit_object(const T& value) {
+    T::fields(value, [this](const auto&... listed) {
+      INFO(typeid(T).name());
+      if constexpr (std::is_aggregate_v<T> && !std::is_empty_v<T>) {
+        CHECK(sizeof...(listed) == members<T>());
+      }
+      (this->visit_member(listed), ...);
+    });
+  }
+  template <class T>
+  void visit_member(const T& member) {
+    if constexpr (std::is_default_constructible_v<T>) {
+      visit<T>();
+    } else {
+      visit_object(member);
+    }
+  }
   template <class... Ts>
   void alternatives(std::variant<Ts...>*) {
     (visit<Ts>(), ...);
@@ -90,15 +111,55 @@ struct Forgetful {
   }
 };
 static_assert(members<Forgetful>() == 2);
+static_assert(members<Components>() > 20);
+
+// Returns the name that a line such as "  bool dirty_ = true;" declares, or an empty string.
+// References to other components, and members that a comment excludes, are not returned.
+std::string checkpointed_member(const std::string& line) {
+  const std::string code = line.substr(0, line.find_first_of("={;/"));
+  const std::size_t last = code.find_last_not_of(' ');
+  if (last == std::string::npos || code[last] != '_' || code.find_first_not_of(' ') != 2) return {};
+  if (code.find_first_of("&(") != std::string::npos) return {};
+  if (line.find("not part of a checkpoint") != std::string::npos) return {};
+  const std::size_t first = code.rfind(' ', last) + 1;
+  return code.substr(first, last + 1 - first);
+}
 
 }  // namespace
 
-TEST_CASE("fields: every struct that travels, is stored or is recorded lists all its members") {
+TEST_CASE("fields: every struct that is sent, stored or recorded lists all its members") {
   Walk walk;
   walk.visit<Event>();
   walk.visit<Effect>();
   walk.visit<ClusterState>();
   walk.visit<NodeIdentity>();
-  walk.visit<ControllerMemory>();
+  walk.visit<DedupKey>();
+  walk.visit<Components>();
   CHECK(walk.count() > 100);
 }
+
+// Private members cannot be counted in C++20, so this test reads the headers.
+TEST_CASE("fields: every engine class with a checkpoint lists all its private members") {
+  std::size_t checked = 0;
+  const std::filesystem::path engine = test::source_file("clusterd/engine");
+  for (const auto& file : std::filesystem::recursive_directory_iterator(engine)) {
+    if (file.path().extension() != ".h") continue;
+    std::ifstream header(file.path());
+    std::string declaration;  // the current class, up to this line
+    for (std::string line; std::getline(header, line);) {
+      if (line.starts_with("class ")) declaration.clear();
+      declaration += line;
+      const std::string member = checkpointed_member(line);
+      if (member.empty() || declaration.find("void fields(") == std::string::npos) continue;
+      INFO(file.path().filename() << ": " << member);
+      const auto lists = [&](char next) {
+        return declaration.find("s." + member + next) != std::string::npos;
+      };
+      CHECK((lists(',') || lists(')')));
+      ++checked;
+    }
+  }
+  CHECK(checked > 60);
+}
+
+}  // namespace fields_test

@@ -1,22 +1,34 @@
-#include "clusterd/model/merge.h"
+#include "clusterd/model/config/merge.h"
 
 #include <catch2/catch.hpp>
 
+#include "clusterd/notices/config.h"
+
+namespace merge_test {
+
 using namespace clusterd;
 
-TEST_CASE("merge: what a configuration changes is said by name") {
+TEST_CASE("merge: the summary of a change names at most eight objects") {
   Configuration before;
   before.profiles["small"].priority = 5;
   before.vms["web"];
   Configuration after = before;
-  CHECK(what_changes(before, after) == "nothing is changed");
+  CHECK(summarize_changes(before, after) == notice::config_unchanged);
   after.profiles["small"].priority = 6;
   after.vms.erase("web");
   after.nodes["n7"];
   after.cluster.min_healthy_percent = 60;
-  CHECK(what_changes(before, after) ==
-        "the cluster's settings are changed, node n7 is new, profile small is changed, web is "
-        "removed");
-  for (char name = 'a'; name <= 'h'; ++name) after.vms[{name}];
-  CHECK(what_changes(before, after).ends_with("d is new, e is new, and 4 more"));
+  std::vector<Notice> changes{notice::config_settings_changed(),
+                              notice::config_object_added("nodes", "n7"),
+                              notice::config_object_changed("profiles", "small"),
+                              notice::config_object_removed("vms", "web")};
+  CHECK(summarize_changes(before, after) == notice::config_list(changes, std::nullopt));
+  changes.pop_back();
+  for (char name = 'a'; name <= 'h'; ++name) {
+    after.vms[{name}];
+    if (name <= 'e') changes.push_back(notice::config_object_added("vms", std::string{name}));
+  }
+  CHECK(summarize_changes(before, after) == notice::config_list(changes, 4));
 }
+
+}  // namespace merge_test

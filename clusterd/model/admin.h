@@ -1,0 +1,169 @@
+// Operator commands and configuration changes as log entries. In every entry, `command` identifies
+// the client request on the proposing node, and `by` names the user for the history.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <set>
+#include <string>
+
+#include "clusterd/base/notice.h"
+#include "clusterd/base/time.h"
+#include "clusterd/model/config/declarations.h"
+#include "clusterd/model/ids.h"
+
+namespace clusterd {
+
+// While the cluster is disarmed, it starts and stops no VM and switches no node on or off (R28).
+// Operations whose intents precede `index` in the log run to completion.
+struct Disarm {
+  ClusterTime since;
+  LogIndex index;
+  std::string reason;  // given by the operator; may be empty
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.since, s.index, s.reason);
+  }
+  friend bool operator==(const Disarm&, const Disarm&) = default;
+};
+
+// Identifies the changes that have passed admission control so far, so that `apply` can detect a
+// Decision that overlooked one of them (docs/decisions/0034).
+struct AdmittedChanges {
+  std::uint64_t count = 0;
+  // The id of the latest such command. A node may decide on the assumption that its own entry in
+  // flight is admitted. `count` alone would also match if another node's entry had been admitted
+  // instead.
+  std::uint64_t last_command = 0;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.count, s.last_command);
+  }
+  friend bool operator==(const AdmittedChanges&, const AdmittedChanges&) = default;
+};
+
+// The result of admission control and scheduling, computed by the node that proposes a command.
+// `apply` rejects the entry as stale unless the first three members still match the state.
+struct Decision {
+  Epoch epoch;
+  ConfigVersion config;
+  AdmittedChanges admitted;
+  std::optional<Notice> denial = {};   // set if the command must be rejected
+  std::optional<Notice> warning = {};  // set if it is admitted although it endangers the reserve
+  std::optional<NodeId> target = {};   // migrate: the chosen node
+  Generation generation = {};          // migrate: the VM's generation when the node was chosen
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.epoch, s.config, s.admitted, s.denial, s.warning, s.target, s.generation);
+  }
+};
+
+// A compare-and-set on the configuration version (R25).
+struct ChangeConfiguration {
+  ConfigVersion base;  // the version that the client has read
+  Declarations upsert;
+  std::set<std::string> delete_vms;
+  std::set<std::string> delete_nodes;
+  std::set<std::string> delete_fence_devices;
+  std::uint64_t command = 0;
+  std::string by;
+  std::set<std::string> delete_profiles;
+  std::optional<Decision> decision = {};
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.base, s.upsert, s.delete_vms, s.delete_nodes, s.delete_fence_devices, s.command, s.by,
+      s.delete_profiles, s.decision);
+  }
+};
+
+enum class VmCommandKind : std::uint8_t {
+  start,
+  stop,
+  restart,
+  manage,
+  unmanage,
+  migrate,
+  migrate_cancel,
+  release,  // ends a hold: the operator confirms that the VM does not run outside the cluster
+};
+constexpr VmCommandKind enum_last(VmCommandKind) {
+  return VmCommandKind::release;
+}
+
+struct VmCommandEntry {
+  VmId vm;
+  VmCommandKind kind = VmCommandKind::start;
+  std::uint64_t command = 0;
+  // migrate: the requested target, or nullopt for the best one. start: a node on which the VM does
+  // not run, as verified by the operator (`--not-on`).
+  std::optional<NodeId> to;
+  std::string by;
+  std::optional<Decision> decision = {};  // for a migration, and if a stopped VM is to run
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.vm, s.kind, s.command, s.to, s.by, s.decision);
+  }
+};
+
+enum class NodeCommandKind : std::uint8_t {
+  fence,  // with `force`, also a node that is alive
+  confirm_dead,
+  cancel_fence,  // also suspends automatic fencing of the node until the next `fence` command
+  drain,         // with `force`, even if quorum would be lost with all drained nodes powered off
+  undrain,
+};
+constexpr NodeCommandKind enum_last(NodeCommandKind) {
+  return NodeCommandKind::undrain;
+}
+
+struct NodeCommandEntry {
+  NodeBoot host;
+  NodeCommandKind kind = NodeCommandKind::fence;
+  bool force = false;
+  std::uint64_t command = 0;
+  bool until_boot = false;  // drain: end the drain when the node has rebooted
+  std::string reason;       // for the history; may be empty
+  std::string by;
+  std::optional<Decision> decision = {};  // for a drain
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.host, s.kind, s.force, s.command, s.until_boot, s.reason, s.by, s.decision);
+  }
+};
+
+enum class ClusterCommandKind : std::uint8_t { disarm, arm, shutdown, start };
+constexpr ClusterCommandKind enum_last(ClusterCommandKind) {
+  return ClusterCommandKind::start;
+}
+
+struct ClusterCommandEntry {
+  ClusterCommandKind kind = ClusterCommandKind::disarm;
+  std::string reason;  // for the history and the status; may be empty
+  std::uint64_t command = 0;
+  std::string by;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.kind, s.reason, s.command, s.by);
+  }
+};
+
+// An operator accepts the untrusted state that `node` holds after a cold start (R10).
+struct AcceptState {
+  NodeId node;
+  std::uint64_t command = 0;
+  std::string by;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.node, s.command, s.by);
+  }
+};
+
+}  // namespace clusterd

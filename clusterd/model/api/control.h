@@ -1,0 +1,239 @@
+// The requests that clusterctl sends over the control socket, and the daemon's replies.
+// model/api/permission.h defines which clients may send each request.
+//
+// A query is served from a copy of the local replica. A change is confirmed when its log entry is
+// durable on every synced member or, with `wait`, when the requested state has been reached.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <variant>
+#include <vector>
+
+#include "clusterd/base/notice.h"
+#include "clusterd/model/admin.h"
+
+namespace clusterd {
+
+struct GetStatus {
+  template <class Self, class F>
+  static void fields(Self&, F&& f) {
+    f();
+  }
+};
+struct GetConfiguration {
+  template <class Self, class F>
+  static void fields(Self&, F&& f) {
+    f();
+  }
+};
+struct ExplainVm {
+  std::string name;
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.name);
+  }
+};
+// The reply lists at most limit() events, oldest first, and indicates whether there are more.
+struct GetHistory {
+  static constexpr std::uint64_t kMaxEvents = 10000;
+
+  std::uint64_t after_sequence = 0;
+  std::optional<ClusterTime> since;
+  std::string vm;    // empty: all
+  std::string node;  // empty: all
+  std::optional<ClusterTime> until;
+  // Return only this many of the newest matching events. 0 returns the oldest ones, for paging.
+  std::uint64_t newest = kMaxEvents;
+  [[nodiscard]] std::uint64_t limit() const {
+    return newest == 0 || newest > kMaxEvents ? kMaxEvents : newest;
+  }
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.after_sequence, s.since, s.vm, s.node, s.until, s.newest);
+  }
+};
+struct GetFailovers {
+  std::optional<std::uint64_t> id;  // nullopt: all
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.id);
+  }
+};
+struct InitCluster {
+  std::string name;
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.name);
+  }
+};
+// With `dry_run`, nothing changes, `base` is ignored, and the payload is a review as JSON.
+struct ApplyConfiguration {
+  ConfigVersion base;
+  Declarations upsert;
+  std::set<std::string> delete_vms;
+  std::set<std::string> delete_nodes;
+  std::set<std::string> delete_fence_devices;
+  bool dry_run = false;
+  std::set<std::string> delete_profiles;
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.base, s.upsert, s.delete_vms, s.delete_nodes, s.delete_fence_devices, s.dry_run,
+      s.delete_profiles);
+  }
+};
+struct VmCommand {
+  std::string name;  // the name of a VM or, with `group`, of a start/stop group
+  VmCommandKind kind = VmCommandKind::start;
+  bool wait = true;
+  std::string to;  // the node name for VmCommandEntry::to; may be empty
+  bool group = false;
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.name, s.kind, s.wait, s.to, s.group);
+  }
+};
+struct NodeCommand {
+  std::string name;  // empty: the local node
+  NodeCommandKind kind = NodeCommandKind::fence;
+  bool force = false;
+  bool wait = false;        // drain: reply when every VM that can leave has left
+  bool until_boot = false;  // drain: end the drain when the node has rebooted
+  std::string reason;       // for the history; may be empty
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.name, s.kind, s.force, s.wait, s.until_boot, s.reason);
+  }
+};
+struct ClusterCommand {
+  ClusterCommandKind kind = ClusterCommandKind::disarm;
+  std::string reason;
+  bool wait = false;  // shutdown: reply when every VM is stopped
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.kind, s.reason, s.wait);
+  }
+};
+struct RecoverCluster {
+  std::string node;
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.node);
+  }
+};
+struct TestFencing {
+  std::string node;  // empty: all
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.node);
+  }
+};
+// Predicts the result if these nodes failed now, or were drained.
+struct WhatIf {
+  std::set<std::string> down;
+  std::set<std::string> drain;
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.down, s.drain);
+  }
+};
+// Returns the XML of a domain on this host. It is restricted because the XML may contain passwords.
+struct DescribeDomain {
+  std::string name;
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.name);
+  }
+};
+// Returns the diagnostics that this host saved before it stopped an unhealthy guest: a JSON list,
+// or the content of one file. It is restricted because screenshots and logs may contain secrets.
+struct GetDiagnostics {
+  std::string vm;
+  std::string record;  // the name of one set of diagnostics; empty: list them
+  std::string file;
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.vm, s.record, s.file);
+  }
+};
+
+// Returns the canonical encoding of the whole configuration. It is restricted because domain XML
+// may contain passwords.
+struct ExportConfiguration {
+  template <class Self, class F>
+  static void fields(Self&, F&& f) {
+    f();
+  }
+};
+
+using ControlRequest =
+    std::variant<GetStatus, GetConfiguration, ExplainVm, GetHistory, GetFailovers, InitCluster,
+                 ApplyConfiguration, VmCommand, NodeCommand, RecoverCluster, TestFencing, WhatIf,
+                 ClusterCommand, DescribeDomain, GetDiagnostics, ExportConfiguration>;
+
+// Returns the log entry for a request, without its Decision (see engine/admin/proposal.h).
+[[nodiscard]] inline ChangeConfiguration change_of(const ApplyConfiguration& apply) {
+  ChangeConfiguration change;
+  change.base = apply.base;
+  change.upsert = apply.upsert;
+  change.delete_vms = apply.delete_vms;
+  change.delete_nodes = apply.delete_nodes;
+  change.delete_fence_devices = apply.delete_fence_devices;
+  change.delete_profiles = apply.delete_profiles;
+  return change;
+}
+
+// clusterctl's exit codes (docs/reference/api.md).
+enum class ReplyCode : std::uint8_t {
+  done = 0,
+  rejected = 1,
+  usage = 2,
+  unavailable = 3,
+  unknown = 4
+};
+constexpr ReplyCode enum_last(ReplyCode) {
+  return ReplyCode::unknown;
+}
+
+struct ControlReply {
+  ReplyCode code = ReplyCode::done;
+  std::vector<Notice> notices;  // the result, the cause of a rejection, or progress
+  std::string payload;          // the requested JSON document or file; empty for a command
+  bool more = false;            // further replies to the same request follow
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.code, s.notices, s.payload, s.more);
+  }
+};
+
+struct ClientRequest {
+  ClientId client;
+  ControlRequest request;
+  std::string user;  // for the history: "root", "uid 1000" or "root (alice)"
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.client, s.request, s.user);
+  }
+};
+struct ClientGone {
+  ClientId client;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.client);
+  }
+};
+
+struct Reply {
+  ClientId client;
+  ControlReply reply;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.client, s.reply);
+  }
+};
+
+}  // namespace clusterd

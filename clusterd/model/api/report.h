@@ -1,0 +1,355 @@
+// The reports that users see. engine/status and engine/whatif build them, and codec/json_report
+// encodes them as docs/reference/api.md describes. names.h has the public names of the enumerators.
+// Adapters include this header, so it must not include model/state.h.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "clusterd/base/notice.h"
+#include "clusterd/model/api/recovery_limit.h"
+#include "clusterd/model/config/declarations.h"
+#include "clusterd/model/history.h"
+#include "clusterd/model/hold.h"
+#include "clusterd/model/inventory.h"
+#include "clusterd/model/outcome.h"
+#include "clusterd/model/start_error.h"
+
+namespace clusterd {
+
+// Why the failure of a set of nodes would not be recovered.
+struct LimitReport {
+  LimitCause cause = LimitCause::no_placement;
+  std::vector<std::string> down;  // the failed nodes; empty if the limit applies to any failure
+  std::string node;               // the node that cannot be fenced; empty for other limits
+  Notice reason;                  // the condition and the next step
+};
+
+// Whether the search determined if the required number of node failures is tolerated (`exact`), or
+// reached its work limit first (`unknown`). `unknown` counts as not tolerated.
+enum class Proof : std::uint8_t { exact, unknown };
+constexpr Proof enum_last(Proof) {
+  return Proof::unknown;
+}
+
+// How many simultaneous node failures the cluster tolerates, and what prevents more.
+struct ReserveReport {
+  std::uint32_t required = 0;   // as configured
+  std::uint32_t tolerated = 0;  // regardless of which nodes fail
+  bool at_least = false;        // larger sets of nodes were too many to evaluate
+  bool ok = false;
+  Proof proof = Proof::exact;
+  LimitReport limit;  // what prevents the recovery of `tolerated` + 1 failures
+  // The result if quorum and fencing were no obstacle. Admission control, `blocking` and `remedy`
+  // are based on it.
+  struct Capacity {
+    std::uint32_t tolerated = 0;
+    bool at_least = false;
+    bool ok = false;
+  };
+  Capacity capacity;
+  struct Blocking {
+    std::vector<std::string> down;  // a set of nodes whose failure is not tolerated
+    std::string vm;  // a VM that then fits nowhere; empty if the search was undecided
+  };
+  std::vector<Blocking> blocking;
+  std::optional<Notice> remedy;  // the smallest known change that would restore the reserve
+};
+
+enum class NodeStatus : std::uint8_t {
+  online,
+  joining,
+  maintenance,
+  daemon_down,  // a Corosync member whose daemon is not running or not usable
+  lost,         // not a Corosync member, and not confirmed dead
+  fencing,
+  dead,
+  fenced_but_alive,  // confirmed dead, but there is a sign of life from the same boot
+  replaced,          // another machine uses the name, and the previous one is not confirmed dead
+  offline,           // shut down cleanly
+  unknown,           // the reporting node is not synced
+};
+constexpr NodeStatus enum_last(NodeStatus) {
+  return NodeStatus::unknown;
+}
+
+struct NodeReport {
+  NodeId id;
+  std::string name;
+  NodeStatus state = NodeStatus::unknown;
+  std::optional<Notice> reason;  // why the node is not fully usable, and what happens next
+  NodeRole role = NodeRole::worker;
+  bool declared = false;
+  Resources capacity;              // of the hardware; zero until the node has reported it
+  std::uint64_t memory_total = 0;  // bytes available to VMs
+  std::uint64_t memory_used = 0;
+  std::uint64_t vcpus_total = 0;
+  std::uint64_t vcpus_used = 0;
+  bool degraded = false;  // `memory_used` exceeds `memory_total`
+  std::size_t vms = 0;
+  struct Device {
+    std::string name;
+    Power power = Power::unknown;
+    bool verified = false;  // it reported "on" during this boot, so "off" confirms a fence (R17)
+    Duration duration{0};   // of the last status query; 0 if there was none
+    std::vector<std::string> unreachable_from;  // nodes that get no reply, while others do
+  };
+  std::vector<Device> fence_devices;
+  std::string cpu_vendor;  // the three CPU fields are empty if unknown
+  std::string cpu_model;
+  std::string cpu_pool;      // live migration is possible between the nodes of one pool
+  bool fenceable = false;    // the node could be confirmed dead without an operator
+  bool quarantined = false;  // the node failed too often within the last hour
+  VoteStatus votes;
+  struct Watchdog {
+    bool armed = false;    // now, or when the node was lost
+    bool trusted = false;  // the survivors may rely on it to reset the node
+    std::string device;
+    std::optional<Notice> problem;  // why it is not armed or not safe
+    Duration wait{0};               // from the last sign of life until the node is confirmed dead
+  };
+  std::optional<Watchdog> watchdog;
+  struct Storage {
+    std::string name;
+    bool lost = false;  // VMs that require it do not start on this node
+    std::optional<Notice> problem;
+    std::vector<std::string> missing_heartbeats;  // members whose heartbeat this node does not find
+  };
+  std::vector<Storage> storages;    // those with heartbeats that the node provides
+  std::string version;              // of clusterd; empty if unknown
+  std::uint32_t feature_level = 0;  // the highest that the daemon supports; 0 if it is absent
+  std::optional<Notice> restart_blocked_by;  // why the daemon should not be restarted now
+};
+
+// The predicted downtime of a VM if its node lost power now, by phase.
+struct DowntimeReport {
+  Duration detected{0};  // until Corosync forms a ring without the node
+  Duration agreed{0};    // until the survivors install the new view
+  Duration fenced{0};    // until the node is confirmed dead
+  Duration started{0};   // until the VM is active on another node
+
+  [[nodiscard]] Duration total() const { return detected + agreed + fenced + started; }
+  friend bool operator==(const DowntimeReport&, const DowntimeReport&) = default;
+};
+
+// A failed start of a VM on one node.
+struct StartErrorReport {
+  StartError error = StartError::unrecognized;
+  std::string node;
+  std::string message;  // the end of libvirt's message; may be empty
+  ClusterTime at;
+};
+
+// Why a VM that should run has not started yet, although the cluster has tried to start it.
+struct StartBlockedReport {
+  StartErrorReport cause;
+  ClusterTime since;           // the first failed start
+  std::uint32_t attempts = 0;  // failed starts from then on
+};
+
+// Why no node starts a VM that may have migrated out of the cluster (model/hold.h).
+struct HoldReport {
+  HoldCause cause = HoldCause::migrated;
+  std::string node;  // the node that the VM left
+  ClusterTime since;
+};
+
+enum class VmStatus : std::uint8_t {
+  running,
+  starting,
+  stopping,
+  migrating,
+  stopped,
+  pending,  // it should run, and waits for a node or for a precondition
+  paused,
+  preempted,
+  failed,
+  unknown,
+  stuck,      // an operation does not complete
+  duplicate,  // it may be active twice
+  held,
+};
+constexpr VmStatus enum_last(VmStatus) {
+  return VmStatus::held;
+}
+
+struct VmReport {
+  std::string name;
+  std::string uuid;
+  DesiredState desired = DesiredState::running;
+  std::optional<DesiredState> declared;  // as configured; a command may have changed `desired`
+  Resources size;
+  bool preemptible = false;
+  std::string group;  // the start/stop group; empty if there is none
+  VmStatus state = VmStatus::unknown;
+  std::string node;  // where the VM is or may be active; empty if nowhere
+  Health health = Health::none;
+  std::uint32_t priority = 0;
+  std::optional<Notice> reason;               // explains the state, unless that is as desired
+  std::optional<Duration> rto;                // the configured recovery time objective
+  std::optional<DowntimeReport> downtime;     // nullopt if the VM is not active, or if unknown
+  std::optional<Duration> measured_downtime;  // of its last failover, if that was within a day
+  struct MigrationProgress {
+    std::uint64_t percent = 0;    // of the memory
+    std::uint64_t remaining = 0;  // bytes
+  };
+  std::optional<MigrationProgress> migration_progress;
+  std::optional<StartBlockedReport> start_blocked{};
+  std::optional<HoldReport> hold{};
+};
+
+// A running domain that is not in the configuration.
+struct UndeclaredReport {
+  std::string name;
+  std::string uuid;
+  std::string node;
+  Resources size;
+  std::string os;  // empty if unknown
+};
+
+// How many of the active VMs have each kind of HA coverage.
+struct CoverageReport {
+  std::size_t active = 0;     // includes undeclared domains
+  std::size_t recovered = 0;  // would be restarted on another node
+  std::size_t checked = 0;    // have guest health checks
+  std::size_t placed = 0;     // are proven to fit after the failure of any one node
+};
+
+enum class OperationKind : std::uint8_t {
+  start,
+  stop,
+  migrate,
+  migrate_finish,
+  migrate_cleanup,
+  fence,
+  power_status,
+  power_on,
+};
+constexpr OperationKind enum_last(OperationKind) {
+  return OperationKind::power_on;
+}
+
+struct OperationReport {
+  std::string id;
+  OperationKind kind = OperationKind::start;
+  std::string vm;    // empty for a power operation
+  std::string node;  // the executor of a VM operation, or the target of a power operation
+  std::string executor;
+  ClusterTime since;
+  bool unknown = false;  // the executor could not determine the outcome yet
+  Notice cause;
+};
+
+struct StatusReport {
+  std::string name;
+  std::string uuid;
+  bool initialized = false;
+  bool quorate = false;  // of the reporting node
+  bool synced = false;   // false if the reporting node's replica may be outdated
+  std::uint64_t epoch = 0;
+  std::string coordinator;
+  std::vector<std::string> members;
+  bool armed = true;
+  bool wait_for_all = false;             // Corosync's option is enabled on every member
+  std::optional<Notice> blocked_by;      // why the cluster does not start VMs now
+  std::vector<Notice> alarms;            // the most severe first
+  std::optional<ReserveReport> reserve;  // nullopt until the cluster is initialized
+  std::vector<NodeReport> nodes;
+  std::vector<VmReport> vms;
+  std::vector<OperationReport> operations;
+  std::uint64_t config_version = 0;
+  std::uint32_t feature_level = 0;  // in use (model/feature_level.h)
+  ClusterTime time;
+  std::vector<UndeclaredReport> undeclared;
+  CoverageReport coverage;
+};
+
+enum class ActionKind : std::uint8_t {
+  start,
+  preempt,  // stop to free capacity; a later action may start the VM elsewhere
+  stop,
+  migrate,
+};
+constexpr ActionKind enum_last(ActionKind) {
+  return ActionKind::migrate;
+}
+
+// The result of `plan` and `what-if`.
+struct ForecastReport {
+  bool feasible = true;  // every guaranteed VM has a node
+  struct Action {
+    std::string vm;
+    ActionKind action = ActionKind::start;
+    std::string from;  // empty if the VM was on no node
+    std::string to;    // empty unless the VM starts or migrates
+  };
+  std::vector<Action> actions;
+  struct Place {
+    std::string vm;
+    std::string node;
+  };
+  std::vector<Place> assumed;  // the initial placement, if no saved status supplied one
+  struct Reason {
+    std::string node;
+    Notice reason;
+  };
+  struct Unplaced {
+    std::string vm;
+    bool guaranteed = true;
+    std::optional<Notice> reason;  // a cause that is independent of the node
+    std::vector<Reason> reasons;   // why each node is excluded
+  };
+  std::vector<Unplaced> unplaced;
+  std::optional<LimitReport> blocked_by;  // why `unrecovered` would not be started elsewhere
+  std::vector<Place> unrecovered;         // VMs that would stay down, and their failed nodes
+  std::vector<std::string> degraded;      // nodes that would run on degraded_memory
+  struct Staying {
+    std::string vm;
+    std::string node;
+    std::optional<Notice> reason;
+  };
+  std::vector<Staying> staying;  // VMs that would remain on a drained node
+  std::optional<Notice> drain_rejected;
+  std::optional<ReserveReport> reserve_before;
+  std::optional<ReserveReport> reserve;  // after all actions
+};
+
+// Why a migration is recommended: to follow the VM's node preference, to vacate a backup node, or
+// to even out the load.
+enum class RebalanceReason : std::uint8_t { preference, backup, load };
+constexpr RebalanceReason enum_last(RebalanceReason) {
+  return RebalanceReason::load;
+}
+
+// The result of `plan --rebalance`. Each migration assumes that the previous ones have completed.
+struct RebalanceReport {
+  struct Move {
+    std::string vm;
+    std::string from;
+    std::string to;
+    RebalanceReason reason = RebalanceReason::load;
+  };
+  std::optional<Notice> blocked_by;  // why no VM may be migrated now
+  std::vector<Move> moves;
+  // The difference in load between the most and the least loaded node, in millionths.
+  std::uint32_t spread_before = 0;
+  std::uint32_t spread_after = 0;
+};
+
+// The result of `explain vm`.
+struct ExplainReport {
+  VmReport vm;
+  std::vector<Notice> reasons;  // the most important first
+  struct Candidate {
+    std::string node;
+    bool fits = false;             // the VM runs or could run on the node
+    std::optional<Notice> reason;  // why it could not, or that it already runs there
+    std::optional<StartErrorReport> start_error{};  // set if the last start on the node failed
+  };
+  std::vector<Candidate> nodes;
+  std::vector<HistoryEvent> history;  // the latest events of the VM
+};
+
+}  // namespace clusterd

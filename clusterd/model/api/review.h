@@ -1,0 +1,42 @@
+// The predicted result of a configuration change, which `clusterctl apply` shows in advance.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "clusterd/model/api/report.h"
+#include "clusterd/model/config/check.h"
+#include "clusterd/model/config/declarations.h"
+
+namespace clusterd {
+
+// The configuration that a change would produce, and all findings about it. A change with an error
+// among the findings is rejected.
+struct ValidatedChange {
+  std::vector<Finding> findings;
+  Configuration next;
+};
+
+enum class NextStep : std::uint8_t { start, stop, wait, resize };
+
+struct Consequence {
+  std::string vm;
+  NextStep step = NextStep::start;
+  std::string node;  // start: the target; wait: the reserved node, if any; else the current node
+  std::optional<Notice> reason = {};  // wait: the cause; resize: the old and the new size
+};
+
+struct ConfigurationReview {
+  ValidatedChange validated;
+  // Pairs of VM and profile, for VMs that change only because their profile does.
+  std::vector<std::pair<std::string, std::string>> through_profile;
+  // The remaining members describe the cluster after the change, and are empty if it is rejected.
+  std::vector<Consequence> consequences;
+  std::optional<ReserveReport> reserve;
+  std::optional<Notice> blocked_by;  // why no VM can start at present
+};
+
+}  // namespace clusterd

@@ -1,0 +1,26 @@
+// Why the cluster starts, stops or migrates a VM.
+#pragma once
+
+#include <cstdint>
+
+namespace clusterd {
+
+enum class Cause : std::uint8_t {
+  desired,           // its declaration or a command requires it
+  restart_in_place,  // it failed on this node
+  relocation,        // it failed too often on another node
+  node_lost,         // its node is confirmed dead
+  restart_command,   // `vm restart`
+  preempted,         // stop: to free capacity for a guaranteed VM; start: capacity is back
+  unhealthy,         // stop: its guest fails its health checks
+  maintenance,       // its node is being drained
+  migrate_command,   // `vm migrate`
+  failback,          // its previous node is back, and it has `failback: auto`
+  io_error,          // stop: its node cannot access its disk
+  balance,           // automatic load balancing
+};
+constexpr Cause enum_last(Cause) {
+  return Cause::balance;
+}
+
+}  // namespace clusterd

@@ -1,0 +1,268 @@
+#include "clusterd/model/config/check.h"
+
+#include <algorithm>
+
+#include "clusterd/model/config/check_placement.h"
+#include "clusterd/model/config/fence_option.h"
+#include "clusterd/model/config/fence_target.h"
+#include "clusterd/model/config/resolve.h"
+#include "clusterd/model/watchdog_timing.h"
+#include "clusterd/notices/config.h"
+
+namespace clusterd {
+namespace {
+
+using Names = std::set<std::string>;
+
+class Checker {
+ public:
+  Checker(const Configuration& config, Purpose purpose) : config_(config), purpose_(purpose) {
+    for (const auto& [name, vm] : config.vms) resolved_.emplace(name, resolve(config, vm));
+  }
+
+  std::vector<Finding> run() {
+    check_watchdog();
+    check_heartbeats();
+    check_reserve_and_timers();
+    check_nodes();
+    check_fence_devices();
+    for (const auto& [name, profile] : config_.profiles) {
+      check_references("profiles." + name, profile, nullptr);
+    }
+    for (const auto& [name, vm] : config_.vms) {
+      check_references("vms." + name, vm.policy, &name);
+      check_profile_and_domain(name, vm);
+    }
+    check_unique_identities();
+    Names finished;
+    for (const auto& [name, vm] : resolved_) find_start_cycles(name, finished);
+    for (Finding& finding : check_placement(config_, resolved_, purpose_)) {
+      findings_.push_back(std::move(finding));
+    }
+    std::stable_sort(findings_.begin(), findings_.end(),
+                     [](const Finding& a, const Finding& b) { return a.path < b.path; });
+    return std::move(findings_);
+  }
+
+ private:
+  void error(const std::string& path, Notice problem) {
+    findings_.push_back({path, std::move(problem), Severity::error});
+  }
+  void warn(const std::string& path, Notice problem) {
+    findings_.push_back({path, std::move(problem), Severity::warning});
+  }
+
+  [[nodiscard]] bool self_fences() const {
+    return config_.cluster.on_quorum_loss == OnQuorumLoss::self_fence;
+  }
+
+  void check_reserve_and_timers() {
+    const std::size_t failures = config_.cluster.reserve_host_failures;
+    const std::size_t nodes = config_.nodes.size();
+    if (nodes > 0 && failures >= nodes) {
+      warn("cluster.reserve.host_failures", notice::config_reserve_impossible(failures, nodes));
+    }
+    const auto check_backoff = [&](const char* path, Duration backoff, Duration max) {
+      if (backoff > max) error(path, notice::config_backoff_exceeds_max(backoff, max));
+    };
+    const Timers& t = config_.cluster.timers;
+    check_backoff("cluster.timers.restart_backoff", t.restart_backoff, t.restart_backoff_max);
+    check_backoff("cluster.timers.fence_backoff", t.fence_backoff, t.fence_backoff_max);
+  }
+
+  // Checks that the wait is long enough for a reset, and the lease for a ring change (R20). The
+  // daemon checks both again with the actual hardware timeout and Corosync timing.
+  void check_watchdog() {
+    const WatchdogSettings& settings = config_.cluster.watchdog;
+    const std::string path = "cluster.fencing.watchdog";
+    if (!self_fences()) {
+      if (settings != WatchdogSettings{}) warn(path, notice::config_watchdog_unused());
+      return;
+    }
+    if (config_.nodes.size() == 2) {
+      error("cluster.on_quorum_loss", notice::config_self_fence_two_nodes());
+    }
+    const Duration timeout = hardware_timeout(settings);
+    if (settings.timeout && *settings.timeout != timeout) {
+      error(path + ".timeout", notice::config_watchdog_timeout_fractional(*settings.timeout));
+    }
+    if (settings.lease < shortest_lease(Duration(0))) {
+      error(path + ".lease",
+            notice::config_lease_too_short(settings.lease, lease_formula(Duration(0))));
+    }
+    if (settings.wait && *settings.wait < shortest_wait(settings.lease, timeout)) {
+      error(path + ".wait",
+            notice::config_wait_too_short(*settings.wait, wait_formula(settings.lease, timeout)));
+    }
+  }
+
+  void check_heartbeats() {
+    std::map<std::string, std::string> owners;
+    for (const auto& [name, file] : config_.cluster.storage_heartbeats) {
+      const std::string path = "cluster.storage_heartbeats." + name;
+      const auto [owner, is_first] = owners.emplace(file, name);
+      if (!is_first) error(path, notice::config_heartbeat_path_in_use(owner->second));
+      const auto nodes = std::count_if(
+          config_.nodes.begin(), config_.nodes.end(),
+          [&, &name = name](const auto& node) { return node.second.provides.contains(name); });
+      if (nodes >= 2 || purpose_ == Purpose::plan) continue;
+      warn(path, notice::config_heartbeat_unobserved(name, nodes));
+    }
+  }
+
+  void check_nodes() {
+    for (const auto& [name, node] : config_.nodes) {
+      const std::string path = "nodes." + name;
+      Names used;
+      for (std::size_t level = 0; level < node.fencing.size(); ++level) {
+        for (const auto& device : node.fencing[level]) {
+          const std::string use = path_of(FenceUse{name, level, device});
+          if (!config_.fence_devices.contains(device)) {
+            error(use, notice::config_unknown_fence_device(device));
+          } else if (!used.insert(device).second) {
+            error(use, notice::config_fence_device_repeated(device));
+          }
+        }
+      }
+      const bool unfenced = node.fencing.empty() && config_.nodes.size() > 1 && !self_fences();
+      if (unfenced && purpose_ != Purpose::plan) warn(path, notice::config_no_fence_device(name));
+      if (node.capacity && (node.host_reserved.memory >= node.capacity->memory ||
+                            node.host_reserved.vcpus >= node.capacity->vcpus)) {
+        error(path + ".host_reserved", notice::config_no_capacity_left());
+      }
+      if (node.exclusive && !is_allowed_by_any(name)) {
+        warn(path + ".exclusive", notice::config_exclusive_node_unused(name));
+      }
+    }
+  }
+
+  void check_fence_devices() {
+    for (const SharedTarget& shared : shared_power_targets(config_)) {
+      findings_.push_back(finding_of(shared));
+    }
+    for (const auto& [name, device] : config_.fence_devices) {
+      const std::string path = "fence_devices." + name;
+      for (const auto& [option, value] : device.options) {
+        if (!is_secret_option(option, value)) continue;
+        error(path + ".options." + option, notice::config_secret_in_options(option));
+      }
+      for (const auto& [option, file] : device.secrets) {
+        if (!device.options.contains(option)) continue;
+        error(path + ".secrets." + option, notice::config_secret_also_option(option));
+      }
+    }
+  }
+
+  [[nodiscard]] bool is_allowed_by_any(const std::string& node) const {
+    return std::any_of(resolved_.begin(), resolved_.end(),
+                       [&](const auto& vm) { return vm.second.placement.allow.contains(node); });
+  }
+
+  // `self` is the name of the VM that has the policy, or nullptr for a profile.
+  void check_references(const std::string& path, const VmPolicy& policy, const std::string* self) {
+    const auto item = [&](const char* key, const std::string& name) {
+      return path + "." + key + "[" + name + "]";
+    };
+    const auto check_node_names = [&](const char* key, const Names& names) {
+      for (const auto& name : names) {
+        if (config_.nodes.contains(name)) continue;
+        error(item(key, name), notice::config_unknown_node(name));
+      }
+    };
+    const auto check_vm_names = [&](const char* key, const Names& names) {
+      for (const auto& name : names) {
+        if (!config_.vms.contains(name)) error(item(key, name), notice::config_unknown_vm(name));
+        if (self && name == *self) error(item(key, name), notice::config_self_reference(name));
+      }
+    };
+    if (policy.start_after) check_vm_names("start_after", *policy.start_after);
+    if (!policy.placement) return;
+    const PlacementRules& rules = *policy.placement;
+    check_node_names("placement.allow", rules.allow);
+    check_node_names("placement.avoid", rules.avoid);
+    check_node_names("placement.prefer.nodes",
+                     Names(rules.prefer.nodes.begin(), rules.prefer.nodes.end()));
+    check_vm_names("placement.anti_affinity", rules.anti_affinity);
+    check_vm_names("placement.affinity", rules.affinity);
+    check_vm_names("placement.prefer.anti_affinity", rules.prefer.anti_affinity);
+    check_vm_names("placement.prefer.affinity", rules.prefer.affinity);
+  }
+
+  void check_profile_and_domain(const std::string& name, const VmDeclaration& vm) {
+    const std::string path = "vms." + name;
+    if (!vm.profile.empty() && !config_.profiles.contains(vm.profile)) {
+      error(path + ".profile", notice::config_unknown_profile(vm.profile));
+    }
+    if (vm.domain.uuid != VmId{} && config_.domain_xml.contains(vm.domain.xml)) return;
+    if (purpose_ != Purpose::plan) {
+      error(path + ".domain", notice::config_domain_missing());
+    } else if (resolved_.at(name).size.memory == 0) {
+      error(path, notice::config_size_unknown());
+    }
+  }
+
+  // libvirt treats two VMs with the same UUID as one VM. Two VMs that write to a disk corrupt it.
+  void check_unique_identities() {
+    std::map<std::string, std::string> uuids;
+    std::map<std::string, std::string> macs;
+    std::map<std::string, std::string> disks;
+    for (const auto& [name, vm] : config_.vms) {
+      const auto claim = [&, &name = name](auto& owners, const std::string& id, auto duplicate) {
+        const auto [owner, is_first] = owners.emplace(id, name);
+        if (!is_first) error("vms." + name + ".domain", duplicate(id, owner->second));
+      };
+      const DomainFacts& domain = vm.domain;
+      if (domain.uuid != VmId{}) claim(uuids, domain.uuid.str(), notice::config_duplicate_uuid);
+      for (const auto& mac : domain.macs) claim(macs, mac, notice::config_duplicate_mac);
+      for (const auto& disk : domain.disks) claim(disks, disk, notice::config_duplicate_disk);
+    }
+  }
+
+  // Reports the cycles of start_after that are reachable from `first`. The depth-first search uses
+  // no recursion, because a chain can contain thousands of VMs.
+  void find_start_cycles(const std::string& first, Names& finished) {
+    std::vector<std::string> trail;
+    std::vector<Names> unvisited;  // the remaining dependencies of each VM in `trail`
+    const auto enter = [&](const std::string& name) {
+      const auto vm = resolved_.find(name);
+      if (vm == resolved_.end() || finished.contains(name)) return;
+      const auto repeated = std::find(trail.begin(), trail.end(), name);
+      if (repeated != trail.end()) return report_cycle({repeated, trail.end()});
+      trail.push_back(name);
+      unvisited.push_back(vm->second.start_after);
+      unvisited.back().erase(name);  // check_references() reports a self-reference
+    };
+    enter(first);
+    while (!trail.empty()) {
+      if (unvisited.back().empty()) {
+        finished.insert(trail.back());
+        trail.pop_back();
+        unvisited.pop_back();
+        continue;
+      }
+      const std::string next = *unvisited.back().begin();
+      unvisited.back().erase(next);
+      enter(next);
+    }
+  }
+
+  // Reports the cycle at the VM whose name sorts first.
+  void report_cycle(std::vector<std::string> cycle) {
+    std::rotate(cycle.begin(), std::min_element(cycle.begin(), cycle.end()), cycle.end());
+    cycle.push_back(cycle.front());
+    error("vms." + cycle.front() + ".start_after", notice::config_start_cycle(cycle));
+  }
+
+  const Configuration& config_;
+  const Purpose purpose_;
+  std::map<std::string, ResolvedVm> resolved_;
+  std::vector<Finding> findings_;
+};
+
+}  // namespace
+
+std::vector<Finding> check(const Configuration& config, Purpose purpose) {
+  return Checker(config, purpose).run();
+}
+
+}  // namespace clusterd

@@ -1,0 +1,35 @@
+// Checks the consistency of a whole configuration. clusterctl uses it to report errors with line
+// numbers, and the engine uses it to reject changes.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "clusterd/base/notice.h"
+#include "clusterd/model/config/declarations.h"
+
+namespace clusterd {
+
+enum class Severity : std::uint8_t { error, warning };
+
+// A problem in a configuration. It is shown as "path: text of the notice".
+struct Finding {
+  std::string path;  // the location, such as "vms.web1.placement.prefer.nodes[n1]"
+  Notice notice;
+  Severity severity = Severity::error;
+  std::vector<std::string> related = {};  // paths of other declarations that cause the finding
+
+  friend bool operator==(const Finding&, const Finding&) = default;
+};
+
+enum class Purpose : std::uint8_t {
+  apply,    // `clusterctl apply` and the node that proposes the change
+  plan,     // starts no VM, so a VM that declares its own size needs no domain XML
+  replica,  // omits the heuristic search for unsatisfiable anti-affinity rules (decision 0034)
+};
+
+// Returns all findings, sorted by path. Accepts any configuration and cannot fail.
+[[nodiscard]] std::vector<Finding> check(const Configuration& config,
+                                         Purpose purpose = Purpose::apply);
+
+}  // namespace clusterd

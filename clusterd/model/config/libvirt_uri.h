@@ -1,0 +1,23 @@
+// Builds the URI that a migration uses to connect to libvirt on the target node.
+#pragma once
+
+#include <string>
+
+#include "clusterd/model/config/declarations.h"
+
+namespace clusterd {
+
+[[nodiscard]] inline std::string libvirt_uri(MigrationTransport transport,
+                                             const std::string& address) {
+  switch (transport) {
+    case MigrationTransport::tls:
+      return "qemu+tls://" + address + "/system";
+    case MigrationTransport::ssh:
+      return "qemu+ssh://root@" + address + "/system?no_tty=1";
+    case MigrationTransport::tcp:
+      return "qemu+tcp://" + address + "/system";
+  }
+  return {};
+}
+
+}  // namespace clusterd

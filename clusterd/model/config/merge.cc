@@ -1,0 +1,56 @@
+#include "clusterd/model/config/merge.h"
+
+#include <vector>
+
+#include "clusterd/model/config/abbreviated_list.h"
+#include "clusterd/notices/config.h"
+
+namespace clusterd {
+namespace {
+
+template <class Map>
+void overlay(Map& stored, const Map& declared) {
+  for (const auto& [key, value] : declared) stored[key] = value;
+}
+
+template <class Object>
+void add_changes(std::vector<Notice>& changes, const char* section,
+                 const std::map<std::string, Object>& before,
+                 const std::map<std::string, Object>& after) {
+  for (const auto& [name, object] : after) {
+    const auto known = before.find(name);
+    if (known == before.end()) {
+      changes.push_back(notice::config_object_added(section, name));
+    } else if (known->second != object) {
+      changes.push_back(notice::config_object_changed(section, name));
+    }
+  }
+  for (const auto& [name, object] : before) {
+    if (!after.contains(name)) changes.push_back(notice::config_object_removed(section, name));
+  }
+}
+
+}  // namespace
+
+Configuration merge(const Configuration& stored, const Declarations& declared) {
+  Configuration merged = stored;
+  if (declared.cluster) merged.cluster = *declared.cluster;
+  overlay(merged.fence_devices, declared.fence_devices);
+  overlay(merged.nodes, declared.nodes);
+  overlay(merged.profiles, declared.profiles);
+  overlay(merged.vms, declared.vms);
+  overlay(merged.domain_xml, declared.domain_xml);
+  return merged;
+}
+
+Notice summarize_changes(const Configuration& before, const Configuration& after) {
+  std::vector<Notice> changes;
+  if (before.cluster != after.cluster) changes.push_back(notice::config_settings_changed());
+  add_changes(changes, "fence_devices", before.fence_devices, after.fence_devices);
+  add_changes(changes, "nodes", before.nodes, after.nodes);
+  add_changes(changes, "profiles", before.profiles, after.profiles);
+  add_changes(changes, "vms", before.vms, after.vms);
+  return changes.empty() ? notice::config_unchanged() : abbreviated_list(std::move(changes));
+}
+
+}  // namespace clusterd

@@ -1,0 +1,17 @@
+// Applies declarations to a stored configuration, and summarizes the difference.
+#pragma once
+
+#include "clusterd/base/notice.h"
+#include "clusterd/model/config/declarations.h"
+
+namespace clusterd {
+
+// Returns `stored` with each declared object added, or replacing the whole object of the same name.
+// Removes nothing and keeps the version.
+[[nodiscard]] Configuration merge(const Configuration& stored, const Declarations& declared);
+
+// Returns a summary for the history, such as "nodes.n7 added, vms.web changed". It lists at most
+// eight objects and counts the others.
+[[nodiscard]] Notice summarize_changes(const Configuration& before, const Configuration& after);
+
+}  // namespace clusterd

@@ -1,0 +1,266 @@
+// Fencing (protocol rules R16 to R19): state, log entries, events and requests.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "clusterd/base/display_text.h"
+#include "clusterd/base/notice.h"
+#include "clusterd/base/time.h"
+#include "clusterd/model/config/declarations.h"
+#include "clusterd/model/ids.h"
+#include "clusterd/model/outcome.h"
+
+namespace clusterd {
+
+enum class DeathCause : std::uint8_t {
+  fenced,
+  found_off,
+  new_boot,
+  operator_confirmation,
+  watchdog
+};
+constexpr DeathCause enum_last(DeathCause) {
+  return DeathCause::watchdog;
+}
+
+// Confirms that one boot of a node is dead. The confirmation is never withdrawn (R16).
+struct Death {
+  DeathCause cause = DeathCause::fenced;
+  ClusterTime at;
+  Notice detail;  // how the death was confirmed
+  Epoch epoch;    // the epoch of the confirmation
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.cause, s.at, s.detail, s.epoch);
+  }
+  friend bool operator==(const Death&, const Death&) = default;
+};
+
+// What earlier results of a fence device imply, in addition to its latest power status.
+enum class DeviceHistory : std::uint8_t {
+  none,
+  was_on,     // the device does not respond now, and its last response was "on"
+  untrusted,  // it reported a successful fence while the node stayed in the ring; `power` stays off
+};
+constexpr DeviceHistory enum_last(DeviceHistory) {
+  return DeviceHistory::untrusted;
+}
+
+// The result of monitoring one fence device while its node is a member (R17). A failed query
+// changes `power` only if two nodes, or all that can query it, have failed: the fault may be in one
+// node's network path.
+struct DeviceStatus {
+  BootId boot;
+  Power power = Power::unknown;
+  ClusterTime at;              // when `power` was determined; zero if not yet for this boot
+  DisplayText detail;          // the agent's error, if `power` is unknown
+  Duration query_duration{0};  // the time to query all devices of the node; 0: never queried
+  DeviceHistory history = DeviceHistory::none;
+  FlatMap<NodeId, DisplayText> unreachable_from;  // nodes whose last query failed, with the error
+  std::uint32_t recent_failures = 0;  // nodes added to `unreachable_from` since the last response
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.boot, s.power, s.at, s.detail, s.query_duration, s.history, s.unreachable_from,
+      s.recent_failures);
+  }
+  friend bool operator==(const DeviceStatus&, const DeviceStatus&) = default;
+};
+
+enum class PowerOpKind : std::uint8_t { fence, power_status, power_on };
+constexpr PowerOpKind enum_last(PowerOpKind) {
+  return PowerOpKind::power_on;
+}
+
+// A power operation in progress. Each node is the target of at most one.
+struct PowerOperation {
+  OpId id;
+  PowerOpKind kind = PowerOpKind::power_status;
+  NodeBoot target;
+  NodeBoot executor;
+  Incarnation executor_incarnation;
+  ClusterTime since;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.id, s.kind, s.target, s.executor, s.executor_incarnation, s.since);
+  }
+  friend bool operator==(const PowerOperation&, const PowerOperation&) = default;
+};
+
+// The operator's latest command about the fence of a lost node.
+enum class ManualFence : std::uint8_t {
+  none,
+  requested,  // `node fence`: overrides waiting times, fencing limits and `disarm`
+  cancelled,  // no fence starts until an operator requests one
+};
+constexpr ManualFence enum_last(ManualFence) {
+  return ManualFence::cancelled;
+}
+
+// A node that has left the ring and is not confirmed dead.
+struct Loss {
+  BootId boot;
+  ClusterTime since;
+  bool cold_start = false;  // already absent at a cold start: may be booting (startup_wait, R19)
+  ManualFence manual = ManualFence::none;
+  std::uint32_t attempts = 0;        // finished fence attempts
+  std::uint32_t status_queries = 0;  // finished power status queries
+  ClusterTime next_attempt;          // the earliest time for the next power operation
+  Power last_status = Power::unknown;
+  std::optional<Notice> last_failure;
+  std::uint64_t failover = 0;   // the id of its FailoverRecord
+  bool may_be_booting = false;  // startup_wait was restarted: see restart_startup_wait()
+  // Members of this view that have logged WatchdogExpired for the node (R20).
+  FlatSet<NodeId> watchdog_expired_on;
+  LogIndex watchdog_expired_at;    // the entry that added the last of them
+  bool shut_down_cleanly = false;  // it stopped cleanly and did not rejoin in time
+  LogIndex at;                     // the entry that declared it lost
+  // Nodes that were lost during a fence of this node that may have cut power, each with its
+  // Loss::at. A miswired device may have powered off one of them instead of this node (R17).
+  FlatMap<NodeId, LogIndex> lost_during_fence;
+  // A node in `lost_during_fence` was confirmed dead, but not by its own fence devices. This node's
+  // devices may be wired to that node, so their "off" confirms nothing.
+  bool ambiguous = false;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.boot, s.since, s.cold_start, s.manual, s.attempts, s.status_queries, s.next_attempt,
+      s.last_status, s.last_failure, s.failover, s.may_be_booting, s.watchdog_expired_on,
+      s.watchdog_expired_at, s.shut_down_cleanly, s.at, s.lost_during_fence, s.ambiguous);
+  }
+  friend bool operator==(const Loss&, const Loss&) = default;
+};
+
+// Log entry that starts a power operation. A fence powers off the devices of one level and then
+// queries their status.
+struct OperatePower {
+  PowerOpKind kind = PowerOpKind::power_status;
+  NodeBoot target;
+  NodeId executor;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.kind, s.target, s.executor);
+  }
+};
+
+// Log entry in which the executor reports a PowerOperationEnded.
+struct PowerOperationResult {
+  OpId op;
+  NodeId target;
+  Outcome outcome = Outcome::unknown;
+  std::map<std::string, Power> statuses;  // by device, from the final status query
+  std::vector<std::string> level;         // the devices of the level that decided the outcome
+  std::string detail;                     // the output of the fence agent
+  std::optional<Notice> reason = {};      // why the daemon ran no agent
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.op, s.target, s.outcome, s.statuses, s.level, s.detail, s.reason);
+  }
+};
+
+// Log entry for a successful power pre-check (R18): the node's links failed, and its devices twice
+// reported "off" before the view changed. In the view that lost the node, this replaces a fence.
+struct FoundOff {
+  NodeBoot target;
+  std::vector<std::string> level;  // one fencing level; all its devices reported "off" both times
+  Duration ago{0};                 // the time since the second result
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.target, s.level, s.ago);
+  }
+};
+
+// Log entry that informs a running daemon that its boot was confirmed dead (R21).
+struct NotifyFenced {
+  NodeBoot host;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.host);
+  }
+};
+
+// Event from the fencer. A fence is `done` only if every device of one level reported "off" in the
+// final status query.
+struct PowerOperationEnded {
+  OpId op;
+  NodeId target;
+  Outcome outcome = Outcome::unknown;
+  std::map<std::string, Power> statuses;
+  std::vector<std::string> level;
+  std::string detail;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.op, s.target, s.outcome, s.statuses, s.level, s.detail);
+  }
+};
+
+// Event with the result of RunFenceTest.
+struct FenceTestEnded {
+  ClientId client;
+  std::string json;
+  bool ok = false;
+  bool queue_full = false;  // the test was not run, and `json` is empty
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.client, s.json, s.ok, s.queue_full);
+  }
+};
+
+struct NamedDevice {
+  std::string name;
+  FenceDevice device;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.name, s.device);
+  }
+};
+
+struct DispatchPower {
+  OpId op;
+  PowerOpKind kind = PowerOpKind::power_status;
+  NodeId target;
+  std::string target_name;
+  std::vector<std::vector<NamedDevice>> levels;
+  std::uint32_t retries = 0;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.op, s.kind, s.target, s.target_name, s.levels, s.retries);
+  }
+};
+
+// Kills the process group of each fence agent that runs for this operation (R19).
+struct CancelPower {
+  OpId op;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.op);
+  }
+};
+
+// Queries the status of every device and reads every secret. Does not change any power state.
+struct RunFenceTest {
+  ClientId client;
+  std::map<std::string, std::vector<std::vector<NamedDevice>>> nodes;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.client, s.nodes);
+  }
+};
+
+}  // namespace clusterd

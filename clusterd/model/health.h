@@ -1,0 +1,141 @@
+// Guest health checks: state, events and requests.
+#pragma once
+
+#include <cstdint>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "clusterd/base/notice.h"
+#include "clusterd/base/time.h"
+#include "clusterd/model/config/declarations.h"
+#include "clusterd/model/ids.h"
+
+namespace clusterd {
+
+// Most of the checked guests that share a node, a `requires` entry or a profile failed together.
+// The cause is probably what they share, so their restarts are suspended for a while
+// (docs/decisions/0014).
+struct CorrelatedFailure {
+  ClusterTime since;
+  ClusterTime last;  // when the condition was last observed
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.since, s.last);
+  }
+  friend bool operator==(const CorrelatedFailure&, const CorrelatedFailure&) = default;
+};
+
+// `busy`: the agent does not respond, but the guest writes to its disks or sends packets. The fault
+// is then in the agent, not in the guest.
+// `unknown`: the node did not run the check, for example because the guest reports an address that
+// must not be probed. GuestChecked::detail gives the reason. It never counts as a failure.
+enum class CheckOutcome : std::uint8_t { passed, failed, busy, unknown };
+constexpr CheckOutcome enum_last(CheckOutcome) {
+  return CheckOutcome::unknown;
+}
+
+inline constexpr const char* kAgentCheck = "guest agent";  // not a valid probe name
+
+// The result of one check. Every failure is reported, but only the first of consecutive successes,
+// so that a healthy guest causes no events. A result that reveals nothing about the guest is not
+// reported: the node was too busy to run the check in time, or the guest's file systems are frozen
+// for a backup.
+struct GuestChecked {
+  VmId vm;
+  std::uint64_t watch = 0;
+  std::string check;  // name of the probe, or kAgentCheck
+  CheckOutcome outcome = CheckOutcome::failed;
+  std::string detail;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.vm, s.watch, s.check, s.outcome, s.detail);
+  }
+};
+
+// A guest rebooted, or was reset by its watchdog, within the same QEMU process.
+struct GuestRebooted {
+  VmId vm;
+  std::string reason;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.vm, s.reason);
+  }
+};
+
+// The repair command in a watched guest has finished or timed out.
+struct GuestRepaired {
+  VmId vm;
+  std::uint64_t watch = 0;
+  bool ok = false;
+  std::string detail;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.vm, s.watch, s.ok, s.detail);
+  }
+};
+
+// Starts the checks of a guest that runs on this node, or restarts them if `watch` is new.
+struct WatchGuest {
+  VmId vm;
+  std::string name;
+  std::uint64_t watch = 0;  // identifies this run of checks; repeated in the events
+  HealthPolicy policy;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.vm, s.name, s.watch, s.policy);
+  }
+};
+
+struct UnwatchGuest {
+  VmId vm;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.vm);
+  }
+};
+
+// Lists the IP addresses and host names that are never probed, even if a guest agent reports them
+// as its own. Replaces the previous list. Emitted before the first WatchGuest and after every
+// change.
+struct ExcludeFromProbes {
+  std::set<std::string> nodes;
+  std::set<std::string> fence_devices;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.nodes, s.fence_devices);
+  }
+  friend bool operator==(const ExcludeFromProbes&, const ExcludeFromProbes&) = default;
+};
+
+// Runs the policy's repair command in a watched guest. The reply is GuestRepaired.
+struct RepairGuest {
+  VmId vm;
+  std::uint64_t watch = 0;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.vm, s.watch);
+  }
+};
+
+// The diagnostics that a node saved before it stopped an unhealthy guest.
+struct SavedDiagnostics {
+  std::string name;    // the time in UTC, such as 20261217T093807Z
+  std::string reason;  // why the guest was stopped, as stored on disk
+  struct File {
+    std::string name;
+    std::uint64_t size = 0;  // bytes
+    std::string path;        // on that node, if the file is too large to send; otherwise empty
+  };
+  std::vector<File> files;
+};
+
+}  // namespace clusterd

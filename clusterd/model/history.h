@@ -1,0 +1,115 @@
+// The event history and the records of failovers.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+
+#include "clusterd/base/notice.h"
+#include "clusterd/base/time.h"
+#include "clusterd/model/cause.h"
+#include "clusterd/model/ids.h"
+#include "clusterd/model/outcome.h"
+
+namespace clusterd {
+
+enum class EventKind : std::uint8_t {
+  cluster_created,
+  view_installed,
+  node_joined,
+  node_lost,
+  node_left,
+  node_daemon_down,
+  node_demoted,
+  fence_started,
+  fence_failed,
+  node_dead,
+  power_on,
+  vm_starting,
+  vm_running,
+  vm_stopping,
+  vm_stopped,
+  vm_failed,
+  vm_guest_off,
+  vm_unexpected,
+  vm_duplicate,
+  guest_agent_up,
+  configuration,
+  command,
+  fence_device,
+  alarm,
+  failover_done,
+  vm_unhealthy,
+  vm_healthy,
+  vm_rebooted,
+  migration_started,
+  migration_completed,
+  migration_failed,
+  watchdog,
+  vm_diagnostics,
+  storage,
+  vm_held,
+};
+constexpr EventKind enum_last(EventKind) {
+  return EventKind::vm_held;
+}
+
+struct HistoryEvent {
+  std::uint64_t sequence = 0;
+  ClusterTime at;
+  EventKind kind = EventKind::alarm;
+  std::optional<NodeId> node;
+  std::optional<VmId> vm;
+  Notice notice;
+  std::optional<Cause> cause;  // vm_starting: of the start; vm_failed: of the stop, if any
+  FlatMap<std::string, Outcome> devices;  // node_dead, fence_failed: the outcome by fence device
+  std::string by;                         // the user and node of a command, such as "alice on n1"
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.sequence, s.at, s.kind, s.node, s.vm, s.notice, s.cause, s.devices, s.by);
+  }
+  friend bool operator==(const HistoryEvent&, const HistoryEvent&) = default;
+};
+
+// The recovery of one VM in a failover. A field is nullopt until its phase is reached.
+struct VmRecovery {
+  NodeBoot from;
+  std::optional<NodeId> to;
+  std::optional<ClusterTime> planned;
+  std::optional<ClusterTime> active;           // its new node reported it as active
+  std::optional<ClusterTime> create_returned;  // libvirt's create call returned
+  std::optional<ClusterTime> agent;            // its guest agent responded
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.from, s.to, s.planned, s.active, s.create_returned, s.agent);
+  }
+  friend bool operator==(const VmRecovery&, const VmRecovery&) = default;
+};
+
+// docs/reference/api.md defines the phases of a failover. Their durations are counted from `ring`.
+struct FailoverRecord {
+  std::uint64_t id = 0;
+  Epoch epoch;
+  ClusterTime ring;  // when the coordinator saw the new Corosync membership
+  ClusterTime view_installed;
+  FlatMap<NodeId, std::optional<ClusterTime>> fenced;  // when each lost node was confirmed dead
+  FlatMap<NodeId, Notice> confirmation;                // how it was confirmed dead
+  FlatMap<VmId, VmRecovery> vms;
+  FlatMap<VmId, std::string> names;
+  NodeId coordinator;
+  bool done = false;                // every VM is active again or no longer supposed to run
+  FlatMap<NodeId, Notice> cut_off;  // lost nodes that were still alive, and the evidence for that
+  // When the power pre-check (R18) found a lost node off. This is usually before `ring`.
+  FlatMap<NodeId, ClusterTime> found_off;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.id, s.epoch, s.ring, s.view_installed, s.fenced, s.confirmation, s.vms, s.names,
+      s.coordinator, s.done, s.cut_off, s.found_off);
+  }
+  friend bool operator==(const FailoverRecord&, const FailoverRecord&) = default;
+};
+
+}  // namespace clusterd

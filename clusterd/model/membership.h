@@ -1,0 +1,342 @@
+// Membership and replication: views, their log entries, and the events of the Corosync group.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "clusterd/base/digest.h"
+#include "clusterd/base/notice.h"
+#include "clusterd/base/time.h"
+#include "clusterd/model/ids.h"
+
+namespace clusterd {
+
+// The position of a replica in the log (R9). `chain` is a hash of all entries, so it distinguishes
+// two histories of the same length.
+struct Position {
+  Epoch committed;  // the latest epoch of this history that reached Authority::committed
+  Epoch epoch;
+  LogIndex index;
+  Digest chain;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.committed, s.epoch, s.index, s.chain);
+  }
+  friend bool operator==(const Position&, const Position&) = default;
+};
+
+enum class MemberPhase : std::uint8_t {
+  joining,  // lacks the view's state; it executes nothing, and no member waits for it
+  synced,
+  demoted,  // stopped acknowledging; it keeps its VMs and gets none until its daemon restarts
+};
+constexpr MemberPhase enum_last(MemberPhase) {
+  return MemberPhase::demoted;
+}
+
+// One daemon in the active view.
+struct Member {
+  BootId boot;
+  Incarnation incarnation;
+  MachineId machine;
+  MemberPhase phase = MemberPhase::joining;
+  bool inventory_done = false;      // has reported all managed domains on its node (R10)
+  std::uint32_t feature_level = 1;  // the highest level that its daemon supports
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.boot, s.incarnation, s.machine, s.phase, s.inventory_done, s.feature_level);
+  }
+  friend bool operator==(const Member&, const Member&) = default;
+};
+
+// What a view may do (protocol R8).
+enum class Authority : std::uint8_t {
+  restricted,  // may only install views, fence and accept reports
+  pending,     // the same, until every synced member has the view on disk (decision 0010)
+  committed,   // may do everything
+};
+constexpr Authority enum_last(Authority) {
+  return Authority::committed;
+}
+
+// The view that the latest InstallView installed.
+struct ActiveView {
+  FlatMap<NodeId, Member> members;
+  FlatSet<NodeId> daemon_down;  // nodes in the ring without a daemon; they are not lost (R22)
+  FlatMap<NodeId, std::uint32_t> votes;  // Corosync's nodelist
+  std::uint32_t device_votes = 0;        // the votes that a quorum device currently casts
+  bool wait_for_all = false;             // enabled on every member
+  Authority authority = Authority::restricted;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.members, s.daemon_down, s.votes, s.device_votes, s.wait_for_all, s.authority);
+  }
+  friend bool operator==(const ActiveView&, const ActiveView&) = default;
+};
+
+// The daemon has stopped cleanly and left its VMs running (R22). A node that is outside the ring at
+// `deadline` is declared lost, unless it is fully drained.
+struct CleanShutdown {
+  BootId boot;
+  ClusterTime deadline;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.boot, s.deadline);
+  }
+  friend bool operator==(const CleanShutdown&, const CleanShutdown&) = default;
+};
+
+enum class StoreCondition : std::uint8_t {
+  blank,  // never initialized
+  intact,
+  state_lost,  // lost acknowledged data; joins empty and cannot make a state trusted (R10, R11)
+};
+constexpr StoreCondition enum_last(StoreCondition) {
+  return StoreCondition::state_lost;
+}
+
+// Sent by every member after every Corosync configuration change.
+struct Hello {
+  std::string name;   // from Corosync's nodelist
+  ClusterId cluster;  // nil if the store is blank
+  MachineId machine;
+  BootId boot;
+  std::uint32_t feature_level = 1;  // the highest level that this daemon supports
+  Position position;
+  bool in_last_view = false;  // it was a synced member of the last view in its own state (R9)
+  StoreCondition condition = StoreCondition::blank;
+  bool continuously_quorate = false;  // no partition can have acted without this daemon (R10)
+  bool accepted = true;  // false if this history is untrusted and no operator has accepted it
+  bool wait_for_all = false;
+  bool has_protected_domains = false;  // the node has protected domains, which prevents a bootstrap
+  OpId last_trusted;                   // ClusterState::untrusted_after; zero if that is empty
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.name, s.cluster, s.machine, s.boot, s.feature_level, s.position, s.in_last_view,
+      s.condition, s.continuously_quorate, s.accepted, s.wait_for_all, s.has_protected_domains,
+      s.last_trusted);
+  }
+};
+
+// Reports how far the sender has applied and fsynced the log in this epoch. Effects on all nodes
+// wait for these acknowledgements (R1, R11).
+struct Ack {
+  LogIndex applied;
+  LogIndex durable;
+  LogIndex digest_at;  // a multiple of 64; 0 if there is no digest yet
+  Digest digest;       // the digest of the whole state at `digest_at` (R29)
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.applied, s.durable, s.digest_at, s.digest);
+  }
+};
+
+// The whole state as it was at the delivery of the SnapshotBarrier with this `mark`.
+struct Snapshot {
+  std::uint64_t mark = 0;
+  std::string state;  // canonical encoding of ClusterState
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.mark, s.state);
+  }
+};
+
+struct Bootstrap {
+  ClusterId cluster;
+  std::string name;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.cluster, s.name);
+  }
+};
+
+// The only log entry that installs a view (R3). `members` lists exactly the process group's nodes.
+struct InstallView {
+  Epoch epoch;  // opening_epoch(), or next_epoch() if `admits_late_members`
+  FlatMap<NodeId, Member> members;
+  FlatMap<NodeId, std::string> names;  // the whole nodelist
+  FlatSet<NodeId> daemon_down;
+  FlatMap<NodeId, std::uint32_t> votes;
+  std::uint32_t device_votes = 0;
+  bool wait_for_all = false;
+  bool trusted = false;     // no absent node can have a newer state (R10)
+  bool cold_start = false;  // no member was continuously quorate
+  // Follows an InstallView of the same Corosync view, and adds members whose Hello arrived late.
+  bool admits_late_members = false;
+  std::optional<Bootstrap> bootstrap;
+  ClusterTime ring;                 // when the sender received this view from Corosync
+  std::uint32_t feature_level = 1;  // the level in use from this entry on
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.epoch, s.members, s.names, s.daemon_down, s.votes, s.device_votes, s.wait_for_all,
+      s.trusted, s.cold_start, s.admits_late_members, s.bootstrap, s.ring, s.feature_level);
+  }
+};
+
+// Log entry that announces a clean shutdown of the sender's daemon (R22).
+struct Leave {
+  BootId boot;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.boot);
+  }
+};
+
+// Log entry that marks the position at which a snapshot for joining members is taken (R12).
+struct SnapshotBarrier {
+  std::uint64_t mark = 0;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.mark);
+  }
+};
+
+// Log entry: the sender has installed a snapshot and caught up with the log (R12).
+struct Synced {
+  LogIndex index;
+  Digest chain;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.index, s.chain);
+  }
+};
+
+// Log entry that demotes a member that lags or has diverged, so that effects stop waiting for it.
+struct Demote {
+  NodeId node;
+  Incarnation incarnation;
+  Notice reason;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.node, s.incarnation, s.reason);
+  }
+};
+
+// Log entry: every synced member has the pending view on disk, so its epoch is committed (R8).
+struct CommitView {
+  template <class Self, class F>
+  static void fields(Self&, F&& f) {
+    f();
+  }
+};
+
+// Log entry that advances ClusterTime in an idle cluster, so that timeouts can expire (R15).
+struct Tick {
+  // If set, the sender reports the result of this fence only after all members have acknowledged
+  // the entry. A member that the fence powered off by mistake cannot, so its loss is logged first
+  // (R17).
+  OpId fence;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.fence);
+  }
+};
+
+// One process in the group. Two runs of a daemon on one node differ in `process`.
+struct GroupMember {
+  NodeId node;
+  std::uint32_t process = 0;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.node, s.process);
+  }
+  friend auto operator<=>(const GroupMember&, const GroupMember&) = default;
+};
+
+// Corosync's votequorum status. Read with each view, and reported again when it changes.
+struct QuorumFacts {
+  bool quorate = false;
+  FlatMap<NodeId, std::uint32_t> votes;  // the whole nodelist
+  FlatMap<NodeId, std::string> names;    // the whole nodelist
+  std::uint32_t device_votes = 0;        // the votes that a quorum device currently casts
+  bool wait_for_all = false;             // enabled on this node
+  std::uint32_t device_max_votes = 0;    // the votes that the device gives to its chosen partition
+  std::uint32_t quorum = 0;              // votes needed; includes two_node and expected_votes
+  bool device_needs_half = false;        // the device's algorithm is ffsplit
+  // corosync-qdevice has no connection to its server. With the algorithm lms it still casts its
+  // votes, but withdraws them at the next membership change.
+  bool device_disconnected = false;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.quorate, s.votes, s.names, s.device_votes, s.wait_for_all, s.device_max_votes, s.quorum,
+      s.device_needs_half, s.device_disconnected);
+  }
+  friend bool operator==(const QuorumFacts&, const QuorumFacts&) = default;
+};
+
+// A configuration change of the CPG group, reported once CPG and quorum have the same ring id.
+struct ViewChanged {
+  std::vector<GroupMember> members;  // ascending; includes this node
+  FlatSet<NodeId> ring;              // nodes in the ring, with or without a daemon
+  QuorumFacts quorum;
+  // Nodes of this ring that are known to have been separated from this node since the last view:
+  // they have rebooted or were in another ring. After this node was frozen, that applies to all
+  // other nodes, even though it never saw a ring without them.
+  FlatSet<NodeId> newcomers;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.members, s.ring, s.quorum, s.newcomers);
+  }
+};
+
+// Quorum or votes changed within the same view.
+struct QuorumChanged {
+  QuorumFacts quorum;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.quorum);
+  }
+};
+
+// The nodes to which all Corosync links are down. This precedes their removal from the ring.
+struct PeersSilent {
+  FlatSet<NodeId> silent;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.silent);
+  }
+};
+
+// A message failed decoding or validation. The engine counts it and raises an alarm.
+struct MessageRejected {
+  NodeId sender;
+  std::string reason;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.sender, s.reason);
+  }
+};
+
+// Encodes the controller's current state and sends it as Snapshot{mark}.
+struct SendSnapshot {
+  std::uint64_t mark = 0;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.mark);
+  }
+};
+
+}  // namespace clusterd

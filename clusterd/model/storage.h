@@ -1,0 +1,108 @@
+// Storage heartbeats (protocol rule R26): state, log entry, event and request.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <string>
+
+#include "clusterd/base/notice.h"
+#include "clusterd/model/ids.h"
+
+namespace clusterd {
+
+// The cluster's view of a node, which determines what a heartbeat from that node means (R26).
+enum class Presence : std::uint8_t {
+  in_ring,  // a heartbeat is expected
+  absent,   // a heartbeat shows that the node is isolated but alive
+  dead,     // a heartbeat shows that the fencing confirmation was false
+};
+constexpr Presence enum_last(Presence) {
+  return Presence::dead;
+}
+
+struct WatchedPeer {
+  BootId boot;
+  Presence presence = Presence::in_ring;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.boot, s.presence);
+  }
+  friend bool operator==(const WatchedPeer&, const WatchedPeer&) = default;
+};
+
+// One node's report about one shared storage.
+struct StorageStatus {
+  bool lost = false;    // the node cannot use the storage, and starts no VM that requires it
+  std::string problem;  // the error behind `lost` or the missing heartbeats; empty if none
+  FlatMap<NodeId, WatchedPeer> alive;  // nodes outside the ring that write heartbeats
+  FlatSet<NodeId> unseen;              // nodes in the ring whose heartbeats are missing
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.lost, s.problem, s.alive, s.unseen);
+  }
+  friend bool operator==(const StorageStatus&, const StorageStatus&) = default;
+};
+
+// Log entry with the status of all storages of the sender. Sent after every change.
+struct ReportStorage {
+  std::map<std::string, StorageStatus> storages;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.storages);
+  }
+};
+
+struct ObservedPeer {
+  WatchedPeer peer;      // as given in ConfigureHeartbeat
+  bool writing = false;  // its heartbeat advances
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.peer, s.writing);
+  }
+  friend bool operator==(const ObservedPeer&, const ObservedPeer&) = default;
+};
+
+// Event with the result of the HeartbeatTracker of one storage. Sent after every change.
+struct StorageObserved {
+  std::string storage;
+  bool lost = false;                    // see StorageStatus
+  std::string problem;                  // see StorageStatus
+  FlatMap<NodeId, ObservedPeer> peers;  // omits peers for which there is no result yet
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.storage, s.lost, s.problem, s.peers);
+  }
+  friend bool operator==(const StorageObserved&, const StorageObserved&) = default;
+};
+
+struct WatchedStorage {
+  std::string path;                     // a device or file, with the same path on all nodes
+  FlatMap<NodeId, WatchedPeer> others;  // the other nodes that write heartbeats there
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.path, s.others);
+  }
+  friend bool operator==(const WatchedStorage&, const WatchedStorage&) = default;
+};
+
+// Starts writing this node's heartbeat on these storages and watching those of the other nodes.
+// Writing continues while no daemon runs. Replaces the previous configuration.
+struct ConfigureHeartbeat {
+  ClusterId cluster;
+  NodeBoot self;
+  std::map<std::string, WatchedStorage> storages;  // by name
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.cluster, s.self, s.storages);
+  }
+  friend bool operator==(const ConfigureHeartbeat&, const ConfigureHeartbeat&) = default;
+};
+
+}  // namespace clusterd

@@ -1,0 +1,62 @@
+// The local store of the replicated log: its requests and their result.
+#pragma once
+
+#include <string>
+
+#include "clusterd/model/ids.h"
+
+namespace clusterd {
+
+// The reply to SyncLog and InstallState: the log is durable up to `upto`, or the store has failed.
+struct StoreSynced {
+  LogIndex upto;
+  bool ok = false;
+  std::string problem;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.upto, s.ok, s.problem);
+  }
+};
+
+// Appends the message just delivered to the log on disk, without making it durable.
+struct AppendToLog {
+  template <class Self, class F>
+  static void fields(Self&, F&& f) {
+    f();
+  }
+};
+
+// Makes all appended entries durable and replies with StoreSynced{upto}. The controller emits it
+// after the AppendToLog and Protect effects of those entries, and before it reports them as durable
+// in an Ack.
+struct SyncLog {
+  LogIndex upto;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.upto);
+  }
+};
+
+// Durably replaces the snapshot and the log on disk with the controller's current state, and
+// replies with StoreSynced{upto}.
+struct InstallState {
+  LogIndex upto;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.upto);
+  }
+};
+
+// Moves the state on disk aside, together with the controller's current state, so that a divergence
+// can be analysed (R29). The next daemon starts without a state.
+struct MoveStateAside {
+  template <class Self, class F>
+  static void fields(Self&, F&& f) {
+    f();
+  }
+};
+
+}  // namespace clusterd

@@ -1,0 +1,78 @@
+// Collects the texts of all notices. A new header in this folder needs one include below.
+#include <map>
+#include <string>
+#include <string_view>
+#include <vector>
+
+namespace clusterd::notice {
+namespace {
+
+struct Registration {
+  Registration(std::string_view code, std::string_view parameters, std::string_view text);
+};
+
+}  // namespace
+}  // namespace clusterd::notice
+
+// Two notices with the same code are a redefinition here, and do not compile.
+#define CLUSTERD_NOTICE(code, parameters, text) \
+  const Registration registration_of_##code(#code, #parameters, text)
+
+#include "clusterd/notices/admin.h"
+#include "clusterd/notices/codec.h"
+#include "clusterd/notices/config.h"
+#include "clusterd/notices/core.h"
+#include "clusterd/notices/ctl.h"
+#include "clusterd/notices/daemon.h"
+#include "clusterd/notices/fencing.h"
+#include "clusterd/notices/health.h"
+#include "clusterd/notices/host.h"
+#include "clusterd/notices/membership.h"
+#include "clusterd/notices/migration.h"
+#include "clusterd/notices/protection.h"
+#include "clusterd/notices/render.h"
+#include "clusterd/notices/replica.h"
+#include "clusterd/notices/requests.h"
+#include "clusterd/notices/reserve.h"
+#include "clusterd/notices/runtime.h"
+#include "clusterd/notices/scheduler.h"
+#include "clusterd/notices/status.h"
+#include "clusterd/notices/storage.h"
+#include "clusterd/notices/vm.h"
+#include "clusterd/notices/watchdog.h"
+#include "clusterd/notices/web.h"
+#include "clusterd/notices/whatif.h"
+
+namespace clusterd {
+namespace {
+
+std::map<std::string_view, NoticeDefinition>& definitions() {
+  static std::map<std::string_view, NoticeDefinition> all;
+  return all;
+}
+
+}  // namespace
+
+notice::Registration::Registration(std::string_view code, std::string_view parameters,
+                                   std::string_view text) {
+  NoticeDefinition& added = definitions()[code] = {code, {}, text};
+  constexpr std::string_view kSeparators = "(, )";
+  for (std::size_t end = 0, begin = 0;
+       (begin = parameters.find_first_not_of(kSeparators, end)) != parameters.npos;) {
+    end = parameters.find_first_of(kSeparators, begin);
+    added.parameters.emplace_back(parameters.substr(begin, end - begin));
+  }
+}
+
+std::vector<NoticeDefinition> notice_catalog() {
+  std::vector<NoticeDefinition> all;
+  for (const auto& [code, definition] : definitions()) all.push_back(definition);
+  return all;
+}
+
+const NoticeDefinition* find_notice(std::string_view code) {
+  const auto found = definitions().find(code);
+  return found == definitions().end() ? nullptr : &found->second;
+}
+
+}  // namespace clusterd

@@ -1,0 +1,126 @@
+// Notices about the validation of a configuration. Most of them follow the path of a key.
+#pragma once
+
+#include "clusterd/base/notice.h"
+
+namespace clusterd::notice {
+
+// Ranges
+CLUSTERD_NOTICE(config_invalid_value, (key, reason), "Invalid value for {key}: {reason}");
+CLUSTERD_NOTICE(config_out_of_range, (min, max), "must be between {min} and {max}");
+CLUSTERD_NOTICE(config_factor_out_of_range, (max), "must be greater than 0 and at most {max}");
+CLUSTERD_NOTICE(config_empty, (), "must not be empty");
+CLUSTERD_NOTICE(config_text_too_long, (max), "must be at most {max} bytes long");
+CLUSTERD_NOTICE(config_too_many_items, (max), "must have at most {max} items");
+CLUSTERD_NOTICE(config_invalid_network, (), "must be a network in CIDR notation");
+
+// References
+CLUSTERD_NOTICE(config_unknown_node, (node), "node {node} is not declared");
+CLUSTERD_NOTICE(config_unknown_vm, (vm), "VM {vm} is not declared");
+CLUSTERD_NOTICE(config_unknown_profile, (profile), "profile {profile} is not declared");
+CLUSTERD_NOTICE(config_unknown_fence_device, (device), "fence device {device} is not declared");
+CLUSTERD_NOTICE(config_self_reference, (vm), "{vm} cannot refer to itself");
+CLUSTERD_NOTICE(config_start_cycle, (vms), "dependency cycle: {vms:* -> }");
+
+// Cluster settings
+CLUSTERD_NOTICE(config_reserve_impossible, (failures, nodes),
+                "a cluster of {nodes:% node|% nodes} cannot tolerate {failures:% host failure|% "
+                "host failures}, so admission control ignores this reserve");
+CLUSTERD_NOTICE(config_backoff_exceeds_max, (backoff, max),
+                "the initial backoff ({backoff}) exceeds the maximum backoff ({max})");
+CLUSTERD_NOTICE(config_watchdog_unused, (),
+                "the watchdog settings have no effect with on_quorum_loss: freeze");
+CLUSTERD_NOTICE(config_self_fence_two_nodes, (),
+                "self_fence requires at least three nodes, because one of two nodes is not a "
+                "majority");
+CLUSTERD_NOTICE(config_watchdog_timeout_fractional, (timeout),
+                "a watchdog timeout must be a whole number of seconds, not {timeout}");
+CLUSTERD_NOTICE(config_lease_too_short, (lease, minimum),
+                "a lease of {lease} would expire during any Corosync membership change. The "
+                "minimum is {minimum}");
+CLUSTERD_NOTICE(config_wait_too_short, (wait, minimum),
+                "a lost node could still be running after {wait}. The minimum is {minimum}");
+CLUSTERD_NOTICE(config_heartbeat_path_in_use, (storage),
+                "the path is already used for the heartbeats of {storage}");
+CLUSTERD_NOTICE(config_heartbeat_unobserved, (storage, nodes),
+                "heartbeats need at least two nodes, but {storage} is provided by {nodes:% node|% "
+                "nodes}");
+
+// Nodes and fence devices
+CLUSTERD_NOTICE(config_fence_device_repeated, (device),
+                "fence device {device} is listed more than once");
+CLUSTERD_NOTICE(config_no_fence_device, (node),
+                "{node} has no fence device. If it fails, its VMs are not recovered until an "
+                "operator confirms that it is dead");
+CLUSTERD_NOTICE(config_no_capacity_left, (), "the reservation leaves no capacity for VMs");
+CLUSTERD_NOTICE(config_exclusive_node_unused, (node),
+                "no VM can run on {node}, because no VM lists it in placement.allow");
+CLUSTERD_NOTICE(config_fence_device_shared, (device, node, other_node),
+                "fence device {device} is also used by node {other_node}, so fencing {node} could "
+                "power off {other_node}. Give each node its own device, with its own address, "
+                "port or plug");
+CLUSTERD_NOTICE(config_power_target_shared, (device, node, other_device, other_node),
+                "fence device {device} switches the same power target as {other_device} of node "
+                "{other_node}, so fencing {node} could power off {other_node}. Give each node its "
+                "own device, with its own address, port or plug");
+CLUSTERD_NOTICE(config_secret_in_options, (option),
+                "{option} is a secret, and every local user can read `options`. Put the value "
+                "into a file (root, 0600) on every node and name the file under `secrets`");
+CLUSTERD_NOTICE(config_secret_also_option, (option), "{option} is also set under `options`");
+
+// These follow the name of a fence agent's option.
+CLUSTERD_NOTICE(fence_option_reserved, (), "is set by clusterd and must be omitted");
+CLUSTERD_NOTICE(fence_option_missing_as_off, (),
+                "is not allowed, because an unknown plug would confirm a running node as dead");
+CLUSTERD_NOTICE(fence_option_multiline, (), "has more than one line");
+CLUSTERD_NOTICE(fence_option_trailing_space, (),
+                "ends with white space, which the agent would remove");
+CLUSTERD_NOTICE(fence_option_quoted, (), "is in quotes, which the agent would remove");
+
+// Domains
+CLUSTERD_NOTICE(config_domain_missing, (), "the domain XML is missing");
+CLUSTERD_NOTICE(config_size_unknown, (), "the size of the VM is unknown. Set `domain` or `memory`");
+CLUSTERD_NOTICE(config_duplicate_uuid, (uuid, vm), "UUID {uuid} is also used by {vm}");
+CLUSTERD_NOTICE(config_duplicate_mac, (mac, vm), "MAC address {mac} is also used by {vm}");
+CLUSTERD_NOTICE(config_duplicate_disk, (disk, vm), "disk {disk} is also used by {vm}");
+
+// Placement. A list of names is a config_list.
+CLUSTERD_NOTICE(config_list, (items, omitted), "{items}{omitted:? and % more}");
+CLUSTERD_NOTICE(config_no_nodes, (), "the VM cannot run, because no node is declared");
+CLUSTERD_NOTICE(config_no_allowed_node, (vm, exclusive),
+                "allow and avoid exclude every node for {vm}{exclusive:? (exclusive nodes: %)}");
+CLUSTERD_NOTICE(config_requirements_unmet, (required, nodes),
+                "no allowed node ({nodes}) provides {required}");
+CLUSTERD_NOTICE(config_vm_too_large, (nodes),
+                "the VM exceeds the total capacity of every eligible node ({nodes})");
+CLUSTERD_NOTICE(config_affinity_link, (vm, other), "{vm} lists {other}");
+CLUSTERD_NOTICE(config_affinity_conflict, (vm, other, links),
+                "conflicts with the affinity rules that keep {vm} and {other} on one node: "
+                "{links}");
+CLUSTERD_NOTICE(config_eligible_nodes, (vm, nodes), "{vm} can run on {nodes}");
+CLUSTERD_NOTICE(config_group_no_allowed_node, (vms, restrictions, exclusive),
+                "allow and avoid leave no common node for the affinity group {vms}: "
+                "{restrictions:*; }{exclusive:? (exclusive nodes: %)}");
+CLUSTERD_NOTICE(config_group_requirements_unmet, (vms, required, nodes),
+                "the affinity group {vms} requires {required}, but no allowed node ({nodes}) "
+                "provides all of them");
+CLUSTERD_NOTICE(config_group_too_large, (vms, nodes),
+                "the affinity group {vms} exceeds the total capacity of every eligible node "
+                "({nodes})");
+CLUSTERD_NOTICE(config_preemptible_ineffective, (other, links),
+                "has no effect, because the VM has affinity with {other}, which is not "
+                "preemptible ({links})");
+CLUSTERD_NOTICE(config_affinity_group, (vm, others), "{vm}{others:? with %}");
+CLUSTERD_NOTICE(config_anti_affinity_too_few_nodes, (vms, nodes),
+                "anti-affinity cannot be satisfied for {vms}: they can run only on {nodes}");
+CLUSTERD_NOTICE(config_anti_affinity_unsatisfiable, (vms, restrictions),
+                "anti-affinity cannot be satisfied for {vms}: {restrictions:*; }");
+
+// The summary of a change is config_unchanged, or a config_list of the other notices.
+CLUSTERD_NOTICE(config_unchanged, (), "no changes");
+CLUSTERD_NOTICE(config_settings_changed, (), "cluster settings changed");
+CLUSTERD_NOTICE(config_object_added, (section, name), "{section}.{name} added");
+CLUSTERD_NOTICE(config_object_changed, (section, name), "{section}.{name} changed");
+CLUSTERD_NOTICE(config_object_removed, (section, name), "{section}.{name} removed");
+
+}  // namespace clusterd::notice

@@ -1,0 +1,124 @@
+// Notices that clusterctl creates itself: results of its commands, and the checks of `doctor`.
+#pragma once
+
+#include "clusterd/base/notice.h"
+
+namespace clusterd::notice {
+
+// ---- The connection to the daemon ----
+
+CLUSTERD_NOTICE(ctl_connection_failed, (error), "{error}");
+CLUSTERD_NOTICE(ctl_query_timed_out, (),
+                "clusterd is running but does not respond. Check `journalctl -u clusterd`, or run "
+                "the command on another node");
+CLUSTERD_NOTICE(ctl_command_timed_out, (timeout),
+                "The command did not finish within {timeout}, but may still take effect. Check "
+                "`clusterctl status` and `clusterctl history`");
+CLUSTERD_NOTICE(ctl_connection_lost, (error),
+                "The connection to clusterd was lost ({error}), but the command may still take "
+                "effect. Check `clusterctl status` and `clusterctl history`");
+CLUSTERD_NOTICE(ctl_reply_unreadable, (),
+                "Cannot read the reply of clusterd. Install the same version of clusterctl and "
+                "clusterd");
+
+// ---- Results of commands ----
+
+CLUSTERD_NOTICE(ctl_file_invalid, (error), "{error}");
+CLUSTERD_NOTICE(ctl_write_failed, (error), "{error}");
+CLUSTERD_NOTICE(ctl_apply_done, (version), "Applied. The configuration version is now {version}");
+CLUSTERD_NOTICE(ctl_apply_invalid, (), "The configuration has errors. Nothing was applied");
+CLUSTERD_NOTICE(ctl_plan_invalid, (), "The input has errors. No plan was computed");
+CLUSTERD_NOTICE(ctl_what_if_no_node, (), "Specify at least one node with --down or --drain");
+CLUSTERD_NOTICE(ctl_export_done, (file, vms),
+                "Wrote {file} and the domain XML of {vms:% VM|% VMs}. To restore this "
+                "configuration, run:\n\n  clusterctl apply -f {file}");
+CLUSTERD_NOTICE(ctl_export_failed, (error), "{error}. Nothing was exported");
+CLUSTERD_NOTICE(ctl_export_invalid_name, (vm),
+                "Cannot export VM {vm}: its name is not valid in a configuration file");
+CLUSTERD_NOTICE(ctl_adopt_done, (vm, file),
+                "Wrote {file} and the domain XML. Review both files, then run:\n\n"
+                "  clusterctl apply -f {file}\n"
+                "  virsh undefine --keep-nvram --keep-tpm {vm}    # if the domain is persistent; "
+                "it keeps running");
+CLUSTERD_NOTICE(ctl_adopt_disks, (disks),
+                "\nEvery node that may run the VM needs access to its disks:\n  {disks:*\n  }");
+CLUSTERD_NOTICE(ctl_adopt_not_found, (vm),
+                "No undeclared VM named {vm} is running. Run `clusterctl discover` for a list");
+CLUSTERD_NOTICE(ctl_adopt_invalid_name, (vm),
+                "Cannot adopt {vm}: a VM name may contain only letters, digits, '.', '_' and '-'. "
+                "Shut the VM down and rename it with `virsh domrename`");
+CLUSTERD_NOTICE(ctl_adopt_on_other_node, (vm, node),
+                "{vm} was reported on {node}. Run this command on that node");
+CLUSTERD_NOTICE(ctl_diagnostics_saved, (files), "{files:*\n}");
+CLUSTERD_NOTICE(ctl_diagnostics_not_found, (vm, record, other_nodes),
+                "This node has no diagnostics{record:? named %} for {vm}"
+                "{other_nodes:?. Diagnostics were saved on %}");
+CLUSTERD_NOTICE(ctl_death_not_confirmed, (node),
+                "Not confirmed, so nothing was changed. In a script, add `--confirm {node}`");
+CLUSTERD_NOTICE(ctl_rebalance_not_confirmed, (),
+                "Not confirmed, so no VM was migrated. In a script, add `--yes`");
+CLUSTERD_NOTICE(ctl_fence_false_off, (device, node),
+                "{device} reports \"off\" although {node} is running. The device is faulty or "
+                "controls another host");
+
+// ---- `clusterctl doctor` ----
+
+CLUSTERD_NOTICE(doctor_corosync_unavailable, (error), "{error}");
+CLUSTERD_NOTICE(doctor_minimum_lease, (formula), "Minimum watchdog lease: {formula}");
+CLUSTERD_NOTICE(doctor_hook_installed, (),
+                "The libvirt hook is installed and prevents managed VMs from being started outside "
+                "the cluster");
+CLUSTERD_NOTICE(doctor_hook_missing, (path),
+                "The libvirt hook {path} is missing, so this node starts no VMs. Reinstall the "
+                "clusterd package");
+CLUSTERD_NOTICE(doctor_suspend_disabled, (),
+                "Suspend is disabled, so \"off\" from a fence device confirms that this host is "
+                "powered off");
+CLUSTERD_NOTICE(doctor_suspend_enabled, (),
+                "This host can be suspended. A suspended host is reported as \"off\" but resumes "
+                "with its VMs, so fencing cannot be confirmed and its VMs would not be recovered. "
+                "Run `systemctl mask sleep.target suspend.target hibernate.target "
+                "hybrid-sleep.target suspend-then-hibernate.target`");
+CLUSTERD_NOTICE(doctor_directory_exposed, (path),
+                "{path} is accessible to users other than root. Run `chmod 0700 {path}`");
+CLUSTERD_NOTICE(doctor_libvirt_socket_exposed, (path),
+                "Every local user can connect to {path}, and can block all VM starts on this node "
+                "by holding connections open. Run `chmod o= {path}`, and see SECURITY.md");
+CLUSTERD_NOTICE(doctor_downtime_phases, (total, detection, membership, fencing, start),
+                "{total} (failure detection {detection}, membership change {membership}, fencing "
+                "{fencing}, VM start {start})");
+CLUSTERD_NOTICE(doctor_longest_downtime, (node, vm, downtime),
+                "If {node} loses power, {vm} has the longest predicted downtime: {downtime}");
+CLUSTERD_NOTICE(doctor_rto_at_risk, (vm, rto, downtime),
+                "{vm} has an rto of {rto}, but its predicted downtime is {downtime}");
+CLUSTERD_NOTICE(doctor_rto_missed, (vm, rto, downtime),
+                "{vm} has an rto of {rto}, but was down for {downtime} in its last failover");
+CLUSTERD_NOTICE(doctor_heartbeats_ok, (node, storage),
+                "{node} writes its heartbeat to {storage} and reads those of the other nodes");
+CLUSTERD_NOTICE(doctor_heartbeats_missing, (node, storage, missing),
+                "{node} finds no heartbeat of {missing} on {storage}. Check that the path in "
+                "cluster.storage_heartbeats is the same storage on these nodes, and that "
+                "clusterd-heartbeat is running");
+CLUSTERD_NOTICE(doctor_migration_ok, (nodes), "Live migration to {nodes} is possible");
+CLUSTERD_NOTICE(doctor_migration_unreachable, (nodes, error),
+                "Live migration to {nodes} is not possible: {error}");
+CLUSTERD_NOTICE(doctor_migration_certificate_missing, (path),
+                "Live migration over TLS is not possible: QEMU's file {path} is missing");
+CLUSTERD_NOTICE(doctor_probe_untrusted, (probe, owner, cause),
+                "Probe {probe} of {owner} is not run on this node: {cause}");
+CLUSTERD_NOTICE(doctor_fence_agent_untrusted, (device, cause),
+                "The agent of fence device {device} is not run on this node: {cause}");
+CLUSTERD_NOTICE(doctor_notify_untrusted, (cause),
+                "The notify program is not run on this node: {cause}");
+CLUSTERD_NOTICE(doctor_notify_unchecked, (error), "The notify program was not checked: {error}");
+CLUSTERD_NOTICE(doctor_status_unavailable, (causes), "Cannot get the cluster status: {causes:*. }");
+CLUSTERD_NOTICE(doctor_configuration_unchecked, (causes),
+                "Disks, migration, fence devices and programs were not checked: {causes:*. }");
+CLUSTERD_NOTICE(doctor_watchdog_unsafe, (node, cause),
+                "{node} may resume after its VMs were restarted on other nodes, because "
+                "cluster.fencing.allow_unsafe_watchdog accepts its watchdog: {cause}");
+CLUSTERD_NOTICE(doctor_reserve_insufficient, (limit, cause),
+                "The reserve is insufficient (limited by {limit}): {cause}");
+CLUSTERD_NOTICE(doctor_cluster_ok, (), "The cluster is operational and has no alarms");
+
+}  // namespace clusterd::notice

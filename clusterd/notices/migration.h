@@ -1,0 +1,51 @@
+// Notices about live migration.
+#pragma once
+
+#include "clusterd/base/notice.h"
+
+namespace clusterd::notice {
+
+// Rejected log entries.
+CLUSTERD_NOTICE(migration_source_not_sole_holder, (vm, node),
+                "{vm} cannot be migrated because it may also be running on a node other than "
+                "{node}");
+CLUSTERD_NOTICE(migration_guest_not_running, (vm),
+                "{vm} cannot be migrated because it is not running");
+CLUSTERD_NOTICE(migration_external_in_progress, (vm),
+                "{vm} is being migrated outside clusterd. Wait, or run `virsh domjobabort {vm}` "
+                "on its node");
+CLUSTERD_NOTICE(migration_cleanup_pending, (vm, node),
+                "{vm} cannot be migrated until the copy from its last migration is destroyed on "
+                "{node}");
+CLUSTERD_NOTICE(sender_not_migration_target, (vm), "{vm} is not being migrated to the sender");
+
+// History events and progress.
+CLUSTERD_NOTICE(migration_started, (vm, source, target),
+                "{vm} is migrating from {source} to {target}");
+CLUSTERD_NOTICE(balance_migration_started, (vm, source, target),
+                "{vm} is migrating from {source} to {target} to balance the load");
+CLUSTERD_NOTICE(migration_copy_progress, (percent, remaining),
+                "{percent}% copied, {remaining} remaining");
+CLUSTERD_NOTICE(migration_completed, (vm, source, target, duration),
+                "{vm} was migrated{source:? from %} to {target} in {duration}");
+CLUSTERD_NOTICE(migration_failed, (vm, node, reason),
+                "{vm} was not migrated and remains on {node}: {reason}");
+CLUSTERD_NOTICE(migration_error_unknown, (), "the migration failed without an error message");
+CLUSTERD_NOTICE(migration_lost_guest, (vm, reason),
+                "{vm} was lost during its migration and will be restarted{reason:?: %}");
+CLUSTERD_NOTICE(migration_guest_off, (vm),
+                "{vm} was shut down from inside the guest during its migration. Run `clusterctl "
+                "vm start {vm}` to start it");
+
+// Why the source aborts a migration.
+CLUSTERD_NOTICE(migration_abort_by_operator, (), "an operator cancelled the migration");
+CLUSTERD_NOTICE(migration_abort_source_stopping, (), "the daemon on the source node is stopping");
+CLUSTERD_NOTICE(migration_abort_target_stopping, (node), "the daemon on {node} is stopping");
+CLUSTERD_NOTICE(migration_abort_target_not_synced, (node), "{node} is no longer a synced member");
+CLUSTERD_NOTICE(migration_abort_quorum_lost, (node), "{node} has lost quorum");
+CLUSTERD_NOTICE(migration_abort_vm_not_wanted, (), "the VM is no longer supposed to run");
+CLUSTERD_NOTICE(migration_abort_not_admitted, (node), "{node} did not prepare for the VM in time");
+CLUSTERD_NOTICE(migration_abort_timed_out, (timeout),
+                "the migration did not finish within {timeout} (cluster.migration.timeout)");
+
+}  // namespace clusterd::notice
