@@ -1,13 +1,16 @@
 #include "clusterd/config/agent_options.h"
 
+#include <fmt/core.h>
+
 #include <algorithm>
 #include <pugixml.hpp>
 #include <string_view>
 
 #include "clusterd/base/text.h"
 #include "clusterd/config/declarations_file.h"
-#include "clusterd/model/fence_option.h"
+#include "clusterd/model/config/fence_option.h"
 #include "clusterd/model/limits.h"
+#include "clusterd/notices/render.h"
 
 namespace clusterd {
 namespace {
@@ -17,34 +20,35 @@ bool is_whole_number(const std::string& value) {
          value.find_first_not_of("0123456789") == std::string::npos;
 }
 
-// What is wrong with the value; empty: nothing.
-std::string unfit(const pugi::xml_node& parameter, const std::string& value) {
+// Returns why the value is invalid, as text that follows the name of the option, or nullopt.
+std::optional<std::string> check_option_value(const pugi::xml_node& parameter,
+                                              const std::string& value) {
+  const std::string name = parameter.attribute("name").value();
+  if (const auto problem = check_fence_option(name, value)) return render(*problem);
   const auto content = parameter.child("content");
   const std::string_view type = content.attribute("type").value();
-  // It would be ignored: nobody is asked for a reboot, as that proves no death.
-  if (value == "cycle" && parameter.attribute("name").value() == std::string_view("method")) {
-    return "is onoff: a host is switched off, seen to be off, and then switched on";
+  // `method` only affects the `reboot` action. clusterd never uses that, because it must see "off".
+  if (name == "method" && value == "cycle") {
+    return "must be onoff: clusterd powers the host off, verifies that, and then powers it on";
   }
-  if (type == "boolean") {
-    static const std::set<std::string> kWords{"0", "1", "true", "false", "on", "off", "yes", "no"};
-    return kWords.contains(value) ? "" : "is a switch: 1 or 0";
+  static const std::set<std::string> kBooleans{"0", "1", "true", "false", "on", "off", "yes", "no"};
+  if (type == "boolean" && !kBooleans.contains(value)) return "must be a boolean: 1 or 0";
+  if ((type == "integer" || type == "second") && !is_whole_number(value)) {
+    return "must be a whole number";
   }
-  if (type == "integer" || type == "second") {
-    return is_whole_number(value) ? "" : "is a whole number";
-  }
-  if (type != "select") return {};
-  std::string all;
+  if (type != "select") return std::nullopt;
+  std::string choices;
   for (const auto& option : content.children("option")) {
-    const std::string one = option.attribute("value").value();
-    if (one == value) return {};
-    add_to_list(all, one);
+    const std::string choice = option.attribute("value").value();
+    if (choice == value) return std::nullopt;
+    add_to_list(choices, choice);
   }
-  return "is one of " + all;
+  return "must be one of " + choices;
 }
 
-// Whether its "off" says that a host has no power. Not so where "on" is automatic, ClusterLabs'
-// word for agents that cut off storage or network; nor with those that ask the host itself, a ping
-// or OpenStack.
+// Returns whether "off" from the agent means that the host has no power. Agents that only cut off
+// storage or the network have automatic="1" on their "on" action. The agents in kOthers lack that
+// mark, but rely on the host itself, on a ping or on OpenStack instead of a power switch.
 bool switches_power(const std::string& agent, const pugi::xml_node& actions) {
   static const std::set<std::string> kOthers{"fence_crosslink", "fence_evacuate",
                                              "fence_heuristics_ping", "fence_kdump", "fence_sbd"};
@@ -64,51 +68,53 @@ class OptionCheck {
     }
     for (const auto& [name, value] : device_.options) {
       if (!is_known("options", name)) continue;
-      std::string problem = unfit_fence_option(name, value);
-      if (problem.empty()) problem = unfit(known_.at(name), value);
-      if (!problem.empty()) fail("options." + name, name + " of " + device_.agent + " " + problem);
+      if (const auto problem = check_option_value(known_.at(name), value)) {
+        fail("options." + name, fmt::format("{} of {} {}", name, device_.agent, *problem));
+      }
     }
     for (const auto& [name, file] : device_.secrets) is_known("secrets", name);
     for (const auto& [name, parameter] : known_) {
-      const bool needed = parameter.attribute("required").as_bool() &&
-                          !parameter.attribute("deprecated").as_bool();
+      const bool needed =
+          parameter.attribute("required").as_bool() && !parameter.attribute("deprecated").as_bool();
       if (needed && !is_given(name, parameter)) {
-        fail("options", device_.agent + " needs the option " + name);
+        fail("options", fmt::format("{} requires the option {}", device_.agent, name));
       }
     }
     check_waits();
   }
 
  private:
-  // An agent that is killed while it waits has not switched yet, or does not tell; its `status`
-  // does not wait, and would show nothing of that before the night.
+  // An agent that is killed during its delay has not powered the host off, or cannot report it. The
+  // `status` action has no delay, so monitoring would not reveal the problem before a real failure.
   void check_waits() {
     std::int64_t waits = 0;
     for (const char* name : {"delay", "power_wait"}) {
-      const auto said = device_.options.find(name);
+      const auto declared = device_.options.find(name);
       const auto known = known_.find(name);
       std::string value;
       if (known != known_.end())
         value = known->second.child("content").attribute("default").value();
-      if (said != device_.options.end()) value = said->second;
+      if (declared != device_.options.end()) value = declared->second;
       if (is_whole_number(value)) waits += std::stoll(value);
     }
     if (waits < std::chrono::ceil<std::chrono::seconds>(device_.timeout).count()) return;
-    fail("timeout", device_.agent + " waits for " + std::to_string(waits) +
-                        " s in each `off` (delay, power_wait): it would be killed before it ends");
+    fail("timeout", fmt::format("{} waits {} s in each `off` action (delay and power_wait), so it "
+                                "would be killed before it finishes. Increase the timeout",
+                                device_.agent, waits));
   }
 
   void fail(const std::string& where, const std::string& message) {
     const std::string path = path_ + "." + where;
-    // Names and values in it are the agent's words.
+    // The message can contain untrusted names and values from the agent's metadata.
     errors_.push_back({find_place(places_, path).value_or(Place{}),
-                       tidy_text(path + ": " + message, limits::kDetail)});
+                       sanitize_text(path + ": " + message, limits::kDetail)});
   }
 
   bool is_known(const std::string& section, const std::string& name) {
     if (known_.contains(name)) return true;
     fail(section + "." + name,
-         device_.agent + " has no option " + name + "; `" + device_.agent + " -h` lists them");
+         fmt::format("{0} has no option {1}. Run `{0} -h` to list its options", device_.agent,
+                     name));
     return false;
   }
 
@@ -116,7 +122,7 @@ class OptionCheck {
     return device_.options.contains(name) || device_.secrets.contains(name);
   }
 
-  // clusterd itself gives the action; an option may go by its older name.
+  // clusterd sets the action itself. An option can be given under its old or its new name.
   bool is_given(const std::string& name, const pugi::xml_node& parameter) const {
     const std::string older = parameter.attribute("obsoletes").value();
     if (name == "action" || given(name) || (!older.empty() && given(older))) return true;
@@ -145,13 +151,15 @@ void check_agent_options(const std::string& path, const FenceDevice& device,
   pugi::xml_document document;
   const bool framed = begin != std::string::npos && end != std::string::npos && begin < end;
   if (!framed || !document.load_buffer(metadata.data() + begin, end + kEnd.size() - begin)) {
-    return fail(device.agent + " does not describe itself: look at `" + device.agent +
-                " -o metadata`");
+    return fail(fmt::format("{0} returned invalid metadata. Check the output of `{0} -o metadata`",
+                            device.agent));
   }
   const auto agent = document.document_element();
   if (!switches_power(device.agent, agent.child("actions"))) {
-    return fail(device.agent + " does not switch a host off, so it proves no death: name an " +
-                "agent for its BMC, its outlets or its hypervisor");
+    return fail(
+        fmt::format("{} does not power a host off, so it cannot confirm that a node is dead. "
+                    "Use an agent for the BMC, the PDU or the hypervisor",
+                    device.agent));
   }
   OptionCheck(path, device, places, errors).run(agent.child("parameters"));
 }

@@ -1,5 +1,7 @@
 #include "clusterd/config/config_error.h"
 
+#include <fmt/core.h>
+
 #include <algorithm>
 #include <filesystem>
 #include <fstream>
@@ -10,8 +12,7 @@
 namespace clusterd {
 
 std::string ConfigError::str() const {
-  return place.file + ":" + std::to_string(place.line) + ":" + std::to_string(place.column) + ": " +
-         message;
+  return fmt::format("{}:{}:{}: {}", place.file, place.line, place.column, message);
 }
 
 Place place_of(const std::string& file, std::string_view text, std::size_t offset) {
@@ -23,39 +24,38 @@ Place place_of(const std::string& file, std::string_view text, std::size_t offse
           1 + static_cast<int>(column)};
 }
 
-std::optional<std::string> read_text_file(const std::string& file, std::size_t most,
+std::optional<std::string> read_text_file(const std::string& file, std::size_t max_bytes,
                                           ConfigErrors& errors) {
-  const auto fail = [&](const std::string& why) {
-    errors.push_back({{file, 1, 1}, why});
+  const auto fail = [&](const std::string& message) {
+    errors.push_back({{file, 1, 1}, message});
     return std::nullopt;
   };
   std::error_code problem;
   const auto status = std::filesystem::status(file, problem);
-  if (status.type() == std::filesystem::file_type::not_found) return fail("there is no such file");
-  if (problem) return fail("cannot be read: " + problem.message());
-  if (!std::filesystem::is_regular_file(status)) return fail("is not a regular file");
+  if (status.type() == std::filesystem::file_type::not_found) return fail("no such file");
+  if (problem) return fail("cannot read the file: " + problem.message());
+  if (!std::filesystem::is_regular_file(status)) return fail("not a regular file");
   const auto size = std::filesystem::file_size(file, problem);
-  if (problem) return fail("cannot be read: " + problem.message());
-  if (size > most) {
-    return fail("has " + std::to_string(size) + " bytes; at most " + std::to_string(most) +
-                " are read");
+  if (problem) return fail("cannot read the file: " + problem.message());
+  if (size > max_bytes) {
+    return fail(fmt::format("file too large ({} bytes): the limit is {} bytes", size, max_bytes));
   }
   std::ifstream in(file, std::ios::binary);
-  if (!in) return fail("cannot be opened: are you allowed to read it?");
+  if (!in) return fail("cannot open the file: check its permissions");
   std::string text{std::istreambuf_iterator<char>(in), {}};
-  if (in.bad()) return fail("cannot be read to its end");
-  if (text.size() > most) return fail("grew while it was read");
+  if (in.bad()) return fail("read error before the end of the file");
+  if (text.size() > max_bytes) return fail("the file grew while it was being read");
   if (const auto good = utf8_prefix(text); good != text.size()) {
-    errors.push_back({place_of(file, text, good), "this byte is no UTF-8"});
+    errors.push_back({place_of(file, text, good), "invalid UTF-8"});
     return std::nullopt;
   }
-  // YAML and XML forbid them, but a YAML parser may take one for the end of the file.
+  // YAML and XML forbid control characters, but the YAML parser treats NUL as the end of the file.
   const auto control = std::find_if(text.begin(), text.end(), [](const char& c) {
     return has_control({&c, 1});
   });
   if (control != text.end()) {
     const auto offset = static_cast<std::size_t>(control - text.begin());
-    errors.push_back({place_of(file, text, offset), "this byte is a control character"});
+    errors.push_back({place_of(file, text, offset), "control characters are not allowed"});
     return std::nullopt;
   }
   return text;

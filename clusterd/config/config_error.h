@@ -1,4 +1,4 @@
-// ConfigError: what is wrong in a file, and where.
+// Errors in configuration files, with their positions.
 #pragma once
 
 #include <compare>
@@ -12,7 +12,7 @@ namespace clusterd {
 
 struct Place {
   std::string file;
-  int line = 1;  // from 1
+  int line = 1;  // lines and columns start at 1
   int column = 1;
 
   friend auto operator<=>(const Place&, const Place&) = default;
@@ -22,19 +22,20 @@ struct ConfigError {
   Place place;
   std::string message;
 
-  // "file:line:column: message"
+  // Returns "file:line:column: message".
   [[nodiscard]] std::string str() const;
   friend auto operator<=>(const ConfigError&, const ConfigError&) = default;
 };
 
 using ConfigErrors = std::vector<ConfigError>;
 
-// The whole text of a regular file of at most `most` bytes that is UTF-8 without control characters
-// (tab and line breaks are none); nullopt and one error otherwise.
-[[nodiscard]] std::optional<std::string> read_text_file(const std::string& file, std::size_t most,
+// Returns the content of a regular file. Returns nullopt and appends one error if the file cannot
+// be read, exceeds `max_bytes`, is not UTF-8 or contains control characters other than white space.
+[[nodiscard]] std::optional<std::string> read_text_file(const std::string& file,
+                                                        std::size_t max_bytes,
                                                         ConfigErrors& errors);
 
-// The place of a byte of a text; counts columns in bytes.
+// Returns the position of a byte offset in the text. Columns count bytes.
 [[nodiscard]] Place place_of(const std::string& file, std::string_view text, std::size_t offset);
 
 }  // namespace clusterd

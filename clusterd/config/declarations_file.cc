@@ -1,5 +1,7 @@
 #include "clusterd/config/declarations_file.h"
 
+#include <fmt/core.h>
+
 #include <algorithm>
 #include <filesystem>
 
@@ -13,10 +15,10 @@ namespace {
 
 namespace fs = std::filesystem;
 
-constexpr std::size_t kMostBytes = 4 * 1024 * 1024;  // some ten thousand VMs
-constexpr std::size_t kMostFiles = 1000;
+constexpr std::size_t kMaxDeclarationBytes = 4 * 1024 * 1024;  // tens of thousands of VMs
+constexpr std::size_t kMaxDeclarationFiles = 1000;
 
-// The files that `path` means, in the order in which they are read.
+// Returns the files at `path`, in the order in which they are read.
 std::vector<std::string> files_of(const std::string& path, ConfigErrors& errors) {
   std::error_code problem;
   if (!fs::is_directory(path, problem)) return {path};
@@ -27,10 +29,10 @@ std::vector<std::string> files_of(const std::string& path, ConfigErrors& errors)
     if (extension == ".yaml" || extension == ".yml") files.push_back(entry->path().string());
   }
   const Place place{path, 1, 1};
-  if (problem) errors.push_back({place, "cannot be listed: " + problem.message()});
-  if (!problem && files.empty()) errors.push_back({place, "has no *.yaml and no *.yml file"});
-  if (files.size() > kMostFiles) {
-    errors.push_back({place, "has more than " + std::to_string(kMostFiles) + " files"});
+  if (problem) errors.push_back({place, "cannot list the directory: " + problem.message()});
+  if (!problem && files.empty()) errors.push_back({place, "no *.yaml or *.yml file found"});
+  if (files.size() > kMaxDeclarationFiles) {
+    errors.push_back({place, fmt::format("too many files: the limit is {}", kMaxDeclarationFiles)});
     return {};
   }
   std::sort(files.begin(), files.end());
@@ -50,26 +52,30 @@ class Loader {
 
  private:
   void read_file(const std::string& file) {
-    const auto text = read_text_file(file, kMostBytes, out_.errors);
+    const auto text = read_text_file(file, kMaxDeclarationBytes, out_.errors);
     if (!text) return;
     const auto root = YamlValue::root(file, *text, out_.errors, out_.places);
     if (!root) return;
     auto& d = out_.declarations;
     root->keys({{"cluster",
                  [&](const YamlValue& v) {
-                   if (d.cluster) v.error("is declared in another file too");
-                   d.cluster = read_cluster(v);
+                   if (d.cluster) v.error("already declared in another file");
+                   read_section(v, d.cluster.emplace());
                  }},
                 {"fence_devices", section([&](const std::string& name, const YamlValue& v) {
-                   add(d.fence_devices, name, v, read_fence_device(v));
+                   FenceDevice device;
+                   read_section(v, device);
+                   add(d.fence_devices, name, v, std::move(device));
                    check_device(v, d.fence_devices.at(name));
                  })},
                 {"nodes", section([&](const std::string& name, const YamlValue& v) {
-                   add(d.nodes, name, v, read_node(v));
+                   NodeDeclaration node;
+                   if (!v.is_null()) read_section(v, node);
+                   add(d.nodes, name, v, std::move(node));
                  })},
                 {"profiles", section([&](const std::string& name, const YamlValue& v) {
                    VmPolicy policy;
-                   v.keys(policy_keys(policy));
+                   read_section(v, policy);
                    add(d.profiles, name, v, std::move(policy));
                  })},
                 {"vms", section([&](const std::string& name, const YamlValue& v) {
@@ -80,7 +86,7 @@ class Loader {
   template <class Entry>
   static YamlValue::Visit section(Entry entry) {
     return [entry = std::move(entry)](const YamlValue& v) {
-      if (!v.is_null()) v.entries(entry);  // an empty section says nothing
+      if (!v.is_null()) v.entries(entry);
     };
   }
 
@@ -88,30 +94,30 @@ class Loader {
   static void add(std::map<std::string, T>& into, const std::string& name, const YamlValue& v,
                   T value) {
     if (!into.emplace(name, std::move(value)).second) {
-      v.error("is declared in another file too");
+      v.error("already declared in another file");
     }
   }
 
   VmDeclaration read_vm(const std::string& name, const YamlValue& value) {
     VmDeclaration vm;
-    auto keys = policy_keys(vm.policy);
-    keys.emplace("profile", [&](const YamlValue& v) { set(vm.profile, v.name()); });
-    keys.emplace("domain", [&](const YamlValue& v) {
-      if (const auto file = v.text(limits::kDetail)) read_domain_file(name, *file, v, vm);
-    });
-    if (value.keys(keys) && purpose_ == Purpose::apply && !value.has("domain")) {
-      value.error("has no domain: the file with its libvirt XML");
+    const auto domain = [&](const YamlValue& v) {
+      const auto file = v.text(schema::formats::text(limits::kDetail));
+      if (file) read_domain_file(name, *file, v, vm);
+    };
+    const bool is_map = read_section(value, vm, {{"domain", domain}});
+    if (is_map && purpose_ == Purpose::apply && !value.has("domain")) {
+      value.error("missing required key \"domain\": the file with the VM's libvirt XML");
     }
     return vm;
   }
 
-  void read_domain_file(const std::string& vm, const std::string& said, const YamlValue& value,
-                        VmDeclaration& declaration) {
+  void read_domain_file(const std::string& vm, const std::string& relative_path,
+                        const YamlValue& value, VmDeclaration& declaration) {
     const fs::path base = fs::path(value.place().file).parent_path();
-    const std::string file = (base / said).lexically_normal().string();
+    const std::string file = (base / relative_path).lexically_normal().string();
     std::error_code problem;
     if (!fs::exists(file, problem)) {
-      value.error("there is no file " + file);
+      value.error("no such file: " + file);
       return;
     }
     const auto xml = read_text_file(file, limits::kDomainXml, out_.errors);
@@ -124,9 +130,9 @@ class Loader {
 
   void check_device(const YamlValue& value, const FenceDevice& device) {
     if (!metadata_ || device.agent.empty()) return;
-    auto known = asked_.find(device.agent);
-    if (known == asked_.end()) {
-      known = asked_.emplace(device.agent, metadata_(device.agent)).first;
+    auto known = metadata_cache_.find(device.agent);
+    if (known == metadata_cache_.end()) {
+      known = metadata_cache_.emplace(device.agent, metadata_(device.agent)).first;
     }
     if (known->second) {
       check_agent_options(value.path(), device, known->second.value(), out_.places, out_.errors);
@@ -139,7 +145,7 @@ class Loader {
 
   const AgentMetadata& metadata_;
   const Purpose purpose_;
-  std::map<std::string, Result<std::string>> asked_;
+  std::map<std::string, Result<std::string>> metadata_cache_;
   LoadedDeclarations out_;
 };
 

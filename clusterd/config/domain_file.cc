@@ -1,5 +1,7 @@
 #include "clusterd/config/domain_file.h"
 
+#include <fmt/core.h>
+
 #include <algorithm>
 #include <charconv>
 #include <filesystem>
@@ -20,7 +22,8 @@ std::optional<std::uint64_t> whole_number(const std::string& text) {
   return value;
 }
 
-// Bytes of one unit; source: https://libvirt.org/formatdomain.html, "Memory Allocation".
+// Returns the size of a unit in bytes. Source: https://libvirt.org/formatdomain.html, "Memory
+// Allocation".
 std::optional<std::uint64_t> unit_bytes(const std::string& unit) {
   static const std::map<std::string, std::uint64_t> kUnits{{"", 1ULL << 10},
                                                            {"b", 1},
@@ -63,20 +66,21 @@ class DomainReader {
         document_.load_buffer(xml_.data(), xml_.size(), pugi::parse_default, pugi::encoding_utf8);
     if (!parsed) {
       errors_.push_back({place_of(file_, xml_, static_cast<std::size_t>(parsed.offset)),
-                         std::string("is no XML: ") + parsed.description()});
+                         fmt::format("invalid XML: {}", parsed.description())});
       return std::nullopt;
     }
     const auto root = document_.document_element();
     if (std::string_view(root.name()) != "domain") {
-      fail(root, "<" + tidy_text(root.name(), 40) + "> is no libvirt domain: <domain> is needed");
+      fail(root, fmt::format("not a libvirt domain: expected <domain>, found <{}>",
+                             sanitize_text(root.name(), 40)));
       return std::nullopt;
     }
-    identity(root, vm);
-    size(root);
-    facts_.virt_type = tidy_text(root.attribute("type").value(), limits::kName);
-    machine(root);
-    cpu(root.child("cpu"));
-    devices(root.child("devices"));
+    read_identity(root, vm);
+    read_size(root);
+    facts_.virt_type = sanitize_text(root.attribute("type").value(), limits::kName);
+    read_machine(root);
+    read_cpu(root.child("cpu"));
+    read_devices(root.child("devices"));
     facts_.xml = digest_of(xml_);
     if (errors_.size() != before) return std::nullopt;
     return std::move(facts_);
@@ -89,61 +93,67 @@ class DomainReader {
         {place_of(file_, xml_, offset < 0 ? 0 : static_cast<std::size_t>(offset)), message});
   }
 
-  void identity(const pugi::xml_node& root, const std::string& vm) {
-    if (!root.attribute("type")) fail(root, "<domain> has no type (kvm, qemu)");
+  void invalid(const pugi::xml_node& node, const char* noun, std::string_view input,
+               std::string_view expected) {
+    fail(node,
+         fmt::format("invalid {} \"{}\": expected {}", noun, sanitize_text(input, 60), expected));
+  }
+
+  void read_identity(const pugi::xml_node& root, const std::string& vm) {
+    if (!root.attribute("type")) fail(root, "<domain> has no type: expected kvm or qemu");
     const auto uuid = root.child("uuid");
     const auto id = Uuid::parse(trimmed(uuid.text().get()));
     if (!uuid) {
       fail(root,
-           "the domain has no <uuid>: libvirt would make up another one at every start; "
-           "`virsh dumpxml` shows it, `uuidgen` makes one");
+           "the domain has no <uuid>, so libvirt would generate a new one at every start. Copy it "
+           "from `virsh dumpxml` or create one with `uuidgen`");
     } else if (!id || id->is_nil()) {
-      fail(uuid, "'" + tidy_text(uuid.text().get(), 60) + "' is no UUID");
+      invalid(uuid, "UUID", uuid.text().get(), "32 hexadecimal digits that are not all zero");
     } else {
       facts_.uuid = VmId{*id};
     }
     const auto name = root.child("name");
     if (!name) {
-      fail(root, "the domain has no <name>: " + vm + " is needed");
+      fail(root, "the domain has no <name>: expected " + vm);
     } else if (trimmed(name.text().get()) != vm) {
-      fail(name, "the domain's name is '" + tidy_text(name.text().get(), 60) +
-                     "', but it is declared as '" + vm + "': both must be the same");
+      invalid(name, "domain name", name.text().get(), vm + ", the name of the VM");
     }
   }
 
-  void size(const pugi::xml_node& root) {
+  void read_size(const pugi::xml_node& root) {
     const auto memory = root.child("memory");
     const auto bytes = unit_bytes(memory.attribute("unit").value());
     const auto amount = whole_number(trimmed(memory.text().get()));
     if (!memory) {
       fail(root, "the domain has no <memory>");
     } else if (!bytes) {
-      fail(memory, "<memory> has an unknown unit '" +
-                       tidy_text(memory.attribute("unit").value(), 40) + "'");
+      invalid(memory, "memory unit", memory.attribute("unit").value(), "a unit such as MiB");
     } else if (!amount || *amount == 0 || *amount > limits::kMemory / *bytes) {
-      fail(memory, "<memory> '" + tidy_text(memory.text().get(), 40) + "' is no size");
+      invalid(memory, "memory size", memory.text().get(),
+              fmt::format("a whole number from 1 to {}", limits::kMemory / *bytes));
     } else {
       facts_.size.memory = *amount * *bytes;
     }
     const auto vcpu = root.child("vcpu");
     const auto count = vcpu ? whole_number(trimmed(vcpu.text().get())) : 1;
     if (!count || *count == 0 || *count > limits::kVcpus) {
-      fail(vcpu, "<vcpu> '" + tidy_text(vcpu.text().get(), 40) + "' is no number of processors");
+      invalid(vcpu, "vCPU count", vcpu.text().get(),
+              fmt::format("a whole number from 1 to {}", limits::kVcpus));
     } else {
       facts_.size.vcpus = static_cast<std::uint32_t>(*count);
     }
   }
 
-  void machine(const pugi::xml_node& root) {
+  void read_machine(const pugi::xml_node& root) {
     const auto type = root.child("os").child("type");
     if (!type) fail(root, "the domain has no <os><type>");
-    facts_.machine = tidy_text(type.attribute("machine").value(), limits::kName);
+    facts_.machine = sanitize_text(type.attribute("machine").value(), limits::kName);
   }
 
   // Source: https://libvirt.org/formatdomain.html, "CPU model and topology"; the default of
   // `check` for a custom CPU is `none` under emulation and `partial` otherwise
   // (qemuDomainDefCPUPostParse of libvirt 9.0).
-  void cpu(const pugi::xml_node& cpu) {
+  void read_cpu(const pugi::xml_node& cpu) {
     static const std::map<std::string, CpuMode> kModes{
         {"custom", CpuMode::custom},
         {"host-model", CpuMode::host_model},
@@ -153,15 +163,15 @@ class DomainReader {
     const auto mode = cpu.attribute("mode");
     const auto known = kModes.find(mode.value());
     if (mode && known == kModes.end()) {
-      fail(cpu, "<cpu> has an unknown mode '" + tidy_text(mode.value(), 40) + "'");
+      invalid(cpu, "CPU mode", mode.value(), "custom, host-model, host-passthrough or maximum");
       return;
     }
-    // Without a mode it is a custom one, if it names a model at all.
+    // Without a mode, a CPU that names a model is custom.
     if (mode) facts_.cpu.mode = known->second;
     if (!mode && !model.empty()) facts_.cpu.mode = CpuMode::custom;
     if (facts_.cpu.mode != CpuMode::custom) return;
-    facts_.cpu.model = tidy_text(model, limits::kName);
-    facts_.cpu.vendor = tidy_text(trimmed(cpu.child("vendor").text().get()), limits::kName);
+    facts_.cpu.model = sanitize_text(model, limits::kName);
+    facts_.cpu.vendor = sanitize_text(trimmed(cpu.child("vendor").text().get()), limits::kName);
     const std::string check = cpu.attribute("check").value();
     facts_.cpu.checked = check.empty() ? facts_.virt_type == "kvm" : check != "none";
     for (const auto& feature : cpu.children("feature")) {
@@ -170,31 +180,31 @@ class DomainReader {
     }
   }
 
-  void devices(const pugi::xml_node& devices) {
+  void read_devices(const pugi::xml_node& devices) {
     for (const auto& interface : devices.children("interface")) {
       const auto mac = interface.child("mac");
       const std::string address = lower_ascii(trimmed(mac.attribute("address").value()));
       if (!mac) {
         fail(interface,
-             "<interface> has no <mac address='...'/>: libvirt would make up another "
-             "one at every start");
+             "<interface> has no <mac address='...'/>, so libvirt would generate a new address at "
+             "every start");
       } else if (!is_mac(address)) {
-        fail(mac, "'" + tidy_text(address, 40) + "' is no MAC address");
+        invalid(mac, "MAC address", address, "six bytes, such as 52:54:00:12:34:56");
       } else if (!facts_.macs.insert(address).second) {
-        fail(mac, "the MAC address " + address + " stands here a second time");
+        fail(mac, "duplicate MAC address " + address);
       }
     }
     for (const auto& disk : devices.children("disk")) {
       const std::string source = disk_source(disk);
       if (source.empty() || disk.child("shareable") || disk.child("readonly")) continue;
       if (std::string_view(disk.attribute("device").value()) == "cdrom") continue;
-      if (!facts_.disks.insert(tidy_text(source, limits::kText)).second) {
-        fail(disk, "the disk " + tidy_text(source, 200) + " stands here a second time");
+      if (!facts_.disks.insert(sanitize_text(source, limits::kText)).second) {
+        fail(disk, "duplicate disk " + sanitize_text(source, 200));
       }
     }
   }
 
-  // What identifies a disk over all hosts; empty: it has no source.
+  // Returns the cluster-wide identity of a disk, or an empty string if it has no source.
   static std::string disk_source(const pugi::xml_node& disk) {
     const auto source = disk.child("source");
     const auto text = [&](const char* name) { return std::string(source.attribute(name).value()); };

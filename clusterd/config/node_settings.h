@@ -1,5 +1,5 @@
-// Node-local settings: /etc/clusterd/clusterd.yaml. Every key has a default, so that the file may
-// be absent; what is there must be right.
+// The node-local settings in /etc/clusterd/clusterd.yaml. Every key has a default, so the file is
+// optional.
 #pragma once
 
 #include <cstdint>
@@ -8,28 +8,45 @@
 #include <variant>
 
 #include "clusterd/config/config_error.h"
+#include "clusterd/model/config/keys.h"
 #include "clusterd/model/web_access.h"
 
 namespace clusterd {
 
 struct NodeSettings {
   std::string libvirt_uri = "qemu:///system";
-  std::string virt_type = "kvm";  // or qemu
   std::string metrics_listen = "127.0.0.1:9465";
   std::string state_dir = "/var/lib/clusterd";
   std::string run_dir = "/run/clusterd";
   std::string boot_id_file = "/proc/sys/kernel/random/boot_id";
   std::string machine_id_file = "/etc/machine-id";
-  std::string watchdog_device;  // empty: none
-  std::string notify;           // a program that is told of events; empty: none
-  std::uint64_t recording_size = 64 * 1024 * 1024;  // bytes; 0: nothing is recorded
-  std::uint64_t evidence_size = 256 * 1024 * 1024;  // bytes; 0: nothing is kept of guests
-  std::string web_listen = "127.0.0.1:9466";  // of the web page; none: there is no page
-  std::set<std::string> web_names;  // that browsers may call it by, beside addresses
-  WebAccess web_access;  // of the page and of the metrics; by default everybody may read both
+  std::string watchdog_device;                    // empty: none
+  std::string notify;                             // a program to run for each event; empty: none
+  std::uint64_t recording_size = 64ULL << 20;     // bytes; 0 disables recording
+  std::uint64_t diagnostics_size = 256ULL << 20;  // bytes; 0 disables guest diagnostics
+  std::string web_listen = "127.0.0.1:9466";      // "none" disables the web page
+  std::set<std::string> web_names;                // additional host names of the web page
+  // The keys of these two members have custom readers in node_settings.cc.
+  std::string virt_type = "kvm";  // or qemu
+  WebAccess web_access;           // from the file `web_config`; by default, access is unrestricted
+
+  CLUSTERD_KEYS(Key("libvirt_uri", s.libvirt_uri, as::text(limits::kDetail)),
+                Key("metrics_listen", s.metrics_listen, as::text(limits::kDetail)),
+                Key("state_dir", s.state_dir, as::text(limits::kDetail)),
+                Key("run_dir", s.run_dir, as::text(limits::kDetail)),
+                Key("boot_id_file", s.boot_id_file, as::text(limits::kDetail)),
+                Key("machine_id_file", s.machine_id_file, as::text(limits::kDetail)),
+                Key("watchdog_device", s.watchdog_device, as::text(limits::kDetail)),
+                Key("notify", s.notify, as::text(limits::kDetail)),
+                Key("recording_size", s.recording_size,
+                    as::size(8ULL << 20, 16ULL << 30).or_zero()),
+                Key("diagnostics_size", s.diagnostics_size,
+                    as::size(64ULL << 20, 1ULL << 40).or_zero()),
+                Key("web_listen", s.web_listen, as::text(limits::kDetail)),
+                Key("web_names", s.web_names, as::kName));
 };
 
-// All errors at once, in the order of the file.
+// Returns the settings, or all errors in the order of the file. A missing file yields the defaults.
 [[nodiscard]] std::variant<NodeSettings, ConfigErrors> load_node_settings(const std::string& file);
 
 }  // namespace clusterd

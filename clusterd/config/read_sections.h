@@ -1,16 +1,14 @@
-// The sections of a declarations file, each as the model's value. Internal to clusterd/config.
-// Whatever cannot be read stays at its default and is an error of the value.
+// Reads the sections of a YAML file according to their tables (model/config/keys.h).
 #pragma once
 
 #include "clusterd/config/yaml_value.h"
-#include "clusterd/model/declarations.h"
 
 namespace clusterd {
 
-[[nodiscard]] ClusterSettings read_cluster(const YamlValue& value);
-[[nodiscard]] FenceDevice read_fence_device(const YamlValue& value);
-[[nodiscard]] NodeDeclaration read_node(const YamlValue& value);
-// The keys that profiles and VMs share, each writing into `policy`, which must outlive them.
-[[nodiscard]] YamlValue::Keys policy_keys(VmPolicy& policy);
+// Reads a mapping into `section`. A key that is absent or invalid leaves its member unchanged, and
+// each problem is recorded as an error. `custom` adds keys or replaces the readers of rows. Returns
+// false if the value is not a mapping. It is instantiated for the top-level sections.
+template <class Section>
+bool read_section(const YamlValue& value, Section& section, YamlValue::Keys custom = {});
 
 }  // namespace clusterd

@@ -1,5 +1,6 @@
 #include "clusterd/config/web_config.h"
 
+#include <fmt/core.h>
 #include <gnutls/gnutls.h>
 #include <sys/stat.h>
 
@@ -15,10 +16,10 @@
 namespace clusterd {
 namespace {
 
-constexpr std::size_t kMostBytes = 256 * 1024;
-constexpr std::size_t kMostPem = 1024 * 1024;  // a system's whole list of CAs has 220 kB
-constexpr std::size_t kMostName = 200;
-constexpr int kMostCost = 14;  // a second of a processor for each login
+constexpr std::size_t kMaxWebConfigBytes = 256 * 1024;
+constexpr std::size_t kMaxPemBytes = 1024 * 1024;  // a system's full CA bundle has 220 kB
+constexpr std::size_t kMaxPemFileName = 200;
+constexpr int kMaxBcryptCost = 14;  // about one second of CPU time for each login
 
 gnutls_datum_t datum(std::string& text) {
   return {reinterpret_cast<unsigned char*>(text.data()), static_cast<unsigned>(text.size())};
@@ -38,17 +39,18 @@ class Credentials {
   gnutls_certificate_credentials_t credentials_ = nullptr;
 };
 
-// PostgreSQL's rule, which fits Debian's group ssl-cert: a key of root's may be read by its group.
-std::string exposed(const std::string& file) {
+// Applies PostgreSQL's rule, which suits Debian's group ssl-cert: a key that root owns may be
+// readable by its group. Returns false for a missing file, which the caller reports when reading
+// it.
+bool has_unsafe_permissions(const std::string& file) {
   struct stat info {};
-  if (::stat(file.c_str(), &info) != 0) return {};  // whoever reads it says why
+  if (::stat(file.c_str(), &info) != 0) return false;
   const unsigned allowed = info.st_uid == 0 ? 0640 : 0600;
-  if ((info.st_mode & 0777 & ~allowed) == 0) return {};
-  return "others may read this key or change it: chmod 600 " + file;
+  return (info.st_mode & 0777 & ~allowed) != 0;
 }
 
-// $2y$10$ and 53 characters.
-std::string unfit_hash(const std::string& hash) {
+// Returns why the text is not an acceptable bcrypt hash ("$2y$10$" and 53 characters), or nullopt.
+std::optional<std::string> check_password_hash(const std::string& hash) {
   static constexpr std::array<std::string_view, 3> kKinds = {"$2a$", "$2b$", "$2y$"};
   const auto is_digit = [](char c) { return c >= '0' && c <= '9'; };
   const bool bcrypt = hash.size() == 60 &&
@@ -59,11 +61,10 @@ std::string unfit_hash(const std::string& hash) {
                         return is_digit(c) || (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') ||
                                c == '.' || c == '/';
                       });
-  if (!bcrypt) return "is no bcrypt hash: `htpasswd -nBC 10 NAME` makes one";
+  if (!bcrypt) return "invalid bcrypt hash. Create one with `htpasswd -nBC 10 NAME`";
   const int cost = (hash[4] - '0') * 10 + hash[5] - '0';
-  if (cost >= 4 && cost <= kMostCost) return {};
-  return "has a cost of " + std::to_string(cost) + "; 4 to " + std::to_string(kMostCost) +
-         " are taken, as each login has to pay it";
+  if (cost >= 4 && cost <= kMaxBcryptCost) return std::nullopt;
+  return fmt::format("bcrypt cost {} is out of range: expected 4 to {}", cost, kMaxBcryptCost);
 }
 
 class WebConfigFile {
@@ -74,60 +75,58 @@ class WebConfigFile {
   void read(const YamlValue& root) {
     root.keys({{"tls_server_config", [&](const YamlValue& v) { read_tls(v); }},
                {"basic_auth_users", [&](const YamlValue& v) { read_users(v); }},
-               // Its one key that is about something else than headers. We speak HTTP/1.1 only,
-               // which every client does, too.
-               {"http_server_config", [&](const YamlValue& v) {
-                  v.keys({{"http2", [](const YamlValue& on) { std::ignore = on.boolean(); }}});
+               // Accepted for compatibility and ignored: the server supports only HTTP/1.1.
+               {"http_server_config.http2", [](const YamlValue& v) {
+                  std::ignore = v.one_of({"false", "true"});
                 }}});
   }
 
   WebAccess access;
 
  private:
-  // The text of a file that the value names; empty after an error, which stands at the value.
+  // Returns the content of the file that the value names, or an empty string after an error.
   std::string read_pem(const YamlValue& value, bool secret = false) {
-    const auto name = value.text(kMostName);
+    const auto name = value.text(schema::formats::text(kMaxPemFileName));
     if (!name) return {};
     const std::string file = (folder_ / *name).string();
-    if (const std::string problem = secret ? exposed(file) : ""; !problem.empty()) {
-      value.error(problem);
+    if (secret && has_unsafe_permissions(file)) {
+      value.error("other users can read or change this key. Run: chmod 600 " + file);
     }
     ConfigErrors problems;
-    const auto text = read_text_file(file, kMostPem, problems);
+    const auto text = read_text_file(file, kMaxPemBytes, problems);
     for (const ConfigError& problem : problems) value.error(file + ": " + problem.message);
-    if (text && text->empty()) value.error(file + ": is empty");
+    if (text && text->empty()) value.error(file + ": the file is empty");
     return text.value_or("");
   }
 
   void read_tls(const YamlValue& value) {
     WebTls& tls = access.tls;
     const std::size_t before = errors_.size();
-    bool clients_too = false;
+    bool verifies_clients = false;
     const auto version = [](TlsVersion& into) {
       return [&into](const YamlValue& v) {
-        set(into, v.word<TlsVersion>({{"TLS12", TlsVersion::tls12}, {"TLS13", TlsVersion::tls13}}));
+        if (const auto index = v.one_of({"TLS12", "TLS13"})) into = static_cast<TlsVersion>(*index);
       };
     };
     const auto client_type = [&](const YamlValue& v) {
-      set(clients_too,
-          v.word<bool>({{"NoClientCert", false}, {"RequireAndVerifyClientCert", true}}));
+      verifies_clients = v.one_of({"NoClientCert", "RequireAndVerifyClientCert"}) == 1U;
     };
     const bool is_map =
         value.keys({{"cert_file", [&](const YamlValue& v) { tls.certificates = read_pem(v); }},
                     {"key_file", [&](const YamlValue& v) { tls.key = read_pem(v, true); }},
                     {"client_ca_file", [&](const YamlValue& v) { tls.client_ca = read_pem(v); }},
                     {"client_auth_type", client_type},
-                    {"min_version", version(tls.oldest)},
-                    {"max_version", version(tls.newest)}});
+                    {"min_version", version(tls.min_version)},
+                    {"max_version", version(tls.max_version)}});
     if (!is_map) return;
     for (const char* key : {"cert_file", "key_file"}) {
-      if (!value.has(key)) value.error(std::string(key) + " is missing");
+      if (!value.has(key)) value.error(fmt::format("missing required key \"{}\"", key));
     }
-    if (value.has("client_ca_file") != clients_too) {
+    if (value.has("client_ca_file") != verifies_clients) {
       value.error(
-          "client_ca_file and client_auth_type: RequireAndVerifyClientCert need each other");
+          "client_ca_file and client_auth_type: RequireAndVerifyClientCert must be set together");
     }
-    if (tls.newest < tls.oldest) value.error("max_version is older than min_version");
+    if (tls.max_version < tls.min_version) value.error("max_version is older than min_version");
     if (errors_.size() == before) check_pem(value);
   }
 
@@ -139,26 +138,26 @@ class WebConfigFile {
     const int paired = gnutls_certificate_set_x509_key_mem(credentials.get(), &certificates, &key,
                                                            GNUTLS_X509_FMT_PEM);
     if (paired < 0) {
-      value.error(std::string("cert_file and key_file do not serve together: ") +
-                  gnutls_strerror(paired));
+      value.error(
+          fmt::format("cert_file and key_file are not a valid pair: {}", gnutls_strerror(paired)));
     }
     if (tls.client_ca.empty()) return;
     const gnutls_datum_t trusted = datum(tls.client_ca);
     if (gnutls_certificate_set_x509_trust_mem(credentials.get(), &trusted, GNUTLS_X509_FMT_PEM) <=
         0) {
-      value.error("client_ca_file holds no certificate");
+      value.error("client_ca_file contains no certificate");
     }
   }
 
   void read_users(const YamlValue& value) {
     value.entries([&](const std::string& name, const YamlValue& hash) {
-      const auto said = hash.text();
-      if (!said) return;
-      // What stands there may be the password itself: no message repeats it.
-      if (const std::string problem = unfit_hash(*said); !problem.empty()) hash.error(problem);
-      access.users[name] = *said;
+      const auto text = hash.text(schema::formats::text(limits::kText));
+      if (!text) return;
+      // The value can be the password itself, so no message may repeat it.
+      if (const auto problem = check_password_hash(*text)) hash.error(*problem);
+      access.users[name] = *text;
     });
-    if (value.is_map() && access.users.empty()) value.error("names nobody");
+    if (value.is_map() && access.users.empty()) value.error("expected at least one user");
   }
 
   const std::filesystem::path folder_;
@@ -169,11 +168,11 @@ class WebConfigFile {
 
 WebAccess load_web_config(const std::string& file, ConfigErrors& errors) {
   Places places;
-  const auto text = read_text_file(file, kMostBytes, errors);
+  const auto text = read_text_file(file, kMaxWebConfigBytes, errors);
   const auto root = text ? YamlValue::root(file, *text, errors, places) : std::nullopt;
   if (!root) return {};
   WebConfigFile content(file, errors);
-  // An empty file protects nothing, as with the exporters.
+  // As with the exporters, an empty file enables no protection.
   if (!root->is_null()) content.read(*root);
   return std::move(content.access);
 }

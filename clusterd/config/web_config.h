@@ -1,5 +1,5 @@
-// The web-config file of the Prometheus exporters (exporter-toolkit, docs/web-configuration.md):
-// TLS and passwords, here for the metrics and for the web page.
+// Loads the TLS settings and passwords for the metrics and the web page. The file has the format of
+// the Prometheus exporters (exporter-toolkit, docs/web-configuration.md).
 #pragma once
 
 #include <string>
@@ -9,8 +9,8 @@
 
 namespace clusterd {
 
-// Reads the file and those that it names, relative to its folder. Appends everything that is wrong
-// to `errors`; what is returned counts only if there is nothing.
+// Reads the file and the files that it names, relative to its directory. Appends all problems to
+// `errors`. The result is valid only if there are none.
 [[nodiscard]] WebAccess load_web_config(const std::string& file, ConfigErrors& errors);
 
 }  // namespace clusterd

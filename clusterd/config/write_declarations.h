@@ -1,19 +1,20 @@
-// The stored configuration as the files that load_declarations() reads: for a backup, for version
-// control. Read and merged into nothing they make the same configuration.
+// Exports the stored configuration as files that load_declarations() reads back unchanged, for
+// backups and version control.
 //
-// What equals the loader's default is left out. A health `preset` became numbers when it was read,
-// and those are written. Secrets stand here as in the configuration: by the names of their files.
+// Values that equal their defaults are omitted. A health `preset` is exported as the values that it
+// selected. Secrets are exported as they are stored: as the names of their files.
 #pragma once
 
 #include <map>
 #include <string>
 
-#include "clusterd/model/declarations.h"
+#include "clusterd/model/config/declarations.h"
 
 namespace clusterd {
 
-// Path -> text: cluster.yaml, and domains/VM.xml with each VM's XML exactly as stored. Precondition
-// for whoever writes them: VMs' names, of which paths are made, are names (is_name).
+// Returns the text of each file by its relative path: cluster.yaml, and domains/VM.xml with each
+// VM's XML as stored. Before writing the files, the caller must verify the VM names with is_name(),
+// because they are part of the paths.
 [[nodiscard]] std::map<std::string, std::string> write_declarations(const Configuration& config);
 
 }  // namespace clusterd

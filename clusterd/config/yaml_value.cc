@@ -1,15 +1,17 @@
 #include "clusterd/config/yaml_value.h"
 
+#include <fmt/core.h>
 #include <yaml-cpp/eventhandler.h>
 #include <yaml-cpp/exceptions.h>
 #include <yaml-cpp/parser.h>
 
 #include <algorithm>
-#include <charconv>
-#include <limits>
+#include <set>
 #include <sstream>
 
+#include "clusterd/base/ip_address.h"
 #include "clusterd/base/text.h"
+#include "clusterd/config/quantity.h"
 
 namespace clusterd {
 
@@ -18,15 +20,15 @@ struct YamlNode {
   Kind kind = Kind::null;
   int line = 1;
   int column = 1;
-  std::string text;                // of a scalar
-  std::vector<YamlNode> children;  // of a map: key, value, key, value ...
+  std::string text;                // empty unless the node is a scalar
+  std::vector<YamlNode> children;  // in a map, keys and values alternate
 };
 
 namespace {
 
-constexpr std::size_t kDeepest = 32;
+constexpr std::size_t kMaxYamlDepth = 32;
 
-Place at(const std::string& file, const YAML::Mark& mark) {
+Place place_at(const std::string& file, const YAML::Mark& mark) {
   if (mark.is_null()) return {file, 1, 1};
   return {file, mark.line + 1, mark.column + 1};
 }
@@ -37,50 +39,51 @@ Place end_of(const std::string& file, const std::string& text) {
   return {file, static_cast<int>(lines), static_cast<int>(text.size() - last_line) + 1};
 }
 
-// Builds a file's values from the parser's events, and refuses what is not read. YAML::Load would
-// parse the file a second time, and take longer for its nodes than for that.
-class Builder final : public YAML::EventHandler {
+// Builds the tree of a file from the parser's events, and rejects unsupported features. YAML::Load
+// would need a second pass for these checks, and its nodes are slower to build.
+class TreeBuilder final : public YAML::EventHandler {
  public:
-  Builder(const std::string& file, const std::string& text, ConfigErrors& errors)
+  TreeBuilder(const std::string& file, const std::string& text, ConfigErrors& errors)
       : file_(file), end_(end_of(file, text)), errors_(errors) {}
 
   YamlNode take() { return std::move(root_); }
 
-  // The place of the mark, or the end of the text where it lies beyond: on the mark of the end that
-  // root() adds.
+  // Returns the position of the mark. A mark in the document end marker, which root() appends, is
+  // mapped to the end of the text.
   [[nodiscard]] Place place_of(const YAML::Mark& mark) const {
-    Place place = at(file_, mark);
+    Place place = place_at(file_, mark);
     return place.line <= end_.line ? place : end_;
   }
 
-  // Ends the reading: at a stray comma the parser finds empty documents for ever.
+  // Rejects a second document by throwing. Recording an error would not be enough: at a stray
+  // comma, yaml-cpp reports empty documents in an endless loop.
   void OnDocumentStart(const YAML::Mark& mark) override {
     if (++documents_ == 2) {
-      throw YAML::ParserException(mark, "a second document or a stray ',': one file holds one");
+      throw YAML::ParserException(mark, "unexpected second document or stray comma");
     }
   }
   void OnDocumentEnd() override {}
   void OnNull(const YAML::Mark& mark, YAML::anchor_t anchor) override {
-    look(mark, "", anchor);
+    reject_anchor_and_tag(mark, "", anchor);
     add(mark, YamlNode::Kind::null);
   }
   void OnAlias(const YAML::Mark& mark, YAML::anchor_t) override {
-    fail(mark, "aliases are not read: write it out, or use a profile");
+    fail(mark, "aliases are not supported: repeat the value or use a profile");
   }
   void OnScalar(const YAML::Mark& mark, const std::string& tag, YAML::anchor_t anchor,
                 const std::string& text) override {
-    look(mark, tag, anchor);
+    reject_anchor_and_tag(mark, tag, anchor);
     add(mark, YamlNode::Kind::scalar).text = text;
   }
   void OnSequenceStart(const YAML::Mark& mark, const std::string& tag, YAML::anchor_t anchor,
                        YAML::EmitterStyle::value) override {
-    look(mark, tag, anchor);
+    reject_anchor_and_tag(mark, tag, anchor);
     enter(mark, YamlNode::Kind::list);
   }
   void OnSequenceEnd() override { open_.pop_back(); }
   void OnMapStart(const YAML::Mark& mark, const std::string& tag, YAML::anchor_t anchor,
                   YAML::EmitterStyle::value) override {
-    look(mark, tag, anchor);
+    reject_anchor_and_tag(mark, tag, anchor);
     enter(mark, YamlNode::Kind::map);
   }
   void OnMapEnd() override { open_.pop_back(); }
@@ -89,11 +92,13 @@ class Builder final : public YAML::EventHandler {
   void fail(const YAML::Mark& mark, const std::string& message) {
     errors_.push_back({place_of(mark), message});
   }
-  void look(const YAML::Mark& mark, const std::string& tag, YAML::anchor_t anchor) {
-    if (anchor != 0) fail(mark, "anchors are not read: write it out, or use a profile");
-    if (tag.size() > 1) fail(mark, "tags are not read: " + tidy_text(tag, 80));
+  void reject_anchor_and_tag(const YAML::Mark& mark, const std::string& tag,
+                             YAML::anchor_t anchor) {
+    if (anchor != 0) fail(mark, "anchors are not supported: repeat the value or use a profile");
+    // yaml-cpp reports the tag "?" or "!" for a node without an explicit tag.
+    if (tag.size() > 1) fail(mark, "tags are not supported: " + sanitize_text(tag, 80));
   }
-  // Only the innermost open value grows: what is open around it stays where it is.
+  // Only the innermost open node grows, so the pointers to the enclosing nodes remain valid.
   YamlNode& add(const YAML::Mark& mark, YamlNode::Kind kind) {
     YamlNode& node = open_.empty() ? root_ : open_.back()->children.emplace_back();
     const Place place = place_of(mark);
@@ -104,7 +109,7 @@ class Builder final : public YAML::EventHandler {
   }
   void enter(const YAML::Mark& mark, YamlNode::Kind kind) {
     open_.push_back(&add(mark, kind));
-    if (open_.size() > kDeepest) throw YAML::ParserException(mark, "nested too deeply");
+    if (open_.size() > kMaxYamlDepth) throw YAML::ParserException(mark, "nested too deeply");
   }
 
   const std::string& file_;
@@ -115,43 +120,50 @@ class Builder final : public YAML::EventHandler {
   int documents_ = 0;
 };
 
-// The number in front and the unit behind it; nullopt without digits or beyond 2^64.
-std::optional<std::pair<std::uint64_t, std::string>> split_unit(const std::string& text) {
-  std::uint64_t value = 0;
-  const auto [end, problem] = std::from_chars(text.data(), text.data() + text.size(), value);
-  if (problem != std::errc()) return std::nullopt;
-  return std::pair{value, std::string(end, text.data() + text.size())};
+std::string in_quotes(const std::string& input) {
+  return fmt::format("\"{}\"", sanitize_line(input, 40));
 }
 
-// value * factor within least..most; nullopt otherwise.
-std::optional<std::uint64_t> scaled(std::uint64_t value, std::uint64_t factor, std::uint64_t least,
-                                    std::uint64_t most) {
-  if (value > std::numeric_limits<std::uint64_t>::max() / factor) return std::nullopt;
-  value *= factor;
-  if (value < least || value > most) return std::nullopt;
-  return value;
-}
-
-// The largest unit that shows the value without a rest.
-std::string with_unit(std::uint64_t value,
-                      const std::vector<std::pair<const char*, std::uint64_t>>& units) {
-  for (auto unit = units.rbegin(); unit != units.rend(); ++unit) {
-    if (value % unit->second == 0 && value >= unit->second) {
-      return std::to_string(value / unit->second) + unit->first;
-    }
+// Returns the error for input that does not have the syntax of `kind`.
+std::string syntax_error(const std::string& input, schema::Kind kind) {
+  const auto invalid = [&](const char* noun, const char* expected) {
+    return fmt::format("invalid {} {}: expected {}", noun, in_quotes(input), expected);
+  };
+  switch (kind) {
+    case schema::Kind::count:
+      return invalid("number", "a whole number");
+    case schema::Kind::duration:
+      return invalid("duration", "a number and a unit, such as 500ms, 10s, 2m or 1h");
+    case schema::Kind::size:
+      return invalid("size", "a whole number and a unit, such as 4GiB");
+    case schema::Kind::factor:
+      return invalid("factor", "a number with at most three decimals, such as 1.5");
+    case schema::Kind::percent:
+      return invalid("percentage", "a whole number and %, such as 50%");
+    case schema::Kind::name:
+      return invalid("name",
+                     "at most 63 letters, digits, '.', '_' and '-', starting with a letter "
+                     "or a digit");
+    case schema::Kind::path:
+      // The input is not repeated, because under `secrets` it can be the password itself.
+      return "invalid path: expected an absolute path, which starts with /";
+    case schema::Kind::address:
+      return invalid("address", "an IPv4 or IPv6 address");
+    case schema::Kind::network:
+      return invalid("network", "CIDR notation without host bits, such as 192.0.2.0/24");
+    case schema::Kind::text:
+    case schema::Kind::implied:
+      break;
   }
-  return std::to_string(value) + units.front().first;
+  return invalid("value", "text");
 }
 
-// The text of a key; empty: it is no scalar, or nothing stands there.
-const std::string& name_in(const YamlNode& key) {
-  return key.text;
+bool has_syntax(const std::string& input, schema::Kind kind) {
+  if (kind == schema::Kind::name) return is_name(input);
+  if (kind == schema::Kind::path) return input.starts_with('/');
+  if (kind == schema::Kind::address) return IpAddress::parse(input).has_value();
+  return kind != schema::Kind::network || IpNetwork::parse(input).has_value();
 }
-
-const std::vector<std::pair<const char*, std::uint64_t>> kTimeUnits{
-    {"ms", 1}, {"s", 1000}, {"m", 60'000}, {"h", 3'600'000}};
-const std::vector<std::pair<const char*, std::uint64_t>> kSizeUnits{
-    {"B", 1}, {"KiB", 1ULL << 10}, {"MiB", 1ULL << 20}, {"GiB", 1ULL << 30}, {"TiB", 1ULL << 40}};
 
 }  // namespace
 
@@ -177,11 +189,11 @@ YamlValue::YamlValue(std::shared_ptr<const YamlNode> node, std::string file, std
 std::optional<YamlValue> YamlValue::root(const std::string& file, const std::string& text,
                                          ConfigErrors& errors, Places& places) {
   const std::size_t before = errors.size();
-  Builder builder(file, text, errors);
+  TreeBuilder builder(file, text, errors);
   try {
-    // Without the mark of the end the parser takes the end of the file for a missing closing quote.
-    const bool whole_line = !text.empty() && text.back() == '\n';
-    std::istringstream in(text + (whole_line ? "...\n" : "\n...\n"));
+    // Without a document end marker, the parser accepts an unclosed quote at the end of the file.
+    const bool ends_with_newline = !text.empty() && text.back() == '\n';
+    std::istringstream in(text + (ends_with_newline ? "...\n" : "\n...\n"));
     YAML::Parser parser(in);
     while (parser.HandleNextDocument(builder)) {
     }
@@ -189,8 +201,9 @@ std::optional<YamlValue> YamlValue::root(const std::string& file, const std::str
     return YamlValue(std::make_shared<YamlNode>(builder.take()), file, "", errors, places);
   } catch (const YAML::Exception& problem) {
     const bool open = problem.msg == YAML::ErrorMsg::DOC_IN_SCALAR;
-    errors.push_back({builder.place_of(problem.mark),
-                      open ? "a quote above here is not closed" : tidy_text(problem.msg, 200)});
+    errors.push_back(
+        {builder.place_of(problem.mark), open ? "a quoted string before this point is not closed"
+                                              : sanitize_text(problem.msg, 200)});
   }
   return std::nullopt;
 }
@@ -211,37 +224,50 @@ void YamlValue::error(const std::string& message) const {
   errors_->push_back({place_, (path_.empty() ? "" : path_ + ": ") + message});
 }
 
-bool YamlValue::has(const char* key) const {
-  if (!is_map()) return false;
-  for (std::size_t i = 0; i < node_->children.size(); i += 2) {
-    if (name_in(node_->children[i]) == key) return true;
-  }
-  return false;
+std::string YamlValue::path_of(std::string_view key) const {
+  return path_.empty() ? std::string(key) : fmt::format("{}.{}", path_, key);
 }
 
-std::string YamlValue::shown(const std::string& text) {
-  return tidy_text(text, 40);
+std::optional<YamlValue> YamlValue::find(std::string_view key) const {
+  const std::string_view head = key.substr(0, key.find('.'));
+  for (std::size_t i = 0; is_map() && i < node_->children.size(); i += 2) {
+    if (node_->children[i].text != head) continue;
+    const YamlValue value = child(node_->children[i + 1], path_of(head));
+    return head == key ? value : value.find(key.substr(head.size() + 1));
+  }
+  return std::nullopt;
 }
 
 bool YamlValue::keys(const Keys& known) const {
-  std::string all;
-  for (const auto& [name, visit] : known) add_to_list(all, name);
+  // Groups the known keys by the part before the first dot: "a.b" becomes groups["a"]["b"], and a
+  // key "a" without a dot becomes groups["a"][""].
+  std::map<std::string, Keys> groups;
+  for (const auto& [key, visit] : known) {
+    const std::size_t dot = key.find('.');
+    groups[key.substr(0, dot)].emplace(dot == key.npos ? "" : key.substr(dot + 1), visit);
+  }
+  const auto expected = [&] {
+    std::string names;
+    for (const auto& [name, group] : groups) add_to_list(names, name);
+    return names;
+  };
   if (!is_map()) {
-    error("must be a mapping with keys out of " + all);
+    error("expected a mapping; valid keys: " + expected());
     return false;
   }
   std::set<std::string> seen;
   for (std::size_t i = 0; i < node_->children.size(); i += 2) {
     const YamlValue key = child(node_->children[i], path_);
-    const YamlNode& value = node_->children[i + 1];
-    const std::string& name = name_in(node_->children[i]);
-    const auto visit = known.find(name);
-    if (visit == known.end()) {
-      key.error("unknown key '" + shown(name) + "'; known are " + all);
+    const std::string& name = node_->children[i].text;
+    const auto group = groups.find(name);
+    if (group == groups.end()) {
+      key.error(fmt::format("unknown key {}: expected one of {}", in_quotes(name), expected()));
     } else if (!seen.insert(name).second) {
-      key.error("'" + name + "' stands here a second time");
+      key.error("duplicate key " + in_quotes(name));
+    } else if (const auto plain = group->second.find(""); plain != group->second.end()) {
+      plain->second(child(node_->children[i + 1], path_of(name)));
     } else {
-      visit->second(child(value, path_.empty() ? name : path_ + "." + name));
+      child(node_->children[i + 1], path_of(name)).keys(group->second);
     }
   }
   return true;
@@ -250,24 +276,23 @@ bool YamlValue::keys(const Keys& known) const {
 bool YamlValue::entries(
     const std::function<void(const std::string&, const YamlValue&)>& visit) const {
   if (!is_map()) {
-    error("must be a mapping from names");
+    error("expected a mapping with names as keys");
     return false;
   }
   std::set<std::string> seen;
   for (std::size_t i = 0; i < node_->children.size(); i += 2) {
     const YamlValue key = child(node_->children[i], path_);
     const YamlNode& value = node_->children[i + 1];
-    const std::string& name = name_in(node_->children[i]);
+    const std::string& name = node_->children[i].text;
     if (!is_name(name)) {
-      key.error("'" + shown(name) + "' is no name: letters, digits, '.', '_', '-', at most 63");
+      key.error(syntax_error(name, schema::Kind::name));
     } else if (!seen.insert(name).second) {
-      key.error("'" + name + "' stands here a second time");
+      key.error("duplicate key " + in_quotes(name));
     } else {
-      const std::string path = path_.empty() ? name : path_ + "." + name;
-      // The name shows an object better than what comes first in it.
-      YamlValue object = child(value, path);
+      // Errors about an object point to its name, not to its first key.
+      YamlValue object = child(value, path_of(name));
       if (value.kind != YamlNode::Kind::scalar) object.place_ = key.place_;
-      (*places_)[path] = object.place_;
+      (*places_)[object.path_] = object.place_;
       visit(name, object);
     }
   }
@@ -276,144 +301,62 @@ bool YamlValue::entries(
 
 bool YamlValue::items(const Visit& visit) const {
   if (node_->kind != YamlNode::Kind::list) {
-    error("must be a list");
+    error("expected a list");
     return false;
   }
   std::size_t index = 0;
   for (const YamlNode& item : node_->children) {
-    visit(child(item, path_ + "[" + std::to_string(index++) + "]"));
+    visit(child(item, fmt::format("{}[{}]", path_, index++)));
   }
   return true;
 }
 
 std::optional<std::string> YamlValue::scalar() const {
   if (node_->kind == YamlNode::Kind::scalar) return node_->text;
-  error(is_null() ? "nothing stands here; a value is needed"
-                  : "must be one value, not a list or a mapping");
+  error(is_null() ? "a value is required" : "expected a single value, not a list or a mapping");
   return std::nullopt;
 }
 
-std::optional<std::string> YamlValue::text(std::size_t most) const {
-  auto said = scalar();
-  if (!said) return std::nullopt;
-  if (said->empty()) {
+std::optional<std::string> YamlValue::text(const schema::Format& format) const {
+  auto input = scalar();
+  if (!input) return std::nullopt;
+  if (input->empty()) {
     error("must not be empty");
-  } else if (said->size() > most) {
-    error("has " + std::to_string(said->size()) + " bytes; at most " + std::to_string(most) +
-          " may be");
-  } else if (has_control(*said)) {
-    error("has a control character");
+  } else if (input->size() > format.max) {
+    error(fmt::format("too long ({} bytes): expected at most {} bytes", input->size(), format.max));
+  } else if (has_control(*input)) {
+    error("must not contain control characters");
+  } else if (!has_syntax(*input, format.kind)) {
+    error(syntax_error(*input, format.kind));
   } else {
-    return said;
+    return input;
   }
   return std::nullopt;
 }
 
-std::optional<std::string> YamlValue::name() const {
-  auto said = scalar();
-  if (!said || is_name(*said)) return said;
-  error("'" + shown(*said) + "' is no name: letters, digits, '.', '_', '-', at most 63");
-  return std::nullopt;
-}
-
-std::optional<bool> YamlValue::boolean() const {
-  return word<bool>({{"true", true}, {"false", false}});
-}
-
-std::optional<std::uint64_t> YamlValue::number(std::uint64_t least, std::uint64_t most) const {
-  const auto said = scalar();
-  if (!said) return std::nullopt;
-  const auto parts = split_unit(*said);
-  if (parts && parts->second.empty() && parts->first >= least && parts->first <= most) {
-    return parts->first;
+std::optional<std::uint64_t> YamlValue::number(const schema::Format& format) const {
+  const auto input = scalar();
+  if (!input) return std::nullopt;
+  const auto value = parse_quantity(*input, format.kind);
+  if (!value) {
+    error(syntax_error(*input, format.kind));
+  } else if (!format.contains(*value)) {
+    error(fmt::format("{} is out of range: expected {}{} to {}", in_quotes(*input),
+                      format.allows_zero ? format_quantity(0, format.kind) + ", or " : "",
+                      format_quantity(format.min, format.kind),
+                      format_quantity(format.max, format.kind)));
+    return std::nullopt;
   }
-  error("'" + shown(*said) + "' is no whole number from " + std::to_string(least) + " to " +
-        std::to_string(most));
+  return value;
+}
+
+std::optional<std::size_t> YamlValue::choice(std::span<const std::string_view> choices) const {
+  const auto input = scalar();
+  if (!input) return std::nullopt;
+  const auto found = std::find(choices.begin(), choices.end(), *input);
+  if (found != choices.end()) return static_cast<std::size_t>(found - choices.begin());
+  error(fmt::format("invalid value {}: expected one of {}", in_quotes(*input), joined(choices)));
   return std::nullopt;
-}
-
-std::optional<std::uint32_t> YamlValue::thousandths(std::uint32_t most) const {
-  const auto said = scalar();
-  if (!said) return std::nullopt;
-  const auto parts = split_unit(*said);
-  std::string fraction = parts ? parts->second : "?";
-  const bool has_digits = fraction.size() >= 2 && fraction.size() <= 4 && fraction.front() == '.' &&
-                          fraction.find_first_not_of("0123456789", 1) == std::string::npos;
-  if (fraction.empty() || has_digits) {
-    fraction.resize(4, '0');
-    const std::uint64_t rest = split_unit(fraction.substr(1))->first;
-    const auto value = scaled(parts->first, 1000, 0, most);
-    if (value && *value + rest >= 1 && *value + rest <= most) {
-      return static_cast<std::uint32_t>(*value + rest);
-    }
-  }
-  error("'" + shown(*said) + "' is no factor like 1.5, above 0 and at most " +
-        std::to_string(most / 1000));
-  return std::nullopt;
-}
-
-std::optional<std::uint32_t> YamlValue::percent() const {
-  const auto said = scalar();
-  if (!said) return std::nullopt;
-  const auto parts = split_unit(*said);
-  if (parts && parts->second == "%" && parts->first <= 100) {
-    return static_cast<std::uint32_t>(parts->first);
-  }
-  error("'" + shown(*said) + "' is no share from 0% to 100%");
-  return std::nullopt;
-}
-
-std::optional<Duration> YamlValue::duration(Duration least, Duration most) const {
-  const auto said = scalar();
-  if (!said) return std::nullopt;
-  const auto low = static_cast<std::uint64_t>(least.count());
-  const auto high = static_cast<std::uint64_t>(most.count());
-  if (const auto parts = split_unit(*said)) {
-    for (const auto& [unit, factor] : kTimeUnits) {
-      if (parts->second != unit) continue;
-      if (const auto ms = scaled(parts->first, factor, low, high)) {
-        return Duration(static_cast<Duration::rep>(*ms));
-      }
-    }
-  }
-  error("'" + shown(*said) + "' is no time from " + with_unit(low, kTimeUnits) + " to " +
-        with_unit(high, kTimeUnits) + ", like 500ms, 10s, 2m or 1h");
-  return std::nullopt;
-}
-
-std::optional<std::uint64_t> YamlValue::size(std::uint64_t least, std::uint64_t most) const {
-  const auto said = scalar();
-  if (!said) return std::nullopt;
-  if (const auto parts = split_unit(*said)) {
-    for (const auto& [unit, factor] : kSizeUnits) {
-      if (parts->second != unit) continue;
-      if (const auto bytes = scaled(parts->first, factor, least, most)) return bytes;
-    }
-  }
-  error("'" + shown(*said) + "' is no size from " + with_unit(least, kSizeUnits) + " to " +
-        with_unit(most, kSizeUnits) + ", like 512MiB or 4GiB");
-  return std::nullopt;
-}
-
-std::optional<std::vector<std::string>> YamlValue::name_list() const {
-  std::vector<std::string> names;
-  const bool is_list = items([&](const YamlValue& item) {
-    const auto name = item.name();
-    if (!name) return;
-    if (std::find(names.begin(), names.end(), *name) != names.end()) {
-      item.error("'" + *name + "' stands here a second time");
-    }
-    places_->emplace(path_ + "[" + *name + "]", item.place());
-    names.push_back(*name);
-  });
-  if (!is_list) return std::nullopt;
-  return names;
-}
-
-std::optional<std::set<std::string>> YamlValue::name_set() const {
-  const auto names = name_list();
-  if (!names) return std::nullopt;
-  return std::set<std::string>(names->begin(), names->end());
 }
 
 }  // namespace clusterd

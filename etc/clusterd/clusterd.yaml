@@ -1,19 +1,22 @@
-# Settings of this host's daemon. Every key has a default, shown here; the file may be absent.
-# Changes count at the next start: systemctl restart clusterd (VMs run on).
+# The settings of clusterd on this node. Every key is optional, and so is the file.
+# Changes take effect after `systemctl restart clusterd`, which leaves the VMs running.
 
+# These are the defaults.
 # libvirt_uri: qemu:///system
-# virt_type: kvm          # qemu where KVM does not work: what CPUs libvirt is asked about
+# virt_type: kvm                   # use qemu on a host without KVM
 # metrics_listen: 127.0.0.1:9465
-# web_listen: 127.0.0.1:9466   # the web page, which only reads; none: no page
-# web_names: [ha.example.org]  # what browsers call it, beside addresses and the node's name
+# web_listen: 127.0.0.1:9466       # the read-only web page; none disables it
 # state_dir: /var/lib/clusterd
 # run_dir: /run/clusterd
 # boot_id_file: /proc/sys/kernel/random/boot_id
 # machine_id_file: /etc/machine-id
-# notify: /etc/clusterd/notify     # run for each event; /usr/share/doc/clusterd/examples/notify
-# watchdog_device: /dev/watchdog   # resets this host with on_quorum_loss: self_fence; not set: none
-# evidence_size: 256MiB   # of state_dir/evidence: what guests looked like before they were stopped; 0MiB: none
-# recording_size: 64MiB   # of state_dir/recording, for replay after an incident; 0MiB: none
+# diagnostics_size: 256MiB         # disk space for diagnostics of failed guests; 0MiB disables them
+# recording_size: 64MiB            # disk space for replaying an incident; 0MiB disables recording
 
-# TLS and passwords for the web page and the metrics, in the format of Prometheus' exporters:
+# These keys are not set by default.
+# web_names: [ha.example.org]      # host names of the web page, besides the node name and addresses
+# notify: /etc/clusterd/notify     # runs for each event; see /usr/share/doc/clusterd/examples/notify
+# watchdog_device: /dev/watchdog   # required for on_quorum_loss: self_fence
+
+# TLS and passwords for the web page and the metrics, in the format of the Prometheus exporters:
 #   web_config: /etc/clusterd/web-config.yml

@@ -5,9 +5,13 @@
 #include <fstream>
 
 #include "clusterd/config/declarations_file.h"
-#include "clusterd/model/merge.h"
+#include "clusterd/model/config/merge.h"
+#include "clusterd/notices/config.h"
+#include "clusterd/notices/render.h"
 #include "tests/support/source_file.h"
 #include "tests/support/temporary_folder.h"
+
+namespace declarations_test {
 
 using namespace clusterd;
 
@@ -15,7 +19,6 @@ namespace {
 
 namespace fs = std::filesystem;
 
-// A folder with declarations.
 struct Folder : test::TemporaryFolder {
   void write(const std::string& name, const std::string& text) const {
     fs::create_directories(fs::path(path + "/" + name).parent_path());
@@ -34,8 +37,9 @@ std::string domain(const std::string& name, int number, const std::string& more 
 
 Result<std::string> metadata(const std::string& agent) {
   if (agent == "fence_odd") {
-    return std::string("<resource-agent><parameters><parameter name='\xff\x07' required='1'/>"
-                       "</parameters></resource-agent>");
+    return std::string(
+        "<resource-agent><parameters><parameter name='\xff\x07' required='1'/>"
+        "</parameters></resource-agent>");
   }
   if (agent == "fence_scsi") {
     return std::string(
@@ -62,17 +66,18 @@ Result<std::string> metadata(const std::string& agent) {
 </parameters></resource-agent>)");
 }
 
-// Every error of the files and of the configuration that they make, as "FILE:LINE:COLUMN".
+// Loads files, and collects the errors of the loader and of check() as "FILE:LINE:COLUMN: text".
 struct Read {
   explicit Read(const Folder& folder, const std::string& what = "lab.yaml") {
     loaded = load_declarations(folder.path + "/" + what, metadata);
     ConfigErrors all = loaded.errors;
     for (const Finding& finding : check(merge(Configuration{}, loaded.declarations))) {
       if (finding.severity == Severity::warning) continue;
-      const bool follows = finding.message == kNoDomainXml;
+      const bool follows = finding.notice == notice::config_domain_missing;
       if (follows && !loaded.errors.empty()) continue;
       const auto place = find_place(loaded.places, finding.path);
-      all.push_back({place.value_or(Place{"?", 0, 0}), finding.path + ": " + finding.message});
+      all.push_back(
+          {place.value_or(Place{"?", 0, 0}), finding.path + ": " + render(finding.notice)});
     }
     std::sort(all.begin(), all.end());
     for (const ConfigError& error : all) {
@@ -81,15 +86,17 @@ struct Read {
                                                             : text);
     }
   }
-  // True if exactly these errors were found, each given as "FILE:LINE:COLUMN: a part of it".
+  // Returns whether exactly these errors were found, each given as "FILE:LINE:COLUMN: fragment".
   bool only(const std::vector<std::string>& expected) const {
-    bool same = lines.size() == expected.size();
-    for (std::size_t i = 0; same && i < lines.size(); ++i) {
-      const auto blank = expected[i].find(": ");
-      same = lines[i].rfind(expected[i].substr(0, blank + 2), 0) == 0 &&
-             lines[i].find(expected[i].substr(blank + 2), blank) != std::string::npos;
-    }
-    return same;
+    const auto is_found = [&](const std::string& error) {
+      const auto end = error.find(": ") + 2;
+      return std::any_of(lines.begin(), lines.end(), [&](const std::string& line) {
+        return line.starts_with(error.substr(0, end)) &&
+               line.find(error.substr(end), end) != std::string::npos;
+      });
+    };
+    return lines.size() == expected.size() &&
+           std::all_of(expected.begin(), expected.end(), is_found);
   }
   std::string shown() const {
     std::string text;
@@ -99,6 +106,15 @@ struct Read {
   LoadedDeclarations loaded;
   std::vector<std::string> lines;
 };
+
+// Returns the expected error for a finding of check().
+std::string finding_at(const std::string& position, const Notice& problem) {
+  return "lab.yaml:" + position + ": " + render(problem);
+}
+
+Notice listed(const std::vector<std::string>& names) {
+  return notice::config_list(names, std::nullopt);
+}
 
 const std::string kNodes = "nodes:\n  n1: {}\n  n2: {}\n";  // lines 1 to 3
 
@@ -115,7 +131,7 @@ void expect_errors(const std::string& yaml, const std::vector<std::string>& expe
 
 }  // namespace
 
-TEST_CASE("declarations: everything that the contract names is read") {
+TEST_CASE("declarations: the keys of every section are read") {
   Folder folder;
   folder.write(
       "domains/web1.xml",
@@ -130,10 +146,10 @@ TEST_CASE("declarations: everything that the contract names is read") {
   admission: warn
   overcommit: { memory: 1.25, vcpus: 4 }
   limits: { parallel_starts_per_node: null, parallel_migrations_per_node: 3 }
-  fencing: { min_healthy: 40%, startup_wait: 3m, after_fence: stay_off, per_hour: 6,
+  fencing: { min_healthy: 40%, startup_wait: 3m, after_fence: stay_off, max_per_hour: 6,
              priority_delay: 9s }
   timers: { ack_timeout: 1500ms, fence_retries: 5 }
-  balance: { mode: auto, hold: 20m }
+  balance: { mode: auto, stabilization_window: 20m }
 fence_devices:
   bmc: { agent: fence_x, options: { ip: 192.0.2.1, lanplus: 1 }, secrets: { password: /p },
          retries: 0, parallel_calls: 4 }
@@ -152,7 +168,7 @@ vms:
     health:
       guest_agent: {}
       probes:
-        - { name: http, http: { port: 80, path: /healthz }, interval: 10s, failures: 3 }
+        - { name: http, http: { port: 80, path: /healthz }, interval: 10s, failure_threshold: 3 }
         - { name: db, exec: { command: [/usr/bin/true] } }
     rto: 60s
 )");
@@ -166,7 +182,7 @@ vms:
   CHECK(d.cluster->overcommit.vcpus == 4000);
   CHECK_FALSE(d.cluster->parallel_starts_per_node);
   CHECK(d.cluster->min_healthy_percent == 40);
-  CHECK(d.cluster->fences_per_hour == 6);
+  CHECK(d.cluster->max_fences_per_hour == 6);
   CHECK(d.cluster->priority_delay == Duration(9000));
   CHECK(d.cluster->timers.ack_timeout == Duration(1500));
   CHECK(d.cluster->balance == BalanceSettings{BalanceMode::automatic, Duration(1200000)});
@@ -183,7 +199,7 @@ vms:
   CHECK(d.domain_xml.at(vm.domain.xml).find("<name>web1</name>") != std::string::npos);
 }
 
-TEST_CASE("declarations: how a guest is asked, with the pace of its preset") {
+TEST_CASE("declarations: a health preset supplies the defaults of all checks") {
   const Folder folder;
   folder.write("domains/web1.xml", domain("web1", 1));
   folder.write("lab.yaml", kNodes + R"(
@@ -199,7 +215,7 @@ vms:
       preset: fast
       address: fd00::7
       networks: [192.0.2.0/24, "fd00::/64"]
-      repair: { command: [/bin/mend], timeout: 7s }
+      repair: { command: [/bin/repair], timeout: 7s }
       on_unhealthy: relocate
 )");
   const Read read(folder);
@@ -216,19 +232,19 @@ vms:
   CHECK(health.probes.at(2).body == "ok");
   CHECK(health.address == "fd00::7");
   CHECK(health.networks == std::vector<std::string>{"192.0.2.0/24", "fd00::/64"});
-  CHECK(health.repair == std::vector<std::string>{"/bin/mend"});
+  CHECK(health.repair == std::vector<std::string>{"/bin/repair"});
   CHECK(health.repair_timeout == Duration(7000));
   CHECK(health.on_unhealthy == OnUnhealthy::relocate);
 }
 
-TEST_CASE("declarations: what cannot be asked, each at its place") {
+TEST_CASE("declarations: each invalid health check is reported at its position") {
   expect_errors(kNodes + R"(vms:
   web1:
     domain: web1.xml
     health:
       preset: slow
       address: web1.example
-      repair: { command: [mend] }
+      repair: { command: [repair] }
       probes:
         - { name: a, exec: { command: [] } }
         - { name: b, script: { command: [check] } }
@@ -236,14 +252,11 @@ TEST_CASE("declarations: what cannot be asked, each at its place") {
         - { name: d, tcp: { port: 1 }, http: { port: 1 } }
         - { name: c, tcp: { port: 1 } }
 )",
-                {"lab.yaml:8:15: 'slow' is none of fast, normal, relaxed",
-                 "lab.yaml:9:16: 'web1.example' is no IP address",
-                 "lab.yaml:10:15: the command must begin with the full path of a program",
-                 "lab.yaml:12:11: a command is needed",
-                 "lab.yaml:13:11: the command must begin with the full path of a program",
-                 "lab.yaml:14:11: a port is needed",
-                 "lab.yaml:15:11: a probe has one of tcp, http, exec, script, heartbeat",
-                 "lab.yaml:16:11: a second probe named c"});
+                {"lab.yaml:8:15: one of fast, normal, relaxed", "lab.yaml:9:16: invalid address",
+                 "lab.yaml:10:15: absolute path", "lab.yaml:12:11: a command is required",
+                 "lab.yaml:13:11: absolute path", "lab.yaml:14:11: heartbeat.port",
+                 "lab.yaml:15:11: exactly one of tcp, http, exec, script, heartbeat",
+                 "lab.yaml:16:11: duplicate name \"c\""});
 }
 
 TEST_CASE("declarations: invalid health networks are errors, and so is an empty list") {
@@ -254,78 +267,79 @@ TEST_CASE("declarations: invalid health networks are errors, and so is an empty 
                 {"lab.yaml:5:29: 192.0.2.1/24", "lab.yaml:5:43: lan", "lab.yaml:6:28: networks"});
 }
 
-TEST_CASE("declarations: five errors in one file are five errors") {
+TEST_CASE("declarations: one pass reports all errors of a file") {
   expect_errors(kNodes +
                     "clutser: {}\nvms:\n  web1:\n    domain: web1.xml\n    priority: high\n"
                     "    placement: { prefer: n1, away: [web2] }\n    rto: 60\n",
-                {"lab.yaml:4:1: unknown key 'clutser'; known are cluster, fence_devices",
-                 "lab.yaml:8:15: 'high' is no whole number", "lab.yaml:9:26: must be a list",
-                 "lab.yaml:9:30: unknown key 'away'", "lab.yaml:10:10: '60' is no time"});
+                {"lab.yaml:4:1: \"clutser\": expected one of cluster, fence_devices",
+                 "lab.yaml:8:15: invalid number \"high\"", "lab.yaml:9:26: expected a list",
+                 "lab.yaml:9:30: unknown key \"away\"", "lab.yaml:10:10: invalid duration \"60\""});
 }
 
-TEST_CASE("declarations: wrong types and values, each at its place") {
-  expect_errors("cluster: [a]\n" + kNodes, {"lab.yaml:1:10: must be a mapping"});
+TEST_CASE("declarations: each wrong type or value is reported at its position") {
+  expect_errors("cluster: [a]\n" + kNodes, {"lab.yaml:1:10: expected a mapping"});
   expect_errors(kNodes + "cluster: { fencing: { min_healthy: 120% } }\n",
-                {"lab.yaml:4:36: no share from 0% to 100%"});
+                {"lab.yaml:4:36: 0% to 100%"});
   expect_errors(kNodes + "cluster: { overcommit: { memory: -1.0 } }\n",
-                {"lab.yaml:4:34: no factor"});
+                {"lab.yaml:4:34: invalid factor"});
   expect_errors("nodes:\n  n1: { capacity: { memory: -4GiB, vcpus: 1 } }\n",
-                {"lab.yaml:2:29: '-4GiB' is no size"});
+                {"lab.yaml:2:29: invalid size \"-4GiB\""});
   expect_errors("nodes:\n  n1: { capacity: { memory: 99999999999GiB, vcpus: 1 } }\n",
-                {"lab.yaml:2:29: is no size"});
+                {"lab.yaml:2:29: invalid size"});
   expect_errors("nodes:\n  n1: { host_reserved: { memory: 4Gi } }\n",
-                {"lab.yaml:2:34: '4Gi' is no size"});
-  expect_errors("nodes:\n  n 1: {}\n", {"lab.yaml:2:3: 'n 1' is no name"});
-  expect_errors(kNodes + "vms:\n  web1:\n", {"lab.yaml:5:3: must be a mapping"});
+                {"lab.yaml:2:34: invalid size \"4Gi\""});
+  expect_errors("nodes:\n  n 1: {}\n", {"lab.yaml:2:3: invalid name \"n 1\""});
+  expect_errors(kNodes + "vms:\n  web1:\n", {"lab.yaml:5:3: expected a mapping"});
   expect_errors(kNodes + "vms:\n  web1: { state: on, domain: web1.xml }\n",
-                {"lab.yaml:5:18: 'on' is none of running, stopped, ignored"});
+                {"lab.yaml:5:18: one of running, stopped, unmanaged"});
+  expect_errors("profiles:\n  p: { health: { probes: [{ name: a, tcp: { port: 65536 } }] } }\n",
+                {"lab.yaml:2:51: 1 to 65535"});
 }
 
-TEST_CASE("declarations: half a capacity is none") {
+TEST_CASE("declarations: a capacity needs both memory and vcpus") {
   expect_errors("nodes:\n  n1: { capacity: { memory: 4GiB } }\n",
-                {"lab.yaml:2:19: needs both memory and vcpus"});
+                {"lab.yaml:2:19: both memory and vcpus"});
 }
 
-TEST_CASE("declarations: what stands twice is an error at the second place") {
+TEST_CASE("declarations: a duplicate is reported at its second occurrence") {
   expect_errors("nodes:\n  n1: {}\n  n1: { role: backup }\n",
-                {"lab.yaml:3:3: 'n1' stands here a second time"});
+                {"lab.yaml:3:3: duplicate key \"n1\""});
   expect_errors(kNodes + "cluster: { name: a, name: b }\n",
-                {"lab.yaml:4:21: 'name' stands here a second time"});
+                {"lab.yaml:4:21: duplicate key \"name\""});
   Folder folder;
   folder.write("a.yaml", kNodes);
   folder.write("b.yaml", "nodes:\n  n1: {}\n");
   const Read read(folder, "");
   INFO(read.shown());
   CHECK(read.lines.size() == 1);
-  CHECK(read.lines.at(0).find("b.yaml:2:3: nodes.n1: is declared in another file too") !=
-        std::string::npos);
+  CHECK(read.lines.at(0).find("b.yaml:2:3: nodes.n1: already declared") != std::string::npos);
 }
 
-TEST_CASE("declarations: text that is no acceptable YAML") {
+TEST_CASE("declarations: invalid or unsupported YAML is rejected") {
   expect_errors("nodes: [\n", {"lab.yaml:2:1: "});
   expect_errors("nodes:\n\t- x\n", {"lab.yaml:2:2: "});
   expect_errors("a: &a [x]\nb: *a\n", {"lab.yaml:1:4: anchors", "lab.yaml:2:4: aliases"});
-  expect_errors("nodes: !!python/object:x {}\n", {"lab.yaml:1:8: tags are not read"});
-  expect_errors(kNodes + "---\nnodes: {}\n", {"lab.yaml:4:1: a second document"});
-  // The parser would find empty documents for ever, all at this place.
-  expect_errors(", a\n", {"lab.yaml:1:1: a second document or a stray ','"});
+  expect_errors("nodes: !!python/object:x {}\n", {"lab.yaml:1:8: tags"});
+  expect_errors(kNodes + "---\nnodes: {}\n", {"lab.yaml:4:1: second document"});
+  // The parser would report empty documents endlessly at this position.
+  expect_errors(", a\n", {"lab.yaml:1:1: stray comma"});
   expect_errors("nodes:\n  n1: { labels: { rack: \"r\xff\" } }\n",
-                {"lab.yaml:2:27: this byte is no UTF-8"});
+                {"lab.yaml:2:27: invalid UTF-8"});
   expect_errors("nodes:\n  n1: { labels: { rack: \"a\\x07\" } }\n",
-                {"lab.yaml:2:25: has a control character"});
-  expect_errors(kNodes + "profiles: \"\n", {"lab.yaml:5:1: a quote above here is not closed"});
-  expect_errors(kNodes + "profiles: \"", {"lab.yaml:4:12: a quote above here is not closed"});
-  // What stood behind it was ignored without a word.
-  expect_errors(kNodes + "# " + '\0' + "\nvms: 5\n", {"lab.yaml:4:3: this byte is a control"});
+                {"lab.yaml:2:25: control character"});
+  expect_errors(kNodes + "profiles: \"\n", {"lab.yaml:5:1: not closed"});
+  expect_errors(kNodes + "profiles: \"", {"lab.yaml:4:12: not closed"});
+  // The parser would silently ignore the text after a NUL byte.
+  expect_errors(kNodes + "# " + '\0' + "\nvms: 5\n", {"lab.yaml:4:3: control character"});
   expect_errors(std::string(200, '[') + "\n", {"lab.yaml:1:17: nested too deeply"});
-  expect_errors(std::string(10'000'000, '#'), {"lab.yaml:1:1: has 10000000 bytes; at most"});
-  expect_errors("", {"lab.yaml:1:1: must be a mapping"});
+  expect_errors(std::string(10'000'000, '#'), {"lab.yaml:1:1: 10000000 bytes"});
+  expect_errors("", {"lab.yaml:1:1: expected a mapping"});
   Folder folder;
-  CHECK(Read(folder, "absent.yaml").only({"absent.yaml:1:1: there is no such file"}));
+  CHECK(Read(folder, "absent.yaml").only({"absent.yaml:1:1: no such file"}));
   CHECK(Read(folder, "").lines.size() == 1);
 }
 
-TEST_CASE("declarations: many documents cannot hide behind one alias") {
+TEST_CASE("declarations: aliases cannot expand a small file to a huge value") {
   std::string bomb = "a: &a [x,x,x,x,x,x,x,x,x]\n";
   for (char c = 'b'; c <= 'i'; ++c) {
     const std::string last(1, static_cast<char>(c - 1));
@@ -338,81 +352,90 @@ TEST_CASE("declarations: many documents cannot hide behind one alias") {
   CHECK(Read(folder).lines.size() == 9 + 8 * 9);
 }
 
-TEST_CASE("declarations: a domain that is not fit, with places inside the XML") {
+TEST_CASE("declarations: errors in a domain are reported with their positions in the XML") {
   const std::string yaml = kNodes + "vms:\n  web1: { domain: web1.xml }\n";
-  expect_errors(kNodes + "vms:\n  web1: { domain: gone.xml }\n",
-                {"lab.yaml:5:19: there is no file "});
-  expect_errors(kNodes + "vms:\n  web1: {}\n", {"lab.yaml:5:3: has no domain"});
-  expect_errors(yaml, {"web1.xml:2:7: is no XML"}, "<domain>\n<name>\n");
-  expect_errors(yaml, {"web1.xml:1:2: <network> is no libvirt domain"}, "<network/>\n");
+  expect_errors(kNodes + "vms:\n  web1: { domain: gone.xml }\n", {"lab.yaml:5:19: no such file"});
+  expect_errors(kNodes + "vms:\n  web1: {}\n", {"lab.yaml:5:3: required key \"domain\""});
+  expect_errors(yaml, {"web1.xml:2:7: invalid XML"}, "<domain>\n<name>\n");
+  expect_errors(yaml, {"web1.xml:1:2: found <network>"}, "<network/>\n");
   expect_errors(yaml, {"web1.xml:1:2: has no <uuid>"},
                 "<domain type='qemu'><name>web1</name><memory>1024</memory>"
                 "<os><type>hvm</type></os></domain>\n");
   expect_errors(
       yaml,
-      {"web1.xml:2:4: the domain's name is 'other'", "web1.xml:3:4: is no UUID",
-       "web1.xml:4:4: unknown unit 'furlong'", "web1.xml:5:4: is no number of processors",
-       "web1.xml:8:8: no <mac address='...'/>", "web1.xml:9:23: is no MAC address"},
+      {"web1.xml:2:4: name \"other\"", "web1.xml:3:4: invalid UUID",
+       "web1.xml:4:4: unit \"furlong\"", "web1.xml:5:4: invalid vCPU count",
+       "web1.xml:8:8: no <mac address='...'/>", "web1.xml:9:23: invalid MAC address"},
       "<domain type='kvm'>\n  <name>other</name>\n  <uuid>17</uuid>\n"
       "  <memory unit='furlong'>1</memory>\n  <vcpu>none</vcpu>\n"
       "  <os><type>hvm</type></os>\n  <devices>\n      <interface type='user'/>\n"
       "      <interface><x/><mac address='52:54'/></interface>\n  </devices>\n</domain>\n");
-  expect_errors(yaml, {"web1.xml:1:1: has 300000 bytes"}, std::string(300'000, ' '));
-  expect_errors(yaml, {"web1.xml:2:10: this byte is no UTF-8"},
-                "<domain>\n  <name>a\xc3(</name>\n");
+  expect_errors(yaml, {"web1.xml:1:1: 300000 bytes"}, std::string(300'000, ' '));
+  expect_errors(yaml, {"web1.xml:2:10: invalid UTF-8"}, "<domain>\n  <name>a\xc3(</name>\n");
 }
 
-TEST_CASE("declarations: names that mean nothing, and circles") {
-  expect_errors(kNodes +
-                    "vms:\n  web1:\n    domain: web1.xml\n    profile: gone\n"
-                    "    placement: { prefer: [n9], away_from: [web9, web1], avoid: [n1, n3] }\n"
-                    "    start_after: [db]\n",
-                {"lab.yaml:7:14: there is no profile gone", "lab.yaml:8:26: there is no node n9",
-                 "lab.yaml:8:44: there is no VM web9", "lab.yaml:8:50: names the VM itself",
-                 "lab.yaml:8:69: there is no node n3", "lab.yaml:9:19: there is no VM db"});
+TEST_CASE("declarations: unknown names and dependency cycles are errors") {
+  expect_errors(
+      kNodes +
+          "vms:\n  web1:\n    domain: web1.xml\n    profile: gone\n"
+          "    placement: { prefer: [n9], anti_affinity: [web9, web1], avoid: [n1, n3] }\n"
+          "    start_after: [db]\n",
+      {finding_at("7:14", notice::config_unknown_profile("gone")),
+       finding_at("8:26", notice::config_unknown_node("n9")),
+       finding_at("8:48", notice::config_unknown_vm("web9")),
+       finding_at("8:54", notice::config_self_reference("web1")),
+       finding_at("8:73", notice::config_unknown_node("n3")),
+       finding_at("9:19", notice::config_unknown_vm("db"))});
   expect_errors("nodes:\n  n1: { fencing: [[bmc], [pdu]] }\n",
-                {"lab.yaml:2:20: there is no fence device bmc",
-                 "lab.yaml:2:27: there is no fence device pdu"});
-  expect_errors(kNodes +
-                    "vms:\n  web1: { domain: web1.xml, start_after: [web2] }\n"
-                    "  web2: { domain: web2.xml, start_after: [web1] }\n",
-                {"lab.yaml:5:42: a cycle: web1 -> web2 -> web1"});
+                {finding_at("2:20", notice::config_unknown_fence_device("bmc")),
+                 finding_at("2:27", notice::config_unknown_fence_device("pdu"))});
+  expect_errors(
+      kNodes +
+          "vms:\n  web1: { domain: web1.xml, start_after: [web2] }\n"
+          "  web2: { domain: web2.xml, start_after: [web1] }\n",
+      {finding_at("5:42", notice::config_start_cycle(std::vector{"web1", "web2", "web1"}))});
 }
 
-TEST_CASE("declarations: constraints that nothing can meet") {
+TEST_CASE("declarations: unsatisfiable constraints are errors") {
   expect_errors(kNodes + "vms:\n  web1: { domain: web1.xml, requires: [san-a] }\n",
-                {"lab.yaml:5:3: requires san-a: none of n1, n2 provides that"});
+                {finding_at("5:3", notice::config_requirements_unmet(std::vector{"san-a"},
+                                                                     listed({"n1", "n2"})))});
   expect_errors(kNodes + "vms:\n  web1: { domain: web1.xml, placement: { avoid: [n1, n2] } }\n",
-                {"lab.yaml:5:40: allow and avoid leave no node"});
+                {finding_at("5:40", notice::config_no_allowed_node("web1", std::nullopt))});
   expect_errors(
       "nodes:\n  n1: { capacity: { memory: 1GiB, vcpus: 1 } }\n"
       "vms:\n  web1: { domain: web1.xml, memory: 2GiB }\n",
-      {"lab.yaml:4:3: is larger than each of n1, even if empty"});
+      {finding_at("4:3", notice::config_vm_too_large(listed({"n1"})))});
   expect_errors(
       kNodes +
           "vms:\n"
-          "  web1: { domain: web1.xml, placement: { together_with: [web2], allow: [n1] } }\n"
-          "  web2: { domain: web2.xml, placement: { away_from: [web1], allow: [n2] } }\n",
-      {"lab.yaml:5:57: allow and avoid leave no node to web1, web2 together",
-       "lab.yaml:6:54: together_with binds web2 and web1 to one node"});
+          "  web1: { domain: web1.xml, placement: { affinity: [web2], allow: [n1] } }\n"
+          "  web2: { domain: web2.xml, placement: { anti_affinity: [web1], allow: [n2] } }\n",
+      {finding_at("5:52", notice::config_group_no_allowed_node(
+                              listed({"web1", "web2"}),
+                              std::vector{notice::config_eligible_nodes("web1", listed({"n1"})),
+                                          notice::config_eligible_nodes("web2", listed({"n2"}))},
+                              std::nullopt)),
+       finding_at("6:58", notice::config_affinity_conflict(
+                              "web2", "web1", notice::config_affinity_link("web1", "web2")))});
 }
 
-TEST_CASE("declarations: exclusive nodes leave no place to VMs that do not name them") {
+TEST_CASE("declarations: a VM cannot use an exclusive node unless it lists the node") {
   const std::string nodes = "nodes:\n  n1: { exclusive: true }\n  n2: {}\n";
   const std::string web1 = "  web1: { domain: web1.xml, placement: { avoid: [n2] } }\n";
   expect_errors(nodes + "vms:\n" + web1,
-                {"lab.yaml:5:40: allow and avoid leave no node to web1 (exclusive: n1)"});
+                {finding_at("5:40", notice::config_no_allowed_node("web1", listed({"n1"})))});
   expect_errors(
       nodes + "vms:\n  web1: { domain: web1.xml, placement: { allow: [n1], avoid: [n2] } }\n", {});
   expect_errors(nodes +
                     "vms:\n  web1: { domain: web1.xml, placement: { allow: [n1, n2] } }\n"
-                    "  web2: { domain: web2.xml, placement: { together_with: [web1], "
+                    "  web2: { domain: web2.xml, placement: { affinity: [web1], "
                     "avoid: [n2] } }\n",
-                {"lab.yaml:6:40: allow and avoid leave no node to web2 (exclusive: n1)"});
+                {finding_at("6:40", notice::config_no_allowed_node("web2", listed({"n1"})))});
   expect_errors("nodes:\n  n1: { exclusive: maybe }\n", {"lab.yaml:2:20: "});
 }
 
-TEST_CASE("declarations: an exclusive node that no VM names is worth a warning") {
+TEST_CASE("declarations: an exclusive node that no VM lists causes a warning") {
   Configuration config;
   config.nodes["n1"].exclusive = true;
   const auto warned = [&] {
@@ -428,7 +451,7 @@ TEST_CASE("declarations: an exclusive node that no VM names is worth a warning")
   CHECK_FALSE(warned());
 }
 
-TEST_CASE("declarations: two VMs with one identity") {
+TEST_CASE("declarations: two VMs must not share a UUID, a MAC address or a disk") {
   Folder folder;
   const std::string disk =
       "    <disk type='block' device='disk'><source dev='/dev/vg/a'/></disk>\n"
@@ -440,52 +463,53 @@ TEST_CASE("declarations: two VMs with one identity") {
                                "  web2: { domain: web2.xml }\n");
   const Read read(folder);
   INFO(read.shown());
-  CHECK(read.only({"lab.yaml:6:19: MAC address 52:54:00:00:00:01 is that of web1 too",
-                   "lab.yaml:6:19: UUID 00000000-0000-4000-8000-000000000011 is that of web1 too",
-                   "lab.yaml:6:19: disk /dev/vg/a is that of web1 too"}));
+  CHECK(read.only({finding_at("6:19", notice::config_duplicate_mac("52:54:00:00:00:01", "web1")),
+                   finding_at("6:19", notice::config_duplicate_uuid(
+                                          "00000000-0000-4000-8000-000000000011", "web1")),
+                   finding_at("6:19", notice::config_duplicate_disk("/dev/vg/a", "web1"))}));
 }
 
-TEST_CASE("declarations: fence devices against what their agents say") {
+TEST_CASE("declarations: fence devices are validated against the metadata of their agents") {
   const std::string nodes = "nodes:\n  n1: {}\n";
   expect_errors(
       nodes +
           "fence_devices:\n  b:\n    agent: fence_x\n"
           "    options: { ipp: x, lanplus: maybe, ipport: ten, auth: sha, password: s3cret }\n",
-      {"lab.yaml:6:14: fence_x needs the option ip", "lab.yaml:6:21: fence_x has no option ipp",
-       "lab.yaml:6:33: lanplus of fence_x is a switch",
-       "lab.yaml:6:48: ipport of fence_x is a whole number",
-       "lab.yaml:6:59: auth of fence_x is one of md5, none",
+      {"lab.yaml:6:14: fence_x requires the option ip", "lab.yaml:6:21: fence_x has no option ipp",
+       "lab.yaml:6:33: lanplus of fence_x must be a boolean",
+       "lab.yaml:6:48: ipport of fence_x must be a whole number",
+       "lab.yaml:6:59: auth of fence_x must be one of md5, none",
        "lab.yaml:6:74: options.password"});
   expect_errors(nodes + "fence_devices:\n  b: { agent: fence_odd }\n",
-                {"lab.yaml:4:3: fence_devices.b.options: fence_odd needs the option ??"});
+                {"lab.yaml:4:3: fence_devices.b.options: fence_odd requires the option ??"});
   expect_errors(nodes + "fence_devices:\n  b: { agent: fence_absent }\n  c: {}\n",
-                {"lab.yaml:4:15: is not installed", "lab.yaml:5:3: has no agent"});
+                {"lab.yaml:4:15: is not installed", "lab.yaml:5:3: required key \"agent\""});
   expect_errors(nodes +
                     "fence_devices:\n  b: { agent: fence_x, options: { ipaddr: a }, "
                     "secrets: { password: relative } }\n",
-                {"lab.yaml:4:69: must be an absolute path"});
-  // An "off" of theirs is no proof that a host is dead.
+                {"lab.yaml:4:69: absolute path"});
+  // With these devices, "off" does not confirm that a node is dead.
   expect_errors(nodes +
                     "fence_devices:\n  a: { agent: fence_scsi }\n  b: { agent: fence_sbd }\n"
                     "  c: { agent: fence_x, options: { ip: a, missing_as_off: 1 } }\n",
-                {"lab.yaml:4:15: fence_scsi does not switch a host off",
-                 "lab.yaml:5:15: fence_sbd does not switch a host off",
-                 "lab.yaml:6:58: would call a host dead whose plug is not found"});
-  // The daemon would refuse the first two at each call, and the agent would ignore the last one.
+                {"lab.yaml:4:15: fence_scsi does not power a host off",
+                 "lab.yaml:5:15: fence_sbd does not power a host off",
+                 finding_at("6:58", notice::fence_option_missing_as_off())});
+  // The daemon would reject the first two at each call, and the agent would ignore the last one.
   expect_errors(
       nodes +
           "fence_devices:\n"
           "  b: { agent: fence_x, options: { action: reboot, ip: 'a ', method: cycle } }\n",
-      {"lab.yaml:4:43: action of fence_x is clusterd's to set",
-       "lab.yaml:4:55: ip of fence_x ends with white space",
-       "lab.yaml:4:69: method of fence_x is onoff: a host is switched off"});
+      {finding_at("4:43", notice::fence_option_reserved()),
+       finding_at("4:55", notice::fence_option_trailing_space()),
+       "lab.yaml:4:69: method of fence_x must be onoff"});
   expect_errors(nodes +
                     "fence_devices:\n"
                     "  a: { agent: fence_x, options: { ip: a, delay: 17 } }\n"
                     "  b: { agent: fence_x, options: { ip: a, delay: 18 } }\n"
                     "  c: { agent: fence_x, options: { ip: a }, timeout: 2s }\n",
-                {"lab.yaml:5:3: fence_x waits for 20 s in each `off`",
-                 "lab.yaml:6:53: fence_x waits for 2 s in each `off`"});
+                {"lab.yaml:5:3: fence_x waits 20 s in each `off`",
+                 "lab.yaml:6:53: fence_x waits 2 s in each `off`"});
   Folder folder;
   folder.write("lab.yaml", nodes +
                                "fence_devices: { b: { agent: fence_x, options: "
@@ -493,13 +517,12 @@ TEST_CASE("declarations: fence devices against what their agents say") {
   CHECK(Read(folder).shown().find("s3cret") == std::string::npos);
 }
 
-TEST_CASE("declarations: the example of etc/ has no error and no warning, and uses every key") {
+TEST_CASE("declarations: the example has no findings, and all its keys are documented") {
   const std::string file = test::source_file("etc/examples/cluster.yaml");
   const LoadedDeclarations loaded = load_declarations(file, {});
   REQUIRE(loaded.errors.empty());
   CHECK(check(merge(Configuration{}, loaded.declarations)).empty());
-  // What the loader knows is what it tells about an unknown key; docs/configuration.md has all.
-  std::ifstream in(test::source_file("docs/configuration.md"));
+  std::ifstream in(test::source_file("docs/reference/configuration.md"));
   const std::string manual{std::istreambuf_iterator<char>(in), {}};
   for (const auto& [path, place] : loaded.places) {
     const std::string key = path.substr(path.rfind('.') + 1);
@@ -514,3 +537,5 @@ TEST_CASE("declarations: the example of etc/ has no error and no warning, and us
     CHECK(manual.find("`" + key + "`") != std::string::npos);
   }
 }
+
+}  // namespace declarations_test

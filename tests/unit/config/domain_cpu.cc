@@ -1,7 +1,9 @@
-// What the loader takes from a domain's <cpu> and type.
+// Tests how the loader reads the type and the <cpu> element of a domain.
 #include <catch2/catch.hpp>
 
 #include "clusterd/config/domain_file.h"
+
+namespace domain_cpu_test {
 
 using namespace clusterd;
 
@@ -34,17 +36,17 @@ TEST_CASE("domain cpu: the type and the machine are kept") {
   CHECK(facts->cpu == DomainCpu{});
 }
 
-TEST_CASE("domain cpu: every mode of libvirt has its word") {
+TEST_CASE("domain cpu: every CPU mode of libvirt is recognized") {
   CHECK(cpu("<cpu mode='host-model'/>").mode == CpuMode::host_model);
   CHECK(cpu("<cpu mode='host-passthrough' check='none'/>").mode == CpuMode::host_passthrough);
   CHECK(cpu("<cpu mode='maximum'/>").mode == CpuMode::maximum);
   CHECK(cpu("<cpu><topology sockets='1' cores='2' threads='1'/></cpu>").mode == CpuMode::none);
-  // Only a custom CPU names a model of its own.
+  // The model is kept only for a custom CPU.
   CHECK(cpu("<cpu mode='host-model'><model>EPYC</model></cpu>").model.empty());
   CHECK_FALSE(read("<cpu mode='host-modle'/>"));
 }
 
-TEST_CASE("domain cpu: a custom one is checked by libvirt, unless it says otherwise") {
+TEST_CASE("domain cpu: libvirt checks a custom model unless the XML disables the check") {
   const DomainCpu plain{CpuMode::custom, "EPYC", "", true};
   const DomainCpu free{CpuMode::custom, "EPYC", "", false};
   CHECK(cpu("<cpu><model> EPYC\n</model></cpu>") == plain);
@@ -57,7 +59,7 @@ TEST_CASE("domain cpu: a custom one is checked by libvirt, unless it says otherw
   CHECK(cpu("<cpu mode='custom' check='full'><model>EPYC</model></cpu>", "qemu") == plain);
 }
 
-TEST_CASE("domain cpu: with features switched off a model may do where it is not usable") {
+TEST_CASE("domain cpu: a model with disabled or optional features does not count as checked") {
   const auto with = [](const std::string& policy) {
     return cpu("<cpu mode='custom'><model>EPYC</model><feature policy='" + policy +
                "' name='svm'/></cpu>");
@@ -66,3 +68,5 @@ TEST_CASE("domain cpu: with features switched off a model may do where it is not
   CHECK_FALSE(with("disable").checked);
   CHECK_FALSE(with("optional").checked);
 }
+
+}  // namespace domain_cpu_test

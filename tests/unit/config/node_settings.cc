@@ -12,6 +12,8 @@
 #include "tests/support/certificates.h"
 #include "tests/support/temporary_folder.h"
 
+namespace node_settings_test {
+
 using namespace clusterd;
 
 namespace {
@@ -34,13 +36,13 @@ std::vector<std::string> errors_of(const std::string& text) {
   return lines;
 }
 
-// A folder with web-config.yml and what it names.
+// A directory for web-config.yml and the files that it names.
 struct WebFolder : test::TemporaryFolder {
   void write(const std::string& name, const std::string& text, mode_t mode = 0600) const {
     std::ofstream(path + "/" + name) << text;
     REQUIRE(::chmod((path + "/" + name).c_str(), mode) == 0);
   }
-  // What is wrong with it, without the file's own name.
+  // Loads the text and returns its errors, without the file name.
   [[nodiscard]] std::vector<std::string> problems(const std::string& text) {
     write("web-config.yml", text);
     ConfigErrors errors;
@@ -65,12 +67,12 @@ TEST_CASE("node settings: an absent or empty file gives the defaults") {
   CHECK(std::get<NodeSettings>(loaded).web_listen == "127.0.0.1:9466");
 }
 
-TEST_CASE("node settings: what is written counts") {
-  const auto loaded = load_text("state_dir: /x\nboot_id_file: other\nnotify: /opt/tell\n");
+TEST_CASE("node settings: keys override the defaults") {
+  const auto loaded = load_text("state_dir: /x\nboot_id_file: other\nnotify: /opt/notify\n");
   REQUIRE(std::holds_alternative<NodeSettings>(loaded));
   CHECK(std::get<NodeSettings>(loaded).state_dir == "/x");
   CHECK(std::get<NodeSettings>(loaded).boot_id_file == "other");
-  CHECK(std::get<NodeSettings>(loaded).notify == "/opt/tell");
+  CHECK(std::get<NodeSettings>(loaded).notify == "/opt/notify");
   CHECK(std::get<NodeSettings>(loaded).recording_size == 64U << 20);
   const auto off = load_text("recording_size: 0MiB\n");
   REQUIRE(std::holds_alternative<NodeSettings>(off));
@@ -85,19 +87,19 @@ TEST_CASE("node settings: what is written counts") {
   CHECK(std::get<NodeSettings>(emulated).virt_type == "qemu");
 }
 
-TEST_CASE("node settings: all errors are told at once, each with its place") {
+TEST_CASE("node settings: all errors are reported together, each with its position") {
   CHECK(errors_of("state_dri: /x\nrun_dir: [a]\nnotify: a\nnotify: b\n") ==
         std::vector<std::string>{"1:1", "2:10", "4:1"});
   CHECK(errors_of("recording_size: 1MiB\n") == std::vector<std::string>{"1:17"});
   CHECK(errors_of("virt_type: xen\n") == std::vector<std::string>{"1:12"});
   CHECK(errors_of("- a\n") == std::vector<std::string>{"1:1"});
   CHECK(errors_of("a: [\n").size() == 1);
-  // The quote that is not closed would swallow the rest of the file.
+  // An unclosed quote would hide the rest of the file.
   CHECK(errors_of("libvirt_uri: \"qemu:///system\nstate_dir: /x\n") ==
         std::vector<std::string>{"3:1"});
 }
 
-TEST_CASE("web-config: certificates are read beside the file, and have to serve") {
+TEST_CASE("web-config: certificates are read relative to the file and must match the key") {
   const test::Certified ca = test::make_ca();
   const test::Certified server = test::make_certificate(ca);
   WebFolder folder;
@@ -113,7 +115,7 @@ TEST_CASE("web-config: certificates are read beside the file, and have to serve"
                       "  client_auth_type: RequireAndVerifyClientCert\n")
             .empty());
   CHECK(folder.access.tls.client_ca == ca.certificate);
-  CHECK(folder.access.tls.oldest == TlsVersion::tls13);
+  CHECK(folder.access.tls.min_version == TlsVersion::tls13);
 
   const auto one = [&](const std::string& text) {
     const auto problems = folder.problems(text);
@@ -123,9 +125,9 @@ TEST_CASE("web-config: certificates are read beside the file, and have to serve"
   using Catch::Matchers::StartsWith;
   folder.write("other.pem", ca.key);
   CHECK_THAT(one("tls_server_config: { cert_file: cert.pem, key_file: other.pem }\n"),
-             StartsWith("1:20: tls_server_config: cert_file and key_file do not serve together"));
+             StartsWith("1:20: tls_server_config: cert_file and key_file"));
   CHECK_THAT(one("tls_server_config: { cert_file: cert.pem }\n"),
-             StartsWith("1:20: tls_server_config: key_file is missing"));
+             StartsWith("1:20: tls_server_config: missing required key \"key_file\""));
   CHECK_THAT(one("tls_server_config: { cert_file: no.pem, key_file: key.pem }\n"),
              StartsWith("1:33: tls_server_config.cert_file: "));
   CHECK_THAT(one("tls_server_config:\n  cert_file: cert.pem\n  key_file: key.pem\n"
@@ -133,7 +135,7 @@ TEST_CASE("web-config: certificates are read beside the file, and have to serve"
              StartsWith("2:3: tls_server_config: client_ca_file and client_auth_type"));
 }
 
-TEST_CASE("web-config: a key that others may read is refused") {
+TEST_CASE("web-config: a key that other users can read is rejected") {
   const test::Certified server = test::make_certificate(test::make_ca());
   const std::string text = "tls_server_config: { cert_file: cert.pem, key_file: key.pem }\n";
   WebFolder folder;
@@ -146,7 +148,7 @@ TEST_CASE("web-config: a key that others may read is refused") {
   CHECK(folder.problems(text).empty());
 }
 
-TEST_CASE("web-config: passwords are bcrypt hashes, and no message repeats what stands there") {
+TEST_CASE("web-config: passwords must be bcrypt hashes, and no error repeats the value") {
   WebFolder folder;
   CHECK(folder.problems("basic_auth_users:\n  prometheus: " + kHash + "\n").empty());
   CHECK(folder.access.users == std::map<std::string, std::string>{{"prometheus", kHash}});
@@ -154,14 +156,15 @@ TEST_CASE("web-config: passwords are bcrypt hashes, and no message repeats what 
   const auto problems = folder.problems("basic_auth_users:\n  a: hunter2\n  b: $2y$31$" +
                                         kHash.substr(7) + "\nbasic_auth: x\n");
   REQUIRE(problems.size() == 3);
-  CHECK(problems[0].starts_with("2:6: basic_auth_users.a: is no bcrypt hash"));
-  CHECK(problems[1].starts_with("3:6: basic_auth_users.b: has a cost of 31"));
-  CHECK(problems[2].starts_with("4:1: unknown key 'basic_auth'"));
+  CHECK(problems[0].starts_with("2:6: basic_auth_users.a: invalid bcrypt hash"));
+  CHECK(problems[1].starts_with("3:6: basic_auth_users.b: bcrypt cost 31"));
+  CHECK(problems[2].starts_with("4:1: unknown key \"basic_auth\""));
   for (const std::string& problem : problems) CHECK(problem.find("hunter2") == problem.npos);
 }
 
-TEST_CASE("node settings: what is wrong in the web-config file is told with it") {
-  WebFolder folder;
+TEST_CASE("node settings: errors of the web-config file are reported with the other errors") {
   CHECK(errors_of("web_config: /nonexistent.yml\nno_such: 1\n") ==
         std::vector<std::string>{"1:1", "2:1"});
 }
+
+}  // namespace node_settings_test

@@ -1,4 +1,4 @@
-// Written and read again, a configuration is the same one.
+// An exported configuration must load back unchanged.
 #include "clusterd/config/write_declarations.h"
 
 #include <algorithm>
@@ -8,11 +8,14 @@
 
 #include "clusterd/config/declarations_file.h"
 #include "clusterd/config/domain_file.h"
-#include "clusterd/model/merge.h"
+#include "clusterd/model/config/merge.h"
+#include "clusterd/model/serialization.h"
 #include "tests/support/cases.h"
 #include "tests/support/random_value.h"
 #include "tests/support/source_file.h"
 #include "tests/support/temporary_folder.h"
+
+namespace write_declarations_test {
 
 using namespace clusterd;
 
@@ -31,27 +34,22 @@ void expect_same_after_export(const Configuration& config) {
   REQUIRE(loaded.errors.empty());
   Configuration back = merge(Configuration{}, loaded.declarations);
   back.version = config.version;
-  const auto bytes_of = [](const Configuration& all) {
-    StringSink bytes;
-    write(bytes, all);
-    return std::move(bytes).take();
-  };
-  REQUIRE((bytes_of(back) == bytes_of(config)));
+  REQUIRE((serialized(back) == serialized(config)));
 }
 
-// Makes of any configuration one that the loader can have read. Names need not mean anything:
-// the loader does not ask, and check() would leave little of a random configuration.
+// Adjusts a random configuration so that the loader could have produced it. References between
+// objects stay invalid, because the loader does not check them.
 class Loadable {
  public:
   explicit Loadable(Prng& prng) : prng_(prng) {}
 
   template <class T>
   void fit(T& value) {
-    using namespace archive_detail;
+    using namespace serialize_detail;
     if constexpr (std::is_same_v<T, bool> || std::is_enum_v<T> || is_strong_id<T>::value ||
                   std::is_same_v<T, DomainFacts> ||
                   std::is_same_v<T, std::map<Digest, std::string>>) {
-      // Any value will do; the last two come with the domains' XML.
+      // Any value is valid. rules(Configuration&) replaces the last two types.
     } else if constexpr (std::is_same_v<T, Duration>) {
       const Duration unit(one_of({1, 1000, 60'000, 3'600'000}));
       value = std::max(value - value % unit, Duration(10'000));
@@ -96,10 +94,10 @@ class Loadable {
   T one_of(std::initializer_list<T> all) {
     return all.begin()[prng_.below(all.size())];
   }
-  // What YAML has a meaning for, or may get wrong.
+  // Returns text with characters that are special in YAML.
   std::string text() {
     static const std::string kMarks = "-~ #:\t\n'\"\\%a[],{}|>&*!?@=0";
-    std::string text = prng_.chance(10) ? "\r" : "";  // it changes how all others are written
+    std::string text = prng_.chance(10) ? "\r" : "";  // switches the export to double quotes
     for (auto n = prng_.between(1, 4); n > 0; --n) {
       text += prng_.chance(800) ? std::string(1, kMarks[prng_.below(kMarks.size())])
                                 : one_of<std::string>({"null", "\xc3\xa9", "\xe2\x80\xa8",
@@ -121,14 +119,14 @@ class Loadable {
   }
   void rules(NodeDeclaration& n) { std::erase(n.fencing, std::vector<std::string>{}); }
   void rules(Probe& p) {
-    const Probe unsaid;
+    const Probe defaults;
     const bool runs = p.kind == ProbeKind::exec || p.kind == ProbeKind::script;
     const bool http = p.kind == ProbeKind::http;
-    p.port = runs ? unsaid.port : p.port;
-    p.command = runs ? command() : unsaid.command;
-    p.path = http ? "/" + text() : unsaid.path;
-    p.body = http ? text() : unsaid.body;
-    p.expect = http ? static_cast<std::uint16_t>(prng_.between(100, 599)) : unsaid.expect;
+    p.port = runs ? defaults.port : p.port;
+    p.command = runs ? command() : defaults.command;
+    p.path = http ? "/" + text() : defaults.path;
+    p.body = http ? text() : defaults.body;
+    p.expect = http ? static_cast<std::uint16_t>(prng_.between(100, 599)) : defaults.expect;
   }
   void rules(HealthPolicy& h) {
     for (std::size_t i = 0; i < h.probes.size(); ++i) h.probes[i].name += std::to_string(i);
@@ -140,9 +138,6 @@ class Loadable {
     } else {
       h.repair = command();
     }
-  }
-  void rules(VmPolicy& p) {
-    if (p.memory) *p.memory <<= 20;
   }
   void rules(VmDeclaration& vm) {
     if (prng_.chance(500)) vm.profile.clear();
@@ -165,7 +160,7 @@ class Loadable {
 
 }  // namespace
 
-TEST_CASE("export: the example of etc/ comes back as it was") {
+TEST_CASE("export: the example configuration loads back unchanged") {
   const auto loaded = load_declarations(test::source_file("etc/examples/cluster.yaml"), {});
   REQUIRE(loaded.errors.empty());
   Configuration config = merge(Configuration{}, loaded.declarations);
@@ -173,7 +168,7 @@ TEST_CASE("export: the example of etc/ comes back as it was") {
   expect_same_after_export(config);
 }
 
-TEST_CASE("export: what was said is written, if only in its default, and nothing else") {
+TEST_CASE("export: defaults are omitted, but an optional section that is set is written") {
   Configuration config;
   config.cluster.name = "prod";
   config.cluster.parallel_starts_per_node.reset();
@@ -189,20 +184,18 @@ TEST_CASE("export: what was said is written, if only in its default, and nothing
   config.profiles["web"].memory = 4ULL << 30;
   CHECK(write_declarations(config).at("cluster.yaml") == R"(cluster:
   name: prod
+  overcommit:
+    memory: 1.250
   limits:
     parallel_starts_per_node: null
+  fencing:
+    min_healthy: 40%
+    watchdog:
+      lease: 5s
+    allow_unsafe_watchdog: true
   timers:
     ack_timeout: 90s
     restart_backoff: 0ms
-  fencing:
-    watchdog:
-      lease: 5s
-    min_healthy: 40%
-    allow_unsafe_watchdog: true
-  overcommit:
-    memory: 1.250
-    vcpus: 4.000
-    degraded_memory: 1.000
 fence_devices: {}
 nodes:
   n1:
@@ -218,7 +211,7 @@ vms: {}
   expect_same_after_export(Configuration{});
 }
 
-TEST_CASE("export: whatever the loader can have read comes back as it was") {
+TEST_CASE("export: any configuration that the loader can produce loads back unchanged") {
   std::size_t vms = 0;
   for (std::uint64_t seed = 1; seed <= test::cases(300); ++seed) {
     CAPTURE(seed);
@@ -230,3 +223,5 @@ TEST_CASE("export: whatever the loader can have read comes back as it was") {
   }
   CHECK(vms > 100);
 }
+
+}  // namespace write_declarations_test

@@ -1,0 +1,20 @@
+// The YAML syntax of numbers with a unit. Unlike base/units.h, these conversions are exact.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+
+#include "clusterd/model/config/keys.h"
+
+namespace clusterd {
+
+// Parses a count, duration, size, factor or percentage and returns it in the stored unit of `kind`.
+// Returns nullopt for invalid syntax and on overflow.
+[[nodiscard]] std::optional<std::uint64_t> parse_quantity(const std::string& text,
+                                                          schema::Kind kind);
+
+// The inverse of parse_quantity(). Uses the largest unit that divides the value.
+[[nodiscard]] std::string format_quantity(std::uint64_t value, schema::Kind kind);
+
+}  // namespace clusterd

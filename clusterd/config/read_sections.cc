@@ -1,0 +1,194 @@
+#include "clusterd/config/read_sections.h"
+
+#include <fmt/core.h>
+
+#include <algorithm>
+#include <array>
+
+#include "clusterd/base/serialize.h"
+#include "clusterd/base/text.h"
+#include "clusterd/config/node_settings.h"
+#include "clusterd/model/config/declarations.h"
+
+namespace clusterd {
+namespace {
+
+// The defaults that `health.preset` selects for the guest agent check and for all probes.
+struct HealthPreset {
+  Duration interval;
+  Duration timeout;
+  std::uint32_t failure_threshold;
+};
+constexpr std::array<std::string_view, 3> kPresetNames{"fast", "normal", "relaxed"};
+constexpr std::array<HealthPreset, 3> kPresets{{{Duration(3000), Duration(2000), 3},
+                                                {Duration(10000), Duration(5000), 3},
+                                                {Duration(30000), Duration(10000), 5}}};
+
+// The member's type selects an overload of read(). Each overload returns false if it produced no
+// value. The overloads that are not templates implement the sections with special syntax.
+class SectionReader {
+ public:
+  template <class Section>
+  bool read_table(const YamlValue& value, Section& section, YamlValue::Keys readers = {}) {
+    schema::for_each_key(section, [&](const auto& key) {
+      readers.emplace(key.path(),
+                      [this, key](const YamlValue& v) { this->read(v, key.value, key.format); });
+      if (key.format.is_required && value.is_map() && !value.has(key.path())) {
+        value.error(fmt::format("missing required key \"{}\"", key.path()));
+      }
+    });
+    return value.keys(readers);
+  }
+
+ private:
+  using Format = schema::Format;
+
+  template <class T>
+  bool read(const YamlValue& value, T& into, const Format& format) {
+    using namespace serialize_detail;
+    const auto store = [&](auto parsed) {
+      if (parsed) into = static_cast<T>(std::move(*parsed));
+      return parsed.has_value();
+    };
+    if constexpr (std::is_same_v<T, bool>) {
+      return store(value.one_of({"false", "true"}));
+    } else if constexpr (std::is_enum_v<T>) {
+      return store(value.choice(yaml_values(into)));
+    } else if constexpr (std::is_integral_v<T> || std::is_same_v<T, Duration>) {
+      return store(value.number(format));
+    } else if constexpr (is_text<T>) {
+      return store(value.text(format));
+    } else if constexpr (is_optional<T>::value) {
+      into.reset();
+      if (format.is_nullable && value.is_null()) return true;
+      if (!read(value, into.emplace(), format)) into.reset();
+      return into.has_value();
+    } else if constexpr (is_map<T>::value) {
+      return value.entries([&](const std::string& name, const YamlValue& v) {
+        typename T::mapped_type element;
+        if (read(v, element, format)) into.emplace(name, std::move(element));
+      });
+    } else if constexpr (is_container<T>) {
+      return read_list(value, into, format);
+    } else {
+      return read_table(value, into);
+    }
+  }
+
+  template <class List>
+  bool read_list(const YamlValue& value, List& into, const Format& format) {
+    using Item = typename List::value_type;
+    std::size_t count = 0;
+    std::set<std::string> names;
+    const auto claim_name = [&](const YamlValue& item, const std::string& name) {
+      if (!names.insert(name).second) item.error(fmt::format("duplicate name \"{}\"", name));
+      item.add_alias(fmt::format("{}[{}]", value.path(), name));
+    };
+    const bool is_list = value.items([&](const YamlValue& v) {
+      ++count;
+      Item item;
+      if (!read(v, item, format)) return;
+      if constexpr (std::is_same_v<Item, std::string>) {
+        if (format.kind == schema::Kind::name) claim_name(v, item);
+      } else if constexpr (requires { item.name; }) {
+        if (!item.name.empty()) claim_name(v, item.name);
+      } else {
+        if (item.empty()) v.error("a fencing level must have at least one device");
+      }
+      into.insert(into.end(), std::move(item));
+    });
+    if (count > format.max_items) {
+      value.error(fmt::format("too many items: expected at most {}", format.max_items));
+    }
+    // An empty list would read as "no network", but it allows every network.
+    if (is_list && count == 0 && format.kind == schema::Kind::network) {
+      value.error("expected at least one network; omit the key to allow every network");
+    }
+    return is_list;
+  }
+
+  // declarations_file.cc replaces this reader, because it has to load the XML file.
+  static bool read(const YamlValue&, DomainFacts&, const Format&) { return false; }
+
+  // `prefer: [n1]` is short for `prefer: { nodes: [n1] }`.
+  bool read(const YamlValue& value, Preference& prefer, const Format&) {
+    if (value.is_map()) return read_table(value, prefer);
+    return read(value, prefer.nodes, schema::formats::kName);
+  }
+
+  // A capacity needs both keys, because a missing one would count as zero.
+  bool read(const YamlValue& value, std::optional<Resources>& capacity, const Format&) {
+    Resources declared;
+    if (read_table(value, declared) && !(value.has("memory") && value.has("vcpus"))) {
+      value.error("both memory and vcpus are required");
+    }
+    if (declared.memory != 0 && declared.vcpus != 0) capacity = declared;
+    return capacity.has_value();
+  }
+
+  bool read(const YamlValue& value, HealthPolicy& health, const Format&) {
+    // The preset is read first, wherever it appears in the mapping.
+    const auto preset = value.find("preset");
+    preset_ = preset ? preset->choice(kPresetNames) : std::nullopt;
+    const bool is_map = read_table(value, health, {{"preset", [](const YamlValue&) {}}});
+    if (const auto repair = value.find("repair")) check_command(*repair, health.repair);
+    return is_map;
+  }
+
+  bool read(const YamlValue& value, GuestAgentCheck& agent, const Format&) {
+    apply_preset(agent);
+    return read_table(value, agent);
+  }
+
+  // The kind of a probe is the one key that is named after a ProbeKind.
+  bool read(const YamlValue& value, Probe& probe, const Format&) {
+    apply_preset(probe);
+    constexpr auto kKinds = yaml_values(ProbeKind{});
+    const auto is_present = [&](std::string_view kind) { return value.has(kind); };
+    if (value.is_map() && std::count_if(kKinds.begin(), kKinds.end(), is_present) != 1) {
+      value.error(fmt::format("a probe needs exactly one of {}", joined(kKinds)));
+      return false;
+    }
+    const auto kind = std::find_if(kKinds.begin(), kKinds.end(), is_present);
+    if (kind != kKinds.end()) probe.kind = static_cast<ProbeKind>(kind - kKinds.begin());
+    if (!read_table(value, probe)) return false;
+    if (value.has("exec.command") || value.has("script.command")) {
+      check_command(value, probe.command);
+    }
+    return true;
+  }
+
+  template <class Check>
+  void apply_preset(Check& target) const {
+    if (!preset_) return;
+    target.interval = kPresets[*preset_].interval;
+    target.timeout = kPresets[*preset_].timeout;
+    target.failure_threshold = kPresets[*preset_].failure_threshold;
+  }
+
+  static void check_command(const YamlValue& value, const std::vector<std::string>& command) {
+    if (command.empty()) {
+      value.error("a command is required");
+    } else if (!command.front().starts_with('/')) {
+      value.error("the command must start with the absolute path of a program");
+    }
+  }
+
+  std::optional<std::size_t> preset_;  // of the enclosing health policy; an index into kPresets
+};
+
+}  // namespace
+
+template <class Section>
+bool read_section(const YamlValue& value, Section& section, YamlValue::Keys custom) {
+  return SectionReader().read_table(value, section, std::move(custom));
+}
+
+template bool read_section(const YamlValue&, ClusterSettings&, YamlValue::Keys);
+template bool read_section(const YamlValue&, FenceDevice&, YamlValue::Keys);
+template bool read_section(const YamlValue&, NodeDeclaration&, YamlValue::Keys);
+template bool read_section(const YamlValue&, VmPolicy&, YamlValue::Keys);
+template bool read_section(const YamlValue&, VmDeclaration&, YamlValue::Keys);
+template bool read_section(const YamlValue&, NodeSettings&, YamlValue::Keys);
+
+}  // namespace clusterd
