@@ -1,28 +1,31 @@
-// What must hold after every entry, judged without the engine's own questions (queries.h), over
-// random logs of an honest world: hosts tell the truth, planners and operators say anything.
+// Checks the invariants after every entry of random logs, without using the engine's own queries
+// (core/queries.h). Nodes report truthfully, while planners and operators propose arbitrary
+// entries.
 //
-// S1 and S2 are judged on the hosts themselves: an executor that was cut off may begin its start
-// at any time after.
+// S1 and S2 are checked on the simulated hosts, because an executor that was cut off may begin its
+// start at any later time.
 #include <algorithm>
 #include <catch2/catch.hpp>
 
 #include "clusterd/codec/snapshot.h"
 #include "clusterd/codec/validate.h"
-#include "tests/support/cluster_builder.h"
-#include "tests/support/honest_world.h"
+#include "clusterd/notices/core.h"
+#include "tests/support/random_cluster.h"
+
+namespace apply_invariants_test {
 
 namespace {
 
 using namespace clusterd;
 using namespace clusterd::test;
 
-// What the state was before an entry; all but history and failovers.
+// The state before an entry, without the history and the failover records.
 struct Before {
   explicit Before(const ClusterState& s)
       : position(s.position),
         time(s.time),
-        accepted(s.accepted),
-        armed(s.armed),
+        accepted(s.is_accepted()),
+        armed(s.is_armed()),
         view(s.view),
         config(s.config),
         nodes(s.nodes),
@@ -42,23 +45,27 @@ struct Before {
   LogIndex durable_floor;
 };
 
-bool is_dead(const std::map<NodeId, NodeState>& nodes, const Host& host) {
+bool is_dead(const std::map<NodeId, NodeState>& nodes, const NodeBoot& host) {
   const auto node = nodes.find(host.node);
   return node != nodes.end() && node->second.dead.contains(host.boot);
 }
 
-// One entry and what it did.
+std::optional<NodeBoot> target_of(const VmOperation& operation) {
+  return operation.migration ? std::optional(operation.migration->target) : std::nullopt;
+}
+
+// One entry and its effect.
 struct Step {
-  const HonestWorld& world;
+  const RandomCluster& world;
   const LogEntry& entry;
-  const std::string& refusal;
+  const std::optional<Notice>& rejection;
   const Before& before;
   const ClusterState& after;
-  OpId op;  // the operation that it opened, if it did
+  OpId op;  // the id of the operation that the entry may have opened
 
   template <class T>
   [[nodiscard]] const T* did() const {
-    return refusal.empty() ? std::get_if<T>(&entry.message.body) : nullptr;
+    return !rejection ? std::get_if<T>(&entry.message.body) : nullptr;
   }
   [[nodiscard]] const Member* member(NodeId id) const {
     const auto found = before.view.members.find(id);
@@ -67,13 +74,14 @@ struct Step {
   [[nodiscard]] bool synced(NodeId id) const {
     return member(id) != nullptr && member(id)->phase == MemberPhase::synced;
   }
-  // The daemon that is a member of the view now said this entry, on this host.
-  [[nodiscard]] bool said_on(const Host& host) const {
-    const Member* speaker = member(host.node);
-    return entry.sender == host.node && speaker != nullptr && speaker->boot == host.boot &&
-           speaker->incarnation == entry.message.incarnation;
+  // Returns whether the entry came from the daemon that is the current member on this boot.
+  [[nodiscard]] bool sent_by(const NodeBoot& host) const {
+    const Member* sending_member = member(host.node);
+    return entry.sender == host.node && sending_member != nullptr &&
+           sending_member->boot == host.boot &&
+           sending_member->incarnation == entry.message.incarnation;
   }
-  [[nodiscard]] bool newly_dead(const Host& host) const {
+  [[nodiscard]] bool newly_dead(const NodeBoot& host) const {
     return is_dead(after.nodes, host) && !is_dead(before.nodes, host);
   }
 };
@@ -85,82 +93,85 @@ void check_counters(const Step& step) {
   const Position& is = step.after.position;
   REQUIRE(is.index.value == was.index.value + 1);
   REQUIRE(is.chain != was.chain);
-  const auto* activate = std::get_if<Activate>(&step.entry.message.body);
-  if (activate == nullptr) {
+  const auto* install = std::get_if<InstallView>(&step.entry.message.body);
+  if (install == nullptr) {
     REQUIRE(is.epoch == was.epoch);
   } else {
     REQUIRE(is.epoch > was.epoch);
   }
-  REQUIRE(is.established >= was.established);
-  REQUIRE(is.established <= is.epoch);
+  REQUIRE(is.committed >= was.committed);
+  REQUIRE(is.committed <= is.epoch);
   REQUIRE(step.after.time >= step.before.time);
-  if (activate == nullptr || !activate->cold) {
+  if (install == nullptr || !install->cold_start) {
     REQUIRE((step.after.time - step.before.time) <= std::chrono::seconds(60));
   }
   REQUIRE(step.after.durable_floor >= step.before.durable_floor);
   REQUIRE(step.after.durable_floor <= is.index);
-  if (step.entry.message.epoch != was.epoch && activate == nullptr) {
-    REQUIRE_FALSE(step.refusal.empty());
+  if (step.entry.message.epoch != was.epoch && install == nullptr) {
+    REQUIRE(step.rejection);
   }
 }
 
-// A refused entry does nothing. (That time has passed may end a departure's grace all the same.)
-void check_refused(const Step& step) {
-  if (step.refusal.empty()) return;
+// A rejected entry has no effect, except that the passing of time may end a rejoin timeout.
+void check_rejected(const Step& step) {
+  if (!step.rejection) return;
   REQUIRE(step.after.config == step.before.config);
   ActiveView view = step.before.view;
   view.authority = std::min(view.authority, step.after.view.authority);
   REQUIRE(step.after.view == view);
-  REQUIRE(step.after.accepted == step.before.accepted);
+  REQUIRE(step.after.is_accepted() == step.before.accepted);
   REQUIRE(step.after.vms.size() == step.before.vms.size());
   for (const auto& [id, vm] : step.after.vms) {
     VmState same = step.before.vms.at(id);
     same.failover = vm.failover;
-    // An absence, however old, ends the waiting for this host's word; what it holds stays.
-    if (std::holds_alternative<Report>(step.entry.message.body)) same.awaiting = vm.awaiting;
+    // Even a stale report of an absence ends the wait for that node. The holders are unchanged.
+    if (std::holds_alternative<ReportVm>(step.entry.message.body)) same.awaiting = vm.awaiting;
     REQUIRE(vm == same);
   }
   for (const auto& [id, node] : step.after.nodes) {
     REQUIRE(step.before.nodes.contains(id));
     NodeState same = step.before.nodes.at(id);
     same.loss = node.loss;
-    same.departure = node.departure;
-    if (node.loss) same.fence_ordered = node.fence_ordered;  // it has become a part of the loss
+    same.clean_shutdown = node.clean_shutdown;
+    // the request became part of the loss
+    if (node.loss) same.fence_requested = node.fence_requested;
     const bool lost = node.loss && !step.before.nodes.at(id).loss;
-    const bool read = same.power && same.power->kind == PowerOpKind::read_power;
-    if (lost && read) same.power.reset();  // its fence does not wait for that
+    const bool read = same.power && same.power->kind == PowerOpKind::power_status;
+    if (lost && read) same.power.reset();  // a fence does not wait for a status query
     REQUIRE(node == same);
   }
 }
 
 // ---- VMs (S1, S2, R5, R6, R7) ----------------------------------------------------------------
 
-bool may_release(const Step& step, const VmId& id, const VmState& was, const Host& host) {
+bool may_release(const Step& step, const VmId& id, const VmState& was, const NodeBoot& host) {
   if (step.newly_dead(host)) return step.world.has_ended(host);
-  if (const auto* report = step.did<Report>()) {
+  if (const auto* report = step.did<ReportVm>()) {
     const bool open =
-        was.operation && (was.operation->executor == host || was.operation->target == host);
-    return step.said_on(host) && report->vm == id && report->state == DomainState::absent &&
+        was.operation && (was.operation->executor == host || target_of(*was.operation) == host);
+    return step.sent_by(host) && report->vm == id && report->state == DomainState::absent &&
            report->generation == was.generation && !open;
   }
-  if (const auto* closed = step.did<VmClosed>()) {
-    // The guest is still at the source of its migration: nothing has been handed over.
+  if (const auto* closed = step.did<VmOperationResult>()) {
+    // The guest is still on the source of its migration, and nothing was handed over.
     const bool stayed = was.operation && was.operation->id == closed->op &&
-                        was.operation->target == host && step.said_on(was.operation->executor) &&
+                        target_of(*was.operation) == host &&
+                        step.sent_by(was.operation->executor) &&
                         closed->outcome != Outcome::unknown && closed->state != DomainState::absent;
     if (stayed) return true;
-    return step.said_on(host) && closed->vm == id && closed->outcome != Outcome::unknown &&
+    return step.sent_by(host) && closed->vm == id && closed->outcome != Outcome::unknown &&
            closed->state == DomainState::absent && was.operation &&
            was.operation->id == closed->op && was.operation->executor == host;
   }
   return false;
 }
 
-bool may_hold(const Step& step, const VmId& id, const Host& host) {
+bool may_hold(const Step& step, const VmId& id, const NodeBoot& host) {
   if (const auto* start = step.did<StartVm>()) return start->vm == id && start->on == host;
-  if (const auto* move = step.did<MigrateVm>()) return move->vm == id && move->to == host;
-  if (const auto* report = step.did<Report>()) {
-    return report->vm == id && report->state != DomainState::absent && step.said_on(host);
+  if (const auto* migration = step.did<MigrateVm>())
+    return migration->vm == id && migration->to == host;
+  if (const auto* report = step.did<ReportVm>()) {
+    return report->vm == id && report->state != DomainState::absent && step.sent_by(host);
   }
   return false;
 }
@@ -175,49 +186,49 @@ void check_holders(const Step& step, const VmId& id, const VmState& was, const V
   }
 }
 
-// Who is asked to act on the VM by this entry.
-std::optional<Host> asked(const Step& step, const VmId& id) {
+// Returns the boot that must execute the operation that this entry opens for the VM.
+std::optional<NodeBoot> executor_of(const Step& step, const VmId& id) {
   const auto* start = step.did<StartVm>();
   if (start != nullptr && start->vm == id) return start->on;
   const auto* stop = step.did<StopVm>();
   if (stop != nullptr && stop->vm == id) return stop->on;
-  const auto* move = step.did<MigrateVm>();
-  if (move != nullptr && move->vm == id) return move->from;
+  const auto* migration = step.did<MigrateVm>();
+  if (migration != nullptr && migration->vm == id) return migration->from;
   return std::nullopt;
 }
 
-// R24: the target may let its copy run on only if the source has handed everything over.
-void check_passed(const Step& step, const VmOperation& was, const VmOperation& is) {
-  const auto* closed = step.did<VmClosed>();
-  const bool said = closed != nullptr && closed->op == was.id && step.said_on(was.executor);
-  REQUIRE((said || step.newly_dead(was.executor)));
-  REQUIRE(is.executor == was.target);
+// The target may resume its copy only if the source has completed the handover (R24).
+void check_handover(const Step& step, const VmOperation& was, const VmOperation& is) {
+  const auto* closed = step.did<VmOperationResult>();
+  const bool reported = closed != nullptr && closed->op == was.id && step.sent_by(was.executor);
+  REQUIRE((reported || step.newly_dead(was.executor)));
+  REQUIRE(is.executor == target_of(was));
   const bool copied =
-      said && closed->outcome == Outcome::done && closed->state == DomainState::absent;
-  REQUIRE(is.kind == (copied ? VmOpKind::take_over : VmOpKind::discard));
+      reported && closed->outcome == Outcome::done && closed->state == DomainState::absent;
+  REQUIRE(is.kind == (copied ? VmOpKind::migrate_finish : VmOpKind::migrate_cleanup));
 }
 
 void check_operation(const Step& step, const VmId& id, const VmState& was, const VmState& is) {
   const bool opened = is.operation && is.operation->id == step.op;
-  const bool passed =
+  const bool handed_over =
       was.operation && is.operation && was.operation->executor != is.operation->executor;
-  const auto executor = asked(step, id);
+  const auto executor = executor_of(step, id);
   REQUIRE(opened == executor.has_value());
-  REQUIRE(is.generation.value == was.generation.value + (opened || passed ? 1 : 0));
+  REQUIRE(is.generation.value == was.generation.value + (opened || handed_over ? 1 : 0));
   if (is.operation) REQUIRE(is.holders.contains(is.operation->executor));
   if (opened) {
     REQUIRE_FALSE(was.operation);
     REQUIRE(is.operation->executor == executor);
     return;
   }
-  if (passed) return check_passed(step, *was.operation, *is.operation);
+  if (handed_over) return check_handover(step, *was.operation, *is.operation);
   if (!was.operation) {
     REQUIRE_FALSE(is.operation);
     return;
   }
-  const auto* closed = step.did<VmClosed>();
+  const auto* closed = step.did<VmOperationResult>();
   const bool ours =
-      closed != nullptr && closed->op == was.operation->id && step.said_on(was.operation->executor);
+      closed != nullptr && closed->op == was.operation->id && step.sent_by(was.operation->executor);
   const bool ended = ours && closed->outcome != Outcome::unknown;
   REQUIRE(is.operation.has_value() == !(ended || step.newly_dead(was.operation->executor)));
   if (!is.operation) return;
@@ -225,11 +236,11 @@ void check_operation(const Step& step, const VmId& id, const VmState& was, const
   if (ours) same.unknown = is.operation->unknown;
   if (ours) same.detail = is.operation->detail;
   if (const auto* admit = step.did<AdmitVm>(); admit != nullptr && admit->op == same.id) {
-    REQUIRE(step.said_on(*same.target));
-    same.admitted = true;
+    REQUIRE(step.sent_by(same.migration.value().target));
+    same.migration->admitted = true;
   }
-  if (const auto* order = step.did<OrderVm>(); order != nullptr && order->vm == id) {
-    same.cancelled = is.operation->cancelled;
+  if (const auto* command = step.did<VmCommandEntry>(); command != nullptr && command->vm == id) {
+    same.migration->cancelled = is.operation->migration->cancelled;
   }
   REQUIRE(*is.operation == same);
 }
@@ -257,35 +268,36 @@ void check_start(const Step& step) {
   for (const NodeId id : vm.awaiting) {
     const NodeState& silent = step.before.nodes.at(id);
     REQUIRE(step.member(id) == nullptr);
-    REQUIRE_FALSE(step.before.view.ring_only.contains(id));
+    REQUIRE_FALSE(step.before.view.daemon_down.contains(id));
     REQUIRE((silent.boot == BootId{} || silent.dead.contains(silent.boot)));
   }
   REQUIRE(step.before.accepted);
-  REQUIRE(step.before.view.authority == Authority::established);
+  REQUIRE(step.before.view.authority == Authority::committed);
   REQUIRE_FALSE(vm.tombstone);
-  REQUIRE(vm.ordered.value_or(vm.declared) == DesiredState::running);
+  REQUIRE(vm.commanded.value_or(vm.declared) == DesiredState::running);
   REQUIRE(memory_on(step, start->on.node) <=
           step.before.nodes.at(start->on.node).facts.total.memory);
   REQUIRE(step.after.durable_floor == step.after.position.index);
 }
 
 void check_migration(const Step& step) {
-  const auto* move = step.did<MigrateVm>();
-  if (move == nullptr) return;
-  const VmState& vm = step.before.vms.at(move->vm);
-  REQUIRE(vm.generation == move->generation);
+  const auto* migration = step.did<MigrateVm>();
+  if (migration == nullptr) return;
+  const VmState& vm = step.before.vms.at(migration->vm);
+  REQUIRE(vm.generation == migration->generation);
   REQUIRE(vm.holders.size() == 1);
-  REQUIRE(vm.holders.at(move->from).state == DomainState::running);
-  for (const Host& host : {move->from, move->to}) {
+  REQUIRE(vm.holders.at(migration->from).state == DomainState::running);
+  for (const NodeBoot& host : {migration->from, migration->to}) {
     REQUIRE(step.synced(host.node));
     REQUIRE(step.member(host.node)->boot == host.boot);
   }
-  REQUIRE(step.before.view.authority == Authority::established);
-  REQUIRE(memory_on(step, move->to.node) <= step.before.nodes.at(move->to.node).facts.total.memory);
+  REQUIRE(step.before.view.authority == Authority::committed);
+  REQUIRE(memory_on(step, migration->to.node) <=
+          step.before.nodes.at(migration->to.node).facts.total.memory);
   REQUIRE(step.after.durable_floor == step.after.position.index);
 }
 
-// A VM comes by declaration alone, and goes when it is declared no more and nobody holds it.
+// Only a declaration adds a VM. It is removed when it is undeclared and has no holder.
 void check_vms(const Step& step) {
   std::set<VmId> declared;
   for (const auto& [name, vm] : step.after.config.vms) declared.insert(vm.domain.uuid);
@@ -302,7 +314,7 @@ void check_vms(const Step& step) {
   }
   for (const auto& [id, is] : step.after.vms) {
     REQUIRE(declared.contains(id) == !is.tombstone);
-    if (is.tombstone) REQUIRE((!is.holders.empty() || is.leftover || is.hold));
+    if (is.tombstone) REQUIRE((!is.holders.empty() || is.stale_target || is.hold));
     if (step.before.vms.contains(id)) continue;
     REQUIRE(step.did<ChangeConfiguration>() != nullptr);
     REQUIRE(is.holders.empty());
@@ -312,16 +324,16 @@ void check_vms(const Step& step) {
   check_migration(step);
 }
 
-// ---- hosts and their power (S2, S6, R16-R19, R25) --------------------------------------------
+// ---- nodes and their power (S2, S6, R16-R19, R25) --------------------------------------------
 
-// R17: "on" was the last that this device said of this boot.
-void require_believed(const Calibration& last, BootId boot) {
-  REQUIRE((last.reading == Power::on || last.past == DevicePast::was_on));
+// The last definite status that the device reported for this boot was "on" (R17).
+void require_trusted(const DeviceStatus& last, BootId boot) {
+  REQUIRE((last.power == Power::on || last.history == DeviceHistory::was_on));
   REQUIRE(last.boot == boot);
 }
 
 void check_fenced(const Step& step, NodeId id, BootId boot) {
-  const auto* closed = step.did<PowerClosed>();
+  const auto* closed = step.did<PowerOperationResult>();
   REQUIRE(closed != nullptr);
   REQUIRE(closed->target == id);
   REQUIRE(closed->outcome == Outcome::done);
@@ -329,39 +341,40 @@ void check_fenced(const Step& step, NodeId id, BootId boot) {
   const NodeState& was = step.before.nodes.at(id);
   REQUIRE(was.power);
   REQUIRE(was.power->kind == PowerOpKind::fence);
-  REQUIRE(step.said_on(was.power->executor));
+  REQUIRE(step.sent_by(was.power->executor));
   for (const std::string& device : closed->level) {
-    REQUIRE(closed->readings.at(device) == Power::off);
-    require_believed(was.calibration.at(device), boot);
+    REQUIRE(closed->statuses.at(device) == Power::off);
+    require_trusted(was.device_status.at(device), boot);
   }
 }
 
-// R18: read, not switched off; so every device must be known good, and the host none that sleeps.
+// Without a power-off, every device must be verified and the host must be unable to sleep (R18).
 void check_found_off(const Step& step, NodeId id, BootId boot) {
   const auto* found = step.did<FoundOff>();
   REQUIRE(found != nullptr);
-  REQUIRE(found->target == Host{id, boot});
+  REQUIRE(found->target == NodeBoot{id, boot});
   REQUIRE_FALSE(found->level.empty());
   const NodeState& was = step.before.nodes.at(id);
   REQUIRE(was.loss);
   REQUIRE_FALSE(was.facts.may_sleep);
   for (const std::string& device : found->level) {
-    require_believed(was.calibration.at(device), boot);
+    require_trusted(was.device_status.at(device), boot);
   }
 }
 
-// R20: armed by its own word, and a strict majority that is synced now has outlasted it.
-void check_outlasted(const Step& step, NodeId id, BootId boot) {
-  const auto* last = step.did<Outlast>();
+// The node reported an armed watchdog, and its timeout expired on a strict majority of synced
+// members (R20).
+void check_watchdog_expiry(const Step& step, NodeId id, BootId boot) {
+  const auto* last = step.did<WatchdogExpired>();
   REQUIRE(last != nullptr);
   REQUIRE(last->agreed);
-  REQUIRE(last->host == Host{id, boot});
+  REQUIRE(last->host == NodeBoot{id, boot});
   const NodeState& was = step.before.nodes.at(id);
   REQUIRE(was.loss);
   REQUIRE(was.watchdog);
   REQUIRE(was.watchdog->boot == boot);
   REQUIRE(was.watchdog->armed);
-  const FlatSet<NodeId>& by = was.loss->outlasted_by;
+  const FlatSet<NodeId>& by = was.loss->watchdog_expired_on;
   const auto synced =
       std::count_if(by.begin(), by.end(), [&](NodeId witness) { return step.synced(witness); });
   REQUIRE(static_cast<std::size_t>(synced) * 2 > step.before.view.votes.size());
@@ -369,16 +382,17 @@ void check_outlasted(const Step& step, NodeId id, BootId boot) {
 
 void check_deaths(const Step& step, NodeId id, const NodeState& was, const NodeState& is) {
   for (const auto& [boot, death] : is.dead) {
-    const Host host{id, boot};
+    const NodeBoot host{id, boot};
     if (was.dead.contains(boot)) continue;
     REQUIRE(step.world.has_ended(host));
     const auto member = step.after.view.members.find(id);
     REQUIRE((member == step.after.view.members.end() || member->second.boot != boot));
     if (death.cause == DeathCause::fenced) check_fenced(step, id, boot);
-    if (death.cause == DeathCause::new_boot) REQUIRE(step.did<Activate>() != nullptr);
-    if (death.cause == DeathCause::operator_word) REQUIRE(step.did<OrderNode>() != nullptr);
+    if (death.cause == DeathCause::new_boot) REQUIRE(step.did<InstallView>() != nullptr);
+    if (death.cause == DeathCause::operator_confirmation)
+      REQUIRE(step.did<NodeCommandEntry>() != nullptr);
     if (death.cause == DeathCause::found_off) check_found_off(step, id, boot);
-    if (death.cause == DeathCause::watchdog) check_outlasted(step, id, boot);
+    if (death.cause == DeathCause::watchdog) check_watchdog_expiry(step, id, boot);
     REQUIRE(step.after.durable_floor == step.after.position.index);
   }
   REQUIRE((is.dead.size() >= was.dead.size() || was.dead.size() >= 32));
@@ -396,7 +410,7 @@ void check_power(const Step& step, NodeId id, const NodeState& was, const NodeSt
   REQUIRE(step.before.accepted);
   REQUIRE(step.synced(step.entry.sender));
   REQUIRE(step.synced(operate->executor));
-  if (operate->kind == PowerOpKind::read_power) return;
+  if (operate->kind == PowerOpKind::power_status) return;
   REQUIRE(operate->executor != id);
   if (operate->kind == PowerOpKind::power_on) {
     REQUIRE(was.power_on_due == operate->target.boot);
@@ -404,14 +418,14 @@ void check_power(const Step& step, NodeId id, const NodeState& was, const NodeSt
   }
   const bool alive = step.member(id) != nullptr && step.member(id)->boot == operate->target.boot;
   if (alive) {
-    // Only by the order of somebody who knows that it is alive.
-    REQUIRE(was.fence_ordered == operate->target.boot);
+    // A live node is fenced only at an operator's request.
+    REQUIRE(was.fence_requested == operate->target.boot);
     return;
   }
-  REQUIRE((was.loss || was.fence_ordered == operate->target.boot));
+  REQUIRE((was.loss || was.fence_requested == operate->target.boot));
   if (!was.loss) return;
   REQUIRE(was.loss->boot == operate->target.boot);
-  REQUIRE((!step.before.armed ? was.loss->ordered : true));
+  REQUIRE((!step.before.armed ? was.loss->manual == ManualFence::requested : true));
   REQUIRE((step.member(id) == nullptr || step.member(id)->boot != operate->target.boot));
 }
 
@@ -425,7 +439,7 @@ void check_nodes(const Step& step) {
     if (is.loss) {
       REQUIRE(is.loss->boot == is.boot);
       REQUIRE_FALSE(is.dead.contains(is.boot));
-      // A member that has not said Hello yet is not known to be this boot.
+      // The boot of a member is unknown until its Hello arrives.
       const auto member = step.after.view.members.find(id);
       REQUIRE((member == step.after.view.members.end() || member->second.boot != is.boot));
     }
@@ -440,7 +454,7 @@ void check_nodes(const Step& step) {
 // ---- the view and what it may do (R8) --------------------------------------------------------
 
 void check_view(const Step& step) {
-  if (step.did<Activate>() == nullptr) {
+  if (step.did<InstallView>() == nullptr) {
     ActiveView same = step.before.view;
     same.authority = step.after.view.authority;
     for (auto& [id, member] : same.members) {
@@ -461,8 +475,8 @@ void check_view(const Step& step) {
     }
     REQUIRE(step.after.view == same);
   }
-  if (step.after.view.authority != Authority::established) return;
-  REQUIRE(step.after.accepted);
+  if (step.after.view.authority != Authority::committed) return;
+  REQUIRE(step.after.is_accepted());
   std::uint64_t all = step.after.view.device_votes;
   std::uint64_t ours = step.after.view.device_votes;
   bool others_gone = true;
@@ -474,7 +488,7 @@ void check_view(const Step& step) {
       continue;
     }
     const NodeState& node = step.after.nodes.at(id);
-    if (!node.dead.contains(node.boot) && !node.departure) others_gone = false;
+    if (!node.dead.contains(node.boot) && !node.clean_shutdown) others_gone = false;
   }
   REQUIRE((ours * 2 > all || (step.after.view.wait_for_all && others_gone)));
 }
@@ -489,7 +503,7 @@ void check_records(const Step& step) {
     REQUIRE(change->base == step.before.config.version);
     REQUIRE(step.after.config.version == step.before.config.version.next());
     for (const auto& name : change->delete_vms) REQUIRE_FALSE(step.after.config.vms.contains(name));
-    // A node that was taken out leaves nothing behind that could hold a VM up.
+    // A deleted node must not remain the holder of any VM.
     for (const auto& name : change->delete_nodes) {
       REQUIRE_FALSE(step.after.config.nodes.contains(name));
       for (const auto& [id, vm] : step.after.vms) {
@@ -507,7 +521,7 @@ void check_records(const Step& step) {
   }
 }
 
-// How often what matters has happened: else the logs would prove nothing about it.
+// Counts the relevant cases, to show that the random logs reach them.
 struct Tally {
   std::map<std::size_t, std::uint64_t> accepted;  // by kind
   std::map<DeathCause, std::uint64_t> deaths;
@@ -515,9 +529,9 @@ struct Tally {
   std::uint64_t released_by_report = 0;
 
   void count(const Step& step) {
-    const auto* report = std::get_if<Report>(&step.entry.message.body);
-    if (report != nullptr && step.refusal.starts_with("stale")) ++stale_reports;
-    if (!step.refusal.empty()) return;
+    const auto* report = std::get_if<ReportVm>(&step.entry.message.body);
+    if (report != nullptr && step.rejection == notice::stale_generation) ++stale_reports;
+    if (step.rejection) return;
     ++accepted[step.entry.message.body.index()];
     for (const auto& [id, node] : step.after.nodes) {
       for (const auto& [boot, death] : node.dead) {
@@ -531,37 +545,37 @@ struct Tally {
   }
 };
 
-void take_step(HonestWorld& world, Tally& tally) {
+void take_step(RandomCluster& world, Tally& tally) {
   const LogEntry entry = world.next();
   const Before before(world.state());
   const std::size_t kind = entry.message.body.index();
   CAPTURE(before.position.index.value, kind);
-  const std::string refusal = world.deliver(entry);
-  CAPTURE(refusal);
+  const std::optional<Notice> rejection = world.deliver(entry);
+  CAPTURE(rejection.value_or(Notice{}).code());
   const ClusterState& after = world.state();
-  const Step step{world,  entry, refusal,
+  const Step step{world,  entry, rejection,
                   before, after, {after.position.epoch, after.position.index}};
   check_counters(step);
-  check_refused(step);
+  check_rejected(step);
   check_vms(step);
   check_nodes(step);
   check_view(step);
   check_records(step);
-  REQUIRE(world.runs_twice() == "");
-  REQUIRE(world.runs_unheld() == "");
+  REQUIRE_FALSE(world.runs_twice());
+  REQUIRE_FALSE(world.runs_unheld());
   tally.count(step);
 }
 
 }  // namespace
 
-TEST_CASE("apply property: whatever is planned and asked, the invariants hold after each entry") {
+TEST_CASE("apply property: the invariants hold after every entry of a random log") {
   constexpr std::uint64_t kLogs = 240;
   Tally tally;
   for (std::uint64_t seed = 1; seed <= kLogs; ++seed) {
     CAPTURE(seed);
-    HonestWorld world(seed);
+    RandomCluster world(seed);
     for (int i = 0; i < 500; ++i) take_step(world, tally);
-    REQUIRE(validate(world.state()).empty());
+    REQUIRE_FALSE(validate(world.state()));
   }
   for (std::size_t kind = 3; kind < std::variant_size_v<Body>; ++kind) {
     CAPTURE(kind);
@@ -570,7 +584,7 @@ TEST_CASE("apply property: whatever is planned and asked, the invariants hold af
     CHECK(tally.accepted[kind] >= 10);
   }
   for (const DeathCause cause : {DeathCause::fenced, DeathCause::found_off, DeathCause::new_boot,
-                                 DeathCause::operator_word, DeathCause::watchdog}) {
+                                 DeathCause::operator_confirmation, DeathCause::watchdog}) {
     CAPTURE(cause);
     CHECK(tally.deaths[cause] >= 5);
   }
@@ -578,18 +592,4 @@ TEST_CASE("apply property: whatever is planned and asked, the invariants hold af
   CHECK(tally.released_by_report >= 20);
 }
 
-TEST_CASE("apply property: the history forgets the oldest, and tells no number twice") {
-  ClusterState state = ClusterBuilder().node("n1").node("n2").vm("v1").build();
-  Message message;
-  message.epoch = state.position.epoch;
-  message.incarnation = state.view.members.at(NodeId(1)).incarnation;
-  message.body = OrderVm{state.vms.begin()->first, VmOrderKind::enable, 1};
-  for (std::size_t i = 0; i < kHistoryLimit + 500; ++i) {
-    const std::uint64_t next = state.next_event;
-    REQUIRE(apply(state, {NodeId(1), message, Digest(i)}).refusal.empty());
-    REQUIRE(state.next_event == next + 1);
-    REQUIRE(state.history.rbegin()->first == next);
-  }
-  CHECK(state.history.size() == kHistoryLimit);
-  CHECK(state.history.begin()->first == 501);
-}
+}  // namespace apply_invariants_test

@@ -1,34 +1,33 @@
-// The canonical encoding, for random values of every type that travels or is stored.
-//
-// One value, one encoding: what decodes encodes to the very bytes it came from, so that equal
-// digests mean equal states, and nobody can write one message in two ways.
+// Tests the canonical encoding with random values of every type that is sent or stored. Each value
+// must have exactly one encoding, because replicas compare digests of encodings.
 #include <catch2/catch.hpp>
 
 #include "clusterd/codec/record.h"
 #include "clusterd/codec/snapshot.h"
 #include "clusterd/codec/validate.h"
-#include "clusterd/model/control.h"
+#include "clusterd/model/serialization.h"
 #include "clusterd/model/state_digest.h"
-#include "tests/support/bytes_of.h"
 #include "tests/support/random_value.h"
+
+namespace canonical_test {
 
 using namespace clusterd;
 using namespace clusterd::test;
 
 namespace {
 
-// True if the bytes decode; then they must be the encoding of what they decode to.
+// Returns whether the bytes decode. If so, they must be the encoding of the decoded value.
 template <class T>
 bool decodes_canonically(std::string_view bytes) {
   T value{};
   Reader reader(bytes);
   reader.read(value);
   if (!reader.complete()) return false;
-  if (bytes_of(value) != bytes) FAIL("other bytes than those of the value were accepted");
+  if (serialized(value) != bytes) FAIL("a non-canonical encoding was accepted");
   return true;
 }
 
-// Hands `visit` many values of every alternative.
+// Calls `visit` with `rounds` random values of each alternative.
 template <class Variant, class Visit>
 void every_alternative(std::uint64_t rounds, std::uint64_t odd, Visit visit) {
   for (std::size_t index = 0; index < std::variant_size_v<Variant>; ++index) {
@@ -48,7 +47,7 @@ char changed(char byte, std::uint64_t flip) {
 
 template <class T>
 void check_damage(const T& value, Prng& prng) {
-  const std::string bytes = bytes_of(value);
+  const std::string bytes = serialized(value);
   REQUIRE(decodes_canonically<T>(bytes));
   for (std::size_t size = 0; size < bytes.size(); ++size) {
     if (decodes_canonically<T>(std::string_view(bytes).substr(0, size))) {
@@ -63,7 +62,7 @@ void check_damage(const T& value, Prng& prng) {
     }
     damaged[at] = bytes[at];
   }
-  if (decodes_canonically<T>(bytes + '\0')) FAIL("a byte is left over and accepted");
+  if (decodes_canonically<T>(bytes + '\0')) FAIL("a trailing byte was accepted");
 }
 
 Message message_with(const Body& body, Prng& prng, std::uint64_t odd) {
@@ -74,11 +73,11 @@ Message message_with(const Body& body, Prng& prng, std::uint64_t odd) {
 
 }  // namespace
 
-TEST_CASE("canonical property: requests and replies, cut anywhere or with any byte changed") {
+TEST_CASE("canonical property: damaged requests and replies are rejected or canonical") {
   every_alternative<ControlRequest>(
       12, 20, [](const ControlRequest& value, Prng& prng) { check_damage(value, prng); });
   every_alternative<ControlRequest>(
-      12, 0, [](const ControlRequest& value, Prng&) { REQUIRE(validate(value) == ""); });
+      12, 0, [](const ControlRequest& value, Prng&) { REQUIRE_FALSE(validate(value)); });
   for (std::uint64_t seed = 1; seed <= 50; ++seed) {
     CAPTURE(seed);
     Prng prng(seed);
@@ -86,21 +85,21 @@ TEST_CASE("canonical property: requests and replies, cut anywhere or with any by
   }
 }
 
-TEST_CASE("canonical property: messages, cut anywhere or with any byte changed") {
+TEST_CASE("canonical property: damaged message bodies are rejected or canonical") {
   every_alternative<Body>(12, 20, [](const Body& body, Prng& prng) {
     check_damage(message_with(body, prng, 20), prng);
   });
 }
 
-TEST_CASE("canonical property: decode takes exactly the messages that validate takes") {
+TEST_CASE("canonical property: decode accepts exactly the messages that validate accepts") {
   std::map<std::size_t, std::uint64_t> valid;
   std::uint64_t invalid = 0;
-  const auto judge = [&](const Body& body, Prng& prng, std::uint64_t odd) {
+  const auto check = [&](const Body& body, Prng& prng, std::uint64_t odd) {
     const Message message = message_with(body, prng, odd);
     const std::string bytes = encode(message);
     const auto decoded = decode(bytes);
     const auto* back = std::get_if<Message>(&decoded);
-    REQUIRE((back != nullptr) == validate(message).empty());
+    REQUIRE((back == nullptr) == validate(message).has_value());
     ++(back != nullptr ? valid[body.index()] : invalid);
     const auto record = decode_record(encode_record(NodeId(7), bytes));
     const auto* stored = std::get_if<Record>(&record);
@@ -111,9 +110,9 @@ TEST_CASE("canonical property: decode takes exactly the messages that validate t
     REQUIRE(encode(stored->message) == bytes);
     REQUIRE(stored->digest == record_digest(NodeId(7), bytes));
   };
-  every_alternative<Body>(60, 0, [&](const Body& body, Prng& prng) { judge(body, prng, 0); });
-  every_alternative<Body>(60, 30, [&](const Body& body, Prng& prng) { judge(body, prng, 30); });
-  // A generator that makes only easy or only refused values would prove nothing.
+  every_alternative<Body>(60, 0, [&](const Body& body, Prng& prng) { check(body, prng, 0); });
+  every_alternative<Body>(60, 30, [&](const Body& body, Prng& prng) { check(body, prng, 30); });
+  // The test is meaningful only if the generator produces both valid and invalid messages.
   for (std::size_t index = 0; index < std::variant_size_v<Body>; ++index) {
     CAPTURE(index);
     CHECK(valid[index] >= 20);
@@ -121,7 +120,7 @@ TEST_CASE("canonical property: decode takes exactly the messages that validate t
   CHECK(invalid > 100);
 }
 
-TEST_CASE("canonical property: a damaged message is refused or is another valid message") {
+TEST_CASE("canonical property: a damaged message is rejected or is another valid message") {
   every_alternative<Body>(8, 0, [](const Body& body, Prng& prng) {
     const std::string bytes = encode(message_with(body, prng, 0));
     std::string damaged = bytes;
@@ -129,7 +128,7 @@ TEST_CASE("canonical property: a damaged message is refused or is another valid 
       damaged[at] = changed(bytes[at], 1 + prng.below(255));
       const auto decoded = decode(damaged);
       const auto* message = std::get_if<Message>(&decoded);
-      if (message != nullptr && (encode(*message) != damaged || !validate(*message).empty())) {
+      if (message != nullptr && (encode(*message) != damaged || validate(*message))) {
         FAIL("byte " << at << " changed: it decodes to something that encodes differently");
       }
       damaged[at] = bytes[at];
@@ -137,7 +136,7 @@ TEST_CASE("canonical property: a damaged message is refused or is another valid 
   });
 }
 
-TEST_CASE("canonical property: whole states come back equal, and damage is noticed") {
+TEST_CASE("canonical property: states survive a round trip, and damage is detected") {
   std::uint64_t valid = 0;
   for (std::uint64_t seed = 1; seed <= 150; ++seed) {
     CAPTURE(seed);
@@ -147,13 +146,16 @@ TEST_CASE("canonical property: whole states come back equal, and damage is notic
     const std::string bytes = encode_state(state);
     const auto decoded = decode_state(bytes);
     const auto* back = std::get_if<ClusterState>(&decoded);
-    REQUIRE((back != nullptr) == validate(state).empty());
+    REQUIRE((back == nullptr) == validate(state).has_value());
     if (back != nullptr) {
       REQUIRE(*back == state);
       REQUIRE(state_digest(*back) == state_digest(state));
       ++valid;
     }
-    REQUIRE(decodes_canonically<ClusterState>(bytes_of(state)));
+    ClusterState unvalidated;
+    Reader reader(std::string_view(bytes).substr(14));  // skips the header and the checksum
+    reader.read(unvalidated);
+    REQUIRE((reader.complete() && unvalidated == state));
     for (int i = 0; i < 40; ++i) {
       std::string damaged = bytes;
       const std::size_t at = prng.below(damaged.size());
@@ -169,3 +171,5 @@ TEST_CASE("canonical property: whole states come back equal, and damage is notic
   }
   CHECK(valid >= 50);
 }
+
+}  // namespace canonical_test

@@ -1,9 +1,9 @@
-// Whole controllers on one log: whatever happens locally between deliveries, and in whatever
-// order, they agree on the state at every position (S5); and what one dispatches rests on what
-// every synced member has applied and made durable (R1).
+// Runs three complete controllers on one log. Regardless of the local events between deliveries,
+// they must have the same state at every position (S5). An operation may be dispatched only after
+// every synced member has applied its intent and made it durable (R1).
 //
-// Looks, ends of operations, clients and time come at random, and need not make sense. Daemons
-// crash and come back with what they had on disk; views come and go.
+// Query results, operation results, client requests and time steps are random and need not be
+// consistent. Daemons crash and restart from their stored state, and views change.
 #include <algorithm>
 #include <catch2/catch.hpp>
 #include <deque>
@@ -18,6 +18,8 @@
 #include "tests/support/cluster_builder.h"
 #include "tests/support/random_value.h"
 
+namespace replicas_test {
+
 namespace {
 
 using namespace clusterd;
@@ -27,7 +29,7 @@ using std::chrono::milliseconds;
 constexpr std::uint32_t kNodes = 3;
 const std::string kXml = "<domain/>";
 
-// The group's total order: views and messages.
+// The group delivers views and messages in one total order.
 struct Packet {
   GroupMember sender;
   Message message;
@@ -38,16 +40,18 @@ struct Daemon {
   std::unique_ptr<Controller> controller;
   NodeIdentity self;
   Instant now{};
-  std::size_t next = 0;        // item of the stream
-  std::deque<Message> outbox;  // sent, not yet ordered
-  std::vector<Event> pending;  // answers under way
-  LogIndex durable;            // on its disk, and it has been told so
-  std::optional<LogIndex> hanging;  // a sync that is answered when an install ends it
-  std::size_t stale = 0;       // pending answers of the store about a log that was replaced
+  std::size_t next = 0;             // the index of the next item in the stream
+  std::deque<Message> outbox;       // sent, not yet ordered
+  std::vector<Event> pending;       // port results that have not been delivered
+  LogIndex durable;                 // the highest index that the store has confirmed
+  std::optional<LogIndex> hanging;  // a sync that completes only when a state is installed
+  std::size_t stale = 0;            // pending store results that refer to a replaced log
   bool exited = false;
 };
 
-bool from_store(const Event& event) { return std::holds_alternative<StoreSynced>(event); }
+bool from_store(const Event& event) {
+  return std::holds_alternative<StoreSynced>(event);
+}
 
 class Group {
  public:
@@ -56,12 +60,12 @@ class Group {
     change_view();
   }
 
-  void found();
-  void stir(int steps);
-  // A daemon comes back with entries that nobody else has, and whose sync hangs.
+  void create_cluster();
+  void run_with_faults(int steps);
+  // Restarts a daemon with log entries that no other node has, and whose sync hangs.
   void return_ahead(NodeId id);
-  // No more faults: everything is delivered and answered.
-  void calm();
+  // Ends all faults and delivers every message and result.
+  void settle();
   void check_agreement();
 
   std::size_t positions() const { return digests_.size(); }
@@ -71,8 +75,8 @@ class Group {
   void begin(NodeId id, StartingPoint start);
   void crash(NodeId id, LogIndex ahead = {});
   void reboot(NodeId id);
-  void cut(NodeId id);
-  void reboot_condemned();
+  void isolate(NodeId id);
+  void reboot_fenced();
   void change_view();
   GroupMember member(NodeId id) const {
     return {id, static_cast<std::uint32_t>(daemons_.at(id).self.incarnation.value)};
@@ -83,13 +87,13 @@ class Group {
   void check_dispatch(const Daemon& daemon, const OpId& op);
   void check_position(const Daemon& daemon);
   void deliver(Daemon& daemon);
-  void order(Daemon& daemon);
+  void send_next(Daemon& daemon);
   void drain(Daemon& daemon);
-  void answer(Daemon& daemon);
-  void disturb(Daemon& daemon);
+  void complete_request(Daemon& daemon);
+  void inject_event(Daemon& daemon);
   ControlRequest some_request(const Daemon& daemon);
   VmId some_vm(const Daemon& daemon);
-  Event power_answer(const DispatchPower& what);
+  Event power_result(const DispatchPower& what);
 
   Prng prng_;
   std::map<NodeId, Daemon> daemons_;
@@ -97,12 +101,10 @@ class Group {
   std::uint64_t incarnations_ = 0;
   FlatMap<NodeId, std::uint64_t> boots_;
   FlatSet<NodeId> fenced_;
-  std::optional<NodeId> cut_off_;                          // alone, and not quorate
+  std::optional<NodeId> isolated_;                         // alone, and not quorate
   std::map<std::pair<LogIndex, Digest>, Digest> digests_;  // by index and chain
   std::set<std::pair<Incarnation, OpId>> dispatched_;
 };
-
-// ---- daemons and views -----------------------------------------------------------------------
 
 void Group::begin(NodeId id, StartingPoint start) {
   Daemon& daemon = daemons_[id];
@@ -112,11 +114,11 @@ void Group::begin(NodeId id, StartingPoint start) {
                  Incarnation(++incarnations_)};
   daemon.now = Instant(milliseconds(prng_.between(0, 1000000)));
   daemon.durable = start.state.position.index;
-  daemon.next = stream_.size();  // the view that will have it
+  daemon.next = stream_.size();  // the view that adds this daemon
   daemon.controller = std::make_unique<Controller>(daemon.self, std::move(start), daemon.now);
 }
 
-// The daemon dies and begins anew with what is on its disk; the page cache survives it.
+// Restarts the daemon from its stored state. The page cache survives, so no entry is lost.
 void Group::crash(NodeId id, LogIndex ahead) {
   const Daemon& dead = daemons_.at(id);
   StartingPoint start;
@@ -126,7 +128,7 @@ void Group::crash(NodeId id, LogIndex ahead) {
   Position& at = start.state.position;
   if (ahead.value > 0) at = {Epoch(0), at.epoch, LogIndex(at.index.value + ahead.value), Digest(1)};
   begin(id, std::move(start));
-  if (cut_off_ == id) cut_off_.reset();
+  if (isolated_ == id) isolated_.reset();
   change_view();
   step(daemons_.at(id), HypervisorConnection{true, ""});
 }
@@ -142,10 +144,10 @@ void Group::reboot(NodeId id) {
   crash(id);
 }
 
-// Its network is gone: the others go on without it. Of two cut ones the first one returns.
-void Group::cut(NodeId id) {
-  if (cut_off_) daemons_.at(*cut_off_).next = stream_.size();
-  cut_off_ = id;
+// Isolates the node. A node that was isolated before rejoins.
+void Group::isolate(NodeId id) {
+  if (isolated_) daemons_.at(*isolated_).next = stream_.size();
+  isolated_ = id;
   change_view();
   Daemon& daemon = daemons_.at(id);
   daemon.outbox.clear();
@@ -156,19 +158,19 @@ void Group::cut(NodeId id) {
   step(daemon, alone);
 }
 
-// A boot that was proven dead stays out until it boots again.
-void Group::reboot_condemned() {
-  FlatSet<NodeId> condemned;
+// A node that was confirmed dead can rejoin only with a new boot.
+void Group::reboot_fenced() {
+  FlatSet<NodeId> dead;
   for (const auto& [id, daemon] : daemons_) {
-    for (const auto& [other, judge] : daemons_) {
-      const auto& nodes = judge.controller->state().nodes;
+    for (const auto& [other, observer] : daemons_) {
+      const auto& nodes = observer.controller->state().nodes;
       const auto known = nodes.find(id);
       if (known != nodes.end() && known->second.dead.contains(daemon.self.boot)) {
-        condemned.insert(id);
+        dead.insert(id);
       }
     }
   }
-  for (const NodeId id : condemned) reboot(id);
+  for (const NodeId id : dead) reboot(id);
 }
 
 void Group::change_view() {
@@ -176,7 +178,7 @@ void Group::change_view() {
   for (const auto& [id, daemon] : daemons_) {
     view.quorum.votes[id] = 1;
     view.quorum.names[id] = "n" + std::to_string(id.value);
-    if (cut_off_ == id) continue;
+    if (isolated_ == id) continue;
     view.members.push_back(member(id));
     view.ring.insert(id);
   }
@@ -185,8 +187,6 @@ void Group::change_view() {
   stream_.emplace_back(view);
 }
 
-// ---- one step of one controller --------------------------------------------------------------
-
 void Group::step(Daemon& daemon, const Event& event) {
   if (daemon.exited) return;
   const Effects effects = daemon.controller->step(daemon.now, event);
@@ -194,7 +194,7 @@ void Group::step(Daemon& daemon, const Event& event) {
   check_position(daemon);
 }
 
-// Whoever stands at the same place of the same history has the same state.
+// Replicas at the same position of the same log must have the same state.
 void Group::check_position(const Daemon& daemon) {
   const ClusterState& state = daemon.controller->state();
   const Position& at = state.position;
@@ -212,22 +212,22 @@ void Group::check_dispatch(const Daemon& daemon, const OpId& op) {
   REQUIRE(op.epoch <= state.position.epoch);
   for (const auto& [id, known] : state.view.members) {
     const Daemon& other = daemons_.at(id);
-    // One that has crashed since had acknowledged before.
+    // A daemon that has crashed since may have acknowledged the entry before the crash.
     if (known.phase != MemberPhase::synced || known.incarnation != other.self.incarnation) continue;
     REQUIRE(other.controller->state().position.index >= op.index);
     REQUIRE(other.durable >= state.durable_floor);
   }
 }
 
-Event Group::power_answer(const DispatchPower& what) {
+Event Group::power_result(const DispatchPower& what) {
   PowerOperationEnded ended{what.op, what.target, Outcome::unknown, {}, {}, "silent"};
-  const bool acts = what.kind == PowerOpKind::fence && cut_off_ == what.target;
-  const bool reads = what.kind == PowerOpKind::read_power;
+  const bool acts = what.kind == PowerOpKind::fence && isolated_ == what.target;
+  const bool reads = what.kind == PowerOpKind::power_status;
   if (!prng_.chance(700) || what.levels.empty() || !(acts || reads)) return ended;
   if (acts) fenced_.insert(what.target);
   ended.outcome = Outcome::done;
   for (const NamedDevice& device : what.levels.front()) {
-    ended.readings[device.name] = what.kind == PowerOpKind::read_power ? Power::on : Power::off;
+    ended.statuses[device.name] = what.kind == PowerOpKind::power_status ? Power::on : Power::off;
     ended.level.push_back(device.name);
   }
   return ended;
@@ -236,11 +236,11 @@ Event Group::power_answer(const DispatchPower& what) {
 void Group::perform(Daemon& daemon, const Effect& effect) {
   RandomValue random(prng_, 0);
   const auto later = [&](Event event) { daemon.pending.push_back(std::move(event)); };
-  const auto look = [&](const VmId& vm, std::uint64_t number) {
-    LookedUp answer{vm, number, std::nullopt};
+  const auto query = [&](const VmId& vm, std::uint64_t number) {
+    DomainQueried result{vm, number, std::nullopt};
     if (prng_.chance(700))
-      answer.found = DomainObservation{vm, random.make<DomainState>(), false, {}};
-    later(answer);
+      result.found = DomainObservation{vm, random.make<DomainState>(), false, {}};
+    later(result);
   };
   std::visit(
       overloaded{
@@ -271,7 +271,7 @@ void Group::perform(Daemon& daemon, const Effect& effect) {
             REQUIRE(daemon.controller->state().durable_floor >= what.op.index);
             const auto& holders = daemon.controller->state().vms.at(what.vm).holders;
             REQUIRE(holders.size() == 1);
-            REQUIRE(holders.begin()->first == Host{daemon.self.node, daemon.self.boot});
+            REQUIRE(holders.begin()->first == NodeBoot{daemon.self.node, daemon.self.boot});
             const bool there = prng_.chance(500);
             later(VmOperationEnded{what.op, what.vm, there ? Outcome::done : random.make<Outcome>(),
                                    there ? DomainState::running : DomainState::absent, ""});
@@ -282,25 +282,25 @@ void Group::perform(Daemon& daemon, const Effect& effect) {
           },
           [&](const DispatchPower& what) {
             check_dispatch(daemon, what.op);
-            later(power_answer(what));
+            later(power_result(what));
           },
-          [&](const RevokeAndLook& what) { look(what.vm, what.look); },
-          [&](const LookUp& what) { look(what.vm, what.look); },
+          [&](const RevokeAndQuery& what) { query(what.vm, what.query_id); },
+          [&](const QueryDomain& what) { query(what.vm, what.query_id); },
           [&](const ListDomains& what) {
-            DomainsListed listed{what.look, prng_.chance(900), {}, {}};
+            DomainsListed listed{what.query_id, prng_.chance(900), {}, {}};
             for (const VmId& vm : what.known) {
               if (prng_.chance(300)) listed.domains.push_back({vm, DomainState::running, true, {}});
             }
             listed.facts.total = {gib(64), 32};
             later(listed);
           },
-          [&](const SetStateAside&) { FAIL("a replica differs"); },
+          [&](const MoveStateAside&) { FAIL("a replica differs"); },
           [&](const Exit&) { daemon.exited = true; }, [](const auto&) {}},
       effect);
 }
 
 void Group::deliver(Daemon& daemon) {
-  if (daemon.next == stream_.size() || cut_off_ == daemon.self.node) return;
+  if (daemon.next == stream_.size() || isolated_ == daemon.self.node) return;
   const Item item = stream_[daemon.next++];
   if (const auto* view = std::get_if<ViewChanged>(&item)) {
     step(daemon, *view);
@@ -317,9 +317,9 @@ void Group::deliver(Daemon& daemon) {
   step(daemon, Delivered{packet.sender, packet.message, digest});
 }
 
-// What was sent in an older view may still be delivered in a newer one.
-void Group::order(Daemon& daemon) {
-  if (daemon.outbox.empty() || cut_off_ == daemon.self.node) return;
+// A message from an older view may be delivered in a newer one.
+void Group::send_next(Daemon& daemon) {
+  if (daemon.outbox.empty() || isolated_ == daemon.self.node) return;
   stream_.emplace_back(Packet{member(daemon.self.node), daemon.outbox.front()});
   daemon.outbox.pop_front();
 }
@@ -329,11 +329,11 @@ void Group::drain(Daemon& daemon) {
   step(daemon, InputsDrained{});
 }
 
-void Group::answer(Daemon& daemon) {
+void Group::complete_request(Daemon& daemon) {
   if (daemon.pending.empty()) return;
   auto chosen = std::next(daemon.pending.begin(),
                           static_cast<std::ptrdiff_t>(prng_.below(daemon.pending.size())));
-  // A store answers in the order in which it was asked.
+  // The store completes its requests in order.
   if (from_store(*chosen)) {
     chosen = std::find_if(daemon.pending.begin(), daemon.pending.end(), from_store);
   }
@@ -349,8 +349,6 @@ void Group::answer(Daemon& daemon) {
   step(daemon, event);
 }
 
-// ---- what comes from outside -----------------------------------------------------------------
-
 VmId Group::some_vm(const Daemon& daemon) {
   const auto& vms = daemon.controller->state().vms;
   if (vms.empty() || prng_.chance(50)) return VmId{numbered_uuid(3, 99)};
@@ -363,13 +361,13 @@ ControlRequest Group::some_request(const Daemon& daemon) {
   const std::string node = "n" + std::to_string(1 + prng_.below(kNodes + 1));
   switch (prng_.below(6)) {
     case 0:
-      return NodeCommand{node, random.make<NodeOrderKind>(), prng_.chance(500)};
+      return NodeCommand{node, random.make<NodeCommandKind>(), prng_.chance(500)};
     case 1:
       return TestFencing{prng_.chance(500) ? node : ""};
     case 2:
       return RecoverCluster{node};
     case 3:
-      return VmCommand{vm, random.make<VmOrderKind>(), prng_.chance(500)};
+      return VmCommand{vm, random.make<VmCommandKind>(), prng_.chance(500)};
     default:
       break;
   }
@@ -392,14 +390,14 @@ ControlRequest Group::some_request(const Daemon& daemon) {
   return apply;
 }
 
-void Group::disturb(Daemon& daemon) {
+void Group::inject_event(Daemon& daemon) {
   RandomValue random(prng_, 0);
   switch (prng_.below(8)) {
     case 0:
       step(daemon, DomainChanged{some_vm(daemon), random.make<StopCause>()});
       break;
     case 1:
-      step(daemon, LookedUp{some_vm(daemon), prng_.below(100), std::nullopt});
+      step(daemon, DomainQueried{some_vm(daemon), prng_.below(100), std::nullopt});
       break;
     case 2:
       step(daemon, HypervisorConnection{prng_.chance(800), "gone"});
@@ -419,18 +417,16 @@ void Group::disturb(Daemon& daemon) {
   }
 }
 
-// ---- runs ------------------------------------------------------------------------------------
-
-void Group::found() {
+void Group::create_cluster() {
   for (auto& [id, daemon] : daemons_) step(daemon, HypervisorConnection{true, ""});
-  calm();
+  settle();
   Daemon& first = daemons_.at(NodeId(1));
   step(first, ClientRequest{ClientId(1), InitCluster{"test"}, "uid 0"});
-  calm();
+  settle();
   REQUIRE(first.controller->state().cluster != ClusterId{});
 }
 
-void Group::stir(int steps) {
+void Group::run_with_faults(int steps) {
   for (int i = 0; i < steps; ++i) {
     const NodeId id(1 + static_cast<std::uint32_t>(prng_.below(kNodes)));
     Daemon& daemon = daemons_.at(id);
@@ -443,32 +439,32 @@ void Group::stir(int steps) {
     } else if (kind < 4) {
       step(daemon, StopRequested{});
     } else if (kind < 7) {
-      cut(id);
+      isolate(id);
     } else if (kind < 450) {
       deliver(daemon);
     } else if (kind < 650) {
-      order(daemon);
+      send_next(daemon);
     } else if (kind < 800) {
       drain(daemon);
     } else if (kind < 970) {
-      answer(daemon);
+      complete_request(daemon);
     } else {
-      disturb(daemon);
+      inject_event(daemon);
     }
   }
 }
 
-void Group::calm() {
-  if (cut_off_) daemons_.at(*cut_off_).next = stream_.size();
-  if (cut_off_) cut_off_.reset();
+void Group::settle() {
+  if (isolated_) daemons_.at(*isolated_).next = stream_.size();
+  if (isolated_) isolated_.reset();
   change_view();
   fenced_.clear();
   for (int round = 0; round < 60; ++round) {
-    reboot_condemned();
+    reboot_fenced();
     for (auto& [id, daemon] : daemons_) {
       if (daemon.exited) crash(id);
-      while (!daemon.pending.empty()) answer(daemon);
-      while (!daemon.outbox.empty()) order(daemon);
+      while (!daemon.pending.empty()) complete_request(daemon);
+      while (!daemon.outbox.empty()) send_next(daemon);
     }
     for (auto& [id, daemon] : daemons_) {
       while (daemon.next < stream_.size()) deliver(daemon);
@@ -494,34 +490,36 @@ void Group::check_agreement() {
 
 }  // namespace
 
-TEST_CASE("replicas property: the same log gives the same state, whatever happens in between") {
+TEST_CASE("replicas property: the same log gives the same state regardless of local events") {
   std::size_t positions = 0;
   std::size_t starts = 0;
   for (std::uint64_t seed = 1; seed <= 25; ++seed) {
     CAPTURE(seed);
     Group group(seed);
-    group.found();
+    group.create_cluster();
     for (int act = 0; act < 3; ++act) {
-      group.stir(1500);
-      group.calm();
+      group.run_with_faults(1500);
+      group.settle();
     }
     group.check_agreement();
     positions += group.positions();
     starts += group.starts();
   }
-  // A log that stands still would prove nothing.
+  // The test is meaningful only if the log advances.
   CHECK(positions > 2500);
   CHECK(starts > 100);
 }
 
-TEST_CASE("replicas property: a sync of the log that was replaced is no acknowledgement") {
+TEST_CASE("replicas property: a sync of a replaced log is not acknowledged") {
   for (std::uint64_t seed = 1; seed <= 25; ++seed) {
     CAPTURE(seed);
     Group group(seed);
-    group.found();
+    group.create_cluster();
     group.return_ahead(NodeId(3));
-    group.stir(400);
-    group.calm();
+    group.run_with_faults(400);
+    group.settle();
     group.check_agreement();
   }
 }
+
+}  // namespace replicas_test

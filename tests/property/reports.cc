@@ -1,12 +1,14 @@
-// What operators are told of random states: nothing that they could act on wrongly.
-//
-// They start by hand what is said to be stopped, and pull the cord of what is said to be dead.
+// Checks that the status of random states is safe to act on: an operator may start a VM by hand
+// that is reported as stopped, and may unplug a node that is reported as dead.
 #include <algorithm>
 #include <catch2/catch.hpp>
 
 #include "clusterd/codec/json_report.h"
-#include "clusterd/engine/report.h"
-#include "tests/support/honest_world.h"
+#include "clusterd/engine/status/cluster_status.h"
+#include "clusterd/model/api/names.h"
+#include "tests/support/random_cluster.h"
+
+namespace reports_test {
 
 namespace {
 
@@ -21,12 +23,12 @@ const VmState& vm_of(const ClusterState& state, const VmReport& report) {
 }
 
 void check_vm(const ClusterState& state, const VmReport& report) {
-  CAPTURE(report.name, report.state, report.reason);
+  CAPTURE(report.name, name_of(report.state));
   const VmState& vm = vm_of(state, report);
   REQUIRE(report.name == vm.name);
-  const bool gone =
-      report.state == "stopped" || report.state == "waiting" || report.state == "failed";
-  if (report.state == "held") {
+  const bool gone = report.state == VmStatus::stopped || report.state == VmStatus::pending ||
+                    report.state == VmStatus::failed;
+  if (report.state == VmStatus::held) {
     REQUIRE(vm.hold);
   } else if (report.start_blocked && vm.operation) {  // a retry keeps the state of the failure
     REQUIRE((!gone || vm.operation->kind == VmOpKind::start));
@@ -35,8 +37,8 @@ void check_vm(const ClusterState& state, const VmReport& report) {
   }
   REQUIRE(report.node.empty() == vm.holders.empty());
   const bool wanted = report.desired == DesiredState::running;
-  if (wanted && report.state != "running") REQUIRE_FALSE(report.reason.empty());
-  if (report.state != "running") return;
+  if (wanted && report.state != VmStatus::running) REQUIRE(report.reason);
+  if (report.state != VmStatus::running) return;
   const auto runs = std::find_if(vm.holders.begin(), vm.holders.end(), [](const auto& holder) {
     return holder.second.state == DomainState::running;
   });
@@ -45,21 +47,21 @@ void check_vm(const ClusterState& state, const VmReport& report) {
 }
 
 void check_node(const ClusterState& state, const NodeReport& report) {
-  CAPTURE(report.name, report.state, report.reason);
+  CAPTURE(report.name, name_of(report.state));
   const auto node = std::find_if(state.nodes.begin(), state.nodes.end(), [&](const auto& known) {
     return known.second.name == report.name;
   });
   REQUIRE(node != state.nodes.end());
   const auto member = state.view.members.find(node->first);
   const bool present = member != state.view.members.end();
-  if (report.state == "online") {
+  if (report.state == NodeStatus::online) {
     REQUIRE(present);
     REQUIRE(member->second.phase == MemberPhase::synced);
     REQUIRE(member->second.inventory_done);
   } else {
-    REQUIRE_FALSE(report.reason.empty());
+    REQUIRE(report.reason);
   }
-  if (report.state == "dead") {
+  if (report.state == NodeStatus::dead) {
     REQUIRE_FALSE(present);
     REQUIRE(node->second.dead.contains(node->second.boot));
   }
@@ -67,10 +69,11 @@ void check_node(const ClusterState& state, const NodeReport& report) {
 
 }  // namespace
 
-TEST_CASE("reports property: of any state they are whole, true, and give a reason") {
-  std::map<std::string, std::uint64_t> words;
+TEST_CASE("reports property: the status of any state is complete, accurate and has reasons") {
+  std::set<VmStatus> vm_states;
+  std::set<NodeStatus> node_states;
   for (std::uint64_t seed = 1; seed <= 30; ++seed) {
-    HonestWorld world(seed);
+    RandomCluster world(seed);
     LocalView local;
     local.active = local.quorate = true;
     for (int i = 0; i < 300; ++i) {
@@ -83,24 +86,29 @@ TEST_CASE("reports property: of any state they are whole, true, and give a reaso
       REQUIRE(report.nodes.size() == state.nodes.size());
       for (const VmReport& vm : report.vms) {
         check_vm(state, vm);
-        ++words["vm " + vm.state];
-        const auto told = explain_vm(state, local, vm.name, state.time);
-        REQUIRE(told);
-        REQUIRE(told->nodes.size() == state.nodes.size());
-        REQUIRE(told->history.size() <= 20);
-        REQUIRE_FALSE(to_json(*told).empty());
+        vm_states.insert(vm.state);
+        const auto explained = explain_vm(state, local, vm.name, state.time);
+        REQUIRE(explained);
+        REQUIRE(explained->nodes.size() == state.nodes.size());
+        REQUIRE(explained->history.size() <= 20);
+        REQUIRE_FALSE(to_json(*explained).empty());
       }
       for (const NodeReport& node : report.nodes) {
         check_node(state, node);
-        ++words["node " + node.state];
+        node_states.insert(node.state);
       }
       REQUIRE_FALSE(to_json(report).empty());
     }
   }
-  for (const char* word : {"vm running", "vm unknown", "vm stopped", "vm waiting", "vm starting",
-                           "vm stuck", "node online", "node lost", "node fencing", "node dead",
-                           "node left", "node unmanaged", "node joining"}) {
-    CAPTURE(word);
-    CHECK(words[word] > 0);
+  for (const char* name : {"running", "unknown", "stopped", "pending", "starting", "stuck"}) {
+    CAPTURE(name);
+    CHECK(vm_states.contains(value_named<VmStatus>(name).value()));
+  }
+  for (const char* name :
+       {"online", "lost", "fencing", "dead", "offline", "daemon_down", "joining"}) {
+    CAPTURE(name);
+    CHECK(node_states.contains(value_named<NodeStatus>(name).value()));
   }
 }
+
+}  // namespace reports_test

@@ -1,11 +1,12 @@
-// The reported reserve and what-if, compared with what a simulated cluster does when the nodes
-// fail.
+// Compares the reported reserve and what-if with the behaviour of a simulated cluster.
 #include <bit>
 #include <catch2/catch.hpp>
 
-#include "clusterd/engine/forecast.h"
-#include "clusterd/engine/tolerance.h"
+#include "clusterd/engine/protection/tolerance.h"
+#include "clusterd/engine/whatif/forecast.h"
 #include "tests/sim/cluster.h"
+
+namespace simulated_failures_test {
 
 using namespace clusterd;
 using namespace clusterd::sim;
@@ -45,9 +46,9 @@ std::vector<Setup> vote_setups() {
       {"expected_votes", 3, 0, too_few_votes, [](SimOptions& o) { o.network.expected_votes = 5; }},
       {"a device with one vote", 4, 2, too_few_votes,
        [](SimOptions& o) { o.network.device_votes = 1; }},
-      {"a device that is away", 4, 1, too_few_votes,
+      {"a disconnected device", 4, 1, too_few_votes,
        [](SimOptions& o) { o.network.device_votes = 1; },
-       [](SimCluster& c) { c.network().set_arbiter(false); }},
+       [](SimCluster& c) { c.network().set_qdevice_reachable(false); }},
       {"lms", 3, 2, no_placement, [](SimOptions& o) { lms(o), no_min_healthy(o); }},
       {"a node without its daemon", 5, 1, too_few_daemons, [](SimOptions&) {},
        [](SimCluster& c) { c.node(5).kill_daemon(true); }},
@@ -70,7 +71,7 @@ std::vector<Setup> fencing_setups() {
       {"no fence device", 3, 0, no_fence_method,
        [](SimOptions& o) { o.adjust = [](Declarations& all) { all.nodes["n2"].fencing = {}; }; }},
       {"min_healthy", 3, 1, min_healthy, lms},
-      {"per_hour", 5, 1, fences_per_hour, [](SimOptions& o) { o.fences_per_hour = 1; }},
+      {"max_per_hour", 5, 1, max_fences_per_hour, [](SimOptions& o) { o.max_fences_per_hour = 1; }},
       {"watchdogs only", 4, 1, watchdog_majority, watchdogs_only},
       {"a lease that the last node cannot renew", 3, 1, watchdog_lease,
        [](SimOptions& o) { lms(o), no_min_healthy(o), o.lease = Duration(5000); }},
@@ -88,7 +89,7 @@ std::unique_ptr<SimCluster> start(const Setup& setup) {
     all.cluster->after_fence = AfterFence::stay_off;
   };
   auto cluster = std::make_unique<SimCluster>(options);
-  REQUIRE(cluster->found() == "");
+  REQUIRE(cluster->bootstrap() == "");
   setup.prepare(*cluster);
   cluster->run_for(seconds(30));
   REQUIRE(cluster->all_run());
@@ -137,3 +138,5 @@ TEST_CASE("simulated failures: the reported number is recovered, and quorum prev
 TEST_CASE("simulated failures: the reported number is recovered, and fencing prevents one more") {
   for (const Setup& setup : fencing_setups()) check(setup);
 }
+
+}  // namespace simulated_failures_test

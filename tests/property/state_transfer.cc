@@ -1,5 +1,6 @@
-// A snapshot at any point and the log after it make the state that the whole log makes: through
-// the codec, the store, and the group in pieces. On this rest joiners, restarts, and S5.
+// A snapshot at any position, plus the rest of the log, must give the same state as the whole log.
+// This is tested through the codec, the store and fragmented messages. Joins, restarts and S5
+// depend on it.
 #include <algorithm>
 #include <catch2/catch.hpp>
 #include <deque>
@@ -11,27 +12,30 @@
 #include "clusterd/runtime/load.h"
 #include "clusterd/runtime/outbox.h"
 #include "clusterd/runtime/reassembly.h"
-#include "tests/support/honest_world.h"
+#include "tests/support/notices.h"
+#include "tests/support/random_cluster.h"
+
+namespace state_transfer_test {
 
 namespace {
 
 using namespace clusterd;
 using namespace clusterd::test;
 
-// A log as the disk has it, and what it did on the way.
-struct Story {
+// An encoded random log with the result of each record.
+struct RecordedLog {
   std::vector<std::string> records;
-  std::vector<std::string> refusals;
+  std::vector<std::optional<Notice>> rejections;
   std::vector<Digest> digests;         // after each record
-  std::vector<std::string> snapshots;  // before each record, and the last one
+  std::vector<std::string> snapshots;  // before each record, and after the last
 
-  Story(std::uint64_t seed, std::size_t length) {
-    HonestWorld world(seed);
+  RecordedLog(std::uint64_t seed, std::size_t length) {
+    RandomCluster world(seed);
     for (std::size_t i = 0; i < length; ++i) {
       snapshots.push_back(encode_state(world.state()));
       const LogEntry entry = world.next();
       records.push_back(encode_record(entry.sender, encode(entry.message)));
-      refusals.push_back(world.deliver(entry));
+      rejections.push_back(world.deliver(entry));
       digests.push_back(state_digest(world.state()));
     }
     snapshots.push_back(encode_state(world.state()));
@@ -40,25 +44,23 @@ struct Story {
 
 ClusterState decoded(const std::string& snapshot) {
   auto state = decode_state(snapshot);
-  if (const auto* error = std::get_if<WireError>(&state)) FAIL(error->sentence());
+  if (const auto* error = std::get_if<WireError>(&state)) FAIL(error->message());
   return std::get<ClusterState>(std::move(state));
 }
 
-// Applies the records from `first` on; everything they do must be as it was.
-void follow(const Story& story, ClusterState state, std::size_t first) {
-  for (std::size_t i = first; i < story.records.size(); ++i) {
+// Applies the records from `first` on, and requires the same results as in the original run.
+void replay(const RecordedLog& log, ClusterState state, std::size_t first) {
+  for (std::size_t i = first; i < log.records.size(); ++i) {
     CAPTURE(first, i);
-    auto record = decode_record(story.records[i]);
+    auto record = decode_record(log.records[i]);
     REQUIRE(std::holds_alternative<Record>(record));
     auto& entry = std::get<Record>(record);
-    const std::string refusal =
-        apply(state, {entry.sender, std::move(entry.message), entry.digest}).refusal;
-    REQUIRE(refusal == story.refusals[i]);
-    REQUIRE(state_digest(state) == story.digests[i]);
+    const std::optional<Notice> rejection =
+        apply(state, {entry.sender, std::move(entry.message), entry.digest}).rejection;
+    REQUIRE(rejection == log.rejections[i]);
+    REQUIRE(state_digest(state) == log.digests[i]);
   }
 }
-
-// ---- the disk --------------------------------------------------------------------------------
 
 struct FakeStore final : Store {
   Result<StoredState> load() override { return stored; }
@@ -66,7 +68,7 @@ struct FakeStore final : Store {
   Status append(std::string_view) override { return ok_status(); }
   void sync(LogIndex) override {}
   Status install(std::string_view, std::optional<LogIndex>) override { return ok_status(); }
-  Status set_aside(std::string_view) override { return ok_status(); }
+  Status move_aside(std::string_view) override { return ok_status(); }
   StoredState stored;
 };
 
@@ -76,18 +78,16 @@ struct NoHypervisor final : Hypervisor {
   void resume(const ResumeGuest&) override {}
   void migrate(const DispatchMigration&) override {}
   void cancel(const CancelMigration&) override {}
-  void take_over(const DispatchTakeOver&) override {}
+  void finish_migration(const FinishMigration&) override {}
   Status admit(const AdmitMigration&) override { return ok_status(); }
-  void revoke_and_look(const RevokeAndLook&) override {}
-  void look_up(const LookUp&) override {}
+  void revoke_and_query(const RevokeAndQuery&) override {}
+  void query(const QueryDomain&) override {}
   void list(const ListDomains&) override {}
   Status protect(VmId) override { return ok_status(); }
   std::set<VmId> protected_vms() const override { return {}; }
 };
 
-// ---- the group -------------------------------------------------------------------------------
-
-// Takes what is sent, and now and then nothing for a while.
+// Collects messages, and randomly returns try_again.
 struct FakeGroup final : Group {
   explicit FakeGroup(Prng& chance) : prng(chance) {}
   SendStatus multicast(std::string_view bytes) override {
@@ -107,11 +107,11 @@ struct Sender {
   GroupMember member;
   FakeGroup group;
   Outbox outbox;
-  std::vector<std::string> values;  // as they were sent; small ones may overtake large ones
+  std::vector<std::string> values;  // in sending order; small ones may overtake large ones
   std::vector<std::string> arrived;
 };
 
-// All members deliver the senders' messages in one order, drawn here.
+// Delivers the messages of all senders in a random total order.
 void deliver_all(Prng& prng, std::vector<Sender*> senders) {
   Reassembly reassembly;
   const auto waits = [](const Sender* sender) {
@@ -131,7 +131,7 @@ void deliver_all(Prng& prng, std::vector<Sender*> senders) {
     REQUIRE(std::holds_alternative<Fragment>(fragment));
     auto outcome = reassembly.add(sender.member, std::get<Fragment>(std::move(fragment)));
     sender.outbox.on_own_fragment();
-    REQUIRE_FALSE(std::holds_alternative<Reassembly::Refused>(outcome));
+    REQUIRE_FALSE(std::holds_alternative<Reassembly::Rejected>(outcome));
     if (auto* whole = std::get_if<std::string>(&outcome)) sender.arrived.push_back(*whole);
   }
   REQUIRE(reassembly.bytes() == 0);
@@ -146,78 +146,78 @@ Message message_with(Body body) {
 
 }  // namespace
 
-TEST_CASE("state transfer property: a snapshot at any point and the log after it are the log") {
+TEST_CASE("state transfer property: a snapshot plus the rest of the log equals the whole log") {
   for (std::uint64_t seed = 1; seed <= 12; ++seed) {
     CAPTURE(seed);
-    const Story story(seed, 200);
+    const RecordedLog log(seed, 200);
     Prng prng(seed);
-    follow(story, decoded(story.snapshots.front()), 0);
+    replay(log, decoded(log.snapshots.front()), 0);
     for (int i = 0; i < 4; ++i) {
-      const std::size_t cut = prng.below(story.snapshots.size());
-      follow(story, decoded(story.snapshots[cut]), cut);
+      const std::size_t cut = prng.below(log.snapshots.size());
+      replay(log, decoded(log.snapshots[cut]), cut);
     }
-    for (const std::string& snapshot : story.snapshots) {
+    for (const std::string& snapshot : log.snapshots) {
       REQUIRE(encode_state(decoded(snapshot)) == snapshot);
     }
   }
 }
 
-TEST_CASE("state transfer property: what the disk has, whenever it was cut, loads as it was") {
+TEST_CASE("state transfer property: a stored snapshot and log load as the original state") {
   for (std::uint64_t seed = 1; seed <= 20; ++seed) {
-    const Story story(seed, 150);
+    const RecordedLog log(seed, 150);
     Prng prng(seed);
-    const std::size_t cut = prng.below(story.records.size());
-    const std::size_t end = cut + prng.below(story.records.size() - cut) + 1;
+    const std::size_t cut = prng.below(log.records.size());
+    const std::size_t end = cut + prng.below(log.records.size() - cut) + 1;
     CAPTURE(seed, cut, end);
     FakeStore store;
     store.stored.condition = StoreCondition::intact;
-    store.stored.snapshot = story.snapshots[cut];
-    store.stored.records.assign(story.records.begin() + static_cast<std::ptrdiff_t>(cut),
-                                story.records.begin() + static_cast<std::ptrdiff_t>(end));
+    store.stored.snapshot = log.snapshots[cut];
+    store.stored.records.assign(log.records.begin() + static_cast<std::ptrdiff_t>(cut),
+                                log.records.begin() + static_cast<std::ptrdiff_t>(end));
     const NoHypervisor hypervisor;
     auto loaded = load(store, hypervisor, ClusterTime{});
     REQUIRE(loaded.ok());
     REQUIRE(loaded.value().start.condition == StoreCondition::intact);
     REQUIRE(loaded.value().records == end - cut);
-    REQUIRE(encode_state(loaded.value().start.state) == story.snapshots[end]);
+    REQUIRE(encode_state(loaded.value().start.state) == log.snapshots[end]);
 
-    // A single damaged byte anywhere: the node has nothing then, and says why.
+    // A truncated snapshot or record loses the whole state, and the loader reports the cause.
     std::string& damaged = prng.chance(300)
                                ? store.stored.snapshot
                                : store.stored.records[prng.below(store.stored.records.size())];
     damaged.resize(prng.below(damaged.size()));
     loaded = load(store, hypervisor, ClusterTime{});
     REQUIRE(loaded.ok());
-    REQUIRE(loaded.value().start.condition == StoreCondition::amnesiac);
+    REQUIRE(loaded.value().start.condition == StoreCondition::state_lost);
     REQUIRE(loaded.value().start.state == ClusterState{});
-    REQUIRE_FALSE(loaded.value().problem.empty());
+    REQUIRE(loaded.value().problem);
   }
 }
 
-TEST_CASE("state transfer property: in pieces, among other messages, a state arrives as it was") {
-  std::size_t in_pieces = 0;
+TEST_CASE("state transfer property: a fragmented state arrives intact among other messages") {
+  std::size_t fragmented = 0;
   for (std::uint64_t seed = 1; seed <= 12; ++seed) {
     CAPTURE(seed);
     Prng prng(seed);
-    const Story story(seed, 50);
-    Sender giver(prng, 1);
+    const RecordedLog log(seed, 50);
+    Sender donor(prng, 1);
     Sender other(prng, 2);
-    for (Sender* sender : {&giver, &other}) {
+    for (Sender* sender : {&donor, &other}) {
       for (std::size_t i = 0; i < 12; ++i) {
-        std::string value = story.records[prng.below(story.records.size())];
+        std::string value = log.records[prng.below(log.records.size())];
         if (i % 4 == 0) {
           std::string state;
           const std::size_t size = 1 + prng.below(6 * Group::kMaxMessage);
-          while (state.size() < size) state += story.snapshots.back();
+          while (state.size() < size) state += log.snapshots.back();
           value = encode(message_with(Snapshot{i, std::move(state)}));
         }
-        if (value.size() > Group::kMaxMessage) ++in_pieces;
+        if (value.size() > Group::kMaxMessage) ++fragmented;
         sender->values.push_back(value);
         REQUIRE(sender->outbox.send(std::move(value)));
       }
     }
-    deliver_all(prng, {&giver, &other});
-    for (Sender* sender : {&giver, &other}) {
+    deliver_all(prng, {&donor, &other});
+    for (Sender* sender : {&donor, &other}) {
       for (std::vector<std::string>* values : {&sender->values, &sender->arrived}) {
         std::stable_partition(values->begin(), values->end(), [](const std::string& value) {
           return value.size() > Group::kMaxMessage;
@@ -226,5 +226,7 @@ TEST_CASE("state transfer property: in pieces, among other messages, a state arr
       REQUIRE(sender->arrived == sender->values);
     }
   }
-  CHECK(in_pieces > 20);
+  CHECK(fragmented > 20);
 }
+
+}  // namespace state_transfer_test

@@ -1,7 +1,7 @@
-// The canonical encoding of any value of the model.
+// Returns the canonical encoding of a model value.
 #pragma once
 
-#include "clusterd/base/archive.h"
+#include "clusterd/base/serialize.h"
 
 namespace clusterd::test {
 

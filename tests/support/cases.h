@@ -1,5 +1,4 @@
-// How many random cases a property test tries: a number that suits ctest, or what CLUSTERD_CASES
-// asks for on a long run.
+// The number of random cases in a property test. CLUSTERD_CASES overrides it for long runs.
 #pragma once
 
 #include <cstdint>
@@ -9,8 +8,8 @@
 namespace clusterd::test {
 
 inline std::uint64_t cases(std::uint64_t usual) {
-  const char* asked = std::getenv("CLUSTERD_CASES");
-  return asked == nullptr ? usual : std::stoull(asked);
+  const char* requested = std::getenv("CLUSTERD_CASES");
+  return requested == nullptr ? usual : std::stoull(requested);
 }
 
 }  // namespace clusterd::test

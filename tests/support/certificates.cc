@@ -46,7 +46,7 @@ std::string taken(gnutls_datum_t pem) {
   return text;
 }
 
-// Signed by `issuer`, or by itself.
+// Creates a certificate that is signed by `issuer`, or self-signed if that is null.
 Certified make(const Certified* issuer) {
   static unsigned char serial = 0;
   const Key key = new_key();

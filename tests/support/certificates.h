@@ -1,4 +1,4 @@
-// Certificates for tests, made on the spot: none in the repository can expire.
+// Generates certificates at run time, because certificates in the repository would expire.
 #pragma once
 
 #include <string>
@@ -10,9 +10,9 @@ struct Certified {  // PEM
   std::string key;
 };
 
-// One that vouches for itself.
+// Returns a self-signed CA certificate.
 [[nodiscard]] Certified make_ca();
-// For 127.0.0.1, as a server and as a client.
+// Returns a server and client certificate for 127.0.0.1.
 [[nodiscard]] Certified make_certificate(const Certified& ca);
 
 }  // namespace clusterd::test

@@ -1,4 +1,4 @@
-// ClusterBuilder: a ClusterState for tests in a few words.
+// ClusterBuilder builds a ClusterState for tests.
 //
 //   ClusterState state = ClusterBuilder()
 //       .node("n1").node("n2").node("n3").backup("n4")
@@ -6,9 +6,9 @@
 //       .lose("n1")
 //       .build();
 //
-// Nodes get the ids 1, 2, 3 in order of mention, are synced members with their inventory done,
-// 64 GiB and 32 processors, and nothing reserved for the host. VMs are wanted running; `on` says
-// where one runs. For what has no word here: state(), declaration(name), vm_state(name).
+// Nodes get the ids 1, 2, 3 in the order in which they are added. They are synced members with a
+// complete inventory, 64 GiB, 32 processors and no host reservation. VMs are declared as running,
+// and `on` places one on a node. Use state(), declaration() and vm_state() for anything else.
 #pragma once
 
 #include <cstdint>
@@ -18,12 +18,15 @@
 
 #include "clusterd/base/assert.h"
 #include "clusterd/model/state.h"
+#include "clusterd/notices/core.h"
 
 namespace clusterd::test {
 
-constexpr std::uint64_t gib(std::uint64_t n) { return n << 30; }
+constexpr std::uint64_t gib(std::uint64_t n) {
+  return n << 30;
+}
 
-// The same number and kind always give the same id; different ones never do.
+// Returns a UUID that is unique to `kind` and `number`.
 inline Uuid numbered_uuid(std::uint8_t kind, std::uint64_t number) {
   Uuid uuid;
   uuid.bytes[0] = kind;
@@ -37,11 +40,11 @@ struct NodeOptions {
   std::uint64_t memory = gib(64);
   std::uint32_t vcpus = 32;
   NodeRole role = NodeRole::worker;
-  std::set<std::string> provides = {};  // initialised, so that naming a few members is enough
+  std::set<std::string> provides = {};  // the initializer lets designated initializers omit it
 };
 
 struct VmOptions {
-  std::string on = {};  // empty: runs nowhere
+  std::string on = {};  // empty: not running
   std::uint64_t memory = gib(4);
   std::uint32_t vcpus = 2;
   std::uint32_t priority = 500;
@@ -58,7 +61,7 @@ class ClusterBuilder {
     state_.name = "test";
     state_.time = ClusterTime{1'000'000};
     state_.position.epoch = Epoch(1);
-    state_.view.authority = Authority::established;
+    state_.view.authority = Authority::committed;
     state_.config.version = ConfigVersion(1);
     state_.config.cluster.name = "test";
   }
@@ -100,19 +103,19 @@ class ClusterBuilder {
     return *this;
   }
 
-  // Seen running there; a second call makes a second holder.
+  // Marks the VM as running on the node. A second call adds a second holder.
   ClusterBuilder& run(const std::string& vm_name, const std::string& node_name) {
     VmState& vm = vm_state(vm_name);
     vm.holders[host(node_name)] = {DomainState::running, true, state_.time};
     vm.last_host = host(node_name);
     return *this;
   }
-  ClusterBuilder& order(const std::string& vm_name, DesiredState desired) {
-    vm_state(vm_name).ordered = desired;
+  ClusterBuilder& command(const std::string& vm_name, DesiredState desired) {
+    vm_state(vm_name).commanded = desired;
     return *this;
   }
 
-  // Out of the ring, nothing proven yet: its VMs are unknown.
+  // Removes the node from the ring without confirming that it is dead.
   ClusterBuilder& lose(const std::string& name) {
     const NodeId id = node_id(name);
     state_.view.members.erase(id);
@@ -122,27 +125,27 @@ class ClusterBuilder {
     node.loss->since = state_.time;
     return *this;
   }
-  // Lost and fenced: its VMs are released and wait to be recovered.
-  ClusterBuilder& prove_dead(const std::string& name) {
+  // Marks the node as fenced. Its VMs are released and wait to be recovered.
+  ClusterBuilder& record_death(const std::string& name) {
     const NodeId id = node_id(name);
     NodeState& node = state_.nodes.at(id);
     state_.view.members.erase(id);
     node.loss.reset();
-    node.dead[node.boot] = {DeathCause::fenced, state_.time, "test"};
+    node.dead[node.boot] = {DeathCause::fenced, state_.time, notice::external_message("test")};
     for (auto& entry : state_.vms) {
       if (entry.second.holders.erase({id, node.boot}) == 0) continue;
-      entry.second.next_cause = Cause::host_lost;
+      entry.second.next_cause = Cause::node_lost;
     }
     return *this;
   }
-  // A dead or lost node comes back as a new boot, which proves the old one dead.
+  // Lets a dead or lost node rejoin with a new boot, which confirms that the old boot is dead.
   ClusterBuilder& come_back(const std::string& name) {
-    prove_dead(name);
+    record_death(name);
     const NodeId id = node_id(name);
     NodeState& node = state_.nodes.at(id);
     node.boot = boot_id(id, node.dead.size() + 1);
-    state_.view.members[id] = {node.boot, Incarnation(id.value), node.machine,
-                               MemberPhase::synced, true};
+    state_.view.members[id] = {node.boot, Incarnation(id.value), node.machine, MemberPhase::synced,
+                               true};
     return *this;
   }
 
@@ -161,7 +164,7 @@ class ClusterBuilder {
   [[nodiscard]] VmId vm_id(const std::string& name) const {
     return state_.config.vms.at(name).domain.uuid;
   }
-  [[nodiscard]] Host host(const std::string& name) const {
+  [[nodiscard]] NodeBoot host(const std::string& name) const {
     const NodeId id = node_id(name);
     return {id, state_.nodes.at(id).boot};
   }

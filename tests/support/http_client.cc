@@ -4,11 +4,9 @@
 #include <netinet/in.h>
 #include <poll.h>
 #include <sys/socket.h>
-#include <unistd.h>
 
 #include <array>
 #include <catch2/catch.hpp>
-#include <utility>
 
 namespace clusterd::test {
 
@@ -17,17 +15,11 @@ HttpClient::HttpClient(int port) : fd_(::socket(AF_INET, SOCK_STREAM | SOCK_CLOE
   address.sin_family = AF_INET;
   address.sin_port = htons(static_cast<std::uint16_t>(port));
   address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-  REQUIRE(::connect(fd_, reinterpret_cast<sockaddr*>(&address), sizeof address) == 0);
+  REQUIRE(::connect(fd_.get(), reinterpret_cast<sockaddr*>(&address), sizeof address) == 0);
 }
-
-HttpClient::~HttpClient() {
-  if (fd_ >= 0) ::close(fd_);
-}
-
-HttpClient::HttpClient(HttpClient&& other) noexcept : fd_(std::exchange(other.fd_, -1)) {}
 
 bool HttpClient::write(const std::string& bytes) const {
-  return ::send(fd_, bytes.data(), bytes.size(), MSG_NOSIGNAL) ==
+  return ::send(fd_.get(), bytes.data(), bytes.size(), MSG_NOSIGNAL) ==
          static_cast<ssize_t>(bytes.size());
 }
 
@@ -35,7 +27,7 @@ std::string HttpClient::read(const std::string& until) const {
   std::string all;
   std::array<char, 65536> buffer{};
   while (until.empty() || all.find(until) == all.npos) {
-    const ssize_t got = ::recv(fd_, buffer.data(), buffer.size(), 0);
+    const ssize_t got = ::recv(fd_.get(), buffer.data(), buffer.size(), 0);
     if (got <= 0) break;
     all.append(buffer.data(), static_cast<std::size_t>(got));
   }
@@ -44,9 +36,9 @@ std::string HttpClient::read(const std::string& until) const {
 
 bool HttpClient::closed_within(int ms) const {
   std::array<char, 65536> buffer{};
-  pollfd input{fd_, POLLIN, 0};
+  pollfd input{fd_.get(), POLLIN, 0};
   while (::poll(&input, 1, ms) > 0) {
-    if (::recv(fd_, buffer.data(), buffer.size(), 0) <= 0) return true;
+    if (::recv(fd_.get(), buffer.data(), buffer.size(), 0) <= 0) return true;
   }
   return false;
 }

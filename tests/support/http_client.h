@@ -1,37 +1,37 @@
-// A bare HTTP client for tests: it can be rude, too.
+// A minimal HTTP client that can also send malformed requests.
 #pragma once
 
 #include <string>
 
+#include "clusterd/adapters/process/descriptor.h"
+
 namespace clusterd::test {
 
-// A connection to a port of 127.0.0.1; closes itself.
+// A connection to a port on 127.0.0.1.
 class HttpClient {
  public:
   explicit HttpClient(int port);
-  ~HttpClient();
-  HttpClient(HttpClient&& other) noexcept;
-  HttpClient& operator=(HttpClient&&) = delete;
 
-  // False: the other end takes no more.
+  // Returns false unless the server accepted all bytes.
   bool write(const std::string& bytes) const;
-  // All that comes until the other end closes, or `until` has come.
+  // Reads until the server closes the connection, or until the text `until` has been received.
   [[nodiscard]] std::string read(const std::string& until = {}) const;
-  // Whether the other end closes within that time; throws away what comes.
+  // Returns whether the server closes the connection within `ms` of its last data, which is
+  // discarded.
   [[nodiscard]] bool closed_within(int ms) const;
 
  private:
-  int fd_;
+  Descriptor fd_;
 };
 
 struct HttpReply {
-  int status = 0;  // 0: none came
+  int status = 0;  // 0 if there was no reply
   std::string head;
   std::string body;
 };
 [[nodiscard]] HttpReply parse_reply(const std::string& bytes);
 
-// One request on a connection of its own. `headers`: further lines, each ended by "\r\n".
+// Sends one request on a new connection. Each line of `headers` must end with "\r\n".
 [[nodiscard]] HttpReply http_get(int port, const std::string& target,
                                  const std::string& headers = "Host: localhost\r\n",
                                  const std::string& method = "GET");

@@ -1,12 +1,14 @@
-// LoggedCluster: a ClusterBuilder whose state goes on by entries of the log. It begins with n1, n2
-// and n3, each with a BMC that has said "on", and with the VM web on n1.
+// LoggedCluster is a ClusterBuilder to which log entries can be applied. It starts with the nodes
+// n1, n2 and n3, each with a BMC that has reported "on", and with the VM web on n1.
 #pragma once
 
 #include <catch2/catch.hpp>
 
-#include "clusterd/engine/apply.h"
-#include "clusterd/engine/queries.h"
+#include "clusterd/engine/admin/proposal.h"
+#include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/log/apply.h"
 #include "tests/support/cluster_builder.h"
+#include "tests/support/notices.h"
 
 namespace clusterd::test {
 
@@ -15,7 +17,9 @@ inline constexpr NodeId n2{2};
 inline constexpr NodeId n3{3};
 inline constexpr NodeId n4{4};
 
-inline BootId another_boot() { return {numbered_uuid(8, 1)}; }
+inline BootId another_boot() {
+  return {numbered_uuid(8, 1)};
+}
 
 struct LoggedCluster : ClusterBuilder {
   VmId web;
@@ -27,7 +31,7 @@ struct LoggedCluster : ClusterBuilder {
       state().config.fence_devices[device].agent = "fence_test";
       state().config.fence_devices[device].options["ip"] = device;
       node_declaration(name).fencing = {{device}};
-      node_state(name).calibration[device] = {host(name).boot, Power::on, now(), ""};
+      node_state(name).device_status[device] = {host(name).boot, Power::on, now(), ""};
     }
     web = vm("web", {.on = "n1"}).vm_id("web");
     state().config.domain_xml[Digest{}] = "<domain/>";
@@ -35,17 +39,20 @@ struct LoggedCluster : ClusterBuilder {
   ClusterTime now() { return state().time; }
   void wait(Duration time) { state().time = now() + time; }
 
-  // Speaks as the present daemon of a member.
-  Applied say(Body body, NodeId from = n2) {
+  // Prepares and applies an entry from the current daemon of a member.
+  Applied deliver(Body body, NodeId from = n2) {
     const Message message{state().position.epoch, state().view.members.at(from).incarnation, now(),
-                          std::move(body)};
+                          prepare_proposal(state(), std::move(body), now())};
     return apply(state(), {from, message, Digest(1)});
   }
-  void must(Body body, NodeId from = n2) { REQUIRE(say(std::move(body), from).refusal == ""); }
+  // Like deliver, but requires that the entry is accepted.
+  void must(Body body, NodeId from = n2) {
+    REQUIRE(deliver(std::move(body), from).rejection == std::nullopt);
+  }
 
-  // The next view: the present one, but for this change.
-  void activate(const std::function<void(Activate&)>& change) {
-    Activate next;
+  // Installs and commits a view that equals the current one except for `change`.
+  void install_view(const std::function<void(InstallView&)>& change) {
+    InstallView next;
     next.epoch = state().position.epoch.next();
     next.members = state().view.members;
     next.votes = state().view.votes;
@@ -53,35 +60,37 @@ struct LoggedCluster : ClusterBuilder {
     next.ring = now();
     change(next);
     must(next);
-    say(Establish{});
+    deliver(CommitView{});
   }
   void leaves_ring(NodeId id) {
-    activate([&](Activate& next) { next.members.erase(id); });
+    install_view([&](InstallView& next) { next.members.erase(id); });
   }
   void in_ring_without_daemon(NodeId id) {
-    activate([&](Activate& next) {
+    install_view([&](InstallView& next) {
       next.members.erase(id);
-      next.ring_only = {id};
+      next.daemon_down = {id};
     });
   }
   void joins(NodeId id, BootId boot, MachineId machine) {
-    activate([&](Activate& next) { next.members[id] = {boot, Incarnation(77), machine}; });
+    install_view([&](InstallView& next) { next.members[id] = {boot, Incarnation(77), machine}; });
   }
   void another_machine_joins(NodeId id) { joins(id, another_boot(), {numbered_uuid(8, 2)}); }
   void dies(const std::string& name) {
     leaves_ring(node_id(name));
-    must(forced(NodeOrderKind::confirm_dead, name));
+    must(forced(NodeCommandKind::confirm_dead, name));
   }
-  // It is declared and in corosync.conf, and no daemon of it was ever heard.
+  // Adds a node that is declared and in corosync.conf, but whose daemon has never joined.
   void never_joined(const std::string& name) {
     state().view.members.erase(node(name).node_id(name));
     node_state(name) = NodeState{name};
   }
 
-  OrderNode forced(NodeOrderKind kind, const std::string& name) { return {host(name), kind, true}; }
+  NodeCommandEntry forced(NodeCommandKind kind, const std::string& name) {
+    return {host(name), kind, true};
+  }
   OperatePower power(PowerOpKind kind, const std::string& name) { return {kind, host(name), n2}; }
-  // The end of the open power operation: its BMC says so.
-  PowerClosed bmc_says(const std::string& name, Power reading) {
+  // Returns the result of the node's open power operation, with this status from its BMC.
+  PowerOperationResult bmc_reports(const std::string& name, Power reading) {
     const std::string bmc = "bmc-" + name;
     const OpId op = node_state(name).power.value().id;
     return {op, node_id(name), Outcome::done, {{bmc, reading}}, {bmc}, ""};
@@ -92,7 +101,7 @@ struct LoggedCluster : ClusterBuilder {
     body.delete_vms = {name};
     must(body);
   }
-  // The events of this kind, oldest first.
+  // Returns the history events of one kind, oldest first.
   std::vector<HistoryEvent> events(EventKind kind) {
     std::vector<HistoryEvent> found;
     for (const auto& [sequence, event] : state().history) {

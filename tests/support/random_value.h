@@ -1,11 +1,9 @@
-// Random values of any type of the model, by the same list of members that the archive uses: a new
-// field is filled without a line here.
+// Generates random values of any model type from its `fields` list, so new fields are covered
+// automatically. Most values are valid (validate.h). A chosen fraction is extreme or invalid, such
+// as an empty name or a text with a control character.
 //
-// Most are valid (validate.h), some are not: a number at the end of its range, an empty name, a
-// text with a control character. How many, the caller says.
-//
-// While it walks over a type it proves, at compile time, that `fields` lists every member: one
-// that is missing there would be missing in the digest, on the disk and at a joiner.
+// Generating a type also checks at compile time that `fields` lists every member. A missing member
+// would be absent from the digest, the store and state transfers.
 #pragma once
 
 #include <limits>
@@ -13,23 +11,24 @@
 #include <type_traits>
 #include <utility>
 
-#include "clusterd/base/archive.h"
 #include "clusterd/base/prng.h"
+#include "clusterd/base/serialize.h"
+#include "clusterd/model/config/keys.h"
 #include "clusterd/model/limits.h"
 
 namespace clusterd::test {
 
 namespace random_detail {
 
-// Stand for the initialiser of one member. Two kinds, since an optional and a variant also take
-// what their contents take, and the compiler would find that ambiguous.
+// Placeholders for the initializer of one member. Optionals and variants need their own, because
+// they are also constructible from their contents, which makes AnyPlain ambiguous.
 struct AnyPlain {
   template <class T>
   operator T() const;  // NOLINT: implicit on purpose; never defined
 };
 struct AnyWrapper {
   template <class T>
-  requires(archive_detail::is_optional<T>::value || archive_detail::is_variant<T>::value)
+  requires(serialize_detail::is_optional<T>::value || serialize_detail::is_variant<T>::value)
   operator T() const;  // NOLINT: implicit on purpose; never defined
 };
 
@@ -48,7 +47,7 @@ constexpr std::size_t member_count() {
 
 class RandomValue {
  public:
-  // `odd` of a thousand values are at the end of their type's range, or invalid.
+  // `odd` in a thousand values are extreme or invalid.
   RandomValue(Prng& prng, std::uint64_t odd) : prng_(prng), odd_(odd) {}
 
   template <class T>
@@ -60,7 +59,7 @@ class RandomValue {
 
   template <class T>
   void fill(T& value) {
-    using namespace archive_detail;
+    using namespace serialize_detail;
     if constexpr (std::is_same_v<T, bool>) {
       value = prng_.chance(500);
     } else if constexpr (std::is_enum_v<T>) {
@@ -69,7 +68,7 @@ class RandomValue {
       value = static_cast<T>(prng_.chance(odd_) ? prng_.next() : prng_.below(100));
     } else if constexpr (is_strong_id<T>::value) {
       fill(value.value);
-      if (!prng_.chance(odd_)) ++value.value;  // zero is often no id
+      if (!prng_.chance(odd_)) ++value.value;  // zero often means "no id"
     } else if constexpr (std::is_same_v<T, Duration>) {
       value = Duration(number(limits::kDuration.count()));
     } else if constexpr (std::is_same_v<T, ClusterTime>) {
@@ -78,6 +77,11 @@ class RandomValue {
       for (auto& byte : value.bytes) byte = static_cast<std::uint8_t>(prng_.below(256));
     } else if constexpr (is_text<T>) {
       value = text();
+    } else if constexpr (std::is_same_v<T, NoticePart>) {
+      fill(value.kind);
+      value.number = number(limits::kLatest.ms);
+      if (value.kind == NoticePartKind::notice) value.code = prng_.chance(odd_) ? text() : "code";
+      if (value.kind == NoticePartKind::text) value.text = text();
     } else if constexpr (std::is_same_v<T, std::monostate>) {
     } else if constexpr (is_optional<T>::value) {
       value.reset();
@@ -101,10 +105,10 @@ class RandomValue {
                       "fields() does not list every member");
         (fill(members), ...);
       });
-      if constexpr (requires { value.networks; }) {  // random text is no CIDR notation
-        for (std::string& network : value.networks) {
-          if (!prng_.chance(odd_)) network = "10." + std::to_string(prng_.below(256)) + ".0.0/16";
-        }
+      if constexpr (schema::Section<T>) {
+        schema::for_each_key(value, [this](const auto& key) {
+          if (!prng_.chance(odd_)) this->fit(key.value, key.format);
+        });
       }
     }
   }
@@ -119,9 +123,29 @@ class RandomValue {
   }
 
  private:
-  std::int64_t number(std::int64_t most) {
+  // Moves the value of a configuration key into the range of its table row.
+  template <class T>
+  void fit(T& value, schema::Format format) {
+    using namespace serialize_detail;
+    if constexpr (std::is_same_v<T, Duration>) {
+      value = std::clamp(value, Duration(format.min), Duration(format.max));
+    } else if constexpr (std::is_integral_v<T> && !std::is_same_v<T, bool>) {
+      value = static_cast<T>(std::clamp<std::uint64_t>(value, format.min, format.max));
+    } else if constexpr (is_text<T>) {
+      if (format.kind != schema::Kind::network) return;
+      value = "10." + std::to_string(prng_.below(256)) + ".0.0/16";
+    } else if constexpr (is_optional<T>::value) {
+      if (value) fit(*value, format);
+    } else if constexpr (is_list<T>::value) {
+      if (format.is_required && value.empty()) fill(value.emplace_back());
+      format.is_required = true;  // a nested list must not be empty
+      for (auto& element : value) fit(element, format);
+    }
+  }
+
+  std::int64_t number(std::int64_t max) {
     if (prng_.chance(odd_)) return static_cast<std::int64_t>(prng_.next());
-    return prng_.chance(100) ? most : prng_.between(0, 1000000);
+    return prng_.chance(100) ? max : prng_.between(0, 1000000);
   }
 
   std::string text() {

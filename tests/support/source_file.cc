@@ -2,6 +2,8 @@
 
 namespace clusterd::test {
 
-std::string source_file(const std::string& path) { return CLUSTERD_SOURCE_DIR "/" + path; }
+std::string source_file(const std::string& path) {
+  return CLUSTERD_SOURCE_DIR "/" + path;
+}
 
 }  // namespace clusterd::test

@@ -1,11 +1,12 @@
-// Files of the checkout that tests read: documents and examples, held to what the code does.
+// Locates documents and examples that tests compare with the code.
 #pragma once
 
 #include <string>
 
 namespace clusterd::test {
 
-// The absolute path of a file, given from the root of the checkout ("docs/api.md").
+// Returns the absolute path of a file that is given relative to the repository
+// ("docs/reference/api.md").
 [[nodiscard]] std::string source_file(const std::string& path);
 
 }  // namespace clusterd::test

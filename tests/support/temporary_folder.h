@@ -1,4 +1,4 @@
-// A folder that is gone after the test, with all that is in it.
+// A directory that is removed with its contents on destruction.
 #pragma once
 
 #include <stdlib.h>

@@ -1,15 +1,28 @@
-// What local clients are answered, by one daemon alone in its group.
+// The replies that local clients receive from a single daemon.
 #include <catch2/catch.hpp>
 
+#include "clusterd/notices/admin.h"
+#include "clusterd/notices/core.h"
+#include "clusterd/notices/membership.h"
+#include "clusterd/notices/requests.h"
 #include "tests/unit/runtime/driver_bench.h"
+
+namespace clients_test {
 
 using namespace clusterd;
 using namespace clusterd::test;
 
 namespace {
 
+using Notices = std::vector<Notice>;
+using Names = std::vector<std::string>;
+
+Notices notices_of(DriverBench& bench, ControlRequest what) {
+  return bench.send_request(std::move(what)).notices;
+}
+
 ReplyCode code_of(DriverBench& bench, ControlRequest what) {
-  return bench.ask(std::move(what)).code;
+  return bench.send_request(std::move(what)).code;
 }
 
 ApplyConfiguration one_vm(const DriverBench& bench) {
@@ -26,11 +39,11 @@ ApplyConfiguration one_vm(const DriverBench& bench) {
 
 }  // namespace
 
-TEST_CASE("clients: a cluster is founded once, by a node that has a view with all others in it") {
+TEST_CASE("clients: a cluster is created once, and only when all nodes are present") {
   DriverBench bench;
-  const ControlReply early = bench.ask(InitCluster{"bench"});
+  const ControlReply early = bench.send_request(InitCluster{"bench"});
   CHECK(early.code == ReplyCode::unavailable);
-  CHECK(early.message == "Corosync has not told a membership yet");
+  CHECK(early.notices == Notices{notice::init_no_membership()});
 
   ViewChanged half{{DriverBench::kSelf}, {NodeId(1)}, {}};
   half.quorum.names = {{NodeId(1), "n1"}, {NodeId(2), "n2"}};
@@ -41,71 +54,74 @@ TEST_CASE("clients: a cluster is founded once, by a node that has a view with al
   half.quorum.quorate = true;
   bench.driver->on_view(half);
   bench.settle();
-  const ControlReply alone = bench.ask(InitCluster{"bench"});
-  CHECK(alone.code == ReplyCode::refused);
-  CHECK(alone.message == "every node of corosync.conf must run clusterd; missing: n2");
-  CHECK(code_of(bench, VmCommand{"web", VmOrderKind::start, false}) == ReplyCode::refused);
+  const ControlReply alone = bench.send_request(InitCluster{"bench"});
+  CHECK(alone.code == ReplyCode::rejected);
+  CHECK(alone.notices == Notices{notice::bootstrap_daemons_missing(Names{"n2"})});
+  CHECK(code_of(bench, VmCommand{"web", VmCommandKind::start, false}) == ReplyCode::rejected);
 
-  bench.found();
-  const ControlReply again = bench.ask(InitCluster{"bench"});
-  CHECK(again.code == ReplyCode::refused);
-  CHECK(again.message == "this node belongs to cluster bench already");
+  bench.initialize();
+  const ControlReply again = bench.send_request(InitCluster{"bench"});
+  CHECK(again.code == ReplyCode::rejected);
+  CHECK(again.notices == Notices{notice::init_already_member("bench")});
 }
 
-TEST_CASE("clients: what does not exist is refused by its name") {
+TEST_CASE("clients: a request for an unknown object is rejected with its name") {
   DriverBench bench;
-  bench.found();
-  CHECK(bench.ask(VmCommand{"web", VmOrderKind::start, false}).message == "there is no VM web");
-  CHECK(bench.ask(NodeCommand{"n7", NodeOrderKind::fence, false}).message ==
-        "there is no node n7; known are n1");
-  CHECK(bench.ask(RecoverCluster{"n7"}).message == "there is no node n7; known are n1");
-  CHECK(bench.ask(TestFencing{"n1"}).message == "no fence device is declared for n1");
-  CHECK(bench.ask(TestFencing{""}).message == "no fence device is declared");
-  CHECK(bench.ask(TestFencing{"n9"}).message.starts_with("there is no node n9"));
-  CHECK(bench.ask(RecoverCluster{"n1"}).message == "this state needs no word: it is trusted");
-  CHECK(bench.ask(NodeCommand{"n1", NodeOrderKind::fence, false}).code == ReplyCode::refused);
+  bench.initialize();
+  const Notices no_n7{notice::unknown_node("n7", Names{"n1"})};
+  CHECK(notices_of(bench, VmCommand{"web", VmCommandKind::start, false}) ==
+        Notices{notice::unknown_vm("web")});
+  CHECK(notices_of(bench, NodeCommand{"n7", NodeCommandKind::fence, false}) == no_n7);
+  CHECK(notices_of(bench, RecoverCluster{"n7"}) == no_n7);
+  CHECK(notices_of(bench, TestFencing{"n7"}) == no_n7);
+  CHECK(notices_of(bench, TestFencing{"n1"}) == Notices{notice::fence_test_no_device("n1")});
+  CHECK(notices_of(bench, TestFencing{""}) == Notices{notice::fence_test_no_device("")});
+  CHECK(notices_of(bench, RecoverCluster{"n1"}) == Notices{notice::recover_already_trusted()});
+  CHECK(bench.send_request(NodeCommand{"n1", NodeCommandKind::fence, false}).code ==
+        ReplyCode::rejected);
 }
 
-TEST_CASE("clients: the history says who gave an order and where, also if it was refused") {
+TEST_CASE("clients: the history names the user and the node of a command, even a rejected one") {
   DriverBench bench;
-  bench.found();
+  bench.initialize();
   REQUIRE(code_of(bench, one_vm(bench)) == ReplyCode::done);
   const auto last = [&] { return bench.state().history.rbegin()->second; };
   CHECK(last().by == "uid 0 on n1");
-  bench.driver->post(ClientRequest{ClientId(60), VmCommand{"web", VmOrderKind::disable, false},
+  bench.driver->post(ClientRequest{ClientId(60), VmCommand{"web", VmCommandKind::unmanage, false},
                                    "root (alice)"});
   bench.settle();
-  CHECK(last().text == "order: disable web");
+  CHECK(last().notice == notice::command_vm("unmanage", "web"));
   CHECK(last().by == "root (alice) on n1");
-  CHECK(code_of(bench, NodeCommand{"n1", NodeOrderKind::confirm_dead, false}) ==
-        ReplyCode::refused);
-  CHECK(last().text == "an order is refused: n1 is alive in the ring");
+  CHECK(code_of(bench, NodeCommand{"n1", NodeCommandKind::confirm_dead, false}) ==
+        ReplyCode::rejected);
+  CHECK(last().notice == notice::command_rejected(notice::confirm_dead_in_ring("n1"), ""));
   CHECK(last().by == "uid 0 on n1");
 }
 
-TEST_CASE("clients: a request that only reads is not for the controller") {
+TEST_CASE("clients: the controller rejects a query") {
   DriverBench bench;
-  bench.found();
+  bench.initialize();
   CHECK(code_of(bench, GetStatus{}) == ReplyCode::usage);
   CHECK(code_of(bench, GetHistory{}) == ReplyCode::usage);
 }
 
-TEST_CASE("clients: a test of fence devices is answered with what it found") {
+TEST_CASE("clients: the reply to a fence test contains its result") {
   DriverBench bench;
   bench.driver->post(FenceTestEnded{ClientId(70), "{}", true});
   bench.driver->post(FenceTestEnded{ClientId(71), "{\"bad\": 1}", false});
   bench.settle();
   CHECK(bench.control.replies.at(ClientId(70)).code == ReplyCode::done);
-  CHECK(bench.control.replies.at(ClientId(71)).code == ReplyCode::refused);
-  CHECK(bench.control.replies.at(ClientId(71)).json == "{\"bad\": 1}");
+  CHECK(bench.control.replies.at(ClientId(71)).code == ReplyCode::rejected);
+  CHECK(bench.control.replies.at(ClientId(71)).payload == "{\"bad\": 1}");
 }
 
-TEST_CASE("clients: without quorum nothing is taken, and one that has gone is not answered") {
+TEST_CASE("clients: commands need quorum, and a disconnected client receives no reply") {
   DriverBench bench;
-  bench.found();
+  bench.initialize();
   REQUIRE(code_of(bench, one_vm(bench)) == ReplyCode::done);
-  // Waits for ever: the hypervisor of the bench starts nothing.
-  bench.driver->post(ClientRequest{ClientId(80), VmCommand{"web", VmOrderKind::start, true}, "me"});
+  // This command never finishes, because the test hypervisor starts no VM.
+  bench.driver->post(
+      ClientRequest{ClientId(80), VmCommand{"web", VmCommandKind::start, true}, "me"});
   bench.settle();
   bench.driver->post(ClientGone{ClientId(80)});
   bench.settle();
@@ -115,20 +131,23 @@ TEST_CASE("clients: without quorum nothing is taken, and one that has gone is no
   lost.quorum.votes = {{NodeId(1), 1}};
   bench.driver->on_quorum(lost);
   bench.settle();
-  const ControlReply reply = bench.ask(VmCommand{"web", VmOrderKind::stop, true});
+  const ControlReply reply = bench.send_request(VmCommand{"web", VmCommandKind::stop, true});
   CHECK(reply.code == ReplyCode::unavailable);
-  CHECK_FALSE(reply.message.empty());
+  CHECK_FALSE(reply.notices.empty());
 }
 
-TEST_CASE("clients: a wait for a VM ends when it has got there, failed, or gone") {
+TEST_CASE("clients: a wait for a VM ends when the VM reaches the state or is deleted") {
   DriverBench bench;
-  bench.found();
+  bench.initialize();
   REQUIRE(code_of(bench, one_vm(bench)) == ReplyCode::done);
-  CHECK(bench.ask(VmCommand{"web", VmOrderKind::stop, true}).message == "web is stopped");
-  CHECK(code_of(bench, VmCommand{"web", VmOrderKind::disable, true}) == ReplyCode::done);
-  CHECK(code_of(bench, VmCommand{"web", VmOrderKind::enable, true}) == ReplyCode::done);
-  CHECK(bench.ask(VmCommand{"web", VmOrderKind::restart, true}).code != ReplyCode::usage);
-  bench.driver->post(ClientRequest{ClientId(90), VmCommand{"web", VmOrderKind::start, true}, "me"});
+  CHECK(notices_of(bench, VmCommand{"web", VmCommandKind::stop, true}) ==
+        Notices{notice::reply_vm_stopped("web")});
+  CHECK(code_of(bench, VmCommand{"web", VmCommandKind::unmanage, true}) == ReplyCode::done);
+  CHECK(code_of(bench, VmCommand{"web", VmCommandKind::manage, true}) == ReplyCode::done);
+  CHECK(bench.send_request(VmCommand{"web", VmCommandKind::restart, true}).code !=
+        ReplyCode::usage);
+  bench.driver->post(
+      ClientRequest{ClientId(90), VmCommand{"web", VmCommandKind::start, true}, "me"});
   bench.settle();
   REQUIRE_FALSE(bench.control.replies.contains(ClientId(90)));
   ApplyConfiguration gone;
@@ -136,21 +155,21 @@ TEST_CASE("clients: a wait for a VM ends when it has got there, failed, or gone"
   gone.delete_vms = {"web"};
   REQUIRE(code_of(bench, gone) == ReplyCode::done);
   bench.settle();
-  CHECK(bench.control.replies.at(ClientId(90)).message == "it is gone");
+  CHECK(bench.control.replies.at(ClientId(90)).notices == Notices{notice::reply_vm_deleted()});
 }
 
-TEST_CASE("clients: a start that fails too often is told as the end of the wait") {
+TEST_CASE("clients: a wait for a start ends when the start has failed too often") {
   DriverBench bench;
-  bench.found();
+  bench.initialize();
   ApplyConfiguration apply = one_vm(bench);
   apply.upsert.vms["web"].policy.restart = RestartPolicy{0, std::chrono::hours(1), 0};
   REQUIRE(code_of(bench, apply) == ReplyCode::done);
   const ClientId client(95);
-  bench.driver->post(ClientRequest{client, VmCommand{"web", VmOrderKind::start, true}, "me"});
+  bench.driver->post(ClientRequest{client, VmCommand{"web", VmCommandKind::start, true}, "me"});
   bench.driver->post(HypervisorConnection{true, ""});
   bench.settle();
   DomainsListed listed;
-  listed.look = 1;
+  listed.query_id = 1;
   listed.ok = true;
   listed.facts.total = {gib(64), 32};
   bench.driver->post(listed);
@@ -161,6 +180,9 @@ TEST_CASE("clients: a start that fails too often is told as the end of the wait"
                                       Outcome::failed_without_effect, DomainState::absent,
                                       "no such disk"});
   bench.settle();
-  CHECK(bench.control.replies.at(client).code == ReplyCode::refused);
-  CHECK_THAT(bench.control.replies.at(client).message, Catch::Contains("no such disk"));
+  CHECK(bench.control.replies.at(client).code == ReplyCode::rejected);
+  const auto& parts = bench.control.replies.at(client).notices.at(0).parts;
+  CHECK(std::ranges::any_of(parts, [](const auto& part) { return part.text == "no such disk"; }));
 }
+
+}  // namespace clients_test

@@ -1,0 +1,158 @@
+#include "clusterd/engine/admin/apply_config.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "clusterd/engine/admin/apply_admin.h"
+#include "clusterd/engine/admin/validate_change.h"
+#include "clusterd/model/config/merge.h"
+#include "clusterd/notices/admin.h"
+
+namespace clusterd {
+namespace {
+
+// A node that reported the new VM as an undeclared domain may be running it, so it becomes a
+// holder. No other node may start the VM until that node has reported again, however long it is
+// absent (R5).
+void add_initial_holders(ClusterState& state, const VmId& id, VmState& vm) {
+  for (auto& [node_id, node] : state.nodes) {
+    const bool dead = node.boot == BootId{} || node.dead.contains(node.boot);
+    if (!had_undeclared(node, id) || dead) continue;
+    vm.holders[{node_id, node.boot}] = ObservedState{};
+    if (!node.clean_shutdown) continue;
+    // This cleanly stopped node now holds a VM. Give it a full grace period to rejoin.
+    node.clean_shutdown->deadline = std::max(
+        node.clean_shutdown->deadline, state.time + state.config.cluster.timers.rejoin_timeout);
+  }
+}
+
+void apply_declaration(ClusterState& state, const std::string& name,
+                       const VmDeclaration& declaration) {
+  const VmId id = declaration.domain.uuid;
+  const bool is_new = !state.vms.contains(id);
+  VmState& vm = state.vms[id];
+  const ResolvedVm policy = resolve(state.config, declaration);
+  vm.name = name;
+  // A running guest keeps its size until its next start, so it counts as the larger of the two.
+  vm.size = vm.holders.empty() ? policy.size
+                               : Resources{std::max(vm.size.memory, policy.size.memory),
+                                           std::max(vm.size.vcpus, policy.size.vcpus)};
+  vm.tombstone = false;
+  // It also keeps its disks. A start in progress may use either the old or the new XML.
+  const auto& disks = declaration.domain.disks;
+  if ((vm.holders.empty() && !vm.hold) || vm.disks.empty()) vm.disks = disks;
+  if (vm.operation && vm.operation->kind == VmOpKind::start) {
+    vm.disks.insert(disks.begin(), disks.end());
+  }
+  if (is_new) {
+    vm.started_with = declaration.domain.size;  // in case it is already running
+    vm.declared = policy.state;
+    vm.eligible_since = state.time;
+    vm.parked = state.shut_down.has_value();
+    add_initial_holders(state, id, vm);
+    for (const auto& [node_id, node] : state.nodes) {
+      // A dead node that had the domain may start it at boot (libvirt autostart).
+      if (may_run_unreported_vms(state, node_id) || had_undeclared(node, id)) {
+        vm.awaiting.insert(node_id);
+      }
+    }
+    return;
+  }
+  // An operator's command stays in force until the declared state itself changes.
+  if (policy.state != vm.declared) {
+    vm.declared = policy.state;
+    vm.commanded.reset();
+    vm.guest_off = false;
+    vm.failures.starts = {};
+    vm.eligible_since = state.time;
+  }
+}
+
+// A VM that is no longer declared remains as a tombstone while it may still be running (R25).
+void remove_undeclared_vms(ClusterState& state) {
+  std::set<VmId> declared;
+  for (const auto& [name, vm] : state.config.vms) declared.insert(vm.domain.uuid);
+  for (auto next = state.vms.begin(); next != state.vms.end();) {
+    auto& [id, vm] = *next++;
+    if (declared.contains(id)) continue;
+    vm.tombstone = true;
+    erase_unused_tombstone(state, id);
+  }
+}
+
+std::map<std::string, FenceDevice> fence_devices_of(const Configuration& config,
+                                                    const std::string& node) {
+  std::map<std::string, FenceDevice> devices;
+  const auto declared = config.nodes.find(node);
+  if (declared == config.nodes.end()) return devices;
+  for (const auto& level : declared->second.fencing) {
+    for (const std::string& name : level) devices[name] = config.fence_devices.at(name);
+  }
+  return devices;
+}
+
+// A changed declaration may address another physical device, which must report "on" before its
+// "off" can be trusted (R17). A status query in progress still uses the old declaration.
+void reset_changed_devices(ClusterState& state, const Configuration& next) {
+  for (auto& [id, node] : state.nodes) {
+    const auto devices = fence_devices_of(next, node.name);
+    for (const auto& [name, before] : fence_devices_of(state.config, node.name)) {
+      const auto after = devices.find(name);
+      const bool same = after != devices.end() && after->second.agent == before.agent &&
+                        after->second.options == before.options &&
+                        after->second.secrets == before.secrets;
+      if (same) continue;
+      node.device_status.erase(name);
+      if (node.power && node.power->kind == PowerOpKind::power_status) node.power.reset();
+    }
+  }
+}
+
+void install_configuration(ClusterState& state, Configuration config) {
+  reset_changed_devices(state, config);
+  // A corrected domain XML is tried at once, on every node.
+  for (auto& [id, vm] : state.vms) {
+    const VmDeclaration* before = vm_declaration(state, vm);
+    const auto after = config.vms.find(vm.name);
+    if (before == nullptr || after == config.vms.end()) continue;
+    if (before->domain.xml != after->second.domain.xml) vm.failures.starts = {};
+  }
+  state.config = std::move(config);
+  for (const auto& [name, vm] : state.config.vms) apply_declaration(state, name, vm);
+  remove_undeclared_vms(state);
+}
+
+}  // namespace
+
+ClusterState with_configuration(const ClusterState& state, const Configuration& config) {
+  ClusterState after = state;
+  install_configuration(after, config);
+  for (auto& [id, vm] : after.vms) {
+    if (!state.vms.contains(id)) vm.awaiting.clear();
+  }
+  return after;
+}
+
+std::optional<Notice> on(ApplyContext& entry, const ChangeConfiguration& body) {
+  ClusterState& state = entry.state;
+  if (state.cluster != ClusterId{} && body.base != state.config.version) {
+    return notice::config_version_conflict(state.config.version.value, body.base.value);
+  }
+  ValidatedChange validated = validate_change(state, body, Purpose::replica);
+  if (const Finding* error = first_error(validated.findings)) {
+    return notice::config_finding(error->path, error->notice);
+  }
+  if (auto rejection = check_decision(state, body.decision)) return rejection;
+  const Notice changes = summarize_changes(state.config, validated.next);
+  install_configuration(state, std::move(validated.next));
+  count_admission(state, body.command);
+  record(state, EventKind::configuration, entry.sender, std::nullopt,
+         notice::config_changed(state.config.version.value, changes));
+  if (body.decision->warning) {
+    record(state, EventKind::alarm, std::nullopt, std::nullopt, *body.decision->warning);
+  }
+  demand_durable(state);
+  return std::nullopt;
+}
+
+}  // namespace clusterd

@@ -1,0 +1,14 @@
+// Predicts the state after a configuration change. The handler that applies the change is declared
+// in apply_admin.h.
+#pragma once
+
+#include "clusterd/model/state.h"
+
+namespace clusterd {
+
+// Returns a copy of `state` with the valid configuration `config`. It assumes that every node has
+// already reported that it does not run the new VMs.
+[[nodiscard]] ClusterState with_configuration(const ClusterState& state,
+                                              const Configuration& config);
+
+}  // namespace clusterd

@@ -1,0 +1,163 @@
+#include "clusterd/engine/admin/proposal.h"
+
+#include <utility>
+
+#include "clusterd/engine/admin/apply_admin.h"
+#include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/reserve/admission.h"
+#include "clusterd/engine/scheduler/relocations.h"
+#include "clusterd/notices/admin.h"
+
+namespace clusterd {
+namespace {
+
+// A new VM cannot start until every node has reported that it does not run there. It counts against
+// the reserve already, or the next command would be admitted to the same capacity.
+std::optional<AdmissionDenial> check_reserve(const ClusterState& before, ClusterState after,
+                                             ClusterTime now) {
+  for (auto& [id, vm] : after.vms) vm.awaiting.clear();
+  return check_admission(before, after, now);
+}
+
+// Each decide() returns nullopt if the command needs no decision, or if `apply` will reject it for
+// another reason. If that reason disappears in the meantime, `apply` rejects the entry as stale,
+// because it has no decision.
+
+std::optional<Finding> reserve_finding(const ClusterState& state, const Configuration& next,
+                                       ClusterTime now) {
+  const auto path = find_reserve_change(state.config, next);
+  if (!path) return std::nullopt;
+  auto denial = check_reserve(state, with_configuration(state, next), now);
+  if (!denial) return std::nullopt;
+  return Finding{*path, std::move(denial->reason),
+                 denial->rejects ? Severity::error : Severity::warning};
+}
+
+std::optional<Decision> decide(const ClusterState& state, const ChangeConfiguration& body,
+                               ClusterTime now) {
+  if (body.base != state.config.version) return std::nullopt;
+  const ValidatedChange validated = validate_change(state, body);
+  Decision decision = decision_for(state);
+  if (const Finding* error = first_error(validated.findings)) {
+    decision.denial = notice::config_finding(error->path, error->notice);
+  } else if (const auto finding = reserve_finding(state, validated.next, now)) {
+    (finding->severity == Severity::error ? decision.denial : decision.warning) =
+        notice::config_finding(finding->path, finding->notice);
+  }
+  return decision;
+}
+
+void admit_vm_change(Decision& decision, const ClusterState& before, ClusterState after,
+                     const VmId& vm, ClusterTime now) {
+  if (const auto denial = check_reserve(before, std::move(after), now)) {
+    (denial->rejects ? decision.denial : decision.warning) =
+        notice::command_vm_admission(before.vms.at(vm).name, denial->reason);
+  }
+}
+
+std::optional<Decision> decide_migration(const ClusterState& state, const VmCommandEntry& body,
+                                         ClusterTime now) {
+  if (check_migrate_command(state, body)) return std::nullopt;
+  const VmState& vm = state.vms.at(body.vm);
+  Decision decision = decision_for(state);
+  decision.generation = vm.generation;
+  const auto destination = find_destination(state, body.vm, body.to, now);
+  if (const auto* none = std::get_if<NoCandidate>(&destination)) {
+    decision.denial = notice::migrate_no_target(vm.name, describe(state, *none));
+    return decision;
+  }
+  const NodeId target = std::get<Chosen>(destination).node;
+  decision.target = target;
+  ClusterState after = state;
+  after.vms.at(body.vm).holders = {
+      {NodeBoot{target, state.view.members.at(target).boot}, vm.holders.begin()->second}};
+  admit_vm_change(decision, state, std::move(after), body.vm, now);
+  return decision;
+}
+
+std::optional<Decision> decide(const ClusterState& state, const VmCommandEntry& body,
+                               ClusterTime now) {
+  const auto found = state.vms.find(body.vm);
+  if (found == state.vms.end()) return std::nullopt;
+  if (body.kind == VmCommandKind::migrate) return decide_migration(state, body, now);
+  auto started = new_demand(found->second, body.kind, now);
+  if (!started) return std::nullopt;
+  ClusterState after = state;
+  after.vms.at(body.vm) = std::move(*started);
+  // `vm release` only warns about the reserve: it is the only way to restart a VM that is on hold
+  // after an external migration (model/hold.h), and the VM has already passed admission control.
+  if (body.kind == VmCommandKind::release) after.config.cluster.admission = Admission::warn;
+  Decision decision = decision_for(state);
+  admit_vm_change(decision, state, std::move(after), body.vm, now);
+  return decision;
+}
+
+// The reserve exists to make maintenance possible, so a drain only ever causes a warning.
+std::optional<Decision> decide(const ClusterState& state, const NodeCommandEntry& body,
+                               ClusterTime now) {
+  const NodeId id = body.host.node;
+  if (body.kind != NodeCommandKind::drain || !state.nodes.contains(id) ||
+      state.nodes.at(id).maintenance) {
+    return std::nullopt;
+  }
+  ClusterState after = state;
+  after.nodes.at(id).maintenance = true;
+  Decision decision = decision_for(state);
+  if (const auto denial = check_reserve(state, std::move(after), now)) {
+    decision.warning = notice::drain_reserve_warning(node_name(state, id), denial->reason);
+  }
+  return decision;
+}
+
+}  // namespace
+
+Body prepare_proposal(const ClusterState& state, Body body, ClusterTime now) {
+  std::visit(
+      [&](auto& entry) {
+        if constexpr (requires { entry.decision; }) entry.decision = decide(state, entry, now);
+      },
+      body);
+  return body;
+}
+
+void project_command(ClusterState& copy, NodeId sender, const Body& body) {
+  const Message header{copy.position.epoch, {}, copy.time, {}};
+  ApplyContext context{copy, sender, header, {}};
+  std::visit(
+      [&](const auto& entry) {
+        if constexpr (requires { entry.by; }) on(context, entry);
+      },
+      body);
+}
+
+const Decision* decision_of(const Body& body) {
+  return std::visit(
+      [](const auto& entry) -> const Decision* {
+        if constexpr (requires { entry.decision; }) {
+          if (entry.decision) return &*entry.decision;
+        }
+        return nullptr;
+      },
+      body);
+}
+
+bool may_need_decision(const Body& body) {
+  if (const auto* vm = std::get_if<VmCommandEntry>(&body)) {
+    return vm->kind != VmCommandKind::stop && vm->kind != VmCommandKind::unmanage &&
+           vm->kind != VmCommandKind::migrate_cancel;
+  }
+  const auto* node = std::get_if<NodeCommandEntry>(&body);
+  return node != nullptr ? node->kind == NodeCommandKind::drain
+                         : std::holds_alternative<ChangeConfiguration>(body);
+}
+
+ValidatedChange evaluate_change(const ClusterState& state, const ChangeConfiguration& change) {
+  ValidatedChange validated = validate_change(state, change);
+  if (first_error(validated.findings) != nullptr) return validated;
+  if (auto finding = reserve_finding(state, validated.next, state.time)) {
+    validated.findings.push_back(std::move(*finding));
+  }
+  return validated;
+}
+
+}  // namespace clusterd

@@ -1,0 +1,258 @@
+#include "clusterd/engine/admin/request_outcome.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "clusterd/base/overloaded.h"
+#include "clusterd/engine/core/hold.h"
+#include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/scheduler/plan_vms.h"
+#include "clusterd/engine/scheduler/relocations.h"
+#include "clusterd/engine/scheduler/start_retry.h"
+#include "clusterd/notices/core.h"
+#include "clusterd/notices/requests.h"
+
+namespace clusterd {
+namespace {
+
+ControlReply done_reply(Notice what) {
+  return {ReplyCode::done, {std::move(what)}};
+}
+ControlReply failure_reply(Notice what) {
+  return {ReplyCode::rejected, {std::move(what)}};
+}
+
+bool is_first_check(const ClusterState& state, LogIndex& checked) {
+  return std::exchange(checked, state.position.index) != state.position.index;
+}
+
+std::optional<std::string> active_node_name(const ClusterState& state, const VmState& vm) {
+  const auto host = active_on(vm);
+  return host ? std::optional(node_name(state, host->node)) : std::nullopt;
+}
+
+// A client does not wait for a command that the disarmed cluster will not carry out (R28).
+std::optional<ControlReply> disarmed_reply(const ClusterState& state, const VmState& vm) {
+  if (state.is_armed() || vm.operation) return std::nullopt;
+  return failure_reply(notice::reply_deferred(vm.name, disarm_notice(state)));
+}
+
+// Returns a failure if no node can start the VM.
+std::optional<ControlReply> failed_start_reply(const ClusterState& state, const VmId& id,
+                                               ClusterTime now, LogIndex& checked) {
+  const VmState& vm = state.vms.at(id);
+  const auto blocked = report_start_blocked(state, vm, now);
+  if (!blocked || class_of(blocked->cause.error) == StartErrorClass::transient) return std::nullopt;
+  if (!is_first_check(state, checked)) return std::nullopt;
+  const VmPlan plan = plan_vms(state, now);
+  const auto planned = std::ranges::find(plan.placements, id, &Placement::vm);
+  const Placement* placement = planned == plan.placements.end() ? nullptr : &*planned;
+  if (!starts_exhausted(state, vm, placement, now)) return std::nullopt;
+  return failure_reply(notice::reply_start_failed(vm.name, describe(*blocked, vm.name, true)));
+}
+
+std::optional<ControlReply> start_reply(const ClusterState& state, const VmId& id, ClusterTime now,
+                                        LogIndex& checked) {
+  const VmState& vm = state.vms.at(id);
+  const auto host = active_on(vm);
+  if (host && !vm.operation && !vm.restart_requested &&
+      vm.holders.at(*host).state == DomainState::running) {
+    return done_reply(notice::reply_vm_running(vm.name, node_name(state, host->node)));
+  }
+  if (vm.failures.given_up) {
+    return failure_reply(notice::reply_vm_failed(vm.name, vm.failures.reason));
+  }
+  if (auto failed = failed_start_reply(state, id, now, checked)) return failed;
+  if (!should_run(vm)) return failure_reply(notice::reply_start_superseded(vm.name));
+  return disarmed_reply(state, vm);
+}
+
+std::optional<ControlReply> migrate_reply(const ClusterState& state, const WaitForVm& wait,
+                                          ClusterTime now, LogIndex& checked) {
+  const VmState& vm = state.vms.at(wait.vm);
+  if (vm.operation) return std::nullopt;
+  const auto node = active_node_name(state, vm);
+  if (vm.migration.problem) {
+    return failure_reply(notice::reply_migration_failed(vm.name, node, vm.migration.problem));
+  }
+  if (!vm.migration.requested) {
+    if (!node) return failure_reply(notice::reply_vm_not_running(vm.name));
+    const bool arrived = !wait.to || wait.to == active_on(vm)->node;
+    return (arrived ? done_reply : failure_reply)(notice::reply_vm_running(vm.name, node));
+  }
+  if (!should_run(vm)) return failure_reply(notice::reply_migration_superseded(vm.name));
+  if (!is_first_check(state, checked)) return std::nullopt;
+  for (const Relocation& relocation : plan_relocations(state, now).relocations) {
+    const auto* none = std::get_if<NoCandidate>(&relocation.result);
+    if (relocation.vm != wait.vm || none == nullptr) continue;
+    return failure_reply(notice::reply_migration_deferred(vm.name, describe(state, *none)));
+  }
+  return disarmed_reply(state, vm);
+}
+
+std::optional<ControlReply> vm_reply(const ClusterState& state, const WaitForVm& wait,
+                                     ClusterTime now, LogIndex& checked) {
+  using enum VmCommandKind;
+  const auto found = state.vms.find(wait.vm);
+  if (found == state.vms.end()) return done_reply(notice::reply_vm_deleted());
+  const VmState& vm = found->second;
+  const bool idle = vm.holders.empty() && !vm.operation;
+  // A held VM may be running outside the cluster (R30), where it cannot be stopped. The stop
+  // command is still recorded, and applies after `vm release`.
+  if (vm.hold && (wait.kind == start || wait.kind == restart || wait.kind == migrate ||
+                  (wait.kind == stop && idle))) {
+    return failure_reply(notice::vm_held(vm.name, hold_reason(state, vm)));
+  }
+  if ((wait.kind == stop || wait.kind == restart) && vm.stops_failed > 0) {
+    return failure_reply(notice::reply_stop_failed(vm.name, vm.failures.reason));
+  }
+  switch (wait.kind) {
+    case start:
+    case restart:
+      return start_reply(state, wait.vm, now, checked);
+    case stop:
+      if (desired(vm) != DesiredState::stopped) {
+        return failure_reply(notice::reply_stop_superseded(vm.name));
+      }
+      if (!idle) return disarmed_reply(state, vm);
+      return done_reply(notice::reply_vm_stopped(vm.name));
+    case migrate:
+      return migrate_reply(state, wait, now, checked);
+    case migrate_cancel:
+      if (vm.operation && vm.operation->kind == VmOpKind::migrate_finish) {
+        return failure_reply(
+            notice::reply_cancel_too_late(vm.name, node_name(state, vm.operation->executor.node)));
+      }
+      if (vm.operation && is_migration(vm.operation->kind)) return std::nullopt;
+      return done_reply(notice::reply_migration_cancelled(vm.name, active_node_name(state, vm)));
+    case manage:
+    case unmanage:
+      return ControlReply{};
+    case release:
+      return done_reply(notice::reply_vm_released(vm.name));
+  }
+  return std::nullopt;
+}
+
+// Returns what delays the command, or nullopt. The wait continues, because the cause may be brief.
+std::optional<Notice> vm_progress(const ClusterState& state, const VmState& vm, ClusterTime now) {
+  for (const auto& [host, observed] : vm.holders) {
+    if (state.view.daemon_down.contains(host.node)) {
+      return notice::progress_daemon_down(vm.name, node_name(state, host.node));
+    }
+    if (state.nodes.at(host.node).facts.no_quorum) {
+      return notice::progress_no_quorum(vm.name, node_name(state, host.node));
+    }
+  }
+  const auto blocked = report_start_blocked(state, vm, now);
+  if (!blocked) return std::nullopt;
+  return notice::progress_start_failing(vm.name, describe(blocked->cause.error, {}));
+}
+
+WaitOutcome shutdown_outcome(const ClusterState& state) {
+  if (!state.shut_down) return failure_reply(notice::reply_shutdown_superseded());
+  std::vector<std::string> stopping;
+  std::vector<Notice> unmanaged;
+  for (const auto& [id, vm] : state.vms) {
+    if (desired(vm) == DesiredState::unmanaged && active_on(vm)) {
+      unmanaged.push_back(notice::reply_domain_on_node(vm.name, std::nullopt));
+    }
+    if (desired(vm) != DesiredState::stopped || (vm.holders.empty() && !vm.operation)) continue;
+    if (vm.stops_failed > 0) {
+      return failure_reply(notice::reply_stop_failed(vm.name, vm.failures.reason));
+    }
+    stopping.push_back(vm.name);
+  }
+  for (const Undeclared& found : undeclared_domains(state)) {
+    unmanaged.push_back(
+        notice::reply_domain_on_node(found.domain.name, node_name(state, found.node)));
+  }
+  if (stopping.empty()) {
+    return done_reply(unmanaged.empty() ? notice::reply_shutdown_done()
+                                        : notice::reply_shutdown_partial(unmanaged));
+  }
+  if (auto disarmed = disarm_notice(state)) return failure_reply(std::move(*disarmed));
+  return StillWaiting{notice::progress_shutdown(stopping)};
+}
+
+// Returns the VMs that run on the node and are not in `planned`. They would go down with it.
+std::vector<Notice> unplanned_vms(const ClusterState& state, NodeId node,
+                                  const std::set<VmId>& planned) {
+  std::vector<Notice> vms;
+  for (const auto& [id, vm] : state.vms) {
+    const auto host = active_on(vm);
+    if (!host || host->node != node || planned.contains(id)) continue;
+    vms.push_back(vm.tombstone                             ? notice::remains_deleted(vm.name)
+                  : desired(vm) == DesiredState::unmanaged ? notice::remains_unmanaged(vm.name)
+                  : desired(vm) == DesiredState::stopped   ? notice::remains_stopping(vm.name)
+                                                         : notice::remains_not_migratable(vm.name));
+  }
+  for (const auto& [id, domain] : state.nodes.at(node).facts.undeclared) {
+    vms.push_back(notice::remains_undeclared(domain.name));
+  }
+  return vms;
+}
+
+// The wait ends when no remaining VM can leave. It still succeeds if they stay for a reason of
+// their own, such as `migration: never`. It fails if no node can take one, or for unplanned_vms().
+WaitOutcome drain_outcome(const ClusterState& state, NodeId node, ClusterTime now) {
+  const std::string name = node_name(state, node);
+  if (!state.nodes.at(node).maintenance) return failure_reply(notice::reply_drain_superseded(name));
+  std::vector<std::string> leaving;
+  std::vector<Notice> remaining;
+  bool blocked = false;
+  std::set<VmId> planned;
+  for (const auto& [id, vm] : state.vms) {
+    // A VM that has left the node is still in transit until it runs elsewhere.
+    const auto on_node = [&](const auto& holder) { return holder.first.node == node; };
+    const bool here = std::ranges::any_of(vm.holders, on_node) ||
+                      (vm.last_host && vm.last_host->node == node && !active_on(vm));
+    if (!here || !(vm.operation || vm.stale_target)) continue;
+    leaving.push_back(vm.name);
+    planned.insert(id);
+  }
+  for (const Relocation& relocation : plan_relocations(state, now).relocations) {
+    if (relocation.from.node != node) continue;
+    planned.insert(relocation.vm);
+    const std::string& vm = state.vms.at(relocation.vm).name;
+    if (const auto* none = std::get_if<NoCandidate>(&relocation.result)) {
+      blocked = blocked || !none->excluded.empty();
+      remaining.push_back(notice::remains_no_target(vm, describe(state, *none)));
+    } else {
+      leaving.push_back(vm);
+    }
+  }
+  for (Notice& vm : unplanned_vms(state, node, planned)) {
+    blocked = true;
+    remaining.push_back(std::move(vm));
+  }
+  if (!leaving.empty()) {
+    if (auto disarmed = disarm_notice(state)) return failure_reply(std::move(*disarmed));
+    return StillWaiting{notice::progress_drain(name, leaving)};
+  }
+  if (remaining.empty()) return done_reply(notice::reply_drain_done(name));
+  return (blocked ? failure_reply : done_reply)(notice::reply_drain_partial(name, remaining));
+}
+
+}  // namespace
+
+WaitOutcome evaluate_wait(const ClusterState& state, const WaitCondition& condition,
+                          ClusterTime now, LogIndex& checked) {
+  return std::visit(
+      overloaded{[](const WaitForCommit&) -> WaitOutcome { return ControlReply{}; },
+                 [&](const WaitForVm& wait) -> WaitOutcome {
+                   if (auto reply = vm_reply(state, wait, now, checked)) return std::move(*reply);
+                   return StillWaiting{vm_progress(state, state.vms.at(wait.vm), now)};
+                 },
+                 [&](const WaitForDrain& wait) -> WaitOutcome {
+                   if (!is_first_check(state, checked)) return StillWaiting{};
+                   return drain_outcome(state, wait.node, now);
+                 },
+                 [&](const WaitForShutdown&) -> WaitOutcome {
+                   if (!is_first_check(state, checked)) return StillWaiting{};
+                   return shutdown_outcome(state);
+                 }},
+      condition);
+}
+
+}  // namespace clusterd

@@ -1,0 +1,61 @@
+// Evaluates whether the cluster has reached the state that a client waits for (`--wait`).
+#pragma once
+
+#include <optional>
+#include <variant>
+
+#include "clusterd/model/api/control.h"
+#include "clusterd/model/state.h"
+
+namespace clusterd {
+
+struct WaitForVm {
+  VmId vm;
+  VmCommandKind kind = VmCommandKind::start;
+  std::optional<NodeId> to;  // migrate: the requested target
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.vm, s.kind, s.to);
+  }
+};
+
+// Waits until every VM that can leave the node has left it.
+struct WaitForDrain {
+  NodeId node;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.node);
+  }
+};
+
+// Waits until every managed VM is stopped.
+struct WaitForShutdown {
+  template <class Self, class F>
+  static void fields(Self&, F&& f) {
+    f();
+  }
+};
+
+// Waits only until the log entry is durable.
+struct WaitForCommit {
+  template <class Self, class F>
+  static void fields(Self&, F&& f) {
+    f();
+  }
+};
+
+using WaitCondition = std::variant<WaitForCommit, WaitForVm, WaitForDrain, WaitForShutdown>;
+
+struct StillWaiting {
+  std::optional<Notice> progress = {};
+};
+using WaitOutcome = std::variant<StillWaiting, ControlReply>;
+
+// Returns the final reply if the condition is met or can no longer be met. Checks that run the
+// planner are expensive, so they run once for each log index; `checked` stores the last such index.
+[[nodiscard]] WaitOutcome evaluate_wait(const ClusterState& state, const WaitCondition& condition,
+                                        ClusterTime now, LogIndex& checked);
+
+}  // namespace clusterd

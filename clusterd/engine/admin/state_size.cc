@@ -1,0 +1,87 @@
+#include "clusterd/engine/admin/state_size.h"
+
+#include <algorithm>
+
+#include "clusterd/base/serialize.h"
+#include "clusterd/engine/core/failover_records.h"
+#include "clusterd/model/config/resolve.h"
+#include "clusterd/model/limits.h"
+#include "clusterd/notices/admin.h"
+
+namespace clusterd {
+namespace {
+
+constexpr std::size_t kMiB = 1024 * 1024;
+
+// All allowances are in bytes. They leave little room for display text, because encode_state() can
+// shorten that. tests/unit/engine/admin/state_size.cc checks them against the encoding.
+constexpr std::size_t kHistoryAllowance = kHistoryLimit * 512;
+constexpr std::size_t kClusterAllowance = kMiB;    // the view, and failover records without VMs
+constexpr std::size_t kNodeAllowance = 64 * 1024;  // host facts, undeclared domains, power status
+constexpr std::size_t kVmAllowance = 1280;         // two holders, an operation, a health reason
+constexpr std::size_t kVmAllowancePerNode = 72;    // a failed start, and a time to avoid the node
+// A VM is assumed to have a failed start on at most this many nodes at a time.
+constexpr std::size_t kMaxFailedNodes = 32;
+
+std::size_t vm_allowance(const std::string& name, std::size_t nodes) {
+  return kVmAllowance + kVmAllowancePerNode * std::min(nodes, kMaxFailedNodes) + kFailoverEntry +
+         2 * name.size();
+}
+
+// The part of a declaration that the run-time state repeats.
+std::size_t repeated_size(const Configuration& config, const VmDeclaration& vm) {
+  std::size_t size = encoded_size(vm.domain.disks);
+  if (const auto* needs = effective_value(config, vm, &VmPolicy::requires_)) {
+    size += encoded_size(*needs) + needs->size() * encoded_size(CorrelatedFailure{});
+  }
+  if (const auto* health = effective_value(config, vm, &VmPolicy::health)) {
+    for (const Probe& probe : health->probes) size += encoded_size(probe.name);
+  }
+  return size;
+}
+
+}  // namespace
+
+std::size_t snapshot_budget(const ClusterState& state, const Configuration& config) {
+  const std::size_t nodes = std::max(state.nodes.size(), config.nodes.size());
+  std::size_t size = kClusterAllowance + kHistoryAllowance + kOldFailoversAllowance +
+                     nodes * kNodeAllowance + encoded_size(config);
+  std::map<VmId, const VmDeclaration*> declared;
+  for (const auto& [name, vm] : config.vms) {
+    declared.emplace(vm.domain.uuid, &vm);
+    size += vm_allowance(name, nodes) + repeated_size(config, vm);
+  }
+  // A VM that may be active keeps its old disks, and its record (tombstone) if it is deleted.
+  for (const auto& [id, vm] : state.vms) {
+    if (vm.holders.empty() && !vm.stale_target && !vm.hold) continue;
+    const auto found = declared.find(id);
+    if (found == declared.end()) size += vm_allowance(vm.name, nodes);
+    for (const std::string& disk : vm.disks) {
+      const bool counted = found != declared.end() && found->second->domain.disks.contains(disk);
+      if (!counted) size += encoded_size(disk);
+    }
+  }
+  return size;
+}
+
+std::vector<Finding> check_state_limits(const ClusterState& state, const Configuration& next) {
+  std::vector<Finding> findings;
+  const auto count = [&](const char* section, auto objects, std::size_t limit) {
+    const std::size_t after = (next.*objects).size();
+    if (after <= std::max(limit, (state.config.*objects).size())) return;
+    findings.push_back({section, notice::state_entry_limit(after, limit)});
+  };
+  // The size limit is reached long before there are too many VMs.
+  count("nodes", &Configuration::nodes, limits::kNodes);
+  count("fence_devices", &Configuration::fence_devices, limits::kElements);
+  count("profiles", &Configuration::profiles, limits::kElements);
+  const std::size_t needed = snapshot_budget(state, next);
+  if (needed > limits::kSnapshot && needed > snapshot_budget(state, state.config)) {
+    findings.push_back(
+        {"vms", notice::state_size_limit(Bytes{needed}, Bytes{encoded_size(next)}, next.vms.size(),
+                                         Bytes{limits::kSnapshot})});
+  }
+  return findings;
+}
+
+}  // namespace clusterd

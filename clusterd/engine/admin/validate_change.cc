@@ -1,0 +1,162 @@
+#include "clusterd/engine/admin/validate_change.h"
+
+#include <algorithm>
+#include <iterator>
+#include <utility>
+
+#include "clusterd/base/serialize.h"
+#include "clusterd/engine/admin/state_size.h"
+#include "clusterd/engine/core/hold.h"
+#include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/core/upgrade.h"
+#include "clusterd/model/config/merge.h"
+#include "clusterd/model/config/ranges.h"
+#include "clusterd/notices/admin.h"
+#include "clusterd/notices/core.h"
+
+namespace clusterd {
+namespace {
+
+std::optional<Notice> check_vm_deletion(const ClusterState& state, const std::string& name) {
+  const auto declared = state.config.vms.find(name);
+  if (declared == state.config.vms.end()) return notice::delete_not_declared(name);
+  const auto vm = state.vms.find(declared->second.domain.uuid);
+  if (vm == state.vms.end()) return std::nullopt;
+  if (vm->second.operation) return notice::operation_in_progress(name);
+  for (const auto& [host, observed] : vm->second.holders) {
+    if (in_view(state, host)) return notice::delete_vm_active(name, node_name(state, host.node));
+  }
+  return std::nullopt;
+}
+
+// A configuration change must not remove the record of a node that may still run VMs (R25).
+std::optional<Notice> check_node_deletion(const ClusterState& state, const std::string& name) {
+  if (!state.config.nodes.contains(name)) return notice::delete_not_declared(name);
+  const auto id = node_by_name(state, name);
+  if (!id) return std::nullopt;
+  if (member_of(state, *id) != nullptr || state.view.daemon_down.contains(*id)) {
+    return notice::delete_node_member(name);
+  }
+  const NodeState& node = state.nodes.at(*id);
+  // If the state is untrusted, and so may be outdated (R10), the node may have joined unrecorded.
+  const bool never_joined = node.boot == BootId{} && state.is_accepted();
+  if (!never_joined && !counts_as_dead(state, node)) return notice::delete_node_not_dead(name);
+  return std::nullopt;
+}
+
+Configuration with_deletions(Configuration config, const ChangeConfiguration& change) {
+  for (const auto& name : change.delete_vms) config.vms.erase(name);
+  for (const auto& name : change.delete_nodes) config.nodes.erase(name);
+  for (const auto& name : change.delete_fence_devices) config.fence_devices.erase(name);
+  for (const auto& name : change.delete_profiles) config.profiles.erase(name);
+  std::set<Digest> used;
+  for (const auto& [name, vm] : config.vms) used.insert(vm.domain.xml);
+  std::erase_if(config.domain_xml, [&](const auto& xml) { return !used.contains(xml.first); });
+  return config;
+}
+
+// Returns the errors that follow from the cluster state and not from the configuration alone.
+std::vector<Finding> check_against_state(const ClusterState& state,
+                                         const ChangeConfiguration& change) {
+  std::vector<Finding> findings;
+  const auto add = [&](const std::string& path, std::optional<Notice> error) {
+    if (error) findings.push_back({path, std::move(*error)});
+  };
+  const Declarations& upsert = change.upsert;
+  for (const auto& name : change.delete_vms) add("vms." + name, check_vm_deletion(state, name));
+  for (const auto& [name, vm] : upsert.vms) {
+    const auto stored = state.config.vms.find(name);
+    if (stored == state.config.vms.end() || stored->second.domain.uuid == vm.domain.uuid) continue;
+    if (const auto error = check_vm_deletion(state, name)) {
+      add("vms." + name + ".domain", notice::config_uuid_changed(*error));
+    }
+  }
+  for (const auto& [name, profile] : upsert.profiles) {
+    add("profiles." + name, upgrade_blocker(state, level_of(profile)));
+  }
+  for (const auto& [name, vm] : upsert.vms)
+    add("vms." + name, upgrade_blocker(state, level_of(vm)));
+  for (const auto& name : change.delete_nodes) {
+    add("nodes." + name, check_node_deletion(state, name));
+  }
+  for (const auto& name : change.delete_fence_devices) {
+    if (state.config.fence_devices.contains(name)) continue;
+    add("fence_devices." + name, notice::delete_not_declared(name));
+  }
+  for (const auto& name : change.delete_profiles) {
+    if (state.config.profiles.contains(name)) continue;
+    add("profiles." + name, notice::delete_not_declared(name));
+  }
+  for (const auto& [digest, xml] : upsert.domain_xml) {
+    if (digest_of(xml) != digest) add("vms", notice::config_xml_digest_mismatch());
+  }
+  if (upsert.cluster && !upsert.cluster->name.empty() && upsert.cluster->name != state.name) {
+    add("cluster.name", notice::config_cluster_name_fixed(state.name));
+  }
+  std::vector<std::string> known_nodes;
+  for (const auto& [id, node] : state.nodes) known_nodes.push_back(node.name);
+  for (const auto& [name, node] : upsert.nodes) {
+    if (node_by_name(state, name)) continue;
+    add("nodes." + name, notice::config_node_not_in_corosync(known_nodes));
+  }
+  return findings;
+}
+
+Notice disk_in_use(const ClusterState& state, const std::string& disk, const VmId& writer) {
+  const VmState& vm = state.vms.at(writer);
+  if (vm.hold) return notice::disk_used_by_held_vm(disk, vm.name, hold_reason(state, vm));
+  const std::string node = node_name(state, vm.holders.begin()->first.node);
+  return vm.tombstone ? notice::disk_used_by_deleted_vm(disk, writer.str(), node)
+                      : notice::disk_used_by_vm(disk, vm.name, writer.str(), node);
+}
+
+// Rejects a disk that another VM may still be running with, even if that VM no longer declares it
+// or was deleted (R25).
+std::vector<Finding> check_disks(const ClusterState& state, const Configuration& next) {
+  std::map<std::string, VmId> writers;
+  for (const auto& [id, vm] : state.vms) {
+    if (vm.holders.empty() && !vm.hold) continue;
+    for (const std::string& disk : vm.disks) writers.emplace(disk, id);
+  }
+  std::vector<Finding> findings;
+  for (const auto& [name, vm] : next.vms) {
+    for (const std::string& disk : vm.domain.disks) {
+      const auto writer = writers.find(disk);
+      if (writer == writers.end() || writer->second == vm.domain.uuid) continue;
+      findings.push_back({"vms." + name + ".domain", disk_in_use(state, disk, writer->second)});
+    }
+  }
+  return findings;
+}
+
+}  // namespace
+
+ValidatedChange validate_change(const ClusterState& state, const ChangeConfiguration& change,
+                                Purpose purpose) {
+  ValidatedChange result{{}, with_deletions(merge(state.config, change.upsert), change)};
+  if (state.cluster == ClusterId{}) {
+    result.findings = {{"", notice::config_cluster_not_initialized()}};
+    return result;
+  }
+  if (auto invalid = check_ranges(change.upsert)) {
+    result.findings = {{"", std::move(*invalid)}};
+    return result;
+  }
+  result.next.cluster.name = state.name;
+  result.next.version = state.config.version.next();
+  const auto append = [&](std::vector<Finding> more) {
+    std::ranges::move(more, std::back_inserter(result.findings));
+  };
+  append(check_against_state(state, change));
+  append(check(result.next, purpose));
+  append(check_disks(state, result.next));
+  append(check_state_limits(state, result.next));
+  return result;
+}
+
+const Finding* first_error(const std::vector<Finding>& findings) {
+  const auto found = std::ranges::find(findings, Severity::error, &Finding::severity);
+  return found == findings.end() ? nullptr : &*found;
+}
+
+}  // namespace clusterd

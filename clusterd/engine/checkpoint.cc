@@ -1,0 +1,24 @@
+// The serialization of all components is slow to compile, so only this file instantiates it.
+#include <utility>
+
+#include "clusterd/engine/components.h"
+#include "clusterd/model/serialization.h"
+
+namespace clusterd {
+
+std::string encode_checkpoint(const StepContext& context, const Components& components) {
+  SizedSink sink;
+  write(sink, context);
+  write(sink, components);
+  return std::move(sink).take();
+}
+
+bool decode_checkpoint(std::string_view bytes, StepContext& context, Components& components) {
+  Reader reader(bytes, Layout::sized);
+  reader.read(context);
+  reader.read(components);
+  const NodeIdentity& self = context.self();
+  return reader.complete() && self.node != NodeId{} && self.incarnation != Incarnation{};
+}
+
+}  // namespace clusterd

@@ -1,0 +1,72 @@
+// The node-local components of a controller. Each one owns its state, and refers only to its own
+// engine folder or to those that CMakeLists.txt lists before it. Together with the StepContext,
+// they form a checkpoint (Controller::checkpoint).
+#pragma once
+
+#include <string>
+#include <string_view>
+
+#include "clusterd/engine/admin/request_tracker.h"
+#include "clusterd/engine/coordinator.h"
+#include "clusterd/engine/fencing/fence_executor.h"
+#include "clusterd/engine/fencing/local_cleanup.h"
+#include "clusterd/engine/fencing/power_precheck.h"
+#include "clusterd/engine/health/health_monitor.h"
+#include "clusterd/engine/inventory/domain_cache.h"
+#include "clusterd/engine/inventory/hook_guards.h"
+#include "clusterd/engine/migration/migration_handler.h"
+#include "clusterd/engine/replica/ack_tracker.h"
+#include "clusterd/engine/replica/digest_checker.h"
+#include "clusterd/engine/replica/graceful_exit.h"
+#include "clusterd/engine/replica/replica.h"
+#include "clusterd/engine/replica/snapshot_sender.h"
+#include "clusterd/engine/replica/view_protocol.h"
+#include "clusterd/engine/storage/heartbeat_monitor.h"
+#include "clusterd/engine/vm/vm_executor.h"
+#include "clusterd/engine/vm/vm_reporter.h"
+#include "clusterd/engine/watchdog/watchdog_lease.h"
+
+namespace clusterd {
+
+struct Components {
+  DomainCache domains;
+  HookGuards guards;
+  HeartbeatMonitor heartbeats;
+  HealthMonitor health{domains};
+  WatchdogLease watchdog;
+  VmExecutor vms{domains, health};
+  VmReporter reporter{domains, health};
+  MigrationHandler migrations{vms, domains, health};
+  FenceExecutor fences;
+  PowerPrecheck precheck;
+  FencedNodeNotifier fenced_nodes;
+  LocalCleanup cleanup{guards};
+  RequestTracker requests;
+  Replica replica;
+  ViewProtocol views;
+  SnapshotSender snapshots;
+  AckTracker acks;
+  DigestChecker digests;
+  GracefulExit shutdown;
+  Coordinator coordinator;
+  // Since the last reconcile(), only pings have arrived, and Acks that were not the last missing
+  // one for any entry. The next round of reconciliation can then be skipped until the deadline.
+  bool quiet = false;
+
+  // List new members last, so that older checkpoints stay readable (Layout::sized).
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.domains, s.guards, s.heartbeats, s.health, s.watchdog, s.vms, s.reporter, s.migrations,
+      s.fences, s.precheck, s.fenced_nodes, s.cleanup, s.requests, s.replica, s.views, s.snapshots,
+      s.acks, s.digests, s.shutdown, s.coordinator, s.quiet);
+  }
+};
+
+[[nodiscard]] std::string encode_checkpoint(const StepContext& context,
+                                            const Components& components);
+// Overwrites the state of both objects. Returns false if the bytes do not decode, and the objects
+// must then not be used.
+[[nodiscard]] bool decode_checkpoint(std::string_view bytes, StepContext& context,
+                                     Components& components);
+
+}  // namespace clusterd

@@ -1,0 +1,37 @@
+// Coordinator proposes the entries that one node decides for the whole cluster. Every node has one,
+// and it does nothing unless StepContext::is_coordinator() holds.
+#pragma once
+
+#include <optional>
+
+#include "clusterd/engine/core/step_context.h"
+
+namespace clusterd {
+
+class Coordinator {
+ public:
+  // Makes the next plan() run the planners. Call it whenever the state or the membership changes.
+  void invalidate_plan() { plan_outdated_ = true; }
+
+  // Proposes CommitView once every synced member has the view on disk (R8).
+  static void commit_view(StepContext& context);
+  // Proposes the VM operations, power operations and balancing migrations that are due.
+  void plan(StepContext& context);
+  // Proposes a Tick if no entry has advanced the cluster time for a while (R15).
+  static void advance_time(StepContext& context, Instant last_advanced);
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.plan_outdated_, s.next_plan_, s.next_balance_);
+  }
+
+ private:
+  // Returns when to evaluate balancing again.
+  [[nodiscard]] std::optional<ClusterTime> balance(StepContext& context, ClusterTime now);
+
+  bool plan_outdated_ = true;
+  Instant next_plan_;
+  ClusterTime next_balance_;
+};
+
+}  // namespace clusterd

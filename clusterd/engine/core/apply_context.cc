@@ -1,0 +1,54 @@
+#include "clusterd/engine/core/apply_context.h"
+
+#include <algorithm>
+#include <utility>
+
+namespace clusterd {
+
+std::optional<NodeBoot> sending_member(const ApplyContext& entry) {
+  const Member* member = member_of(entry.state, entry.sender);
+  if (member == nullptr || member->incarnation != entry.message.incarnation) return std::nullopt;
+  return NodeBoot{entry.sender, member->boot};
+}
+
+HistoryEvent& record(ClusterState& state, EventKind kind, std::optional<NodeId> node,
+                     std::optional<VmId> vm, Notice what) {
+  const std::uint64_t sequence = state.next_event++;
+  state.history.keep_newest(kHistoryLimit - 1);
+  HistoryEvent& event = state.history[sequence];
+  event.sequence = sequence;
+  event.at = state.time;
+  event.kind = kind;
+  event.node = node;
+  event.vm = vm;
+  event.notice = std::move(what);
+  return event;
+}
+
+void demand_durable(ClusterState& state) {
+  state.durable_floor = state.position.index;
+}
+
+Duration backoff(Duration first, Duration limit, std::uint32_t attempts) {
+  Duration delay = first;
+  for (std::uint32_t i = 1; i < attempts && delay < limit; ++i) delay *= 2;
+  return std::min(delay, limit);
+}
+
+void release_holder(ClusterState& state, VmId id, const NodeBoot& holder) {
+  const auto found = state.vms.find(id);
+  if (found == state.vms.end()) return;
+  VmState& vm = found->second;
+  vm.holders.erase(holder);
+  vm.eligible_since = state.time;
+  vm.stops_failed = 0;
+  vm.next_stop = ClusterTime{};
+  erase_unused_tombstone(state, id);
+}
+
+void erase_unused_tombstone(ClusterState& state, VmId id) {
+  const VmState& vm = state.vms.at(id);
+  if (vm.tombstone && vm.holders.empty() && !vm.stale_target && !vm.hold) state.vms.erase(id);
+}
+
+}  // namespace clusterd

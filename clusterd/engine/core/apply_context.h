@@ -1,0 +1,49 @@
+// The context and the helpers that the handlers of all log entries share.
+//
+// Each engine folder declares its handlers in its own header, in the form
+//   std::optional<Notice> on(ApplyContext& entry, const SomeEntry& body);
+// A handler returns nullopt if it applied the entry, and the reason if it rejected the entry.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+
+#include "clusterd/engine/core/queries.h"
+#include "clusterd/model/message.h"
+
+namespace clusterd {
+
+// The log entry that is being applied, and the state that it changes.
+struct ApplyContext {
+  ClusterState& state;
+  NodeId sender;
+  const Message& message;
+  OpId id;                          // names the operation that the entry opens, if it is an intent
+  std::optional<Notice> note = {};  // becomes Applied::note
+};
+
+// Returns the sender's boot, or nullopt if the daemon that sent the entry is not a member of the
+// active view.
+[[nodiscard]] std::optional<NodeBoot> sending_member(const ApplyContext& entry);
+
+// Appends an event to the history, and drops the oldest one beyond kHistoryLimit. The returned
+// reference is valid until the next call.
+HistoryEvent& record(ClusterState& state, EventKind kind, std::optional<NodeId> node,
+                     std::optional<VmId> vm, Notice what);
+
+// Raises the durable floor to the current entry: no operation begins until every synced member has
+// written the log up to here to disk (R1, R11).
+void demand_durable(ClusterState& state);
+
+// Returns the delay after `attempts` failures (at least 1): `first`, doubled for each further
+// failure, and at most `limit`.
+[[nodiscard]] Duration backoff(Duration first, Duration limit, std::uint32_t attempts);
+
+// Removes a holder of a VM. The caller must have evidence that the VM is not active there (R5).
+// Erases the VM if it is an unused tombstone, which invalidates references to it.
+void release_holder(ClusterState& state, VmId id, const NodeBoot& holder);
+
+// Erases a deleted VM (a tombstone) unless it has a holder, a stale_target or a hold (hold.h).
+void erase_unused_tombstone(ClusterState& state, VmId id);
+
+}  // namespace clusterd

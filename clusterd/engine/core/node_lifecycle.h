@@ -1,0 +1,36 @@
+// Changes to the state of a node that membership, fencing and operator commands have in common.
+// None of these functions can fail. Node ids must be known in `state`.
+#pragma once
+
+#include "clusterd/model/state.h"
+
+namespace clusterd {
+
+// Returns whether this boot is a member, or its node is in the ring with an unknown boot. Such a
+// boot must not be confirmed dead (R16).
+[[nodiscard]] bool may_be_in_ring(const ClusterState& state, const NodeBoot& host);
+
+// Returns whether the node is outside the ring and its last known boot is not confirmed dead.
+[[nodiscard]] bool is_absent_and_unconfirmed(const ClusterState& state, NodeId id);
+
+// Declares the node's current boot lost. `cold_start` means that it was absent at a cold start.
+void mark_lost(ClusterState& state, NodeId id, bool cold_start);
+
+// Declares the nodes lost that stopped cleanly and have not rejoined within rejoin_timeout.
+void expire_clean_shutdowns(ClusterState& state);
+
+// Treats the absent nodes as at a cold start: they may be booting, so their power status is queried
+// first and they are fenced only after a new startup_wait (R19). Requested fences are not delayed.
+void restart_startup_wait(ClusterState& state);
+
+// Cancels a planned or running power-on, because a technician may be working on the host.
+void cancel_power_on(NodeState& node);
+
+// Ends a drain. VMs that should return to the node may do so immediately.
+void end_maintenance(ClusterState& state, NodeId id);
+
+// Recomputes whether the view may act on VMs (ActiveView::authority, R8). Call it after a change to
+// the synced members, or to what is known about absent nodes.
+void update_authority(ClusterState& state);
+
+}  // namespace clusterd

@@ -1,0 +1,21 @@
+// Pure queries for rolling upgrades (protocol rule R29, model/feature_level.h).
+#pragma once
+
+#include <cstdint>
+#include <optional>
+
+#include "clusterd/model/state.h"
+#include "clusterd/notices/core.h"
+
+namespace clusterd {
+
+// Returns why the node's daemon should not be restarted now, or nullopt if it may be. A restart
+// never stops VMs, but it can delay a recovery or abort an operation.
+[[nodiscard]] std::optional<Notice> daemon_restart_blocker(const ClusterState& state, NodeId node);
+
+// Returns notice::feature_level_too_low, with the nodes to upgrade, if the cluster's feature level
+// is below `needed`. Otherwise returns nullopt.
+[[nodiscard]] std::optional<Notice> upgrade_blocker(const ClusterState& state,
+                                                    std::uint32_t needed);
+
+}  // namespace clusterd

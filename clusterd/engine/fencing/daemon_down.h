@@ -1,0 +1,26 @@
+// Nodes that are in the Corosync ring without their daemon (R22). Their VMs keep running, but are
+// not monitored. By default the cluster raises an alarm and waits. With `on_daemon_death: fence` it
+// eventually fences the node, so that the VMs restart where they can be managed.
+#pragma once
+
+#include <optional>
+
+#include "clusterd/model/state.h"
+
+namespace clusterd {
+
+struct DaemonDownFence {
+  ClusterTime due;  // rejoin_timeout after the daemon stopped, or after the last such fence
+  std::optional<Notice> blocked_by;
+};
+
+// Returns the fence that the missing daemon will cause. Returns nullopt if the policy is `alert`,
+// the daemon runs or was stopped cleanly, the node is drained, or none of its VMs would be
+// restarted.
+[[nodiscard]] std::optional<DaemonDownFence> daemon_down_fence(const ClusterState& state,
+                                                               NodeId node, ClusterTime now);
+
+// Returns what will happen to a node without its daemon, including any planned fence.
+[[nodiscard]] Notice describe_daemon_down(const ClusterState& state, NodeId node, ClusterTime now);
+
+}  // namespace clusterd

@@ -1,0 +1,26 @@
+// Plans the power operations that the coordinator proposes. The plan depends only on the state and
+// the time, so a new coordinator continues where the last one stopped. `apply` validates every
+// intent again.
+#pragma once
+
+#include <optional>
+#include <vector>
+
+#include "clusterd/model/state.h"
+
+namespace clusterd {
+
+struct PowerPlan {
+  std::vector<OperatePower> intents;
+  std::optional<ClusterTime> next;  // when the plan changes even if the state does not
+};
+
+// Returns the fences, status queries and power-on operations that are due. A lost node is fenced if
+// it may hold VMs, or if the view cannot act until the node is confirmed dead. A node in the ring
+// is fenced only at an operator's request or because its daemon is down (daemon_down.h).
+[[nodiscard]] PowerPlan plan_power(const ClusterState& state, ClusterTime now);
+
+// Returns why the node is not confirmed dead yet. The node must be lost.
+[[nodiscard]] Notice describe_fence_wait(const ClusterState& state, NodeId id, ClusterTime now);
+
+}  // namespace clusterd

@@ -1,0 +1,107 @@
+#include "clusterd/engine/log/apply.h"
+
+#include <algorithm>
+#include <concepts>
+#include <utility>
+
+#include "clusterd/base/assert.h"
+#include "clusterd/base/overloaded.h"
+#include "clusterd/base/serialize.h"
+#include "clusterd/engine/admin/apply_admin.h"
+#include "clusterd/engine/core/failover_records.h"
+#include "clusterd/engine/core/node_lifecycle.h"
+#include "clusterd/engine/fencing/apply_fencing.h"
+#include "clusterd/engine/membership/apply_view.h"
+#include "clusterd/engine/migration/apply_migration.h"
+#include "clusterd/engine/storage/apply_storage.h"
+#include "clusterd/engine/vm/apply_vm.h"
+#include "clusterd/notices/admin.h"
+
+namespace clusterd {
+namespace {
+
+// Cluster time follows the sender's stamp, but never goes back and advances by at most a minute, to
+// limit the effect of a wrong stamp (R15). A cold start may jump, because no node was keeping time.
+void advance_time(ClusterState& state, const Message& message) {
+  static constexpr Duration kMaxStep{60000};
+  const auto* view = std::get_if<InstallView>(&message.body);
+  const bool may_jump = view != nullptr && view->cold_start;
+  const ClusterTime stamp =
+      may_jump ? message.stamp : std::min(message.stamp, state.time + kMaxStep);
+  state.time = std::max(state.time, stamp);
+}
+
+Digest extend_chain(Digest before, Digest entry) {
+  Hasher hasher;
+  write(hasher, before);
+  write(hasher, entry);
+  return hasher.digest();
+}
+
+template <class T, class... Types>
+concept OneOf = (std::same_as<T, Types> || ...);
+
+// A new log entry type does not compile until it has a handler.
+std::optional<Notice> dispatch_entry(ApplyContext& context) {
+  return std::visit(
+      [&]<class T>(const T& body) -> std::optional<Notice> {
+        if constexpr (OneOf<T, Hello, Ack, Snapshot, Ping, CopyProgress>) {
+          return std::nullopt;  // not log entries: apply() asserts that they never arrive here
+        } else if constexpr (OneOf<T, SnapshotBarrier, Tick>) {
+          return std::nullopt;  // they only mark a position and advance the time
+        } else if constexpr (std::same_as<T, VmOperationResult>) {
+          return is_migration_result(context.state, body) ? on_migration_result(context, body)
+                                                          : on_start_or_stop_result(context, body);
+        } else {
+          return on(context, body);
+        }
+      },
+      context.message.body);
+}
+
+// Keeps the audit trail: names the user in the events of a command, starting at `first_event`, and
+// records a rejection. notice::proposal_stale leaves no event, because the sender then retries.
+void record_author(ClusterState& state, const LogEntry& entry, std::uint64_t first_event,
+                   const std::optional<Notice>& rejection) {
+  std::string user;
+  std::string reason;
+  std::visit(
+      [&](const auto& body) {
+        if constexpr (requires { body.by; }) {
+          user = body.by;
+          if constexpr (requires { body.reason; }) reason = body.reason;
+        }
+      },
+      entry.message.body);
+  if (user.empty() || rejection == notice::proposal_stale) return;
+  if (rejection) {
+    record(state, EventKind::command, std::nullopt, std::nullopt,
+           notice::command_rejected(*rejection, reason));
+  }
+  for (auto event = state.history.lower_bound(first_event); event != state.history.end(); ++event) {
+    state.history[event->first].by = user + " on " + node_name(state, entry.sender);
+  }
+}
+
+}  // namespace
+
+Applied apply(ClusterState& state, const LogEntry& entry) {
+  CLUSTERD_ASSERT(is_log_entry(entry.message.body));
+  state.position.index = state.position.index.next();
+  state.position.chain = extend_chain(state.position.chain, entry.digest);
+  advance_time(state, entry.message);
+  // An InstallView opens its own epoch, and may bring back a node whose rejoin_timeout just ended.
+  if (!std::holds_alternative<InstallView>(entry.message.body)) {
+    if (entry.message.epoch != state.position.epoch) return {notice::entry_wrong_epoch()};
+    expire_clean_shutdowns(state);
+  }
+  ApplyContext context{state, entry.sender, entry.message,
+                       OpId{state.position.epoch, state.position.index}};
+  const std::uint64_t first_event = state.next_event;
+  std::optional<Notice> rejection = dispatch_entry(context);
+  record_author(state, entry, first_event, rejection);
+  settle_failovers(state);
+  return {std::move(rejection), std::move(context.note)};
+}
+
+}  // namespace clusterd

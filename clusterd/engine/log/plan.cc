@@ -1,0 +1,20 @@
+#include "clusterd/engine/log/plan.h"
+
+#include <utility>
+
+#include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/fencing/plan_fencing.h"
+#include "clusterd/engine/scheduler/plan_vms.h"
+
+namespace clusterd {
+
+ClusterPlan plan(const ClusterState& state, ClusterTime now) {
+  VmPlan vms = plan_vms(state, now, Detail::omit);
+  const PowerPlan power = plan_power(state, now);
+  ClusterPlan all{std::move(vms.intents), vms.next};
+  all.intents.insert(all.intents.end(), power.intents.begin(), power.intents.end());
+  if (power.next) keep_earliest(all.next, *power.next);
+  return all;
+}
+
+}  // namespace clusterd

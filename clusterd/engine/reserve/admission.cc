@@ -1,0 +1,155 @@
+#include "clusterd/engine/reserve/admission.h"
+
+#include <algorithm>
+
+#include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/reserve/reserve.h"
+#include "clusterd/engine/scheduler/constraints.h"
+#include "clusterd/notices/reserve.h"
+
+namespace clusterd {
+namespace {
+
+// These functions clear the keys that cannot affect the reserve. They list the irrelevant keys so
+// that a newly added key is relevant by default.
+ClusterSettings relevant(ClusterSettings settings) {
+  const ClusterSettings defaults;
+  settings.name.clear();
+  settings.admission = defaults.admission;
+  settings.on_quorum_loss = defaults.on_quorum_loss;
+  settings.on_daemon_death = defaults.on_daemon_death;
+  settings.parallel_starts_per_node = defaults.parallel_starts_per_node;
+  settings.parallel_migrations_per_node = defaults.parallel_migrations_per_node;
+  settings.min_healthy_percent = defaults.min_healthy_percent;
+  settings.startup_wait = defaults.startup_wait;
+  settings.after_fence = defaults.after_fence;
+  settings.timers = defaults.timers;
+  settings.max_fences_per_hour = defaults.max_fences_per_hour;
+  settings.priority_delay = defaults.priority_delay;
+  settings.balance = defaults.balance;
+  return settings;
+}
+
+NodeDeclaration relevant(NodeDeclaration node) {
+  node.labels.clear();
+  node.fencing.clear();
+  return node;
+}
+
+VmPolicy relevant(VmPolicy policy) {
+  policy.failback.reset();
+  policy.start_after.reset();
+  policy.restart.reset();
+  policy.shutdown_timeout.reset();
+  policy.migration.reset();
+  policy.health.reset();
+  policy.rto.reset();
+  return policy;
+}
+
+VmDeclaration relevant(VmDeclaration vm) {
+  vm.policy = relevant(vm.policy);
+  vm.domain.xml = Digest{};
+  vm.domain.macs.clear();
+  vm.domain.disks.clear();
+  return vm;
+}
+
+// Appends the path of every object that was added, removed or changed in a relevant way.
+template <class Table>
+void differences(const std::string& section, const Table& before, const Table& after,
+                 std::vector<std::string>& paths) {
+  for (const auto& [name, value] : after) {
+    const auto old = before.find(name);
+    if (old != before.end() && old->second == value) continue;
+    if (old != before.end() && relevant(old->second) == relevant(value)) continue;
+    paths.push_back(section + "." + name);
+  }
+  for (const auto& [name, value] : before) {
+    if (!after.contains(name)) paths.push_back(section + "." + name);
+  }
+}
+
+// Returns a warning if the reserve cannot be evaluated yet: a node is about to become available, or
+// has not reported its capacity.
+std::optional<Notice> unknown_capacity(const ClusterState& state, ClusterTime now) {
+  const std::uint32_t required = state.config.cluster.reserve_host_failures;
+  for (const auto& [id, member] : state.view.members) {
+    const bool pending = member.phase == MemberPhase::synced && !member.inventory_done;
+    if (pending || member.phase == MemberPhase::joining) {
+      return notice::admission_inventory_pending(required, node_name(state, id));
+    }
+    if (!node_exclusion(state, id, now) && capacity_of(state, id).memory == 0) {
+      return notice::admission_capacity_unknown(required, node_name(state, id));
+    }
+  }
+  return std::nullopt;
+}
+
+// Creates a notice of this type with the cause of a broken reserve, and the remedy if one is known.
+Notice describe_broken(const NoticeType<3>& type, const ClusterState& state,
+                       const Reserve& reserve) {
+  Notice cause = notice::reserve_undecided();
+  if (!reserve.blocking.empty() && reserve.blocking.front().vm) {
+    const Blocking& first = reserve.blocking.front();
+    std::vector<std::string> nodes;
+    for (const NodeId node : first.down) nodes.push_back(node_name(state, node));
+    cause = notice::reserve_vm_unplaceable(nodes, state.vms.at(*first.vm).name);
+  }
+  return type(reserve.required, cause,
+              reserve.remedy ? std::optional(reserve.remedy->advice) : std::nullopt);
+}
+
+// Admission runs on the event loop, and a daemon that acknowledges log entries too late must exit
+// and rejoin (R13). Computing the reserve may therefore take only a few hundred milliseconds.
+constexpr ReserveEffort effort(std::uint64_t remedy_steps) {
+  return {.all_steps = 50'000'000, .beyond = 0, .remedy_steps = remedy_steps};
+}
+
+// Returns the reserve that the state has if `required` failures must be tolerated.
+Reserve reserve_with(ClusterState state, std::uint32_t required, ClusterTime now,
+                     const ReserveEffort& effort) {
+  state.config.cluster.reserve_host_failures = required;
+  return reserve_of(state, now, effort);
+}
+
+}  // namespace
+
+std::optional<std::string> find_reserve_change(const Configuration& before,
+                                               const Configuration& after) {
+  const std::string reserve = "cluster.reserve";
+  if (relevant(before.cluster) != relevant(after.cluster)) return reserve;
+  std::vector<std::string> paths;
+  differences("nodes", before.nodes, after.nodes, paths);
+  differences("profiles", before.profiles, after.profiles, paths);
+  differences("vms", before.vms, after.vms, paths);
+  if (paths.empty()) return std::nullopt;
+  return paths.size() == 1 ? paths.front() : reserve;
+}
+
+std::optional<AdmissionDenial> check_admission(const ClusterState& before,
+                                               const ClusterState& after, ClusterTime now) {
+  const std::uint32_t had = before.config.cluster.reserve_host_failures;
+  const std::uint32_t wanted = after.config.cluster.reserve_host_failures;
+  // With too few nodes, no rejection could keep the reserve. Configuration checks warn about that.
+  if (wanted == 0 || after.config.nodes.size() <= wanted) return std::nullopt;
+  const Reserve reserve = reserve_of(after, now, effort(1'000'000));
+  if (reserve.ok) return std::nullopt;
+  if (auto unknown = unknown_capacity(after, now))
+    return AdmissionDenial{std::move(*unknown), false};
+  // Raising the requirement is always allowed, so that the operator can see what is missing. Only
+  // the previously required reserve is enforced.
+  const std::uint32_t promised = std::min(had, wanted);
+  const Reserve kept =
+      promised == wanted ? reserve : reserve_with(after, promised, now, effort(1'000'000));
+  if (!kept.ok && reserve_with(before, promised, now, effort(0)).ok) {
+    const bool rejects = after.config.cluster.admission == Admission::enforce;
+    const auto& type = rejects ? notice::admission_denied : notice::admission_reserve_broken;
+    return AdmissionDenial{describe_broken(type, after, kept), rejects};
+  }
+  if (wanted <= had) return std::nullopt;
+  return AdmissionDenial{describe_broken(notice::admission_reserve_not_reached, after, reserve),
+                         false};
+}
+
+}  // namespace clusterd

@@ -1,0 +1,34 @@
+// Admission control: whether a requested change may break the failover reserve (R27).
+//
+// The state before the change is compared with the state after it, in which the new VMs are on
+// their planned nodes. A change is denied only if the reserve (reserve.h) is met before and not
+// after. Recoveries, restarts and stops add no demand and are never checked. See decision 0011.
+#pragma once
+
+#include <optional>
+#include <string>
+
+#include "clusterd/base/notice.h"
+#include "clusterd/model/state.h"
+
+namespace clusterd {
+
+struct AdmissionDenial {
+  Notice reason;
+  bool rejects = false;  // false if it is only a warning
+};
+
+// Returns a denial or a warning for the change from `before` to `after`, or nullopt if there is
+// neither. The admission mode is taken from `after`. A reserve that cannot be proven within the
+// work limit counts as broken. If a node's capacity is still unknown, the result is only a warning.
+[[nodiscard]] std::optional<AdmissionDenial> check_admission(const ClusterState& before,
+                                                             const ClusterState& after,
+                                                             ClusterTime now);
+
+// Returns the path of the changed declaration that can affect the reserve, such as "vms.web1", or
+// "cluster.reserve" if there are several. Returns nullopt if only irrelevant settings differ, such
+// as timers, fence devices, labels and health checks; no admission check is needed then.
+[[nodiscard]] std::optional<std::string> find_reserve_change(const Configuration& before,
+                                                             const Configuration& after);
+
+}  // namespace clusterd

@@ -1,0 +1,516 @@
+#include "clusterd/engine/scheduler/constraints.h"
+
+#include <algorithm>
+#include <charconv>
+#include <iterator>
+#include <set>
+#include <tuple>
+
+#include "clusterd/base/assert.h"
+#include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/storage/heartbeats.h"
+#include "clusterd/notices/scheduler.h"
+
+namespace clusterd {
+
+namespace {
+
+std::string display_name(const ClusterState& state, const VmId& vm) {
+  const auto found = state.vms.find(vm);
+  return found == state.vms.end() ? vm.str() : found->second.name;
+}
+
+// Calls `make_notice` only if the detail is needed.
+template <class MakeNotice>
+Exclusion exclude(NodeId node, ExclusionKind kind, Detail detail, MakeNotice make_notice) {
+  if (detail == Detail::omit) return {node, kind, std::nullopt};
+  return {node, kind, make_notice()};
+}
+
+Exclusion non_member_exclusion(const ClusterState& state, NodeId id, const NodeState& node) {
+  if (state.view.daemon_down.contains(id)) {
+    return {id, ExclusionKind::daemon_down, notice::excluded_daemon_down()};
+  }
+  if (node.loss) return {id, ExclusionKind::lost, notice::excluded_lost()};
+  if (node.clean_shutdown) return {id, ExclusionKind::offline, notice::excluded_offline()};
+  return {id, ExclusionKind::not_a_member, notice::excluded_not_member()};
+}
+
+// Before the first configuration is applied, no node counts as undeclared.
+bool is_undeclared(const ClusterState& state, const NodeState& node) {
+  return state.config.version.value != 0 && state.config.nodes.count(node.name) == 0;
+}
+
+}  // namespace
+
+Notice describe(const Exclusion& exclusion) {
+  CLUSTERD_ASSERT(exclusion.detail.has_value());
+  return *exclusion.detail;
+}
+
+std::optional<Exclusion> node_exclusion(const ClusterState& state, NodeId id, ClusterTime now) {
+  const auto found = state.nodes.find(id);
+  if (found == state.nodes.end()) {
+    return Exclusion{id, ExclusionKind::not_a_member, notice::excluded_never_joined()};
+  }
+  const NodeState& node = found->second;
+  const auto member = state.view.members.find(id);
+  if (member == state.view.members.end()) return non_member_exclusion(state, id, node);
+  if (node.dead.count(member->second.boot) != 0) {
+    return Exclusion{id, ExclusionKind::fenced_but_alive, notice::excluded_fenced_but_alive()};
+  }
+  if (node.clean_shutdown && node.clean_shutdown->boot == member->second.boot) {
+    return Exclusion{id, ExclusionKind::not_a_member, notice::excluded_shutting_down()};
+  }
+  switch (member->second.phase) {
+    case MemberPhase::synced:
+      break;
+    case MemberPhase::joining:
+      return Exclusion{id, ExclusionKind::not_synced, notice::excluded_joining()};
+    case MemberPhase::demoted:
+      return Exclusion{id, ExclusionKind::not_synced, notice::excluded_demoted()};
+  }
+  if (!member->second.inventory_done) {
+    return Exclusion{id, ExclusionKind::inventory, notice::excluded_inventory_pending()};
+  }
+  if (is_undeclared(state, node)) {
+    return Exclusion{id, ExclusionKind::undeclared, notice::excluded_undeclared()};
+  }
+  // A node that has rejoined can still be hit by a power-off request that is in flight (R19).
+  if (node.power && node.power->kind == PowerOpKind::fence) {
+    return Exclusion{id, ExclusionKind::fencing, notice::excluded_fencing()};
+  }
+  if (node.settle_until > now) {
+    return Exclusion{id, ExclusionKind::settling, notice::excluded_post_fence_delay()};
+  }
+  if (node.maintenance) {
+    return Exclusion{id, ExclusionKind::maintenance, notice::excluded_maintenance()};
+  }
+  if (const auto problem = node_problem(state, id)) {
+    return Exclusion{id, ExclusionKind::hypervisor, notice::excluded_hypervisor(*problem)};
+  }
+  return std::nullopt;
+}
+
+namespace {
+
+// ---- rules between a VM and a node -------------------------------------------------------------
+
+// "pc-i440fx-7.2" has the family "pc-i440fx" and the version {7, 2}. Other forms have no version.
+struct MachineType {
+  std::string_view family;
+  std::vector<std::uint64_t> version;
+};
+
+MachineType machine_type(std::string_view name) {
+  MachineType type;
+  const auto dash = name.rfind('-');
+  if (dash == std::string_view::npos) return type;
+  type.family = name.substr(0, dash);
+  const char* at = name.data() + dash + 1;
+  const char* const end = name.data() + name.size();
+  while (at != end) {
+    std::uint64_t number = 0;
+    const auto [rest, problem] = std::from_chars(at, end, number);
+    const bool more = rest != end;
+    if (problem != std::errc() || (more && (*rest != '.' || rest + 1 == end))) return {};
+    type.version.push_back(number);
+    at = more ? rest + 1 : end;
+  }
+  return type;
+}
+
+// Names the node's newest version of the machine type, if the required version is even newer.
+Notice describe_missing_machine(const std::string& wanted, const std::set<std::string>& has) {
+  const MachineType type = machine_type(wanted);
+  std::optional<std::string> newest;
+  std::vector<std::uint64_t> version;
+  for (const std::string& name : has) {
+    MachineType one = machine_type(name);
+    if (one.version.empty() || one.family != type.family || one.version <= version) continue;
+    newest = name;
+    version = std::move(one.version);
+  }
+  if (version >= type.version) newest.reset();
+  return notice::excluded_machine_type(wanted, newest);
+}
+
+bool is_other_vendor(const DomainCpu& cpu, const HostFacts& facts) {
+  return !cpu.vendor.empty() && !facts.cpu_vendor.empty() && cpu.vendor != facts.cpu_vendor;
+}
+
+bool cpu_fits(const DomainCpu& cpu, const HostFacts& facts) {
+  if (cpu.mode != CpuMode::custom || !cpu.checked) return true;
+  if (is_other_vendor(cpu, facts)) return false;
+  return cpu.model.empty() || facts.cpu_models.empty() || facts.cpu_models.count(cpu.model) != 0;
+}
+
+// Checks the machine type and the CPU. The node's facts apply to one virtualization type only: the
+// capabilities of KVM imply nothing about emulation.
+std::optional<Exclusion> host_exclusion(const ResolvedVm& vm, NodeId node, const HostFacts& facts,
+                                        Detail detail) {
+  if (facts.virt_type.empty() || facts.virt_type != vm.virt_type) return std::nullopt;
+  const std::set<std::string>& machines = facts.machines;
+  if (!vm.machine.empty() && !machines.empty() && machines.count(vm.machine) == 0) {
+    return exclude(node, ExclusionKind::machine, detail,
+                   [&] { return describe_missing_machine(vm.machine, machines); });
+  }
+  if (cpu_fits(vm.cpu, facts)) return std::nullopt;
+  return exclude(node, ExclusionKind::cpu, detail, [&] {
+    return is_other_vendor(vm.cpu, facts)
+               ? notice::excluded_cpu_vendor(vm.cpu.vendor, facts.cpu_vendor)
+               : notice::excluded_cpu_model(vm.cpu.model);
+  });
+}
+
+}  // namespace
+
+RuleKey::RuleKey(const Configuration& config, const VmDeclaration& vm)
+    : requires_(effective_value(config, vm, &VmPolicy::requires_)),
+      placement_(effective_value(config, vm, &VmPolicy::placement)),
+      domain_(&vm.domain) {
+  if (requires_ != nullptr && requires_->empty()) requires_ = nullptr;
+  if (placement_ != nullptr && placement_->allow.empty() && placement_->avoid.empty()) {
+    placement_ = nullptr;
+  }
+}
+
+bool RuleKey::operator<(const RuleKey& other) const {
+  static const std::set<std::string> nothing;
+  const auto or_empty = [](const std::set<std::string>* set) -> const std::set<std::string>& {
+    return set == nullptr ? nothing : *set;
+  };
+  const auto key = [&](const RuleKey& rule) {
+    const DomainFacts& domain = *rule.domain_;
+    const PlacementRules* rules = rule.placement_;
+    return std::tie(or_empty(rule.requires_), or_empty(rules == nullptr ? nullptr : &rules->allow),
+                    or_empty(rules == nullptr ? nullptr : &rules->avoid), domain.virt_type,
+                    domain.machine, domain.cpu.mode, domain.cpu.model, domain.cpu.vendor,
+                    domain.cpu.checked);
+  };
+  return key(*this) < key(other);
+}
+
+std::optional<Exclusion> storage_exclusion(const ClusterState& state, const ResolvedVm& vm,
+                                           NodeId node, Detail detail) {
+  if (state.nodes.at(node).storages.empty()) return std::nullopt;
+  for (const std::string& need : vm.requires_) {
+    const auto* const problem = storage_problem(state, node, need);
+    if (problem == nullptr) continue;
+    return exclude(node, ExclusionKind::requires_, detail,
+                   [&] { return notice::excluded_storage_lost(need, *problem); });
+  }
+  return std::nullopt;
+}
+
+std::optional<Exclusion> rule_exclusion(const ResolvedVm& vm, NodeId node, const NodeState& state,
+                                        const NodeDeclaration* declaration, Detail detail) {
+  const std::string& name = state.name;
+  const std::set<std::string> nothing;
+  const std::set<std::string>& provides = declaration ? declaration->provides : nothing;
+  const std::set<std::string>& needs = vm.requires_;
+  if (!std::includes(provides.begin(), provides.end(), needs.begin(), needs.end())) {
+    return exclude(node, ExclusionKind::requires_, detail, [&] {
+      std::vector<std::string> missing;
+      std::ranges::set_difference(needs, provides, std::back_inserter(missing));
+      return notice::excluded_requires(missing);
+    });
+  }
+  const PlacementRules& rules = vm.placement;
+  if (!rules.allow.empty() && rules.allow.count(name) == 0) {
+    return exclude(node, ExclusionKind::allow, detail,
+                   [&] { return notice::excluded_allow(rules.allow); });
+  }
+  if (rules.avoid.count(name) != 0) {
+    return exclude(node, ExclusionKind::avoid, detail, notice::excluded_avoid);
+  }
+  if (declaration != nullptr && declaration->exclusive && rules.allow.count(name) == 0) {
+    return exclude(node, ExclusionKind::exclusive, detail, notice::excluded_exclusive);
+  }
+  return host_exclusion(vm, node, state.facts, detail);
+}
+
+std::optional<Exclusion> room_exclusion(NodeId node, const NodeCapacity& capacity, const Need& need,
+                                        Detail detail, Mode mode) {
+  const std::uint64_t memory_free = capacity.memory_free(mode);
+  const auto group_size = [&] { return need.vms > 1 ? std::optional(need.vms) : std::nullopt; };
+  if (need.memory > memory_free) {
+    // The difference is stated because the two sizes may be equal after rounding.
+    return exclude(node, ExclusionKind::memory, detail, [&] {
+      return notice::excluded_memory(Bytes{need.memory}, Bytes{memory_free},
+                                     Bytes{need.memory - memory_free}, group_size());
+    });
+  }
+  if (need.vcpus > capacity.vcpus_free()) {
+    return exclude(node, ExclusionKind::vcpus, detail, [&] {
+      return notice::excluded_vcpus(need.vcpus, capacity.vcpus_free(), group_size());
+    });
+  }
+  return std::nullopt;
+}
+
+// ---- rules between VMs ---------------------------------------------------------------------
+
+namespace {
+
+void sort_unique(std::vector<VmId>& ids) {
+  std::sort(ids.begin(), ids.end());
+  ids.erase(std::unique(ids.begin(), ids.end()), ids.end());
+}
+
+// Replaces each VM's direct affinities with its connected component, by breadth-first search.
+void merge_affinity_groups(std::map<VmId, VmRelations>& relations) {
+  std::set<VmId> seen;
+  for (const auto& entry : relations) {
+    if (entry.second.group.empty() || !seen.insert(entry.first).second) continue;
+    std::vector<VmId> component{entry.first};
+    for (std::size_t i = 0; i < component.size(); ++i) {
+      for (const VmId& next : relations[component[i]].group) {
+        if (seen.insert(next).second) component.push_back(next);
+      }
+    }
+    sort_unique(component);
+    // All members are in `seen`, so the outer loop does not visit the replaced lists again.
+    for (const VmId& member : component) relations[member].group = component;
+  }
+}
+
+// Returns the names of this VM and of the rest of its affinity group.
+std::set<std::string> affinity_closure(const Configuration& config, const std::string& vm) {
+  std::set<std::string> names{vm};
+  for (std::size_t before = 0; before != names.size();) {
+    before = names.size();
+    for (const auto& [name, other] : config.vms) {
+      const PlacementRules* const rules = effective_value(config, other, &VmPolicy::placement);
+      if (rules == nullptr || rules->affinity.empty()) continue;
+      const bool bound =
+          names.contains(name) ||
+          std::any_of(rules->affinity.begin(), rules->affinity.end(),
+                      [&](const std::string& partner) { return names.contains(partner); });
+      if (!bound) continue;
+      names.insert(name);
+      names.insert(rules->affinity.begin(), rules->affinity.end());
+    }
+  }
+  return names;
+}
+
+}  // namespace
+
+Relations::Relations(const Configuration& config) {
+  read(config, nullptr);
+}
+
+Relations::Relations(const Configuration& config, const std::string& vm) {
+  const std::set<std::string> only = affinity_closure(config, vm);
+  read(config, &only);
+}
+
+void Relations::read(const Configuration& config, const std::set<std::string>* only) {
+  for (const auto& [name, vm] : config.vms) {
+    const PlacementRules* const found = effective_value(config, vm, &VmPolicy::placement);
+    if (found == nullptr) continue;
+    const PlacementRules& rules = *found;
+    const VmId self = vm.domain.uuid;
+    const auto relate = [&, &name = name](const std::set<std::string>& names, auto list) {
+      if (names.empty()) return;
+      const bool all = only == nullptr || only->contains(name);
+      for (const std::string& other_name : all ? names : *only) {
+        if (!all && !names.contains(other_name)) continue;
+        const auto other = config.vms.find(other_name);
+        if (other == config.vms.end() || other->second.domain.uuid == self) continue;
+        const VmId id = other->second.domain.uuid;
+        (relations_[self].*list).push_back(id);
+        (relations_[id].*list).push_back(self);
+      }
+    };
+    relate(rules.anti_affinity, &VmRelations::apart);
+    relate(rules.affinity, &VmRelations::group);
+    relate(rules.prefer.anti_affinity, &VmRelations::prefer_anti_affinity);
+    relate(rules.prefer.affinity, &VmRelations::prefer_affinity);
+  }
+  merge_affinity_groups(relations_);
+  for (auto& entry : relations_) {
+    sort_unique(entry.second.apart);
+    sort_unique(entry.second.prefer_anti_affinity);
+    sort_unique(entry.second.prefer_affinity);
+  }
+}
+
+const VmRelations& Relations::of(const VmId& vm) const {
+  const auto found = relations_.find(vm);
+  return found == relations_.end() ? none_ : found->second;
+}
+
+namespace {
+
+bool declared_preemptible(const ClusterState& state, const VmId& id) {
+  const auto known = state.vms.find(id);
+  if (known == state.vms.end()) return false;
+  const VmDeclaration* vm = vm_declaration(state, known->second);
+  if (vm == nullptr) return false;
+  const bool* preemptible = effective_value(state.config, *vm, &VmPolicy::preemptible);
+  return preemptible != nullptr && *preemptible;
+}
+
+}  // namespace
+
+bool is_preemptible(const ClusterState& state, const Relations& relations, const VmId& vm) {
+  const std::vector<VmId>& group = relations.of(vm).group;
+  return declared_preemptible(state, vm) &&
+         std::all_of(group.begin(), group.end(),
+                     [&](const VmId& other) { return declared_preemptible(state, other); });
+}
+
+Mode mode_of(const ClusterState& state, const Relations& relations, const VmId& vm) {
+  const auto known = state.vms.find(vm);
+  const bool ran = known != state.vms.end() && ran_before(known->second);
+  return ran && !is_preemptible(state, relations, vm) ? Mode::degraded : Mode::normal;
+}
+
+bool Assignments::on(const VmId& vm, NodeId node) const {
+  const auto planned = planned_.find(vm);
+  if (planned != planned_.end() && planned->second == node) return true;
+  const auto known = state_.vms.find(vm);
+  return known != state_.vms.end() && may_be_active_on(state_, known->second, node);
+}
+
+std::vector<NodeId> Assignments::stays_on(const VmId& vm) const {
+  const auto planned = planned_.find(vm);
+  if (planned != planned_.end()) return {planned->second};
+  std::vector<NodeId> nodes;
+  const auto known = state_.vms.find(vm);
+  if (known == state_.vms.end() || leaving_.count(vm) != 0) return nodes;
+  // A VM that is being stopped for a relocation no longer ties its affinity group to the node.
+  const auto& operation = known->second.operation;
+  const bool leaves =
+      operation && operation->kind == VmOpKind::stop &&
+      (operation->cause == Cause::io_error || operation->cause == Cause::maintenance);
+  if (leaves) return nodes;
+  for (const auto& [host, observed] : known->second.holders) {
+    if (is_lost(state_, host) || !may_be_active_on(state_, known->second, host.node)) continue;
+    if (nodes.empty() || nodes.back() != host.node) nodes.push_back(host.node);
+  }
+  return nodes;
+}
+
+std::optional<Exclusion> relation_exclusion(const ClusterState& state, const VmRelations& relations,
+                                            const Assignments& assignments, const VmId& vm,
+                                            NodeId node, Detail detail) {
+  for (const VmId& other : relations.apart) {
+    if (!assignments.on(other, node)) continue;
+    return exclude(node, ExclusionKind::anti_affinity, detail,
+                   [&] { return notice::excluded_anti_affinity(display_name(state, other)); });
+  }
+  // If the group is already split, starting next to any member is better than staying down.
+  std::optional<Exclusion> elsewhere;
+  for (const VmId& other : relations.group) {
+    if (other == vm) continue;
+    const std::vector<NodeId> stays = assignments.stays_on(other);
+    if (std::find(stays.begin(), stays.end(), node) != stays.end()) return std::nullopt;
+    if (stays.empty() || elsewhere) continue;
+    elsewhere = exclude(node, ExclusionKind::affinity, detail, [&] {
+      return notice::excluded_affinity(display_name(state, other), node_name(state, stays.front()));
+    });
+  }
+  return elsewhere;
+}
+
+// ---- soft rules, and the checks for one start --------------------------------------------------
+
+std::uint64_t violated_preferences(const VmRelations& relations, const Assignments& assignments,
+                                   NodeId node) {
+  std::uint64_t broken = 0;
+  for (const VmId& other : relations.prefer_anti_affinity) {
+    if (assignments.on(other, node)) ++broken;
+  }
+  for (const VmId& other : relations.prefer_affinity) {
+    const std::vector<NodeId> stays = assignments.stays_on(other);
+    if (!stays.empty() && std::find(stays.begin(), stays.end(), node) == stays.end()) ++broken;
+  }
+  return broken;
+}
+
+std::uint64_t prefer_rank(const PlacementRules& rules, const std::string& node) {
+  const auto& wanted = rules.prefer.nodes;
+  return static_cast<std::uint64_t>(std::find(wanted.begin(), wanted.end(), node) - wanted.begin());
+}
+
+bool avoids(const VmState& vm, NodeId node, ClusterTime now) {
+  const auto until = vm.failures.avoid_until.find(node);
+  return until != vm.failures.avoid_until.end() && until->second > now;
+}
+
+std::optional<Exclusion> stale_target_exclusion(const VmState& vm, NodeId node) {
+  if (!vm.stale_target || vm.stale_target->executor.node != node) return std::nullopt;
+  return Exclusion{node, ExclusionKind::migration, notice::excluded_stale_target()};
+}
+
+std::optional<Exclusion> check_constraints(const ClusterState& state, const VmId& vm, NodeId node,
+                                           ClusterTime now) {
+  if (auto no = node_exclusion(state, node, now)) return no;
+  const auto known = state.vms.find(vm);
+  const auto rules = known == state.vms.end() ? std::nullopt : resolved(state, known->second);
+  if (!rules) return Exclusion{node, ExclusionKind::undeclared, notice::placement_vm_undeclared()};
+  if (auto no = stale_target_exclusion(known->second, node)) return no;
+  const NodeDeclaration* declaration = node_declaration(state, node);
+  if (auto no = rule_exclusion(*rules, node, state.nodes.at(node), declaration, Detail::full)) {
+    return no;
+  }
+  if (auto no = storage_exclusion(state, *rules, node, Detail::full)) return no;
+  const Relations relations(state.config, known->second.name);
+  const Assignments assignments(state);
+  if (auto no = relation_exclusion(state, relations.of(vm), assignments, vm, node, Detail::full)) {
+    return no;
+  }
+  NodeCapacity capacity = capacity_of(state, node);
+  if (may_be_active_on(state, known->second, node)) capacity.give_back(known->second.size);
+  Need need;
+  need.add(rules->size);
+  return room_exclusion(node, capacity, need, Detail::full, mode_of(state, relations, vm));
+}
+
+namespace {
+
+// Returns whether a live node reports the VM as running, and no operation is in progress.
+bool is_running(const ClusterState& state, const VmState& vm) {
+  if (vm.operation) return false;
+  return std::any_of(vm.holders.begin(), vm.holders.end(), [&](const auto& holder) {
+    return holder.second.state == DomainState::running && !is_dead(state, holder.first) &&
+           !is_lost(state, holder.first);
+  });
+}
+
+// A VM is up if it is healthy, has no health checks, or has checks that have never succeeded.
+bool is_up(const ClusterState& state, const VmState& vm) {
+  if (health_policy(state, vm) == nullptr) return true;
+  return std::any_of(vm.holders.begin(), vm.holders.end(), [](const auto& holder) {
+    const ObservedState& observed = holder.second;
+    const bool never = observed.health == Health::none && observed.health_reason.has_value();
+    return observed.health == Health::healthy || observed.health == Health::degraded || never;
+  });
+}
+
+}  // namespace
+
+std::optional<Notice> start_after_blocker(const ClusterState& state, const VmId& vm,
+                                          ClusterTime since, ClusterTime now) {
+  const auto known = state.vms.find(vm);
+  const auto* declared_vm =
+      known == state.vms.end() ? nullptr : vm_declaration(state, known->second);
+  if (declared_vm == nullptr) return std::nullopt;
+  const auto* first = effective_value(state.config, *declared_vm, &VmPolicy::start_after);
+  const bool late = now - since >= state.config.cluster.timers.start_after_timeout;
+  if (first == nullptr || late) return std::nullopt;
+  for (const std::string& name : *first) {
+    const auto declared = state.config.vms.find(name);
+    if (declared == state.config.vms.end()) continue;
+    const auto other = state.vms.find(declared->second.domain.uuid);
+    if (other == state.vms.end() || !should_run(other->second)) continue;
+    if (!is_running(state, other->second)) return notice::start_after_not_running(name);
+    if (!is_up(state, other->second)) return notice::start_after_not_healthy(name);
+  }
+  return std::nullopt;
+}
+
+}  // namespace clusterd

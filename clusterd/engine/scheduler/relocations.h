@@ -1,0 +1,50 @@
+// Plans which running VMs leave their node, and where they go. A relocation is either a live
+// migration, or a stop followed by a start on another node.
+//
+// A VM relocates because its node is drained, an operator requested it, its original node is back
+// (`failback: auto`), or its node has lost access to its disk (io_errors.h). A relocation never
+// preempts a VM and never relaxes a constraint.
+#pragma once
+
+#include <optional>
+#include <variant>
+#include <vector>
+
+#include "clusterd/engine/scheduler/placement.h"
+#include "clusterd/model/state.h"
+
+namespace clusterd {
+
+struct Relocation {
+  VmId vm;
+  NodeBoot from;
+  Cause cause = Cause::maintenance;  // or migrate_command, failback or io_error
+  bool live = true;                  // false if the VM is stopped and started again
+  // Waits means that the VM has a target, and waits for a migration slot or for a delay to end.
+  std::variant<Chosen, Waits, NoCandidate> result;
+};
+
+struct RelocationPlan {
+  std::vector<Relocation> relocations;  // VMs with an operation in progress are omitted
+  std::optional<ClusterTime> next;      // when the plan changes even if the state does not
+};
+
+// Returns the relocations with operator requests first, then by priority and size. The members of
+// an affinity group go to the same node, one at a time.
+[[nodiscard]] RelocationPlan plan_relocations(const ClusterState& state, ClusterTime now);
+
+// Returns the target for migrating a VM: `to` if it is given and suitable, or else the best node.
+// The constraints of a start apply, and a live migration also needs a compatible CPU. Precondition:
+// the VM is active.
+[[nodiscard]] std::variant<Chosen, NoCandidate> find_destination(const ClusterState& state,
+                                                                 const VmId& vm,
+                                                                 std::optional<NodeId> to,
+                                                                 ClusterTime now);
+
+// Returns why the VM may not migrate to `to`, or nullopt. `apply` calls this for every migration
+// (S4). It checks the same hard constraints as find_destination(), without scoring any node.
+[[nodiscard]] std::optional<NoCandidate> check_destination(const ClusterState& state,
+                                                           const VmId& vm, NodeId to,
+                                                           ClusterTime now);
+
+}  // namespace clusterd

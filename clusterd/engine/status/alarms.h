@@ -1,0 +1,17 @@
+// The conditions that need the attention of an operator.
+#pragma once
+
+#include <set>
+#include <string>
+
+#include "clusterd/model/api/report.h"
+#include "clusterd/model/state.h"
+
+namespace clusterd {
+
+// Appends the alarms to `report`, the most severe first. `report.nodes` and `report.vms` must be
+// complete. `overdue` has the names of the VMs for which is_start_overdue() holds.
+void report_alarms(const ClusterState& state, const std::set<std::string>& overdue, ClusterTime now,
+                   StatusReport& report);
+
+}  // namespace clusterd

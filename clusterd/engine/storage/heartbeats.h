@@ -1,0 +1,33 @@
+// Queries about storage heartbeats in the replicated state (R26).
+//
+// Heartbeats are a second source of liveness information. A lost node that still writes them is
+// isolated but alive; a node that does not write them may be in either condition. Heartbeats
+// therefore never cause a fence or confirm a death.
+#pragma once
+
+#include <optional>
+#include <string>
+
+#include "clusterd/model/state.h"
+
+namespace clusterd {
+
+// Returns the storages that `self` provides and that have heartbeats, with the peers to watch.
+[[nodiscard]] ConfigureHeartbeat heartbeat_configuration(const ClusterState& state,
+                                                         const NodeBoot& self);
+
+// Returns whether `seen` matches the node's current boot and presence. An observation from before
+// the node rejoined or was confirmed dead does not.
+[[nodiscard]] bool is_current(const ClusterState& state, NodeId node, const WatchedPeer& seen);
+// For a node outside the ring, returns a notice that names a synced member which sees its
+// heartbeat, and the storage. A result of nullopt does not imply that the node is dead.
+[[nodiscard]] std::optional<Notice> sign_of_life(const ClusterState& state, NodeId node);
+// Returns whether the node was lost so recently that its heartbeats cannot be evaluated yet.
+[[nodiscard]] bool is_heartbeat_check_pending(const ClusterState& state, NodeId node);
+// Returns the error if `node` has lost the storage while another member still has it, and otherwise
+// nullptr. A storage that all nodes have lost excludes no node: only the heartbeat device may be
+// affected, and if the disks are gone too, a start fails without harm.
+[[nodiscard]] const std::string* storage_problem(const ClusterState& state, NodeId node,
+                                                 const std::string& storage);
+
+}  // namespace clusterd

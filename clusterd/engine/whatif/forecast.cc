@@ -1,0 +1,371 @@
+#include "clusterd/engine/whatif/forecast.h"
+
+#include <algorithm>
+#include <map>
+
+#include "clusterd/base/text.h"
+#include "clusterd/engine/core/node_lifecycle.h"
+#include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/fencing/apply_fencing.h"
+#include "clusterd/engine/log/apply.h"
+#include "clusterd/engine/protection/protection.h"
+#include "clusterd/engine/protection/tolerance.h"
+#include "clusterd/engine/scheduler/plan_vms.h"
+#include "clusterd/notices/whatif.h"
+
+namespace clusterd {
+namespace {
+
+// A copy of the state in which every planned action succeeds.
+class Projection {
+ public:
+  Projection(const ClusterState& state, ClusterTime now)
+      : state_(state), now_(now), untrusted_after_(state.untrusted_after), disarm_(state.disarm) {
+    for (const auto& [id, vm] : state.vms) {
+      if (const auto node = was_on(vm)) origin_.emplace(id, *node);
+    }
+  }
+
+  void lose(const FlatSet<NodeId>& nodes, DeathCause cause = DeathCause::operator_confirmation) {
+    for (const NodeId& id : nodes) {
+      const auto found = state_.nodes.find(id);
+      if (found == state_.nodes.end()) continue;
+      // If the machine was replaced, both the old and the new boot fail.
+      std::set<BootId> boots{found->second.boot};
+      if (const Member* member = member_of(state_, id)) boots.insert(member->boot);
+      state_.view.members.erase(id);
+      state_.view.daemon_down.erase(id);
+      found->second.clean_shutdown.reset();
+      for (const BootId& boot : boots) {
+        if (boot == BootId{} || is_dead(state_, {id, boot})) continue;
+        record_death(state_, {id, boot}, cause, notice::death_assumed());
+      }
+    }
+  }
+
+  // The node leaves the ring and is not confirmed dead, so its VMs stay where they are.
+  void lose_unconfirmed(NodeId id) {
+    const NodeState& node = state_.nodes.at(id);
+    unconfirmed_.insert(id);
+    state_.view.members.erase(id);
+    state_.view.daemon_down.erase(id);
+    if (!node.loss && !is_dead(state_, {id, node.boot})) mark_lost(state_, id, false);
+  }
+
+  void lose_quorum(const FlatSet<NodeId>& nodes) {
+    for (const NodeId id : nodes) state_.nodes.at(id).facts.no_quorum = true;
+  }
+
+  void drain(const FlatSet<NodeId>& nodes) {
+    drain_rejected_ = drain_blocker(state_, nodes);
+    for (const NodeId& id : nodes) {
+      const auto found = state_.nodes.find(id);
+      if (found != state_.nodes.end()) found->second.maintenance = true;
+    }
+  }
+
+  // Runs until the plan is empty. The limit on rounds keeps a faulty planner from hanging the
+  // daemon.
+  void run() {
+    remove_blockers();
+    close_operations();
+    const std::size_t max_rounds = 2 * state_.vms.size() + 2;
+    for (std::size_t round = 0; round < max_rounds; ++round) {
+      plan_ = plan_vms(state_, now_);
+      // The planner keeps room for the VMs of a lost node, but they start only after its fence.
+      std::erase_if(plan_.placements, [&](const Placement& one) { return is_stranded(one.vm); });
+      if (!carry_out() && !pass_time()) return;
+    }
+  }
+
+  Forecast result() && {
+    Forecast result;
+    result.actions = std::move(actions_);
+    result.drain_rejected = std::move(drain_rejected_);
+    collect_unplaced(result);
+    result.staying = std::move(plan_.relocations);  // only the impossible ones are left
+    const Capacity capacity(state_);
+    for (const auto& [id, node] : state_.nodes) {
+      const NodeCapacity room = capacity.of(id);
+      if (room.memory_used > room.memory && member_of(state_, id) != nullptr) {
+        result.degraded.push_back(id);
+      }
+    }
+    result.reserve = reserve_of(state_, now_);
+    state_.untrusted_after = untrusted_after_;
+    state_.disarm = disarm_;
+    state_.time = now_;
+    result.after = std::move(state_);
+    return result;
+  }
+
+ private:
+  // Returns the node on which the VM is or may be active, or else the node that it had to leave.
+  static std::optional<NodeId> was_on(const VmState& vm) {
+    if (const auto host = active_on(vm)) return host->node;
+    if (!vm.holders.empty()) return vm.holders.begin()->first.node;
+    if (vm.next_cause != Cause::desired && vm.last_host) return vm.last_host->node;
+    return std::nullopt;
+  }
+
+  [[nodiscard]] bool is_stranded(const VmId& id) const {
+    const auto& holders = state_.vms.at(id).holders;
+    return std::any_of(holders.begin(), holders.end(), [&](const auto& holder) {
+      return unconfirmed_.contains(holder.first.node);
+    });
+  }
+
+  // These conditions suppress the planner's intents, but do not affect placement.
+  void remove_blockers() {
+    state_.untrusted_after.reset();
+    state_.disarm.reset();
+    state_.view.authority = Authority::committed;
+    for (auto& [id, vm] : state_.vms) {
+      vm.awaiting.clear();
+      vm.next_stop = ClusterTime{};
+      vm.migration.next = ClusterTime{};
+    }
+  }
+
+  void deliver(NodeId sender, Incarnation incarnation, Body body) {
+    apply(state_,
+          LogEntry{sender, Message{state_.position.epoch, incarnation, now_, std::move(body)}, {}});
+  }
+
+  // Completes the operation, unless its executor is no longer a member.
+  void close(const VmId& id, const VmOperation& operation) {
+    const Member* executor = member_of(state_, operation.executor.node);
+    if (executor == nullptr) return;
+    VmOperationResult closed;
+    closed.op = operation.id;
+    closed.vm = id;
+    closed.outcome = Outcome::done;
+    const bool runs =
+        operation.kind == VmOpKind::start || operation.kind == VmOpKind::migrate_finish;
+    closed.state = runs ? DomainState::running : DomainState::absent;
+    deliver(operation.executor.node, executor->incarnation, closed);
+  }
+
+  // Two passes, because a migration has two phases.
+  void close_operations() {
+    for (int part = 1; part <= 2; ++part) {
+      std::map<VmId, VmOperation> open;
+      for (const auto& [id, vm] : state_.vms) {
+        if (vm.operation) open.emplace(id, *vm.operation);
+      }
+      for (const auto& [id, operation] : open) close(id, operation);
+    }
+  }
+
+  // Completes the planned actions. Returns false if there were none.
+  bool carry_out() {
+    bool done = false;
+    for (const Body& intent : plan_.intents) {
+      const auto* stop = std::get_if<StopVm>(&intent);
+      if (stop != nullptr && carry_out(*stop)) done = true;
+    }
+    for (const Placement& placement : plan_.placements) {
+      if (const auto* chosen = std::get_if<Chosen>(&placement.result)) {
+        start(placement.vm, chosen->node);
+        done = true;
+      } else if (const auto* waits = std::get_if<Waits>(&placement.result)) {
+        start(placement.vm, waits->node);
+        done = true;
+      }
+    }
+    for (const Relocation& relocation : plan_.relocations) {
+      const auto* chosen = std::get_if<Chosen>(&relocation.result);
+      const auto* waits = std::get_if<Waits>(&relocation.result);
+      if (!relocation.live || (chosen == nullptr && waits == nullptr)) continue;
+      arrive(relocation.vm, chosen != nullptr ? chosen->node : waits->node, ActionKind::migrate);
+      done = true;
+    }
+    return done;
+  }
+
+  // Bypasses apply(), whose checks take O(VMs) for each start and repeat those of the planner.
+  void start(const VmId& id, NodeId node) { arrive(id, node, ActionKind::start); }
+
+  void arrive(const VmId& id, NodeId node, ActionKind kind) {
+    VmState& vm = state_.vms.at(id);
+    const NodeBoot host{node, state_.view.members.at(node).boot};
+    vm.generation = vm.generation.next();
+    vm.holders = {{host, ObservedState{DomainState::running, false, state_.time}}};
+    vm.last_host = host;
+    vm.next_cause = Cause::desired;
+    vm.restart_requested = false;
+    vm.migration = MigrationState{};
+    note(id, kind, node);
+  }
+
+  bool carry_out(const StopVm& stop) {
+    const auto planner = coordinator(state_);
+    if (!planner) return false;
+    const ActionKind kind = stop.cause == Cause::preempted ? ActionKind::preempt : ActionKind::stop;
+    deliver(*planner, state_.view.members.at(*planner).incarnation, stop);
+    const auto& operation = state_.vms.at(stop.vm).operation;
+    if (!operation) return false;
+    close(stop.vm, VmOperation(*operation));
+    note(stop.vm, kind, std::nullopt);
+    return true;
+  }
+
+  // Ends the open fences of nodes that are members again, and advances the time past
+  // post_fence_delay. Returns whether anything changed.
+  bool pass_time() {
+    ClusterTime settled = now_;
+    bool fenced = false;
+    for (auto& [id, node] : state_.nodes) {
+      settled = std::max(settled, node.settle_until);
+      const bool fence = node.power && node.power->kind == PowerOpKind::fence;
+      if (!fence || member_of(state_, id) == nullptr) continue;
+      node.power.reset();
+      fenced = true;
+    }
+    if (settled == now_ && !fenced) return false;
+    now_ = settled;
+    return true;
+  }
+
+  void collect_unplaced(Forecast& result) {
+    const Relations relations(state_.config);
+    for (Placement& placement : plan_.placements) {
+      auto* none = std::get_if<NoCandidate>(&placement.result);
+      if (none == nullptr) continue;
+      const bool guaranteed = !is_preemptible(state_, relations, placement.vm);
+      if (guaranteed) result.feasible = false;
+      result.unplaced.push_back({placement.vm, guaranteed, std::move(*none)});
+    }
+  }
+
+  void note(const VmId& vm, ActionKind kind, std::optional<NodeId> to) {
+    const auto from = origin_.find(vm);
+    actions_.push_back(
+        {vm, kind, from == origin_.end() ? std::nullopt : std::optional(from->second), to});
+  }
+
+  ClusterState state_;
+  ClusterTime now_;
+  std::optional<OpId> untrusted_after_;  // this and `disarm_` are restored in result()
+  std::optional<Disarm> disarm_;
+  FlatSet<NodeId> unconfirmed_;
+  VmPlan plan_;
+  std::map<VmId, NodeId> origin_;
+  std::vector<PlannedAction> actions_;
+  std::optional<Notice> drain_rejected_;
+};
+
+std::string vm_name(const ClusterState& state, const VmId& id) {
+  const auto vm = state.vms.find(id);
+  return vm == state.vms.end() ? id.str() : vm->second.name;
+}
+
+}  // namespace
+
+Forecast forecast(const ClusterState& state, const FlatSet<NodeId>& down, ClusterTime now,
+                  const FlatSet<NodeId>& drained) {
+  Projection projection(state, now);
+  projection.lose(down);
+  for (const auto& [id, node] : state.nodes) {
+    if (node.fence_requested) projection.lose({id});
+  }
+  projection.drain(drained);
+  projection.run();
+  return std::move(projection).result();
+}
+
+Forecast forecast_failure(const ClusterState& state, const FlatSet<NodeId>& down, ClusterTime now,
+                          const FlatSet<NodeId>& drained, bool quorate) {
+  FailureOutcome outcome;
+  if (!down.empty()) outcome = FailureModel(state, now, quorate).outcome(down);
+  const auto confirmed = [&](NodeId id) {
+    return !outcome.halted && !outcome.unconfirmed.contains(id);
+  };
+  // A node that is already lost is unconfirmed for the same reasons as one that fails now.
+  const auto stranded = [&](NodeId id) {
+    return (down.contains(id) || state.nodes.at(id).loss) && !confirmed(id);
+  };
+  Projection projection(state, now);
+  for (const auto& [id, node] : state.nodes) {
+    if (stranded(id)) {
+      projection.lose_unconfirmed(id);
+    } else if (down.contains(id) || node.fence_requested) {
+      // Recorded as a fence, so that it counts against fencing.max_per_hour in the resulting
+      // reserve.
+      const bool by_device = can_fence_by_device(state, id, std::nullopt);
+      projection.lose({id}, by_device ? DeathCause::fenced : DeathCause::operator_confirmation);
+    }
+  }
+  projection.lose_quorum(outcome.without_quorum);
+  projection.drain(drained);
+  if (!outcome.halted) projection.run();
+  Forecast result = std::move(projection).result();
+  result.down = down;
+  result.quorate = quorate;
+  result.blocked_by = outcome.halted;
+  const Relations relations(state.config);
+  for (const auto& [id, vm] : state.vms) {
+    for (const auto& [host, observed] : vm.holders) {
+      if (!should_run(vm) || !stranded(host.node)) continue;
+      result.unrecovered[id] = host.node;
+      if (!result.blocked_by) result.blocked_by = {outcome.unconfirmed.at(host.node), host.node};
+      if (!is_preemptible(state, relations, id)) result.feasible = false;
+    }
+  }
+  if (outcome.halted) result.feasible = false;
+  return result;
+}
+
+std::variant<FlatSet<NodeId>, Notice> nodes_named(const ClusterState& state,
+                                                  const std::set<std::string>& names) {
+  FlatSet<NodeId> found;
+  std::string unknown;
+  for (const std::string& name : names) {
+    if (const auto id = node_by_name(state, name)) {
+      found.insert(*id);
+    } else {
+      add_to_list(unknown, name);
+    }
+  }
+  if (unknown.empty()) return found;
+  return unknown_node_notice(state, unknown);
+}
+
+ForecastReport report_forecast(const ClusterState& state, const Forecast& forecast) {
+  const auto node = [&](const std::optional<NodeId>& id) {
+    return id ? node_name(state, *id) : std::string();
+  };
+  ForecastReport report;
+  report.feasible = forecast.feasible;
+  report.drain_rejected = forecast.drain_rejected;
+  for (const PlannedAction& action : forecast.actions) {
+    report.actions.push_back(
+        {vm_name(state, action.vm), action.kind, node(action.from), node(action.to)});
+  }
+  for (const Unplaced& unplaced : forecast.unplaced) {
+    ForecastReport::Unplaced shown{
+        vm_name(state, unplaced.vm), unplaced.guaranteed, unplaced.why.reason, {}};
+    for (const Exclusion& exclusion : unplaced.why.excluded) {
+      shown.reasons.push_back({node_name(state, exclusion.node), describe(exclusion)});
+    }
+    report.unplaced.push_back(std::move(shown));
+  }
+  report.reserve =
+      report_reserve(forecast.after, forecast.reserve, forecast.after.time, forecast.quorate);
+  if (forecast.blocked_by) {
+    report.blocked_by = report_limit(state, *forecast.blocked_by, forecast.down);
+  }
+  for (const auto& [vm, from] : forecast.unrecovered) {
+    report.unrecovered.push_back({vm_name(state, vm), node_name(state, from)});
+  }
+  for (const NodeId& id : forecast.degraded) report.degraded.push_back(node_name(state, id));
+  for (const Relocation& relocation : forecast.staying) {
+    report.staying.push_back({vm_name(state, relocation.vm), node(relocation.from.node)});
+    if (const auto* none = std::get_if<NoCandidate>(&relocation.result)) {
+      report.staying.back().reason = describe(state, *none);
+    }
+  }
+  return report;
+}
+
+}  // namespace clusterd

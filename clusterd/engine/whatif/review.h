@@ -1,0 +1,16 @@
+// Predicts the result of a configuration change. `clusterctl apply` shows it before it applies the
+// change, and the daemon uses the same checks.
+#pragma once
+
+#include "clusterd/model/api/review.h"
+#include "clusterd/model/message.h"
+#include "clusterd/model/state.h"
+
+namespace clusterd {
+
+// Returns the findings and the consequences of `change` at the cluster time `now`. Ignores
+// `change.base`.
+[[nodiscard]] ConfigurationReview review(const ClusterState& state,
+                                         const ChangeConfiguration& change, ClusterTime now);
+
+}  // namespace clusterd

@@ -1,0 +1,130 @@
+// Replies to clients that wait for a command, tested with three complete controllers.
+#include "clusterd/notices/requests.h"
+#include "clusterd/notices/core.h"
+#include "tests/unit/engine/controller/bench.h"
+
+namespace requests_test {
+
+using namespace clusterd;
+using namespace clusterd::test;
+using namespace std::chrono_literals;
+
+namespace {
+
+const NodeCommand kDrain{"n2", NodeCommandKind::drain, false, true};
+
+// A running VM can be deleted only while its node is absent.
+void delete_web(ControllerBench& bench) {
+  bench.form({n1, n3});
+  bench.apply({.delete_vms = {"web"}});
+  bench.form({n1, n2, n3});
+}
+
+}  // namespace
+
+TEST_CASE_METHOD(ControllerBench,
+                 "controller: a stop reports that it waits for quorum on its node") {
+  post(n2, QuorumChanged{quorum(false)});
+  CHECK(request(VmCommand{"web", VmCommandKind::stop}).notices ==
+        Notices{notice::progress_no_quorum("web", "n2")});
+  CHECK(count<DispatchStop>(n2) == 0);
+  post(n2, QuorumChanged{quorum(true)});
+  CHECK(count<DispatchStop>(n2) == 1);
+}
+
+TEST_CASE_METHOD(ControllerBench, "controller: a stop is rejected if a start overtakes it") {
+  const ControlReply& reply = request(VmCommand{"web", VmCommandKind::stop});
+  REQUIRE(reply.more);
+  request(VmCommand{"web", VmCommandKind::start});
+  CHECK_FALSE(reply.more);
+  CHECK(reply.code == ReplyCode::rejected);
+}
+
+TEST_CASE("controller: an impossible command is rejected with its reason") {
+  ClusterBuilder cluster = three_nodes().command("web", DesiredState::unmanaged);
+  cluster.declaration("web").policy.group = "shop";
+  ControllerBench bench(cluster);
+  CHECK(bench.request(VmCommand{"shop", VmCommandKind::stop, true, "", true}).notices ==
+        Notices{notice::group_all_unmanaged("shop", std::vector<std::string>{"web"})});
+  CHECK(bench.request(VmCommand{"web", VmCommandKind::migrate, true, "n7"}).notices ==
+        Notices{notice::unknown_node("n7", std::vector<std::string>{"n1", "n2", "n3"})});
+  delete_web(bench);
+  CHECK(bench.request(VmCommand{"web", VmCommandKind::start}).notices ==
+        Notices{notice::unknown_vm("web")});
+}
+
+TEST_CASE_METHOD(ControllerBench,
+                 "controller: a client keeps waiting for a stop that began before a disarm") {
+  const ControlReply& reply = request(VmCommand{"web", VmCommandKind::stop});
+  request(ClusterCommand{ClusterCommandKind::disarm});
+  CHECK(reply.more);
+  finish<DispatchStop>(n2, Outcome::done, DomainState::absent);
+  CHECK(reply.notices == Notices{notice::reply_vm_stopped("web")});
+}
+
+TEST_CASE_METHOD(ControllerBench, "controller: a shutdown that cannot finish is rejected") {
+  const ControlReply& reply = request(ClusterCommand{ClusterCommandKind::shutdown, "", true});
+  REQUIRE(reply.more);
+  SECTION("the cluster is started again") {
+    request(ClusterCommand{ClusterCommandKind::start});
+    CHECK(reply.notices == Notices{notice::reply_shutdown_superseded()});
+  }
+  SECTION("a stop fails") {
+    finish<DispatchStop>(n2, Outcome::unknown, DomainState::running);
+    CHECK(mentions(reply, notice::reply_stop_failed));
+    CHECK(mentions(reply, notice::external_message));
+  }
+  SECTION("the cluster is disarmed") {
+    request(ClusterCommand{ClusterCommandKind::disarm});
+    CHECK(mentions(reply, notice::cluster_disarmed));
+  }
+  CHECK(reply.code == ReplyCode::rejected);
+}
+
+TEST_CASE_METHOD(ControllerBench,
+                 "controller: a shutdown does not list an unmanaged VM that is off") {
+  request(VmCommand{"web", VmCommandKind::unmanage});
+  set_domain(n2, DomainState::absent);
+  CHECK(request(ClusterCommand{ClusterCommandKind::shutdown, "", true}).notices ==
+        Notices{notice::reply_shutdown_done()});
+}
+
+TEST_CASE_METHOD(ControllerBench, "controller: a drain lists the VMs that remain on the node") {
+  Notice line;
+  SECTION("deleted") {
+    delete_web(*this);
+    line = notice::remains_deleted("web");
+  }
+  SECTION("not stopped yet") {
+    request(VmCommand{"web", VmCommandKind::stop});
+    finish<DispatchStop>(n2, Outcome::unknown, DomainState::running);
+    line = notice::remains_stopping("web");
+  }
+  SECTION("not declared") {
+    set_domain(n2, DomainState::absent, StopCause::guest_shutdown);
+    set_domain(n2, DomainState::running, StopCause::none, kUndeclared);
+    line = notice::remains_undeclared("undeclared");
+  }
+  const ControlReply& reply = request(kDrain);
+  CHECK(reply.code == ReplyCode::rejected);
+  CHECK(reply.notices == Notices{notice::reply_drain_partial("n2", Notices{line})});
+}
+
+TEST_CASE_METHOD(ControllerBench,
+                 "controller: a client waits for a drain until the node is undrained") {
+  const ControlReply& reply = request(kDrain);
+  CHECK(reply.notices == Notices{notice::progress_drain("n2", std::vector<std::string>{"web"})});
+  request(NodeCommand{"", NodeCommandKind::undrain}, n2);  // an empty name means the local node
+  CHECK(reply.notices == Notices{notice::reply_drain_superseded("n2")});
+}
+
+TEST_CASE("controller: a drain does not list VMs that remain on another node") {
+  ClusterBuilder cluster = three_nodes();
+  cluster.declaration("web").policy.migration = MigrationPolicy::never;
+  ControllerBench bench(cluster);
+  CHECK(mentions(bench.request(kDrain), notice::remains_no_target));
+  CHECK(bench.request(NodeCommand{"n3", NodeCommandKind::drain, true, true}).notices.at(0) ==
+        notice::reply_drain_done("n3"));
+}
+
+}  // namespace requests_test

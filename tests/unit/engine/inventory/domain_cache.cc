@@ -1,0 +1,79 @@
+#include "clusterd/engine/inventory/domain_cache.h"
+
+#include "clusterd/engine/inventory/hook_guards.h"
+#include "tests/support/component_bench.h"
+
+namespace domain_cache_test {
+
+using namespace clusterd;
+using namespace clusterd::test;
+using namespace std::chrono_literals;
+
+namespace {
+
+struct CacheBench : ComponentBench {
+  DomainCache domains;
+};
+
+}  // namespace
+
+TEST_CASE_METHOD(CacheBench,
+                 "domain cache: a reply has the generation at which its query began (R7)") {
+  const Generation before = web_state().generation;
+  domains.on(*this, DomainChanged{web});
+  web_state().generation = before.next();
+  domains.on(*this, DomainChanged{web, StopCause::failed});
+  const DomainQueried first = reply_to<QueryDomain>(DomainState::running);
+  next_step();
+  domains.on(*this, first);
+  CHECK(domains.domains().at(web).generation == before);
+
+  // The second event causes a second query, which still knows the cause of the stop.
+  domains.on(*this, reply_to<QueryDomain>(DomainState::absent));
+  CHECK(domains.domains().at(web).generation == before.next());
+  CHECK(domains.domains().at(web).cause == StopCause::failed);
+}
+
+TEST_CASE_METHOD(CacheBench,
+                 "domain cache: replies from before the end of an operation are ignored") {
+  domains.on(*this, HypervisorConnection{true});
+  domains.reconcile(*this);
+  domains.query(*this, web);
+  const DomainsListed listed{only<ListDomains>().query_id, true};
+  const DomainQueried queried = reply_to<QueryDomain>(DomainState::absent);
+  domains.invalidate(*this, web);
+  domains.on(*this, queried);
+  domains.on(*this, listed);
+  CHECK(domains.find(web) == nullptr);
+  CHECK(domains.is_querying(web));
+}
+
+TEST_CASE_METHOD(CacheBench, "domain cache: a query that fails is repeated and proves no absence") {
+  observe(domains, DomainState::running);
+  domains.query(*this, web);
+  domains.on(*this, reply_to<QueryDomain>(std::nullopt));
+  CHECK(domains.domains().at(web).state == DomainState::running);
+  next_step();
+  domains.reconcile(*this);
+  CHECK(none<QueryDomain>());
+  next_step(kQueryRetryDelay);
+  domains.reconcile(*this);
+  CHECK(only<QueryDomain>().vm == web);
+}
+
+TEST_CASE_METHOD(ComponentBench, "hook guards: a VM is protected each time it is declared (R23)") {
+  HookGuards guards({}, state());
+  guards.protect_new_vms(*this);
+  guards.protect_new_vms(*this);
+  CHECK(only<Protect>().vm == web);
+
+  next_step();
+  auto deleted = cluster.state().vms.extract(web);
+  guards.protect_new_vms(*this);
+  CHECK(guards.ever_protected().contains(web));
+  cluster.state().vms.insert(std::move(deleted));
+  guards.protect_new_vms(*this);
+  CHECK(only<Protect>().vm == web);
+}
+
+}  // namespace domain_cache_test

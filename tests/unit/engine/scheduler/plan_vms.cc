@@ -1,0 +1,48 @@
+#include "clusterd/engine/scheduler/plan_vms.h"
+
+#include <catch2/catch.hpp>
+
+#include "tests/support/logged_cluster.h"
+
+namespace plan_vms_test {
+
+using namespace clusterd;
+using namespace clusterd::test;
+
+namespace {
+
+std::vector<Body> vm_intents(LoggedCluster& lab) {
+  return plan_vms(lab.state(), lab.now()).intents;
+}
+
+}  // namespace
+
+TEST_CASE("planner: a cluster shutdown takes precedence over a requested restart") {
+  LoggedCluster lab;
+  lab.must(VmCommandEntry{lab.web, VmCommandKind::restart});
+  lab.must(ClusterCommandEntry{ClusterCommandKind::shutdown});
+  CHECK(std::get<StopVm>(vm_intents(lab).at(0)).cause == Cause::desired);
+}
+
+TEST_CASE("planner: a failed preemption is retried after its delay") {
+  LoggedCluster lab;
+  lab.declaration("web").policy.preemptible = true;
+  lab.vm("big", {.memory = gib(62), .placement = {.allow = {"n1"}}});
+  lab.vm_state("big").next_cause = Cause::node_lost;
+  lab.vm_state("web").next_stop = lab.now() + Duration(1000);
+  CHECK(vm_intents(lab).empty());
+  lab.wait(Duration(1000));
+  CHECK(std::get<StopVm>(vm_intents(lab).at(0)).cause == Cause::preempted);
+}
+
+TEST_CASE("planner: a VM waits for its rebooted node, but not for a boot that is confirmed dead") {
+  LoggedCluster lab;
+  const MachineId machine = lab.node_state("n1").machine;
+  lab.joins(n1, another_boot(), machine);
+  CHECK(vm_intents(lab).empty());
+  lab.dies("n1");
+  lab.joins(n1, another_boot(), machine);
+  CHECK(std::get<StartVm>(vm_intents(lab).at(0)).on.node != n1);
+}
+
+}  // namespace plan_vms_test
