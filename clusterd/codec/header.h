@@ -1,11 +1,11 @@
-// The header in front of everything encoded: four letters that tell the kind, and the feature level
-// whose daemons can read it. Only codec/*.cc includes this.
+// The header of every encoded value: four letters that identify its kind, and the feature level
+// that a daemon needs to read it. Internal to the codec.
 #pragma once
 
 #include <cstdint>
 #include <string_view>
 
-#include "clusterd/base/archive.h"
+#include "clusterd/model/serialization.h"
 
 namespace clusterd::codec_detail {
 

@@ -1,10 +1,11 @@
-// JSON of the configuration and of changes to it. The shapes are documented in docs/api.md and
-// held by a test. Times are in milliseconds, sizes in bytes, factors in thousandths.
+// Encodes the configuration, and changes to it, as JSON. The keys are those of the YAML files.
+// Durations are in milliseconds and have the suffix _ms, sizes are in bytes, and factors are in
+// thousandths. A key without a value is omitted, unless `null` has a meaning for it.
 #pragma once
 
 #include <string>
 
-#include "clusterd/model/review.h"
+#include "clusterd/model/api/review.h"
 
 namespace clusterd {
 
@@ -12,8 +13,8 @@ namespace clusterd {
 // repair commands, HTTP probe paths and confidential fence options are replaced with "[hidden]".
 [[nodiscard]] std::string configuration_json(const Configuration& config);
 
-// {"version", "findings", "changes", "through_profile", "consequences", "reserve", "brake"};
-// `version` is the one that the review was made for. "changes" lists a change of a hidden value,
+// Returns {"version", "findings", "changes", "through_profile", "consequences", "reserve",
+// "blocked_by"}, where "version" is that of `before`. "changes" lists a change of a hidden value,
 // but shows neither the old nor the new value.
 [[nodiscard]] std::string review_json(const Configuration& before,
                                       const ConfigurationReview& review);

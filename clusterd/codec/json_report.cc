@@ -1,46 +1,27 @@
 #include "clusterd/codec/json_report.h"
 
 #include <algorithm>
-#include <ctime>
 #include <iterator>
 #include <nlohmann/json.hpp>
 #include <tuple>
 
-#include "clusterd/model/failover_phases.h"
+#include "clusterd/codec/json_notice.h"
+#include "clusterd/model/api/failover_phases.h"
+#include "clusterd/model/api/names.h"
 #include "clusterd/model/node_name.h"
 
 namespace clusterd {
 namespace {
 
-// ordered: people read it too.
+// Keys keep their order, because people read the output too.
 using Json = nlohmann::ordered_json;
 
 std::string dump(const Json& json) {
   return json.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
 }
 
-const char* name_of(DesiredState state) {
-  switch (state) {
-    case DesiredState::running:
-      return "running";
-    case DesiredState::stopped:
-      return "stopped";
-    case DesiredState::ignored:
-      return "ignored";
-  }
-  return "";
-}
-
-const char* name_of(Power power) {
-  switch (power) {
-    case Power::on:
-      return "on";
-    case Power::off:
-      return "off";
-    case Power::unknown:
-      return "unknown";
-  }
-  return "";
+Json text_or_null(const std::string& text) {
+  return text.empty() ? Json(nullptr) : Json(text);
 }
 
 Json ms_or_null(const std::optional<Duration>& span) {
@@ -50,9 +31,9 @@ Json ms_or_null(const std::optional<Duration>& span) {
 Json json_of(const std::optional<NodeReport::Watchdog>& watchdog) {
   if (!watchdog) return nullptr;
   return {{"armed", watchdog->armed},
-          {"counts", watchdog->counts},
+          {"trusted", watchdog->trusted},
           {"device", watchdog->device},
-          {"problem", watchdog->problem},
+          {"problem", notice_json(watchdog->problem)},
           {"wait_ms", watchdog->wait.count()}};
 }
 
@@ -61,8 +42,8 @@ Json json_of(const std::vector<NodeReport::Storage>& storages) {
   for (const auto& storage : storages) {
     json.push_back({{"name", storage.name},
                     {"lost", storage.lost},
-                    {"problem", storage.problem},
-                    {"unseen", storage.unseen}});
+                    {"problem", notice_json(storage.problem)},
+                    {"missing_heartbeats", storage.missing_heartbeats}});
   }
   return json;
 }
@@ -79,18 +60,18 @@ Json json_of(const NodeReport& node) {
   Json devices = Json::array();
   for (const auto& device : node.fence_devices) {
     devices.push_back({{"name", device.name},
-                       {"reading", name_of(device.reading)},
-                       {"calibrated", device.calibrated},
-                       {"took_ms", device.took.count()},
-                       {"unreached_by", device.unreached_by}});
+                       {"power", name_of(device.power)},
+                       {"verified", device.verified},
+                       {"duration_ms", device.duration.count()},
+                       {"unreachable_from", device.unreachable_from}});
   }
   const bool known = node.capacity.memory != 0;
   return {
       {"name", node.name},
       {"id", node.id.value},
-      {"state", node.state},
-      {"reason", node.reason},
-      {"role", node.role == NodeRole::backup ? "backup" : "worker"},
+      {"state", name_of(node.state)},
+      {"reason", notice_json(node.reason)},
+      {"role", name_of(node.role)},
       {"declared", node.declared},
       {"capacity", known ? Json{{"memory", node.capacity.memory}, {"vcpus", node.capacity.vcpus}}
                          : Json(nullptr)},
@@ -103,15 +84,15 @@ Json json_of(const NodeReport& node) {
       {"fence_devices", devices},
       {"cpu_vendor", node.cpu_vendor},
       {"cpu_model", node.cpu_model},
-      {"cpu_pool", node.cpu_pool.empty() ? Json(nullptr) : Json(node.cpu_pool)},
+      {"cpu_pool", text_or_null(node.cpu_pool)},
       {"fenceable", node.fenceable},
       {"quarantined", node.quarantined},
       {"votes", json_of(node.votes)},
       {"watchdog", json_of(node.watchdog)},
       {"storages", json_of(node.storages)},
-      {"version", node.version.empty() ? Json(nullptr) : Json(node.version)},
+      {"version", text_or_null(node.version)},
       {"feature_level", node.feature_level == 0 ? Json(nullptr) : Json(node.feature_level)},
-      {"restart_brake", node.restart_brake}};
+      {"restart_blocked_by", notice_json(node.restart_blocked_by)}};
 }
 
 Json json_of(const std::optional<DowntimeReport>& downtime) {
@@ -125,23 +106,29 @@ Json json_of(const std::optional<DowntimeReport>& downtime) {
 
 Json json_of(const std::optional<StartErrorReport>& failed) {
   if (!failed) return nullptr;
-  return {{"code", std::string(name_of(failed->error))},
-          {"class", std::string(name_of(class_of(failed->error)))},
+  return {{"code", name_of(failed->error)},
+          {"class", name_of(class_of(failed->error))},
           {"node", failed->node},
           {"message", failed->message},
-          {"at", rfc3339(failed->at)}};
+          {"at", format_time(failed->at)}};
 }
 
 Json json_of(const std::optional<StartBlockedReport>& blocked) {
   if (!blocked) return nullptr;
   return {{"error", json_of(std::optional(blocked->cause))},
-          {"since", rfc3339(blocked->since)},
+          {"since", format_time(blocked->since)},
           {"attempts", blocked->attempts}};
 }
 
 Json json_of(const std::optional<HoldReport>& hold) {
   if (!hold) return nullptr;
-  return {{"cause", code_of(hold->cause)}, {"node", hold->node}, {"since", rfc3339(hold->since)}};
+  return {
+      {"cause", code_of(hold->cause)}, {"node", hold->node}, {"since", format_time(hold->since)}};
+}
+
+Json json_of(const std::optional<VmReport::MigrationProgress>& progress) {
+  if (!progress) return nullptr;
+  return {{"percent", progress->percent}, {"remaining", progress->remaining}};
 }
 
 Json json_of(const VmReport& vm) {
@@ -149,35 +136,26 @@ Json json_of(const VmReport& vm) {
           {"uuid", vm.uuid},
           {"desired", name_of(vm.desired)},
           {"declared", vm.declared ? Json(name_of(*vm.declared)) : Json(nullptr)},
-          {"state", vm.state},
-          {"node", vm.node.empty() ? Json(nullptr) : Json(vm.node)},
-          {"health", vm.health},
+          {"state", name_of(vm.state)},
+          {"node", text_or_null(vm.node)},
+          {"health", name_of(vm.health)},
           {"priority", vm.priority},
           {"memory", vm.size.memory},
           {"vcpus", vm.size.vcpus},
           {"preemptible", vm.preemptible},
-          {"group", vm.group.empty() ? Json(nullptr) : Json(vm.group)},
-          {"reason", vm.reason},
+          {"group", text_or_null(vm.group)},
+          {"reason", notice_json(vm.reason)},
           {"rto_ms", ms_or_null(vm.rto)},
           {"downtime_ms", json_of(vm.downtime)},
           {"measured_downtime_ms", ms_or_null(vm.measured_downtime)},
           {"start_blocked", json_of(vm.start_blocked)},
           {"hold", json_of(vm.hold)},
-          {"copied", vm.copied ? Json{{"percent", vm.copied->percent}, {"left", vm.copied->left}}
-                               : Json(nullptr)}};
+          {"migration_progress", json_of(vm.migration_progress)}};
 }
 
 Json json_of(const UndeclaredReport& vm) {
-  return {{"name", vm.name},
-          {"uuid", vm.uuid},
-          {"node", vm.node},
-          {"memory", vm.size.memory},
-          {"vcpus", vm.size.vcpus},
-          {"os", vm.os.empty() ? Json(nullptr) : Json(vm.os)}};
-}
-
-Json word_or_null(const std::string& word) {
-  return word.empty() ? Json(nullptr) : Json(word);
+  return {{"name", vm.name},          {"uuid", vm.uuid},        {"node", vm.node},
+          {"memory", vm.size.memory}, {"vcpus", vm.size.vcpus}, {"os", text_or_null(vm.os)}};
 }
 
 Json json_of(const LimitReport& limit) {
@@ -185,31 +163,31 @@ Json json_of(const LimitReport& limit) {
   return {{"code", names.code},
           {"cause", names.cause},
           {"down", limit.down},
-          {"node", word_or_null(limit.node)},
-          {"message", limit.message}};
+          {"node", text_or_null(limit.node)},
+          {"reason", notice_json(limit.reason)}};
 }
 
 Json json_of(const std::optional<ReserveReport>& reserve) {
   if (!reserve) return nullptr;
   Json blocking = Json::array();
   for (const auto& one : reserve->blocking) {
-    blocking.push_back({{"down", one.down}, {"vm", word_or_null(one.vm)}});
+    blocking.push_back({{"down", one.down}, {"vm", text_or_null(one.vm)}});
   }
   return {{"required", reserve->required},
           {"tolerated", reserve->tolerated},
           {"at_least", reserve->at_least},
           {"ok", reserve->ok},
-          {"proof", reserve->proof},
+          {"proof", name_of(reserve->proof)},
           {"limit", json_of(reserve->limit)},
           {"capacity",
            {{"tolerated", reserve->capacity.tolerated},
             {"at_least", reserve->capacity.at_least},
             {"ok", reserve->capacity.ok}}},
           {"blocking", blocking},
-          {"remedy", word_or_null(reserve->remedy)}};
+          {"remedy", notice_json(reserve->remedy)}};
 }
 
-// Its name; the UUID of one that is gone; empty: the event is of no VM.
+// Returns the name of the event's VM, its UUID if the VM was deleted, or "" if there is none.
 std::string vm_of(const HistoryEvent& event, const ClusterState* state) {
   if (!event.vm) return {};
   if (state == nullptr) return event.vm->str();
@@ -224,14 +202,15 @@ std::string node_of(const HistoryEvent& event, const ClusterState* state) {
 }
 
 Json json_of(const HistoryEvent& event, const ClusterState* state) {
-  return {{"sequence", event.sequence},
-          {"at", rfc3339(event.at)},
-          {"at_ms", event.at.ms},
-          {"kind", name_of(event.kind)},
-          {"node", word_or_null(node_of(event, state))},
-          {"vm", word_or_null(vm_of(event, state))},
-          {"text", event.text},
-          {"by", word_or_null(event.by)}};
+  Json json = {{"sequence", event.sequence},
+               {"at", format_time(event.at)},
+               {"at_ms", event.at.ms},
+               {"kind", name_of(event.kind)},
+               {"node", text_or_null(node_of(event, state))},
+               {"vm", text_or_null(vm_of(event, state))}};
+  json.update(notice_json(event.notice));
+  json["by"] = text_or_null(event.by);
+  return json;
 }
 
 // Milliseconds from the new ring, or null.
@@ -248,18 +227,21 @@ Json phases_json(const FailoverRecord& record) {
   return json;
 }
 
+Json notice_of(const FlatMap<NodeId, Notice>& notices, NodeId node) {
+  const auto found = notices.find(node);
+  return found == notices.end() ? Json(nullptr) : notice_json(found->second);
+}
+
 Json json_of(const ClusterState& state, const FailoverRecord& record) {
   Json lost = Json::array();
   for (const auto& [node, at] : record.fenced) {
-    const auto proof = record.proof.find(node);
-    const auto cut_off = record.cut_off.find(node);
     const auto found_off = record.found_off.find(node);
     const bool early = found_off != record.found_off.end();
     lost.push_back({{"node", node_name(state, node)},
                     {"fenced_ms", phase(record, at)},
-                    {"proof", proof == record.proof.end() ? "" : proof->second},
+                    {"confirmation", notice_of(record.confirmation, node)},
                     {"found_off_ms", early ? phase(record, found_off->second) : Json(nullptr)},
-                    {"cut_off", cut_off == record.cut_off.end() ? "" : cut_off->second}});
+                    {"cut_off", notice_of(record.cut_off, node)}});
   }
   Json vms = Json::array();
   for (const auto& [id, vm] : record.vms) {
@@ -273,7 +255,7 @@ Json json_of(const ClusterState& state, const FailoverRecord& record) {
   }
   return {{"id", record.id},
           {"epoch", record.epoch.value},
-          {"ring_at", rfc3339(record.ring)},
+          {"ring_at", format_time(record.ring)},
           {"ring_at_ms", record.ring.ms},
           {"coordinator", node_name(state, record.coordinator)},
           {"done", record.done},
@@ -284,47 +266,22 @@ Json json_of(const ClusterState& state, const FailoverRecord& record) {
 
 }  // namespace
 
-std::string rfc3339(ClusterTime time) {
-  const auto seconds = static_cast<std::time_t>(time.ms / 1000);
-  std::tm parts{};
-  gmtime_r(&seconds, &parts);
-  char text[40];
-  const std::size_t size = std::strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%S", &parts);
-  const std::string ms = std::to_string(1000 + time.ms % 1000);  // three digits behind the 1
-  return std::string(text, size) + "." + ms.substr(1) + "Z";
-}
-
-const char* name_of(EventKind kind) {
-  static constexpr const char* kNames[] = {
-      "founded",        "activated",    "node_joined",   "node_lost",    "node_left",
-      "node_unmanaged", "node_demoted", "fence_started", "fence_failed", "node_dead",
-      "power_on",       "vm_starting",  "vm_running",    "vm_stopping",  "vm_stopped",
-      "vm_failed",      "vm_guest_off", "vm_unexpected", "vm_duplicate", "agent_answers",
-      "configuration",  "order",        "fence_device",  "alarm",        "failover_done",
-      "vm_unhealthy",   "vm_healthy",   "vm_rebooted",   "vm_moving",    "vm_moved",
-      "vm_not_moved",   "watchdog",     "vm_evidence",   "storage",      "vm_held"};
-  static_assert(sizeof kNames / sizeof *kNames ==
-                static_cast<std::size_t>(enum_last(EventKind{})) + 1);
-  return kNames[static_cast<std::size_t>(kind)];
-}
-
 std::string to_json(const StatusReport& report) {
-  Json cluster{
-      {"name", report.name},
-      {"uuid", report.founded ? Json(report.uuid) : Json(nullptr)},
-      {"founded", report.founded},
-      {"quorate", report.quorate},
-      {"active", report.active},
-      {"epoch", report.epoch},
-      {"coordinator", report.coordinator.empty() ? Json(nullptr) : Json(report.coordinator)},
-      {"members", report.members},
-      {"armed", report.armed},
-      {"wait_for_all", report.wait_for_all},
-      {"reserve", json_of(report.reserve)},
-      {"waiting", report.waiting},
-      {"config_version", report.config_version},
-      {"feature_level", report.feature_level},
-      {"time", rfc3339(report.time)}};
+  Json cluster{{"name", report.name},
+               {"uuid", report.initialized ? Json(report.uuid) : Json(nullptr)},
+               {"initialized", report.initialized},
+               {"quorate", report.quorate},
+               {"synced", report.synced},
+               {"epoch", report.epoch},
+               {"coordinator", text_or_null(report.coordinator)},
+               {"members", report.members},
+               {"armed", report.armed},
+               {"wait_for_all", report.wait_for_all},
+               {"reserve", json_of(report.reserve)},
+               {"blocked_by", notice_json(report.blocked_by)},
+               {"config_version", report.config_version},
+               {"feature_level", report.feature_level},
+               {"time", format_time(report.time)}};
   Json nodes = Json::array();
   for (const NodeReport& node : report.nodes) nodes.push_back(json_of(node));
   Json vms = Json::array();
@@ -332,18 +289,18 @@ std::string to_json(const StatusReport& report) {
   Json operations = Json::array();
   for (const OperationReport& operation : report.operations) {
     operations.push_back({{"id", operation.id},
-                          {"kind", operation.kind},
-                          {"vm", operation.vm.empty() ? Json(nullptr) : Json(operation.vm)},
+                          {"kind", name_of(operation.kind)},
+                          {"vm", text_or_null(operation.vm)},
                           {"node", operation.node},
                           {"executor", operation.executor},
-                          {"since", rfc3339(operation.since)},
+                          {"since", format_time(operation.since)},
                           {"unknown", operation.unknown},
-                          {"cause", operation.cause}});
+                          {"cause", notice_json(operation.cause)}});
   }
   Json undeclared = Json::array();
   for (const UndeclaredReport& vm : report.undeclared) undeclared.push_back(json_of(vm));
   return dump({{"cluster", cluster},
-               {"alarms", report.alarms},
+               {"alarms", notice_json(report.alarms)},
                {"nodes", nodes},
                {"vms", vms},
                {"operations", operations},
@@ -360,26 +317,28 @@ std::string to_json(const ExplainReport& report) {
   for (const auto& candidate : report.nodes) {
     nodes.push_back({{"node", candidate.node},
                      {"fits", candidate.fits},
-                     {"reason", candidate.reason},
+                     {"reason", notice_json(candidate.reason)},
                      {"start_error", json_of(candidate.start_error)}});
   }
   Json history = Json::array();
   for (const HistoryEvent& event : report.history) history.push_back(json_of(event, nullptr));
   return dump({{"vm", json_of(report.vm)},
-               {"why", report.why},
+               {"reasons", notice_json(report.reasons)},
                {"nodes", nodes},
                {"history", history}});
 }
 
-std::string to_json(const ReserveReport& report) { return dump(json_of(std::optional(report))); }
+std::string to_json(const ReserveReport& report) {
+  return dump(json_of(std::optional(report)));
+}
 
 std::string to_json(const ForecastReport& report) {
   Json actions = Json::array();
   for (const auto& action : report.actions) {
     actions.push_back({{"vm", action.vm},
-                       {"action", action.action},
-                       {"from", word_or_null(action.from)},
-                       {"to", word_or_null(action.to)}});
+                       {"action", name_of(action.action)},
+                       {"from", text_or_null(action.from)},
+                       {"to", text_or_null(action.to)}});
   }
   Json assumed = Json::array();
   for (const auto& place : report.assumed) {
@@ -389,16 +348,16 @@ std::string to_json(const ForecastReport& report) {
   for (const auto& vm : report.unplaced) {
     Json reasons = Json::array();
     for (const auto& node : vm.reasons) {
-      reasons.push_back({{"node", node.node}, {"reason", node.reason}});
+      reasons.push_back({{"node", node.node}, {"reason", notice_json(node.reason)}});
     }
     unplaced.push_back({{"vm", vm.vm},
                         {"guaranteed", vm.guaranteed},
-                        {"reason", word_or_null(vm.reason)},
+                        {"reason", notice_json(vm.reason)},
                         {"reasons", std::move(reasons)}});
   }
   Json staying = Json::array();
   for (const auto& vm : report.staying) {
-    staying.push_back({{"vm", vm.vm}, {"node", vm.node}, {"reason", vm.reason}});
+    staying.push_back({{"vm", vm.vm}, {"node", vm.node}, {"reason", notice_json(vm.reason)}});
   }
   Json unrecovered = Json::array();
   for (const auto& place : report.unrecovered) {
@@ -414,19 +373,19 @@ std::string to_json(const ForecastReport& report) {
                {"assumed", std::move(assumed)},
                {"reserve", json_of(report.reserve)},
                {"reserve_before", json_of(report.reserve_before)},
-               {"drain_refused", word_or_null(report.drain_refused)}});
+               {"drain_rejected", notice_json(report.drain_rejected)}});
 }
 
 std::string to_json(const RebalanceReport& report) {
   Json moves = Json::array();
   for (const auto& move : report.moves) {
     moves.push_back(
-        {{"vm", move.vm}, {"from", move.from}, {"to", move.to}, {"reason", move.reason}});
+        {{"vm", move.vm}, {"from", move.from}, {"to", move.to}, {"reason", name_of(move.reason)}});
   }
-  return dump({{"hindered", word_or_null(report.hindered)},
-               {"moves", std::move(moves)},
-               {"spread_before", report.spread_before / 1e6},
-               {"spread_after", report.spread_after / 1e6}});
+  return dump({{"blocked_by", notice_json(report.blocked_by)},
+               {"migrations", std::move(moves)},
+               {"imbalance_before", report.spread_before / 1e6},
+               {"imbalance_after", report.spread_after / 1e6}});
 }
 
 HistoryLine history_line(const ClusterState& state, const HistoryEvent& event) {
@@ -436,7 +395,7 @@ HistoryLine history_line(const ClusterState& state, const HistoryEvent& event) {
 
 std::vector<HistoryLine> history_lines(const ClusterState& state, const GetHistory& wanted) {
   std::vector<HistoryLine> lines;
-  // True: there are enough.
+  // Returns true once there are enough lines.
   const auto take = [&](const auto& entry) {
     const HistoryEvent& event = entry.second;
     const bool matches = (!wanted.since || event.at >= *wanted.since) &&
@@ -444,7 +403,7 @@ std::vector<HistoryLine> history_lines(const ClusterState& state, const GetHisto
                          (wanted.vm.empty() || vm_of(event, &state) == wanted.vm) &&
                          (wanted.node.empty() || node_of(event, &state) == wanted.node);
     if (matches) lines.push_back(history_line(state, event));
-    return lines.size() > wanted.most();
+    return lines.size() > wanted.limit();
   };
   const auto begin = state.history.upper_bound(wanted.after_sequence);
   if (wanted.newest == 0) {
@@ -459,7 +418,7 @@ std::vector<HistoryLine> history_lines(const ClusterState& state, const GetHisto
 std::string history_json(const GetHistory& wanted, const std::vector<HistoryLine>& old,
                          const std::vector<HistoryLine>& recent) {
   const std::size_t all = old.size() + recent.size();
-  const std::size_t count = std::min<std::size_t>(all, wanted.most());
+  const std::size_t count = std::min<std::size_t>(all, wanted.limit());
   const std::size_t first = wanted.newest == 0 ? 0 : all - count;
   std::string text = R"({"events":[)";
   for (std::size_t i = first; i < first + count; ++i) {
@@ -469,23 +428,23 @@ std::string history_json(const GetHistory& wanted, const std::vector<HistoryLine
   return text + (all > count ? R"(],"more":true})" : R"(],"more":false})");
 }
 
-std::string evidence_json(const ClusterState& state, const VmId& vm, NodeId here,
-                          const std::vector<KeptEvidence>& kept) {
-  Json evidence = Json::array();
-  for (const KeptEvidence& one : kept) {
+std::string diagnostics_json(const ClusterState& state, const VmId& vm, NodeId here,
+                             const std::vector<SavedDiagnostics>& kept) {
+  Json diagnostics = Json::array();
+  for (const SavedDiagnostics& one : kept) {
     Json files = Json::array();
     for (const auto& file : one.files) {
       files.push_back(
-          {{"name", file.name}, {"bytes", file.size}, {"path", word_or_null(file.path)}});
+          {{"name", file.name}, {"bytes", file.size}, {"path", text_or_null(file.path)}});
     }
-    evidence.push_back({{"name", one.name}, {"verdict", one.verdict}, {"files", files}});
+    diagnostics.push_back({{"name", one.name}, {"reason", one.reason}, {"files", files}});
   }
   Json elsewhere = Json::array();
   for (const auto& [sequence, event] : state.history) {
-    if (event.kind != EventKind::vm_evidence || event.vm != vm || event.node == here) continue;
+    if (event.kind != EventKind::vm_diagnostics || event.vm != vm || event.node == here) continue;
     elsewhere.push_back(json_of(event, &state));
   }
-  return dump({{"evidence", evidence}, {"elsewhere", elsewhere}});
+  return dump({{"diagnostics", diagnostics}, {"elsewhere", elsewhere}});
 }
 
 std::string failovers_json(const ClusterState& state, std::optional<std::uint64_t> id,
@@ -495,9 +454,9 @@ std::string failovers_json(const ClusterState& state, std::optional<std::uint64_
     if (id && *id != number) continue;
     failovers.push_back(json_of(state, record));
   }
-  return dump({{"failovers", failovers},
-               {"detection_ms",
-                detection == Duration(0) ? Json(nullptr) : Json(detection.count())}});
+  return dump(
+      {{"failovers", failovers},
+       {"detection_ms", detection == Duration(0) ? Json(nullptr) : Json(detection.count())}});
 }
 
 }  // namespace clusterd

@@ -1,89 +1,94 @@
 #include "clusterd/codec/json_status.h"
 
+#include <fmt/core.h>
+
 #include <nlohmann/json.hpp>
 #include <set>
 
 #include "clusterd/base/text.h"
+#include "clusterd/model/api/names.h"
 #include "clusterd/model/limits.h"
+#include "clusterd/notices/core.h"
+#include "clusterd/notices/status.h"
 
 namespace clusterd {
 namespace {
 
-using Json = nlohmann::json;
+using InputJson = nlohmann::json;
 
 // The sum over all nodes must fit in 32 bits.
-constexpr std::uint64_t kMostVotes = 0xffffffff / (limits::kNodes + 1);
+constexpr std::uint64_t kMaxVotes = 0xffffffff / (limits::kNodes + 1);
 
-// An object of the text, and where it stands.
+// A JSON object and its path. The accessors record a problem if a value is invalid.
 class Object {
  public:
-  Object(const Json& json, std::string path, std::vector<StatusProblem>& problems)
+  Object(const InputJson& json, std::string path, std::vector<StatusProblem>& problems)
       : json_(json), path_(std::move(path)), problems_(problems) {}
 
-  void fail(const std::string& key, const std::string& message) const {
-    problems_.push_back({0, path_ + (key.empty() ? "" : "." + key) + ": " + message});
+  void fail(std::string_view key, std::string_view message) const {
+    problems_.push_back({0, fmt::format("{}.{}: {}", path_, key, message)});
   }
 
-  // Null and absent are the same.
-  const Json* find(const char* key) const {
+  // Returns nullptr if the key is absent or null.
+  const InputJson* find(const char* key) const {
     const auto found = json_.find(key);
     return found == json_.end() || found->is_null() ? nullptr : &*found;
   }
 
-  // Empty when it is absent.
-  std::string text(const char* key, std::size_t most = limits::kName) const {
-    const Json* value = find(key);
+  // Returns an empty string if the key is absent.
+  std::string text(const char* key, std::size_t limit = limits::kName) const {
+    const InputJson* value = find(key);
     if (value == nullptr) return {};
     if (!value->is_string()) {
-      fail(key, "must be a text");
+      fail(key, "must be a string");
       return {};
     }
-    auto said = value->get<std::string>();
-    if (said.size() <= most && is_utf8(said) && !has_control(said)) return said;
-    fail(key, "is longer than " + std::to_string(most) + " bytes or has a control character");
+    auto content = value->get<std::string>();
+    if (content.size() <= limit && is_utf8(content) && !has_control(content)) return content;
+    fail(key, fmt::format("is longer than {} bytes or contains a control character", limit));
     return {};
   }
 
-  std::string needed_text(const char* key) const {
-    std::string said = text(key);
-    if (said.empty() && find(key) == nullptr) fail(key, "is missing");
-    if (said.empty() && find(key) != nullptr && find(key)->is_string()) fail(key, "is empty");
-    return said;
+  void require(const char* key) const {
+    const InputJson* value = find(key);
+    if (value == nullptr) return fail(key, "is missing");
+    if (*value == "") fail(key, "is empty");
   }
 
-  std::uint64_t number(const char* key, std::uint64_t most) const {
-    const Json* value = find(key);
+  std::uint64_t number(const char* key, std::uint64_t limit) const {
+    const InputJson* value = find(key);
     if (value == nullptr) return 0;
-    if (value->is_number_unsigned() && value->get<std::uint64_t>() <= most) {
+    if (value->is_number_unsigned() && value->get<std::uint64_t>() <= limit) {
       return value->get<std::uint64_t>();
     }
-    fail(key, "must be a whole number up to " + std::to_string(most));
+    fail(key, fmt::format("must be an integer from 0 to {}", limit));
     return 0;
   }
 
   bool boolean(const char* key, bool otherwise) const {
-    const Json* value = find(key);
+    const InputJson* value = find(key);
     if (value == nullptr) return otherwise;
     if (!value->is_boolean()) fail(key, "must be true or false");
     return value->is_boolean() ? value->get<bool>() : otherwise;
   }
 
-  // Returns the nested object at `key`, or nullopt if it is absent or (with a problem) no object.
+  // Returns the nested object at `key`, or nullopt if it is absent or not an object.
   std::optional<Object> object(const char* key) const {
-    const Json* value = find(key);
+    const InputJson* value = find(key);
     if (value == nullptr) return std::nullopt;
     if (value->is_object()) return Object(*value, path_ + "." + key, problems_);
     fail(key, "must be an object");
     return std::nullopt;
   }
 
-  std::optional<DesiredState> wanted(const char* key) const {
-    const std::string said = text(key);
-    if (said.empty()) return std::nullopt;
-    if (said == "running") return DesiredState::running;
-    if (said == "stopped") return DesiredState::stopped;
-    if (said == "ignored") return DesiredState::ignored;
-    fail(key, "must be running, stopped or ignored");
+  template <class Enum>
+  std::optional<Enum> choice(const char* key) const {
+    const std::string name = text(key);
+    if (name.empty()) return std::nullopt;
+    if (const auto value = value_named<Enum>(name)) return value;
+    std::string names;
+    for (const Enum value : all_values<Enum>()) add_to_list(names, name_of(value));
+    fail(key, "must be one of " + names);
     return std::nullopt;
   }
 
@@ -93,14 +98,14 @@ class Object {
   }
 
  private:
-  const Json& json_;
+  const InputJson& json_;
   std::string path_;
   std::vector<StatusProblem>& problems_;
 };
 
 class StatusReader {
  public:
-  void read(const Json& json) {
+  void read(const InputJson& json) {
     if (const auto cluster = json.find("cluster"); cluster != json.end() && cluster->is_object()) {
       report.wait_for_all = Object(*cluster, "cluster", problems).boolean("wait_for_all", false);
     }
@@ -113,20 +118,21 @@ class StatusReader {
 
  private:
   template <class F>
-  void each(const Json& json, const char* key, std::size_t most, F&& visit) {
+  void each(const InputJson& json, const char* key, std::size_t limit, F&& visit) {
     const auto list = json.is_object() ? json.find(key) : json.end();
     if (list == json.end() || !list->is_array()) {
-      problems.push_back({0, std::string("has no list of ") + key +
-                                 ": it must be what `clusterctl status --json` prints"});
+      problems.push_back(
+          {0,
+           fmt::format("{}: must be a list, as in the output of `clusterctl status --json`", key)});
       return;
     }
-    if (list->size() > most) {
-      problems.push_back({0, std::string(key) + " has more than " + std::to_string(most)});
+    if (list->size() > limit) {
+      problems.push_back({0, fmt::format("{}: has more than {} elements", key, limit)});
       return;
     }
     for (std::size_t i = 0; i < list->size(); ++i) {
-      const std::string path = std::string(key) + "[" + std::to_string(i) + "]";
-      const Json& item = (*list)[i];
+      const std::string path = fmt::format("{}[{}]", key, i);
+      const InputJson& item = (*list)[i];
       if (!item.is_object()) {
         problems.push_back({0, path + ": must be an object"});
         continue;
@@ -138,64 +144,58 @@ class StatusReader {
   void node(const Object& object) {
     NodeReport node;
     node.id = NodeId(static_cast<std::uint32_t>(object.number("id", 0xffffffff)));
-    node.name = object.needed_text("name");
-    node.state = object.needed_text("state");
-    node.reason = object.text("reason", limits::kText);
-    const std::string role = object.text("role");
-    if (!role.empty() && role != "worker" && role != "backup") {
-      object.fail("role", "must be worker or backup");
+    object.require("name");
+    node.name = object.text("name");
+    object.require("state");
+    node.state = object.choice<NodeStatus>("state").value_or(node.state);
+    // Only the text of a problem is needed. A quarantine has its own key.
+    if (const auto reason = object.object("reason");
+        reason && reason->text("code") != notice::node_in_quarantine.name) {
+      node.reason = notice::external_message(reason->text("message", limits::kText));
     }
-    node.role = role == "backup" ? NodeRole::backup : NodeRole::worker;
+    node.role = object.choice<NodeRole>("role").value_or(NodeRole::worker);
     node.declared = object.boolean("declared", true);
-    if (const Json* capacity = object.find("capacity")) {
-      if (capacity->is_object()) {
-        node.capacity =
-            Object(*capacity, "nodes[" + node.name + "].capacity", problems).resources();
-      } else {
-        object.fail("capacity", "must be an object");
-      }
-    }
+    if (const auto capacity = object.object("capacity")) node.capacity = capacity->resources();
     node.fenceable = object.boolean("fenceable", true);
     if (const auto watchdog = object.object("watchdog")) {
-      node.watchdog = NodeReport::Watchdog{.counts = watchdog->boolean("counts", false)};
+      node.watchdog = NodeReport::Watchdog{.trusted = watchdog->boolean("trusted", false)};
     }
     if (const auto votes = object.object("votes")) {
       const auto count = [&](const char* key) {
-        return static_cast<std::uint32_t>(votes->number(key, kMostVotes));
+        return static_cast<std::uint32_t>(votes->number(key, kMaxVotes));
       };
       node.votes = {count("own"), count("quorum"), count("device"),
                     votes->boolean("device_needs_half", false)};
     }
-    // These stand for room: a host's, times an overcommit of up to a hundred.
+    // These include overcommit, whose factor is at most 100.
     node.memory_total = object.number("memory_total", limits::kMemory * 100);
     node.memory_used = object.number("memory_used", limits::kMemory * 100);
     node.vcpus_total = object.number("vcpus_total", limits::kVcpus * 100ULL);
     node.vcpus_used = object.number("vcpus_used", limits::kVcpus * 100ULL);
-    if (!names_.insert(node.name).second) object.fail("name", node.name + " stands here twice");
-    if (node.id.value != 0 && !ids_.insert(node.id).second) {
-      object.fail("id", "stands here twice");
-    }
+    if (!names_.insert(node.name).second) object.fail("name", "duplicate name " + node.name);
+    if (node.id.value != 0 && !ids_.insert(node.id).second) object.fail("id", "duplicate id");
     report.nodes.push_back(std::move(node));
   }
 
   void vm(const Object& object) {
     VmReport vm;
-    vm.name = object.needed_text("name");
+    object.require("name");
+    vm.name = object.text("name");
     vm.uuid = object.text("uuid");
-    if (!vm.uuid.empty() && !Uuid::parse(vm.uuid)) object.fail("uuid", "is no UUID");
-    const auto desired = object.wanted("desired");
-    if (!desired && object.find("desired") == nullptr) object.fail("desired", "is missing");
-    vm.desired = desired.value_or(DesiredState::running);
-    vm.declared = object.wanted("declared");
-    vm.state = object.needed_text("state");
+    if (!vm.uuid.empty() && !Uuid::parse(vm.uuid)) object.fail("uuid", "must be a UUID");
+    object.require("desired");
+    vm.desired = object.choice<DesiredState>("desired").value_or(vm.desired);
+    vm.declared = object.choice<DesiredState>("declared");
+    object.require("state");
+    vm.state = object.choice<VmStatus>("state").value_or(vm.state);
     vm.node = object.text("node");
-    vm.health = object.text("health");
+    vm.health = object.choice<Health>("health").value_or(vm.health);
     vm.priority = static_cast<std::uint32_t>(object.number("priority", 0xffffffff));
     vm.size = object.resources();
     vm.preemptible = object.boolean("preemptible", false);
-    if (!vms_.insert(vm.name).second) object.fail("name", vm.name + " stands here twice");
+    if (!vms_.insert(vm.name).second) object.fail("name", "duplicate name " + vm.name);
     if (!vm.node.empty() && !names_.contains(vm.node)) {
-      object.fail("node", vm.node + " is none of the nodes");
+      object.fail("node", "unknown node " + vm.node);
     }
     report.vms.push_back(std::move(vm));
   }
@@ -208,14 +208,13 @@ class StatusReader {
 }  // namespace
 
 std::variant<StatusReport, std::vector<StatusProblem>> read_status(std::string_view text) {
-  Json json;
+  InputJson json;
   try {
-    json = Json::parse(text.begin(), text.end());
-  } catch (const Json::parse_error& error) {
-    return std::vector<StatusProblem>{
-        {error.byte == 0 ? 0 : error.byte - 1, "is no JSON from here on"}};
-  } catch (const Json::exception&) {
-    return std::vector<StatusProblem>{{0, "has a number that is too large"}};
+    json = InputJson::parse(text.begin(), text.end());
+  } catch (const InputJson::parse_error& error) {
+    return std::vector<StatusProblem>{{error.byte == 0 ? 0 : error.byte - 1, "invalid JSON"}};
+  } catch (const InputJson::exception&) {
+    return std::vector<StatusProblem>{{0, "a number is out of range"}};
   }
   StatusReader reader;
   reader.read(json);

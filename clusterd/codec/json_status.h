@@ -1,8 +1,4 @@
-// A saved `status --json`, read back for `clusterctl plan --state`.
-//
-// Bounded and total: whatever the text says, the result is a report whose names are good, unique
-// and refer to each other, or every problem found. Keys that are not needed for a plan are passed
-// over; what older versions do not say stays at its default.
+// Reads the saved output of `status --json`, for `clusterctl plan --state`.
 #pragma once
 
 #include <cstddef>
@@ -11,19 +7,20 @@
 #include <variant>
 #include <vector>
 
-#include "clusterd/model/report.h"
+#include "clusterd/model/api/report.h"
 
 namespace clusterd {
 
 struct StatusProblem {
-  std::size_t offset = 0;  // byte of the text where it ends to be JSON; 0: about its content
+  std::size_t offset = 0;  // of a syntax error, in bytes; 0 for a problem with the content
   std::string message;     // "nodes[2].state: ..."
 
   friend bool operator==(const StatusProblem&, const StatusProblem&) = default;
 };
 
-// Of a VM: name, uuid, desired, declared, state, node, health, priority, size, preemptible; of a
-// node: all but its fence devices.
+// Returns the report, or all problems found. Accepts untrusted text. In the report, names are valid
+// and unique, and VMs refer to existing nodes. Only the keys that offline_state() needs are read;
+// absent optional keys keep their defaults.
 [[nodiscard]] std::variant<StatusReport, std::vector<StatusProblem>> read_status(
     std::string_view text);
 

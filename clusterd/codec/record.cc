@@ -1,6 +1,6 @@
 #include "clusterd/codec/record.h"
 
-#include "clusterd/base/archive.h"
+#include "clusterd/base/serialize.h"
 
 namespace clusterd {
 namespace {

@@ -1,6 +1,6 @@
-// Record: a log entry on disk: who sent it, and the message's bytes as the group delivered them.
-//
-// The digest covers both; it is what apply chains, so that the record and the delivery agree.
+// A log entry on disk: the sender, and the bytes of the message as Corosync delivered them. The
+// digest covers both, and apply() adds it to Position::chain. A replay from disk therefore reaches
+// the same position as the original delivery.
 #pragma once
 
 #include <string>
@@ -19,8 +19,9 @@ struct Record {
 };
 
 [[nodiscard]] std::string encode_record(NodeId sender, std::string_view message_bytes);
-// Of the bytes that encode_record makes.
+// Returns the digest of the result of encode_record().
 [[nodiscard]] Digest record_digest(NodeId sender, std::string_view message_bytes);
+// Fails as decode() does, and also if the message is not a log entry.
 [[nodiscard]] std::variant<Record, WireError> decode_record(std::string_view bytes,
                                                             std::uint32_t known = kFeatureLevel);
 

@@ -1,39 +1,42 @@
 #include "clusterd/codec/recording.h"
 
+#include <fmt/core.h>
+
 #include <utility>
 
-#include "clusterd/base/archive.h"
+#include "clusterd/model/serialization.h"
 
 namespace clusterd {
 namespace {
 
 constexpr std::string_view kMagic = "CLREC001";
-constexpr std::uint8_t kHead = 0;
-constexpr std::uint8_t kTold = 1;
-constexpr std::uint8_t kDid = 2;
+constexpr std::uint8_t kHeadFrame = 0;
+constexpr std::uint8_t kEventFrame = 1;
+constexpr std::uint8_t kEffectsFrame = 2;
 
 FrameEnd first() {
   return {kMagic.size(), digest_of(kMagic)};
 }
 
-// Empty: taken. Otherwise what is wrong.
-std::string take(std::string_view frame, Segment& segment, bool head_first) {
-  if (frame.empty()) return "an empty frame";
+// Adds one frame to `segment`. Returns what is wrong with the frame, or nullopt.
+std::optional<std::string_view> add_frame(std::string_view frame, Segment& segment, bool is_first) {
+  if (frame.empty()) return "empty frame";
   const auto kind = static_cast<std::uint8_t>(frame.front());
-  if ((kind == kHead) != head_first) return "its head does not stand in front";
+  if ((kind == kHeadFrame) != is_first) return "the head is not the first frame";
   Reader reader(frame.substr(1), Layout::sized);
-  if (kind == kHead) {
+  if (kind == kHeadFrame) {
     reader.read(segment.head);
-  } else if (kind == kTold) {
-    reader.read(segment.steps.emplace_back().told);
-  } else if (kind == kDid && !segment.steps.empty()) {
-    Did did;
-    reader.read(did);
-    segment.steps.back().did = did.effects;
+  } else if (kind == kEventFrame) {
+    reader.read(segment.steps.emplace_back().input);
+  } else if (kind == kEffectsFrame && !segment.steps.empty()) {
+    RecordedEffects recorded;
+    reader.read(recorded);
+    segment.steps.back().effects = recorded.effects;
   } else {
-    return "a frame of an unknown kind";
+    return "unknown frame type";
   }
-  return reader.complete() ? "" : "a frame that does not decode";
+  if (!reader.complete()) return "malformed frame";
+  return std::nullopt;
 }
 
 }  // namespace
@@ -60,28 +63,29 @@ std::string SegmentWriter::frame(std::string_view before, std::uint8_t kind, con
 
 std::string SegmentWriter::begin(const RecordingHead& head) {
   end_ = first();
-  return frame(kMagic, kHead, head);
+  return frame(kMagic, kHeadFrame, head);
 }
 
-std::string SegmentWriter::add(const Told& told) {
-  return frame({}, kTold, told);
+std::string SegmentWriter::add(const RecordedEvent& input) {
+  return frame({}, kEventFrame, input);
 }
-std::string SegmentWriter::add(const Did& did) {
-  return frame({}, kDid, did);
+std::string SegmentWriter::add(const RecordedEffects& effects) {
+  return frame({}, kEffectsFrame, effects);
 }
 
 std::variant<Segment, std::string> parse_segment(std::string_view bytes) {
-  if (!bytes.starts_with(kMagic)) return "it is no recording, or one of another format";
+  if (!bytes.starts_with(kMagic)) return "not a recording, or an unsupported format";
   Segment segment;
   FrameEnd end = first();
-  bool head_first = true;
+  bool is_first = true;
   while (const auto frame = next_frame(bytes, end)) {
-    const std::string problem = take(*frame, segment, head_first);
-    if (!problem.empty()) return problem + ", before byte " + std::to_string(end.offset);
-    head_first = false;
+    if (const auto problem = add_frame(*frame, segment, is_first)) {
+      return fmt::format("{} before byte {}", *problem, end.offset);
+    }
+    is_first = false;
   }
-  if (head_first) return "its head is cut off or damaged";
-  segment.torn = bytes.size() - static_cast<std::size_t>(end.offset);
+  if (is_first) return "the head is truncated or damaged";
+  segment.torn_bytes = bytes.size() - static_cast<std::size_t>(end.offset);
   return segment;
 }
 

@@ -1,9 +1,9 @@
-// Recording: what a controller was told, step by step, as bytes; `clusterd-sim --replay` reads it.
+// A recording contains the inputs of a controller, step by step, so that they can be replayed.
 //
-// A segment is a magic number and frames (base/frames.h): a head with a checkpoint of the
-// controller, then one Told a step and, when the step had effects, one Did. A segment can be
-// replayed without those before it. Structs are sized (base/archive.h), so that a later version
-// reads it.
+// A segment consists of a magic number and frames (base/frames.h): a head with a checkpoint of the
+// controller, then one RecordedEvent for each step, followed by RecordedEffects if the step had
+// effects. Each segment can be replayed on its own. Structs use Layout::sized (base/serialize.h),
+// so that later versions can read them.
 #pragma once
 
 #include <cstdint>
@@ -15,12 +15,13 @@
 
 #include "clusterd/base/frames.h"
 #include "clusterd/model/effect.h"
+#include "clusterd/model/event.h"
 
 namespace clusterd {
 
 struct RecordingHead {
   std::string product;      // the version that recorded it
-  std::uint64_t steps = 0;  // of this daemon before the segment
+  std::uint64_t steps = 0;  // the number of steps of this daemon before the segment
   std::string checkpoint;   // Controller::checkpoint()
 
   template <class Self, class F>
@@ -29,8 +30,8 @@ struct RecordingHead {
   }
 };
 
-// Stands in the recording before the step is made: an event that ends the daemon is there, too.
-struct Told {
+// Written before the step runs, so that an event that crashes the daemon is recorded too.
+struct RecordedEvent {
   Instant now;
   Event event;
 
@@ -40,7 +41,7 @@ struct Told {
   }
 };
 
-struct Did {
+struct RecordedEffects {
   Digest effects;
 
   template <class Self, class F>
@@ -51,14 +52,14 @@ struct Did {
 
 [[nodiscard]] Digest digest_of(const Effects& effects);
 
-// Makes the bytes of one segment, piece by piece.
+// Encodes one segment incrementally.
 class SegmentWriter {
  public:
-  // `begin` gives a segment's first bytes, `add` those that follow. Empty: too large for a frame;
-  // nothing may follow then.
+  // begin() returns the first bytes of a segment, and add() the bytes to append. They return an
+  // empty string if the value is too large for a frame; the segment must end there.
   [[nodiscard]] std::string begin(const RecordingHead& head);
-  [[nodiscard]] std::string add(const Told& told);
-  [[nodiscard]] std::string add(const Did& did);
+  [[nodiscard]] std::string add(const RecordedEvent& input);
+  [[nodiscard]] std::string add(const RecordedEffects& effects);
 
  private:
   template <class T>
@@ -68,18 +69,19 @@ class SegmentWriter {
 };
 
 struct RecordedStep {
-  Told told;
-  std::optional<Digest> did;  // nullopt: no effects; of the last step: or the daemon ended in it
+  RecordedEvent input;
+  // nullopt if the step had no effects or, for the last step, if the daemon exited during it.
+  std::optional<Digest> effects;
 };
 
 struct Segment {
   RecordingHead head;
   std::vector<RecordedStep> steps;
-  std::size_t torn = 0;  // bytes behind the last whole frame
+  std::size_t torn_bytes = 0;  // after the last complete frame
 };
 
-// Total: any bytes give a segment or a sentence that says what is wrong. A tail that is cut off or
-// damaged is left out; a frame that is whole and does not decode is an error.
+// Returns the segment, or an error message. Accepts untrusted bytes. A truncated or damaged tail is
+// ignored, but an intact frame that does not decode is an error.
 [[nodiscard]] std::variant<Segment, std::string> parse_segment(std::string_view bytes);
 
 }  // namespace clusterd

@@ -1,5 +1,5 @@
-// Snapshot: the whole ClusterState as bytes, with its feature level and a checksum; on disk and to
-// joiners.
+// A snapshot is an encoded ClusterState with its feature level and a checksum. It is stored on disk
+// and sent to joining nodes.
 #pragma once
 
 #include <string>
@@ -11,11 +11,11 @@
 
 namespace clusterd {
 
-// Returns the snapshot of `state`. Prose is shortened as far as necessary to stay within
-// limits::kText and limits::kSnapshot, which does not change the state digest. If that is not
-// enough, the result is too long for decode_state().
+// Returns the snapshot of `state`. Display texts and notices are shortened as far as necessary to
+// stay within model/limits.h, which does not change the state digest. If that is not enough, the
+// result is too long for decode_state().
 [[nodiscard]] std::string encode_state(const ClusterState& state);
-// `known`: the highest level that is understood.
+// Decodes and validates a snapshot. `known` is the highest feature level to accept.
 [[nodiscard]] std::variant<ClusterState, WireError> decode_state(
     std::string_view bytes, std::uint32_t known = kFeatureLevel);
 

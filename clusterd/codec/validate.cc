@@ -2,14 +2,16 @@
 
 #include <algorithm>
 
-#include "clusterd/base/archive.h"
-#include "clusterd/base/ip_address.h"
+#include "clusterd/base/serialize.h"
 #include "clusterd/base/text.h"
+#include "clusterd/model/config/ranges.h"
+#include "clusterd/model/state.h"
+#include "clusterd/notices/codec.h"
 
 namespace clusterd {
 namespace {
 
-// ASCII without control characters, as nearly every text is. In blocks, which compilers vectorise.
+// A fast check for the common case, printable ASCII. Compilers vectorize the inner loop.
 bool is_printable(std::string_view text) {
   constexpr std::size_t kBlock = 16;
   const auto odd = [](char c) { return static_cast<unsigned char>(c - ' ') > '~' - ' '; };
@@ -22,19 +24,25 @@ bool is_printable(std::string_view text) {
   return found == decltype(found){};
 }
 
-// Walks over every field of a value, the way the archive does, and keeps the first problem.
+bool is_notice_code(std::string_view code) {
+  return !code.empty() && code.size() <= limits::kName && std::ranges::all_of(code, [](char c) {
+    return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '_';
+  });
+}
+
+// Visits every field of a value, and keeps the first violation.
 class Validator {
  public:
   template <class T>
-  [[gnu::always_inline]] void check(const T& value) {
-    using namespace archive_detail;
+  void check(const T& value) {
+    using namespace serialize_detail;
     if constexpr (std::is_integral_v<T> || std::is_enum_v<T> || is_strong_id<T>::value ||
                   std::is_same_v<T, Uuid> || std::is_same_v<T, std::monostate>) {
-      // every value is valid by itself
+      // Any value of these types is valid.
     } else if constexpr (std::is_same_v<T, Duration>) {
       duration(value);
     } else if constexpr (std::is_same_v<T, ClusterTime>) {
-      require(value >= ClusterTime{} && value <= limits::kLatest, "a time out of range");
+      if (value < ClusterTime{} || value > limits::kLatest) fail(notice::invalid_time, value.ms);
     } else if constexpr (is_optional<T>::value) {
       if (value) check(*value);
     } else if constexpr (is_text<T> || is_container<T>) {
@@ -44,17 +52,21 @@ class Validator {
     }
   }
 
-  [[nodiscard]] std::string take() && { return std::move(problem_); }
+  [[nodiscard]] std::optional<Notice> take() && { return std::move(problem_); }
 
  private:
   template <class T>
   void check_parts(const T& value);
 
-  [[gnu::cold]] void fail(std::string_view problem) {
-    if (problem_.empty()) problem_ = problem;
+  template <std::size_t Arity, class... Arguments>
+  [[gnu::cold]] void fail(const NoticeType<Arity>& type, Arguments... arguments) {
+    if (!problem_) problem_ = type(arguments...);
   }
-  void require(bool condition, const char* problem) {
-    if (!condition) fail(problem);
+  void at_most(std::uint64_t value, std::uint64_t limit, const char* field) {
+    if (value > limit) fail(notice::invalid_field_size, field, limit);
+  }
+  void not_empty(bool empty, const char* field) {
+    if (empty) fail(notice::invalid_empty_field, field);
   }
 
   void text(const std::string& value, std::size_t limit) {
@@ -62,97 +74,66 @@ class Validator {
     if (value.size() > limit || !is_printable(value)) odd_text(value, limit);
   }
   void odd_text(const std::string& value, std::size_t limit) {
-    if (value.size() > limit) fail("a text of " + std::to_string(value.size()) + " bytes");
-    require(is_utf8(value), "a text that is not UTF-8");
-    require(!has_control(value), "a control character in a text");
+    if (value.size() > limit) fail(notice::invalid_text_length, value.size(), limit);
+    if (!is_utf8(value)) fail(notice::invalid_text_encoding);
+    if (has_control(value)) fail(notice::invalid_text_character);
   }
   void name(const std::string& value) {
-    require(!value.empty(), "an empty name");
+    not_empty(value.empty(), "name");
     text(value, limits::kName);
   }
-  // Keys and elements of sets: names, UUID-like labels, paths of disks.
+  // An element of a set: a name, a label or the path of a disk.
   void label(const std::string& value) {
-    require(!value.empty(), "an empty name");
+    not_empty(value.empty(), "name");
     text(value, limits::kDetail);
   }
-  void node(NodeId id) { require(id.value != 0, "node id 0"); }
+  void node(NodeId id) { not_empty(id.value == 0, "node"); }
   void duration(Duration value) {
-    require(value >= Duration(0) && value <= limits::kDuration, "a duration out of range");
+    if (value < Duration(0) || value > limits::kDuration) {
+      fail(notice::invalid_duration, value.count());
+    }
   }
 
-  // What single types demand beyond their fields.
+  // A notice is only displayed, and must not make a valid state invalid. Its times and durations
+  // are sums and differences of valid ones, so their range is wider and includes negative values.
+  // The shape of the tree is not checked, because the renderer accepts any list of parts.
+  void notice_parts(const Notice& value) {
+    constexpr std::int64_t kRange = 4 * limits::kLatest.ms;
+    at_most(value.parts.size(), limits::kNoticeParts, "notice");
+    for (const NoticePart& part : value.parts) {
+      if (part.kind == NoticePartKind::notice ? !is_notice_code(part.code) : !part.code.empty()) {
+        fail(notice::invalid_notice_code);
+      }
+      text(part.text, limits::kText);
+      if (part.number >= -kRange && part.number <= kRange) continue;
+      if (part.kind == NoticePartKind::time) fail(notice::invalid_time, part.number);
+      if (part.kind == NoticePartKind::duration) fail(notice::invalid_duration, part.number);
+    }
+  }
+
+  // The rules of individual types, in addition to those of their fields.
   template <class T>
   void rules(const T&) {}
-  void rules(const Message& m) {
-    require(m.incarnation.value != 0, "incarnation 0");
-  }
+  void rules(const Message& m) { not_empty(m.incarnation.value == 0, "incarnation"); }
   void rules(const Resources& r) {
-    require(r.memory <= limits::kMemory, "a memory size out of range");
-    require(r.vcpus <= limits::kVcpus, "a number of processors out of range");
+    at_most(r.memory, limits::kMemory, "memory");
+    at_most(r.vcpus, limits::kVcpus, "vcpus");
   }
   void rules(const UndeclaredDomain& d) {
     text(d.name, limits::kName);
     text(d.os, limits::kName);
   }
-  void rules(const HostFacts& f) {
-    require(f.undeclared.size() <= kUndeclaredLimit, "too many undeclared domains");
-  }
-  void rules(const Overcommit& o) {
-    require(o.memory <= limits::kFactor && o.vcpus <= limits::kFactor &&
-                o.degraded_memory <= limits::kFactor,
-            "an overcommit factor out of range");
-  }
-  void rules(const Timers& t) {
-    require(t.fence_retries <= limits::kTries, "too many fence retries");
-  }
-  void rules(const ClusterSettings& s) {
-    text(s.name, limits::kName);
-    require(s.min_healthy_percent <= 100, "min_healthy above 100 %");
-    require(s.reserve_host_failures <= limits::kNodes, "a reserve out of range");
-  }
-  void rules(const FenceDevice& d) {
-    name(d.agent);
-    require(d.retries.value_or(0) <= limits::kTries, "too many retries of a fence device");
-    require(d.parallel_calls <= limits::kTries, "too many parallel calls of a fence device");
-  }
-  void rules(const NodeDeclaration& d) {
-    text(d.address, limits::kName);
-    require(d.fencing.size() <= 16, "more than 16 fencing levels");
-    for (const auto& level : d.fencing) {
-      require(level.size() <= 16, "more than 16 devices in one fencing level");
-      for (const auto& device : level) name(device);
-    }
-  }
-  void rules(const RestartPolicy& p) {
-    require(p.attempts <= limits::kTries && p.relocations <= limits::kTries,
-            "too many restart attempts");
-  }
-  void rules(const GuestAgentCheck& c) {
-    require(c.failures <= limits::kTries, "too many failures of the guest agent");
-  }
-  void rules(const Probe& p) {
-    name(p.name);
-    require(p.failures <= limits::kTries, "too many failures of a probe");
-    require(p.command.size() <= 256, "a probe's command with more than 256 words");
-  }
-  void rules(const HealthPolicy& p) {
-    require(p.probes.size() <= 64, "more than 64 probes");
-    require(p.networks.size() <= limits::kHealthNetworks, "too many networks in a health policy");
-    for (const std::string& network : p.networks) {
-      require(IpNetwork::parse(network).has_value(), "an invalid network in a health policy");
-    }
-    require(p.repair.size() <= 256, "a repair command with more than 256 words");
-  }
-  void rules(const VmPolicy& p) {
-    // These become keys of ClusterState::stalls, and keys must be names.
-    if (p.requires_) {
-      for (const std::string& required : *p.requires_) name(required);
-    }
-    if (p.memory) require(*p.memory <= limits::kMemory, "a memory size out of range");
-    if (p.vcpus) require(*p.vcpus <= limits::kVcpus, "a number of processors out of range");
+  void rules(const HostFacts& f) { at_most(f.undeclared.size(), kUndeclaredLimit, "undeclared"); }
+  // This runs before the generic checks of the fields, whose notices do not name the key.
+  void rules(const Declarations& d) { ranges(d); }
+  void rules(const Configuration& c) { ranges(c); }
+  template <class T>
+  void ranges(const T& configuration) {
+    if (!problem_) problem_ = check_ranges(configuration);
   }
   void level(std::uint32_t level) {
-    require(level != 0 && level <= limits::kFeatureLevels, "a feature level out of range");
+    not_empty(level == 0, "feature_level");
+    at_most(level, limits::kFeatureLevels, "feature_level");
   }
   void rules(const Hello& h) {
     text(h.name, limits::kName);
@@ -160,26 +141,22 @@ class Validator {
   }
   void rules(const Member& m) { level(m.feature_level); }
   void rules(const ClusterState& s) { level(s.feature_level); }
-  void rules(const Founding& f) {
+  void rules(const Bootstrap& f) {
     name(f.name);
-    require(!f.cluster.uuid.is_nil(), "a nil cluster id");
+    not_empty(f.cluster.uuid.is_nil(), "cluster");
   }
-  void rules(const Activate& a) {
+  void rules(const InstallView& a) {
     level(a.feature_level);
-    require(!a.members.empty(), "an Activate without members");
-    require(a.members.size() <= limits::kNodes && a.votes.size() <= limits::kNodes &&
-                a.names.size() <= limits::kNodes && a.ring_only.size() <= limits::kNodes,
-            "an Activate with too many nodes");
-    require(a.device_votes <= limits::kVotes * limits::kNodes, "device votes out of range");
-    for (const auto& [id, votes] : a.votes) require(votes <= limits::kVotes, "too many votes");
-    // A member that said no Hello stands here without boot and incarnation.
+    not_empty(a.members.empty(), "members");
+    at_most(std::max({a.members.size(), a.votes.size(), a.names.size(), a.daemon_down.size()}),
+            limits::kNodes, "nodes");
+    at_most(a.device_votes, limits::kVotes * limits::kNodes, "device_votes");
+    for (const auto& [id, votes] : a.votes) at_most(votes, limits::kVotes, "votes");
+    // A member that has not sent its Hello has no boot and no incarnation.
     for (const auto& [id, member] : a.members) node(id);
     for (const auto& [id, node_name] : a.names) text(node_name, limits::kName);
   }
-  void rules(const Demote& d) {
-    node(d.node);
-    text(d.reason, limits::kDetail);
-  }
+  void rules(const Demote& d) { node(d.node); }
   void rules(const StartVm& s) { node(s.on.node); }
   void rules(const StopVm& s) { node(s.on.node); }
   void rules(const OperatePower& o) {
@@ -190,53 +167,55 @@ class Validator {
     node(m.from.node);
     node(m.to.node);
   }
-  void rules(const VmClosed& c) {
+  void rules(const VmOperationResult& c) {
     text(c.detail, limits::kDetail);
-    text(c.evidence, limits::kName);
+    text(c.diagnostics, limits::kName);
   }
-  void rules(const PowerClosed& c) {
+  void rules(const PowerOperationResult& c) {
     node(c.target);
     text(c.detail, limits::kDetail);
-    require(c.readings.size() <= 16 && c.level.size() <= 16, "more than 16 devices in one level");
+    at_most(std::max(c.statuses.size(), c.level.size()), kMaxLevelDevices, "level");
   }
-  void rules(const Ping& p) {
-    require(p.heard.size() <= limits::kNodes, "a Ping that has heard too many nodes");
-  }
-  void rules(const WatchdogWord& w) {
-    for (const std::string* told : {&w.device, &w.unsafe, &w.problem, &w.last_reset}) {
-      text(*told, limits::kDetail);
+  void rules(const Ping& p) { at_most(p.received.size(), limits::kNodes, "nodes"); }
+  void rules(const WatchdogStatus& w) {
+    for (const std::string* detail : {&w.device, &w.unsafe, &w.last_reset}) {
+      text(*detail, limits::kDetail);
     }
   }
-  void rules(const StorageWord& w) { text(w.problem, limits::kDetail); }
-  void rules(const Outlast& o) { node(o.host.node); }
-  void rules(const Condemn& c) { node(c.host.node); }
+  void rules(const StorageStatus& w) { text(w.problem, limits::kDetail); }
+  void rules(const WatchdogExpired& o) { node(o.host.node); }
+  void rules(const NotifyFenced& c) { node(c.host.node); }
   void rules(const FoundOff& f) {
     node(f.target.node);
-    require(f.level.size() <= 16, "more than 16 devices in one level");
+    at_most(f.level.size(), kMaxLevelDevices, "level");
   }
-  void rules(const OrderNode& o) {
+  void rules(const NodeCommandEntry& o) {
     node(o.host.node);
     text(o.reason, limits::kDetail);
   }
   void rules(const AcceptState& a) { node(a.node); }
-  void rules(const OrderCluster& o) { text(o.reason, limits::kDetail); }
+  void rules(const ClusterCommandEntry& o) { text(o.reason, limits::kDetail); }
 
-  std::string problem_;
+  static constexpr std::size_t kMaxLevelDevices = 16;
+
+  std::optional<Notice> problem_;
 };
 
 template <class T>
 void Validator::check_parts(const T& value) {
-  using namespace archive_detail;
-  if (!problem_.empty()) return;
+  using namespace serialize_detail;
+  if (problem_) return;
   if constexpr (is_text<T>) {
     text(value, limits::kText);
+  } else if constexpr (std::is_same_v<T, Notice>) {
+    notice_parts(value);
   } else if constexpr (std::is_same_v<T, Snapshot>) {
-    require(value.state.size() <= limits::kSnapshot, "a snapshot that is too large");
+    at_most(value.state.size(), limits::kSnapshot, "snapshot");
   } else if constexpr (std::is_same_v<T, std::map<Digest, std::string>>) {
-    require(value.size() <= limits::kElements, "too many domain XMLs");
+    at_most(value.size(), limits::kElements, "domain_xml");
     for (const auto& [digest, xml] : value) text(xml, limits::kDomainXml);
   } else if constexpr (is_list<T>::value || is_set<T>::value) {
-    require(value.size() <= limits::kElements, "a list with too many elements");
+    at_most(value.size(), limits::kElements, "list");
     for (const auto& element : value) {
       if constexpr (is_set<T>::value && std::is_same_v<typename T::value_type, std::string>) {
         label(element);
@@ -244,7 +223,7 @@ void Validator::check_parts(const T& value) {
       check(element);
     }
   } else if constexpr (is_map<T>::value) {
-    require(value.size() <= limits::kElements, "a map with too many elements");
+    at_most(value.size(), limits::kElements, "map");
     for (const auto& [key, element] : value) {
       if constexpr (std::is_same_v<typename T::key_type, std::string>) {
         name(key);
@@ -262,7 +241,7 @@ void Validator::check_parts(const T& value) {
 }
 
 template <class T>
-std::string problem_of(const T& value) {
+std::optional<Notice> problem_of(const T& value) {
   Validator validator;
   validator.check(value);
   return std::move(validator).take();
@@ -270,8 +249,14 @@ std::string problem_of(const T& value) {
 
 }  // namespace
 
-std::string validate(const Message& message) { return problem_of(message); }
-std::string validate(const ControlRequest& request) { return problem_of(request); }
-std::string validate(const ClusterState& state) { return problem_of(state); }
+std::optional<Notice> validate(const Message& message) {
+  return problem_of(message);
+}
+std::optional<Notice> validate(const ControlRequest& request) {
+  return problem_of(request);
+}
+std::optional<Notice> validate(const ClusterState& state) {
+  return problem_of(state);
+}
 
 }  // namespace clusterd

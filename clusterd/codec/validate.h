@@ -1,22 +1,23 @@
-// Validation: what the types of the model cannot express (protocol R29).
+// Checks the limits that the types of the model cannot express (protocol R29): lengths, counts,
+// ranges and the encoding of texts.
 //
-// Pure and total: a function of the value alone, so that every member of the group accepts or
-// refuses the same message. It bounds lengths, counts, durations and sizes, and asks for UTF-8; it
-// knows nothing of the state: what an entry may do is for apply to say.
+// The result depends only on the value, so all members accept or reject the same message. Whether a
+// log entry is allowed in the current state is decided by apply().
 #pragma once
 
-#include <string>
+#include <optional>
 
-#include "clusterd/model/control.h"
+#include "clusterd/model/api/control.h"
 #include "clusterd/model/limits.h"
 #include "clusterd/model/message.h"
-#include "clusterd/model/state.h"
 
 namespace clusterd {
 
-// Empty: valid. Otherwise what is wrong, for people.
-[[nodiscard]] std::string validate(const Message& message);
-[[nodiscard]] std::string validate(const ControlRequest& request);
-[[nodiscard]] std::string validate(const ClusterState& state);
+struct ClusterState;
+
+// Each returns the first violation, or nullopt if the value is valid.
+[[nodiscard]] std::optional<Notice> validate(const Message& message);
+[[nodiscard]] std::optional<Notice> validate(const ControlRequest& request);
+[[nodiscard]] std::optional<Notice> validate(const ClusterState& state);
 
 }  // namespace clusterd

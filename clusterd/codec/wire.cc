@@ -2,6 +2,7 @@
 
 #include "clusterd/codec/header.h"
 #include "clusterd/codec/validate.h"
+#include "clusterd/notices/render.h"
 
 namespace clusterd {
 namespace {
@@ -24,19 +25,21 @@ std::optional<WireError> read_as(std::string_view magic, std::string_view bytes,
                                  std::uint32_t known, T& value) {
   if (bytes.size() < kHeaderSize) return WireError{WireFault::too_short, ""};
   if (bytes.size() > limits::kMessage) return WireError{WireFault::too_long, ""};
-  if (bytes.substr(0, magic.size()) != magic) return WireError{WireFault::not_ours, ""};
+  if (bytes.substr(0, magic.size()) != magic) return WireError{WireFault::bad_magic, ""};
   const std::uint32_t level = header_level(bytes);
   if (level == 0) return WireError{WireFault::malformed, "level 0"};
   if (level > known) return WireError{WireFault::version, std::to_string(level)};
   Reader reader(bytes.substr(kHeaderSize), level);
   reader.read(value);
   if (!reader.complete()) return WireError{WireFault::malformed, ""};
-  // One value, one encoding.
-  if (level > 1 && level_of(value) != level) return WireError{WireFault::malformed, "its level"};
+  // Accept only the canonical encoding, which uses the lowest possible level.
+  if (level > 1 && header_level(encode_as(magic, value)) != level) {
+    return WireError{WireFault::malformed, "wrong feature level"};
+  }
   return std::nullopt;
 }
 
-// In the caller's place: a message is not moved.
+// Decodes directly into the result, to avoid moving a large message.
 template <class T>
 std::variant<T, WireError> decode_as(std::string_view magic, std::string_view bytes,
                                      std::uint32_t known) {
@@ -49,17 +52,23 @@ std::variant<T, WireError> decode_as(std::string_view magic, std::string_view by
 
 std::string_view name_of(WireFault fault) {
   switch (fault) {
-    case WireFault::too_short: return "too_short";
-    case WireFault::too_long: return "too_long";
-    case WireFault::not_ours: return "not_ours";
-    case WireFault::version: return "version";
-    case WireFault::malformed: return "malformed";
-    case WireFault::invalid: return "invalid";
+    case WireFault::too_short:
+      return "too_short";
+    case WireFault::too_long:
+      return "too_long";
+    case WireFault::bad_magic:
+      return "bad_magic";
+    case WireFault::version:
+      return "version";
+    case WireFault::malformed:
+      return "malformed";
+    case WireFault::invalid:
+      return "invalid";
   }
   return "malformed";
 }
 
-std::string WireError::sentence() const {
+std::string WireError::message() const {
   std::string text(name_of(fault));
   if (!detail.empty()) text += ": " + detail;
   return text;
@@ -80,14 +89,16 @@ std::string encode(const Message& message, std::uint32_t used) {
 std::variant<Message, WireError> decode(std::string_view bytes, std::uint32_t known) {
   auto decoded = decode_as<Message>(kMessageMagic, bytes, known);
   if (const auto* message = std::get_if<Message>(&decoded)) {
-    if (auto problem = validate(*message); !problem.empty()) {
-      decoded = WireError{WireFault::invalid, std::move(problem)};
+    if (const auto problem = validate(*message)) {
+      decoded = WireError{WireFault::invalid, render(problem)};
     }
   }
   return decoded;
 }
 
-std::string encode(const Fragment& fragment) { return encode_as(kFragmentMagic, fragment); }
+std::string encode(const Fragment& fragment) {
+  return encode_as(kFragmentMagic, fragment);
+}
 
 bool is_fragment(std::string_view bytes) {
   return bytes.substr(0, kFragmentMagic.size()) == kFragmentMagic;
@@ -98,9 +109,9 @@ std::variant<Fragment, WireError> decode_fragment(std::string_view bytes) {
   if (const auto* fragment = std::get_if<Fragment>(&decoded)) {
     if (fragment->incarnation.value == 0 || fragment->bytes.empty() ||
         fragment->number >= fragment->total) {
-      return WireError{WireFault::invalid, "a fragment out of its bounds"};
+      return WireError{WireFault::invalid, "a field of the fragment is out of range"};
     }
-    // Every piece has at least one byte, so that this bounds the whole as well.
+    // Every fragment has at least one byte, so `total` cannot exceed the size of a message.
     if (fragment->total > limits::kMessage) return WireError{WireFault::too_long, ""};
   }
   return decoded;

@@ -1,8 +1,11 @@
 #include "clusterd/daemon/control_service.h"
 
+#include <fmt/core.h>
 #include <sys/resource.h>
 
 #include "clusterd/adapters/control/peer_rights.h"
+#include "clusterd/notices/daemon.h"
+#include "clusterd/notices/render.h"
 #include "fencing/watchdog/boottime.h"
 
 namespace clusterd {
@@ -10,8 +13,8 @@ namespace {
 
 // Clients of the admin socket are numbered from 1, those of the public socket from here.
 constexpr ClientId kFirstPublicClient{1ULL << 62};
-// A client can disconnect and send again while the main loop is busy, so the limit on connections
-// does not bound this queue.
+// The most events that may wait for the main loop before requests are rejected. The limit on
+// connections does not bound them, because a client can disconnect and send again.
 constexpr std::size_t kMaxPosted = 512;
 // Nice values. The main loop runs at -5 (clusterd.service).
 constexpr int kAdminQueryNice = 0;
@@ -34,7 +37,7 @@ ControlService::ControlService(Loop& loop, Metrics& metrics, const std::string& 
   for (const Role role : {Role::root, Role::administrator, Role::user}) {
     const int nice = role == Role::user ? kUserQueryNice : kAdminQueryNice;
     workers_[index_of(role)] = std::make_unique<QueryWorker>(
-        *this, hooks_.make_mirror, [nice] { ::setpriority(PRIO_PROCESS, 0, nice); });
+        *this, hooks_.make_cache, [nice] { ::setpriority(PRIO_PROCESS, 0, nice); });
   }
 }
 
@@ -64,12 +67,11 @@ ControlHandlers ControlService::handlers() {
     if (kind == RequestKind::state_query) return workers_[index_of(peer.role)]->cancel(client);
     post(ClientGone{client});
   };
-  handlers.on_rejected = [this](const ControlPeer& peer, ClientFault fault,
-                                const std::string& reason) {
+  handlers.on_rejected = [this](const ControlPeer& peer, ClientFault fault, const Notice& reason) {
     metrics_.count_rejected("local_client", name_of(fault));
     const auto line = log_limiters_[index_of(peer.role)].admit(
-        boottime(), "rejected a control client with uid " + std::to_string(peer.uid) + " (" +
-                        name_of(fault) + "): " + reason);
+        boottime(), fmt::format("Rejected a control client with uid {} ({}): {}", peer.uid,
+                                name_of(fault), render(reason)));
     if (line) loop_.post([this, line] { hooks_.warn(*line); });
   };
   return handlers;
@@ -81,9 +83,7 @@ void ControlService::route(ClientId client, const ControlPeer& peer, ControlRequ
   }
   if (posted_ >= kMaxPosted) {
     metrics_.count_rejected("local_client", "too_many_requests");
-    return reply(client, {ReplyCode::unavailable,
-                          "clusterd has too many commands waiting and did not accept this one: "
-                          "try again later"});
+    return reply(client, {ReplyCode::unavailable, {notice::control_too_many_commands()}});
   }
   post(ClientRequest{client, std::move(request), user_of(peer.uid, peer.pid)});
 }

@@ -1,7 +1,7 @@
 // ControlService: the two control sockets, and the routing of their requests (decision 0027).
 //
-// State queries go to the worker of the client's role and never reach the main loop. All other
-// requests need Permission::administer, and are posted to the main loop.
+// Queries of the cluster state go to a worker thread for the client's role and never reach the main
+// loop. All other requests need Permission::administer, and are posted to the main loop.
 #pragma once
 
 #include <array>
@@ -22,8 +22,8 @@ namespace clusterd {
 class ControlService final : public Control {
  public:
   struct Hooks {
-    QueryWorker::MakeMirror make_mirror;  // called on a worker's thread
-    std::function<void(Event)> consume;   // a ClientRequest or ClientGone, on the main loop
+    QueryWorker::MakeCache make_cache;   // called on a worker's thread
+    std::function<void(Event)> consume;  // a ClientRequest or ClientGone, on the main loop
     std::function<void(const std::string& line)> warn;  // on the main loop
   };
 

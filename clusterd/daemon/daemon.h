@@ -1,5 +1,4 @@
-// Daemon: the composition root. It makes the adapters, ties them to the driver, and decides
-// nothing.
+// Creates the daemon's adapters and connects them to the Driver, which runs the engine.
 #pragma once
 
 #include "clusterd/base/result.h"
@@ -7,7 +6,8 @@
 
 namespace clusterd {
 
-// Runs until a signal or the controller ends it. Returns the exit code, or why it cannot start.
+// Runs until a signal or the controller stops the daemon, and returns the exit status. Fails if the
+// daemon cannot start.
 [[nodiscard]] Result<int> run_daemon(const NodeSettings& settings);
 
 }  // namespace clusterd

@@ -1,4 +1,4 @@
-// What stands between the driver and its group, in both directions.
+// Connects the driver and the Corosync group, each of which needs a reference to the other.
 #pragma once
 
 #include <functional>
@@ -6,47 +6,52 @@
 #include <string_view>
 #include <utility>
 
-#include "clusterd/ports/group.h"
+#include "clusterd/adapters/corosync/corosync_group.h"
 
 namespace clusterd {
 
-// Tells the daemon that the driver has something to do after the present callback.
-class Doorbell final : public GroupListener {
+// Owns the group and passes its events to the driver. After each event it calls `wake`, because the
+// driver only queues them.
+class CorosyncLink final : private GroupListener {
  public:
-  Doorbell(GroupListener& driver, std::function<void()> ring)
-      : driver_(driver), ring_(std::move(ring)) {}
+  CorosyncLink(Loop& loop, GroupListener& driver, std::function<void()> wake,
+               const CorosyncGroup::Options& options)
+      : driver_(driver), wake_(std::move(wake)), group_(loop, *this, options) {}
 
+  [[nodiscard]] CorosyncGroup& group() { return group_; }
+
+ private:
   void on_view(const ViewChanged& view) override {
     driver_.on_view(view);
-    ring_();
+    wake_();
   }
   void on_quorum(const QuorumChanged& quorum) override {
     driver_.on_quorum(quorum);
-    ring_();
+    wake_();
   }
-  void on_silent(const FlatSet<NodeId>& hosts) override {
-    driver_.on_silent(hosts);
-    ring_();
+  void on_silent(const FlatSet<NodeId>& nodes) override {
+    driver_.on_silent(nodes);
+    wake_();
   }
   void on_message(GroupMember sender, std::string_view bytes) override {
     driver_.on_message(sender, bytes);
-    ring_();
+    wake_();
   }
   void on_lost(const std::string& reason) override {
     driver_.on_lost(reason);
-    ring_();
+    wake_();
   }
   void on_writable() override {
     driver_.on_writable();
-    ring_();
+    wake_();
   }
 
- private:
   GroupListener& driver_;
-  std::function<void()> ring_;
+  std::function<void()> wake_;
+  CorosyncGroup group_;
 };
 
-// The driver is made last and its ports need somebody to talk to before: this stands between.
+// Stands in for the group, which can only be created after the driver. Sending fails until set().
 class LateGroup final : public Group {
  public:
   void set(Group* group) { group_ = group; }

@@ -2,18 +2,20 @@
 
 #include "clusterd/codec/json_report.h"
 #include "clusterd/codec/validate.h"
-#include "clusterd/engine/queries.h"
+#include "clusterd/engine/core/queries.h"
+#include "clusterd/notices/core.h"
+#include "clusterd/notices/daemon.h"
 
 namespace clusterd {
 
 void HostQueries::start(ClientId client, const ControlRequest& request) {
-  if (const std::string problem = validate(request); !problem.empty()) {
-    return control_.reply(client, {ReplyCode::refused, "invalid request: " + problem});
+  if (const auto problem = validate(request)) {
+    return control_.reply(client,
+                          {ReplyCode::rejected, {notice::control_request_invalid(*problem)}});
   }
   if (in_progress_ >= kMaxInProgress) {
-    return control_.reply(client, {ReplyCode::unavailable,
-                                   "clusterd has too many queries of libvirt and of its disk in "
-                                   "progress: try again later"});
+    return control_.reply(client,
+                          {ReplyCode::unavailable, {notice::control_too_many_host_queries()}});
   }
   ++in_progress_;
   if (const auto* domain = std::get_if<DescribeDomain>(&request)) {
@@ -21,33 +23,33 @@ void HostQueries::start(ClientId client, const ControlRequest& request) {
       finish_with(client, std::move(xml));
     });
   }
-  show_evidence(client, std::get<GetEvidence>(request));
+  get_diagnostics(client, std::get<GetDiagnostics>(request));
 }
 
 // Only this node's files are read. The history names the other nodes that have some.
-void HostQueries::show_evidence(ClientId client, const GetEvidence& wanted) {
+void HostQueries::get_diagnostics(ClientId client, const GetDiagnostics& wanted) {
   const auto vm = vm_by_name(controller_.state(), wanted.vm);
-  if (!vm) {
-    return finish(client,
-                  {ReplyCode::refused, "there is no VM " + wanted.vm + ": `clusterctl get vms`"});
-  }
+  if (!vm) return finish(client, {ReplyCode::rejected, {notice::unknown_vm(wanted.vm)}});
   if (!wanted.file.empty()) {
-    return hypervisor_.read_evidence(
-        *vm, wanted.evidence, wanted.file,
+    return hypervisor_.read_diagnostics(
+        *vm, wanted.record, wanted.file,
         [this, client](Result<std::string> file) { finish_with(client, std::move(file)); });
   }
-  hypervisor_.list_evidence(*vm, [this, client, id = *vm](std::vector<KeptEvidence> kept) {
+  hypervisor_.list_diagnostics(*vm, [this, client, id = *vm](std::vector<SavedDiagnostics> kept) {
     loop_.post([this, client, id, kept = std::move(kept)] {
       const NodeId here = controller_.self().node;
-      finish(client, {ReplyCode::done, {}, evidence_json(controller_.state(), id, here, kept)});
+      finish(client, {ReplyCode::done, {}, diagnostics_json(controller_.state(), id, here, kept)});
     });
   });
 }
 
 void HostQueries::finish_with(ClientId client, Result<std::string> text) {
   ControlReply reply;
-  reply.code = text ? ReplyCode::done : ReplyCode::refused;
-  reply.message = text ? std::move(text).value() : text.error().message;
+  if (text) {
+    reply.payload = std::move(text).value();
+  } else {
+    reply = {ReplyCode::rejected, {notice::external_message(text.error().message)}};
+  }
   loop_.post([this, client, reply = std::move(reply)] { finish(client, reply); });
 }
 

@@ -1,4 +1,4 @@
-// HostQueries: answers the requests that read from this node's libvirt or disk. Main loop only.
+// HostQueries: serves the requests that read from this node's libvirt or disk. Main loop only.
 #pragma once
 
 #include <cstddef>
@@ -21,11 +21,11 @@ class HostQueries {
       : loop_(loop), hypervisor_(hypervisor), controller_(controller), control_(control) {}
 
   // Starts a request of RequestKind::host_query, and replies when the result is known. An invalid
-  // request is refused. Beyond kMaxInProgress the reply is ReplyCode::unavailable.
+  // request is rejected. Beyond kMaxInProgress the reply is ReplyCode::unavailable.
   void start(ClientId client, const ControlRequest& request);
 
  private:
-  void show_evidence(ClientId client, const GetEvidence& wanted);
+  void get_diagnostics(ClientId client, const GetDiagnostics& wanted);
   // May be called from any thread.
   void finish_with(ClientId client, Result<std::string> text);
   void finish(ClientId client, const ControlReply& reply);

@@ -2,6 +2,9 @@
 
 #include <utility>
 
+#include "clusterd/notices/daemon.h"
+#include "clusterd/notices/render.h"
+
 namespace clusterd {
 
 HttpListener::HttpListener(Loop& loop, Website& site, HttpServerOptions options,
@@ -33,11 +36,8 @@ void HttpListener::attempt() {
     return;
   }
   retry_ = loop_.add_timer(kRetry, [this] { attempt(); });
-  const std::string problem =
-      setting_ + " of this node is not served: " + server.error().message +
-      ". clusterd keeps trying. Stop the process that holds the port (`ss -ltnp`), or change " +
-      setting_ + " in clusterd.yaml";
-  if (std::exchange(problem_, problem) != problem) on_change_(problem);
+  const Notice problem = notice::http_listen_failed(setting_, server.error().message);
+  if (std::exchange(problem_, problem) != problem) on_change_(render(problem));
 }
 
 }  // namespace clusterd

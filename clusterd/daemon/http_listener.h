@@ -10,6 +10,7 @@
 #include <string>
 
 #include "clusterd/adapters/http/http_server.h"
+#include "clusterd/base/notice.h"
 #include "clusterd/ports/loop.h"
 
 namespace clusterd {
@@ -28,7 +29,7 @@ class HttpListener {
   HttpListener& operator=(const HttpListener&) = delete;
 
   // Returns why the server is not listening, or nullopt if it is.
-  [[nodiscard]] const std::optional<std::string>& problem() const { return problem_; }
+  [[nodiscard]] const std::optional<Notice>& problem() const { return problem_; }
   // Forwards to HttpServer::changed() if the server is listening.
   void changed();
 
@@ -41,7 +42,7 @@ class HttpListener {
   const std::string setting_;
   const std::function<void(const std::string& line)> on_change_;
   std::unique_ptr<HttpServer> server_;
-  std::optional<std::string> problem_;
+  std::optional<Notice> problem_;
   Loop::TimerId retry_ = Loop::kNoTimer;
 };
 

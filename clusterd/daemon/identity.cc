@@ -20,14 +20,16 @@ Result<Uuid> read_uuid(const std::string& file) {
   std::string line;
   if (!in || !std::getline(in, line)) return Error{"cannot read " + file};
   const auto uuid = Uuid::parse(line);
-  if (!uuid) return Error{file + " does not hold 32 hexadecimal digits"};
-  if (uuid->is_nil()) return Error{file + " holds nothing but zeros"};
+  if (!uuid) return Error{file + " does not contain 32 hexadecimal digits"};
+  if (uuid->is_nil()) return Error{file + " contains only zeros"};
   return *uuid;
 }
 
-std::string reason() { return std::strerror(errno); }
+std::string reason() {
+  return std::strerror(errno);
+}
 
-// The boot that stands for this one since a purge, if there was one.
+// Returns the id that renew_boot() has put in place of `boot`, or `boot` if there is none.
 Result<Uuid> renewed(const Uuid& boot, const std::string& file) {
   std::ifstream in(file);
   if (!in) return boot;
@@ -36,7 +38,7 @@ Result<Uuid> renewed(const Uuid& boot, const std::string& file) {
   const auto old_boot = in >> before >> since ? Uuid::parse(before) : std::nullopt;
   const auto new_boot = Uuid::parse(since);
   if (!old_boot || !new_boot) {
-    return Error{file + " does not hold two UUIDs: remove it after a reboot of this host"};
+    return Error{file + " does not contain two UUIDs. Reboot this host, then remove the file"};
   }
   return *old_boot == boot ? *new_boot : boot;
 }
@@ -54,7 +56,8 @@ Result<NodeIdentity> read_identity(NodeId node, const IdentityFiles& files) {
   if (getrandom(&drawn, sizeof drawn, 0) != static_cast<ssize_t>(sizeof drawn)) {
     return Error{"cannot draw a random number: " + reason()};
   }
-  // The low bits count commands and marks of this incarnation; never 0.
+  // Command ids are the incarnation plus a counter, for which the low 16 bits leave room. Setting
+  // bit 0 keeps the value from being 0, which is invalid.
   const Incarnation incarnation((drawn << 16) | 1);
   return NodeIdentity{node, MachineId{machine.value()}, BootId{boot.value()}, incarnation};
 }
@@ -67,29 +70,24 @@ Status renew_boot(const IdentityFiles& files) {
       static_cast<ssize_t>(fresh.bytes.size())) {
     return Error{"cannot draw a random number: " + reason()};
   }
-  const std::string half = files.renewed_boot + ".new";
-  std::ofstream out(half, std::ios::trunc);
+  const std::string temporary = files.renewed_boot + ".new";
+  std::ofstream out(temporary, std::ios::trunc);
   out << kernel.value().str() << " " << fresh.str() << "\n";
   out.close();
-  if (!out || chmod(half.c_str(), 0600) != 0 ||
-      std::rename(half.c_str(), files.renewed_boot.c_str()) != 0) {
+  if (!out || chmod(temporary.c_str(), 0600) != 0 ||
+      std::rename(temporary.c_str(), files.renewed_boot.c_str()) != 0) {
     return Error{"cannot write " + files.renewed_boot + ": " + reason()};
   }
   return ok_status();
 }
 
-Result<std::unique_ptr<HostLock>> HostLock::take(const std::string& run_dir) {
+Result<Descriptor> lock_host(const std::string& run_dir) {
   const std::string file = run_dir + "/clusterd.lock";
-  const int fd = open(file.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
-  if (fd < 0) return Error{"cannot open " + file + ": " + reason()};
-  if (flock(fd, LOCK_EX | LOCK_NB) != 0) {
-    const std::string why = errno == EWOULDBLOCK ? "another clusterd runs on this host" : reason();
-    close(fd);
-    return Error{file + ": " + why};
-  }
-  return std::unique_ptr<HostLock>(new HostLock(fd));
+  Descriptor lock(open(file.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600));
+  if (!lock) return Error{"cannot open " + file + ": " + reason()};
+  if (flock(lock.get(), LOCK_EX | LOCK_NB) == 0) return lock;
+  return Error{errno == EWOULDBLOCK ? "another clusterd is running on this host" : reason()}.in(
+      file);
 }
-
-HostLock::~HostLock() { close(fd_); }
 
 }  // namespace clusterd

@@ -1,42 +1,34 @@
-// Identity: who this daemon is: machine, boot, incarnation, and that it is alone on its host.
+// The daemon's identity: the ids of the machine, of the kernel's boot and of this run of the daemon
+// (its incarnation). Also the lock that allows only one daemon per host.
 #pragma once
 
-#include <memory>
 #include <string>
 
+#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/result.h"
 #include "clusterd/engine/controller.h"
 
 namespace clusterd {
 
-// Where a host says who it is.
 struct IdentityFiles {
   std::string machine_id;
   std::string boot_id;
-  // What renew_boot() wrote: the kernel's boot and the one that stands for it since. It counts for
-  // that boot only; usually there is none.
+  // Written by renew_boot() and usually absent. It holds the kernel's boot id and the id that
+  // replaces it, and applies only during that boot.
   std::string renewed_boot;
 };
 
-// Reads them, and draws the incarnation from the kernel. An error names the file.
+// Reads the ids from their files and draws a random incarnation. Fails if a file is unreadable or
+// invalid.
 [[nodiscard]] Result<NodeIdentity> read_identity(NodeId node, const IdentityFiles& files);
 
-// From the next read_identity() on this host is another boot: of the present one nothing runs any
-// more (protocol R21). Precondition: that has been seen.
+// Makes the next read_identity() return a new boot id, so that a node that was confirmed dead but
+// is still running can rejoin as if it had rebooted (R21). The caller must have verified that no VM
+// of the current boot is running. Fails if the file cannot be written.
 [[nodiscard]] Status renew_boot(const IdentityFiles& files);
 
-// Held until destruction, by the kernel: a crash releases it.
-class HostLock {
- public:
-  // Locks a file in `run_dir` that only root can open. Fails if another daemon holds the lock.
-  [[nodiscard]] static Result<std::unique_ptr<HostLock>> take(const std::string& run_dir);
-  ~HostLock();
-  HostLock(const HostLock&) = delete;
-  HostLock& operator=(const HostLock&) = delete;
-
- private:
-  explicit HostLock(int fd) : fd_(fd) {}
-  int fd_;
-};
+// Locks a file in `run_dir` that only root can open. The lock lasts until the descriptor is closed
+// or the process exits. Fails if another daemon holds it.
+[[nodiscard]] Result<Descriptor> lock_host(const std::string& run_dir);
 
 }  // namespace clusterd

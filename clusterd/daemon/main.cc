@@ -1,4 +1,6 @@
-// clusterd: the daemon, one a host.
+// clusterd: the daemon that runs on every cluster node.
+#include <fmt/core.h>
+
 #include <csignal>
 #include <cstdio>
 #include <cstring>
@@ -11,16 +13,21 @@ namespace {
 
 constexpr const char* kUsage =
     "usage: clusterd [--config FILE] [--check-config]\n"
-    "  --config FILE    node-local settings (default /etc/clusterd/clusterd.yaml; may be absent)\n"
-    "  --check-config   read them, say what is wrong, and end\n";
+    "  --config FILE    read this node's settings from FILE, if it exists\n"
+    "                   (default: /etc/clusterd/clusterd.yaml)\n"
+    "  --check-config   validate the settings, print any errors and exit\n";
 
-// libvirt's hook is a program of its own that finds grants and guarded UUIDs in the folders it was
-// built with: with others here it would guard nothing, and a VM could run twice.
-std::string hook_mismatch(const clusterd::NodeSettings& node) {
+// The libvirt hook, which blocks unauthorized VM starts, has its directories fixed at build time.
+// If the daemon used other ones, the hook would block nothing, and a VM could run twice.
+clusterd::Status check_directories(const clusterd::NodeSettings& node) {
   const clusterd::NodeSettings built;
-  if (node.state_dir == built.state_dir && node.run_dir == built.run_dir) return {};
-  return "state_dir and run_dir must be " + built.state_dir + " and " + built.run_dir +
-         ": libvirt's hook (clusterd-qemu-hook) looks nowhere else";
+  if (node.state_dir == built.state_dir && node.run_dir == built.run_dir) {
+    return clusterd::ok_status();
+  }
+  return clusterd::Error{
+      fmt::format("state_dir and run_dir must be {} and {}, because the libvirt hook "
+                  "(clusterd-qemu-hook) uses only these directories",
+                  built.state_dir, built.run_dir)};
 }
 
 }  // namespace
@@ -45,8 +52,8 @@ int main(int argc, char** argv) {
     return 1;
   }
   const auto& node = std::get<clusterd::NodeSettings>(loaded);
-  if (const std::string problem = hook_mismatch(node); !problem.empty()) {
-    std::fprintf(stderr, "%s: %s\n", file.c_str(), problem.c_str());
+  if (const auto valid = check_directories(node); !valid) {
+    std::fprintf(stderr, "%s: %s\n", file.c_str(), valid.error().message.c_str());
     return 1;
   }
   if (check_only) return 0;

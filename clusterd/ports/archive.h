@@ -1,14 +1,14 @@
-// Archive: events that the replicated history no longer holds, kept on this host's disk.
+// Archive: the older history events, which the replicated state no longer holds, on the local disk.
 //
-// Both calls block for as long as the disk needs: never on the loop. Any thread.
+// Both calls block on the disk. Any thread except the main loop's may call them.
 #pragma once
 
 #include <cstdint>
 #include <vector>
 
 #include "clusterd/base/result.h"
-#include "clusterd/model/control.h"
-#include "clusterd/model/history_line.h"
+#include "clusterd/model/api/control.h"
+#include "clusterd/model/api/history_line.h"
 
 namespace clusterd {
 
@@ -16,12 +16,13 @@ class Archive {
  public:
   virtual ~Archive() = default;
 
-  // `lines`, in order and not empty, are now the newest that it holds: what it had of the same
-  // numbers and of later ones belongs to a history that does not count any more.
-  [[nodiscard]] virtual Status keep(const std::vector<HistoryLine>& lines) = 0;
+  // Stores `lines`, which are in order and not empty, as the newest events. Stored events from the
+  // first line's sequence number on are deleted: they belong to a state that has since been
+  // replaced. Fails if the disk cannot be written.
+  [[nodiscard]] virtual Status store(const std::vector<HistoryLine>& lines) = 0;
 
-  // Those before event `end` that match, oldest first; at most one more than are wanted, which
-  // tells that there are others.
+  // Returns the matching events with a sequence number below `end`, oldest first; wanted.limit() +
+  // 1 of them if there are more than requested. Fails if the disk cannot be read.
   [[nodiscard]] virtual Result<std::vector<HistoryLine>> find(const GetHistory& wanted,
                                                               std::uint64_t end) = 0;
 };

@@ -1,14 +1,15 @@
-// Control: answers to local clients. Requests come as events (ClientRequest, ClientGone).
+// Control: replies to local clients, whose requests arrive as ClientRequest and ClientGone events.
 #pragma once
 
-#include "clusterd/model/control.h"
+#include "clusterd/model/api/control.h"
 
 namespace clusterd {
 
 class Control {
  public:
   virtual ~Control() = default;
-  // Sends one reply; the request is over unless `reply.more`. No effect when the client is gone.
+  // Sends one reply, which ends the request unless `reply.more` is set. Has no effect if the client
+  // has disconnected.
   virtual void reply(ClientId client, const ControlReply& reply) = 0;
 };
 

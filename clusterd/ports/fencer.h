@@ -1,24 +1,30 @@
-// Fencer: the hands on the power of hosts. No call blocks; answers come as events
-// (PowerOperationEnded, FenceTestEnded).
+// Fencer: the asynchronous interface to fence devices. No call blocks; results arrive as events.
 #pragma once
 
-#include "clusterd/model/effect.h"
+#include <variant>
+
+#include "clusterd/model/fencing.h"
 
 namespace clusterd {
+
+using FencerEvent = std::variant<PowerOperationEnded, FenceTestEnded>;
 
 class Fencer {
  public:
   virtual ~Fencer() = default;
 
-  // fence: for each level in order: `off` on every device, then one status pass over the level;
-  // done only if all say off. power_on: the same with `on`. read_power: one status pass over the
-  // first level, done if every device answered clearly.
-  // A timeout, a crash or garbage is unknown, never off.
-  virtual void operate(const DispatchPower& order) = 0;
-  // Kills what operate() spawned for this operation, process group and all; its answer is then
-  // unknown. No effect when it has ended.
+  // Runs a power operation and posts PowerOperationEnded.
+  // - fence: tries each level in order. It switches off every device of the level and then queries
+  //   them all. The result is `done` only if all report "off".
+  // - power_on: the same with "on".
+  // - power_status: queries the first level. The result is `done` if every reply is unambiguous.
+  // A timeout, a crash or unreadable output gives `unknown`, never "off".
+  virtual void operate(const DispatchPower& request) = 0;
+  // Kills the processes of an operation, whose result is then `unknown`. Has no effect if the
+  // operation has ended.
   virtual void cancel(OpId op) = 0;
-  virtual void test(const RunFenceTest& order) = 0;
+  // Tests the devices without changing their power state, and posts FenceTestEnded.
+  virtual void test(const RunFenceTest& request) = 0;
 };
 
 }  // namespace clusterd

@@ -1,18 +1,22 @@
-// Heartbeat: this host's sign of life on shared storage, and its look at those of the others. No
-// call blocks, whatever the storage does; answers come as events (StorageSeen).
+// Heartbeat: writes this node's heartbeats to shared storage and reads those of the other nodes. No
+// call blocks, even if the storage hangs; results arrive as events.
 #pragma once
 
-#include "clusterd/model/effect.h"
+#include <variant>
+
+#include "clusterd/model/storage.h"
 
 namespace clusterd {
+
+using HeartbeatEvent = std::variant<StorageObserved>;
 
 class Heartbeat {
  public:
   virtual ~Heartbeat() = default;
 
-  // Holds until the next order, also when this daemon ends. What model/heartbeat.h makes of the
-  // looks at each storage is told when it is known, and whenever it changes.
-  virtual void keep(const KeepHeartbeat& order) = 0;
+  // The configuration applies until the next call, even if the daemon exits. StorageObserved is
+  // posted when the status of a storage is first known, and whenever it changes.
+  virtual void configure(const ConfigureHeartbeat& request) = 0;
 };
 
 }  // namespace clusterd

@@ -1,45 +1,56 @@
-// Hypervisor: the hands on VMs of this host. No call blocks; answers come as events
-// (VmOperationEnded, LookedUp, DomainsListed, DomainChanged, HypervisorConnection).
+// Hypervisor: starts, stops, migrates and queries the VMs on this node. No call waits for libvirt;
+// results arrive as events. The model headers describe each request.
 #pragma once
 
+#include <set>
+#include <variant>
+
 #include "clusterd/base/result.h"
-#include "clusterd/model/effect.h"
+#include "clusterd/model/health.h"
+#include "clusterd/model/inventory.h"
+#include "clusterd/model/migration.h"
+#include "clusterd/model/vm.h"
 
 namespace clusterd {
 
-// The most that a stop waits until evidence of its guest is kept, but for its memory: what is not
-// there by then is left out.
-inline constexpr Duration kEvidenceTime{4000};
+using HypervisorEvent =
+    std::variant<VmOperationEnded, DomainQueried, DomainsListed, DomainChanged,
+                 HypervisorConnection, GuestResumed, GuestRebooted, CopyProgress>;
+
+// How long a stop waits for the diagnostics of its guest, not counting a memory dump. Diagnostics
+// that take longer are omitted.
+inline constexpr Duration kDiagnosticsTimeout{4000};
 
 class Hypervisor {
  public:
   virtual ~Hypervisor() = default;
 
-  // Writes the start grant, then creates a transient domain, never autostarted. Answers
-  // VmOperationEnded: done (it is active), failed_without_effect (revoked, then found absent), or
-  // unknown after `timeout`.
-  virtual void start(const DispatchStart& order) = 0;
-  // With findings evidence is kept first, for at most kEvidenceTime and their memory_dump, which
-  // come on top of the stop's own time. Shutdown, then destroy, then a look. Answers
-  // VmOperationEnded: done means found absent; failed_without_effect never occurs; unknown when
-  // libvirt does not tell in time.
-  virtual void stop(const DispatchStop& order) = 0;
-  // See ResumeGuest in effect.h. Answers GuestResumed, late if libvirt hangs.
-  virtual void resume(const ResumeGuest& order) = 0;
-  // See DispatchMigration, CancelMigration and DispatchTakeOver in effect.h. A migration has no end
-  // of its own: it is cancelled. `unknown` when libvirt does not tell how it ended.
-  virtual void migrate(const DispatchMigration& order) = 0;
-  virtual void cancel(const CancelMigration& order) = 0;
-  virtual void take_over(const DispatchTakeOver& order) = 0;
-  // The hook lets the guest in when this has returned. An error means that it will refuse it.
-  [[nodiscard]] virtual Status admit(const AdmitMigration& order) = 0;
-  // See RevokeAndLook, LookUp, ListDomains in effect.h. Each is answered exactly once.
-  virtual void revoke_and_look(const RevokeAndLook& order) = 0;
-  virtual void look_up(const LookUp& order) = 0;
-  virtual void list(const ListDomains& order) = 0;
-  // Durable when it returns. An error means that the hook cannot guard this VM.
+  // Writes the grant, a file that makes the libvirt hook allow this start, and creates a transient
+  // domain, which libvirt never autostarts. Posts VmOperationEnded with `done` (the domain is
+  // active), `failed_without_effect` (the grant was revoked and the domain then found absent), or
+  // `unknown` after the request's timeout.
+  virtual void start(const DispatchStart& request) = 0;
+  // Saves the requested diagnostics, shuts the guest down, destroys it and queries the domain. The
+  // time for diagnostics is added to the request's timeout. Posts VmOperationEnded with `done` (the
+  // domain was found absent) or `unknown` (libvirt did not respond in time).
+  virtual void stop(const DispatchStop& request) = 0;
+  // Posts GuestResumed, which is delayed if libvirt hangs.
+  virtual void resume(const ResumeGuest& request) = 0;
+  // A migration has no timeout: it runs until it completes, fails or is cancelled. The result is
+  // `unknown` if libvirt does not report how it ended.
+  virtual void migrate(const DispatchMigration& request) = 0;
+  virtual void cancel(const CancelMigration& request) = 0;
+  virtual void finish_migration(const FinishMigration& request) = 0;
+  // After this returns, the libvirt hook accepts the incoming migration. After an error, the hook
+  // rejects it.
+  [[nodiscard]] virtual Status admit(const AdmitMigration& request) = 0;
+  // Each of these three posts exactly one reply.
+  virtual void revoke_and_query(const RevokeAndQuery& request) = 0;
+  virtual void query(const QueryDomain& request) = 0;
+  virtual void list(const ListDomains& request) = 0;
+  // Durably registers the VM with the libvirt hook. After an error, the hook cannot protect it.
   [[nodiscard]] virtual Status protect(VmId vm) = 0;
-  // VMs that this host's hook guards.
+  // Returns the VMs that are registered with this node's hook.
   [[nodiscard]] virtual std::set<VmId> protected_vms() const = 0;
 };
 

@@ -1,7 +1,7 @@
-// Loop: the main loop as adapters see it: descriptors, one-shot timers, work from other threads.
+// Loop: the main loop's interface for adapters: descriptors, timers and work from other threads.
 //
-// Everything given to it runs on the loop's thread, one thing at a time, and must not block or
-// throw. Nothing here tells the time: timers are relative and monotonic.
+// All callbacks run on the loop's thread, one at a time, and must not block or throw. Timers are
+// relative and monotonic.
 #pragma once
 
 #include <cstdint>
@@ -12,7 +12,7 @@
 
 namespace clusterd {
 
-// hung_up: the other end is gone; there may still be something to read.
+// After `hung_up` the peer has closed its end, but unread data may remain.
 enum class FdEvent { readable, hung_up };
 
 class Loop {
@@ -22,15 +22,17 @@ class Loop {
 
   virtual ~Loop() = default;
 
-  // Calls `on_event` as long as the descriptor is readable or hung up (level triggered). The
-  // descriptor stays the caller's: remove_fd first, close afterwards.
+  // Calls `on_event` for as long as the descriptor is readable or hung up (level-triggered). The
+  // caller owns the descriptor and must call remove_fd() before closing it. Fails if the descriptor
+  // cannot be watched or is already being watched.
   [[nodiscard]] virtual Status add_fd(int fd, std::function<void(FdEvent)> on_event) = 0;
   virtual void remove_fd(int fd) = 0;
-  // Fires once. An id is never used again, and never kNoTimer.
+  // Starts a one-shot timer. Returns an id that is never reused and is never kNoTimer.
   virtual TimerId add_timer(Duration after, std::function<void()> on_expiry) = 0;
-  // No effect when it has fired. After the call it does not fire.
+  // Has no effect if the timer has already expired, or if the id is kNoTimer.
   virtual void cancel_timer(TimerId timer) = 0;
-  // The only call that other threads may make. Work of one thread keeps its order.
+  // Queues work for the loop. This is the only call that other threads may make. The work of one
+  // thread runs in order.
   virtual void post(std::function<void()> work) = 0;
 };
 

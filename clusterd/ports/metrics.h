@@ -1,8 +1,8 @@
-// Metrics: where the daemon puts what operators watch (docs/metrics.md).
+// Metrics: the destination of the daemon's gauges and counters (docs/reference/metrics.md).
 //
-// What *is* comes as a whole snapshot, so that a scrape never sees half a change and nothing stays
-// behind of what was removed. What *happened* is counted one by one, from any thread; counts begin
-// at 0 with the daemon and are those of this node's view of the cluster.
+// Gauges are published as a whole snapshot, so that a scrape never sees a partial change or the
+// series of a deleted object. Counters start at 0 with the daemon and reflect this node's view of
+// the cluster.
 #pragma once
 
 #include <cstdint>
@@ -12,45 +12,46 @@
 #include <vector>
 
 #include "clusterd/base/time.h"
-#include "clusterd/model/outcome.h"
-#include "clusterd/model/state.h"
+#include "clusterd/model/api/report.h"
+#include "clusterd/model/cause.h"
+#include "clusterd/ports/ring_snapshot.h"
 
 namespace clusterd {
 
 struct MetricsSnapshot {
   struct Node {
     std::string name;
-    std::string state;  // a node state of docs/api.md
-    std::optional<bool> fenceable;  // nullopt: it is not declared
+    NodeStatus state = NodeStatus::unknown;
+    std::optional<bool> fenceable;  // nullopt if the node is not declared
     bool quarantined = false;
-    Resources total;  // what VMs may have
+    Resources total;  // available to VMs
     Resources used;
-    std::optional<bool> watchdog_armed;  // nullopt: it has told of none
+    std::optional<bool> watchdog_armed;  // nullopt if the node has reported no watchdog
   };
   struct Vm {
     std::string name;
-    std::string state;   // a VM state of docs/api.md
-    std::string health;  // a health of docs/api.md, degraded or suspect
+    VmStatus state = VmStatus::unknown;
+    Health health = Health::none;
     std::optional<Duration> predicted_failover;
-    std::string node;  // where it is, or may be; empty: nowhere
+    std::string node;  // where the VM is or may be active; empty if nowhere
     std::optional<Duration> rto;
     std::optional<Duration> measured_failover;
-    std::optional<StartError> start_blocked{};  // the error that keeps it from starting
-    std::optional<HoldCause> held{};            // set while an operator has yet to decide
+    std::optional<StartError> start_blocked{};  // the error that prevents its start
+    std::optional<HoldCause> held{};            // may run outside the cluster (model/hold.h)
   };
   struct Device {  // a fence device
     std::string node;
     std::string name;
-    bool working = false;  // said "on" of the living host: its "off" would count
-    Duration took{0};      // its last answer; 0: it has never been asked
-    std::size_t unreached_by = 0;  // nodes that it does not answer, though it answers others
+    bool verified = false;  // it reported the running node as on, so "off" confirms a fence (R17)
+    Duration duration{0};   // of the last status query; 0 if there was none
+    std::size_t unreachable_from = 0;  // the number of nodes that get no reply, while others do
   };
-  struct Storage {  // shared, with heartbeats
+  struct Storage {  // shared storage with heartbeats
     std::string node;
     std::string name;
-    bool usable = false;  // by this node
+    bool usable = false;
   };
-  struct Undeclared {  // a VM that runs and that nobody declared
+  struct Undeclared {  // a running domain that is not in the configuration
     std::string node;
     std::string vm;
   };
@@ -58,22 +59,22 @@ struct MetricsSnapshot {
     std::uint32_t required = 0;
     std::uint32_t tolerated = 0;           // node failures that would be recovered
     std::uint32_t capacity_tolerated = 0;  // the same if only capacity counted
-    std::string limit = {};                // what prevents more: a limit code of docs/api.md
-    std::string cause = {};                // ... and its cause
+    std::string limit = {};                // what prevents more (model/api/recovery_limit.h)
+    std::string cause = {};                // the cause of that limit
     std::string node = {};                 // the node that cannot be fenced; empty for other limits
   };
 
   bool quorate = false;
-  bool synced = false;  // the rest is the group's present state; false: the last that was known
+  bool synced = false;  // false if the other values may be outdated
   bool armed = true;
-  bool recording = false;  // what happens here is recorded for replay
+  bool recording = false;  // the controller's inputs are being recorded for replay
   std::uint64_t epoch = 0;
-  std::size_t alarms = 0;           // that stand now
-  std::map<std::string, std::size_t> unprotected_vms;  // that nobody would recover, by the reason
-  std::map<std::string, double> coverage;  // share of the VMs that run, by what is done for them
-  std::size_t failovers_under_way = 0;
-  std::optional<ClusterTime> last_failover;  // when the ring of the newest one formed
-  std::optional<Reserve> reserve;   // nullopt: not known, and then not exported
+  std::size_t alarms = 0;
+  std::map<std::string, std::size_t> unprotected_vms;  // VMs that would not be recovered, by reason
+  std::map<std::string, double> coverage;  // the fraction of active VMs, by kind of protection
+  std::size_t failovers_in_progress = 0;
+  std::optional<ClusterTime> last_failover;  // when the ring of the latest failover formed
+  std::optional<Reserve> reserve;            // nullopt if unknown, and then not exported
   std::vector<Node> nodes;
   std::vector<Vm> vms;
   std::vector<Device> devices;
@@ -81,42 +82,23 @@ struct MetricsSnapshot {
   std::vector<Storage> storages;
 };
 
-// What this host's Corosync says of its ring and links; times in seconds.
-struct RingSnapshot {
-  struct Link {
-    std::string node;  // the other end
-    int link = 0;
-    bool connected = false;
-    double latency = 0;        // mean, there and back
-    std::uint64_t losses = 0;  // times that it went down
-  };
-  double token = 0;
-  double consensus = 0;
-  double rotation = 0;          // mean time between two tokens
-  std::uint64_t gatherings = 0;  // times that the members had to find each other anew
-  double pause = 0;  // the last time that this host left Corosync without a processor; 0: never
-  std::vector<Link> links;
-  double ring_change = 0;  // until a host that fell silent is out, at most; not exported
-};
-
+// Any thread may call these functions.
 class Metrics {
  public:
   virtual ~Metrics() = default;
 
-  // Any thread. Costs a move; build the snapshot when something changed, at most once a second.
+  // Replaces all gauges, and deletes the counters of nodes and VMs that are not in the snapshot.
   virtual void publish(MetricsSnapshot snapshot) = 0;
 
-  // Any thread. The counts of a node or VM end with the first snapshot that does not have it.
-  virtual void count_fence(const std::string& node, const std::string& device,
-                           Outcome outcome) = 0;
+  virtual void count_fence(const std::string& node, const std::string& device, Outcome outcome) = 0;
   virtual void count_restart(const std::string& vm, Cause cause) = 0;
-  // `source`: the sending node, local_client, web or metrics; `reason`: a short fixed word, never
-  // text from the wire.
+  // `source` is the sending node, "local_client", "web" or "metrics". `reason` is a fixed
+  // identifier, never text from the network.
   virtual void count_rejected(const std::string& source, const std::string& reason) = 0;
   virtual void count_libvirt_call(const std::string& call) = 0;
-  // `outcome`: passed, failed, busy, or inconclusive (it said nothing about the guest).
+  // `outcome` is "passed", "failed", "busy" or "inconclusive".
   virtual void count_guest_check(const std::string& outcome) = 0;
-  // `phase`: a phase name of the failover record; `since_ring`: counted from the new ring.
+  // Records that a failover reached a phase (model/api/failover_phases.h).
   virtual void observe_failover(const std::string& phase, Duration since_ring) = 0;
 };
 

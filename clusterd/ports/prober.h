@@ -1,24 +1,26 @@
-// Prober: asks the guests of this host how they are. No call blocks; answers come as events
-// (GuestChecked, GuestRepaired). Judges nothing: engine/health.h does.
+// Prober: runs the health checks of the guests on this node. No call blocks; results arrive as
+// events, and engine/health evaluates them.
 #pragma once
 
-#include "clusterd/model/effect.h"
+#include <variant>
+
+#include "clusterd/model/health.h"
 
 namespace clusterd {
+
+using ProberEvent = std::variant<GuestChecked, GuestRepaired>;
 
 class Prober {
  public:
   virtual ~Prober() = default;
 
-  // From now on asks what the policy says, each check at its own interval, until unwatch() or a
-  // watch() of the same VM under another number. Of one check at most one question is under way;
-  // its timeout is a failure.
-  virtual void watch(const WatchGuest& order) = 0;
-  // Nothing is told of this VM afterwards. No effect if it is not watched.
-  virtual void unwatch(const UnwatchGuest& order) = 0;
-  // Answered once, at the latest when the policy's repair_timeout is over; not at all if the watch
-  // has ended.
-  virtual void repair(const RepairGuest& order) = 0;
+  // Runs each check of the policy at its own interval, until unwatch() or until a watch() of the
+  // same VM with another number. A check has at most one probe in progress. A timeout is a failure.
+  virtual void watch(const WatchGuest& request) = 0;
+  // No event for this VM is posted after the call. Has no effect if the VM is not watched.
+  virtual void unwatch(const UnwatchGuest& request) = 0;
+  // Posts GuestRepaired once, within the policy's repair_timeout, unless the watch has ended.
+  virtual void repair(const RepairGuest& request) = 0;
   // Replaces the hosts whose addresses are rejected when a guest agent reports them. Applies to
   // every probe that begins after the call. Cannot fail.
   virtual void exclude(const ExcludeFromProbes& hosts) = 0;

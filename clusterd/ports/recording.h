@@ -1,5 +1,5 @@
-// Recording: where the driver puts what its controller was told (codec/recording.h). It is kept for
-// people who look into an incident; nothing ever waits for it, and nothing fails with it.
+// Recording: stores the controller's inputs (codec/recording.h), so that an incident can be
+// replayed. The daemon never waits for the recording and does not depend on it.
 #pragma once
 
 #include <string>
@@ -9,16 +9,19 @@ namespace clusterd {
 
 class Recording {
  public:
-  enum class Wants { nothing, segment, records };
+  enum class State {
+    stopped,       // permanently
+    segment_full,  // the next call must be begin()
+    open,
+  };
 
   virtual ~Recording() = default;
 
-  // segment: begin() must come next, the present one is full. nothing: it has stopped for good.
-  [[nodiscard]] virtual Wants wants() const = 0;
-  // Starts a segment; the oldest ones go, so that all together stay within the bound.
+  [[nodiscard]] virtual State state() const = 0;
+  // Starts a segment. The oldest segments are deleted to keep the total size within the limit.
   virtual void begin(std::string bytes) = 0;
   virtual void append(std::string_view bytes) = 0;
-  // Gives up, and says why once.
+  // Stops recording permanently, and logs the reason once.
   virtual void stop(const std::string& why) = 0;
 };
 

@@ -1,19 +1,23 @@
-// Store: the replica's state on disk: one snapshot and the log entries after it.
+// Store: the replicated state on the local disk, as one snapshot and the log entries after it.
 #pragma once
 
 #include <optional>
 #include <string>
 #include <string_view>
+#include <variant>
 #include <vector>
 
 #include "clusterd/base/result.h"
-#include "clusterd/model/message.h"
+#include "clusterd/model/membership.h"
+#include "clusterd/model/store.h"
 
 namespace clusterd {
 
+using StoreEvent = std::variant<StoreSynced>;
+
 struct StoredState {
   StoreCondition condition = StoreCondition::blank;
-  std::string problem;               // why it is amnesiac, for the log
+  std::string problem;               // why the state is lost, for the log
   std::string snapshot;              // empty unless intact
   std::vector<std::string> records;  // log entries after the snapshot, in order
 };
@@ -22,23 +26,24 @@ class Store {
  public:
   virtual ~Store() = default;
 
-  // Reads everything. A torn last record is cut off (it was never acknowledged); any other damage
-  // of an initialised store makes it amnesiac (R11). An error: the folder cannot be used at all.
+  // Reads the snapshot and the log. A torn last record was never acknowledged and is removed. Any
+  // other damage to an initialized store gives StoreCondition::state_lost (R11). Fails if the
+  // directory cannot be used at all.
   [[nodiscard]] virtual Result<StoredState> load() = 0;
-  // Writes that many bytes beside the state, durably, and takes them away again; an error says why
-  // this folder cannot take them. Asked before the daemon joins the group, never afterwards.
+  // Durably writes a temporary file of this size and deletes it. Fails if the disk has no room or
+  // cannot be written. Called only before the daemon joins the group.
   [[nodiscard]] virtual Status try_write(std::size_t bytes) = 0;
-  // Not durable before a sync. An error is final: the store must not be used further.
+  // The record is not durable until a sync. After an error, the store must not be used again.
   [[nodiscard]] virtual Status append(std::string_view record) = 0;
-  // Makes what was appended durable without blocking; answers StoreSynced{upto}.
+  // Makes the appended records durable without blocking, and posts StoreSynced{upto}.
   virtual void sync(LogIndex upto) = 0;
-  // Replaces snapshot and log atomically; durable when it returns. The first one marks the store
-  // as initialised. Syncs asked before are answered before it returns, and behind them comes
-  // StoreSynced{*upto}, if that is given: all answers after it are about the new log.
+  // Atomically and durably replaces the snapshot and the log. The first call marks the store as
+  // initialized. Before it returns, it posts the replies to all earlier syncs and then, if `upto`
+  // is set, StoreSynced{*upto}. All later replies refer to the new log.
   [[nodiscard]] virtual Status install(std::string_view snapshot, std::optional<LogIndex> upto) = 0;
-  // Keeps snapshot and log as *.diverged and `state` as state.diverged, replacing earlier ones; the
-  // next load() is amnesiac. This store must not be used further.
-  [[nodiscard]] virtual Status set_aside(std::string_view state) = 0;
+  // Renames the snapshot and the log to *.diverged and saves `state` as state.diverged, replacing
+  // earlier such files. This store must not be used again, and the next load() reports state_lost.
+  [[nodiscard]] virtual Status move_aside(std::string_view state) = 0;
 };
 
 }  // namespace clusterd

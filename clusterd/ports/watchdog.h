@@ -1,17 +1,21 @@
-// Watchdog: a host's hardware watchdog. No call blocks; answers come as events (WatchdogChanged).
+// Watchdog: this node's hardware watchdog. No call blocks; results arrive as events.
 #pragma once
 
-#include "clusterd/model/effect.h"
+#include <variant>
+
+#include "clusterd/model/watchdog.h"
 
 namespace clusterd {
+
+using WatchdogEvent = std::variant<WatchdogChanged>;
 
 class Watchdog {
  public:
   virtual ~Watchdog() = default;
 
-  // Never "feed now": an order that comes late feeds nothing that it should not. What was given
-  // holds when this daemon ends, and until another one gives more.
-  virtual void keep(const KeepWatchdog& order) = 0;
+  // Extends the lease to an absolute deadline, so a delayed request cannot extend it too far. The
+  // lease remains in force if the daemon exits, and the next daemon can renew it.
+  virtual void renew(const RenewWatchdog& request) = 0;
   virtual void close() = 0;
 };
 

@@ -1,5 +1,4 @@
-// Website: what is served over HTTP. It knows nothing of sockets, and the server (adapters/http)
-// nothing of what it serves. Reading only; all calls come from the server's one thread.
+// Website: read-only content that adapters/http serves. All calls come from the server's thread.
 #pragma once
 
 #include <cstdint>
@@ -10,18 +9,18 @@
 
 namespace clusterd {
 
-// All text is decoded, valid UTF-8 and without control characters.
+// All text is URL-decoded, valid UTF-8 and free of control characters.
 struct HttpRequest {
   std::string path;
-  std::vector<std::pair<std::string, std::string>> query;  // in order; a name may come twice
-  std::string last_event;  // the id after which a broken event stream goes on; empty: none
+  std::vector<std::pair<std::string, std::string>> query;  // in order; names may repeat
+  std::string last_event;  // the id after which an interrupted event stream resumes, if any
 };
 
-struct HttpAnswer {
+struct HttpResponse {
   int status = 200;
   const char* type = "application/json";
   std::string body;
-  // Instead of a body: a stream of news() that begins after this event.
+  // If set, the response is an event stream that begins after this event, and has no body.
   std::optional<std::uint64_t> stream = std::nullopt;
 };
 
@@ -29,9 +28,9 @@ class Website {
  public:
   virtual ~Website() = default;
 
-  [[nodiscard]] virtual HttpAnswer get(const HttpRequest& request) = 0;
-  // What happened after event `seen`, as server-sent events; `seen` becomes the last one told.
-  [[nodiscard]] virtual std::string news(std::uint64_t& seen) = 0;
+  [[nodiscard]] virtual HttpResponse get(const HttpRequest& request) = 0;
+  // Returns the events after `seen` as server-sent events, and advances `seen` to the last one.
+  [[nodiscard]] virtual std::string events_after(std::uint64_t& seen) = 0;
 };
 
 }  // namespace clusterd

@@ -1,9 +1,8 @@
-// Driver: the only place where the engine's effects meet the world.
+// Driver connects the Controller to the ports.
 //
-// It queues what the group and the adapters tell, hands it to the Controller event by event, and
-// executes the effects of each step in order, before the next step. It decides nothing. Time is
-// passed in. Everything runs on the main loop's thread, except post(), which may be called from
-// any thread.
+// It queues the inputs from the group and the adapters, passes them to the Controller one at a
+// time, and executes the effects of each step in order before the next step. It makes no decisions
+// and reads no clock. Only post() may be called from a thread other than the main loop's.
 #pragma once
 
 #include <atomic>
@@ -15,12 +14,12 @@
 
 #include "clusterd/engine/controller.h"
 #include "clusterd/ports/control.h"
+#include "clusterd/ports/event_sink.h"
 #include "clusterd/ports/fencer.h"
 #include "clusterd/ports/group.h"
 #include "clusterd/ports/heartbeat.h"
 #include "clusterd/ports/hypervisor.h"
 #include "clusterd/ports/prober.h"
-#include "clusterd/ports/sink.h"
 #include "clusterd/ports/store.h"
 #include "clusterd/ports/watchdog.h"
 #include "clusterd/runtime/fifo.h"
@@ -38,28 +37,28 @@ struct DriverPorts {
   Fencer& fencer;
   Control& control;
   Prober& prober;
-  Recorder* recorder = nullptr;  // none: nothing is recorded
-  Watchdog* watchdog = nullptr;  // none: this host has none
-  Heartbeat* heartbeat = nullptr;  // none: it writes none
+  Recorder* recorder = nullptr;    // nullptr disables recording
+  Watchdog* watchdog = nullptr;    // nullptr if the node has no watchdog
+  Heartbeat* heartbeat = nullptr;  // nullptr disables storage heartbeats
 };
 
-// Each may be empty. All but `wake` are called on the main loop's thread.
+// Each callback is optional. All except `wake` are called on the main loop's thread.
 struct DriverCallbacks {
-  std::function<void()> wake;  // any thread: something was posted, run_pending() soon
-  // Makes the group hand over what waits in its sockets; true: nothing waits any more. No verdict
-  // is made, and nothing is begun, while a proof of life or a cancellation lies there unread (R14).
+  std::function<void()> wake;  // an event was posted, so run_pending() is due
+  // Makes the group deliver the input in its sockets, and returns true if none remains. The
+  // controller must not act while a sign of life or a cancellation is still unread (R14).
   std::function<bool()> poll;
-  std::function<void(const std::string& line)> log;
-  std::function<void()> alive;  // the loop has waited for the disk, and goes on
-  // From the next start on this host is another boot (Exit::purged); with an error the daemon
-  // stays.
+  std::function<void(const std::string& line)> log;  // the line ends with "[notice code]"
+  std::function<void()> alive;  // feeds systemd's watchdog after a blocking disk write
+  // Assigns a new boot id for the daemon's next start, after a fenced node has destroyed its VMs
+  // (R21). If this fails, the Exit effect is ignored.
   std::function<Status()> renew_boot;
-  std::function<void(int code, const std::string& reason)> exit;
-  // A message was refused. `reason` is a fixed word: a WireFault's name, fragment, snapshot, or
-  // own (this daemon would have sent it).
+  std::function<void(int code, const std::string& reason)> exit;  // `reason` is like a log line
+  // A message was rejected. `reason` is the name of a WireFault, "fragment", "snapshot", or "own"
+  // for an invalid message that this daemon created.
   std::function<void(NodeId sender, std::string_view reason)> rejected;
-  std::function<void(const ClusterState&, const LocalView&)> state;    // after each batch
-  std::function<void(const ClusterState&)> applied;  // after each delivery
+  std::function<void(const ClusterState&, const LocalView&)> state;  // after each run_pending()
+  std::function<void(const ClusterState&)> applied;                  // after each delivered message
 };
 
 struct DriverCounters {
@@ -67,16 +66,16 @@ struct DriverCounters {
   std::uint64_t sent = 0;
   std::uint64_t delivered = 0;
   std::uint64_t rejected = 0;
-  std::uint64_t snapshots_cut = 0;
+  std::uint64_t snapshots_written = 0;
   friend bool operator==(const DriverCounters&, const DriverCounters&) = default;
 };
 
 class Driver final : public GroupListener, public EventSink {
  public:
-  // A snapshot is cut when this many records, or bytes of records, have been appended.
+  // A snapshot is written after this many log records, or bytes of records.
   static constexpr std::size_t kRecordsPerSnapshot = 4096;
   static constexpr std::size_t kBytesPerSnapshot = 32 * 1024 * 1024;
-  // A daemon that had to replay this many begins with a snapshot: its successor is there sooner.
+  // A daemon that replayed this many records writes a snapshot at once, to speed up its next start.
   static constexpr std::size_t kReplayedPerSnapshot = 16;
 
   Driver(const NodeIdentity& self, Loaded loaded, DriverPorts ports, DriverCallbacks callbacks,
@@ -84,24 +83,24 @@ class Driver final : public GroupListener, public EventSink {
   Driver(const Driver&) = delete;
   Driver& operator=(const Driver&) = delete;
 
-  // Handles what waits, then lets the controller judge and plan. `now` never decreases.
+  // Processes the queued inputs, and then lets the controller plan. `now` must not decrease.
   void run_pending(Instant now);
-  // When run_pending() is due at the latest.
+  // Returns the latest time for the next run_pending().
   [[nodiscard]] Instant next_deadline() const;
 
   void on_view(const ViewChanged& view) override;
   void on_quorum(const QuorumChanged& quorum) override;
-  void on_silent(const FlatSet<NodeId>& hosts) override;
+  void on_silent(const FlatSet<NodeId>& nodes) override;
   void on_message(GroupMember sender, std::string_view bytes) override;
   void on_lost(const std::string& reason) override;
   void on_writable() override;
   void post(Event event) override;
 
-  // True after an Exit effect or a failure of the store: nothing is handled any more.
+  // Returns true after an Exit effect or a fatal error. The driver then ignores all input.
   [[nodiscard]] bool exited() const { return exited_; }
   [[nodiscard]] const Controller& controller() const { return controller_; }
   [[nodiscard]] const DriverCounters& counters() const { return counters_; }
-  // Messages that the group has not taken yet.
+  // Returns the number of messages that the group has not accepted yet.
   [[nodiscard]] std::size_t unsent() const { return outbox_.waiting(); }
 
  private:
@@ -113,8 +112,7 @@ class Driver final : public GroupListener, public EventSink {
   struct Lost {
     std::string reason;
   };
-  using GroupInput =
-      std::variant<ViewChanged, QuorumChanged, Packet, Writable, Lost, PeersSilent>;
+  using GroupInput = std::variant<ViewChanged, QuorumChanged, Packet, Writable, Lost, PeersSilent>;
 
   void drain();
   [[nodiscard]] bool idle() const;
@@ -126,7 +124,7 @@ class Driver final : public GroupListener, public EventSink {
   void handle(Lost& lost);
   void handle_posted(Event& event);
   void deliver(GroupMember sender, const std::string& bytes);
-  void reject(NodeId sender, std::string_view kind, const std::string& sentence);
+  void reject(NodeId sender, std::string_view kind, const std::string& detail);
   void count_rejected(NodeId sender, std::string_view kind);
   void step(Event&& event);
   void cut_snapshot_when_due();
@@ -135,13 +133,13 @@ class Driver final : public GroupListener, public EventSink {
   void execute(const AppendToLog& effect);
   void execute(const SyncLog& effect);
   void execute(const InstallState& effect);
-  void execute(const SetStateAside& effect);
+  void execute(const MoveStateAside& effect);
   void execute(const SendSnapshot& effect);
   void execute(const Protect& effect);
   void execute(const DispatchStart& effect);
   void execute(const DispatchStop& effect);
-  void execute(const RevokeAndLook& effect);
-  void execute(const LookUp& effect);
+  void execute(const RevokeAndQuery& effect);
+  void execute(const QueryDomain& effect);
   void execute(const ListDomains& effect);
   void execute(const DispatchPower& effect);
   void execute(const CancelPower& effect);
@@ -155,24 +153,24 @@ class Driver final : public GroupListener, public EventSink {
   void execute(const DispatchMigration& effect);
   void execute(const CancelMigration& effect);
   void execute(const AdmitMigration& effect);
-  void execute(const DispatchTakeOver& effect);
-  void execute(const KeepWatchdog& effect);
+  void execute(const FinishMigration& effect);
+  void execute(const RenewWatchdog& effect);
   void execute(const CloseWatchdog& effect);
-  void execute(const KeepHeartbeat& effect);
+  void execute(const ConfigureHeartbeat& effect);
   void execute(const Exit& effect);
   void execute(const LogLine& effect);
 
   void send(const Message& message);
   [[nodiscard]] std::optional<std::string> readable_snapshot();
   void install(std::optional<LogIndex> upto);
-  void give_up(const std::string& reason);
-  void log(const std::string& line);
+  void fail(Notice reason);
+  void log(const Notice& line);
 
   const NodeIdentity self_;
   DriverPorts ports_;
   DriverCallbacks callbacks_;
-  bool store_in_use_ = false;  // holds a snapshot of this history
-  const bool keeps_disk_;      // what lies there is newer: no state is taken over
+  bool store_in_use_ = false;  // the store holds a snapshot that the log continues
+  const bool store_too_new_;   // a newer version wrote the store, so no snapshot may replace it
   std::size_t records_ = 0;    // appended since the last snapshot
   std::size_t record_bytes_ = 0;
   Controller controller_;
@@ -181,10 +179,10 @@ class Driver final : public GroupListener, public EventSink {
   Instant now_;
   Fifo<GroupInput> group_inputs_;
   std::mutex posted_mutex_;
-  Fifo<Event> posted_;  // guarded by posted_mutex_
-  std::atomic<bool> any_posted_ = false;  // ... which is held to change this, not to read it
+  Fifo<Event> posted_;                    // guarded by posted_mutex_
+  std::atomic<bool> any_posted_ = false;  // written under posted_mutex_, read without it
   ViewChanged last_view_;
-  // The message under delivery, as it goes to the log; empty outside of a delivery.
+  // The log record of the message that is being delivered; empty at other times.
   std::string record_;
   bool exited_ = false;
   DriverCounters counters_;

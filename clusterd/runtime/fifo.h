@@ -1,5 +1,5 @@
-// Fifo: a queue of large values that uses its memory again. std::deque has blocks of 512 bytes: it
-// allocates one for each event, and frees it a moment later.
+// Fifo is a queue for large values that reuses its memory. std::deque has blocks of 512 bytes, so
+// it would allocate and free one block for each event.
 #pragma once
 
 #include <cstddef>
@@ -13,18 +13,18 @@ class Fifo {
  public:
   [[nodiscard]] bool empty() const { return values_.empty(); }
 
-  // Appends a T made of `value`. Amortised O(1).
+  // Appends a T that is constructed from `value`. Amortized O(1).
   template <class From>
   void push(From&& value) {
     values_.emplace_back(std::forward<From>(value));
   }
 
-  // Takes the oldest out. Precondition: not empty. Amortised O(1).
+  // Removes and returns the oldest value. The queue must not be empty. Amortized O(1).
   [[nodiscard]] T pop() {
-    constexpr std::ptrdiff_t kFew = 64;  // not worth moving the others for
+    constexpr std::ptrdiff_t kSlack = 64;  // fewer free slots are not worth compacting
     T oldest = std::move(values_.begin()[taken_++]);
     const std::ptrdiff_t left = std::ssize(values_) - taken_;
-    if (left == 0 || taken_ > left + kFew) {
+    if (left == 0 || taken_ > left + kSlack) {
       values_.erase(values_.begin(), values_.begin() + std::exchange(taken_, 0));
     }
     return oldest;
@@ -32,7 +32,7 @@ class Fifo {
 
  private:
   std::vector<T> values_;
-  std::ptrdiff_t taken_ = 0;  // from the front of values_
+  std::ptrdiff_t taken_ = 0;  // the number of popped values at the front of values_
 };
 
 }  // namespace clusterd

@@ -6,25 +6,25 @@
 
 #include "clusterd/codec/record.h"
 #include "clusterd/codec/snapshot.h"
-#include "clusterd/engine/apply.h"
+#include "clusterd/engine/log/apply.h"
+#include "clusterd/notices/core.h"
+#include "clusterd/notices/runtime.h"
 
 namespace clusterd {
 namespace {
 
-constexpr std::size_t kLeastRoom = 1 << 20;  // bytes
+constexpr std::size_t kMinFreeBytes = 1 << 20;
 
-// Says in `loaded` why the state cannot be used, if it cannot.
+// Sets `loaded.problem` if the state cannot be used.
 void replay(const StoredState& stored, std::uint32_t known, Loaded& loaded) {
   const auto too_new = [&](const std::string& level) {
     loaded.too_new = true;
-    loaded.problem = "it is of feature level " + level + ", and this clusterd knows " +
-                     std::to_string(known) +
-                     ": install the version that ran here before, or a newer one";
+    loaded.problem = notice::stored_state_too_new(level, known);
   };
   auto snapshot = decode_state(stored.snapshot, known);
   if (const auto* error = std::get_if<WireError>(&snapshot)) {
     if (error->fault == WireFault::version) return too_new(error->detail);
-    loaded.problem = "the snapshot is damaged: " + error->sentence();
+    loaded.problem = notice::stored_snapshot_damaged(error->message());
     return;
   }
   ClusterState& state = loaded.start.state;
@@ -34,12 +34,12 @@ void replay(const StoredState& stored, std::uint32_t known, Loaded& loaded) {
     ++number;
     auto record = decode_record(bytes, known);
     if (const auto* error = std::get_if<WireError>(&record)) {
-      loaded.problem = "log record " + std::to_string(number) + " is damaged: " + error->sentence();
+      loaded.problem = notice::stored_record_damaged(number, error->message());
       return;
     }
     auto& entry = std::get<Record>(record);
     apply(state, LogEntry{entry.sender, std::move(entry.message), entry.digest});
-    // An old daemon reads the entry that raises the level: what follows it means something else.
+    // An older daemon can decode the entry that raises the level, but would misread later ones.
     if (state.feature_level > known) return too_new(std::to_string(state.feature_level));
   }
 }
@@ -48,11 +48,11 @@ void replay(const StoredState& stored, std::uint32_t known, Loaded& loaded) {
 
 Result<StoredState> read_store(Store& store) {
   auto stored = store.load();
-  if (!stored) return stored.error().in("loading the state");
-  // A daemon that cannot write would join, fail at its first entry and come again, for ever.
-  const std::size_t room = std::max(kLeastRoom, stored.value().snapshot.size() * 2);
+  if (!stored) return stored.error().in("cannot load the state");
+  // A daemon that cannot write would join, fail at its first entry and restart, indefinitely.
+  const std::size_t room = std::max(kMinFreeBytes, stored.value().snapshot.size() * 2);
   if (const Status written = store.try_write(room); !written) {
-    return written.error().in("the state could not be written");
+    return written.error().in("cannot write the state");
   }
   return stored;
 }
@@ -63,13 +63,13 @@ Loaded start_from(const StoredState& stored, const Hypervisor& hypervisor, Clust
   loaded.start.condition = stored.condition;
   loaded.start.guarded = hypervisor.protected_vms();
   loaded.start.wall = wall;
-  loaded.problem = stored.problem;
+  if (!stored.problem.empty()) loaded.problem = notice::external_message(stored.problem);
   if (stored.condition != StoreCondition::intact) return loaded;
   replay(stored, known, loaded);
-  if (loaded.problem.empty()) {
+  if (!loaded.problem) {
     loaded.records = stored.records.size();
   } else {
-    loaded.start.condition = StoreCondition::amnesiac;
+    loaded.start.condition = StoreCondition::state_lost;
     loaded.start.state = ClusterState{};
   }
   return loaded;

@@ -1,10 +1,10 @@
-// Loading: from what the store holds to where the controller starts: the snapshot, and the log
-// replayed on it by apply. Damage makes the node amnesiac: it joins empty and witnesses nothing
-// (protocol R11). So does the state of a newer clusterd.
+// Builds the controller's starting point from the store, by replaying the log on the snapshot. If
+// the store is damaged or a newer clusterd wrote it, the state is lost: the node joins with an
+// empty state and does not count towards the majority that makes a state trusted (R10, R11).
 #pragma once
 
 #include <cstddef>
-#include <string>
+#include <optional>
 
 #include "clusterd/base/result.h"
 #include "clusterd/engine/controller.h"
@@ -15,17 +15,18 @@ namespace clusterd {
 
 struct Loaded {
   StartingPoint start;
-  std::size_t records = 0;  // replayed after the snapshot
-  std::string problem;      // why the node is amnesiac; empty otherwise
-  bool too_new = false;     // a newer clusterd wrote the state: nothing may be written over it
+  std::size_t records = 0;        // replayed after the snapshot
+  std::optional<Notice> problem;  // why the state is lost
+  bool too_new = false;           // a newer clusterd wrote the store, so it must not be overwritten
 };
 
-// What the store holds. An error: it cannot be used at all, or not be written.
+// Returns the contents of the store. Fails if the store cannot be read or written at all.
 [[nodiscard]] Result<StoredState> read_store(Store& store);
-// The replay. `wall`: wall time now (R15); `known`: the highest feature level that is understood.
+// Replays the log. `wall` is the current wall-clock time (R15), and `known` is the highest
+// supported feature level. Damage is reported in Loaded::problem.
 [[nodiscard]] Loaded start_from(const StoredState& stored, const Hypervisor& hypervisor,
                                 ClusterTime wall, std::uint32_t known = kFeatureLevel);
-// Both.
+// Calls read_store() and then start_from().
 [[nodiscard]] Result<Loaded> load(Store& store, const Hypervisor& hypervisor, ClusterTime wall,
                                   std::uint32_t known = kFeatureLevel);
 

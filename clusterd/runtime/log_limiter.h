@@ -1,5 +1,7 @@
-// LogLimiter: bounds the log lines that clients can cause. It is safe to use from any thread.
+// LogLimiter bounds the number of log lines that clients can cause. It is thread-safe.
 #pragma once
+
+#include <fmt/core.h>
 
 #include <cstdint>
 #include <mutex>
@@ -30,8 +32,8 @@ class LogLimiter {
     }
     ++logged_;
     if (suppressed_ == 0) return line;
-    return line + " (" + std::to_string(std::exchange(suppressed_, 0)) +
-           " similar messages were suppressed)";
+    return fmt::format("{} ({} similar messages were suppressed)", line,
+                       std::exchange(suppressed_, 0));
   }
 
  private:

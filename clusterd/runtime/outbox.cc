@@ -28,13 +28,13 @@ bool Outbox::send(std::string bytes) {
 
 void Outbox::pump() {
   while (!blocked_ && !small_.empty()) {
-    if (!hand_over(small_.front())) return;
-    // A group that failed has emptied the queue already.
+    if (!try_send(small_.front())) return;
+    // A failed connection has already emptied the queue.
     if (small_.empty()) return;
     waiting_bytes_ -= small_.front().size();
     small_.pop_front();
   }
-  while (!blocked_ && !large_.empty() && under_way_ < kFragmentsUnderWay) {
+  while (!blocked_ && !large_.empty() && in_flight_ < kMaxFragmentsInFlight) {
     if (!send_fragment(large_.front()) || large_.empty()) return;
     if (large_.front().next < large_.front().total) continue;
     waiting_bytes_ -= large_.front().bytes.size();
@@ -49,14 +49,14 @@ bool Outbox::send_fragment(Large& large) {
   fragment.number = large.next;
   fragment.total = large.total;
   fragment.bytes = large.bytes.substr(large.next * kPiece, kPiece);
-  if (!hand_over(encode(fragment))) return false;
+  if (!try_send(encode(fragment))) return false;
   if (large_.empty()) return true;
   ++large.next;
-  ++under_way_;
+  ++in_flight_;
   return true;
 }
 
-bool Outbox::hand_over(std::string_view bytes) {
+bool Outbox::try_send(std::string_view bytes) {
   switch (group_.multicast(bytes)) {
     case SendStatus::queued:
       return true;
@@ -76,7 +76,7 @@ void Outbox::on_writable() {
 }
 
 void Outbox::on_own_fragment() {
-  if (under_way_ > 0) --under_way_;
+  if (in_flight_ > 0) --in_flight_;
   pump();
 }
 
@@ -84,8 +84,8 @@ void Outbox::drop_all() {
   small_.clear();
   large_.clear();
   waiting_bytes_ = 0;
-  under_way_ = 0;
-  // The group says again whether it takes more.
+  in_flight_ = 0;
+  // The next send finds out whether the group is still blocked.
   blocked_ = false;
 }
 

@@ -1,8 +1,8 @@
-// Outbox: what waits to be sent to the group.
+// Outbox queues the messages for the group.
 //
-// Values above Group::kMaxMessage are cut into fragments and throttled: only a few are under way
-// at a time, and everything small overtakes them, so that a snapshot for a joiner does not hold
-// up acknowledgements. Small messages keep their order among themselves.
+// A message above Group::kMaxMessage is split into fragments, of which only a few are in flight at
+// a time. Small messages overtake the fragments, so that a snapshot for a joining node does not
+// delay acknowledgements. Small messages stay in order.
 #pragma once
 
 #include <cstddef>
@@ -17,21 +17,21 @@ namespace clusterd {
 
 class Outbox {
  public:
-  static constexpr std::size_t kMaxWaiting = 8192;                  // small messages
-  static constexpr std::size_t kMaxWaitingBytes = 256 * 1024 * 1024;  // of both kinds
-  static constexpr std::uint32_t kFragmentsUnderWay = 4;
+  static constexpr std::size_t kMaxWaiting = 8192;                    // small messages
+  static constexpr std::size_t kMaxWaitingBytes = 256 * 1024 * 1024;  // small and large messages
+  static constexpr std::uint32_t kMaxFragmentsInFlight = 4;
 
   Outbox(Group& group, Incarnation self) : group_(group), self_(self) {}
 
-  // False: the bound is reached, and the value is not taken. The group has then refused to take
-  // anything for so long that the daemon should give up.
+  // Queues a message. Returns false if the queue is full, which means that the group has been
+  // blocked for so long that the daemon should exit.
   [[nodiscard]] bool send(std::string bytes);
-  // Sends what the group takes now.
+  // Sends as much as the group accepts now.
   void pump();
   void on_writable();
-  // One of our own fragments came back.
+  // Reports that one of this daemon's fragments was delivered.
   void on_own_fragment();
-  // A view change voids what is not yet sent: whoever still wants it asks anew.
+  // Discards all unsent messages at a view change. The controller proposes them again if needed.
   void drop_all();
 
   [[nodiscard]] bool empty() const { return small_.empty() && large_.empty(); }
@@ -45,8 +45,9 @@ class Outbox {
     std::uint32_t total = 0;
   };
 
-  // True: it is sent (or lost with the connection); false: the group takes nothing now.
-  bool hand_over(std::string_view bytes);
+  // Returns false if the group is blocked, and true if the bytes were sent or the connection
+  // failed.
+  bool try_send(std::string_view bytes);
   bool send_fragment(Large& large);
 
   Group& group_;
@@ -55,7 +56,7 @@ class Outbox {
   std::deque<Large> large_;
   std::size_t waiting_bytes_ = 0;
   std::uint64_t next_value_ = 1;
-  std::uint32_t under_way_ = 0;
+  std::uint32_t in_flight_ = 0;
   bool blocked_ = false;
 };
 

@@ -2,29 +2,27 @@
 
 #include <exception>
 
+#include "clusterd/notices/runtime.h"
+
 namespace clusterd {
 namespace {
 
-// A mirror holds a copy of the whole state, which is freed after this time without a query.
-constexpr Duration kKeepMirror{60'000};
+// The cache holds a copy of the whole state, which is freed after this time without a query.
+constexpr Duration kCacheIdleTimeout{60'000};
 
-ControlReply reply_to(const ControlRequest& request, Mirror& mirror) {
+ControlReply reply_to(const ControlRequest& request, StateCache& cache) {
   try {
-    return mirror.query(request);
+    return cache.query(request);
   } catch (const std::exception& error) {
-    return {ReplyCode::refused,
-            std::string("clusterd failed to answer the query: ") + error.what() +
-                ". Report this as a bug",
-            {},
-            false};
+    return {ReplyCode::rejected, {notice::query_failed(std::string_view(error.what()))}};
   }
 }
 
 }  // namespace
 
-QueryWorker::QueryWorker(Control& replies, MakeMirror make_mirror, std::function<void()> on_start)
+QueryWorker::QueryWorker(Control& replies, MakeCache make_cache, std::function<void()> on_start)
     : replies_(replies),
-      make_mirror_(std::move(make_mirror)),
+      make_cache_(std::move(make_cache)),
       thread_([this, start = std::move(on_start)] {
         start();
         run();
@@ -34,7 +32,7 @@ QueryWorker::~QueryWorker() {
   {
     const std::lock_guard<std::mutex> lock(mutex_);
     stopping_ = true;
-    if (mirror_) mirror_->close();
+    if (cache_) cache_->close();
   }
   changed_.notify_all();
   thread_.join();
@@ -69,13 +67,13 @@ void QueryWorker::run() {
   const auto has_work = [this] { return stopping_ || !queues_.empty(); };
   for (;;) {
     std::unique_lock<std::mutex> lock(mutex_);
-    if (mirror_ && !changed_.wait_for(lock, kKeepMirror, has_work)) mirror_.reset();
+    if (cache_ && !changed_.wait_for(lock, kCacheIdleTimeout, has_work)) cache_.reset();
     changed_.wait(lock, has_work);
     if (stopping_) return;
-    if (!mirror_) mirror_ = make_mirror_();
+    if (!cache_) cache_ = make_cache_();
     const Query query = take_next();
     lock.unlock();
-    replies_.reply(query.client, reply_to(query.request, *mirror_));
+    replies_.reply(query.client, reply_to(query.request, *cache_));
   }
 }
 

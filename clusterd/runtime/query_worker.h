@@ -1,8 +1,8 @@
-// QueryWorker: answers state queries of local clients on a thread of its own, through a Mirror.
+// QueryWorker serves the state queries of local clients from a StateCache, on its own thread.
 //
-// The daemon has one worker for each role. Within a worker, each combination of user and request
-// type has its own queue and the queues take turns, so that a flood of one request delays another
-// by one query at most.
+// The daemon has one worker for each client Role (model/api/permission.h). Within a worker, each
+// combination of user and request type has its own queue. The queues are served round-robin, so
+// that a flood in one queue delays another by at most one query.
 #pragma once
 
 #include <condition_variable>
@@ -16,18 +16,18 @@
 #include <utility>
 
 #include "clusterd/ports/control.h"
-#include "clusterd/runtime/mirror.h"
+#include "clusterd/runtime/state_cache.h"
 
 namespace clusterd {
 
 class QueryWorker {
  public:
-  using MakeMirror = std::function<std::unique_ptr<Mirror>()>;
+  using MakeCache = std::function<std::unique_ptr<StateCache>()>;
 
-  // `replies` outlives the worker and is called on its thread, as are `make_mirror` and, once at
-  // the thread's start, `on_start`.
-  QueryWorker(Control& replies, MakeMirror make_mirror, std::function<void()> on_start);
-  // Waits for the query in progress. Queued queries are not answered.
+  // `replies` must outlive the worker. `replies`, `make_cache` and `on_start` are called on the
+  // worker's thread, `on_start` once when the thread starts.
+  QueryWorker(Control& replies, MakeCache make_cache, std::function<void()> on_start);
+  // Waits for the query in progress. Queued queries get no reply.
   ~QueryWorker();
   QueryWorker(const QueryWorker&) = delete;
   QueryWorker& operator=(const QueryWorker&) = delete;
@@ -50,11 +50,11 @@ class QueryWorker {
   [[nodiscard]] Query take_next();
 
   Control& replies_;
-  const MakeMirror make_mirror_;
-  std::mutex mutex_;  // guards the next five; only the worker's thread replaces mirror_
+  const MakeCache make_cache_;
+  std::mutex mutex_;  // guards the next four; only the worker's thread replaces cache_
   std::map<QueueKey, std::deque<Query>> queues_;  // none of them is empty
   QueueKey last_served_;
-  std::unique_ptr<Mirror> mirror_;
+  std::unique_ptr<StateCache> cache_;
   bool stopping_ = false;
   std::condition_variable changed_;
   std::thread thread_;

@@ -10,23 +10,24 @@ Reassembly::Outcome Reassembly::add(GroupMember sender, Fragment fragment) {
   const Key key{sender, fragment.incarnation, fragment.value};
   auto found = partials_.find(key);
   if (found == partials_.end()) {
-    // Its beginning was refused before, or was delivered in an earlier view.
-    if (fragment.number != 0) return Refused{"a fragment without its beginning"};
+    // The first fragment was rejected, or was delivered in an earlier view.
+    if (fragment.number != 0) return Rejected{"the first fragment is missing"};
     if (fragment.total == 1) return std::move(fragment.bytes);
-    std::size_t of_sender = 0;
-    for (const auto& [other, partial] : partials_) of_sender += other.sender == sender ? 1U : 0U;
-    if (of_sender >= kMaxValues) return Refused{"too many incomplete values of one sender"};
+    std::size_t pending = 0;
+    for (const auto& [other, partial] : partials_) pending += other.sender == sender ? 1U : 0U;
+    if (pending >= kMaxIncompletePerSender)
+      return Rejected{"the sender has too many incomplete messages"};
     found = partials_.emplace(key, Partial{fragment.total, 0, {}}).first;
   }
   Partial& partial = found->second;
   if (fragment.number != partial.next || fragment.total != partial.total) {
     drop(found);
-    return Refused{"a fragment out of order"};
+    return Rejected{"a fragment is out of order"};
   }
   if (partial.bytes.size() + fragment.bytes.size() > limits::kMessage ||
       bytes_ + fragment.bytes.size() > kMaxBytes) {
     drop(found);
-    return Refused{"a fragmented value that is too large"};
+    return Rejected{"the fragmented message is too large"};
   }
   partial.bytes += fragment.bytes;
   bytes_ += fragment.bytes.size();

@@ -1,8 +1,8 @@
-// Reassembly: puts values that travelled in fragments together again.
+// Reassembly joins the fragments of large messages.
 //
-// A value counts as delivered at the position of its last fragment. What is incomplete at a view
-// change is void at every member alike, since all of them saw the same fragments before it; the
-// bounds depend on what was delivered only, so that all members drop the same values.
+// A message is delivered at the position of its last fragment. A view change discards incomplete
+// messages. All members receive the same fragments, and the limits depend only on those, so all
+// members drop the same messages.
 #pragma once
 
 #include <cstddef>
@@ -18,20 +18,20 @@ namespace clusterd {
 
 class Reassembly {
  public:
-  // Bytes that incomplete values of all senders may take together.
+  // The total size of the incomplete messages of all senders.
   static constexpr std::size_t kMaxBytes = 256 * 1024 * 1024;
-  // Incomplete values at a time of one sender: a snapshot and a configuration change, and spare.
-  static constexpr std::size_t kMaxValues = 4;
+  // Incomplete messages per sender: a snapshot, a configuration change, and a margin.
+  static constexpr std::size_t kMaxIncompletePerSender = 4;
 
   struct Incomplete {};
-  struct Refused {
+  struct Rejected {
     std::string reason;
   };
-  using Outcome = std::variant<Incomplete, std::string, Refused>;
+  using Outcome = std::variant<Incomplete, std::string, Rejected>;
 
-  // The whole value with its last fragment; a refused fragment voids its value.
+  // Returns the whole message for its last fragment. A rejected fragment discards its message.
   [[nodiscard]] Outcome add(GroupMember sender, Fragment fragment);
-  // A view change: everything incomplete is void.
+  // Discards all incomplete messages. Call it at each view change.
   void reset();
 
   [[nodiscard]] std::size_t bytes() const { return bytes_; }

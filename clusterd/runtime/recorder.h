@@ -1,5 +1,5 @@
-// Recorder: writes down what the driver's controller is told and does, so that it can be replayed.
-// It decides nothing, and a driver with it behaves exactly like one without.
+// Recorder saves the controller's events and a digest of its effects, for replay. It does not
+// change the driver's behavior.
 #pragma once
 
 #include <cstdint>
@@ -14,15 +14,16 @@ namespace clusterd {
 
 class Recorder {
  public:
-  // `out` outlives this. `product`: the version that runs. One recorder for each driver.
+  // `out` must outlive the recorder. `product` is the clusterd version. Use one recorder per
+  // driver.
   Recorder(Recording& out, std::string product) : out_(out), product_(std::move(product)) {}
 
-  // Stands before the step, so that an event which ends the daemon is recorded.
+  // Call it before the step, so that an event that crashes the daemon is recorded.
   void before(const Controller& controller, Instant now, const Event& event);
   void after(const Effects& effects);
 
  private:
-  // False if it was too large, and recording has stopped.
+  // Stops the recording and returns false if `bytes` is empty, which marks an oversized record.
   [[nodiscard]] bool fits(const std::string& bytes);
 
   Recording& out_;

@@ -2,9 +2,9 @@
 
 namespace clusterd {
 
-const std::optional<Reserve>& ReserveWatch::look(const ClusterState& state, ClusterTime now) {
-  if (seen_ == state.position) return reserve_;
-  seen_ = state.position;
+const std::optional<Reserve>& ReserveWatch::current(const ClusterState& state, ClusterTime now) {
+  if (position_ == state.position) return reserve_;
+  position_ = state.position;
   reserve_.reset();
   if (state.cluster != ClusterId{}) reserve_ = prover_.prove(state, now);
   return reserve_;

@@ -1,27 +1,28 @@
-// ReserveWatch: the reserve of this node's replica, for status and metrics.
+// ReserveWatch caches the reserve (how many node failures fit the capacity) for status and metrics.
 //
-// Proven when somebody asks and the state has changed since; each proof begins with what the last
-// one found. It shows, and decides nothing: what every replica must judge alike asks reserve_of().
+// It recomputes the reserve on demand after the state has changed, starting from the previous
+// result. The result is only for display. Decisions use reserve_of(), which depends on the state
+// alone.
 #pragma once
 
 #include <optional>
 
-#include "clusterd/engine/reserve.h"
+#include "clusterd/engine/reserve/reserve.h"
 
 namespace clusterd {
 
 class ReserveWatch {
  public:
-  // A fifth of reserve_of()'s work, about 0.2 s in the worst case: the loop that asks has members
-  // to acknowledge, who are given up after ack_timeout (2 s). What takes longer is `unknown` here.
+  // Limits the search to about 0.2 s, a fifth of the limit of reserve_of(), because the main loop
+  // must acknowledge entries within ack_timeout (2 s). A longer search gives `unknown`.
   static constexpr std::uint64_t kSteps = 40'000'000;
 
-  // nullopt before the cluster is founded.
-  [[nodiscard]] const std::optional<Reserve>& look(const ClusterState& state, ClusterTime now);
+  // Returns the reserve of `state`, or nullopt until the cluster is initialized.
+  [[nodiscard]] const std::optional<Reserve>& current(const ClusterState& state, ClusterTime now);
 
  private:
   ReserveProver prover_{{.all_steps = kSteps}};
-  std::optional<Position> seen_;
+  std::optional<Position> position_;
   std::optional<Reserve> reserve_;
 };
 

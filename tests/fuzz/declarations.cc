@@ -1,4 +1,4 @@
-// Declarations as an operator may write them: YAML, with one domain XML beside it.
+// A YAML file with declarations, and one fixed domain XML file that it can refer to.
 // runs: 4000
 #include "clusterd/config/declarations_file.h"
 
@@ -7,10 +7,11 @@
 #include "clusterd/base/assert.h"
 #include "clusterd/codec/validate.h"
 #include "clusterd/codec/wire.h"
-#include "clusterd/model/merge.h"
+#include "clusterd/model/config/merge.h"
 #include "tests/fuzz/support/fuzz.h"
 #include "tests/fuzz/support/memory_file.h"
-#include "tests/fuzz/support/told.h"
+#include "tests/fuzz/support/notice_checks.h"
+#include "tests/fuzz/support/text_checks.h"
 
 using namespace clusterd;
 
@@ -33,15 +34,15 @@ Result<std::string> metadata_of(const std::string& agent) {
 
 struct Files {
   fuzz::MemoryFile yaml{200};
-  fuzz::MemoryFile domain{201};  // "domain: 201" names it
+  fuzz::MemoryFile domain{201};  // referred to as "domain: 201"
   Files() { domain.write(kDomain); }
 };
 
-// What the loader accepts is accepted by the daemon, travels, and can be judged.
+// Declarations that the loader accepts must pass validation, survive encoding, and be checkable.
 void check_accepted(const LoadedDeclarations& loaded) {
   ApplyConfiguration request;
   request.upsert = loaded.declarations;
-  CLUSTERD_ASSERT(validate(ControlRequest(request)).empty());
+  CLUSTERD_ASSERT(!validate(ControlRequest(request)));
   const Message message{Epoch(1), Incarnation(1), ClusterTime{}, change_of(request)};
   const auto decoded = decode(encode(message));
   const auto* back = std::get_if<Message>(&decoded);
@@ -49,7 +50,8 @@ void check_accepted(const LoadedDeclarations& loaded) {
   CLUSTERD_ASSERT(std::get<ChangeConfiguration>(back->body).upsert == loaded.declarations);
 
   for (const Finding& finding : check(merge({}, loaded.declarations))) {
-    fuzz::check_told(finding.message);
+    fuzz::check_text(render(finding.notice));
+    fuzz::check_notices(finding.notice);
   }
 }
 
@@ -64,7 +66,7 @@ void fuzz_one(std::string_view input) {
   CLUSTERD_ASSERT(std::is_sorted(loaded.errors.begin(), loaded.errors.end()));
   if (!loaded.errors.empty()) return;
   check_accepted(loaded);
-  // The whole file was read: what stands behind it is an error.
+  // An invalid key at the end must be an error, which shows that the whole file is read.
   files.yaml.write(std::string(input) + "\nno-such-key: 1\n");
   CLUSTERD_ASSERT(!load_declarations(path, metadata_of).errors.empty());
 }

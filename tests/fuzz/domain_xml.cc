@@ -1,5 +1,4 @@
-// A domain's XML on its way from an operator's file to libvirt and back: the loader, what clusterd
-// makes of it for a start, and what is read from a live domain.
+// Domain XML in the loader, in the preparation for a start, and as read from a live domain.
 // runs: 25000
 #include "clusterd/config/domain_file.h"
 
@@ -9,7 +8,7 @@
 #include "resource-agents/libvirt/domain_xml.h"
 #include "resource-agents/libvirt/hook/decision.h"
 #include "tests/fuzz/support/fuzz.h"
-#include "tests/fuzz/support/told.h"
+#include "tests/fuzz/support/text_checks.h"
 
 using namespace clusterd;
 
@@ -23,7 +22,7 @@ libvirt::StartTag tag_of(VmId vm, OpId op) {
   return {op, vm, "web1", Generation(2)};
 }
 
-// What libvirt would be given names its operation, whatever stood there before.
+// The prepared XML must name the new operation, regardless of its previous metadata.
 std::optional<std::string> check_prepared(const std::string& xml, VmId vm, OpId op) {
   const auto prepared = libvirt::prepare_domain_xml(xml, tag_of(vm, op));
   if (!prepared) {
@@ -38,13 +37,13 @@ std::optional<std::string> check_prepared(const std::string& xml, VmId vm, OpId 
   return prepared.value();
 }
 
-// What the loader accepts passes the daemon and can be started, and stays the same VM.
+// XML that the loader accepts must pass validation and describe the same VM after preparation.
 void check_accepted(const std::string& xml, const DomainFacts& facts) {
   ApplyConfiguration request;
   VmDeclaration& vm = request.upsert.vms["web1"];
   vm.domain = facts;
   request.upsert.domain_xml[facts.xml] = xml;
-  CLUSTERD_ASSERT(validate(ControlRequest(request)).empty());
+  CLUSTERD_ASSERT(!validate(ControlRequest(request)));
 
   const auto first = check_prepared(xml, facts.uuid, kFirst);
   CLUSTERD_ASSERT(first.has_value());
@@ -66,7 +65,7 @@ void fuzz_one(std::string_view input) {
   static_cast<void>(libvirt::read_domain_facts(xml));
   const VmId any{Uuid::parse("7d0c6b1e-5a0f-4f4e-9d5e-000000000002").value()};
   static_cast<void>(check_prepared(xml, any, kFirst));
-  // What read_text_file lets through.
+  // read_text_file() rejects such input before it reaches the parser.
   if (!is_utf8(xml) || has_control(xml)) return;
   ConfigErrors errors;
   const auto facts = read_domain(kFile, xml, "web1", errors);

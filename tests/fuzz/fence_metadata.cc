@@ -1,9 +1,9 @@
-// What a fence agent prints about itself, against the options of a device.
+// The metadata of a fence agent, checked against the options of a fixed device.
 // runs: 25000
 #include "clusterd/base/assert.h"
 #include "clusterd/config/agent_options.h"
 #include "tests/fuzz/support/fuzz.h"
-#include "tests/fuzz/support/told.h"
+#include "tests/fuzz/support/text_checks.h"
 
 using namespace clusterd;
 
@@ -17,7 +17,7 @@ void fuzz_one(std::string_view input) {
   check_agent_options("fence_devices.bmc-n1", device, std::string(input), places, errors);
   fuzz::check_errors(errors, "", "");
   for (const ConfigError& error : errors) CLUSTERD_ASSERT(error.place.line == 3);
-  // Something that names none of the options cannot pass: "ipport" is no number anywhere.
+  // The device sets "ipport", so metadata that does not mention this option must give an error.
   const bool names_it = input.find("ipport") != input.npos;
   CLUSTERD_ASSERT(names_it || !errors.empty());
 }

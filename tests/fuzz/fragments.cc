@@ -1,4 +1,4 @@
-// Fragments of several senders in any order: a value that comes out is one that a sender cut.
+// Fragments from several senders in any order. A reassembled value must be one that was sent.
 // runs: 80000
 #include <algorithm>
 #include <map>
@@ -7,13 +7,13 @@
 #include "clusterd/base/assert.h"
 #include "clusterd/runtime/reassembly.h"
 #include "tests/fuzz/support/fuzz.h"
-#include "tests/fuzz/support/told.h"
+#include "tests/fuzz/support/text_checks.h"
 
 using namespace clusterd;
 
 namespace {
 
-// The newest pieces of one value that came from its first one on without a gap.
+// The latest unbroken sequence of fragments of one value, starting with its first.
 struct Run {
   std::uint32_t total = 0;
   std::uint32_t pieces = 0;
@@ -44,8 +44,8 @@ class Model {
 
 }  // namespace
 
-// A script of steps: 255 is a view change; any other byte names a value of one of two senders,
-// and a fragment of it follows: number, total, bytes.
+// The input is a sequence of steps. The byte 255 is a view change. Any other byte selects a value
+// of one of two senders and is followed by a fragment: number, total and bytes.
 void fuzz_one(std::string_view input) {
   fuzz::Script script(input);
   Reassembly reassembly;
@@ -65,7 +65,7 @@ void fuzz_one(std::string_view input) {
     fragment.number = script.byte();
     fragment.total = script.byte();
     fragment.bytes = std::string(script.chunk());
-    // What decode_fragment lets through.
+    // decode_fragment() rejects such fragments.
     if (fragment.bytes.empty() || fragment.number >= fragment.total) continue;
     model.add(value, fragment);
     const GroupMember sender{NodeId(1 + static_cast<std::uint32_t>(value) % 2), 7};
@@ -74,8 +74,8 @@ void fuzz_one(std::string_view input) {
       CLUSTERD_ASSERT(model.of(value).pieces == fragment.total);
       CLUSTERD_ASSERT(model.of(value).bytes == *whole);
     }
-    if (const auto* refused = std::get_if<Reassembly::Refused>(&outcome)) {
-      fuzz::check_told(refused->reason);
+    if (const auto* rejected = std::get_if<Reassembly::Rejected>(&outcome)) {
+      fuzz::check_text(rejected->reason);
     }
     CLUSTERD_ASSERT(reassembly.bytes() <= model.bytes());
   }

@@ -1,10 +1,10 @@
-// What libvirt tells of its host, on its way into the replicated state.
+// The host capabilities that libvirt reports, which become part of the replicated state.
 // runs: 25000
 #include "resource-agents/libvirt/host_capabilities.h"
 
 #include "clusterd/base/assert.h"
 #include "clusterd/codec/validate.h"
-#include "clusterd/runtime/tidy.h"
+#include "clusterd/runtime/sanitize.h"
 #include "tests/fuzz/support/fuzz.h"
 
 using namespace clusterd;
@@ -19,17 +19,17 @@ HostFacts read(const std::string& xml, const std::string& virt_type) {
   return facts;
 }
 
-// What the daemon makes of it can be sent and kept, whatever bytes the names have.
-void check_travels(const HostFacts& facts) {
+// After sanitizing, the facts must form a valid message regardless of the bytes in their names.
+void check_sendable(const HostFacts& facts) {
   DomainsListed listed;
   listed.ok = true;
   listed.facts = facts;
   Event event = listed;
-  tidy(event);
+  sanitize(event);
   Message message;
   message.incarnation = Incarnation(1);
   message.body = InventoryDone{std::get<DomainsListed>(event).facts};
-  CLUSTERD_ASSERT(validate(message).empty());
+  CLUSTERD_ASSERT(!validate(message));
 }
 
 }  // namespace
@@ -46,6 +46,6 @@ void fuzz_one(std::string_view input) {
     libvirt::read_capabilities(xml, again);
     libvirt::read_domain_capabilities(xml, again);
     CLUSTERD_ASSERT(again == facts);
-    check_travels(facts);
+    check_sendable(facts);
   }
 }

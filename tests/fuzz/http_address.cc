@@ -1,9 +1,9 @@
-// The address that a browser asks for: it becomes a reading request or a refusal, nothing else.
+// The URL of an HTTP request. It must result in a read-only request or an error response.
 // runs: 20000
 #include "clusterd/adapters/http/request_line.h"
 #include "clusterd/base/assert.h"
 #include "clusterd/base/text.h"
-#include "clusterd/model/permission.h"
+#include "clusterd/model/api/permission.h"
 #include "clusterd/web/api.h"
 #include "tests/fuzz/support/fuzz.h"
 
@@ -24,9 +24,9 @@ void fuzz_one(std::string_view input) {
     request.query.emplace_back(*name, *value);
   }
   const auto wanted = web::api_request(request);
-  if (const auto* asked = std::get_if<ControlRequest>(&wanted)) {
-    CLUSTERD_ASSERT(classify(*asked).needs == Permission::read);
+  if (const auto* parsed = std::get_if<ControlRequest>(&wanted)) {
+    CLUSTERD_ASSERT(classify(*parsed).needs == Permission::read);
   } else {
-    CLUSTERD_ASSERT(std::get<HttpAnswer>(wanted).status >= 400);
+    CLUSTERD_ASSERT(std::get<HttpResponse>(wanted).status >= 400);
   }
 }

@@ -1,13 +1,14 @@
-// What a local client can send to the control socket: a byte stream, and the messages in it.
+// The byte stream and the messages that a local client can send to the control socket.
 // runs: 25000
 #include <algorithm>
 
 #include "clusterd/adapters/control/protocol.h"
 #include "clusterd/base/assert.h"
 #include "clusterd/codec/validate.h"
-#include "clusterd/model/permission.h"
+#include "clusterd/model/api/permission.h"
 #include "tests/fuzz/support/fuzz.h"
-#include "tests/fuzz/support/told.h"
+#include "tests/fuzz/support/notice_checks.h"
+#include "tests/fuzz/support/text_checks.h"
 
 using namespace clusterd;
 
@@ -22,12 +23,19 @@ void check_canonical(const std::optional<T>& value, std::string_view body) {
 }
 
 void check_body(std::string_view body) {
-  check_canonical(control::decode_reply(body), body);
+  const auto reply = control::decode_reply(body);
+  check_canonical(reply, body);
+  // Replies are not validated, so clusterctl must be able to render any notice that decodes.
+  if (reply) {
+    for (const Notice& notice : reply->notices) static_cast<void>(render(notice));
+  }
   const auto request = control::decode_request(body);
   check_canonical(request, body);
   if (!request) return;
-  const std::string problem = validate(*request);
-  if (!problem.empty()) fuzz::check_told(problem);
+  if (const auto problem = validate(*request)) {
+    fuzz::check_text(render(problem));
+    fuzz::check_notices(problem);
+  }
   // No request of an unprivileged user reaches the main loop.
   CLUSTERD_ASSERT(!is_permitted(Role::user, *request) ||
                   classify(*request).kind == RequestKind::state_query);

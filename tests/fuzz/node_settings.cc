@@ -1,11 +1,11 @@
-// The settings of one host as its administrator may write them.
+// The node settings file, clusterd.yaml.
 // runs: 10000
 #include "clusterd/config/node_settings.h"
 
 #include "clusterd/base/assert.h"
 #include "tests/fuzz/support/fuzz.h"
 #include "tests/fuzz/support/memory_file.h"
-#include "tests/fuzz/support/told.h"
+#include "tests/fuzz/support/text_checks.h"
 
 using namespace clusterd;
 
@@ -23,9 +23,9 @@ void fuzz_one(std::string_view input) {
        {&settings.libvirt_uri, &settings.virt_type, &settings.metrics_listen, &settings.state_dir,
         &settings.run_dir, &settings.boot_id_file, &settings.machine_id_file,
         &settings.web_listen}) {
-    fuzz::check_told(*value);
+    fuzz::check_text(*value);
   }
-  // The whole file was read: what stands behind it is an error.
+  // An invalid key at the end must be an error, which shows that the whole file is read.
   file.write(std::string(input) + "\nno-such-key: 1\n");
   CLUSTERD_ASSERT(std::holds_alternative<ConfigErrors>(load_node_settings(file.path())));
 }

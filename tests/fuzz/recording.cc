@@ -1,10 +1,10 @@
-// A recording of what a daemon was told, as `clusterd-sim --replay` reads it from any host.
+// A recording of a daemon's events, as it is read for a replay.
 // runs: 15000
 #include "clusterd/codec/recording.h"
 
 #include "clusterd/base/assert.h"
 #include "tests/fuzz/support/fuzz.h"
-#include "tests/fuzz/support/told.h"
+#include "tests/fuzz/support/text_checks.h"
 
 using namespace clusterd;
 
@@ -14,30 +14,30 @@ std::string written(const Segment& segment) {
   SegmentWriter writer;
   std::string bytes = writer.begin(segment.head);
   for (const RecordedStep& step : segment.steps) {
-    bytes += writer.add(step.told);
-    if (step.did) bytes += writer.add(Did{*step.did});
+    bytes += writer.add(step.input);
+    if (step.effects) bytes += writer.add(RecordedEffects{*step.effects});
   }
   return bytes;
 }
 
-// What was read can be written, and comes back. A later version's bytes need not be the same.
+// A parsed segment must survive a round trip. The bytes may differ from those of a later version.
 void check_segment(std::string_view bytes) {
   const auto parsed = parse_segment(bytes);
-  if (const auto* problem = std::get_if<std::string>(&parsed)) return fuzz::check_told(*problem);
+  if (const auto* problem = std::get_if<std::string>(&parsed)) return fuzz::check_text(*problem);
   const auto& segment = std::get<Segment>(parsed);
-  CLUSTERD_ASSERT(segment.torn <= bytes.size());
+  CLUSTERD_ASSERT(segment.torn_bytes <= bytes.size());
   const std::string once = written(segment);
   const auto again = parse_segment(once);
   const auto* same = std::get_if<Segment>(&again);
   CLUSTERD_ASSERT(same != nullptr);
-  CLUSTERD_ASSERT(same->torn == 0);
+  CLUSTERD_ASSERT(same->torn_bytes == 0);
   CLUSTERD_ASSERT(same->steps.size() == segment.steps.size());
   CLUSTERD_ASSERT(written(*same) == once);
 }
 
 }  // namespace
 
-// As it is; and as a script of frames, chunk by chunk, behind the right checksums.
+// The input is used unchanged, and as a sequence of frames with correct checksums.
 void fuzz_one(std::string_view input) {
   check_segment(input);
   std::string bytes = "CLREC001";

@@ -1,4 +1,4 @@
-// What a guest paints, as QEMU writes it: it becomes a PNG of the same picture, or is refused.
+// A guest screenshot from QEMU. It must be converted to a PNG with the same pixels, or rejected.
 // runs: 15000
 #include "resource-agents/libvirt/screenshot.h"
 
@@ -6,13 +6,13 @@
 
 #include "clusterd/base/assert.h"
 #include "tests/fuzz/support/fuzz.h"
-#include "tests/fuzz/support/told.h"
+#include "tests/fuzz/support/text_checks.h"
 
 using namespace clusterd;
 
 void fuzz_one(std::string_view input) {
   const auto png = libvirt::png_of_ppm(input);
-  if (!png) return fuzz::check_told(png.error().message);
+  if (!png) return fuzz::check_text(png.error().message);
   png_image image{};
   image.version = PNG_IMAGE_VERSION;
   const std::string& bytes = png.value();

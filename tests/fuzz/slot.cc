@@ -1,9 +1,9 @@
-// What lies on a shared device: a heartbeat is believed only if clusterd would have written exactly
-// that block. The digest is made right first, or nothing would ever get past it.
+// A block of heartbeat storage. It may be accepted only if it is exactly what clusterd would write.
+// The target also tries it with a correct digest, which random input would never have.
 // runs: 40000
-#include "clusterd/base/archive.h"
 #include "clusterd/base/assert.h"
 #include "clusterd/base/digest.h"
+#include "clusterd/base/serialize.h"
 #include "fencing/storage/slots.h"
 #include "tests/fuzz/support/fuzz.h"
 
@@ -13,7 +13,7 @@ namespace {
 
 constexpr std::size_t kDigest = sizeof(std::uint64_t);
 
-void look_at(std::string block) {
+void check_block(std::string block) {
   block.resize(kSlotSize);
   const auto slot = decode_slot(block);
   CLUSTERD_ASSERT(!slot || encode_slot(*slot) == block);
@@ -24,10 +24,10 @@ void look_at(std::string block) {
 
 void fuzz_one(std::string_view input) {
   std::string block(input.substr(0, kSlotSize));
-  look_at(block);
+  check_block(block);
   if (block.size() < kDigest) return;
   block.resize(block.size() - kDigest);
   StringSink digest;
   write(digest, digest_of(block));
-  look_at(block + std::move(digest).take());
+  check_block(block + std::move(digest).take());
 }

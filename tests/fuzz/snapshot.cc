@@ -1,30 +1,32 @@
-// A state as bytes: what a joiner is sent, and what lies on the disk.
+// An encoded cluster state, as it is sent to a joining node and stored on disk.
 // runs: 10000
 #include "clusterd/codec/snapshot.h"
 
-#include "clusterd/base/archive.h"
 #include "clusterd/base/assert.h"
+#include "clusterd/base/serialize.h"
 #include "clusterd/codec/validate.h"
 #include "tests/fuzz/support/fuzz.h"
-#include "tests/fuzz/support/told.h"
+#include "tests/fuzz/support/notice_checks.h"
+#include "tests/fuzz/support/text_checks.h"
 
 using namespace clusterd;
 
 namespace {
 
-// Valid, and with one encoding only.
+// A decoded state must be valid, renderable and canonically encoded.
 void check_state(std::string_view bytes) {
   const auto decoded = decode_state(bytes);
-  if (const auto* error = std::get_if<WireError>(&decoded)) fuzz::check_told(error->sentence());
+  if (const auto* error = std::get_if<WireError>(&decoded)) fuzz::check_text(error->message());
   const auto* state = std::get_if<ClusterState>(&decoded);
   if (state == nullptr) return;
-  CLUSTERD_ASSERT(validate(*state).empty());
+  CLUSTERD_ASSERT(!validate(*state));
+  fuzz::check_notices(*state);
   CLUSTERD_ASSERT(encode_state(*state) == bytes);
 }
 
 }  // namespace
 
-// As it is, and as the body of a snapshot with the right checksum.
+// The input is used unchanged, and as the body of a snapshot with a correct checksum.
 void fuzz_one(std::string_view input) {
   check_state(input);
   StringSink sink;

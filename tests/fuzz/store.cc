@@ -1,5 +1,5 @@
-// The files of the store, whole and damaged: nothing is believed that was not written, and nothing
-// that was acknowledged gets lost without being noticed.
+// Intact and damaged store files. The parser must return only data that was written, and must
+// detect the loss of an acknowledged record.
 // runs: 25000
 #include <algorithm>
 #include <vector>
@@ -7,7 +7,7 @@
 #include "clusterd/adapters/store/format.h"
 #include "clusterd/base/assert.h"
 #include "tests/fuzz/support/fuzz.h"
-#include "tests/fuzz/support/told.h"
+#include "tests/fuzz/support/text_checks.h"
 
 using namespace clusterd;
 
@@ -20,7 +20,7 @@ struct Damaged {
   Kind kind = Kind::none;
 };
 
-// One damage of any kind and place, as the script says.
+// Applies one kind of damage at one position, both chosen by the script.
 Damaged damage(std::string bytes, fuzz::Script& script) {
   const auto kind = static_cast<Kind>(script.byte() % 4);
   const std::size_t at =
@@ -47,7 +47,7 @@ Damaged damage(std::string bytes, fuzz::Script& script) {
 void check_snapshot(StoreGeneration generation, std::string_view payload, fuzz::Script script) {
   const Damaged file = damage(encode_snapshot(generation, payload), script);
   const auto parsed = parse_snapshot(file.bytes);
-  if (const auto* wrong = std::get_if<Damage>(&parsed)) fuzz::check_told(wrong->what);
+  if (const auto* wrong = std::get_if<Damage>(&parsed)) fuzz::check_text(wrong->what);
   const auto* snapshot = std::get_if<SnapshotFile>(&parsed);
   CLUSTERD_ASSERT((snapshot != nullptr) == (file.kind == Kind::none));
   if (snapshot == nullptr) return;
@@ -55,7 +55,7 @@ void check_snapshot(StoreGeneration generation, std::string_view payload, fuzz::
   CLUSTERD_ASSERT(snapshot->payload == payload);
 }
 
-// The records in a log whose position acknowledges the first of them, as FileStore writes it.
+// Returns a log as FileStore writes it, in which the first `acknowledged` records are acknowledged.
 std::string log_of(StoreGeneration generation, const std::vector<std::string_view>& records,
                    std::size_t acknowledged) {
   std::string bytes = encode_empty_log(generation);
@@ -74,7 +74,7 @@ void check_log(StoreGeneration generation, const std::vector<std::string_view>& 
                std::size_t acknowledged, fuzz::Script& script) {
   const Damaged file = damage(log_of(generation, records, acknowledged), script);
   const auto parsed = parse_log(file.bytes, generation);
-  if (const auto* wrong = std::get_if<Damage>(&parsed)) fuzz::check_told(wrong->what);
+  if (const auto* wrong = std::get_if<Damage>(&parsed)) fuzz::check_text(wrong->what);
   const auto* log = std::get_if<LogFile>(&parsed);
   if (log == nullptr) {
     CLUSTERD_ASSERT(file.kind == Kind::changed_byte || file.kind == Kind::cut_off);
@@ -85,7 +85,7 @@ void check_log(StoreGeneration generation, const std::vector<std::string_view>& 
   CLUSTERD_ASSERT(std::equal(records.begin(), records.begin() + static_cast<std::ptrdiff_t>(same),
                              log->records.begin()));
   if (file.kind == Kind::none) CLUSTERD_ASSERT(log->records.size() == records.size());
-  // What follows the known records can only be what was put there.
+  // Additional records can come only from appended bytes.
   if (log->records.size() > records.size()) CLUSTERD_ASSERT(file.kind == Kind::longer);
   CLUSTERD_ASSERT(log->acknowledged <= log->end.offset);
   CLUSTERD_ASSERT(log->end.offset <= file.bytes.size());
@@ -93,8 +93,8 @@ void check_log(StoreGeneration generation, const std::vector<std::string_view>& 
 
 }  // namespace
 
-// A script: generation, how many records, how many of them are acknowledged, the records as
-// chunks, and one damage. All that is behind also is a file by itself.
+// The input consists of the generation, the number of records, the number of acknowledged records,
+// the records as chunks, and the damage. The whole input is also parsed as a snapshot file.
 void fuzz_one(std::string_view input) {
   fuzz::Script script(input);
   const StoreGeneration generation(script.byte());

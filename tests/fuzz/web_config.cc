@@ -1,4 +1,4 @@
-// TLS and passwords of the two HTTP servers, as an administrator may write them.
+// The file with the TLS settings and passwords of the two HTTP servers.
 // runs: 10000
 #include "clusterd/config/web_config.h"
 
@@ -7,7 +7,7 @@
 #include "clusterd/base/assert.h"
 #include "tests/fuzz/support/fuzz.h"
 #include "tests/fuzz/support/memory_file.h"
-#include "tests/fuzz/support/told.h"
+#include "tests/fuzz/support/text_checks.h"
 
 using namespace clusterd;
 
@@ -18,7 +18,7 @@ void fuzz_one(std::string_view input) {
   const WebAccess access = load_web_config(file.path(), errors);
   fuzz::check_errors(errors, file.path(), input);
   if (!errors.empty()) return;
-  // What is half said protects nothing, and must not be taken for all.
+  // An incomplete TLS configuration must not be accepted.
   CLUSTERD_ASSERT(access.tls.certificates.empty() == access.tls.key.empty());
   for (const auto& [name, hash] : access.users) CLUSTERD_ASSERT(hash.size() == 60);
   file.write(std::string(input) + "\nno-such-key: 1\n");

@@ -1,4 +1,4 @@
-// What another daemon may multicast: messages and fragments; and the log's records of messages.
+// Messages and fragments from another daemon, and the log records that contain messages.
 // runs: 15000
 #include "clusterd/codec/wire.h"
 
@@ -6,7 +6,8 @@
 #include "clusterd/codec/record.h"
 #include "clusterd/codec/validate.h"
 #include "tests/fuzz/support/fuzz.h"
-#include "tests/fuzz/support/told.h"
+#include "tests/fuzz/support/notice_checks.h"
+#include "tests/fuzz/support/text_checks.h"
 
 using namespace clusterd;
 
@@ -14,16 +15,18 @@ namespace {
 
 template <class T>
 const T* accepted(const std::variant<T, WireError>& decoded) {
-  if (const auto* error = std::get_if<WireError>(&decoded)) fuzz::check_told(error->sentence());
+  if (const auto* error = std::get_if<WireError>(&decoded)) fuzz::check_text(error->message());
   return std::get_if<T>(&decoded);
 }
 
-// Valid, with one encoding only, and as a record of the log it comes back with its digest.
+// A decoded message must be valid, renderable and canonically encoded, and must survive a round
+// trip as a log record.
 void check_message(std::string_view bytes) {
   const auto decoded = decode(bytes);
   const Message* message = accepted(decoded);
   if (message == nullptr) return;
-  CLUSTERD_ASSERT(validate(*message).empty());
+  CLUSTERD_ASSERT(!validate(*message));
+  fuzz::check_notices(*message);
   CLUSTERD_ASSERT(encode(*message) == bytes);
 
   const NodeId sender(7);

@@ -1,7 +1,10 @@
-// corosync-probe: joins the group through CorosyncGroup and prints what it hears, one JSON object
-// a line, with the monotonic time in milliseconds. Each line on stdin is multicast; the line
-// "leave" leaves, "burst N SIZE" sends N numbered messages as fast as they are taken, "nodelist"
-// reads cmap. For real Corosync nodes; see tests/lab.
+// corosync-probe: joins the group through CorosyncGroup, for the lab tests with a real Corosync. It
+// prints each event as a line of JSON, with the monotonic time in milliseconds.
+//
+// Each line on stdin is multicast, except for these commands:
+//   leave          Leaves the group.
+//   burst N SIZE   Sends N numbered messages as fast as Corosync accepts them.
+//   nodelist       Prints the nodelist from cmap.
 #include <fcntl.h>
 #include <unistd.h>
 
@@ -18,7 +21,7 @@
 namespace clusterd {
 namespace {
 
-std::string quoted(std::string_view text) {
+std::string json_string(std::string_view text) {
   std::string out = "\"";
   for (const char c : text) {
     if (c == '"' || c == '\\') out += '\\';
@@ -44,11 +47,11 @@ std::string listed(const FlatSet<NodeId>& hosts) {
 std::string shown(const QuorumFacts& facts) {
   std::string votes;
   for (const auto& [node, count] : facts.votes) {
-    votes += (votes.empty() ? "" : ",") + quoted(facts.names.at(node)) + ":" +
+    votes += (votes.empty() ? "" : ",") + json_string(facts.names.at(node)) + ":" +
              std::to_string(count);
   }
-  return std::string("\"quorate\":") + (facts.quorate ? "true" : "false") + ",\"votes\":{" +
-         votes + "},\"device_votes\":" + std::to_string(facts.device_votes) +
+  return std::string("\"quorate\":") + (facts.quorate ? "true" : "false") + ",\"votes\":{" + votes +
+         "},\"device_votes\":" + std::to_string(facts.device_votes) +
          ",\"wait_for_all\":" + (facts.wait_for_all ? "true" : "false");
 }
 
@@ -63,19 +66,19 @@ class Probe final : public GroupListener {
                  std::to_string(member.process) + "]";
     }
     print("view", "\"members\":[" + members + "],\"ring\":" + listed(view.ring) +
-                      ",\"strangers\":" + listed(view.strangers) + "," + shown(view.quorum));
+                      ",\"strangers\":" + listed(view.newcomers) + "," + shown(view.quorum));
   }
   void on_quorum(const QuorumChanged& quorum) override { print("quorum", shown(quorum.quorum)); }
   void on_silent(const FlatSet<NodeId>& hosts) override {
     print("silent", "\"hosts\":" + listed(hosts));
   }
   void on_message(GroupMember sender, std::string_view bytes) override {
-    print("message", "\"from\":" + std::to_string(sender.node.value) + ",\"size\":" +
-                         std::to_string(bytes.size()) + ",\"text\":" +
-                         quoted(bytes.substr(0, 60)));
+    print("message", "\"from\":" + std::to_string(sender.node.value) +
+                         ",\"size\":" + std::to_string(bytes.size()) +
+                         ",\"text\":" + json_string(bytes.substr(0, 60)));
   }
   void on_lost(const std::string& reason) override {
-    print("lost", "\"reason\":" + quoted(reason));
+    print("lost", "\"reason\":" + json_string(reason));
     if (group_.left()) loop_.stop();
   }
   void on_writable() override {
@@ -83,7 +86,7 @@ class Probe final : public GroupListener {
     pump();
   }
 
-  // Not blocking, as everything on the loop.
+  // This runs on the loop, so it must not block.
   void read_stdin(FdEvent event) {
     char buffer[4096];
     const ssize_t got = ::read(STDIN_FILENO, buffer, sizeof buffer);
@@ -91,13 +94,13 @@ class Probe final : public GroupListener {
     if (got <= 0) return;
     input_.append(buffer, static_cast<std::size_t>(got));
     for (std::size_t end = 0; (end = input_.find('\n')) != std::string::npos;) {
-      obey(input_.substr(0, end));
+      run_command(input_.substr(0, end));
       input_.erase(0, end + 1);
     }
   }
 
  private:
-  void obey(const std::string& line) {
+  void run_command(const std::string& line) {
     if (line == "leave") return group_.leave();
     if (line.rfind("burst ", 0) == 0) {
       if (std::sscanf(line.c_str(), "burst %d %zu", &burst_, &size_) != 2) return;
@@ -106,16 +109,16 @@ class Probe final : public GroupListener {
     }
     if (line == "nodelist") {
       const auto list = read_nodelist();
-      if (!list) return print("nodelist", "\"problem\":" + quoted(list.error().message));
+      if (!list) return print("nodelist", "\"problem\":" + json_string(list.error().message));
       std::string text = "\"self\":" + std::to_string(list.value().self.value);
       for (const auto& [id, node] : list.value().nodes) {
-        text += "," + quoted(node.name) + ":[" + std::to_string(id.value) + "," +
+        text += "," + json_string(node.name) + ":[" + std::to_string(id.value) + "," +
                 std::to_string(node.votes) + "]";
       }
       return print("nodelist", text);
     }
     if (group_.multicast(line) != SendStatus::queued) {
-      print("not-sent", quoted("text") + ":" + quoted(line));
+      print("not-sent", json_string("text") + ":" + json_string(line));
     }
   }
   void pump() {
@@ -123,7 +126,7 @@ class Probe final : public GroupListener {
       std::string text = "burst " + std::to_string(next_) + " ";
       text.resize(std::max(text.size(), size_), '.');
       const SendStatus status = group_.multicast(text);
-      if (status == SendStatus::try_again) return;  // on_writable goes on
+      if (status == SendStatus::try_again) return;  // on_writable() continues
       if (status == SendStatus::failed) {
         print("burst-failed", "\"at\":" + std::to_string(next_));
         next_ = burst_;
@@ -159,4 +162,6 @@ int run() {
 }  // namespace
 }  // namespace clusterd
 
-int main() { return clusterd::run(); }
+int main() {
+  return clusterd::run();
+}

@@ -1,13 +1,13 @@
-// cpg-garbage: joins clusterd's group beside the daemon of this node and multicasts what no daemon
-// would send. For real Corosync nodes; see tests/lab.
+// cpg-garbage: joins clusterd's process group and multicasts invalid messages, for the lab tests.
 //
 //   cpg-garbage RANDOM BROKEN FLIPPED SEED
 //
-// RANDOM messages of random bytes, a third each behind nothing, a message's header, a fragment's.
-// BROKEN ones: what the daemons said since it joined, with some bits flipped and the end cut off
-// or prolonged; these two are nothing that may decode. FLIPPED ones have flipped bits only: many
-// are valid messages with other content, as a member may send them. Prints what it sent as JSON
-// once all of it was delivered.
+// The first three arguments are numbers of messages:
+//   RANDOM    Random bytes: a third each with no header, a message header and a fragment header.
+//   BROKEN    Captured messages with flipped bits, truncated or extended. None may decode.
+//   FLIPPED   Captured messages with flipped bits only. Many are valid, with another content.
+//
+// When all have been delivered, it prints the numbers as JSON.
 #include <corosync/cpg.h>
 #include <poll.h>
 #include <sys/uio.h>
@@ -30,9 +30,9 @@ constexpr const char* kGroup = "clusterd";
 constexpr std::size_t kMaxTemplates = 256;
 constexpr std::size_t kMinTemplates = 8;
 constexpr std::size_t kLongest = 40'000;
-constexpr std::size_t kHeader = 6;  // magic and version; kept, so that the inside is looked at
-constexpr int kPerTurn = 32;  // sent before the next dispatch
-constexpr std::chrono::seconds kPatience{60};
+constexpr std::size_t kHeader = 6;  // magic and version, left intact so that the body is parsed
+constexpr int kPerTurn = 32;        // sent before the next dispatch
+constexpr std::chrono::seconds kTimeLimit{60};
 
 class Garbage {
  public:
@@ -43,7 +43,7 @@ class Garbage {
   Garbage(const Garbage&) = delete;
   Garbage& operator=(const Garbage&) = delete;
 
-  // Joins; then the daemons greet each other, which is what will be broken.
+  // Joining makes the daemons exchange messages, which listen() captures as templates.
   bool join();
   bool listen();
   bool send_all(const std::vector<std::string>& messages);
@@ -51,7 +51,7 @@ class Garbage {
   std::string noise(std::size_t number);
   std::string flipped(std::uint64_t least);
   std::string broken();
-  [[nodiscard]] std::size_t templates() const { return heard_.size(); }
+  [[nodiscard]] std::size_t templates() const { return captured_.size(); }
 
  private:
   static void deliver(cpg_handle_t handle, const cpg_name*, std::uint32_t node, std::uint32_t pid,
@@ -63,9 +63,9 @@ class Garbage {
   std::mt19937_64 random_;
   cpg_handle_t handle_ = 0;
   std::uint32_t node_ = 0;
-  std::vector<std::string> heard_;
-  std::size_t own_ = 0;  // delivered to us
-  std::chrono::steady_clock::time_point limit_ = std::chrono::steady_clock::now() + kPatience;
+  std::vector<std::string> captured_;
+  std::size_t own_ = 0;  // own messages that have been delivered
+  std::chrono::steady_clock::time_point limit_ = std::chrono::steady_clock::now() + kTimeLimit;
 };
 
 void Garbage::deliver(cpg_handle_t handle, const cpg_name*, std::uint32_t node, std::uint32_t pid,
@@ -75,8 +75,8 @@ void Garbage::deliver(cpg_handle_t handle, const cpg_name*, std::uint32_t node, 
   auto& self = *static_cast<Garbage*>(context);
   if (node == self.node_ && pid == static_cast<std::uint32_t>(getpid())) {
     ++self.own_;
-  } else if (self.heard_.size() < kMaxTemplates && size > kHeader && size <= kLongest) {
-    self.heard_.emplace_back(static_cast<const char*>(bytes), size);
+  } else if (self.captured_.size() < kMaxTemplates && size > kHeader && size <= kLongest) {
+    self.captured_.emplace_back(static_cast<const char*>(bytes), size);
   }
 }
 
@@ -84,7 +84,7 @@ bool Garbage::join() {
   cpg_model_v1_data_t callbacks{};
   callbacks.model = CPG_MODEL_V1;
   callbacks.cpg_deliver_fn = deliver;
-  // Totem changes are of no interest, but the library wants a callback for members.
+  // The library requires a callback for membership changes.
   callbacks.cpg_confchg_fn = [](cpg_handle_t, const cpg_name*, const cpg_address*, std::size_t,
                                 const cpg_address*, std::size_t, const cpg_address*,
                                 std::size_t) {};
@@ -97,7 +97,7 @@ bool Garbage::join() {
   return cpg_join(handle_, &name) == CS_OK;
 }
 
-// False when Corosync is gone or time is up.
+// Returns false if Corosync has exited or the time limit has passed.
 bool Garbage::dispatch(int wait_ms) {
   int fd = -1;
   if (cpg_fd_get(handle_, &fd) != CS_OK) return false;
@@ -109,7 +109,7 @@ bool Garbage::dispatch(int wait_ms) {
 }
 
 bool Garbage::listen() {
-  while (heard_.size() < kMinTemplates) {
+  while (captured_.size() < kMinTemplates) {
     if (!dispatch(100)) return false;
   }
   return true;
@@ -125,7 +125,7 @@ std::string Garbage::noise(std::size_t number) {
 }
 
 std::string Garbage::flipped(std::uint64_t least) {
-  std::string bytes = heard_[below(heard_.size())];
+  std::string bytes = captured_[below(captured_.size())];
   for (std::uint64_t flips = least + below(8); flips > 0; --flips) {
     char& victim = bytes[kHeader + below(bytes.size() - kHeader)];
     victim = static_cast<char>(victim ^ (1 << below(8)));
@@ -145,7 +145,7 @@ std::string Garbage::broken() {
   return bytes;
 }
 
-// True: sent; false: not now; nullopt: never.
+// Returns true if the message was sent, false if it must be retried, and nullopt after an error.
 std::optional<bool> Garbage::send(const std::string& message) {
   iovec part{const_cast<char*>(message.data()), message.size()};
   const cs_error_t rc = cpg_mcast_joined(handle_, CPG_TYPE_AGREED, &part, 1);
@@ -183,13 +183,13 @@ int main(int argc, char** argv) {
   const auto flipped = std::strtoul(argv[3], nullptr, 10);
   Garbage garbage(std::strtoull(argv[4], nullptr, 10));
   if (!garbage.join()) return fail("cannot join the group");
-  if (!garbage.listen()) return fail("the daemons say nothing that could be broken");
+  if (!garbage.listen()) return fail("too few messages were received from the daemons");
   std::vector<std::string> messages;
   for (std::size_t i = 0; i < random; ++i) messages.push_back(garbage.noise(i));
   for (std::size_t i = 0; i < broken; ++i) messages.push_back(garbage.broken());
   for (std::size_t i = 0; i < flipped; ++i) messages.push_back(garbage.flipped(1));
-  if (!garbage.send_all(messages)) return fail("not all of it was delivered");
-  std::printf("{\"random\":%lu,\"broken\":%lu,\"flipped\":%lu,\"templates\":%zu}\n", random,
-              broken, flipped, garbage.templates());
+  if (!garbage.send_all(messages)) return fail("not all messages were delivered");
+  std::printf("{\"random\":%lu,\"broken\":%lu,\"flipped\":%lu,\"templates\":%zu}\n", random, broken,
+              flipped, garbage.templates());
   return 0;
 }

@@ -26,6 +26,7 @@
 #include <thread>
 #include <vector>
 
+#include "clusterd/ports/event_sink.h"
 #include "fencing/agent/agent_fencer.h"
 #include "tests/support/temporary_folder.h"
 
@@ -33,7 +34,7 @@ using namespace clusterd;
 
 namespace {
 
-class Sink final : public EventSink {
+class ResultSink final : public EventSink {
  public:
   void post(Event event) override {
     const std::lock_guard<std::mutex> lock(mutex_);
@@ -76,13 +77,13 @@ class Bmc {
   Bmc() : port(free_udp_port()) {
     write("power", "1\n");
     write("password", "s3cret-of-bmc\n");
-    write("switch",
-          "#!/bin/sh\ncd " + folder + "\nshift\n"
-          "if [ -e slow ]; then sleep 60; fi\n"
-          "case \"$1 $2\" in\n"
-          "  'get power') echo \"power:$(cat power)\" ;;\n"
-          "  'set power') echo \"$3\" > power; echo \"set $3\" >> orders ;;\n"
-          "esac\n");
+    write("switch", "#!/bin/sh\ncd " + folder +
+                        "\nshift\n"
+                        "if [ -e slow ]; then sleep 60; fi\n"
+                        "case \"$1 $2\" in\n"
+                        "  'get power') echo \"power:$(cat power)\" ;;\n"
+                        "  'set power') echo \"$3\" > power; echo \"set $3\" >> commands ;;\n"
+                        "esac\n");
     std::filesystem::permissions(folder + "/switch", std::filesystem::perms::owner_all);
     write("lan.conf",
           "name \"n3\"\nset_working_mc 0x20\nstartlan 1\n  addr 127.0.0.1 " + std::to_string(port) +
@@ -96,9 +97,10 @@ class Bmc {
               "/switch 0x20\"\n"
               "user 1 false \"\" \"test\" user 10 none md2 md5 straight\n"
               "user 2 true \"admin\" \"s3cret-of-bmc\" admin 10 none md2 md5 straight\n");
-    write("emu.cmds", "mc_setbmc 0x20\n"
-                      "mc_add 0x20 0 no-device-sdrs 0x23 9 8 0x9f 0x1291 0xf02\n"
-                      "mc_enable 0x20\n");
+    write("emu.cmds",
+          "mc_setbmc 0x20\n"
+          "mc_add 0x20 0 no-device-sdrs 0x23 9 8 0x9f 0x1291 0xf02\n"
+          "mc_enable 0x20\n");
     std::filesystem::create_directory(folder + "/state");
     start();
   }
@@ -111,8 +113,8 @@ class Bmc {
     const std::string commands = folder + "/emu.cmds";
     const std::string state = folder + "/state";
     const std::string log = folder + "/log";
-    std::array<const char*, 9> arguments{"ipmi_sim", "-c", lan.c_str(), "-f", commands.c_str(),
-                                         "-s", state.c_str(), "-n", nullptr};
+    std::array<const char*, 9> arguments{
+        "ipmi_sim", "-c", lan.c_str(), "-f", commands.c_str(), "-s", state.c_str(), "-n", nullptr};
     posix_spawn_file_actions_t actions;
     posix_spawnattr_t attributes;
     ::posix_spawn_file_actions_init(&actions);
@@ -144,14 +146,17 @@ class Bmc {
   [[nodiscard]] NamedDevice device(Duration timeout = Duration(20000)) const {
     FenceDevice device;
     device.agent = "fence_ipmilan";
-    device.options = {{"ip", "127.0.0.1"}, {"ipport", std::to_string(port)}, {"username", "admin"},
-                      {"lanplus", "1"},    {"cipher", "3"}};
+    device.options = {{"ip", "127.0.0.1"},
+                      {"ipport", std::to_string(port)},
+                      {"username", "admin"},
+                      {"lanplus", "1"},
+                      {"cipher", "3"}};
     device.secrets = {{"password", folder + "/password"}};
     device.timeout = timeout;
     return {"bmc-n3", device};
   }
-  // Processes that talk to this BMC or belong to an agent of ours, ipmi_sim excepted.
-  [[nodiscard]] std::string leftovers() const {
+  // Lists the agents and other processes that use this BMC, except ipmi_sim itself.
+  [[nodiscard]] std::string stray_processes() const {
     std::string found;
     for (const auto& entry : std::filesystem::directory_iterator("/proc")) {
       const std::string name = entry.path().filename();
@@ -181,7 +186,7 @@ class Bmc {
 
 struct Fixture {
   Bmc bmc;
-  Sink sink;
+  ResultSink sink;
   AgentFencer fencer{sink};
   std::uint64_t next = 1;
   double seconds = 0;
@@ -199,7 +204,7 @@ struct Fixture {
   }
   void wait_until_it_answers() {
     for (int i = 0; i < 20; ++i) {
-      if (run(PowerOpKind::read_power, Duration(3000)).outcome == Outcome::done) return;
+      if (run(PowerOpKind::power_status, Duration(3000)).outcome == Outcome::done) return;
     }
     FAIL("ipmi_sim does not answer: " << bmc.read("log"));
   }
@@ -209,28 +214,28 @@ struct Fixture {
 
 TEST_CASE_METHOD(Fixture, "ipmi: a real BMC is read, fenced, verified off, and switched on again") {
   wait_until_it_answers();
-  auto ended = run(PowerOpKind::read_power);
+  auto ended = run(PowerOpKind::power_status);
   CHECK(ended.outcome == Outcome::done);
-  CHECK(ended.readings.at("bmc-n3") == Power::on);
+  CHECK(ended.statuses.at("bmc-n3") == Power::on);
   const double status = seconds;
 
   ended = run(PowerOpKind::fence);
   INFO(ended.detail);
   CHECK(ended.outcome == Outcome::done);
-  CHECK(ended.readings.at("bmc-n3") == Power::off);
+  CHECK(ended.statuses.at("bmc-n3") == Power::off);
   CHECK(bmc.read("power") == "0\n");
   const double fence = seconds;
 
   ended = run(PowerOpKind::fence);
   CHECK(ended.outcome == Outcome::done);  // off already
-  CHECK(bmc.read("orders") == "set 0\n");
+  CHECK(bmc.read("commands") == "set 0\n");
   const double again = seconds;
 
   ended = run(PowerOpKind::power_on);
   INFO(ended.detail);
   CHECK(ended.outcome == Outcome::done);
   CHECK(bmc.read("power") == "1\n");
-  CHECK(bmc.leftovers() == "");
+  CHECK(bmc.stray_processes() == "");
   // Two seconds of a fence are the agent's default of power_wait.
   const double power_on = seconds;
   NamedDevice quick = bmc.device();
@@ -248,13 +253,13 @@ TEST_CASE_METHOD(Fixture, "ipmi: a stopped BMC is unknown, and no process is lef
   bmc.stop();
   const auto ended = run(PowerOpKind::fence, Duration(2000));
   CHECK(ended.outcome == Outcome::unknown);
-  CHECK(ended.readings.at("bmc-n3") == Power::unknown);
+  CHECK(ended.statuses.at("bmc-n3") == Power::unknown);
   CHECK(ended.detail.find("s3cret-of-bmc") == std::string::npos);
   CHECK(ended.detail.find("took longer than 2 s") != std::string::npos);
-  for (int i = 0; i < 100 && !bmc.leftovers().empty(); ++i) {
+  for (int i = 0; i < 100 && !bmc.stray_processes().empty(); ++i) {
     std::this_thread::sleep_for(std::chrono::milliseconds(10));
   }
-  CHECK(bmc.leftovers() == "");
+  CHECK(bmc.stray_processes() == "");
 }
 
 TEST_CASE_METHOD(Fixture, "ipmi: a cancelled fence of a slow BMC leaves no process behind") {
@@ -262,19 +267,19 @@ TEST_CASE_METHOD(Fixture, "ipmi: a cancelled fence of a slow BMC leaves no proce
   bmc.write("slow", "");
   const OpId op{Epoch(1), LogIndex(1000)};
   fencer.operate({op, PowerOpKind::fence, NodeId(3), "n3", {{bmc.device()}}, 3});
-  for (int i = 0; i < 1000 && bmc.leftovers().find("ipmitool") == std::string::npos; ++i) {
+  for (int i = 0; i < 1000 && bmc.stray_processes().find("ipmitool") == std::string::npos; ++i) {
     std::this_thread::sleep_for(std::chrono::milliseconds(10));
   }
-  REQUIRE(bmc.leftovers().find("ipmitool") != std::string::npos);
+  REQUIRE(bmc.stray_processes().find("ipmitool") != std::string::npos);
   fencer.cancel(op);
   CHECK(sink.power(op).outcome == Outcome::unknown);
-  for (int i = 0; i < 100 && !bmc.leftovers().empty(); ++i) {
+  for (int i = 0; i < 100 && !bmc.stray_processes().empty(); ++i) {
     std::this_thread::sleep_for(std::chrono::milliseconds(10));
   }
-  CHECK(bmc.leftovers() == "");
+  CHECK(bmc.stray_processes() == "");
 }
 
-TEST_CASE_METHOD(Fixture, "ipmi: a wrong password is unknown, and is not told") {
+TEST_CASE_METHOD(Fixture, "ipmi: a wrong password is unknown, and is not disclosed") {
   wait_until_it_answers();
   bmc.write("password", "another-s3cret\n");
   RunFenceTest test;
@@ -284,5 +289,5 @@ TEST_CASE_METHOD(Fixture, "ipmi: a wrong password is unknown, and is not told") 
   INFO(ended.json);
   CHECK_FALSE(ended.ok);
   CHECK(ended.json.find("s3cret") == std::string::npos);
-  CHECK(bmc.read("orders").empty());
+  CHECK(bmc.read("commands").empty());
 }

@@ -1,13 +1,12 @@
-// libvirt-probe: walks LibvirtHypervisor through real libvirt and QEMU, prints what it measured,
-// and exits 0 if every step held. It is run inside a lab node, as root, beside a libvirtd of its
-// own (it stops, kills and restarts that libvirtd), with the hook installed before libvirtd began.
+// libvirt-probe: tests LibvirtHypervisor with a real libvirtd and QEMU, prints timings, and exits
+// with 0 if all checks pass. Run it as root in a lab node. It stops, kills and restarts libvirtd,
+// which must have been started after the hook was installed.
 //
 //   libvirt-probe [--kernel VMLINUX --initrd ARCHIVE]
 //
-// With a guest that has an agent and an ACPI button the guest's steps run, too; without, they are
-// reported as not run. Hook scripts named aa-stall and zz-stall that wait while the file
-// /run/hook-stall.{aa,zz}.GUEST.OPERATION exists stand for a hung host: they run before and after
-// the real hook.
+// The options name a guest with an agent and ACPI support. Without them, the checks that need such
+// a guest are skipped. The hook scripts aa-stall and zz-stall, which run before and after the real
+// hook, simulate a hung host: they block while /run/hook-stall.{aa,zz}.GUEST.OPERATION exists.
 #include <libvirt/libvirt.h>
 #include <libvirt/virterror.h>
 #include <signal.h>
@@ -22,6 +21,7 @@
 #include <mutex>
 #include <thread>
 
+#include "clusterd/ports/sink.h"
 #include "resource-agents/libvirt/libvirt_hypervisor.h"
 #include "resource-agents/libvirt/process_scan.h"
 
@@ -35,18 +35,13 @@ double seconds_since(Clock::time_point begun) {
   return std::chrono::duration<double>(Clock::now() - begun).count();
 }
 
-class EventQueue final : public EventSink {
+class EventQueue final : public Sink<HypervisorEvent> {
  public:
-  void post(Event event) override {
-    const std::lock_guard lock(mutex_);
-    events_.push_back(std::move(event));
-    changed_.notify_all();
-  }
-  // The next event of type T that is wanted; others of that type are dropped, other types kept.
+  // Waits for an event of type T that `wanted` accepts. Drops earlier events of that type only.
   template <class T>
-  std::optional<T> next(Duration patience, const std::function<bool(const T&)>& wanted) {
+  std::optional<T> next(Duration timeout, const std::function<bool(const T&)>& wanted) {
     std::unique_lock lock(mutex_);
-    const auto limit = Clock::now() + patience;
+    const auto limit = Clock::now() + timeout;
     for (;;) {
       for (auto it = events_.begin(); it != events_.end();) {
         const auto* found = std::get_if<T>(&*it);
@@ -67,9 +62,15 @@ class EventQueue final : public EventSink {
   }
 
  private:
+  void on_posted(HypervisorEvent event) override {
+    const std::lock_guard lock(mutex_);
+    events_.push_back(std::move(event));
+    changed_.notify_all();
+  }
+
   std::mutex mutex_;
   std::condition_variable changed_;
-  std::deque<Event> events_;
+  std::deque<HypervisorEvent> events_;
 };
 
 struct Options {
@@ -143,12 +144,12 @@ class Walkthrough {
 
  private:
   void reconnect();
-  void check(bool held, const std::string& what) {
-    std::printf("%s %s\n", held ? "ok  " : "FAIL", what.c_str());
+  void check(bool passed, const std::string& what) {
+    std::printf("%s %s\n", passed ? "ok  " : "FAIL", what.c_str());
     std::fflush(stdout);
-    failures_ += held ? 0 : 1;
+    failures_ += passed ? 0 : 1;
   }
-  void figure(const std::string& what, double value) {
+  void print_time(const std::string& what, double value) {
     std::printf("     %-58s %7.3f s\n", what.c_str(), value);
   }
   OpId next_op() { return {Epoch(1), LogIndex(++index_)}; }
@@ -157,8 +158,8 @@ class Walkthrough {
     hypervisor_->start({op, id, name_of(id), Generation(1), domain_xml(id, options_), timeout});
     return op;
   }
-  std::optional<VmOperationEnded> ended(OpId op, Duration patience = 40s) {
-    return events_.next<VmOperationEnded>(patience, [op](const auto& e) { return e.op == op; });
+  std::optional<VmOperationEnded> ended(OpId op, Duration timeout = 40s) {
+    return events_.next<VmOperationEnded>(timeout, [op](const auto& e) { return e.op == op; });
   }
   bool ended_with(OpId op, Outcome outcome) {
     const auto event = ended(op);
@@ -170,27 +171,28 @@ class Walkthrough {
     hypervisor_->stop({op, id, shutdown, destroy});
     return op;
   }
-  std::optional<DomainObservation> look(VmId id) {
-    hypervisor_->look_up({id, ++look_});
-    return answered(look_);
+  std::optional<DomainObservation> query(VmId id) {
+    hypervisor_->query({id, ++query_id_});
+    return wait_for_reply(query_id_);
   }
-  std::optional<DomainObservation> revoke_and_look(OpId op, VmId id) {
-    hypervisor_->revoke_and_look({op, id, ++look_});
-    return answered(look_);
+  std::optional<DomainObservation> revoke_and_query(OpId op, VmId id) {
+    hypervisor_->revoke_and_query({op, id, ++query_id_});
+    return wait_for_reply(query_id_);
   }
-  std::optional<DomainObservation> answered(std::uint64_t number) {
-    const auto event = events_.next<LookedUp>(15s, [=](const auto& e) { return e.look == number; });
-    if (!event) std::printf("FAIL a look was not answered\n"), ++failures_;
+  std::optional<DomainObservation> wait_for_reply(std::uint64_t number) {
+    const auto event =
+        events_.next<DomainQueried>(15s, [=](const auto& e) { return e.query_id == number; });
+    if (!event) check(false, "a query gets a reply");
     return event ? event->found : std::nullopt;
   }
   bool is(const std::optional<DomainObservation>& seen, DomainState state) {
     return seen && seen->state == state;
   }
-  std::optional<DomainChanged> changed(VmId id, StopCause cause, Duration patience = 10s) {
+  std::optional<DomainChanged> changed(VmId id, StopCause cause, Duration timeout = 10s) {
     return events_.next<DomainChanged>(
-        patience, [=](const auto& e) { return e.vm == id && e.cause == cause; });
+        timeout, [=](const auto& e) { return e.vm == id && e.cause == cause; });
   }
-  // A create behind the cluster's back; the error's text, or empty if it worked.
+  // Creates a domain without clusterd. Returns libvirt's error message, which is empty on success.
   std::string create_by_hand(VmId id) {
     const auto connection = virConnectOpen("qemu:///system");
     const auto domain = virDomainCreateXML(connection, domain_xml(id, options_).c_str(), 0);
@@ -202,11 +204,11 @@ class Walkthrough {
 
   void one_start_and_kill();
   void parallel(std::uint8_t count);
-  void stop_of_a_deaf_guest();
+  void stop_of_a_guest_that_ignores_shutdown();
   void daemon_ends_during_a_stop();
   void paused_and_signalled();
-  void hook_refuses();
-  void create_hangs_behind_the_hook();
+  void hook_rejects();
+  void create_hangs_after_the_hook();
   void create_hangs_before_the_hook();
   void libvirtd_hangs();
   void libvirtd_restarts();
@@ -216,7 +218,7 @@ class Walkthrough {
   EventQueue events_;
   std::unique_ptr<LibvirtHypervisor> hypervisor_;
   std::uint64_t index_ = 0;
-  std::uint64_t look_ = 0;
+  std::uint64_t query_id_ = 0;
   int failures_ = 0;
 };
 
@@ -226,29 +228,29 @@ void Walkthrough::reconnect() {
   LibvirtOptions options;
   options.virt_type = "qemu";
   options.log = [](const std::string& line) { std::printf("     log: %s\n", line.c_str()); };
-  options.look_timeout = 2s;
+  options.query_timeout = 2s;
   const auto begun = Clock::now();
   hypervisor_ = std::make_unique<LibvirtHypervisor>(options, events_);
   const auto up =
       events_.next<HypervisorConnection>(15s, [](const auto& event) { return event.up; });
   check(up.has_value(), "the connection comes up");
-  figure("until connected", seconds_since(begun));
+  print_time("until connected", seconds_since(begun));
 }
 
 void Walkthrough::one_start_and_kill() {
   auto begun = Clock::now();
   const OpId op = start(vm(1));
-  check(ended_with(op, Outcome::done), "a start is done");
-  figure("one start, order to answer", seconds_since(begun));
+  check(ended_with(op, Outcome::done), "a start succeeds");
+  print_time("one start", seconds_since(begun));
   begun = Clock::now();
-  const auto seen = look(vm(1));
-  figure("one look", seconds_since(begun));
+  const auto seen = query(vm(1));
+  print_time("one query", seconds_since(begun));
   check(is(seen, DomainState::running) && seen->started_by == op,
-        "a look shows it running, with its operation");
+        "a query finds the domain running, with its operation");
   hypervisor_->list({7, {vm(1), vm(2)}});
   const auto listed = events_.next<DomainsListed>(15s, [](const auto&) { return true; });
   check(listed && listed->ok && listed->domains.size() == 1 && listed->facts.total.memory > 0,
-        "the list has it and the host's size");
+        "the listing has the domain and the host's size");
   if (listed) {
     std::printf("     host: %llu MiB, %u cpus, %s; problem: '%s'\n",
                 static_cast<unsigned long long>(listed->facts.total.memory >> 20),
@@ -257,15 +259,15 @@ void Walkthrough::one_start_and_kill() {
     const HostFacts& facts = listed->facts;
     check(facts.machines.contains("pc") && facts.cpu_models.contains("qemu64") &&
               facts.cpu_features != Digest{},
-          "and its machine types, usable CPU models and host-model");
+          "the listing has the machine types, usable CPU models and host-model");
   }
   events_.clear();
   begun = Clock::now();
   ::kill(qemu_pid(vm(1)), SIGKILL);
-  check(changed(vm(1), StopCause::failed).has_value(), "a killed QEMU is told as failed");
-  figure("kill -9 of QEMU to event", seconds_since(begun));
-  check(is(look(vm(1)), DomainState::absent), "and then found absent");
-  figure("kill -9 of QEMU to 'absent'", seconds_since(begun));
+  check(changed(vm(1), StopCause::failed).has_value(), "a killed QEMU is reported as failed");
+  print_time("kill -9 of QEMU to event", seconds_since(begun));
+  check(is(query(vm(1)), DomainState::absent), "the killed domain is absent");
+  print_time("kill -9 of QEMU to 'absent'", seconds_since(begun));
 }
 
 void Walkthrough::parallel(std::uint8_t count) {
@@ -275,10 +277,10 @@ void Walkthrough::parallel(std::uint8_t count) {
   for (std::uint8_t n = 0; n < count; ++n) {
     const auto event = events_.next<VmOperationEnded>(60s, [](const auto&) { return true; });
     if (event && event->outcome == Outcome::done) ++done;
-    if (n == 0) figure(std::to_string(count) + " parallel starts, first", seconds_since(begun));
+    if (n == 0) print_time(std::to_string(count) + " parallel starts, first", seconds_since(begun));
   }
-  figure(std::to_string(count) + " parallel starts, last", seconds_since(begun));
-  check(done == count, std::to_string(count) + " parallel starts are done");
+  print_time(std::to_string(count) + " parallel starts, last", seconds_since(begun));
+  check(done == count, std::to_string(count) + " parallel starts succeed");
   const auto stopping = Clock::now();
   for (std::uint8_t n = 0; n < count; ++n) stop(vm(static_cast<std::uint8_t>(10 + n)), 0s);
   done = 0;
@@ -286,172 +288,173 @@ void Walkthrough::parallel(std::uint8_t count) {
     const auto event = events_.next<VmOperationEnded>(60s, [](const auto&) { return true; });
     if (event && event->outcome == Outcome::done) ++done;
   }
-  figure(std::to_string(count) + " parallel destroys, last", seconds_since(stopping));
-  check(done == count, std::to_string(count) + " parallel stops are done");
+  print_time(std::to_string(count) + " parallel destroys, last", seconds_since(stopping));
+  check(done == count, std::to_string(count) + " parallel stops succeed");
 }
 
-void Walkthrough::stop_of_a_deaf_guest() {
+void Walkthrough::stop_of_a_guest_that_ignores_shutdown() {
   Options bare;
-  std::swap(bare, options_);  // no operating system: nobody hears the button
-  check(ended_with(start(vm(2)), Outcome::done), "a guest without system starts");
+  std::swap(bare, options_);  // without an operating system, the guest ignores the power button
+  check(ended_with(start(vm(2)), Outcome::done), "a guest without an OS starts");
   std::swap(bare, options_);
   const auto begun = Clock::now();
-  check(ended_with(stop(vm(2), 2s), Outcome::done), "a deaf guest is destroyed after its time");
-  figure("stop with 2 s for a deaf guest", seconds_since(begun));
-  check(is(look(vm(2)), DomainState::absent), "and is absent");
+  check(ended_with(stop(vm(2), 2s), Outcome::done), "the guest is destroyed after its timeout");
+  print_time("stop with an ignored shutdown, timeout 2 s", seconds_since(begun));
+  check(is(query(vm(2)), DomainState::absent), "the destroyed domain is absent");
 }
 
-// A guest that has time left keeps it, also when nobody is there any more to wait for its end.
+// A guest is not destroyed if the daemon exits before its shutdown timeout has expired.
 void Walkthrough::daemon_ends_during_a_stop() {
   Options bare;
   std::swap(bare, options_);
-  check(ended_with(start(vm(2)), Outcome::done), "another guest without system starts");
+  check(ended_with(start(vm(2)), Outcome::done), "another guest without an OS starts");
   std::swap(bare, options_);
-  const auto asked = [&] { return hypervisor_->calls()["virDomainShutdownFlags"]; };
-  const auto before = asked();
+  const auto button_presses = [&] { return hypervisor_->calls()["virDomainShutdownFlags"]; };
+  const auto before = button_presses();
   stop(vm(2), 60s);
   const auto begun = Clock::now();
-  while (asked() == before && seconds_since(begun) < 20) std::this_thread::sleep_for(10ms);
-  check(asked() == before + 1, "it is asked to shut down");
+  while (button_presses() == before && seconds_since(begun) < 20) std::this_thread::sleep_for(10ms);
+  check(button_presses() == before + 1, "the power button is pressed");
   reconnect();
-  check(is(look(vm(2)), DomainState::running), "the daemon ends meanwhile, and it runs on");
-  check(ended_with(stop(vm(2), 0s), Outcome::done), "stop");
+  check(is(query(vm(2)), DomainState::running), "the guest survives the daemon's exit");
+  check(ended_with(stop(vm(2), 0s), Outcome::done), "a stop succeeds");
 }
 
 void Walkthrough::paused_and_signalled() {
-  check(ended_with(start(vm(3)), Outcome::done), "a start is done");
+  check(ended_with(start(vm(3)), Outcome::done), "a start succeeds");
   events_.clear();
   const auto connection = virConnectOpen("qemu:///system");
   const auto domain = virDomainLookupByUUID(connection, vm(3).uuid.bytes.data());
   virDomainSuspend(domain);
-  check(changed(vm(3), StopCause::none).has_value(), "a suspend is told");
-  check(is(look(vm(3)), DomainState::paused), "paused is not running");
+  check(changed(vm(3), StopCause::none).has_value(), "a suspend causes an event");
+  check(is(query(vm(3)), DomainState::paused), "the suspended domain is paused");
   virDomainResume(domain);
   virDomainFree(domain);
   virConnectClose(connection);
   ::kill(qemu_pid(vm(3)), SIGTERM);
   check(changed(vm(3), StopCause::destroyed).has_value(),
-        "a SIGTERM to QEMU is no shutdown by the guest");
-  check(is(look(vm(3)), DomainState::absent), "and it is gone");
+        "a SIGTERM to QEMU is not reported as a guest shutdown");
+  check(is(query(vm(3)), DomainState::absent), "the terminated domain is absent");
 }
 
-void Walkthrough::hook_refuses() {
-  check(create_by_hand(vm(4)).empty(), "what is not protected may be created by hand");
-  check(ended_with(stop(vm(4), 0s), Outcome::done), "and stopped");
-  check(hypervisor_->protect(vm(4)).ok(), "protect");
+void Walkthrough::hook_rejects() {
+  check(create_by_hand(vm(4)).empty(), "an unprotected domain can be created manually");
+  check(ended_with(stop(vm(4), 0s), Outcome::done), "the manually created domain stops");
+  check(hypervisor_->protect(vm(4)).ok(), "the VM is protected");
   const std::string error = create_by_hand(vm(4));
-  check(error.find("clusterd") != std::string::npos, "the hook refuses it without a grant");
+  check(error.find("clusterd") != std::string::npos, "the hook rejects a start without a grant");
   std::printf("     %s\n", error.c_str());
-  check(ended_with(start(vm(4)), Outcome::done), "our start has a grant");
-  check(ended_with(stop(vm(4), 0s), Outcome::done), "stop");
-  check(!create_by_hand(vm(4)).empty(), "the grant is used up");
+  check(ended_with(start(vm(4)), Outcome::done), "the hook accepts a start by clusterd");
+  check(ended_with(stop(vm(4), 0s), Outcome::done), "a stop succeeds");
+  check(!create_by_hand(vm(4)).empty(), "the grant cannot be used again");
   const OpId op = next_op();
-  check(is(revoke_and_look(op, vm(4)), DomainState::absent), "revoke, then absent");
+  check(is(revoke_and_query(op, vm(4)), DomainState::absent),
+        "the domain is absent after a revocation");
   hypervisor_->start({op, vm(4), name_of(vm(4)), Generation(1), domain_xml(vm(4), options_), 9s});
-  check(ended_with(op, Outcome::failed_without_effect), "a revoked operation cannot start it");
+  check(ended_with(op, Outcome::failed_without_effect), "a revoked start fails");
 }
 
-// Trace 8.1: the create hangs past the hook's last question. It must never be taken for absent.
-void Walkthrough::create_hangs_behind_the_hook() {
+// The start hangs after it has passed the hook, so the domain must never be reported as absent.
+void Walkthrough::create_hangs_after_the_hook() {
   const std::string stall = "/run/hook-stall.zz." + name_of(vm(5)) + ".start";
-  check(hypervisor_->protect(vm(5)).ok(), "protect");
+  check(hypervisor_->protect(vm(5)).ok(), "the VM is protected");
   std::ofstream(stall) << "x";
   auto begun = Clock::now();
   const OpId op = start(vm(5), 1s);
   check(ended_with(op, Outcome::unknown), "a hanging create is unknown");
-  figure("a start with timeout 1 s, order to unknown", seconds_since(begun));
+  print_time("start until unknown, timeout 1 s", seconds_since(begun));
   check(hypervisor_->stuck_threads() == 1, "one thread is counted as stuck");
   begun = Clock::now();
-  check(is(look(vm(1)), DomainState::absent), "looks at other VMs go on");
-  figure("look at another VM meanwhile", seconds_since(begun));
-  check(ended_with(start(vm(6)), Outcome::done), "starts of other VMs go on");
-  const auto seen = revoke_and_look(op, vm(5));
-  check(!is(seen, DomainState::absent), "revoke and look does not say absent");
-  std::printf("     it says %s\n", shown(seen));
+  check(is(query(vm(1)), DomainState::absent), "other VMs can still be queried");
+  print_time("query of another VM meanwhile", seconds_since(begun));
+  check(ended_with(start(vm(6)), Outcome::done), "other VMs can still be started");
+  const auto seen = revoke_and_query(op, vm(5));
+  check(!is(seen, DomainState::absent), "the domain is not reported as absent after a revocation");
+  std::printf("     reported state: %s\n", shown(seen));
   events_.clear();
   ::unlink(stall.c_str());
   bool running = false;
   while (!running && changed(vm(5), StopCause::none, 20s)) {
-    running = is(look(vm(5)), DomainState::running);
+    running = is(query(vm(5)), DomainState::running);
   }
-  check(running, "let go, it runs after all, and an event tells when to look");
+  check(running, "the unblocked start takes effect and causes an event");
   while (hypervisor_->stuck_threads() > 0 && changed(vm(5), StopCause::none, 20s)) {
   }
   check((!events_.next<VmOperationEnded>(0s, [](const auto&) { return true; })),
-        "the operation is not answered a second time");
+        "the operation has no second result");
   check(hypervisor_->stuck_threads() == 0, "no thread is stuck any more");
-  check(ended_with(stop(vm(5), 0s), Outcome::done), "stop");
-  check(ended_with(stop(vm(6), 0s), Outcome::done), "stop");
+  check(ended_with(stop(vm(5), 0s), Outcome::done), "a stop succeeds");
+  check(ended_with(stop(vm(6), 0s), Outcome::done), "a stop succeeds");
 }
 
-// The create hangs in front of the hook: after revoke it can never take effect.
+// The start hangs before it reaches the hook, so it cannot take effect after the revocation.
 void Walkthrough::create_hangs_before_the_hook() {
   const std::string stall = "/run/hook-stall.aa." + name_of(vm(7)) + ".prepare";
-  check(hypervisor_->protect(vm(7)).ok(), "protect");
+  check(hypervisor_->protect(vm(7)).ok(), "the VM is protected");
   std::ofstream(stall) << "x";
   const OpId op = start(vm(7), 1s);
   check(ended_with(op, Outcome::unknown), "a hanging create is unknown");
-  const auto seen = revoke_and_look(op, vm(7));
+  const auto seen = revoke_and_query(op, vm(7));
   std::printf("     meanwhile: %s\n", shown(seen));
   ::unlink(stall.c_str());
   std::this_thread::sleep_for(2s);
-  check(is(revoke_and_look(op, vm(7)), DomainState::absent), "then the hook refuses it: absent");
-  check(qemu_pid(vm(7)) == 0, "and there is no process");
+  check(is(revoke_and_query(op, vm(7)), DomainState::absent), "the hook rejects the late start");
+  check(qemu_pid(vm(7)) == 0, "no QEMU process exists");
 }
 
 void Walkthrough::libvirtd_hangs() {
-  check(hypervisor_->protect(vm(8)).ok(), "protect");
+  check(hypervisor_->protect(vm(8)).ok(), "the VM is protected");
   ::kill(libvirtd_pid(), SIGSTOP);
   auto begun = Clock::now();
   const OpId op = start(vm(8), 1s);
   check(ended_with(op, Outcome::unknown), "with libvirtd stopped a start is unknown");
-  figure("order to unknown, timeout 1 s", seconds_since(begun));
+  print_time("start until unknown, timeout 1 s", seconds_since(begun));
   begun = Clock::now();
-  check(!revoke_and_look(op, vm(8)), "a look says that it does not know");
-  figure("order to nullopt, timeout 2 s", seconds_since(begun));
+  check(!revoke_and_query(op, vm(8)), "a query has no result");
+  print_time("query until its timeout of 2 s", seconds_since(begun));
   begun = Clock::now();
   const auto down = events_.next<HypervisorConnection>(40s, [](const auto& e) { return !e.up; });
-  check(down.has_value(), "the keepalive tells that libvirtd hangs");
-  figure("further until the connection is down", seconds_since(begun));
+  check(down.has_value(), "the keepalive detects that libvirtd hangs");
+  print_time("from then until the connection is down", seconds_since(begun));
   if (down) std::printf("     %s\n", down->problem.c_str());
   begun = Clock::now();
   ::kill(libvirtd_pid(), SIGCONT);
   check(events_.next<HypervisorConnection>(40s, [](const auto& e) { return e.up; }).has_value(),
-        "it comes up again by itself");
-  figure("SIGCONT to up", seconds_since(begun));
-  check(is(revoke_and_look(op, vm(8)), DomainState::absent), "the unknown start ends absent");
+        "the adapter reconnects");
+  print_time("SIGCONT to up", seconds_since(begun));
+  check(is(revoke_and_query(op, vm(8)), DomainState::absent), "the unknown start ends absent");
   std::this_thread::sleep_for(2s);
-  check(qemu_pid(vm(8)) == 0, "and nothing appears later");
+  check(qemu_pid(vm(8)) == 0, "no QEMU process appears later");
 }
 
 void Walkthrough::libvirtd_restarts() {
-  check(hypervisor_->protect(vm(9)).ok(), "protect");
+  check(hypervisor_->protect(vm(9)).ok(), "the VM is protected");
   const OpId op = start(vm(9));
-  check(ended_with(op, Outcome::done), "a start is done");
+  check(ended_with(op, Outcome::done), "a start succeeds");
   const pid_t qemu = qemu_pid(vm(9));
   events_.clear();
   auto begun = Clock::now();
   ::kill(libvirtd_pid(), SIGKILL);
   check(events_.next<HypervisorConnection>(10s, [](const auto& e) { return !e.up; }).has_value(),
-        "a killed libvirtd is told at once");
-  figure("kill -9 of libvirtd to event", seconds_since(begun));
+        "a killed libvirtd is reported at once");
+  print_time("kill -9 of libvirtd to event", seconds_since(begun));
   std::this_thread::sleep_for(300ms);
   ::unlink("/run/libvirtd.pid");
   begun = Clock::now();
   if (std::system("libvirtd -d") != 0) check(false, "libvirtd starts again");
   check(events_.next<HypervisorConnection>(20s, [](const auto& e) { return e.up; }).has_value(),
         "the connection comes back");
-  figure("start of libvirtd to up", seconds_since(begun));
-  const auto seen = look(vm(9));
+  print_time("start of libvirtd to up", seconds_since(begun));
+  const auto seen = query(vm(9));
   check(is(seen, DomainState::running) && seen->started_by == op && qemu_pid(vm(9)) == qemu,
         "the protected VM was adopted without a grant, by its operation");
-  reconnect();  // a new daemon, too
+  reconnect();  // simulates a restart of clusterd
   hypervisor_->list({8, {}});
   const auto listed = events_.next<DomainsListed>(15s, [](const auto&) { return true; });
   check(listed && listed->ok && listed->domains.size() == 1 && listed->domains[0].started_by == op,
-        "a new daemon finds it by its protection");
+        "a new daemon lists the protected VM");
   ++index_;
-  check(ended_with(stop(vm(9), 0s), Outcome::done), "stop");
+  check(ended_with(stop(vm(9), 0s), Outcome::done), "a stop succeeds");
 }
 
 void Walkthrough::guest_with_agent() {
@@ -461,37 +464,37 @@ void Walkthrough::guest_with_agent() {
   }
   auto begun = Clock::now();
   check(ended_with(start(vm(20)), Outcome::done), "a guest with an agent starts");
-  bool answered = false;
-  while (!answered && seconds_since(begun) < 60) {
+  bool agent_up = false;
+  while (!agent_up && seconds_since(begun) < 60) {
     if (!changed(vm(20), StopCause::none, 60s)) break;
-    const auto seen = look(vm(20));
-    answered = seen && seen->agent;
+    const auto seen = query(vm(20));
+    agent_up = seen && seen->agent;
   }
-  check(answered, "its agent answers, and an event tells when to look");
-  figure("start to agent", seconds_since(begun));
+  check(agent_up, "the agent replies, which causes an event");
+  print_time("start to agent", seconds_since(begun));
   reconnect();
-  const auto first = look(vm(20));
+  const auto first = query(vm(20));
   check(first && !first->agent, "a new daemon does not know of the agent yet");
-  check(changed(vm(20), StopCause::none).has_value(), "but asks it");
-  const auto second = look(vm(20));
-  check(second && second->agent, "and then knows");
+  check(changed(vm(20), StopCause::none).has_value(), "the new daemon pings the agent");
+  const auto second = query(vm(20));
+  check(second && second->agent, "the new daemon then reports the agent");
   begun = Clock::now();
   events_.clear();
   const OpId op = stop(vm(20), 20s);
   check(changed(vm(20), StopCause::guest_shutdown).has_value(), "the guest shuts itself down");
-  check(ended_with(op, Outcome::done), "and the stop is done");
-  figure("stop by the guest's shutdown", seconds_since(begun));
+  check(ended_with(op, Outcome::done), "the graceful stop succeeds");
+  print_time("stop by the guest's shutdown", seconds_since(begun));
 }
 
 bool Walkthrough::run() {
   one_start_and_kill();
-  stop_of_a_deaf_guest();
+  stop_of_a_guest_that_ignores_shutdown();
   daemon_ends_during_a_stop();
   paused_and_signalled();
-  hook_refuses();
+  hook_rejects();
   parallel(3);
   parallel(9);
-  create_hangs_behind_the_hook();
+  create_hangs_after_the_hook();
   create_hangs_before_the_hook();
   guest_with_agent();
   libvirtd_restarts();

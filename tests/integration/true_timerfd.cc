@@ -1,5 +1,6 @@
-// Preloaded in front of libfaketime (tests/lab/clusterlab/supervisor.py). Its version 0.9.10 shifts
-// every absolute timerfd with the wall clock, also one of CLOCK_MONOTONIC, which no kernel does.
+// The lab preloads this before libfaketime (tests/lab/clusterlab/supervisor.py). libfaketime 0.9.10
+// shifts every absolute timerfd with the wall clock, even one on CLOCK_MONOTONIC, unlike the
+// kernel.
 #include <sys/syscall.h>
 #include <sys/timerfd.h>
 #include <unistd.h>

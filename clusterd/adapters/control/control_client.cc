@@ -1,6 +1,7 @@
 #include "clusterd/adapters/control/control_client.h"
 
 #include <fcntl.h>
+#include <fmt/core.h>
 #include <poll.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -11,6 +12,8 @@
 #include <chrono>
 #include <climits>
 #include <cstring>
+
+#include "clusterd/notices/render.h"
 
 namespace clusterd {
 namespace {
@@ -33,9 +36,9 @@ Error unreachable(const std::string& path, int error) {
   switch (error) {
     case ECONNREFUSED:
     case ENOENT:
-      return {text + "it is not running here: `systemctl status clusterd`"};
+      return {text + "it is not running on this node. See `systemctl status clusterd`"};
     case EAGAIN:
-      return {text + "it runs and does not answer: `journalctl -u clusterd`; ask another host"};
+      return {text + "it is not responding. See `journalctl -u clusterd`, or use another node"};
     default:
       return {text + std::strerror(error)};
   }
@@ -45,21 +48,17 @@ Error unreachable(const std::string& path, int error) {
 
 Result<std::unique_ptr<ControlClient>> ControlClient::connect(const std::string& run_dir,
                                                               Duration timeout) {
-  const int fd = ::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
-  if (fd < 0) return unreachable(run_dir, errno);
-  std::unique_ptr<ControlClient> client(new ControlClient(fd));
+  Descriptor fd(::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0));
+  if (!fd) return unreachable(run_dir, errno);
+  std::unique_ptr<ControlClient> client(new ControlClient(std::move(fd)));
   if (const Status opened = client->open(run_dir, timeout); !opened) return opened.error();
   return client;
-}
-
-ControlClient::~ControlClient() {
-  ::close(fd_);
 }
 
 Status ControlClient::open(const std::string& run_dir, Duration timeout) {
   // connect() waits for room in the listen queue for as long as the send timeout allows.
   const timeval limit{timeout.count() / 1000, timeout.count() % 1000 * 1000};
-  if (::setsockopt(fd_, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit) != 0) {
+  if (::setsockopt(socket_.get(), SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit) != 0) {
     return unreachable(run_dir, errno);
   }
   std::string path = run_dir + control::kAdminSocket;
@@ -71,33 +70,39 @@ Status ControlClient::open(const std::string& run_dir, Duration timeout) {
   ucred peer{};
   socklen_t size = sizeof peer;
   const auto* target = reinterpret_cast<const sockaddr*>(&address.value());
-  if (::connect(fd_, target, sizeof(sockaddr_un)) != 0 ||
-      ::getsockopt(fd_, SOL_SOCKET, SO_PEERCRED, &peer, &size) != 0) {
+  if (::connect(socket_.get(), target, sizeof(sockaddr_un)) != 0 ||
+      ::getsockopt(socket_.get(), SOL_SOCKET, SO_PEERCRED, &peer, &size) != 0) {
     return unreachable(path, errno);
   }
   if (peer.uid != 0) {
-    return Error{"the process that listens at " + path + " is not clusterd: it runs as uid " +
-                 std::to_string(peer.uid) + ", not as root. Nothing was sent to it. Check the " +
-                 "owner and mode of " + run_dir};
+    return Error{
+        fmt::format("the process that listens at {} is not clusterd: it runs as uid {}, "
+                    "not as root. Nothing was sent to it. Check the owner and mode of {}",
+                    path, peer.uid, run_dir)};
   }
   const auto greeting = receive(timeout);
   if (!greeting) return greeting.error();
   if (!greeting.value()) return unreachable(path, EAGAIN);
-  if (!greeting.value()->more) return Error{greeting.value()->message};
-  return ok_status();
+  if (greeting.value()->more) return ok_status();
+  const std::vector<Notice>& reasons = greeting.value()->notices;
+  return Error{reasons.empty() ? "clusterd rejected the connection" : render(reasons.front())};
 }
 
 Status ControlClient::send(const ControlRequest& request, Duration timeout) {
   const auto deadline = Clock::now() + timeout;
   const std::string message = control::encode(request);
   if (message.size() > control::kHeaderSize + control::kMaxBody) {
-    return Error{"the request has " + std::to_string(message.size()) + " bytes, and the limit is " +
-                 std::to_string(control::kMaxBody) + ": split it into smaller requests"};
+    return Error{
+        fmt::format("the request has {} bytes, and the limit is {}: split it into smaller "
+                    "requests",
+                    message.size(), control::kMaxBody)};
   }
   for (std::string_view rest = message; !rest.empty();) {
-    if (!wait_for(fd_, POLLOUT, deadline))
+    if (!wait_for(socket_.get(), POLLOUT, deadline)) {
       return Error{"clusterd did not read the request in time"};
-    const ssize_t sent = ::send(fd_, rest.data(), rest.size(), MSG_NOSIGNAL | MSG_DONTWAIT);
+    }
+    const ssize_t sent =
+        ::send(socket_.get(), rest.data(), rest.size(), MSG_NOSIGNAL | MSG_DONTWAIT);
     if (sent >= 0) {
       rest.remove_prefix(static_cast<std::size_t>(sent));
     } else if (errno == EPIPE || errno == ECONNRESET) {
@@ -112,9 +117,9 @@ Status ControlClient::send(const ControlRequest& request, Duration timeout) {
 Result<std::optional<ControlReply>> ControlClient::receive(Duration timeout) {
   const auto deadline = Clock::now() + timeout;
   std::array<char, 64 * 1024> buffer;
-  while (wait_for(fd_, POLLIN, deadline)) {
+  while (wait_for(socket_.get(), POLLIN, deadline)) {
     const std::size_t wanted = std::min(buffer.size(), input_.missing());
-    const ssize_t got = ::recv(fd_, buffer.data(), wanted, MSG_DONTWAIT);
+    const ssize_t got = ::recv(socket_.get(), buffer.data(), wanted, MSG_DONTWAIT);
     if (got < 0 && (errno == EAGAIN || errno == EINTR)) continue;
     if (got <= 0) return Error{"clusterd closed the connection"};
     const auto progress = input_.append({buffer.data(), static_cast<std::size_t>(got)});

@@ -6,6 +6,7 @@
 #include <string>
 
 #include "clusterd/adapters/control/protocol.h"
+#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/result.h"
 #include "clusterd/base/time.h"
 
@@ -18,22 +19,19 @@ class ControlClient {
   // respond within `timeout`, or if it rejects the connection.
   [[nodiscard]] static Result<std::unique_ptr<ControlClient>> connect(
       const std::string& run_dir, Duration timeout = Duration(5'000));
-  ~ControlClient();
-  ControlClient(const ControlClient&) = delete;
-  ControlClient& operator=(const ControlClient&) = delete;
 
   // Sends the connection's only request. Fails if the request is too large or is not sent within
-  // `timeout`. If the daemon closes the connection early, receive() returns the reason.
+  // `timeout`. An early close by the daemon is no failure here: receive() returns its reason.
   [[nodiscard]] Status send(const ControlRequest& request, Duration timeout);
   // Returns the next reply, or nullopt if none arrives within `timeout`. Fails if the connection
   // is closed. Without a reply it is unknown whether the request took effect.
   [[nodiscard]] Result<std::optional<ControlReply>> receive(Duration timeout);
 
  private:
-  explicit ControlClient(int fd) : fd_(fd) {}
+  explicit ControlClient(Descriptor socket) : socket_(std::move(socket)) {}
   [[nodiscard]] Status open(const std::string& run_dir, Duration timeout);
 
-  const int fd_;
+  const Descriptor socket_;
   control::MessageReader input_{control::kMaxBody};
 };
 

@@ -17,6 +17,7 @@
 #include "clusterd/adapters/control/peer_rights.h"
 #include "clusterd/adapters/process/start_thread.h"
 #include "clusterd/base/overloaded.h"
+#include "clusterd/notices/daemon.h"
 
 namespace clusterd {
 namespace {
@@ -24,18 +25,8 @@ namespace {
 constexpr std::size_t kMiB = 1024 * 1024;
 // The size of one read, and what every connection may buffer regardless of the limits of its role.
 constexpr std::size_t kChunk = 64 * 1024;
-// accept() fails while the process has no descriptors or memory, and the socket stays readable.
+// The pause after a failed accept(). The socket stays readable, so retrying at once would spin.
 constexpr Duration kAcceptRetry{100};
-
-enum class Phase {
-  receiving,  // the request is incomplete
-  handling,   // the daemon has the request and has not sent its final reply
-  flushing,   // the final reply is in the output
-};
-
-std::string user_text(const ControlPeer& peer) {
-  return "uid " + std::to_string(peer.uid);
-}
 
 }  // namespace
 
@@ -66,17 +57,20 @@ const char* name_of(ClientFault fault) {
 }
 
 struct ControlServer::Connection {
-  Connection(ClientId client, int socket, const ControlPeer& from)
-      : id(client), fd(socket), peer(from), input(limits_of(from.role).request_bytes) {}
-  ~Connection() { ::close(fd); }
-  Connection(const Connection&) = delete;
-  Connection& operator=(const Connection&) = delete;
+  enum class Phase {
+    receiving,  // the request is incomplete
+    handling,   // the daemon has the request and has not sent its final reply
+    flushing,   // the final reply is in the output
+  };
+
+  Connection(ClientId client, Descriptor socket, const ControlPeer& from)
+      : id(client), fd(std::move(socket)), peer(from), input(limits_of(from.role).request_bytes) {}
 
   const ClientId id;
-  const int fd;
+  const Descriptor fd;
   const ControlPeer peer;
   Phase phase = Phase::receiving;
-  RequestKind kind = RequestKind::state_query;  // valid from Phase::handling on
+  RequestKind kind = RequestKind::state_query;  // valid from Connection::Phase::handling on
   bool closing = false;
   control::MessageReader input;
   std::deque<std::string> output;
@@ -93,7 +87,6 @@ ControlServer::ControlServer(ControlServerOptions options, ControlHandlers handl
 
 ControlServer::~ControlServer() {
   stop();
-  if (wake_fd_ >= 0) ::close(wake_fd_);
 }
 
 Status ControlServer::start() {
@@ -101,14 +94,14 @@ Status ControlServer::start() {
   if (!address) return address.error();
   const char* path = options_.path.c_str();
   const gid_t group = options_.admin_only ? group_id(options_.group).value_or(0) : 0;
-  listener_ = ::socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+  listener_.reset(::socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
+  const auto* name = reinterpret_cast<const sockaddr*>(&address.value());
   // No client can connect before listen(), so the mode that bind() chooses does not matter.
-  const bool listening =
-      wake_fd_ >= 0 && listener_ >= 0 && (::unlink(path) == 0 || errno == ENOENT) &&
-      ::bind(listener_, reinterpret_cast<const sockaddr*>(&address.value()), sizeof(sockaddr_un)) ==
-          0 &&
-      ::chown(path, 0, group) == 0 && ::chmod(path, options_.admin_only ? 0660 : 0666) == 0 &&
-      ::listen(listener_, SOMAXCONN) == 0;
+  const bool listening = wake_fd_ && listener_ && (::unlink(path) == 0 || errno == ENOENT) &&
+                         ::bind(listener_.get(), name, sizeof(sockaddr_un)) == 0 &&
+                         ::chown(path, 0, group) == 0 &&
+                         ::chmod(path, options_.admin_only ? 0660 : 0666) == 0 &&
+                         ::listen(listener_.get(), SOMAXCONN) == 0;
   if (!listening) {
     return Error{"cannot create the control socket " + options_.path + ": " +
                  std::generic_category().message(errno)};
@@ -121,21 +114,21 @@ void ControlServer::stop() {
   stopping_ = true;
   wake();
   if (thread_.joinable()) thread_.join();
-  if (listener_ >= 0) ::close(std::exchange(listener_, -1));
+  listener_.reset();
 }
 
 void ControlServer::wake() const {
   const std::uint64_t one = 1;
   // The write fails only if the counter is full, and then the thread wakes up anyway.
-  [[maybe_unused]] const ssize_t written = ::write(wake_fd_, &one, sizeof one);
+  [[maybe_unused]] const ssize_t written = ::write(wake_fd_.get(), &one, sizeof one);
 }
 
 void ControlServer::reply(ClientId client, const ControlReply& reply) {
   if (stopping_) return;
   Outgoing outgoing{client, control::encode(reply), !reply.more};
   if (outgoing.message.size() > control::kHeaderSize + control::kMaxBody) {
-    const ControlReply too_large{ReplyCode::refused,
-                                 "the reply exceeds the limit of 65 MiB: request less data"};
+    const ControlReply too_large{ReplyCode::rejected,
+                                 {notice::control_reply_too_large(Bytes{control::kMaxBody})}};
     outgoing = {client, control::encode(too_large), true};
   }
   {
@@ -154,16 +147,17 @@ void ControlServer::run() {
   client_count_ = 0;
 }
 
-// One round gives each connection one read and one write, so no client can keep the thread.
+// Each call reads and writes a bounded amount for each connection, so no client starves the others.
 void ControlServer::wait_and_serve() {
   const bool accepting = Clock::now() >= accept_after_;
   std::optional<Clock::time_point> due;
   if (!accepting) due = accept_after_;
-  std::vector<pollfd> fds{{wake_fd_, POLLIN, 0}, {accepting ? listener_ : -1, POLLIN, 0}};
+  std::vector<pollfd> fds{{wake_fd_.get(), POLLIN, 0},
+                          {accepting ? listener_.get() : -1, POLLIN, 0}};
   for (const auto& [id, connection] : connections_) {
-    const int events = (connection->phase == Phase::receiving ? POLLIN : 0) |
+    const int events = (connection->phase == Connection::Phase::receiving ? POLLIN : 0) |
                        (connection->output.empty() ? 0 : POLLOUT);
-    fds.push_back({connection->fd, static_cast<short>(events), 0});
+    fds.push_back({connection->fd.get(), static_cast<short>(events), 0});
     if (connection->deadline && (!due || connection->deadline < due)) due = connection->deadline;
   }
   const auto left = due ? std::chrono::ceil<Duration>(*due - Clock::now()).count() : 0;
@@ -179,9 +173,9 @@ void ControlServer::wait_and_serve() {
       connection->closing = true;
     }
     if (!connection->closing && connection->deadline && *connection->deadline <= now) {
-      drop(*connection, connection->phase == Phase::receiving
-                            ? "the client did not send a complete request in time"
-                            : "the client did not read its reply in time");
+      drop(*connection, connection->phase == Connection::Phase::receiving
+                            ? notice::control_request_timeout()
+                            : notice::control_reply_timeout());
     }
   }
   take_replies();
@@ -191,26 +185,23 @@ void ControlServer::wait_and_serve() {
 }
 
 void ControlServer::accept_one() {
-  const int fd = ::accept4(listener_, nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
-  if (fd < 0) {
+  Descriptor fd(::accept4(listener_.get(), nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC));
+  if (!fd) {
     if (errno != EAGAIN && errno != ECONNABORTED) accept_after_ = Clock::now() + kAcceptRetry;
     return;
   }
   ucred credentials{};
   socklen_t size = sizeof credentials;
-  if (::getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &credentials, &size) != 0) {
-    ::close(fd);
-    return;
-  }
+  if (::getsockopt(fd.get(), SOL_SOCKET, SO_PEERCRED, &credentials, &size) != 0) return;
   const ControlPeer peer{credentials.uid, credentials.pid,
                          role_of(credentials.uid, credentials.gid, options_.group)};
   const bool admitted = has_room_for(peer);
   const ClientId id = std::exchange(next_client_, next_client_.next());
-  Connection& connection = *(connections_[id] = std::make_unique<Connection>(id, fd, peer));
+  Connection& connection =
+      *(connections_[id] = std::make_unique<Connection>(id, std::move(fd), peer));
   if (!admitted) {
     return reject(connection, ClientFault::too_many_clients,
-                  "clusterd has too many connections from " + user_text(peer) +
-                      " or from users with the same rights: try again later");
+                  notice::control_too_many_connections(peer.uid));
   }
   enqueue(connection, control::encode(ControlReply{.more = true}));
   connection.deadline = Clock::now() + options_.request_timeout;
@@ -244,7 +235,7 @@ bool ControlServer::may_buffer(const Connection& connection, std::size_t more) c
 void ControlServer::read_from(Connection& connection) {
   std::array<char, kChunk> buffer;
   const std::size_t wanted = std::min(buffer.size(), connection.input.missing());
-  const ssize_t got = ::recv(connection.fd, buffer.data(), wanted, 0);
+  const ssize_t got = ::recv(connection.fd.get(), buffer.data(), wanted, 0);
   if (got < 0 && errno == EAGAIN) return;
   if (got <= 0) {
     connection.closing = true;
@@ -252,21 +243,16 @@ void ControlServer::read_from(Connection& connection) {
   }
   const auto size = static_cast<std::size_t>(got);
   if (!may_buffer(connection, size)) {
-    return reject(connection, ClientFault::too_many_clients,
-                  "clusterd holds too much data for other large requests: try again later");
+    return reject(connection, ClientFault::too_many_clients, notice::control_buffers_full());
   }
   connection.buffered += size;
   const auto on_error = [&](control::FramingError error) {
     if (error != control::FramingError::too_large) {
-      return reject(connection, ClientFault::malformed,
-                    "the request is not in this daemon's control protocol: use the clusterctl of "
-                    "the same release");
+      return reject(connection, ClientFault::malformed, notice::control_protocol_mismatch());
     }
+    const Bytes limit{limits_of(connection.peer.role).request_bytes};
     reject(connection, ClientFault::malformed,
-           "the request exceeds the " +
-               std::to_string(limits_of(connection.peer.role).request_bytes) + " bytes that " +
-               user_text(connection.peer) + " may send. Only root and members of the group " +
-               options_.group + " may send a configuration");
+           notice::control_request_too_large(limit, connection.peer.uid, options_.group));
   };
   std::visit(overloaded{[](const control::MessageReader::Incomplete&) {},
                         [&](const control::MessageReader::Complete& message) {
@@ -279,15 +265,13 @@ void ControlServer::read_from(Connection& connection) {
 void ControlServer::dispatch(Connection& connection, std::string_view body) {
   auto request = control::decode_request(body);
   if (!request) {
-    return reject(connection, ClientFault::malformed,
-                  "the request cannot be decoded: use the clusterctl of the same release");
+    return reject(connection, ClientFault::malformed, notice::control_request_undecodable());
   }
   if (!is_permitted(connection.peer.role, *request)) {
     return reject(connection, ClientFault::not_permitted,
-                  "permission denied for " + user_text(connection.peer) +
-                      ": run this command as root or as a member of the group " + options_.group);
+                  notice::control_permission_denied(connection.peer.uid, options_.group));
   }
-  connection.phase = Phase::handling;
+  connection.phase = Connection::Phase::handling;
   connection.kind = classify(*request).kind;
   connection.deadline.reset();
   handlers_.on_request(connection.id, connection.peer, std::move(*request));
@@ -295,7 +279,7 @@ void ControlServer::dispatch(Connection& connection, std::string_view body) {
 
 void ControlServer::take_replies() {
   std::uint64_t count = 0;
-  [[maybe_unused]] const ssize_t got = ::read(wake_fd_, &count, sizeof count);
+  [[maybe_unused]] const ssize_t got = ::read(wake_fd_.get(), &count, sizeof count);
   std::vector<Outgoing> replies;
   {
     const std::lock_guard<std::mutex> lock(mutex_);
@@ -305,13 +289,14 @@ void ControlServer::take_replies() {
     const auto found = connections_.find(reply.client);
     if (found == connections_.end()) continue;
     Connection& connection = *found->second;
-    if (connection.closing || connection.phase != Phase::handling) continue;
-    if (reply.last) connection.phase = Phase::flushing;
-    // Not replaced by a rejection: the request may have taken effect.
+    if (connection.closing || connection.phase != Connection::Phase::handling) continue;
+    if (reply.last) connection.phase = Connection::Phase::flushing;
+    // A reply that cannot be buffered closes the connection. A rejection would be misleading,
+    // because the request may have taken effect.
     if (may_buffer(connection, reply.message.size())) {
       enqueue(connection, std::move(reply.message));
     } else {
-      drop(connection, "too many replies are waiting to be read");
+      drop(connection, notice::control_too_many_unread_replies());
     }
   }
 }
@@ -325,7 +310,7 @@ void ControlServer::enqueue(Connection& connection, std::string message) {
 
 void ControlServer::write_to(Connection& connection) {
   const std::string& message = connection.output.front();
-  const ssize_t sent = ::send(connection.fd, message.data() + connection.sent,
+  const ssize_t sent = ::send(connection.fd.get(), message.data() + connection.sent,
                               message.size() - connection.sent, MSG_NOSIGNAL);
   if (sent < 0) {
     if (errno != EAGAIN) connection.closing = true;
@@ -336,19 +321,19 @@ void ControlServer::write_to(Connection& connection) {
   connection.buffered -= std::exchange(connection.sent, 0);
   connection.output.pop_front();
   if (!connection.output.empty()) return;
-  if (connection.phase == Phase::handling) connection.deadline.reset();
-  if (connection.phase == Phase::flushing) connection.closing = true;
+  if (connection.phase == Connection::Phase::handling) connection.deadline.reset();
+  if (connection.phase == Connection::Phase::flushing) connection.closing = true;
 }
 
-void ControlServer::reject(Connection& connection, ClientFault fault, const std::string& reason) {
+void ControlServer::reject(Connection& connection, ClientFault fault, const Notice& reason) {
   handlers_.on_rejected(connection.peer, fault, reason);
-  connection.phase = Phase::flushing;
+  connection.phase = Connection::Phase::flushing;
   const bool temporary = fault == ClientFault::too_many_clients;
   enqueue(connection, control::encode(ControlReply{
-                          temporary ? ReplyCode::unavailable : ReplyCode::refused, reason}));
+                          temporary ? ReplyCode::unavailable : ReplyCode::rejected, {reason}}));
 }
 
-void ControlServer::drop(Connection& connection, const std::string& reason) {
+void ControlServer::drop(Connection& connection, const Notice& reason) {
   handlers_.on_rejected(connection.peer, ClientFault::slow_client, reason);
   connection.closing = true;
 }
@@ -356,7 +341,7 @@ void ControlServer::drop(Connection& connection, const std::string& reason) {
 void ControlServer::close_finished() {
   std::erase_if(connections_, [this](const auto& entry) {
     const Connection& connection = *entry.second;
-    if (connection.closing && connection.phase == Phase::handling) {
+    if (connection.closing && connection.phase == Connection::Phase::handling) {
       handlers_.on_gone(connection.id, connection.peer, connection.kind);
     }
     return connection.closing;

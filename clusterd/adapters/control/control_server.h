@@ -18,7 +18,8 @@
 #include <vector>
 
 #include "clusterd/adapters/control/protocol.h"
-#include "clusterd/model/permission.h"
+#include "clusterd/adapters/process/descriptor.h"
+#include "clusterd/model/api/permission.h"
 #include "clusterd/ports/control.h"
 
 namespace clusterd {
@@ -34,7 +35,7 @@ struct RoleLimits {
   std::size_t connections_per_uid;
   std::size_t connections;
   std::size_t request_bytes;
-  // Requests that are unanswered and replies that are unread. The last message may exceed these.
+  // Bytes of requests and unread replies. One message may take the total above the limit.
   std::size_t buffered_bytes_per_uid;
   std::size_t buffered_bytes;
 };
@@ -59,7 +60,7 @@ struct ControlHandlers {
   std::function<void(ClientId, const ControlPeer&, ControlRequest)> on_request;
   // The connection was closed before the final reply to its request.
   std::function<void(ClientId, const ControlPeer&, RequestKind)> on_gone;
-  std::function<void(const ControlPeer&, ClientFault, const std::string& reason)> on_rejected;
+  std::function<void(const ControlPeer&, ClientFault, const Notice& reason)> on_rejected;
 };
 
 class ControlServer final : public Control {
@@ -70,10 +71,10 @@ class ControlServer final : public Control {
   ControlServer& operator=(const ControlServer&) = delete;
 
   // Creates the socket and starts the thread. An existing socket is replaced, so the caller must
-  // hold the host lock. Fails if the socket cannot be created. Call it once.
+  // hold the lock of lock_host(). Fails if the socket cannot be created. Call it once.
   [[nodiscard]] Status start();
-  // Sends what fits of the waiting replies and closes all connections. No handler is called after
-  // it has returned, and reply() has no effect.
+  // Sends as much of the waiting replies as the sockets accept without blocking, and closes all
+  // connections. Afterwards no handler is called, and reply() has no effect.
   void stop();
 
   // May be called from any thread.
@@ -98,8 +99,8 @@ class ControlServer final : public Control {
   void take_replies();
   void write_to(Connection& connection);
   void enqueue(Connection& connection, std::string message);
-  void reject(Connection& connection, ClientFault fault, const std::string& reason);
-  void drop(Connection& connection, const std::string& reason);
+  void reject(Connection& connection, ClientFault fault, const Notice& reason);
+  void drop(Connection& connection, const Notice& reason);
   void close_finished();
   [[nodiscard]] bool has_room_for(const ControlPeer& peer) const;
   [[nodiscard]] bool may_buffer(const Connection& connection, std::size_t more) const;
@@ -107,8 +108,8 @@ class ControlServer final : public Control {
 
   const ControlServerOptions options_;
   const ControlHandlers handlers_;
-  const int wake_fd_;
-  int listener_ = -1;
+  const Descriptor wake_fd_;
+  Descriptor listener_;
   // The next three belong to the server's thread.
   std::map<ClientId, std::unique_ptr<Connection>> connections_;
   ClientId next_client_;

@@ -63,12 +63,12 @@ std::string user_or_number(uid_t uid) {
 }  // namespace
 
 std::string user_of(uid_t uid, pid_t process) {
-  constexpr uid_t kNobody = static_cast<uid_t>(-1);  // it was no login that began this process
+  constexpr uid_t kNoLogin = static_cast<uid_t>(-1);  // the process is not part of a login session
   const std::string user = user_or_number(uid);
   const File file(std::fopen(("/proc/" + std::to_string(process) + "/loginuid").c_str(), "re"));
-  uid_t login = kNobody;
+  uid_t login = kNoLogin;
   if (!file || std::fscanf(file.get(), "%u", &login) != 1) return user;
-  if (login == uid || login == kNobody) return user;
+  if (login == uid || login == kNoLogin) return user;
   return user + " (" + user_or_number(login) + ")";
 }
 

@@ -1,5 +1,5 @@
-// Who a local client is, and whether it may send changing requests: root may, and members of one
-// group of this machine.
+// Identifies local clients and their roles. Only root and the members of one local group may send
+// requests that change the cluster.
 #pragma once
 
 #include <sys/types.h>
@@ -7,7 +7,7 @@
 #include <optional>
 #include <string>
 
-#include "clusterd/model/permission.h"
+#include "clusterd/model/api/permission.h"
 
 namespace clusterd {
 
@@ -19,8 +19,8 @@ namespace clusterd {
 // Returns the id of `group` in /etc/group, or nullopt if the file has no such group.
 [[nodiscard]] std::optional<gid_t> group_id(const std::string& group);
 
-// "alice"; "uid 1000" if only a name service in the network knows it; "root (alice)" if alice
-// logged in and became root, as the kernel remembers of every process.
+// Returns a user's name for the history: "alice", or "uid 1000" if the user is not in /etc/passwd.
+// Returns "root (alice)" if the kernel's login uid shows that alice logged in and became root.
 [[nodiscard]] std::string user_of(uid_t uid, pid_t process);
 
 }  // namespace clusterd

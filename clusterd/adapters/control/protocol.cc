@@ -4,8 +4,8 @@
 
 #include <utility>
 
-#include "clusterd/base/archive.h"
 #include "clusterd/base/assert.h"
+#include "clusterd/model/serialization.h"
 
 namespace clusterd::control {
 namespace {
@@ -20,15 +20,8 @@ struct Header {
   }
 };
 
-template <class T>
-std::string bytes_of(const T& value) {
-  StringSink sink;
-  write(sink, value);
-  return std::move(sink).take();
-}
-
 std::string with_header(const std::string& body) {
-  return bytes_of(Header{.length = static_cast<std::uint32_t>(body.size())}) + body;
+  return serialized(Header{.length = static_cast<std::uint32_t>(body.size())}) + body;
 }
 
 template <class T>
@@ -53,10 +46,10 @@ Result<sockaddr_un> socket_address(const std::string& path) {
 }
 
 std::string encode(const ControlRequest& request) {
-  return with_header(bytes_of(request));
+  return with_header(serialized(request));
 }
 std::string encode(const ControlReply& reply) {
-  return with_header(bytes_of(reply));
+  return with_header(serialized(reply));
 }
 
 std::optional<ControlRequest> decode_request(std::string_view body) {

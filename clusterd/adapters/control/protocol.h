@@ -18,7 +18,7 @@
 #include <variant>
 
 #include "clusterd/base/result.h"
-#include "clusterd/model/control.h"
+#include "clusterd/model/api/control.h"
 
 namespace clusterd::control {
 

@@ -1,5 +1,7 @@
 #include "clusterd/adapters/corosync/cmap_nodelist.h"
 
+#include <fmt/core.h>
+
 #include <algorithm>
 #include <cstdio>
 #include <cstdlib>
@@ -12,7 +14,7 @@ namespace clusterd {
 
 namespace {
 
-// The positions K in `nodelist.node.K.`; they need not be consecutive after a reload.
+// Returns each K in `nodelist.node.K.`. The numbers may have gaps after a reload.
 Result<std::map<unsigned, bool>> positions(cmap_handle_t cmap) {
   cmap_iter_handle_t iterator{};
   const cs_error_t rc = cmap_iter_init(cmap, "nodelist.node.", &iterator);
@@ -27,7 +29,7 @@ Result<std::map<unsigned, bool>> positions(cmap_handle_t cmap) {
   return found;
 }
 
-// votequorum waits so long for the device's vote before it ends a membership change.
+// How long votequorum waits for the device's vote before it completes a membership change, in ms.
 constexpr std::uint32_t kDefaultSyncTimeout = 30'000;
 
 }  // namespace
@@ -55,22 +57,23 @@ Duration longest_ring_change(cmap_handle_t cmap) {
   const Duration ring = span("runtime.config.totem.token", Duration(0)) +
                         span("runtime.config.totem.consensus", Duration(0));
   if (string_at(cmap, "quorum.device.model").empty()) return ring;
-  return std::max(ring, arbiter_patience(span("quorum.device.timeout", ArbiterSettings{}.timeout)));
+  return std::max(ring,
+                  qdevice_detection_time(span("quorum.device.timeout", QdeviceSettings{}.timeout)));
 }
 
 Error corosync_error(const std::string& what, cs_error_t code) {
-  // The ones an operator meets; cs_strerror says no more than the enumerator's name.
+  // These are the codes that operators encounter. cs_strerror() returns only the enumerator's name.
   std::string why = "error";
-  if (code == CS_ERR_LIBRARY) why = "Corosync does not run: `systemctl status corosync`";
+  if (code == CS_ERR_LIBRARY) why = "Corosync is not running. See `systemctl status corosync`";
   if (code == CS_ERR_TRY_AGAIN) why = "Corosync is not ready yet";
-  if (code == CS_ERR_ACCESS) why = "only root may";
+  if (code == CS_ERR_ACCESS) why = "permission denied. Run this as root";
   if (code == CS_ERR_SECURITY) {
     why = "a process that is not root holds Corosync's socket: find it with `ss -xlp` and stop it";
   }
-  if (code == CS_ERR_EXIST) why = "exists already";
+  if (code == CS_ERR_EXIST) why = "already exists";
   if (code == CS_ERR_NOT_EXIST) why = "does not exist";
-  if (code == CS_ERR_NO_MEMORY || code == CS_ERR_NO_SPACE) why = "no room (look at /dev/shm)";
-  return {what + ": " + why + " (code " + std::to_string(static_cast<int>(code)) + ")"};
+  if (code == CS_ERR_NO_MEMORY || code == CS_ERR_NO_SPACE) why = "out of memory. Check /dev/shm";
+  return {fmt::format("{}: {} (code {})", what, why, static_cast<int>(code))};
 }
 
 Result<Nodelist> read_nodelist(cmap_handle_t cmap) {
@@ -93,7 +96,7 @@ Result<Nodelist> read_nodelist(cmap_handle_t cmap) {
   }
   if (list.nodes.empty()) return Error{"corosync.conf has no nodelist; clusterd needs one"};
   if (!string_at(cmap, "quorum.device.model").empty()) {
-    list.device_patience =
+    list.device_sync_timeout =
         Duration(number_at(cmap, "quorum.device.sync_timeout", kDefaultSyncTimeout));
   }
   return list;
@@ -131,7 +134,9 @@ Result<Nodelist> read_nodelist() {
   Result<Nodelist> list = read_nodelist(cmap);
   cmap_finalize(cmap);
   if (list && list.value().self.value == 0) {
-    return Error{"Corosync does not tell this node's id: is votequorum its quorum provider?"};
+    return Error{
+        "Corosync does not report this node's id. Check that its quorum provider is "
+        "corosync_votequorum"};
   }
   return list;
 }

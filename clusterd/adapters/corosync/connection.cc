@@ -10,23 +10,23 @@
 namespace clusterd {
 namespace {
 
-constexpr int kLinks = 8;  // knet's most
+constexpr int kLinks = 8;  // KNET_MAX_LINK
 
-std::string link_key(NodeId host, int link) {
-  return "stats.knet.node" + std::to_string(host.value) + ".link" + std::to_string(link) + ".";
+std::string link_key(NodeId node, int link) {
+  return "stats.knet.node" + std::to_string(node.value) + ".link" + std::to_string(link) + ".";
 }
 
 }  // namespace
 
 Result<std::shared_ptr<Connection>> Connection::open(const CorosyncCallbacks& callbacks,
                                                      void* context, const std::string& group) {
-  std::shared_ptr<Connection> made(new Connection);  // closes what it got when a step fails
+  std::shared_ptr<Connection> made(new Connection);  // closes its handles if a step fails
   Connection& self = *made;
   Status step = self.open_cmap(callbacks, context);
   if (step) step = self.open_quorum(callbacks, context);
   if (step) step = self.open_votes();
   if (step) step = self.open_cpg(callbacks, context);
-  // Joining last: quorum's data is then on its way before the first view needs it.
+  // Join last, so that the quorum data is already on its way when the first view needs it.
   if (step) step = self.join(group);
   if (!step) return step.error();
   return made;
@@ -56,10 +56,10 @@ Status Connection::open_cpg(const CorosyncCallbacks& callbacks, void* context) {
     return corosync_error("libcpg: cannot connect", rc);
   }
   rc = cpg_fd_get(cpg_, &cpg_fd_);
-  if (rc != CS_OK) return corosync_error("libcpg: no descriptor", rc);
+  if (rc != CS_OK) return corosync_error("libcpg: cannot get the descriptor", rc);
   unsigned int id = 0;
   rc = cpg_local_get(cpg_, &id);
-  if (rc != CS_OK) return corosync_error("libcpg: this node's id", rc);
+  if (rc != CS_OK) return corosync_error("libcpg: cannot read this node's id", rc);
   self_ = NodeId(id);
   return ok_status();
 }
@@ -82,14 +82,14 @@ Status Connection::open_quorum(const CorosyncCallbacks& callbacks, void* context
     return Error{"Corosync has no quorum provider: set quorum { provider: corosync_votequorum }"};
   }
   rc = quorum_fd_get(quorum_, &quorum_fd_);
-  if (rc != CS_OK) return corosync_error("libquorum: no descriptor", rc);
+  if (rc != CS_OK) return corosync_error("libquorum: cannot get the descriptor", rc);
   rc = quorum_trackstart(quorum_, CS_TRACK_CURRENT | CS_TRACK_CHANGES);
-  if (rc != CS_OK) return corosync_error("libquorum: cannot track", rc);
+  if (rc != CS_OK) return corosync_error("libquorum: cannot track changes", rc);
   return ok_status();
 }
 
-// Without tracking: votequorum notifies only when quorum flips, and that libquorum tells as well.
-// A device's vote that comes or goes otherwise has to be asked for.
+// Tracking is not used, because votequorum notifies only when quorum changes, as libquorum does.
+// Other changes of the quorum device's vote must be polled.
 Status Connection::open_votes() {
   votequorum_callbacks_t none{};
   const cs_error_t rc =
@@ -106,33 +106,33 @@ Status Connection::open_cmap(const CorosyncCallbacks& callbacks, void* context) 
     return corosync_error("libcmap: cannot connect", rc);
   }
   rc = cmap_fd_get(cmap_, &cmap_fd_);
-  if (rc != CS_OK) return corosync_error("libcmap: no descriptor", rc);
+  if (rc != CS_OK) return corosync_error("libcmap: cannot get the descriptor", rc);
   // A reload of corosync.conf may change names and votes without any membership change.
   constexpr std::int32_t kAnyChange =
       CMAP_TRACK_ADD | CMAP_TRACK_DELETE | CMAP_TRACK_MODIFY | CMAP_TRACK_PREFIX;
   cmap_track_handle_t track{};
   rc = cmap_track_add(cmap_, "nodelist.", kAnyChange, callbacks.configuration, context, &track);
   if (rc != CS_OK) return corosync_error("libcmap: cannot track the nodelist", rc);
-  // Without it silence is only noticed when the ring breaks.
+  // This map is optional. Without it, an unreachable node is detected only when the ring changes.
   if (cmap_initialize_map(&stats_, CMAP_MAP_STATS) != CS_OK) stats_ = 0;
   return ok_status();
 }
 
-FlatSet<NodeId> Connection::read_silent(const FlatSet<NodeId>& hosts) const {
+FlatSet<NodeId> Connection::read_unreachable(const FlatSet<NodeId>& nodes) const {
   FlatSet<NodeId> silent;
   if (stats_ == 0) return silent;
-  for (const NodeId& host : hosts) {
-    if (host == self_) continue;
+  for (const NodeId& node : nodes) {
+    if (node == self_) continue;
     bool known = false;
-    bool heard = false;
-    for (int link = 0; link < kLinks && !heard; ++link) {
-      const std::string key = link_key(host, link) + "connected";
+    bool reachable = false;
+    for (int link = 0; link < kLinks && !reachable; ++link) {
+      const std::string key = link_key(node, link) + "connected";
       std::uint8_t connected = 0;
       if (cmap_get_uint8(stats_, key.c_str(), &connected) != CS_OK) continue;
       known = true;
-      heard = connected != 0;
+      reachable = connected != 0;
     }
-    if (known && !heard) silent.insert(host);
+    if (known && !reachable) silent.insert(node);
   }
   return silent;
 }
@@ -147,23 +147,30 @@ std::optional<double> Connection::statistic(const std::string& key) const {
     return static_cast<double>(value);
   };
   switch (type) {
-    case CMAP_VALUETYPE_UINT8: return as(std::uint8_t{});
-    case CMAP_VALUETYPE_UINT16: return as(std::uint16_t{});
-    case CMAP_VALUETYPE_UINT32: return as(std::uint32_t{});
-    case CMAP_VALUETYPE_UINT64: return as(std::uint64_t{});
-    case CMAP_VALUETYPE_FLOAT: return as(float{});
-    case CMAP_VALUETYPE_DOUBLE: return as(double{});
+    case CMAP_VALUETYPE_UINT8:
+      return as(std::uint8_t{});
+    case CMAP_VALUETYPE_UINT16:
+      return as(std::uint16_t{});
+    case CMAP_VALUETYPE_UINT32:
+      return as(std::uint32_t{});
+    case CMAP_VALUETYPE_UINT64:
+      return as(std::uint64_t{});
+    case CMAP_VALUETYPE_FLOAT:
+      return as(float{});
+    case CMAP_VALUETYPE_DOUBLE:
+      return as(double{});
     case CMAP_VALUETYPE_INT8:
     case CMAP_VALUETYPE_INT16:
     case CMAP_VALUETYPE_INT32:
     case CMAP_VALUETYPE_INT64:
     case CMAP_VALUETYPE_STRING:
-    case CMAP_VALUETYPE_BINARY: break;  // no statistic of ours is one
+    case CMAP_VALUETYPE_BINARY:
+      break;  // the keys that are read have none of these types
   }
   return std::nullopt;
 }
 
-RingSnapshot Connection::read_ring(const FlatMap<NodeId, std::string>& hosts) const {
+RingSnapshot Connection::read_ring(const FlatMap<NodeId, std::string>& nodes) const {
   constexpr double kMilli = 1e-3;
   constexpr double kMicro = 1e-6;
   RingSnapshot ring;
@@ -172,9 +179,9 @@ RingSnapshot Connection::read_ring(const FlatMap<NodeId, std::string>& hosts) co
   ring.rotation = read("stats.srp.mtt_rx_token") * kMilli;
   ring.gatherings = static_cast<std::uint64_t>(read("stats.srp.gather_entered"));
   ring.pause = read("stats.schedmiss.0.delay") * kMilli;
-  for (const auto& [host, name] : hosts) {
-    for (int link = 0; host != self_ && link < kLinks; ++link) {
-      const std::string key = link_key(host, link);
+  for (const auto& [node, name] : nodes) {
+    for (int link = 0; node != self_ && link < kLinks; ++link) {
+      const std::string key = link_key(node, link);
       const auto connected = statistic(key + "connected");
       if (!connected) continue;
       ring.links.push_back({name, link, *connected != 0, read(key + "latency_ave") * kMicro,
@@ -193,16 +200,18 @@ Status Connection::join(const std::string& group) {
   return ok_status();
 }
 
-void Connection::leave() { cpg_leave(cpg_, &group_); }
+void Connection::leave() {
+  cpg_leave(cpg_, &group_);
+}
 
 Result<VoteFacts> Connection::read_votes() const {
   const auto list = read_nodelist(cmap_);
   if (!list) return list.error();
   votequorum_info info{};
   const cs_error_t rc = votequorum_getinfo(votes_, self_.value, &info);
-  if (rc != CS_OK) return corosync_error("libvotequorum: votes of this node", rc);
+  if (rc != CS_OK) return corosync_error("libvotequorum: cannot read this node's votes", rc);
   VoteFacts read;
-  read.device_patience = list.value().device_patience;
+  read.device_sync_timeout = list.value().device_sync_timeout;
   read.token = Duration(number_at(cmap_, "runtime.config.totem.token", 0));
   read.consensus = Duration(number_at(cmap_, "runtime.config.totem.consensus", 0));
   read.ring_change = longest_ring_change(cmap_);
@@ -210,10 +219,10 @@ Result<VoteFacts> Connection::read_votes() const {
     read.facts.votes[id] = node.votes;
     read.facts.names[id] = node.name;
   }
-  // Votes of this node can be changed at run time; those of others are told by their own nodes.
+  // A node's votes can be changed at run time. Each node reports its own current value.
   read.facts.votes[self_] = info.node_votes;
   read.facts.wait_for_all = (info.flags & VOTEQUORUM_INFO_WAIT_FOR_ALL) != 0;
-  read.facts.device_most = info.qdevice_votes;
+  read.facts.device_max_votes = info.qdevice_votes;
   read.facts.quorum = info.quorum;
   // ffsplit is the default algorithm of the model `net` (corosync-qdevice(8)).
   const std::string algorithm = string_at(cmap_, "quorum.device.net.algorithm");

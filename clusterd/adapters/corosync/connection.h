@@ -1,5 +1,6 @@
-// Connection: the four handles to one running Corosync, opened and closed together, because all
-// die together. Everything here blocks and belongs on the Worker; dispatching is the owner's.
+// Connection: the handles to a running Corosync, which are opened and closed together because they
+// all fail together. Every call blocks and must run on a Worker. The owner dispatches the
+// callbacks.
 #pragma once
 
 #include <corosync/cmap.h>
@@ -12,12 +13,12 @@
 #include <string>
 
 #include "clusterd/base/result.h"
-#include "clusterd/model/event.h"
-#include "clusterd/ports/metrics.h"
+#include "clusterd/model/membership.h"
+#include "clusterd/ports/ring_snapshot.h"
 
 namespace clusterd {
 
-// Called within dispatch, with the context given to open().
+// These are called within a dispatch call, with the context that was passed to open().
 struct CorosyncCallbacks {
   cpg_deliver_fn_t deliver = nullptr;
   cpg_confchg_fn_t group_change = nullptr;
@@ -27,33 +28,34 @@ struct CorosyncCallbacks {
   cmap_notify_fn_t configuration = nullptr;
 };
 
-// Votes, names and flags; `quorate` stands in the callback alone.
+// The votes and names of the nodes, and Corosync's quorum flags and timeouts. `facts.quorate` is
+// not set: it comes from the `quorum` callback, which also identifies the ring.
 struct VoteFacts {
   QuorumFacts facts;
-  Duration device_patience{0};
-  Duration token{0};      // how long a silent host is waited for ...
-  Duration consensus{0};  // ... and then for the others to agree
-  Duration ring_change{0};  // see longest_ring_change
+  Duration device_sync_timeout{0};  // see Nodelist
+  Duration token{0};                // the token timeout
+  Duration consensus{0};            // the time that the remaining nodes then have to agree
+  Duration ring_change{0};          // see longest_ring_change
 };
 
 class Connection {
  public:
-  // Connects, joins `group` and starts tracking. Callbacks may come as soon as it returns.
+  // Connects, joins `group` and starts tracking. Callbacks may be pending as soon as it returns.
   [[nodiscard]] static Result<std::shared_ptr<Connection>> open(const CorosyncCallbacks& callbacks,
-                                                               void* context,
-                                                               const std::string& group);
+                                                                void* context,
+                                                                const std::string& group);
   ~Connection();
   Connection(const Connection&) = delete;
   Connection& operator=(const Connection&) = delete;
 
   [[nodiscard]] Result<VoteFacts> read_votes() const;
-  // Which of these hosts are down on every link that knet has to them. Empty when Corosync's
-  // transport has no such links, or does not tell.
-  [[nodiscard]] FlatSet<NodeId> read_silent(const FlatSet<NodeId>& hosts) const;
-  // What the statistics say of the ring and of the links to these hosts, which have these names;
-  // they do not know `token`, `consensus` and `ring_change`.
-  [[nodiscard]] RingSnapshot read_ring(const FlatMap<NodeId, std::string>& hosts) const;
-  // Queues the departure; the group change that takes this process out is the answer.
+  // Returns those of the nodes whose knet links are all down. Returns none if the transport has no
+  // link statistics.
+  [[nodiscard]] FlatSet<NodeId> read_unreachable(const FlatSet<NodeId>& nodes) const;
+  // Returns the statistics of the ring and of the links to `nodes` (ids and names). The result's
+  // `token`, `consensus` and `ring_change` are not set.
+  [[nodiscard]] RingSnapshot read_ring(const FlatMap<NodeId, std::string>& nodes) const;
+  // Starts leaving the group. A group change without this process confirms it.
   void leave();
 
   [[nodiscard]] NodeId self() const { return self_; }
@@ -71,15 +73,15 @@ class Connection {
   [[nodiscard]] Status open_votes();
   [[nodiscard]] Status open_cmap(const CorosyncCallbacks& callbacks, void* context);
   [[nodiscard]] Status join(const std::string& group);
-  // A number of any type in the map of statistics; nullopt: there is none.
+  // Returns a number from the statistics map, or nullopt if the key is missing.
   [[nodiscard]] std::optional<double> statistic(const std::string& key) const;
 
-  // 0: not open (Corosync's handles carry a random part and a check, and are never 0).
+  // 0 means not open. A valid Corosync handle is never 0.
   cpg_handle_t cpg_ = 0;
   quorum_handle_t quorum_ = 0;
   votequorum_handle_t votes_ = 0;
   cmap_handle_t cmap_ = 0;
-  cmap_handle_t stats_ = 0;  // 0: this Corosync has no such map
+  cmap_handle_t stats_ = 0;  // 0 if this Corosync has no statistics map
   int cpg_fd_ = -1;
   int quorum_fd_ = -1;
   int cmap_fd_ = -1;

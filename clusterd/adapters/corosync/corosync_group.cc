@@ -8,21 +8,21 @@
 #include <utility>
 
 #include "clusterd/adapters/corosync/cmap_nodelist.h"
-#include "clusterd/adapters/corosync/qdevice_status.h"
 
 namespace clusterd {
 
 namespace {
 
-constexpr int kDispatchesPerTurn = 64;  // then timers and other descriptors have their turn
+constexpr int kDispatchesPerTurn = 64;  // so that timers and other descriptors are not starved
 constexpr Duration kFirstSendPause{10};
 constexpr Duration kLongestSendPause{200};
-// Nobody tells when a quorum device's vote comes or goes without a change of quorum.
+// Intervals for polling the votes. Corosync sends no notification if the quorum device's vote
+// changes without a change of quorum.
 constexpr Duration kVotesAfterFailure{100};
 constexpr Duration kVotesWithDevice{1'000};
 constexpr Duration kVotesWithoutDevice{10'000};
-constexpr std::uint64_t kLooksForAll = 25;  // one in so many looks at links reads all statistics
-// Only ever reached when something is wedged: Corosync delivers nothing during a ring change.
+// Bytes of messages that may wait for the quorum status of their ring. Corosync delivers nothing
+// during a ring change, so this is reached only if one of its services hangs.
 constexpr std::size_t kMaxHeld = 64 * 1024 * 1024;
 
 FlatSet<NodeId> node_set(const std::uint32_t* nodes, std::size_t count) {
@@ -31,15 +31,15 @@ FlatSet<NodeId> node_set(const std::uint32_t* nodes, std::size_t count) {
   return set;
 }
 
-FlatSet<NodeId> hosts_down(const cpg_address* list, std::size_t count) {
-  FlatSet<NodeId> hosts;
+FlatSet<NodeId> nodes_down(const cpg_address* list, std::size_t count) {
+  FlatSet<NodeId> nodes;
   for (std::size_t i = 0; i < count; ++i) {
-    if (list[i].reason == CPG_REASON_NODEDOWN) hosts.insert(NodeId(list[i].nodeid));
+    if (list[i].reason == CPG_REASON_NODEDOWN) nodes.insert(NodeId(list[i].nodeid));
   }
-  return hosts;
+  return nodes;
 }
 
-bool with_host(const cpg_address* list, std::size_t count) {
+bool includes_node_change(const cpg_address* list, std::size_t count) {
   return std::any_of(list, list + count, [](const cpg_address& address) {
     return address.reason == CPG_REASON_NODEDOWN || address.reason == CPG_REASON_NODEUP;
   });
@@ -47,7 +47,7 @@ bool with_host(const cpg_address* list, std::size_t count) {
 
 }  // namespace
 
-// They run within dispatch: translate, push, return.
+// These run within a dispatch call. They only record the event; flush() delivers it.
 struct CorosyncGroup::Calls {
   static CorosyncGroup* of_cpg(cpg_handle_t handle) {
     void* context = nullptr;
@@ -76,10 +76,11 @@ struct CorosyncGroup::Calls {
     for (std::size_t i = 0; i < member_count; ++i) {
       list.push_back({NodeId(members[i].nodeid), members[i].pid});
     }
-    const bool hosts = with_host(left, left_count) || with_host(joined, joined_count);
+    const bool nodes =
+        includes_node_change(left, left_count) || includes_node_change(joined, joined_count);
     self->pairing_->group_changed(
-        std::move(list), hosts_down(left, left_count),
-        hosts ? GroupChangeKind::with_ring : GroupChangeKind::within_ring);
+        std::move(list), nodes_down(left, left_count),
+        nodes ? GroupChangeKind::with_ring : GroupChangeKind::within_ring);
   }
   static void ring_change(cpg_handle_t handle, cpg_ring_id ring, std::uint32_t count,
                           const std::uint32_t* nodes) noexcept {
@@ -116,29 +117,34 @@ struct CorosyncGroup::Calls {
 };
 
 CorosyncGroup::CorosyncGroup(Loop& loop, GroupListener& listener, const Options& options)
-    : loop_(loop), listener_(listener), options_(options), pause_(options.first_pause),
-      worker_(loop), links_worker_(loop), device_worker_(loop) {
+    : loop_(loop),
+      listener_(listener),
+      options_(options),
+      pause_(options.first_pause),
+      worker_(loop),
+      links_(loop, listener, options.link_interval, options.on_statistics),
+      qdevice_(loop) {
   open();
 }
 
 CorosyncGroup::~CorosyncGroup() {
   unwatch();
-  for (const auto timer :
-       {reopen_timer_, agreement_timer_, send_timer_, votes_timer_, links_timer_}) {
+  links_.stop();
+  for (const auto timer : {reopen_timer_, agreement_timer_, send_timer_, votes_timer_}) {
     loop_.cancel_timer(timer);
   }
-  // Closing blocks as well; the worker's destructor bounds how long that is waited for.
+  // Closing blocks too. The worker's destructor limits the wait.
   worker_.submit([old = std::exchange(connection_, nullptr)]() mutable -> Worker::Completion {
     old.reset();
     return [] {};
   });
 }
 
-// ---- opening and losing --------------------------------------------------------------------
+// ---- Connecting ----
 
 void CorosyncGroup::open() {
   worker_.submit([this, group = options_.group]() -> Worker::Completion {
-    // `this` is only passed through; it is used on the loop's thread, while it lives.
+    // The worker only passes `this` on. It is dereferenced on the loop's thread, while it is alive.
     auto result = Connection::open(Calls::table(), this, group);
     return [this, result] { opened(result); };
   });
@@ -158,14 +164,13 @@ void CorosyncGroup::opened(Result<std::shared_ptr<Connection>> result) {
   const Status watched = watch();
   if (!watched) return lose(watched.error().message);
   watch_agreement();
-  if (!std::exchange(silent_, {}).empty()) listener_.on_silent({});
-  read_links();
+  links_.start(connection_);
 }
 
 void CorosyncGroup::lose(const std::string& reason) {
   problem_ = reason;
+  links_.stop();
   if (connection_) {
-    if (!leaving_) ++counters_.lost;
     unwatch();
     worker_.submit([old = std::exchange(connection_, nullptr)]() mutable -> Worker::Completion {
       old.reset();
@@ -173,13 +178,13 @@ void CorosyncGroup::lose(const std::string& reason) {
     });
   }
   pairing_.reset();
-  for (auto* timer : {&agreement_timer_, &send_timer_, &votes_timer_, &links_timer_}) {
+  for (auto* timer : {&agreement_timer_, &send_timer_, &votes_timer_}) {
     loop_.cancel_timer(std::exchange(*timer, Loop::kNoTimer));
   }
   if (leaving_) left_ = true;
   if (!left_) reopen_later();
-  // Once for each loss, not for each attempt.
-  if (!std::exchange(told_lost_, true)) listener_.on_lost(reason);
+  // Failed attempts to reconnect are not reported again.
+  if (!std::exchange(loss_reported_, true)) listener_.on_lost(reason);
 }
 
 void CorosyncGroup::reopen_later() {
@@ -228,11 +233,12 @@ bool CorosyncGroup::poll() {
   for (const Source& source : Source::kAll) {
     if (connection_ && !drain(source, FdEvent::readable)) all = false;
   }
-  // Bounded by agreement_missing(), which takes the quorum back.
+  // This cannot stay false for long: on_agreement_timeout() reports an outdated view as not
+  // quorate.
   return all && (!pairing_ || leaving_ || !pairing_->outdated());
 }
 
-// False: more may wait.
+// Returns false if more events may be waiting.
 bool CorosyncGroup::drain(const Source& source, FdEvent event) {
   cs_error_t rc = CS_OK;
   for (int i = 0; i < kDispatchesPerTurn && rc == CS_OK; ++i) rc = source.dispatch(*connection_);
@@ -247,7 +253,7 @@ bool CorosyncGroup::drain(const Source& source, FdEvent event) {
   return rc != CS_OK;
 }
 
-// ---- quorum --------------------------------------------------------------------------------
+// ---- Quorum ----
 
 void CorosyncGroup::read_votes() {
   if (!connection_) return;
@@ -257,8 +263,8 @@ void CorosyncGroup::read_votes() {
   votes_stale_ = false;
   worker_.submit([this, connection = connection_]() -> Worker::Completion {
     auto result = connection->read_votes();
-    // An answer of a connection that is gone meanwhile says nothing of this one. Weak: the last
-    // reference must end here on the worker, because closing blocks.
+    // The result is discarded if the connection has been replaced. The reference is weak so that
+    // the connection's destructor, which blocks, never runs on the main loop.
     return [this, weak = std::weak_ptr<Connection>(connection), result] {
       if (connection_ && connection_ == weak.lock()) votes_read(result);
     };
@@ -273,22 +279,12 @@ void CorosyncGroup::votes_read(const Result<VoteFacts>& result) {
     return read_votes_in(kVotesAfterFailure);
   }
   votes_ = result.value();
-  const bool device = votes_->device_patience > Duration(0);
+  links_.set_votes(*votes_);
+  const bool device = votes_->device_sync_timeout > Duration(0);
   read_votes_in(device ? kVotesWithDevice : kVotesWithoutDevice);
-  if (device) poll_device();
+  if (device) qdevice_.refresh();  // its result is published with the next reading of the votes
   publish_quorum();
   flush();
-}
-
-// The result is published with the next reading of the votes.
-void CorosyncGroup::poll_device() {
-  if (std::exchange(polling_device_, true)) return;
-  device_worker_.submit([this]() -> Worker::Completion {
-    return [this, connected = qdevice_connected()] {
-      polling_device_ = false;
-      device_disconnected_ = connected == false;
-    };
-  });
 }
 
 void CorosyncGroup::read_votes_in(Duration pause) {
@@ -300,65 +296,26 @@ void CorosyncGroup::read_votes_in(Duration pause) {
 }
 
 void CorosyncGroup::publish_quorum() {
-  const QuorumStream& said = quorum_stream_;
-  if (!said.quorum_ring || said.quorum_ring != said.nodelist_ring || said.nodes.empty()) return;
-  QuorumSnapshot snapshot{*said.quorum_ring, said.nodes, votes_->facts, said.joined};
-  snapshot.facts.quorate = said.quorate;
-  snapshot.facts.device_disconnected = device_disconnected_;
+  const QuorumStream& last = quorum_stream_;
+  if (!last.quorum_ring || last.quorum_ring != last.nodelist_ring || last.nodes.empty()) return;
+  QuorumSnapshot snapshot{*last.quorum_ring, last.nodes, votes_->facts, last.joined};
+  snapshot.facts.quorate = last.quorate;
+  snapshot.facts.device_disconnected = qdevice_.disconnected();
   pairing_->quorum_known(std::move(snapshot));
 }
 
-// ---- links ---------------------------------------------------------------------------------
-
-// Asked for again and again: Corosync tells changes of this map only when it looks at them itself,
-// up to a second and a half later (exec/stats.c), which is when the ring breaks anyway.
-void CorosyncGroup::read_links() {
-  links_timer_ = Loop::kNoTimer;
-  if (!connection_) return;
-  FlatSet<NodeId> hosts;
-  FlatMap<NodeId, std::string> names;  // empty: the links alone are read
-  if (votes_) {
-    for (const auto& [id, votes] : votes_->facts.votes) hosts.insert(id);
-    if (options_.ring_read && looks_++ % kLooksForAll == 0) names = votes_->facts.names;
-  }
-  links_worker_.submit([this, connection = connection_, hosts = std::move(hosts),
-                        names = std::move(names)]() mutable -> Worker::Completion {
-    auto silent = connection->read_silent(hosts);
-    std::optional<RingSnapshot> ring;
-    if (!names.empty()) ring = connection->read_ring(names);
-    const std::weak_ptr<Connection> weak(connection);
-    connection.reset();
-    return [this, weak, silent = std::move(silent), ring = std::move(ring)] {
-      if (connection_ && connection_ == weak.lock()) links_read(silent, ring);
-    };
-  });
-}
-
-void CorosyncGroup::links_read(FlatSet<NodeId> silent, std::optional<RingSnapshot> ring) {
-  links_timer_ = loop_.add_timer(options_.link_interval, [this] { read_links(); });
-  if (ring && votes_) {
-    const auto seconds = [](Duration d) { return static_cast<double>(d.count()) / 1000; };
-    ring->token = seconds(votes_->token);
-    ring->consensus = seconds(votes_->consensus);
-    ring->ring_change = seconds(votes_->ring_change);
-    options_.ring_read(std::move(*ring));
-  }
-  if (silent == silent_) return;
-  silent_ = std::move(silent);
-  listener_.on_silent(silent_);
-}
-
-// ---- views ---------------------------------------------------------------------------------
+// ---- Views ----
 
 void CorosyncGroup::flush() {
   if (!pairing_) return;
   pairing_->flush(listener_);
   if (pairing_->gone()) {
     if (leaving_) left_ = true;
-    return lose(leaving_ ? "left the group" : "Corosync took this process out of the group");
+    return lose(leaving_ ? "left the group" : "Corosync removed this process from the group");
   }
   if (pairing_->held_bytes() > kMaxHeld) {
-    return lose("too much waits for Corosync's quorum: " + pairing_->position());
+    return lose("too many messages are waiting for Corosync's quorum status: " +
+                pairing_->position());
   }
   watch_agreement();
 }
@@ -369,7 +326,7 @@ void CorosyncGroup::watch_agreement() {
     disagreed_ = Duration(0);
     loop_.cancel_timer(std::exchange(agreement_timer_, Loop::kNoTimer));
     pause_ = options_.first_pause;
-    told_lost_ = false;
+    loss_reported_ = false;
     problem_.clear();
   }
   if (!pairing_->waiting()) {
@@ -378,28 +335,27 @@ void CorosyncGroup::watch_agreement() {
   } else if (agreement_timer_ == Loop::kNoTimer && !leaving_) {
     agreement_timer_ = loop_.add_timer(options_.disagreement_limit, [this] {
       agreement_timer_ = Loop::kNoTimer;
-      agreement_missing();
+      on_agreement_timeout();
     });
   }
 }
 
-void CorosyncGroup::agreement_missing() {
+void CorosyncGroup::on_agreement_timeout() {
   disagreed_ += options_.disagreement_limit;
-  // While votequorum waits for a quorum device, the ring change is legitimately incomplete. Until
-  // then nobody may rely on the quorum of the ring before.
+  // A ring change is legitimately incomplete while votequorum waits for a quorum device. The quorum
+  // of the previous ring must not be used during that time.
   const Duration allowed =
-      options_.disagreement_limit + (votes_ ? votes_->device_patience : Duration(0));
+      options_.disagreement_limit + (votes_ ? votes_->device_sync_timeout : Duration(0));
   if (disagreed_ < allowed) {
     pairing_->quorum_lost();
     return flush();
   }
-  ++counters_.disagreements;
   lose("Corosync's services do not agree: " + pairing_->position() +
-       (reading_votes_ ? "; votequorum and cmap do not answer" : "") +
+       (reading_votes_ ? "; votequorum and cmap are not responding" : "") +
        (problem_.empty() ? "" : "; " + problem_));
 }
 
-// ---- sending -------------------------------------------------------------------------------
+// ---- Sending ----
 
 SendStatus CorosyncGroup::multicast(std::string_view bytes) {
   CLUSTERD_ASSERT(bytes.size() <= kMaxMessage);
@@ -410,13 +366,13 @@ SendStatus CorosyncGroup::multicast(std::string_view bytes) {
     send_pause_ = Duration(0);
     return SendStatus::queued;
   }
-  if (rc != CS_ERR_TRY_AGAIN) return SendStatus::failed;  // dispatch will tell that it is dead
-  ++counters_.try_again;
+  if (rc != CS_ERR_TRY_AGAIN) return SendStatus::failed;  // the next dispatch reports the loss
   writable_later();
   return SendStatus::try_again;
 }
 
-// CPG has no event for it: the lib's flow control state is always "disabled".
+// Retries on a timer: CPG has no event for the end of flow control, and libcpg always reports flow
+// control as disabled.
 void CorosyncGroup::writable_later() {
   if (send_timer_ != Loop::kNoTimer) return;
   send_pause_ = std::clamp(send_pause_ * 2, kFirstSendPause, kLongestSendPause);

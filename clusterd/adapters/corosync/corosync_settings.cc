@@ -10,6 +10,8 @@
 #include "clusterd/adapters/corosync/cmap_nodelist.h"
 #include "clusterd/adapters/corosync/trusted_connect.h"
 #include "clusterd/base/text.h"
+#include "clusterd/notices/host.h"
+#include "clusterd/notices/render.h"
 
 namespace clusterd {
 namespace {
@@ -33,7 +35,7 @@ class Cmap {
   cs_error_t code_;
 };
 
-// Of the node that has the fewest; a link is a key nodelist.node.K.ringN_addr.
+// Returns the smallest number of links (nodelist.node.K.ringN_addr) that any node has.
 std::size_t fewest_links(cmap_handle_t cmap) {
   std::map<unsigned, std::size_t> links;
   cmap_iter_handle_t iterator{};
@@ -60,163 +62,106 @@ Status read_quorum(CorosyncSettings& settings) {
   votequorum_info info{};
   rc = votequorum_getinfo(quorum, settings.self.value, &info);
   votequorum_finalize(quorum);
-  if (rc != CS_OK) return corosync_error("libvotequorum: this node's flags", rc);
+  if (rc != CS_OK) return corosync_error("libvotequorum: cannot read this node's flags", rc);
   settings.two_node = (info.flags & VOTEQUORUM_INFO_TWONODE) != 0;
   settings.wait_for_all = (info.flags & VOTEQUORUM_INFO_WAIT_FOR_ALL) != 0;
   settings.last_man_standing = (info.flags & VOTEQUORUM_INFO_LAST_MAN_STANDING) != 0;
   settings.auto_tie_breaker = (info.flags & VOTEQUORUM_INFO_AUTO_TIE_BREAKER) != 0;
-  if (!settings.arbiter) return ok_status();
-  settings.arbiter->votes = info.qdevice_votes;
-  settings.arbiter->runs = (info.flags & VOTEQUORUM_INFO_QDEVICE_REGISTERED) != 0;
-  settings.arbiter->alive = (info.flags & VOTEQUORUM_INFO_QDEVICE_ALIVE) != 0;
-  settings.arbiter->votes_here = (info.flags & VOTEQUORUM_INFO_QDEVICE_CAST_VOTE) != 0;
+  if (!settings.qdevice) return ok_status();
+  settings.qdevice->votes = info.qdevice_votes;
+  settings.qdevice->runs = (info.flags & VOTEQUORUM_INFO_QDEVICE_REGISTERED) != 0;
+  settings.qdevice->alive = (info.flags & VOTEQUORUM_INFO_QDEVICE_ALIVE) != 0;
+  settings.qdevice->votes_here = (info.flags & VOTEQUORUM_INFO_QDEVICE_CAST_VOTE) != 0;
   return ok_status();
 }
 
-std::optional<ArbiterSettings> read_arbiter(cmap_handle_t cmap) {
+std::optional<QdeviceSettings> read_qdevice(cmap_handle_t cmap) {
   if (string_at(cmap, "quorum.device.model").empty()) return std::nullopt;
-  ArbiterSettings arbiter;
+  QdeviceSettings qdevice;
   const std::string algorithm = string_at(cmap, "quorum.device.net.algorithm");
-  if (!algorithm.empty()) arbiter.algorithm = algorithm;
-  const auto usual = static_cast<std::uint32_t>(arbiter.timeout.count());
-  arbiter.timeout = Duration(number_at(cmap, "quorum.device.timeout", usual));
-  return arbiter;
+  if (!algorithm.empty()) qdevice.algorithm = algorithm;
+  const auto usual = static_cast<std::uint32_t>(qdevice.timeout.count());
+  qdevice.timeout = Duration(number_at(cmap, "quorum.device.timeout", usual));
+  return qdevice;
 }
 
-class Judge {
- public:
-  explicit Judge(const CorosyncSettings& settings) : s_(settings) {}
+using Findings = std::vector<SettingFinding>;
 
-  std::vector<SettingFinding> run() {
-    judge_quorum();
-    judge_links();
-    judge_time();
-    return std::move(findings_);
+void evaluate_qdevice(const CorosyncSettings& settings, const QdeviceSettings& qdevice,
+                      Findings& findings) {
+  const auto weak = [&](Notice notice) {
+    findings.push_back({SettingRating::weak, std::move(notice)});
+  };
+  if (!qdevice.runs) {
+    weak(notice::qdevice_not_running());
+  } else if (!qdevice.alive || !qdevice.connected.value_or(true)) {
+    weak(notice::qdevice_not_responding());
+  } else if (!qdevice.votes_here) {
+    weak(notice::qdevice_not_voting());
+  } else {
+    findings.push_back({SettingRating::good, notice::qdevice_voting()});
   }
-
- private:
-  void say(Gravity gravity, std::string text) { findings_.push_back({gravity, std::move(text)}); }
-
-  void judge_quorum() {
-    const std::string unsafe =
-        " counts hosts out that are only silent, and knows nothing of fencing: two sides may then "
-        "act at once. Remove it from the section `quorum`; an arbiter (corosync-qdevice) does what "
-        "it is wanted for";
-    if (s_.last_man_standing) say(Gravity::refused, "last_man_standing" + unsafe);
-    if (s_.auto_tie_breaker) say(Gravity::refused, "auto_tie_breaker" + unsafe);
-    if (s_.two_node && s_.nodes != 2) {
-      say(Gravity::refused, "two_node is on with " + std::to_string(s_.nodes) +
-                                " nodes: remove it from the section `quorum`");
-    }
-    if (s_.arbiter) {
-      judge_arbiter(*s_.arbiter);
-    } else if (s_.nodes == 2 && !s_.two_node) {
-      say(Gravity::weak,
-          "two nodes without two_node and without an arbiter: if one dies the other one has no "
-          "majority and recovers nothing. Set two_node: 1, or add an arbiter");
-    } else if (s_.nodes > 2 && s_.nodes % 2 == 0) {
-      say(Gravity::weak,
-          std::to_string(s_.nodes) +
-              " nodes without an arbiter: of two halves none has a majority, so both do nothing. "
-              "Add corosync-qdevice on a machine elsewhere");
-    } else {
-      say(Gravity::good, "a majority survives the loss of any one host");
-    }
-    if (s_.two_node && !s_.wait_for_all) {
-      say(Gravity::weak,
-          "two_node without wait_for_all: two hosts that boot apart both believe that the other "
-          "one is dead, and fence it. Remove `wait_for_all: 0`");
-    }
+  if (qdevice.algorithm == "ffsplit" && settings.nodes % 2 != 0) {
+    weak(notice::qdevice_ffsplit_odd_nodes(settings.nodes));
+  } else if (qdevice.algorithm == "ffsplit" && qdevice.votes != 1) {
+    weak(notice::qdevice_ffsplit_votes(qdevice.votes));
+  } else if (qdevice.algorithm == "lms" && qdevice.votes + 1 != settings.nodes) {
+    weak(notice::qdevice_lms_votes(settings.nodes, qdevice.votes));
   }
-
-  void judge_arbiter(const ArbiterSettings& arbiter) {
-    const std::string look = "; `corosync-qdevice-tool -s` shows what it sees";
-    if (!arbiter.runs) {
-      say(Gravity::weak,
-          "the arbiter has no vote here: corosync-qdevice does not run on this host. `systemctl "
-          "enable --now corosync-qdevice`");
-    } else if (!arbiter.alive || !arbiter.answers.value_or(true)) {
-      say(Gravity::weak,
-          "the arbiter does not answer, and will not help when hosts are lost. See that "
-          "corosync-qnetd runs on its machine, and that port 5403 is open" +
-              look);
-    } else if (!arbiter.votes_here) {
-      say(Gravity::weak,
-          "the arbiter does not vote for this host: it is away, or votes for others that this "
-          "host does not see" +
-              look);
-    } else {
-      say(Gravity::good, "the arbiter answers, and votes for this host");
-    }
-    judge_algorithm(arbiter);
-    const Duration lost = s_.token + s_.consensus;
-    if (arbiter_patience(arbiter.timeout) > lost) {
-      say(Gravity::weak, "the arbiter believes a silent host alive for " +
-                             seconds_text(arbiter_patience(arbiter.timeout)) +
-                             ", and a new ring waits for its word: set `timeout: " +
-                             std::to_string(lost.count() * 5 / 6) + "` in the section `device`");
-    }
+  if (qdevice.algorithm == "lms" && !settings.wait_for_all) {
+    weak(notice::qdevice_lms_without_wait_for_all());
   }
-
-  void judge_algorithm(const ArbiterSettings& arbiter) {
-    const std::string here = std::to_string(s_.nodes) +
-                             " hosts and an arbiter (votes: " + std::to_string(arbiter.votes) + ")";
-    if (arbiter.algorithm == "ffsplit" && s_.nodes % 2 != 0) {
-      say(Gravity::weak, "ffsplit with " + here +
-                             ": with an odd number of hosts it helps nobody, and its loss "
-                             "hurts. Remove the section `device`, or set algorithm: lms");
-    } else if (arbiter.algorithm == "ffsplit" && arbiter.votes != 1) {
-      say(Gravity::weak, "ffsplit with " + here + ": it needs `votes: 1` in the section `device`");
-    } else if (arbiter.algorithm == "lms" && arbiter.votes + 1 != s_.nodes) {
-      say(Gravity::weak, "lms with " + here +
-                             ": the last host would have no majority. Remove `votes` from the "
-                             "section `device`");
-    }
-    if (arbiter.algorithm == "lms" && !s_.wait_for_all) {
-      say(Gravity::weak,
-          "lms without wait_for_all: hosts that boot again would not wait for the last one, so "
-          "clusterd starts nothing with less than half of the hosts. Set wait_for_all: 1");
-    }
+  const Duration removal = settings.token + settings.consensus;
+  if (const Duration detection = qdevice_detection_time(qdevice.timeout); detection > removal) {
+    weak(notice::qdevice_timeout_too_long(detection, removal.count() * 5 / 6));
   }
+}
 
-  void judge_links() {
-    if (s_.transport != "knet") {
-      say(Gravity::weak, "transport " + s_.transport + " has one link and no encryption: use knet");
-    } else if (s_.links < 2) {
-      say(Gravity::weak,
-          "one link only: a switch that reboots takes the cluster apart. Give every node a "
-          "ring1_addr in a network that shares no switch with the first");
-    } else {
-      say(Gravity::good, std::to_string(s_.links) + " links between any two nodes");
-    }
-    if (s_.authenticated) {
-      say(Gravity::good, "members authenticate each other");
-    } else {
-      say(Gravity::insecure,
-          "Corosync traffic is not authenticated, so any machine that can reach the cluster "
-          "network can run commands as root on every node. Run corosync-keygen, and set "
-          "crypto_hash and crypto_cipher in corosync.conf");
-    }
+void evaluate_quorum(const CorosyncSettings& settings, Findings& findings) {
+  using enum SettingRating;
+  if (settings.last_man_standing) {
+    findings.push_back({rejected, notice::corosync_unsafe_option("last_man_standing")});
   }
-
-  void judge_time() {
-    const Duration lost = s_.token + s_.consensus;
-    const std::string told = "a host that falls silent is out of the ring after " +
-                             seconds_text(lost) + " (token " + seconds_text(s_.token) +
-                             ", consensus " + seconds_text(s_.consensus) + ")";
-    if (s_.token < Duration(1000)) {
-      say(Gravity::weak, told + ": a busy host is lost for nothing. A token of 1 s at least");
-    } else if (lost > Duration(30000)) {
-      say(Gravity::weak, told + ": its VMs are down for that long at least. A smaller token, or "
-                                "a smaller token_coefficient");
-    } else {
-      say(Gravity::good, told);
-    }
+  if (settings.auto_tie_breaker) {
+    findings.push_back({rejected, notice::corosync_unsafe_option("auto_tie_breaker")});
   }
+  if (settings.two_node && settings.nodes != 2) {
+    findings.push_back({rejected, notice::corosync_two_node_mismatch(settings.nodes)});
+  }
+  if (settings.qdevice) {
+    evaluate_qdevice(settings, *settings.qdevice, findings);
+  } else if (settings.nodes == 2 && !settings.two_node) {
+    findings.push_back({weak, notice::corosync_two_node_missing()});
+  } else if (settings.nodes > 2 && settings.nodes % 2 == 0) {
+    findings.push_back({weak, notice::corosync_even_nodes(settings.nodes)});
+  } else {
+    findings.push_back({good, notice::corosync_quorum_ok()});
+  }
+  if (settings.two_node && !settings.wait_for_all) {
+    findings.push_back({weak, notice::corosync_two_node_without_wait_for_all()});
+  }
+}
 
-  const CorosyncSettings& s_;
-  std::vector<SettingFinding> findings_;
-};
+SettingFinding evaluate_links(const CorosyncSettings& settings) {
+  using enum SettingRating;
+  if (settings.transport != "knet") return {weak, notice::corosync_not_knet(settings.transport)};
+  if (settings.links < 2) return {weak, notice::corosync_single_link()};
+  return {good, notice::corosync_links_ok(settings.links)};
+}
+
+SettingFinding evaluate_authentication(const CorosyncSettings& settings) {
+  if (settings.authenticated) return {SettingRating::good, notice::corosync_authenticated()};
+  return {SettingRating::insecure, notice::corosync_not_authenticated()};
+}
+
+SettingFinding evaluate_timeouts(const CorosyncSettings& settings) {
+  using enum SettingRating;
+  const Duration removal = settings.token + settings.consensus;
+  const Notice times = notice::corosync_detection_time(removal, settings.token, settings.consensus);
+  if (settings.token < Duration(1000)) return {weak, notice::corosync_token_too_short(times)};
+  if (removal > Duration(30000)) return {weak, notice::corosync_token_too_long(times)};
+  return {good, times};
+}
 
 }  // namespace
 
@@ -242,24 +187,29 @@ Result<CorosyncSettings> read_corosync_settings() {
   settings.token = span("runtime.config.totem.token");
   settings.consensus = span("runtime.config.totem.consensus");
   settings.ring_change = longest_ring_change(cmap.get());
-  settings.arbiter = read_arbiter(cmap.get());
+  settings.qdevice = read_qdevice(cmap.get());
   if (const Status read = read_quorum(settings); !read) return read.error();
   return settings;
 }
 
-std::vector<SettingFinding> judge(const CorosyncSettings& settings) {
-  return Judge(settings).run();
+std::vector<SettingFinding> evaluate_corosync(const CorosyncSettings& settings) {
+  Findings findings;
+  evaluate_quorum(settings, findings);
+  findings.push_back(evaluate_links(settings));
+  findings.push_back(evaluate_authentication(settings));
+  findings.push_back(evaluate_timeouts(settings));
+  return findings;
 }
 
 Status check_corosync() {
   const auto settings = read_corosync_settings();
   if (!settings) return settings.error();
-  std::string refused;
-  for (const SettingFinding& finding : judge(settings.value())) {
-    if (finding.gravity != Gravity::refused) continue;
-    add_to_list(refused, finding.text, "; ");
+  std::string rejected;
+  for (const SettingFinding& finding : evaluate_corosync(settings.value())) {
+    if (finding.rating != SettingRating::rejected) continue;
+    add_to_list(rejected, render(finding.notice), "; ");
   }
-  if (!refused.empty()) return Error{"corosync.conf: " + refused};
+  if (!rejected.empty()) return Error{"corosync.conf: " + rejected};
   return ok_status();
 }
 

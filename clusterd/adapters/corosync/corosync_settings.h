@@ -1,4 +1,4 @@
-// What of corosync.conf decides whether a cluster survives its hosts, and what is wrong with it.
+// Reads and evaluates the Corosync settings that determine which failures the cluster survives.
 #pragma once
 
 #include <cstddef>
@@ -7,30 +7,32 @@
 #include <string>
 #include <vector>
 
+#include "clusterd/base/notice.h"
 #include "clusterd/base/result.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/ids.h"
 
 namespace clusterd {
 
-// How long the arbiter believes a silent host alive, by the `timeout` of the section `device`.
-[[nodiscard]] inline Duration arbiter_patience(Duration timeout) {
+// Returns how long corosync-qnetd considers an unreachable node alive, given the `timeout` in the
+// `device` section.
+[[nodiscard]] inline Duration qdevice_detection_time(Duration timeout) {
   return timeout * 6 / 5;
 }
 
-// A quorum device of the model `net`: corosync-qdevice here, which asks corosync-qnetd elsewhere.
+// A quorum device of the model `net`: the local corosync-qdevice and a remote corosync-qnetd.
 // Source: corosync-qdevice(8).
-struct ArbiterSettings {
+struct QdeviceSettings {
   std::string algorithm = "ffsplit";
   std::uint32_t votes = 0;
   Duration timeout{10000};
-  bool runs = false;            // corosync-qdevice does, on this host
-  bool alive = false;           // ... and tells Corosync how it votes
-  bool votes_here = false;      // ... for this host's side
-  std::optional<bool> answers;  // see qdevice_connected
+  bool runs = false;              // corosync-qdevice is running on this node
+  bool alive = false;             // it reports its vote to Corosync
+  bool votes_here = false;        // it votes for this node's partition
+  std::optional<bool> connected;  // see qdevice_connected()
 };
 
-// As the running Corosync uses it. Sources: corosync.conf(5), votequorum(5).
+// The settings of the running Corosync. Sources: corosync.conf(5), votequorum(5).
 struct CorosyncSettings {
   NodeId self;
   std::string transport = "knet";
@@ -41,27 +43,28 @@ struct CorosyncSettings {
   bool wait_for_all = false;
   bool last_man_standing = false;
   bool auto_tie_breaker = false;
-  std::optional<ArbiterSettings> arbiter;
-  Duration token{0};      // with token_coefficient; how long a silent host is waited for ...
-  Duration consensus{0};  // ... and then for the others to agree
-  Duration ring_change{0};  // see longest_ring_change
+  std::optional<QdeviceSettings> qdevice;
+  Duration token{0};        // the token timeout, including token_coefficient
+  Duration consensus{0};    // the time that the remaining nodes then have to agree
+  Duration ring_change{0};  // see longest_ring_change()
 };
 
-// Blocks for some round trips: for startup and tools. An error: Corosync does not run.
+// Blocks for several round trips, so it is only for startup and tools. Fails if Corosync is not
+// running.
 [[nodiscard]] Result<CorosyncSettings> read_corosync_settings();
 
-enum class Gravity { good, weak, insecure, refused };
+// The daemon does not start with a `rejected` setting, such as last_man_standing. Corosync would
+// then grant quorum to nodes without a majority, although the others may still be running (R8).
+enum class SettingRating { good, weak, insecure, rejected };
 
 struct SettingFinding {
-  Gravity gravity = Gravity::good;
-  std::string text;  // what it is, and what to do about it
-  friend bool operator==(const SettingFinding&, const SettingFinding&) = default;
+  SettingRating rating = SettingRating::good;
+  Notice notice;
 };
 
-// Pure. With a refused one clusterd does not run: Corosync would then change what a majority is
-// without knowing who was proven dead (protocol R8).
-[[nodiscard]] std::vector<SettingFinding> judge(const CorosyncSettings& settings);
-// An error names all that is refused in the running Corosync, or says that none runs.
+// Rates the quorum, link and timeout settings. Does no I/O.
+[[nodiscard]] std::vector<SettingFinding> evaluate_corosync(const CorosyncSettings& settings);
+// Fails if Corosync is not running, or with a list of all its rejected settings.
 [[nodiscard]] Status check_corosync();
 
 }  // namespace clusterd

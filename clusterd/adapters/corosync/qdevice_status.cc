@@ -3,10 +3,10 @@
 #include <sys/socket.h>
 #include <sys/time.h>
 #include <sys/un.h>
-#include <unistd.h>
 
 #include <string_view>
 
+#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/text.h"
 
 namespace clusterd {
@@ -37,10 +37,9 @@ std::string request_status(int fd, const std::string& path) {
 }  // namespace
 
 std::optional<bool> qdevice_connected(const std::string& socket) {
-  const int fd = ::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
-  if (fd < 0) return std::nullopt;
-  const std::string reply = request_status(fd, socket);
-  ::close(fd);
+  const Descriptor fd(::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0));
+  if (!fd) return std::nullopt;
+  const std::string reply = request_status(fd.get(), socket);
   static constexpr std::string_view kKey = "\nState:";
   const std::size_t at = reply.find(kKey);
   if (at == std::string::npos) return std::nullopt;

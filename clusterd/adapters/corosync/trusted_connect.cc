@@ -6,6 +6,8 @@
 
 #include <cerrno>
 
+#include "clusterd/adapters/process/descriptor.h"
+
 namespace clusterd {
 namespace {
 
@@ -33,10 +35,10 @@ cs_error_t check_listener(int fd, const std::string& service) {
 cs_error_t connect_if_trusted(const std::string& service,
                               const std::function<cs_error_t()>& initialize) {
   if (::access(kFilesystemSockets, F_OK) == 0) return initialize();
-  const int fd = ::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
-  if (fd < 0) return CS_ERR_NO_RESOURCES;
-  const cs_error_t checked = check_listener(fd, service);
-  ::close(fd);
+  Descriptor probe(::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0));
+  if (!probe) return CS_ERR_NO_RESOURCES;
+  const cs_error_t checked = check_listener(probe.get(), service);
+  probe.reset();
   return checked == CS_OK ? initialize() : checked;
 }
 

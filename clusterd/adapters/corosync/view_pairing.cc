@@ -1,7 +1,8 @@
 #include "clusterd/adapters/corosync/view_pairing.h"
 
+#include <fmt/core.h>
+
 #include <algorithm>
-#include <cstdio>
 #include <utility>
 
 #include "clusterd/base/overloaded.h"
@@ -10,15 +11,12 @@ namespace clusterd {
 
 namespace {
 
-// CPG is at most some changes behind; older rings are not asked for any more.
+// CPG lags by a few changes at most, so older rings are never needed.
 constexpr std::size_t kSnapshots = 16;
 
-// As Corosync's tools print it.
+// Formats a ring id as Corosync's tools do.
 std::string ring_text(RingId ring) {
-  char text[40];
-  std::snprintf(text, sizeof text, "%x.%llx", ring.node,
-                static_cast<unsigned long long>(ring.sequence));
-  return text;
+  return fmt::format("{:x}.{:x}", ring.node, ring.sequence);
 }
 
 }  // namespace
@@ -38,8 +36,8 @@ void ViewPairing::message(GroupMember sender, std::string bytes) {
   stream_.push_back(Message{sender, std::move(bytes)});
 }
 
-// A newer word of quorum counts against what it said before, never for it: a ring that is quorate
-// again is told so by itself.
+// A loss of quorum also marks the stored reports of earlier rings, so that none of them is later
+// announced as quorate. A gain changes only the report of its own ring.
 void ViewPairing::quorum_lost() {
   quorate_now_ = false;
   for (auto& snapshot : snapshots_) snapshot.facts.quorate = false;
@@ -65,9 +63,8 @@ const QuorumSnapshot* ViewPairing::snapshot_of(RingId ring) const {
 }
 
 bool ViewPairing::superseded() const {
-  return std::any_of(stream_.begin(), stream_.end(), [](const auto& item) {
-    return std::holds_alternative<RingChange>(item);
-  });
+  return std::any_of(stream_.begin(), stream_.end(),
+                     [](const auto& item) { return std::holds_alternative<RingChange>(item); });
 }
 
 bool ViewPairing::delivers_before_next_ring() const {
@@ -80,7 +77,7 @@ bool ViewPairing::delivers_before_next_ring() const {
 }
 
 void ViewPairing::flush(GroupListener& listener) {
-  tell_quorum(listener);
+  report_quorum(listener);
   while (!gone_) {
     if (view_due_ && complete()) {
       const QuorumSnapshot* snapshot = snapshot_of(*ring_);
@@ -89,7 +86,7 @@ void ViewPairing::flush(GroupListener& listener) {
       } else if (!superseded()) {
         break;
       } else if (delivers_before_next_ring()) {
-        QuorumFacts facts = snapshots_.empty() ? told_ : snapshots_.back().facts;
+        QuorumFacts facts = snapshots_.empty() ? reported_ : snapshots_.back().facts;
         facts.quorate = false;
         announce(listener, ring_nodes_, std::move(facts));
       }
@@ -97,50 +94,50 @@ void ViewPairing::flush(GroupListener& listener) {
     if (stream_.empty()) break;
     take(listener);
   }
-  tell_quorum(listener);
+  report_quorum(listener);
 }
 
 void ViewPairing::announce(GroupListener& listener, FlatSet<NodeId> nodes, QuorumFacts facts) {
   view_due_ = false;
   ++views_;
-  told_ = std::move(facts);
-  FlatSet<NodeId> strange = strangers(nodes);
-  told_ring_ = ring_;
-  told_nodes_ = nodes;
+  reported_ = std::move(facts);
+  FlatSet<NodeId> result = newcomers(nodes);
+  reported_ring_ = ring_;
+  reported_nodes_ = nodes;
   parted_.clear();
-  listener.on_view(ViewChanged{members_, std::move(nodes), told_, std::move(strange)});
+  listener.on_view(ViewChanged{members_, std::move(nodes), reported_, std::move(result)});
   for (; !early_.empty(); early_.pop_front()) deliver(listener, early_.front());
 }
 
-// Both of Corosync's services tell who came, and neither all: CPG knows hosts by their daemons,
-// quorum may be silent about a ring that lasted for a moment.
-FlatSet<NodeId> ViewPairing::strangers(const FlatSet<NodeId>& nodes) const {
-  FlatSet<NodeId> strange;
-  if (told_ring_ == ring_) return strange;
+// Both services are needed to find the nodes that joined: CPG sees only nodes with a daemon, and
+// the quorum service may omit a short-lived ring.
+FlatSet<NodeId> ViewPairing::newcomers(const FlatSet<NodeId>& nodes) const {
+  FlatSet<NodeId> result;
+  if (reported_ring_ == ring_) return result;
   for (const NodeId node : nodes) {
     const bool joined = std::any_of(snapshots_.begin(), snapshots_.end(), [&](const auto& one) {
-      const bool since = !told_ring_ || one.ring.sequence > told_ring_->sequence;
+      const bool since = !reported_ring_ || one.ring.sequence > reported_ring_->sequence;
       return since && one.joined.contains(node);
     });
-    if (joined || parted_.contains(node) || !told_nodes_.contains(node)) strange.insert(node);
+    if (joined || parted_.contains(node) || !reported_nodes_.contains(node)) result.insert(node);
   }
-  strange.erase(self_.node);
-  return strange;
+  result.erase(self_.node);
+  return result;
 }
 
-// Also while a further change waits: the view that the listener knows may have lost its quorum.
-void ViewPairing::tell_quorum(GroupListener& listener) {
+// This also runs while a view change is pending, because the listener's view may have lost quorum.
+void ViewPairing::report_quorum(GroupListener& listener) {
   if (views_ == 0 || gone_) return;
   const QuorumSnapshot* snapshot = view_due_ || !ring_ ? nullptr : snapshot_of(*ring_);
-  QuorumFacts facts = told_;
+  QuorumFacts facts = reported_;
   if (snapshot != nullptr) {
     facts = snapshot->facts;
   } else if (!quorate_now_) {
     facts.quorate = false;
   }
-  if (facts == told_) return;
-  told_ = std::move(facts);
-  listener.on_quorum(QuorumChanged{told_});
+  if (facts == reported_) return;
+  reported_ = std::move(facts);
+  listener.on_quorum(QuorumChanged{reported_});
 }
 
 void ViewPairing::take(GroupListener& listener) {
@@ -148,18 +145,16 @@ void ViewPairing::take(GroupListener& listener) {
   stream_.pop_front();
   std::visit(overloaded{
                  [&](GroupChange& change) {
-                   const bool was_in =
-                       std::binary_search(members_.begin(), members_.end(), self_);
+                   const bool was_in = std::binary_search(members_.begin(), members_.end(), self_);
                    members_ = std::move(change.members);
-                   const bool is_in =
-                       std::binary_search(members_.begin(), members_.end(), self_);
+                   const bool is_in = std::binary_search(members_.begin(), members_.end(), self_);
                    gone_ = was_in && !is_in;
                    parted_.insert(change.parted.begin(), change.parted.end());
                    view_due_ = true;
                    if (change.kind == GroupChangeKind::with_ring) ring_due_ = true;
                  },
                  [&](RingChange& change) {
-                   // Corosync tells the ring of the moment of joining, perhaps twice.
+                   // Corosync may report the ring twice when a process joins.
                    if (ring_ == change.ring && !ring_due_) return;
                    ring_ = change.ring;
                    ring_nodes_ = std::move(change.nodes);
@@ -183,9 +178,9 @@ void ViewPairing::deliver(GroupListener& listener, const Message& message) {
 }
 
 std::string ViewPairing::position() const {
-  std::string text = ring_ ? "CPG is at ring " + ring_text(*ring_) : "CPG has told no ring";
-  if (ring_due_) text += " and has not told the next one";
-  text += snapshots_.empty() ? ", quorum has told none"
+  std::string text = ring_ ? "CPG is at ring " + ring_text(*ring_) : "CPG has reported no ring";
+  if (ring_due_) text += " and has not reported the next one";
+  text += snapshots_.empty() ? ", quorum has reported no ring"
                              : ", quorum is at " + ring_text(snapshots_.back().ring);
   return text;
 }

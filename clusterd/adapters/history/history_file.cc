@@ -9,8 +9,8 @@
 namespace clusterd {
 namespace {
 
-// WAL: a commit is no sync, and readers do not wait for a writer. `at` never goes back within a
-// history, so that every index also gives the events in their order.
+// With WAL, a commit needs no sync and readers do not wait for a writer. `at` never decreases
+// within a history, so every index also returns the events in order.
 constexpr const char* kSchema = R"(
   PRAGMA journal_mode = WAL;
   PRAGMA synchronous = NORMAL;
@@ -22,10 +22,10 @@ constexpr const char* kSchema = R"(
   CREATE INDEX IF NOT EXISTS by_node ON events (node, at);
 )";
 
-constexpr int kPatience = 1000;  // ms, while somebody else writes
+constexpr int kBusyTimeout = 1000;  // ms to wait for another writer
 
 Error error_of(sqlite3* database) {
-  return {std::string("the archive of the history: ") + sqlite3_errmsg(database)};
+  return {std::string("history archive: ") + sqlite3_errmsg(database)};
 }
 
 Status run(sqlite3* database, const char* sql) {
@@ -39,7 +39,7 @@ Status run(sqlite3* database, const char* sql) {
 class Query {
  public:
   Query(sqlite3* database, const std::string& sql) : database_(database) {
-    // When that fails the statement is null, and all below say so.
+    // If this fails, the statement is null and next() returns the error.
     sqlite3_prepare_v2(database, sql.c_str(), -1, &statement_, nullptr);
   }
   ~Query() { sqlite3_finalize(statement_); }
@@ -56,7 +56,7 @@ class Query {
                       SQLITE_STATIC);
     return *this;
   }
-  // False: there are no more rows; an error: it cannot be carried out.
+  // Executes one step. Returns false if there are no more rows.
   Result<bool> next() {
     const int result = sqlite3_step(statement_);
     if (result == SQLITE_ROW || result == SQLITE_DONE) return result == SQLITE_ROW;
@@ -85,7 +85,7 @@ Status write(sqlite3* database, const std::vector<HistoryLine>& lines) {
   const auto first = static_cast<std::int64_t>(lines.front().sequence);
   const auto last = static_cast<std::int64_t>(lines.back().sequence);
   Query others(database, "DELETE FROM events WHERE sequence >= ? OR sequence <= ?");
-  others.bind(first).bind(last - static_cast<std::int64_t>(HistoryFile::kMostEvents));
+  others.bind(first).bind(last - static_cast<std::int64_t>(HistoryFile::kMaxEvents));
   if (const auto done = others.next(); !done) return done.error();
   Query insert(database, "INSERT INTO events VALUES (?, ?, ?, ?, ?)");
   for (const HistoryLine& line : lines) {
@@ -109,30 +109,29 @@ HistoryFile::~HistoryFile() = default;
 
 Result<std::unique_ptr<HistoryFile>> HistoryFile::open(const std::string& file) {
   bool damaged = false;
-  auto opened = open_as_it_is(file, damaged);
+  auto opened = try_open(file, damaged);
   if (opened || !damaged) return opened;
   std::error_code problem;
   std::filesystem::rename(file, file + ".damaged", problem);
   if (problem) return opened;
   for (const char* part : {"-wal", "-shm"}) std::filesystem::remove(file + part, problem);
-  return open_as_it_is(file, damaged);
+  return try_open(file, damaged);
 }
 
-Result<std::unique_ptr<HistoryFile>> HistoryFile::open_as_it_is(const std::string& file,
-                                                                bool& damaged) {
+Result<std::unique_ptr<HistoryFile>> HistoryFile::try_open(const std::string& file, bool& damaged) {
   sqlite3* handle = nullptr;
   const int result =
       sqlite3_open_v2(file.c_str(), &handle,
                       SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_NOMUTEX, nullptr);
-  Database database(handle);  // there is one also after most errors
+  Database database(handle);  // SQLite returns a handle even after most errors
   if (result != SQLITE_OK) return error_of(handle);
   // A user who can read the file can lock it. SQLite gives its other files the same mode.
   using std::filesystem::perms;
   std::error_code problem;
   std::filesystem::permissions(file, perms::owner_read | perms::owner_write, problem);
   if (problem) return Error{"cannot restrict " + file + " to root: " + problem.message()};
-  sqlite3_busy_timeout(handle, kPatience);
-  // A full disk is no damage.
+  sqlite3_busy_timeout(handle, kBusyTimeout);
+  // Other errors, such as a full disk, do not mean that the file is damaged.
   const auto failed = [&](const Error& error) {
     const int code = sqlite3_errcode(handle);
     damaged = code == SQLITE_CORRUPT || code == SQLITE_NOTADB;
@@ -145,13 +144,13 @@ Result<std::unique_ptr<HistoryFile>> HistoryFile::open_as_it_is(const std::strin
   return std::unique_ptr<HistoryFile>(new HistoryFile(std::move(database), last));
 }
 
-Status HistoryFile::keep(const std::vector<HistoryLine>& lines) {
+Status HistoryFile::store(const std::vector<HistoryLine>& lines) {
   const std::lock_guard<std::mutex> lock(mutex_);
   sqlite3* database = database_.get();
   if (const Status begun = run(database, "BEGIN IMMEDIATE"); !begun) return begun;
   Status written = write(database, lines);
   if (written) written = run(database, "COMMIT");
-  if (!written) static_cast<void>(run(database, "ROLLBACK"));  // what went wrong is known
+  if (!written) static_cast<void>(run(database, "ROLLBACK"));  // the first error is reported
   return written;
 }
 
@@ -175,7 +174,7 @@ Result<std::vector<HistoryLine>> HistoryFile::find(const GetHistory& wanted, std
   if (wanted.until) query.bind(wanted.until->ms);
   if (!wanted.vm.empty()) query.bind(wanted.vm);
   if (!wanted.node.empty()) query.bind(wanted.node);
-  query.bind(number(wanted.most() + 1));
+  query.bind(number(wanted.limit() + 1));
   std::vector<HistoryLine> lines;
   for (;;) {
     const auto row = query.next();

@@ -1,7 +1,7 @@
-// HistoryFile: the Archive as one SQLite file, with indexes by time, VM and node.
+// HistoryFile: implements the Archive port with one SQLite file, indexed by time, VM and node.
 //
-// It is no evidence of anything: a file that is damaged is set aside, and a new one begins. Nobody
-// waits for its writes, and a power cut may cost the last of them.
+// No decision depends on the archive. A damaged file is therefore moved aside and replaced with an
+// empty one, and a power failure may lose the latest writes.
 #pragma once
 
 #include <memory>
@@ -16,18 +16,18 @@ namespace clusterd {
 
 class HistoryFile final : public Archive {
  public:
-  static constexpr std::uint64_t kMostEvents = 200'000;  // 60 MB; older ones make room
+  static constexpr std::uint64_t kMaxEvents = 200'000;  // about 60 MB; older events are deleted
 
-  // `file` is made if there is none. An error: not even a new one can be written there.
+  // Opens the file, or creates it. Fails if no usable file can be created there.
   [[nodiscard]] static Result<std::unique_ptr<HistoryFile>> open(const std::string& file);
   ~HistoryFile() override;
   HistoryFile(const HistoryFile&) = delete;
   HistoryFile& operator=(const HistoryFile&) = delete;
 
-  // The newest event that it holds; 0: none.
+  // Returns the sequence number of the newest event when the file was opened, or 0 if it was empty.
   [[nodiscard]] std::uint64_t last() const { return last_; }
 
-  [[nodiscard]] Status keep(const std::vector<HistoryLine>& lines) override;
+  [[nodiscard]] Status store(const std::vector<HistoryLine>& lines) override;
   [[nodiscard]] Result<std::vector<HistoryLine>> find(const GetHistory& wanted,
                                                       std::uint64_t end) override;
 
@@ -38,12 +38,12 @@ class HistoryFile final : public Archive {
   using Database = std::unique_ptr<sqlite3, Close>;
 
   HistoryFile(Database database, std::uint64_t last);
-  [[nodiscard]] static Result<std::unique_ptr<HistoryFile>> open_as_it_is(const std::string& file,
-                                                                          bool& damaged);
+  [[nodiscard]] static Result<std::unique_ptr<HistoryFile>> try_open(const std::string& file,
+                                                                     bool& damaged);
 
   std::mutex mutex_;  // guards database_
   const Database database_;
-  const std::uint64_t last_;  // when it was opened
+  const std::uint64_t last_;
 };
 
 }  // namespace clusterd

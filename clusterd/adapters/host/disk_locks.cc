@@ -3,26 +3,28 @@
 #include <algorithm>
 
 #include "clusterd/adapters/host/settings_file.h"
+#include "clusterd/notices/host.h"
 
 namespace clusterd {
 namespace {
 
-constexpr std::size_t kShown = 5;  // VMs that are named
+constexpr std::size_t kMaxNamedVms = 5;
 
-// The VMs for which `is` holds: "web1, web2"; of many the first ones; empty: none.
+// Returns the list of the VMs whose domain matches, or nullopt if there are none.
 template <class Is>
-std::string vms_of(const Configuration& config, const Is& is) {
-  std::string text;
+std::optional<Notice> vms_of(const Configuration& config, const Is& is) {
+  std::vector<std::string> names;
   std::size_t count = 0;
   for (const auto& [name, vm] : config.vms) {
-    if (!is(vm.domain) || ++count > kShown) continue;
-    text += (text.empty() ? "" : ", ") + name;
+    if (is(vm.domain) && ++count <= kMaxNamedVms) names.push_back(name);
   }
-  return count > kShown ? text + " and " + std::to_string(count - kShown) + " more" : text;
+  if (count == 0) return std::nullopt;
+  const std::size_t more = count - names.size();
+  return notice::locks_vm_list(names, more > 0 ? std::optional(more) : std::nullopt);
 }
 
 template <class Is>
-std::string vms_with_disk(const Configuration& config, const Is& is) {
+std::optional<Notice> vms_with_disk(const Configuration& config, const Is& is) {
   return vms_of(config, [&](const DomainFacts& domain) {
     return std::any_of(domain.disks.begin(), domain.disks.end(), is);
   });
@@ -38,21 +40,13 @@ bool is_remote(const std::string& disk) {
   return !disk.starts_with('/');
 }
 
-// What locks block devices, or how to get there.
-std::string device_locks(const DiskLocks& locks) {
+Notice device_locks(const DiskLocks& locks, const Notice& vms) {
   if (!locks.automatic) {
-    return locks.manager +
-           " locks only what a <lease> in the XML names. Set auto_disk_leases = 1 " +
-           (locks.manager == "sanlock" ? "and host_id, on each host another number, " : "") +
-           "in /etc/libvirt/qemu-" + locks.manager + ".conf";
+    return locks.manager == "sanlock" ? notice::locks_sanlock_not_automatic(vms)
+                                      : notice::locks_lockd_not_automatic(vms);
   }
-  if (locks.lockspace.empty()) {
-    return "locks on them end at their host. Set lock_manager = \"lockd\" in "
-           "/etc/libvirt/qemu.conf, and file_lockspace_dir in qemu-lockd.conf to a folder on "
-           "storage of all hosts";
-  }
-  return locks.manager + " locks them in " + locks.lockspace +
-         ", which must be the same storage on all hosts";
+  if (locks.lockspace.empty()) return notice::locks_devices_local(vms);
+  return notice::locks_devices_in_lockspace(vms, locks.manager, locks.lockspace);
 }
 
 }  // namespace
@@ -61,7 +55,7 @@ DiskLocks read_disk_locks(const std::string& etc) {
   DiskLocks locks;
   locks.manager = read_keys(etc + "/libvirt/qemu.conf")["lock_manager"];
   const bool sanlock = locks.manager == "sanlock";
-  if (!sanlock && locks.manager != "lockd") return {};  // "nop" is none
+  if (!sanlock && locks.manager != "lockd") return {};  // for example "nop"
   auto keys = read_keys(etc + "/libvirt/qemu-" + locks.manager + ".conf");
   const std::string& automatic = keys["auto_disk_leases"];
   locks.automatic = automatic.empty() ? !sanlock : automatic != "0";
@@ -79,47 +73,30 @@ DiskLocks read_disk_locks(const std::string& etc) {
   return locks;
 }
 
-std::vector<LockFinding> judge(const DiskLocks& locks, const Configuration& config) {
+std::vector<LockFinding> evaluate_disk_locks(const DiskLocks& locks, const Configuration& config) {
   std::vector<LockFinding> findings;
   const auto has = [&](const DomainFacts& domain, const char* element) {
     const auto xml = config.domain_xml.find(domain.xml);
     return xml != config.domain_xml.end() && xml->second.find(element) != std::string::npos;
   };
-  if (const std::string vms = vms_with_disk(config, is_file); !vms.empty()) {
-    const std::string both = locks.manager.empty() || !locks.automatic
-                                 ? "QEMU locks"
-                                 : "QEMU and " + locks.manager + " lock";
-    findings.push_back({false, "files of " + vms + ": " + both +
-                                   " them, for all hosts if their file "
-                                   "system passes POSIX locks on"});
+  if (const auto vms = vms_with_disk(config, is_file)) {
+    findings.push_back({false, notice::locks_files(*vms, locks.automatic ? locks.manager : "")});
   }
-  const std::string devices = vms_of(config, [&](const DomainFacts& domain) {
+  const auto devices = vms_of(config, [&](const DomainFacts& domain) {
     return std::any_of(domain.disks.begin(), domain.disks.end(), is_device) &&
            (locks.automatic || !has(domain, "<lease"));
   });
-  if (!devices.empty()) {
-    const bool gap = locks.lockspace.empty() || !locks.automatic;
-    findings.push_back({gap, "block devices of " + devices + ": " + device_locks(locks)});
-  }
-  if (const std::string vms = vms_with_disk(config, is_remote); !vms.empty()) {
-    findings.push_back({false, "network disks of " + vms +
-                                   ": neither QEMU nor libvirt locks them, only clusterd keeps a "
-                                   "second host from writing"});
-  }
-  const std::string shared =
-      vms_of(config, [&](const DomainFacts& domain) { return has(domain, "<shareable"); });
-  if (!shared.empty()) {
-    findings.push_back({true, "shareable disks of " + shared +
-                                  ": no lock keeps a second host from writing. Remove "
-                                  "<shareable/> unless their file system is made for that"});
-  }
-  if (!locks.sanlock_watchdog) {
+  if (devices) {
     findings.push_back(
-        {true,
-         "/etc/default/sanlock turns sanlock's watchdog off (-w 0): a host that loses its leases "
-         "may go on writing. Remove it, unless clusterd has this host's watchdog "
-         "(on_quorum_loss: self_fence)"});
+        {locks.lockspace.empty() || !locks.automatic, device_locks(locks, *devices)});
   }
+  if (const auto vms = vms_with_disk(config, is_remote)) {
+    findings.push_back({false, notice::locks_network_disks(*vms)});
+  }
+  const auto shared =
+      vms_of(config, [&](const DomainFacts& domain) { return has(domain, "<shareable"); });
+  if (shared) findings.push_back({true, notice::locks_shareable_disks(*shared)});
+  if (!locks.sanlock_watchdog) findings.push_back({true, notice::locks_sanlock_watchdog_off()});
   return findings;
 }
 

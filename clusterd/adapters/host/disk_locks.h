@@ -1,32 +1,35 @@
-// What keeps two hosts from writing one disk beside clusterd: QEMU's locks on its images, and
-// libvirt's lock manager. For `clusterctl doctor`; clusterd itself relies on none of them.
+// Examines the locks that prevent two hosts from writing to one disk: QEMU's image locks and
+// libvirt's lock manager. `clusterctl doctor` reports them; clusterd does not rely on them.
 #pragma once
 
 #include <string>
 #include <vector>
 
-#include "clusterd/model/declarations.h"
+#include "clusterd/base/notice.h"
+#include "clusterd/model/config/declarations.h"
 
 namespace clusterd {
 
-// As this host is told. Sources: the comments of /etc/libvirt/qemu.conf, qemu-lockd.conf and
-// qemu-sanlock.conf, sanlock(8).
+// This host's lock settings. Sources: sanlock(8), and the comments in /etc/libvirt/qemu.conf,
+// qemu-lockd.conf and qemu-sanlock.conf.
 struct DiskLocks {
-  std::string manager;           // lockd, sanlock; empty: none
-  std::string lockspace;         // folder in which it locks; empty: on the disks themselves
-  bool automatic = true;         // it locks also disks without a <lease> in their VM's XML
-  bool sanlock_watchdog = true;  // it resets a host that loses its leases
+  std::string manager;           // "lockd" or "sanlock"; empty if there is none
+  std::string lockspace;         // the directory of the locks; empty if they are on the disks
+  bool automatic = true;         // disks without a <lease> in the domain XML are also locked
+  bool sanlock_watchdog = true;  // sanlock resets a host that loses its leases
 };
 
-// Reads the files below `etc`; one that is not there has the defaults.
+// Reads the files below `etc`. A missing file gives the defaults.
 [[nodiscard]] DiskLocks read_disk_locks(const std::string& etc = "/etc");
 
 struct LockFinding {
-  bool gap = false;  // only clusterd keeps a second host from writing
-  std::string text;  // whose disks are locked by what, or what to do
+  bool gap = false;  // only clusterd prevents a second host from writing
+  Notice notice;
 };
 
-// Pure. Says nothing about kinds of disks that no declared VM has.
-[[nodiscard]] std::vector<LockFinding> judge(const DiskLocks& locks, const Configuration& config);
+// Returns one finding for each kind of disk that a declared VM uses, and one if sanlock's watchdog
+// is disabled. Does no I/O.
+[[nodiscard]] std::vector<LockFinding> evaluate_disk_locks(const DiskLocks& locks,
+                                                           const Configuration& config);
 
 }  // namespace clusterd

@@ -1,4 +1,4 @@
-// Settings of libvirt and of Debian's /etc/default: lines `key = value`, the rest is comments.
+// Reads files of `key = value` lines, as libvirt and Debian's /etc/default use them.
 #pragma once
 
 #include <map>
@@ -6,7 +6,7 @@
 
 namespace clusterd {
 
-// Values are without quotes. A file that is not there has no keys.
+// Returns the values without their quotes. Ignores other lines. A missing file has no keys.
 [[nodiscard]] std::map<std::string, std::string> read_keys(const std::string& path);
 
 }  // namespace clusterd

@@ -1,14 +1,14 @@
-// Whether this host is a virtual machine itself.
+// Detects whether this host is itself a virtual machine.
 #pragma once
 
 namespace clusterd {
 
-// It is: whatever it takes for hardware may stand still with it. False when nothing tells.
-// Sources: the CPU flag `hypervisor` (Intel SDM, CPUID leaf 1), the device tree of that name.
+// Returns true if the CPU has the `hypervisor` flag (Intel SDM, CPUID leaf 1) or the device tree
+// has a node of that name. Returns false if neither can be read.
 [[nodiscard]] bool is_virtual_machine();
 
-// Why the watchdog of such a host proves nothing.
+// Why the watchdog of such a host cannot be trusted for self-fencing.
 inline constexpr const char* kVirtualWatchdog =
-    "this host is a virtual machine: paused, it stops its watchdog with it";
+    "this host is a virtual machine, and pausing it also pauses its watchdog";
 
 }  // namespace clusterd

@@ -14,7 +14,7 @@
 namespace clusterd {
 namespace {
 
-constexpr int kRest = 4;  // times what the last wrong password took
+constexpr int kPauseFactor = 4;  // the pause, as a multiple of the time that the failed check took
 constexpr std::size_t kMaxSuspects = 256;
 constexpr std::chrono::seconds kSuspectFor{60};  // after its last wrong password
 
@@ -23,8 +23,8 @@ struct MhdFree {
 };
 using MhdText = std::unique_ptr<char, MhdFree>;
 
-// libmicrohttpd asks for a certificate; whether it is one of the CA's is left to us.
-bool is_vouched_for(MHD_Connection* connection) {
+// libmicrohttpd requests a client certificate but does not verify it.
+bool has_valid_certificate(MHD_Connection* connection) {
   const auto* info = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_GNUTLS_SESSION);
   if (info == nullptr) return false;
   char purpose[] = GNUTLS_KP_TLS_WWW_CLIENT;
@@ -65,16 +65,17 @@ bool is_hash_of(const std::string& hash, const std::string& password) {
 
 AccessCheck::AccessCheck(const WebAccess& access) : access_(access) {
   if (gnutls_rnd(GNUTLS_RND_KEY, salt_.data(), salt_.size()) < 0) {
-    throw std::runtime_error("GnuTLS has no random numbers");
+    throw std::runtime_error("GnuTLS cannot generate random numbers");
   }
 }
 
 Access AccessCheck::of(MHD_Connection* connection) {
-  if (!access_.tls.client_ca.empty() && !is_vouched_for(connection)) return Access::no_certificate;
+  if (!access_.tls.client_ca.empty() && !has_valid_certificate(connection))
+    return Access::no_certificate;
   if (access_.users.empty()) return Access::granted;
-  char* said = nullptr;
-  const MhdText user(MHD_basic_auth_get_username_password(connection, &said));
-  const MhdText password(said);
+  char* raw_password = nullptr;
+  const MhdText user(MHD_basic_auth_get_username_password(connection, &raw_password));
+  const MhdText password(raw_password);
   if (user == nullptr || password == nullptr) return Access::no_password;
   return check_password(user.get(), password.get(), source_of(connection));
 }
@@ -82,9 +83,9 @@ Access AccessCheck::of(MHD_Connection* connection) {
 Access AccessCheck::check_password(const std::string& user, const std::string& password,
                                    const std::string& source) {
   Digest digest{};
-  const std::string proof = user + ":" + password;
-  if (gnutls_hmac_fast(GNUTLS_MAC_SHA256, salt_.data(), salt_.size(), proof.data(), proof.size(),
-                       digest.data()) < 0) {
+  const std::string credentials = user + ":" + password;
+  if (gnutls_hmac_fast(GNUTLS_MAC_SHA256, salt_.data(), salt_.size(), credentials.data(),
+                       credentials.size(), digest.data()) < 0) {
     return Access::later;
   }
   const auto known = known_.find(user);
@@ -98,7 +99,7 @@ Access AccessCheck::check_password(const std::string& user, const std::string& p
   const bool suspect = std::ranges::any_of(suspects_, is_source);
   Clock::time_point& next_guess = suspect ? next_of_suspects_ : next_of_others_;
   if (begin < next_guess) return Access::later;
-  // Who is unknown costs as much, so that nobody can time who is known.
+  // An unknown user takes just as long, so that timing does not reveal which users exist.
   const auto entry = access_.users.find(user);
   const bool exists = entry != access_.users.end();
   const std::string& hash = exists ? entry->second : access_.users.begin()->second;
@@ -107,7 +108,7 @@ Access AccessCheck::check_password(const std::string& user, const std::string& p
     return Access::granted;
   }
   const auto end = Clock::now();
-  next_guess = end + kRest * (end - begin);
+  next_guess = end + kPauseFactor * (end - begin);
   std::erase_if(suspects_, is_source);
   suspects_.push_back({source, end + kSuspectFor});
   if (suspects_.size() > kMaxSuspects) suspects_.pop_front();

@@ -1,4 +1,4 @@
-// AccessCheck: whether a client may read, by his certificate and his password.
+// AccessCheck: authenticates HTTP clients by certificate and password.
 #pragma once
 
 #include <array>
@@ -15,20 +15,20 @@ namespace clusterd {
 
 enum class Access {
   granted,
-  no_certificate,  // none, or none that the CA vouches for
+  no_certificate,  // none, or not signed by the client CA
   no_password,     // browsers try without one first
   wrong_password,
-  later,  // too many wrong ones of late: nobody new is looked at now
+  later,  // not checked, because of too many recent wrong passwords
 };
 
-// A password that is wrong costs as much time as one that is right (bcrypt: a tenth of a second and
-// more), and everybody is served by one thread: guessing may take a fifth of it. Who has proved
-// himself once is known from then on, and waits for no guesser. Addresses that have recently sent a
-// wrong password share one pause and all others share a second one, so that a guesser does not
-// delay the first login from another address.
+// Checking a password with bcrypt takes 0.1 s or more, and one thread serves all clients. Each
+// wrong password therefore starts a pause in which no password is checked, which limits guessing to
+// a fifth of that thread's time. A correct password is cached and is not subject to the pause.
+// Addresses that have recently sent a wrong password share one pause and all others share a second
+// one, so that an attacker does not delay the first login from another address.
 class AccessCheck {
  public:
-  // `access` outlives this.
+  // `access` outlives this object.
   explicit AccessCheck(const WebAccess& access);
 
   [[nodiscard]] Access of(MHD_Connection* connection);
@@ -47,8 +47,8 @@ class AccessCheck {
 
   const WebAccess& access_;
   Digest salt_{};
-  std::map<std::string, Digest> known_;  // what each user proved himself with, unreadable
-  std::deque<Suspect> suspects_;  // the latest addresses that sent a wrong password
+  std::map<std::string, Digest> known_;  // an HMAC of each user's accepted credentials
+  std::deque<Suspect> suspects_;         // the latest addresses that sent a wrong password
   Clock::time_point next_of_suspects_;
   Clock::time_point next_of_others_;
 };

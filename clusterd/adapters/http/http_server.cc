@@ -22,18 +22,19 @@ namespace clusterd {
 namespace {
 
 constexpr std::size_t kMaxHead = 16 * 1024;     // of a request; also libmicrohttpd's buffer
-constexpr std::size_t kMaxBehind = 256 * 1024;  // bytes that a stream's client has not taken
-// A page that is watched may cost a fifth of a processor.
-constexpr int kRest = 4;
+constexpr std::size_t kMaxBehind = 256 * 1024;  // bytes that a stream's client has not read
+// After an update of the streams, wait this many times its duration. That limits updates to a fifth
+// of a processor.
+constexpr int kUpdatePauseFactor = 4;
 
-constexpr const char* kHeartbeat = ":\n\n";  // a comment, in the words of event streams
+constexpr const char* kHeartbeat = ":\n\n";  // a comment in the event stream format
 
-// In GnuTLS' words: its own choice of ciphers.
+// GnuTLS priority strings that select the protocol versions and keep the default ciphers.
 constexpr const char* kTls12 = "NORMAL:-VERS-ALL:+VERS-TLS1.2";
 constexpr const char* kTls13 = "NORMAL:-VERS-ALL:+VERS-TLS1.3";
 constexpr const char* kTls12And13 = "NORMAL:-VERS-ALL:+VERS-TLS1.3:+VERS-TLS1.2";
 
-// Nothing from elsewhere, nothing inline, no frames; forms only to ourselves.
+// Forbids external resources, inline code, framing, and forms that are sent to other sites.
 constexpr const char* kContentPolicy =
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "
     "connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
@@ -46,14 +47,14 @@ std::string text_or_nothing(const char* text) {
   return text == nullptr ? "" : text;
 }
 
-// A page of another site that fetches from here. Following a link to here is fine.
+// Returns true for a fetch by a page of another site. Following a link to this server is allowed.
 bool is_foreign_fetch(MHD_Connection* connection) {
   const std::string site = text_or_nothing(header(connection, "Sec-Fetch-Site"));
   return (site == "cross-site" || site == "same-site") &&
          text_or_nothing(header(connection, "Sec-Fetch-Mode")) != "navigate";
 }
 
-// What libmicrohttpd is told of TLS. It points into `tls`.
+// Returns libmicrohttpd's TLS options, which point into `tls`.
 std::vector<MHD_OptionItem> tls_options(const WebTls& tls) {
   std::vector<MHD_OptionItem> items;
   const auto add = [&](MHD_OPTION option, const char* value) {
@@ -63,9 +64,9 @@ std::vector<MHD_OptionItem> tls_options(const WebTls& tls) {
     add(MHD_OPTION_HTTPS_MEM_CERT, tls.certificates.c_str());
     add(MHD_OPTION_HTTPS_MEM_KEY, tls.key.c_str());
     if (!tls.client_ca.empty()) add(MHD_OPTION_HTTPS_MEM_TRUST, tls.client_ca.c_str());
-    add(MHD_OPTION_HTTPS_PRIORITIES, tls.newest == TlsVersion::tls12   ? kTls12
-                                     : tls.oldest == TlsVersion::tls13 ? kTls13
-                                                                       : kTls12And13);
+    add(MHD_OPTION_HTTPS_PRIORITIES, tls.max_version == TlsVersion::tls12   ? kTls12
+                                     : tls.min_version == TlsVersion::tls13 ? kTls13
+                                                                            : kTls12And13);
   }
   add(MHD_OPTION_END, nullptr);
   return items;
@@ -75,50 +76,50 @@ std::vector<MHD_OptionItem> tls_options(const WebTls& tls) {
 
 struct HttpServer::Body {
   HttpServer* server;
-  std::shared_ptr<PreparedAnswer> answer;  // holds the text
+  std::shared_ptr<PreparedResponse> content;  // holds the text
   std::string_view text;
 };
 
-// Of C: nothing may be thrown through here.
+// These are called from C, so they must not throw.
 struct HttpServer::Callbacks {
   static MHD_Result request(void* self, MHD_Connection* connection, const char* url,
                             const char* method, const char*, const char*, size_t*,
                             void** seen) noexcept {
     auto& server = *static_cast<HttpServer*>(self);
     if (*seen == nullptr) {
-      *seen = &server;  // the head is here; the second call comes when the request is whole
+      *seen = &server;  // the first call has the headers, and the second the whole request
       const bool reads = std::strcmp(method, "GET") == 0 || std::strcmp(method, "HEAD") == 0;
       const bool body = text_or_nothing(header(connection, "Content-Length")) > "0" ||
                         header(connection, "Transfer-Encoding") != nullptr;
       if (reads && !body) return MHD_YES;
-      return server.refuse(connection, 405, "not_permitted",
-                           "this server answers GET, without a body")
+      return server.reject(connection, 405, "not_permitted",
+                           "only GET and HEAD requests without a body are allowed")
                  ? MHD_YES
                  : MHD_NO;
     }
-    return server.answer(connection, url) ? MHD_YES : MHD_NO;
+    return server.respond(connection, url) ? MHD_YES : MHD_NO;
   }
 
   static void connection(void* self, MHD_Connection* connection, void** context,
                          MHD_ConnectionNotificationCode code) {
     auto& server = *static_cast<HttpServer*>(self);
     if (code == MHD_CONNECTION_NOTIFY_CLOSED) {
-      server.visitors_.remove_if([&](const Visitor& visitor) { return &visitor == *context; });
+      server.clients_.remove_if([&](const Client& client) { return &client == *context; });
       return;
     }
-    Visitor visitor;
-    visitor.fd = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
-    visitor.since = Clock::now();
-    *context = &server.visitors_.emplace_back(visitor);
+    Client client;
+    client.fd = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
+    client.since = Clock::now();
+    *context = &server.clients_.emplace_back(client);
   }
 
   static void completed(void*, MHD_Connection* connection, void**, MHD_RequestTerminationCode) {
-    Visitor& visitor = visitor_of(connection);
-    visitor.taking = visitor.streaming = false;
-    visitor.since = Clock::now();
+    Client& client = client_of(connection);
+    client.responding = client.streaming = false;
+    client.since = Clock::now();
   }
 
-  // libmicrohttpd would cut a text at "%00"; decode_url() does not.
+  // Disables libmicrohttpd's decoding, which truncates a text at "%00". decode_url() rejects that.
   static size_t leave_escaped(void*, MHD_Connection*, char* text) { return std::strlen(text); }
 
   static ssize_t read_stream(void* self, uint64_t, char* into, size_t room) {
@@ -127,8 +128,8 @@ struct HttpServer::Callbacks {
     std::memcpy(into, stream.text.data() + stream.sent, size);
     stream.sent += size;
     if (size == 0) {
-      stream.server->forget(stream);
-      stream.parked = true;
+      stream.server->clear_buffer(stream);
+      stream.suspended = true;
       MHD_suspend_connection(stream.connection);
     }
     return static_cast<ssize_t>(size);
@@ -136,7 +137,7 @@ struct HttpServer::Callbacks {
 
   static void end_stream(void* self) {
     HttpServer& server = *static_cast<Stream*>(self)->server;
-    server.forget(*static_cast<Stream*>(self));
+    server.clear_buffer(*static_cast<Stream*>(self));
     server.streams_.remove_if([&](const Stream& stream) { return &stream == self; });
     server.watched_ = !server.streams_.empty();
   }
@@ -152,9 +153,9 @@ struct HttpServer::Callbacks {
     return MHD_YES;
   }
 
-  static Visitor& visitor_of(MHD_Connection* connection) {
+  static Client& client_of(MHD_Connection* connection) {
     const auto* info = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_SOCKET_CONTEXT);
-    return *static_cast<Visitor*>(info->socket_context);
+    return *static_cast<Client*>(info->socket_context);
   }
 };
 
@@ -168,7 +169,7 @@ HttpServer::HttpServer(Website& site, HttpServerOptions options)
     : site_(site),
       options_(std::move(options)),
       check_(options_.access),
-      cache_(options_.reuse),
+      cache_(options_.cache_lifetime),
       wake_(::eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC)) {}
 
 Status HttpServer::start() {
@@ -182,11 +183,12 @@ Status HttpServer::start() {
       how, 0, nullptr, nullptr, Callbacks::request, this, MHD_OPTION_LISTEN_SOCKET,
       listening.value().socket.get(), MHD_OPTION_CONNECTION_LIMIT,
       static_cast<unsigned>(options_.max_connections), MHD_OPTION_CONNECTION_MEMORY_LIMIT, kMaxHead,
-      MHD_OPTION_CONNECTION_TIMEOUT, static_cast<unsigned>(options_.delivery.count() / 1000),
-      MHD_OPTION_STRICT_FOR_CLIENT, 1, MHD_OPTION_NOTIFY_CONNECTION, Callbacks::connection, this,
-      MHD_OPTION_NOTIFY_COMPLETED, Callbacks::completed, this, MHD_OPTION_UNESCAPE_CALLBACK,
-      Callbacks::leave_escaped, nullptr, MHD_OPTION_ARRAY, tls.data(), MHD_OPTION_END);
-  if (daemon_ == nullptr || wake_.get() < 0) return Error{"libmicrohttpd does not start"};
+      MHD_OPTION_CONNECTION_TIMEOUT,
+      static_cast<unsigned>(options_.response_timeout.count() / 1000), MHD_OPTION_STRICT_FOR_CLIENT,
+      1, MHD_OPTION_NOTIFY_CONNECTION, Callbacks::connection, this, MHD_OPTION_NOTIFY_COMPLETED,
+      Callbacks::completed, this, MHD_OPTION_UNESCAPE_CALLBACK, Callbacks::leave_escaped, nullptr,
+      MHD_OPTION_ARRAY, tls.data(), MHD_OPTION_END);
+  if (daemon_ == nullptr || !wake_) return Error{"cannot start libmicrohttpd"};
   std::move(listening).value().socket.release();  // libmicrohttpd closes it
   thread_ = start_thread_without_signals([this] { run(); });
   return ok_status();
@@ -198,7 +200,7 @@ HttpServer::~HttpServer() {
   changed();
   if (thread_.joinable()) thread_.join();
   for (Stream& stream : streams_) {
-    if (std::exchange(stream.parked, false)) MHD_resume_connection(stream.connection);
+    if (std::exchange(stream.suspended, false)) MHD_resume_connection(stream.connection);
   }
   if (daemon_ != nullptr) MHD_stop_daemon(daemon_);
 }
@@ -213,199 +215,204 @@ void HttpServer::changed() {
 }
 
 void HttpServer::run() {
-  ::setpriority(PRIO_PROCESS, 0, 0);  // of this thread: its daemon goes before others (Nice=-5)
+  ::setpriority(PRIO_PROCESS, 0, 0);  // affects only this thread; the daemon runs at Nice=-5
   while (!stopping_) {
     wait();
     std::uint64_t count = 0;
     [[maybe_unused]] const ssize_t got = ::read(wake_.get(), &count, sizeof count);
     const auto now = Clock::now();
-    tell_streams(now);
-    sweep(now);
-    // At its limit libmicrohttpd stops listening. It resumes only in the run after the one in which
-    // a connection has ended, and no event would cause that run.
+    update_streams(now);
+    close_slow_clients(now);
+    // At its connection limit libmicrohttpd stops listening. After a connection has ended it needs
+    // one more MHD_run() to resume, and no event would trigger that call.
     std::size_t connections = 0;
     do {
-      connections = visitors_.size();
+      connections = clients_.size();
       MHD_run(daemon_);
-    } while (visitors_.size() < connections);
+    } while (clients_.size() < connections);
   }
 }
 
-// libmicrohttpd does not watch streams that it has suspended: who has left would keep his place,
-// which others may need, until the next heartbeat.
+// libmicrohttpd does not watch suspended streams. Without this poll, a disconnected client would
+// occupy its slot until the next heartbeat.
 void HttpServer::wait() {
   const int events = MHD_get_daemon_info(daemon_, MHD_DAEMON_INFO_EPOLL_FD)->listen_fd;
   std::vector<pollfd> inputs{{events, POLLIN, 0}, {wake_.get(), POLLIN, 0}};
-  for (const Stream& stream : streams_) inputs.push_back({stream.visitor->fd, POLLRDHUP, 0});
-  ::poll(inputs.data(), inputs.size(), patience_of_poll());
+  for (const Stream& stream : streams_) inputs.push_back({stream.client->fd, POLLRDHUP, 0});
+  ::poll(inputs.data(), inputs.size(), poll_timeout());
   auto input = inputs.begin() + 2;
   for (Stream& stream : streams_) {
     if ((input++)->revents == 0) continue;
-    cut(*stream.visitor);
-    feed(stream, kHeartbeat);  // which fails
+    disconnect(*stream.client);
+    feed(stream, kHeartbeat);  // the write fails, which ends the stream
   }
 }
 
-// Milliseconds; -1: for ever. An idle server does not wake up.
-int HttpServer::patience_of_poll() const {
-  if (visitors_.empty()) return -1;
-  std::int64_t wait = options_.patience.count() / 10;  // sweep() is due
-  MHD_UNSIGNED_LONG_LONG asked = 0;
-  if (MHD_get_timeout(daemon_, &asked) == MHD_YES) {
-    wait = std::min(wait, static_cast<std::int64_t>(asked));
+// Returns the timeout in milliseconds, or -1 for none, so that an idle server does not wake up.
+int HttpServer::poll_timeout() const {
+  if (clients_.empty()) return -1;
+  std::int64_t wait = options_.request_timeout.count() / 10;  // for close_slow_clients()
+  MHD_UNSIGNED_LONG_LONG library_timeout = 0;
+  if (MHD_get_timeout(daemon_, &library_timeout) == MHD_YES) {
+    wait = std::min(wait, static_cast<std::int64_t>(library_timeout));
   }
   if (changed_ && !streams_.empty()) {
-    wait = std::min(wait, std::chrono::ceil<Duration>(next_telling_ - Clock::now()).count());
+    wait = std::min(wait, std::chrono::ceil<Duration>(next_update_ - Clock::now()).count());
   }
   return static_cast<int>(std::max<std::int64_t>(wait, 0));
 }
 
 bool HttpServer::connections_are_scarce() const {
-  return visitors_.size() * 4 > options_.max_connections * 3;
+  return clients_.size() * 4 > options_.max_connections * 3;
 }
 
-// Whoever sends a byte now and then is never idle, and would stay for ever.
-void HttpServer::sweep(Clock::time_point now) {
-  for (const Visitor& visitor : visitors_) {
-    if (visitor.streaming) continue;
-    const Duration timeout = visitor.taking ? options_.delivery : options_.patience;
-    if (now - visitor.since > (connections_are_scarce() ? timeout / 10 : timeout)) cut(visitor);
+// libmicrohttpd's idle timeout never expires for a client that sends a byte now and then.
+void HttpServer::close_slow_clients(Clock::time_point now) {
+  for (const Client& client : clients_) {
+    if (client.streaming) continue;
+    const Duration timeout =
+        client.responding ? options_.response_timeout : options_.request_timeout;
+    if (now - client.since > (connections_are_scarce() ? timeout / 10 : timeout))
+      disconnect(client);
   }
 }
 
-// libmicrohttpd finds the socket dead and ends the connection; nothing else of its can do so.
-void HttpServer::cut(const Visitor& visitor) {
-  ::shutdown(visitor.fd, SHUT_RDWR);
+// libmicrohttpd has no call to close a connection, but does so when it finds the socket shut down.
+void HttpServer::disconnect(const Client& client) {
+  ::shutdown(client.fd, SHUT_RDWR);
 }
 
-void HttpServer::tell_streams(Clock::time_point now) {
+void HttpServer::update_streams(Clock::time_point now) {
   if (streams_.empty()) return;
-  const bool news = changed_ && now >= next_telling_;
-  if (!news && now < next_heartbeat_) return;
-  if (news) changed_ = false;
-  std::map<std::uint64_t, std::pair<std::string, std::uint64_t>> told;  // by what was seen before
+  const bool update_due = changed_ && now >= next_update_;
+  if (!update_due && now < next_heartbeat_) return;
+  if (update_due) changed_ = false;
+  // Streams that are at the same event share one update: its text, and its last event.
+  std::map<std::uint64_t, std::pair<std::string, std::uint64_t>> updates;
   for (Stream& stream : streams_) {
-    if (!news) {
+    if (!update_due) {
       feed(stream, kHeartbeat);
       continue;
     }
-    const auto [place, first] = told.try_emplace(stream.seen, "", stream.seen);
+    const auto [place, first] = updates.try_emplace(stream.seen, "", stream.seen);
     auto& [text, seen] = place->second;
     try {
-      if (first) text = site_.news(seen) + "event: changed\ndata: {}\n\n";
+      if (first) text = site_.events_after(seen) + "event: changed\ndata: {}\n\n";
     } catch (const std::exception& error) {
-      options_.log(std::string("the web page's events: ") + error.what());
+      options_.log(std::string("Cannot update the web event stream: ") + error.what());
     }
     stream.seen = seen;
     feed(stream, text);
   }
   const auto cost = Clock::now() - now;
-  next_telling_ = Clock::now() + std::max<Clock::duration>(options_.pause, kRest * cost);
+  next_update_ =
+      Clock::now() + std::max<Clock::duration>(options_.update_interval, kUpdatePauseFactor * cost);
   next_heartbeat_ = Clock::now() + options_.heartbeat;
 }
 
 void HttpServer::feed(Stream& stream, std::string_view text) {
   if (stream.text.size() - stream.sent > kMaxBehind) {
     options_.on_rejected("slow_client");
-    cut(*stream.visitor);
+    disconnect(*stream.client);
   } else {
     stream.text += text;
     unsent_ += text.size();
   }
-  if (std::exchange(stream.parked, false)) MHD_resume_connection(stream.connection);
+  if (std::exchange(stream.suspended, false)) MHD_resume_connection(stream.connection);
 }
 
-void HttpServer::forget(Stream& stream) {
+void HttpServer::clear_buffer(Stream& stream) {
   unsent_ -= stream.text.size();
   stream.text.clear();
   stream.sent = 0;
 }
 
-bool HttpServer::answer(MHD_Connection* to, const char* url) {
+bool HttpServer::respond(MHD_Connection* to, const char* url) {
   const char* host = header(to, "Host");
-  const bool called_right =
+  const bool host_allowed =
       options_.any_name || (host != nullptr && is_own_host(host, options_.names));
-  if (!called_right || is_foreign_fetch(to)) {
-    return refuse(to, 403, "foreign_host",
-                  "this server goes by its address, localhost, and what web_names in its "
-                  "settings says");
+  if (!host_allowed || is_foreign_fetch(to)) {
+    return reject(to, 403, "foreign_host",
+                  "use an IP address, localhost, or a host name that is listed in web_names in "
+                  "clusterd.yaml");
   }
   if (const Access access = check_.of(to); access != Access::granted) {
-    return answer_stranger(to, access);
+    return deny_access(to, access);
   }
   HttpRequest request;
   MHD_get_connection_values(to, MHD_GET_ARGUMENT_KIND, Callbacks::collect, &request.query);
   auto path = decode_url(url);
-  bool sound = path.has_value();
+  bool valid = path.has_value();
   for (auto& [name, value] : request.query) {
     auto decoded_name = decode_url(name);
     auto decoded_value = decode_url(value);
-    sound = sound && decoded_name && decoded_value;
-    if (!sound) break;
+    valid = valid && decoded_name && decoded_value;
+    if (!valid) break;
     name = std::move(*decoded_name);
     value = std::move(*decoded_value);
   }
-  if (!sound) return refuse(to, 400, "malformed", "the address is no sound UTF-8");
+  if (!valid) return reject(to, 400, "malformed", "the URL is not valid percent-encoded UTF-8");
   request.path = std::move(*path);
-  request.last_event = tidy_text(text_or_nothing(header(to, "Last-Event-ID")), 20);
+  request.last_event = sanitize_text(text_or_nothing(header(to, "Last-Event-ID")), 20);
   if (unsent_ > options_.max_unsent) {
-    return refuse(to, 503, "too_many_clients", "too many answers are under way");
+    return reject(to, 503, "too_many_clients", "the server is busy: try again later");
   }
   try {
     const std::uint64_t change = changes_;
     if (const auto known = cache_.find(request, change)) return send(to, known);
-    HttpAnswer answer = site_.get(request);
-    if (answer.stream) return open_stream(to, *answer.stream);
-    const auto prepared = std::make_shared<PreparedAnswer>(std::move(answer));
-    cache_.keep(request, change, prepared);
+    HttpResponse content = site_.get(request);
+    if (content.stream) return open_stream(to, *content.stream);
+    const auto prepared = std::make_shared<PreparedResponse>(std::move(content));
+    cache_.insert(request, change, prepared);
     return send(to, prepared);
   } catch (const std::exception& error) {
-    options_.log("the web page cannot show " + request.path + ": " + error.what());
-    return refuse(to, 500, "failed", "this page has failed; the daemon's log says why");
+    options_.log("Cannot serve the web page " + request.path + ": " + error.what());
+    return reject(to, 500, "failed", "internal error: see the log of clusterd");
   }
 }
 
-bool HttpServer::answer_stranger(MHD_Connection* to, Access why) {
+bool HttpServer::deny_access(MHD_Connection* to, Access why) {
   constexpr const char* kText = "text/plain; charset=utf-8";
   switch (why) {
     case Access::no_certificate:
-      return refuse(to, 403, "no_certificate",
-                    "a certificate of this server's client CA is needed");
+      return reject(to, 403, "no_certificate",
+                    "a client certificate signed by this server's client CA is required");
     case Access::wrong_password:
-      return refuse(to, 401, "wrong_password", "this is no user with his password");
+      return reject(to, 401, "wrong_password", "incorrect user name or password");
     case Access::later:
-      return send(to, {429, kText, "too many wrong passwords came: try again in a moment\n"});
+      return send(to, {429, kText, "too many failed logins: try again in a moment\n"});
     case Access::no_password:
     case Access::granted:
       break;
   }
-  return send(to, {401, kText, "a user's name and password are needed\n"});
+  return send(to, {401, kText, "a user name and password are required\n"});
 }
 
-bool HttpServer::refuse(MHD_Connection* to, int status, const char* kind, const char* why) {
+bool HttpServer::reject(MHD_Connection* to, int status, const char* kind, const char* why) {
   options_.on_rejected(kind);
   return send(to, {status, "text/plain; charset=utf-8", std::string(why) + "\n"});
 }
 
-bool HttpServer::send(MHD_Connection* to, HttpAnswer answer) {
-  return send(to, std::make_shared<PreparedAnswer>(std::move(answer)));
+bool HttpServer::send(MHD_Connection* to, HttpResponse content) {
+  return send(to, std::make_shared<PreparedResponse>(std::move(content)));
 }
 
-bool HttpServer::send(MHD_Connection* to, const std::shared_ptr<PreparedAnswer>& answer) {
-  const int status = answer->status();
-  const std::string& tag = answer->tag();
+bool HttpServer::send(MHD_Connection* to, const std::shared_ptr<PreparedResponse>& content) {
+  const int status = content->status();
+  const std::string& tag = content->tag();
   const bool known = status == 200 && text_or_nothing(header(to, "If-None-Match")) == tag;
-  const bool packs = !known && accepts_gzip(text_or_nothing(header(to, "Accept-Encoding")));
-  const std::string* packed = packs ? answer->packed() : nullptr;
-  auto body = std::make_unique<Body>(Body{this, answer, packed ? *packed : answer->body()});
+  const bool use_gzip = !known && accepts_gzip(text_or_nothing(header(to, "Accept-Encoding")));
+  const std::string* compressed = use_gzip ? content->compressed() : nullptr;
+  auto body =
+      std::make_unique<Body>(Body{this, content, compressed ? *compressed : content->body()});
   if (known) body->text = {};
   MHD_Response* response = MHD_create_response_from_buffer_with_free_callback_cls(
       body->text.size(), const_cast<char*>(body->text.data()), Callbacks::free_body, body.get());
   if (response == nullptr) return false;
   unsent_ += body.release()->text.size();
-  MHD_add_response_header(response, "Content-Type", answer->type());
+  MHD_add_response_header(response, "Content-Type", content->type());
   MHD_add_response_header(response, "Vary", "Accept-Encoding");
-  if (packed != nullptr) MHD_add_response_header(response, "Content-Encoding", "gzip");
+  if (compressed != nullptr) MHD_add_response_header(response, "Content-Encoding", "gzip");
   MHD_add_response_header(response, "Cache-Control", "no-cache");
   MHD_add_response_header(response, "ETag", tag.c_str());
   if (status == 401) {
@@ -417,28 +424,28 @@ bool HttpServer::send(MHD_Connection* to, const std::shared_ptr<PreparedAnswer>&
 }
 
 bool HttpServer::open_stream(MHD_Connection* to, std::uint64_t after) {
-  // Rejecting the new stream would let one client keep all places. An evicted browser reconnects
-  // and continues after its last event.
+  // Rejecting the new stream would let one client hold all slots. An evicted browser reconnects and
+  // continues after its last event.
   const auto is_live = [](const Stream& stream) { return !stream.evicted; };
   if (std::cmp_greater_equal(std::count_if(streams_.begin(), streams_.end(), is_live),
                              options_.max_streams)) {
     Stream& oldest = *std::find_if(streams_.begin(), streams_.end(), is_live);
     oldest.evicted = true;
     options_.on_rejected("too_many_clients");
-    cut(*oldest.visitor);  // wait() finds the closed socket and ends the stream
+    disconnect(*oldest.client);  // wait() finds the closed socket and ends the stream
   }
-  Stream stream{this, to, &Callbacks::visitor_of(to), after, "retry: 2000\n\n"};
-  stream.text += site_.news(stream.seen);
+  Stream stream{this, to, &Callbacks::client_of(to), after, "retry: 2000\n\n"};
+  stream.text += site_.events_after(stream.seen);
   unsent_ += stream.text.size();
   MHD_Response* response = MHD_create_response_from_callback(
       MHD_SIZE_UNKNOWN, 4096, Callbacks::read_stream, &streams_.emplace_back(std::move(stream)),
       Callbacks::end_stream);
   if (response == nullptr) {
-    forget(streams_.back());
+    clear_buffer(streams_.back());
     streams_.pop_back();
     return false;
   }
-  streams_.back().visitor->streaming = true;
+  streams_.back().client->streaming = true;
   watched_ = true;
   MHD_add_response_header(response, "Content-Type", "text/event-stream");
   MHD_add_response_header(response, "Cache-Control", "no-store");
@@ -446,10 +453,10 @@ bool HttpServer::open_stream(MHD_Connection* to, std::uint64_t after) {
 }
 
 bool HttpServer::queue(MHD_Connection* to, int status, MHD_Response* response) {
-  Visitor& visitor = Callbacks::visitor_of(to);
-  visitor.taking = true;
-  visitor.since = Clock::now();
-  // Otherwise a client could keep every connection with a cheap request now and then.
+  Client& client = Callbacks::client_of(to);
+  client.responding = true;
+  client.since = Clock::now();
+  // Without this, keep-alive clients could occupy all connections with occasional requests.
   if (connections_are_scarce()) MHD_add_response_header(response, "Connection", "close");
   MHD_add_response_header(response, "Content-Security-Policy", kContentPolicy);
   MHD_add_response_header(response, "X-Content-Type-Options", "nosniff");

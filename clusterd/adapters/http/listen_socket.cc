@@ -3,7 +3,6 @@
 #include <netdb.h>
 #include <netinet/in.h>
 #include <sys/socket.h>
-#include <unistd.h>
 
 #include <cerrno>
 #include <cstring>
@@ -23,10 +22,6 @@ int port_of(const sockaddr_storage& address) {
 
 }  // namespace
 
-Descriptor::~Descriptor() {
-  if (fd_ >= 0) ::close(fd_);
-}
-
 Result<Listening> listen_at(const std::string& where) {
   const std::size_t colon = where.rfind(':');
   std::string host = where.substr(0, colon);
@@ -38,7 +33,7 @@ Result<Listening> listen_at(const std::string& where) {
   wanted.ai_socktype = SOCK_STREAM;
   addrinfo* found = nullptr;
   if (port.empty() || ::getaddrinfo(host.c_str(), port.c_str(), &wanted, &found) != 0) {
-    return Error{"\"" + where + "\" is no ADDRESS:PORT such as 127.0.0.1:9466 or [::1]:9466"};
+    return Error{"invalid address \"" + where + "\": expected ADDRESS:PORT, such as [::1]:9466"};
   }
   const std::unique_ptr<addrinfo, decltype(&::freeaddrinfo)> address(found, ::freeaddrinfo);
   Listening listening;

@@ -1,37 +1,21 @@
-// A listening TCP socket, from the words of a settings file.
+// Creates a listening TCP socket from an address in the settings.
 #pragma once
 
 #include <string>
-#include <utility>
 
+#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/result.h"
 
 namespace clusterd {
-
-// Closes what it holds.
-class Descriptor {
- public:
-  explicit Descriptor(int fd = -1) : fd_(fd) {}
-  ~Descriptor();
-  Descriptor(Descriptor&& other) noexcept : fd_(other.release()) {}
-  Descriptor& operator=(Descriptor&& other) noexcept {
-    std::swap(fd_, other.fd_);
-    return *this;
-  }
-  [[nodiscard]] int get() const { return fd_; }
-  int release() { return std::exchange(fd_, -1); }
-
- private:
-  int fd_;
-};
 
 struct Listening {
   Descriptor socket;
   int port = 0;
 };
 
-// `where`: an address and a port, "127.0.0.1:9466" or "[::1]:9466"; port 0: any free one. No names:
-// looking one up could block the daemon's start.
+// `where` is an IP address and a port, such as "127.0.0.1:9466" or "[::1]:9466". Port 0 selects a
+// free port. Host names are rejected, because resolving one could block the daemon's startup. Fails
+// if the address is invalid or cannot be bound.
 [[nodiscard]] Result<Listening> listen_at(const std::string& where);
 
 }  // namespace clusterd

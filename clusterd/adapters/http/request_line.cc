@@ -62,7 +62,7 @@ bool accepts_gzip(std::string_view header) {
     header.remove_prefix(std::min(end + 1, header.size()));
     const std::size_t semicolon = std::min(one.find(';'), one.size());
     if (lower_ascii(trimmed(one.substr(0, semicolon))) != "gzip") continue;
-    // Without a digit above 0 its weight is nothing: "gzip;q=0.0".
+    // A weight without a non-zero digit, as in "gzip;q=0.0", forbids the encoding.
     const std::size_t weight = one.find('=', semicolon);
     return weight == one.npos || one.find_first_of("123456789", weight) != one.npos;
   }

@@ -5,7 +5,8 @@ namespace {
 
 constexpr std::size_t kMaxLabel = 256;
 
-// Length of the well-formed UTF-8 character that `text` begins with; 0: there is none.
+// Returns the length of the first UTF-8 character, or 0 if it is malformed or an ASCII control
+// character.
 std::size_t character_length(std::string_view text) {
   const auto at = [&](std::size_t i) { return static_cast<unsigned char>(text[i]); };
   const unsigned char lead = at(0);
@@ -15,7 +16,7 @@ std::size_t character_length(std::string_view text) {
   for (std::size_t i = 1; i < length; ++i) {
     if ((at(i) & 0xc0) != 0x80) return 0;
   }
-  // Overlong forms, surrogates, and what lies above U+10FFFF.
+  // Reject overlong forms, surrogates and code points above U+10FFFF.
   if (lead == 0xe0 && at(1) < 0xa0) return 0;
   if (lead == 0xed && at(1) > 0x9f) return 0;
   if (lead == 0xf0 && at(1) < 0x90) return 0;

@@ -9,16 +9,19 @@
 namespace clusterd {
 namespace {
 
-const char* word(Outcome outcome) {
+const char* label_of(Outcome outcome) {
   switch (outcome) {
-    case Outcome::done: return "done";
-    case Outcome::failed_without_effect: return "failed";
-    case Outcome::unknown: return "unknown";
+    case Outcome::done:
+      return "done";
+    case Outcome::failed_without_effect:
+      return "failed";
+    case Outcome::unknown:
+      return "unknown";
   }
   return "unknown";
 }
 
-const char* word(Cause cause) {
+const char* label_of(Cause cause) {
   switch (cause) {
     case Cause::desired:
       return "desired";
@@ -26,18 +29,18 @@ const char* word(Cause cause) {
       return "restart_in_place";
     case Cause::relocation:
       return "relocation";
-    case Cause::host_lost:
-      return "host_lost";
-    case Cause::restart_order:
-      return "restart_order";
+    case Cause::node_lost:
+      return "node_lost";
+    case Cause::restart_command:
+      return "restart_command";
     case Cause::preempted:
       return "preempted";
     case Cause::unhealthy:
       return "unhealthy";
     case Cause::maintenance:
       return "maintenance";
-    case Cause::move_order:
-      return "move_order";
+    case Cause::migrate_command:
+      return "migrate_command";
     case Cause::failback:
       return "failback";
     case Cause::io_error:
@@ -54,16 +57,15 @@ MetricsExporter::MetricsExporter(const std::string& version)
     : page_(std::make_unique<MetricsPage>(version)) {}
 MetricsExporter::~MetricsExporter() = default;
 
-HttpAnswer MetricsExporter::get(const HttpRequest& request) {
+HttpResponse MetricsExporter::get(const HttpRequest& request) {
   if (request.path != "/metrics") {
-    return {404, "text/plain; charset=utf-8",
-            "there is nothing here; the metrics are at /metrics\n"};
+    return {404, "text/plain; charset=utf-8", "Not found. The metrics are at /metrics\n"};
   }
   return {200, "text/plain; version=0.0.4; charset=utf-8",
           prometheus::TextSerializer{}.Serialize(page_->families())};
 }
 
-std::string MetricsExporter::news(std::uint64_t&) {
+std::string MetricsExporter::events_after(std::uint64_t&) {
   return {};
 }
 
@@ -78,10 +80,10 @@ void MetricsExporter::publish(std::map<std::string, std::size_t> queues) {
 }
 void MetricsExporter::count_fence(const std::string& node, const std::string& device,
                                   Outcome outcome) {
-  page_->count(Count::fence, {node, device, word(outcome)});
+  page_->count(Count::fence, {node, device, label_of(outcome)});
 }
 void MetricsExporter::count_restart(const std::string& vm, Cause cause) {
-  page_->count(Count::restart, {vm, word(cause)});
+  page_->count(Count::restart, {vm, label_of(cause)});
 }
 void MetricsExporter::count_rejected(const std::string& source, const std::string& reason) {
   page_->count(Count::rejected, {source, reason});

@@ -1,10 +1,8 @@
-// MetricsExporter: Metrics as the page /metrics in Prometheus' text format, for an HTTP server.
+// MetricsExporter serves the metrics at /metrics, in the Prometheus text format.
 //
-// Cost and convention. A node has one series for every state it can have, 0 or 1, as OpenMetrics
-// writes state sets: `clusterd_node_state{state="online"} == 0` then works. A VM has one series
-// only, for the state it is in, always 1: twelve states of 4000 VMs would be 48,000 series of
-// which 44,000 say nothing. `clusterd_vms{state}` counts the VMs of every state, also of those
-// that no VM is in, and is what alerts on "any VM" should use.
+// A node has one series for each possible state, with the value 0 or 1, like an OpenMetrics state
+// set. A VM has a series only for its current state, because 13 states of 4,000 VMs would be 52,000
+// series. `clusterd_vms{state}` exists for every state, so alerts about "any VM" should use it.
 #pragma once
 
 #include <cstddef>
@@ -17,14 +15,14 @@
 
 namespace clusterd {
 
-// What the daemon does again and again: how often, and how long it takes.
+// The activities whose durations are recorded in histograms.
 enum class Timed {
-  libvirt_call,  // by function
-  guest_check,   // by kind
-  store_sync,    // until the log is on the disk
-  turn,          // of the main loop, planning included
-  reserve_proof,
-  heartbeat,  // by storage: our own is written, those of the others are read
+  libvirt_call,   // labeled with the function
+  guest_check,    // labeled with the kind of check
+  store_sync,     // making the log durable
+  event_loop,     // one iteration of the main loop, including planning
+  reserve_check,  // computing the reserve
+  heartbeat,      // writing and reading heartbeats; labeled with the storage
 };
 constexpr Timed enum_last(Timed) {
   return Timed::heartbeat;
@@ -34,14 +32,14 @@ class MetricsPage;
 
 class MetricsExporter final : public Metrics, public Website {
  public:
-  // `version`: for clusterd_build_info.
+  // `version` is the label of clusterd_build_info.
   explicit MetricsExporter(const std::string& version);
   ~MetricsExporter() override;
   MetricsExporter(const MetricsExporter&) = delete;
   MetricsExporter& operator=(const MetricsExporter&) = delete;
 
-  [[nodiscard]] HttpAnswer get(const HttpRequest& request) override;
-  [[nodiscard]] std::string news(std::uint64_t& seen) override;
+  [[nodiscard]] HttpResponse get(const HttpRequest& request) override;
+  [[nodiscard]] std::string events_after(std::uint64_t& seen) override;
 
   void publish(MetricsSnapshot snapshot) override;
   void count_fence(const std::string& node, const std::string& device, Outcome outcome) override;
@@ -51,11 +49,11 @@ class MetricsExporter final : public Metrics, public Website {
   void count_guest_check(const std::string& outcome) override;
   void observe_failover(const std::string& phase, Duration since_ring) override;
 
-  // What only this host's daemon knows of itself; any thread.
+  // The following values concern only this daemon. Any thread may call these functions.
   void publish(RingSnapshot ring);
-  // Names and lengths of the queues; the whole set each time.
+  // Replaces the lengths of all queues.
   void publish(std::map<std::string, std::size_t> queues);
-  // `label` is what the comment of Timed says, empty where it says nothing.
+  // `label` is empty unless Timed documents one.
   void observe(Timed what, const std::string& label, double seconds);
   void count_libvirt_error(const std::string& call);
   void count_log_message(const std::string& level);

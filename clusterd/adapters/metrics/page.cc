@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "clusterd/adapters/metrics/families.h"
+#include "clusterd/model/api/names.h"
 
 namespace clusterd {
 namespace {
@@ -14,15 +15,9 @@ using prometheus::MetricFamily;
 using prometheus::MetricType;
 using Page = std::vector<MetricFamily>;
 
-// As docs/api.md names them.
-constexpr std::array<std::string_view, 10> kNodeStates = {
-    "online",  "joining", "maintenance", "unmanaged", "lost",
-    "fencing", "dead",    "condemned",   "left",      "unknown"};
-constexpr std::array<std::string_view, 13> kVmStates = {
-    "running",   "starting", "stopping", "migrating", "stopped",   "waiting", "paused",
-    "preempted", "failed",   "unknown",  "stuck",     "duplicate", "held"};
-
-double seconds(Duration d) { return static_cast<double>(d.count()) / 1000.0; }
+double seconds(Duration d) {
+  return static_cast<double>(d.count()) / 1000.0;
+}
 
 MetricFamily gauge(const char* name, const char* help) {
   return family(name, help, MetricType::Gauge);
@@ -30,21 +25,18 @@ MetricFamily gauge(const char* name, const char* help) {
 
 void add_node_states(Page& page, const MetricsSnapshot& now) {
   MetricFamily states =
-      gauge("clusterd_node_state", "1 for the state that the node is in, 0 for every other.");
-  std::size_t unmanaged = 0;
+      gauge("clusterd_node_state", "1 for the current state of the node, 0 for the other states.");
+  std::size_t daemon_down = 0;
   for (const auto& node : now.nodes) {
-    bool known = false;
-    for (const std::string_view state : kNodeStates) {
-      known = known || node.state == state;
-      add_gauge(states, {{"node", node.name}, {"state", state}}, node.state == state ? 1 : 0);
+    for (const NodeStatus state : all_values<NodeStatus>()) {
+      add_gauge(states, {{"node", node.name}, {"state", name_of(state)}}, node.state == state);
     }
-    if (!known) add_gauge(states, {{"node", node.name}, {"state", node.state}}, 1);
-    if (node.state == "unmanaged") ++unmanaged;
+    if (node.state == NodeStatus::daemon_down) ++daemon_down;
   }
   page.push_back(std::move(states));
-  page.push_back(single_gauge("clusterd_unmanaged_nodes",
-                              "Hosts in the ring whose daemon does not run.",
-                              static_cast<double>(unmanaged)));
+  page.push_back(single_gauge("clusterd_daemon_down_nodes",
+                              "Number of Corosync members whose clusterd is not running or usable.",
+                              static_cast<double>(daemon_down)));
 }
 
 void add_nodes(Page& page, const MetricsSnapshot& now) {
@@ -57,45 +49,43 @@ void add_nodes(Page& page, const MetricsSnapshot& now) {
   };
   using Node = MetricsSnapshot::Node;
   MetricFamily fenceable = gauge("clusterd_node_fenceable",
-                                 "1 if the death of this declared host could be proven by itself.");
+                                 "1 if the node could be confirmed dead without an operator.");
   for (const auto& node : now.nodes) {
     if (node.fenceable) add_gauge(fenceable, {{"node", node.name}}, *node.fenceable ? 1 : 0);
   }
   page.push_back(std::move(fenceable));
-  by_node("clusterd_node_quarantined", "1 while it gets no new VMs, as it went too often.",
+  by_node("clusterd_node_quarantined", "1 if the node is quarantined after repeated failures.",
           [](const Node& node) { return node.quarantined; });
-  by_node("clusterd_node_memory_bytes", "Memory that VMs may have there.",
+  by_node("clusterd_node_memory_bytes", "Memory of the node that is available to VMs.",
           [](const Node& node) { return node.total.memory; });
-  by_node("clusterd_node_memory_used_bytes", "Memory of the VMs there.",
+  by_node("clusterd_node_memory_used_bytes", "Memory allocated to the VMs on the node.",
           [](const Node& node) { return node.used.memory; });
-  by_node("clusterd_node_vcpus", "Virtual processors that VMs may have there.",
+  by_node("clusterd_node_vcpus", "Number of vCPUs of the node that are available to VMs.",
           [](const Node& node) { return node.total.vcpus; });
-  by_node("clusterd_node_vcpus_used", "Virtual processors of the VMs there.",
+  by_node("clusterd_node_vcpus_used", "Number of vCPUs allocated to the VMs on the node.",
           [](const Node& node) { return node.used.vcpus; });
-  MetricFamily armed = gauge("clusterd_watchdog_armed", "1 while the host's watchdog is armed.");
+  MetricFamily armed = gauge("clusterd_watchdog_armed", "1 if the node's watchdog is armed.");
   for (const auto& node : now.nodes) {
     if (node.watchdog_armed) add_gauge(armed, {{"node", node.name}}, *node.watchdog_armed ? 1 : 0);
   }
   page.push_back(std::move(armed));
-  MetricFamily working = gauge("clusterd_fence_device_working",
-                               "1 if the device says on of the living host.");
-  MetricFamily answers = gauge("clusterd_fence_device_answer_seconds",
-                               "How long the device took to answer when it was last asked.");
-  MetricFamily unreached =
-      gauge("clusterd_fence_device_unreached_nodes",
-            "Nodes that the device does not answer, though it answers others.");
+  MetricFamily up =
+      gauge("clusterd_fence_device_up", "1 if the fence device reports the running node as on.");
+  MetricFamily monitor = gauge("clusterd_fence_device_monitor_seconds",
+                               "Duration of the last status query of the fence device.");
+  MetricFamily unreachable =
+      gauge("clusterd_fence_device_unreachable_nodes",
+            "Number of nodes that cannot reach the fence device while other nodes can.");
   for (const auto& device : now.devices) {
-    if (device.took == Duration(0)) continue;  // the host has just joined
-    add_gauge(unreached, {{"node", device.node}, {"device", device.name}},
-              static_cast<double>(device.unreached_by));
-    add_gauge(working, {{"node", device.node}, {"device", device.name}}, device.working ? 1 : 0);
-    add_gauge(answers, {{"node", device.node}, {"device", device.name}}, seconds(device.took));
+    if (device.duration == Duration(0)) continue;  // not queried since the node joined
+    const LabelList labels = {{"node", device.node}, {"device", device.name}};
+    add_gauge(up, labels, device.verified ? 1 : 0);
+    add_gauge(monitor, labels, seconds(device.duration));
+    add_gauge(unreachable, labels, static_cast<double>(device.unreachable_from));
   }
-  page.push_back(std::move(working));
-  page.push_back(std::move(answers));
-  page.push_back(std::move(unreached));
+  for (MetricFamily* each : {&up, &monitor, &unreachable}) page.push_back(std::move(*each));
   MetricFamily usable =
-      gauge("clusterd_storage_usable", "1 if the node can use the shared storage, as it says.");
+      gauge("clusterd_storage_usable", "1 if the node reports the shared storage as usable.");
   for (const auto& storage : now.storages) {
     add_gauge(usable, {{"node", storage.node}, {"storage", storage.name}}, storage.usable ? 1 : 0);
   }
@@ -103,25 +93,26 @@ void add_nodes(Page& page, const MetricsSnapshot& now) {
 }
 
 void add_vm_states(Page& page, const MetricsSnapshot& now) {
-  MetricFamily states = gauge("clusterd_vm_state", "The state that the VM is in; always 1.");
-  MetricFamily health = gauge("clusterd_vm_health", "The health that the VM has; always 1.");
-  MetricFamily places = gauge("clusterd_vm_node", "The node where the VM is; always 1.");
-  MetricFamily counts = gauge("clusterd_vms", "VMs in each state.");
+  MetricFamily states = gauge("clusterd_vm_state", "Current state of the VM; always 1.");
+  MetricFamily health = gauge("clusterd_vm_health", "Current health of the guest; always 1.");
+  MetricFamily places =
+      gauge("clusterd_vm_node", "Node on which the VM is or may be active; always 1.");
+  MetricFamily counts = gauge("clusterd_vms", "Number of VMs in each state.");
   std::map<std::string_view, std::size_t> by_state;
-  for (const std::string_view state : kVmStates) by_state[state] = 0;
+  for (const VmStatus state : all_values<VmStatus>()) by_state[name_of(state)] = 0;
   for (MetricFamily* each : {&states, &health, &places}) each->metric.reserve(now.vms.size());
   for (const auto& vm : now.vms) {
-    add_gauge(states, {{"vm", vm.name}, {"state", vm.state}}, 1);
-    add_gauge(health, {{"vm", vm.name}, {"health", vm.health}}, 1);
+    add_gauge(states, {{"vm", vm.name}, {"state", name_of(vm.state)}}, 1);
+    add_gauge(health, {{"vm", vm.name}, {"health", name_of(vm.health)}}, 1);
     if (!vm.node.empty()) add_gauge(places, {{"vm", vm.name}, {"node", vm.node}}, 1);
-    ++by_state[vm.state];
+    ++by_state[name_of(vm.state)];
   }
   for (const auto& [state, count] : by_state) {
     add_gauge(counts, {{"state", state}}, static_cast<double>(count));
   }
   for (MetricFamily* each : {&states, &health, &places, &counts}) page.push_back(std::move(*each));
   MetricFamily blocked =
-      gauge("clusterd_vm_start_blocked", "The error that keeps a VM from starting; always 1.");
+      gauge("clusterd_vm_start_blocked", "Error that prevents the VM from starting; always 1.");
   for (const auto& vm : now.vms) {
     if (!vm.start_blocked) continue;
     const std::string code(name_of(*vm.start_blocked));
@@ -129,7 +120,8 @@ void add_vm_states(Page& page, const MetricsSnapshot& now) {
     add_gauge(blocked, {{"vm", vm.name}, {"code", code}, {"class", error_class}}, 1);
   }
   page.push_back(std::move(blocked));
-  MetricFamily held = gauge("clusterd_vm_held", "The VM is held for an operator; always 1.");
+  MetricFamily held =
+      gauge("clusterd_vm_held", "VM that is held until an operator releases it; always 1.");
   for (const auto& vm : now.vms) {
     if (vm.held) add_gauge(held, {{"vm", vm.name}, {"cause", code_of(*vm.held)}}, 1);
   }
@@ -138,11 +130,11 @@ void add_vm_states(Page& page, const MetricsSnapshot& now) {
 
 void add_downtimes(Page& page, const MetricsSnapshot& now) {
   MetricFamily wanted =
-      gauge("clusterd_rto_seconds", "How long a failover of the VM may take, as declared.");
+      gauge("clusterd_rto_seconds", "Configured recovery time objective (RTO) of the VM.");
   MetricFamily predicted = gauge("clusterd_rto_predicted_seconds",
-                                 "How long the VM would be down if its host failed now.");
+                                 "Predicted downtime of the VM if its node failed now.");
   MetricFamily measured = gauge("clusterd_rto_measured_seconds",
-                                "How long the VM was down in its last failover, within a day.");
+                                "Downtime of the VM in its last failover, if within the last day.");
   for (const auto& vm : now.vms) {
     if (vm.rto) add_gauge(wanted, {{"vm", vm.name}}, seconds(*vm.rto));
     if (vm.predicted_failover) {
@@ -157,33 +149,33 @@ void add_downtimes(Page& page, const MetricsSnapshot& now) {
 
 void add_protection(Page& page, const MetricsSnapshot& now) {
   MetricFamily unprotected = gauge("clusterd_unprotected_vms",
-                                   "VMs that run and that nobody would recover, by the reason.");
+                                   "Number of active VMs that would not be recovered, by reason.");
   for (const auto& [reason, count] : now.unprotected_vms) {
     add_gauge(unprotected, {{"reason", reason}}, static_cast<double>(count));
   }
   MetricFamily undeclared =
-      gauge("clusterd_undeclared_vm", "A VM that runs and that nobody has declared; always 1.");
+      gauge("clusterd_undeclared_vm", "Running domain that is not in the configuration; always 1.");
   for (const auto& vm : now.undeclared) {
     add_gauge(undeclared, {{"vm", vm.vm}, {"node", vm.node}}, 1);
   }
   MetricFamily coverage =
-      gauge("clusterd_coverage_ratio", "Share of the VMs that run, by what is done for them.");
+      gauge("clusterd_coverage_ratio", "Fraction of the active VMs with each kind of protection.");
   for (const auto& [by, share] : now.coverage) add_gauge(coverage, {{"by", by}}, share);
   for (MetricFamily* each : {&unprotected, &undeclared, &coverage}) {
     page.push_back(std::move(*each));
   }
   if (!now.reserve) return;
   page.push_back(single_gauge("clusterd_reserve_required_failures",
-                              "Host failures that the cluster has been told to bear.",
+                              "Configured number of node failures to tolerate.",
                               now.reserve->required));
   page.push_back(single_gauge("clusterd_reserve_tolerated_failures",
-                              "Node failures that would be recovered now.",
+                              "Number of node failures that the cluster tolerates now.",
                               now.reserve->tolerated));
   page.push_back(single_gauge("clusterd_reserve_capacity_failures",
-                              "Node failures that would be recovered if only capacity counted.",
+                              "Number of node failures tolerated if only capacity counted.",
                               now.reserve->capacity_tolerated));
   MetricFamily limit =
-      gauge("clusterd_reserve_limit", "What prevents the recovery of more failures; always 1.");
+      gauge("clusterd_reserve_limit", "Factor that limits the tolerated failures; always 1.");
   const MetricsSnapshot::Reserve& reserve = *now.reserve;
   add_gauge(limit, {{"limit", reserve.limit}, {"cause", reserve.cause}, {"node", reserve.node}}, 1);
   page.push_back(std::move(limit));
@@ -194,41 +186,42 @@ void add_cluster(Page& page, const MetricsSnapshot& now) {
     page.push_back(single_gauge(name, help, value));
   };
   add("clusterd_quorate", "1 if this node is quorate.", now.quorate);
-  add("clusterd_synced", "1 if this node follows the group's state; 0: what it shows is old.",
+  add("clusterd_synced", "1 if this node is synced; 0 if its cluster metrics may be outdated.",
       now.synced);
-  add("clusterd_armed", "0 while automatic action is suspended.", now.armed);
-  add("clusterd_recording", "1 if what happens here is recorded for replay.", now.recording);
-  add("clusterd_epoch", "Number of views that have been activated.",
-      static_cast<double>(now.epoch));
-  add("clusterd_alarms", "Alarms that stand now.", static_cast<double>(now.alarms));
-  add("clusterd_failovers_under_way", "Failovers whose VMs do not all run again.",
-      static_cast<double>(now.failovers_under_way));
+  add("clusterd_armed", "1 if automatic recovery is enabled; 0 if the cluster is disarmed.",
+      now.armed);
+  add("clusterd_recording", "1 if this daemon records its inputs for replay.", now.recording);
+  add("clusterd_epoch", "Epoch of the installed membership view.", static_cast<double>(now.epoch));
+  add("clusterd_alarms", "Number of active alarms.", static_cast<double>(now.alarms));
+  add("clusterd_failovers_in_progress", "Number of failovers with VMs that are not yet recovered.",
+      static_cast<double>(now.failovers_in_progress));
   if (!now.last_failover) return;
-  add("clusterd_last_failover_timestamp_seconds", "When the newest failover began.",
+  add("clusterd_last_failover_timestamp_seconds", "Start of the latest failover, as Unix time.",
       static_cast<double>(now.last_failover->ms) / 1000.0);
 }
 
 void add_ring(Page& page, const RingSnapshot& ring) {
-  if (ring.token == 0) return;  // Corosync has not told yet
+  if (ring.token == 0) return;  // Corosync has not reported statistics yet
   const auto add = [&](const char* name, const char* help, double value) {
     page.push_back(single_gauge(name, help, value));
   };
-  add("clusterd_corosync_token_timeout_seconds", "How long Corosync waits for a lost token.",
-      ring.token);
-  add("clusterd_corosync_consensus_timeout_seconds",
-      "... and then for the members to agree on a ring.", ring.consensus);
-  add("clusterd_corosync_token_rotation_seconds", "Mean time between two tokens.", ring.rotation);
-  add("clusterd_corosync_pause_seconds", "How long Corosync last got no processor here.",
+  add("clusterd_corosync_token_timeout_seconds", "Corosync token timeout.", ring.token);
+  add("clusterd_corosync_consensus_timeout_seconds", "Corosync consensus timeout.", ring.consensus);
+  add("clusterd_corosync_token_rotation_seconds", "Mean rotation time of the Corosync token.",
+      ring.rotation);
+  add("clusterd_corosync_pause_seconds", "Duration of the latest scheduling pause of Corosync.",
       ring.pause);
-  MetricFamily gatherings = family("clusterd_corosync_gatherings_total",
-                                   "Times that the ring had to be formed anew.",
-                                   MetricType::Counter);
+  MetricFamily gatherings =
+      family("clusterd_corosync_gather_entered_total",
+             "Number of times that Corosync began to form a new ring.", MetricType::Counter);
   add_series(gatherings, {}).counter.value = static_cast<double>(ring.gatherings);
-  MetricFamily up = gauge("clusterd_corosync_link_connected", "1 if the link to the node works.");
-  MetricFamily latency =
-      gauge("clusterd_corosync_link_latency_seconds", "Mean latency of the link to the node.");
-  MetricFamily losses = family("clusterd_corosync_link_losses_total",
-                               "Times that the link to the node went down.", MetricType::Counter);
+  MetricFamily up =
+      gauge("clusterd_corosync_link_connected", "1 if the Corosync link to the node is connected.");
+  MetricFamily latency = gauge("clusterd_corosync_link_latency_seconds",
+                               "Mean latency of the Corosync link to the node.");
+  MetricFamily losses =
+      family("clusterd_corosync_link_down_total",
+             "Number of times that the Corosync link to the node went down.", MetricType::Counter);
   for (const auto& link : ring.links) {
     const std::string number = std::to_string(link.link);
     add_gauge(up, {{"node", link.node}, {"link", number}}, link.connected ? 1 : 0);
@@ -241,25 +234,27 @@ void add_ring(Page& page, const RingSnapshot& ring) {
   }
 }
 
-struct CounterShown {
+struct CounterDefinition {
   const char* name;
   const char* help;
   std::vector<const char*> labels;
 };
 
-const CounterShown& shown_as(Count what) {
-  static const std::array<CounterShown, static_cast<std::size_t>(enum_last(Count{})) + 1> kAll{{
-      {"clusterd_fence_total", "Answers of fence devices to fence operations.",
+const CounterDefinition& counter_definition(Count what) {
+  static const std::array<CounterDefinition, all_values<Count>().size()> kAll{{
+      {"clusterd_fence_total",
+       "Number of fence operations, by device and outcome.",
        {"node", "device", "outcome"}},
-      {"clusterd_vm_restarts_total", "Starts of a VM, by what made them necessary.",
-       {"vm", "cause"}},
+      {"clusterd_vm_restarts_total", "Number of starts of the VM, by cause.", {"vm", "cause"}},
       {"clusterd_rejected_messages_total",
-       "Messages of members and requests of local clients that were refused.",
+       "Number of rejected cluster messages and client requests.",
        {"source", "reason"}},
-      {"clusterd_libvirt_calls_total", "Calls of libvirt by this daemon.", {"call"}},
-      {"clusterd_libvirt_errors_total", "Calls of libvirt that failed.", {"call"}},
-      {"clusterd_guest_checks_total", "Checks of guests of this host that ended.", {"outcome"}},
-      {"clusterd_log_messages_total", "Lines of this daemon's log.", {"level"}},
+      {"clusterd_libvirt_calls_total", "Number of libvirt calls by this daemon.", {"call"}},
+      {"clusterd_libvirt_errors_total", "Number of failed libvirt calls.", {"call"}},
+      {"clusterd_guest_checks_total",
+       "Number of completed guest health checks on this node.",
+       {"outcome"}},
+      {"clusterd_log_messages_total", "Number of messages that this daemon logged.", {"level"}},
   }};
   return kAll.at(static_cast<std::size_t>(what));
 }
@@ -290,8 +285,8 @@ void MetricsPage::publish(std::map<std::string, std::size_t> queues) {
 }
 
 void MetricsPage::count(Count what, std::vector<std::string> labels) {
-  const bool of_the_cluster = what == Count::fence || what == Count::restart;
-  const std::size_t limit = of_the_cluster ? kMaxSeries : kMaxReasons;
+  const bool per_object = what == Count::fence || what == Count::restart;
+  const std::size_t limit = per_object ? kMaxSeries : kMaxReasons;
   const std::lock_guard<std::mutex> lock(mutex_);
   Counter& counter = counters_[what];
   if (counter.size() >= limit && !counter.contains(labels)) {
@@ -301,8 +296,8 @@ void MetricsPage::count(Count what, std::vector<std::string> labels) {
 }
 
 template <std::size_t N>
-void MetricsPage::note(Histograms<N>& all, const std::array<double, N>& buckets,
-                       const std::string& label, double value) {
+void MetricsPage::add_sample(Histograms<N>& all, const std::array<double, N>& buckets,
+                             const std::string& label, double value) {
   if (all.size() >= kMaxReasons && !all.contains(label)) return;
   Histogram<N>& histogram = all[label];
   const auto bucket = std::lower_bound(buckets.begin(), buckets.end(), value);
@@ -315,18 +310,19 @@ void MetricsPage::note(Histograms<N>& all, const std::array<double, N>& buckets,
 
 void MetricsPage::observe_failover(const std::string& phase, double value) {
   const std::lock_guard<std::mutex> lock(mutex_);
-  note(failovers_, kPhaseBuckets, phase, value);
+  add_sample(failovers_, kPhaseBuckets, phase, value);
 }
 
 void MetricsPage::observe(Timed what, const std::string& label, double value) {
   const std::lock_guard<std::mutex> lock(mutex_);
-  note(times_[what], kWorkBuckets, label, value);
+  add_sample(times_[what], kWorkBuckets, label, value);
 }
 
-// `label` is nullptr for a histogram that has none.
+// `label` is nullptr for a histogram without a label.
 template <std::size_t N>
-MetricFamily MetricsPage::shown(const char* name, const char* help, const char* label,
-                                const Histograms<N>& all, const std::array<double, N>& buckets) {
+MetricFamily MetricsPage::histogram_family(const char* name, const char* help, const char* label,
+                                           const Histograms<N>& all,
+                                           const std::array<double, N>& buckets) {
   MetricFamily result = family(name, help, MetricType::Histogram);
   for (const auto& [value, histogram] : all) {
     auto& out = (label == nullptr ? add_series(result, {}) : add_series(result, {{label, value}}))
@@ -344,12 +340,12 @@ MetricFamily MetricsPage::shown(const char* name, const char* help, const char* 
 
 void MetricsPage::add_counters(Page& page) const {
   for (const auto& [what, counter] : counters_) {
-    const CounterShown& as = shown_as(what);
-    MetricFamily counts = family(as.name, as.help, MetricType::Counter);
+    const CounterDefinition& definition = counter_definition(what);
+    MetricFamily counts = family(definition.name, definition.help, MetricType::Counter);
     for (const auto& [values, count] : counter) {
       prometheus::ClientMetric& metric = add_series(counts, {});
       for (std::size_t i = 0; i < values.size(); ++i) {
-        metric.label.push_back({as.labels.at(i), label_value(values[i])});
+        metric.label.push_back({definition.labels.at(i), label_value(values[i])});
       }
       metric.counter.value = static_cast<double>(count);
     }
@@ -358,45 +354,45 @@ void MetricsPage::add_counters(Page& page) const {
 }
 
 void MetricsPage::add_times(Page& page) const {
-  struct Shown {
+  struct Definition {
     Timed what;
     const char* name;
     const char* help;
     const char* label;
   };
-  static constexpr std::array<Shown, static_cast<std::size_t>(enum_last(Timed{})) + 1> kAll{{
+  static constexpr std::array<Definition, all_values<Timed>().size()> kAll{{
       {Timed::libvirt_call, "clusterd_libvirt_call_duration_seconds",
-       "How long calls of libvirt took that came back.", "call"},
+       "Duration of completed libvirt calls.", "call"},
       {Timed::guest_check, "clusterd_guest_check_duration_seconds",
-       "How long checks of guests took.", "check"},
+       "Duration of guest health checks.", "check"},
       {Timed::store_sync, "clusterd_store_sync_duration_seconds",
-       "How long the disk took to make the log durable.", nullptr},
-      {Timed::turn, "clusterd_turn_duration_seconds",
-       "How long the daemon worked at a time, planning included.", nullptr},
-      {Timed::reserve_proof, "clusterd_reserve_proof_duration_seconds",
-       "How long the proof of the reserve took.", nullptr},
+       "Duration of syncing the replicated log to disk.", nullptr},
+      {Timed::event_loop, "clusterd_event_loop_duration_seconds",
+       "Duration of one main loop iteration, including planning.", nullptr},
+      {Timed::reserve_check, "clusterd_reserve_check_duration_seconds",
+       "Duration of computing the failover reserve.", nullptr},
       {Timed::heartbeat, "clusterd_storage_heartbeat_duration_seconds",
-       "How long a heartbeat on shared storage took, reading those of the others included.",
+       "Duration of writing this node's storage heartbeat and reading those of the other nodes.",
        "storage"},
   }};
-  for (const Shown& one : kAll) {
+  for (const Definition& one : kAll) {
     const auto found = times_.find(one.what);
     if (found == times_.end()) continue;
-    page.push_back(shown(one.name, one.help, one.label, found->second, kWorkBuckets));
+    page.push_back(histogram_family(one.name, one.help, one.label, found->second, kWorkBuckets));
   }
-  page.push_back(shown("clusterd_failover_duration_seconds",
-                       "When a failover reached its phases, counted from the new ring.", "phase",
-                       failovers_, kPhaseBuckets));
+  page.push_back(histogram_family("clusterd_failover_duration_seconds",
+                                  "Time from the new Corosync ring to each phase of a failover.",
+                                  "phase", failovers_, kPhaseBuckets));
 }
 
 Page MetricsPage::families() const {
-  // The main loop takes this lock in every turn and any user can scrape in a loop, so the series of
-  // the nodes and VMs are built without it.
+  // The main loop takes this lock in every iteration, and any user can scrape continuously, so the
+  // series of the nodes and VMs are built without it.
   std::unique_lock<std::mutex> lock(mutex_);
   const auto snapshot = snapshot_;
   lock.unlock();
   Page page;
-  page.push_back(gauge("clusterd_build_info", "The version that runs; always 1."));
+  page.push_back(gauge("clusterd_build_info", "Version of the running daemon; always 1."));
   add_gauge(page.back(), {{"version", version_}}, 1);
   add_cluster(page, *snapshot);
   add_protection(page, *snapshot);
@@ -406,13 +402,12 @@ Page MetricsPage::families() const {
   add_downtimes(page, *snapshot);
   lock.lock();
   add_ring(page, ring_);
-  page.push_back(gauge("clusterd_queue_length", "What waits in this daemon, by queue."));
+  page.push_back(gauge("clusterd_queue_length", "Number of items in each queue of this daemon."));
   for (const auto& [queue, length] : queues_) {
     add_gauge(page.back(), {{"queue", queue}}, static_cast<double>(length));
   }
   add_counters(page);
   add_times(page);
-  // A family without series would be a help text for nothing.
   std::erase_if(page, [](const MetricFamily& one) { return one.metric.empty(); });
   return page;
 }

@@ -1,4 +1,5 @@
-// MetricsPage: everything that one scrape shows.
+// MetricsPage holds the values of all metrics and builds the families of one scrape. It is
+// thread-safe.
 #pragma once
 
 #include <prometheus/metric_family.h>
@@ -16,7 +17,7 @@
 
 namespace clusterd {
 
-// The counters of the page. The labels of each stand in docs/metrics.md in this order.
+// The counters. counter_definition() in page.cc lists the labels of each.
 enum class Count {
   fence,
   restart,
@@ -26,12 +27,15 @@ enum class Count {
   guest_check,
   log_message
 };
-constexpr Count enum_last(Count) { return Count::log_message; }
+constexpr Count enum_last(Count) {
+  return Count::log_message;
+}
 
 class MetricsPage {
  public:
-  // Labels of one counter beyond this many are counted under the value "other": a bug, or a peer
-  // that sends garbage, must not fill Prometheus' memory.
+  // Limits on the label combinations of one counter: kMaxSeries for fences and restarts,
+  // kMaxReasons for the rest. Further ones are counted as "other", so that a bug or a misbehaving
+  // peer cannot exhaust the memory of Prometheus.
   static constexpr std::size_t kMaxSeries = 10000;
   static constexpr std::size_t kMaxReasons = 200;
 
@@ -47,16 +51,16 @@ class MetricsPage {
   [[nodiscard]] std::vector<prometheus::MetricFamily> families() const;
 
  private:
-  // Seconds; what a failover may take stands between the fastest detection and a slow boot.
+  // In seconds, from the fastest detection to a slow guest boot.
   static constexpr std::array<double, 13> kPhaseBuckets = {0.1, 0.25, 0.5, 1,  2,  3,  5,
                                                            8,   13,   20,  30, 60, 180};
-  // What the daemon does itself is fast, or something is wrong.
+  // In seconds, for the daemon's own work.
   static constexpr std::array<double, 6> kWorkBuckets = {0.001, 0.01, 0.1, 0.5, 2, 10};
 
   using Counter = std::map<std::vector<std::string>, std::uint64_t>;
   template <std::size_t N>
   struct Histogram {
-    std::array<std::uint64_t, N> counts{};  // each value in its own bucket only
+    std::array<std::uint64_t, N> counts{};  // not cumulative
     std::uint64_t count = 0;
     double sum = 0;
   };
@@ -64,18 +68,17 @@ class MetricsPage {
   using Histograms = std::map<std::string, Histogram<N>>;
 
   template <std::size_t N>
-  static void note(Histograms<N>& all, const std::array<double, N>& buckets,
-                   const std::string& label, double value);
+  static void add_sample(Histograms<N>& all, const std::array<double, N>& buckets,
+                         const std::string& label, double value);
   template <std::size_t N>
-  static prometheus::MetricFamily shown(const char* name, const char* help, const char* label,
-                                        const Histograms<N>& all,
-                                        const std::array<double, N>& buckets);
+  static prometheus::MetricFamily histogram_family(const char* name, const char* help,
+                                                   const char* label, const Histograms<N>& all,
+                                                   const std::array<double, N>& buckets);
   void add_counters(std::vector<prometheus::MetricFamily>& page) const;
   void add_times(std::vector<prometheus::MetricFamily>& page) const;
 
   const std::string version_;
-  mutable std::mutex mutex_;
-  // Guarded by mutex_, as are all below.
+  mutable std::mutex mutex_;  // guards all below
   std::shared_ptr<const MetricsSnapshot> snapshot_ = std::make_shared<MetricsSnapshot>();
   RingSnapshot ring_;
   std::map<std::string, std::size_t> queues_;

@@ -23,35 +23,26 @@ namespace clusterd {
 namespace {
 
 constexpr std::size_t kMaxDescendants = 256;
-constexpr Duration kPatience{1000};
+constexpr Duration kKillTimeout{1000};
 
 std::string system_error(const std::string& what, int number) {
   std::array<char, 128> buffer{};
   return what + ": " + strerror_r(number, buffer.data(), buffer.size());
 }
 
-void close_fd(int& fd) {
-  if (fd >= 0) ::close(fd);
-  fd = -1;
-}
-
 struct Pipe {
-  int read = -1;
-  int write = -1;
-  ~Pipe() {
-    close_fd(read);
-    close_fd(write);
-  }
+  Descriptor read;
+  Descriptor write;
   bool open(int flags) {
     std::array<int, 2> ends{};
     if (::pipe2(ends.data(), O_CLOEXEC | flags) != 0) return false;
-    read = ends[0];
-    write = ends[1];
+    read.reset(ends[0]);
+    write.reset(ends[1]);
     return true;
   }
 };
 
-// What posix_spawn is told; freed with this object.
+// Owns the attributes and file actions for posix_spawn().
 class SpawnPlan {
  public:
   SpawnPlan() {
@@ -65,9 +56,9 @@ class SpawnPlan {
   SpawnPlan(const SpawnPlan&) = delete;
   SpawnPlan& operator=(const SpawnPlan&) = delete;
 
-  // A new session is a new process group too, and has no terminal; the worker's blocked signals
-  // and the daemon's handlers are not the program's business.
-  bool set_up(int input, int output) {
+  // A new session is also a new process group and has no terminal. The program inherits neither the
+  // signal mask of the calling thread nor the signals that the daemon ignores.
+  bool set_up(int input, int output, bool discard_stderr) {
     sigset_t none;
     sigset_t caught;
     sigemptyset(&none);
@@ -80,7 +71,9 @@ class SpawnPlan {
            ::posix_spawnattr_setsigdefault(&attributes, &caught) == 0 &&
            ::posix_spawn_file_actions_adddup2(&actions, input, 0) == 0 &&
            ::posix_spawn_file_actions_adddup2(&actions, output, 1) == 0 &&
-           ::posix_spawn_file_actions_adddup2(&actions, output, 2) == 0 &&
+           (discard_stderr
+                ? ::posix_spawn_file_actions_addopen(&actions, 2, "/dev/null", O_WRONLY, 0)
+                : ::posix_spawn_file_actions_adddup2(&actions, output, 2)) == 0 &&
            ::posix_spawn_file_actions_addclosefrom_np(&actions, 3) == 0 &&
            ::posix_spawn_file_actions_addchdir_np(&actions, "/") == 0;
   }
@@ -103,15 +96,15 @@ std::vector<pid_t> children_of(pid_t pid) {
   return children;
 }
 
-bool host_is_short(int error) {
+bool out_of_resources(int error) {
   return error == EAGAIN || error == ENOMEM || error == EMFILE || error == ENFILE;
 }
 
 NotSpawned not_spawned(const std::string& what, int error) {
-  return {system_error(what, error), host_is_short(error)};
+  return {system_error(what, error), out_of_resources(error)};
 }
 
-// As execve wants them; they point into `texts`.
+// Returns the null-terminated array for execve(), which points into `texts`.
 std::vector<char*> pointers(std::vector<std::string>& texts) {
   std::vector<char*> list;
   for (std::string& text : texts) list.push_back(text.data());
@@ -119,7 +112,8 @@ std::vector<char*> pointers(std::vector<std::string>& texts) {
   return list;
 }
 
-// A stopped parent cannot reap, so the numbers of its children stay theirs until they are killed.
+// Sends SIGSTOP down the process tree and appends the descendants to `found`. A stopped parent
+// cannot reap its children, so their pids cannot be reused before the kill.
 void stop_tree(pid_t root, std::vector<pid_t>& found) {
   std::vector<pid_t> open{root};
   while (!open.empty() && found.size() < kMaxDescendants) {
@@ -135,28 +129,28 @@ void stop_tree(pid_t root, std::vector<pid_t>& found) {
 
 }  // namespace
 
-std::variant<ChildProcess, NotSpawned> ChildProcess::spawn(const ProgramOrder& order) {
-  CLUSTERD_ASSERT(!order.command.empty());
-  if (const auto untrusted = check_command(order.command, ::geteuid())) {
+std::variant<ChildProcess, NotSpawned> ChildProcess::spawn(const SpawnRequest& request) {
+  CLUSTERD_ASSERT(!request.command.empty());
+  if (const auto untrusted = check_command(request.command, ::geteuid())) {
     return NotSpawned{.problem = untrusted->message(), .untrusted = true};
   }
   Pipe input;
   Pipe output;
   SpawnPlan plan;
   if (!input.open(O_NONBLOCK) || !output.open(0)) return not_spawned("pipe", errno);
-  const auto size = static_cast<ssize_t>(order.input.size());
-  if (::write(input.write, order.input.data(), order.input.size()) != size) {
-    return NotSpawned{"its options do not fit into a pipe"};
+  const auto size = static_cast<ssize_t>(request.input.size());
+  if (::write(input.write.get(), request.input.data(), request.input.size()) != size) {
+    return NotSpawned{"the input of the program does not fit into a pipe"};
   }
-  close_fd(input.write);
+  input.write.reset();
   // pipe2 made both ends non-blocking, but the program expects an ordinary standard input.
-  ::fcntl(input.read, F_SETFL, 0);
-  ::fcntl(output.read, F_SETFL, O_NONBLOCK);
-  if (!plan.set_up(input.read, output.write)) {
-    return NotSpawned{"it cannot be spawned: no memory", true};
+  ::fcntl(input.read.get(), F_SETFL, 0);
+  ::fcntl(output.read.get(), F_SETFL, O_NONBLOCK);
+  if (!plan.set_up(input.read.get(), output.write.get(), request.discard_stderr)) {
+    return NotSpawned{"cannot start the program: out of memory", true};
   }
-  std::vector<std::string> command = order.command;
-  std::vector<std::string> environment = order.environment;
+  std::vector<std::string> command = request.command;
+  std::vector<std::string> environment = request.environment;
   ChildProcess process;
   const int error =
       ::posix_spawn(&process.pid_, command.front().c_str(), &plan.actions, &plan.attributes,
@@ -165,40 +159,52 @@ std::variant<ChildProcess, NotSpawned> ChildProcess::spawn(const ProgramOrder& o
     process.pid_ = -1;
     return not_spawned(command.front(), error);
   }
-  process.output_ = std::exchange(output.read, -1);
-  // glibc 2.36 declares pidfd_open without C linkage, so that C++ cannot link it.
-  process.pidfd_ = static_cast<int>(::syscall(SYS_pidfd_open, process.pid_, 0U));
-  // Without a descriptor it cannot be watched. It is killed at once; its ended descriptor set is
-  // never readable, so that the caller's deadline tells that the outcome is unknown.
-  if (process.pidfd_ < 0) process.kill_all();
+  process.output_ = std::move(output.read);
+  // glibc 2.36 declares pidfd_open without C linkage, so C++ cannot link it.
+  process.pidfd_.reset(static_cast<int>(::syscall(SYS_pidfd_open, process.pid_, 0U)));
+  // A program that cannot be watched is killed at once. The caller never sees it exit, so its
+  // deadline expires and the outcome is unknown.
+  if (!process.pidfd_) process.kill_all();
   return process;
 }
 
 ChildProcess::ChildProcess(ChildProcess&& other) noexcept
     : pid_(std::exchange(other.pid_, -1)),
-      pidfd_(std::exchange(other.pidfd_, -1)),
-      output_(std::exchange(other.output_, -1)) {}
+      pidfd_(std::move(other.pidfd_)),
+      output_(std::move(other.output_)) {}
 
 ChildProcess::~ChildProcess() {
-  end(kPatience);
-  close_fd(pidfd_);
-  close_fd(output_);
+  end(kKillTimeout);
 }
 
-void ChildProcess::read_output(const std::function<void(std::string_view)>& take) {
+void ChildProcess::read_output(const OutputHandler& on_output) {
   std::array<char, 4096> buffer{};
-  // Bounded: a program that prints faster than we read must not keep the caller here.
-  for (int round = 0; round < 16 && output_ >= 0; ++round) {
-    const ssize_t got = ::read(output_, buffer.data(), buffer.size());
+  // The loop is bounded, so that a program with endless output cannot block the caller.
+  for (int round = 0; round < 16 && output_; ++round) {
+    const ssize_t got = ::read(output_.get(), buffer.data(), buffer.size());
     if (got > 0) {
-      take({buffer.data(), static_cast<std::size_t>(got)});
+      on_output({buffer.data(), static_cast<std::size_t>(got)});
     } else if (got == 0 || (errno != EAGAIN && errno != EINTR)) {
-      close_fd(output_);
+      output_.reset();
     } else if (errno == EAGAIN) {
       break;
     }
   }
   explicit_bzero(buffer.data(), buffer.size());
+}
+
+std::optional<ChildProcess::Ended> ChildProcess::wait(Duration timeout,
+                                                      const OutputHandler& on_output) {
+  using Clock = std::chrono::steady_clock;
+  const auto deadline = Clock::now() + timeout;
+  for (Duration left = timeout; pidfd_ && left > Duration(0);
+       left = std::chrono::ceil<Duration>(deadline - Clock::now())) {
+    std::array<pollfd, 2> fds{{{exit_fd(), POLLIN, 0}, {output_fd(), POLLIN, 0}}};
+    if (::poll(fds.data(), fds.size(), static_cast<int>(left.count())) <= 0) continue;
+    read_output(on_output);
+    if (fds[0].revents != 0) return reap();
+  }
+  return std::nullopt;
 }
 
 void ChildProcess::kill_all() {
@@ -209,19 +215,18 @@ void ChildProcess::kill_all() {
   for (const pid_t pid : descendants) ::kill(pid, SIGKILL);
 }
 
-void ChildProcess::end(Duration patience) {
+void ChildProcess::end(Duration timeout) {
   if (pid_ <= 0) return;
   kill_all();
-  pollfd ended{pidfd_, POLLIN, 0};
-  const bool gone =
-      pidfd_ >= 0 && ::poll(&ended, 1, static_cast<int>(patience.count())) == 1;
+  pollfd ended{exit_fd(), POLLIN, 0};
+  const bool gone = pidfd_ && ::poll(&ended, 1, static_cast<int>(timeout.count())) == 1;
   ::waitpid(pid_, nullptr, gone ? 0 : WNOHANG);
   pid_ = -1;
 }
 
 ChildProcess::Ended ChildProcess::reap() {
   CLUSTERD_ASSERT(pid_ > 0);
-  // Before the program is reaped its number cannot be another group's.
+  // Kill before reaping: until then, no other process group can reuse the id.
   ::kill(-pid_, SIGKILL);
   siginfo_t info{};
   ::waitid(P_PID, static_cast<id_t>(pid_), &info, WEXITED);

@@ -1,74 +1,81 @@
-// ChildProcess: one running program in a session and process group of its own, watched through a
-// pidfd. Its input is on a pipe that is filled before it is spawned, so that writing never blocks
-// and never raises SIGPIPE; output and error go into one pipe.
+// ChildProcess: the only way in which clusterd starts another program.
 //
-// For what may hang or misbehave: fence agents, and scripts that check guests. Obligation of the
-// whole process: SIGCHLD is not ignored and nobody waits for "any child".
+// The program runs in its own session and process group, and is watched through a pidfd. Its input
+// pipe is filled before it starts, so writing never blocks or raises SIGPIPE.
+//
+// The calling process must not ignore SIGCHLD, and must not wait for arbitrary children.
 #pragma once
 
 #include <sys/types.h>
 
 #include <functional>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <variant>
 #include <vector>
 
+#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/time.h"
 
 namespace clusterd {
 
-struct ProgramOrder {
-  std::vector<std::string> command;      // the first is the program, an absolute path; no shell
+struct SpawnRequest {
+  std::vector<std::string> command;      // an absolute path and its arguments; no shell is used
   std::vector<std::string> environment;  // NAME=value; nothing is inherited
-  std::string_view input;                // at most what a pipe holds (64 KiB); only read by spawn()
+  std::string_view input;       // must fit into a pipe (64 KiB); needed only during spawn()
+  bool discard_stderr = false;  // otherwise it shares a pipe with the standard output
 };
 
-// No program was run.
+// The program was not started.
 struct NotSpawned {
   std::string problem;
-  bool host_is_short = false;  // of processes, memory or descriptors: no fault of the program
-  bool untrusted = false;      // another user could have modified the program (trusted_path.h)
+  bool out_of_resources = false;  // this node lacks processes, memory or descriptors
+  bool untrusted = false;         // another user could have modified the program (trusted_path.h)
 };
 
 class ChildProcess {
  public:
+  struct Ended {
+    bool by_signal = false;
+    int code = 0;  // the exit status, or the signal number
+  };
+  using OutputHandler = std::function<void(std::string_view)>;
+
   // Starts the program, unless check_command() finds that another user could have modified it.
-  [[nodiscard]] static std::variant<ChildProcess, NotSpawned> spawn(const ProgramOrder& order);
-  // Kills it if it still runs; waits for that at most a second.
+  [[nodiscard]] static std::variant<ChildProcess, NotSpawned> spawn(const SpawnRequest& request);
+  // Kills the program if it is still running, and waits up to one second for it to exit.
   ~ChildProcess();
   ChildProcess(ChildProcess&& other) noexcept;
   ChildProcess& operator=(ChildProcess&&) = delete;
   ChildProcess(const ChildProcess&) = delete;
   ChildProcess& operator=(const ChildProcess&) = delete;
 
-  // Readable once the program has ended. -1: it could not be watched and was killed at once.
-  [[nodiscard]] int exit_fd() const { return pidfd_; }
-  // Readable when there is output; -1 after its end.
-  [[nodiscard]] int output_fd() const { return output_; }
-  // Hands on what there is, at most 64 KiB a call; leaves no copy of it behind.
-  void read_output(const std::function<void(std::string_view)>& take);
+  // Returns a descriptor that is readable once the program has exited. Returns -1 if the program
+  // could not be watched, in which case it has been killed.
+  [[nodiscard]] int exit_fd() const { return pidfd_.get(); }
+  // Returns a descriptor that is readable when there is output, or -1 after the end of the output.
+  [[nodiscard]] int output_fd() const { return output_.get(); }
+  // Passes on up to 64 KiB of output without blocking. Wipes its buffer, which may contain secrets.
+  void read_output(const OutputHandler& on_output);
+  // Passes on the output until the program exits, and then reaps it. Returns nullopt if it has not
+  // exited within `timeout`, or at once if it cannot be watched.
+  [[nodiscard]] std::optional<Ended> wait(Duration timeout, const OutputHandler& on_output);
 
-  // SIGKILL for the process group and for descendants that left it (an agent that talks through
-  // a terminal puts its ssh into another session). A descendant that detached itself from its
-  // parent before is not found.
+  // Sends SIGKILL to the process group and to descendants that have left it, such as an ssh that an
+  // agent runs on a pseudo-terminal. A descendant whose parent has already exited is not found.
   void kill_all();
-  // Kills it, waits at most so long for its end, and leaves it to init's mercy otherwise.
-  void end(Duration patience);
-  // Precondition: exit_fd() is readable. Ends what is left of the group, and gives the wait
-  // status as waitid reports it.
-  struct Ended {
-    bool by_signal = false;
-    int code = 0;  // exit code, or the signal
-  };
+  // Kills the program and waits up to `timeout` to reap it. After that it is abandoned.
+  void end(Duration timeout);
+  // Kills the rest of the process group and returns the exit status. exit_fd() must be readable.
   [[nodiscard]] Ended reap();
 
  private:
   ChildProcess() = default;
 
-  pid_t pid_ = -1;  // -1: reaped
-  int pidfd_ = -1;
-  int output_ = -1;
+  pid_t pid_ = -1;  // -1 after the program has been reaped
+  Descriptor pidfd_;
+  Descriptor output_;
 };
 
 }  // namespace clusterd

@@ -1,21 +1,21 @@
 #include "clusterd/adapters/process/program_queue.h"
 
-#include <poll.h>
+#include <fmt/core.h>
 
 #include <algorithm>
-#include <array>
 #include <chrono>
 #include <utility>
 
 #include "clusterd/adapters/process/child_process.h"
+#include "clusterd/base/units.h"
 
 namespace clusterd {
 namespace {
 
 using Clock = std::chrono::steady_clock;
 
-constexpr std::size_t kOutput = 400;  // bytes of what it says, for the log
-constexpr int kSlice = 250;           // ms; how long the destructor may wait for a run
+constexpr std::size_t kMaxLoggedOutput = 400;  // bytes
+constexpr Duration kStopCheckInterval{250};    // how long the destructor may have to wait
 
 }  // namespace
 
@@ -35,11 +35,12 @@ void ProgramQueue::run(std::vector<std::string> environment) {
   bool full = false;
   {
     const std::lock_guard lock(mutex_);
-    full = waiting_.size() >= options_.most;
+    full = waiting_.size() >= options_.max_waiting;
     if (!full) waiting_.push_back(std::move(environment));
   }
   if (full) {
-    options_.log(options_.program + " was not run: " + std::to_string(options_.most) + " wait");
+    options_.log(fmt::format("{} was not run: {} runs are already waiting", options_.program,
+                             options_.max_waiting));
     return;
   }
   changed_.notify_one();
@@ -72,24 +73,24 @@ void ProgramQueue::run_one(std::vector<std::string> environment) {
     return options_.log(options_.program + " was not started: " + problem->problem);
   }
   auto& process = std::get<ChildProcess>(spawned);
-  const auto deadline = Clock::now() + options_.patience;
+  const auto deadline = Clock::now() + options_.timeout;
   std::string output;
+  const auto collect = [&](std::string_view more) {
+    output.append(more.substr(0, kMaxLoggedOutput - output.size()));
+  };
   while (process.exit_fd() >= 0 && Clock::now() < deadline && !stopping()) {
-    std::array<pollfd, 2> wanted{
-        {{process.exit_fd(), POLLIN, 0}, {process.output_fd(), POLLIN, 0}}};
-    if (::poll(wanted.data(), wanted.size(), kSlice) <= 0) continue;
-    if (wanted[1].revents != 0) {
-      process.read_output([&](std::string_view more) { output.append(more); });
-      output.resize(std::min(output.size(), kOutput));
-    }
-    if (wanted[0].revents == 0) continue;
-    const ChildProcess::Ended ended = process.reap();
-    if (!ended.by_signal && ended.code == 0) return;
-    return options_.log(options_.program + " ended with " + (ended.by_signal ? "signal " : "") +
-                        std::to_string(ended.code) + (output.empty() ? "" : ": " + output));
+    const auto ended = process.wait(kStopCheckInterval, collect);
+    if (!ended) continue;
+    if (!ended->by_signal && ended->code == 0) return;
+    return options_.log(
+        fmt::format("{} {} {}{}{}", options_.program,
+                    ended->by_signal ? "was killed by signal" : "exited with status", ended->code,
+                    output.empty() ? "" : ": ", output));
   }
   process.kill_all();
-  if (!stopping()) options_.log(options_.program + " did not end in time and was killed");
+  if (stopping()) return;
+  options_.log(fmt::format("{} timed out after {} and was killed", options_.program,
+                           format_duration(options_.timeout)));
 }
 
 }  // namespace clusterd

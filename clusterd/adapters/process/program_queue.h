@@ -1,5 +1,5 @@
-// ProgramQueue: runs one program again and again, each time with another environment, on a thread
-// of its own. Never in anybody's way: one run at a time, bounded in time and number.
+// ProgramQueue: runs one program repeatedly on a separate thread, one run at a time and each with
+// its own environment. The duration of a run and the length of the queue are bounded.
 #pragma once
 
 #include <condition_variable>
@@ -15,21 +15,21 @@
 namespace clusterd {
 
 struct ProgramQueueOptions {
-  std::string program;                           // an absolute path
-  std::function<void(const std::string&)> log;   // what went wrong; from any thread
-  Duration patience{30'000};                     // then a run is killed
-  std::size_t most = 1000;                       // that wait; further ones are dropped
+  std::string program;                          // an absolute path
+  std::function<void(const std::string&)> log;  // receives failures, on any thread
+  Duration timeout{30'000};                     // after which a run is killed
+  std::size_t max_waiting = 1000;               // further runs are dropped
 };
 
 class ProgramQueue {
  public:
   explicit ProgramQueue(ProgramQueueOptions options);
-  // Kills what runs; what waits is not run.
+  // Kills the current run and drops the waiting ones.
   ~ProgramQueue();
   ProgramQueue(const ProgramQueue&) = delete;
   ProgramQueue& operator=(const ProgramQueue&) = delete;
 
-  // Never blocks. PATH, HOME and LC_ALL are added; nothing is inherited.
+  // Queues a run without blocking. PATH, HOME and LC_ALL are added; nothing is inherited.
   void run(std::vector<std::string> environment);
 
  private:
@@ -40,7 +40,7 @@ class ProgramQueue {
   const ProgramQueueOptions options_;
   std::mutex mutex_;
   std::condition_variable changed_;
-  std::deque<std::vector<std::string>> waiting_;  // guarded by mutex_, as is the rest
+  std::deque<std::vector<std::string>> waiting_;  // guarded by mutex_, as is stopping_
   bool stopping_ = false;
   std::thread thread_;
 };

@@ -1,27 +1,50 @@
 #include "clusterd/adapters/process/tool.h"
 
-#include <sys/wait.h>
+#include <fmt/core.h>
+#include <unistd.h>
 
-#include <array>
-#include <cstdio>
+#include <cstdlib>
+#include <optional>
+#include <sstream>
+
+#include "clusterd/adapters/process/child_process.h"
+#include "clusterd/base/units.h"
 
 namespace clusterd {
+namespace {
 
-std::optional<std::string> output_of(const std::string& command, int seconds) {
-  constexpr std::size_t kMost = 1024 * 1024;
-  const std::string bounded =
-      "exec timeout " + std::to_string(seconds) + " " + command + " 2>/dev/null";
-  std::FILE* pipe = ::popen(bounded.c_str(), "re");
-  if (pipe == nullptr) return std::nullopt;
-  std::string output;
-  std::array<char, 8192> buffer{};
-  std::size_t got = 0;
-  while (output.size() < kMost && (got = std::fread(buffer.data(), 1, buffer.size(), pipe)) > 0) {
-    output.append(buffer.data(), got);
+constexpr std::size_t kMaxToolOutput = 1024 * 1024;
+
+std::optional<std::string> find_in_path(const std::string& name) {
+  if (name.find('/') != std::string::npos) return name;
+  const char* path = std::getenv("PATH");
+  std::istringstream directories(path != nullptr ? path : "/usr/bin:/bin");
+  for (std::string directory; std::getline(directories, directory, ':');) {
+    const std::string file = directory + "/" + name;
+    if (directory.starts_with('/') && ::access(file.c_str(), X_OK) == 0) return file;
   }
-  const int status = ::pclose(pipe);
-  if (WIFEXITED(status) && WEXITSTATUS(status) == 0) return output;
   return std::nullopt;
+}
+
+}  // namespace
+
+Result<ToolResult> run_tool(std::vector<std::string> command, Duration timeout, ToolStderr errors) {
+  const std::string name = command.at(0);
+  const auto program = find_in_path(name);
+  if (!program) return Error{name + " was not found in PATH"};
+  command.front() = *program;
+  SpawnRequest request{std::move(command), {}, "", errors == ToolStderr::discarded};
+  for (char** variable = environ; *variable != nullptr; ++variable) {
+    request.environment.emplace_back(*variable);
+  }
+  auto spawned = ChildProcess::spawn(request);
+  if (const auto* failed = std::get_if<NotSpawned>(&spawned)) return Error{failed->problem};
+  std::string output;
+  const auto ended = std::get<ChildProcess>(spawned).wait(timeout, [&](std::string_view more) {
+    output.append(more.substr(0, kMaxToolOutput - output.size()));
+  });
+  if (!ended) return Error{fmt::format("{} timed out after {}", name, format_duration(timeout))};
+  return ToolResult{!ended->by_signal && ended->code == 0, std::move(output)};
 }
 
 }  // namespace clusterd

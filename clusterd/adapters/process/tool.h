@@ -1,13 +1,25 @@
-// One call of another program by a tool of ours. Blocks: not for the daemon.
+// Runs another program to completion. This blocks, so it is for clusterctl and not for the daemon.
 #pragma once
 
-#include <optional>
 #include <string>
+#include <vector>
+
+#include "clusterd/base/result.h"
+#include "clusterd/base/time.h"
 
 namespace clusterd {
 
-// What it prints on its standard output, at most 1 MiB. nullopt: it could not be run, has failed,
-// or took longer than `seconds`. `command` is given to the shell: no words of strangers.
-[[nodiscard]] std::optional<std::string> output_of(const std::string& command, int seconds);
+enum class ToolStderr { discarded, captured };
+
+struct ToolResult {
+  bool succeeded = false;  // the exit status was 0
+  std::string output;      // the first 1 MiB
+};
+
+// Runs `command` as a ChildProcess with the caller's environment and no input. A program name
+// without a slash is searched in PATH. Fails if the program cannot be started, or if it exceeds
+// `timeout`, in which case it is killed.
+[[nodiscard]] Result<ToolResult> run_tool(std::vector<std::string> command, Duration timeout,
+                                          ToolStderr errors);
 
 }  // namespace clusterd

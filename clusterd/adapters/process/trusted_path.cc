@@ -29,7 +29,8 @@ std::vector<std::string> split(const std::string& text, const char* separators) 
   return parts;
 }
 
-// With an access control list the group bits are its mask, so they cover named users too.
+// Returns true if users other than the owner can write. With an access control list the group bits
+// are its mask, so they cover named users too.
 bool is_shared(const struct stat& info) {
   return !S_ISLNK(info.st_mode) && (info.st_mode & (S_IWGRP | S_IWOTH)) != 0;
 }
@@ -43,7 +44,7 @@ bool runs_argument(const std::string& program) {
   return kNames.contains(name.substr(0, name.find_last_not_of("0123456789.") + 1));
 }
 
-// Returns the words of the "#!" line, or none if the file is no readable script.
+// Returns the words of the "#!" line, or none if the file is not a readable script.
 std::vector<std::string> interpreter_of(const std::string& program) {
   std::error_code error;
   if (!fs::is_regular_file(program, error)) return {};
@@ -53,7 +54,7 @@ std::vector<std::string> interpreter_of(const std::string& program) {
   return text.starts_with("#!") ? command_words(text.substr(2)) : std::vector<std::string>();
 }
 
-// Returns the program of `command` and the files that it is told to run. Words that are no absolute
+// Returns the program of `command` and the files that it will run. Words that are not absolute
 // paths are skipped, because they are options or are searched in PATH.
 std::vector<std::string> programs_of(const std::vector<std::string>& command) {
   std::vector<std::string> programs;
@@ -106,7 +107,8 @@ std::optional<UntrustedPath> check_path(const std::string& path, uid_t user) {
     }
     if (info.st_uid != 0 && info.st_uid != user) return UntrustedPath{path, here, Cause::owner};
     const bool sticky = S_ISDIR(info.st_mode) && (info.st_mode & S_ISVTX) != 0;
-    const bool has_content = !S_ISCHR(info.st_mode);  // /dev/null has none
+    // writing to a device such as /dev/null is harmless
+    const bool has_content = !S_ISCHR(info.st_mode);
     if (is_shared(info) && !sticky && has_content) {
       return UntrustedPath{path, here, Cause::writable};
     }

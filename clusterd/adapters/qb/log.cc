@@ -12,11 +12,16 @@ namespace {
 
 std::uint8_t priority(LogLevel level) {
   switch (level) {
-    case LogLevel::error: return LOG_ERR;
-    case LogLevel::warning: return LOG_WARNING;
-    case LogLevel::notice: return LOG_NOTICE;
-    case LogLevel::info: return LOG_INFO;
-    case LogLevel::debug: return LOG_DEBUG;
+    case LogLevel::error:
+      return LOG_ERR;
+    case LogLevel::warning:
+      return LOG_WARNING;
+    case LogLevel::notice:
+      return LOG_NOTICE;
+    case LogLevel::info:
+      return LOG_INFO;
+    case LogLevel::debug:
+      return LOG_DEBUG;
   }
   return LOG_ERR;
 }
@@ -30,7 +35,7 @@ void enable(qb_log_target_slot target, LogLevel level, const char* format) {
   qb_log_ctl(slot, QB_LOG_CONF_ENABLED, QB_TRUE);
 }
 
-// Leaves room for what the format puts in front.
+// This leaves room for the prefix of the log format.
 constexpr std::size_t kLine = QB_LOG_ABSOLUTE_MAX_LEN - 256;
 
 }  // namespace
@@ -43,13 +48,15 @@ Log::Log(const LogOptions& options) {
   if (options.to_stderr) enable(QB_LOG_STDERR, options.level, "%p %b");
 }
 
-Log::~Log() { qb_log_fini(); }
+Log::~Log() {
+  qb_log_fini();
+}
 
 void Log::log(LogLevel level, std::string_view text) {
   const char* lead = "";
   do {
     std::size_t size = std::min(text.size(), kLine);
-    // Not within a UTF-8 sequence: continuation bytes are 10xxxxxx.
+    // Do not split a UTF-8 sequence. Its continuation bytes are 10xxxxxx.
     while (size < text.size() && size > kLine - 4 && (text[size] & 0xc0) == 0x80) --size;
     std::string line(text.substr(0, size));
     for (char& c : line) {

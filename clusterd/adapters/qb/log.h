@@ -1,6 +1,6 @@
-// Log: where the daemon's lines go: stderr (the journal, under systemd), syslog, or both.
+// Log: writes the daemon's log to stderr (the journal, under systemd), to syslog, or to both.
 //
-// One exists in a process (libqb's log is global). Safe from the loop's thread only.
+// libqb's log is global, so a process has at most one Log. Only the main loop may use it.
 #pragma once
 
 #include <string>
@@ -14,7 +14,7 @@ struct LogOptions {
   std::string name = "clusterd";
   bool to_stderr = true;
   bool to_syslog = false;
-  LogLevel level = LogLevel::info;  // this and everything more severe
+  LogLevel level = LogLevel::info;  // the lowest severity that is logged
 };
 
 class Log {
@@ -24,8 +24,8 @@ class Log {
   Log(const Log&) = delete;
   Log& operator=(const Log&) = delete;
 
-  // Control characters are replaced: names and reasons come from outside, and one call must not
-  // look like several lines. Long text continues on further lines that start with "... ".
+  // Replaces control characters, so that untrusted text cannot forge a log line. Long text
+  // continues on further lines that start with "... ".
   void log(LogLevel level, std::string_view text);
 };
 

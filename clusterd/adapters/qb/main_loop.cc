@@ -14,12 +14,12 @@ namespace clusterd {
 
 Result<std::unique_ptr<MainLoop>> MainLoop::create() {
   qb_loop_t* loop = qb_loop_create();
-  if (loop == nullptr) return Error{"libqb did not create a main loop"};
+  if (loop == nullptr) return Error{"cannot create the libqb main loop"};
   const int wake_fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
   const int timer_fd = timerfd_create(CLOCK_MONOTONIC, TFD_NONBLOCK | TFD_CLOEXEC);
   const std::string why = std::strerror(errno);
   std::unique_ptr<MainLoop> made(new MainLoop(loop, wake_fd, timer_fd));
-  if (wake_fd < 0 || timer_fd < 0) return Error{"no descriptors for the main loop: " + why};
+  if (wake_fd < 0 || timer_fd < 0) return Error{"cannot create the main loop: " + why};
   MainLoop* self = made.get();
   const Status wakes = self->add_fd(wake_fd, [self](FdEvent) { self->run_posted(); });
   if (!wakes) return wakes.error();
@@ -32,12 +32,10 @@ MainLoop::~MainLoop() {
   for (auto& [number, entry] : signals_) qb_loop_signal_del(loop_, entry->handle);
   for (auto& [fd, handler] : fds_) qb_loop_poll_del(loop_, fd);
   qb_loop_destroy(loop_);
-  if (wake_fd_ >= 0) close(wake_fd_);
-  if (timer_fd_ >= 0) close(timer_fd_);
 }
 
 Status MainLoop::add_fd(int fd, std::function<void(FdEvent)> on_event) {
-  if (fds_.count(fd) != 0) return Error{"descriptor " + std::to_string(fd) + " is watched already"};
+  if (fds_.contains(fd)) return Error{"descriptor " + std::to_string(fd) + " is already watched"};
   const std::int32_t rc = qb_loop_poll_add(loop_, QB_LOOP_MED, fd, POLLIN, this, dispatch_fd);
   if (rc != 0) {
     return Error{"cannot watch descriptor " + std::to_string(fd) + ": " + std::strerror(-rc)};
@@ -54,7 +52,7 @@ std::int32_t MainLoop::dispatch_fd(std::int32_t fd, std::int32_t revents, void* 
   auto* loop = static_cast<MainLoop*>(self);
   const auto found = loop->fds_.find(fd);
   if (found == loop->fds_.end()) return 0;
-  const FdHandler handler = found->second;  // keeps it alive when it removes itself
+  const FdHandler handler = found->second;  // a copy, because the handler may remove itself
   const bool gone = (revents & (POLLHUP | POLLERR | POLLNVAL)) != 0;
   (*handler)(gone ? FdEvent::hung_up : FdEvent::readable);
   return 0;
@@ -75,20 +73,20 @@ void MainLoop::cancel_timer(TimerId timer) {
   due_.erase(found);
 }
 
-// A cancelled timer's alarm comes all the same, and finds nothing due.
+// The alarm of a cancelled timer still fires, which is harmless.
 void MainLoop::set_alarm() {
   const std::chrono::nanoseconds at = timers_.begin()->first.first.time_since_epoch();
   const auto seconds = std::chrono::floor<std::chrono::seconds>(at);
   itimerspec alarm{};
   alarm.it_value = {seconds.count(), (at - seconds).count()};
-  const int rc = timerfd_settime(timer_fd_, TFD_TIMER_ABSTIME, &alarm, nullptr);
-  CLUSTERD_ASSERT(rc == 0);  // fails for wrong arguments only
+  const int rc = timerfd_settime(timer_fd_.get(), TFD_TIMER_ABSTIME, &alarm, nullptr);
+  CLUSTERD_ASSERT(rc == 0);  // it fails only for invalid arguments
 }
 
 void MainLoop::run_due() {
   std::uint64_t count = 0;
-  [[maybe_unused]] const ssize_t got = ::read(timer_fd_, &count, sizeof count);
-  // Not what these add: timers without a delay must not keep descriptors from their turn.
+  [[maybe_unused]] const ssize_t got = ::read(timer_fd_.get(), &count, sizeof count);
+  // Timers that these callbacks add run in the next round, so that they cannot starve descriptors.
   const Due last(std::chrono::steady_clock::now(), last_timer_);
   while (!timers_.empty() && timers_.begin()->first <= last) {
     const auto timer = timers_.extract(timers_.begin());
@@ -105,13 +103,13 @@ void MainLoop::post(std::function<void()> work) {
   }
   const std::uint64_t one = 1;
   // A full counter (EAGAIN) means that the loop is already due to wake up.
-  [[maybe_unused]] const ssize_t written = ::write(wake_fd_, &one, sizeof one);
+  [[maybe_unused]] const ssize_t written = ::write(wake_fd_.get(), &one, sizeof one);
 }
 
 void MainLoop::run_posted() {
   std::uint64_t count = 0;
-  [[maybe_unused]] const ssize_t got = ::read(wake_fd_, &count, sizeof count);
-  // Only what waits now: work that posts work must not keep descriptors and timers from their turn.
+  [[maybe_unused]] const ssize_t got = ::read(wake_fd_.get(), &count, sizeof count);
+  // Work that this batch posts runs in the next round, so that it cannot starve other sources.
   std::deque<std::function<void()>> batch;
   {
     const std::lock_guard<std::mutex> lock(mutex_);
@@ -129,8 +127,8 @@ Status MainLoop::on_signal(int signal, std::function<void()> on_arrival) {
   entry = std::make_unique<Signal>();
   entry->loop = this;
   entry->on_arrival = std::move(on_arrival);
-  const std::int32_t rc = qb_loop_signal_add(loop_, QB_LOOP_HIGH, signal, entry.get(),
-                                             dispatch_signal, &entry->handle);
+  const std::int32_t rc =
+      qb_loop_signal_add(loop_, QB_LOOP_HIGH, signal, entry.get(), dispatch_signal, &entry->handle);
   if (rc == 0) return ok_status();
   signals_.erase(signal);
   return Error{"cannot watch signal " + std::to_string(signal) + ": " + std::strerror(-rc)};
@@ -143,7 +141,7 @@ std::int32_t MainLoop::dispatch_signal(std::int32_t, void* entry) noexcept {
 }
 
 void MainLoop::run() {
-  // qb_loop_run forgets a stop that came before it.
+  // qb_loop_run() ignores an earlier qb_loop_stop().
   if (!stop_requested_) qb_loop_run(loop_);
   stop_requested_ = false;
 }

@@ -1,9 +1,9 @@
-// MainLoop: the daemon's one thread of decisions, on libqb's qb_loop.
+// MainLoop: implements the Loop port with libqb's qb_loop.
 //
-// Its timers are not libqb's: those count whole milliseconds and spin for the rest of the last one
-// (libqb 2.0, 0.4 ms of processor time for each timer that fires).
+// It does not use libqb's timers, which count whole milliseconds and busy-wait for the remainder
+// (0.4 ms of processor time for each timer with libqb 2.0).
 //
-// At most one exists in a process, because libqb keeps its signal handlers in global state.
+// libqb's signal handlers are global, so a process has at most one MainLoop.
 #pragma once
 
 #include <qb/qbloop.h>
@@ -15,6 +15,7 @@
 #include <memory>
 #include <mutex>
 
+#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/ports/loop.h"
 
 namespace clusterd {
@@ -32,10 +33,11 @@ class MainLoop final : public Loop {
   void cancel_timer(TimerId timer) override;
   void post(std::function<void()> work) override;
 
-  // Runs on the loop, not in the signal handler. One function a signal; the last one given wins.
+  // Calls `on_arrival` on the loop, not in the signal handler. Replaces an earlier function for the
+  // same signal. Fails if libqb cannot watch the signal.
   [[nodiscard]] Status on_signal(int signal, std::function<void()> on_arrival);
 
-  // Returns after stop(); a stop() that came before is honoured.
+  // Runs until stop(). Returns at once if stop() was called before.
   void run();
   void stop();
 
@@ -57,8 +59,8 @@ class MainLoop final : public Loop {
   static std::int32_t dispatch_signal(std::int32_t signal, void* entry) noexcept;
 
   qb_loop_t* loop_;
-  int wake_fd_;
-  int timer_fd_;  // readable when the first of timers_ is due
+  const Descriptor wake_fd_;
+  const Descriptor timer_fd_;  // readable when the first of timers_ is due
   bool stop_requested_ = false;
   TimerId last_timer_ = kNoTimer;
   std::map<int, FdHandler> fds_;

@@ -17,48 +17,33 @@ Error system_error(const std::string& what, int number) {
 }
 namespace {
 
-// Far above what a state may be (10 MB of it is much); keeps a damaged folder from eating memory.
+// This is far above any valid state. It keeps a damaged file from exhausting the memory.
 constexpr off_t kMaxFile = off_t{1} << 30;
 
 }  // namespace
-
-File::~File() {
-  if (fd_ >= 0) ::close(fd_);
-}
-
-File::File(File&& other) noexcept
-    : fd_(std::exchange(other.fd_, -1)), path_(std::move(other.path_)) {}
-
-File& File::operator=(File&& other) noexcept {
-  if (this == &other) return *this;
-  if (fd_ >= 0) ::close(fd_);
-  fd_ = std::exchange(other.fd_, -1);
-  path_ = std::move(other.path_);
-  return *this;
-}
 
 Error File::error(const char* what, int number) const {
   return system_error(path_ + ": " + what, number);
 }
 
 Result<File> File::open(const std::string& path, int flags) {
-  const int fd = ::open(path.c_str(), flags | O_CLOEXEC, 0600);
-  const int number = errno;
-  File file(fd, path);
-  if (fd < 0) return file.error("cannot be opened", number);
+  File file;
+  file.path_ = path;
+  file.fd_.reset(::open(path.c_str(), flags | O_CLOEXEC, 0600));
+  if (!file.fd_) return file.error("cannot be opened", errno);
   return file;
 }
 
 Result<std::string> File::read_all() const {
   struct stat info {};
-  if (::fstat(fd_, &info) != 0) return error("fstat", errno);
+  if (::fstat(fd_.get(), &info) != 0) return error("fstat", errno);
   if (!S_ISREG(info.st_mode)) return Error{path_ + " is not a regular file"};
   if (info.st_size > kMaxFile) return Error{path_ + " is larger than 1 GiB"};
   std::string bytes(static_cast<std::size_t>(info.st_size), '\0');
   std::size_t done = 0;
   while (done < bytes.size()) {
     const ssize_t got =
-        ::pread(fd_, bytes.data() + done, bytes.size() - done, static_cast<off_t>(done));
+        ::pread(fd_.get(), bytes.data() + done, bytes.size() - done, static_cast<off_t>(done));
     if (got < 0 && errno == EINTR) continue;
     if (got < 0) return error("cannot be read", errno);
     if (got == 0) break;
@@ -70,7 +55,7 @@ Result<std::string> File::read_all() const {
 
 Status File::write_at(std::uint64_t offset, std::string_view bytes) const {
   while (!bytes.empty()) {
-    const ssize_t put = ::pwrite(fd_, bytes.data(), bytes.size(), static_cast<off_t>(offset));
+    const ssize_t put = ::pwrite(fd_.get(), bytes.data(), bytes.size(), static_cast<off_t>(offset));
     if (put < 0 && errno == EINTR) continue;
     if (put <= 0) return error("cannot be written", put < 0 ? errno : ENOSPC);
     bytes.remove_prefix(static_cast<std::size_t>(put));
@@ -80,13 +65,15 @@ Status File::write_at(std::uint64_t offset, std::string_view bytes) const {
 }
 
 Status File::truncate(std::uint64_t size) const {
-  if (::ftruncate(fd_, static_cast<off_t>(size)) != 0) return error("cannot be cut", errno);
+  if (::ftruncate(fd_.get(), static_cast<off_t>(size)) != 0) {
+    return error("cannot be truncated", errno);
+  }
   return ok_status();
 }
 
 Status File::sync(const SyncFunction& sync_data) const {
-  // Never tried again, not even after EINTR: the kernel tells of lost pages once only.
-  if (sync_data(fd_) != 0) return error("cannot be made durable", errno);
+  // A failed sync is never retried, even after EINTR: the kernel reports lost pages only once.
+  if (sync_data(fd_.get()) != 0) return error("cannot be made durable", errno);
   return ok_status();
 }
 

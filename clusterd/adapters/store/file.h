@@ -1,4 +1,4 @@
-// File: a descriptor with the few operations that a store needs, each of them whole or an error.
+// File: the file operations that a store needs. Each one either completes or returns an error.
 #pragma once
 
 #include <cstdint>
@@ -7,29 +7,25 @@
 #include <string>
 #include <string_view>
 
+#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/result.h"
 
 namespace clusterd {
 
-// "WHAT: No space left on device"; `number` is an errno.
+// Returns an error such as "WHAT: No space left on device" for the errno `number`.
 [[nodiscard]] Error system_error(const std::string& what, int number);
 
-// fdatasync, or what a test puts in its place.
+// fdatasync(), or a replacement for it.
 using SyncFunction = std::function<int(int)>;
 
 class File {
  public:
   File() = default;
-  File(int fd, std::string path) : fd_(fd), path_(std::move(path)) {}
-  ~File();
-  File(File&& other) noexcept;
-  File& operator=(File&& other) noexcept;
-  File(const File&) = delete;
-  File& operator=(const File&) = delete;
 
+  // Opens the file with O_CLOEXEC. A new file has the mode 0600.
   [[nodiscard]] static Result<File> open(const std::string& path, int flags);
 
-  [[nodiscard]] bool is_open() const { return fd_ >= 0; }
+  [[nodiscard]] bool is_open() const { return static_cast<bool>(fd_); }
   [[nodiscard]] Result<std::string> read_all() const;
   [[nodiscard]] Status write_at(std::uint64_t offset, std::string_view bytes) const;
   [[nodiscard]] Status truncate(std::uint64_t size) const;
@@ -38,13 +34,13 @@ class File {
  private:
   [[nodiscard]] Error error(const char* what, int number) const;
 
-  int fd_ = -1;
+  Descriptor fd_;
   std::string path_;
 };
 
-// What stands in the file; nothing when there is no file of that name.
+// Returns the content of the file, or nullopt if it does not exist.
 [[nodiscard]] Result<std::optional<std::string>> read_file(const std::string& path);
-// Creates or replaces it, durably except for its name: sync the folder for that.
+// Creates or replaces the file and syncs its content. A new name is durable after sync_folder().
 [[nodiscard]] Status write_file(const std::string& path, std::string_view bytes,
                                 const SyncFunction& sync_data);
 [[nodiscard]] Status sync_folder(const std::string& path);

@@ -2,6 +2,7 @@
 
 #include <dirent.h>
 #include <fcntl.h>
+#include <fmt/core.h>
 #include <signal.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -18,25 +19,23 @@
 namespace clusterd {
 namespace {
 
-// A signal's handler knows nothing but what stands here: whether everything is written.
-std::atomic<const std::atomic<bool>*> written_at_crash{nullptr};
+// Points to the flag that shows the signal handler whether all data has been written.
+std::atomic<const std::atomic<bool>*> idle_flag{nullptr};
 
-// Only what is safe in a signal's handler (signal-safety(7)).
+// Uses only async-signal-safe functions (signal-safety(7)).
 extern "C" void wait_until_written(int signal) {
-  const std::atomic<bool>* written = written_at_crash.load();
+  const std::atomic<bool>* written = idle_flag.load();
   const timespec millisecond{0, 1000000};
   for (int i = 0; i < 200 && written != nullptr && !written->load(); ++i) {
     ::nanosleep(&millisecond, nullptr);
   }
-  ::raise(signal);  // when this returns, and by then with its default action
+  ::raise(signal);  // delivered after the return, with its default action
 }
 
 constexpr std::array kCrashes = {SIGABRT, SIGSEGV, SIGBUS, SIGFPE, SIGILL};
 
 std::string file_name(std::uint64_t number) {
-  std::array<char, 32> name{};
-  std::snprintf(name.data(), name.size(), "%08" PRIu64 ".rec", number);
-  return name.data();
+  return fmt::format("{:08}.rec", number);
 }
 
 std::optional<std::uint64_t> number_of(const std::string& name) {
@@ -55,7 +54,7 @@ FileRecording::FileRecording(std::string folder, FileRecordingOptions options)
 
 FileRecording::~FileRecording() {
   const std::atomic<bool>* own = &idle_;
-  written_at_crash.compare_exchange_strong(own, nullptr);
+  idle_flag.compare_exchange_strong(own, nullptr);
   {
     const std::lock_guard<std::mutex> lock(mutex_);
     stopping_ = true;
@@ -64,19 +63,19 @@ FileRecording::~FileRecording() {
   worker_.join();
 }
 
-void FileRecording::survive_crash() {
-  written_at_crash = &idle_;
+void FileRecording::flush_on_crash() {
+  idle_flag = &idle_;
   struct sigaction action {};
   action.sa_handler = wait_until_written;
   action.sa_flags = static_cast<int>(SA_RESETHAND);
   for (const int signal : kCrashes) ::sigaction(signal, &action, nullptr);
 }
 
-// ---- the main loop's side ----------------------------------------------------------------------
+// ---- The main loop's side ----
 
-Recording::Wants FileRecording::wants() const {
-  if (stopped_) return Wants::nothing;
-  return in_segment_ >= options_.limit / kSegments ? Wants::segment : Wants::records;
+Recording::State FileRecording::state() const {
+  if (stopped_) return State::stopped;
+  return in_segment_ >= options_.limit / kSegments ? State::segment_full : State::open;
 }
 
 void FileRecording::begin(std::string bytes) {
@@ -105,17 +104,17 @@ void FileRecording::add(Chunk chunk) {
       }
     }
   }
-  if (!fits) stop("the disk does not keep up, or recording_size is too small");
+  if (!fits) stop("the disk is too slow, or recording_size is too small");
 }
 
 void FileRecording::stop(const std::string& why) {
   if (stopped_.exchange(true)) return;
   if (options_.log) {
-    options_.log("nothing is recorded for replay any more, until this daemon's next start: " + why);
+    options_.log("Recording for replay has stopped until clusterd restarts: " + why);
   }
 }
 
-// ---- the worker --------------------------------------------------------------------------------
+// ---- The worker thread ----
 
 void FileRecording::run() {
   bool failed = false;
@@ -137,7 +136,7 @@ void FileRecording::run() {
   }
 }
 
-Status FileRecording::look() {
+Status FileRecording::scan_folder() {
   if (::mkdir(folder_.c_str(), 0700) != 0 && errno != EEXIST) {
     return system_error(folder_ + " cannot be created", errno);
   }
@@ -151,11 +150,11 @@ Status FileRecording::look() {
     total_ += sizes_[*number];
   }
   ::closedir(list);
-  looked_ = true;
+  scanned_ = true;
   return ok_status();
 }
 
-// Never the newest one: it is the one that is being written.
+// Deletes the oldest segments, but never the newest one, which is being written.
 Status FileRecording::make_room(std::uint64_t bytes) {
   while (total_ + bytes > options_.limit && sizes_.size() > 1) {
     const auto oldest = sizes_.begin();
@@ -170,8 +169,8 @@ Status FileRecording::make_room(std::uint64_t bytes) {
 }
 
 Status FileRecording::write(const Chunk& chunk) {
-  if (!looked_) {
-    if (Status status = look(); !status) return status;
+  if (!scanned_) {
+    if (Status status = scan_folder(); !status) return status;
   }
   if (chunk.begins) {
     const std::uint64_t number = sizes_.empty() ? 1 : sizes_.rbegin()->first + 1;

@@ -1,10 +1,9 @@
-// FileRecording: a Recording as files 00000001.rec, 00000002.rec, ... in a folder of its own, a
-// ring of about eight segments within a bound of bytes.
+// FileRecording: implements the Recording port, which saves the daemon's inputs for replay in the
+// simulator. It keeps about eight segments (00000001.rec and so on) within a size limit.
 //
-// A worker writes; a disk that hangs costs memory, up to half the bound, and then the recording,
-// never the main loop's time. Nothing is synced: a power cut costs what the kernel had not written
-// yet, which the other hosts' recordings mostly have. Whatever goes wrong ends the recording until
-// the daemon's next start.
+// A worker thread writes them, so a hung disk never blocks the main loop. Up to half the limit is
+// buffered in memory. Nothing is synced: a power failure loses the latest events, most of which the
+// other nodes have also recorded. Any error stops the recording until the daemon restarts.
 #pragma once
 
 #include <atomic>
@@ -25,28 +24,28 @@ namespace clusterd {
 
 struct FileRecordingOptions {
   std::uint64_t limit = 64 * 1024 * 1024;            // bytes of all segments together
-  std::function<void(const std::string& line)> log;  // any thread; at most one line
+  std::function<void(const std::string& line)> log;  // called at most once, on any thread
 };
 
 class FileRecording final : public Recording {
  public:
   static constexpr std::uint64_t kSegments = 8;
 
-  // Makes the folder (0700) if needed, later, on the worker. Its parent must be there.
+  // The worker creates the directory (mode 0700) if necessary. Its parent must exist.
   FileRecording(std::string folder, FileRecordingOptions options);
-  // Writes what is pending; blocks for as long as the disk needs.
+  // Writes the pending data, and blocks on the disk.
   ~FileRecording() override;
   FileRecording(const FileRecording&) = delete;
   FileRecording& operator=(const FileRecording&) = delete;
 
-  [[nodiscard]] Wants wants() const override;
+  [[nodiscard]] State state() const override;
   void begin(std::string bytes) override;
   void append(std::string_view bytes) override;
   void stop(const std::string& why) override;
 
-  // From now on, a crash of this process waits up to a fifth of a second for the worker to write
-  // what is pending: the event that crashed it. For one object of a process, until it is destroyed.
-  void survive_crash();
+  // Makes a crash of this process wait up to 0.2 s for the pending data, which includes the event
+  // that caused the crash. Applies to one object per process, until it is destroyed.
+  void flush_on_crash();
 
  private:
   struct Chunk {
@@ -57,22 +56,22 @@ class FileRecording final : public Recording {
   void add(Chunk chunk);
   void run();
   [[nodiscard]] Status write(const Chunk& chunk);
-  [[nodiscard]] Status look();
+  [[nodiscard]] Status scan_folder();
   [[nodiscard]] Status make_room(std::uint64_t bytes);
   [[nodiscard]] std::string path(std::uint64_t number) const;
 
   const std::string folder_;
   const FileRecordingOptions options_;
-  std::uint64_t in_segment_ = 0;  // appended to the present one; the main loop's
+  std::uint64_t in_segment_ = 0;  // bytes appended to the current segment; main loop only
 
-  // The worker's.
-  bool looked_ = false;
-  std::map<std::uint64_t, std::uint64_t> sizes_;  // of the segments there are, by number
+  // Only the worker uses the next four fields.
+  bool scanned_ = false;
+  std::map<std::uint64_t, std::uint64_t> sizes_;  // the size of each segment, by number
   std::uint64_t total_ = 0;
   File file_;
 
   std::atomic<bool> stopped_{false};
-  std::atomic<bool> idle_{true};  // nothing waits to be written
+  std::atomic<bool> idle_{true};  // no data is waiting to be written
   std::mutex mutex_;
   std::condition_variable changed_;
   std::deque<Chunk> pending_;      // guarded by mutex_

@@ -30,16 +30,16 @@ std::optional<StoreGeneration> generation_of(const std::string& name) {
   return generation;
 }
 
-StoredState amnesiac(const std::string& problem) {
+StoredState state_lost(const std::string& problem) {
   StoredState state;
-  state.condition = StoreCondition::amnesiac;
+  state.condition = StoreCondition::state_lost;
   state.problem = problem;
   return state;
 }
 
 }  // namespace
 
-FileStore::FileStore(std::string folder, EventSink& sink, FileStoreOptions options)
+FileStore::FileStore(std::string folder, Sink<StoreEvent>& sink, FileStoreOptions options)
     : folder_(std::move(folder)), sink_(sink), options_(std::move(options)) {
   worker_ = std::thread([this] { run(); });
 }
@@ -53,11 +53,11 @@ FileStore::~FileStore() {
   worker_.join();
 }
 
-// ---- loading -----------------------------------------------------------------------------------
+// ---- Loading ----
 
 Result<StoredState> FileStore::load() {
   if (auto status = make_folder(); !status) return status.error();
-  auto folder = look();
+  auto folder = scan_folder();
   if (!folder) return folder.error();
   Folder found = std::move(folder).value();
   auto state = found.marker ? load_initialised(found) : load_unmarked(found);
@@ -75,7 +75,7 @@ Status FileStore::make_folder() const {
   return sync_folder(parent);
 }
 
-Result<FileStore::Folder> FileStore::look() const {
+Result<FileStore::Folder> FileStore::scan_folder() const {
   DIR* list = ::opendir(folder_.c_str());
   if (list == nullptr) return system_error(folder_, errno);
   Folder folder;
@@ -91,28 +91,29 @@ Result<FileStore::Folder> FileStore::look() const {
   return folder;
 }
 
-// What cannot be read is as lost as what is not there: the other members have it.
+// An unreadable file gives state_lost and not an error, so that the daemon starts and can receive
+// the state from the other members.
 Result<StoredState> FileStore::load_initialised(Folder& folder) {
   auto bytes = read_file(path(kSnapshot));
-  if (!bytes) return amnesiac(bytes.error().message);
-  if (!bytes.value()) return amnesiac("the snapshot is missing");
+  if (!bytes) return state_lost(bytes.error().message);
+  if (!bytes.value()) return state_lost("the snapshot is missing");
   auto parsed = parse_snapshot(*bytes.value());
-  if (const auto* damage = std::get_if<Damage>(&parsed)) return amnesiac(damage->what);
+  if (const auto* damage = std::get_if<Damage>(&parsed)) return state_lost(damage->what);
   auto& snapshot = std::get<SnapshotFile>(parsed);
   folder.newest = std::max(folder.newest, snapshot.generation);
 
   const std::string name = log_name(snapshot.generation);
   auto log_bytes = read_file(path(name));
-  if (!log_bytes) return amnesiac(log_bytes.error().message);
-  if (!log_bytes.value()) return amnesiac("the log " + name + " is missing");
+  if (!log_bytes) return state_lost(log_bytes.error().message);
+  if (!log_bytes.value()) return state_lost("the log " + name + " is missing");
   auto parsed_log = parse_log(*log_bytes.value(), snapshot.generation);
-  if (const auto* damage = std::get_if<Damage>(&parsed_log)) return amnesiac(damage->what);
+  if (const auto* damage = std::get_if<Damage>(&parsed_log)) return state_lost(damage->what);
   auto& log = std::get<LogFile>(parsed_log);
 
   if (auto status = open_log(snapshot.generation, log, *log_bytes.value()); !status) {
     return status.error();
   }
-  remove_strays(folder, name);
+  remove_stale_files(folder, name);
   StoredState state;
   state.condition = StoreCondition::intact;
   state.snapshot = std::move(snapshot.payload);
@@ -120,11 +121,11 @@ Result<StoredState> FileStore::load_initialised(Folder& folder) {
   return state;
 }
 
-// Without the marker there is either nothing, or a first install that a crash interrupted before
-// anybody was told of it. Anything more says that the marker itself was lost.
+// Without the `initialised` file, the directory is either empty or a crash interrupted the first
+// install() before it was acknowledged. Anything more means that the file itself was lost.
 Result<StoredState> FileStore::load_unmarked(Folder& folder) {
   auto bytes = read_file(path(kSnapshot));
-  if (!bytes) return amnesiac(bytes.error().message);
+  if (!bytes) return state_lost(bytes.error().message);
   if (bytes.value()) {
     auto parsed = parse_snapshot(*bytes.value());
     const auto* snapshot = std::get_if<SnapshotFile>(&parsed);
@@ -132,31 +133,31 @@ Result<StoredState> FileStore::load_unmarked(Folder& folder) {
     auto log = read_file(path(log_name(kFirst)));
     const bool first = snapshot != nullptr && folder.newest == kFirst && log && log.value() &&
                        *log.value() == encode_empty_log(kFirst);
-    if (!first) return amnesiac("the marker 'initialised' is missing beside a snapshot in use");
+    if (!first) return state_lost("the marker file 'initialised' is missing, but a state exists");
   } else if (folder.newest > kFirst) {
-    return amnesiac("the marker 'initialised' and the snapshot are missing beside a log");
+    return state_lost("a log exists without a snapshot or the marker file 'initialised'");
   }
-  remove_strays(folder, "");
+  remove_stale_files(folder, "");
   ::unlink(path(kSnapshot).c_str());
   if (auto status = sync_folder(folder_); !status) return status.error();
   folder.newest = StoreGeneration();
   return StoredState{};
 }
 
-// Cuts off the torn tail durably, so that no byte of it can ever follow what is written next.
+// Durably truncates the torn tail, so that no part of it can reappear after new records.
 Status FileStore::open_log(StoreGeneration generation, const LogFile& log, std::string_view bytes) {
   auto opened = File::open(path(log_name(generation)), O_RDWR);
   if (!opened) return opened.error();
   const std::lock_guard<std::mutex> io(io_);
   log_ = std::move(opened).value();
   if (auto status = log_.truncate(log.end.offset); !status) return status;
-  // All that was found is durable from here on, so it may be acknowledged as well. What had not
-  // been is written again: if the daemon before this one ended because a sync failed, it may stand
-  // in the page cache alone, which Linux then marks as clean, and no sync would bring it to the
-  // disk.
-  const std::string_view doubtful =
+  // Every loaded record is about to count as acknowledged, so it must be durable. The
+  // unacknowledged records are written again: if the previous daemon exited after a failed sync,
+  // they may exist only in the page cache. Linux marks those pages clean, so a sync alone would not
+  // write them.
+  const std::string_view unacknowledged =
       bytes.substr(log.acknowledged, log.end.offset - log.acknowledged);
-  if (auto status = log_.write_at(log.acknowledged, doubtful); !status) return status;
+  if (auto status = log_.write_at(log.acknowledged, unacknowledged); !status) return status;
   turn_ = log.turn + 1;
   const std::string position = encode_position(generation, turn_, log.end);
   if (auto status = log_.sync(options_.sync_data); !status) return status;
@@ -169,7 +170,7 @@ Status FileStore::open_log(StoreGeneration generation, const LogFile& log, std::
   return ok_status();
 }
 
-void FileStore::remove_strays(const Folder& folder, const std::string& keep) const {
+void FileStore::remove_stale_files(const Folder& folder, const std::string& keep) const {
   for (const std::string& log : folder.logs) {
     if (log != keep) ::unlink(path(log).c_str());
   }
@@ -185,16 +186,16 @@ Status FileStore::try_write(std::size_t bytes) {
   return written;
 }
 
-// ---- changing ----------------------------------------------------------------------------------
+// ---- Writing ----
 
 Status FileStore::append(std::string_view record) {
   const std::lock_guard<std::mutex> lock(mutex_);
-  if (!failure_.empty()) return Error{failure_};
+  if (failure_) return *failure_;
   if (generation_ == StoreGeneration()) return Error{"there is no snapshot to append to"};
   if (record.size() > kMaxRecord) return Error{"the record is larger than any valid message"};
   if (pending_.size() + record.size() > kMaxPending) {
-    failure_ = "the disk does not keep up: 128 MiB wait to be written";
-    return Error{failure_};
+    failure_ = Error{"the disk is too slow: 128 MiB are waiting to be written"};
+    return *failure_;
   }
   append_frame(pending_, end_, record);
   return ok_status();
@@ -203,7 +204,7 @@ Status FileStore::append(std::string_view record) {
 void FileStore::sync(LogIndex upto) {
   {
     const std::lock_guard<std::mutex> lock(mutex_);
-    unanswered_ = ordered_ = ordered_ ? std::max(*ordered_, upto) : upto;
+    unanswered_ = requested_ = requested_ ? std::max(*requested_, upto) : upto;
   }
   changed_.notify_one();
 }
@@ -214,7 +215,7 @@ Status FileStore::install(std::string_view snapshot, std::optional<LogIndex> upt
   StoreGeneration generation;
   {
     const std::lock_guard<std::mutex> lock(mutex_);
-    if (!failure_.empty()) return Error{failure_};
+    if (failure_) return *failure_;
     old = generation_;
     generation = newest_.next();
   }
@@ -226,20 +227,20 @@ Status FileStore::install(std::string_view snapshot, std::optional<LogIndex> upt
   if (old != StoreGeneration()) ::unlink(path(log_name(old)).c_str());
   generation_ = newest_ = generation;
   end_ = empty_log_end(generation);
-  pending_.clear();  // the snapshot has it, or replaces it
+  pending_.clear();  // the snapshot includes or replaces these records
   position_late_ = false;
-  ordered_.reset();
+  requested_.reset();
   if (const auto asked = std::exchange(unanswered_, {})) sink_.post(StoreSynced{*asked, true, ""});
   if (upto) sink_.post(StoreSynced{*upto, true, ""});
   return ok_status();
 }
 
-Status FileStore::set_aside(std::string_view state) {
+Status FileStore::move_aside(std::string_view state) {
   const std::lock_guard<std::mutex> io(io_);
   StoreGeneration generation;
   {
     const std::lock_guard<std::mutex> lock(mutex_);
-    failure_ = "the state was set aside";
+    failure_ = Error{"the state was moved aside"};
     generation = std::exchange(generation_, StoreGeneration());
   }
   if (auto s = write_file(path("state.diverged"), state, options_.sync_data); !s) return s;
@@ -253,9 +254,9 @@ Status FileStore::set_aside(std::string_view state) {
   return sync_folder(folder_);
 }
 
-// The rename is the one step that counts: before it the old snapshot and its log are whole, after
-// it the new ones. The marker comes last, so that a first install that was interrupted leaves a
-// blank node, which may still take part in a founding.
+// The rename is the commit point: the old snapshot and log are complete before it, and the new ones
+// after it. The `initialised` file is written last, so that an interrupted first install loads as
+// blank and not as state_lost. The node can then still take part in creating a cluster.
 Status FileStore::install_files(std::string_view snapshot, StoreGeneration generation) {
   const std::string log = path(log_name(generation));
   const SyncFunction& sync_data = options_.sync_data;
@@ -264,7 +265,7 @@ Status FileStore::install_files(std::string_view snapshot, StoreGeneration gener
       !s) {
     return s;
   }
-  // The log's name must not be lost by a crash that keeps the rename.
+  // The new log's name must be durable before the rename can be.
   if (auto s = sync_folder(folder_); !s) return s;
   if (::rename(path(kNewSnapshot).c_str(), path(kSnapshot).c_str()) != 0) {
     return system_error(path(kSnapshot) + " cannot be replaced", errno);
@@ -282,22 +283,22 @@ Status FileStore::install_files(std::string_view snapshot, StoreGeneration gener
   return ok_status();
 }
 
-// ---- the worker --------------------------------------------------------------------------------
+// ---- The worker thread ----
 
 void FileStore::run() {
   std::unique_lock<std::mutex> lock(mutex_);
-  const auto due = [this] { return ordered_ || stopping_; };
+  const auto due = [this] { return requested_ || stopping_; };
   for (;;) {
     if (position_late_) {
       changed_.wait_for(lock, options_.position_delay, due);
     } else {
       changed_.wait(lock, due);
     }
-    if (ordered_) {
-      Batch batch{*ordered_, std::exchange(pending_, {}), end_, generation_};
-      ordered_.reset();
+    if (requested_) {
+      Batch batch{*requested_, std::exchange(pending_, {}), end_, generation_};
+      requested_.reset();
       lock.unlock();
-      carry_out(std::move(batch));
+      run_batch(std::move(batch));
       lock.lock();
       continue;
     }
@@ -311,25 +312,25 @@ void FileStore::run() {
   }
 }
 
-void FileStore::carry_out(Batch batch) {
+void FileStore::run_batch(Batch batch) {
   const std::lock_guard<std::mutex> io(io_);
-  std::string problem;
+  std::optional<Error> failure;
   {
     const std::lock_guard<std::mutex> lock(mutex_);
-    if (batch.generation != generation_ && failure_.empty()) return;  // an install has answered it
-    problem = failure_;
+    if (batch.generation != generation_ && !failure_) return;  // install() has already replied
+    failure = failure_;
   }
-  if (problem.empty()) {
+  if (!failure) {
     if (auto status = write_and_sync(batch); !status) {
-      problem = status.error().message;
-      fail(problem);
+      failure = status.error();
+      fail(failure->message);
     }
   }
   {
     const std::lock_guard<std::mutex> lock(mutex_);
     if (unanswered_ == batch.upto) unanswered_.reset();
   }
-  sink_.post(StoreSynced{batch.upto, problem.empty(), problem});
+  sink_.post(StoreSynced{batch.upto, !failure, failure ? failure->message : ""});
 }
 
 Status FileStore::write_and_sync(const Batch& batch) {
@@ -350,7 +351,7 @@ void FileStore::sync_position() {
   const std::lock_guard<std::mutex> io(io_);
   {
     const std::lock_guard<std::mutex> lock(mutex_);
-    if (!position_late_ || !failure_.empty()) {
+    if (!position_late_ || failure_) {
       position_late_ = false;
       return;
     }
@@ -361,7 +362,7 @@ void FileStore::sync_position() {
 
 void FileStore::fail(const std::string& problem) {
   const std::lock_guard<std::mutex> lock(mutex_);
-  if (failure_.empty()) failure_ = problem;
+  if (!failure_) failure_ = Error{problem};
 }
 
 }  // namespace clusterd

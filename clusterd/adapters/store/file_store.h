@@ -1,18 +1,19 @@
-// FileStore: the Store in a folder of its own: `snapshot`, the `log-GENERATION` that continues it,
-// and the marker `initialised` (formats: format.h). It decides nothing; it never accepts bytes
-// that it did not write in that place.
+// FileStore: implements the Store port with three files in its own directory: `snapshot`, the
+// `log-GENERATION` that continues it, and the marker `initialised`. format.h defines the formats.
 //
-// What is an unharmed tail, and what amnesia? A log remembers how far it was acknowledged. Behind
-// that, whatever does not fit is cut off: nobody was told that it is there, and a power cut may
-// leave pages of it in any order. Before that, anything that does not fit is amnesia (R11).
+// The log's header holds the acknowledged position: the offset up to which the log is known to be
+// synced. Invalid data after it is a torn tail and is truncated: no other node relies on it, and a
+// power failure may leave its pages in any order. Invalid data before it means that the state is
+// lost, and the node rejoins with an empty one (R11).
 //
-// The acknowledged position must not double the cost of a sync. It is written into the log's own
-// header *after* a sync, so that the next sync of the log makes it durable for nothing; when none
-// comes soon it gets one of its own, which nobody waits for. It can therefore be late, never
-// early: an early one would turn a harmless torn tail into amnesia. Late means: a disk that loses
-// what it had acknowledged within that short time is not found out. (Rejected: a marker record in
-// the log, which is lost with the very tail it stands for; a second file, which costs a second
-// flush before every answer.)
+// Recording the position must not double the cost of a sync. It is written to the log's header
+// after a sync, and becomes durable with the next one. If none follows soon, a background sync does
+// it. The position can therefore lag, but it is never ahead, which would turn a harmless torn tail
+// into a lost state. The cost is that a disk which loses acknowledged data within this short time
+// is not detected.
+//
+// The position is not stored as a log record, which would be lost together with the tail that it
+// describes, nor in a second file, which would need a second flush before every reply.
 #pragma once
 
 #include <unistd.h>
@@ -33,85 +34,86 @@ namespace clusterd {
 
 struct FileStoreOptions {
   SyncFunction sync_data = [](int fd) { return ::fdatasync(fd); };
-  Duration position_delay{50};  // quiet time after which the acknowledged position is synced
+  Duration position_delay{50};  // the idle time after which the acknowledged position is synced
 };
 
 class FileStore final : public Store {
  public:
-  // What append() holds in memory until the next sync. More means that the disk does not keep up.
+  // The most bytes that append() buffers until the next sync. Beyond that the store fails
+  // permanently, because the disk is too slow.
   static constexpr std::size_t kMaxPending = 128 * 1024 * 1024;
 
-  // `sink` outlives this. Nothing is touched before load(), which comes first and once.
-  FileStore(std::string folder, EventSink& sink, FileStoreOptions options = {});
-  // Carries out the syncs that were ordered.
+  // `sink` outlives the store. load() must be called first, and only once.
+  FileStore(std::string folder, Sink<StoreEvent>& sink, FileStoreOptions options = {});
+  // Completes the syncs that have been requested.
   ~FileStore() override;
   FileStore(const FileStore&) = delete;
   FileStore& operator=(const FileStore&) = delete;
 
   [[nodiscard]] Result<StoredState> load() override;
-  // Only remembers the record: a disk that hangs must not hang the main loop. Written at the next
-  // sync.
+  // Only buffers the record until the next sync, so that a hung disk cannot block the main loop.
   [[nodiscard]] Status append(std::string_view record) override;
-  // Orders that pile up while the disk works are carried out together and answered by one
-  // StoreSynced with the highest index. After one failure every answer is a failure.
+  // Requests that arrive while the disk is busy are combined, and get one StoreSynced with the
+  // highest index. After one failure, every later sync fails.
   void sync(LogIndex upto) override;
-  // Blocks for as long as the disk needs.
+  // These three block on the disk.
   [[nodiscard]] Status try_write(std::size_t bytes) override;
   [[nodiscard]] Status install(std::string_view snapshot, std::optional<LogIndex> upto) override;
-  [[nodiscard]] Status set_aside(std::string_view state) override;
+  [[nodiscard]] Status move_aside(std::string_view state) override;
 
  private:
   struct Folder {
     bool marker = false;
-    StoreGeneration newest;  // of the logs' names and the snapshot
+    StoreGeneration newest;  // the highest among the logs and the snapshot
     std::vector<std::string> logs;
   };
   struct Batch {
     LogIndex upto;
     std::string bytes;
-    LogEnd end;  // of the log with these bytes
+    LogEnd end;  // the end of the log after these bytes
     StoreGeneration generation;
   };
 
   [[nodiscard]] Status make_folder() const;
-  [[nodiscard]] Result<Folder> look() const;
+  [[nodiscard]] Result<Folder> scan_folder() const;
   [[nodiscard]] Result<StoredState> load_initialised(Folder& folder);
   [[nodiscard]] Result<StoredState> load_unmarked(Folder& folder);
-  // `bytes`: the whole file, of which `log` was read.
+  // `bytes` is the whole file from which `log` was parsed.
   [[nodiscard]] Status open_log(StoreGeneration generation, const LogFile& log,
                                 std::string_view bytes);
   [[nodiscard]] Status install_files(std::string_view snapshot, StoreGeneration generation);
-  void remove_strays(const Folder& folder, const std::string& keep) const;
+  void remove_stale_files(const Folder& folder, const std::string& keep) const;
   [[nodiscard]] std::string path(const std::string& name) const { return folder_ + "/" + name; }
 
   void run();
-  void carry_out(Batch batch);
+  void run_batch(Batch batch);
   [[nodiscard]] Status write_and_sync(const Batch& batch);
   void sync_position();
   void fail(const std::string& problem);
 
   const std::string folder_;
-  EventSink& sink_;
+  Sink<StoreEvent>& sink_;
   const FileStoreOptions options_;
 
-  // Held while files are written; taken before mutex_. The worker holds it while it syncs.
+  // Guards the next four fields, and is held while files are written or synced. It must be locked
+  // before mutex_.
   std::mutex io_;
-  File log_;                        // guarded by io_
-  std::uint64_t written_ = 0;       // guarded by io_: the log's size
-  std::uint64_t durable_ = 0;       // guarded by io_: of that, what is durable
-  std::uint64_t turn_ = 0;          // guarded by io_: of the position written last
+  File log_;
+  std::uint64_t written_ = 0;  // the size of the log
+  std::uint64_t durable_ = 0;  // how much of that is synced
+  std::uint64_t turn_ = 0;     // numbers the writes of the acknowledged position
 
-  std::mutex mutex_;
+  std::mutex mutex_;  // guards the remaining fields
   std::condition_variable changed_;
-  StoreGeneration generation_;      // guarded by mutex_; 0: there is no log to append to
-  StoreGeneration newest_;          // guarded by mutex_: no file here has a higher one
-  LogEnd end_;                      // guarded by mutex_: with what is pending
-  std::string pending_;             // guarded by mutex_
-  std::optional<LogIndex> ordered_; // guarded by mutex_
-  std::optional<LogIndex> unanswered_;  // guarded by mutex_; the newest sync that was asked
-  std::string failure_;             // guarded by mutex_; empty: none
-  bool position_late_ = false;      // guarded by mutex_: written, not synced
-  bool stopping_ = false;           // guarded by mutex_
+  StoreGeneration generation_;  // 0 if there is no log to append to
+  StoreGeneration newest_;      // no file in the directory has a higher generation
+  LogEnd end_;                  // including pending_
+  std::string pending_;
+  std::optional<LogIndex> requested_;   // the sync that the worker has yet to start
+  std::optional<LogIndex> unanswered_;  // the newest sync that has no reply yet
+  std::optional<Error> failure_;
+  bool position_late_ = false;  // the position is written but not synced
+  bool stopping_ = false;
   std::thread worker_;
 };
 

@@ -1,11 +1,11 @@
 #include "clusterd/adapters/store/format.h"
 
-#include <array>
-#include <cstdio>
+#include <fmt/core.h>
+
 #include <optional>
 #include <utility>
 
-#include "clusterd/base/archive.h"
+#include "clusterd/base/serialize.h"
 
 namespace clusterd {
 namespace {
@@ -21,7 +21,9 @@ std::string packed(const Ts&... values) {
   return std::move(sink).take();
 }
 
-Digest log_digest(StoreGeneration generation) { return digest_of(packed(kLogMagic, generation)); }
+Digest log_digest(StoreGeneration generation) {
+  return digest_of(packed(kLogMagic, generation));
+}
 
 Digest snapshot_digest(StoreGeneration generation, std::string_view payload) {
   Hasher hasher;
@@ -32,7 +34,7 @@ Digest snapshot_digest(StoreGeneration generation, std::string_view payload) {
   return hasher.digest();
 }
 
-struct Position {
+struct AckedPosition {
   std::uint64_t turn = 0;
   LogEnd end;
 };
@@ -41,9 +43,9 @@ Digest position_digest(StoreGeneration generation, std::uint64_t turn, const Log
   return digest_of(packed(generation, turn, end.offset, end.chain));
 }
 
-std::optional<Position> parse_position(std::string_view block, StoreGeneration generation) {
+std::optional<AckedPosition> parse_position(std::string_view block, StoreGeneration generation) {
   Reader reader(block);
-  Position position;
+  AckedPosition position;
   Digest digest;
   reader.read(position.turn);
   reader.read(position.end.offset);
@@ -74,10 +76,10 @@ std::variant<SnapshotFile, Damage> parse_snapshot(std::string_view bytes) {
   reader.read(file.generation);
   reader.read(length);
   reader.read(digest);
-  if (!reader.ok()) return Damage{"the snapshot is cut off"};
-  if (magic != kSnapshotMagic) return Damage{"the snapshot is not one, or of another version"};
+  if (!reader.ok()) return Damage{"the snapshot is truncated"};
+  if (magic != kSnapshotMagic) return Damage{"the snapshot has an unknown format"};
   const std::string_view payload = bytes.substr(kSnapshotHeader);
-  if (payload.size() != length) return Damage{"the snapshot has another length than it says"};
+  if (payload.size() != length) return Damage{"the snapshot's length does not match its header"};
   if (snapshot_digest(file.generation, payload) != digest) {
     return Damage{"the snapshot's checksum is wrong"};
   }
@@ -86,10 +88,7 @@ std::variant<SnapshotFile, Damage> parse_snapshot(std::string_view bytes) {
 }
 
 std::string log_name(StoreGeneration generation) {
-  std::array<char, 32> name{};
-  std::snprintf(name.data(), name.size(), "log-%016llx",
-                static_cast<unsigned long long>(generation.value));
-  return name.data();
+  return fmt::format("log-{:016x}", generation.value);
 }
 
 std::string encode_empty_log(StoreGeneration generation) {
@@ -100,20 +99,24 @@ std::string encode_empty_log(StoreGeneration generation) {
   return bytes;
 }
 
-LogEnd empty_log_end(StoreGeneration generation) { return {kLogStart, log_digest(generation)}; }
+LogEnd empty_log_end(StoreGeneration generation) {
+  return {kLogStart, log_digest(generation)};
+}
 
 std::string encode_position(StoreGeneration generation, std::uint64_t turn, const LogEnd& end) {
   return packed(turn, end.offset, end.chain, position_digest(generation, turn, end));
 }
 
-std::uint64_t position_offset(std::uint64_t turn) { return kLogBlock * (1 + turn % 2); }
+std::uint64_t position_offset(std::uint64_t turn) {
+  return kLogBlock * (1 + turn % 2);
+}
 
 std::variant<LogFile, Damage> parse_log(std::string_view bytes, StoreGeneration generation) {
-  if (bytes.size() < kLogStart) return Damage{"the log is cut off in its header"};
+  if (bytes.size() < kLogStart) return Damage{"the log's header is truncated"};
   if (!bytes.starts_with(packed(kLogMagic, generation, log_digest(generation)))) {
-    return Damage{"the log's header is damaged, or of another log"};
+    return Damage{"the log's header is damaged or belongs to another log"};
   }
-  std::optional<Position> newest;
+  std::optional<AckedPosition> newest;
   for (const std::uint64_t turn : {0U, 1U}) {
     const auto at = static_cast<std::size_t>(position_offset(turn));
     const auto position = parse_position(bytes.substr(at, kLogBlock), generation);
@@ -131,8 +134,8 @@ std::variant<LogFile, Damage> parse_log(std::string_view bytes, StoreGeneration 
     met = met || (log.end.offset == newest->end.offset && log.end.chain == newest->end.chain);
   }
   if (!met) {
-    return Damage{"the log is whole up to byte " + std::to_string(log.end.offset) + " only, but " +
-                  std::to_string(newest->end.offset) + " had been acknowledged"};
+    return Damage{fmt::format("the log is valid only up to byte {}, but {} bytes were acknowledged",
+                              log.end.offset, newest->end.offset)};
   }
   return log;
 }

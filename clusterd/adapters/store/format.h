@@ -1,10 +1,10 @@
-// The files of a store, as bytes: how they are written, and what of them can be believed.
+// Encodes and validates the files of a FileStore.
 //
-// snapshot     magic, generation, length, digest of all that, payload
+// snapshot        magic, generation, length, digest of these and the payload, payload
 // log-GENERATION
-//   block 0    magic, generation, digest
-//   block 1, 2 the acknowledged position, written in turn, so that one of them is always whole
-//   then       records, as frames (base/frames.h); the first chain is the header's digest
+//   block 0       magic, generation, digest
+//   blocks 1, 2   the acknowledged position, written alternately so that one is always complete
+//   remainder     records, as frames (base/frames.h) whose digest chain starts at block 0's digest
 #pragma once
 
 #include <cstddef>
@@ -20,7 +20,7 @@
 
 namespace clusterd {
 
-// Which snapshot a log continues; +1 with every install.
+// Identifies the snapshot that a log continues. Each install increments it.
 using StoreGeneration = StrongId<struct StoreGenerationTag>;
 
 using LogEnd = FrameEnd;
@@ -43,22 +43,23 @@ struct SnapshotFile {
 
 [[nodiscard]] std::string log_name(StoreGeneration generation);
 
-// A log without records, acknowledged as such.
+// Returns a log without records, with its end as the acknowledged position.
 [[nodiscard]] std::string encode_empty_log(StoreGeneration generation);
 [[nodiscard]] LogEnd empty_log_end(StoreGeneration generation);
 
-// "Up to here everything was durable": one block, and where it goes. `turn` counts up by one.
+// These return the bytes of an acknowledged position, which declares the log durable up to `end`,
+// and their offset in the file. `turn` increases by one with each write and selects the block.
 [[nodiscard]] std::string encode_position(StoreGeneration generation, std::uint64_t turn,
                                           const LogEnd& end);
 [[nodiscard]] std::uint64_t position_offset(std::uint64_t turn);
 
 struct LogFile {
   std::vector<std::string> records;
-  LogEnd end;              // behind the last whole record; what follows is torn
-  std::uint64_t turn = 0;  // of the newest acknowledged position
-  std::uint64_t acknowledged = 0;  // its offset
+  LogEnd end;                      // after the last complete record; the rest is a torn tail
+  std::uint64_t turn = 0;          // of the newest acknowledged position
+  std::uint64_t acknowledged = 0;  // the offset of that position
 };
-// Damage: something that had been acknowledged is not there any more.
+// Returns Damage if acknowledged data is missing or invalid.
 [[nodiscard]] std::variant<LogFile, Damage> parse_log(std::string_view bytes,
                                                       StoreGeneration generation);
 

@@ -10,7 +10,7 @@
 
 namespace clusterd {
 
-// One byte a replay: appending is atomic, and a file of any other content counts as well.
+// Each replay appends one byte. That is atomic, and any content of the file is a valid count.
 Result<std::size_t> ReplayGuard::begin() const {
   auto before = read_file(file_);
   if (!before) return before.error();

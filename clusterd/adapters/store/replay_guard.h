@@ -1,4 +1,4 @@
-// ReplayGuard: notices a state that cannot be replayed because the daemon dies of it (R29).
+// ReplayGuard: detects a stored log whose replay at startup crashes the daemon (R29).
 #pragma once
 
 #include <string>
@@ -9,16 +9,16 @@ namespace clusterd {
 
 class ReplayGuard {
  public:
-  // A state that this many daemons in a row died of is given up.
-  static constexpr std::size_t kMost = 2;
+  // After this many consecutive crashes, the daemon moves the state aside and starts without it.
+  static constexpr std::size_t kMaxCrashes = 2;
 
-  // `file` belongs on a tmpfs: another boot is another try.
+  // `file` should be on a tmpfs, so that a reboot resets the count.
   explicit ReplayGuard(std::string file) : file_(std::move(file)) {}
 
-  // Stands before the replay. Gives how many before this one began and did not end; an error names
-  // the file.
+  // Call this before the replay. Returns how many earlier replays began and did not end. Fails if
+  // the file cannot be read or written.
   [[nodiscard]] Result<std::size_t> begin() const;
-  // Stands after it, whatever came out.
+  // Call this after the replay, whatever its result. Fails if the file cannot be removed.
   [[nodiscard]] Status end() const;
 
  private:

@@ -1,5 +1,5 @@
-// What every fuzz target is made of. A target is one file tests/fuzz/NAME.cc that defines
-// fuzz_one(); it states with CLUSTERD_ASSERT what must hold for any input.
+// A fuzz target is one file tests/fuzz/NAME.cc that defines fuzz_one() and checks its invariants
+// with CLUSTERD_ASSERT.
 #pragma once
 
 #include <cstddef>
@@ -7,13 +7,13 @@
 #include <string>
 #include <string_view>
 
-// One input, of any content and length. Returns when everything held, aborts otherwise.
+// Processes one arbitrary input. Aborts if an invariant is violated.
 void fuzz_one(std::string_view input);
 
 namespace clusterd::fuzz {
 
-// Reads an input as a script: numbers and chunks of bytes one after another. Behind the end
-// everything is 0 or empty, so that every input is a script.
+// Reads an input as a sequence of numbers and byte chunks. Reads past the end return 0 or an empty
+// chunk, so every input is valid.
 class Script {
  public:
   explicit Script(std::string_view bytes) : rest_(bytes) {}
@@ -26,12 +26,12 @@ class Script {
     rest_.remove_prefix(rest_.empty() ? 0 : 1);
     return static_cast<std::uint8_t>(value);
   }
-  // Two bytes, the low one first.
+  // Reads two bytes in little-endian order.
   std::uint16_t number() {
     const unsigned low = byte();
     return static_cast<std::uint16_t>(low | (static_cast<unsigned>(byte()) << 8));
   }
-  // A number, and as many bytes as it says.
+  // Reads a length and then that many bytes.
   std::string_view chunk() {
     const std::size_t size = number();
     const std::string_view bytes = rest_.substr(0, size);
@@ -43,7 +43,7 @@ class Script {
   std::string_view rest_;
 };
 
-// The bytes that Script::chunk() reads. Precondition: bytes.size() < 65536.
+// Encodes `bytes` for Script::chunk(). Precondition: bytes.size() < 65536.
 inline std::string chunk_of(std::string_view bytes) {
   std::string chunk;
   chunk += static_cast<char>(bytes.size() & 0xff);

@@ -1,4 +1,4 @@
-// MemoryFile: a file without a disk, for loaders that take a path.
+// MemoryFile is an in-memory file for loaders that take a path.
 #pragma once
 
 #include <sys/mman.h>
@@ -7,6 +7,7 @@
 #include <string>
 #include <string_view>
 
+#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/assert.h"
 
 namespace clusterd::fuzz {
@@ -15,25 +16,20 @@ class MemoryFile {
  public:
   // `number` becomes its file descriptor, so that its path is the same in every run.
   explicit MemoryFile(int number) : fd_(number) {
-    const int made = ::memfd_create("fuzz", MFD_CLOEXEC);
-    CLUSTERD_ASSERT(made >= 0);
-    CLUSTERD_ASSERT(::dup2(made, fd_) == fd_);
-    ::close(made);
+    const Descriptor created(::memfd_create("fuzz", MFD_CLOEXEC));
+    CLUSTERD_ASSERT(::dup2(created.get(), number) == number);
   }
-  ~MemoryFile() { ::close(fd_); }
-  MemoryFile(const MemoryFile&) = delete;
-  MemoryFile& operator=(const MemoryFile&) = delete;
 
-  [[nodiscard]] std::string path() const { return "/proc/self/fd/" + std::to_string(fd_); }
+  [[nodiscard]] std::string path() const { return "/proc/self/fd/" + std::to_string(fd_.get()); }
 
   void write(std::string_view text) {
-    CLUSTERD_ASSERT(::ftruncate(fd_, 0) == 0);
-    const ::ssize_t written = ::pwrite(fd_, text.data(), text.size(), 0);
+    CLUSTERD_ASSERT(::ftruncate(fd_.get(), 0) == 0);
+    const ::ssize_t written = ::pwrite(fd_.get(), text.data(), text.size(), 0);
     CLUSTERD_ASSERT(written == static_cast<::ssize_t>(text.size()));
   }
 
  private:
-  int fd_;
+  Descriptor fd_;
 };
 
 }  // namespace clusterd::fuzz

@@ -1,4 +1,4 @@
-// Feature levels: what daemons of different versions write for each other, and refuse (R29).
+// Tests what daemons of different feature levels encode and accept (R29).
 #include <catch2/catch.hpp>
 
 #include "clusterd/codec/snapshot.h"
@@ -6,12 +6,14 @@
 #include "clusterd/model/state_digest.h"
 #include "tests/support/cluster_builder.h"
 
+namespace feature_levels_test {
+
 using namespace clusterd;
 using clusterd::test::ClusterBuilder;
 
 namespace {
 
-// The first member that a level has added.
+// Sets a field that was added in level 2.
 void set_new(ClusterState& state, Duration value) {
   state.config.vms.at("web").policy.health.emplace().memory_dump = value;
 }
@@ -37,7 +39,7 @@ WireFault fault(const std::variant<T, WireError>& decoded) {
 
 }  // namespace
 
-TEST_CASE("feature levels: a state holds what its level knows, and its digest is of that") {
+TEST_CASE("feature levels: a snapshot and its digest cover only the fields of the level in use") {
   ClusterState old = sample(1);
   const auto read = decode_state(encode_state(old), 1);
   REQUIRE(std::holds_alternative<ClusterState>(read));
@@ -53,15 +55,17 @@ TEST_CASE("feature levels: a state holds what its level knows, and its digest is
   CHECK(state_digest(state) != digest);
 }
 
-TEST_CASE("feature levels: an old daemon refuses what it would misread") {
+TEST_CASE("feature levels: an old daemon rejects data of a higher level") {
   CHECK(fault(decode_state(encode_state(sample(2)), 1)) == WireFault::version);
   CHECK(fault(decode(encode(change(Duration(2000))), 1)) == WireFault::version);
 }
 
-TEST_CASE("feature levels: a message is written for the lowest level that can say it") {
+TEST_CASE("feature levels: a message is encoded at the lowest level that can represent it") {
   CHECK(encode(change(Duration(0)), 2) == encode(change(Duration(0)), 1));
   CHECK(std::holds_alternative<Message>(decode(encode(change(Duration(0))), 1)));
   CHECK(std::holds_alternative<Message>(decode(encode(change(Duration(2000))), 2)));
-  // In a cluster that uses the old level nothing newer is said.
+  // In a cluster that uses the old level, newer fields are omitted.
   CHECK(encode(change(Duration(2000)), 1) == encode(change(Duration(0))));
 }
+
+}  // namespace feature_levels_test

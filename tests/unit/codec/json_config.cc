@@ -3,6 +3,8 @@
 #include <catch2/catch.hpp>
 #include <nlohmann/json.hpp>
 
+namespace json_config_test {
+
 using namespace clusterd;
 
 namespace {
@@ -29,16 +31,28 @@ Configuration with_secret(std::uint64_t secret) {
 
 }  // namespace
 
-TEST_CASE("configuration JSON: the answer does not depend on any confidential value") {
+TEST_CASE("configuration JSON: the result does not depend on any confidential value") {
   const std::string json = configuration_json(with_secret(111111));
   CHECK(json == configuration_json(with_secret(222222)));
   CHECK(nlohmann::json::parse(json)["fence_devices"]["pdu"]["options"]["ip"] == "192.0.2.9");
 }
 
+TEST_CASE("configuration JSON: the keys and their nesting are those of the YAML files") {
+  Configuration config = with_secret(1);
+  config.cluster.parallel_starts_per_node.reset();
+  const auto json = nlohmann::json::parse(configuration_json(config));
+  const auto& cluster = json.at("cluster");
+  CHECK(cluster.at("reserve").at("host_failures") == 1);
+  CHECK(cluster.at("limits").at("parallel_starts_per_node").is_null());
+  CHECK(cluster.at("fencing").at("watchdog") == nlohmann::json{{"lease_ms", 20000}});
+  CHECK(cluster.at("balance").at("mode") == "manual");
+  CHECK(json.at("vms").at("web").at("health").at("probes").at("c").at("http").at("expect") == 200);
+}
+
 TEST_CASE("configuration JSON: a review lists changes of confidential values without the values") {
   const auto changes = [](const Configuration& before, const Configuration& after) {
     ConfigurationReview review;
-    review.judged.next = after;
+    review.validated.next = after;
     return nlohmann::json::parse(review_json(before, review)).at("changes");
   };
   const Configuration one = with_secret(111111);
@@ -49,3 +63,5 @@ TEST_CASE("configuration JSON: a review lists changes of confidential values wit
   CHECK(changes({}, one) == changes({}, other));
   CHECK(changes(one, {}) == changes(other, {}));
 }
+
+}  // namespace json_config_test

@@ -1,4 +1,4 @@
-// The shapes that docs/api.md names: what it says is there is there, and nothing else.
+// Checks that the JSON has exactly the shapes that docs/reference/api.md documents.
 #include "clusterd/codec/json_report.h"
 
 #include <catch2/catch.hpp>
@@ -6,19 +6,25 @@
 #include <nlohmann/json.hpp>
 #include <sstream>
 
-#include "clusterd/engine/report.h"
+#include "clusterd/codec/json_notice.h"
+#include "clusterd/engine/status/cluster_status.h"
+#include "clusterd/notices/core.h"
+#include "clusterd/notices/render.h"
+#include "clusterd/notices/status.h"
 #include "tests/support/cluster_builder.h"
 #include "tests/support/source_file.h"
+
+namespace json_report_test {
 
 namespace {
 
 using namespace clusterd;
 using Json = nlohmann::ordered_json;
 
-// The keys of an object and of the objects below it, as docs/api.md writes a shape.
+// Returns the nested keys in the notation of docs/reference/api.md, which does not expand notices.
 std::string shape(const Json& json) {
   if (json.is_array()) return "[" + (json.empty() ? "" : shape(json[0])) + "]";
-  if (!json.is_object()) return "";
+  if (!json.is_object() || json.contains("args")) return "";
   std::string text;
   for (const auto& [key, value] : json.items()) {
     const std::string below = shape(value);
@@ -27,9 +33,9 @@ std::string shape(const Json& json) {
   return "{" + text + "}";
 }
 
-// A documented shape, without the line breaks and the examples of values.
+// Returns whether docs/reference/api.md contains the shape, ignoring line breaks and indentation.
 bool documented(const std::string& wanted) {
-  std::ifstream in(test::source_file("docs/api.md"));
+  std::ifstream in(test::source_file("docs/reference/api.md"));
   std::stringstream all;
   all << in.rdbuf();
   std::string flat;
@@ -38,32 +44,60 @@ bool documented(const std::string& wanted) {
     if (c == '\n' && !flat.empty() && flat.back() != ' ') flat += ' ';
     while (flat.size() > 1 && flat.back() == ' ' && flat[flat.size() - 2] == ' ') flat.pop_back();
   }
-  INFO("docs/api.md should have: " << wanted);
+  INFO("docs/reference/api.md should have: " << wanted);
   return flat.find(wanted) != std::string::npos;
+}
+
+Notice some_notice() {
+  return notice::external_message("why");
 }
 
 ReserveReport some_reserve() {
   return {.required = 1,
-          .proof = "exact",
-          .limit = {LimitCause::no_fence_method, {"n1"}, "n1", "why"},
+          .limit = {LimitCause::no_fence_method, {"n1"}, "n1", some_notice()},
           .blocking = {{{"n3"}, "big"}},
-          .remedy = "give n2 4 GiB more"};
+          .remedy = some_notice()};
 }
 
 }  // namespace
 
-TEST_CASE("json: a status has the shape of docs/api.md") {
+TEST_CASE("json: a notice has its code, typed arguments and a message") {
+  const Notice nested = notice::node_in_quarantine(Duration(90000), 3);
+  const Notice alarm = notice::alarm_node_quarantined("n1", nested);
+  const Json json = notice_json(alarm);
+  CHECK(json.at("code") == "alarm_node_quarantined");
+  CHECK(json.at("message") == render(alarm));
+  CHECK(json.at("args").at("node") == "n1");
+  CHECK(json.at("args").at("reason") == notice_json(nested));
+  CHECK(notice_json(nested).at("args") == Json{{"remaining", 90000}, {"failures", 3}});
+  CHECK(notice_json(std::optional<Notice>()).is_null());
+
+  const Notice unknown = NoticeType<4>{{"from_the_future"}}(Bytes{1024}, ClusterTime{1500},
+                                                            std::nullopt, std::vector{1, 2});
+  CHECK(notice_json(unknown).at("args").dump() ==
+        R"({"0":1024,"1":"1970-01-01T00:00:01.500Z","2":null,"3":[1,2]})");
+}
+
+TEST_CASE("json: a history event has the keys of its notice at the top level") {
+  const HistoryEvent event{7, ClusterTime{0}, EventKind::command, {}, {}, some_notice()};
+  CHECK(history_line(ClusterState{}, event).json ==
+        R"({"sequence":7,"at":"1970-01-01T00:00:00.000Z","at_ms":0,"kind":"command","node":null,)"
+        R"("vm":null,"code":"external_message","args":{"text":"why"},"message":"why",)"
+        R"("by":null})");
+}
+
+TEST_CASE("json: a status has the documented shape") {
   StatusReport report;
   report.reserve = some_reserve();
   report.nodes.resize(1);
   report.nodes[0].capacity = {1, 1};
   report.nodes[0].votes = {1, 2};
   report.nodes[0].fence_devices.push_back({"bmc", Power::on, true});
-  report.nodes[0].watchdog.emplace();
+  report.nodes[0].watchdog = NodeReport::Watchdog{};
   report.nodes[0].storages.emplace_back();
   report.vms.resize(1);
   report.vms[0].downtime = DowntimeReport{};
-  report.vms[0].copied.emplace();
+  report.vms[0].migration_progress = VmReport::MigrationProgress{};
   report.vms[0].start_blocked.emplace();
   report.vms[0].hold.emplace();
   report.undeclared.resize(1);
@@ -77,7 +111,7 @@ TEST_CASE("json: a status has the shape of docs/api.md") {
   CHECK(documented(shape(json.at("coverage"))));
 }
 
-TEST_CASE("json: a node tells its CPU, and null for a pool that is not known") {
+TEST_CASE("json: a node has its CPU, and a null pool if the CPU is unknown") {
   test::ClusterBuilder cluster = test::ClusterBuilder().node("n1").node("n2");
   HostFacts& facts = cluster.node_state("n1").facts;
   facts.cpu_vendor = "AMD";
@@ -92,35 +126,47 @@ TEST_CASE("json: a node tells its CPU, and null for a pool that is not known") {
   CHECK(nodes.at(1).at("cpu_pool").is_null());
 }
 
-TEST_CASE("json: a reserve that nobody knows is null") {
+TEST_CASE("json: an unknown reserve is null") {
   CHECK(Json::parse(to_json(StatusReport{})).at("cluster").at("reserve").is_null());
 }
 
-TEST_CASE("json: a forecast has the shape of docs/api.md, which is the contract's") {
+TEST_CASE("json: a forecast has the documented shape") {
   ForecastReport report;
   report.feasible = false;
-  report.actions = {{"web1", "start", "n1", "n4"}, {"ci7", "preempt", "n4", ""}};
+  report.actions = {{"web1", ActionKind::start, "n1", "n4"},
+                    {"ci7", ActionKind::preempt, "n4", ""}};
   report.assumed = {{"web1", "n1"}};
-  report.unplaced = {{"big", true, "", {{"n2", "memory: needs 32 GiB, 20 GiB free"}}}};
+  report.unplaced = {{"big", true, std::nullopt, {{"n2", some_notice()}}}};
   report.degraded = {"n4"};
-  report.staying = {{"old", "n1", "migration: never"}};
+  report.staying = {{"old", "n1", some_notice()}};
   report.reserve = some_reserve();
   const std::string text = to_json(report);
   const Json json = Json::parse(text);
   CHECK(documented(shape(json.at("actions"))));
   CHECK(documented(shape(json.at("unplaced"))));
   CHECK(documented(shape(json.at("staying"))));
+  const std::string why = notice_json(some_notice()).dump();
   CHECK(text ==
         R"({"feasible":false,"blocked_by":null,"unrecovered":[],)"
         R"("actions":[{"vm":"web1","action":"start","from":"n1","to":"n4"},)"
         R"({"vm":"ci7","action":"preempt","from":"n4","to":null}],)"
         R"("unplaced":[{"vm":"big","guaranteed":true,"reason":null,)"
-        R"("reasons":[{"node":"n2","reason":"memory: needs 32 GiB, 20 GiB free"}]}],)"
-        R"("staying":[{"vm":"old","node":"n1","reason":"migration: never"}],)"
-        R"("degraded":["n4"],"assumed":[{"vm":"web1","node":"n1"}],)"
-        R"("reserve":{"required":1,"tolerated":0,"at_least":false,"ok":false,"proof":"exact",)"
-        R"("limit":{"code":"fencing","cause":"no_fence_method","down":["n1"],"node":"n1",)"
-        R"("message":"why"},"capacity":{"tolerated":0,"at_least":false,"ok":false},)"
-        R"("blocking":[{"down":["n3"],"vm":"big"}],"remedy":"give n2 4 GiB more"},)"
-        R"("reserve_before":null,"drain_refused":null})");
+        R"("reasons":[{"node":"n2","reason":)" +
+            why +
+            "}]}],"
+            R"("staying":[{"vm":"old","node":"n1","reason":)" +
+            why +
+            "}],"
+            R"("degraded":["n4"],"assumed":[{"vm":"web1","node":"n1"}],)"
+            R"("reserve":{"required":1,"tolerated":0,"at_least":false,"ok":false,"proof":"exact",)"
+            R"("limit":{"code":"fencing","cause":"no_fence_method","down":["n1"],"node":"n1",)"
+            R"("reason":)" +
+            why +
+            R"(},"capacity":{"tolerated":0,"at_least":false,"ok":false},)"
+            R"("blocking":[{"down":["n3"],"vm":"big"}],"remedy":)" +
+            why +
+            "},"
+            R"("reserve_before":null,"drain_rejected":null})");
 }
+
+}  // namespace json_report_test

@@ -1,21 +1,26 @@
-// A saved `status --json`: what was printed can be read, and whatever else stands there is told.
+// Tests the reader for a saved `status --json`.
 #include "clusterd/codec/json_status.h"
 
 #include <catch2/catch.hpp>
 
 #include "clusterd/codec/json_report.h"
+#include "clusterd/notices/core.h"
+#include "clusterd/notices/status.h"
+
+namespace json_status_test {
 
 namespace {
 
 using namespace clusterd;
 
+// Returns the path of each problem.
 std::vector<std::string> problems(const std::string& text) {
   const auto read = read_status(text);
-  std::vector<std::string> told;
+  std::vector<std::string> paths;
   if (const auto* found = std::get_if<std::vector<StatusProblem>>(&read)) {
-    for (const auto& problem : *found) told.push_back(problem.message);
+    for (const auto& one : *found) paths.push_back(one.message.substr(0, one.message.find(':')));
   }
-  return told;
+  return paths;
 }
 
 StatusReport sample() {
@@ -23,7 +28,7 @@ StatusReport sample() {
   NodeReport n1;
   n1.id = NodeId(7);
   n1.name = "n1";
-  n1.state = "online";
+  n1.state = NodeStatus::online;
   n1.role = NodeRole::backup;
   n1.declared = true;
   n1.capacity = {1ULL << 36, 32};
@@ -37,9 +42,8 @@ StatusReport sample() {
   web.uuid = "00000000-0000-4000-8000-000000000001";
   web.desired = DesiredState::stopped;
   web.declared = DesiredState::running;
-  web.state = "stopping";
+  web.state = VmStatus::stopping;
   web.node = "n1";
-  web.health = "none";
   web.priority = 600;
   web.size = {1ULL << 32, 3};
   web.preemptible = true;
@@ -51,7 +55,7 @@ using Lines = std::vector<std::string>;
 
 }  // namespace
 
-TEST_CASE("json_status: what status prints is read again") {
+TEST_CASE("json_status: the output of status can be read back") {
   const StatusReport report = sample();
   const auto read = read_status(to_json(report));
   REQUIRE(std::holds_alternative<StatusReport>(read));
@@ -59,7 +63,7 @@ TEST_CASE("json_status: what status prints is read again") {
   REQUIRE(again.nodes.size() == 1);
   CHECK(again.nodes[0].id == NodeId(7));
   CHECK(again.nodes[0].name == "n1");
-  CHECK(again.nodes[0].state == "online");
+  CHECK(again.nodes[0].state == NodeStatus::online);
   CHECK(again.nodes[0].role == NodeRole::backup);
   CHECK(again.nodes[0].declared);
   CHECK(again.nodes[0].capacity == report.nodes[0].capacity);
@@ -70,7 +74,7 @@ TEST_CASE("json_status: what status prints is read again") {
   CHECK(again.vms[0].uuid == report.vms[0].uuid);
   CHECK(again.vms[0].desired == DesiredState::stopped);
   CHECK(again.vms[0].declared == DesiredState::running);
-  CHECK(again.vms[0].state == "stopping");
+  CHECK(again.vms[0].state == VmStatus::stopping);
   CHECK(again.vms[0].node == "n1");
   CHECK(again.vms[0].priority == 600);
   CHECK(again.vms[0].size == report.vms[0].size);
@@ -78,14 +82,25 @@ TEST_CASE("json_status: what status prints is read again") {
   CHECK(to_json(again).find("\"capacity\":{") != std::string::npos);
 }
 
-TEST_CASE("json_status: the shape of the contract is enough") {
+TEST_CASE("json_status: the reason of a node is kept unless it is a quarantine") {
+  StatusReport report = sample();
+  const auto reason = [&] {
+    return std::get<StatusReport>(read_status(to_json(report))).nodes.at(0).reason;
+  };
+  report.nodes[0].reason = notice::external_message("libvirt is down");
+  CHECK(reason() == report.nodes[0].reason);
+  report.nodes[0].reason = notice::node_in_quarantine(Duration(60000), 3);
+  CHECK_FALSE(reason());
+}
+
+TEST_CASE("json_status: optional keys may be absent") {
   const auto read = read_status(
       R"({"cluster": {"name": "prod"},
           "nodes": [{"name": "n1", "state": "online", "role": "worker", "memory_total": 68719476736,
                      "memory_used": 12884901888, "vcpus_total": 32, "vcpus_used": 6, "vms": 3}],
           "vms": [{"name": "web1", "desired": "running", "state": "running", "node": "n1",
-                   "health": "healthy", "priority": 600, "reason": ""},
-                  {"name": "web2", "desired": "running", "state": "waiting", "node": null}],
+                   "health": "healthy", "priority": 600, "reason": null},
+                  {"name": "web2", "desired": "running", "state": "pending", "node": null}],
           "operations": []})");
   REQUIRE(std::holds_alternative<StatusReport>(read));
   const auto& status = std::get<StatusReport>(read);
@@ -94,28 +109,25 @@ TEST_CASE("json_status: the shape of the contract is enough") {
   CHECK_FALSE(status.vms[0].declared);
 }
 
-TEST_CASE("json_status: no JSON, or another one") {
+TEST_CASE("json_status: invalid JSON and other documents are rejected") {
   const auto read = read_status("{\"nodes\": [}");
-  REQUIRE(std::holds_alternative<std::vector<StatusProblem>>(read));
-  CHECK(std::get<std::vector<StatusProblem>>(read) ==
-        std::vector<StatusProblem>{{11, "is no JSON from here on"}});
-  CHECK(problems("") == Lines{"is no JSON from here on"});
-  CHECK(problems("[1e999]") == Lines{"has a number that is too large"});
-  CHECK(problems("[]").size() == 2);
-  CHECK(problems("{\"nodes\": [], \"vms\": 3}") ==
-        Lines{"has no list of vms: it must be what `clusterctl status --json` prints"});
+  REQUIRE(std::get<std::vector<StatusProblem>>(read).size() == 1);
+  CHECK(std::get<std::vector<StatusProblem>>(read)[0].offset == 11);
+  CHECK(problems("").size() == 1);
+  CHECK(problems("[1e999]").size() == 1);
+  CHECK(problems("[]") == Lines{"nodes", "vms"});
+  CHECK(problems("{\"nodes\": [], \"vms\": 3}") == Lines{"vms"});
 }
 
-TEST_CASE("json_status: every problem is told, with its path") {
+TEST_CASE("json_status: every problem is reported with its path") {
   CHECK(problems(R"({"nodes": [{"name": "n1", "state": "online", "role": "boss"},
                                {"name": "n1", "state": 3, "memory_total": -1},
                                7],
                      "vms": [{"name": "", "desired": "running", "state": "running", "node": "n9"},
                              {"name": "a", "uuid": "x", "desired": "on", "vcpus": 1.5}]})") ==
-        Lines{"nodes[0].role: must be worker or backup", "nodes[1].state: must be a text",
-              "nodes[1].memory_total: must be a whole number up to 112589990684262400",
-              "nodes[1].name: n1 stands here twice", "nodes[2]: must be an object",
-              "vms[0].name: is empty", "vms[0].node: n9 is none of the nodes",
-              "vms[1].uuid: is no UUID", "vms[1].desired: must be running, stopped or ignored",
-              "vms[1].state: is missing", "vms[1].vcpus: must be a whole number up to 1048576"});
+        Lines{"nodes[0].role", "nodes[1].state", "nodes[1].memory_total", "nodes[1].name",
+              "nodes[2]", "vms[0].name", "vms[0].node", "vms[1].uuid", "vms[1].desired",
+              "vms[1].state", "vms[1].vcpus"});
 }
+
+}  // namespace json_status_test

@@ -1,13 +1,15 @@
-// Recordings: every event comes back, damage is noticed, a torn tail is left out.
+// Tests the encoding of recordings, including damaged and truncated ones.
 #include "clusterd/codec/recording.h"
 
 #include <catch2/catch.hpp>
 
 #include <set>
 
-#include "clusterd/base/archive.h"
 #include "clusterd/base/prng.h"
+#include "clusterd/notices/core.h"
 #include "tests/unit/codec/samples.h"
+
+namespace recording_test {
 
 using namespace clusterd;
 using namespace clusterd::test;
@@ -30,10 +32,10 @@ std::vector<Event> sample_events() {
       StoreSynced{LogIndex(5), false, "input/output error"},
       SnapshotArrived{4, state},
       DomainChanged{vm, StopCause::crashed},
-      LookedUp{vm, 8, domain},
+      DomainQueried{vm, 8, domain},
       DomainsListed{9, true, {domain}, {{64ULL << 30, 32}, "EPYC", "none"}},
       VmOperationEnded{op, vm, Outcome::done, DomainState::running, "ok"},
-      HypervisorConnection{false, "refused"},
+      HypervisorConnection{false, "connection reset"},
       PowerOperationEnded{op, NodeId(2), Outcome::done, {{"bmc", Power::off}}, {"bmc"}, "ok"},
       FenceTestEnded{ClientId(3), "{}", true},
       ClientRequest{ClientId(3), apply, "uid 0"},
@@ -41,12 +43,12 @@ std::vector<Event> sample_events() {
       StopRequested{},
       MessageRejected{NodeId(2), "malformed"},
       PeersSilent{{NodeId(1), NodeId(3)}},
-      GuestChecked{vm, 3, "web", CheckOutcome::busy, "no answer"},
+      GuestChecked{vm, 3, "web", CheckOutcome::busy, "timeout"},
       GuestRepaired{vm, 3, true, "exit code 0"},
       GuestRebooted{vm, "its watchdog reset it"},
       WatchdogChanged{true, Instant(Duration(7000)), Duration(5000), Duration(3000), "iTCO_wdt"},
       GuestResumed{vm},
-      StorageSeen{"san-a", false, "", {{NodeId(1), {{BootId{}, Presence::dead}, true}}}},
+      StorageObserved{"san-a", false, "", {{NodeId(1), {{BootId{}, Presence::dead}, true}}}},
       CopyProgress{op, vm, 1ULL << 30, 1ULL << 29}};
   for (const Message& message : sample_messages()) {
     events.push_back(Delivered{n2, message, Digest(6)});
@@ -55,19 +57,17 @@ std::vector<Event> sample_events() {
 }
 
 std::string bytes_of(const Event& event) {
-  StringSink sink;
-  write(sink, event);
-  return std::move(sink).take();
+  return SegmentWriter().add(RecordedEvent{Instant(), event});
 }
 
-// One step for each event; every second one had effects.
+// Returns a segment with one step for each event. Every second step has effects.
 std::string sample_segment() {
   SegmentWriter writer;
   std::string bytes = writer.begin({"1.2.3", 40, "checkpoint"});
   std::uint64_t number = 0;
   for (const Event& event : sample_events()) {
-    bytes += writer.add(Told{Instant(Duration(++number)), event});
-    if (number % 2 == 0) bytes += writer.add(Did{Digest(number)});
+    bytes += writer.add(RecordedEvent{Instant(Duration(++number)), event});
+    if (number % 2 == 0) bytes += writer.add(RecordedEffects{Digest(number)});
   }
   return bytes;
 }
@@ -79,46 +79,46 @@ const Segment& whole(const std::variant<Segment, std::string>& parsed) {
 
 }  // namespace
 
-TEST_CASE("recording: events of every kind come back as they were") {
+TEST_CASE("recording: events of every kind survive a round trip") {
   const auto events = sample_events();
   const auto parsed = parse_segment(sample_segment());
   const Segment& segment = whole(parsed);
   CHECK(segment.head.product == "1.2.3");
   CHECK(segment.head.steps == 40);
   CHECK(segment.head.checkpoint == "checkpoint");
-  CHECK(segment.torn == 0);
+  CHECK(segment.torn_bytes == 0);
   REQUIRE(segment.steps.size() == events.size());
   std::set<std::size_t> kinds;
   for (std::size_t i = 0; i < events.size(); ++i) {
     const RecordedStep& step = segment.steps[i];
-    kinds.insert(step.told.event.index());
+    kinds.insert(step.input.event.index());
     INFO("event " << i);
-    CHECK(bytes_of(step.told.event) == bytes_of(events[i]));
-    CHECK(step.told.now == Instant(Duration(static_cast<int>(i) + 1)));
-    CHECK(step.did == (i % 2 == 1 ? std::optional(Digest(i + 1)) : std::nullopt));
+    CHECK(bytes_of(step.input.event) == bytes_of(events[i]));
+    CHECK(step.input.now == Instant(Duration(static_cast<int>(i) + 1)));
+    CHECK(step.effects == (i % 2 == 1 ? std::optional(Digest(i + 1)) : std::nullopt));
   }
   CHECK(kinds.size() == std::variant_size_v<Event>);
 }
 
-TEST_CASE("recording: a torn tail is left out, wherever it is torn") {
+TEST_CASE("recording: a truncated tail is ignored, at any length") {
   const std::string bytes = sample_segment();
-  std::size_t most = 0;
-  std::size_t refused = 0;
+  std::size_t steps = 0;
+  std::size_t rejected = 0;
   for (std::size_t size = 0; size <= bytes.size(); ++size) {
     const auto parsed = parse_segment(bytes.substr(0, size));
     if (const auto* segment = std::get_if<Segment>(&parsed)) {
-      if (segment->steps.size() < most) FAIL("fewer steps in more bytes, at " << size);
-      most = segment->steps.size();
+      if (segment->steps.size() < steps) FAIL("fewer steps in more bytes, at " << size);
+      steps = segment->steps.size();
     } else {
-      ++refused;
-      if (most != 0) FAIL("a torn tail spoils what stands before it, at " << size);
+      ++rejected;
+      if (steps != 0) FAIL("a truncated tail invalidates earlier steps, at " << size);
     }
   }
-  CHECK(refused < 100);  // within the head only
-  CHECK(most == sample_events().size());
+  CHECK(rejected < 100);  // only within the head
+  CHECK(steps == sample_events().size());
 }
 
-TEST_CASE("recording: nothing behind a flipped bit is believed") {
+TEST_CASE("recording: everything after a flipped bit is ignored") {
   const std::string bytes = sample_segment();
   const auto parsed = parse_segment(bytes);
   const Segment& intact = whole(parsed);
@@ -130,38 +130,40 @@ TEST_CASE("recording: nothing behind a flipped bit is believed") {
     const auto again = parse_segment(damaged);
     const auto* segment = std::get_if<Segment>(&again);
     if (segment == nullptr) continue;
-    if (segment->torn < bytes.size() - at) FAIL("a flipped bit at " << at << " is believed");
+    if (segment->torn_bytes < bytes.size() - at) FAIL("a flipped bit at " << at << " is accepted");
     for (std::size_t n = 0; n < segment->steps.size(); ++n) {
-      if (bytes_of(segment->steps[n].told.event) != bytes_of(intact.steps[n].told.event)) {
+      if (bytes_of(segment->steps[n].input.event) != bytes_of(intact.steps[n].input.event)) {
         FAIL("a flipped bit at " << at << " gives another event");
       }
     }
   }
 }
 
-TEST_CASE("recording: what is none is refused with a reason") {
-  CHECK(std::get<std::string>(parse_segment("")) == "it is no recording, or one of another format");
-  CHECK(std::get<std::string>(parse_segment("hello, world")) ==
-        "it is no recording, or one of another format");
-  CHECK(std::get<std::string>(parse_segment("CLREC001")) == "its head is cut off or damaged");
-  // Whole frames that no writer makes.
+TEST_CASE("recording: other files and invalid frames are rejected, each with its own error") {
+  const auto error = [](std::string_view bytes) {
+    return std::get<std::string>(parse_segment(bytes));
+  };
+  CHECK(error("") == error("hello, world"));
+  // These frames are intact, but no writer produces them.
   FrameEnd end{8, digest_of("CLREC001")};
   std::string headless = "CLREC001";
   append_frame(headless, end, std::string("\x01 event", 7));
-  CHECK(std::get<std::string>(parse_segment(headless)).starts_with("its head does not stand"));
   SegmentWriter writer;
   std::string strange = writer.begin({"1", 0, ""});
   FrameEnd behind{8, digest_of("CLREC001")};
   REQUIRE(next_frame(strange, behind));
   append_frame(strange, behind, "\x09");
-  CHECK(std::get<std::string>(parse_segment(strange)).starts_with("a frame of an unknown kind"));
+  CHECK(std::set{error(""), error("CLREC001"), error(headless), error(strange)}.size() == 4);
 }
 
 TEST_CASE("recording: different effects have different digests") {
-  const Effects start{LogLine{"a"}, SyncLog{LogIndex(4)}};
-  const Effects order{SyncLog{LogIndex(4)}, LogLine{"a"}};
+  const LogLine line{notice::external_message("a")};
+  const Effects start{line, SyncLog{LogIndex(4)}};
+  const Effects reordered{SyncLog{LogIndex(4)}, line};
   CHECK(digest_of(start) == digest_of(Effects(start)));
-  CHECK(digest_of(start) != digest_of(order));
-  CHECK(digest_of(start) != digest_of(Effects{LogLine{"a"}, SyncLog{LogIndex(5)}}));
+  CHECK(digest_of(start) != digest_of(reordered));
+  CHECK(digest_of(start) != digest_of(Effects{line, SyncLog{LogIndex(5)}}));
   CHECK(digest_of(start) != digest_of(Effects{}));
 }
+
+}  // namespace recording_test

@@ -1,9 +1,11 @@
-// One valid message of every kind, with every container filled, for tests of the codec.
+// Sample values for tests of the codec: one valid message of each kind, with every container
+// filled.
 #pragma once
 
 #include <vector>
 
 #include "clusterd/model/message.h"
+#include "clusterd/notices/core.h"
 #include "tests/support/cluster_builder.h"
 
 namespace clusterd::test {
@@ -58,20 +60,20 @@ inline Declarations sample_declarations() {
 
 inline std::vector<Message> sample_messages() {
   const VmId vm{numbered_uuid(3, 1)};
-  const Host host{NodeId(2), BootId{numbered_uuid(2, 2)}};
+  const NodeBoot host{NodeId(2), BootId{numbered_uuid(2, 2)}};
   const OpId op{Epoch(7), LogIndex(120)};
   Hello hello;
   hello.name = "n2";
   hello.cluster = ClusterId{numbered_uuid(1, 1)};
   hello.boot = host.boot;
-  Activate activate;
-  activate.epoch = Epoch(7);
-  activate.members[NodeId(2)] = Member{host.boot, Incarnation(5), {}, MemberPhase::synced, true};
-  activate.members[NodeId(3)] = Member{};  // silent so far
-  activate.names = {{NodeId(2), "n2"}, {NodeId(3), "n3"}};
-  activate.ring_only = {NodeId(4)};
-  activate.votes = {{NodeId(2), 1}, {NodeId(3), 1}, {NodeId(4), 1}};
-  activate.founding = Founding{hello.cluster, "prod"};
+  InstallView view;
+  view.epoch = Epoch(7);
+  view.members[NodeId(2)] = Member{host.boot, Incarnation(5), {}, MemberPhase::synced, true};
+  view.members[NodeId(3)] = Member{};  // has not sent its Hello yet
+  view.names = {{NodeId(2), "n2"}, {NodeId(3), "n3"}};
+  view.daemon_down = {NodeId(4)};
+  view.votes = {{NodeId(2), 1}, {NodeId(3), 1}, {NodeId(4), 1}};
+  view.bootstrap = Bootstrap{hello.cluster, "prod"};
   HostFacts facts{{64ULL << 30, 32}, "EPYC", ""};
   facts.cpu_vendor = "AMD";
   facts.cpu_features = digest_of("features");
@@ -84,42 +86,44 @@ inline std::vector<Message> sample_messages() {
   change.delete_vms = {"old"};
   change.command = 3;
   change.by = "alice";
-  return {sample_of(hello),
-          sample_of(Ack{LogIndex(9), LogIndex(8), LogIndex(0), Digest(1)}),
-          sample_of(Snapshot{11, std::string("\x00\xff state", 8)}),
-          sample_of(activate),
-          sample_of(Leave{host.boot}),
-          sample_of(Mark{11}),
-          sample_of(Synced{LogIndex(9), Digest(4)}),
-          sample_of(Demote{NodeId(2), Incarnation(5), "silent"}),
-          sample_of(Advance{OpId{Epoch(3), LogIndex(8)}}),
-          sample_of(Report{vm, Generation(4), DomainState::running, StopCause::none, true}),
-          sample_of(InventoryDone{facts}),
-          sample_of(StartVm{vm, Generation(4), host, Cause::host_lost}),
-          sample_of(StopVm{vm, Generation(5), host, Cause::preempted}),
-          sample_of(OperatePower{PowerOpKind::fence, host, NodeId(3)}),
-          sample_of(VmClosed{op, vm, Outcome::unknown, DomainState::absent, "libvirt is silent"}),
-          sample_of(
-              PowerClosed{op, NodeId(2), Outcome::done, {{"bmc-n2", Power::off}}, {"bmc-n2"}, ""}),
-          sample_of(change),
-          sample_of(OrderVm{vm, VmOrderKind::restart, 4, NodeId(3), "root (alice)"}),
-          sample_of(OrderNode{host, NodeOrderKind::confirm_dead, true, 5}),
-          sample_of(AcceptState{NodeId(2), 6}),
-          sample_of(Establish{}),
-          sample_of(OrderCluster{ClusterOrderKind::disarm, "the switch is replaced", 7}),
-          sample_of(FoundOff{host, {"bmc-n2", "pdu-a"}}),
-          sample_of(Condemn{host}),
-          sample_of(MigrateVm{vm, Generation(6), host, host, Cause::move_order}),
-          sample_of(AdmitVm{op, vm}),
-          sample_of(Ping{host.boot, 12345, {{NodeId(3), {host.boot, 12001}}}}),
-          sample_of(TellWatchdog{{host.boot, true, Duration(5000), Duration(3000), 4, "iTCO_wdt"}}),
-          sample_of(Outlast{host, true}),
-          sample_of(TellStorage{{{"san-a",
-                                  {true,
-                                   "it has not answered for 10.0 s",
-                                   {{host.node, {host.boot, Presence::absent}}},
-                                   {NodeId(3)}}}}}),
-          sample_of(CopyProgress{op, vm, 1ULL << 30, 1ULL << 29})};
+  return {
+      sample_of(hello),
+      sample_of(Ack{LogIndex(9), LogIndex(8), LogIndex(0), Digest(1)}),
+      sample_of(Snapshot{11, std::string("\x00\xff state", 8)}),
+      sample_of(view),
+      sample_of(Leave{host.boot}),
+      sample_of(SnapshotBarrier{11}),
+      sample_of(Synced{LogIndex(9), Digest(4)}),
+      sample_of(Demote{NodeId(2), Incarnation(5), notice::external_message("timeout")}),
+      sample_of(Tick{OpId{Epoch(3), LogIndex(8)}}),
+      sample_of(ReportVm{vm, Generation(4), DomainState::running, StopCause::none, true}),
+      sample_of(InventoryDone{facts}),
+      sample_of(StartVm{vm, Generation(4), host, Cause::node_lost}),
+      sample_of(StopVm{vm, Generation(5), host, Cause::preempted}),
+      sample_of(OperatePower{PowerOpKind::fence, host, NodeId(3)}),
+      sample_of(
+          VmOperationResult{op, vm, Outcome::unknown, DomainState::absent, "libvirt is silent"}),
+      sample_of(PowerOperationResult{
+          op, NodeId(2), Outcome::done, {{"bmc-n2", Power::off}}, {"bmc-n2"}, ""}),
+      sample_of(change),
+      sample_of(VmCommandEntry{vm, VmCommandKind::restart, 4, NodeId(3), "root (alice)"}),
+      sample_of(NodeCommandEntry{host, NodeCommandKind::confirm_dead, true, 5}),
+      sample_of(AcceptState{NodeId(2), 6}),
+      sample_of(CommitView{}),
+      sample_of(ClusterCommandEntry{ClusterCommandKind::disarm, "the switch is replaced", 7}),
+      sample_of(FoundOff{host, {"bmc-n2", "pdu-a"}}),
+      sample_of(NotifyFenced{host}),
+      sample_of(MigrateVm{vm, Generation(6), host, host, Cause::migrate_command}),
+      sample_of(AdmitVm{op, vm}),
+      sample_of(Ping{host.boot, 12345, {{NodeId(3), {host.boot, 12001}}}}),
+      sample_of(ReportWatchdog{{host.boot, true, Duration(5000), Duration(3000), 4, "iTCO_wdt"}}),
+      sample_of(WatchdogExpired{host, true}),
+      sample_of(ReportStorage{{{"san-a",
+                                {true,
+                                 "it has not answered for 10.0 s",
+                                 {{host.node, {host.boot, Presence::absent}}},
+                                 {NodeId(3)}}}}}),
+      sample_of(CopyProgress{op, vm, 1ULL << 30, 1ULL << 29})};
 }
 
 }  // namespace clusterd::test

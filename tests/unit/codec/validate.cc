@@ -1,110 +1,121 @@
-// What types cannot express: lengths, counts, ranges, text.
+// Tests the limits on lengths, counts, ranges and texts.
 #include "clusterd/codec/validate.h"
 
 #include <catch2/catch.hpp>
 
+#include "clusterd/notices/codec.h"
+#include "clusterd/notices/config.h"
 #include "tests/unit/codec/samples.h"
+
+namespace validate_test {
 
 using namespace clusterd;
 using namespace clusterd::test;
 
 namespace {
 
-std::string problem(Body body) { return validate(sample_of(std::move(body))); }
+std::optional<Notice> problem(Body body) {
+  return validate(sample_of(std::move(body)));
+}
 
-ChangeConfiguration change_with(const std::function<void(Declarations&)>& edit) {
+std::optional<Notice> problem_after(const std::function<void(Declarations&)>& edit) {
   ChangeConfiguration change;
   change.upsert = sample_declarations();
   edit(change.upsert);
-  return change;
+  return problem(change);
+}
+
+std::optional<Notice> problem_in(Notice reason) {
+  return problem(Demote{NodeId(1), Incarnation(1), std::move(reason)});
 }
 
 }  // namespace
 
-TEST_CASE("validate: what is within the bounds passes") {
-  for (const Message& message : sample_messages()) CHECK(validate(message).empty());
+TEST_CASE("validate: values within the limits are accepted") {
+  for (const Message& message : sample_messages()) CHECK_FALSE(validate(message));
   ApplyConfiguration request;
   request.upsert = sample_declarations();
-  CHECK(validate(ControlRequest{request}).empty());
-  CHECK(validate(ClusterBuilder().node("n1").vm("web", {.on = "n1"}).build()).empty());
+  CHECK_FALSE(validate(ControlRequest{request}));
+  CHECK_FALSE(validate(ClusterBuilder().node("n1").vm("web", {.on = "n1"}).build()));
 }
 
 TEST_CASE("validate: texts are bounded, UTF-8, and without control characters") {
-  const VmId vm{numbered_uuid(3, 1)};
-  const auto closed = [&](std::string detail) {
-    return problem(VmClosed{OpId{}, vm, Outcome::unknown, DomainState::absent, std::move(detail)});
+  const auto check = [](std::string detail) {
+    return problem(VmOperationResult{.detail = std::move(detail)});
   };
-  CHECK(closed("Gerät antwortet nicht\n\tzweite Zeile").empty());
-  CHECK_FALSE(closed(std::string(limits::kDetail + 1, 'x')).empty());
-  CHECK_FALSE(closed("\xff\xfe").empty());
+  CHECK_FALSE(check("Gerät antwortet nicht\n\tzweite Zeile"));
+  CHECK(check(std::string(limits::kDetail + 1, 'x')) == notice::invalid_text_length);
+  CHECK(check("\xff\xfe") == notice::invalid_text_encoding);
   for (std::size_t size = 1; size <= 50; ++size) {
     for (std::size_t at = 0; at < size; ++at) {
-      REQUIRE_FALSE(closed(std::string(size, 'x').replace(at, 1, "\x1b")).empty());
+      REQUIRE(check(std::string(size, 'x').replace(at, 1, "\x1b")) ==
+              notice::invalid_text_character);
     }
   }
-  CHECK_FALSE(closed(std::string("a\0b", 3)).empty());
-  CHECK_FALSE(closed("\x1b[31m").empty());
+  CHECK(check(std::string("a\0b", 3)) == notice::invalid_text_character);
 }
 
-TEST_CASE("validate: names are not empty and not endless") {
-  CHECK_FALSE(problem(change_with([](Declarations& d) { d.nodes[""]; })).empty());
-  CHECK_FALSE(
-      problem(change_with([](Declarations& d) { d.vms[std::string(256, 'n')]; })).empty());
-  CHECK_FALSE(problem(change_with([](Declarations& d) {
-                d.nodes["n1"].provides.insert("");
-              })).empty());
-  CHECK_FALSE(problem(change_with([](Declarations& d) {
-                d.fence_devices["bmc-n1"].agent = "";
-              })).empty());
+TEST_CASE("validate: names must not be empty or too long") {
+  CHECK(problem_after([](Declarations& d) { d.nodes[""]; }));
+  CHECK(problem_after([](Declarations& d) { d.vms[std::string(256, 'n')]; }));
+  CHECK(problem_after([](Declarations& d) { d.nodes["n1"].provides.insert(""); }));
+  CHECK(problem_after([](Declarations& d) { d.fence_devices["bmc-n1"].agent = ""; }));
 }
 
-TEST_CASE("validate: durations and times are in range") {
-  CHECK_FALSE(problem(change_with([](Declarations& d) {
-                d.cluster->startup_wait = Duration(-1);
-              })).empty());
-  CHECK_FALSE(problem(change_with([](Declarations& d) {
-                d.cluster->timers.hello_timeout = Duration::max();
-              })).empty());
-  Message late = sample_of(Advance{});
-  late.stamp = ClusterTime{INT64_MAX};
-  CHECK_FALSE(validate(late).empty());
-  late.stamp = ClusterTime{-1};
-  CHECK_FALSE(validate(late).empty());
+TEST_CASE("validate: durations and times must be in range") {
+  CHECK(problem_after([](Declarations& d) { d.cluster->startup_wait = Duration(-1); }));
+  CHECK(problem_after([](Declarations& d) { d.cluster->timers.hello_timeout = Duration::max(); }));
+  Message message = sample_of(Tick{});
+  message.stamp = ClusterTime{GENERATE(as<std::int64_t>{}, INT64_MAX, -1)};
+  CHECK(validate(message) == notice::invalid_time);
 }
 
-TEST_CASE("validate: sizes whose sums could overflow are refused") {
-  CHECK_FALSE(problem(change_with([](Declarations& d) {
-                d.vms["web1"].domain.size.memory = UINT64_MAX;
-              })).empty());
-  CHECK_FALSE(problem(change_with([](Declarations& d) {
-                d.vms["web1"].policy.memory = UINT64_MAX;
-              })).empty());
-  CHECK_FALSE(problem(change_with([](Declarations& d) {
-                d.cluster->overcommit.vcpus = UINT32_MAX;
-              })).empty());
-  CHECK_FALSE(problem(InventoryDone{HostFacts{{UINT64_MAX, 4}, "", ""}}).empty());
+TEST_CASE("validate: sizes whose sums could overflow are rejected") {
+  CHECK(problem_after([](Declarations& d) { d.vms["web1"].domain.size.memory = UINT64_MAX; }));
+  CHECK(problem_after([](Declarations& d) { d.vms["web1"].policy.memory = UINT64_MAX; }));
+  CHECK(problem_after([](Declarations& d) { d.cluster->overcommit.vcpus = UINT32_MAX; }));
+  CHECK(problem(InventoryDone{HostFacts{{UINT64_MAX, 4}}}) == notice::invalid_field_size);
 }
 
 TEST_CASE("validate: counts are bounded") {
-  CHECK_FALSE(problem(change_with([](Declarations& d) {
-                d.nodes["n1"].fencing.assign(17, {"bmc-n1"});
-              })).empty());
-  CHECK_FALSE(problem(change_with([](Declarations& d) {
-                d.cluster->timers.fence_retries = UINT32_MAX;
-              })).empty());
-  CHECK_FALSE(problem(change_with([](Declarations& d) {
-                d.fence_devices["bmc-n1"].retries = UINT32_MAX;
-              })).empty());
-  CHECK_FALSE(problem(change_with([](Declarations& d) {
-                d.domain_xml[Digest(1)] = std::string(limits::kDomainXml + 1, ' ');
-              })).empty());
-  CHECK_FALSE(problem(Activate{}).empty());
+  CHECK(problem_after([](Declarations& d) { d.nodes["n1"].fencing.assign(17, {"bmc-n1"}); }));
+  CHECK(problem_after([](Declarations& d) { d.cluster->timers.fence_retries = UINT32_MAX; }));
+  CHECK(problem_after([](Declarations& d) { d.fence_devices["bmc-n1"].retries = UINT32_MAX; }));
+  CHECK(problem_after([](Declarations& d) {
+          d.domain_xml[Digest(1)] = std::string(limits::kDomainXml + 1, ' ');
+        }) == notice::invalid_text_length);
+  CHECK(problem(InstallView{}) == notice::invalid_empty_field("members"));
 }
 
-TEST_CASE("validate: a request of a client is judged like a message") {
+TEST_CASE("validate: a client request has the same limits as a message") {
   ApplyConfiguration request;
   request.upsert = sample_declarations();
   request.upsert.vms["web1"].policy.shutdown_timeout = Duration(-5);
-  CHECK_FALSE(validate(ControlRequest{request}).empty());
-  CHECK_FALSE(validate(ControlRequest{InitCluster{"\xc3("}}).empty());
+  CHECK(validate(ControlRequest{request}) == notice::config_invalid_value);
+  CHECK(validate(ControlRequest{InitCluster{"\xc3("}}) == notice::invalid_text_encoding);
 }
+
+TEST_CASE("validate: every notice that can result from valid input is accepted") {
+  CHECK_FALSE(problem_in(Notice{}));
+  CHECK_FALSE(problem_in(NoticeType<0>{{"from_version_2"}}()));
+  CHECK_FALSE(problem_in(notice::external_message("")));
+  CHECK_FALSE(
+      problem_in(notice::external_message(std::vector<std::string>(limits::kElements, "vm"))));
+  CHECK_FALSE(problem_in(notice::external_message(ClusterTime{} - limits::kLatest)));
+  CHECK_FALSE(problem_in(notice::external_message(limits::kLatest + limits::kDuration)));
+  CHECK_FALSE(problem_in(notice::external_message(Bytes{UINT64_MAX})));
+}
+
+TEST_CASE("validate: hostile notices are rejected") {
+  for (const std::string& code : {std::string(), std::string("a b"), std::string(256, 'a')}) {
+    CHECK(problem_in(NoticeType<0>{{code}}()) == notice::invalid_notice_code);
+  }
+  CHECK(problem_in(Notice{{{NoticePartKind::text, 0, "\x1b"}}}) == notice::invalid_notice_code);
+  CHECK(problem_in(Notice{std::vector<NoticePart>(limits::kNoticeParts + 1)}) ==
+        notice::invalid_field_size);
+  CHECK(problem_in(notice::external_message("\x1b[31m")) == notice::invalid_text_character);
+  CHECK(problem_in(notice::external_message(Duration::min())) == notice::invalid_duration);
+  CHECK(problem_in(notice::external_message(ClusterTime{INT64_MAX})) == notice::invalid_time);
+}
+
+}  // namespace validate_test

@@ -1,4 +1,4 @@
-// The wire format: every kind round-trips, and nothing that arrives can do harm.
+// Tests the wire format with valid messages and with hostile input.
 #include "clusterd/codec/wire.h"
 
 #include <catch2/catch.hpp>
@@ -7,6 +7,8 @@
 #include "clusterd/codec/record.h"
 #include "clusterd/codec/validate.h"
 #include "tests/unit/codec/samples.h"
+
+namespace wire_test {
 
 using namespace clusterd;
 using namespace clusterd::test;
@@ -22,19 +24,19 @@ WireFault fault_of(const std::variant<Message, WireError>& decoded) {
   return std::get<WireError>(decoded).fault;
 }
 
-// What decodes must be valid and must have exactly one encoding.
+// Bytes that decode must give a valid message, and must be its only encoding.
 void check_canonical(const std::string& bytes) {
   const auto decoded = decode(bytes);
   const Message* message = accepted(decoded);
   if (message == nullptr) return;
-  if (encode(*message) != bytes || !validate(*message).empty()) {
+  if (encode(*message) != bytes || validate(*message)) {
     FAIL("a mutated message decodes to something that encodes differently");
   }
 }
 
 }  // namespace
 
-TEST_CASE("wire: one message of every kind comes back as it was") {
+TEST_CASE("wire: a message of every kind survives a round trip") {
   const auto samples = sample_messages();
   std::set<std::size_t> kinds;
   for (const Message& message : samples) {
@@ -42,13 +44,13 @@ TEST_CASE("wire: one message of every kind comes back as it was") {
     const std::string bytes = encode(message);
     const auto decoded = decode(bytes);
     INFO("kind " << message.body.index());
-    if (const auto* error = std::get_if<WireError>(&decoded)) FAIL(error->sentence());
+    if (const auto* error = std::get_if<WireError>(&decoded)) FAIL(error->message());
     CHECK(encode(std::get<Message>(decoded)) == bytes);
   }
   CHECK(kinds.size() == std::variant_size_v<Body>);
 }
 
-TEST_CASE("wire: every truncation and every trailing byte of every kind is refused") {
+TEST_CASE("wire: truncated messages and trailing bytes are rejected") {
   for (const Message& message : sample_messages()) {
     const std::string bytes = encode(message);
     for (std::size_t size = 0; size < bytes.size(); ++size) {
@@ -60,7 +62,7 @@ TEST_CASE("wire: every truncation and every trailing byte of every kind is refus
   }
 }
 
-TEST_CASE("wire: a hundred thousand random mutations do no harm") {
+TEST_CASE("wire: randomly mutated messages are rejected or canonical") {
   Prng prng(1);
   std::vector<std::string> samples;
   for (const Message& message : sample_messages()) samples.push_back(encode(message));
@@ -70,10 +72,18 @@ TEST_CASE("wire: a hundred thousand random mutations do no harm") {
     for (std::int64_t n = 0; n < changes; ++n) {
       const std::size_t at = prng.below(bytes.size());
       switch (prng.below(4)) {
-        case 0: bytes[at] = static_cast<char>(prng.below(256)); break;
-        case 1: bytes[at] = static_cast<char>(bytes[at] ^ (1 << prng.below(8))); break;
-        case 2: bytes.insert(at, 1, static_cast<char>(prng.below(256))); break;
-        default: bytes.erase(at, 1 + prng.below(8)); break;
+        case 0:
+          bytes[at] = static_cast<char>(prng.below(256));
+          break;
+        case 1:
+          bytes[at] = static_cast<char>(bytes[at] ^ (1 << prng.below(8)));
+          break;
+        case 2:
+          bytes.insert(at, 1, static_cast<char>(prng.below(256)));
+          break;
+        default:
+          bytes.erase(at, 1 + prng.below(8));
+          break;
       }
       if (bytes.empty()) break;
     }
@@ -81,7 +91,7 @@ TEST_CASE("wire: a hundred thousand random mutations do no harm") {
   }
 }
 
-TEST_CASE("wire: random bytes behind a valid header do no harm") {
+TEST_CASE("wire: random bytes after a valid header are rejected or canonical") {
   Prng prng(2);
   const std::string header = encode(sample_messages().front()).substr(0, 6);
   for (int i = 0; i < 20000; ++i) {
@@ -92,14 +102,14 @@ TEST_CASE("wire: random bytes behind a valid header do no harm") {
   }
 }
 
-TEST_CASE("wire: every refusal says why") {
+TEST_CASE("wire: a rejection has a specific fault") {
   const std::string bytes = encode(sample_messages().front());
   CHECK(fault_of(decode("CLD")) == WireFault::too_short);
-  CHECK(fault_of(decode("hello, world")) == WireFault::not_ours);
+  CHECK(fault_of(decode("hello, world")) == WireFault::bad_magic);
   std::string newer = bytes;
   newer[4] = kFeatureLevel + 1;
   CHECK(fault_of(decode(newer)) == WireFault::version);
-  Message anonymous = sample_of(Advance{});
+  Message anonymous = sample_of(Tick{});
   anonymous.incarnation = Incarnation{};
   CHECK(fault_of(decode(encode(anonymous))) == WireFault::invalid);
   for (int i = 0; i <= static_cast<int>(enum_last(WireFault{})); ++i) {
@@ -107,7 +117,7 @@ TEST_CASE("wire: every refusal says why") {
   }
 }
 
-TEST_CASE("wire: fragments come back, and claims out of bounds are refused") {
+TEST_CASE("wire: fragments survive a round trip, and invalid ones are rejected") {
   const Fragment fragment{Incarnation(3), 9, 1, 3, "piece"};
   const std::string bytes = encode(fragment);
   CHECK(is_fragment(bytes));
@@ -124,8 +134,8 @@ TEST_CASE("wire: fragments come back, and claims out of bounds are refused") {
   }
 }
 
-TEST_CASE("record: a log record tells sender, message and the digest over both") {
-  const std::string message = encode(sample_of(Advance{}));
+TEST_CASE("record: a log record has the sender, the message and a digest of both") {
+  const std::string message = encode(sample_of(Tick{}));
   const std::string record = encode_record(NodeId(4), message);
   const auto decoded = decode_record(record);
   REQUIRE(std::holds_alternative<Record>(decoded));
@@ -138,3 +148,5 @@ TEST_CASE("record: a log record tells sender, message and the digest over both")
   const std::string ack = encode_record(NodeId(4), encode(sample_of(Ack{})));
   CHECK(std::holds_alternative<WireError>(decode_record(ack)));
 }
+
+}  // namespace wire_test

@@ -1,4 +1,4 @@
-// The driver: what it refuses, what it persists, and when it gives up.
+// Tests input validation, persistence and fatal errors of the driver, and loading the state.
 #include "clusterd/runtime/driver.h"
 
 #include <atomic>
@@ -10,8 +10,11 @@
 #include "clusterd/codec/wire.h"
 #include "clusterd/model/limits.h"
 #include "clusterd/model/state_digest.h"
+#include "clusterd/notices/runtime.h"
 #include "tests/unit/codec/samples.h"
 #include "tests/unit/runtime/driver_bench.h"
+
+namespace driver_test {
 
 using namespace clusterd;
 using namespace clusterd::test;
@@ -39,21 +42,21 @@ ApplyConfiguration change_with_vm(const DriverBench& bench, std::size_t xml_size
 
 }  // namespace
 
-TEST_CASE("driver: what the store holds after a crash is the state before it") {
+TEST_CASE("driver: the state is restored from the store after a crash") {
   DriverBench bench;
-  bench.found();
-  for (int i = 0; i < 5; ++i) REQUIRE(bench.ask(change(bench)).code == ReplyCode::done);
+  bench.initialize();
+  for (int i = 0; i < 5; ++i) REQUIRE(bench.send_request(change(bench)).code == ReplyCode::done);
   REQUIRE_FALSE(bench.store.content.records.empty());
   const ClusterState before = bench.state();
   bench.start();
-  CHECK(bench.problem.empty());
+  CHECK_FALSE(bench.problem);
   CHECK(bench.condition == StoreCondition::intact);
   CHECK(state_digest(bench.state()) == state_digest(before));
 }
 
 TEST_CASE("driver: an unreadable snapshot is reported and does not replace a readable one") {
   DriverBench bench;
-  bench.found();
+  bench.initialize();
   ClusterState full = bench.state();
   full.history.clear();
   for (std::uint64_t i = 0; i < limits::kSnapshot / limits::kDomainXml; ++i) {
@@ -72,24 +75,24 @@ TEST_CASE("driver: an unreadable snapshot is reported and does not replace a rea
   for (std::uint64_t i = 0; i <= Driver::kBytesPerSnapshot / limits::kDomainXml; ++i) {
     large.upsert.domain_xml[Digest(i)].assign(limits::kDomainXml, 'x');
   }
-  REQUIRE(bench.ask(large).code == ReplyCode::refused);
+  REQUIRE(bench.send_request(large).code == ReplyCode::rejected);
   CHECK(bench.rejected[{NodeId(1), "snapshot"}] == 1);
   CHECK(bench.exit_reason.empty());
   bench.start();
   CHECK(bench.condition == StoreCondition::intact);
 }
 
-TEST_CASE("driver: a configuration larger than one message travels in pieces") {
+TEST_CASE("driver: a configuration larger than one message is sent in fragments") {
   DriverBench bench;
-  bench.found();
-  REQUIRE(bench.ask(change_with_vm(bench, 200 * 1024)).code == ReplyCode::done);
+  bench.initialize();
+  REQUIRE(bench.send_request(change_with_vm(bench, 200 * 1024)).code == ReplyCode::done);
   CHECK(bench.state().config.vms.size() == 1);
   const ClusterState before = bench.state();
   bench.start();
   CHECK(state_digest(bench.state()) == state_digest(before));
 }
 
-TEST_CASE("driver: no verdict is made before all that waits in the sockets was read") {
+TEST_CASE("driver: the controller does not plan until the sockets are drained") {
   DriverBench bench;
   int polls = 0;
   bench.poll = [&] {
@@ -101,90 +104,91 @@ TEST_CASE("driver: no verdict is made before all that waits in the sockets was r
   CHECK(bench.driver->counters().steps == 1);
 }
 
-TEST_CASE("driver: a libvirt that does not tell what a VM does is not asked without a pause") {
+TEST_CASE("driver: a failed domain query is retried after a delay") {
   DriverBench bench;
-  bench.found();
-  REQUIRE(bench.ask(change_with_vm(bench, 100)).code == ReplyCode::done);
-  REQUIRE(bench.hypervisor.looks == 0);
+  bench.initialize();
+  REQUIRE(bench.send_request(change_with_vm(bench, 100)).code == ReplyCode::done);
+  REQUIRE(bench.hypervisor.queries == 0);
   bench.driver->post(DomainChanged{VmId{numbered_uuid(3, 1)}, StopCause::none});
   bench.settle();  // for two seconds
-  CHECK(bench.hypervisor.looks == 2);
+  CHECK(bench.hypervisor.queries == 2);
 }
 
-TEST_CASE("driver: garbage in the group is refused and counted, and changes nothing") {
+TEST_CASE("driver: malformed group messages are rejected and counted, and change nothing") {
   DriverBench bench;
-  bench.found();
+  bench.initialize();
   const Position before = bench.state().position;
-  const GroupMember stranger{NodeId(9), 3};
+  const GroupMember outsider{NodeId(9), 3};
   Prng prng(5);
   for (int i = 0; i < 1000; ++i) {
     std::string noise = i % 3 == 0 ? "CLDM" : i % 3 == 1 ? "CLDF" : "";
     const auto size = prng.below(300);
     for (std::uint64_t n = 0; n < size; ++n) noise += static_cast<char>(prng.below(256));
-    bench.driver->on_message(stranger, noise);
+    bench.driver->on_message(outsider, noise);
   }
   bench.settle();
   CHECK(bench.driver->counters().rejected == 1000);
-  int told = 0;
-  for (const auto& [what, count] : bench.rejected) {
-    CHECK(what.first == stranger.node);
-    told += count;
+  int total = 0;
+  for (const auto& [key, count] : bench.rejected) {
+    CHECK(key.first == outsider.node);
+    total += count;
   }
-  CHECK(told == 1000);
-  CHECK(bench.rejected.count({stranger.node, "not_ours"}) == 1);
-  CHECK(bench.rejected.count({stranger.node, "too_short"}) == 1);
+  CHECK(total == 1000);
+  CHECK(bench.rejected.count({outsider.node, "bad_magic"}) == 1);
+  CHECK(bench.rejected.count({outsider.node, "too_short"}) == 1);
   CHECK(bench.rejected.size() < 8);
   CHECK(bench.state().position == before);
   CHECK(bench.exit_reason.empty());
 }
 
-TEST_CASE("driver: valid messages of a stranger do not bring it down") {
+TEST_CASE("driver: valid messages from a non-member do not end the daemon") {
   DriverBench bench;
-  bench.found();
-  const GroupMember stranger{NodeId(9), 3};
+  bench.initialize();
+  const GroupMember outsider{NodeId(9), 3};
   for (int round = 0; round < 3; ++round) {
     for (Message message : sample_messages()) {
       message.epoch = bench.state().position.epoch;
-      bench.driver->on_message(stranger, encode(message));
+      bench.driver->on_message(outsider, encode(message));
     }
     bench.settle();
   }
   CHECK(bench.exit_reason.empty());
 }
 
-TEST_CASE("driver: a request that no member would accept is answered at once") {
+TEST_CASE("driver: an invalid request is rejected without being sent to the group") {
   DriverBench bench;
-  bench.found();
+  bench.initialize();
   ApplyConfiguration wrong = change(bench);
   wrong.upsert.nodes["n1"].host_reserved.memory = UINT64_MAX;
-  CHECK(bench.ask(wrong).code == ReplyCode::refused);
+  CHECK(bench.send_request(wrong).code == ReplyCode::rejected);
 }
 
-TEST_CASE("driver: a log that cannot be written ends the daemon with the reason") {
+TEST_CASE("driver: the daemon exits with the cause if the log cannot be written") {
   DriverBench bench;
-  bench.found();
+  bench.initialize();
   bench.store.broken = true;
-  static_cast<void>(bench.ask(change(bench)));
+  static_cast<void>(bench.send_request(change(bench)));
   CHECK(bench.driver->exited());
+  CHECK(bench.exited_with(notice::log_append_failed));
   CHECK(bench.exit_reason.find("no space left on device") != std::string::npos);
 }
 
-TEST_CASE("driver: a VM that cannot be protected ends the daemon before it acknowledges it") {
+TEST_CASE("driver: the daemon exits if a VM cannot be registered with the libvirt hook") {
   DriverBench bench;
-  bench.found();
+  bench.initialize();
   bench.hypervisor.broken = true;
-  static_cast<void>(bench.ask(change_with_vm(bench, 100)));
+  static_cast<void>(bench.send_request(change_with_vm(bench, 100)));
   CHECK(bench.driver->exited());
-  CHECK(bench.exit_reason.find("cannot be protected") != std::string::npos);
+  CHECK(bench.exited_with(notice::hook_registration_failed));
 }
 
-TEST_CASE("driver: a snapshot is cut when the log has grown long") {
+TEST_CASE("driver: a snapshot is written when the log reaches its limit") {
   DriverBench bench;
-  bench.found();
+  bench.initialize();
   const int installs = bench.store.installs;
   while (bench.store.installs == installs) {
     REQUIRE(bench.store.content.records.size() < Driver::kRecordsPerSnapshot + 16);
-    REQUIRE(bench.ask(change(bench)).code == ReplyCode::done);
+    REQUIRE(bench.send_request(change(bench)).code == ReplyCode::done);
   }
   const ClusterState before = bench.state();
   bench.start();
@@ -193,7 +197,7 @@ TEST_CASE("driver: a snapshot is cut when the log has grown long") {
 
 TEST_CASE("driver: without Corosync the node is alone and not quorate") {
   DriverBench bench;
-  bench.found();
+  bench.initialize();
   CHECK(bench.driver->controller().local_view().quorate);
   bench.driver->on_lost("it ended");
   bench.settle();
@@ -201,54 +205,56 @@ TEST_CASE("driver: without Corosync the node is alone and not quorate") {
   CHECK(bench.exit_reason.empty());
 }
 
-TEST_CASE("load: damage makes the node amnesiac, with the reason") {
+TEST_CASE("load: a damaged snapshot or record loses the state and reports the cause") {
   DriverBench bench;
-  bench.found();
-  REQUIRE(bench.ask(change(bench)).code == ReplyCode::done);
+  bench.initialize();
+  REQUIRE(bench.send_request(change(bench)).code == ReplyCode::done);
   const StoredState intact = bench.store.content;
 
   bench.store.content.snapshot.back() ^= 1;
   bench.start();
-  CHECK(bench.condition == StoreCondition::amnesiac);
-  CHECK(bench.problem.find("snapshot") != std::string::npos);
+  CHECK(bench.condition == StoreCondition::state_lost);
+  CHECK(bench.problem == notice::stored_snapshot_damaged);
   CHECK(bench.state() == ClusterState{});
 
   bench.store.content = intact;
   bench.store.content.records.front().resize(20);
   bench.start();
-  CHECK(bench.condition == StoreCondition::amnesiac);
-  CHECK(bench.problem.find("record 1") != std::string::npos);
+  CHECK(bench.condition == StoreCondition::state_lost);
+  REQUIRE(bench.problem == notice::stored_record_damaged);
+  CHECK(bench.problem->parts.at(1).number == 1);
 }
 
-TEST_CASE("load: a store that cannot be written keeps the daemon from joining, and says why") {
+TEST_CASE("load: loading fails with the cause if the store cannot be written") {
   BenchStore store;
   BenchHypervisor hypervisor;
   REQUIRE(load(store, hypervisor, ClusterTime{1}).ok());
   store.broken = true;
   const auto loaded = load(store, hypervisor, ClusterTime{1});
   REQUIRE_FALSE(loaded.ok());
-  CHECK(loaded.error().message == "the state could not be written: no space left on device");
+  CHECK(loaded.error().message.ends_with("no space left on device"));
 }
 
-TEST_CASE("load: the state of a newer clusterd is left alone") {
+TEST_CASE("load: the state of a newer clusterd is not used and is marked as too new") {
   DriverBench bench;
-  bench.found();
+  bench.initialize();
   REQUIRE(bench.state().feature_level == kFeatureLevel);
   const auto loaded = load(bench.store, bench.hypervisor, ClusterTime{1}, kFeatureLevel - 1);
   REQUIRE(loaded.ok());
-  CHECK(loaded.value().start.condition == StoreCondition::amnesiac);
+  CHECK(loaded.value().start.condition == StoreCondition::state_lost);
   CHECK(loaded.value().start.state == ClusterState{});
   CHECK(loaded.value().too_new);
-  CHECK(loaded.value().problem.starts_with("it is of feature level 2, and this clusterd "));
+  CHECK(loaded.value().problem ==
+        notice::stored_state_too_new(std::to_string(kFeatureLevel), kFeatureLevel - 1));
 }
 
-TEST_CASE("driver: nothing is lost that other threads post while it runs") {
+TEST_CASE("driver: no event is lost when other threads post concurrently") {
   constexpr std::size_t kEach = 2000;
   DriverBench bench;
   std::atomic<int> posting = 2;
   const auto post = [&](std::size_t first) {
     for (std::size_t client = first; client < first + kEach; ++client) {
-      bench.driver->post(ClientRequest{ClientId(client), VmCommand{"nobody"}, "uid 0"});
+      bench.driver->post(ClientRequest{ClientId(client), VmCommand{"missing"}, "uid 0"});
     }
     --posting;
   };
@@ -258,3 +264,5 @@ TEST_CASE("driver: nothing is lost that other threads post while it runs") {
   bench.driver->run_pending(bench.now);
   CHECK(bench.control.replies.size() == 2 * kEach);
 }
+
+}  // namespace driver_test

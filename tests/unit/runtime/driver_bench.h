@@ -1,4 +1,4 @@
-// One Driver with its Controller, alone in its group, over ports that a test can read and break.
+// A Driver that is the only member of its group, with fake ports that a test can inspect and break.
 #pragma once
 
 #include <deque>
@@ -8,6 +8,7 @@
 #include <utility>
 #include <vector>
 
+#include "clusterd/ports/event_sink.h"
 #include "clusterd/runtime/driver.h"
 #include "tests/support/cluster_builder.h"
 
@@ -43,8 +44,8 @@ struct BenchStore final : Store {
     ++installs;
     return ok_status();
   }
-  Status set_aside(std::string_view) override {
-    content = StoredState{StoreCondition::amnesiac, "set aside", "", {}};
+  Status move_aside(std::string_view) override {
+    content = StoredState{StoreCondition::state_lost, "moved aside", "", {}};
     return ok_status();
   }
   StoredState content;
@@ -59,13 +60,13 @@ struct BenchHypervisor final : Hypervisor {
   void resume(const ResumeGuest&) override {}
   void migrate(const DispatchMigration&) override {}
   void cancel(const CancelMigration&) override {}
-  void take_over(const DispatchTakeOver&) override {}
+  void finish_migration(const FinishMigration&) override {}
   Status admit(const AdmitMigration&) override { return ok_status(); }
-  void revoke_and_look(const RevokeAndLook&) override {}
-  // A libvirt that does not tell, at once.
-  void look_up(const LookUp& order) override {
-    ++looks;
-    sink->post(LookedUp{order.vm, order.look, std::nullopt});
+  void revoke_and_query(const RevokeAndQuery&) override {}
+  // Every query fails immediately.
+  void query(const QueryDomain& request) override {
+    ++queries;
+    sink->post(DomainQueried{request.vm, request.query_id, std::nullopt});
   }
   void list(const ListDomains&) override {}
   Status protect(VmId vm) override {
@@ -76,7 +77,7 @@ struct BenchHypervisor final : Hypervisor {
   std::set<VmId> protected_vms() const override { return guarded; }
   std::set<VmId> guarded;
   EventSink* sink = nullptr;
-  int looks = 0;
+  int queries = 0;
   bool broken = false;
 };
 
@@ -104,7 +105,7 @@ class DriverBench {
 
   DriverBench() { start(); }
 
-  // Starts a daemon, as after a crash: from what the store holds.
+  // Starts a new daemon from the contents of the store, as after a crash.
   void start() {
     auto loaded = load(store, hypervisor, ClusterTime{1767225600000});
     CLUSTERD_ASSERT(loaded.ok());
@@ -135,7 +136,7 @@ class DriverBench {
     driver->on_view(alone);
   }
 
-  // Lets time pass until nothing is under way any more.
+  // Runs the driver for two simulated seconds, delivering its messages back to it.
   void settle() {
     for (int round = 0; round < 200 && !driver->exited(); ++round) {
       now += Duration(10);
@@ -147,23 +148,25 @@ class DriverBench {
     }
   }
 
-  ControlReply ask(ControlRequest what) {
+  ControlReply send_request(ControlRequest what) {
     const ClientId client(++clients);
     driver->post(ClientRequest{client, std::move(what), "uid 0"});
     settle();
-    return control.replies.count(client) != 0
-               ? control.replies[client]
-               : ControlReply{ReplyCode::unknown, "no answer", "", false};
+    return control.replies.count(client) != 0 ? control.replies[client]
+                                              : ControlReply{ReplyCode::unknown};
   }
 
-  void found() {
+  void initialize() {
     view();
     settle();
-    const ControlReply reply = ask(InitCluster{"bench"});
+    const ControlReply reply = send_request(InitCluster{"bench"});
     CLUSTERD_ASSERT(reply.code == ReplyCode::done);
   }
 
   [[nodiscard]] const ClusterState& state() const { return driver->controller().state(); }
+  [[nodiscard]] bool exited_with(NoticeCode code) const {
+    return exit_reason.ends_with("[" + std::string(code.name) + "]");
+  }
 
   BenchGroup group;
   BenchStore store;
@@ -171,10 +174,10 @@ class DriverBench {
   BenchFencer fencer;
   BenchProber prober;
   BenchControl control;
-  std::function<bool()> poll;    // of the group's sockets; empty: nothing ever waits there
-  Recorder* recorder = nullptr;  // counts from the next start()
+  std::function<bool()> poll;    // DriverCallbacks::poll; if empty, the sockets are always drained
+  Recorder* recorder = nullptr;  // takes effect at the next start()
   std::unique_ptr<Driver> driver;
-  std::string problem;
+  std::optional<Notice> problem;
   StoreCondition condition = StoreCondition::blank;
   std::string exit_reason;
   std::map<std::pair<NodeId, std::string>, int> rejected;

@@ -5,12 +5,14 @@
 
 #include "clusterd/base/prng.h"
 
-TEST_CASE("fifo: everything comes out once and in order, however long the queue gets") {
+namespace fifo_test {
+
+TEST_CASE("fifo: each value is popped once and in order, at any queue length") {
   clusterd::Fifo<std::string> fifo;
   clusterd::Prng prng(1);
   int in = 0;
   int out = 0;
-  for (const unsigned pushes : {900U, 500U, 100U, 0U, 500U}) {  // of a thousand
+  for (const unsigned pushes : {900U, 500U, 100U, 0U, 500U}) {  // probability per thousand
     for (int step = 0; step < 1000; ++step) {
       if (prng.chance(pushes)) {
         fifo.push(std::to_string(in++));
@@ -21,3 +23,5 @@ TEST_CASE("fifo: everything comes out once and in order, however long the queue 
     }
   }
 }
+
+}  // namespace fifo_test

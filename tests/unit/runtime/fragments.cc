@@ -1,10 +1,12 @@
-// Values that travel in pieces: order, overtaking, throttling, and the void after a view change.
+// Tests Outbox and Reassembly: fragmentation, ordering, throttling and view changes.
 #include <catch2/catch.hpp>
 
 #include <deque>
 
 #include "clusterd/runtime/outbox.h"
 #include "clusterd/runtime/reassembly.h"
+
+namespace fragments_test {
 
 using namespace clusterd;
 
@@ -35,8 +37,8 @@ Fragment fragment_of(const std::string& bytes) {
   return std::get<Fragment>(decoded);
 }
 
-bool refused(const Reassembly::Outcome& outcome) {
-  return std::holds_alternative<Reassembly::Refused>(outcome);
+bool is_rejected(const Reassembly::Outcome& outcome) {
+  return std::holds_alternative<Reassembly::Rejected>(outcome);
 }
 
 }  // namespace
@@ -66,41 +68,41 @@ TEST_CASE("fragments: a large value arrives whole, at its last fragment") {
   CHECK(reassembly.bytes() == 0);
 }
 
-TEST_CASE("fragments: only a few are under way, and small messages overtake them") {
+TEST_CASE("fragments: only a few are in flight, and small messages overtake them") {
   FakeGroup group;
   Outbox outbox(group, Incarnation(5));
   REQUIRE(outbox.send(large(20 * Group::kMaxMessage)));
-  CHECK(group.sent.size() == Outbox::kFragmentsUnderWay);
+  CHECK(group.sent.size() == Outbox::kMaxFragmentsInFlight);
   REQUIRE(outbox.send("small"));
-  REQUIRE(group.sent.size() == Outbox::kFragmentsUnderWay + 1);
+  REQUIRE(group.sent.size() == Outbox::kMaxFragmentsInFlight + 1);
   CHECK(group.sent.back() == "small");
   outbox.on_own_fragment();
-  CHECK(group.sent.size() == Outbox::kFragmentsUnderWay + 2);
+  CHECK(group.sent.size() == Outbox::kMaxFragmentsInFlight + 2);
 }
 
-TEST_CASE("fragments: a value that is incomplete at a view change is void") {
+TEST_CASE("fragments: a view change discards an incomplete message") {
   Reassembly reassembly;
   CHECK(std::holds_alternative<Reassembly::Incomplete>(
       reassembly.add(kSender, {Incarnation(5), 1, 0, 2, "first "})));
   reassembly.reset();
   CHECK(reassembly.bytes() == 0);
-  CHECK(refused(reassembly.add(kSender, {Incarnation(5), 1, 1, 2, "second"})));
+  CHECK(is_rejected(reassembly.add(kSender, {Incarnation(5), 1, 1, 2, "second"})));
 }
 
-TEST_CASE("fragments: out of order, repeated or inconsistent ones void their value only") {
+TEST_CASE("fragments: a fragment that is out of order discards only its own message") {
   Reassembly reassembly;
-  CHECK(refused(reassembly.add(kSender, {Incarnation(5), 1, 1, 3, "x"})));
+  CHECK(is_rejected(reassembly.add(kSender, {Incarnation(5), 1, 1, 3, "x"})));
   reassembly.reset();
   static_cast<void>(reassembly.add(kSender, {Incarnation(5), 2, 0, 3, "x"}));
   static_cast<void>(reassembly.add(kSender, {Incarnation(5), 3, 0, 2, "left "}));
-  CHECK(refused(reassembly.add(kSender, {Incarnation(5), 2, 2, 3, "x"})));
-  CHECK(refused(reassembly.add(kSender, {Incarnation(5), 2, 1, 3, "x"})));
+  CHECK(is_rejected(reassembly.add(kSender, {Incarnation(5), 2, 2, 3, "x"})));
+  CHECK(is_rejected(reassembly.add(kSender, {Incarnation(5), 2, 1, 3, "x"})));
   const auto whole = reassembly.add(kSender, {Incarnation(5), 3, 1, 2, "right"});
   REQUIRE(std::holds_alternative<std::string>(whole));
   CHECK(std::get<std::string>(whole) == "left right");
 }
 
-TEST_CASE("fragments: senders do not mix, and each has a bounded number of values") {
+TEST_CASE("fragments: each sender has its own bounded set of incomplete messages") {
   Reassembly reassembly;
   const GroupMember other{NodeId(3), 7};
   static_cast<void>(reassembly.add(kSender, {Incarnation(5), 1, 0, 2, "a"}));
@@ -108,13 +110,13 @@ TEST_CASE("fragments: senders do not mix, and each has a bounded number of value
   const auto whole = reassembly.add(other, {Incarnation(6), 1, 1, 2, "B"});
   REQUIRE(std::holds_alternative<std::string>(whole));
   CHECK(std::get<std::string>(whole) == "bB");
-  for (std::uint64_t n = 2; n <= Reassembly::kMaxValues; ++n) {
-    CHECK_FALSE(refused(reassembly.add(kSender, {Incarnation(5), n, 0, 2, "a"})));
+  for (std::uint64_t n = 2; n <= Reassembly::kMaxIncompletePerSender; ++n) {
+    CHECK_FALSE(is_rejected(reassembly.add(kSender, {Incarnation(5), n, 0, 2, "a"})));
   }
-  CHECK(refused(reassembly.add(kSender, {Incarnation(5), 99, 0, 2, "a"})));
+  CHECK(is_rejected(reassembly.add(kSender, {Incarnation(5), 99, 0, 2, "a"})));
 }
 
-TEST_CASE("outbox: what the group does not take waits in order until it is writable again") {
+TEST_CASE("outbox: messages are queued in order until the group is writable again") {
   FakeGroup group;
   Outbox outbox(group, Incarnation(5));
   group.status = SendStatus::try_again;
@@ -127,7 +129,7 @@ TEST_CASE("outbox: what the group does not take waits in order until it is writa
   CHECK(outbox.empty());
 }
 
-TEST_CASE("outbox: a view change drops what is not sent; the bound is kept") {
+TEST_CASE("outbox: the queue is bounded, and a view change empties it") {
   FakeGroup group;
   Outbox outbox(group, Incarnation(5));
   group.status = SendStatus::try_again;
@@ -140,7 +142,7 @@ TEST_CASE("outbox: a view change drops what is not sent; the bound is kept") {
   CHECK(group.sent == std::deque<std::string>{"new"});
 }
 
-TEST_CASE("outbox: a connection that is gone loses everything and blocks nothing") {
+TEST_CASE("outbox: a failed connection discards all messages and does not block") {
   FakeGroup group;
   Outbox outbox(group, Incarnation(5));
   group.status = SendStatus::failed;
@@ -148,3 +150,5 @@ TEST_CASE("outbox: a connection that is gone loses everything and blocks nothing
   CHECK(outbox.send(large(3 * Group::kMaxMessage)));
   CHECK(outbox.empty());
 }
+
+}  // namespace fragments_test

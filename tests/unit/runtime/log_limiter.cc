@@ -2,6 +2,8 @@
 
 #include <catch2/catch.hpp>
 
+namespace log_limiter_test {
+
 using namespace clusterd;
 
 TEST_CASE("log limiter: a flood logs a few lines in each window, and the rest is counted") {
@@ -17,3 +19,5 @@ TEST_CASE("log limiter: a flood logs a few lines in each window, and the rest is
   CHECK(next->find("4711") != std::string::npos);
   CHECK(limiter.admit(begin + LogLimiter::kWindow, "line") == "line");
 }
+
+}  // namespace log_limiter_test

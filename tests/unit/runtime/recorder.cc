@@ -1,9 +1,11 @@
-// The recorder beside a driver: it stands in front of every step, and in nobody's way.
+// The recorder saves every step of a driver without affecting it.
 #include "clusterd/runtime/recorder.h"
 
 #include <catch2/catch.hpp>
 
 #include "tests/unit/runtime/driver_bench.h"
+
+namespace recorder_test {
 
 using namespace clusterd;
 using namespace clusterd::test;
@@ -11,14 +13,14 @@ using namespace clusterd::test;
 namespace {
 
 struct BenchRecording final : Recording {
-  Wants wants() const override { return now; }
+  State state() const override { return now; }
   void begin(std::string bytes) override {
     segments.push_back(std::move(bytes));
-    now = Wants::records;
+    now = State::open;
   }
   void append(std::string_view bytes) override { segments.back() += bytes; }
-  void stop(const std::string&) override { now = Wants::nothing; }
-  Wants now = Wants::records;
+  void stop(const std::string&) override { now = State::stopped; }
+  State now = State::open;
   std::vector<std::string> segments;
 };
 
@@ -36,16 +38,16 @@ Controller blank() {
 
 }  // namespace
 
-TEST_CASE("recorder: every step of a driver, in segments that begin when the recording wants one") {
+TEST_CASE("recorder: every step is recorded, and a full segment is followed by a new one") {
   BenchRecording out;
   Recorder recorder(out, "1.2.3");
   DriverBench bench;
   bench.recorder = &recorder;
   bench.start();
-  bench.found();
+  bench.initialize();
   const std::uint64_t steps = bench.driver->counters().steps;
-  out.now = Recording::Wants::segment;
-  REQUIRE(bench.ask(ApplyConfiguration{}).code == ReplyCode::done);
+  out.now = Recording::State::segment_full;
+  REQUIRE(bench.send_request(ApplyConfiguration{}).code == ReplyCode::done);
   REQUIRE(out.segments.size() == 2);
   const Segment first = parsed(out.segments[0]);
   const Segment second = parsed(out.segments[1]);
@@ -55,28 +57,28 @@ TEST_CASE("recorder: every step of a driver, in segments that begin when the rec
   CHECK(second.head.steps == steps);
   CHECK(first.steps.size() + second.steps.size() == bench.driver->counters().steps);
 
-  // The second one's checkpoint is where the steps of the first one lead.
+  // Replaying the first segment must produce the checkpoint of the second.
   const auto controller = Controller::restore(first.head.checkpoint);
   REQUIRE(controller);
   for (const RecordedStep& step : first.steps) {
-    const Effects effects = controller->step(step.told.now, step.told.event);
-    CHECK(step.did == (effects.empty() ? std::nullopt : std::optional(digest_of(effects))));
+    const Effects effects = controller->step(step.input.now, step.input.event);
+    CHECK(step.effects == (effects.empty() ? std::nullopt : std::optional(digest_of(effects))));
   }
   CHECK(controller->checkpoint() == second.head.checkpoint);
 }
 
-TEST_CASE("recorder: the event stands there before the step is made") {
+TEST_CASE("recorder: an event is recorded before its step runs") {
   BenchRecording out;
   Recorder recorder(out, "1");
   const Controller controller = blank();
   recorder.before(controller, Instant(Duration(7)), StopRequested{});
   const Segment segment = parsed(out.segments.at(0));
   REQUIRE(segment.steps.size() == 1);
-  CHECK(std::holds_alternative<StopRequested>(segment.steps[0].told.event));
-  CHECK(segment.steps[0].told.now == Instant(Duration(7)));
+  CHECK(std::holds_alternative<StopRequested>(segment.steps[0].input.event));
+  CHECK(segment.steps[0].input.now == Instant(Duration(7)));
 }
 
-TEST_CASE("recorder: a recording that has stopped is left alone, and the driver goes on") {
+TEST_CASE("recorder: the driver continues after the recording has stopped") {
   BenchRecording out;
   Recorder recorder(out, "1");
   DriverBench bench;
@@ -86,12 +88,12 @@ TEST_CASE("recorder: a recording that has stopped is left alone, and the driver 
   bench.settle();
   out.stop("full");
   const std::size_t size = out.segments.at(0).size();
-  bench.found();
+  bench.initialize();
   CHECK(out.segments.size() == 1);
   CHECK(out.segments[0].size() == size);
 }
 
-TEST_CASE("controller: a checkpoint comes back only whole") {
+TEST_CASE("controller: a truncated or extended checkpoint is not restored") {
   const std::string bytes = blank().checkpoint();
   const auto restored = Controller::restore(bytes);
   REQUIRE(restored);
@@ -103,3 +105,5 @@ TEST_CASE("controller: a checkpoint comes back only whole") {
   }
   CHECK_FALSE(Controller::restore(bytes + "x"));
 }
+
+}  // namespace recorder_test

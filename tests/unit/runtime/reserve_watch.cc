@@ -1,16 +1,17 @@
-// The reserve that status and metrics show: as reserve_of() says, and anew only after a change.
 #include "clusterd/runtime/reserve_watch.h"
 
 #include <catch2/catch.hpp>
 
 #include "tests/support/cluster_builder.h"
 
+namespace reserve_watch_test {
+
 namespace {
 
 using namespace clusterd;
 using namespace clusterd::test;
 
-ClusterBuilder two_hosts() {
+ClusterBuilder two_nodes() {
   ClusterBuilder cluster;
   cluster.node("n1", {.memory = gib(8)}).node("n2", {.memory = gib(8)});
   cluster.vm("a", {.on = "n1", .memory = gib(4)});
@@ -24,29 +25,31 @@ void change(ClusterBuilder& cluster) {
 
 }  // namespace
 
-TEST_CASE("reserve watch: it says what reserve_of says") {
-  ClusterBuilder cluster = two_hosts();
+TEST_CASE("reserve watch: the result equals that of reserve_of") {
+  ClusterBuilder cluster = two_nodes();
   ReserveWatch watch;
-  const auto look = [&] { return watch.look(cluster.state(), cluster.state().time); };
-  const auto proven = [&] { return reserve_of(cluster.state(), cluster.state().time); };
-  REQUIRE(look());
-  CHECK(look()->ok);
-  CHECK(*look() == proven());
+  const auto cached = [&] { return watch.current(cluster.state(), cluster.state().time); };
+  const auto direct = [&] { return reserve_of(cluster.state(), cluster.state().time); };
+  REQUIRE(cached());
+  CHECK(cached()->ok);
+  CHECK(*cached() == direct());
   cluster.vm("b", {.on = "n2", .memory = gib(5)});
   change(cluster);
-  CHECK_FALSE(look()->ok);
-  CHECK(*look() == proven());
+  CHECK_FALSE(cached()->ok);
+  CHECK(*cached() == direct());
 }
 
-TEST_CASE("reserve watch: what has not changed is not proven again") {
-  ClusterBuilder cluster = two_hosts();
+TEST_CASE("reserve watch: the reserve is not recomputed at the same log position") {
+  ClusterBuilder cluster = two_nodes();
   ReserveWatch watch;
-  CHECK(watch.look(cluster.state(), cluster.state().time)->ok);
-  cluster.vm("b", {.on = "n2", .memory = gib(5)});  // without a log entry: that never happens
-  CHECK(watch.look(cluster.state(), cluster.state().time)->ok);
+  CHECK(watch.current(cluster.state(), cluster.state().time)->ok);
+  cluster.vm("b", {.on = "n2", .memory = gib(5)});  // a change without a log entry
+  CHECK(watch.current(cluster.state(), cluster.state().time)->ok);
 }
 
-TEST_CASE("reserve watch: before the founding nothing is known") {
+TEST_CASE("reserve watch: there is no reserve until the cluster is initialized") {
   ReserveWatch watch;
-  CHECK_FALSE(watch.look(ClusterState{}, ClusterTime{}));
+  CHECK_FALSE(watch.current(ClusterState{}, ClusterTime{}));
 }
+
+}  // namespace reserve_watch_test

@@ -5,7 +5,7 @@ cluster:
   reserve: { host_failures: 1 }
   admission: enforce
   on_quorum_loss: freeze
-  on_daemon_death: alarm
+  on_daemon_death: alert
   overcommit: { memory: 1.0, vcpus: 4.0, degraded_memory: 1.0 }
   limits: { parallel_starts_per_node: 16, parallel_migrations_per_node: 2 }
   fencing: { min_healthy: 50%, startup_wait: 3m, after_fence: power_on }
@@ -20,8 +20,8 @@ cluster:
     fence_retries: 2
     fence_backoff: 5s
     fence_backoff_max: 60s
-    fence_settle: 10s
-    leave_grace: 10m
-    calibration_interval: 1h
+    post_fence_delay: 10s
+    rejoin_timeout: 10m
+    fence_monitor_interval: 1h
     start_after_timeout: 5m
     preempt_timeout: 10s

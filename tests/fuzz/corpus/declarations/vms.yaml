@@ -5,7 +5,7 @@ vms:
     profile: web
     domain: 201
     state: running
-    placement: { prefer: { nodes: [n2], away_from: [db1] }, allow: [n1, n2], avoid: [n3] }
+    placement: { prefer: { nodes: [n2], anti_affinity: [db1] }, allow: [n1, n2], avoid: [n3] }
     restart: { attempts: 3, window: 1h, relocations: 1 }
     shutdown_timeout: 60s
     migration: live
@@ -17,7 +17,7 @@ vms:
     start_after: [db1]
     health:
       boot_grace: 2m
-      guest_agent: { interval: 10s, timeout: 5s, failures: 3, required: true }
+      guest_agent: { interval: 10s, timeout: 5s, failure_threshold: 3, required: true }
       probes:
         - { name: http, http: { port: 80, path: /healthz, expect: 200 }, timeout: 2s }
         - { name: ssh, tcp: { port: 22 } }

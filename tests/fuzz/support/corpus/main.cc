@@ -1,5 +1,5 @@
-// fuzz_corpus FOLDER: writes the seed inputs of the fuzz targets that come out of clusterd's own
-// encoders, as FOLDER/TARGET/NAME. The other seeds are files that people wrote.
+// `fuzz_corpus FOLDER` writes the seed inputs that come from clusterd's own encoders, as
+// FOLDER/TARGET/NAME. The other seeds are written by hand.
 #include <filesystem>
 #include <fstream>
 #include <iostream>
@@ -10,7 +10,8 @@
 #include "clusterd/codec/record.h"
 #include "clusterd/codec/recording.h"
 #include "clusterd/codec/snapshot.h"
-#include "clusterd/model/merge.h"
+#include "clusterd/model/config/merge.h"
+#include "clusterd/notices/watchdog.h"
 #include "fencing/storage/slots.h"
 #include "tests/fuzz/support/fuzz.h"
 #include "tests/unit/codec/samples.h"
@@ -18,7 +19,7 @@
 using namespace clusterd;
 using fuzz::chunk_of;
 
-void fuzz_one(std::string_view) {}  // for the library's entry point, which nobody calls here
+void fuzz_one(std::string_view) {}  // required by the linker, but never called
 
 namespace {
 
@@ -47,9 +48,13 @@ void add_wire(const Corpus& corpus) {
   for (const Message& message : test::sample_messages()) {
     corpus.add("wire", "message-" + std::to_string(message.body.index()), encode(message));
   }
-  const auto advance = encode(test::sample_of(Advance{}));
+  const auto advance = encode(test::sample_of(Tick{}));
   corpus.add("wire", "record", encode_record(NodeId(4), advance));
   corpus.add("wire", "fragment", encode(Fragment{Incarnation(3), 9, 1, 3, "piece"}));
+  const Notice nested = notice::watchdog_cannot_be_disarmed(
+      std::vector<Notice>{notice::watchdog_wait_remaining(Duration(1500)),
+                          notice::watchdog_disarmed(Bytes{4096}, std::nullopt)});
+  corpus.add("wire", "notice", encode(test::sample_of(Demote{NodeId(2), Incarnation(5), nested})));
 }
 
 std::string step(unsigned value, unsigned number, unsigned total, std::string_view bytes) {
@@ -65,7 +70,7 @@ void add_fragments(const Corpus& corpus) {
              step(4, 0, 2, "a") + bytes_of({255}) + step(4, 1, 2, "b") + step(4, 0, 1, "c"));
 }
 
-// The body of a snapshot: the target puts the header and the checksum before it.
+// Most seeds are snapshot bodies, to which the target adds the header and the checksum.
 void add_snapshots(const Corpus& corpus) {
   const auto body = [](const ClusterState& state) { return encode_state(state).substr(14); };
   corpus.add("snapshot", "blank", body({}));
@@ -78,21 +83,27 @@ void add_snapshots(const Corpus& corpus) {
                            .build();
   corpus.add("snapshot", "lost-node", body(state));
   state.config = merge({}, test::sample_declarations());
-  HistoryEvent event{
-      1,  ClusterTime{1767225600123}, EventKind::node_dead, NodeId(1), {}, "n1 is proven dead",
-      {}, {{"bmc-n1", Outcome::done}}};
+  const Notice confirmation = notice::external_message("bmc-n1 reports off");
+  HistoryEvent event{1,
+                     ClusterTime{1767225600123},
+                     EventKind::node_dead,
+                     NodeId(1),
+                     {},
+                     notice::watchdog_reset_node("n1", confirmation),
+                     {},
+                     {{"bmc-n1", Outcome::done}}};
   state.history[1] = event;
   FailoverRecord& failover = state.failovers[1];
   failover.id = 1;
   failover.fenced[NodeId(1)] = ClusterTime{1767225600123};
-  failover.proof[NodeId(1)] = "bmc-n1 says off";
+  failover.confirmation[NodeId(1)] = confirmation;
   failover.vms[VmId{test::numbered_uuid(3, 1)}] = VmRecovery{};
   corpus.add("snapshot", "failover", body(state));
   corpus.add("snapshot", "whole-file", encode_state(state));
 }
 
 void add_store(const Corpus& corpus) {
-  const std::string record = encode_record(NodeId(4), encode(test::sample_of(Advance{})));
+  const std::string record = encode_record(NodeId(4), encode(test::sample_of(Tick{})));
   const std::string three = chunk_of(record) + chunk_of("second") + chunk_of("");
   corpus.add("store", "whole", bytes_of({1, 3, 3}) + three);
   corpus.add("store", "changed-byte", bytes_of({1, 3, 2}) + three + bytes_of({1, 4, 48, 0, 1}));
@@ -102,14 +113,15 @@ void add_store(const Corpus& corpus) {
   corpus.add("store", "snapshot", encode_snapshot(StoreGeneration(2), "state"));
 }
 
-// A recording as it is, and its frames' payloads as chunks.
+// Adds a complete recording, and the payloads of its frames as chunks.
 void add_recordings(const Corpus& corpus) {
   SegmentWriter writer;
-  const Message message = test::sample_of(Advance{});
+  const Message message = test::sample_of(Tick{});
   std::string bytes = writer.begin({"0.1.0", 7, "checkpoint"});
-  bytes += writer.add(Told{Instant(Duration(1000)), Delivered{{NodeId(1), 7}, message, Digest(4)}});
-  bytes += writer.add(Did{Digest(5)});
-  bytes += writer.add(Told{Instant(Duration(1500)), InputsDrained{}});
+  bytes += writer.add(
+      RecordedEvent{Instant(Duration(1000)), Delivered{{NodeId(1), 7}, message, Digest(4)}});
+  bytes += writer.add(RecordedEffects{Digest(5)});
+  bytes += writer.add(RecordedEvent{Instant(Duration(1500)), InputsDrained{}});
   corpus.add("recording", "whole-file", bytes);
   FrameEnd end{8, digest_of(std::string_view(bytes).substr(0, 8))};
   std::string chunks;
@@ -120,30 +132,32 @@ void add_recordings(const Corpus& corpus) {
 void add_ipc(const Corpus& corpus) {
   ApplyConfiguration change;
   change.upsert = test::sample_declarations();
-  const std::vector<ControlRequest> requests{GetStatus{},
-                                             ExplainVm{"web1"},
-                                             GetHistory{7, ClusterTime{1}, "web1", "n1"},
-                                             GetFailovers{3},
-                                             change,
-                                             VmCommand{"web1", VmOrderKind::restart, true},
-                                             WhatIf{{"n1", "n2"}},
-                                             NodeCommand{"n1", NodeOrderKind::confirm_dead, true}};
+  const std::vector<ControlRequest> requests{
+      GetStatus{},
+      ExplainVm{"web1"},
+      GetHistory{7, ClusterTime{1}, "web1", "n1"},
+      GetFailovers{3},
+      change,
+      VmCommand{"web1", VmCommandKind::restart, true},
+      WhatIf{{"n1", "n2"}},
+      NodeCommand{"n1", NodeCommandKind::confirm_dead, true}};
   for (const auto& request : requests) {
     const std::string name = "request-" + std::to_string(request.index());
     corpus.add("ipc", name, control::encode(request).substr(control::kHeaderSize));
   }
   const std::string message = control::encode(requests.back());
   corpus.add("ipc", "framed", chunk_of(message));
-  const std::string reply = control::encode(ControlReply{ReplyCode::refused, "no", "{}", true});
+  const std::string reply = control::encode(
+      ControlReply{ReplyCode::rejected, {notice::watchdog_not_armed("n1")}, "{}", true});
   corpus.add("ipc", "reply", reply.substr(control::kHeaderSize));
   corpus.add("ipc", "two-frames", chunk_of(reply.substr(0, 5)) + chunk_of(reply.substr(5) + reply));
   corpus.add("ipc", "claims-too-much",
              chunk_of(message.substr(0, control::kHeaderSize - 1) + "\x7f"));
 }
 
-// Without the zeros behind it, which the target adds.
+// The seed omits the zero padding, which the target adds.
 void add_slot(const Corpus& corpus) {
-  const Host host{NodeId(2), BootId{test::numbered_uuid(4, 2)}};
+  const NodeBoot host{NodeId(2), BootId{test::numbered_uuid(4, 2)}};
   std::string block = encode_slot({ClusterId{test::numbered_uuid(1, 1)}, host, 71, 1767225600000});
   block.resize(block.find_last_not_of('\0') + 1);
   corpus.add("slot", "heartbeat", block);

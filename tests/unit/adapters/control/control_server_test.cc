@@ -13,9 +13,10 @@
 
 #include "clusterd/adapters/control/control_client.h"
 #include "clusterd/adapters/control/peer_rights.h"
+#include "clusterd/notices/core.h"
 #include "tests/support/temporary_folder.h"
 
-namespace clusterd {
+namespace clusterd::control_server_test {
 namespace {
 
 constexpr Duration kTimeout{20'000};
@@ -57,7 +58,7 @@ struct Seen {
 
 class Service {
  public:
-  // Without `reply` the requests stay unanswered.
+  // Without `reply`, requests get no reply.
   explicit Service(std::optional<ControlReply> reply = ControlReply{},
                    ControlServerOptions options = {}) {
     REQUIRE(::chmod(folder.path.c_str(), 0755) == 0);
@@ -76,7 +77,7 @@ class Service {
     handlers.on_gone = [this](ClientId client, const ControlPeer&, RequestKind) {
       record([&] { seen_.gone.push_back(client); });
     };
-    handlers.on_rejected = [this](const ControlPeer&, ClientFault fault, const std::string&) {
+    handlers.on_rejected = [this](const ControlPeer&, ClientFault fault, const Notice&) {
       record([&] { seen_.faults.push_back(fault); });
     };
     server = std::make_unique<ControlServer>(options, handlers);
@@ -176,7 +177,7 @@ TEST_CASE("control: every request type is accepted from exactly the roles in thi
       {dry_run(), true, true, false},
       {ExportConfiguration{}, true, true, false},
       {DescribeDomain{}, true, true, false},
-      {GetEvidence{}, true, true, false},
+      {GetDiagnostics{}, true, true, false},
       {TestFencing{}, true, true, false},
       {InitCluster{}, true, true, false},
       {ApplyConfiguration{}, true, true, false},
@@ -194,7 +195,7 @@ TEST_CASE("control: every request type is accepted from exactly the roles in thi
       INFO("request type " << row.request.index() << " from uid " << who.uid);
       const Seen before = service.seen();
       CHECK(service.ask(who, row.request).code ==
-            (permitted ? ReplyCode::done : ReplyCode::refused));
+            (permitted ? ReplyCode::done : ReplyCode::rejected));
       const Seen after = service.seen();
       CHECK(after.requests.size() - before.requests.size() == (permitted ? 1 : 0));
       if (!permitted) CHECK(after.faults.back() == ClientFault::not_permitted);
@@ -250,9 +251,9 @@ TEST_CASE("control: connecting fails if no daemon listens, or if it does not res
 
 TEST_CASE("control: large requests and replies arrive whole, and a user's request must be small") {
   const std::string json(5 * kMiB, 'j');
-  Service service(ControlReply{.json = json});
-  CHECK((service.ask(kRoot, dry_run(5 * kMiB)).json == json));
-  CHECK(service.ask(kUser, ExplainVm{std::string(kMiB, 'x')}).code == ReplyCode::refused);
+  Service service(ControlReply{.payload = json});
+  CHECK((service.ask(kRoot, dry_run(5 * kMiB)).payload == json));
+  CHECK(service.ask(kUser, ExplainVm{std::string(kMiB, 'x')}).code == ReplyCode::rejected);
   CHECK(service.seen().requests.size() == 1);
 }
 
@@ -261,9 +262,11 @@ TEST_CASE("control: replies arrive in order, and the final one closes the connec
   const Client client = service.send(kRoot, VmCommand{});
   const ClientId id = service.seen([](const Seen& s) { return !s.requests.empty(); }).requests[0];
   for (int i = 0; i <= 100; ++i) {
-    service.server->reply(id, {.message = std::to_string(i), .more = i != 99});
+    service.server->reply(id, {.notices = {notice::failover_finished(i)}, .more = i != 99});
   }
-  for (int i = 0; i < 100; ++i) CHECK(Service::next_reply(*client).message == std::to_string(i));
+  for (int i = 0; i < 100; ++i) {
+    CHECK(Service::next_reply(*client).notices == std::vector{notice::failover_finished(i)});
+  }
   CHECK_FALSE(client->receive(kTimeout).ok());
   CHECK(service.seen().gone.empty());
 }
@@ -326,7 +329,7 @@ TEST_CASE("control: a client is dropped if it does not complete its request or r
     CHECK(service.seen(has_fault).faults == Faults{ClientFault::slow_client});
   }
   SECTION("reply") {
-    Service service(ControlReply{.json = std::string(5 * kMiB, 'j')},
+    Service service(ControlReply{.payload = std::string(5 * kMiB, 'j')},
                     {.reply_timeout = Duration(50)});
     const Client client = service.send(kUser, GetStatus{});
     CHECK(service.seen(has_fault).faults == Faults{ClientFault::slow_client});
@@ -335,14 +338,14 @@ TEST_CASE("control: a client is dropped if it does not complete its request or r
 
 TEST_CASE("control: the unread replies of one user are limited, and other users are served") {
   const std::string json(limits_of(Role::user).buffered_bytes_per_uid, 'j');
-  Service service(ControlReply{.json = json}, {.reply_timeout = Duration(600'000)});
+  Service service(ControlReply{.payload = json}, {.reply_timeout = Duration(600'000)});
   const Client first = service.send(kUser, GetStatus{});
   const Client second = service.send(kUser, GetStatus{});
   CHECK_FALSE(second->receive(kTimeout).ok());
   CHECK(service.seen().faults == Faults{ClientFault::slow_client});
-  CHECK(service.ask({61000, kUser.gid}, GetStatus{}).json.size() == json.size());
-  CHECK(Service::next_reply(*first).json.size() == json.size());
+  CHECK(service.ask({61000, kUser.gid}, GetStatus{}).payload.size() == json.size());
+  CHECK(Service::next_reply(*first).payload.size() == json.size());
 }
 
 }  // namespace
-}  // namespace clusterd
+}  // namespace clusterd::control_server_test

@@ -1,13 +1,17 @@
 #include "clusterd/adapters/corosync/corosync_settings.h"
 
-#include <catch2/catch.hpp>
 #include <algorithm>
+#include <catch2/catch.hpp>
+
+#include "clusterd/notices/host.h"
+
+namespace corosync_settings_test {
 
 namespace {
 
 using namespace clusterd;
 
-CorosyncSettings sound() {
+CorosyncSettings valid_settings() {
   CorosyncSettings settings;
   settings.nodes = 3;
   settings.links = 2;
@@ -17,142 +21,144 @@ CorosyncSettings sound() {
   return settings;
 }
 
-ArbiterSettings sound_arbiter(const char* algorithm, std::uint32_t votes) {
-  ArbiterSettings arbiter;
-  arbiter.algorithm = algorithm;
-  arbiter.votes = votes;
-  arbiter.timeout = Duration(3000);
-  arbiter.runs = arbiter.alive = arbiter.votes_here = true;
-  arbiter.answers = true;
-  return arbiter;
+QdeviceSettings valid_qdevice(const char* algorithm, std::uint32_t votes) {
+  QdeviceSettings qdevice;
+  qdevice.algorithm = algorithm;
+  qdevice.votes = votes;
+  qdevice.timeout = Duration(3000);
+  qdevice.runs = qdevice.alive = qdevice.votes_here = true;
+  qdevice.connected = true;
+  return qdevice;
 }
 
-// The first words of what is weak or refused.
-std::vector<std::string> complaints(const CorosyncSettings& settings, Gravity gravity) {
-  std::vector<std::string> texts;
-  for (const SettingFinding& finding : judge(settings)) {
-    if (finding.gravity == gravity) texts.push_back(finding.text);
+using Notices = std::vector<Notice>;
+
+Notices rated(const CorosyncSettings& settings, SettingRating rating) {
+  Notices found;
+  for (const SettingFinding& finding : evaluate_corosync(settings)) {
+    if (finding.rating == rating) found.push_back(finding.notice);
   }
-  return texts;
+  return found;
 }
 
-bool one_begins(const std::vector<std::string>& texts, const std::string& words) {
-  return texts.size() == 1 && texts.front().rfind(words, 0) == 0;
+bool is_only(const Notices& found, NoticeCode code) {
+  return found.size() == 1 && found.front() == code;
 }
 
-TEST_CASE("a sound cluster is told what it can rely on") {
-  CHECK(complaints(sound(), Gravity::weak).empty());
-  CHECK(complaints(sound(), Gravity::refused).empty());
-  const auto good = complaints(sound(), Gravity::good);
-  CHECK(
-      std::count(good.begin(), good.end(),
-                 "a host that falls silent is out of the ring after 3.6 s (token 1.7 s, consensus "
-                 "2.0 s)") == 1);
+TEST_CASE("corosync settings: a valid configuration has no weakness and reports its timeouts") {
+  CHECK(rated(valid_settings(), SettingRating::weak).empty());
+  CHECK(rated(valid_settings(), SettingRating::rejected).empty());
+  const Notices good = rated(valid_settings(), SettingRating::good);
+  CHECK(std::count(
+            good.begin(), good.end(),
+            notice::corosync_detection_time(Duration(3630), Duration(1650), Duration(1980))) == 1);
 }
 
-TEST_CASE("what changes a majority behind the cluster's back is refused") {
-  CorosyncSettings settings = sound();
+TEST_CASE("corosync settings: options that redefine the majority are rejected") {
+  CorosyncSettings settings = valid_settings();
+  const auto rejected = [&] { return rated(settings, SettingRating::rejected); };
   SECTION("last_man_standing") {
     settings.last_man_standing = true;
-    CHECK(one_begins(complaints(settings, Gravity::refused), "last_man_standing counts"));
+    CHECK(rejected() == Notices{notice::corosync_unsafe_option("last_man_standing")});
   }
   SECTION("auto_tie_breaker") {
     settings.auto_tie_breaker = true;
-    CHECK(one_begins(complaints(settings, Gravity::refused), "auto_tie_breaker counts"));
+    CHECK(rejected() == Notices{notice::corosync_unsafe_option("auto_tie_breaker")});
   }
-  SECTION("two_node of three") {
+  SECTION("two_node with three nodes") {
     settings.two_node = true;
     settings.wait_for_all = true;
-    CHECK(one_begins(complaints(settings, Gravity::refused), "two_node is on with 3 nodes"));
+    CHECK(rejected() == Notices{notice::corosync_two_node_mismatch(3)});
   }
 }
 
-TEST_CASE("an arbiter that would not help is told") {
-  CorosyncSettings settings = sound();
+TEST_CASE("corosync settings: a quorum device that would not help is reported") {
+  CorosyncSettings settings = valid_settings();
   settings.nodes = 4;
   settings.wait_for_all = true;
-  settings.arbiter = sound_arbiter("lms", 3);
-  ArbiterSettings& arbiter = *settings.arbiter;
-  const auto weak_begins = [&](const std::string& words) {
-    return one_begins(complaints(settings, Gravity::weak), words);
-  };
-  CHECK(complaints(settings, Gravity::weak).empty());
-  SECTION("corosync-qdevice does not run") {
-    arbiter.runs = arbiter.alive = arbiter.votes_here = false;
-    arbiter.answers.reset();
-    CHECK(weak_begins("the arbiter has no vote here"));
+  settings.qdevice = valid_qdevice("lms", 3);
+  QdeviceSettings& qdevice = *settings.qdevice;
+  const auto weak = [&] { return rated(settings, SettingRating::weak); };
+  CHECK(weak().empty());
+  SECTION("corosync-qdevice is not running") {
+    qdevice.runs = qdevice.alive = qdevice.votes_here = false;
+    qdevice.connected.reset();
+    CHECK(is_only(weak(), notice::qdevice_not_running));
   }
-  SECTION("it has lost the arbiter: with lms and wait_for_all it votes nevertheless") {
-    arbiter.answers = false;
-    CHECK(weak_begins("the arbiter does not answer"));
+  SECTION("it is disconnected but still votes, as it does with lms and wait_for_all") {
+    qdevice.connected = false;
+    CHECK(is_only(weak(), notice::qdevice_not_responding));
   }
-  SECTION("it is silent") {
-    arbiter.alive = arbiter.votes_here = false;
-    arbiter.answers.reset();
-    CHECK(weak_begins("the arbiter does not answer"));
+  SECTION("it does not report a vote") {
+    qdevice.alive = qdevice.votes_here = false;
+    qdevice.connected.reset();
+    CHECK(is_only(weak(), notice::qdevice_not_responding));
   }
-  SECTION("others have the vote") {
-    arbiter.votes_here = false;
-    CHECK(weak_begins("the arbiter does not vote for this host"));
+  SECTION("it votes for another partition") {
+    qdevice.votes_here = false;
+    CHECK(is_only(weak(), notice::qdevice_not_voting));
   }
-  SECTION("lms with a vote too few") {
-    arbiter.votes = 1;
-    CHECK(weak_begins("lms with 4 hosts"));
+  SECTION("lms with too few votes") {
+    qdevice.votes = 1;
+    CHECK(weak() == Notices{notice::qdevice_lms_votes(4, 1)});
   }
   SECTION("lms without wait_for_all") {
     settings.wait_for_all = false;
-    CHECK(weak_begins("lms without wait_for_all"));
+    CHECK(is_only(weak(), notice::qdevice_lms_without_wait_for_all));
   }
   SECTION("ffsplit with too many votes") {
-    arbiter.algorithm = "ffsplit";
-    CHECK(weak_begins("ffsplit with 4 hosts"));
+    qdevice.algorithm = "ffsplit";
+    CHECK(weak() == Notices{notice::qdevice_ffsplit_votes(3)});
   }
-  SECTION("ffsplit of three") {
+  SECTION("ffsplit with three nodes") {
     settings.nodes = 3;
-    arbiter = sound_arbiter("ffsplit", 1);
-    CHECK(weak_begins("ffsplit with 3 hosts"));
+    qdevice = valid_qdevice("ffsplit", 1);
+    CHECK(weak() == Notices{notice::qdevice_ffsplit_odd_nodes(3)});
   }
   SECTION("Corosync's default timeout") {
-    arbiter.timeout = Duration(10000);
-    CHECK(weak_begins("the arbiter believes a silent host alive for 12.0 s"));
+    qdevice.timeout = Duration(10000);
+    CHECK(weak() == Notices{notice::qdevice_timeout_too_long(Duration(12000), 3025)});
   }
 }
 
-TEST_CASE("what is weak is told with what to do about it") {
-  CorosyncSettings settings = sound();
-  SECTION("four without an arbiter, and with one") {
+TEST_CASE("corosync settings: weak quorum, link and timeout settings are reported") {
+  CorosyncSettings settings = valid_settings();
+  const auto weak = [&] { return rated(settings, SettingRating::weak); };
+  SECTION("four nodes without and with a quorum device") {
     settings.nodes = 4;
-    CHECK(one_begins(complaints(settings, Gravity::weak), "4 nodes without an arbiter"));
-    settings.arbiter = sound_arbiter("ffsplit", 1);
-    CHECK(complaints(settings, Gravity::weak).empty());
+    CHECK(weak() == Notices{notice::corosync_even_nodes(4)});
+    settings.qdevice = valid_qdevice("ffsplit", 1);
+    CHECK(weak().empty());
   }
-  SECTION("two") {
+  SECTION("two nodes") {
     settings.nodes = 2;
-    CHECK(one_begins(complaints(settings, Gravity::weak), "two nodes without two_node"));
+    CHECK(is_only(weak(), notice::corosync_two_node_missing));
     settings.two_node = true;
-    CHECK(one_begins(complaints(settings, Gravity::weak), "two_node without wait_for_all"));
+    CHECK(is_only(weak(), notice::corosync_two_node_without_wait_for_all));
     settings.wait_for_all = true;
-    CHECK(complaints(settings, Gravity::weak).empty());
+    CHECK(weak().empty());
   }
   SECTION("one link") {
     settings.links = 1;
-    CHECK(one_begins(complaints(settings, Gravity::weak), "one link only"));
+    CHECK(is_only(weak(), notice::corosync_single_link));
   }
   SECTION("another transport") {
     settings.transport = "udpu";
-    CHECK(one_begins(complaints(settings, Gravity::weak), "transport udpu"));
+    CHECK(weak() == Notices{notice::corosync_not_knet("udpu")});
   }
   SECTION("no authentication") {
     settings.authenticated = false;
-    CHECK(complaints(settings, Gravity::insecure).size() == 1);
+    CHECK(is_only(rated(settings, SettingRating::insecure), notice::corosync_not_authenticated));
   }
   SECTION("a token that is too short, and one that is too long") {
     settings.token = Duration(500);
-    CHECK(one_begins(complaints(settings, Gravity::weak), "a host that falls silent"));
+    CHECK(is_only(weak(), notice::corosync_token_too_short));
     settings.token = Duration(20500);
     settings.consensus = Duration(24600);
-    CHECK(one_begins(complaints(settings, Gravity::weak), "a host that falls silent"));
+    CHECK(is_only(weak(), notice::corosync_token_too_long));
   }
 }
 
 }  // namespace
+
+}  // namespace corosync_settings_test

@@ -1,4 +1,4 @@
-// The archive of the history on a real disk: found by time, VM and node, and fast.
+// Tests HistoryFile on a real disk.
 #include "clusterd/adapters/history/history_file.h"
 #include "tests/support/temporary_folder.h"
 
@@ -10,6 +10,8 @@
 #include <filesystem>
 #include <fstream>
 
+namespace history_file_test {
+
 using namespace clusterd;
 
 namespace {
@@ -17,7 +19,7 @@ namespace {
 constexpr std::uint64_t kAll = ~std::uint64_t{0};
 constexpr std::uint64_t kBatch = 1000;
 
-// One event a second; every tenth of a VM, by turns on four nodes.
+// There is one event per second. Every tenth concerns a VM, and the four nodes take turns.
 HistoryLine line(std::uint64_t number, const std::string& text = "something happened") {
   const std::string vm = number % 10 == 0 ? "vm" + std::to_string(number / 10 % 500) : "";
   return {number, ClusterTime{static_cast<std::int64_t>(number) * 1000}, vm,
@@ -33,7 +35,7 @@ std::vector<HistoryLine> lines(std::uint64_t first, std::uint64_t last,
 }
 
 class Archived {
-  test::TemporaryFolder folder_;  // first: the file closes before it goes
+  test::TemporaryFolder folder_;  // first, so that it is removed after the file is closed
 
  public:
   void open() {
@@ -60,11 +62,11 @@ using Numbers = std::vector<std::uint64_t>;
 
 }  // namespace
 
-TEST_CASE("history file: what was kept is found by time, VM and node, also by the next daemon") {
+TEST_CASE("history file: stored events are found by time, VM and node after reopening") {
   Archived archived;
   archived.open();
   CHECK(archived.file->last() == 0);
-  REQUIRE(archived.file->keep(lines(1, 40)).ok());
+  REQUIRE(archived.file->store(lines(1, 40)).ok());
   archived.open();
   CHECK(archived.file->last() == 40);
   GetHistory wanted;
@@ -81,27 +83,27 @@ TEST_CASE("history file: what was kept is found by time, VM and node, also by th
   CHECK(archived.found(wanted).empty());
 }
 
-TEST_CASE("history file: one more than is wanted tells that there are others") {
+TEST_CASE("history file: one event beyond the limit shows that there are more") {
   Archived archived;
   archived.open();
-  REQUIRE(archived.file->keep(lines(1, 40)).ok());
+  REQUIRE(archived.file->store(lines(1, 40)).ok());
   GetHistory wanted;
   wanted.newest = 2;
   CHECK(archived.found(wanted) == Numbers{38, 39, 40});
   CHECK(archived.found(wanted, 11) == Numbers{8, 9, 10});
-  REQUIRE(archived.file->keep(lines(41, GetHistory::kMostEvents + 100)).ok());
+  REQUIRE(archived.file->store(lines(41, GetHistory::kMaxEvents + 100)).ok());
   wanted.newest = 0;
   wanted.after_sequence = 5;
   const Numbers oldest = archived.found(wanted);
-  CHECK(oldest.size() == GetHistory::kMostEvents + 1);
+  CHECK(oldest.size() == GetHistory::kMaxEvents + 1);
   CHECK(oldest.front() == 6);
 }
 
-TEST_CASE("history file: another history replaces what it contradicts") {
+TEST_CASE("history file: events from another history replace the conflicting ones") {
   Archived archived;
   archived.open();
-  REQUIRE(archived.file->keep(lines(1, 40, "one side")).ok());
-  REQUIRE(archived.file->keep(lines(21, 30, "the other side")).ok());
+  REQUIRE(archived.file->store(lines(1, 40, "one side")).ok());
+  REQUIRE(archived.file->store(lines(21, 30, "the other side")).ok());
   const auto found = archived.file->find(GetHistory{}, kAll);
   REQUIRE(found.ok());
   REQUIRE(found.value().size() == 30);
@@ -109,38 +111,38 @@ TEST_CASE("history file: another history replaces what it contradicts") {
   CHECK(found.value()[20] == line(21, "the other side"));
 }
 
-TEST_CASE("history file: a damaged file is set aside, a folder that is none is an error") {
+TEST_CASE("history file: a damaged file is moved aside, and a missing directory is an error") {
   Archived archived;
   archived.open();
-  REQUIRE(archived.file->keep(lines(1, 40)).ok());
+  REQUIRE(archived.file->store(lines(1, 40)).ok());
   archived.file.reset();
-  std::ofstream(archived.path()) << "this is no database at all, and long enough to be looked at";
+  std::ofstream(archived.path()) << "this is not a database, but it is long enough to be parsed";
   archived.open();
   CHECK(archived.file->last() == 0);
   CHECK(std::filesystem::exists(archived.path() + ".damaged"));
-  REQUIRE(archived.file->keep(lines(1, 3)).ok());
+  REQUIRE(archived.file->store(lines(1, 3)).ok());
   CHECK(archived.found(GetHistory{}) == Numbers{1, 2, 3});
   CHECK_FALSE(HistoryFile::open("/nonexistent/history.sqlite").ok());
 }
 
-TEST_CASE("history file: it is bounded, and of 100,000 events each question is answered in 0.1 s") {
+TEST_CASE("history file: its size is bounded, and each query of a full file takes under 0.1 s") {
   Archived archived;
   archived.open();
-  const std::uint64_t last = HistoryFile::kMostEvents + 5 * kBatch;
+  const std::uint64_t last = HistoryFile::kMaxEvents + 5 * kBatch;
   for (std::uint64_t first = 1; first <= last; first += kBatch) {
-    REQUIRE(archived.file->keep(lines(first, first + kBatch - 1)).ok());
+    REQUIRE(archived.file->store(lines(first, first + kBatch - 1)).ok());
   }
   GetHistory everything;
   everything.newest = 0;
-  CHECK(archived.found(everything).front() == last - HistoryFile::kMostEvents + 1);
+  CHECK(archived.found(everything).front() == last - HistoryFile::kMaxEvents + 1);
 
 #ifdef __SANITIZE_THREAD__
-  constexpr double kMost = 0.5;  // it intercepts each of SQLite's locks and copies
+  constexpr double kMaxSeconds = 0.5;  // the sanitizer intercepts each of SQLite's locks and copies
 #else
-  constexpr double kMost = 0.1;  // seconds
+  constexpr double kMaxSeconds = 0.1;  // seconds
 #endif
   const auto took = [&](const GetHistory& wanted, std::size_t count) {
-    // Processor time, and the best of some: other tests run beside this one.
+    // Use the best processor time of several runs, because other tests run in parallel.
     double best = 1e9;
     for (int i = 0; i < 10; ++i) {
       const std::clock_t begin = std::clock();
@@ -156,27 +158,29 @@ TEST_CASE("history file: it is bounded, and of 100,000 events each question is a
   };
   GetHistory of_vm;
   of_vm.vm = "vm7";
-  CHECK(took(of_vm, 40) < kMost);
+  CHECK(took(of_vm, 40) < kMaxSeconds);
   GetHistory of_node;
   of_node.node = "n2";
   of_node.newest = 40;
-  CHECK(took(of_node, 41) < kMost);
+  CHECK(took(of_node, 41) < kMaxSeconds);
   GetHistory of_a_night;
   of_a_night.since = at(last / 2);
   of_a_night.until = at(last / 2 + 999);
-  CHECK(took(of_a_night, 1000) < kMost);
-  of_a_night.vm = "nobody";
-  CHECK(took(of_a_night, 0) < kMost);
-  CHECK(took(everything, GetHistory::kMostEvents + 1) < kMost);
+  CHECK(took(of_a_night, 1000) < kMaxSeconds);
+  of_a_night.vm = "unknown";
+  CHECK(took(of_a_night, 0) < kMaxSeconds);
+  CHECK(took(everything, GetHistory::kMaxEvents + 1) < kMaxSeconds);
 }
 
-TEST_CASE("history file: no other user can open it, and so none can lock it") {
+TEST_CASE("history file: other users cannot open it, and therefore cannot lock it") {
   Archived archived;
   archived.open();
-  REQUIRE(archived.file->keep(lines(1, 3)).ok());
+  REQUIRE(archived.file->store(lines(1, 3)).ok());
   namespace fs = std::filesystem;
   for (const auto& entry : fs::directory_iterator(fs::path(archived.path()).parent_path())) {
     INFO(entry.path());
     CHECK(entry.status().permissions() == (fs::perms::owner_read | fs::perms::owner_write));
   }
 }
+
+}  // namespace history_file_test

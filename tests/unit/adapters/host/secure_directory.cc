@@ -7,6 +7,8 @@
 
 #include "tests/support/temporary_folder.h"
 
+namespace secure_directory_test {
+
 using namespace clusterd;
 
 TEST_CASE("secure directory: it belongs to root and has the given mode, whatever it was before") {
@@ -24,3 +26,5 @@ TEST_CASE("secure directory: it belongs to root and has the given mode, whatever
   CHECK((found.st_mode & ALLPERMS) == 0755);
   CHECK_FALSE(secure_directory(parent.path + "/missing/run", 0755).ok());
 }
+
+}  // namespace secure_directory_test

@@ -7,9 +7,11 @@
 #include "tests/support/source_file.h"
 #include "tests/support/temporary_folder.h"
 
+namespace sleep_test {
+
 using namespace clusterd;
 
-TEST_CASE("sleep: a host of the package cannot be suspended, until one way is open") {
+TEST_CASE("sleep: the package disables suspend, and one unmasked target enables it again") {
   const test::TemporaryFolder host;
   std::filesystem::create_directories(host.path + "/run/systemd/system");
   std::filesystem::create_directories(host.path + "/sys/power");
@@ -25,6 +27,8 @@ TEST_CASE("sleep: a host of the package cannot be suspended, until one way is op
   CHECK_FALSE(may_sleep(host.path));
   std::filesystem::remove(last);
   CHECK(may_sleep(host.path));
-  std::ofstream(host.path + "/sys/power/state") << "\n";  // its kernel knows no sleep
+  std::ofstream(host.path + "/sys/power/state") << "\n";  // the kernel supports no sleep state
   CHECK_FALSE(may_sleep(host.path));
 }
+
+}  // namespace sleep_test

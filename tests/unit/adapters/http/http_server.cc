@@ -1,4 +1,4 @@
-// The real server on loopback, and clients that mean no good.
+// Tests the real server on the loopback interface, also with hostile clients.
 #include "clusterd/adapters/http/http_server.h"
 
 #include <crypt.h>
@@ -15,26 +15,28 @@
 #include "tests/support/certificates.h"
 #include "tests/support/http_client.h"
 
+namespace http_server_test {
+
 using namespace clusterd;
 using namespace clusterd::test;
 
 namespace {
 
-constexpr std::size_t kLarge = 32 * 1024 * 1024;  // more than the kernel takes for a client
+constexpr std::size_t kLarge = 32 * 1024 * 1024;  // more than the kernel buffers for a client
 
-// Tells what it was asked.
+// Responds with the request's path and query.
 class Echo final : public Website {
  public:
-  HttpAnswer get(const HttpRequest& request) override {
+  HttpResponse get(const HttpRequest& request) override {
     ++asked;
     if (request.path == "/throws") throw std::runtime_error("a bug");
     if (request.path == "/large") return {200, "text/plain", std::string(kLarge, 'x')};
-    HttpAnswer answer{200, "text/plain", request.path};
+    HttpResponse answer{200, "text/plain", request.path};
     for (const auto& [name, value] : request.query) answer.body += "|" + name + "=" + value;
     if (request.path == "/events") answer.stream = 7;
     return answer;
   }
-  std::string news(std::uint64_t& seen) override {
+  std::string events_after(std::uint64_t& seen) override {
     return "data: after " + std::to_string(seen++) + "\n\n";
   }
   std::atomic<int> asked = 0;
@@ -45,7 +47,7 @@ class Served {
   explicit Served(const std::function<void(HttpServerOptions&)>& change = [](auto&) {}) {
     HttpServerOptions options;
     options.listen = "127.0.0.1:0";
-    options.pause = Duration(1);
+    options.update_interval = Duration(1);
     options.on_rejected = [this](const char* kind) {
       const std::lock_guard<std::mutex> lock(mutex_);
       ++rejected_[kind];
@@ -68,7 +70,7 @@ class Served {
   std::map<std::string, int> rejected_;
 
  public:
-  std::unique_ptr<HttpServer> server;  // ends first
+  std::unique_ptr<HttpServer> server;  // destroyed first
 };
 
 std::string hash_of(const char* password) {
@@ -83,7 +85,7 @@ curl_blob blob(const std::string& text) {
   return {const_cast<char*>(text.data()), text.size(), CURL_BLOB_COPY};
 }
 
-// The body over TLS, from a server whom `ca` vouches for; empty: there is no way.
+// Returns the body from a TLS server whose certificate `ca` has signed; empty after any failure.
 std::string https_get(int port, const std::string& ca, const Certified* own = nullptr,
                       long version = CURL_SSLVERSION_DEFAULT) {
   const std::unique_ptr<CURL, decltype(&curl_easy_cleanup)> curl(::curl_easy_init(),
@@ -111,8 +113,8 @@ std::string https_get(int port, const std::string& ca, const Certified* own = nu
   return result == CURLE_OK ? body : "";
 }
 
-std::string unpacked(const std::string& packed, std::size_t most) {
-  std::string text(most, '\0');
+std::string unpacked(const std::string& packed, std::size_t max_size) {
+  std::string text(max_size, '\0');
   z_stream stream{};
   stream.next_in = reinterpret_cast<Bytef*>(const_cast<char*>(packed.data()));
   stream.avail_in = static_cast<uInt>(packed.size());
@@ -131,7 +133,7 @@ std::string login(const std::string& base64) {
 
 }  // namespace
 
-TEST_CASE("http server: a question is answered, with headers that keep browsers out of trouble") {
+TEST_CASE("http server: a response has security headers and supports ETag and HEAD") {
   Served served;
   const HttpReply reply = http_get(served.port(), "/a%20b?x=1&x=%C3%A4&y=a+b");
   CHECK(reply.status == 200);
@@ -147,7 +149,7 @@ TEST_CASE("http server: a question is answered, with headers that keep browsers 
   CHECK(head.body.empty());
 }
 
-TEST_CASE("http server: it only reads, and only for those who call it by its name") {
+TEST_CASE("http server: other methods, foreign Host headers and cross-site fetches are rejected") {
   Served served([](HttpServerOptions& options) { options.names = {"n1"}; });
   const auto status = [&](const std::string& headers, const std::string& method = "GET") {
     return http_get(served.port(), "/", headers, method).status;
@@ -166,7 +168,7 @@ TEST_CASE("http server: it only reads, and only for those who call it by its nam
   CHECK(served.rejected("foreign_host") == 3);
 }
 
-TEST_CASE("http server: input that is no good is refused, and the next one is served") {
+TEST_CASE("http server: malformed requests are rejected, and later requests are served") {
   Served served;
   for (const char* target :
        {"/%", "/%zz", "/%00", "/%ff%fe", "/%c0%ae%c0%ae/", "/?a=%ed%a0%80", "/?%80=1", "/%1b[2J"}) {
@@ -184,8 +186,8 @@ TEST_CASE("http server: input that is no good is refused, and the next one is se
   CHECK(http_get(served.port(), "/ok").body == "/ok");
 }
 
-TEST_CASE("http server: who never finishes his request has to go, however busy he is") {
-  Served served([](HttpServerOptions& options) { options.patience = Duration(300); });
+TEST_CASE("http server: a client that never completes its request is disconnected") {
+  Served served([](HttpServerOptions& options) { options.request_timeout = Duration(300); });
   const HttpClient slow(served.port());
   slow.write("GET / HTTP/1.1\r\n");
   bool taken = true;
@@ -195,21 +197,21 @@ TEST_CASE("http server: who never finishes his request has to go, however busy h
   CHECK_FALSE(taken);
 }
 
-TEST_CASE("http server: who does not take his answer has to go, and his memory is bounded") {
+TEST_CASE("http server: a client that does not read is disconnected, and memory is bounded") {
   Served served([](HttpServerOptions& options) {
-    options.delivery = Duration(1500);
+    options.response_timeout = Duration(1500);
     options.max_unsent = kLarge - 1;
   });
   const HttpClient lazy(served.port());
   lazy.write("GET /large HTTP/1.1\r\nHost: localhost\r\n\r\n");
-  int refused = 0;
+  int unavailable = 0;
   HttpReply reply;
   for (int i = 0; i < 200 && reply.status != 200; ++i) {
     reply = http_get(served.port(), "/next");
-    refused += reply.status == 503 ? 1 : 0;
+    unavailable += reply.status == 503 ? 1 : 0;
     ::poll(nullptr, 0, 50);
   }
-  CHECK(refused > 0);
+  CHECK(unavailable > 0);
   CHECK(reply.body == "/next");
 }
 
@@ -218,7 +220,7 @@ TEST_CASE("http server: a thousand idle connections do not lock others out for l
   REQUIRE(::getrlimit(RLIMIT_NOFILE, &files) == 0);
   files.rlim_cur = files.rlim_max;
   REQUIRE(::setrlimit(RLIMIT_NOFILE, &files) == 0);
-  Served served([](HttpServerOptions& options) { options.patience = Duration(1000); });
+  Served served([](HttpServerOptions& options) { options.request_timeout = Duration(1000); });
   std::vector<HttpClient> crowd;
   for (int i = 0; i < 1000; ++i) {
     crowd.emplace_back(served.port());
@@ -227,8 +229,7 @@ TEST_CASE("http server: a thousand idle connections do not lock others out for l
   CHECK(http_get(served.port(), "/still").body == "/still");
 }
 
-TEST_CASE(
-    "http server: streams are told when something has changed, and are no more than allowed") {
+TEST_CASE("http server: streams receive changes, and their number is limited") {
   Served served([](HttpServerOptions& options) { options.max_streams = 2; });
   const std::string ask = "GET /events HTTP/1.1\r\nHost: localhost\r\n\r\n";
   const HttpClient one(served.port());
@@ -246,11 +247,11 @@ TEST_CASE(
   three.write(ask);
   CHECK(three.read("data: after 7\n\n").find("text/event-stream") != std::string::npos);
   CHECK(one.closed_within(5000));  // the oldest stream makes room
-  served.server.reset();           // ends with streams open
+  served.server.reset();           // with streams still open
   CHECK(two.closed_within(5000));
 }
 
-TEST_CASE("http server: who leaves a stream makes room for the next one at once") {
+TEST_CASE("http server: a closed stream frees its slot at once") {
   Served served([](HttpServerOptions& options) { options.max_streams = 1; });
   const std::string ask = "GET /events HTTP/1.1\r\nHost: localhost\r\n\r\n";
   {
@@ -268,7 +269,7 @@ TEST_CASE("http server: who leaves a stream makes room for the next one at once"
   CHECK(head.find(" 200 ") != head.npos);
 }
 
-TEST_CASE("http server: who takes gzip gets it, with the tag that the others get") {
+TEST_CASE("http server: a client that accepts gzip gets it, with the same ETag") {
   Served served;
   const std::string target = "/" + std::string(5000, 'a');
   const HttpReply plain = http_get(served.port(), target);
@@ -295,8 +296,8 @@ TEST_CASE("http server: who takes gzip gets it, with the tag that the others get
   }
 }
 
-TEST_CASE("http server: many who ask for the same cost one answer, until something has changed") {
-  Served served([](HttpServerOptions& options) { options.reuse = Duration(3'600'000); });
+TEST_CASE("http server: equal requests share one response until something changes") {
+  Served served([](HttpServerOptions& options) { options.cache_lifetime = Duration(3'600'000); });
   for (int i = 0; i < 20; ++i)
     CHECK(http_get(served.port(), "/same?a=b%3Dc").body == "/same|a=b=c");
   CHECK(served.site.asked == 1);
@@ -305,13 +306,13 @@ TEST_CASE("http server: many who ask for the same cost one answer, until somethi
   served.server->changed();
   CHECK(http_get(served.port(), "/same?a=b%3Dc").status == 200);
   CHECK(served.site.asked == 3);
-  for (int i = 0; i < 200; ++i) {  // more than are kept
+  for (int i = 0; i < 200; ++i) {  // more than the cache holds
     CHECK(http_get(served.port(), "/other" + std::to_string(i)).status == 200);
   }
   CHECK(served.site.asked == 203);
 }
 
-TEST_CASE("http server: with a certificate it speaks TLS only, and no older than it was told") {
+TEST_CASE("http server: with a certificate it accepts only TLS of the configured versions") {
   const Certified ca = make_ca();
   const Certified own = make_certificate(ca);
   Served served([&](HttpServerOptions& options) {
@@ -326,7 +327,7 @@ TEST_CASE("http server: with a certificate it speaks TLS only, and no older than
   CHECK(https_get(served.port(), ca.certificate) == "/secret");
 }
 
-TEST_CASE("http server: with a client CA only those read whom it vouches for") {
+TEST_CASE("http server: with a client CA it requires a certificate from that CA") {
   const Certified ca = make_ca();
   const Certified own = make_certificate(ca);
   Served served([&](HttpServerOptions& options) {
@@ -339,7 +340,7 @@ TEST_CASE("http server: with a client CA only those read whom it vouches for") {
   CHECK(served.rejected("no_certificate") >= 1);
 }
 
-TEST_CASE("http server: passwords are asked for, and guessing does not lock out who is known") {
+TEST_CASE("http server: a password is required, and guessing does not lock out a known user") {
   Served served([](HttpServerOptions& options) {
     options.access.users = {{"alice", hash_of("wonder land")}};
   });
@@ -352,22 +353,22 @@ TEST_CASE("http server: passwords are asked for, and guessing does not lock out 
   CHECK(served.rejected("wrong_password") == 0);
   const std::string right = login("YWxpY2U6d29uZGVyIGxhbmQ=");  // alice:wonder land
   CHECK(status(right) == 200);
-  int looked_at = 0;
+  int checked = 0;
   for (int i = 0; i < 20; ++i) {
     const int guess = status(login("Ym9iOndvbmRlciBsYW5k"));  // bob:wonder land
     CHECK((guess == 401 || guess == 429));
-    looked_at += guess == 401 ? 1 : 0;
+    checked += guess == 401 ? 1 : 0;
     CHECK(status(right) == 200);
   }
-  CHECK(looked_at >= 1);
-  CHECK(served.rejected("wrong_password") == looked_at);
+  CHECK(checked >= 1);
+  CHECK(served.rejected("wrong_password") == checked);
   for (const char* broken : {"", "%%%", "YWxpY2U=", "OjpAAAA"}) CHECK(status(login(broken)) >= 401);
 }
 
 TEST_CASE("http server: while connections are scarce, none is kept alive after its reply") {
   Served served([](HttpServerOptions& options) {
     options.max_connections = 4;
-    options.patience = Duration(3'600'000);
+    options.request_timeout = Duration(3'600'000);
   });
   std::vector<HttpClient> crowd;
   for (int i = 0; i < 4; ++i) {
@@ -378,22 +379,22 @@ TEST_CASE("http server: while connections are scarce, none is kept alive after i
   const HttpClient next(served.port());
   next.write("GET /other HTTP/1.1\r\nHost: localhost\r\n\r\n");
   CHECK(next.closed_within(20'000));  // long before libmicrohttpd ends an idle connection
-  CHECK(served.site.asked == 2);      // the crowd shared one cached answer
+  CHECK(served.site.asked == 2);      // the first four clients shared one cached response
 }
 
 TEST_CASE("http server: wrong passwords from one address do not lock out a first login elsewhere") {
   WebAccess access;
   access.users = {{"alice", hash_of("wonder land")}};
   AccessCheck check(access);
-  // The first failure marks the address. The pause that it causes for other addresses is over by
-  // the time that the guesser has had many more turns. Its last turn starts a pause of its own.
+  // The first failure marks the address. The pause that it causes for other addresses is over after
+  // many more attempts. The last attempt starts a pause for the marked address only.
   for (int checked = 0; checked < 50;) {
     if (check.check_password("alice", "guess", "loopback") == Access::wrong_password) ++checked;
   }
   CHECK(check.check_password("alice", "wonder land", "192.0.2.1") == Access::granted);
 }
 
-TEST_CASE("http server: an address that is none, or is taken, is an error that says so") {
+TEST_CASE("http server: an invalid or occupied address is an error") {
   Served served;
   Echo site;
   for (const std::string& listen :
@@ -406,7 +407,7 @@ TEST_CASE("http server: an address that is none, or is taken, is an error that s
   }
 }
 
-TEST_CASE("http server: which hosts are its own") {
+TEST_CASE("http server: only IP addresses, localhost and configured names are its own hosts") {
   const std::set<std::string> names = {"ha.example.org"};
   for (const char* own : {"localhost", "LOCALHOST:80", "10.0.0.1", "10.0.0.1:9466", "[fe80::1]",
                           "[::1]:9466", "HA.example.org:443"}) {
@@ -419,3 +420,5 @@ TEST_CASE("http server: which hosts are its own") {
     CHECK_FALSE(is_own_host(other, names));
   }
 }
+
+}  // namespace http_server_test

@@ -1,4 +1,4 @@
-// MetricsExporter through a real HTTP GET, judged by promtool.
+// Scrapes MetricsExporter over HTTP and validates the result with promtool.
 #include "clusterd/adapters/metrics/metrics_exporter.h"
 
 #include <arpa/inet.h>
@@ -21,11 +21,13 @@
 #include "clusterd/adapters/http/http_server.h"
 #include "tests/support/source_file.h"
 
+namespace metrics_exporter_test {
+
 using namespace clusterd;
 
 namespace {
 
-// Served as the daemon does it.
+// An exporter behind an HTTP server, as in the daemon.
 class Served {
  public:
   Served() {
@@ -55,8 +57,8 @@ int connected(const Served& metrics) {
   return fd;
 }
 
-// A connection that has asked for the page.
-int asking(const Served& metrics) {
+// Returns a connection on which the request has been sent.
+int send_request(const Served& metrics) {
   const int fd = connected(metrics);
   const std::string request = "GET /metrics HTTP/1.0\r\nHost: x\r\n\r\n";
   REQUIRE(::write(fd, request.data(), request.size()) == static_cast<ssize_t>(request.size()));
@@ -64,22 +66,22 @@ int asking(const Served& metrics) {
 }
 
 std::string scrape(const Served& metrics) {
-  const int fd = asking(metrics);
-  std::string answer;
+  const int fd = send_request(metrics);
+  std::string response;
   std::array<char, 65536> buffer{};
   for (ssize_t got = 0; (got = ::read(fd, buffer.data(), buffer.size())) > 0;) {
-    answer.append(buffer.data(), static_cast<std::size_t>(got));
+    response.append(buffer.data(), static_cast<std::size_t>(got));
   }
   ::close(fd);
-  REQUIRE(answer.find("200 OK") != answer.npos);
-  return answer.substr(answer.find("\r\n\r\n") + 4);
+  REQUIRE(response.find("200 OK") != response.npos);
+  return response.substr(response.find("\r\n\r\n") + 4);
 }
 
 bool has(const std::string& page, const std::string& line) {
   return ("\n" + page).find("\n" + line + "\n") != std::string::npos;
 }
 
-// What promtool complains about; empty: nothing.
+// Returns promtool's errors, or an empty string if the page is valid.
 std::string promtool(const std::string& page) {
   std::string file = "/tmp/clusterd-metrics-XXXXXX";
   const int fd = ::mkstemp(file.data());
@@ -88,13 +90,13 @@ std::string promtool(const std::string& page) {
   ::close(fd);
   FILE* pipe = ::popen(("promtool check metrics < " + file + " 2>&1").c_str(), "r");
   REQUIRE(pipe != nullptr);
-  std::string complaints;
+  std::string errors;
   std::array<char, 4096> buffer{};
-  while (std::fgets(buffer.data(), buffer.size(), pipe) != nullptr) complaints += buffer.data();
+  while (std::fgets(buffer.data(), buffer.size(), pipe) != nullptr) errors += buffer.data();
   const int status = ::pclose(pipe);
   ::unlink(file.c_str());
-  if (status != 0 && complaints.empty()) complaints = "promtool failed";
-  return complaints;
+  if (status != 0 && errors.empty()) errors = "promtool failed";
+  return errors;
 }
 
 MetricsSnapshot snapshot() {
@@ -103,10 +105,11 @@ MetricsSnapshot snapshot() {
   now.synced = true;
   now.epoch = 12;
   now.reserve = MetricsSnapshot::Reserve{1, 2, 3, "fencing", "min_healthy", "n1"};
-  now.nodes = {{"n1", "online", true, false, {64ULL << 30, 32}, {16ULL << 30, 8}, true},
-               {"n2", "unmanaged"}};
-  now.vms = {{"web1", "running", "healthy", Duration(8500), "n1", Duration(60000), Duration(7250)},
-             {"db1", "waiting", "none", {}}};
+  now.nodes = {{"n1", NodeStatus::online, true, false, {64ULL << 30, 32}, {16ULL << 30, 8}, true},
+               {"n2", NodeStatus::daemon_down}};
+  now.vms = {{"web1", VmStatus::running, Health::healthy, Duration(8500), "n1", Duration(60000),
+              Duration(7250)},
+             {"db1", VmStatus::pending, Health::none, {}}};
   now.devices = {{"n1", "bmc-n1", true, Duration(120), 2}, {"n2", "bmc-n2", false, Duration(0)}};
   now.undeclared = {{"n2", "stranger"}};
   now.storages = {{"n1", "san-a", true}, {"n2", "san-a", false}};
@@ -118,11 +121,11 @@ MetricsSnapshot snapshot() {
   return now;
 }
 
-// With every metric on it.
+// Returns a scrape that contains every metric.
 std::string full_page(const Served& metrics) {
   metrics->publish(snapshot());
   metrics->count_fence("n1", "bmc-n1", Outcome::done);
-  metrics->count_restart("web1", Cause::host_lost);
+  metrics->count_restart("web1", Cause::node_lost);
   metrics->count_rejected("n2", "malformed");
   metrics->count_libvirt_call("virDomainCreateXML");
   metrics->count_libvirt_error("virDomainCreateXML");
@@ -131,8 +134,8 @@ std::string full_page(const Served& metrics) {
   metrics->observe(Timed::libvirt_call, "virDomainCreateXML", 0.7);
   metrics->observe(Timed::guest_check, "tcp", 0.002);
   metrics->observe(Timed::store_sync, "", 0.004);
-  metrics->observe(Timed::turn, "", 0.0001);
-  metrics->observe(Timed::reserve_proof, "", 20);
+  metrics->observe(Timed::event_loop, "", 0.0001);
+  metrics->observe(Timed::reserve_check, "", 20);
   metrics->observe(Timed::heartbeat, "san-a", 0.003);
   metrics->publish(std::map<std::string, std::size_t>{{"events", 5}});
   metrics->publish(RingSnapshot{1, 1.2, 0.05, 3, 0, {{"n2", 1, true, 0.00025, 7}}});
@@ -140,7 +143,7 @@ std::string full_page(const Served& metrics) {
   return scrape(metrics);
 }
 
-// "NAME TYPE" of all metrics on a page, the web server's own aside.
+// Returns "NAME TYPE" for each clusterd metric on the page.
 std::set<std::string> families(const std::string& page) {
   std::set<std::string> found;
   std::istringstream lines(page);
@@ -150,10 +153,10 @@ std::set<std::string> families(const std::string& page) {
   return found;
 }
 
-// The same of the tables in docs/metrics.md: "| `NAME` | TYPE | ...".
+// Returns "NAME TYPE" for each table row of the reference: "| `NAME` | TYPE | ...".
 std::set<std::string> documented() {
   std::set<std::string> found;
-  std::ifstream lines(test::source_file("docs/metrics.md"));
+  std::ifstream lines(test::source_file("docs/reference/metrics.md"));
   for (std::string line; std::getline(lines, line);) {
     if (line.rfind("| `clusterd_", 0) != 0) continue;
     const auto name_end = line.find('`', 3);
@@ -166,14 +169,14 @@ std::set<std::string> documented() {
 
 }  // namespace
 
-TEST_CASE("metrics: docs/metrics.md names every metric with its type, and no other") {
+TEST_CASE("metrics: the reference lists exactly the exported metrics and their types") {
   const Served metrics;
-  const auto shown = families(full_page(metrics));
-  CHECK(shown.size() > 15);
-  CHECK(documented() == shown);
+  const auto exported = families(full_page(metrics));
+  CHECK(exported.size() > 15);
+  CHECK(documented() == exported);
 }
 
-TEST_CASE("metrics: a real scrape with everything in it passes promtool") {
+TEST_CASE("metrics: a scrape with every metric passes promtool") {
   const Served metrics;
   const std::string page = full_page(metrics);
   INFO(page);
@@ -190,10 +193,10 @@ TEST_CASE("metrics: a real scrape with everything in it passes promtool") {
            "clusterd_reserve_limit{limit=\"fencing\",cause=\"min_healthy\",node=\"n1\"} 1",
            "clusterd_node_state{node=\"n1\",state=\"online\"} 1",
            "clusterd_node_state{node=\"n1\",state=\"lost\"} 0",
-           "clusterd_unmanaged_nodes 1",
+           "clusterd_daemon_down_nodes 1",
            "clusterd_vm_state{vm=\"web1\",state=\"running\"} 1",
            "clusterd_vm_health{vm=\"web1\",health=\"healthy\"} 1",
-           "clusterd_vms{state=\"waiting\"} 1",
+           "clusterd_vms{state=\"pending\"} 1",
            "clusterd_vms{state=\"unknown\"} 0",
            "clusterd_vm_node{vm=\"web1\",node=\"n1\"} 1",
            "clusterd_rto_seconds{vm=\"web1\"} 60",
@@ -202,26 +205,26 @@ TEST_CASE("metrics: a real scrape with everything in it passes promtool") {
            "clusterd_node_fenceable{node=\"n1\"} 1",
            "clusterd_watchdog_armed{node=\"n1\"} 1",
            "clusterd_node_memory_used_bytes{node=\"n1\"} 17179869184",
-           "clusterd_fence_device_working{node=\"n1\",device=\"bmc-n1\"} 1",
+           "clusterd_fence_device_up{node=\"n1\",device=\"bmc-n1\"} 1",
            "clusterd_storage_usable{node=\"n2\",storage=\"san-a\"} 0",
            "clusterd_storage_heartbeat_duration_seconds_sum{storage=\"san-a\"} 0.003",
-           "clusterd_fence_device_answer_seconds{node=\"n1\",device=\"bmc-n1\"} 0.12",
-           "clusterd_fence_device_unreached_nodes{node=\"n1\",device=\"bmc-n1\"} 2",
+           "clusterd_fence_device_monitor_seconds{node=\"n1\",device=\"bmc-n1\"} 0.12",
+           "clusterd_fence_device_unreachable_nodes{node=\"n1\",device=\"bmc-n1\"} 2",
            "clusterd_undeclared_vm{vm=\"stranger\",node=\"n2\"} 1",
            "clusterd_unprotected_vms{reason=\"no_fencing\"} 3",
            "clusterd_coverage_ratio{by=\"recovery\"} 0.75",
            "clusterd_last_failover_timestamp_seconds 1767225600.5",
            "clusterd_corosync_token_timeout_seconds 1",
            "clusterd_corosync_link_connected{node=\"n2\",link=\"1\"} 1",
-           "clusterd_corosync_link_losses_total{node=\"n2\",link=\"1\"} 7",
+           "clusterd_corosync_link_down_total{node=\"n2\",link=\"1\"} 7",
            "clusterd_queue_length{queue=\"events\"} 5",
            "clusterd_libvirt_errors_total{call=\"virDomainCreateXML\"} 1",
            "clusterd_libvirt_call_duration_seconds_sum{call=\"virDomainCreateXML\"} 0.7",
            "clusterd_store_sync_duration_seconds_count 1",
-           "clusterd_reserve_proof_duration_seconds_bucket{le=\"10\"} 0",
-           "clusterd_reserve_proof_duration_seconds_bucket{le=\"+Inf\"} 1",
+           "clusterd_reserve_check_duration_seconds_bucket{le=\"10\"} 0",
+           "clusterd_reserve_check_duration_seconds_bucket{le=\"+Inf\"} 1",
            "clusterd_fence_total{node=\"n1\",device=\"bmc-n1\",outcome=\"done\"} 1",
-           "clusterd_vm_restarts_total{vm=\"web1\",cause=\"host_lost\"} 1",
+           "clusterd_vm_restarts_total{vm=\"web1\",cause=\"node_lost\"} 1",
            "clusterd_rejected_messages_total{source=\"n2\",reason=\"malformed\"} 1",
            "clusterd_libvirt_calls_total{call=\"virDomainCreateXML\"} 1",
            "clusterd_guest_checks_total{outcome=\"failed\"} 1",
@@ -234,11 +237,11 @@ TEST_CASE("metrics: a real scrape with everything in it passes promtool") {
   }
 }
 
-TEST_CASE("metrics: promtool as used here does find fault with a bad page") {
+TEST_CASE("metrics: the promtool check detects an invalid page") {
   CHECK(promtool("clusterd_fence 1\n# TYPE clusterd_x counter\nclusterd_x 1\n") != "");
 }
 
-TEST_CASE("metrics: what is removed or changed leaves no ghost behind") {
+TEST_CASE("metrics: removed or changed objects leave no stale series") {
   const Served metrics;
   metrics->publish(snapshot());
   metrics->count_restart("web1", Cause::desired);
@@ -246,7 +249,7 @@ TEST_CASE("metrics: what is removed or changed leaves no ghost behind") {
   metrics->count_fence("n2", "bmc-n2", Outcome::unknown);
   MetricsSnapshot later = snapshot();
   later.vms.erase(later.vms.begin());
-  later.vms[0].state = "running";
+  later.vms[0].state = VmStatus::running;
   later.vms[0].node = "n1";
   later.devices.pop_back();
   later.storages.pop_back();
@@ -258,12 +261,12 @@ TEST_CASE("metrics: what is removed or changed leaves no ghost behind") {
   CHECK(page.find("web1") == page.npos);
   CHECK(page.find("n2") == page.npos);
   CHECK(page.find("reserve") == page.npos);
-  CHECK(page.find("vm=\"db1\",state=\"waiting\"") == page.npos);
+  CHECK(page.find("vm=\"db1\",state=\"pending\"") == page.npos);
   CHECK(has(page, "clusterd_vm_state{vm=\"db1\",state=\"running\"} 1"));
   CHECK(has(page, "clusterd_vm_restarts_total{vm=\"db1\",cause=\"desired\"} 1"));
 }
 
-TEST_CASE("metrics: a VM that has moved is in one place") {
+TEST_CASE("metrics: a migrated VM is reported only on its new node") {
   const Served metrics;
   metrics->publish(snapshot());
   MetricsSnapshot moved = snapshot();
@@ -274,17 +277,17 @@ TEST_CASE("metrics: a VM that has moved is in one place") {
   CHECK(page.find("clusterd_vm_node{vm=\"web1\",node=\"n1\"}") == page.npos);
 }
 
-TEST_CASE("metrics: before the first snapshot a scrape is valid and claims no quorum") {
+TEST_CASE("metrics: a scrape before the first snapshot reports no quorum") {
   const Served metrics;
   CHECK(has(scrape(metrics), "clusterd_quorate 0"));
 }
 
-TEST_CASE("metrics: labels that are no UTF-8 or need escaping do not spoil the scrape") {
+TEST_CASE("metrics: label values are escaped, and invalid UTF-8 is replaced") {
   const Served metrics;
   MetricsSnapshot now;
-  now.vms = {{"a\"b\\c\nd", "running", "none", {}},
-             {std::string("\xff\xc0\x80z\xed\xa0\x80"), "running", "none", {}},
-             {"gr\xc3\xbc\xc3\x9f", "running", "none", {}}};
+  now.vms = {{"a\"b\\c\nd", VmStatus::running},
+             {std::string("\xff\xc0\x80z\xed\xa0\x80"), VmStatus::running},
+             {"gr\xc3\xbc\xc3\x9f", VmStatus::running}};
   metrics->publish(now);
   const std::string page = scrape(metrics);
   INFO(page);
@@ -293,14 +296,14 @@ TEST_CASE("metrics: labels that are no UTF-8 or need escaping do not spoil the s
   CHECK(has(page, "clusterd_vm_state{vm=\"gr\xc3\xbc\xc3\x9f\",state=\"running\"} 1"));
 }
 
-TEST_CASE("metrics: a peer that sends garbage cannot make series without end") {
+TEST_CASE("metrics: the number of series for rejected messages is bounded") {
   const Served metrics;
   for (int i = 0; i < 5000; ++i) metrics->count_rejected("n1", "reason " + std::to_string(i));
   const std::string page = scrape(metrics);
   CHECK(has(page, "clusterd_rejected_messages_total{source=\"other\",reason=\"other\"} 4800"));
 }
 
-TEST_CASE("metrics: scrapes beside publishing see one snapshot, never a mixture") {
+TEST_CASE("metrics: a scrape during publishing never mixes two snapshots") {
   const Served metrics;
   std::thread writer([&] {
     for (std::uint64_t i = 1; i <= 300; ++i) {
@@ -320,15 +323,15 @@ TEST_CASE("metrics: scrapes beside publishing see one snapshot, never a mixture"
   writer.join();
 }
 
-TEST_CASE("metrics: 4000 VMs are scraped whole") {
+TEST_CASE("metrics: a scrape of 4000 VMs is complete, small and fast") {
   const Served metrics;
   MetricsSnapshot now;
   for (int i = 0; i < 4000; ++i) {
-    now.vms.push_back({"vm" + std::to_string(i), "running", "healthy", Duration(9000),
+    now.vms.push_back({"vm" + std::to_string(i), VmStatus::running, Health::healthy, Duration(9000),
                        "n" + std::to_string(i % 64), Duration(60000), Duration(8000)});
   }
   metrics->publish(std::move(now));
-  const std::clock_t begin = std::clock();  // processor time: other tests may run beside this one
+  const std::clock_t begin = std::clock();  // processor time, because tests run in parallel
   const std::string page = scrape(metrics);
   const double took = static_cast<double>(std::clock() - begin) / CLOCKS_PER_SEC;
   CHECK(has(page, "clusterd_vms{state=\"running\"} 4000"));
@@ -337,25 +340,28 @@ TEST_CASE("metrics: 4000 VMs are scraped whole") {
   CHECK(took < 1.0);
 }
 
-TEST_CASE("metrics: clients that go away in the middle, or never ask, keep nobody from scraping") {
+TEST_CASE("metrics: aborted and idle connections do not block a scrape") {
   const Served metrics;
   MetricsSnapshot now = snapshot();
   for (int i = 0; i < 4000; ++i) {
-    now.vms.push_back({"vm" + std::to_string(i), "running", "healthy", Duration(9000)});
+    now.vms.push_back(
+        {"vm" + std::to_string(i), VmStatus::running, Health::healthy, Duration(9000)});
   }
   metrics->publish(std::move(now));
   std::vector<int> silent;
-  SECTION("go away") {
+  SECTION("aborted") {
     for (int i = 0; i < 40; ++i) {
-      const int fd = asking(metrics);
+      const int fd = send_request(metrics);
       const linger reset{1, 0};
       REQUIRE(::setsockopt(fd, SOL_SOCKET, SO_LINGER, &reset, sizeof reset) == 0);
       ::close(fd);
     }
   }
-  SECTION("never ask") {
+  SECTION("idle") {
     for (int i = 0; i < 8; ++i) silent.push_back(connected(metrics));
   }
   CHECK(has(scrape(metrics), "clusterd_vms{state=\"running\"} 4001"));
   for (const int fd : silent) ::close(fd);
 }
+
+}  // namespace metrics_exporter_test

@@ -10,6 +10,8 @@
 #include <fstream>
 #include <sstream>
 
+namespace program_queue_test {
+
 using namespace clusterd;
 using namespace std::chrono_literals;
 
@@ -55,7 +57,7 @@ bool within(std::chrono::seconds limit, Condition condition) {
 
 }  // namespace
 
-TEST_CASE("program queue: runs come one after the other, each with its own environment") {
+TEST_CASE("program queue: runs are sequential, and each has its own environment") {
   const Folder folder;
   Log log;
   ProgramQueue queue({folder.script("echo \"$WHAT $HOME\" >> " + folder.path + "/out"),
@@ -66,7 +68,7 @@ TEST_CASE("program queue: runs come one after the other, each with its own envir
   CHECK(log.size() == 0);
 }
 
-TEST_CASE("program queue: one that fails, hangs or does not exist is told, and others follow") {
+TEST_CASE("program queue: a program that fails, hangs or is missing is logged") {
   const Folder folder;
   Log log;
   const auto noted = [&](const std::string& line) { log.add(line); };
@@ -74,14 +76,14 @@ TEST_CASE("program queue: one that fails, hangs or does not exist is told, and o
     ProgramQueue queue({folder.script("echo no mail here; exit 3"), noted});
     queue.run({});
     REQUIRE(within(10s, [&] { return log.size() == 1; }));
-    CHECK(log.lines[0].find("ended with 3: no mail here") != std::string::npos);
+    CHECK(log.lines[0].ends_with("3: no mail here\n"));
   }
   SECTION("hangs") {
     ProgramQueue queue({folder.script("sleep 60"), noted, Duration(200)});
     queue.run({});
     queue.run({});
     REQUIRE(within(10s, [&] { return log.size() == 2; }));
-    CHECK(log.lines[0].find("did not end in time and was killed") != std::string::npos);
+    CHECK(log.lines[0].find("0.2 s") != std::string::npos);
   }
   SECTION("does not exist") {
     ProgramQueue queue({"/nowhere/program", noted});
@@ -90,14 +92,16 @@ TEST_CASE("program queue: one that fails, hangs or does not exist is told, and o
   }
 }
 
-TEST_CASE("program queue: its end waits for nobody") {
+TEST_CASE("program queue: the destructor does not wait for a running program") {
   const Folder folder;
   const auto begun = std::chrono::steady_clock::now();
   {
-    ProgramQueue queue({folder.script("touch " + folder.path + "/began; sleep 60"),
-                        [](const std::string&) {}});
+    ProgramQueue queue(
+        {folder.script("touch " + folder.path + "/began; sleep 60"), [](const std::string&) {}});
     queue.run({});
     REQUIRE(within(10s, [&] { return std::filesystem::exists(folder.path + "/began"); }));
   }
   CHECK(std::chrono::steady_clock::now() - begun < 15s);
 }
+
+}  // namespace program_queue_test

@@ -10,6 +10,8 @@
 #include "clusterd/adapters/process/child_process.h"
 #include "tests/support/temporary_folder.h"
 
+namespace trusted_path_test {
+
 using namespace clusterd;
 
 namespace {
@@ -60,7 +62,7 @@ TEST_CASE_METHOD(Files, "trusted path: a file of another user is not trusted") {
   CHECK(check_path(file, 0).value().cause == Cause::owner);
 }
 
-TEST_CASE_METHOD(Files, "trusted path: every directory and symbolic link on the way counts") {
+TEST_CASE_METHOD(Files, "trusted path: every directory and symbolic link on the path is checked") {
   const std::string open = directory("open", 0777);
   directory("open/closed", 0755);
   const std::string good = script("good", 0755);
@@ -80,7 +82,7 @@ TEST_CASE_METHOD(Files, "trusted path: a sticky directory protects only the file
   CHECK(fault({path + "/missing"}).empty());
 }
 
-TEST_CASE_METHOD(Files, "trusted path: interpreters and their scripts count, data files do not") {
+TEST_CASE_METHOD(Files, "trusted path: interpreters and scripts are checked, data files are not") {
   const std::string bad = script("bad", 0777);
   CHECK(fault({script("good", 0755, bad)}) == bad);
   CHECK(fault({"/bin/sh", "-e", bad}) == bad);
@@ -89,3 +91,5 @@ TEST_CASE_METHOD(Files, "trusted path: interpreters and their scripts count, dat
   CHECK(fault({"/bin/sh", "-c", "test -s " + bad}).empty());
   CHECK(fault({"/bin/cat", bad}).empty());
 }
+
+}  // namespace trusted_path_test

@@ -7,10 +7,10 @@
 #include <cstdio>
 #include <vector>
 
-namespace clusterd {
+namespace clusterd::log_test {
 namespace {
 
-// What `write` puts on stderr.
+// Returns the lines that `write` prints to stderr.
 template <class Write>
 std::vector<std::string> captured(Write write) {
   std::FILE* file = std::tmpfile();
@@ -35,21 +35,21 @@ std::vector<std::string> captured(Write write) {
   return lines;
 }
 
-TEST_CASE("log: long text is not cut, control characters do not forge lines") {
+TEST_CASE("log: long text is not truncated, and control characters cannot forge lines") {
   const auto lines = captured([] {
     Log log(LogOptions{});
     log.log(LogLevel::info, "100 % of %s\nfaked line");
-    log.log(LogLevel::debug, "not asked for");
+    log.log(LogLevel::debug, "below the level");
     log.log(LogLevel::error, std::string(9000, 'x'));
   });
   REQUIRE(lines.size() == 4);
   CHECK(lines[0].find("100 % of %s faked line") != std::string::npos);
   std::size_t count = 0;
-  for (const auto& line : lines) count += static_cast<std::size_t>(
-      std::count(line.begin(), line.end(), 'x'));
+  for (const auto& line : lines)
+    count += static_cast<std::size_t>(std::count(line.begin(), line.end(), 'x'));
   CHECK(count == 9000);
   CHECK(lines[3].find("... x") != std::string::npos);
 }
 
 }  // namespace
-}  // namespace clusterd
+}  // namespace clusterd::log_test

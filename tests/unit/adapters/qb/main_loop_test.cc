@@ -9,9 +9,9 @@
 #include <functional>
 #include <thread>
 
-#include "clusterd/adapters/qb/event_queue.h"
+#include "clusterd/runtime/event_queue.h"
 
-namespace clusterd {
+namespace clusterd::main_loop_test {
 namespace {
 
 std::unique_ptr<MainLoop> make_loop() {
@@ -22,23 +22,23 @@ std::unique_ptr<MainLoop> make_loop() {
 
 TEST_CASE("main loop: timers fire once, in order of time, and not after cancelling") {
   const auto loop = make_loop();
-  std::string story;
-  loop->add_timer(Duration(20), [&] { story += "b"; });
-  loop->add_timer(Duration(1), [&] { story += "a"; });
-  const auto cancelled = loop->add_timer(Duration(5), [&] { story += "x"; });
+  std::string events;
+  loop->add_timer(Duration(20), [&] { events += "b"; });
+  loop->add_timer(Duration(1), [&] { events += "a"; });
+  const auto cancelled = loop->add_timer(Duration(5), [&] { events += "x"; });
   loop->cancel_timer(cancelled);
   loop->cancel_timer(cancelled);
   loop->cancel_timer(Loop::kNoTimer);
   // A timer may cancel another one that is due at the same moment.
   Loop::TimerId victim = Loop::kNoTimer;
   loop->add_timer(Duration(30), [&] { loop->cancel_timer(victim); });
-  victim = loop->add_timer(Duration(40), [&] { story += "y"; });
+  victim = loop->add_timer(Duration(40), [&] { events += "y"; });
   loop->add_timer(Duration(60), [&] { loop->stop(); });
   loop->run();
-  CHECK(story == "ab");
+  CHECK(events == "ab");
 }
 
-TEST_CASE("main loop: a timer without a delay that comes again lets descriptors have their turn") {
+TEST_CASE("main loop: a repeating timer without a delay does not starve descriptors") {
   const auto loop = make_loop();
   int turns = 0;
   std::function<void()> again = [&] {
@@ -62,10 +62,10 @@ TEST_CASE("main loop: waiting for timers costs no processor time") {
   const std::clock_t before = std::clock();
   loop->run();
   const double seconds = static_cast<double>(std::clock() - before) / CLOCKS_PER_SEC;
-  CHECK(seconds < 0.04);  // of at least 0.2 s; libqb's own timers spin through half of each ms
+  CHECK(seconds < 0.04);  // out of at least 0.2 s; libqb's own timers would use much more
 }
 
-TEST_CASE("main loop: other threads wake it, and their work keeps its order") {
+TEST_CASE("main loop: work from another thread wakes it and runs in order") {
   const auto loop = make_loop();
   std::vector<int> seen;
   std::thread other([&] {
@@ -78,35 +78,39 @@ TEST_CASE("main loop: other threads wake it, and their work keeps its order") {
   CHECK(std::is_sorted(seen.begin(), seen.end()));
 }
 
-TEST_CASE("main loop: descriptors tell what is readable and that the other end is gone") {
+TEST_CASE("main loop: a descriptor reports data, and then that its peer has closed") {
   const auto loop = make_loop();
   int ends[2];
   REQUIRE(pipe(ends) == 0);
-  std::string story;
-  REQUIRE(loop->add_fd(ends[0], [&](FdEvent event) {
-    char c = 0;
-    const ssize_t got = read(ends[0], &c, 1);
-    if (got == 1) story += c;
-    if (got == 0 && event == FdEvent::hung_up) {
-      loop->remove_fd(ends[0]);
-      loop->stop();
-    }
-  }).ok());
+  std::string events;
+  REQUIRE(loop->add_fd(ends[0],
+                       [&](FdEvent event) {
+                         char c = 0;
+                         const ssize_t got = read(ends[0], &c, 1);
+                         if (got == 1) events += c;
+                         if (got == 0 && event == FdEvent::hung_up) {
+                           loop->remove_fd(ends[0]);
+                           loop->stop();
+                         }
+                       })
+              .ok());
   CHECK_FALSE(loop->add_fd(ends[0], [](FdEvent) {}).ok());
   REQUIRE(write(ends[1], "ab", 2) == 2);
   close(ends[1]);
   loop->run();
-  CHECK(story == "ab");
+  CHECK(events == "ab");
   close(ends[0]);
 }
 
 TEST_CASE("main loop: signals arrive on the loop, and a stop before the run is honoured") {
   const auto loop = make_loop();
   bool arrived = false;
-  REQUIRE(loop->on_signal(SIGTERM, [&] {
-    arrived = true;
-    loop->stop();
-  }).ok());
+  REQUIRE(loop->on_signal(SIGTERM,
+                          [&] {
+                            arrived = true;
+                            loop->stop();
+                          })
+              .ok());
   loop->add_timer(Duration(1), [] { raise(SIGTERM); });
   loop->run();
   CHECK(arrived);
@@ -114,7 +118,7 @@ TEST_CASE("main loop: signals arrive on the loop, and a stop before the run is h
   loop->run();
 }
 
-TEST_CASE("event queue: events of other threads come one by one, in order, on the loop") {
+TEST_CASE("event queue: events from another thread are consumed in order on the loop") {
   const auto loop = make_loop();
   const auto home = std::this_thread::get_id();
   std::vector<std::uint64_t> seen;
@@ -133,4 +137,4 @@ TEST_CASE("event queue: events of other threads come one by one, in order, on th
 }
 
 }  // namespace
-}  // namespace clusterd
+}  // namespace clusterd::main_loop_test

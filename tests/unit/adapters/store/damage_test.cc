@@ -1,17 +1,19 @@
-// FileStore after damage: at every byte, the answer is either everything that was acknowledged, or
-// amnesia; never bytes that nobody wrote.
+// Damages the files of a FileStore at every byte. Loading must return either all acknowledged data
+// or state_lost, and never data that was not written.
 #include <catch2/catch.hpp>
 
 #include "tests/unit/adapters/store/store_fixture.h"
+
+namespace damage_test {
 
 using namespace clusterd;
 using namespace clusterd::store_test;
 
 namespace {
 
-// Nothing acknowledged is missing, and nothing is there that was not written.
-bool sound(const StoredState& state, const Sample& sample) {
-  if (state.condition == StoreCondition::amnesiac) {
+// Returns whether the result is state_lost, or has all acknowledged records and no foreign ones.
+bool is_valid(const StoredState& state, const Sample& sample) {
+  if (state.condition == StoreCondition::state_lost) {
     return state.snapshot.empty() && state.records.empty() && !state.problem.empty();
   }
   if (state.condition != StoreCondition::intact || state.snapshot != "snapshot text") return false;
@@ -32,8 +34,7 @@ TEST_CASE("store damage: the undamaged sample is intact, with its unacknowledged
   CHECK(state.records.size() == 5);
 }
 
-TEST_CASE(
-    "store damage: a log cut at any byte is a torn tail or amnesia, by what was acknowledged") {
+TEST_CASE("store damage: a truncated log loses the state only if acknowledged data is missing") {
   const Sample made = sample();
   const TemporaryFolder folder;
   const std::string& log = made.files.at(made.log);
@@ -45,24 +46,24 @@ TEST_CASE(
     write_files(folder.path, files);
     const StoredState state = loaded(folder.path);
     INFO("cut at " << size << ": " << state.problem);
-    REQUIRE(sound(state, made));
+    REQUIRE(is_valid(state, made));
     const bool intact = state.condition == StoreCondition::intact;
     REQUIRE(intact == (size >= made.acknowledged_end));
     ++(intact ? torn : lost);
-    // What was decided once is decided the same way again: loading did not change the verdict.
+    // Loading must not change the files in a way that changes the result of the next load.
     if (size % 97 == 0) REQUIRE(loaded(folder.path).condition == state.condition);
   }
   CHECK(lost == made.acknowledged_end);
   CHECK(torn == log.size() - made.acknowledged_end + 1);
 }
 
-TEST_CASE("store damage: any one byte of any file may flip") {
+TEST_CASE("store damage: a flipped byte in any file never yields wrong data") {
   const Sample made = sample();
   const TemporaryFolder folder;
-  std::size_t amnesiac = 0;
+  std::size_t state_lost = 0;
   for (const auto& [name, bytes] : made.files) {
     for (std::size_t at = 0; at < bytes.size(); ++at) {
-      // The padding of the log's header blocks carries nothing; a sample of it is enough.
+      // The padding of the log's header blocks is unused, so a sample of it is enough.
       const bool padding = name == made.log && at < kLogStart && at % kLogBlock >= 64;
       if (padding && at % 61 != 0) continue;
       for (const int flip : {0x01, 0x80, 0xff}) {
@@ -71,19 +72,19 @@ TEST_CASE("store damage: any one byte of any file may flip") {
         write_files(folder.path, files);
         const StoredState state = loaded(folder.path);
         INFO(name << " byte " << at << " ^ " << flip << ": " << state.problem);
-        REQUIRE(sound(state, made));
-        if (state.condition == StoreCondition::amnesiac) ++amnesiac;
+        REQUIRE(is_valid(state, made));
+        if (state.condition == StoreCondition::state_lost) ++state_lost;
         const bool must_notice =
-            name == "snapshot" || (name == made.log && (at < 24 || (at >= kLogStart &&
-                                                                    at < made.acknowledged_end)));
-        if (must_notice) REQUIRE(state.condition == StoreCondition::amnesiac);
+            name == "snapshot" ||
+            (name == made.log && (at < 24 || (at >= kLogStart && at < made.acknowledged_end)));
+        if (must_notice) REQUIRE(state.condition == StoreCondition::state_lost);
       }
     }
   }
-  CHECK(amnesiac > 0);
+  CHECK(state_lost > 0);
 }
 
-TEST_CASE("store damage: a snapshot cut at any byte, or longer than it was, is amnesia") {
+TEST_CASE("store damage: a truncated or extended snapshot loses the state") {
   const Sample made = sample();
   const TemporaryFolder folder;
   const std::string& snapshot = made.files.at("snapshot");
@@ -91,15 +92,15 @@ TEST_CASE("store damage: a snapshot cut at any byte, or longer than it was, is a
     Files files = made.files;
     files["snapshot"].resize(size);
     write_files(folder.path, files);
-    REQUIRE(loaded(folder.path).condition == StoreCondition::amnesiac);
+    REQUIRE(loaded(folder.path).condition == StoreCondition::state_lost);
   }
   Files files = made.files;
   files["snapshot"] += 'x';
   write_files(folder.path, files);
-  CHECK(loaded(folder.path).condition == StoreCondition::amnesiac);
+  CHECK(loaded(folder.path).condition == StoreCondition::state_lost);
 }
 
-TEST_CASE("store damage: a missing file of an initialised store is amnesia, until an install") {
+TEST_CASE("store damage: a missing file loses the state until the next install") {
   const Sample made = sample();
   const TemporaryFolder folder;
   for (const auto& [name, bytes] : made.files) {
@@ -107,8 +108,8 @@ TEST_CASE("store damage: a missing file of an initialised store is amnesia, unti
     files.erase(name);
     write_files(folder.path, files);
     INFO("without " << name);
-    REQUIRE(loaded(folder.path).condition == StoreCondition::amnesiac);
-    REQUIRE(loaded(folder.path).condition == StoreCondition::amnesiac);
+    REQUIRE(loaded(folder.path).condition == StoreCondition::state_lost);
+    REQUIRE(loaded(folder.path).condition == StoreCondition::state_lost);
     SyncSink sink;
     {
       FileStore store(folder.path, sink);
@@ -125,7 +126,7 @@ TEST_CASE("store damage: a missing file of an initialised store is amnesia, unti
   }
 }
 
-TEST_CASE("store damage: what was cut off never comes back behind new records") {
+TEST_CASE("store damage: a truncated tail never reappears after new records") {
   const Sample made = sample();
   const TemporaryFolder folder;
   Files files = made.files;
@@ -144,7 +145,7 @@ TEST_CASE("store damage: what was cut off never comes back behind new records") 
   CHECK(state.records.back() == "FOURTH");
 }
 
-TEST_CASE("store damage: a log of another generation is never taken for this one's") {
+TEST_CASE("store damage: a log of another generation is rejected") {
   const Sample made = sample();
   const TemporaryFolder folder;
   Files files = made.files;
@@ -152,7 +153,7 @@ TEST_CASE("store damage: a log of another generation is never taken for this one
   files[made.log] = encode_empty_log(StoreGeneration(1));
   append_frame(files[made.log], end, "of the older");
   write_files(folder.path, files);
-  CHECK(loaded(folder.path).condition == StoreCondition::amnesiac);
+  CHECK(loaded(folder.path).condition == StoreCondition::state_lost);
 }
 
 TEST_CASE("store damage: a crash at any step of an install leaves the old state or the new one") {
@@ -175,7 +176,7 @@ TEST_CASE("store damage: a crash at any step of an install leaves the old state 
     REQUIRE(state.condition == StoreCondition::intact);
     REQUIRE(state.snapshot == expected);
     REQUIRE(state.records.size() == (expected == "next" ? 0 : 5));
-    REQUIRE(read_files(folder.path).size() == 3);  // strays are gone
+    REQUIRE(read_files(folder.path).size() == 3);  // stale files are removed
   };
   for (const std::size_t part : {std::size_t{0}, std::size_t{100}, after.at(new_log).size()}) {
     Files files = before.files;
@@ -212,11 +213,13 @@ TEST_CASE("store damage: a crash within the first install leaves a blank node") 
     CHECK(loaded(folder.path).condition == StoreCondition::blank);
     CHECK(read_files(folder.path).empty());
   }
-  // With an acknowledged record it was in use: then it is the marker that was lost.
+  // A log with a record shows that the store was in use, so the marker was lost.
   Files used = after;
   used.erase("initialised");
   LogEnd end = empty_log_end(StoreGeneration(1));
   append_frame(used[log], end, "r");
   write_files(folder.path, used);
-  CHECK(loaded(folder.path).condition == StoreCondition::amnesiac);
+  CHECK(loaded(folder.path).condition == StoreCondition::state_lost);
 }
+
+}  // namespace damage_test

@@ -1,4 +1,4 @@
-// The ring of segments on disk: bounded, private, and never in anybody's way.
+// Tests the segment files of a FileRecording.
 #include "clusterd/adapters/store/file_recording.h"
 
 #include <sys/stat.h>
@@ -12,6 +12,8 @@
 #include <memory>
 
 #include "tests/unit/adapters/store/store_fixture.h"
+
+namespace file_recording_test {
 
 using namespace clusterd;
 using namespace clusterd::store_test;
@@ -33,19 +35,19 @@ class RecordingBench {
     FileRecordingOptions options;
     options.limit = limit_;
     options.log = [this](const std::string& line) {
-      const std::lock_guard<std::mutex> lock(told_.mutex);
-      told_.lines.push_back(line);
+      const std::lock_guard<std::mutex> lock(logged_.mutex);
+      logged_.lines.push_back(line);
     };
     recording = std::make_unique<FileRecording>(folder(), std::move(options));
   }
-  // Waits until all is written.
+  // Waits until all data is written.
   void close() { recording.reset(); }
   [[nodiscard]] std::string folder() const { return parent_.path + "/recording"; }
-  std::vector<std::string> told() {
-    const std::lock_guard<std::mutex> lock(told_.mutex);
-    return told_.lines;
+  std::vector<std::string> logged() {
+    const std::lock_guard<std::mutex> lock(logged_.mutex);
+    return logged_.lines;
   }
-  // Name -> content.
+  // Returns the content of each file, by name.
   [[nodiscard]] std::map<std::string, std::string> files() const {
     std::map<std::string, std::string> found;
     for (const auto& entry : std::filesystem::directory_iterator(folder())) {
@@ -65,7 +67,7 @@ class RecordingBench {
  private:
   const std::uint64_t limit_;
   TemporaryFolder parent_;
-  Lines told_;
+  Lines logged_;
 };
 
 unsigned mode_of(const std::string& path) {
@@ -76,7 +78,7 @@ unsigned mode_of(const std::string& path) {
 
 }  // namespace
 
-TEST_CASE("file recording: segments are files that only root reads") {
+TEST_CASE("file recording: only the owner can read the segments") {
   RecordingBench bench;
   bench.recording->begin("head");
   bench.recording->append("one");
@@ -85,33 +87,33 @@ TEST_CASE("file recording: segments are files that only root reads") {
   CHECK(bench.files() == std::map<std::string, std::string>{{"00000001.rec", "headonetwo"}});
   CHECK(mode_of(bench.folder()) == 0700U);
   CHECK(mode_of(bench.folder() + "/00000001.rec") == 0600U);
-  CHECK(bench.told().empty());
+  CHECK(bench.logged().empty());
 }
 
-TEST_CASE("file recording: the oldest segments go, all together stay within the bound") {
+TEST_CASE("file recording: the oldest segments are deleted to stay within the limit") {
   RecordingBench bench;
   constexpr std::size_t kRounds = 30;
   for (std::size_t round = 1; round <= kRounds; ++round) {
     bench.recording->begin("head " + std::to_string(round));
-    while (bench.recording->wants() == Recording::Wants::records) {
+    while (bench.recording->state() == Recording::State::open) {
       bench.recording->append(std::string(100, 'x'));
     }
-    CHECK(bench.recording->wants() == Recording::Wants::segment);
+    CHECK(bench.recording->state() == Recording::State::segment_full);
     bench.close();
     CHECK(bench.size() <= kLimit);
     bench.open();
   }
   bench.close();
-  // The newest ones are left, under the numbers that they always had.
+  // The newest segments remain and keep their numbers.
   const auto files = bench.files();
   CHECK(bench.size() > kLimit / 2);
   CHECK(files.size() >= FileRecording::kSegments - 1);
   CHECK(files.rbegin()->first == "00000030.rec");
   CHECK(files.rbegin()->second.starts_with("head 30"));
-  CHECK(bench.told().empty());
+  CHECK(bench.logged().empty());
 }
 
-TEST_CASE("file recording: a later daemon goes on behind the segments of the earlier one") {
+TEST_CASE("file recording: a restarted daemon continues with the next segment number") {
   RecordingBench bench;
   bench.recording->begin("first");
   bench.close();
@@ -122,29 +124,29 @@ TEST_CASE("file recording: a later daemon goes on behind the segments of the ear
         std::map<std::string, std::string>{{"00000001.rec", "first"}, {"00000002.rec", "second"}});
 }
 
-TEST_CASE("file recording: one that cannot be written stops with one line") {
+TEST_CASE("file recording: a write error stops it and is logged once") {
   RecordingBench bench;
   std::ofstream(bench.folder()) << "a file where the folder should be";
   bench.recording->begin("head");
   bench.recording->append("one");
   bench.close();
-  REQUIRE(bench.told().size() == 1);
-  CHECK(bench.told()[0].starts_with("nothing is recorded for replay any more"));
+  REQUIRE(bench.logged().size() == 1);
+  CHECK(bench.logged()[0].find(bench.folder()) != std::string::npos);
 }
 
-TEST_CASE("file recording: a state larger than the bound stops it, earlier ones stay") {
+TEST_CASE("file recording: a state larger than the limit stops it and keeps earlier segments") {
   RecordingBench bench;
   bench.recording->begin("head");
   bench.close();
   bench.open();
   bench.recording->begin(std::string(kLimit + 1, 'x'));
-  CHECK(bench.recording->wants() == Recording::Wants::nothing);
+  CHECK(bench.recording->state() == Recording::State::stopped);
   bench.close();
-  CHECK(bench.told().size() == 1);
+  CHECK(bench.logged().size() == 1);
   CHECK(bench.files() == std::map<std::string, std::string>{{"00000001.rec", "head"}});
 }
 
-TEST_CASE("file recording: what crashed the daemon is on disk") {
+TEST_CASE("file recording: the last event before a crash is written") {
   RecordingBench bench;
   bench.close();
   const int signal = GENERATE(SIGABRT, SIGSEGV);
@@ -152,7 +154,7 @@ TEST_CASE("file recording: what crashed the daemon is on disk") {
   REQUIRE(child >= 0);
   if (child == 0) {
     FileRecording recording(bench.folder(), {});
-    recording.survive_crash();
+    recording.flush_on_crash();
     recording.begin("head");
     for (int i = 0; i < 1000; ++i) recording.append(".");
     recording.append("the last event");
@@ -165,3 +167,5 @@ TEST_CASE("file recording: what crashed the daemon is on disk") {
   CHECK(WTERMSIG(status) == signal);
   CHECK(bench.files().at("00000001.rec").ends_with("the last event"));
 }
+
+}  // namespace file_recording_test

@@ -10,10 +10,12 @@
 
 #include "tests/unit/adapters/store/store_fixture.h"
 
+namespace file_store_test {
+
 using namespace clusterd;
 using namespace clusterd::store_test;
 
-TEST_CASE("store: a folder that never held a state is blank, private, and stays blank") {
+TEST_CASE("store: a new directory is private and remains blank") {
   const TemporaryFolder parent;
   const std::string folder = parent.path + "/state";
   CHECK(loaded(folder).condition == StoreCondition::blank);
@@ -23,7 +25,7 @@ TEST_CASE("store: a folder that never held a state is blank, private, and stays 
   CHECK(loaded(folder).condition == StoreCondition::blank);
 }
 
-TEST_CASE("store: a folder that cannot be is an error") {
+TEST_CASE("store: a directory that cannot be created is an error") {
   const TemporaryFolder parent;
   std::ofstream(parent.path + "/file") << "x";
   SyncSink sink;
@@ -33,7 +35,7 @@ TEST_CASE("store: a folder that cannot be is an error") {
   CHECK_FALSE(file.load().ok());
 }
 
-TEST_CASE("store: what was installed, appended and synced is there again, in order") {
+TEST_CASE("store: the snapshot and the synced records are loaded again in order") {
   const TemporaryFolder folder;
   SyncSink sink;
   {
@@ -77,20 +79,20 @@ TEST_CASE("store: an install replaces snapshot and log, and leaves no other file
   CHECK(state.records == std::vector<std::string>{"record"});
 }
 
-TEST_CASE("store: the answer to an install comes behind those to all syncs before it") {
+TEST_CASE("store: the reply to an install follows the replies to all earlier syncs") {
   const TemporaryFolder folder;
   SyncSink sink;
   FileStore store(folder.path, sink);
   REQUIRE(store.load().ok());
   REQUIRE(store.install("of this node alone", {}).ok());
-  REQUIRE(store.append("nobody else has it").ok());
+  REQUIRE(store.append("a local record").ok());
   store.sync(LogIndex(150));
   REQUIRE(store.install("of the others", LogIndex(110)).ok());
   CHECK(sink.count() == 2);
   CHECK(sink.newest() == LogIndex(110));
 }
 
-TEST_CASE("store: a state that was set aside is kept, and the next daemon begins without one") {
+TEST_CASE("store: a state that was moved aside is kept, and the next load reports state_lost") {
   const TemporaryFolder folder;
   {
     SyncSink sink;
@@ -98,7 +100,7 @@ TEST_CASE("store: a state that was set aside is kept, and the next daemon begins
     REQUIRE(store.load().ok());
     REQUIRE(store.install("as it was written", {}).ok());
     REQUIRE(store.append("record").ok());
-    REQUIRE(store.set_aside("as it was in memory").ok());
+    REQUIRE(store.move_aside("as it was in memory").ok());
     CHECK_FALSE(store.append("another").ok());
     CHECK_FALSE(store.install("another", {}).ok());
   }
@@ -111,12 +113,12 @@ TEST_CASE("store: a state that was set aside is kept, and the next daemon begins
   FileStore next(folder.path, sink);
   auto found = next.load();
   REQUIRE(found.ok());
-  CHECK(found.value().condition == StoreCondition::amnesiac);
+  CHECK(found.value().condition == StoreCondition::state_lost);
   REQUIRE(next.install("of the others", {}).ok());
   CHECK(loaded(folder.path).snapshot == "of the others");
 }
 
-TEST_CASE("store: a sync without anything to sync is answered") {
+TEST_CASE("store: a sync without new records gets a reply") {
   const TemporaryFolder folder;
   SyncSink sink;
   FileStore store(folder.path, sink);
@@ -128,7 +130,7 @@ TEST_CASE("store: a sync without anything to sync is answered") {
   CHECK(sink.wait(LogIndex(2)).ok);
 }
 
-TEST_CASE("store: append never waits for a disk that hangs, and syncs that pile up are one") {
+TEST_CASE("store: append does not wait for a hung disk, and waiting syncs are combined") {
   const TemporaryFolder folder;
   SyncSink sink;
   std::atomic<bool> hang{false};
@@ -159,7 +161,7 @@ TEST_CASE("store: append never waits for a disk that hangs, and syncs that pile 
   CHECK(sink.count() == 2);
 }
 
-TEST_CASE("store: the acknowledged position costs no sync that anybody waits for") {
+TEST_CASE("store: recording the acknowledged position adds no sync before a reply") {
   const TemporaryFolder folder;
   SyncSink sink;
   std::atomic<int> syncs{0};
@@ -181,16 +183,16 @@ TEST_CASE("store: the acknowledged position costs no sync that anybody waits for
     }
     CHECK(syncs == 20);
   }
-  CHECK(syncs == 21);  // the last position, when nobody waits any more
-  // And it is there: a log cut by its last record is not taken for a torn one.
+  CHECK(syncs == 21);  // the destructor syncs the last position
+  // That position is on disk, so the loss of the last record is not mistaken for a torn tail.
   Files files = read_files(folder.path);
   std::string& log = files[log_name(StoreGeneration(1))];
   log.resize(log.size() - kFrameHeader - 1);
   write_files(folder.path, files);
-  CHECK(loaded(folder.path).condition == StoreCondition::amnesiac);
+  CHECK(loaded(folder.path).condition == StoreCondition::state_lost);
 }
 
-TEST_CASE("store: quiet time makes the acknowledged position durable") {
+TEST_CASE("store: the acknowledged position is synced after an idle period") {
   const TemporaryFolder folder;
   SyncSink sink;
   std::atomic<int> syncs{0};
@@ -229,10 +231,10 @@ TEST_CASE("store: a failed fsync is final for syncs, appends and installs") {
   broken = true;
   REQUIRE(store.append("r").ok());
   store.sync(LogIndex(1));
-  const StoreSynced answer = sink.wait(LogIndex(1));
-  CHECK_FALSE(answer.ok);
-  CHECK(answer.problem.find("durable") != std::string::npos);
-  broken = false;  // the kernel forgets the error after telling it once: we do not
+  const StoreSynced reply = sink.wait(LogIndex(1));
+  CHECK_FALSE(reply.ok);
+  CHECK(reply.problem.find("durable") != std::string::npos);
+  broken = false;  // the kernel reports the error only once, but the store must remember it
   store.sync(LogIndex(2));
   CHECK_FALSE(sink.wait(LogIndex(2)).ok);
   CHECK_FALSE(store.append("r").ok());
@@ -265,7 +267,7 @@ TEST_CASE("store: a failed install leaves the state before it, and is final") {
   CHECK(state.records == std::vector<std::string>{"r"});
 }
 
-TEST_CASE("store: a trial write tells of a full or broken disk, and leaves nothing behind") {
+TEST_CASE("store: a trial write detects a full or broken disk, and leaves no file") {
   const TemporaryFolder folder;
   SyncSink sink;
   bool works = true;
@@ -284,10 +286,10 @@ TEST_CASE("store: a trial write tells of a full or broken disk, and leaves nothi
   CHECK(store.try_write(100000).error().message.find("No space left") != std::string::npos);
   CHECK(read_files(folder.path) == files);
   works = true;
-  CHECK(store.append("r").ok());  // a trial that failed is no failure of the store
+  CHECK(store.append("r").ok());  // a failed trial does not make the store fail
 }
 
-TEST_CASE("store: installs beside syncs lose nothing and answer everything before they return") {
+TEST_CASE("store: an install concurrent with syncs loses nothing and replies to all of them") {
   const TemporaryFolder folder;
   SyncSink sink;
   {
@@ -310,3 +312,5 @@ TEST_CASE("store: installs beside syncs lose nothing and answer everything befor
   CHECK(state.records.front() == "381");
   CHECK(state.records.back() == "400");
 }
+
+}  // namespace file_store_test

@@ -1,14 +1,15 @@
-// A replay that kills the daemon is counted, one that ends is not.
 #include "clusterd/adapters/store/replay_guard.h"
 
 #include <catch2/catch.hpp>
 
 #include "tests/unit/adapters/store/store_fixture.h"
 
+namespace replay_guard_test {
+
 using namespace clusterd;
 using namespace clusterd::store_test;
 
-TEST_CASE("replay guard: counts the replays that never ended, until one does") {
+TEST_CASE("replay guard: unfinished replays are counted until one finishes") {
   const TemporaryFolder folder;
   const ReplayGuard guard(folder.path + "/replaying");
   for (std::size_t crashed = 0; crashed < 4; ++crashed) {
@@ -22,6 +23,8 @@ TEST_CASE("replay guard: counts the replays that never ended, until one does") {
   CHECK(guard.end().ok());
 }
 
-TEST_CASE("replay guard: a folder that is not there is an error") {
+TEST_CASE("replay guard: a missing directory is an error") {
   CHECK_FALSE(ReplayGuard("/nowhere/at/all/replaying").begin().ok());
 }
+
+}  // namespace replay_guard_test

@@ -1,5 +1,4 @@
-// What the tests of FileStore share: a folder that goes away, a sink that can be waited on, and
-// files as strings.
+// Helpers for the tests of FileStore.
 #pragma once
 
 #include <stdlib.h>
@@ -21,42 +20,43 @@
 
 namespace clusterd::store_test {
 
-// In memory: these tests load thousands of times, and never depend on a real flush.
+// A directory in memory, because these tests load thousands of times and need no real flush.
 struct TemporaryFolder : test::TemporaryFolder {
   TemporaryFolder()
       : test::TemporaryFolder(std::filesystem::is_directory("/dev/shm") ? "/dev/shm" : "/tmp") {}
 };
 
-class SyncSink final : public EventSink {
+class SyncSink final : public Sink<StoreEvent> {
  public:
-  void post(Event event) override {
-    const std::lock_guard<std::mutex> lock(mutex_);
-    answers_.push_back(std::get<StoreSynced>(event));
-    changed_.notify_all();
-  }
-  // The answer that covers `upto`.
+  // Waits for the reply that covers `upto`, and returns it.
   StoreSynced wait(LogIndex upto) {
     std::unique_lock<std::mutex> lock(mutex_);
     const bool came = changed_.wait_for(lock, std::chrono::seconds(20), [&] {
-      return !answers_.empty() && answers_.back().upto >= upto;
+      return !replies_.empty() && replies_.back().upto >= upto;
     });
     REQUIRE(came);
-    return answers_.back();
+    return replies_.back();
   }
-  // The newest answer so far.
+  // Returns the index of the latest reply.
   LogIndex newest() {
     const std::lock_guard<std::mutex> lock(mutex_);
-    return answers_.empty() ? LogIndex(0) : answers_.back().upto;
+    return replies_.empty() ? LogIndex(0) : replies_.back().upto;
   }
   std::size_t count() {
     const std::lock_guard<std::mutex> lock(mutex_);
-    return answers_.size();
+    return replies_.size();
   }
 
  private:
+  void on_posted(StoreEvent event) override {
+    const std::lock_guard<std::mutex> lock(mutex_);
+    replies_.push_back(std::get<StoreSynced>(event));
+    changed_.notify_all();
+  }
+
   std::mutex mutex_;
   std::condition_variable changed_;
-  std::vector<StoreSynced> answers_;
+  std::vector<StoreSynced> replies_;
 };
 
 using Files = std::map<std::string, std::string>;
@@ -87,12 +87,12 @@ inline StoredState loaded(const std::string& folder) {
   return std::move(state).value();
 }
 
-// A store in use: a snapshot, acknowledged records, and records that were written by the system
-// but never acknowledged.
+// The files of a store with a snapshot, acknowledged records, and records that were written but
+// never acknowledged.
 struct Sample {
   std::vector<std::string> acknowledged = {"first", "", "the third record"};
   std::vector<std::string> torn = {"fourth", "fifth record"};
-  std::string log;  // name
+  std::string log;  // the file name
   Files files;
   std::size_t acknowledged_end = 0;  // offset in the log
 };

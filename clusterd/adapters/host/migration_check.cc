@@ -1,0 +1,61 @@
+#include "clusterd/adapters/host/migration_check.h"
+
+#include <fmt/core.h>
+
+#include <algorithm>
+#include <filesystem>
+#include <system_error>
+
+#include "clusterd/adapters/host/settings_file.h"
+#include "clusterd/adapters/process/tool.h"
+#include "clusterd/base/text.h"
+#include "clusterd/model/config/libvirt_uri.h"
+
+namespace clusterd {
+namespace {
+
+bool exists(const std::string& path) {
+  std::error_code ignored;
+  return std::filesystem::exists(path, ignored);
+}
+
+// Returns whether the text has only characters without a special meaning in a URI.
+bool is_uri_safe(const std::string& text) {
+  return std::all_of(text.begin(), text.end(), [](char c) {
+    return (c >= '0' && c <= '9') || (c >= 'A' && c <= 'Z') || (c >= 'a' && c <= 'z') || c == '.' ||
+           c == '_' || c == '-';
+  });
+}
+
+}  // namespace
+
+Status check_libvirt_connection(MigrationTransport transport, const std::string& address) {
+  if (!is_uri_safe(address)) {
+    return Error{fmt::format("invalid address \"{}\"", sanitize_text(address, 40))};
+  }
+  // libvirt has no connection timeout, so the attempt runs in a process that can be killed.
+  const std::string uri = libvirt_uri(transport, address);
+  const auto virsh =
+      run_tool({"virsh", "--connect", uri, "hostname"}, Duration(5000), ToolStderr::captured);
+  if (!virsh) return virsh.error();
+  if (virsh.value().succeeded) return ok_status();
+  const std::string last = last_lines(virsh.value().output, 300);
+  const std::string prefix = "error: ";  // the last such line has the cause
+  const std::size_t cause = last.rfind(prefix);
+  if (cause != std::string::npos) return Error{last.substr(cause + prefix.size())};
+  return Error{fmt::format("`virsh --connect \"{}\" hostname` failed", uri)};
+}
+
+std::optional<std::string> missing_certificate(const std::string& etc) {
+  auto keys = read_keys(etc + "/libvirt/qemu.conf");
+  std::string folder = keys["migrate_tls_x509_cert_dir"];
+  if (folder.empty() && exists(etc + "/pki/libvirt-migrate")) folder = etc + "/pki/libvirt-migrate";
+  if (folder.empty()) folder = keys["default_tls_x509_cert_dir"];
+  if (folder.empty()) folder = etc + "/pki/qemu";
+  for (const char* name : {"/ca-cert.pem", "/server-cert.pem", "/server-key.pem"}) {
+    if (!exists(folder + name)) return folder + name;
+  }
+  return std::nullopt;
+}
+
+}  // namespace clusterd

@@ -1,0 +1,22 @@
+// Checks the prerequisites of live migration for `clusterctl doctor`. The caller must be root,
+// because libvirtd uses root's certificates and SSH keys.
+#pragma once
+
+#include <optional>
+#include <string>
+
+#include "clusterd/base/result.h"
+#include "clusterd/model/config/declarations.h"
+
+namespace clusterd {
+
+// Connects to libvirt at `address` as a migration would. Fails if the address is invalid or the
+// connection is not established within five seconds.
+[[nodiscard]] Status check_libvirt_connection(MigrationTransport transport,
+                                              const std::string& address);
+
+// With the `tls` transport, QEMU sends the memory itself and needs its own certificates. Returns
+// the first such file that is missing, or nullopt. Source: the comments in /etc/libvirt/qemu.conf.
+[[nodiscard]] std::optional<std::string> missing_certificate(const std::string& etc = "/etc");
+
+}  // namespace clusterd

@@ -1,0 +1,122 @@
+#include "clusterd/daemon/node_adapters.h"
+
+#include <unistd.h>
+
+#include <chrono>
+#include <random>
+
+#include "clusterd/adapters/corosync/cmap_nodelist.h"
+#include "clusterd/adapters/corosync/corosync_settings.h"
+#include "clusterd/adapters/host/virtual_machine.h"
+#include "clusterd/adapters/store/replay_guard.h"
+#include "clusterd/daemon/stopwatch.h"
+
+namespace clusterd {
+namespace {
+
+ClusterTime wall_now() {
+  const auto since_epoch = std::chrono::system_clock::now().time_since_epoch();
+  return ClusterTime{std::chrono::duration_cast<Duration>(since_epoch).count()};
+}
+
+GuestProberOptions prober_options(MetricsExporter& metrics) {
+  GuestProberOptions options;
+  options.seed = std::random_device{}();
+  options.read_links = read_link_addresses;
+  options.counted = [&metrics](const char* outcome) { metrics.count_guest_check(outcome); };
+  options.timed = [&metrics](const char* check, double seconds) {
+    metrics.observe(Timed::guest_check, check, seconds);
+  };
+  return options;
+}
+
+HeartbeatClientOptions heartbeat_options(MetricsExporter& metrics) {
+  HeartbeatClientOptions options;
+  options.on_poll = [&metrics](const std::string& storage, double seconds) {
+    metrics.observe(Timed::heartbeat, storage, seconds);
+  };
+  return options;
+}
+
+}  // namespace
+
+NodeAdapters::NodeAdapters(Loop& loop, MetricsExporter& metrics, const NodeSettings& settings,
+                           bool may_sleep, Hooks hooks)
+    : loop_(loop),
+      metrics_(metrics),
+      settings_(settings),
+      hooks_(std::move(hooks)),
+      events_(loop, hooks_.consume),
+      store_(make_store()),
+      hypervisor_(libvirt_options(may_sleep), events_),
+      fencer_(events_),
+      prober_(prober_options(metrics), hypervisor_, events_),
+      heartbeat_(loop, events_, heartbeat_options(metrics)) {}
+
+std::unique_ptr<FileStore> NodeAdapters::make_store() {
+  FileStoreOptions options;
+  options.sync_data = [this](int fd) {
+    const Stopwatch sync;
+    const int result = ::fdatasync(fd);
+    metrics_.observe(Timed::store_sync, "", sync.seconds());
+    return result;
+  };
+  return std::make_unique<FileStore>(settings_.state_dir + "/state", events_, std::move(options));
+}
+
+LibvirtOptions NodeAdapters::libvirt_options(bool may_sleep) {
+  LibvirtOptions options;
+  options.uri = settings_.libvirt_uri;
+  options.virt_type = settings_.virt_type;
+  options.may_sleep = may_sleep;
+  options.version = CLUSTERD_VERSION;
+  options.run_dir = settings_.run_dir;
+  options.state_dir = settings_.state_dir;
+  options.diagnostics_size = settings_.diagnostics_size;
+  options.hook = "/etc/libvirt/hooks/qemu.d/clusterd";
+  options.log = [this](const std::string& line) {
+    loop_.post([this, line] { hooks_.log(LogLevel::info, line); });
+  };
+  options.called = [this](const char* function) { metrics_.count_libvirt_call(function); };
+  options.returned = [this](const char* function, double seconds, bool failed) {
+    metrics_.observe(Timed::libvirt_call, function, seconds);
+    if (failed) metrics_.count_libvirt_error(function);
+  };
+  return options;
+}
+
+Status NodeAdapters::open_watchdog(const BootId& boot) {
+  const auto corosync = read_corosync_settings();
+  if (!corosync) return corosync.error();
+  WatchdogClientOptions options;
+  options.device = settings_.watchdog_device;
+  options.boot = boot.str();
+  if (is_virtual_machine()) options.unsafe = kVirtualWatchdog;
+  options.ring = corosync.value().ring_change;
+  watchdog_ = std::make_unique<WatchdogClient>(loop_, events_, std::move(options));
+  return ok_status();
+}
+
+Result<Loaded> NodeAdapters::load_state() {
+  auto stored = read_store(*store_);
+  if (!stored) return stored.error();
+  // The guard covers only the replay. A daemon that is killed while it waits for a slow disk must
+  // not count as a crash.
+  const ReplayGuard guard(settings_.run_dir + "/replaying");
+  const auto crashes = guard.begin();
+  if (!crashes) return crashes.error();
+  if (crashes.value() >= ReplayGuard::kMaxCrashes) {
+    hooks_.log(LogLevel::error,
+               "clusterd crashed twice while replaying its stored state, and is starting without "
+               "it. Please report this bug with the *.diverged files in the state directory");
+    if (const Status moved = store_->move_aside(""); !moved) return moved.error();
+    store_ = make_store();
+    stored = read_store(*store_);
+    if (!stored) return stored.error();
+  }
+  Loaded loaded = start_from(stored.value(), hypervisor_, wall_now());
+  if (const Status ended = guard.end(); !ended) return ended.error();
+  return loaded;
+}
+
+}  // namespace clusterd

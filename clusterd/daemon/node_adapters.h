@@ -1,0 +1,69 @@
+// NodeAdapters: creates and owns the adapters that post events to the driver, and connects them to
+// the log and the metrics. Main loop only.
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <string>
+
+#include "clusterd/adapters/metrics/metrics_exporter.h"
+#include "clusterd/adapters/qb/log.h"
+#include "clusterd/adapters/store/file_store.h"
+#include "clusterd/config/node_settings.h"
+#include "clusterd/runtime/event_queue.h"
+#include "clusterd/runtime/load.h"
+#include "fencing/agent/agent_fencer.h"
+#include "fencing/storage/heartbeat_client.h"
+#include "fencing/watchdog/watchdog_client.h"
+#include "resource-agents/libvirt/libvirt_hypervisor.h"
+#include "resource-agents/probes/guest_prober.h"
+
+namespace clusterd {
+
+class NodeAdapters {
+ public:
+  // Both are called on the main loop.
+  struct Hooks {
+    std::function<void(Event)> consume;
+    std::function<void(LogLevel, const std::string&)> log;
+  };
+
+  // `loop`, `metrics` and `settings` outlive the adapters, and the loop does not run after their
+  // destruction. `may_sleep` (this host can be suspended) is reported to the other nodes.
+  NodeAdapters(Loop& loop, MetricsExporter& metrics, const NodeSettings& settings, bool may_sleep,
+               Hooks hooks);
+
+  // Creates watchdog(). Fails if Corosync's settings cannot be read.
+  [[nodiscard]] Status open_watchdog(const BootId& boot);
+  // Reads and replays the stored state. A state that repeatedly crashes the daemon is moved aside
+  // (R29), which invalidates references to store(). Fails if the state or run directory is
+  // unusable.
+  [[nodiscard]] Result<Loaded> load_state();
+
+  [[nodiscard]] EventQueue& events() { return events_; }
+  [[nodiscard]] Store& store() { return *store_; }
+  [[nodiscard]] LibvirtHypervisor& hypervisor() { return hypervisor_; }
+  [[nodiscard]] Fencer& fencer() { return fencer_; }
+  [[nodiscard]] Prober& prober() { return prober_; }
+  [[nodiscard]] WatchdogClient& watchdog() { return *watchdog_; }
+  [[nodiscard]] Heartbeat& heartbeat() { return heartbeat_; }
+
+ private:
+  [[nodiscard]] std::unique_ptr<FileStore> make_store();
+  [[nodiscard]] LibvirtOptions libvirt_options(bool may_sleep);
+
+  Loop& loop_;
+  MetricsExporter& metrics_;
+  const NodeSettings& settings_;
+  const Hooks hooks_;
+  // Each of these may use the earlier ones until it is destroyed.
+  EventQueue events_;
+  std::unique_ptr<FileStore> store_;
+  LibvirtHypervisor hypervisor_;
+  AgentFencer fencer_;
+  GuestProber prober_;
+  std::unique_ptr<WatchdogClient> watchdog_;
+  HeartbeatClient heartbeat_;
+};
+
+}  // namespace clusterd

@@ -1,0 +1,186 @@
+#include "clusterd/runtime/metrics_collector.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "clusterd/engine/protection/protection.h"
+#include "clusterd/engine/status/current_status.h"
+
+namespace clusterd {
+namespace {
+
+// A guest agent may respond long after its VM has started, or never.
+constexpr Duration kWatchAfterEnd{600'000};
+
+const char* exposure_label(Exposure exposure) {
+  switch (exposure) {
+    case Exposure::blocked:
+      return "blocked";
+    case Exposure::alone:
+      return "no_other_node";
+    case Exposure::unfenceable:
+      return "no_fencing";
+    case Exposure::no_quorum:
+      return "no_quorum";
+    case Exposure::undeclared:
+      return "undeclared";
+  }
+  return "";
+}
+
+MetricsSnapshot::Node gauges_of(const NodeReport& node) {
+  const auto vcpus = [](std::uint64_t count) { return static_cast<std::uint32_t>(count); };
+  std::optional<bool> armed;
+  if (node.watchdog) armed = node.watchdog->armed;
+  return {node.name,
+          node.state,
+          node.declared ? std::optional(node.fenceable) : std::nullopt,
+          node.quarantined,
+          {node.memory_total, vcpus(node.vcpus_total)},
+          {node.memory_used, vcpus(node.vcpus_used)},
+          armed};
+}
+
+MetricsSnapshot::Vm gauges_of(const VmReport& vm) {
+  std::optional<Duration> predicted;
+  if (vm.downtime) predicted = vm.downtime->total();
+  std::optional<StartError> blocked;
+  if (vm.start_blocked) blocked = vm.start_blocked->cause.error;
+  std::optional<HoldCause> held;
+  if (vm.hold && vm.desired != DesiredState::unmanaged) held = vm.hold->cause;
+  return {vm.name, vm.state, vm.health, predicted, vm.node, vm.rto, vm.measured_downtime,
+          blocked, held};
+}
+
+MetricsSnapshot::Reserve gauges_of(const ReserveReport& reserve) {
+  const LimitNames names = names_of(reserve.limit.cause);
+  return {reserve.required,        reserve.tolerated,        reserve.capacity.tolerated,
+          std::string(names.code), std::string(names.cause), reserve.limit.node};
+}
+
+// Without active VMs, every ratio is 1.
+std::map<std::string, double> coverage_ratios(const CoverageReport& coverage) {
+  const auto share = [&](std::size_t part) {
+    return coverage.active == 0 ? 1.0
+                                : static_cast<double>(part) / static_cast<double>(coverage.active);
+  };
+  return {{"recovery", share(coverage.recovered)},
+          {"health_checks", share(coverage.checked)},
+          {"reserve", share(coverage.placed)}};
+}
+
+}  // namespace
+
+MetricsSnapshot snapshot_of(const ClusterState& state, const LocalView& local, ClusterTime now,
+                            const std::optional<Reserve>& reserve) {
+  const StatusReport report =
+      report_current_status(state, local, now, reserve ? &*reserve : nullptr);
+  MetricsSnapshot snapshot;
+  snapshot.quorate = report.quorate;
+  snapshot.synced = report.synced;
+  snapshot.armed = report.armed;
+  snapshot.epoch = report.epoch;
+  snapshot.alarms = report.alarms.size();
+  for (const auto& [exposure, count] : unprotected_vms(state, local.quorate)) {
+    snapshot.unprotected_vms[exposure_label(exposure)] = count;
+  }
+  snapshot.coverage = coverage_ratios(report.coverage);
+  if (report.reserve) snapshot.reserve = gauges_of(*report.reserve);
+  for (const auto& [id, failover] : state.failovers) {
+    if (!failover.done) ++snapshot.failovers_in_progress;
+    snapshot.last_failover = failover.ring;
+  }
+  for (const NodeReport& node : report.nodes) {
+    snapshot.nodes.push_back(gauges_of(node));
+    // The status of storages and fence devices is current only for a member.
+    if (node.state == NodeStatus::unknown || member_of(state, node.id) == nullptr) continue;
+    for (const NodeReport::Storage& storage : node.storages) {
+      snapshot.storages.push_back({node.name, storage.name, !storage.lost});
+    }
+    for (const NodeReport::Device& device : node.fence_devices) {
+      snapshot.devices.push_back({node.name, device.name, device.verified, device.duration,
+                                  device.unreachable_from.size()});
+    }
+  }
+  for (const VmReport& vm : report.vms) snapshot.vms.push_back(gauges_of(vm));
+  for (const UndeclaredReport& vm : report.undeclared) {
+    snapshot.undeclared.push_back({vm.node, vm.name});
+  }
+  return snapshot;
+}
+
+void HistoryCounter::update(const ClusterState& state, bool synced) {
+  if (!synced) return;
+  if (!next_) return begin(state);
+  for (auto event = state.history.lower_bound(*next_); event != state.history.end(); ++event) {
+    count(state, event->second);
+  }
+  // Never go back, or a state transfer with a shorter history would count events twice.
+  next_ = std::max(*next_, state.next_event);
+  std::erase_if(failovers_, [&](const auto& one) { return !state.failovers.contains(one.first); });
+  for (const auto& [id, record] : state.failovers) observe(state, record);
+}
+
+void HistoryCounter::begin(const ClusterState& state) {
+  next_ = state.next_event;
+  for (const auto& [id, record] : state.failovers) {
+    Watched& watched = failovers_[id];
+    const FailoverPhases phases = phases_of(record);
+    for (std::size_t i = 0; i < phases.size(); ++i) watched.observed[i] = phases[i].at.has_value();
+  }
+}
+
+void HistoryCounter::count(const ClusterState& state, const HistoryEvent& event) {
+  if (event.node) {
+    for (const auto& [device, outcome] : event.devices) {
+      metrics_.count_fence(node_name(state, *event.node), device, outcome);
+    }
+  }
+  if (event.kind == EventKind::vm_failed && event.vm && event.cause == Cause::unhealthy) {
+    unhealthy_.insert(*event.vm);
+  }
+  if (event.kind != EventKind::vm_starting || !event.cause || !event.vm) return;
+  // The planner restarts an unhealthy VM like a crashed one, but the metric distinguishes them.
+  const bool failed = event.cause == Cause::restart_in_place || event.cause == Cause::relocation;
+  const bool unhealthy = unhealthy_.erase(*event.vm) > 0 && failed;
+  const auto vm = state.vms.find(*event.vm);
+  if (vm == state.vms.end()) return;
+  metrics_.count_restart(vm->second.name, unhealthy ? Cause::unhealthy : *event.cause);
+}
+
+void HistoryCounter::observe(const ClusterState& state, const FailoverRecord& record) {
+  Watched& watched = failovers_[record.id];
+  if (watched.closed) return;
+  const FailoverPhases phases = phases_of(record);
+  for (std::size_t i = 0; i < phases.size(); ++i) {
+    if (!phases[i].at || watched.observed[i]) continue;
+    watched.observed[i] = true;
+    metrics_.observe_failover(phases[i].name, *phases[i].at);
+  }
+  const bool over = record.done && state.time - record.ring > kWatchAfterEnd;
+  watched.closed = over || watched.observed.all();
+}
+
+MetricsCollector::MetricsCollector(Loop& loop, Metrics& metrics, Take take)
+    : loop_(loop), metrics_(metrics), take_(std::move(take)), history_(metrics) {}
+
+MetricsCollector::~MetricsCollector() {
+  loop_.cancel_timer(timer_);
+}
+
+bool MetricsCollector::update(const ClusterState& state, const LocalView& local) {
+  const Inputs inputs{state.position, state.time,  local.quorate,
+                      local.active,   local.group, local.alarms.size()};
+  if (last_inputs_ == inputs) return false;
+  last_inputs_ = inputs;
+  history_.update(state, local.active);
+  if (timer_ != Loop::kNoTimer) return true;
+  // The delay keeps this work out of the first moments of a failover.
+  timer_ = loop_.add_timer(kPublishDelay, [this] {
+    timer_ = Loop::kNoTimer;
+    metrics_.publish(take_());
+  });
+  return true;
+}
+
+}  // namespace clusterd

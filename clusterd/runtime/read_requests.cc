@@ -1,0 +1,103 @@
+#include "clusterd/runtime/read_requests.h"
+
+#include "clusterd/base/overloaded.h"
+#include "clusterd/codec/json_config.h"
+#include "clusterd/codec/json_report.h"
+#include "clusterd/codec/validate.h"
+#include "clusterd/engine/protection/tolerance.h"
+#include "clusterd/engine/status/cluster_status.h"
+#include "clusterd/engine/status/current_status.h"
+#include "clusterd/engine/whatif/forecast.h"
+#include "clusterd/engine/whatif/review.h"
+#include "clusterd/model/serialization.h"
+#include "clusterd/notices/core.h"
+#include "clusterd/notices/daemon.h"
+#include "clusterd/notices/runtime.h"
+
+namespace clusterd {
+namespace {
+
+ControlReply payload_reply(std::string payload) {
+  return {ReplyCode::done, {}, std::move(payload)};
+}
+
+ControlReply explain_reply(const ExplainVm& request, const ClusterState& state,
+                           const LocalView& local, ClusterTime now) {
+  const auto report = explain_vm(state, local, request.name, now);
+  if (!report) return {ReplyCode::rejected, {notice::unknown_vm(request.name)}};
+  return payload_reply(to_json(*report));
+}
+
+ControlReply status_reply(const ClusterState& state, const LocalView& local, ClusterTime now,
+                          ReserveWatch& reserve) {
+  const auto& known = reserve.current(state, now);
+  const StatusReport report = report_current_status(state, local, now, known ? &*known : nullptr);
+  return payload_reply(to_json(report));
+}
+
+ControlReply what_if_reply(const WhatIf& request, const ClusterState& state, const LocalView& local,
+                           ClusterTime now, ReserveWatch& reserve) {
+  const auto down = nodes_named(state, request.down);
+  const auto drained = nodes_named(state, request.drain);
+  for (const auto* nodes : {&down, &drained}) {
+    if (const auto* problem = std::get_if<Notice>(nodes)) return {ReplyCode::rejected, {*problem}};
+  }
+  const Forecast forecast = forecast_failure(state, std::get<FlatSet<NodeId>>(down), now,
+                                             std::get<FlatSet<NodeId>>(drained), local.quorate);
+  ForecastReport report = report_forecast(state, forecast);
+  if (const auto& known = reserve.current(state, now)) {
+    report.reserve_before = report_reserve(state, *known, now, local.quorate);
+  }
+  ControlReply reply = payload_reply(to_json(report));
+  if (!forecast.feasible || forecast.drain_rejected) reply.code = ReplyCode::rejected;
+  return reply;
+}
+
+// Reads the archive only if the events in the state do not satisfy the query.
+ControlReply history_reply(const GetHistory& wanted, const ClusterState& state, Archive* archive) {
+  const std::vector<HistoryLine> recent = history_lines(state, wanted);
+  const auto& history = state.history;
+  const std::uint64_t first = history.empty() ? state.next_event : history.begin()->first;
+  const bool enough =
+      (wanted.newest != 0 && recent.size() > wanted.limit()) ||
+      (wanted.since && !recent.empty() && *wanted.since > history.begin()->second.at);
+  if (archive == nullptr || enough || first <= wanted.after_sequence + 1) {
+    return payload_reply(history_json(wanted, {}, recent));
+  }
+  const auto old = archive->find(wanted, first);
+  if (!old) return {ReplyCode::rejected, {notice::history_archive_unreadable(old.error().message)}};
+  return payload_reply(history_json(wanted, old.value(), recent));
+}
+
+}  // namespace
+
+ControlReply serve_query(const ControlRequest& request, const ClusterState& state,
+                         const LocalView& local, ClusterTime now, ReserveWatch& reserve,
+                         Archive* archive) {
+  if (const auto problem = validate(request)) {
+    // A dry run fails with the same code as the change itself.
+    const bool dry_run = std::holds_alternative<ApplyConfiguration>(request);
+    return {dry_run ? ReplyCode::rejected : ReplyCode::usage,
+            {notice::control_request_invalid(*problem)}};
+  }
+  return std::visit(
+      overloaded{
+          [&](const GetStatus&) { return status_reply(state, local, now, reserve); },
+          [&](const GetConfiguration&) { return payload_reply(configuration_json(state.config)); },
+          [&](const ExplainVm& query) { return explain_reply(query, state, local, now); },
+          [&](const GetHistory& query) { return history_reply(query, state, archive); },
+          [&](const GetFailovers& query) {
+            return payload_reply(failovers_json(state, query.id, local.detection));
+          },
+          [&](const ApplyConfiguration& query) {
+            return payload_reply(review_json(state.config, review(state, change_of(query), now)));
+          },
+          [&](const WhatIf& query) { return what_if_reply(query, state, local, now, reserve); },
+          [&](const ExportConfiguration&) { return payload_reply(serialized(state.config)); },
+          [](const auto&) {
+            return ControlReply{ReplyCode::usage, {notice::query_not_read_only()}};
+          }},
+      request);
+}
+
+}  // namespace clusterd

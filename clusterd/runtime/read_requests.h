@@ -1,0 +1,18 @@
+// Serves read-only requests from a replica of the cluster state.
+#pragma once
+
+#include "clusterd/engine/controller.h"
+#include "clusterd/model/api/control.h"
+#include "clusterd/ports/archive.h"
+#include "clusterd/runtime/reserve_watch.h"
+
+namespace clusterd {
+
+// Validates a request of RequestKind::state_query and returns its reply, for both clusterctl and
+// the HTTP API. The caller must have checked the permission. With an `archive`, a history query
+// includes older events and may block on the disk.
+[[nodiscard]] ControlReply serve_query(const ControlRequest& request, const ClusterState& state,
+                                       const LocalView& local, ClusterTime now,
+                                       ReserveWatch& reserve, Archive* archive = nullptr);
+
+}  // namespace clusterd

@@ -1,0 +1,89 @@
+#include "clusterd/runtime/sanitize.h"
+
+#include <algorithm>
+#include <iterator>
+
+#include "clusterd/base/overloaded.h"
+#include "clusterd/base/text.h"
+#include "clusterd/codec/validate.h"
+
+namespace clusterd {
+namespace {
+
+void sanitize(std::string& text) {
+  text = sanitize_line(text, limits::kDetail);
+}
+
+// An oversized list is cleared, which means "unknown". A truncated list would wrongly indicate that
+// the host lacks the remaining entries.
+void sanitize(std::set<std::string>& names) {
+  constexpr std::size_t kMaxNames = 4096;
+  std::set<std::string> clean;
+  for (const std::string& name : names) {
+    if (!name.empty()) clean.insert(sanitize_line(name, limits::kName));
+  }
+  if (clean.size() > kMaxNames) clean.clear();
+  names = std::move(clean);
+}
+
+void sanitize(Resources& size) {
+  size.memory = std::min(size.memory, limits::kMemory);
+  size.vcpus = std::min(size.vcpus, limits::kVcpus);
+}
+
+void sanitize(UndeclaredDomain& domain) {
+  domain.name = sanitize_line(domain.name, limits::kName);
+  domain.os = sanitize_line(domain.os, limits::kName);
+  sanitize(domain.size);
+}
+
+void sanitize(HostFacts& facts) {
+  sanitize(facts.cpu_model);
+  sanitize(facts.problem);
+  sanitize(facts.cpu_vendor);
+  sanitize(facts.cpu_models);
+  sanitize(facts.machines);
+  sanitize(facts.virt_type);
+  sanitize(facts.version);
+  sanitize(facts.total);
+  for (auto& [vm, domain] : facts.undeclared) sanitize(domain);
+  while (facts.undeclared.size() > kUndeclaredLimit) {
+    facts.undeclared.erase(std::prev(facts.undeclared.end()));
+  }
+}
+
+}  // namespace
+
+void sanitize(Event& event) {
+  std::visit(overloaded{
+                 [](StoreSynced& e) { sanitize(e.problem); },
+                 [](DomainQueried& e) {
+                   if (e.found && e.found->undeclared) sanitize(*e.found->undeclared);
+                 },
+                 [](DomainsListed& e) { sanitize(e.facts); },
+                 [](VmOperationEnded& e) {
+                   sanitize(e.detail);
+                   sanitize(e.diagnostics);
+                 },
+                 [](HypervisorConnection& e) { sanitize(e.problem); },
+                 [](PowerOperationEnded& e) { sanitize(e.detail); },
+                 [](ClientRequest& e) { sanitize(e.user); },
+                 [](GuestChecked& e) {
+                   sanitize(e.check);
+                   sanitize(e.detail);
+                 },
+                 [](GuestRepaired& e) { sanitize(e.detail); },
+                 [](GuestRebooted& e) { sanitize(e.reason); },
+                 [](WatchdogChanged& e) {
+                   sanitize(e.device);
+                   sanitize(e.unsafe);
+                   sanitize(e.problem);
+                   sanitize(e.last_reset);
+                 },
+                 [](StorageObserved& e) { sanitize(e.problem); },
+                 [](auto&) {},
+             },
+             event);
+}
+
+}  // namespace clusterd

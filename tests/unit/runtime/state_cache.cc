@@ -1,0 +1,172 @@
+// Tests reading the replica from another thread, with a running and with a blocked main loop.
+#include "clusterd/runtime/state_cache.h"
+
+#include <catch2/catch.hpp>
+#include <future>
+#include <nlohmann/json.hpp>
+#include <thread>
+
+#include "clusterd/adapters/qb/main_loop.h"
+#include "clusterd/runtime/query_worker.h"
+#include "clusterd/runtime/read_requests.h"
+#include "tests/support/cluster_builder.h"
+
+namespace state_cache_test {
+
+using namespace clusterd;
+using namespace clusterd::test;
+
+namespace {
+
+// A main loop that runs on its own thread.
+class RunningLoop {
+ public:
+  RunningLoop() : loop(std::move(MainLoop::create()).value()), thread_([this] { loop->run(); }) {}
+  ~RunningLoop() {
+    loop->post([this] { loop->stop(); });
+    thread_.join();
+  }
+  // Runs `work` on the loop and waits for it.
+  void on_loop(const std::function<void()>& work) const {
+    std::atomic<bool> done = false;
+    loop->post([&] {
+      work();
+      done = true;
+      done.notify_all();
+    });
+    done.wait(false);
+  }
+  const std::unique_ptr<MainLoop> loop;
+
+ private:
+  std::thread thread_;
+};
+
+LocalView synced_view() {
+  LocalView local;
+  local.in_view = local.quorate = local.active = true;
+  return local;
+}
+
+nlohmann::json cluster_status(StateCache& cache) {
+  return nlohmann::json::parse(cache.responder()(GetStatus{}).payload).at("cluster");
+}
+
+}  // namespace
+
+TEST_CASE("state cache: each reply reflects the latest state of the loop") {
+  ClusterBuilder cluster;
+  cluster.node("n1").node("n2").vm("a", {.on = "n1"});
+  ReserveWatch reserve;
+  const RunningLoop running;
+  StateCache cache(*running.loop, [&] {
+    return StateCache::Source{cluster.state(), synced_view(), cluster.state().time};
+  });
+  const auto cached = [&] { return cache.responder()(GetHistory{}).payload; };
+  const auto direct = [&] {
+    const ClusterState& state = cluster.state();
+    return serve_query(GetHistory{}, state, synced_view(), state.time, reserve).payload;
+  };
+  CHECK(cached() == direct());
+  for (int i = 0; i < 50; ++i) {
+    running.on_loop([&] {
+      ClusterState& state = cluster.state();
+      state.position.index = state.position.index.next();
+      state.history[state.next_event].sequence = state.next_event;
+      ++state.next_event;
+    });
+    REQUIRE(cached() == direct());
+  }
+}
+
+TEST_CASE("state cache: while the loop is blocked, the last state is reported as outdated") {
+  ClusterBuilder cluster;
+  cluster.node("n1");
+  const RunningLoop running;
+  StateCache cache(
+      *running.loop,
+      [&] {
+        return StateCache::Source{cluster.state(), synced_view(), cluster.state().time};
+      },
+      Duration(50));
+  CHECK(cluster_status(cache).at("synced") == true);
+  std::atomic<bool> hang = true;
+  running.loop->post([&] { hang.wait(true); });
+  const auto old = cluster_status(cache);
+  CHECK(old.at("synced") == false);
+  CHECK(old.at("blocked_by").dump().find("\"cached_state_outdated\"") != std::string::npos);
+  CHECK(cache.query(GetStatus{}).code == ReplyCode::unavailable);
+  hang = false;
+  hang.notify_all();
+  running.on_loop([] {});
+  CHECK(cluster_status(cache).at("synced") == true);
+}
+
+TEST_CASE("state cache: close() ends the wait for the first copy") {
+  const auto loop = std::move(MainLoop::create()).value();  // never runs
+  const ClusterState state;
+  StateCache cache(
+      *loop,
+      [&] {
+        return StateCache::Source{state, synced_view(), state.time};
+      },
+      Duration(3'600'000));
+  std::thread closer([&] { cache.close(); });
+  CHECK(cache.responder()(GetStatus{}).code == ReplyCode::unavailable);
+  closer.join();
+}
+
+TEST_CASE("state cache: an invalid query is rejected before it reaches the engine") {
+  ClusterBuilder cluster;
+  cluster.node("n1");
+  const RunningLoop running;
+  StateCache cache(*running.loop, [&] {
+    return StateCache::Source{cluster.state(), synced_view(), cluster.state().time};
+  });
+  GetHistory too_late;
+  too_late.since = ClusterTime{std::numeric_limits<std::int64_t>::max()};
+  for (const ControlRequest& request :
+       std::vector<ControlRequest>{ExplainVm{"\x1b[2J"}, WhatIf{{"\xff"}}, too_late}) {
+    CHECK(cache.query(request).code == ReplyCode::usage);
+    CHECK(cache.responder()(request).code == ReplyCode::usage);
+  }
+  ApplyConfiguration dry_run;
+  dry_run.dry_run = true;
+  dry_run.upsert.profiles["p"].vcpus = ~0U;
+  const ControlReply reply = cache.query(dry_run);
+  CHECK(reply.code == ReplyCode::rejected);
+  CHECK(reply.payload.empty());
+}
+
+TEST_CASE("query worker: users and request types take turns, and a cancelled query is dropped") {
+  struct Replies final : Control {
+    void reply(ClientId client, const ControlReply&) override {
+      order.push_back(client.value);
+      if (order.size() == 5) complete.set_value();
+    }
+    std::vector<std::uint64_t> order;
+    std::promise<void> complete;
+  } replies;
+  const auto complete = replies.complete.get_future();
+  ClusterBuilder cluster;
+  cluster.node("n1");
+  const RunningLoop running;
+  const auto make_cache = [&] {
+    return std::make_unique<StateCache>(*running.loop, [&] {
+      return StateCache::Source{cluster.state(), synced_view(), cluster.state().time};
+    });
+  };
+  std::promise<void> submitted;
+  QueryWorker worker(replies, make_cache, [gate = submitted.get_future().share()] { gate.wait(); });
+  for (std::uint64_t client = 1; client <= 4; ++client) {
+    worker.submit(ClientId(client), 1000, GetStatus{});
+  }
+  worker.submit(ClientId(5), 1000, GetFailovers{});
+  worker.submit(ClientId(6), 1001, GetStatus{});
+  worker.cancel(ClientId(2));
+  submitted.set_value();
+  complete.wait();
+  CHECK(replies.order == std::vector<std::uint64_t>{1, 5, 6, 3, 4});
+}
+
+}  // namespace state_cache_test
