@@ -1,6 +1,7 @@
 #include "fencing/agent/agent_call.h"
 
 #include <fcntl.h>
+#include <fmt/core.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -11,13 +12,15 @@
 #include <cstdlib>
 #include <utility>
 
-#include "clusterd/model/fence_option.h"
+#include "clusterd/adapters/process/descriptor.h"
+#include "clusterd/model/config/fence_option.h"
+#include "clusterd/notices/render.h"
 
 namespace clusterd {
 namespace {
 
 constexpr std::size_t kMaxSecret = 4096;
-// A pipe takes this much without a reader (its smallest capacity is one page, its usual 64 KiB).
+// The input must fit into a pipe that has no reader yet. The usual capacity is 64 KiB.
 constexpr std::size_t kMaxInput = 48 * 1024;
 
 std::string system_error(int number) {
@@ -25,10 +28,10 @@ std::string system_error(int number) {
   return strerror_r(number, buffer.data(), buffer.size());
 }
 
-bool plain_word(std::string_view word) {
-  return !word.empty() && std::all_of(word.begin(), word.end(), [](char c) {
-    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') ||
-           c == '_' || c == '-' || c == '.';
+bool is_plain_name(std::string_view name) {
+  return !name.empty() && std::all_of(name.begin(), name.end(), [](char c) {
+    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '_' ||
+           c == '-' || c == '.';
   });
 }
 
@@ -39,19 +42,12 @@ void add_line(WipedText& input, std::string_view key, std::string_view value) {
   input.append("\n");
 }
 
-struct Descriptor {
-  int fd;
-  ~Descriptor() {
-    if (fd >= 0) ::close(fd);
-  }
-};
-
-std::string unfit_file(const struct stat& info) {
+std::optional<std::string_view> secret_file_problem(const struct stat& info) {
   if (!S_ISREG(info.st_mode)) return "is not a regular file";
   if (info.st_uid != 0) return "must be owned by root";
   if ((info.st_mode & 077) != 0) return "must not be accessible to group or others (chmod 600)";
   if (info.st_size > static_cast<off_t>(kMaxSecret)) return "is larger than 4 KiB";
-  return {};
+  return std::nullopt;
 }
 
 // Returns the first trusted agent of that name, so that a user cannot block fencing by putting a
@@ -62,7 +58,7 @@ std::string locate_agent(const std::string& name, std::string_view rest, uid_t u
     const std::size_t end = std::min(rest.find(':'), rest.size());
     const std::string_view folder = rest.substr(0, end);
     rest.remove_prefix(std::min(end + 1, rest.size()));
-    if (!folder.starts_with('/')) continue;  // never relative to where the daemon happens to be
+    if (!folder.starts_with('/')) continue;  // must not depend on the working directory
     const std::string program = std::string(folder) + "/" + name;
     struct stat info {};
     if (::stat(program.c_str(), &info) == 0 && S_ISREG(info.st_mode) &&
@@ -78,27 +74,27 @@ std::string locate_agent(const std::string& name, std::string_view rest, uid_t u
 
 Result<WipedText> read_secret(const std::string& path) {
   const std::string what = "secret file " + path;
-  // Without O_NONBLOCK a FIFO of that name would block for ever.
+  // Without O_NONBLOCK, opening a FIFO would block indefinitely.
   const Descriptor file{::open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY)};
-  if (file.fd < 0) return Error{what + ": " + system_error(errno)};
+  if (!file) return Error{what + ": " + system_error(errno)};
   struct stat info {};
-  if (::fstat(file.fd, &info) != 0) return Error{what + ": " + system_error(errno)};
-  if (const std::string problem = unfit_file(info); !problem.empty()) {
-    return Error{what + " " + problem};
+  if (::fstat(file.get(), &info) != 0) return Error{what + ": " + system_error(errno)};
+  if (const auto problem = secret_file_problem(info)) {
+    return Error{fmt::format("{} {}", what, *problem)};
   }
   std::array<char, kMaxSecret> buffer{};
-  const ssize_t got = ::read(file.fd, buffer.data(), buffer.size());
+  const ssize_t got = ::read(file.get(), buffer.data(), buffer.size());
   const int error = errno;
   std::string_view value(buffer.data(), got > 0 ? static_cast<std::size_t>(got) : 0);
   if (value.ends_with('\n')) value.remove_suffix(1);
   if (value.ends_with('\r')) value.remove_suffix(1);
   WipedText secret;
   secret.append(value);
-  std::string problem = unfit_fence_value(value);
-  if (got < 0) problem = "cannot be read: " + system_error(error);
-  if (problem.empty() && value.empty()) problem = "is empty";
+  const std::optional<Notice> invalid = check_fence_value(value);
   explicit_bzero(buffer.data(), buffer.size());
-  if (!problem.empty()) return Error{what + " " + problem};
+  if (got < 0) return Error{fmt::format("{} cannot be read: {}", what, system_error(error))};
+  if (invalid) return Error{fmt::format("{} {}", what, render(invalid))};
+  if (value.empty()) return Error{what + " is empty"};
   return secret;
 }
 
@@ -111,8 +107,8 @@ std::string agent_search_path(const std::string& given) {
 }
 
 Result<std::string> find_agent(const std::string& name, const std::string& search_path) {
-  if (!name.starts_with("fence_") || !plain_word(name)) {
-    return Error{"agent " + name + ": only agents named fence_... are run"};
+  if (!name.starts_with("fence_") || !is_plain_name(name)) {
+    return Error{fmt::format("invalid agent \"{}\": expected a name such as fence_ipmilan", name)};
   }
   const std::string program = locate_agent(name, search_path, ::geteuid());
   if (program.empty()) return Error{"agent " + name + " is not installed on this node"};
@@ -144,10 +140,10 @@ Result<AgentCall> prepare_call(const FenceDevice& device, std::string_view actio
   if (!program) return program.error();
   call.program = std::move(program).value();
   for (const auto& [key, value] : device.options) {
-    if (!plain_word(key)) return Error{"option " + key + " is not an option's name"};
+    if (!is_plain_name(key)) return Error{fmt::format("invalid option name \"{}\"", key)};
     if (device.secrets.contains(key)) return Error{"option " + key + " is also given as a secret"};
-    if (const std::string problem = unfit_fence_option(key, value); !problem.empty()) {
-      return Error{"option " + key + " " + problem};
+    if (const auto problem = check_fence_option(key, value)) {
+      return Error{fmt::format("option {} {}", key, render(problem))};
     }
     add_line(call.input, key, value);
     if (!value.empty() && is_confidential_option(key, value)) {
@@ -155,7 +151,7 @@ Result<AgentCall> prepare_call(const FenceDevice& device, std::string_view actio
     }
   }
   for (const auto& [key, path] : device.secrets) {
-    if (!plain_word(key) || !unfit_fence_option(key, "").empty()) {
+    if (!is_plain_name(key) || check_fence_option(key, "")) {
       return Error{"secret " + key + " is not allowed"};
     }
     auto secret = read_secret(path);
@@ -166,8 +162,8 @@ Result<AgentCall> prepare_call(const FenceDevice& device, std::string_view actio
   if (const auto untrusted = check_device_files(device, search_path, ::geteuid())) {
     return Error{untrusted->message()};
   }
-  if (const std::string problem = unfit_fence_value(node); !problem.empty()) {
-    return Error{"the node's name " + problem};
+  if (const auto problem = check_fence_value(node)) {
+    return Error{"the node's name " + render(problem)};
   }
   add_line(call.input, "nodename", node);
   add_line(call.input, "action", action);

@@ -1,9 +1,8 @@
-// AgentCall: one call of a ClusterLabs fence agent, ready to be spawned: which program, and what
-// it reads on standard input. Secrets are read here, right before the spawn, and nowhere else.
+// Prepares one call of a ClusterLabs fence agent: the program and its standard input. Secrets are
+// read only here, immediately before the agent starts.
 //
-// The target argument (`plug` or `port`) is passed only when the device's options name it. An
-// operator declares one device for each outlet: guessing it from the agent's metadata would
-// override what fence_ipmilan and its kin have by default.
+// The target option (`plug` or `port`) is passed only if the device declares it. Deriving it from
+// the agent's metadata would override the defaults of agents such as fence_ipmilan.
 #pragma once
 
 #include <string>
@@ -12,30 +11,30 @@
 
 #include "clusterd/adapters/process/trusted_path.h"
 #include "clusterd/base/result.h"
-#include "clusterd/model/declarations.h"
+#include "clusterd/model/config/declarations.h"
 #include "fencing/agent/wiped_text.h"
 
 namespace clusterd {
 
 struct AgentCall {
-  std::string program;  // absolute path
-  WipedText input;      // key=value lines
-  std::vector<WipedText> secrets;  // what must not be seen in the agent's output
+  std::string program;             // absolute path
+  WipedText input;                 // key=value lines
+  std::vector<WipedText> secrets;  // values to redact from the agent's output
 };
 
-// `node` is the name of the host that the device belongs to, `search_path` as in PATH. The error
-// says what the operator has to repair, and has no secret in it.
+// Builds the call for `action` on the device of `node`. `search_path` has the format of PATH. Fails
+// if the agent, an option or a secret file is invalid; the error contains no secret.
 [[nodiscard]] Result<AgentCall> prepare_call(const FenceDevice& device, std::string_view action,
                                              const std::string& node,
                                              const std::string& search_path);
 
-// Where agents are looked for: `given`, or PATH if that is empty, and the folders that Debian
-// installs agents and their tools in.
+// Returns `given`, or PATH if it is empty, followed by the directories in which Debian installs
+// fence agents and their tools.
 [[nodiscard]] std::string agent_search_path(const std::string& given);
 
-// The program of that name; only a plain name that begins with fence_ is accepted, so that a
-// declaration cannot run any other program as root. Fails if every program of that name could be
-// modified by another user.
+// Returns the path of the agent. Only a plain name that starts with fence_ is accepted, so that a
+// declaration cannot run another program as root. Fails if the agent is not installed, or if
+// another user could modify every program of that name.
 [[nodiscard]] Result<std::string> find_agent(const std::string& name,
                                              const std::string& search_path);
 
@@ -46,8 +45,8 @@ struct AgentCall {
                                                               const std::string& search_path,
                                                               uid_t user);
 
-// The value in a secret file, without its final newline. The file must be a regular one, owned by
-// root and closed to group and others.
+// Returns the contents of a secret file without the final newline. Fails unless it is a regular
+// file that is owned by root and inaccessible to group and others.
 [[nodiscard]] Result<WipedText> read_secret(const std::string& path);
 
 }  // namespace clusterd

@@ -14,9 +14,9 @@
 #include <variant>
 #include <vector>
 
+#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/adapters/process/start_thread.h"
 #include "clusterd/base/assert.h"
-#include "clusterd/base/overloaded.h"
 #include "fencing/agent/fence_test.h"
 #include "fencing/agent/power_run.h"
 
@@ -24,54 +24,53 @@ namespace clusterd {
 
 class AgentFencer::Worker {
  public:
-  Worker(EventSink& sink, const AgentFencerOptions& options)
+  Worker(Sink<FencerEvent>& sink, const AgentFencerOptions& options)
       : sink_(sink),
         pause_(options.pause),
         runner_(agent_search_path(options.search_path)),
         wake_fd_(::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)) {
-    CLUSTERD_ASSERT(wake_fd_ >= 0);
+    CLUSTERD_ASSERT(wake_fd_.get() >= 0);
     thread_ = start_thread_without_signals([this] { run(); });
   }
 
   ~Worker() {
-    give(Stop{});
+    submit(Stop{});
     thread_.join();
-    ::close(wake_fd_);
   }
   Worker(const Worker&) = delete;
   Worker& operator=(const Worker&) = delete;
 
   struct Stop {};
-  using Order = std::variant<DispatchPower, OpId, RunFenceTest, Stop>;
+  using Request = std::variant<DispatchPower, OpId, RunFenceTest, Stop>;
 
-  void give(Order order) {
+  void submit(Request request) {
     {
       const std::lock_guard<std::mutex> lock(mutex_);
-      orders_.push_back(std::move(order));
+      requests_.push_back(std::move(request));
     }
     const std::uint64_t one = 1;
-    // Fails only when the counter is full; then it is readable already.
-    static_cast<void>(!::write(wake_fd_, &one, sizeof one));
+    // The write fails only if the counter is full, and then the descriptor is already readable.
+    static_cast<void>(!::write(wake_fd_.get(), &one, sizeof one));
   }
 
  private:
   struct WaitingTest {
-    RunFenceTest order;
+    RunFenceTest request;
     std::vector<ClientId> clients;
   };
 
   void run() {
     while (!stopped_) {
-      runner_.wait_and_run(wake_fd_);
+      runner_.wait_and_run(wake_fd_.get());
       std::uint64_t count = 0;
-      static_cast<void>(!::read(wake_fd_, &count, sizeof count));
-      std::vector<Order> orders;
+      static_cast<void>(!::read(wake_fd_.get(), &count, sizeof count));
+      std::vector<Request> requests;
       {
         const std::lock_guard<std::mutex> lock(mutex_);
-        orders.swap(orders_);
+        requests.swap(requests_);
       }
-      for (Order& order : orders) {
-        std::visit([this](auto& what) { take(what); }, order);
+      for (Request& request : requests) {
+        std::visit([this](auto& what) { handle(what); }, request);
       }
       for (const OpId& op : ended_) operations_.erase(op);
       ended_.clear();
@@ -81,27 +80,27 @@ class AgentFencer::Worker {
     test_.reset();
   }
 
-  void take(DispatchPower& order) {
-    const OpId op = order.op;
+  void handle(DispatchPower& request) {
+    const OpId op = request.op;
     CLUSTERD_ASSERT(!operations_.contains(op));
     auto ended = [this, op](PowerOperationEnded event) {
       ended_.insert(op);
       sink_.post(std::move(event));
     };
     const auto [place, inserted] = operations_.emplace(
-        op, std::make_unique<PowerRun>(runner_, std::move(order), pause_, std::move(ended)));
+        op, std::make_unique<PowerRun>(runner_, std::move(request), pause_, std::move(ended)));
     place->second->begin();
   }
 
-  void take(OpId& op) {
+  void handle(OpId& op) {
     const auto found = operations_.find(op);
     if (found == operations_.end() || ended_.contains(op)) return;
     found->second->cancel();
   }
 
   // A request never joins the test in progress, whose results may be older than the request.
-  void take(RunFenceTest& order) {
-    const ClientId client = order.client;
+  void handle(RunFenceTest& request) {
+    const ClientId client = request.client;
     std::size_t waiting = 0;
     for (const WaitingTest& test : waiting_tests_) waiting += test.clients.size();
     if (waiting >= kMaxWaitingTests) {
@@ -109,12 +108,12 @@ class AgentFencer::Worker {
     }
     const auto for_same_nodes = [&](const WaitingTest& test) {
       const auto same_name = [](const auto& a, const auto& b) { return a.first == b.first; };
-      return std::equal(test.order.nodes.begin(), test.order.nodes.end(), order.nodes.begin(),
-                        order.nodes.end(), same_name);
+      return std::equal(test.request.nodes.begin(), test.request.nodes.end(), request.nodes.begin(),
+                        request.nodes.end(), same_name);
     };
     const auto same = std::find_if(waiting_tests_.begin(), waiting_tests_.end(), for_same_nodes);
     WaitingTest& test = same != waiting_tests_.end() ? *same : waiting_tests_.emplace_back();
-    test.order = std::move(order);  // the newest request has the current devices
+    test.request = std::move(request);  // the newest request has the current devices
     test.clients.push_back(client);
   }
 
@@ -130,35 +129,41 @@ class AgentFencer::Worker {
         }
       };
       testing_ = true;
-      test_ = std::make_unique<FenceTest>(runner_, std::move(next.order), ended);
+      test_ = std::make_unique<FenceTest>(runner_, std::move(next.request), ended);
       test_->begin();
     }
   }
 
-  void take(Stop&) { stopped_ = true; }
+  void handle(Stop&) { stopped_ = true; }
 
-  EventSink& sink_;
+  Sink<FencerEvent>& sink_;
   const Duration pause_;
   CallRunner runner_;
-  const int wake_fd_;
+  const Descriptor wake_fd_;
   bool stopped_ = false;
-  // After runner_: their calls are cancelled there when they go.
+  // Declared after runner_, because their destructors cancel calls in it.
   std::map<OpId, std::unique_ptr<PowerRun>> operations_;
   std::unique_ptr<FenceTest> test_;  // the one in progress, or the last one
   bool testing_ = false;
   std::deque<WaitingTest> waiting_tests_;
-  std::set<OpId> ended_;  // answered, and destroyed once nothing of them is on the stack
+  std::set<OpId> ended_;  // operations to destroy once their callbacks have returned
   std::mutex mutex_;
-  std::vector<Order> orders_;  // guarded by mutex_
+  std::vector<Request> requests_;  // guarded by mutex_
   std::thread thread_;
 };
 
-AgentFencer::AgentFencer(EventSink& sink, AgentFencerOptions options)
+AgentFencer::AgentFencer(Sink<FencerEvent>& sink, AgentFencerOptions options)
     : worker_(std::make_unique<Worker>(sink, options)) {}
 AgentFencer::~AgentFencer() = default;
 
-void AgentFencer::operate(const DispatchPower& order) { worker_->give(order); }
-void AgentFencer::cancel(OpId op) { worker_->give(op); }
-void AgentFencer::test(const RunFenceTest& order) { worker_->give(order); }
+void AgentFencer::operate(const DispatchPower& request) {
+  worker_->submit(request);
+}
+void AgentFencer::cancel(OpId op) {
+  worker_->submit(op);
+}
+void AgentFencer::test(const RunFenceTest& request) {
+  worker_->submit(request);
+}
 
 }  // namespace clusterd

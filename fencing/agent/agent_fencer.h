@@ -1,7 +1,5 @@
-// AgentFencer: the Fencer that runs ClusterLabs fence agents (ports/fencer.h).
-//
-// It owns one thread, which sleeps until it is given an order or an agent does something.
-// Operations on several hosts run at once; two calls to one device never do.
+// AgentFencer implements the Fencer port by running ClusterLabs fence agents on one worker thread.
+// Operations on different nodes run concurrently, but calls to the same device never overlap.
 #pragma once
 
 #include <memory>
@@ -13,10 +11,9 @@
 namespace clusterd {
 
 struct AgentFencerOptions {
-  // Where agents are looked for, and what they get as PATH. Empty: the daemon's PATH. The folders
-  // that Debian installs agents and their tools in are searched in any case.
+  // The PATH of the agents, in which they are also searched. See agent_search_path().
   std::string search_path;
-  Duration pause{1000};  // between two attempts at a device
+  Duration pause{1000};  // between two attempts on the same device
 };
 
 class AgentFencer final : public Fencer {
@@ -25,16 +22,16 @@ class AgentFencer final : public Fencer {
   // same nodes share one run. A further request ends at once with `queue_full`.
   static constexpr std::size_t kMaxWaitingTests = 64;
 
-  // `sink` outlives this.
-  explicit AgentFencer(EventSink& sink, AgentFencerOptions options = {});
-  // Kills every agent that runs; open operations are not answered.
+  // `sink` must outlive this object.
+  explicit AgentFencer(Sink<FencerEvent>& sink, AgentFencerOptions options = {});
+  // Kills all running agents. Operations in progress post no result.
   ~AgentFencer() override;
   AgentFencer(const AgentFencer&) = delete;
   AgentFencer& operator=(const AgentFencer&) = delete;
 
-  void operate(const DispatchPower& order) override;
+  void operate(const DispatchPower& request) override;
   void cancel(OpId op) override;
-  void test(const RunFenceTest& order) override;
+  void test(const RunFenceTest& request) override;
 
  private:
   class Worker;

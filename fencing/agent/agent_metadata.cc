@@ -1,5 +1,6 @@
 #include "fencing/agent/agent_metadata.h"
 
+#include <fmt/core.h>
 #include <unistd.h>
 
 #include <utility>
@@ -13,12 +14,11 @@ Result<std::string> agent_metadata(const std::string& agent) {
   const auto program = find_agent(agent, agent_search_path(""));
   if (!program) {
     if (check_device_files({agent}, agent_search_path(""), ::geteuid())) return program.error();
-    return Error{program.error().message + ": `apt install fence-agents`, on every node"};
+    return Error{program.error().message + "; run `apt install fence-agents` on every node"};
   }
-  // The name is one plain word, the folder one of PATH.
-  auto output = output_of("'" + program.value() + "' -o metadata", 10);
-  if (output) return std::move(*output);
-  return Error{"agent " + agent + " does not describe itself: look at `" + agent + " -o metadata`"};
+  auto run = run_tool({program.value(), "-o", "metadata"}, Duration(10'000), ToolStderr::discarded);
+  if (run && run.value().succeeded) return std::move(run).value().output;
+  return Error{fmt::format("agent {0} returned no metadata; check `{0} -o metadata`", agent)};
 }
 
 }  // namespace clusterd

@@ -1,4 +1,4 @@
-// What a fence agent says of itself: its options, with types.
+// Reads the metadata in which a fence agent describes its options.
 #pragma once
 
 #include <string>
@@ -7,9 +7,8 @@
 
 namespace clusterd {
 
-// Runs `AGENT -o metadata` and gives what it prints: XML, possibly with a Python warning around
-// it. Blocks for at most ten seconds; for clusterctl, not for the daemon. The error says what to
-// do when the agent is not installed.
+// Returns the output of `AGENT -o metadata`: XML, possibly surrounded by Python warnings. Blocks
+// for up to ten seconds, so the daemon must not call it. Fails if the agent is missing or fails.
 [[nodiscard]] Result<std::string> agent_metadata(const std::string& agent);
 
 }  // namespace clusterd

@@ -5,7 +5,7 @@
 namespace clusterd {
 
 Result<AgentProcess> AgentProcess::spawn(const AgentCall& call, const std::string& search_path) {
-  // Most agents are Python: what its next version will drop is no word to an operator.
+  // Most agents are Python programs, whose deprecation warnings are of no use to an operator.
   auto spawned = ChildProcess::spawn(
       {{call.program},
        {"PATH=" + search_path, "LC_ALL=C", "HOME=/root", "PYTHONWARNINGS=ignore"},

@@ -1,5 +1,5 @@
-// AgentProcess: one running fence agent: a ChildProcess that is given its options on standard input
-// and whose last words are kept.
+// AgentProcess is a running fence agent: a ChildProcess that receives its options on standard
+// input, and whose most recent output is retained.
 #pragma once
 
 #include <string>
@@ -15,11 +15,11 @@ class AgentProcess {
  public:
   using Ended = ChildProcess::Ended;
 
-  // An error: no program was run.
+  // Starts the agent. After an error, no program has run.
   [[nodiscard]] static Result<AgentProcess> spawn(const AgentCall& call,
                                                   const std::string& search_path);
 
-  // As those of ChildProcess.
+  // See ChildProcess.
   [[nodiscard]] int exit_fd() const { return process_.exit_fd(); }
   [[nodiscard]] int output_fd() const { return process_.output_fd(); }
   void kill_all() { process_.kill_all(); }

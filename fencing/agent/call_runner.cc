@@ -1,5 +1,7 @@
 #include "fencing/agent/call_runner.h"
 
+#include <fmt/core.h>
+
 #include <algorithm>
 #include <cctype>
 #include <climits>
@@ -8,14 +10,15 @@
 
 #include "clusterd/base/overloaded.h"
 #include "clusterd/base/text.h"
-#include "clusterd/model/fence_box.h"
+#include "clusterd/base/units.h"
+#include "clusterd/model/config/fence_endpoint.h"
 
 namespace clusterd {
 namespace {
 
-constexpr std::size_t kSaid = 300;  // bytes of an agent's words in a sentence
+constexpr std::size_t kMaxExcerpt = 300;  // bytes of agent output in a message
 
-bool says_off(std::string output) {
+bool contains_off(std::string output) {
   std::transform(output.begin(), output.end(), output.begin(), [](char c) {
     return static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
   });
@@ -26,12 +29,6 @@ bool says_off(std::string output) {
     if (begins && ends) return true;
   }
   return false;
-}
-
-std::string seconds(Duration d) {
-  const auto ms = d.count();
-  const auto tenths = ms % 1000 / 100;
-  return std::to_string(ms / 1000) + (tenths != 0 ? "." + std::to_string(tenths) : "") + " s";
 }
 
 Duration since(std::chrono::steady_clock::time_point then,
@@ -45,35 +42,49 @@ Power power_of(const CallResult& status) {
   const auto* exited = std::get_if<Exited>(&status.end);
   if (exited == nullptr) return Power::unknown;
   if (exited->code == 0) return Power::on;
-  return exited->code == 2 && says_off(status.output) ? Power::off : Power::unknown;
+  return exited->code == 2 && contains_off(status.output) ? Power::off : Power::unknown;
+}
+
+const char* power_label(Power power) {
+  switch (power) {
+    case Power::on:
+      return "on";
+    case Power::off:
+      return "off";
+    case Power::unknown:
+      break;
+  }
+  return "unknown";
 }
 
 std::string describe(const std::string& device, const std::string& action, Duration timeout,
                      const CallResult& result) {
-  const std::string said = last_words(result.output, kSaid);
-  const std::string words = said.empty() ? "" : ": " + said;
-  return device + ": " + action + " " +
-         std::visit(overloaded{
-                        [&](const Exited& e) {
-                          return "ended with exit code " + std::to_string(e.code) + words;
-                        },
-                        [&](const Crashed& e) {
-                          return "was killed by signal " + std::to_string(e.signal) + words;
-                        },
-                        [&](const TimedOut&) {
-                          return "took longer than " + seconds(timeout) + " and was killed" + words;
-                        },
-                        [&](const GaveWay&) { return std::string("gave way to a fence"); },
-                        [&](const NotStarted& e) { return "was not started: " + e.problem; },
-                    },
-                    result.end);
+  std::string excerpt = last_lines(result.output, kMaxExcerpt);
+  if (!excerpt.empty()) excerpt.insert(0, ": ");
+  const std::string how = std::visit(
+      overloaded{
+          [&](const Exited& e) {
+            return fmt::format("ended with exit code {}{}", e.code, excerpt);
+          },
+          [&](const Crashed& e) {
+            return fmt::format("was killed by signal {}{}", e.signal, excerpt);
+          },
+          [&](const TimedOut&) {
+            return fmt::format("took longer than {} and was killed{}", format_duration(timeout),
+                               excerpt);
+          },
+          [&](const Preempted&) { return std::string("was preempted by a fence or power-on"); },
+          [&](const NotStarted& e) { return "was not started: " + e.problem; },
+      },
+      result.end);
+  return fmt::format("{}: {} {}", device, action, how);
 }
 
-CallRunner::CallId CallRunner::start(CallOrder order, Done done) {
+CallRunner::CallId CallRunner::start(CallRequest request, Done done) {
   const CallId id = next_id_++;
-  std::string box = fence_box(order.device.name, order.device.device);
-  const Waiting waiting{Clock::now() + order.delay};
-  calls_.emplace(id, Call{std::move(order), std::move(done), std::move(box), waiting});
+  std::string endpoint = fence_endpoint(request.device.name, request.device.device);
+  const Waiting waiting{Clock::now() + request.delay};
+  calls_.emplace(id, Call{std::move(request), std::move(done), std::move(endpoint), waiting});
   return id;
 }
 
@@ -87,7 +98,7 @@ void CallRunner::cancel(CallId id) {
   std::erase_if(ended_, [&](const Ended& ended) { return ended.id == id; });
 }
 
-// SIGKILL is sent: the agent does nothing more, even if the kernel takes its time to bury it.
+// After SIGKILL the agent executes no more code, even if it cannot be reaped immediately.
 void CallRunner::retire(AgentProcess process) {
   process.kill_all();
   if (process.exit_fd() >= 0) dying_.push_back(std::move(process));
@@ -103,21 +114,20 @@ void CallRunner::wait_and_run(int wake_fd) {
     if (running->process.output_fd() >= 0) fds.push_back({running->process.output_fd(), POLLIN, 0});
   }
   for (const AgentProcess& process : dying_) fds.push_back({process.exit_fd(), POLLIN, 0});
-  ::poll(fds.data(), fds.size(), patience(Clock::now()));
+  ::poll(fds.data(), fds.size(), poll_timeout(Clock::now()));
   collect(fds, Clock::now());
   report();
 }
 
-// Milliseconds for poll(): until the next deadline or start, -1 when none is known.
-int CallRunner::patience(Clock::time_point now) const {
+// Returns the milliseconds until the next deadline or delayed start, or -1 if there is none.
+int CallRunner::poll_timeout(Clock::time_point now) const {
   if (!ended_.empty()) return 0;
   std::optional<Clock::time_point> next;
   for (const auto& [id, call] : calls_) {
-    const auto due = std::visit(
-        overloaded{[](const Waiting& w) { return w.not_before; },
-                   [](const Running& r) { return r.deadline; }},
-        call.state);
-    // A call that may start and did not waits for another one's end, not for a time.
+    const auto due = std::visit(overloaded{[](const Waiting& w) { return w.not_before; },
+                                           [](const Running& r) { return r.deadline; }},
+                                call.state);
+    // A waiting call whose delay is over starts when another call ends, so it needs no timer.
     if (std::holds_alternative<Waiting>(call.state) && due <= now) continue;
     if (!next || due < *next) next = due;
   }
@@ -127,48 +137,49 @@ int CallRunner::patience(Clock::time_point now) const {
 }
 
 void CallRunner::admit(Clock::time_point now) {
-  for (const Urgency urgency : {Urgency::urgent, Urgency::quiet, Urgency::test}) {
+  for (const Urgency urgency : {Urgency::urgent, Urgency::routine, Urgency::test}) {
     for (auto& [id, call] : calls_) {
       const auto* waiting = std::get_if<Waiting>(&call.state);
       if (waiting == nullptr || waiting->not_before > now) continue;
-      if (call.order.urgency != urgency) continue;
-      const bool over = std::any_of(ended_.begin(), ended_.end(),
-                                    [&, own = id](const Ended& e) { return e.id == own; });
-      if (!over && make_room(call, now)) spawn(id, call, now);
+      if (call.request.urgency != urgency) continue;
+      const bool finished = std::any_of(ended_.begin(), ended_.end(),
+                                        [&, own = id](const Ended& e) { return e.id == own; });
+      if (!finished && make_room(call, now)) spawn(id, call, now);
     }
   }
 }
 
-// True when the call may be spawned now.
+// Returns whether the call may start now. An urgent call may kill a less urgent one to make room.
 bool CallRunner::make_room(const Call& call, Clock::time_point now) {
-  const NamedDevice& device = call.order.device;
-  const bool urgent = call.order.urgency == Urgency::urgent;
-  std::size_t quiet = 0;
-  std::vector<CallId> hindering;  // calls to the same box; if one is to this device, that alone
+  const NamedDevice& device = call.request.device;
+  const bool urgent = call.request.urgency == Urgency::urgent;
+  std::size_t routine = 0;
+  std::vector<CallId>
+      conflicting;  // calls to the same endpoint, or only the one to the same device
   bool overlaps = false;
   for (const auto& [id, other] : calls_) {
     if (!std::holds_alternative<Running>(other.state)) continue;
-    const Urgency rank = other.order.urgency;
-    if (rank != Urgency::urgent && rank >= call.order.urgency) ++quiet;
-    if (other.box != call.box || overlaps) continue;
-    overlaps = other.order.device.name == device.name;
-    if (overlaps) hindering.clear();
-    hindering.push_back(id);
+    const Urgency rank = other.request.urgency;
+    if (rank != Urgency::urgent && rank >= call.request.urgency) ++routine;
+    if (other.endpoint != call.endpoint || overlaps) continue;
+    overlaps = other.request.device.name == device.name;
+    if (overlaps) conflicting.clear();
+    conflicting.push_back(id);
   }
-  if (hindering.empty() || (!overlaps && hindering.size() < device.device.parallel_calls)) {
-    return urgent || quiet < kQuietCalls;
+  if (conflicting.empty() || (!overlaps && conflicting.size() < device.device.parallel_calls)) {
+    return urgent || routine < kMaxRoutineCalls;
   }
-  const auto gives_way = std::find_if(hindering.begin(), hindering.end(), [this](CallId id) {
-    return calls_.at(id).order.urgency != Urgency::urgent;
+  const auto victim = std::find_if(conflicting.begin(), conflicting.end(), [this](CallId id) {
+    return calls_.at(id).request.urgency != Urgency::urgent;
   });
-  if (!urgent || gives_way == hindering.end()) return false;
-  kill(*gives_way, calls_.at(*gives_way), GaveWay{}, now);
+  if (!urgent || victim == conflicting.end()) return false;
+  kill(*victim, calls_.at(*victim), Preempted{}, now);
   return true;
 }
 
 void CallRunner::spawn(CallId id, Call& call, Clock::time_point now) {
-  const CallOrder& order = call.order;
-  auto prepared = prepare_call(order.device.device, order.action, order.node, search_path_);
+  const CallRequest& request = call.request;
+  auto prepared = prepare_call(request.device.device, request.action, request.node, search_path_);
   if (!prepared) {
     ended_.push_back({id, {NotStarted{prepared.error().message}, "", Duration(0)}});
     return;
@@ -180,11 +191,11 @@ void CallRunner::spawn(CallId id, Call& call, Clock::time_point now) {
     return;
   }
   call.state.emplace<Running>(Running{std::move(process).value(), std::move(ready.secrets), now,
-                                      now + order.device.device.timeout});
+                                      now + request.device.device.timeout});
 }
 
-// An agent that has ended is heard before its deadline is looked at: a worker that was held up
-// must not take an answer for a timeout.
+// An exit is processed before the deadline is checked, so that a delayed worker thread does not
+// mistake a result for a timeout.
 void CallRunner::collect(const std::vector<pollfd>& fds, Clock::time_point now) {
   std::set<int> ready;
   for (const pollfd& fd : fds) {
@@ -199,9 +210,10 @@ void CallRunner::collect(const std::vector<pollfd>& fds, Clock::time_point now) 
       const AgentProcess::Ended how = process.reap();
       CallEnd end = Exited{how.code};
       if (how.by_signal) end = Crashed{how.code};
-      ended_.push_back({id, {std::move(end), process.output().shown(running->secrets),
-                             since(running->since, now)}});
-      call.state = Waiting{Clock::time_point::max()};  // its box is free again
+      ended_.push_back(
+          {id,
+           {std::move(end), process.output().shown(running->secrets), since(running->since, now)}});
+      call.state = Waiting{Clock::time_point::max()};  // releases the endpoint
     } else if (running->deadline <= now) {
       kill(id, call, TimedOut{}, now);
     }
@@ -216,13 +228,14 @@ void CallRunner::collect(const std::vector<pollfd>& fds, Clock::time_point now) 
 void CallRunner::kill(CallId id, Call& call, CallEnd end, Clock::time_point now) {
   auto& running = std::get<Running>(call.state);
   running.process.read_output();
-  ended_.push_back({id, {std::move(end), running.process.output().shown(running.secrets),
-                         since(running.since, now)}});
+  ended_.push_back({id,
+                    {std::move(end), running.process.output().shown(running.secrets),
+                     since(running.since, now)}});
   retire(std::move(running.process));
   call.state = Waiting{Clock::time_point::max()};
 }
 
-// What is called back may start and cancel calls.
+// The callbacks may start and cancel calls.
 void CallRunner::report() {
   while (!ended_.empty()) {
     Ended ended = std::move(ended_.front());

@@ -1,8 +1,6 @@
-// CallRunner: runs calls of fence agents side by side, each with a deadline, never two against one
-// device at a time, and no more against one box than it takes (model/fence_box.h). It sleeps in
-// poll() until something happens; at idle it does nothing.
-//
-// Everything here runs on the fencer's worker thread.
+// CallRunner runs fence agents concurrently, each with a deadline. Calls to one device never
+// overlap, and calls to one endpoint (a BMC or PDU, see fence_endpoint.h) are limited to the
+// device's `parallel_calls`. It is used only on the fencer's worker thread.
 #pragma once
 
 #include <poll.h>
@@ -17,23 +15,24 @@
 #include <variant>
 #include <vector>
 
-#include "clusterd/model/effect.h"
+#include "clusterd/model/fencing.h"
 #include "fencing/agent/agent_process.h"
 
 namespace clusterd {
 
-// A fence or power-on comes before readings and tests, and a running reading of the same device
-// gives way to it: a recovery waits for the one, nobody's VMs for the other.
-// A call of `clusterctl fence-test` has the lowest urgency: it starts after waiting readings, and
-// does not count against their limit.
-enum class Urgency { test, quiet, urgent };
+// Calls start in descending order of urgency.
+enum class Urgency {
+  test,     // `clusterctl fence-test`; takes none of the kMaxRoutineCalls from routine calls
+  routine,  // a power status query
+  urgent,   // a fence or power-on; preempts other calls to its endpoint, as a recovery waits for it
+};
 
-struct CallOrder {
+struct CallRequest {
   NamedDevice device;
   std::string action;  // off, on, status
   std::string node;
-  Urgency urgency = Urgency::quiet;
-  Duration delay{0};   // not spawned before
+  Urgency urgency = Urgency::routine;
+  Duration delay{0};  // the minimum time before the agent starts
 };
 
 struct Exited {
@@ -43,23 +42,27 @@ struct Crashed {
   int signal = 0;
 };
 struct TimedOut {};
-struct GaveWay {};
-struct NotStarted {  // no program was run: certainly without effect
+struct Preempted {};
+struct NotStarted {  // no program ran, so the call had no effect
   std::string problem;
 };
-using CallEnd = std::variant<Exited, Crashed, TimedOut, GaveWay, NotStarted>;
+using CallEnd = std::variant<Exited, Crashed, TimedOut, Preempted, NotStarted>;
 
 struct CallResult {
   CallEnd end;
-  std::string output;  // its last 4 KiB, redacted
+  std::string output;  // the last 4 KiB, redacted
   Duration ran{0};
 };
 
-// What a status call says. Exit code 2 alone is not believed: interpreters use it for their own
-// errors, while every ClusterLabs agent also prints "Status: OFF" (R17: garbage is never off).
+// Interprets the result of a `status` call. Exit code 2 means "off" only if the output also
+// contains that word (R17): interpreters use the same code for their own errors, and every
+// ClusterLabs agent prints "Status: OFF".
 [[nodiscard]] Power power_of(const CallResult& status);
 
-// One sentence for a person, e.g. "bmc-n1: off took longer than 20 s and was killed".
+// Returns "on", "off" or "unknown".
+[[nodiscard]] const char* power_label(Power power);
+
+// Returns a message such as "bmc-n1: off took longer than 20 s and was killed".
 [[nodiscard]] std::string describe(const std::string& device, const std::string& action,
                                    Duration timeout, const CallResult& result);
 
@@ -67,19 +70,19 @@ class CallRunner {
  public:
   using CallId = std::uint64_t;
   using Done = std::function<void(const CallResult&)>;
-  // Readings and tests at a time: agents are Python programs, and a test of 32 hosts must not
-  // take the processors from the VMs.
-  static constexpr std::size_t kQuietCalls = 8;
+  // The limit of concurrent status queries and tests. Agents are Python programs, and a test of 32
+  // nodes must not starve the VMs of processor time.
+  static constexpr std::size_t kMaxRoutineCalls = 8;
 
   explicit CallRunner(std::string search_path) : search_path_(std::move(search_path)) {}
   CallRunner(const CallRunner&) = delete;
   CallRunner& operator=(const CallRunner&) = delete;
 
-  // `done` is called once, from wait_and_run(), never from within start() or cancel().
-  CallId start(CallOrder order, Done done);
-  // Kills what runs; `done` is not called any more. No effect when it has ended.
+  // Queues a call. `done` is called once, from wait_and_run() only.
+  CallId start(CallRequest request, Done done);
+  // Kills the agent without calling `done`. Has no effect if the call has ended.
   void cancel(CallId id);
-  // Sleeps until something is due or `wake_fd` is readable, then handles it.
+  // Blocks until a call needs attention or `wake_fd` is readable, and then processes the calls.
   void wait_and_run(int wake_fd);
 
  private:
@@ -94,9 +97,9 @@ class CallRunner {
     Clock::time_point deadline;
   };
   struct Call {
-    CallOrder order;
+    CallRequest request;
     Done done;
-    std::string box;
+    std::string endpoint;
     std::variant<Waiting, Running> state;
   };
   struct Ended {
@@ -111,13 +114,13 @@ class CallRunner {
   void kill(CallId id, Call& call, CallEnd end, Clock::time_point now);
   void retire(AgentProcess process);
   void report();
-  [[nodiscard]] int patience(Clock::time_point now) const;
+  [[nodiscard]] int poll_timeout(Clock::time_point now) const;
 
   const std::string search_path_;
   CallId next_id_ = 1;
   std::map<CallId, Call> calls_;
-  std::vector<Ended> ended_;           // results that report() has still to tell
-  std::list<AgentProcess> dying_;      // killed, not yet reaped
+  std::vector<Ended> ended_;       // results that report() has not delivered yet
+  std::list<AgentProcess> dying_;  // killed, not yet reaped
 };
 
 }  // namespace clusterd

@@ -1,8 +1,8 @@
 #include "fencing/agent/fence_test.h"
 
+#include <fmt/core.h>
+
 #include <algorithm>
-#include <array>
-#include <cstdio>
 #include <utility>
 
 #include "fencing/agent/plug_list.h"
@@ -10,29 +10,18 @@
 namespace clusterd {
 namespace {
 
-const char* word(Power power) {
-  switch (power) {
-    case Power::on: return "on";
-    case Power::off: return "off";
-    case Power::unknown: return "unknown";
-  }
-  return "unknown";
-}
-
 std::string device_json(const NamedDevice& device, const CallResult& result, std::string problem) {
   const Power power = power_of(result);
   if (problem.empty() && power == Power::unknown) {
     problem = describe(device.name, "status", device.device.timeout, result);
   }
-  std::array<char, 32> seconds{};
-  const auto ms = static_cast<long>(result.ran.count());
-  std::snprintf(seconds.data(), seconds.size(), "%ld.%03ld", ms / 1000, ms % 1000);
-  return "{\"device\":" + json_string(device.name) + ",\"power\":\"" + word(power) +
-         "\",\"ok\":" + (problem.empty() ? "true" : "false") + ",\"seconds\":" + seconds.data() +
-         ",\"problem\":" + json_string(problem) + "}";
+  const auto ms = result.ran.count();
+  return fmt::format(R"({{"device":{},"power":"{}","ok":{},"seconds":{}.{:03},"problem":{}}})",
+                     json_string(device.name), power_label(power), problem.empty(), ms / 1000,
+                     ms % 1000, json_string(problem));
 }
 
-std::vector<NamedDevice> each_once(const std::vector<std::vector<NamedDevice>>& levels) {
+std::vector<NamedDevice> unique_devices(const std::vector<std::vector<NamedDevice>>& levels) {
   std::vector<NamedDevice> devices;
   for (const auto& level : levels) {
     for (const NamedDevice& device : level) {
@@ -54,9 +43,7 @@ std::string json_string(std::string_view text) {
       json += '\\';
       json += c;
     } else if (byte < 0x20) {
-      std::array<char, 8> escape{};
-      std::snprintf(escape.data(), escape.size(), "\\u%04x", static_cast<unsigned>(byte));
-      json += escape.data();
+      json += fmt::format("\\u{:04x}", static_cast<unsigned>(byte));
     } else {
       json += byte < 0x7f ? c : '?';
     }
@@ -64,59 +51,59 @@ std::string json_string(std::string_view text) {
   return json + "\"";
 }
 
-FenceTest::FenceTest(CallRunner& runner, RunFenceTest order, Ended ended)
-    : runner_(runner), client_(order.client), ended_(std::move(ended)) {
-  for (const auto& [name, levels] : order.nodes) nodes_[name].devices = each_once(levels);
+FenceTest::FenceTest(CallRunner& runner, RunFenceTest request, Ended ended)
+    : runner_(runner), client_(request.client), ended_(std::move(ended)) {
+  for (const auto& [name, levels] : request.nodes) nodes_[name].devices = unique_devices(levels);
 }
 
 void FenceTest::begin() {
   for (auto& [name, node] : nodes_) {
     if (node.devices.empty()) continue;
     ++open_;
-    ask(name, node, node.devices, "status", &FenceTest::read);
+    run_action(name, node, node.devices, "status", &FenceTest::on_status);
   }
   finish_when_complete();
 }
 
-void FenceTest::ask(const std::string& name, Node& node, const std::vector<NamedDevice>& devices,
-                    const char* action, Step next) {
-  RoundOrder order;
-  order.level = devices;
-  order.action = action;
-  order.node = name;
-  order.urgency = Urgency::test;
-  node.round = std::make_unique<Round>(runner_, std::move(order),
+void FenceTest::run_action(const std::string& name, Node& node,
+                           const std::vector<NamedDevice>& devices, const char* action, Step next) {
+  RoundRequest request;
+  request.level = devices;
+  request.action = action;
+  request.node = name;
+  request.urgency = Urgency::test;
+  node.round = std::make_unique<Round>(runner_, std::move(request),
                                        [this, next, &name, &node](std::vector<CallResult> results) {
                                          (this->*next)(name, node, std::move(results));
                                        });
 }
 
-void FenceTest::read(const std::string& name, Node& node, std::vector<CallResult> results) {
+void FenceTest::on_status(const std::string& name, Node& node, std::vector<CallResult> results) {
   node.results = std::move(results);
   for (std::size_t i = 0; i < node.devices.size(); ++i) {
-    const CallResult& told = node.results[i];
-    const bool silent = std::holds_alternative<TimedOut>(told.end);  // it would list nothing, too
-    if (silent || power_of(told) == Power::on) continue;
-    if (!plug_of(node.devices[i].device).empty()) node.doubtful.push_back(node.devices[i]);
+    const CallResult& status = node.results[i];
+    // After a timeout, `list` would time out too.
+    if (std::holds_alternative<TimedOut>(status.end) || power_of(status) == Power::on) continue;
+    if (!plug_of(node.devices[i].device).empty()) node.unverified.push_back(node.devices[i]);
   }
-  if (node.doubtful.empty()) return listed(name, node, {});
-  ask(name, node, node.doubtful, "metadata", &FenceTest::described);
+  if (node.unverified.empty()) return on_list(name, node, {});
+  run_action(name, node, node.unverified, "metadata", &FenceTest::on_metadata);
 }
 
-void FenceTest::described(const std::string& name, Node& node, std::vector<CallResult> results) {
-  std::vector<NamedDevice> able;
+void FenceTest::on_metadata(const std::string& name, Node& node, std::vector<CallResult> results) {
+  std::vector<NamedDevice> listable;
   for (std::size_t i = 0; i < results.size(); ++i) {
-    if (offers_list(results[i])) able.push_back(node.doubtful[i]);
+    if (offers_list(results[i])) listable.push_back(node.unverified[i]);
   }
-  node.doubtful = std::move(able);
-  if (node.doubtful.empty()) return listed(name, node, {});
-  ask(name, node, node.doubtful, "list", &FenceTest::listed);
+  node.unverified = std::move(listable);
+  if (node.unverified.empty()) return on_list(name, node, {});
+  run_action(name, node, node.unverified, "list", &FenceTest::on_list);
 }
 
-void FenceTest::listed(const std::string&, Node& node, std::vector<CallResult> results) {
+void FenceTest::on_list(const std::string&, Node& node, std::vector<CallResult> results) {
   for (std::size_t i = 0; i < results.size(); ++i) {
-    const std::string problem = missing_plug(node.doubtful[i], results[i]);
-    if (!problem.empty()) node.missing[node.doubtful[i].name] = problem;
+    const auto problem = missing_plug(node.unverified[i], results[i]);
+    if (problem) node.missing[node.unverified[i].name] = *problem;
   }
   --open_;
   finish_when_complete();
@@ -135,10 +122,10 @@ void FenceTest::finish_when_complete() {
     event.json += "{\"node\":" + json_string(name) + ",\"devices\":[";
     for (std::size_t i = 0; i < node.devices.size(); ++i) {
       const auto missing = node.missing.find(node.devices[i].name);
-      const bool there = missing == node.missing.end();
+      const bool exists = missing == node.missing.end();
       event.json += (i == 0 ? "" : ",") +
-                    device_json(node.devices[i], node.results[i], there ? "" : missing->second);
-      if (!there || power_of(node.results[i]) == Power::unknown) event.ok = false;
+                    device_json(node.devices[i], node.results[i], exists ? "" : missing->second);
+      if (!exists || power_of(node.results[i]) == Power::unknown) event.ok = false;
     }
     event.json += "]}";
   }

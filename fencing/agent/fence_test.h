@@ -1,9 +1,9 @@
-// FenceTest: asks every fence device of every host for its status, as `clusterctl fence-test`
-// orders it, and writes what came of it as JSON:
+// FenceTest implements `clusterctl fence-test`. It queries the status of every fence device, which
+// also reads the device's secret files, and returns the results as JSON:
 //   {"nodes":[{"node":"n1","devices":[{"device":"bmc-n1","power":"on","ok":true,
 //                                      "seconds":0.312,"problem":""}]}]}
-// It changes nothing. Reading a device's secret files is part of asking it. Where a plug does not
-// say "on", the box is asked whether it has it, if its agent knows how (plug_list.h).
+// It changes no power state. If an outlet does not report "on" and its agent supports `list`, the
+// test also checks that the outlet exists (plug_list.h).
 #pragma once
 
 #include <functional>
@@ -21,26 +21,26 @@ class FenceTest {
  public:
   using Ended = std::function<void(FenceTestEnded)>;
 
-  // `runner` outlives this. `ended` is called once, from the runner or from begin(), and must not
-  // destroy this object.
-  FenceTest(CallRunner& runner, RunFenceTest order, Ended ended);
+  // `runner` must outlive this object. `ended` is called once, from the runner or from begin(), and
+  // must not destroy this object.
+  FenceTest(CallRunner& runner, RunFenceTest request, Ended ended);
   void begin();
 
  private:
   struct Node {
-    std::vector<NamedDevice> devices;  // each once, in the order of the levels
+    std::vector<NamedDevice> devices;  // without duplicates, in the order of the levels
     std::unique_ptr<Round> round;
     std::vector<CallResult> results;
-    std::vector<NamedDevice> doubtful;           // plugs that may not exist
-    std::map<std::string, std::string> missing;  // device -> what its box says instead
+    std::vector<NamedDevice> unverified;         // devices whose plug may not exist
+    std::map<std::string, std::string> missing;  // the error for each device with an unknown plug
   };
   using Step = void (FenceTest::*)(const std::string&, Node&, std::vector<CallResult>);
-  // One call of each device; `next` is called with the results.
-  void ask(const std::string& name, Node& node, const std::vector<NamedDevice>& devices,
-           const char* action, Step next);
-  void read(const std::string& name, Node& node, std::vector<CallResult> results);
-  void described(const std::string& name, Node& node, std::vector<CallResult> results);
-  void listed(const std::string& name, Node& node, std::vector<CallResult> results);
+  // Runs `action` once on each device and passes the results to `next`.
+  void run_action(const std::string& name, Node& node, const std::vector<NamedDevice>& devices,
+                  const char* action, Step next);
+  void on_status(const std::string& name, Node& node, std::vector<CallResult> results);
+  void on_metadata(const std::string& name, Node& node, std::vector<CallResult> results);
+  void on_list(const std::string& name, Node& node, std::vector<CallResult> results);
   void finish_when_complete();
 
   CallRunner& runner_;
@@ -50,7 +50,7 @@ class FenceTest {
   Ended ended_;
 };
 
-// A JSON string with its quotes. Bytes that are not ASCII become '?'.
+// Returns `text` as a quoted JSON string. Non-ASCII bytes become '?'.
 [[nodiscard]] std::string json_string(std::string_view text);
 
 }  // namespace clusterd

@@ -1,5 +1,7 @@
 #include "fencing/agent/plug_list.h"
 
+#include <fmt/core.h>
+
 #include <algorithm>
 #include <sstream>
 
@@ -10,8 +12,8 @@
 namespace clusterd {
 namespace {
 
-constexpr std::size_t kNamed = 10;    // plugs in a sentence
-constexpr std::size_t kListed = 400;  // bytes of their names
+constexpr std::size_t kMaxPlugsShown = 10;
+constexpr std::size_t kMaxPlugListBytes = 400;
 
 }  // namespace
 
@@ -19,7 +21,7 @@ std::string plug_of(const FenceDevice& device) {
   for (const char* key : {"plug", "port"}) {
     const auto option = device.options.find(key);
     if (option == device.options.end()) continue;
-    // "2:7" is outlet 7 of the second switch behind a box, and listed as 7.
+    // Skip several plugs, and "2:7" (outlet 7 of a second chained PDU), which `list` shows as "7".
     return option->second.find_first_of(",: ") == std::string::npos ? option->second : "";
   }
   return {};
@@ -30,9 +32,9 @@ bool offers_list(const CallResult& metadata) {
          metadata.output.find("<action name=\"list\"") != std::string::npos;
 }
 
-std::string missing_plug(const NamedDevice& device, const CallResult& list) {
-  // Of a longer list only the end is known.
-  if (!succeeded("list", list) || list.output.size() >= OutputTail::kShown) return {};
+std::optional<std::string> missing_plug(const NamedDevice& device, const CallResult& list) {
+  // Output of this length may have been truncated, and the plug may be in the lost part.
+  if (!succeeded("list", list) || list.output.size() >= OutputTail::kShown) return std::nullopt;
   const std::string wanted = plug_of(device.device);
   std::vector<std::string> plugs;
   std::istringstream lines(list.output);
@@ -40,15 +42,15 @@ std::string missing_plug(const NamedDevice& device, const CallResult& list) {
     const std::size_t comma = line.find(',');
     if (comma == std::string::npos) continue;
     const std::string plug = trimmed(line.substr(0, comma));
-    if (plug == wanted || trimmed(line.substr(comma + 1)) == wanted) return {};
+    if (plug == wanted || trimmed(line.substr(comma + 1)) == wanted) return std::nullopt;
     plugs.push_back(plug);
   }
-  if (plugs.empty()) return {};
-  const std::size_t more = plugs.size() - std::min(plugs.size(), kNamed);
+  if (plugs.empty()) return std::nullopt;
+  const std::size_t more = plugs.size() - std::min(plugs.size(), kMaxPlugsShown);
   plugs.resize(plugs.size() - more);
-  return device.name + ": there is no plug " + wanted + " on it; it has " +
-         tidy_text(joined(plugs), kListed) +
-         (more == 0 ? "" : " and " + std::to_string(more) + " more");
+  return fmt::format("{}: plug {} does not exist (available: {}{})", device.name, wanted,
+                     sanitize_text(joined(plugs), kMaxPlugListBytes),
+                     more == 0 ? "" : fmt::format(" and {} more", more));
 }
 
 }  // namespace clusterd

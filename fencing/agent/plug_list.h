@@ -1,20 +1,23 @@
-// PlugList: what an agent's `list` says of a box: its outlets, hosts or VMs, a line each
-// ("1,Outlet 1"). It tells a plug that does not exist from a device that does not answer.
+// Reads the output of an agent's `list` action, which has one line per outlet, host or VM
+// ("1,Outlet 1"). It distinguishes a plug that does not exist from a device that does not respond.
 #pragma once
 
+#include <optional>
 #include <string>
 
 #include "fencing/agent/call_runner.h"
 
 namespace clusterd {
 
-// The outlet that the device's options name; empty: none, or several in one.
+// Returns the plug in the device's options, or an empty string unless there is exactly one.
 [[nodiscard]] std::string plug_of(const FenceDevice& device);
 
-// True if the agent's metadata offer `list`: what it does with an unknown action nobody knows.
+// Returns whether the agent's metadata offers `list`. Running an unsupported action is unsafe.
 [[nodiscard]] bool offers_list(const CallResult& metadata);
 
-// "pdu-n1: there is no plug 9 on it; it has 1, 2, 3". Empty: it is there, or `list` did not tell.
-[[nodiscard]] std::string missing_plug(const NamedDevice& device, const CallResult& list);
+// Returns an error such as "pdu-n1: plug 9 does not exist (available: 1, 2, 3)", or nullopt if the
+// plug is listed or the list is unusable.
+[[nodiscard]] std::optional<std::string> missing_plug(const NamedDevice& device,
+                                                      const CallResult& list);
 
 }  // namespace clusterd

@@ -1,5 +1,7 @@
 #include "fencing/agent/power_run.h"
 
+#include <fmt/core.h>
+
 #include <algorithm>
 #include <utility>
 
@@ -8,25 +10,24 @@
 namespace clusterd {
 namespace {
 
-// Within what a message may carry of it; the rest would be cut by the driver.
+// In bytes. Below limits::kDetail, at which the runtime would truncate the text.
 constexpr std::size_t kMaxDetail = 1000;
 
 bool not_started(const CallResult& result) {
   return std::holds_alternative<NotStarted>(result.end);
 }
-bool timed_out(const CallResult& result) { return std::holds_alternative<TimedOut>(result.end); }
-
-const char* word(Power power) { return power == Power::on ? "on" : "off"; }
+bool timed_out(const CallResult& result) {
+  return std::holds_alternative<TimedOut>(result.end);
+}
 
 }  // namespace
 
-PowerRun::PowerRun(CallRunner& runner, DispatchPower order, Duration pause,
-                               Ended ended)
-    : runner_(runner), order_(std::move(order)), pause_(pause), ended_(std::move(ended)) {}
+PowerRun::PowerRun(CallRunner& runner, DispatchPower request, Duration pause, Ended ended)
+    : runner_(runner), request_(std::move(request)), pause_(pause), ended_(std::move(ended)) {}
 
 void PowerRun::begin() {
-  if (order_.levels.empty()) {
-    problems_["no fence device"] = "no fence device is declared for " + order_.target_name;
+  if (request_.levels.empty()) {
+    problems_["no fence device"] = "no fence device is declared for " + request_.target_name;
     finish(Outcome::failed_without_effect);
     return;
   }
@@ -44,52 +45,51 @@ void PowerRun::begin_level() {
   names_.clear();
   for (const NamedDevice& device : level()) {
     names_.push_back(device.name);
-    readings_.emplace(device.name, Power::unknown);
+    statuses_.emplace(device.name, Power::unknown);
   }
   if (level().empty()) {
-    // "All of none say off" would be a proof of nothing.
-    problems_["level " + std::to_string(level_ + 1)] =
-        "level " + std::to_string(level_ + 1) + " has no device";
+    // An empty level must fail: "all devices report off" would be vacuously true.
+    const std::string name = fmt::format("level {}", level_ + 1);
+    problems_[name] = name + " has no device";
     give_up_level();
-  } else if (order_.kind == PowerOpKind::read_power) {
+  } else if (request_.kind == PowerOpKind::power_status) {
     verify(Duration(0));
   } else {
-    act();
+    switch_power();
   }
 }
 
 void PowerRun::round(const char* action, std::optional<std::uint32_t> retries, Duration delay,
                      void (PowerRun::*next)(const std::vector<CallResult>&)) {
-  RoundOrder order;
-  order.level = level();
-  order.action = action;
-  order.node = order_.target_name;
-  order.urgency =
-      order_.kind == PowerOpKind::read_power ? Urgency::quiet : Urgency::urgent;
-  order.retries = retries;
-  order.delay = delay;
-  order.pause = pause_;
+  RoundRequest request;
+  request.level = level();
+  request.action = action;
+  request.node = request_.target_name;
+  request.urgency = request_.kind == PowerOpKind::power_status ? Urgency::routine : Urgency::urgent;
+  request.retries = retries;
+  request.delay = delay;
+  request.pause = pause_;
   round_ = std::make_unique<Round>(
-      runner_, std::move(order),
+      runner_, std::move(request),
       [this, next](std::vector<CallResult> results) { (this->*next)(results); });
 }
 
-void PowerRun::act() {
-  const char* action = order_.kind == PowerOpKind::fence ? "off" : "on";
-  round(action, order_.retries, Duration(0), &PowerRun::acted);
+void PowerRun::switch_power() {
+  const char* action = request_.kind == PowerOpKind::fence ? "off" : "on";
+  round(action, request_.retries, Duration(0), &PowerRun::on_switched);
 }
 
-void PowerRun::acted(const std::vector<CallResult>& results) {
-  const bool fence = order_.kind == PowerOpKind::fence;
-  note(fence ? "off" : "on", results);
-  if (!std::all_of(results.begin(), results.end(), not_started)) touched_ = true;
-  const bool silent = std::any_of(results.begin(), results.end(), timed_out);
-  const bool last = level_ + 1 == order_.levels.size();
-  // The usual silent device is a BMC that lost its power together with its host. Waiting for its
-  // status as well would hold up the level that can still prove it.
-  const bool hopeless = std::any_of(results.begin(), results.end(), not_started) ||
-                        (silent && !last);
-  if (hopeless) {
+void PowerRun::on_switched(const std::vector<CallResult>& results) {
+  const bool fence = request_.kind == PowerOpKind::fence;
+  record_errors(fence ? "off" : "on", results);
+  if (!std::all_of(results.begin(), results.end(), not_started)) may_have_acted_ = true;
+  const bool timeout = std::any_of(results.begin(), results.end(), timed_out);
+  const bool last = level_ + 1 == request_.levels.size();
+  // A timeout usually comes from a BMC that lost power together with its host. Waiting for its
+  // status as well would delay the next level, which can still confirm the fence.
+  const bool skip_verification =
+      std::any_of(results.begin(), results.end(), not_started) || (timeout && !last);
+  if (skip_verification) {
     give_up_level();
   } else {
     verify(Duration(0));
@@ -98,38 +98,39 @@ void PowerRun::acted(const std::vector<CallResult>& results) {
 
 void PowerRun::verify(Duration delay) {
   ++passes_;
-  // A reading may ask one device again. A verification may not: all its answers belong to one
-  // pass, so that the whole pass is repeated instead.
-  const bool reading = order_.kind == PowerOpKind::read_power;
-  round("status", reading ? std::optional(order_.retries) : std::nullopt, delay,
-        &PowerRun::verified);
+  // A status query may retry a single device. A verification repeats the whole pass instead,
+  // because all its results must come from the same pass.
+  const bool is_query = request_.kind == PowerOpKind::power_status;
+  round("status", is_query ? std::optional(request_.retries) : std::nullopt, delay,
+        &PowerRun::on_status);
 }
 
-void PowerRun::verified(const std::vector<CallResult>& results) {
-  const bool reading = order_.kind == PowerOpKind::read_power;
-  const Power wanted = order_.kind == PowerOpKind::fence ? Power::off : Power::on;
+void PowerRun::on_status(const std::vector<CallResult>& results) {
+  const bool is_query = request_.kind == PowerOpKind::power_status;
+  const Power wanted = request_.kind == PowerOpKind::fence ? Power::off : Power::on;
   bool good = true;
-  bool again = !reading;
+  bool again = !is_query;
   for (std::size_t i = 0; i < results.size(); ++i) {
     const NamedDevice& device = level()[i];
     const Power power = power_of(results[i]);
-    readings_[device.name] = power;
-    if (reading ? power != Power::unknown : power == wanted) continue;
+    statuses_[device.name] = power;
+    if (is_query ? power != Power::unknown : power == wanted) continue;
     good = false;
-    // The device has not been asked: that says nothing of it.
-    if (std::holds_alternative<GaveWay>(results[i].end)) readings_.erase(device.name);
-    again = again && passes_ <= device.device.retries.value_or(order_.retries) &&
+    // A preempted call reveals nothing about the device, so do not even report it as unknown.
+    if (std::holds_alternative<Preempted>(results[i].end)) statuses_.erase(device.name);
+    again = again && passes_ <= device.device.retries.value_or(request_.retries) &&
             worth_retrying(results[i], device.device.timeout);
     if (power != Power::unknown) {
-      problems_.emplace(device.name, device.name + " still says " + word(power));
+      problems_.emplace(device.name,
+                        fmt::format("{} still reports \"{}\"", device.name, power_label(power)));
     }
   }
   if (good) {
-    if (!reading) problems_.clear();
+    if (!is_query) problems_.clear();
     finish(Outcome::done);
     return;
   }
-  note("status", results);
+  record_errors("status", results);
   if (again) {
     verify(pause_);
   } else {
@@ -138,20 +139,20 @@ void PowerRun::verified(const std::vector<CallResult>& results) {
 }
 
 void PowerRun::give_up_level() {
-  if (order_.kind != PowerOpKind::read_power && level_ + 1 < order_.levels.size()) {
+  if (request_.kind != PowerOpKind::power_status && level_ + 1 < request_.levels.size()) {
     ++level_;
     begin_level();
     return;
   }
-  const bool harmless = order_.kind != PowerOpKind::read_power && !touched_;
-  finish(harmless ? Outcome::failed_without_effect : Outcome::unknown);
+  const bool without_effect = request_.kind != PowerOpKind::power_status && !may_have_acted_;
+  finish(without_effect ? Outcome::failed_without_effect : Outcome::unknown);
 }
 
-void PowerRun::note(const std::string& action, const std::vector<CallResult>& results) {
+void PowerRun::record_errors(const std::string& action, const std::vector<CallResult>& results) {
   for (std::size_t i = 0; i < results.size(); ++i) {
     if (succeeded(action, results[i])) continue;
     const NamedDevice& device = level()[i];
-    // Why `off` failed says more than what its status said afterwards.
+    // Keep the first error: the failure of `off` explains more than the status that follows it.
     problems_.emplace(device.name,
                       describe(device.name, action, device.device.timeout, results[i]));
   }
@@ -160,10 +161,10 @@ void PowerRun::note(const std::string& action, const std::vector<CallResult>& re
 void PowerRun::finish(Outcome outcome) {
   CLUSTERD_ASSERT(ended_);
   PowerOperationEnded event;
-  event.op = order_.op;
-  event.target = order_.target;
+  event.op = request_.op;
+  event.target = request_.target;
   event.outcome = outcome;
-  event.readings = readings_;
+  event.statuses = statuses_;
   event.level = names_;
   for (const auto& [device, problem] : problems_) {
     if (!event.detail.empty()) event.detail += "; ";

@@ -7,7 +7,7 @@
 namespace clusterd {
 
 void OutputTail::append(std::string_view bytes) {
-  bytes_.reserve(2 * kKept);  // never grows beyond, so that no copy of a secret is left behind
+  bytes_.reserve(2 * kKept);  // avoids reallocation, which would leave secrets in freed memory
   while (!bytes.empty()) {
     const std::string_view part = bytes.substr(0, kKept);
     bytes.remove_prefix(part.size());
@@ -19,7 +19,7 @@ void OutputTail::append(std::string_view bytes) {
 }
 
 OutputTail::~OutputTail() {
-  bytes_.resize(bytes_.capacity());  // what was erased from the front lies behind the end
+  bytes_.resize(bytes_.capacity());  // erase() leaves copies beyond the end
   if (!bytes_.empty()) explicit_bzero(bytes_.data(), bytes_.size());
 }
 
@@ -33,8 +33,8 @@ std::string OutputTail::shown(const std::vector<WipedText>& secrets) const {
       std::fill_n(hidden.begin() + static_cast<std::ptrdiff_t>(at), value.size(), true);
     }
   }
-  // Cut first and mask afterwards: masks have another length than what they hide, and the other
-  // order could bring the first, unrecognisable part of a secret back into what is shown.
+  // Cut to kShown bytes before masking. Masks can shorten the text, so a later cut could include
+  // the start of the buffer, where a partly discarded secret is no longer recognized.
   std::string shown;
   const std::size_t first = all.size() > kShown ? all.size() - kShown : 0;
   for (std::size_t i = first; i < all.size(); ++i) {

@@ -1,5 +1,4 @@
-// Redaction: what an agent printed, made fit to be shown: its end only, on one line, without the
-// secrets it was given.
+// Truncates the output of a fence agent and removes secrets from it.
 #pragma once
 
 #include <cstddef>
@@ -11,15 +10,15 @@
 
 namespace clusterd {
 
-// Keeps the last bytes of a stream, and enough before them to recognise a secret that the cut
-// goes through.
+// Retains the end of a stream, plus enough earlier bytes to recognize a secret that straddles the
+// truncation point.
 class OutputTail {
  public:
   static constexpr std::size_t kShown = 4096;
   static constexpr std::size_t kKept = 2 * kShown;  // a secret is at most 4 KiB long
 
   void append(std::string_view bytes);
-  // The last kShown bytes, each secret in them replaced by [hidden].
+  // Returns the last kShown bytes, with each secret replaced by "[hidden]".
   [[nodiscard]] std::string shown(const std::vector<WipedText>& secrets) const;
 
   ~OutputTail();

@@ -14,19 +14,19 @@ bool succeeded(const std::string& action, const CallResult& result) {
 }
 
 bool worth_retrying(const CallResult& result, Duration timeout) {
-  const bool answered =
+  const bool ended_itself =
       std::holds_alternative<Exited>(result.end) || std::holds_alternative<Crashed>(result.end);
-  return answered && result.ran < timeout / 2;
+  return ended_itself && result.ran < timeout / 2;
 }
 
-Round::Round(CallRunner& runner, RoundOrder order, Done done)
+Round::Round(CallRunner& runner, RoundRequest request, Done done)
     : runner_(runner),
-      order_(std::move(order)),
+      request_(std::move(request)),
       done_(std::move(done)),
-      slots_(order_.level.size()),
-      results_(order_.level.size()) {
-  CLUSTERD_ASSERT(!order_.level.empty());
-  for (std::size_t i = 0; i < slots_.size(); ++i) attempt(i, order_.delay);
+      slots_(request_.level.size()),
+      results_(request_.level.size()) {
+  CLUSTERD_ASSERT(!request_.level.empty());
+  for (std::size_t i = 0; i < slots_.size(); ++i) attempt(i, request_.delay);
 }
 
 Round::~Round() {
@@ -38,18 +38,18 @@ Round::~Round() {
 void Round::attempt(std::size_t index, Duration delay) {
   ++slots_[index].attempts;
   slots_[index].call = runner_.start(
-      CallOrder{order_.level[index], order_.action, order_.node, order_.urgency, delay},
+      CallRequest{request_.level[index], request_.action, request_.node, request_.urgency, delay},
       [this, index](const CallResult& result) { on_result(index, result); });
 }
 
 void Round::on_result(std::size_t index, const CallResult& result) {
   Slot& slot = slots_[index];
   slot.call = 0;
-  const FenceDevice& device = order_.level[index].device;
-  const std::uint32_t retries = order_.retries ? device.retries.value_or(*order_.retries) : 0;
-  if (!succeeded(order_.action, result) && slot.attempts <= retries &&
+  const FenceDevice& device = request_.level[index].device;
+  const std::uint32_t retries = request_.retries ? device.retries.value_or(*request_.retries) : 0;
+  if (!succeeded(request_.action, result) && slot.attempts <= retries &&
       worth_retrying(result, device.timeout)) {
-    attempt(index, order_.pause);
+    attempt(index, request_.pause);
     return;
   }
   results_[index] = result;
@@ -57,7 +57,7 @@ void Round::on_result(std::size_t index, const CallResult& result) {
       std::any_of(slots_.begin(), slots_.end(), [](const Slot& s) { return s.call != 0; });
   if (open) return;
   const Done done = std::move(done_);
-  done(std::move(results_));  // may destroy this: nothing stands after it
+  done(std::move(results_));  // may destroy this object
 }
 
 }  // namespace clusterd

@@ -1,5 +1,5 @@
-// Round: one action on every device of a level, in parallel, with repeated attempts at those that
-// failed in passing. Its answer has one result for each device, in the level's order.
+// A Round runs one action on all devices of a fencing level in parallel and retries transient
+// failures. It produces one result per device, in the order of the level.
 #pragma once
 
 #include <functional>
@@ -11,37 +11,37 @@
 
 namespace clusterd {
 
-struct RoundOrder {
+struct RoundRequest {
   std::vector<NamedDevice> level;
   std::string action;
   std::string node;
-  Urgency urgency = Urgency::quiet;
-  // For devices that declare none of their own; nullopt: every device is asked once.
+  Urgency urgency = Urgency::routine;
+  // The default for devices without their own `retries`. nullopt disables retries on all devices.
   std::optional<std::uint32_t> retries;
   Duration delay{0};  // before the first attempt
-  Duration pause{0};  // before each further one
+  Duration pause{0};  // before each retry
 };
 
-// True for an answer that ends the attempts: `off` and `on` succeeded, `status` told a state.
+// Returns whether `status` reported a power state, or another action exited with code 0.
 [[nodiscard]] bool succeeded(const std::string& action, const CallResult& result);
-// True when asking again soon may help. What used up more than half of its time is most likely
-// not there: asking it again would only hold up the next level.
+// Returns whether a retry may succeed. A device that used half of its timeout or more is probably
+// unreachable, and a retry would only delay the next level.
 [[nodiscard]] bool worth_retrying(const CallResult& result, Duration timeout);
 
 class Round {
  public:
   using Done = std::function<void(std::vector<CallResult>)>;
 
-  // `runner` outlives this. `done` may destroy this object.
-  Round(CallRunner& runner, RoundOrder order, Done done);
-  // Kills what runs; nothing more is spawned.
+  // `runner` must outlive this object. `done` may destroy this object.
+  Round(CallRunner& runner, RoundRequest request, Done done);
+  // Kills the running agents.
   ~Round();
   Round(const Round&) = delete;
   Round& operator=(const Round&) = delete;
 
  private:
   struct Slot {
-    CallRunner::CallId call = 0;  // 0: ended
+    CallRunner::CallId call = 0;  // 0 after the last attempt has ended
     std::uint32_t attempts = 0;
   };
 
@@ -49,7 +49,7 @@ class Round {
   void on_result(std::size_t index, const CallResult& result);
 
   CallRunner& runner_;
-  const RoundOrder order_;
+  const RoundRequest request_;
   Done done_;
   std::vector<Slot> slots_;
   std::vector<CallResult> results_;

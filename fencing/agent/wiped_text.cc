@@ -15,7 +15,7 @@ WipedText& WipedText::operator=(WipedText&& other) noexcept {
 
 void WipedText::append(std::string_view text) {
   if (bytes_.capacity() - bytes_.size() < text.size()) {
-    // A vector that grows by itself would leave the old bytes in freed memory.
+    // Automatic reallocation would leave the old bytes in freed memory.
     std::vector<char> larger;
     larger.reserve(2 * (bytes_.size() + text.size()));
     larger.insert(larger.end(), bytes_.begin(), bytes_.end());

@@ -1,5 +1,5 @@
-// WipedText: bytes that are overwritten when they are no longer needed. For secrets, and for the
-// agent's input that contains them. It can be moved, never copied.
+// WipedText is a move-only buffer that is zeroed before its memory is released. It holds secrets,
+// and agent input that contains them.
 #pragma once
 
 #include <string_view>
@@ -17,9 +17,9 @@ class WipedText {
   WipedText(const WipedText&) = delete;
   WipedText& operator=(const WipedText&) = delete;
 
-  // Leaves no copy behind when it has to grow.
+  // Leaves no copy in freed memory when the buffer grows.
   void append(std::string_view text);
-  // Valid until the next append.
+  // The result is valid until the next append().
   [[nodiscard]] std::string_view view() const { return {bytes_.data(), bytes_.size()}; }
 
  private:

@@ -1,50 +1,49 @@
-// SlotDevice: a shared device or file with heartbeats, read and written past every cache. Each call
-// may take as long as the storage likes: minutes, or for ever.
+// SlotDevice reads and writes heartbeats on a shared block device or file with direct I/O. Any call
+// may block indefinitely if the storage hangs.
 #pragma once
 
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <string>
 #include <variant>
 
-#include "clusterd/model/heartbeat.h"
+#include "clusterd/adapters/process/descriptor.h"
+#include "clusterd/model/heartbeat_tracker.h"
 #include "fencing/storage/slots.h"
 
 namespace clusterd {
 
-struct LookFailed {
-  LookFailure how = LookFailure::silent;
+struct PollError {
+  PollFailure how = PollFailure::io_error;
   std::string problem;
 };
 
 class SlotDevice {
  public:
   explicit SlotDevice(std::string path) : path_(std::move(path)) {}
-  ~SlotDevice();
-  SlotDevice(const SlotDevice&) = delete;
-  SlotDevice& operator=(const SlotDevice&) = delete;
 
-  // Writes our slot and gives the heartbeats of the nodes up to `highest`. Storage that is blank
-  // becomes the cluster's. Nothing is written where anything else lies: another cluster's slots, a
-  // file system, a partition table. After a failure the next call opens it anew.
-  [[nodiscard]] std::variant<FlatMap<NodeId, Heart>, LookFailed> look(const Slot& ours,
-                                                                      std::uint32_t highest);
+  // Writes `ours` and returns the heartbeats of the node ids up to `highest`. Claims blank storage
+  // for the cluster. Fails without writing if the storage contains other data, such as another
+  // cluster's slots, a file system or a partition table. After a failure, the next call reopens it.
+  [[nodiscard]] std::variant<FlatMap<NodeId, HeartbeatSlot>, PollError> poll(const Slot& ours,
+                                                                             std::uint32_t highest);
 
  private:
   struct Free {
     void operator()(char* memory) const;
   };
-  using Buffer = std::unique_ptr<char, Free>;  // aligned, as direct I/O wants it
+  using Buffer = std::unique_ptr<char, Free>;  // aligned for direct I/O
 
-  [[nodiscard]] std::string open();
-  [[nodiscard]] std::string read(std::size_t size);
-  [[nodiscard]] std::string write(std::uint32_t number, const Slot& slot);
-  [[nodiscard]] LookFailed fail(LookFailure how, std::string problem);
+  [[nodiscard]] std::optional<PollError> open();
+  [[nodiscard]] std::optional<PollError> read(std::size_t size);
+  [[nodiscard]] std::optional<PollError> write(std::uint32_t number, const Slot& slot);
+  [[nodiscard]] PollError fail(PollFailure how, std::string problem);
   [[nodiscard]] std::string_view block(std::uint32_t number) const;
-  [[nodiscard]] std::variant<bool, LookFailed> claim(const ClusterId& cluster);
+  [[nodiscard]] std::optional<PollError> claim(const ClusterId& cluster);
 
   const std::string path_;
-  int fd_ = -1;
+  Descriptor fd_;
   Buffer buffer_;
 };
 

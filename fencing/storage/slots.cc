@@ -2,13 +2,13 @@
 
 #include <algorithm>
 
-#include "clusterd/base/archive.h"
 #include "clusterd/base/digest.h"
+#include "clusterd/base/serialize.h"
 
 namespace clusterd {
 namespace {
 
-// What people see who look at the device; the number is the format's.
+// Identifies the block in a hex dump. The number is the format version.
 constexpr std::string_view kMagic = "clusterd heartbeat 1\n";
 
 }  // namespace
@@ -30,7 +30,7 @@ std::optional<Slot> decode_slot(std::string_view block) {
   Slot slot;
   Reader reader(block.substr(kMagic.size()));
   reader.read(slot);
-  // One value has one encoding, so this compares the digest and all that follows it, too.
+  // A slot has exactly one encoding, so this comparison also checks the digest and the padding.
   if (!reader.ok() || encode_slot(slot) != block) return std::nullopt;
   return slot;
 }

@@ -1,8 +1,8 @@
-// Slots: how heartbeats lie on a shared device or file. Pure.
+// The on-disk format of storage heartbeats. These functions do no I/O.
 //
-// Blocks of 4 KiB, the largest sector there is: a host writes its own block only, and always whole.
-// Block 0 says which cluster the storage belongs to, block N holds the heartbeat of node N. What
-// counts stands in the first sector of 512 bytes, under a digest: a torn block is no heartbeat.
+// The storage is divided into blocks of 4 KiB, the largest sector size. Block 0 identifies the
+// cluster, and block N holds the heartbeat of node N, which always writes it whole. The data is in
+// the first 512 bytes and is protected by a digest, so a torn block is not taken for a heartbeat.
 #pragma once
 
 #include <cstddef>
@@ -16,14 +16,14 @@
 namespace clusterd {
 
 inline constexpr std::size_t kSlotSize = 4096;
-inline constexpr std::uint32_t kHighestSlot = 255;  // the highest node id that has one
+inline constexpr std::uint32_t kHighestSlot = 255;  // the highest supported node id
 inline constexpr std::size_t kSlotsSize = (kHighestSlot + 1) * kSlotSize;
 
 struct Slot {
   ClusterId cluster;
-  Host host;               // nil in block 0
-  std::uint64_t beat = 0;  // milliseconds of the host's clock since it booted
-  std::int64_t wall = 0;   // milliseconds since 1970, for people
+  NodeBoot host;           // nil in block 0
+  std::uint64_t beat = 0;  // milliseconds since the node booted
+  std::int64_t wall = 0;   // milliseconds since 1970; for diagnosis only
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
@@ -32,11 +32,11 @@ struct Slot {
   friend bool operator==(const Slot&, const Slot&) = default;
 };
 
-// Exactly kSlotSize bytes.
+// Returns exactly kSlotSize bytes.
 [[nodiscard]] std::string encode_slot(const Slot& slot);
-// nullopt: never written, torn, or something else.
+// Returns nullopt if the block is blank, torn or in another format.
 [[nodiscard]] std::optional<Slot> decode_slot(std::string_view block);
-// It was never written.
+// Returns whether the block contains only zeros.
 [[nodiscard]] bool is_blank(std::string_view block);
 
 }  // namespace clusterd

@@ -1,5 +1,5 @@
-// The clock of leases: it counts on while the host sleeps, so that a sleep uses its lease up (R20).
-// The daemon's time and the keeper's are the same.
+// The clock for watchdog leases and storage heartbeats, comparable between the processes of a host.
+// It keeps running while the host is suspended, so a suspension counts against the lease (R20).
 #pragma once
 
 #include <time.h>

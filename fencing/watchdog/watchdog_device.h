@@ -1,10 +1,12 @@
-// WatchdogDevice: /dev/watchdog. Opening it starts it; from then on it resets the host unless it is
-// fed, also when this process dies. Source: Documentation/watchdog/watchdog-api.rst of the kernel.
+// WatchdogDevice wraps /dev/watchdog. Opening the device starts the timer, which then resets the
+// host unless it is fed, even if this process dies. See Documentation/watchdog/watchdog-api.rst in
+// the Linux kernel.
 #pragma once
 
 #include <memory>
 #include <string>
 
+#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/result.h"
 #include "clusterd/base/time.h"
 
@@ -12,28 +14,29 @@ namespace clusterd {
 
 class WatchdogDevice {
  public:
+  // Opens and starts the watchdog. Fails if the device is missing or busy, or rejects `timeout`.
+  // Destroying the object leaves the watchdog running, unless stop() has succeeded.
   [[nodiscard]] static Result<std::unique_ptr<WatchdogDevice>> open(const std::string& path,
                                                                     std::chrono::seconds timeout);
-  // Leaves it running, unless stop() said otherwise.
-  ~WatchdogDevice();
   WatchdogDevice(const WatchdogDevice&) = delete;
   WatchdogDevice& operator=(const WatchdogDevice&) = delete;
 
   [[nodiscard]] Status feed();
-  // False: it cannot be stopped (nowayout), and must be fed for ever.
+  // Returns false if the watchdog cannot be stopped (nowayout). It must then be fed indefinitely.
   [[nodiscard]] bool stop();
 
-  [[nodiscard]] std::chrono::seconds timeout() const { return timeout_; }  // as it says itself
+  // The timeout that the driver reports, which may differ from the requested one.
+  [[nodiscard]] std::chrono::seconds timeout() const { return timeout_; }
   [[nodiscard]] const std::string& identity() const { return identity_; }
-  // Why nobody should rely on it; empty: it is hardware of its own.
+  // Returns why the device may fail to reset the host, or an empty string if it is reliable.
   [[nodiscard]] const std::string& unsafe() const { return unsafe_; }
 
  private:
-  WatchdogDevice(int fd, bool stand_in) : fd_(fd), stand_in_(stand_in) {}
+  WatchdogDevice(int fd, bool is_fifo) : fd_(fd), is_fifo_(is_fifo) {}
   [[nodiscard]] Status set_up(std::chrono::seconds timeout);
 
-  int fd_;
-  bool stand_in_;  // a FIFO: somebody outside plays the hardware
+  Descriptor fd_;
+  bool is_fifo_;  // the device is a FIFO, and a test emulates the hardware
   std::chrono::seconds timeout_{0};
   std::string identity_;
   std::string unsafe_;

@@ -16,29 +16,26 @@
 namespace clusterd::libvirt {
 namespace {
 
-// Limits the addresses that are taken from the declared interfaces, and those from the others.
+// Applies separately to the interfaces in the domain XML and to the guest's other interfaces.
 constexpr std::size_t kMaxAddresses = 128;
 constexpr std::size_t kMaxAddressBytes = 64;  // longer than any valid address
-
-struct FreeText {
-  void operator()(char* text) const { std::free(text); }  // NOLINT: libvirt allocates by malloc
-};
-using Text = std::unique_ptr<char, FreeText>;
+constexpr const char* kCannotSetTimeout = "cannot set the guest agent timeout";
 
 bool contains(const std::string& text, std::string_view part) {
   return text.find(part) != std::string::npos;
 }
 
-// Of this thread's last call: freeing a domain forgets it, so this comes first.
-AgentFailure failure(const std::string& doing) {
+// Returns this thread's last libvirt error. Call it before freeing a domain, which resets the
+// error.
+AgentFailure last_agent_failure(const std::string& doing) {
   const int code = last_error_code();
   Error error = last_error(doing);
   const auto kind = agent_failure_kind(code, error.message);
   return {kind, std::move(error.message)};
 }
 
-// Agents before QEMU 6.0 call a command of a frozen guest "disabled", as they call one that the
-// guest's administrator has switched off.
+// Agents before QEMU 6.0 report a command as "disabled" both if the guest is frozen and if its
+// administrator has blocked the command. This query distinguishes the two cases.
 bool is_frozen(Session& session, virDomainPtr domain, Duration timeout) {
   session.count("virDomainQemuAgentCommand");
   const Text status(virDomainQemuAgentCommand(domain, R"({"execute":"guest-fsfreeze-status"})",
@@ -55,8 +52,8 @@ struct FreeInterfaces {
   }
 };
 
-// The MACs that libvirt gave the guest: a bridge or tunnel inside it has another one. Nothing when
-// libvirt does not say.
+// Returns the MAC addresses in the domain XML, or an empty set if libvirt fails. A bridge or tunnel
+// inside the guest has a different address.
 std::set<std::string> macs_of(Session& session, virDomainPtr domain) {
   session.count("virDomainGetXMLDesc");
   const Text xml(virDomainGetXMLDesc(domain, 0));
@@ -67,14 +64,15 @@ std::set<std::string> macs_of(Session& session, virDomainPtr domain) {
 
 AgentFailure::Kind agent_failure_kind(int code, const std::string& message) {
   using Kind = AgentFailure::Kind;
-  if (code == VIR_ERR_AGENT_UNRESPONSIVE || code == VIR_ERR_AGENT_UNSYNCED) return Kind::silent;
-  if (contains(message, "agent is not configured")) return Kind::silent;
+  if (code == VIR_ERR_AGENT_UNRESPONSIVE || code == VIR_ERR_AGENT_UNSYNCED)
+    return Kind::unresponsive;
+  if (contains(message, "agent is not configured")) return Kind::unresponsive;
   if (contains(message, "in frozen state")) return Kind::frozen;
-  if (contains(message, "unable to execute QEMU agent command")) return Kind::refused;
-  if (contains(message, "has been disabled")) return Kind::refused;
-  // Libvirt could make nothing of what came from the guest.
+  if (contains(message, "unable to execute QEMU agent command")) return Kind::rejected;
+  if (contains(message, "has been disabled")) return Kind::rejected;
+  // libvirt could not parse the guest's reply.
   const bool garbled = code == VIR_ERR_INTERNAL_ERROR && contains(lower_ascii(message), "agent");
-  return garbled ? Kind::silent : Kind::not_asked;
+  return garbled ? Kind::unresponsive : Kind::not_sent;
 }
 
 bool is_automatic_address(std::string_view interface, std::string_view text) {
@@ -92,72 +90,66 @@ int whole_seconds(Duration length) {
   return std::max(1, static_cast<int>((length.count() + 999) / 1000));
 }
 
-bool bound_the_wait(Session& session, virDomainPtr domain, Duration timeout) {
+bool set_agent_timeout(Session& session, virDomainPtr domain, Duration timeout) {
   session.count("virDomainAgentSetResponseTimeout");
   return virDomainAgentSetResponseTimeout(domain, whole_seconds(timeout), 0) == 0;
 }
 
-AgentAnswer<int> ping_agent(Session& session, VmId vm, Duration timeout) {
+AgentReply<int> ping_agent(Session& session, VmId vm, Duration timeout) {
   const Domain domain = find_domain(session, vm);
-  if (!domain) return failure("look up " + vm.str());
+  if (!domain) return last_agent_failure("cannot find domain " + vm.str());
   const int id = static_cast<int>(virDomainGetID(domain.get()));
-  if (!bound_the_wait(session, domain.get(), timeout)) {
-    return failure("set the agent's timeout");
-  }
-  // Not guest-ping by the raw agent interface: that marks the domain as tainted. libvirt syncs
-  // with the agent in front of every command, so any small one will do.
+  if (!set_agent_timeout(session, domain.get(), timeout))
+    return last_agent_failure(kCannotSetTimeout);
+  // A raw guest-ping would mark the domain as tainted. libvirt synchronizes with the agent before
+  // every command, so any cheap command serves as a ping.
   long long seconds = 0;
   unsigned int nanoseconds = 0;
-  const int told = session.call("virDomainGetTime", [&] {
+  const int returned = session.call("virDomainGetTime", [&] {
     return virDomainGetTime(domain.get(), &seconds, &nanoseconds, 0);
   });
-  if (told < 0) {
-    return failure("ask the agent");
-  }
+  if (returned < 0) return last_agent_failure("guest agent ping failed");
   return id;
 }
 
-AgentAnswer<std::string> ask_agent(Session& session, VmId vm, const std::string& json,
-                                   Duration timeout) {
+AgentReply<std::string> run_agent_command(Session& session, VmId vm, const std::string& json,
+                                          Duration timeout) {
   const Domain domain = find_domain(session, vm);
-  if (!domain) return failure("look up " + vm.str());
-  if (!bound_the_wait(session, domain.get(), timeout)) {
-    return failure("set the agent's timeout");
-  }
-  const Text answer(session.call("virDomainQemuAgentCommand", [&] {
+  if (!domain) return last_agent_failure("cannot find domain " + vm.str());
+  if (!set_agent_timeout(session, domain.get(), timeout))
+    return last_agent_failure(kCannotSetTimeout);
+  const Text reply(session.call("virDomainQemuAgentCommand", [&] {
     return virDomainQemuAgentCommand(domain.get(), json.c_str(), whole_seconds(timeout), 0);
   }));
-  if (answer) return std::string(answer.get());
-  AgentFailure failed = failure("ask the agent");
+  if (reply) return std::string(reply.get());
+  AgentFailure failed = last_agent_failure("guest agent command failed");
   const bool maybe_frozen =
-      failed.kind == AgentFailure::Kind::refused && contains(failed.detail, "disabled");
+      failed.kind == AgentFailure::Kind::rejected && contains(failed.detail, "disabled");
   if (maybe_frozen && is_frozen(session, domain.get(), timeout)) {
     failed.kind = AgentFailure::Kind::frozen;
   }
   return failed;
 }
 
-AgentAnswer<std::vector<std::string>> read_addresses(Session& session, VmId vm,
-                                                     Duration timeout) {
+AgentReply<std::vector<std::string>> read_addresses(Session& session, VmId vm, Duration timeout) {
   const Domain domain = find_domain(session, vm);
-  if (!domain) return failure("look up " + vm.str());
-  if (!bound_the_wait(session, domain.get(), timeout)) {
-    return failure("set the agent's timeout");
-  }
+  if (!domain) return last_agent_failure("cannot find domain " + vm.str());
+  if (!set_agent_timeout(session, domain.get(), timeout))
+    return last_agent_failure(kCannotSetTimeout);
   const std::set<std::string> macs = macs_of(session, domain.get());
   FreeInterfaces interfaces;
   session.count("virDomainInterfaceAddresses");
-  interfaces.count = virDomainInterfaceAddresses(
-      domain.get(), &interfaces.list, VIR_DOMAIN_INTERFACE_ADDRESSES_SRC_AGENT, 0);
-  if (interfaces.count < 0) return failure("ask the agent for addresses");
+  interfaces.count = virDomainInterfaceAddresses(domain.get(), &interfaces.list,
+                                                 VIR_DOMAIN_INTERFACE_ADDRESSES_SRC_AGENT, 0);
+  if (interfaces.count < 0) return last_agent_failure("guest agent address query failed");
   std::vector<std::string> known;
   std::vector<std::string> others;
   for (int i = 0; i < interfaces.count; ++i) {
     const virDomainInterface& nic = *interfaces.list[i];
-    const bool ours = nic.hwaddr != nullptr && macs.count(lower_ascii(nic.hwaddr)) != 0;
+    const bool declared = nic.hwaddr != nullptr && macs.count(lower_ascii(nic.hwaddr)) != 0;
     for (unsigned int n = 0; n < nic.naddrs; ++n) {
       const std::string address = nic.addrs[n].addr;
-      auto& list = ours ? known : others;
+      auto& list = declared ? known : others;
       if (list.size() < kMaxAddresses && !is_automatic_address(nic.name, address)) {
         list.push_back(address.substr(0, kMaxAddressBytes));
       }
@@ -167,19 +159,20 @@ AgentAnswer<std::vector<std::string>> read_addresses(Session& session, VmId vm,
   return known;
 }
 
-AgentAnswer<GuestOutput> read_output(Session& session, VmId vm) {
+AgentReply<GuestIoCounters> read_output(Session& session, VmId vm) {
   const Domain domain = find_domain(session, vm);
-  if (!domain) return failure("look up " + vm.str());
+  if (!domain) return last_agent_failure("cannot find domain " + vm.str());
   virDomainPtr list[] = {domain.get(), nullptr};
   virDomainStatsRecordPtr* records = nullptr;
-  // Not what arrives, which broadcasts raise for a dead guest as well; not processor time, which a
-  // guest that spins uses up. A domain whose monitor is busy tells nothing of its disks.
+  // Received packets are not a sign of life, because a dead guest also receives broadcasts. Neither
+  // is CPU time, because a hung guest may spin. Disk statistics are missing while QEMU's monitor is
+  // busy.
   const int count = session.call("virDomainListGetStats", [&] {
     return virDomainListGetStats(list, VIR_DOMAIN_STATS_BLOCK | VIR_DOMAIN_STATS_INTERFACE,
                                  &records, VIR_CONNECT_GET_ALL_DOMAINS_STATS_NOWAIT);
   });
-  if (count < 0) return failure("read its statistics");
-  GuestOutput output;
+  if (count < 0) return last_agent_failure("cannot read the domain's statistics");
+  GuestIoCounters output;
   const auto add = [](std::optional<std::uint64_t>& sum, std::uint64_t more) {
     sum = sum.value_or(0) + more;
   };

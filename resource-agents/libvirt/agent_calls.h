@@ -1,5 +1,5 @@
-// The calls behind GuestAgent, as they run on a worker: each blocks, for at most its timeout and
-// libvirt's own moment.
+// The blocking libvirt calls behind GuestAgent. They run on a worker thread, and each can take
+// slightly longer than its timeout.
 #pragma once
 
 #include <string>
@@ -11,7 +11,7 @@
 
 namespace clusterd::libvirt {
 
-// Whose fault a failed call is, from libvirt's error code and its message.
+// Classifies a failed agent call by libvirt's error code (a virErrorNumber) and message.
 [[nodiscard]] AgentFailure::Kind agent_failure_kind(int code, const std::string& message);
 
 // Takes the name of a guest's interface and one of its addresses. Returns true if even a guest
@@ -19,19 +19,20 @@ namespace clusterd::libvirt {
 // IPv6 link-local address.
 [[nodiscard]] bool is_automatic_address(std::string_view interface, std::string_view text);
 
-// libvirt counts in whole seconds, at least one.
+// Rounds up to whole seconds, the unit of libvirt's agent timeouts. Returns at least 1.
 [[nodiscard]] int whole_seconds(Duration length);
 
-// Without it a call to a silent agent blocks for ever, and with it the domain's agent job. It is
-// also what bounds the handshake in front of every command.
-[[nodiscard]] bool bound_the_wait(Session& session, virDomainPtr domain, Duration timeout);
+// Sets the timeout of the domain's agent calls, including the handshake before each command.
+// Without it, a call to an unresponsive agent blocks forever and holds the domain's agent job.
+// Returns false if libvirt fails.
+[[nodiscard]] bool set_agent_timeout(Session& session, virDomainPtr domain, Duration timeout);
 
-// Asks for the guest's clock. Answers the domain's id, which numbers this start.
-[[nodiscard]] AgentAnswer<int> ping_agent(Session& session, VmId vm, Duration timeout);
-[[nodiscard]] AgentAnswer<std::string> ask_agent(Session& session, VmId vm,
-                                                 const std::string& json, Duration timeout);
-[[nodiscard]] AgentAnswer<std::vector<std::string>> read_addresses(Session& session, VmId vm,
-                                                                   Duration timeout);
-[[nodiscard]] AgentAnswer<GuestOutput> read_output(Session& session, VmId vm);
+// Checks that the agent responds. Returns libvirt's domain ID, which identifies this run.
+[[nodiscard]] AgentReply<int> ping_agent(Session& session, VmId vm, Duration timeout);
+[[nodiscard]] AgentReply<std::string> run_agent_command(Session& session, VmId vm,
+                                                        const std::string& json, Duration timeout);
+[[nodiscard]] AgentReply<std::vector<std::string>> read_addresses(Session& session, VmId vm,
+                                                                  Duration timeout);
+[[nodiscard]] AgentReply<GuestIoCounters> read_output(Session& session, VmId vm);
 
 }  // namespace clusterd::libvirt

@@ -1,5 +1,7 @@
 #include "resource-agents/libvirt/domain_xml.h"
 
+#include <fmt/core.h>
+
 #include <charconv>
 #include <cstring>
 #include <pugixml.hpp>
@@ -22,15 +24,15 @@ void set_text(pugi::xml_node parent, const char* name, const std::string& text) 
   child_or_new(parent, name).text().set(text.c_str());
 }
 
-// preserve and coredump keep evidence for the operator; restarts are ours alone.
+// Keeps the actions that preserve diagnostics. Only clusterd may restart a guest.
 std::string crash_action(const std::string& declared) {
   if (declared == "preserve" || declared == "coredump-destroy") return declared;
   if (declared == "coredump-restart") return "coredump-destroy";
   return "destroy";
 }
 
-// True for <PREFIX:operation> whose prefix stands for our namespace (declared on the element
-// itself, as libvirt prints it).
+// Returns true for <PREFIX:operation> in clusterd's namespace. libvirt prints the namespace
+// declaration on the element itself.
 bool is_operation(const pugi::xml_node& node) {
   const std::string_view name = node.name();
   const auto colon = name.find(':');
@@ -41,7 +43,7 @@ bool is_operation(const pugi::xml_node& node) {
   return std::strcmp(node.attribute(attribute.c_str()).value(), kMetadataNamespace) == 0;
 }
 
-std::optional<std::uint64_t> number(const pugi::xml_attribute& attribute) {
+std::optional<std::uint64_t> parse_number(const pugi::xml_attribute& attribute) {
   const std::string_view text = attribute.value();
   std::uint64_t value = 0;
   const auto [end, problem] = std::from_chars(text.data(), text.data() + text.size(), value);
@@ -74,13 +76,13 @@ void keep_tpm_state(pugi::xml_document& document) {
   }
 }
 
-std::string text_of(const pugi::xml_document& document) {
+std::string xml_text(const pugi::xml_document& document) {
   std::ostringstream out;
   document.save(out, "", pugi::format_raw);
   return out.str();
 }
 
-// "http://debian.org/debian/12", as virt-manager and virt-install note it, is "debian 12".
+// Converts a libosinfo ID such as "http://debian.org/debian/12" to "debian 12".
 std::string os_name(const std::string& id) {
   const auto version = id.rfind('/');
   if (version == std::string::npos || version == 0) return id;
@@ -89,19 +91,33 @@ std::string os_name(const std::string& id) {
   return id.substr(name + 1, version - name - 1) + " " + id.substr(version + 1);
 }
 
+// A serial port has either a <log> element or the type "file".
+std::string serial_log_of(const pugi::xml_node& devices) {
+  for (const auto& serial : devices.children("serial")) {
+    const std::string log = serial.child("log").attribute("file").value();
+    if (!log.empty()) return log;
+    if (std::strcmp(serial.attribute("type").value(), "file") == 0) {
+      return serial.child("source").attribute("path").value();
+    }
+  }
+  return {};
+}
+
 }  // namespace
 
 Result<std::string> prepare_domain_xml(const std::string& declared, const StartTag& tag) {
   pugi::xml_document document;
   const auto parsed = document.load_buffer(declared.data(), declared.size());
   if (!parsed) {
-    return Error{"domain XML, byte " + std::to_string(parsed.offset) + ": " + parsed.description()};
+    return Error{
+        fmt::format("invalid domain XML at byte {}: {}", parsed.offset, parsed.description())};
   }
   auto domain = document.child("domain");
-  if (!domain) return Error{"the XML has no <domain> element at its root"};
+  if (!domain) return Error{"invalid domain XML: the root element is not <domain>"};
   const auto uuid = domain.child("uuid");
   if (uuid && Uuid::parse(trimmed(uuid.text().get())) != tag.vm.uuid) {
-    return Error{std::string("the XML names UUID ") + uuid.text().get() + ", not " + tag.vm.str()};
+    return Error{fmt::format("the domain XML has the UUID {} instead of {}", uuid.text().get(),
+                             tag.vm.str())};
   }
   set_text(domain, "uuid", tag.vm.str());
   set_text(domain, "name", tag.name);
@@ -116,7 +132,7 @@ Result<std::string> prepare_domain_xml(const std::string& declared, const StartT
   keep_tpm_state(document);
   write_operation(domain, tag.op).append_attribute("generation") =
       std::to_string(tag.generation.value).c_str();
-  return text_of(document);
+  return xml_text(document);
 }
 
 std::string tag_operation(const std::string& xml, OpId op) {
@@ -124,24 +140,12 @@ std::string tag_operation(const std::string& xml, OpId op) {
   if (!document.load_buffer(xml.data(), xml.size()) || !document.child("domain")) return {};
   keep_tpm_state(document);
   write_operation(document.child("domain"), op);
-  return text_of(document);
+  return xml_text(document);
 }
 
 bool has_volatile_tpm(std::string_view xml) {
   pugi::xml_document document;
   return document.load_buffer(xml.data(), xml.size()) && document.select_node(kVolatileTpms);
-}
-
-// A port may write into a file, or have what it says logged beside its own purpose.
-std::string serial_log_of(const pugi::xml_node& devices) {
-  for (const auto& serial : devices.children("serial")) {
-    const std::string log = serial.child("log").attribute("file").value();
-    if (!log.empty()) return log;
-    if (std::strcmp(serial.attribute("type").value(), "file") == 0) {
-      return serial.child("source").attribute("path").value();
-    }
-  }
-  return {};
 }
 
 DomainFacts read_domain_facts(const std::string& xml) {
@@ -151,8 +155,8 @@ DomainFacts read_domain_facts(const std::string& xml) {
   const auto domain = document.child("domain");
   for (const auto& node : domain.child("metadata").children()) {
     if (!is_operation(node)) continue;
-    const auto epoch = number(node.attribute("epoch"));
-    const auto index = number(node.attribute("index"));
+    const auto epoch = parse_number(node.attribute("epoch"));
+    const auto index = parse_number(node.attribute("index"));
     if (epoch && index) facts.started_by = OpId{Epoch(*epoch), LogIndex(*index)};
   }
   for (const auto& channel : domain.child("devices").children("channel")) {
@@ -178,7 +182,7 @@ UndeclaredDomain read_undeclared_domain(const std::string& xml) {
   if (!document.load_buffer(xml.data(), xml.size())) return found;
   const auto domain = document.child("domain");
   found.name = domain.child("name").text().get();
-  // libvirt always tells it in KiB, whatever unit it was given.
+  // libvirt always prints the memory size in KiB.
   found.size.memory = domain.child("memory").text().as_ullong() * 1024;
   found.size.vcpus = domain.child("vcpu").text().as_uint(1);
   const auto is_os = [](const pugi::xml_node& node) {

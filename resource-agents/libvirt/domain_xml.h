@@ -1,4 +1,4 @@
-// Domain XML: what clusterd adds to a declared domain, and what it reads from a live one.
+// Prepares the XML of a declared domain for a start, and reads the XML of an active domain.
 #pragma once
 
 #include <optional>
@@ -9,7 +9,7 @@
 
 #include "clusterd/base/result.h"
 #include "clusterd/model/ids.h"
-#include "clusterd/model/state.h"
+#include "clusterd/model/inventory.h"
 
 namespace clusterd::libvirt {
 
@@ -22,36 +22,35 @@ struct StartTag {
   Generation generation;
 };
 
-// The declared XML made fit for a transient HA domain: name and UUID as the cluster knows them
-// (white space around them is an operator's line break), on_poweroff destroy (a guest that shut
-// itself down must not stay as a shell), on_reboot restart (destroy would look like a shutdown from
-// inside, which is final), on_crash without any restart by libvirt (it would be invisible to
-// restart limits), no io_uring (a killed QEMU ends while its writes are under way, and nothing
-// tells of them), and the operation in the metadata. An error if it is no domain or names another
-// UUID. Emulated TPMs get persistent_state='yes', because libvirt otherwise deletes their state
-// when a transient domain stops.
+// Returns the XML with which a declared domain is created as a transient domain. The changes are:
+// - The name and the UUID are those of `tag`. The metadata gets `tag.op`, which the hook checks.
+// - on_poweroff is destroy, so that a guest that shuts down leaves no domain behind.
+// - on_reboot is restart. With destroy, a reboot would appear as a final shutdown by the guest.
+// - on_crash never restarts the guest, because that would bypass the restart policy.
+// - io_uring, whose writes can land undetected after a killed QEMU has exited, becomes 'threads'.
+// - Emulated TPMs get persistent_state='yes', because libvirt otherwise deletes their state.
+// Fails if the XML is not a domain or has a different UUID.
 [[nodiscard]] Result<std::string> prepare_domain_xml(const std::string& declared,
                                                      const StartTag& tag);
 
-// A live domain's XML with another operation in its metadata; empty if it is no domain.
-// Emulated TPMs get persistent_state='yes', as in prepare_domain_xml.
+// Returns the XML with `op` in its metadata and with persistent TPM state, or an empty string if
+// the XML is not a domain.
 [[nodiscard]] std::string tag_operation(const std::string& xml, OpId op);
 
 // Returns true if the domain has an emulated TPM without persistent_state='yes', and false
 // otherwise or if the XML is invalid.
 [[nodiscard]] bool has_volatile_tpm(std::string_view xml);
 
-// What a live domain's XML tells beyond its state.
 struct DomainFacts {
   std::optional<OpId> started_by;
-  bool agent_connected = false;  // the guest has opened the agent's channel
-  std::set<std::string> macs;    // of its interfaces, lower case
-  std::vector<std::string> disks;  // as the guest names them: vda
-  std::string serial_log;  // the file that gets what its first serial port says; empty: none does
+  bool agent_connected = false;    // the guest has opened the agent's channel
+  std::set<std::string> macs;      // in lower case
+  std::vector<std::string> disks;  // target names, such as vda
+  std::string serial_log;  // the file that receives the serial console; empty if there is none
 };
 [[nodiscard]] DomainFacts read_domain_facts(const std::string& xml);
 
-// What a person wants to know of a live domain that nobody has declared.
+// Returns the name, size and operating system of a domain. Invalid XML gives default values.
 [[nodiscard]] UndeclaredDomain read_undeclared_domain(const std::string& xml);
 
 }  // namespace clusterd::libvirt

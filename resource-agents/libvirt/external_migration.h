@@ -16,7 +16,7 @@ namespace clusterd::libvirt {
 
 inline constexpr const char* kStatusDirectory = "/run/libvirt/qemu";
 
-// Every migration that clusterd starts has all of the first flags, and no others but the second.
+// clusterd's migrations have all kOwnMigrationFlags, and may add only kOptionalMigrationFlags.
 inline constexpr unsigned kOwnMigrationFlags =
     VIR_MIGRATE_LIVE | VIR_MIGRATE_PEER2PEER | VIR_MIGRATE_PAUSED | VIR_MIGRATE_ABORT_ON_ERROR;
 inline constexpr unsigned kOptionalMigrationFlags = VIR_MIGRATE_AUTO_CONVERGE | VIR_MIGRATE_TLS;

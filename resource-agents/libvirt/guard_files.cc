@@ -12,33 +12,19 @@
 #include <memory>
 #include <vector>
 
+#include "clusterd/adapters/process/descriptor.h"
+
 namespace clusterd::libvirt {
 namespace {
 
 Error system_error(const std::string& doing) {
-  return {doing + ": " + std::strerror(errno)};
+  return {"cannot " + doing + ": " + std::strerror(errno)};
 }
 
-class File {
- public:
-  File(const std::string& path, int flags, mode_t mode = 0)
-      : fd_(::open(path.c_str(), flags | O_CLOEXEC, mode)) {}
-  ~File() {
-    if (fd_ >= 0) ::close(fd_);
-  }
-  File(const File&) = delete;
-  File& operator=(const File&) = delete;
-  [[nodiscard]] bool ok() const { return fd_ >= 0; }
-  [[nodiscard]] int fd() const { return fd_; }
-
- private:
-  int fd_;
-};
-
 Status sync_directory(const std::string& path) {
-  const File directory(path, O_RDONLY | O_DIRECTORY);
-  if (!directory.ok()) return system_error("open " + path);
-  if (::fsync(directory.fd()) != 0) return system_error("fsync " + path);
+  const Descriptor directory(::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  if (!directory) return system_error("open " + path);
+  if (::fsync(directory.get()) != 0) return system_error("fsync " + path);
   return ok_status();
 }
 
@@ -51,18 +37,19 @@ Status make_directory(const std::string& path) {
     Status synced = sync_directory(parent + "/..");
     if (!synced) return synced;
   } else if (errno != EEXIST) {
-    return system_error("mkdir " + parent);
+    return system_error("create " + parent);
   }
-  if (::mkdir(path.c_str(), 0700) != 0 && errno != EEXIST) return system_error("mkdir " + path);
+  if (::mkdir(path.c_str(), 0700) != 0 && errno != EEXIST) return system_error("create " + path);
   return sync_directory(parent);
 }
 
 Status write_whole(const std::string& path, const std::string& content, bool durable) {
-  const File file(path, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW, 0600);
-  if (!file.ok()) return system_error("create " + path);
-  const auto written = ::write(file.fd(), content.data(), content.size());
+  const Descriptor file(
+      ::open(path.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600));
+  if (!file) return system_error("create " + path);
+  const auto written = ::write(file.get(), content.data(), content.size());
   if (written != static_cast<ssize_t>(content.size())) return system_error("write " + path);
-  if (durable && ::fsync(file.fd()) != 0) return system_error("fsync " + path);
+  if (durable && ::fsync(file.get()) != 0) return system_error("fsync " + path);
   return ok_status();
 }
 
@@ -75,7 +62,7 @@ Status add_file(const std::string& directory, const std::string& name) {
   return sync_directory(directory);
 }
 
-// The entries of a directory; none if it does not exist.
+// Returns the names in a directory, or none if it does not exist.
 Result<std::vector<std::string>> names_in(const std::string& path) {
   std::vector<std::string> names;
   const std::unique_ptr<DIR, int (*)(DIR*)> directory(::opendir(path.c_str()), ::closedir);
@@ -110,7 +97,7 @@ Status Grants::issue(VmId vm, OpId op) {
   if (op <= record.revoked) return Error{"operation " + op.str() + " was revoked"};
   Status made = make_directory(directory_);
   if (!made) return made;
-  // A rename, so that the hook never sees half a grant.
+  // The rename ensures that the hook never reads a partial grant.
   const std::string draft = path_of(vm) + ".new";
   Status written = write_whole(draft, op.str() + "\n", false);
   if (!written) return written;
@@ -124,7 +111,7 @@ Status Grants::revoke(VmId vm, OpId op) {
   Record& record = records_[vm];
   record.revoked = std::max(record.revoked, op);
   if (record.issued > op) return ok_status();
-  // A file of an earlier process is taken away as well: its operations are older than ours.
+  // This also removes a grant of an earlier daemon, whose operations are always older.
   if (::unlink(path_of(vm).c_str()) != 0 && errno != ENOENT && errno != ENOTDIR) {
     return system_error("remove " + path_of(vm));
   }

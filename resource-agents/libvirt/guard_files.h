@@ -1,8 +1,9 @@
-// The files that libvirt's hook reads: which VMs are protected, and which may start now (R23).
+// The files that clusterd shares with the libvirt hook (R23).
 //
-// `<state_dir>/protected/UUID` is durable and for ever; `<run_dir>/grants/UUID` holds the id of
-// the operation that may create the domain and goes away with it. run_dir is on tmpfs, so that
-// no grant survives a reboot and none of these calls blocks.
+// `<state_dir>/protected/UUID` marks a VM as protected, durably and permanently: the hook rejects
+// its start without a grant. The grant, `<run_dir>/grants/UUID`, contains the ID of the one
+// operation that may start the VM. run_dir is on tmpfs, so no grant survives a reboot and no access
+// to a grant blocks.
 #pragma once
 
 #include <sys/types.h>
@@ -17,22 +18,24 @@
 
 namespace clusterd::libvirt {
 
-// Start grants. Operations of one VM are ordered by their id: once revoke(vm, op) returned, no
-// operation up to `op` can get a grant any more, however late its thread wakes up, and a late
-// clean-up of an old operation cannot take the grant of a newer one. Thread-safe.
+// Start grants. The operations of a VM are ordered by their IDs. After revoke(vm, op) has returned,
+// no operation up to `op` can obtain a grant, however late its thread runs. Revoking an old
+// operation does not remove the grant of a newer one. Thread-safe. Every call can fail with an I/O
+// error.
 class Grants {
  public:
   explicit Grants(std::string run_dir) : directory_(std::move(run_dir) + "/grants") {}
 
-  // Takes back everything that an earlier daemon left. Called once, before anything is issued.
+  // Removes the grants of an earlier daemon. Call it once, before issue().
   [[nodiscard]] Status clear();
+  // Fails if `op` has been revoked.
   [[nodiscard]] Status issue(VmId vm, OpId op);
   [[nodiscard]] Status revoke(VmId vm, OpId op);
 
  private:
   struct Record {
-    OpId issued;   // 0.0: none by this process
-    OpId revoked;  // this one and all before it
+    OpId issued;   // 0.0 if this process has issued none
+    OpId revoked;  // covers all earlier operations too
   };
   [[nodiscard]] std::string path_of(VmId vm) const { return directory_ + "/" + vm.str(); }
 
@@ -41,14 +44,14 @@ class Grants {
   std::map<VmId, Record> records_;
 };
 
-// The protected VMs of this host, read once. Thread-safe.
+// The VMs that are protected on this node. Thread-safe.
 class Protection {
  public:
   explicit Protection(std::string state_dir) : directory_(std::move(state_dir) + "/protected") {}
 
-  // Reads what is on disk; names that are no UUID are left alone.
+  // Reads the set from disk. Ignores file names that are not UUIDs.
   [[nodiscard]] Status load();
-  // Durable when it returns ok, whether the file was there or somebody had taken it away.
+  // Creates the file durably, even if the VM is already in the set: the file may have been deleted.
   [[nodiscard]] Status add(VmId vm);
   [[nodiscard]] std::set<VmId> all() const;
 
@@ -65,7 +68,8 @@ class HookRecords {
   explicit HookRecords(const std::string& state_dir)
       : departed_(state_dir + "/departed"), users_(state_dir + "/qemu-users") {}
 
-  // `departed/UUID`: the last run of the VM on this host ended during an external migration.
+  // `departed/UUID`: the VM last stopped on this host during a migration that clusterd did not
+  // start, so it may be running elsewhere.
   [[nodiscard]] Status add_departure(VmId vm) const;
   [[nodiscard]] Status remove_departure(VmId vm) const;
   [[nodiscard]] Result<std::set<VmId>> departures() const;

@@ -1,9 +1,8 @@
-// GuestAgent: questions to a guest's agent, and to the host about what the guest does.
+// GuestAgent: asynchronous queries to a guest's QEMU guest agent, and for the guest's I/O counters.
 //
-// No call blocks. Each is answered exactly once, on a thread of the implementation's that must not
-// be held up, at the latest some two seconds after its timeout. While the implementation is being
-// destroyed answers may be lost, or come from a thread that outlives it: callbacks own what they
-// touch. What failed is told by whose fault it is: only `silent` speaks against the guest.
+// No call blocks. Each handler is called exactly once, at most about two seconds after the timeout,
+// on a thread that it must not block. During the destruction of the implementation, a reply may be
+// lost or arrive late, so a handler must own everything that it uses.
 #pragma once
 
 #include <cstdint>
@@ -19,47 +18,50 @@
 namespace clusterd {
 
 struct AgentFailure {
-  // silent: no agent is connected, or it did not answer in time, or what it said was no answer.
-  // refused: it answered, and the answer is an error. It lives.
-  // frozen: it answered that the guest's file systems are frozen (a backup is being made).
-  // not_asked: the question did not get through, for a reason that is not the guest's: libvirt is
-  //            busy or away, somebody else has the agent, the domain is paused or gone.
-  enum class Kind : std::uint8_t { silent, refused, frozen, not_asked };
+  enum class Kind : std::uint8_t {
+    // The agent is not connected, timed out or sent an invalid reply. Only this kind suggests that
+    // the guest has failed.
+    unresponsive,
+    rejected,  // the agent is alive and replied with an error
+    frozen,    // the guest's file systems are frozen, usually for a backup
+    // The guest is not at fault: libvirt is busy or unreachable, another client is using the agent,
+    // or the domain is paused or absent.
+    not_sent,
+  };
 
-  Kind kind = Kind::not_asked;
-  std::string detail;  // as it came: neither checked nor bounded
+  Kind kind = Kind::not_sent;
+  std::string detail;  // untrusted text of any length
 };
 
 template <class T>
-using AgentAnswer = std::variant<T, AgentFailure>;
+using AgentReply = std::variant<T, AgentFailure>;
 
 struct AgentAlive {};
 
-// What the guest has written and sent since it was started. nullopt: the host cannot tell now.
-struct GuestOutput {
-  std::optional<std::uint64_t> block_writes;  // requests, of all its disks
-  std::optional<std::uint64_t> packets_sent;  // of all its interfaces
+// I/O counters since the guest started. A counter is nullopt if libvirt cannot read it now.
+struct GuestIoCounters {
+  std::optional<std::uint64_t> block_writes;  // write requests, summed over all disks
+  std::optional<std::uint64_t> packets_sent;  // summed over all interfaces
 };
 
 class GuestAgent {
  public:
   template <class T>
-  using Answered = std::function<void(AgentAnswer<T>)>;
+  using ReplyHandler = std::function<void(AgentReply<T>)>;
 
   virtual ~GuestAgent() = default;
 
-  // Whether the agent answers at all.
-  virtual void ping(VmId vm, Duration timeout, Answered<AgentAlive> answered) = 0;
-  // Sends one command as it stands; the answer is the agent's JSON, up to some megabytes of it.
+  virtual void ping(VmId vm, Duration timeout, ReplyHandler<AgentAlive> on_reply) = 0;
+  // Sends one JSON command unchanged. The reply is the agent's JSON, which can be megabytes long.
   virtual void command(VmId vm, std::string json, Duration timeout,
-                       Answered<std::string> answered) = 0;
-  // The guest's IP addresses as its agent names them, the likeliest to reach it first: those of
-  // interfaces that libvirt knows, in the agent's order. The addresses of the loopback interface
-  // and IPv6 link-local addresses are omitted. The rest is untrusted (see probes::AddressFilter).
+                       ReplyHandler<std::string> on_reply) = 0;
+  // Returns the IP addresses that the agent reports, those of the interfaces in the domain XML
+  // first. Omits loopback addresses on the loopback interface, and IPv6 link-local addresses. The
+  // result is untrusted (see probes::AddressFilter).
   virtual void addresses(VmId vm, Duration timeout,
-                         Answered<std::vector<std::string>> answered) = 0;
-  // Asks neither agent nor guest: it is answered within seconds.
-  virtual void output(VmId vm, Answered<GuestOutput> answered) = 0;
+                         ReplyHandler<std::vector<std::string>> on_reply) = 0;
+  // Reads the counters from libvirt, without involving the guest. Replies within two seconds.
+  virtual void output(VmId vm, ReplyHandler<GuestIoCounters> on_reply) = 0;
 };
 
 }  // namespace clusterd

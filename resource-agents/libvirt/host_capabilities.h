@@ -1,25 +1,23 @@
-// Host capabilities: what libvirt's XML about a host says that placement needs to know.
+// Reads the host facts that placement needs from libvirt's capability XML.
 //
-// Two documents, since neither has all: `virsh capabilities` lists the machine types,
-// `virsh domcapabilities` the CPU models that are usable. Both are asked about domains of one
-// type, kvm or qemu: a host can run other CPUs under emulation than with KVM.
+// `virsh capabilities` lists the machine types, and `virsh domcapabilities` the usable CPU models.
+// Both depend on the domain type (kvm or qemu), because emulation supports other CPUs than KVM.
 #pragma once
 
 #include <string>
 
-#include "clusterd/model/state.h"
+#include "clusterd/model/inventory.h"
 
 namespace clusterd::libvirt {
 
-// Takes the machine types that domains of `facts.virt_type` may have, of every architecture that
-// can be run, with their aliases; the host's CPU vendor, and its CPU model until
-// read_domain_capabilities knows better. Whatever is missing or is no such XML leaves the facts
-// as they are.
+// Adds the machine types and aliases for `facts.virt_type`, of all architectures, and sets the CPU
+// vendor and model. read_domain_capabilities() may refine the last two. Missing elements and
+// invalid XML leave the facts unchanged.
 void read_capabilities(const std::string& xml, HostFacts& facts);
 
-// Takes what host-model stands for here, a digest of its features (their order does not count),
-// and the models that are usable in custom mode. If the XML is about domains of another type than
-// `facts.virt_type`, or lacks these, it leaves the facts as they are.
+// Sets the CPU model that host-model resolves to, a digest of its features, and the models that are
+// usable in custom mode. Missing elements, invalid XML and XML for another domain type than
+// `facts.virt_type` leave the facts unchanged.
 void read_domain_capabilities(const std::string& xml, HostFacts& facts);
 
 }  // namespace clusterd::libvirt

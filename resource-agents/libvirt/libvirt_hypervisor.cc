@@ -1,5 +1,6 @@
 #include "resource-agents/libvirt/libvirt_hypervisor.h"
 
+#include <fmt/core.h>
 #include <libvirt/libvirt.h>
 
 #include <atomic>
@@ -7,15 +8,15 @@
 #include <utility>
 
 #include "resource-agents/libvirt/agent_calls.h"
-#include "resource-agents/libvirt/boards.h"
+#include "resource-agents/libvirt/diagnostics.h"
+#include "resource-agents/libvirt/diagnostics_store.h"
 #include "resource-agents/libvirt/domain_xml.h"
-#include "resource-agents/libvirt/evidence.h"
-#include "resource-agents/libvirt/evidence_files.h"
+#include "resource-agents/libvirt/event_connection.h"
 #include "resource-agents/libvirt/guard_files.h"
-#include "resource-agents/libvirt/link.h"
 #include "resource-agents/libvirt/migration.h"
 #include "resource-agents/libvirt/observe.h"
 #include "resource-agents/libvirt/operations.h"
+#include "resource-agents/libvirt/shared_state.h"
 #include "resource-agents/libvirt/slow_agents.h"
 #include "resource-agents/libvirt/worker_pool.h"
 
@@ -31,25 +32,30 @@ namespace {
 constexpr int kPingTries = 4;
 constexpr std::chrono::milliseconds kFirstPingPause{1000};
 
-// Beyond a question's timeout, for libvirt's own verdict to arrive: it counts in whole seconds.
-constexpr Duration kVerdictGrace{1500};
+// Added to an agent timeout, so that libvirt's own timeout, in whole seconds, expires first.
+constexpr Duration kAgentTimeoutMargin{1500};
 constexpr Duration kOutputTimeout{500};
+// Added to a migration's timeout. The engine cancels the migration at the timeout, and the
+// keepalive between the libvirt daemons then needs 5 probes at 5 s intervals to detect a dead
+// target.
+constexpr Duration kMigrationGrace{60000};
+constexpr const char* kLibvirtTimeout = "libvirt did not respond in time";
 
-// Beyond a migration's time: it is cancelled then, and a target that does not answer any more costs
-// the keepalive of libvirt (5 s, 5 times).
-constexpr Duration kMigrationEnd{60000};
+std::string cannot_cancel(VmId vm, const std::string& cause) {
+  return fmt::format("Cannot cancel the migration of {}: {}", vm.str(), cause);
+}
 
 }  // namespace
 
-// Shared with the workers: one that is stuck keeps it alive beyond the hypervisor.
+// Shared with the worker threads, because a blocked thread can outlive the hypervisor.
 struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor::Core> {
-  Core(LibvirtOptions options_, EventSink& sink)
+  Core(LibvirtOptions options_, Sink<HypervisorEvent>& sink)
       : options(std::move(options_)),
         outbox(sink),
         calls(options.called, options.returned),
         grants(options.run_dir),
         protection(options.state_dir),
-        evidence(options.state_dir, options.evidence_size),
+        diagnostics(options.state_dir, options.diagnostics_size),
         pool([this] { return std::make_unique<Session>(options.uri, calls, options.state_dir); },
              {}) {}
 
@@ -60,83 +66,81 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
     if (options.log && !log_closed) options.log(line);
   }
   void on_lifecycle(VmId vm, int event, int detail);
-  // Carries an operation out on a thread of its VM. Who has not answered by `until` is given up for
-  // this reason. `kept`: the evidence that the answer names.
-  template <class Order>
-  void perform(WorkKind kind, const Order& order, Clock::time_point until,
-               VmOperationEnded (*how)(Session&, const libvirt::Tools&, const Order&,
-                                       Clock::time_point),
-               const char* silence, const std::string& kept = "") {
+  // Runs `execute` in the VM's lane (worker_pool.h). At `until`, the operation ends as unknown with
+  // `timeout_detail`. `set_name` names the diagnostics that were saved before it, if any.
+  template <class Request>
+  void perform(WorkKind kind, const Request& request, Clock::time_point until,
+               VmOperationEnded (*execute)(Session&, const libvirt::OperationContext&,
+                                           const Request&, Clock::time_point),
+               const char* timeout_detail, const std::string& set_name = "") {
     const auto core = shared_from_this();
-    pool.submit({kind, order.vm, until,
-                 [core, order, until, how, kept](Session& session, Ticket& ticket) {
-                   const libvirt::Tools tools{core->grants, core->stops, core->agents, ticket};
-                   VmOperationEnded ended = how(session, tools, order, until);
-                   ended.evidence = kept;
-                   core->finish(libvirt::with_departure(session, std::move(ended)), ticket);
-                 },
-                 [core, op = order.op, vm = order.vm, silence, kept] {
-                   core->give_up(op, vm, silence, kept);
-                 }});
+    pool.submit(
+        {kind, request.vm, until,
+         [core, request, until, execute, set_name](Session& session, Ticket& ticket) {
+           const libvirt::OperationContext context{core->grants, core->stops, core->agents, ticket};
+           VmOperationEnded ended = execute(session, context, request, until);
+           ended.diagnostics = set_name;
+           core->finish(libvirt::with_departure(session, std::move(ended)), ticket);
+         },
+         [core, op = request.op, vm = request.vm, timeout_detail, set_name] {
+           core->expire_operation(op, vm, timeout_detail, set_name);
+         }});
   }
   void finish(VmOperationEnded ended, Ticket& ticket);
-  void give_up(OpId op, VmId vm, const std::string& detail, const std::string& kept);
-  void stop(const DispatchStop& order, const std::string& kept);
-  void stop_with_evidence(const DispatchStop& order);
-  void stop_with_memory(const DispatchStop& order, const std::string& kept);
+  void expire_operation(OpId op, VmId vm, const std::string& detail, const std::string& set_name);
+  void stop(const DispatchStop& request, const std::string& set_name);
+  void stop_with_diagnostics(const DispatchStop& request);
+  void stop_with_memory(const DispatchStop& request, const std::string& set_name);
   void resume(Session& session, VmId vm, Clock::time_point deadline);
-  template <class Answer>
-  void read_files(std::function<Answer(libvirt::EvidenceFiles&)> read, Answer silence,
-                  std::function<void(Answer)> answered);
-  // What is to be over before the look; `departure`: and the guest goes on here.
-  enum class End { nothing, migration, departure };
-  void submit_look(const LookUp& order, End end = End::nothing);
-  void answer_look(Session& session, Ticket& ticket, const LookUp& order, End end,
+  template <class Reply>
+  void read_files(std::function<Reply(libvirt::DiagnosticsStore&)> read, Reply on_timeout,
+                  std::function<void(Reply)> on_reply);
+  // The job to end before a query. `outgoing_migration` also resumes the guest on this node.
+  enum class JobToEnd { nothing, migration, outgoing_migration };
+  void submit_query(const QueryDomain& request, JobToEnd end = JobToEnd::nothing);
+  void run_query(Session& session, Ticket& ticket, const QueryDomain& request, JobToEnd end,
+                 Clock::time_point deadline);
+  void run_listing(Session& session, Ticket& ticket, const ListDomains& request,
                    Clock::time_point deadline);
-  void answer_list(Session& session, Ticket& ticket, const ListDomains& order,
-                   Clock::time_point deadline);
-  void ping_if_new(const libvirt::DomainLook& look);
+  void ping_if_new(const libvirt::DomainDetails& queried);
   void submit_ping(VmId vm);
   void ping(VmId vm, int attempt);
   template <class T>
-  using Answered = std::function<void(AgentAnswer<T>)>;
-  template <class T>
-  void ask(WorkKind kind, std::optional<VmId> lane, Duration timeout,
-           std::function<AgentAnswer<T>(Session&)> call, Answered<T> answered);
+  void submit_agent_work(WorkKind kind, std::optional<VmId> lane, Duration timeout,
+                         std::function<AgentReply<T>(Session&)> call, ReplyHandler<T> on_reply);
   template <class T, class Call>
-  void call_agent(VmId vm, Duration timeout, Call call, Answered<T> answered) {
+  void call_agent(VmId vm, Duration timeout, Call call, ReplyHandler<T> on_reply) {
     const auto timed = [self = shared_from_this(), vm, call](Session& session) {
       const auto begin = Clock::now();
-      AgentAnswer<T> answer = call(session);
+      AgentReply<T> reply = call(session);
       self->slow_agents.record(vm, begin, Clock::now());
-      return answer;
+      return reply;
     };
-    ask<T>(slow_agents.kind_for(vm, Clock::now()), vm, timeout, timed, std::move(answered));
+    submit_agent_work<T>(slow_agents.kind_for(vm, Clock::now()), vm, timeout, timed,
+                         std::move(on_reply));
   }
 
   const LibvirtOptions options;
   std::mutex log_mutex;
-  bool log_closed = false;  // a given-up thread must not reach a dead log either
+  bool log_closed = false;  // an abandoned thread may outlive the log
   libvirt::Outbox outbox;
   libvirt::CallCounter calls;
   libvirt::Grants grants;
   libvirt::Protection protection;
-  libvirt::EvidenceFiles evidence;
-  std::atomic<bool> dumping{false};  // a guest's memory
-  libvirt::StopBoard stops;
-  libvirt::AgentBoard agents;
+  libvirt::DiagnosticsStore diagnostics;
+  std::atomic<bool> dumping{false};  // a memory dump is in progress
+  libvirt::StopWaiter stops;
+  libvirt::AgentCache agents;
   libvirt::SlowAgents slow_agents;
-  std::set<VmId> signalled;  // event thread only: QEMU got a signal, STOPPED has yet to come
+  std::set<VmId> signalled;  // event thread only: QEMU received a signal, and STOPPED will follow
   libvirt::WorkerPool pool;
   std::unique_ptr<libvirt::EventLoop> loop;
-  std::unique_ptr<libvirt::Link> link;
+  std::unique_ptr<libvirt::EventConnection> event_connection;
 };
-
-// ---- events --------------------------------------------------------------------------------
 
 void LibvirtHypervisor::Core::connect() {
   loop = std::make_unique<libvirt::EventLoop>();
-  libvirt::LinkHandlers handlers;
+  libvirt::EventHandlers handlers;
   handlers.up = [this] {
     stops.all_may_have_changed();
     outbox.post(HypervisorConnection{true, ""});
@@ -150,8 +154,8 @@ void LibvirtHypervisor::Core::connect() {
   handlers.rebooted = [this](VmId vm, const std::string& reason) {
     outbox.post(GuestRebooted{vm, reason});
   };
-  link =
-      std::make_unique<libvirt::Link>(options.uri, calls, shared_from_this(), std::move(handlers));
+  event_connection = std::make_unique<libvirt::EventConnection>(
+      options.uri, calls, shared_from_this(), std::move(handlers));
 }
 
 void LibvirtHypervisor::Core::close() {
@@ -163,7 +167,7 @@ void LibvirtHypervisor::Core::close() {
   calls.close();
   stops.close();
   pool.shut_down();
-  link.reset();
+  event_connection.reset();
   loop.reset();
 }
 
@@ -179,79 +183,79 @@ void LibvirtHypervisor::Core::on_lifecycle(VmId vm, int event, int detail) {
   if (stopped) stops.stopped(vm);
 }
 
-// ---- answers -------------------------------------------------------------------------------
-
 void LibvirtHypervisor::Core::finish(VmOperationEnded ended, Ticket& ticket) {
   if (ticket.claim()) {
     outbox.post(std::move(ended));
     return;
   }
-  log("operation " + ended.op.str() + " on " + ended.vm.str() +
-      " came back after its deadline; looking again");
+  log(fmt::format("Operation {} on {} returned after its deadline; querying the domain again",
+                  ended.op.str(), ended.vm.str()));
   outbox.post(DomainChanged{ended.vm, StopCause::none});
 }
 
-// At the deadline. The grant goes as well, so that a create which still waits in front of the
-// hook dies there instead of surprising everybody later.
-void LibvirtHypervisor::Core::give_up(OpId op, VmId vm, const std::string& detail,
-                                      const std::string& kept) {
+// Ends an operation at its deadline. Revoking the grant makes the hook reject a delayed start,
+// which could otherwise take effect at any later time.
+void LibvirtHypervisor::Core::expire_operation(OpId op, VmId vm, const std::string& detail,
+                                               const std::string& set_name) {
   const Status revoked = grants.revoke(vm, op);
   if (!revoked) log(revoked.error().message);
-  log("operation " + op.str() + " on " + vm.str() + ": " + detail);
-  outbox.post(VmOperationEnded{op, vm, Outcome::unknown, DomainState::absent, detail, kept});
+  log(fmt::format("Operation {} on {} timed out: {}", op.str(), vm.str(), detail));
+  outbox.post(VmOperationEnded{op, vm, Outcome::unknown, DomainState::absent, detail, set_name});
 }
 
-// ---- guests in trouble ---------------------------------------------------------------------
-
-void LibvirtHypervisor::Core::stop(const DispatchStop& order, const std::string& kept) {
-  perform(WorkKind::stop, order, Clock::now() + order.shutdown_timeout + order.destroy_timeout,
-          libvirt::perform_stop, "the VM was not seen to stop in time", kept);
+void LibvirtHypervisor::Core::stop(const DispatchStop& request, const std::string& set_name) {
+  perform(WorkKind::stop, request,
+          Clock::now() + request.shutdown_timeout + request.destroy_timeout, libvirt::perform_stop,
+          "the VM did not stop in time", set_name);
 }
 
-// The stop follows when all is collected, or its time is over; exactly once, as for every answer.
-void LibvirtHypervisor::Core::stop_with_evidence(const DispatchStop& order) {
+// Starts the stop exactly once: after the diagnostics are collected, or at their deadline.
+void LibvirtHypervisor::Core::stop_with_diagnostics(const DispatchStop& request) {
   const auto begun = Clock::now();
   const auto core = shared_from_this();
-  // Known as soon as there is a folder: what lies in it counts although more was to come.
+  // Set as soon as the directory exists, so that an incomplete set is reported too.
   const auto name = std::make_shared<libvirt::SharedText>();
-  pool.submit({WorkKind::trouble, order.vm, begun + kEvidenceTime,
-               [core, order, begun, name](Session& session, Ticket& ticket) {
-                 const auto kept = core->evidence.begin(order.vm);
-                 if (kept) {
-                   name->set(kept.value());
-                   libvirt::collect_evidence(session, core->evidence, kept.value(), order.vm,
-                                             *order.findings, begun);
+  pool.submit({WorkKind::faulty_guest, request.vm, begun + kDiagnosticsTimeout,
+               [core, request, begun, name](Session& session, Ticket& ticket) {
+                 const auto set_name = core->diagnostics.begin(request.vm);
+                 if (set_name) {
+                   name->set(set_name.value());
+                   libvirt::collect_diagnostics(session, core->diagnostics, set_name.value(),
+                                                request.vm, *request.diagnostics, begun);
                  } else {
-                   core->log("no evidence of " + order.findings->name +
-                             " is kept: " + kept.error().message);
+                   core->log(fmt::format("Cannot save the diagnostics of {}: {}",
+                                         request.diagnostics->name, set_name.error().message));
                  }
                  if (!ticket.claim()) return;
-                 if (kept && order.findings->memory_dump > Duration(0)) {
-                   core->stop_with_memory(order, kept.value());
+                 if (set_name && request.diagnostics->memory_dump > Duration(0)) {
+                   core->stop_with_memory(request, set_name.value());
                  } else {
-                   core->stop(order, name->get());
+                   core->stop(request, name->get());
                  }
                },
-               [core, order, name] { core->stop(order, name->get()); }});
+               [core, request, name] { core->stop(request, name->get()); }});
 }
 
-// Only if libvirt answered in time: a QEMU that hangs writes nothing, and the stop would wait in
-// vain. One at a time, since the disk is the state's, too; the others are stopped at once.
-void LibvirtHypervisor::Core::stop_with_memory(const DispatchStop& order, const std::string& kept) {
-  const auto until = Clock::now() + order.findings->memory_dump;
+// Runs only if the other diagnostics finished in time, because a hung QEMU cannot write a dump.
+// Only one dump runs at a time, because the cluster state is on the same disk. Other guests are
+// stopped without a dump.
+void LibvirtHypervisor::Core::stop_with_memory(const DispatchStop& request,
+                                               const std::string& set_name) {
+  const auto until = Clock::now() + request.diagnostics->memory_dump;
   const auto core = shared_from_this();
-  const auto then_stop = [core, order, kept] { core->stop(order, kept); };
+  const auto then_stop = [core, request, set_name] { core->stop(request, set_name); };
   if (dumping.exchange(true)) {
-    libvirt::miss_memory(evidence, kept, order.vm, "another guest's memory was being dumped");
+    libvirt::record_missing_dump(diagnostics, set_name, request.vm,
+                                 "another memory dump was in progress");
     return then_stop();
   }
-  pool.submit({WorkKind::dump, order.vm, until,
-               [core, order, until, kept, then_stop](Session& session, Ticket& ticket) {
-                 const Status dumped =
-                     libvirt::dump_memory(session, core->evidence, kept, order.vm, until, ticket);
+  pool.submit({WorkKind::dump, request.vm, until,
+               [core, request, until, set_name, then_stop](Session& session, Ticket& ticket) {
+                 const Status dumped = libvirt::dump_memory(session, core->diagnostics, set_name,
+                                                            request.vm, until, ticket);
                  if (!dumped) {
-                   core->log("the memory of " + order.findings->name +
-                             " is not kept: " + dumped.error().message);
+                   core->log(fmt::format("Cannot save the memory dump of {}: {}",
+                                         request.diagnostics->name, dumped.error().message));
                  }
                  core->dumping = false;
                  if (ticket.claim()) then_stop();
@@ -259,92 +263,93 @@ void LibvirtHypervisor::Core::stop_with_memory(const DispatchStop& order, const 
                then_stop});
 }
 
-// What stands still for another reason, or comes from another host, is not ours to wake.
+// A guest that is paused for any other reason, such as an incoming migration, must stay paused.
 void LibvirtHypervisor::Core::resume(Session& session, VmId vm, Clock::time_point deadline) {
   Status done = session.ensure(deadline);
-  if (done) done = libvirt::go_on(session, vm, VIR_DOMAIN_PAUSED_IOERROR);
+  if (done) done = libvirt::resume_if_paused(session, vm, VIR_DOMAIN_PAUSED_IOERROR);
   if (!done) log(done.error().message);
 }
 
-template <class Answer>
-void LibvirtHypervisor::Core::read_files(std::function<Answer(libvirt::EvidenceFiles&)> read,
-                                         Answer silence, std::function<void(Answer)> answered) {
+template <class Reply>
+void LibvirtHypervisor::Core::read_files(std::function<Reply(libvirt::DiagnosticsStore&)> read,
+                                         Reply on_timeout, std::function<void(Reply)> on_reply) {
   const auto core = shared_from_this();
-  pool.submit({WorkKind::look, std::nullopt, Clock::now() + options.look_timeout,
-               [core, read = std::move(read), answered](Session&, Ticket& ticket) {
-                 Answer answer = read(core->evidence);
-                 if (ticket.claim()) answered(std::move(answer));
+  pool.submit({WorkKind::query, std::nullopt, Clock::now() + options.query_timeout,
+               [core, read = std::move(read), on_reply](Session&, Ticket& ticket) {
+                 Reply reply = read(core->diagnostics);
+                 if (ticket.claim()) on_reply(std::move(reply));
                },
-               [answered, silence = std::move(silence)] { answered(silence); }});
+               [on_reply, on_timeout = std::move(on_timeout)] { on_reply(on_timeout); }});
 }
 
-void LibvirtHypervisor::Core::submit_look(const LookUp& order, End end) {
-  const auto deadline = Clock::now() + options.look_timeout;
+void LibvirtHypervisor::Core::submit_query(const QueryDomain& request, JobToEnd end) {
+  const auto deadline = Clock::now() + options.query_timeout;
   const auto self = shared_from_this();
-  pool.submit({WorkKind::look, order.vm, deadline,
-               [self, order, end, deadline](Session& session, Ticket& ticket) {
-                 self->answer_look(session, ticket, order, end, deadline);
+  pool.submit({WorkKind::query, request.vm, deadline,
+               [self, request, end, deadline](Session& session, Ticket& ticket) {
+                 self->run_query(session, ticket, request, end, deadline);
                },
-               [self, order] {
-                 self->outbox.post(LookedUp{order.vm, order.look, std::nullopt});
+               [self, request] {
+                 self->outbox.post(DomainQueried{request.vm, request.query_id, std::nullopt});
                }});
 }
 
-void LibvirtHypervisor::Core::answer_look(Session& session, Ticket& ticket, const LookUp& order,
-                                          End end, Clock::time_point deadline) {
-  const auto& [vm, look, describe] = order;
+void LibvirtHypervisor::Core::run_query(Session& session, Ticket& ticket,
+                                        const QueryDomain& request, JobToEnd end,
+                                        Clock::time_point deadline) {
+  const auto& [vm, query_id, describe] = request;
   Status ready = session.ensure(deadline);
-  if (ready && end != End::nothing) {
-    ready = libvirt::end_migration(session, vm, end == End::departure, deadline);
+  if (ready && end != JobToEnd::nothing) {
+    ready = libvirt::end_migration(session, vm, end == JobToEnd::outgoing_migration, deadline);
   }
-  if (ready && end == End::departure) {
-    ready = libvirt::go_on(session, vm, VIR_DOMAIN_PAUSED_MIGRATION);
+  if (ready && end == JobToEnd::outgoing_migration) {
+    ready = libvirt::resume_if_paused(session, vm, VIR_DOMAIN_PAUSED_MIGRATION);
   }
-  // An operation stays open while a process exists that libvirt does not know.
-  const auto query = end == End::nothing ? libvirt::observe_vm : libvirt::look_at;
-  auto seen = ready ? query(session, agents, vm) : Result<libvirt::DomainLook>(ready.error());
+  // After a revocation, the reply decides an operation's outcome. A QEMU process that libvirt does
+  // not manage must then fail the query (query_vm), so that the outcome stays unknown.
+  const auto query = end == JobToEnd::nothing ? libvirt::observe_vm : libvirt::query_vm;
+  auto result = ready ? query(session, agents, vm) : Result<libvirt::DomainDetails>(ready.error());
   if (!ticket.claim()) {
-    // The controller was told nullopt; now there is something to be seen.
-    if (seen) outbox.post(DomainChanged{vm, StopCause::none});
+    // The engine has already received a timeout. Make it query again.
+    if (result) outbox.post(DomainChanged{vm, StopCause::none});
     return;
   }
-  if (!seen) {
-    log("look at " + vm.str() + ": " + seen.error().message);
-    outbox.post(LookedUp{vm, look, std::nullopt});
+  if (!result) {
+    log(fmt::format("Cannot query domain {}: {}", vm.str(), result.error().message));
+    outbox.post(DomainQueried{vm, query_id, std::nullopt});
     return;
   }
-  DomainObservation found = seen.value().observation;
-  if (describe && !seen.value().xml.empty()) {
-    found.undeclared = libvirt::read_undeclared_domain(seen.value().xml);
+  DomainObservation found = result.value().observation;
+  if (describe && !result.value().xml.empty()) {
+    found.undeclared = libvirt::read_undeclared_domain(result.value().xml);
   }
-  outbox.post(LookedUp{vm, look, std::move(found)});
-  ping_if_new(seen.value());
+  outbox.post(DomainQueried{vm, query_id, std::move(found)});
+  ping_if_new(result.value());
 }
 
-void LibvirtHypervisor::Core::answer_list(Session& session, Ticket& ticket,
-                                          const ListDomains& order, Clock::time_point deadline) {
+void LibvirtHypervisor::Core::run_listing(Session& session, Ticket& ticket,
+                                          const ListDomains& request, Clock::time_point deadline) {
   libvirt::Listing listing;
   const Status connected = session.ensure(deadline);
   if (connected) {
-    listing = libvirt::list_domains(session, agents, {order, protection.all(), options.virt_type});
+    listing =
+        libvirt::list_domains(session, agents, {request, protection.all(), options.virt_type});
     if (!listing.note.empty()) log(listing.note);
   } else {
-    listing.answer.look = order.look;
-    listing.answer.facts.problem = "libvirt: " + connected.error().message;
+    listing.reply.query_id = request.query_id;
+    listing.reply.facts.problem = "libvirt: " + connected.error().message;
   }
-  listing.answer.facts.may_sleep = options.may_sleep;
-  listing.answer.facts.version = options.version;
-  if (!options.hook.empty()) libvirt::check_hook(options.hook, listing.answer.facts);
+  listing.reply.facts.may_sleep = options.may_sleep;
+  listing.reply.facts.version = options.version;
+  if (!options.hook.empty()) libvirt::check_hook(options.hook, listing.reply.facts);
   if (!ticket.claim()) return;
-  outbox.post(std::move(listing.answer));
-  for (const auto& look : listing.looks) ping_if_new(look);
+  outbox.post(std::move(listing.reply));
+  for (const auto& queried : listing.details) ping_if_new(queried);
 }
 
-// ---- guest agents --------------------------------------------------------------------------
-
-// The agent had connected before we listened (adoption), so no event will tell.
-void LibvirtHypervisor::Core::ping_if_new(const libvirt::DomainLook& look) {
-  if (look.agent_connected && !look.observation.agent) submit_ping(look.observation.vm);
+// An agent that connected before this daemon started causes no event, so it must be pinged.
+void LibvirtHypervisor::Core::ping_if_new(const libvirt::DomainDetails& queried) {
+  if (queried.agent_connected && !queried.observation.agent) submit_ping(queried.observation.vm);
 }
 
 void LibvirtHypervisor::Core::submit_ping(VmId vm) {
@@ -354,9 +359,9 @@ void LibvirtHypervisor::Core::submit_ping(VmId vm) {
 void LibvirtHypervisor::Core::ping(VmId vm, int attempt) {
   const Duration timeout = options.agent_timeout;
   const auto call = [=](Session& session) { return libvirt::ping_agent(session, vm, timeout); };
-  call_agent<int>(vm, timeout, call, [self = shared_from_this(), vm, attempt](const auto& answer) {
-    if (const int* domain_id = std::get_if<int>(&answer)) {
-      self->agents.answered(vm, *domain_id);
+  call_agent<int>(vm, timeout, call, [self = shared_from_this(), vm, attempt](const auto& reply) {
+    if (const int* domain_id = std::get_if<int>(&reply)) {
+      self->agents.record_reply(vm, *domain_id);
       self->outbox.post(DomainChanged{vm, StopCause::none});
     } else if (attempt < kPingTries) {
       return self->pool.call_at(Clock::now() + kFirstPingPause * (1 << (attempt - 1)),
@@ -366,46 +371,43 @@ void LibvirtHypervisor::Core::ping(VmId vm, int attempt) {
   });
 }
 
-// A question of a probe.
 template <class T>
-void LibvirtHypervisor::Core::ask(WorkKind kind, std::optional<VmId> lane, Duration timeout,
-                                  std::function<AgentAnswer<T>(Session&)> call,
-                                  Answered<T> answered) {
-  const auto deadline = Clock::now() + timeout + kVerdictGrace;
-  pool.submit({kind, lane, deadline,
-               [call = std::move(call), answered, deadline, timeout](Session& session,
-                                                                     Ticket& ticket) {
-                 // It waited for others: what is left would not do for an answer.
-                 if (deadline - Clock::now() < timeout) {
-                   if (!ticket.claim()) return;
-                   answered(AgentFailure{AgentFailure::Kind::not_asked,
-                                         "too many agents of this host are silent"});
-                   return;
-                 }
-                 const Status connected = session.ensure(deadline);
-                 AgentAnswer<T> answer = AgentFailure{};
-                 if (connected) {
-                   answer = call(session);
-                 } else {
-                   std::get<AgentFailure>(answer).detail = connected.error().message;
-                 }
-                 if (ticket.claim()) answered(std::move(answer));
-               },
-               [answered] {
-                 answered(AgentFailure{AgentFailure::Kind::not_asked,
-                                       "libvirt did not answer in time"});
-               }});
+void LibvirtHypervisor::Core::submit_agent_work(WorkKind kind, std::optional<VmId> lane,
+                                                Duration timeout,
+                                                std::function<AgentReply<T>(Session&)> call,
+                                                ReplyHandler<T> on_reply) {
+  const auto deadline = Clock::now() + timeout + kAgentTimeoutMargin;
+  pool.submit(
+      {kind, lane, deadline,
+       [call = std::move(call), on_reply, deadline, timeout](Session& session, Ticket& ticket) {
+         // Do not blame an agent that would get less than its timeout after the wait for a thread.
+         if (deadline - Clock::now() < timeout) {
+           if (!ticket.claim()) return;
+           on_reply(AgentFailure{AgentFailure::Kind::not_sent,
+                                 "too many guest agents on this node are unresponsive"});
+           return;
+         }
+         const Status connected = session.ensure(deadline);
+         AgentReply<T> reply = AgentFailure{};
+         if (connected) {
+           reply = call(session);
+         } else {
+           std::get<AgentFailure>(reply).detail = connected.error().message;
+         }
+         if (ticket.claim()) on_reply(std::move(reply));
+       },
+       [on_reply] {
+         on_reply(AgentFailure{AgentFailure::Kind::not_sent, kLibvirtTimeout});
+       }});
 }
 
-// ---- the port ------------------------------------------------------------------------------
-
-LibvirtHypervisor::LibvirtHypervisor(LibvirtOptions options, EventSink& sink)
+LibvirtHypervisor::LibvirtHypervisor(LibvirtOptions options, Sink<HypervisorEvent>& sink)
     : core_(std::make_shared<Core>(std::move(options), sink)) {
   const Status loaded = core_->protection.load();
-  if (!loaded) core_->log("protected VMs: " + loaded.error().message);
-  // A create that an earlier daemon left in libvirt's queue is refused from here on.
+  if (!loaded) core_->log("Cannot load the protected VMs: " + loaded.error().message);
+  // From now on, the hook rejects any start that an earlier daemon left in libvirt's queue.
   const Status cleared = core_->grants.clear();
-  if (!cleared) core_->log("old grants: " + cleared.error().message);
+  if (!cleared) core_->log("Cannot remove old start grants: " + cleared.error().message);
   core_->connect();
 }
 
@@ -413,130 +415,126 @@ LibvirtHypervisor::~LibvirtHypervisor() {
   core_->close();
 }
 
-void LibvirtHypervisor::start(const DispatchStart& order) {
-  const auto deadline = Clock::now() + order.timeout;
-  core_->perform(WorkKind::start, order, deadline, libvirt::perform_start,
-                 "libvirt did not answer in time");
+void LibvirtHypervisor::start(const DispatchStart& request) {
+  const auto deadline = Clock::now() + request.timeout;
+  core_->perform(WorkKind::start, request, deadline, libvirt::perform_start, kLibvirtTimeout);
 }
 
-void LibvirtHypervisor::stop(const DispatchStop& order) {
-  // At once, on this thread: a start that still waits in the lane gets no grant any more.
-  const Status revoked = core_->grants.revoke(order.vm, order.op);
+void LibvirtHypervisor::stop(const DispatchStop& request) {
+  // Revoke on this thread, so that a start that is still queued cannot obtain a grant.
+  const Status revoked = core_->grants.revoke(request.vm, request.op);
   if (!revoked) core_->log(revoked.error().message);
-  if (order.findings) {
-    core_->stop_with_evidence(order);
-  } else {
-    core_->stop(order, "");
-  }
+  if (request.diagnostics) return core_->stop_with_diagnostics(request);
+  core_->stop(request, "");
 }
 
-// Answered when nothing of it can reach libvirt any more.
-void LibvirtHypervisor::resume(const ResumeGuest& order) {
+// Posts the reply only when the call has returned or can no longer be made.
+void LibvirtHypervisor::resume(const ResumeGuest& request) {
   const auto core = core_;
-  const auto deadline = Clock::now() + core->options.look_timeout;
+  const auto deadline = Clock::now() + core->options.query_timeout;
   const auto begun = std::make_shared<std::atomic<bool>>(false);
-  core->pool.submit({WorkKind::trouble, order.vm, deadline,
-                     [core, vm = order.vm, deadline, begun](Session& session, Ticket& ticket) {
+  core->pool.submit({WorkKind::faulty_guest, request.vm, deadline,
+                     [core, vm = request.vm, deadline, begun](Session& session, Ticket& ticket) {
                        if (begun->exchange(true)) return;
                        core->resume(session, vm, deadline);
                        (void)ticket.claim();
                        core->outbox.post(GuestResumed{vm});
                      },
-                     [core, vm = order.vm, begun] {
+                     [core, vm = request.vm, begun] {
                        if (!begun->exchange(true)) core->outbox.post(GuestResumed{vm});
                      }});
 }
 
-Status LibvirtHypervisor::admit(const AdmitMigration& order) {
-  return core_->grants.issue(order.vm, order.op);
+Status LibvirtHypervisor::admit(const AdmitMigration& request) {
+  return core_->grants.issue(request.vm, request.op);
 }
 
-// It has no time of its own: whoever finds it too long cancels it.
-void LibvirtHypervisor::migrate(const DispatchMigration& order) {
-  const auto deadline = Clock::now() + order.how.timeout + kMigrationEnd;
-  core_->perform(WorkKind::start, order, deadline, libvirt::perform_migration,
-                 "libvirt did not end the migration");
-  core_->pool.submit(follow_migration(order, deadline, core_->stops, core_->outbox, core_));
+// The engine enforces the migration timeout with cancel(). This deadline is only a last resort.
+void LibvirtHypervisor::migrate(const DispatchMigration& request) {
+  const auto deadline = Clock::now() + request.settings.timeout + kMigrationGrace;
+  core_->perform(WorkKind::start, request, deadline, libvirt::perform_migration,
+                 "libvirt did not finish or abort the migration in time");
+  core_->pool.submit(follow_migration(request, deadline, core_->stops, core_->outbox, core_));
 }
 
-void LibvirtHypervisor::cancel(const CancelMigration& order) {
+void LibvirtHypervisor::cancel(const CancelMigration& request) {
   const auto core = core_;
-  const auto deadline = Clock::now() + kMigrationEnd;  // it is said once
-  core->pool.submit({WorkKind::look, std::nullopt, deadline,
-                     [core, vm = order.vm, deadline](Session& session, Ticket& ticket) {
+  const auto deadline = Clock::now() + kMigrationGrace;  // long, because the engine does not retry
+  core->pool.submit({WorkKind::query, std::nullopt, deadline,
+                     [core, vm = request.vm, deadline](Session& session, Ticket& ticket) {
                        Status ended = session.ensure(deadline);
                        if (ended) ended = libvirt::end_migration(session, vm, true, deadline);
-                       if (!ended) core->log("cancel " + vm.str() + ": " + ended.error().message);
-                       (void)ticket.claim();  // the migration itself answers
+                       if (!ended) core->log(cannot_cancel(vm, ended.error().message));
+                       (void)ticket.claim();  // the migration operation posts the result
                      },
-                     [core, vm = order.vm] {
-                       core->log("cancel " + vm.str() + ": libvirt did not answer in time");
-                     }});
+                     [core, vm = request.vm] { core->log(cannot_cancel(vm, kLibvirtTimeout)); }});
 }
 
-void LibvirtHypervisor::take_over(const DispatchTakeOver& order) {
-  const auto deadline = Clock::now() + order.timeout;
-  core_->perform(WorkKind::start, order, deadline, libvirt::perform_take_over,
-                 "libvirt did not answer in time");
+void LibvirtHypervisor::finish_migration(const FinishMigration& request) {
+  const auto deadline = Clock::now() + request.timeout;
+  core_->perform(WorkKind::start, request, deadline, libvirt::perform_migration_finish,
+                 kLibvirtTimeout);
 }
 
-void LibvirtHypervisor::revoke_and_look(const RevokeAndLook& order) {
-  // On this thread, so that it can never run after a grant that is ordered later.
-  const Status revoked = core_->grants.revoke(order.vm, order.op);
+void LibvirtHypervisor::revoke_and_query(const RevokeAndQuery& request) {
+  // Revoke on this thread, so that the revocation precedes any grant that is requested later.
+  const Status revoked = core_->grants.revoke(request.vm, request.op);
   if (!revoked) {
     core_->log(revoked.error().message);
-    core_->outbox.post(LookedUp{order.vm, order.look, std::nullopt});
+    core_->outbox.post(DomainQueried{request.vm, request.query_id, std::nullopt});
     return;
   }
-  const auto end = order.leaves ? Core::End::departure : Core::End::migration;
-  core_->submit_look({order.vm, order.look}, end);
+  const auto end =
+      request.outgoing_migration ? Core::JobToEnd::outgoing_migration : Core::JobToEnd::migration;
+  core_->submit_query({request.vm, request.query_id}, end);
 }
 
-void LibvirtHypervisor::look_up(const LookUp& order) {
-  core_->submit_look(order);
+void LibvirtHypervisor::query(const QueryDomain& request) {
+  core_->submit_query(request);
 }
 
-void LibvirtHypervisor::list(const ListDomains& order) {
+void LibvirtHypervisor::list(const ListDomains& request) {
   const auto deadline = Clock::now() + core_->options.list_timeout;
   const auto core = core_;
-  core->pool.submit({WorkKind::look, std::nullopt, deadline,
-                     [core, order, deadline](Session& session, Ticket& ticket) {
-                       core->answer_list(session, ticket, order, deadline);
+  core->pool.submit({WorkKind::query, std::nullopt, deadline,
+                     [core, request, deadline](Session& session, Ticket& ticket) {
+                       core->run_listing(session, ticket, request, deadline);
                      },
-                     [core, look = order.look] {
-                       DomainsListed answer;
-                       answer.look = look;
-                       answer.facts.problem = "libvirt did not answer in time";
-                       core->outbox.post(std::move(answer));
+                     [core, query_id = request.query_id] {
+                       DomainsListed reply;
+                       reply.query_id = query_id;
+                       reply.facts.problem = kLibvirtTimeout;
+                       core->outbox.post(std::move(reply));
                      }});
 }
 
 void LibvirtHypervisor::describe(const std::string& name,
-                                 std::function<void(Result<std::string>)> answered) {
-  const auto deadline = Clock::now() + core_->options.look_timeout;
-  core_->pool.submit({WorkKind::look, std::nullopt, deadline,
-                      [name, answered, deadline](Session& session, Ticket& ticket) {
+                                 std::function<void(Result<std::string>)> on_reply) {
+  const auto deadline = Clock::now() + core_->options.query_timeout;
+  core_->pool.submit({WorkKind::query, std::nullopt, deadline,
+                      [name, on_reply, deadline](Session& session, Ticket& ticket) {
                         const Status connected = session.ensure(deadline);
                         auto xml = connected ? libvirt::definition_of(session, name)
                                              : Result<std::string>(connected.error());
-                        if (ticket.claim()) answered(std::move(xml));
+                        if (ticket.claim()) on_reply(std::move(xml));
                       },
-                      [answered] { answered(Error{"libvirt did not answer in time"}); }});
+                      [on_reply] { on_reply(Error{kLibvirtTimeout}); }});
 }
 
-void LibvirtHypervisor::list_evidence(VmId vm,
-                                      std::function<void(std::vector<KeptEvidence>)> answered) {
-  core_->read_files<std::vector<KeptEvidence>>(
-      [vm](libvirt::EvidenceFiles& files) { return files.list(vm); }, {}, std::move(answered));
+void LibvirtHypervisor::list_diagnostics(
+    VmId vm, std::function<void(std::vector<SavedDiagnostics>)> on_reply) {
+  core_->read_files<std::vector<SavedDiagnostics>>(
+      [vm](libvirt::DiagnosticsStore& files) { return files.list(vm); }, {}, std::move(on_reply));
 }
 
-void LibvirtHypervisor::read_evidence(VmId vm, const std::string& evidence, const std::string& file,
-                                      std::function<void(Result<std::string>)> answered) {
+void LibvirtHypervisor::read_diagnostics(VmId vm, const std::string& set_name,
+                                         const std::string& file,
+                                         std::function<void(Result<std::string>)> on_reply) {
   core_->read_files<Result<std::string>>(
-      [vm, evidence, file](libvirt::EvidenceFiles& files) {
-        return files.read(vm, evidence, file);
+      [vm, set_name, file](libvirt::DiagnosticsStore& files) {
+        return files.read(vm, set_name, file);
       },
-      Error{"the disk did not answer in time"}, std::move(answered));
+      Error{"reading the diagnostics from disk timed out"}, std::move(on_reply));
 }
 
 Status LibvirtHypervisor::protect(VmId vm) {
@@ -547,41 +545,41 @@ std::set<VmId> LibvirtHypervisor::protected_vms() const {
   return core_->protection.all();
 }
 
-void LibvirtHypervisor::ping(VmId vm, Duration timeout, Answered<AgentAlive> answered) {
+void LibvirtHypervisor::ping(VmId vm, Duration timeout, ReplyHandler<AgentAlive> on_reply) {
   core_->call_agent<AgentAlive>(
       vm, timeout,
-      [vm, timeout](Session& session) -> AgentAnswer<AgentAlive> {
-        auto answer = libvirt::ping_agent(session, vm, timeout);
-        if (auto* failed = std::get_if<AgentFailure>(&answer)) return std::move(*failed);
+      [vm, timeout](Session& session) -> AgentReply<AgentAlive> {
+        auto reply = libvirt::ping_agent(session, vm, timeout);
+        if (auto* failed = std::get_if<AgentFailure>(&reply)) return std::move(*failed);
         return AgentAlive{};
       },
-      std::move(answered));
+      std::move(on_reply));
 }
 
 void LibvirtHypervisor::command(VmId vm, std::string json, Duration timeout,
-                                Answered<std::string> answered) {
+                                ReplyHandler<std::string> on_reply) {
   core_->call_agent<std::string>(
       vm, timeout,
       [vm, timeout, json = std::move(json)](Session& session) {
-        return libvirt::ask_agent(session, vm, json, timeout);
+        return libvirt::run_agent_command(session, vm, json, timeout);
       },
-      std::move(answered));
+      std::move(on_reply));
 }
 
 void LibvirtHypervisor::addresses(VmId vm, Duration timeout,
-                                  Answered<std::vector<std::string>> answered) {
+                                  ReplyHandler<std::vector<std::string>> on_reply) {
   core_->call_agent<std::vector<std::string>>(
       vm, timeout,
       [vm, timeout](Session& session) { return libvirt::read_addresses(session, vm, timeout); },
-      std::move(answered));
+      std::move(on_reply));
 }
 
-// Not among the questions to agents, which may all be waiting for hung ones: it waits for nobody.
-// A QEMU whose monitor hangs does not tell, and a verdict on its guest waits for this.
-void LibvirtHypervisor::output(VmId vm, Answered<GuestOutput> answered) {
-  core_->ask<GuestOutput>(
-      WorkKind::look, std::nullopt, kOutputTimeout,
-      [vm](Session& session) { return libvirt::read_output(session, vm); }, std::move(answered));
+// This does not use the agent threads, which may all be blocked by hung agents. The timeout is
+// short because a health check waits for the result, and a hung QEMU never provides one.
+void LibvirtHypervisor::output(VmId vm, ReplyHandler<GuestIoCounters> on_reply) {
+  core_->submit_agent_work<GuestIoCounters>(
+      WorkKind::query, std::nullopt, kOutputTimeout,
+      [vm](Session& session) { return libvirt::read_output(session, vm); }, std::move(on_reply));
 }
 
 std::map<std::string, std::uint64_t> LibvirtHypervisor::calls() const {

@@ -1,12 +1,11 @@
-// LibvirtHypervisor: the Hypervisor port on libvirt's C API, and GuestAgent through libvirt.
+// LibvirtHypervisor: implements the Hypervisor port and GuestAgent with libvirt's C API.
 //
-// Event driven: one connection carries events; calls run on workers, each with a connection and
-// a deadline of its own. A call that does not return in time is answered `unknown` (or nullopt);
-// what it does later shows as DomainChanged, so that the controller looks again. Nothing is
-// polled but the progress of a migration: an idle host costs libvirt's keepalive.
+// One connection receives events. Calls run on worker threads, each with its own connection and a
+// deadline. A call that misses its deadline is reported as unknown. If it takes effect later, a
+// DomainChanged event makes the engine query the domain again. Only migration progress is polled.
 //
-// One at a time in a process, because libvirt's event loop is one. The caller's thread does no
-// libvirt call; only grants (tmpfs) and protect() touch files on it.
+// Only one instance may exist at a time, because libvirt has one event loop per process. The
+// caller's thread never calls libvirt, and accesses only the files of guard_files.h.
 #pragma once
 
 #include <chrono>
@@ -18,7 +17,7 @@
 #include <string>
 #include <vector>
 
-#include "clusterd/model/report.h"
+#include "clusterd/model/health.h"
 #include "clusterd/ports/hypervisor.h"
 #include "clusterd/ports/sink.h"
 #include "resource-agents/libvirt/guest_agent.h"
@@ -27,73 +26,71 @@ namespace clusterd {
 
 struct LibvirtOptions {
   std::string uri = "qemu:///system";
-  std::string virt_type = "kvm";  // or qemu: for which domains libvirt is asked what CPUs there are
-  bool may_sleep = false;         // what the host's facts say of it
-  std::string version;            // ... and of clusterd
-  std::string run_dir = "/run/clusterd";        // grants; the hook knows the default only
-  std::string state_dir = "/var/lib/clusterd";  // protected; the hook knows the default only
-  // libvirt's hook: while it is no executable file, the host's facts say that nothing may start
-  // here. Empty: not asked for.
+  std::string virt_type = "kvm";  // or qemu; the domain type whose capabilities are reported
+  bool may_sleep = false;         // copied to HostFacts
+  std::string version;            // of clusterd; copied to HostFacts
+  // The hook has these two paths compiled in, and works only with the defaults.
+  std::string run_dir = "/run/clusterd";
+  std::string state_dir = "/var/lib/clusterd";
+  // The path of the libvirt hook. The node cannot start VMs unless it is an executable file. An
+  // empty path disables this check.
   std::string hook;
-  std::function<void(const std::string&)> log;  // from any thread, must not block; may be empty
-  // Names each libvirt function as it is called, and again when it has come back; as `log`.
-  std::function<void(const char* function)> called;
+  // These three may be empty. They are called from any thread and must not block.
+  std::function<void(const std::string&)> log;
+  std::function<void(const char* function)> called;  // before each libvirt call
   std::function<void(const char* function, double seconds, bool failed)> returned;
-  std::uint64_t evidence_size = 256ULL
-                                << 20;  // of state_dir/evidence, in bytes; 0: nothing is kept
-  Duration look_timeout{5000};                  // then LookedUp{nullopt}
-  Duration list_timeout{20000};                 // then DomainsListed{ok=false}
-  Duration agent_timeout{3000};                 // of one question to a guest's agent
+  std::uint64_t diagnostics_size = 256ULL << 20;  // bytes; 0 disables diagnostics
+  Duration query_timeout{5000};
+  Duration list_timeout{20000};
+  Duration agent_timeout{3000};  // of the ping that detects a newly connected guest agent
 };
 
 class LibvirtHypervisor final : public Hypervisor, public GuestAgent {
  public:
-  // Reads the protected VMs, revokes what an earlier daemon granted, and begins
-  // to connect; HypervisorConnection tells how that ended.
-  // `sink` must live until the destructor has returned; nothing is posted, logged or counted
-  // after it.
-  LibvirtHypervisor(LibvirtOptions options, EventSink& sink);
-  // Takes at most some seconds; threads stuck in libvirt are left behind.
+  // Loads the protected VMs, revokes the grants of an earlier daemon and starts to connect. Posts
+  // HypervisorConnection with the result. `sink` and the callbacks are not used after the
+  // destructor has returned.
+  LibvirtHypervisor(LibvirtOptions options, Sink<HypervisorEvent>& sink);
+  // Takes a few seconds at most. Abandons the threads that are blocked in libvirt.
   ~LibvirtHypervisor() override;
   LibvirtHypervisor(const LibvirtHypervisor&) = delete;
   LibvirtHypervisor& operator=(const LibvirtHypervisor&) = delete;
 
-  void start(const DispatchStart& order) override;
-  void stop(const DispatchStop& order) override;
-  void resume(const ResumeGuest& order) override;
-  void migrate(const DispatchMigration& order) override;
-  void cancel(const CancelMigration& order) override;
-  void take_over(const DispatchTakeOver& order) override;
-  [[nodiscard]] Status admit(const AdmitMigration& order) override;
-  void revoke_and_look(const RevokeAndLook& order) override;
-  void look_up(const LookUp& order) override;
-  void list(const ListDomains& order) override;
+  void start(const DispatchStart& request) override;
+  void stop(const DispatchStop& request) override;
+  void resume(const ResumeGuest& request) override;
+  void migrate(const DispatchMigration& request) override;
+  void cancel(const CancelMigration& request) override;
+  void finish_migration(const FinishMigration& request) override;
+  [[nodiscard]] Status admit(const AdmitMigration& request) override;
+  void revoke_and_query(const RevokeAndQuery& request) override;
+  void query(const QueryDomain& request) override;
+  void list(const ListDomains& request) override;
   [[nodiscard]] Status protect(VmId vm) override;
   [[nodiscard]] std::set<VmId> protected_vms() const override;
 
-  // GuestAgent; from any thread. `silent` is libvirt's own verdict: when libvirt itself does not
-  // answer in time, the question was not asked.
-  void ping(VmId vm, Duration timeout, Answered<AgentAlive> answered) override;
+  // GuestAgent. These may be called from any thread. An agent is `unresponsive` only if libvirt
+  // reports so. If libvirt itself times out, the failure is `not_sent`.
+  void ping(VmId vm, Duration timeout, ReplyHandler<AgentAlive> on_reply) override;
   void command(VmId vm, std::string json, Duration timeout,
-               Answered<std::string> answered) override;
+               ReplyHandler<std::string> on_reply) override;
   void addresses(VmId vm, Duration timeout,
-                 Answered<std::vector<std::string>> answered) override;
-  void output(VmId vm, Answered<GuestOutput> answered) override;
+                 ReplyHandler<std::vector<std::string>> on_reply) override;
+  void output(VmId vm, ReplyHandler<GuestIoCounters> on_reply) override;
 
-  // The XML with which a domain that runs here could be declared, its secrets included. Answered
+  // Reads the XML, including secrets, with which an active domain can be declared. Calls `on_reply`
   // once, on any thread.
-  void describe(const std::string& name, std::function<void(Result<std::string>)> answered);
+  void describe(const std::string& name, std::function<void(Result<std::string>)> on_reply);
 
-  // What is kept here of guests of this VM, oldest first, and one file of it; answered as
-  // describe().
-  void list_evidence(VmId vm, std::function<void(std::vector<KeptEvidence>)> answered);
-  void read_evidence(VmId vm, const std::string& evidence, const std::string& file,
-                     std::function<void(Result<std::string>)> answered);
+  // These call DiagnosticsStore::list() and read() on a worker thread, and reply like describe().
+  void list_diagnostics(VmId vm, std::function<void(std::vector<SavedDiagnostics>)> on_reply);
+  void read_diagnostics(VmId vm, const std::string& set_name, const std::string& file,
+                        std::function<void(Result<std::string>)> on_reply);
 
-  // For the metrics; thread-safe.
-  [[nodiscard]] std::map<std::string, std::uint64_t> calls() const;
+  // Statistics. These may be called from any thread.
+  [[nodiscard]] std::map<std::string, std::uint64_t> calls() const;  // by libvirt function
   [[nodiscard]] std::size_t stuck_threads() const;
-  [[nodiscard]] std::size_t waiting() const;  // calls that no thread has begun yet
+  [[nodiscard]] std::size_t waiting() const;  // calls that wait for a thread
 
  private:
   struct Core;

@@ -1,5 +1,6 @@
 #include "resource-agents/libvirt/migration.h"
 
+#include <fmt/core.h>
 #include <libvirt/libvirt.h>
 
 #include <iterator>
@@ -10,7 +11,7 @@
 #include <utility>
 
 #include "clusterd/base/text.h"
-#include "clusterd/model/libvirt_uri.h"
+#include "clusterd/model/config/libvirt_uri.h"
 #include "resource-agents/libvirt/domain_xml.h"
 #include "resource-agents/libvirt/external_migration.h"
 #include "resource-agents/libvirt/observe.h"
@@ -18,9 +19,8 @@
 namespace clusterd::libvirt {
 namespace {
 
-constexpr std::chrono::milliseconds kLookPause{100};
+constexpr std::chrono::milliseconds kMigrationPollInterval{100};
 
-// Owns what libvirt has allocated for a list of parameters.
 class Parameters {
  public:
   Parameters() = default;
@@ -43,12 +43,12 @@ class Parameters {
   int room_ = 0;
 };
 
-// PAUSED: libvirt starts the source's guest again when the target's last answer gets lost, and the
-// target's would run as well. Never UNSAFE, never post-copy.
-unsigned int flags_of(const MigrationSettings& how) {
+// VIR_MIGRATE_PAUSED is essential: if the target's final reply is lost, libvirt resumes the guest
+// on the source, so without it both copies would run. Never add VIR_MIGRATE_UNSAFE or post-copy.
+unsigned int flags_of(const MigrationSettings& settings) {
   unsigned int flags = kOwnMigrationFlags;  // any other must be in kOptionalMigrationFlags
-  if (how.auto_converge) flags |= VIR_MIGRATE_AUTO_CONVERGE;
-  if (how.transport == MigrationTransport::tls) flags |= VIR_MIGRATE_TLS;
+  if (settings.auto_converge) flags |= VIR_MIGRATE_AUTO_CONVERGE;
+  if (settings.transport == MigrationTransport::tls) flags |= VIR_MIGRATE_TLS;
   return flags;
 }
 
@@ -58,7 +58,7 @@ struct GuestJob {
   unsigned long long left = 0;
 };
 
-// What libvirt does with the guest as a whole; nullopt: nothing, or it does not tell.
+// Returns the domain's current job, or nullopt if it has none or libvirt fails.
 std::optional<GuestJob> job_of(Session& session, virDomainPtr domain) {
   GuestJob job;
   int type = VIR_DOMAIN_JOB_NONE;
@@ -73,52 +73,52 @@ std::optional<GuestJob> job_of(Session& session, virDomainPtr domain) {
   return type == VIR_DOMAIN_JOB_NONE ? std::nullopt : std::optional(job);
 }
 
-// The job that keeps a guest here; empty: none is known. libvirt moves nobody beside a block job
-// and does not say which one, and waits half a minute for the end of any other. What begins after
-// this look it refuses itself.
-std::string job_that_keeps(Session& session, const Tools& tools, virDomainPtr domain) {
+// Fails if another job blocks the migration. This only gives a clearer and faster error: libvirt
+// does not name a block job that makes it reject a migration, and waits 30 s for any other job.
+Status check_no_job(Session& session, const OperationContext& context, virDomainPtr domain) {
   const std::string name = virDomainGetName(domain);
-  if (const auto look = look_at(session, tools.agents, id_of(domain))) {
-    for (const std::string& disk : read_domain_facts(look.value().xml).disks) {
+  if (const auto queried = query_vm(session, context.agents, id_of(domain))) {
+    for (const std::string& disk : read_domain_facts(queried.value().xml).disks) {
       virDomainBlockJobInfo info{};
       session.count("virDomainGetBlockJobInfo");
       const int found = virDomainGetBlockJobInfo(domain, disk.c_str(), &info, 0);
-      if (found == 1) return disk_job_text(name, disk, info.type);
-      // Somebody holds the guest for half a minute already; the next question would wait as long.
+      if (found == 1) return Error{disk_job_text(name, disk, info.type)};
+      // Another job has locked the domain for 30 s, and each further call would wait as long.
       const bool held = found < 0 && last_error_code() == VIR_ERR_OPERATION_TIMEOUT;
-      if (held) return last_error("look for jobs on it").message;
+      if (held) return last_error("cannot query the domain's block jobs");
     }
   }
   const auto job = job_of(session, domain);
-  return job ? guest_job_text(name, job->operation) : "";
+  return job ? Error{guest_job_text(name, job->operation)} : ok_status();
 }
 
-// Empty: everything was handed over.
-std::string migrate(Session& session, const Tools& tools, const DispatchMigration& order) {
-  const Domain domain = find_domain(session, order.vm);
-  if (!domain) return last_error("find the domain").message;
-  if (std::string job = job_that_keeps(session, tools, domain.get()); !job.empty()) return job;
+Status transfer_guest(Session& session, const OperationContext& context,
+                      const DispatchMigration& request) {
+  const Domain domain = find_domain(session, request.vm);
+  if (!domain) return last_error("cannot find the domain");
+  if (Status idle = check_no_job(session, context, domain.get()); !idle) return idle;
   Parameters parameters;
-  bool ok = parameters.add(VIR_MIGRATE_PARAM_URI, "tcp://" + order.address);
-  if (order.how.bandwidth) {
-    ok = ok && parameters.add(VIR_MIGRATE_PARAM_BANDWIDTH, *order.how.bandwidth);
+  bool ok = parameters.add(VIR_MIGRATE_PARAM_URI, "tcp://" + request.address);
+  if (request.settings.bandwidth) {
+    ok = ok && parameters.add(VIR_MIGRATE_PARAM_BANDWIDTH, *request.settings.bandwidth);
   }
-  if (!ok) return last_error("name the migration's parameters").message;
+  if (!ok) return last_error("cannot set the migration parameters");
   session.count("virDomainMigrateToURI3");
-  const int ended =
-      virDomainMigrateToURI3(domain.get(), libvirt_uri(order.how.transport, order.address).c_str(),
-                             parameters.list(), parameters.count(), flags_of(order.how));
-  return ended == 0 ? "" : last_error("migrate to " + order.address).message;
+  const int ended = virDomainMigrateToURI3(
+      domain.get(), libvirt_uri(request.settings.transport, request.address).c_str(),
+      parameters.list(), parameters.count(), flags_of(request.settings));
+  return ended == 0 ? ok_status() : last_error("cannot migrate to " + request.address);
 }
 
-// A backup, a snapshot or a dump is somebody else's job.
-bool under_way(Session& session, virDomainPtr domain) {
+// Other jobs, such as a backup, belong to other clients and must not be aborted.
+bool is_migrating_out(Session& session, virDomainPtr domain) {
   const auto job = job_of(session, domain);
   return job && job->operation == VIR_DOMAIN_JOB_OPERATION_MIGRATION_OUT;
 }
 
-std::string keeps_it(const std::string& job, const std::string& command) {
-  return job + " is under way: it can move when that has ended, or after `virsh " + command + "`";
+std::string blocked_by_job(const std::string& job, const std::string& command) {
+  return fmt::format("{} is in progress; wait for it to end, or abort it with `virsh {}`", job,
+                     command);
 }
 
 }  // namespace
@@ -127,9 +127,9 @@ std::string disk_job_text(const std::string& vm, const std::string& disk, int ty
   static constexpr const char* kNames[] = {"a job",    "a pull",   "a copy",
                                            "a commit", "a commit", "a backup"};
   const bool known = type >= 0 && static_cast<std::size_t>(type) < std::size(kNames);
-  const std::string job = std::string(kNames[known ? type : 0]) + " of its disk " + disk;
-  if (type == VIR_DOMAIN_BLOCK_JOB_TYPE_BACKUP) return keeps_it(job, "domjobabort " + vm);
-  return keeps_it(job, "blockjob " + vm + " " + disk + " --abort");
+  const std::string job = fmt::format("{} of disk {}", kNames[known ? type : 0], disk);
+  if (type == VIR_DOMAIN_BLOCK_JOB_TYPE_BACKUP) return blocked_by_job(job, "domjobabort " + vm);
+  return blocked_by_job(job, fmt::format("blockjob {} {} --abort", vm, disk));
 }
 
 std::string guest_job_text(const std::string& vm, int operation) {
@@ -140,122 +140,126 @@ std::string guest_job_text(const std::string& vm, int operation) {
       {VIR_DOMAIN_JOB_OPERATION_DUMP, "a dump"},
       {VIR_DOMAIN_JOB_OPERATION_BACKUP, "a backup"}};
   const auto name = kNames.find(operation);
-  return keeps_it(std::string(name == kNames.end() ? "a job" : name->second) + " of it",
-                  "domjobabort " + vm);
+  const char* const job = name == kNames.end() ? "a job" : name->second;
+  return blocked_by_job(fmt::format("{} of {}", job, vm), "domjobabort " + vm);
 }
 
-VmOperationEnded perform_migration(Session& session, const Tools& tools,
-                                   const DispatchMigration& order, Clock::time_point deadline) {
-  VmOperationEnded ended{order.op, order.vm, Outcome::unknown, DomainState::absent, ""};
+VmOperationEnded perform_migration(Session& session, const OperationContext& context,
+                                   const DispatchMigration& request, Clock::time_point deadline) {
+  VmOperationEnded ended{request.op, request.vm, Outcome::unknown, DomainState::absent, ""};
   const Status connected = session.ensure(deadline);
   if (!connected) {
     ended.detail = connected.error().message;
     return ended;
   }
-  ended.detail = migrate(session, tools, order);
-  const bool copied = ended.detail.empty();
-  // Whoever was between two hosts is one moment later on one of them.
+  const Status copied = transfer_guest(session, context, request);
+  if (!copied) ended.detail = copied.error().message;
+  // The source can stay paused for the migration (`paused_incoming`) shortly after the call.
   for (;;) {
-    const auto look = look_at(session, tools.agents, order.vm);
-    if (!look) {
-      ended.detail += (copied ? "" : "; ") + look.error().message;
+    const auto queried = query_vm(session, context.agents, request.vm);
+    if (!queried) {
+      add_to_list(ended.detail, queried.error().message, "; ");
       return ended;
     }
-    ended.state = look.value().observation.state;
+    ended.state = queried.value().observation.state;
     if (ended.state != DomainState::paused_incoming) break;
-    if (tools.ticket.claimed() || !tools.stops.pause(kLookPause)) return ended;
+    if (context.ticket.claimed() || !context.stops.pause(kMigrationPollInterval)) return ended;
   }
   const bool gone = ended.state == DomainState::absent;
   ended.outcome = copied && gone ? Outcome::done : Outcome::failed_without_effect;
   return ended;
 }
 
-Work follow_migration(const DispatchMigration& order, Clock::time_point deadline, StopBoard& stops,
-                      Outbox& outbox, std::shared_ptr<const void> owner) {
-  const auto follow = [&stops, &outbox, owner = std::move(owner), op = order.op, vm = order.vm](
+Work follow_migration(const DispatchMigration& request, Clock::time_point deadline,
+                      StopWaiter& stops, Outbox& outbox, std::shared_ptr<const void> owner) {
+  const auto follow = [&stops, &outbox, owner = std::move(owner), op = request.op, vm = request.vm](
                           Session& session, const Ticket& ticket) {
-    // libvirt has no event for this: it is asked, seldom, and only while a guest is on its way.
+    // libvirt has no progress event, so the job is polled.
     static constexpr std::chrono::milliseconds kPause{5000};
-    int patience = 3;  // looks, until it has begun; then the first one that finds it ended
-    while (patience > 0 && stops.pause(kPause) && !ticket.claimed()) {
+    int polls_left = 3;  // until the migration begins; after that, one miss ends the loop
+    while (polls_left > 0 && stops.pause(kPause) && !ticket.claimed()) {
       if (!session.ensure(Clock::now() + kPause)) return;
       const Domain domain = find_domain(session, vm);
       const auto job = domain ? job_of(session, domain.get()) : std::nullopt;
-      const bool leaves = job && job->operation == VIR_DOMAIN_JOB_OPERATION_MIGRATION_OUT;
-      if (leaves) outbox.post(CopyProgress{op, vm, job->total, job->left});
-      patience = leaves ? 1 : patience - 1;
+      const bool outgoing = job && job->operation == VIR_DOMAIN_JOB_OPERATION_MIGRATION_OUT;
+      if (outgoing) outbox.post(CopyProgress{op, vm, job->total, job->left});
+      polls_left = outgoing ? 1 : polls_left - 1;
     }
   };
-  return {WorkKind::look, std::nullopt, deadline, follow, {}};
+  return {WorkKind::query, std::nullopt, deadline, follow, {}};
 }
 
-Status end_migration(Session& session, VmId vm, bool leaves, Clock::time_point until) {
+Status end_migration(Session& session, VmId vm, bool outgoing, Clock::time_point until) {
   const Domain domain = find_domain(session, vm);
-  if (!domain) return ok_status();  // the look that follows tells
-  // The question would wait for its monitor, and so would everything behind this look. Who is to be
-  // destroyed needs none for that.
+  if (!domain) return ok_status();  // the following query reports the error
+  // With a hung monitor, the job query would block all later queries of this VM. That is no error
+  // on the target, whose copy can be destroyed without the monitor.
   if (monitor_hangs(session, domain.get())) {
-    return leaves ? Status(Error{"its QEMU does not answer"}) : ok_status();
+    return outgoing ? Status(Error{"the QEMU monitor does not respond"}) : ok_status();
   }
-  while (under_way(session, domain.get())) {
+  while (is_migrating_out(session, domain.get())) {
     session.count("virDomainAbortJob");
-    if (virDomainAbortJob(domain.get()) < 0) virResetLastError();  // it may just have ended
-    if (Clock::now() + kLookPause >= until) return Error{"its migration does not end"};
-    std::this_thread::sleep_for(kLookPause);
+    if (virDomainAbortJob(domain.get()) < 0) virResetLastError();  // the job may have just ended
+    if (Clock::now() + kMigrationPollInterval >= until)
+      return Error{"the migration did not abort in time"};
+    std::this_thread::sleep_for(kMigrationPollInterval);
   }
   return ok_status();
 }
 
-Status go_on(Session& session, VmId vm, virDomainPausedReason paused_by) {
+Status resume_if_paused(Session& session, VmId vm, virDomainPausedReason paused_by) {
   const Domain domain = find_domain(session, vm);
   if (!domain) return ok_status();
   int state = 0;
   int reason = 0;
   session.count("virDomainGetState");
-  const int told = virDomainGetState(domain.get(), &state, &reason, 0);
-  if (told < 0) return last_error("state of domain " + vm.str());
+  const int returned = virDomainGetState(domain.get(), &state, &reason, 0);
+  if (returned < 0) return last_error("cannot read the state of domain " + vm.str());
   if (state != VIR_DOMAIN_PAUSED || reason != paused_by) return ok_status();
   const int resumed =
       session.call("virDomainResume", [&] { return virDomainResume(domain.get()); });
-  return resumed < 0 ? last_error("resume " + vm.str()) : ok_status();
+  return resumed < 0 ? last_error("cannot resume domain " + vm.str()) : ok_status();
 }
 
-VmOperationEnded perform_take_over(Session& session, const Tools& tools,
-                                   const DispatchTakeOver& order, Clock::time_point deadline) {
-  VmOperationEnded ended{order.op, order.vm, Outcome::unknown, DomainState::absent, ""};
+VmOperationEnded perform_migration_finish(Session& session, const OperationContext& context,
+                                          const FinishMigration& request,
+                                          Clock::time_point deadline) {
+  VmOperationEnded ended{request.op, request.vm, Outcome::unknown, DomainState::absent, ""};
   const Status connected = session.ensure(deadline);
   if (!connected) {
     ended.detail = connected.error().message;
     return ended;
   }
-  const Status revoked = tools.grants.revoke(order.vm, order.op);
+  const Status revoked = context.grants.revoke(request.vm, request.op);
   if (!revoked) ended.detail = revoked.error().message;
-  auto look = look_at(session, tools.agents, order.vm);
+  auto queried = query_vm(session, context.agents, request.vm);
   const auto is = [&](DomainState state) {
-    return look && look.value().observation.state == state;
+    return queried && queried.value().observation.state == state;
   };
-  if (const Domain domain = find_domain(session, order.vm)) {
+  if (const Domain domain = find_domain(session, request.vm)) {
     if (is(DomainState::paused)) {
       session.count("virDomainResume");
-      if (virDomainResume(domain.get()) < 0) ended.detail = last_error("resume it").message;
-      look = look_at(session, tools.agents, order.vm);
+      if (virDomainResume(domain.get()) < 0) {
+        ended.detail = last_error("cannot resume the guest on the target").message;
+      }
+      queried = query_vm(session, context.agents, request.vm);
     } else if (is(DomainState::paused_incoming)) {
       session.count("virDomainDestroyFlags");
-      ended.detail = "its copy was not complete";
+      ended.detail = "the transfer to the target was incomplete";
       if (virDomainDestroyFlags(domain.get(), VIR_DOMAIN_DESTROY_DEFAULT) < 0) {
-        ended.detail = last_error("destroy the copy").message;
+        ended.detail = last_error("cannot destroy the incomplete copy on the target").message;
       }
-      look = look_at(session, tools.agents, order.vm);
+      queried = query_vm(session, context.agents, request.vm);
     }
   }
-  if (!look) {
-    add_to_list(ended.detail, look.error().message, "; ");
+  if (!queried) {
+    add_to_list(ended.detail, queried.error().message, "; ");
     return ended;
   }
-  ended.state = look.value().observation.state;
+  ended.state = queried.value().observation.state;
   if (is(DomainState::absent)) {
     ended.outcome = Outcome::failed_without_effect;
-    if (ended.detail.empty()) ended.detail = "its copy is not there";
+    if (ended.detail.empty()) ended.detail = "the domain does not exist on the target";
   } else if (!is(DomainState::paused) && !is(DomainState::paused_incoming)) {
     ended.outcome = Outcome::done;
   }

@@ -1,46 +1,50 @@
-// Live migration as it runs on a worker: libvirt talks to libvirt (peer to peer), and keeps the
-// copy paused on the target until clusterd lets it run on (docs/decisions/0015).
+// Live migration, on a worker thread. The transfer is peer-to-peer between the libvirt daemons, and
+// leaves the guest paused on the target until clusterd resumes it (docs/decisions/0015).
 #pragma once
 
 #include <memory>
 #include <string>
 
-#include "clusterd/model/effect.h"
+#include "clusterd/model/migration.h"
+#include "clusterd/model/vm.h"
 #include "resource-agents/libvirt/operations.h"
 
 namespace clusterd::libvirt {
 
-// Why a guest stays for now, and what can be done: a job on one of its disks (a
-// virDomainBlockJobType), or on the whole guest (a virDomainJobOperation).
+// Return the error text for a job that blocks a migration, including the command that aborts it.
+// `type` is a virDomainBlockJobType, and `operation` is a virDomainJobOperation.
 [[nodiscard]] std::string disk_job_text(const std::string& vm, const std::string& disk, int type);
 [[nodiscard]] std::string guest_job_text(const std::string& vm, int operation);
 
-// Returns when the guest has left, or stays; that takes as long as its memory does. The look
-// decides: done only if libvirt said that everything was handed over and nothing is left here.
-[[nodiscard]] VmOperationEnded perform_migration(Session& session, const Tools& tools,
-                                                 const DispatchMigration& order,
+// Migrates the guest, and blocks until the transfer has ended. The outcome is `done` only if
+// libvirt reported success and a query then finds the domain absent.
+[[nodiscard]] VmOperationEnded perform_migration(Session& session, const OperationContext& context,
+                                                 const DispatchMigration& request,
                                                  Clock::time_point deadline);
 
-// Posts a CopyProgress every few seconds while the guest is on its way; ends when it is not. The
-// boards are the owner's.
-[[nodiscard]] Work follow_migration(const DispatchMigration& order, Clock::time_point deadline,
-                                    StopBoard& stops, Outbox& outbox,
+// Returns work that posts CopyProgress every five seconds until the migration ends. `owner` keeps
+// `stops` and `outbox` alive.
+[[nodiscard]] Work follow_migration(const DispatchMigration& request, Clock::time_point deadline,
+                                    StopWaiter& stops, Outbox& outbox,
                                     std::shared_ptr<const void> owner);
 
-// Ends a migration of this VM from here, if one is under way. An error if it still is at the end,
-// or if its QEMU hangs and it was to leave (`leaves`).
-[[nodiscard]] Status end_migration(Session& session, VmId vm, bool leaves, Clock::time_point until);
+// Aborts an outgoing migration of the VM, if there is one. Fails if it is still in progress at
+// `until`, or if QEMU's monitor hangs and `outgoing` is set (this node is the migration's source).
+[[nodiscard]] Status end_migration(Session& session, VmId vm, bool outgoing,
+                                   Clock::time_point until);
 
-// Lets a guest run on that stands still for this reason; ok without any effect if it does not. An
-// error if libvirt refuses.
-// PAUSED_MIGRATION: it was to leave, and no migration of it is under way: libvirt leaves it so when
-// it dies before the target has answered. Only for the source: nothing but clusterd lets the copy
-// run. PAUSED_IOERROR: QEMU repeats the request that failed.
-[[nodiscard]] Status go_on(Session& session, VmId vm, virDomainPausedReason paused_by);
+// Resumes the guest if it is paused for the reason `paused_by`, and does nothing otherwise. Fails
+// if libvirt does.
+//
+// PAUSED_MIGRATION: libvirt leaves the source paused if libvirtd dies before the target replies.
+// Use it only on the source, and only after end_migration().
+// PAUSED_IOERROR: QEMU retries the failed I/O request.
+[[nodiscard]] Status resume_if_paused(Session& session, VmId vm, virDomainPausedReason paused_by);
 
-// Lets a complete copy run on, and destroys any other one.
-[[nodiscard]] VmOperationEnded perform_take_over(Session& session, const Tools& tools,
-                                                 const DispatchTakeOver& order,
-                                                 Clock::time_point deadline);
+// On the target: resumes a complete copy of the guest, and destroys an incomplete one.
+[[nodiscard]] VmOperationEnded perform_migration_finish(Session& session,
+                                                        const OperationContext& context,
+                                                        const FinishMigration& request,
+                                                        Clock::time_point deadline);
 
 }  // namespace clusterd::libvirt

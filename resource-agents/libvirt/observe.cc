@@ -1,11 +1,13 @@
 #include "resource-agents/libvirt/observe.h"
 
+#include <fmt/core.h>
 #include <unistd.h>
 
 #include <cstdlib>
 #include <memory>
 #include <thread>
 
+#include "clusterd/base/text.h"
 #include "resource-agents/libvirt/domain_xml.h"
 #include "resource-agents/libvirt/external_migration.h"
 #include "resource-agents/libvirt/guard_files.h"
@@ -21,39 +23,34 @@ constexpr std::uint64_t kKibibyte = 1024;
 constexpr int kProcessTries = 4;
 constexpr std::chrono::milliseconds kProcessPause{100};
 
-struct FreeText {
-  void operator()(char* text) const { std::free(text); }  // NOLINT: libvirt allocates by malloc
-};
-using Text = std::unique_ptr<char, FreeText>;
-
-// An active domain, nullopt if it is not active (any more), or an error.
-Result<std::optional<DomainLook>> describe(Session& session, const AgentBoard& agents,
-                                           virDomainPtr domain) {
-  using Answer = Result<std::optional<DomainLook>>;
+// Returns nullopt if the domain is not active, or has just been removed.
+Result<std::optional<DomainDetails>> describe_active(Session& session, const AgentCache& agents,
+                                                     virDomainPtr domain) {
+  using Reply = Result<std::optional<DomainDetails>>;
   const VmId vm = id_of(domain);
-  const std::string about = "domain " + vm.str();
-  // Read before the state: a migration that completes in between must not appear to be aborted.
+  // Read before the state. Otherwise a migration that completes between the two reads would show as
+  // an active domain without a migration, as if it had been aborted.
   const auto migrates = migrates_externally(virDomainGetName(domain));
   if (!migrates) return migrates.error();
   int state = 0;
   int reason = 0;
-  const int told = session.call("virDomainGetState", [&] {
-    return virDomainGetState(domain, &state, &reason, 0);
-  });
-  if (told < 0) {
-    if (last_error_code() == VIR_ERR_NO_DOMAIN) return Answer(std::nullopt);
-    return last_error("state of " + about);
+  const int returned = session.call("virDomainGetState",
+                                    [&] { return virDomainGetState(domain, &state, &reason, 0); });
+  if (returned < 0) {
+    if (last_error_code() == VIR_ERR_NO_DOMAIN) return Reply(std::nullopt);
+    return last_error("cannot read the state of domain " + vm.str());
   }
   const auto known = domain_state(state, reason);
   if (!known) {
-    return Error{about + ": libvirt says unknown state " + std::to_string(state)};
+    return Error{
+        fmt::format("libvirt reports the unknown state {} for domain {}", state, vm.str())};
   }
-  if (*known == DomainState::absent) return Answer(std::nullopt);
+  if (*known == DomainState::absent) return Reply(std::nullopt);
   const Text xml(
       session.call("virDomainGetXMLDesc", [&] { return virDomainGetXMLDesc(domain, 0); }));
   if (!xml) {
-    if (last_error_code() == VIR_ERR_NO_DOMAIN) return Answer(std::nullopt);
-    return last_error("description of " + about);
+    if (last_error_code() == VIR_ERR_NO_DOMAIN) return Reply(std::nullopt);
+    return last_error("cannot read the XML of domain " + vm.str());
   }
   // The hook records the user too, but has not seen a domain that is older than its installation.
   if (const auto user = qemu_user_of(xml.get()); user && *user != 0) {
@@ -61,18 +58,19 @@ Result<std::optional<DomainLook>> describe(Session& session, const AgentBoard& a
     if (!recorded) return recorded.error();
   }
   const DomainFacts facts = read_domain_facts(xml.get());
-  DomainLook look;
-  // The number stands in the handle: no call. It may be older than the state; then the agent's
-  // answer simply does not match and is learned again.
-  look.domain_id = static_cast<int>(virDomainGetID(domain));
-  look.agent_connected = facts.agent_connected;
-  look.observation = {vm, *known, agents.has_answered(vm, look.domain_id), facts.started_by, {}};
-  if (migrates.value()) look.observation.external = ExternalMigration::in_progress;
-  look.xml = xml.get();
-  return Answer(look);
+  DomainDetails queried;
+  // The ID is cached in the handle and may be older than the state. In that case the agent's
+  // recorded reply does not match, and the agent is pinged again.
+  queried.domain_id = static_cast<int>(virDomainGetID(domain));
+  queried.agent_connected = facts.agent_connected;
+  queried.observation = {
+      vm, *known, agents.has_replied(vm, queried.domain_id), facts.started_by, {}};
+  if (migrates.value()) queried.observation.external = ExternalMigration::in_progress;
+  queried.xml = xml.get();
+  return Reply(queried);
 }
 
-// The processes that may be a QEMU of this host, by VM.
+// Returns the QEMU processes of this node, by VM.
 Result<std::map<VmId, pid_t>> qemu_processes(Session& session) {
   const auto capabilities = session.capabilities_xml();
   if (!capabilities) return capabilities.error();
@@ -84,54 +82,50 @@ Result<std::map<VmId, pid_t>> qemu_processes(Session& session) {
 }
 
 // The state of a VM that has no active domain: `unknown` if a process has its UUID, else `absent`.
-Result<DomainLook> without_domain(Session& session, VmId vm) {
-  DomainLook look;
-  look.observation.vm = vm;
+Result<DomainDetails> without_domain(Session& session, VmId vm) {
+  DomainDetails queried;
+  queried.observation.vm = vm;
   for (int tries = 1;; ++tries) {
     const auto processes = qemu_processes(session);
     if (processes && !processes.value().contains(vm)) break;
     if (tries == kProcessTries) {
       if (!processes) return processes.error();
-      look.observation.state = DomainState::unknown;
-      look.process = processes.value().at(vm);
+      queried.observation.state = DomainState::unknown;
+      queried.process = processes.value().at(vm);
       break;
     }
     std::this_thread::sleep_for(kProcessPause);
   }
   const auto departures = HookRecords(session.state_dir()).departures();
   if (!departures) return departures.error();
-  if (departures.value().contains(vm)) look.observation.external = ExternalMigration::departed;
-  return look;
+  if (departures.value().contains(vm)) queried.observation.external = ExternalMigration::departed;
+  return queried;
 }
 
-void add_problem(std::string& problems, const std::string& problem) {
-  if (!problems.empty()) problems += "; ";
-  problems += problem;
-}
-
-// What may start this HA domain behind the cluster's back; empty if nothing.
-Result<std::string> persistence_of(Session& session, virDomainPtr domain) {
-  const std::string about = "domain " + id_of(domain).str();
+// Returns a problem text if the domain has a persistent definition, through which libvirt or an
+// operator could start it without the cluster.
+Result<std::optional<std::string>> persistence_problem(Session& session, virDomainPtr domain) {
+  const std::string uuid = id_of(domain).str();
   session.count("virDomainIsPersistent");
   const int persistent = virDomainIsPersistent(domain);
-  if (persistent < 0) {
-    if (last_error_code() == VIR_ERR_NO_DOMAIN) return std::string();
-    return last_error("persistence of " + about);
+  if (persistent < 0 && last_error_code() != VIR_ERR_NO_DOMAIN) {
+    return last_error("cannot check whether domain " + uuid + " is persistent");
   }
-  if (persistent == 0) return std::string();
-  std::string problem = "HA domain " + std::string(virDomainGetName(domain)) + " (" +
-                        id_of(domain).str() + ") has a persistent definition";
+  if (persistent <= 0) return std::optional<std::string>();
+  std::string extras;
   int autostart = 0;
   session.count("virDomainGetAutostart");
-  if (virDomainGetAutostart(domain, &autostart) == 0 && autostart != 0) problem += ", autostart";
+  if (virDomainGetAutostart(domain, &autostart) == 0 && autostart != 0) extras = " with autostart";
   session.count("virDomainHasManagedSaveImage");
-  if (virDomainHasManagedSaveImage(domain, 0) == 1) problem += ", a managed save image";
-  return problem + " on this host: `virsh undefine --managed-save --keep-nvram --keep-tpm " +
-         virDomainGetName(domain) + "` there";
+  if (virDomainHasManagedSaveImage(domain, 0) == 1) extras += " and a managed save image";
+  return std::optional(
+      fmt::format("domain {0} ({1}) has a persistent definition{2}; run `virsh undefine "
+                  "--managed-save --keep-nvram --keep-tpm {0}` on this node",
+                  virDomainGetName(domain), uuid, extras));
 }
 
-// Everything but the host's size; `note` says what of it libvirt does not tell. No reason to do
-// without this host: what is not known excludes nothing.
+// Reads the machine types and CPU facts. A failure to list the CPU models only sets `note`, because
+// unknown models do not exclude any VM from the node.
 Status read_capabilities_of(Session& session, const std::string& virt_type, HostFacts& facts,
                             std::string& note) {
   if (session.capabilities()) {
@@ -147,8 +141,7 @@ Status read_capabilities_of(Session& session, const std::string& virt_type, Host
                                            virt_type.c_str(), 0);
   }));
   if (!domains) {
-    note = last_error("the CPU models of this host for " + virt_type + " domains are not known")
-               .message;
+    note = last_error("Cannot read the CPU models for " + virt_type + " domains").message;
     return ok_status();
   }
   read_domain_capabilities(domains.get(), facts);
@@ -162,7 +155,9 @@ Status read_host(Session& session, const std::string& virt_type, HostFacts& fact
   if (!capabilities) return capabilities;
   virNodeInfo info{};
   session.count("virNodeGetInfo");
-  if (virNodeGetInfo(session.connection(), &info) < 0) return last_error("read the host's size");
+  if (virNodeGetInfo(session.connection(), &info) < 0) {
+    return last_error("cannot read the host's memory and CPU count");
+  }
   facts.total.memory = static_cast<std::uint64_t>(info.memory) * kKibibyte;
   facts.total.vcpus = info.cpus;
   return ok_status();
@@ -175,90 +170,90 @@ Result<Domains> all_domains(Session& session) {
   const int count = session.call("virConnectListAllDomains", [&] {
     return virConnectListAllDomains(session.connection(), &raw, 0);
   });
-  if (count < 0) return last_error("list domains");
+  if (count < 0) return last_error("cannot list the domains");
   Domains domains;
   for (int i = 0; i < count; ++i) domains.emplace_back(raw[i]);
   std::free(raw);  // NOLINT: libvirt allocates by malloc
   return Result<Domains>(std::move(domains));
 }
 
-// Adds a VM whose process lives without libvirt knowing it: it may be active and must not pass
-// for absent, and nobody but the operator can end it.
-Status add_orphans(Session& session, const AgentBoard& agents, const std::set<VmId>& wanted,
-                   std::map<VmId, DomainLook>& looks, std::string& problem) {
+// Adds the VMs that have a QEMU process but no libvirt domain. Such a VM may be running, so it must
+// not be reported as absent. Only an operator can end the process.
+Status add_orphans(Session& session, const AgentCache& agents, const std::set<VmId>& wanted,
+                   std::map<VmId, DomainDetails>& details, std::string& problem) {
   const auto processes = qemu_processes(session);
   if (!processes) return processes.error();
   for (const auto& [vm, pid] : processes.value()) {
-    if (wanted.count(vm) == 0 || looks.count(vm) != 0) continue;
-    // It may have been started since the list, or be on its way out: look once more.
-    const auto again = look_at(session, agents, vm);
+    if (wanted.count(vm) == 0 || details.count(vm) != 0) continue;
+    // The domain may have started or stopped since the listing, so query it again.
+    const auto again = query_vm(session, agents, vm);
     if (again && again.value().observation.state == DomainState::absent) continue;
     if (again) {
-      looks[vm] = again.value();
+      details[vm] = again.value();
       continue;
     }
-    DomainLook orphan;
+    DomainDetails orphan;
     orphan.observation = {vm, DomainState::unknown, false, std::nullopt};
-    looks[vm] = orphan;
-    add_problem(problem, again.error().message);
+    details[vm] = orphan;
+    add_to_list(problem, again.error().message, "; ");
   }
   return ok_status();
 }
 
-// What it cannot tell of a domain that is nobody's hinders nobody.
-void note_undeclared(Session& session, const AgentBoard& agents, virDomainPtr domain,
-                     HostFacts& facts) {
+// Ignores errors, because an undeclared domain must not make the listing fail.
+void add_undeclared(Session& session, const AgentCache& agents, virDomainPtr domain,
+                    HostFacts& facts) {
   if (facts.undeclared.size() >= kUndeclaredLimit) return;
-  const auto look = describe(session, agents, domain);
-  if (look && look.value()) {
-    facts.undeclared[id_of(domain)] = read_undeclared_domain(look.value()->xml);
+  const auto queried = describe_active(session, agents, domain);
+  if (queried && queried.value()) {
+    facts.undeclared[id_of(domain)] = read_undeclared_domain(queried.value()->xml);
   }
 }
 
-Status fill_listing(Session& session, const AgentBoard& agents, const ListRequest& request,
+Status fill_listing(Session& session, const AgentCache& agents, const ListRequest& request,
                     Listing& listing) {
-  const std::set<VmId>& known = request.order.known;
+  const std::set<VmId>& known = request.query.known;
   std::set<VmId> wanted = known;
   wanted.insert(request.protected_vms.begin(), request.protected_vms.end());
-  HostFacts& facts = listing.answer.facts;
+  HostFacts& facts = listing.reply.facts;
   Status host = read_host(session, request.virt_type, facts, listing.note);
   if (!host) return host;
   const auto domains = all_domains(session);
   if (!domains) return domains.error();
-  std::map<VmId, DomainLook> looks;
+  std::map<VmId, DomainDetails> details;
   std::map<VmId, std::string> persistent;
   for (const Domain& domain : domains.value()) {
     const VmId vm = id_of(domain.get());
-    if (known.count(vm) == 0) note_undeclared(session, agents, domain.get(), facts);
+    if (known.count(vm) == 0) add_undeclared(session, agents, domain.get(), facts);
     if (wanted.count(vm) == 0) continue;
-    const auto look = describe(session, agents, domain.get());
-    if (!look) return look.error();
-    if (look.value()) {
-      looks[vm] = *look.value();
-      looks[vm].xml.clear();  // of thousands it would be megabytes
+    const auto queried = describe_active(session, agents, domain.get());
+    if (!queried) return queried.error();
+    if (queried.value()) {
+      details[vm] = *queried.value();
+      details[vm].xml.clear();  // thousands of domains would need megabytes
     }
-    const auto problem = persistence_of(session, domain.get());
+    const auto problem = persistence_problem(session, domain.get());
     if (!problem) return problem.error();
-    if (!problem.value().empty()) persistent[vm] = problem.value();
+    if (problem.value()) persistent[vm] = *problem.value();
   }
-  for (const auto& [vm, problem] : persistent) add_problem(facts.problem, problem);
-  Status orphans = add_orphans(session, agents, wanted, looks, facts.problem);
+  for (const auto& [vm, problem] : persistent) add_to_list(facts.problem, problem, "; ");
+  Status orphans = add_orphans(session, agents, wanted, details, facts.problem);
   if (!orphans) return orphans;
   // Read after the domains: the hook writes a record before libvirt removes the domain.
   const auto departures = HookRecords(session.state_dir()).departures();
   if (!departures) return departures.error();
   for (const VmId& vm : departures.value()) {
     if (!wanted.contains(vm)) continue;
-    DomainObservation& observation = looks[vm].observation;  // absent, if it is new
+    DomainObservation& observation = details[vm].observation;  // absent, if it is new
     if (observation.state != DomainState::absent && observation.state != DomainState::unknown) {
       continue;
     }
     observation.vm = vm;
     observation.external = ExternalMigration::departed;
   }
-  for (const auto& [vm, look] : looks) {
-    listing.answer.domains.push_back(look.observation);
-    listing.looks.push_back(look);
+  for (const auto& [vm, queried] : details) {
+    listing.reply.domains.push_back(queried.observation);
+    listing.details.push_back(queried);
   }
   return ok_status();
 }
@@ -293,24 +288,24 @@ std::optional<DomainState> domain_state(int state, int reason) {
   return std::nullopt;
 }
 
-Result<DomainLook> observe_vm(Session& session, const AgentBoard& agents, VmId vm) {
-  const Domain domain(session.call("virDomainLookupByUUID", [&] {
-    return virDomainLookupByUUID(session.connection(), vm.uuid.bytes.data());
-  }));
-  if (!domain && last_error_code() != VIR_ERR_NO_DOMAIN) return last_error("look up " + vm.str());
+Result<DomainDetails> observe_vm(Session& session, const AgentCache& agents, VmId vm) {
+  const Domain domain = find_domain(session, vm);
+  if (!domain && last_error_code() != VIR_ERR_NO_DOMAIN) {
+    return last_error("cannot look up domain " + vm.str());
+  }
   if (domain) {
-    const auto described = describe(session, agents, domain.get());
+    const auto described = describe_active(session, agents, domain.get());
     if (!described) return described.error();
     if (described.value()) return *described.value();
   }
   return without_domain(session, vm);
 }
 
-Result<DomainLook> look_at(Session& session, const AgentBoard& agents, VmId vm) {
-  auto look = observe_vm(session, agents, vm);
-  if (!look || look.value().observation.state != DomainState::unknown) return look;
-  return Error{"libvirt knows no active domain " + vm.str() + ", but process " +
-               std::to_string(look.value().process) + " carries its UUID"};
+Result<DomainDetails> query_vm(Session& session, const AgentCache& agents, VmId vm) {
+  auto queried = observe_vm(session, agents, vm);
+  if (!queried || queried.value().observation.state != DomainState::unknown) return queried;
+  return Error{fmt::format("process {} has the UUID {}, but libvirt has no such active domain",
+                           queried.value().process, vm.str())};
 }
 
 VmOperationEnded with_departure(const Session& session, VmOperationEnded ended) {
@@ -325,36 +320,36 @@ VmOperationEnded with_departure(const Session& session, VmOperationEnded ended) 
   return ended;
 }
 
-Listing list_domains(Session& session, const AgentBoard& agents, const ListRequest& request) {
+Listing list_domains(Session& session, const AgentCache& agents, const ListRequest& request) {
   Listing listing;
-  listing.answer.look = request.order.look;
+  listing.reply.query_id = request.query.query_id;
   const Status filled = fill_listing(session, agents, request, listing);
-  listing.answer.ok = filled.ok();
-  if (!filled) listing.note = listing.answer.facts.problem = "libvirt: " + filled.error().message;
+  listing.reply.ok = filled.ok();
+  if (!filled) listing.note = listing.reply.facts.problem = "libvirt: " + filled.error().message;
   return listing;
 }
 
 void check_hook(const std::string& hook, HostFacts& facts) {
   if (::access(hook.c_str(), X_OK) == 0) return;
-  facts.problem = "libvirt's hook " + hook + " is not installed, so nothing would keep a VM " +
-                  "from being started by hand: install the package clusterd again" +
-                  (facts.problem.empty() ? "" : "; " + facts.problem);
+  facts.problem = fmt::format(
+      "the libvirt hook {} is not installed, so manual starts of cluster VMs cannot be blocked; "
+      "reinstall the clusterd package{}",
+      hook, facts.problem.empty() ? "" : "; " + facts.problem);
 }
 
 Result<std::string> definition_of(Session& session, const std::string& name) {
   const Domain domain(session.call("virDomainLookupByName", [&] {
     return virDomainLookupByName(session.connection(), name.c_str());
   }));
-  if (!domain) return last_error("look up " + name);
+  if (!domain) return last_error("cannot find domain " + name);
   if (virDomainGetID(domain.get()) == static_cast<unsigned>(-1)) {
-    return Error{name + " does not run here"};
+    return Error{"domain " + name + " is not running on this node"};
   }
-  // Inactive: without what libvirt made up for this run alone.
+  // The inactive XML omits the values that libvirt generated for this run.
   constexpr unsigned kFlags = VIR_DOMAIN_XML_INACTIVE | VIR_DOMAIN_XML_SECURE;
-  const Text xml(session.call("virDomainGetXMLDesc", [&] {
-    return virDomainGetXMLDesc(domain.get(), kFlags);
-  }));
-  if (!xml) return last_error("description of " + name);
+  const Text xml(session.call("virDomainGetXMLDesc",
+                              [&] { return virDomainGetXMLDesc(domain.get(), kFlags); }));
+  if (!xml) return last_error("cannot read the XML of domain " + name);
   return std::string(xml.get());
 }
 

@@ -1,4 +1,4 @@
-// Looks at domains: the translation from what libvirt and /proc say to a DomainObservation.
+// Determines the state of domains from libvirt and from /proc. The functions run on a worker.
 #pragma once
 
 #include <libvirt/libvirt.h>
@@ -8,54 +8,56 @@
 #include <string>
 #include <vector>
 
-#include "clusterd/model/effect.h"
-#include "resource-agents/libvirt/boards.h"
+#include "clusterd/model/inventory.h"
+#include "clusterd/model/vm.h"
 #include "resource-agents/libvirt/session.h"
+#include "resource-agents/libvirt/shared_state.h"
 
 namespace clusterd::libvirt {
 
-// nullopt: libvirt said a state that we do not know; nothing may be concluded from it.
+// Converts a virDomainState and its reason. Returns nullopt for a state that is not recognized.
 [[nodiscard]] std::optional<DomainState> domain_state(int state, int reason);
 
-struct DomainLook {
+struct DomainDetails {
   DomainObservation observation;
-  int domain_id = -1;            // libvirt's number of this start
+  int domain_id = -1;            // identifies this run of the domain
   bool agent_connected = false;  // the agent's channel is open
-  std::string xml;               // as libvirt tells it; empty: it is not active
+  std::string xml;               // empty if the domain is not active
   pid_t process = 0;             // the process that makes the state `unknown`
 };
 
-// The truth about one VM, or why it is not known. Absent only if libvirt knows no active domain
-// and no process carries the UUID.
-[[nodiscard]] Result<DomainLook> look_at(Session& session, const AgentBoard& agents, VmId vm);
-// Like look_at, but a process without an active domain is DomainState::unknown, not an error.
-[[nodiscard]] Result<DomainLook> observe_vm(Session& session, const AgentBoard& agents, VmId vm);
+// Returns the state of one VM. It is `absent` only if libvirt has no active domain and no process
+// has the UUID (R23). Fails if libvirt does, or if only such a process exists.
+[[nodiscard]] Result<DomainDetails> query_vm(Session& session, const AgentCache& agents, VmId vm);
+// Like query_vm, but a process without an active domain is DomainState::unknown, not an error.
+[[nodiscard]] Result<DomainDetails> observe_vm(Session& session, const AgentCache& agents, VmId vm);
 
-// Returns `ended` with the hook's departure record added, if the operation left the VM absent. The
-// outcome becomes unknown if the records cannot be read.
+// Returns `ended`, marked as `departed` if the VM is absent and the hook recorded that another
+// program was migrating it (HookRecords). The outcome becomes unknown if the records are
+// unreadable.
 [[nodiscard]] VmOperationEnded with_departure(const Session& session, VmOperationEnded ended);
 
 struct Listing {
-  DomainsListed answer;
-  std::vector<DomainLook> looks;  // of the same domains
-  std::string note;               // for the log; empty: nothing to say
+  DomainsListed reply;
+  std::vector<DomainDetails> details;  // one for each domain in the reply
+  std::string note;                    // a message for the log; may be empty
 };
 struct ListRequest {
-  ListDomains order;
+  ListDomains query;
   std::set<VmId> protected_vms;
-  std::string virt_type;  // kvm or qemu: which domains the host's CPU and machine facts are about
+  std::string virt_type;  // kvm or qemu; see HostFacts
 };
-// The active domains among `order.known` and `protected_vms`, and the facts of this host, among
-// them what runs that is not known. A libvirt that does not tell the host's CPU models leaves those
-// unknown, and the note says why.
-[[nodiscard]] Listing list_domains(Session& session, const AgentBoard& agents,
+// Returns the active domains among `query.known` and `protected_vms`, and the host facts, which
+// include all undeclared domains. If libvirt cannot list the CPU models, they stay unknown and
+// `note` gives the cause.
+[[nodiscard]] Listing list_domains(Session& session, const AgentCache& agents,
                                    const ListRequest& request);
 
 // Adds a problem to `facts` unless `hook`, the path of libvirt's hook, is an executable file.
 void check_hook(const std::string& hook, HostFacts& facts);
 
-// The XML of an active domain with which it could be declared, its secrets included. An error: it
-// does not run here.
+// Returns the XML, including secrets, with which an active domain can be declared. Fails if the
+// domain is not active on this node.
 [[nodiscard]] Result<std::string> definition_of(Session& session, const std::string& name);
 
 }  // namespace clusterd::libvirt

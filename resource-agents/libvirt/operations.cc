@@ -12,25 +12,26 @@
 namespace clusterd::libvirt {
 namespace {
 
-constexpr Duration kAgentPatience{5000};
-constexpr Duration kOrderPatience{1000};
+constexpr Duration kMaxPingTimeout{5000};
+constexpr Duration kShutdownCommandTimeout{1000};
 
-// A failed create has had no effect only if the grant is gone and then nothing is found.
-VmOperationEnded judge_failed_start(Session& session, const Tools& tools,
-                                    const DispatchStart& order, StartError error,
-                                    const std::string& why) {
-  VmOperationEnded ended{order.op, order.vm, Outcome::unknown, DomainState::absent, why, {}, error};
-  const Status revoked = tools.grants.revoke(order.vm, order.op);
+// A failed start has had no effect only if the domain is absent after the grant was revoked (R23).
+VmOperationEnded resolve_failed_start(Session& session, const OperationContext& context,
+                                      const DispatchStart& request, StartError error,
+                                      const std::string& why) {
+  VmOperationEnded ended{request.op, request.vm, Outcome::unknown, DomainState::absent, why,
+                         {},         error};
+  const Status revoked = context.grants.revoke(request.vm, request.op);
   if (!revoked) {
     ended.detail += "; " + revoked.error().message;
     return ended;
   }
-  const auto look = look_at(session, tools.agents, order.vm);
-  if (!look) {
-    ended.detail += "; " + look.error().message;
+  const auto queried = query_vm(session, context.agents, request.vm);
+  if (!queried) {
+    ended.detail += "; " + queried.error().message;
     return ended;
   }
-  ended.state = look.value().observation.state;
+  ended.state = queried.value().observation.state;
   switch (ended.state) {
     case DomainState::absent:
       ended.outcome = Outcome::failed_without_effect;
@@ -41,7 +42,7 @@ VmOperationEnded judge_failed_start(Session& session, const Tools& tools,
     case DomainState::crashed:
       ended.outcome = Outcome::done;
       break;
-    // On its way up or down by somebody else's hand: not ours to call.
+    // The domain is in transition, possibly because of another client. The outcome stays unknown.
     case DomainState::paused_incoming:
     case DomainState::shutting_down:
     case DomainState::unknown:
@@ -50,148 +51,152 @@ VmOperationEnded judge_failed_start(Session& session, const Tools& tools,
   return ended;
 }
 
-VmOperationEnded stop_ended(const DispatchStop& order, const Result<DomainLook>& look,
+VmOperationEnded stop_ended(const DispatchStop& request, const Result<DomainDetails>& queried,
                             const std::string& detail) {
-  VmOperationEnded ended{order.op, order.vm, Outcome::unknown, DomainState::absent, detail};
-  if (!look) {
-    ended.detail += (detail.empty() ? "" : "; ") + look.error().message;
+  VmOperationEnded ended{request.op, request.vm, Outcome::unknown, DomainState::absent, detail};
+  if (!queried) {
+    ended.detail += (detail.empty() ? "" : "; ") + queried.error().message;
     return ended;
   }
-  ended.state = look.value().observation.state;
+  ended.state = queried.value().observation.state;
   if (ended.state == DomainState::absent) ended.outcome = Outcome::done;
   return ended;
 }
 
-// The agent answers this order only to refuse it. virDomainShutdown would wait a minute for the
-// guest's end, on one of the 20 threads that libvirtd has for all of its callers.
+// Sends guest-shutdown, and returns false if the agent is unavailable or rejects it. The agent
+// replies only on an error. virDomainShutdown is not used, because it would occupy one of
+// libvirtd's 20 worker threads for up to a minute.
 //
-// A guest can delay each of up to three exchanges of a ping until just before the timeout, so the
-// timeout is a sixth of `shutdown_timeout`: the ping then ends within the first half.
-bool takes_order(Session& session, VmId vm, Duration shutdown_timeout) {
+// A ping takes up to three exchanges, and a guest can delay each until just before the timeout.
+// With a timeout of a sixth of `shutdown_timeout`, half of that time is left for the power button.
+bool shut_down_by_agent(Session& session, VmId vm, Duration shutdown_timeout) {
   const Duration sixth = std::chrono::floor<std::chrono::seconds>(shutdown_timeout / 6);
-  const auto alive = ping_agent(session, vm, std::clamp(sixth, kOrderPatience, kAgentPatience));
+  const auto alive =
+      ping_agent(session, vm, std::clamp(sixth, kShutdownCommandTimeout, kMaxPingTimeout));
   if (std::holds_alternative<AgentFailure>(alive)) return false;
-  const auto told = ask_agent(session, vm, R"({"execute":"guest-shutdown"})", kOrderPatience);
-  const auto* failed = std::get_if<AgentFailure>(&told);
-  return failed == nullptr || (failed->kind != AgentFailure::Kind::refused &&
+  const auto reply =
+      run_agent_command(session, vm, R"({"execute":"guest-shutdown"})", kShutdownCommandTimeout);
+  const auto* failed = std::get_if<AgentFailure>(&reply);
+  return failed == nullptr || (failed->kind != AgentFailure::Kind::rejected &&
                                failed->kind != AgentFailure::Kind::frozen);
 }
 
-// Asks the guest to shut down: its agent, or by the ACPI button, which alone is pressed if
-// `button`.
-void ask_to_shut_down(Session& session, const DispatchStop& order, bool button) {
-  const Domain domain = find_domain(session, order.vm);
-  if (!domain) return;  // the look that follows tells
-  // The time for destroying, which needs no monitor, would pass.
+// Requests a shutdown through the guest agent, or else with the ACPI power button. With
+// `button_only`, the agent is skipped.
+void request_shutdown(Session& session, const DispatchStop& request, bool button_only) {
+  const Domain domain = find_domain(session, request.vm);
+  if (!domain) return;  // the following query reports the error
+  // Waiting for a hung monitor would use up the time for the destroy, which needs no monitor.
   if (monitor_hangs(session, domain.get())) return;
-  if (!button && takes_order(session, order.vm, order.shutdown_timeout)) return;
+  if (!button_only && shut_down_by_agent(session, request.vm, request.shutdown_timeout)) return;
   session.count("virDomainShutdownFlags");
   virDomainShutdownFlags(domain.get(), VIR_DOMAIN_SHUTDOWN_ACPI_POWER_BTN);
 }
 
-// Nobody waits for an answer any more, or this daemon ends: its guests live on.
-bool is_over(const Tools& tools) {
-  return tools.ticket.claimed() || tools.stops.closed();
+// Returns true if the deadline has passed or the daemon is exiting. The guest then keeps running.
+bool is_abandoned(const OperationContext& context) {
+  return context.ticket.claimed() || context.stops.closed();
 }
 
-// True once a look has found the VM absent before `until`. Woken by events only.
-bool wait_until_absent(Session& session, const Tools& tools, VmId vm, StopBoard::Mark& since,
-                       Clock::time_point until) {
-  while (tools.stops.wait(vm, since, until)) {
-    since = tools.stops.mark();
+// Returns true if the VM becomes absent before `until`. Queries it only after a stop event.
+bool wait_until_absent(Session& session, const OperationContext& context, VmId vm,
+                       StopWaiter::Sequence& since, Clock::time_point until) {
+  while (context.stops.wait(vm, since, until)) {
+    since = context.stops.sequence();
     if (!session.ensure(until)) return false;
-    const auto look = look_at(session, tools.agents, vm);
-    if (look && look.value().observation.state == DomainState::absent) return true;
+    const auto queried = query_vm(session, context.agents, vm);
+    if (queried && queried.value().observation.state == DomainState::absent) return true;
   }
   return false;
 }
 
-// The guest's own time: half of it for the polite way, then the button as well, for a guest
-// whose agent took the order and did nothing.
-bool shut_down(Session& session, const Tools& tools, const DispatchStop& order) {
-  const auto begun = Clock::now();  // not when it was ordered: it may have waited for a thread
-  auto since = tools.stops.mark();
-  ask_to_shut_down(session, order, false);
-  const auto half = begun + order.shutdown_timeout / 2;
-  if (wait_until_absent(session, tools, order.vm, since, half)) return true;
-  if (is_over(tools)) return false;
-  ask_to_shut_down(session, order, true);
-  return wait_until_absent(session, tools, order.vm, since, begun + order.shutdown_timeout);
+// Returns true if the guest shuts down within its timeout. The power button is pressed after half
+// of that time, in case the agent accepted the command but did nothing.
+bool shut_down(Session& session, const OperationContext& context, const DispatchStop& request) {
+  const auto begun = Clock::now();  // the time spent waiting for a thread does not count
+  auto since = context.stops.sequence();
+  request_shutdown(session, request, false);
+  const auto half = begun + request.shutdown_timeout / 2;
+  if (wait_until_absent(session, context, request.vm, since, half)) return true;
+  if (is_abandoned(context)) return false;
+  request_shutdown(session, request, true);
+  return wait_until_absent(session, context, request.vm, since, begun + request.shutdown_timeout);
 }
 
 }  // namespace
 
-VmOperationEnded perform_start(Session& session, const Tools& tools, const DispatchStart& order,
-                               Clock::time_point deadline) {
-  // The record describes an earlier run. If it stayed, a failed start would cause a hold.
-  const Status cleared = HookRecords(session.state_dir()).remove_departure(order.vm);
+VmOperationEnded perform_start(Session& session, const OperationContext& context,
+                               const DispatchStart& request, Clock::time_point deadline) {
+  // A `departed` record describes an earlier run. If it stayed and this start failed, the VM would
+  // appear to have been migrated away, and no node would start it until `clusterctl vm release`.
+  const Status cleared = HookRecords(session.state_dir()).remove_departure(request.vm);
   const Status connected = session.ensure(deadline);
   if (!connected) {
-    return {.op = order.op,
-            .vm = order.vm,
+    return {.op = request.op,
+            .vm = request.vm,
             .outcome = Outcome::unknown,
             .detail = connected.error().message,
             .start_error = StartError::libvirt_unavailable};
   }
   const auto xml =
-      prepare_domain_xml(order.xml, {order.op, order.vm, order.name, order.generation});
+      prepare_domain_xml(request.xml, {request.op, request.vm, request.name, request.generation});
   if (!xml) {
-    return judge_failed_start(session, tools, order, StartError::invalid_definition,
-                              xml.error().message);
+    return resolve_failed_start(session, context, request, StartError::invalid_definition,
+                                xml.error().message);
   }
-  // The grant is refused when the operation's time is over: its expiry has revoked it.
-  const Status granted = cleared ? tools.grants.issue(order.vm, order.op) : cleared;
+  // If the deadline has passed, the operation has been revoked and this fails.
+  const Status granted = cleared ? context.grants.issue(request.vm, request.op) : cleared;
   if (!granted) {
-    return judge_failed_start(session, tools, order, StartError::unrecognized,
-                              granted.error().message);
+    return resolve_failed_start(session, context, request, StartError::unrecognized,
+                                granted.error().message);
   }
   const Domain domain(session.call("virDomainCreateXML", [&] {
     return virDomainCreateXML(session.connection(), xml.value().c_str(), VIR_DOMAIN_NONE);
   }));
   if (!domain) {
-    const std::string why = last_error("create the domain").message;
+    const std::string why = last_error("cannot create the domain").message;
     const StartError error = classify_start_error(last_error_code(), virGetLastErrorDomain(), why);
-    return judge_failed_start(session, tools, order, error, why);
+    return resolve_failed_start(session, context, request, error, why);
   }
-  // A grant that stays would let anybody start the VM again after it has stopped.
-  const Status revoked = tools.grants.revoke(order.vm, order.op);
-  VmOperationEnded ended{order.op, order.vm, Outcome::done, DomainState::running, ""};
+  // A remaining grant would allow another start after the VM has stopped.
+  const Status revoked = context.grants.revoke(request.vm, request.op);
+  VmOperationEnded ended{request.op, request.vm, Outcome::done, DomainState::running, ""};
   if (!revoked) ended.detail = revoked.error().message;
   return ended;
 }
 
-VmOperationEnded perform_stop(Session& session, const Tools& tools, const DispatchStop& order,
-                              Clock::time_point deadline) {
+VmOperationEnded perform_stop(Session& session, const OperationContext& context,
+                              const DispatchStop& request, Clock::time_point deadline) {
   const Status connected = session.ensure(deadline);
   if (!connected) {
-    return {order.op, order.vm, Outcome::unknown, DomainState::absent, connected.error().message};
+    return {request.op, request.vm, Outcome::unknown, DomainState::absent,
+            connected.error().message};
   }
-  const auto first = look_at(session, tools.agents, order.vm);
+  const auto first = query_vm(session, context.agents, request.vm);
   if (first && first.value().observation.state == DomainState::absent) {
-    return stop_ended(order, first, "");
+    return stop_ended(request, first, "");
   }
-  // A paused or crashed guest hears nothing: waiting for it only makes the outage longer.
-  const bool deaf = first && first.value().observation.state != DomainState::running;
-  if (!deaf && order.shutdown_timeout.count() > 0 && shut_down(session, tools, order)) {
-    return {order.op, order.vm, Outcome::done, DomainState::absent, "shut down"};
+  // A paused or crashed guest cannot shut down, so waiting would only prolong the outage.
+  const bool cannot_shut_down = first && first.value().observation.state != DomainState::running;
+  if (!cannot_shut_down && request.shutdown_timeout.count() > 0 &&
+      shut_down(session, context, request)) {
+    return {request.op, request.vm, Outcome::done, DomainState::absent, "shut down"};
   }
-  if (is_over(tools)) {
-    return {order.op, order.vm, Outcome::unknown, DomainState::absent, "no time was left"};
+  if (is_abandoned(context)) {
+    return {request.op, request.vm, Outcome::unknown, DomainState::absent, "the stop timed out"};
   }
   std::string detail = "destroyed";
   const Status still = session.ensure(deadline);
   if (!still) {
-    return {order.op, order.vm, Outcome::unknown, DomainState::absent, still.error().message};
+    return {request.op, request.vm, Outcome::unknown, DomainState::absent, still.error().message};
   }
-  if (const Domain domain = find_domain(session, order.vm)) {
+  if (const Domain domain = find_domain(session, request.vm)) {
     const int destroyed = session.call("virDomainDestroyFlags", [&] {
       return virDomainDestroyFlags(domain.get(), VIR_DOMAIN_DESTROY_DEFAULT);
     });
-    if (destroyed < 0) {
-      detail = last_error("destroy the domain").message;
-    }
+    if (destroyed < 0) detail = last_error("cannot destroy the domain").message;
   }
-  return stop_ended(order, look_at(session, tools.agents, order.vm), detail);
+  return stop_ended(request, query_vm(session, context.agents, request.vm), detail);
 }
 
 }  // namespace clusterd::libvirt

@@ -1,30 +1,31 @@
-// The ladders of start and stop, as they run on a worker. Each returns how it ended; whether
-// that is still an answer or came too late is the caller's matter.
+// Starts and stops a domain, on a worker thread. The caller handles a result that comes too late.
 #pragma once
 
-#include "clusterd/model/effect.h"
-#include "resource-agents/libvirt/boards.h"
+#include "clusterd/model/vm.h"
 #include "resource-agents/libvirt/guard_files.h"
+#include "resource-agents/libvirt/shared_state.h"
 #include "resource-agents/libvirt/worker_pool.h"
 
 namespace clusterd::libvirt {
 
-// What an operation works with besides its session.
-struct Tools {
+struct OperationContext {
   Grants& grants;
-  StopBoard& stops;
-  const AgentBoard& agents;
-  const Ticket& ticket;  // claimed: the time is over, begin nothing new
+  StopWaiter& stops;
+  const AgentCache& agents;
+  const Ticket& ticket;  // once it is claimed, the deadline has passed and no new step may begin
 };
 
-// Grant, create, revoke; after a failure the look decides.
-[[nodiscard]] VmOperationEnded perform_start(Session& session, const Tools& tools,
-                                             const DispatchStart& order,
+// Issues a grant, which lets the start pass the libvirt hook, creates the domain and revokes the
+// grant. After an error, a query of the domain determines the outcome.
+[[nodiscard]] VmOperationEnded perform_start(Session& session, const OperationContext& context,
+                                             const DispatchStart& request,
                                              Clock::time_point deadline);
 
-// Shutdown, wait, destroy; the look decides in any case. A guest that had not all of its time, as
-// too many were stopped at once or the daemon ends, is not destroyed.
-[[nodiscard]] VmOperationEnded perform_stop(Session& session, const Tools& tools,
-                                            const DispatchStop& order, Clock::time_point deadline);
+// Requests a shutdown, waits, and then destroys the domain. A query of the domain determines the
+// outcome. The guest is not destroyed if its shutdown time was cut short, either because the stop
+// waited too long for a thread or because the daemon is exiting.
+[[nodiscard]] VmOperationEnded perform_stop(Session& session, const OperationContext& context,
+                                            const DispatchStop& request,
+                                            Clock::time_point deadline);
 
 }  // namespace clusterd::libvirt

@@ -2,6 +2,7 @@
 
 #include <elf.h>
 #include <fcntl.h>
+#include <fmt/core.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -16,34 +17,35 @@
 #include <utility>
 #include <vector>
 
+#include "clusterd/adapters/process/descriptor.h"
+
 namespace clusterd::libvirt {
 namespace {
 
-// QEMU's command lines have some kilobytes; Linux allows 2 MiB by default.
-constexpr std::size_t kLongestFile = 4U << 20;
+// QEMU's command line is a few kilobytes long. Linux allows 2 MiB by default.
+constexpr std::size_t kMaxProcFileBytes = 4U << 20;
 
-// Who ends meanwhile is not there. Who cannot be read for another reason, want of descriptors for
-// instance, may be a QEMU. (Without root's rights the kernel's threads tell nothing.)
-void note(std::string& problem, const std::string& path, const std::error_code& why) {
-  const bool nobody = why.value() == ENOENT || why.value() == ESRCH || why.value() == EACCES;
-  if (!nobody) problem = "read " + path + ": " + why.message();
+// Records a read error, because an unreadable process may be a QEMU. Ignores processes that have
+// exited, and EACCES, which kernel threads return to a caller that is not root.
+void record_read_error(std::string& problem, const std::string& path, const std::error_code& why) {
+  const bool harmless = why.value() == ENOENT || why.value() == ESRCH || why.value() == EACCES;
+  if (!harmless) problem = fmt::format("cannot read {}: {}", path, why.message());
 }
 
 std::string read_file(const std::string& path, std::string& problem) {
   std::string content;
-  const int fd = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
-  if (fd < 0) {
-    note(problem, path, {errno, std::generic_category()});
+  const Descriptor file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+  if (!file) {
+    record_read_error(problem, path, {errno, std::generic_category()});
     return content;
   }
   std::array<char, 16384> buffer;
-  while (content.size() < kLongestFile) {
-    const auto got = ::read(fd, buffer.data(), buffer.size());
+  while (content.size() < kMaxProcFileBytes) {
+    const auto got = ::read(file.get(), buffer.data(), buffer.size());
     if (got < 0 && errno == EINTR) continue;
     if (got <= 0) break;
     content.append(buffer.data(), static_cast<std::size_t>(got));
   }
-  ::close(fd);
   return content;
 }
 
@@ -60,7 +62,7 @@ std::optional<Uuid> uuid_argument(std::string_view command_line) {
   return std::nullopt;
 }
 
-// The numbers that name processes, threads or open files in a folder of /proc.
+// Returns the numeric entries of a /proc directory: processes, threads or file descriptors.
 std::vector<std::string> numbers_in(const std::string& folder, std::string& problem) {
   std::vector<std::string> found;
   std::error_code failed;
@@ -69,18 +71,18 @@ std::vector<std::string> numbers_in(const std::string& folder, std::string& prob
     std::string name = entry->path().filename();
     if (name.front() >= '0' && name.front() <= '9') found.push_back(std::move(name));
   }
-  if (failed) note(problem, folder, failed);
+  if (failed) record_read_error(problem, folder, failed);
   return found;
 }
 
-// It waits for its disk, or is on the way there (R): whoever has ended is neither.
+// Returns true if the thread is blocked on I/O (D), or is running and may be about to block (R).
 bool is_in_kernel(const std::string& thread, std::string& problem) {
-  const std::string stat = read_file(thread + "/stat", problem);  // "4036 (NAME) D 1 ...": any name
+  const std::string stat = read_file(thread + "/stat", problem);  // "4036 (NAME) D 1 ..."
   const std::string rest = stat.substr(std::min(stat.rfind(')'), stat.size()));
   return rest.starts_with(") D ") || rest.starts_with(") R ");
 }
 
-// The domain that libvirt started this process for: all keep the file with their number open.
+// Returns the domain name from the PID file that every QEMU keeps open, or an empty string.
 std::string domain_of(const std::string& thread, std::string& problem) {
   for (const std::string& number : numbers_in(thread + "/fd", problem)) {
     std::error_code closed;
@@ -90,10 +92,10 @@ std::string domain_of(const std::string& thread, std::string& problem) {
   return {};
 }
 
-// Whose QEMU this is that was killed and cannot end, as the kernel waits for its disk; nullopt: it
-// is none. A thread that waits in a write still has the command line. One that waits for those of
-// `io='native'` has given it back, but AppArmor goes on to confine it as "libvirt-UUID (enforce)".
-std::optional<Uuid> uuid_of_remains(const std::string& process, std::string& problem) {
+// Returns the UUID of a killed QEMU that is blocked on disk I/O, or nullopt for any other process.
+// A thread that is blocked in a write still has its command line. With io='native' the command line
+// is already gone, but the AppArmor label is still "libvirt-UUID (enforce)".
+std::optional<Uuid> uuid_of_killed_qemu(const std::string& process, std::string& problem) {
   static constexpr std::string_view kLabel = "libvirt-";
   for (const std::string& number : numbers_in(process + "/task", problem)) {
     const std::string thread = process + "/task/" + number;
@@ -105,9 +107,10 @@ std::optional<Uuid> uuid_of_remains(const std::string& process, std::string& pro
     if (uuid) return uuid;
     const std::string domain = domain_of(thread, problem);
     if (domain.empty()) continue;
-    problem = "the QEMU of a domain " + domain + " (process " + number +
-              ") was killed and cannot end, as the kernel waits for its disk; which VM that was " +
-              "it does not tell any more";
+    problem = fmt::format(
+        "the QEMU process of domain {} (thread {}) was killed but is blocked on disk I/O, and its "
+        "UUID cannot be determined; check the node's storage",
+        domain, number);
   }
   return std::nullopt;
 }
@@ -137,8 +140,8 @@ bool is_foreign(const std::string& status, const QemuUsers& users, std::size_t o
   return own_depth > 0 && status_numbers(status, "NSpid").size() > own_depth;
 }
 
-// True if another user started the process as a setuid program. Some of those, such as sudo at its
-// password prompt, also set their real uid to 0. The auxiliary vector keeps the ids of the exec.
+// True if a user that cannot run QEMU started the process as a setuid program. is_foreign() misses
+// those that set their real uid to 0, such as sudo at its prompt; auxv keeps the uids of the exec.
 bool is_foreign_setuid(const std::string& process, const QemuUsers& users, std::string& problem) {
   const std::string vector = read_file(process + "/auxv", problem);
   std::optional<unsigned long> real;
@@ -164,12 +167,12 @@ Result<std::map<VmId, pid_t>> processes_by_uuid(const QemuUsers& users,
   for (const std::string& pid : processes) {
     const std::string process = proc_directory + "/" + pid;
     // The status comes first: reading it cannot block, whereas a user can make the read of a
-    // command line block for ever. If the pid is reused in between, the next scan corrects that.
+    // command line block forever. If the pid is reused in between, the next scan corrects that.
     if (is_foreign(read_file(process + "/status", problem), users, own_depth)) continue;
-    // A process that exits before this read has no command line afterwards either.
+    // If a setuid process exits first, this check misses it, but its command line is gone too.
     if (is_foreign_setuid(process, users, problem)) continue;
     const std::string line = read_file(process + "/cmdline", problem);
-    const auto uuid = line.empty() ? uuid_of_remains(process, problem) : uuid_argument(line);
+    const auto uuid = line.empty() ? uuid_of_killed_qemu(process, problem) : uuid_argument(line);
     if (uuid) found.emplace(VmId{*uuid}, std::stoi(pid));
   }
   if (processes.empty()) problem = "there are no processes in " + proc_directory;

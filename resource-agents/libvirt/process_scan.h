@@ -1,6 +1,6 @@
-// Which QEMU processes does this pid namespace have? "No such domain" of libvirt alone is weak
-// (R23). A daemon that lost /run forgets domains whose processes run on; one that cannot kill a
-// process within 80 s calls its domain destroyed.
+// Finds QEMU processes in /proc, because libvirt alone cannot confirm that a VM is absent (R23). A
+// libvirtd that has lost /run forgets its running domains, and libvirtd reports a domain as
+// destroyed if it cannot kill the process within 80 s.
 #pragma once
 
 #include <sys/types.h>
@@ -18,10 +18,10 @@ namespace clusterd::libvirt {
 // The users besides root that QEMU may run as. nullopt: not known, so every user may be one.
 using QemuUsers = std::optional<std::set<uid_t>>;
 
-// Processes that carry `-uuid UUID` in their command line, by VM; also those that were killed and
-// cannot end, as the kernel waits for their disk: what they wrote last may still land. An error if
-// one of these does not tell whose it is. Who has ended and was not waited for is not among them.
-// Reading the command line of a process may block with it: call it on a worker.
+// Returns the processes that have `-uuid UUID` in their command line, by VM. This includes killed
+// processes that are blocked on disk I/O, because their last writes may still land, and excludes
+// zombies. Fails if a process cannot be read, or if the VM of a blocked QEMU cannot be identified.
+// Reading a command line can block, so call this on a worker thread.
 //
 // A process is ignored if it belongs neither to root nor to one of `users`, or if it runs in a
 // container, that is, in a PID namespace below the caller's. Other namespaces do not make a

@@ -14,7 +14,7 @@ bool is_space(char c) {
   return c == ' ' || c == '\t' || c == '\n' || c == '\r';
 }
 
-// The next number of the header, taken off the front; white space stands before it.
+// Removes white space and one number from the start of `text`, and returns the number.
 std::optional<std::uint32_t> take_number(std::string_view& text) {
   while (!text.empty() && is_space(text.front())) text.remove_prefix(1);
   std::uint32_t number = 0;
@@ -27,7 +27,7 @@ std::optional<std::uint32_t> take_number(std::string_view& text) {
 }  // namespace
 
 Result<std::string> png_of_ppm(std::string_view ppm) {
-  if (!ppm.starts_with("P6")) return Error{"the screen is no binary PPM"};
+  if (!ppm.starts_with("P6")) return Error{"the screenshot is not a binary PPM image"};
   ppm.remove_prefix(2);
   const auto width = take_number(ppm);
   const auto height = take_number(ppm);
@@ -35,11 +35,11 @@ Result<std::string> png_of_ppm(std::string_view ppm) {
   const bool sized = width && height && *width > 0 && *height > 0 && *width <= kLongestSide &&
                      *height <= kLongestSide;
   if (!sized || brightest != 255 || ppm.empty() || !is_space(ppm.front())) {
-    return Error{"the screen has no PPM header that makes sense"};
+    return Error{"the screenshot has an invalid PPM header"};
   }
   ppm.remove_prefix(1);
   if (ppm.size() != std::size_t{3} * *width * *height) {
-    return Error{"the screen is not as large as its header says"};
+    return Error{"the size of the screenshot does not match its PPM header"};
   }
   png_image image{};
   image.version = PNG_IMAGE_VERSION;

@@ -1,5 +1,4 @@
-// Screenshot: a guest's console as libvirt gives it (PPM), made a PNG. The guest paints it: its
-// size is bounded, and what is no picture is refused.
+// Converts a screenshot from QEMU to PNG. The guest controls the image, so it is validated.
 #pragma once
 
 #include <cstddef>
@@ -10,10 +9,10 @@
 
 namespace clusterd::libvirt {
 
-// Bytes of the largest screen that is read: 4096 x 4096 pixels and their header.
-inline constexpr std::size_t kLargestScreen = 3UL * 4096 * 4096 + 64;
+// The size limit of a screenshot in bytes: 4096 x 4096 pixels and a header.
+inline constexpr std::size_t kMaxScreenshotBytes = 3UL * 4096 * 4096 + 64;
 
-// Takes binary PPM with 8 bits a colour (netpbm's ppm(5), "P6"), which is what QEMU writes.
+// Takes binary PPM with 8 bits per channel (ppm(5), "P6"). Fails for any other input.
 [[nodiscard]] Result<std::string> png_of_ppm(std::string_view ppm);
 
 }  // namespace clusterd::libvirt

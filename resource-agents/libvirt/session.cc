@@ -9,11 +9,11 @@ namespace {
 
 constexpr int kKeepAliveSeconds = 5;
 constexpr unsigned kKeepAliveCount = 3;
-constexpr std::chrono::milliseconds kFirstPause{50};
-constexpr std::chrono::milliseconds kLongestPause{1000};
+constexpr std::chrono::milliseconds kFirstRetryPause{50};
+constexpr std::chrono::milliseconds kMaxRetryPause{1000};
 
-// What libvirt says of a domain that is gone, or of an agent that is silent, is an answer.
-bool is_answer(int code) {
+// A missing domain and an unresponsive agent are regular results, and do not count as errors.
+bool is_expected_error(int code) {
   return code == VIR_ERR_NO_DOMAIN || code == VIR_ERR_AGENT_UNRESPONSIVE ||
          code == VIR_ERR_AGENT_UNSYNCED;
 }
@@ -23,19 +23,19 @@ bool is_answer(int code) {
 void CallCounter::count(const char* function) {
   const std::lock_guard lock(mutex_);
   ++calls_[function];
-  if (told_) told_(function);
+  if (on_call_) on_call_(function);
 }
 
 void CallCounter::end(const char* function, Clock::duration took, bool failed) {
-  const bool error = failed && !is_answer(last_error_code());
+  const bool error = failed && !is_expected_error(last_error_code());
   const std::lock_guard lock(mutex_);
-  if (ended_) ended_(function, std::chrono::duration<double>(took).count(), error);
+  if (on_return_) on_return_(function, std::chrono::duration<double>(took).count(), error);
 }
 
 void CallCounter::close() {
   const std::lock_guard lock(mutex_);
-  told_ = nullptr;
-  ended_ = nullptr;
+  on_call_ = nullptr;
+  on_return_ = nullptr;
 }
 
 std::map<std::string, std::uint64_t> CallCounter::snapshot() const {
@@ -44,11 +44,10 @@ std::map<std::string, std::uint64_t> CallCounter::snapshot() const {
 }
 
 Result<Connection> open_connection(const std::string& uri, CallCounter& calls) {
-  Connection connection(
-      calls.call("virConnectOpen", [&] { return virConnectOpen(uri.c_str()); }));
-  if (!connection) return last_error("connect to " + uri);
+  Connection connection(calls.call("virConnectOpen", [&] { return virConnectOpen(uri.c_str()); }));
+  if (!connection) return last_error("cannot connect to " + uri);
   calls.count("virConnectSetKeepAlive");
-  // Drivers inside the own process (test:///) have none; their calls cannot hang on a daemon.
+  // In-process drivers such as test:/// do not support a keepalive, and need none.
   if (virConnectSetKeepAlive(connection.get(), kKeepAliveSeconds, kKeepAliveCount) < 0) {
     virResetLastError();
   }
@@ -56,7 +55,7 @@ Result<Connection> open_connection(const std::string& uri, CallCounter& calls) {
 }
 
 Status Session::ensure(Clock::time_point deadline) {
-  auto pause = kFirstPause;
+  auto pause = kFirstRetryPause;
   for (;;) {
     if (connection_ && virConnectIsAlive(connection_.get()) == 1) return ok_status();
     connection_.reset();
@@ -67,27 +66,26 @@ Status Session::ensure(Clock::time_point deadline) {
       connection_ = std::move(opened).value();
       return ok_status();
     }
-    // A restart of libvirtd takes some 100 ms: worth waiting for within the caller's deadline.
+    // libvirtd restarts within a few hundred milliseconds, so retry until the deadline.
     if (Clock::now() + pause >= deadline) return opened.error();
     std::this_thread::sleep_for(pause);
-    pause = std::min(pause * 2, kLongestPause);
+    pause = std::min(pause * 2, kMaxRetryPause);
   }
 }
 
 Result<std::string> Session::capabilities_xml() {
   if (capabilities_xml_.empty()) {
-    const std::unique_ptr<char, void (*)(void*)> xml(
-        call("virConnectGetCapabilities", [&] { return virConnectGetCapabilities(connection()); }),
-        std::free);
-    if (!xml) return last_error("read the host's capabilities");
+    const Text xml(
+        call("virConnectGetCapabilities", [&] { return virConnectGetCapabilities(connection()); }));
+    if (!xml) return last_error("cannot read the host's capabilities");
     capabilities_xml_ = xml.get();
   }
   return capabilities_xml_;
 }
 
-Error last_error(const std::string& doing) {
+Error last_error(const std::string& context) {
   const char* message = virGetLastErrorMessage();
-  return Error{doing + ": " + (message != nullptr ? message : "no message from libvirt")};
+  return Error{message != nullptr ? message : "no message from libvirt"}.in(context);
 }
 
 int last_error_code() {
@@ -107,12 +105,12 @@ Domain find_domain(Session& session, VmId vm) {
 }
 
 bool monitor_hangs(Session& session, virDomainPtr domain) {
-  static constexpr unsigned long long kHangs = 2000;  // ms
+  static constexpr unsigned long long kHungAfter = 2000;  // ms
   virDomainControlInfo info{};
   session.count("virDomainGetControlInfo");
   if (virDomainGetControlInfo(domain, &info, 0) != 0) return false;
   return info.state == VIR_DOMAIN_CONTROL_ERROR ||
-         (info.state != VIR_DOMAIN_CONTROL_OK && info.stateTime >= kHangs);
+         (info.state != VIR_DOMAIN_CONTROL_OK && info.stateTime >= kHungAfter);
 }
 
 }  // namespace clusterd::libvirt

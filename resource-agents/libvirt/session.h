@@ -1,8 +1,8 @@
-// Session: one libvirt connection that belongs to one worker thread, and the counter of calls.
+// Session: the libvirt connection of one worker thread.
 //
-// A connection of its own for each worker, because libvirtd reads only `max_client_requests`
-// (5 by default) unanswered calls of one client: on a shared connection five stuck starts would
-// hold up every look, and even the keepalive.
+// Each worker has its own connection, because libvirtd processes only `max_client_requests` (5 by
+// default) calls per client at a time. On a shared connection, five blocked starts would stall all
+// queries and even the keepalive.
 #pragma once
 
 #include <libvirt/libvirt.h>
@@ -10,6 +10,7 @@
 
 #include <chrono>
 #include <cstdint>
+#include <cstdlib>
 #include <functional>
 #include <map>
 #include <memory>
@@ -21,25 +22,24 @@
 
 #include "clusterd/base/result.h"
 #include "clusterd/model/ids.h"
-#include "clusterd/model/state.h"
+#include "clusterd/model/inventory.h"
 
 namespace clusterd::libvirt {
 
 using Clock = std::chrono::steady_clock;
 
-// How often each libvirt function was called, and how that ended. Thread-safe.
+// Counts the calls of each libvirt function and reports them for the metrics. Thread-safe.
 class CallCounter {
  public:
-  // Told of each call on the thread that makes it; must not block. The second one when it has come
-  // back, which a call to a libvirt that hangs never does.
-  using Told = std::function<void(const char* function)>;
-  using Ended = std::function<void(const char* function, double seconds, bool failed)>;
+  // These run on the calling thread, before and after a call, and must not block.
+  using OnCall = std::function<void(const char* function)>;
+  using OnReturn = std::function<void(const char* function, double seconds, bool failed)>;
 
-  explicit CallCounter(Told told = {}, Ended ended = {})
-      : told_(std::move(told)), ended_(std::move(ended)) {}
+  explicit CallCounter(OnCall on_call = {}, OnReturn on_return = {})
+      : on_call_(std::move(on_call)), on_return_(std::move(on_return)) {}
 
   void count(const char* function);
-  // Counts and makes the call. Its result is a pointer or a number, as all of libvirt's are.
+  // Counts and times `make`. As in libvirt, a null pointer or a negative number is a failure.
   template <class Call>
   auto call(const char* function, Call&& make) {
     count(function);
@@ -52,7 +52,7 @@ class CallCounter {
     }
     return result;
   }
-  // From here on nobody is told: a given-up thread must not reach what is dead.
+  // Disables the callbacks, because an abandoned thread may outlive their targets.
   void close();
   [[nodiscard]] std::map<std::string, std::uint64_t> snapshot() const;
 
@@ -60,8 +60,8 @@ class CallCounter {
   void end(const char* function, Clock::duration took, bool failed);
 
   mutable std::mutex mutex_;
-  Told told_;  // guarded by mutex_, as is the rest
-  Ended ended_;
+  OnCall on_call_;
+  OnReturn on_return_;
   std::map<std::string, std::uint64_t> calls_;
 };
 
@@ -71,11 +71,16 @@ struct CloseConnection {
 struct FreeDomain {
   void operator()(virDomainPtr domain) const { virDomainFree(domain); }
 };
+struct FreeText {
+  void operator()(char* text) const { std::free(text); }  // NOLINT: libvirt allocates with malloc
+};
+using Text = std::unique_ptr<char, FreeText>;
 using Connection = std::unique_ptr<virConnect, CloseConnection>;
 using Domain = std::unique_ptr<virDomain, FreeDomain>;
 
-// Opens a connection with keepalive (5 s, 3 times): a libvirtd that hangs ends the calls of this
-// connection after 20 s. Opening itself may block for ever: never call it on a thread that matters.
+// Opens a connection with a keepalive (3 probes at 5 s intervals), so that its calls fail 20 s
+// after libvirtd hangs. Opening can block forever, so call this only on a thread that can be
+// abandoned.
 [[nodiscard]] Result<Connection> open_connection(const std::string& uri, CallCounter& calls);
 
 class Session {
@@ -84,9 +89,9 @@ class Session {
   Session(std::string uri, CallCounter& calls, std::string state_dir = "/var/lib/clusterd")
       : uri_(std::move(uri)), calls_(calls), state_dir_(std::move(state_dir)) {}
 
-  // A living connection, opened again if need be, trying until `deadline`.
+  // Reconnects if necessary. Fails if no connection can be opened before `deadline`.
   [[nodiscard]] Status ensure(Clock::time_point deadline);
-  // Precondition: the last ensure() was ok.
+  // Precondition: the last ensure() succeeded.
   [[nodiscard]] virConnectPtr connection() const { return connection_.get(); }
   // See CallCounter.
   void count(const char* function) { calls_.count(function); }
@@ -94,8 +99,8 @@ class Session {
   auto call(const char* function, Call&& make) {
     return calls_.call(function, std::forward<Call>(make));
   }
-  // What this host can run, kept by whoever has read it, so that it is read once a connection; a
-  // new connection, maybe to a newer libvirt, forgets it.
+  // A cache for the host's capabilities. Reconnecting clears it, because libvirt may have been
+  // upgraded.
   [[nodiscard]] std::optional<HostFacts>& capabilities() { return capabilities_; }
   // The XML of `virsh capabilities`, read once for each connection. Fails if libvirt does.
   [[nodiscard]] Result<std::string> capabilities_xml();
@@ -110,14 +115,14 @@ class Session {
   std::optional<HostFacts> capabilities_;
 };
 
-// What libvirt said of this thread's last failed call.
-[[nodiscard]] Error last_error(const std::string& doing);
+// Returns "`context`: MESSAGE" with libvirt's message for this thread's last failed call.
+[[nodiscard]] Error last_error(const std::string& context);
 [[nodiscard]] int last_error_code();
 [[nodiscard]] VmId id_of(virDomainPtr domain);
-// nullptr: libvirt knows none that is active, or does not tell. A handle belongs to its connection,
-// which may be replaced while somebody waits: it is found anew each time.
+// Returns null if the domain does not exist or libvirt fails. A handle belongs to its connection,
+// so find the domain again after Session::ensure().
 [[nodiscard]] Domain find_domain(Session& session, VmId vm);
-// Another call has waited for this QEMU's monitor for seconds: the next one would wait behind it.
+// Returns true if QEMU's monitor has failed, or has been busy with one call for two seconds.
 [[nodiscard]] bool monitor_hangs(Session& session, virDomainPtr domain);
 
 }  // namespace clusterd::libvirt

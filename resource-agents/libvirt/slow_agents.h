@@ -17,7 +17,7 @@ class SlowAgents {
  public:
   // A working agent replies within milliseconds, and libvirt's shortest timeout is one second.
   static constexpr std::chrono::milliseconds kSlowCall{900};
-  // Quick replies do not shorten this period, so a guest gains nothing by alternating.
+  // How long an agent counts as slow after a slow call. Quick replies do not shorten this period.
   static constexpr std::chrono::seconds kPenalty{60};
 
   // Records a call to the agent of `vm`, whatever its result was.

@@ -5,8 +5,9 @@
 #include <unistd.h>
 
 #include <cerrno>
-#include <memory>
 #include <system_error>
+
+#include "clusterd/adapters/process/descriptor.h"
 
 namespace clusterd::libvirt {
 namespace {
@@ -23,16 +24,14 @@ fs::path saved_path(const fs::path& directory, const Uuid& domain) {
 // opened once, without following a symbolic link, and skipped unless it is a regular file. It
 // appears under its new name only when it is complete.
 void link_file(const fs::path& from, const fs::path& to) {
-  const int fd = ::open(from.c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC);
-  if (fd < 0) throw fs::filesystem_error("open", from, {errno, std::generic_category()});
-  const std::unique_ptr<const int, void (*)(const int*)> closer(&fd,
-                                                                [](const int* f) { ::close(*f); });
+  const Descriptor file(::open(from.c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC));
+  if (!file) throw fs::filesystem_error("open", from, {errno, std::generic_category()});
   struct stat status {};
-  if (::fstat(fd, &status) != 0) {
+  if (::fstat(file.get(), &status) != 0) {
     throw fs::filesystem_error("fstat", from, {errno, std::generic_category()});
   }
   if (!S_ISREG(status.st_mode)) return;
-  const fs::path opened = "/proc/self/fd/" + std::to_string(fd);
+  const fs::path opened = "/proc/self/fd/" + std::to_string(file.get());
   const fs::path temporary = fs::path(to) += ".clusterd-new";
   fs::remove(temporary);
   if (::linkat(AT_FDCWD, opened.c_str(), AT_FDCWD, temporary.c_str(), AT_SYMLINK_FOLLOW) != 0) {

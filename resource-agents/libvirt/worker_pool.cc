@@ -21,9 +21,9 @@ void WorkerPool::shut_down() {
     for (auto& queue : state_->waiting) queue.clear();
     state_->deadlines.clear();
     state_->timed.clear();
-    for (auto& came : state_->work_came) came.notify_all();
+    for (auto& queued : state_->work_queued) queued.notify_all();
     state_->timer.notify_all();
-    state_->thread_ended.wait_for(lock, state_->options.parting, [&] {
+    state_->thread_ended.wait_for(lock, state_->options.shutdown_timeout, [&] {
       return std::all_of(state_->live.begin(), state_->live.end(),
                          [](std::size_t n) { return n == 0; });
     });
@@ -37,12 +37,12 @@ std::optional<WorkerPool::Lane> WorkerPool::lane_of(const Work& work) {
     case WorkKind::start:
     case WorkKind::stop:
       return Lane{0, *work.vm};
-    case WorkKind::look:
+    case WorkKind::query:
       return Lane{1, *work.vm};
     case WorkKind::agent:
     case WorkKind::slow_agent:
       return Lane{3, *work.vm};
-    case WorkKind::trouble:
+    case WorkKind::faulty_guest:
       return Lane{4, *work.vm};
     case WorkKind::dump:
       return Lane{5, *work.vm};
@@ -66,10 +66,10 @@ void WorkerPool::submit(Work work) {
       std::thread([state = state_, kind] { work_loop(state, kind); }).detach();
       ++state_->live[kind];
     } catch (const std::system_error&) {
-      // No thread to be had: the item waits for one that lives, or for its deadline.
+      // The item waits for an existing thread, or expires.
     }
   }
-  state_->work_came[kind].notify_one();
+  state_->work_queued[kind].notify_one();
 }
 
 void WorkerPool::call_at(Clock::time_point due, std::function<void()> task) {
@@ -101,7 +101,7 @@ std::size_t WorkerPool::waiting() const {
   return sum;
 }
 
-// The first item whose lane is free; marks the lane busy. Null if there is none.
+// Removes and returns the first item whose lane is free, and marks the lane busy. May return null.
 WorkerPool::ItemPtr WorkerPool::take(State& state, std::size_t kind) {
   auto& queue = state.waiting[kind];
   for (auto it = queue.begin(); it != queue.end(); ++it) {
@@ -116,7 +116,7 @@ WorkerPool::ItemPtr WorkerPool::take(State& state, std::size_t kind) {
   return nullptr;
 }
 
-// The place of a thread is given back only after this: that is a call, too.
+// Closing a connection can block too, so the thread counts as live until this returns.
 void WorkerPool::close_session(std::unique_lock<std::mutex>& lock,
                                std::unique_ptr<Session>& session) {
   if (!session) return;
@@ -135,14 +135,15 @@ void WorkerPool::work_loop(const std::shared_ptr<State>& state, std::size_t kind
       end = Clock::now() + state->options.idle;
       continue;
     }
-    // Threads stay for what waits for its lane.
+    // The thread stays while items are waiting for their lanes.
     if (Clock::now() >= end && state->waiting[kind].empty()) {
       close_session(lock, session);
       if (state->waiting[kind].empty()) break;
       continue;
     }
     ++state->idle[kind];
-    state->work_came[kind].wait_until(lock, std::max(end, Clock::now() + state->options.idle / 10));
+    state->work_queued[kind].wait_until(lock,
+                                        std::max(end, Clock::now() + state->options.idle / 10));
     --state->idle[kind];
   }
   close_session(lock, session);
@@ -160,7 +161,7 @@ void WorkerPool::run_item(State& state, std::unique_lock<std::mutex>& lock, Item
   if (const auto lane = lane_of(item.work)) free_lane(state, *lane);
 }
 
-// Somebody may have waited for it, in whichever kinds share it.
+// Wakes a thread of each kind that has an item waiting for the lane.
 void WorkerPool::free_lane(State& state, const Lane& lane) {
   state.busy.erase(lane);
   for (std::size_t kind = 0; kind < kWorkKinds; ++kind) {
@@ -168,7 +169,7 @@ void WorkerPool::free_lane(State& state, const Lane& lane) {
     const bool wanted = std::any_of(queue.begin(), queue.end(), [&](const ItemPtr& item) {
       return lane_of(item->work) == lane;
     });
-    if (wanted) state.work_came[kind].notify_one();
+    if (wanted) state.work_queued[kind].notify_one();
   }
 }
 

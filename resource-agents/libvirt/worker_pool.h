@@ -1,9 +1,10 @@
-// WorkerPool: runs libvirt calls, which may block for ever, on threads that may be given up.
+// WorkerPool: runs libvirt calls, which can block forever, on threads that can be abandoned.
 //
-// Work of one lane (one VM and group) is serial; a stuck lane holds up no other. Each kind has
-// its own bound of threads, so that slow shutdowns never delay a start, and neither delays a
-// look. What is not finished at its deadline is answered by `expired` on the timer's thread; the
-// stuck thread keeps its place and its lane until the call returns.
+// Work for the same VM and of the same or a related WorkKind forms a lane. A lane runs one item at
+// a time, and a blocked lane delays no other. Each kind has its own thread limit, so slow shutdowns
+// never delay starts, and neither delays queries. If work misses its deadline, the timer thread
+// calls `expired`. The blocked thread still counts against the limit, and occupies its lane, until
+// the call returns.
 #pragma once
 
 #include <array>
@@ -26,7 +27,7 @@
 
 namespace clusterd::libvirt {
 
-// Decides who answers: the worker that finished, or the timer. Exactly one claim succeeds.
+// Decides whether the worker or the timer reports the result. Exactly one claim() succeeds.
 class Ticket {
  public:
   [[nodiscard]] bool claim() { return !claimed_.exchange(true); }
@@ -36,26 +37,26 @@ class Ticket {
   std::atomic<bool> claimed_{false};
 };
 
-// start and stop share the VM's lane; looks and what is done with a guest in trouble, whose QEMU
-// may hang, have lanes of their own; so has the dump of its memory, which takes minutes. All calls
-// to a VM's guest agent share one lane, and are `agent` or `slow_agent` work (slow_agents.h).
-enum class WorkKind : std::size_t { start, stop, look, agent, slow_agent, trouble, dump };
+// `start` and `stop` share a lane, and so do `agent` and `slow_agent` (slow_agents.h). Every other
+// kind has its own. `faulty_guest` is for calls to a QEMU that may hang, and `dump` is for memory
+// dumps, which take minutes.
+enum class WorkKind : std::size_t { start, stop, query, agent, slow_agent, faulty_guest, dump };
 inline constexpr std::size_t kWorkKinds = 7;
 
 struct Work {
-  WorkKind kind = WorkKind::look;
-  std::optional<VmId> vm;  // none: no lane
+  WorkKind kind = WorkKind::query;
+  std::optional<VmId> vm;  // without a VM, the work has no lane
   Clock::time_point deadline;
-  std::function<void(Session&, Ticket&)> run;  // claims the ticket before it answers
-  std::function<void()> expired;               // called at most once, after its own claim
+  std::function<void(Session&, Ticket&)> run;  // must claim the ticket before it reports
+  std::function<void()> expired;               // called if the timer claims the ticket
 };
 
 struct WorkerOptions {
-  // By WorkKind. Each question to a hung agent holds one of libvirtd's own workers as well, of
-  // which there are 20 (max_workers): the two kinds of agent calls together leave 8 of them free.
+  // The thread limit of each WorkKind. A call to a hung agent also occupies one of libvirtd's 20
+  // workers (max_workers), so the two agent kinds together leave 8 of them free.
   std::array<std::size_t, kWorkKinds> threads{24, 64, 32, 6, 6, 4, 1};
-  std::chrono::milliseconds idle{10000};    // a thread without work ends after this
-  std::chrono::milliseconds parting{2000};  // the destructor waits so long for running work
+  std::chrono::milliseconds idle{10000};             // an idle thread exits after this time
+  std::chrono::milliseconds shutdown_timeout{2000};  // how long shut_down() waits for running work
 };
 
 class WorkerPool {
@@ -71,13 +72,13 @@ class WorkerPool {
   // Calls `task` on the timer's thread at `due`, unless the pool is shut down first. The task must
   // not block.
   void call_at(Clock::time_point due, std::function<void()> task);
-  // Drops what waits, then waits a moment for running work; gives up threads that are stuck. The
-  // owner calls it first: the destructor may then run on such a thread, when it wakes up at last.
+  // Drops the queued work, waits briefly for running work, and abandons blocked threads. The owner
+  // must call this explicitly, because the destructor may run later on an abandoned thread.
   void shut_down();
-  // Threads that sit in a call beyond its deadline.
+  // Returns the number of threads whose work has missed its deadline.
   [[nodiscard]] std::size_t stuck() const;
   [[nodiscard]] std::size_t threads() const;
-  // Work that no thread has begun.
+  // Returns the number of queued items.
   [[nodiscard]] std::size_t waiting() const;
 
  private:
@@ -90,19 +91,19 @@ class WorkerPool {
   using ItemPtr = std::shared_ptr<Item>;
   using Lane = std::pair<std::size_t, VmId>;
 
-  // Everything the threads touch; a given-up thread keeps it alive.
+  // Shared with the threads, because an abandoned thread can outlive the pool.
   struct State {
     MakeSession make_session;
     WorkerOptions options;
     mutable std::mutex mutex;
-    std::array<std::condition_variable, kWorkKinds> work_came;  // wakes one thread for one item
+    std::array<std::condition_variable, kWorkKinds> work_queued;  // wakes one thread for one item
     std::condition_variable timer;
     std::condition_variable thread_ended;
     std::array<std::deque<ItemPtr>, kWorkKinds> waiting;
     std::array<std::size_t, kWorkKinds> live{};
     std::array<std::size_t, kWorkKinds> idle{};
     std::set<Lane> busy;
-    std::set<ItemPtr> timed;  // of call_at: items that only expire
+    std::set<ItemPtr> timed;  // the items of call_at(), which only expire
     std::multimap<Clock::time_point, std::weak_ptr<Item>> deadlines;
     std::size_t stuck = 0;
     bool stopping = false;
@@ -120,7 +121,7 @@ class WorkerPool {
 
   std::shared_ptr<State> state_;
   std::thread timer_;
-  bool shut_down_ = false;  // touched by the owner alone
+  bool shut_down_ = false;  // used only by the owner's thread
 };
 
 }  // namespace clusterd::libvirt

@@ -1,7 +1,7 @@
 // AddressFilter: decides which of the addresses that a guest agent reports may be probed.
 //
 // The guest controls these addresses, and the host can reach networks that the guest cannot
-// (decision 0032). The filter is used on the scheduler's thread.
+// (decision 0032). The filter is used on the reactor's thread.
 #pragma once
 
 #include <cstdint>
@@ -13,7 +13,7 @@
 
 #include "clusterd/base/ip_address.h"
 #include "resource-agents/probes/host_resolver.h"
-#include "resource-agents/probes/scheduler.h"
+#include "resource-agents/probes/reactor.h"
 
 namespace clusterd::probes {
 

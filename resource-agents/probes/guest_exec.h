@@ -1,9 +1,10 @@
-// GuestExec: runs commands inside guests through their agents: guest-exec, then guest-exec-status
-// with growing pauses until the command is over. Lives on the scheduler's thread.
+// GuestExec: runs a command in a guest with guest-exec, and polls guest-exec-status with
+// exponential backoff until it exits. It is used only on the reactor's thread.
 //
-// Of one key at most one command is ever alive in a guest: one that was given up is still asked
-// after until it has ended (which is also what makes the agent forget it), and before that no other
-// is begun. Only a command whose number was lost with the agent's answer escapes this.
+// At most one command per key (a VM and a check or repair) runs in a guest. A command that timed
+// out or was abandoned is still polled until it exits, which also frees its record in the agent,
+// and the next command waits for that. The exception is a command whose PID was lost together with
+// the agent's reply.
 #pragma once
 
 #include <cstdint>
@@ -15,48 +16,49 @@
 #include <vector>
 
 #include "resource-agents/libvirt/guest_agent.h"
-#include "resource-agents/probes/agent_words.h"
-#include "resource-agents/probes/scheduler.h"
-#include "resource-agents/probes/verdict.h"
+#include "resource-agents/probes/probe_result.h"
+#include "resource-agents/probes/qga_protocol.h"
+#include "resource-agents/probes/reactor.h"
 
 namespace clusterd::probes {
 
 struct ExecPauses {
   Duration first{50};
-  Duration longest{1000};         // while somebody waits
-  Duration longest_alone{60000};  // while a command that was given up is waited for
-  int tries_alone = 40;           // then it is forgotten
+  Duration longest{1000};             // while a caller waits
+  Duration longest_abandoned{60000};  // for an abandoned command
+  int max_abandoned_polls = 40;       // polls until an abandoned command is forgotten
 };
 
 class GuestExec {
  public:
   using Key = std::pair<VmId, std::string>;
-  using Done = std::function<void(Verdict)>;
+  using Done = std::function<void(ProbeResult)>;
 
-  GuestExec(Scheduler& scheduler, GuestAgent& agent, ExecPauses pauses)
-      : scheduler_(scheduler), agent_(agent), pauses_(pauses) {}
+  GuestExec(Reactor& reactor, GuestAgent& agent, ExecPauses pauses)
+      : reactor_(reactor), agent_(agent), pauses_(pauses) {}
   GuestExec(const GuestExec&) = delete;
   GuestExec& operator=(const GuestExec&) = delete;
 
-  // `done` is called once, never from within run(), at the latest when the agent has answered what
-  // it was asked before the timeout was over. Precondition: nobody waits under this key.
+  // Calls `done` once, never from within run(). The call comes at the timeout at the latest, or
+  // after the agent's reply if one is pending then. Precondition: no other caller waits for this
+  // key.
   void run(const Key& key, std::vector<std::string> command, Duration timeout, Done done);
-  // `done` is not called any more.
-  void give_up(const Key& key);
+  // Cancels the call of `done`. The command keeps running in the guest.
+  void abandon(const Key& key);
 
  private:
   struct Run {
     std::uint64_t number = 0;
     std::vector<std::string> command;
     std::optional<std::int64_t> pid;
-    bool earlier = false;  // what runs was begun for somebody who gave it up; `command` comes next
-    bool asked = false;    // an answer of the agent's is under way
-    bool overdue = false;  // the timeout passed meanwhile
-    Done done;             // empty: nobody waits
+    bool earlier = false;       // `pid` is an abandoned command, and `command` runs after it
+    bool call_pending = false;  // an agent call is in progress
+    bool overdue = false;       // the timeout expired during that call
+    Done done;                  // empty if the command is abandoned
     Duration timeout{0};
     Time deadline;
-    Scheduler::Timer limit;
-    Scheduler::Timer next;
+    Reactor::Timer limit;
+    Reactor::Timer next;
     Duration pause{0};
     int tries = 0;
   };
@@ -64,18 +66,18 @@ class GuestExec {
   void start(const Key& key, Run& run);
   void poll(const Key& key, Run& run);
   void poll_later(const Key& key, Run& run);
-  void started(const Key& key, std::uint64_t number, const AgentAnswer<std::int64_t>& answer);
-  void polled(const Key& key, std::uint64_t number, const AgentAnswer<ExecStatus>& answer);
+  void started(const Key& key, std::uint64_t number, const AgentReply<std::int64_t>& reply);
+  void polled(const Key& key, std::uint64_t number, const AgentReply<ExecStatus>& reply);
   void poll_failed(const Key& key, Run& run, const AgentFailure& failure);
   void exited(const Key& key, Run& run, const ExecStatus& status);
   void on_limit(const Key& key);
   void expire(Run& run);
-  void answer(Run& run, Verdict verdict);
+  void deliver(Run& run, ProbeResult result);
   void forget(const Key& key);
   Run* find(const Key& key, std::uint64_t number);
-  [[nodiscard]] Duration patience(const Run& run) const;
+  [[nodiscard]] Duration call_timeout(const Run& run) const;
 
-  Scheduler& scheduler_;
+  Reactor& reactor_;
   GuestAgent& agent_;
   const ExecPauses pauses_;
   std::uint64_t next_ = 1;

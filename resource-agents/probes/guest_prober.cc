@@ -2,57 +2,53 @@
 
 #include <thread>
 
-#include "resource-agents/probes/check_board.h"
+#include "resource-agents/probes/probe_scheduler.h"
 
 namespace clusterd {
 
 struct GuestProber::Shared {
-  Shared(const GuestProberOptions& options, GuestAgent& agent, EventSink& sink)
-      : teller(sink),
-        scheduler(options.late_after),
+  Shared(const GuestProberOptions& options, GuestAgent& agent, Sink<ProberEvent>& sink)
+      : gate(sink),
+        reactor(options.late_after),
         resolver(options.read_links, options.resolve_interval),
-        board(options, scheduler, agent, teller, tally, resolver) {}
+        checks(options, reactor, agent, gate, resolver) {}
 
-  probes::Teller teller;
-  probes::Tally tally;
-  probes::Scheduler scheduler;
+  probes::ResultGate gate;
+  probes::Reactor reactor;
   probes::HostResolver resolver;
-  probes::CheckBoard board;
+  probes::ProbeScheduler checks;
   std::thread thread;
 };
 
-GuestProber::GuestProber(GuestProberOptions options, GuestAgent& agent, EventSink& sink)
+GuestProber::GuestProber(GuestProberOptions options, GuestAgent& agent, Sink<ProberEvent>& sink)
     : shared_(std::make_unique<Shared>(options, agent, sink)) {
-  shared_->thread = std::thread([shared = shared_.get()] { shared->scheduler.run(); });
+  shared_->thread = std::thread([shared = shared_.get()] { shared->reactor.run(); });
 }
 
 GuestProber::~GuestProber() {
-  shared_->teller.end_all();
-  shared_->scheduler.inbox()->close();
+  shared_->gate.end_all();
+  shared_->reactor.inbox()->close();
   shared_->thread.join();
 }
 
-void GuestProber::watch(const WatchGuest& order) {
-  const auto serial = shared_->teller.begin(order.vm);
-  shared_->scheduler.inbox()->post(
-      [board = &shared_->board, order, serial] { board->watch(order, serial); });
+void GuestProber::watch(const WatchGuest& request) {
+  const auto serial = shared_->gate.begin(request.vm);
+  shared_->reactor.inbox()->post(
+      [checks = &shared_->checks, request, serial] { checks->watch(request, serial); });
 }
 
-void GuestProber::unwatch(const UnwatchGuest& order) {
-  shared_->teller.end(order.vm);
-  shared_->scheduler.inbox()->post(
-      [board = &shared_->board, vm = order.vm] { board->unwatch(vm); });
+void GuestProber::unwatch(const UnwatchGuest& request) {
+  shared_->gate.end(request.vm);
+  shared_->reactor.inbox()->post(
+      [checks = &shared_->checks, vm = request.vm] { checks->unwatch(vm); });
 }
 
-void GuestProber::repair(const RepairGuest& order) {
-  shared_->scheduler.inbox()->post([board = &shared_->board, order] { board->repair(order); });
+void GuestProber::repair(const RepairGuest& request) {
+  shared_->reactor.inbox()->post([checks = &shared_->checks, request] { checks->repair(request); });
 }
 
-void GuestProber::exclude(const ExcludeFromProbes& hosts) { shared_->resolver.set(hosts); }
-
-ProbeCounts GuestProber::counts() const {
-  const probes::Tally& tally = shared_->tally;
-  return {tally.passed, tally.failed, tally.busy, tally.inconclusive};
+void GuestProber::exclude(const ExcludeFromProbes& hosts) {
+  shared_->resolver.set(hosts);
 }
 
 }  // namespace clusterd

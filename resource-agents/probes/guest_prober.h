@@ -1,11 +1,10 @@
-// GuestProber: the Prober port: asks guests how they are, through their agents, over the network
-// and by scripts on this host.
+// GuestProber: implements the Prober port. It checks guests through their agents, over the network
+// and with scripts on this node.
 //
-// One thread does all of it, and waits for nobody: thousands of checks are under way side by side.
-// The first question of each check comes at a random moment of its interval, so that the checks of
-// many guests spread. What goes wrong on this host (no descriptors, no route, libvirt away, this
-// thread late by itself) is counted and told to nobody: the question is asked again at its next
-// turn.
+// One thread runs thousands of checks concurrently, without blocking. Each check first runs at a
+// random point in its interval, which spreads the load. A failure that the node itself causes (no
+// file descriptors, no route, libvirt unreachable, a stalled thread) is counted as inconclusive and
+// is not reported.
 #pragma once
 
 #include <cstddef>
@@ -23,17 +22,16 @@
 namespace clusterd {
 
 struct GuestProberOptions {
-  std::uint64_t seed = 1;  // of the first moments; one of its own on each host
-  // A stall of the prober's thread that is longer makes timeouts of that time say nothing.
+  std::uint64_t seed = 1;  // randomizes each check's first run; should differ between nodes
+  // If the prober's thread stalls for longer than this, the timeouts of that period are ignored.
   Duration late_after{1000};
-  std::size_t scripts = 128;  // at a time
-  // Of guest-exec-status: the first, and the longest while the check waits.
+  std::size_t scripts = 128;  // the limit of concurrent scripts
+  // The first and the longest interval between two guest-exec-status polls.
   Duration first_pause{50};
   Duration longest_pause{1000};
-  // Told how each question ended, by the names of ProbeCounts, on the prober's thread; may be
-  // empty.
+  // These two may be empty, and are called on the prober's thread after each attempt. `outcome` is
+  // passed, failed, busy or inconclusive. `check` is guest_agent or the kind of the probe.
   std::function<void(const char* outcome)> counted;
-  // ... and how long it took, by the kind of check; as `counted`.
   std::function<void(const char* check, double seconds)> timed;
   // Returns the addresses or host names of all Corosync links, which a guest must not direct probes
   // to. May be empty. It runs on a separate thread that can outlive the prober, and may block.
@@ -44,31 +42,19 @@ struct GuestProberOptions {
   bool allow_loopback = false;
 };
 
-// Questions by how they ended, since the start.
-struct ProbeCounts {
-  std::uint64_t passed = 0;
-  std::uint64_t failed = 0;
-  std::uint64_t busy = 0;          // the agent is silent, the guest writes
-  std::uint64_t inconclusive = 0;  // said nothing
-};
-
 class GuestProber final : public Prober {
  public:
-  // Both must live until the destructor has returned; nothing is posted after it. Callbacks that
-  // `agent` calls later are harmless.
-  GuestProber(GuestProberOptions options, GuestAgent& agent, EventSink& sink);
-  // Kills the scripts; takes at most some seconds. Commands inside guests run on.
+  // `agent` and `sink` must outlive the prober. Replies from `agent` that arrive later are ignored.
+  GuestProber(GuestProberOptions options, GuestAgent& agent, Sink<ProberEvent>& sink);
+  // Kills the running scripts, which takes a few seconds at most. Commands in guests keep running.
   ~GuestProber() override;
   GuestProber(const GuestProber&) = delete;
   GuestProber& operator=(const GuestProber&) = delete;
 
-  void watch(const WatchGuest& order) override;
-  void unwatch(const UnwatchGuest& order) override;
-  void repair(const RepairGuest& order) override;
+  void watch(const WatchGuest& request) override;
+  void unwatch(const UnwatchGuest& request) override;
+  void repair(const RepairGuest& request) override;
   void exclude(const ExcludeFromProbes& hosts) override;
-
-  // For the metrics; thread-safe.
-  [[nodiscard]] ProbeCounts counts() const;
 
  private:
   struct Shared;

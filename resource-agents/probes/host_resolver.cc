@@ -81,7 +81,7 @@ struct HostResolver::State {
              !declared.fence_devices.contains(entry.first);
     });
     ExcludedAddresses all;
-    // A node's name is often only a label, and Corosync has the addresses of its links.
+    // A node's name need not resolve: it is often only a label, and Corosync has the addresses.
     add(declared.nodes, false, all.nodes, all.incomplete);
     add(linked, true, all.nodes, all.incomplete);
     add(declared.fence_devices, true, all.fence_devices, all.incomplete);

@@ -1,7 +1,7 @@
 // HostResolver: keeps the IP addresses of the nodes and the fence devices up to date.
 //
 // Name resolution and Corosync can block, so both are queried on a thread of this class: after
-// every change of the list, and periodically. A failed query keeps the previous result.
+// every set(), and periodically. A failed query keeps the previous result.
 #pragma once
 
 #include <functional>
@@ -13,7 +13,7 @@
 
 #include "clusterd/base/ip_address.h"
 #include "clusterd/base/result.h"
-#include "clusterd/model/effect.h"
+#include "clusterd/model/health.h"
 
 namespace clusterd::probes {
 

@@ -1,8 +1,9 @@
-// NetClient: TCP connections, HTTP GETs and heartbeats, any number side by side on the scheduler's
-// thread, through libcurl. Deadlines are the caller's: it cancels.
+// NetClient: runs TCP, HTTP and heartbeat probes concurrently with libcurl, on the reactor's
+// thread. A heartbeat probe reads one line from a TCP port, which must differ from the previous
+// one. The caller compares the lines, and enforces timeouts with cancel().
 //
-// A server may say what it likes for as long as it likes: at most 64 KiB of headers and of a page
-// are kept, and a question ends as soon as its answer is certain. No redirects, no proxies.
+// The server is untrusted. At most 64 KiB of headers and 64 KiB of the body are read, and a request
+// ends as soon as its result is known. Redirects and proxies are disabled.
 #pragma once
 
 #include <curl/curl.h>
@@ -13,59 +14,59 @@
 #include <memory>
 #include <string>
 
-#include "clusterd/model/declarations.h"
-#include "resource-agents/probes/scheduler.h"
-#include "resource-agents/probes/verdict.h"
+#include "clusterd/model/config/declarations.h"
+#include "resource-agents/probes/probe_result.h"
+#include "resource-agents/probes/reactor.h"
 
 namespace clusterd::probes {
 
-struct NetQuestion {
+struct NetRequest {
   ProbeKind kind = ProbeKind::tcp;  // tcp, http, heartbeat
   std::string address;              // IP address or name
   std::uint16_t port = 0;
-  std::string path;                 // http
-  std::uint16_t expect = 200;       // http
-  std::string body;                 // http: what the page must contain; empty: anything
+  std::string path;            // http: the URL path
+  std::uint16_t expect = 200;  // http: the expected status code
+  std::string body;            // http: text that the body must contain; may be empty
 };
 
-struct NetAnswer {
-  Verdict verdict;
-  std::string read;  // heartbeat that passed: its line, at most 256 bytes, as it came
+struct NetReply {
+  ProbeResult result;
+  std::string read;  // heartbeat: the line read from the guest's port, at most 256 bytes
 };
 
 class NetClient {
  public:
   using Id = std::uint64_t;
-  using Done = std::function<void(NetAnswer)>;
+  using Done = std::function<void(NetReply)>;
 
-  explicit NetClient(Scheduler& scheduler);
+  explicit NetClient(Reactor& reactor);
   ~NetClient();
   NetClient(const NetClient&) = delete;
   NetClient& operator=(const NetClient&) = delete;
 
-  // `done` is called once, never from within ask().
-  Id ask(NetQuestion question, Done done);
-  // `done` is not called any more. No effect when it was.
+  // Calls `done` once, never from within start().
+  Id start(NetRequest request, Done done);
+  // Aborts the request without calling `done`. Has no effect on a request that has finished.
   void cancel(Id id);
 
  private:
-  struct Talk;
+  struct Transfer;
 
   static int on_socket(CURL* easy, curl_socket_t fd, int what, void* self, void* unused);
   static int on_timer(CURLM* multi, long timeout_ms, void* self);
-  bool prepare(Talk& talk);
+  bool prepare(Transfer& transfer);
   void act(curl_socket_t fd, int events);
   void collect();
-  void connected(Talk& talk);
+  void connected(Transfer& transfer);
   void read_heartbeat(Id id);
-  void finish(Id id, NetAnswer answer);
+  void finish(Id id, NetReply reply);
 
-  Scheduler& scheduler_;
+  Reactor& reactor_;
   CURLM* multi_;
   curl_slist* headers_;
-  Scheduler::Timer timer_;
+  Reactor::Timer timer_;
   Id next_ = 1;
-  std::map<Id, std::unique_ptr<Talk>> talks_;
+  std::map<Id, std::unique_ptr<Transfer>> transfers_;
 };
 
 }  // namespace clusterd::probes

@@ -1,5 +1,5 @@
-// ScriptRunner: runs scripts of the operator's on this host, side by side, on the scheduler's
-// thread. Exit code 0 passes. Deadlines are the caller's: it kills.
+// ScriptRunner: runs the scripts of `script` probes on this node, concurrently. It is used only on
+// the reactor's thread. The caller enforces timeouts with kill().
 #pragma once
 
 #include <cstddef>
@@ -11,46 +11,46 @@
 #include <vector>
 
 #include "clusterd/adapters/process/child_process.h"
-#include "resource-agents/probes/scheduler.h"
-#include "resource-agents/probes/verdict.h"
+#include "resource-agents/probes/probe_result.h"
+#include "resource-agents/probes/reactor.h"
 
 namespace clusterd::probes {
 
 class ScriptRunner {
  public:
   using Id = std::uint64_t;
-  using Done = std::function<void(Verdict)>;
+  using Done = std::function<void(ProbeResult)>;
 
-  // At most so many at a time; one more is not run, and its verdict unclear.
-  ScriptRunner(Scheduler& scheduler, std::size_t most) : scheduler_(scheduler), most_(most) {}
-  // Kills what runs; takes at most a second.
+  // While `limit` scripts are running, a further one is not started and is inconclusive.
+  ScriptRunner(Reactor& reactor, std::size_t limit) : reactor_(reactor), limit_(limit) {}
+  // Kills the running scripts, and waits up to one second for them.
   ~ScriptRunner();
   ScriptRunner(const ScriptRunner&) = delete;
   ScriptRunner& operator=(const ScriptRunner&) = delete;
 
-  // `done` is called once, never from within run(). The command is an absolute path and its
-  // arguments; no shell. A script that another user could modify gets the verdict unknown.
+  // Runs `command`, an absolute path and its arguments, without a shell. Calls `done` once, never
+  // from within run(). The result is `unknown` if another user could have modified the script.
   Id run(std::vector<std::string> command, std::vector<std::string> environment, Done done);
-  // Kills it with all its descendants; `done` is not called any more.
+  // Kills the script and its descendants, and cancels the call of `done`.
   void kill(Id id);
-  // Not ended, though it may have been killed: a process that hangs in the kernel does not die.
+  // Returns true until the script exits. A killed script may be blocked in the kernel for long.
   [[nodiscard]] bool alive(Id id) const;
 
  private:
   struct Script {
-    std::optional<ChildProcess> process;  // none: it was not started
-    Done done;                            // empty: killed
-    std::string output;                   // the end of it
+    std::optional<ChildProcess> process;  // empty if the script was not started
+    Done done;                            // empty after kill()
+    std::string output;                   // only the end is kept
     std::vector<std::string> command = {};
   };
 
   void watch(Id id);
   void read(Id id);
   void ended(Id id);
-  void finish(Id id, Verdict verdict);
+  void finish(Id id, ProbeResult result);
 
-  Scheduler& scheduler_;
-  const std::size_t most_;
+  Reactor& reactor_;
+  const std::size_t limit_;
   Id next_ = 1;
   std::map<Id, Script> scripts_;
 };

@@ -1,15 +1,17 @@
-// What the qemu hook decides: may libvirt begin to run this domain? A pure function of the call
-// and of the guard files; main.cc gathers those.
+// Decides whether libvirt may start a domain. The decision is a pure function of the hook call and
+// the files that main.cc reads. guard_files.h defines protected VMs and grants.
 //
-// A grant names an operation, and only the domain whose metadata names the same one may run by it:
-// nobody starts a VM by hand with the grant of somebody else. clusterd writes the operation into
-// what it starts; into a guest that comes by migration the hook writes it, as `migrate` is a
-// filter. Source: https://libvirt.org/hooks.html, "/etc/libvirt/hooks/qemu".
+// A grant names one operation, and applies only to a domain whose metadata names the same
+// operation. A manual start therefore cannot use clusterd's grant. clusterd writes this metadata
+// for the domains that it starts. For an incoming migration the hook writes it, because `migrate`
+// can filter the XML (https://libvirt.org/hooks.html, "/etc/libvirt/hooks/qemu").
 //
-// It fails closed for protected VMs and open for all others: a fault of ours must not keep a
-// foreign domain from starting. `reconnect` must always pass, because libvirt kills the running
-// QEMU of a domain whose reconnect hook fails.
+// The hook fails closed for protected VMs and open for all others, so that a fault in clusterd
+// cannot block unrelated domains. `reconnect` must always succeed, because libvirt otherwise kills
+// the running QEMU.
 #pragma once
+
+#include <fmt/core.h>
 
 #include <functional>
 #include <optional>
@@ -24,10 +26,10 @@ namespace clusterd::hook {
 
 enum class FilePresence { present, absent, unreadable };
 
-// The state of the guard files, asked lazily: most calls need none of it.
+// Reads the guard files on demand. Most hook calls need none of them.
 struct GuardFiles {
   std::function<FilePresence(const Uuid&)> protection;
-  std::function<std::optional<OpId>(const Uuid&)> grant;  // nullopt: none that can be read
+  std::function<std::optional<OpId>(const Uuid&)> grant;  // nullopt: absent or unreadable
   std::function<FilePresence()> any_protection;
 };
 
@@ -38,15 +40,15 @@ struct Call {
   std::string_view xml;
 };
 
-struct Verdict {
+struct Decision {
   bool allowed = true;
-  std::string reason;  // for the refused; libvirt puts it into its error message
-  std::string xml;     // what is to run instead of the call's; empty: that
+  std::string reason;  // why it is rejected; libvirt includes this in its error message
+  std::string xml;     // replaces the domain XML unless it is empty
 };
 
-// `prepare` stands before every start of QEMU, incoming migration and restore included, after
-// the domain object is on libvirt's list (that makes revoke-then-look exact). The others refuse
-// earlier or once more, at no cost.
+// Returns whether the call precedes a start of QEMU. `prepare` precedes every start, including an
+// incoming migration and a restore; the other operations are redundant checks. The domain is in
+// libvirt's list by then, so a query after a grant is revoked sees any start that passed the hook.
 [[nodiscard]] inline bool begins_to_run(const Call& call) {
   if (call.suboperation != "begin") return false;
   return call.operation == "prepare" || call.operation == "start" || call.operation == "migrate" ||
@@ -59,15 +61,15 @@ struct Verdict {
   return Uuid::parse(document.child("domain").child("uuid").text().get());
 }
 
-[[nodiscard]] inline Verdict decide(const Call& call, const GuardFiles& files) {
+[[nodiscard]] inline Decision decide(const Call& call, const GuardFiles& files) {
   if (!begins_to_run(call)) return {};
-  const std::string guest(call.guest);
   const auto uuid = uuid_of_domain(call.xml);
   if (!uuid) {
-    // It may be one of ours; where nothing is protected it cannot be.
+    // The domain could be a protected VM, unless this node has none.
     if (files.any_protection() == FilePresence::absent) return {};
-    return {false, "clusterd: refused to run domain " + guest +
-                       ": its XML has no readable UUID and this host has protected domains"};
+    return {false, fmt::format("clusterd: start of domain {} rejected: its XML has no valid UUID, "
+                               "and this node has protected VMs",
+                               call.guest)};
   }
   const FilePresence protection = files.protection(*uuid);
   if (protection == FilePresence::absent) return {};
@@ -75,20 +77,20 @@ struct Verdict {
   const auto grant = files.grant(*uuid);
   if (grant && call.operation == "migrate") return {true, "", libvirt::tag_operation(xml, *grant)};
   if (grant && libvirt::read_domain_facts(xml).started_by == grant) return {};
-  const std::string why = protection == FilePresence::present
-                              ? "it belongs to the cluster and clusterd has not granted this start"
-                              : "its protection file cannot be read and there is no grant";
-  return {false, "clusterd: refused to run domain " + guest + " (" + uuid->str() + "): " + why +
-                     "; use clusterctl. If that does not know it any more, remove "
-                     "/var/lib/clusterd/protected/" +
-                     uuid->str() + " on this host"};
+  const char* const why = protection == FilePresence::present
+                              ? "it is managed by the cluster"
+                              : "its protection file cannot be read";
+  return {false, fmt::format("clusterd: start of domain {0} ({1}) rejected: {2}, and clusterd has "
+                             "not granted this start. Use clusterctl. If the VM is no longer "
+                             "declared, remove /var/lib/clusterd/protected/{1} on this node",
+                             call.guest, uuid->str(), why)};
 }
 
 enum class TpmAction { none, save, restore };
 
 // Returns what to do with the TPM state (tpm_state.h) of `domain` in a call that is allowed.
 // libvirt calls `release` after swtpm has exited and before it deletes the state, however the
-// domain stopped, and also after a start that failed or was refused.
+// domain stopped, and also after a start that failed or was rejected.
 [[nodiscard]] inline TpmAction tpm_action(const Call& call, const Uuid& domain,
                                           const GuardFiles& files) {
   if (call.operation == "prepare") return TpmAction::restore;

@@ -1,10 +1,11 @@
 // clusterd-qemu-hook, installed as /etc/libvirt/hooks/qemu.d/clusterd. libvirt runs it as
 // `clusterd GUEST OPERATION SUBOPERATION EXTRA` with the domain's XML on standard input.
 //
-// It works whether clusterd runs or not, and never talks to libvirt (libvirt waits for it).
-// Standard output is empty but for a `migrate` that is let in: for libvirt that is "XML unchanged".
-// The directories are fixed at build time: libvirt clears the environment of hooks, and a guard
-// that reads its own whereabouts from a file fails open when that file is wrong.
+// The hook works without the daemon. It must never call libvirt, which is waiting for it. It prints
+// XML only for an accepted `migrate`; empty output leaves the XML unchanged.
+//
+// The directories are fixed at build time: libvirt clears the environment of hooks, and a hook that
+// read them from a file would fail open if that file were wrong.
 #include <dirent.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -35,7 +36,7 @@ namespace {
 using clusterd::Uuid;
 using clusterd::hook::FilePresence;
 
-constexpr std::size_t kLongestXml = 16U << 20;
+constexpr std::size_t kMaxXmlBytes = 16U << 20;
 const char kProtected[] = CLUSTERD_STATE_DIR "/protected";
 const char kGrants[] = CLUSTERD_RUN_DIR "/grants";
 
@@ -63,7 +64,7 @@ FilePresence any_protection() {
   return FilePresence::absent;
 }
 
-// Always read to the end: libvirt reports a failed hook if its pipe breaks.
+// Reads to the end, even beyond the limit, because libvirt treats a broken pipe as a hook failure.
 std::string read_standard_input() {
   std::string content;
   std::array<char, 65536> buffer;
@@ -71,7 +72,7 @@ std::string read_standard_input() {
     const auto got = ::read(STDIN_FILENO, buffer.data(), buffer.size());
     if (got < 0 && errno == EINTR) continue;
     if (got <= 0) return content;
-    if (content.size() < kLongestXml) {
+    if (content.size() < kMaxXmlBytes) {
       content.append(buffer.data(), static_cast<std::size_t>(got));
     }
   }
@@ -105,24 +106,24 @@ int main(int argc, char** argv) {
       [](const Uuid& uuid) { return presence_of(std::string(kProtected) + "/" + uuid.str()); },
       [](const Uuid& uuid) { return read_grant(std::string(kGrants) + "/" + uuid.str()); },
       any_protection};
-  const auto verdict = clusterd::hook::decide(call, files);
-  if (verdict.allowed) {
+  const auto decision = clusterd::hook::decide(call, files);
+  if (decision.allowed) {
     const auto recorded = clusterd::hook::update_records(
         call, files, clusterd::libvirt::HookRecords(CLUSTERD_STATE_DIR),
         clusterd::libvirt::kStatusDirectory);
     if (!recorded) {
       std::fprintf(stderr, "clusterd: %s\n", recorded.error().message.c_str());
-      // libvirt only logs a failed `stopped` hook. Any other failure would end the domain.
+      // Fail only `stopped`, which libvirt just logs. Failing another call would end the domain.
       if (call.operation == "stopped") return 1;
     }
-    // A start must fail if the state cannot be restored: libvirt would create a new, empty TPM.
+    // A start must fail if the TPM state cannot be restored: libvirt would create an empty TPM.
     if (const auto preserved = preserve_tpm(call, files); !preserved) {
       std::fprintf(stderr, "clusterd: %s\n", preserved.error().message.c_str());
       return 1;
     }
-    const bool written = std::fputs(verdict.xml.c_str(), stdout) >= 0 && std::fflush(stdout) == 0;
+    const bool written = std::fputs(decision.xml.c_str(), stdout) >= 0 && std::fflush(stdout) == 0;
     return written ? 0 : 1;
   }
-  std::fprintf(stderr, "%s\n", verdict.reason.c_str());
+  std::fprintf(stderr, "%s\n", decision.reason.c_str());
   return 1;
 }

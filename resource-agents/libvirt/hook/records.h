@@ -1,5 +1,4 @@
-// What the qemu hook records for the daemon (HookRecords). None of it decides whether a domain may
-// run.
+// Writes the hook's records for the daemon (HookRecords). They never affect the hook's decision.
 #pragma once
 
 #include "resource-agents/libvirt/external_migration.h"
@@ -10,7 +9,7 @@
 namespace clusterd::hook {
 
 // Updates `records` for an allowed `call`. libvirt keeps the domain locked while it runs the
-// `stopped` hook, so a departure is on disk before any client can find the domain absent.
+// `stopped` hook, so the `departed` record is on disk before any client can find the domain absent.
 // `status_directory` holds libvirt's status files. Fails on an I/O error.
 [[nodiscard]] inline Status update_records(const Call& call, const GuardFiles& files,
                                            const libvirt::HookRecords& records,

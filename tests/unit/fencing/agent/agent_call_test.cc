@@ -1,12 +1,16 @@
-// What an agent is given: its program, its options, its secrets; and what is refused.
+// Tests the program, options and secrets of an agent call, and the redaction of its output.
 #include "fencing/agent/agent_call.h"
 
 #include <sys/stat.h>
 
 #include <catch2/catch.hpp>
 
+#include "clusterd/notices/config.h"
+#include "clusterd/notices/render.h"
 #include "fencing/agent/redact.h"
 #include "tests/unit/fencing/agent/fake_agents.h"
+
+namespace agent_call_test {
 
 using namespace clusterd;
 using namespace clusterd::fence_test;
@@ -41,32 +45,40 @@ TEST_CASE("fence agent call: options, secrets, node name and action go to standa
   CHECK(call.value().secrets[0].view() == "s3cret=\"#");
 }
 
-TEST_CASE("fence agent call: no file is used that another user could replace") {
+TEST_CASE("fence agent call: a file that another user could replace is rejected") {
   FakeAgents agents;
   agents.agent("fence_x", "");
   FenceDevice device{"fence_x"};
   const std::string open = agents.folder + "/open";
   std::filesystem::create_directory(open);
   std::filesystem::permissions(open, std::filesystem::perms::all);
-  SECTION("the agent") { REQUIRE(::chmod((agents.folder + "/fence_x").c_str(), 0777) == 0); }
-  SECTION("a secret") { device.secrets["password"] = agents.secret("open/password", "s3cret"); }
-  SECTION("a password script") { device.options["password_script"] = open + "/print bmc"; }
-  SECTION("a tool") { device.options["ipmitool_path"] = open + "/ipmitool"; }
+  SECTION("the agent") {
+    REQUIRE(::chmod((agents.folder + "/fence_x").c_str(), 0777) == 0);
+  }
+  SECTION("a secret") {
+    device.secrets["password"] = agents.secret("open/password", "s3cret");
+  }
+  SECTION("a password script") {
+    device.options["password_script"] = open + "/print bmc";
+  }
+  SECTION("a tool") {
+    device.options["ipmitool_path"] = open + "/ipmitool";
+  }
   CHECK(check_device_files(device, agents.folder, ::geteuid()).has_value());
   CHECK_FALSE(prepare_call(device, "off", "n1", agents.folder).ok());
 }
 
 TEST_CASE("fence agent call: an untrusted agent does not hide a trusted one later in the path") {
-  FakeAgents planted;
+  FakeAgents untrusted;
   FakeAgents installed;
-  planted.agent("fence_x", "");
+  untrusted.agent("fence_x", "");
   installed.agent("fence_x", "");
-  REQUIRE(::chmod(planted.folder.c_str(), 0777) == 0);
-  CHECK(find_agent("fence_x", planted.folder + ":" + installed.folder).value() ==
+  REQUIRE(::chmod(untrusted.folder.c_str(), 0777) == 0);
+  CHECK(find_agent("fence_x", untrusted.folder + ":" + installed.folder).value() ==
         installed.folder + "/fence_x");
 }
 
-TEST_CASE("fence agent call: no target argument is made up") {
+TEST_CASE("fence agent call: no target option is added") {
   FakeAgents agents;
   agents.agent("fence_x", "");
   const auto call = prepare_call({"fence_x", {}, {}, {}}, "off", "n1", agents.folder);
@@ -81,31 +93,31 @@ TEST_CASE("fence agent call: only installed programs named fence_ are run") {
   CHECK(problem({"fence_x", {}, {}, {}}, agents) == "");
   mentions(problem({"fence_y", {}, {}, {}}, agents), "not installed");
   for (const char* name : {"reboot", "../bin/sh", "fence_/../sh", "", "fence_x y", "/bin/sh"}) {
-    mentions(problem({name, {}, {}, {}}, agents), "only agents named fence_");
+    mentions(problem({name, {}, {}, {}}, agents), "invalid agent");
   }
   REQUIRE(::chmod((agents.folder + "/fence_x").c_str(), 0644) == 0);
   mentions(problem({"fence_x", {}, {}, {}}, agents), "not installed");
 }
 
-TEST_CASE("fence agent call: an option cannot smuggle another line or take the call over") {
+TEST_CASE("fence agent call: an option cannot inject a line or override a reserved option") {
   FakeAgents agents;
   agents.agent("fence_x", "");
   const auto with = [&](const std::string& key, const std::string& value) {
     return problem({"fence_x", {{key, value}}, {}, {}}, agents);
   };
   CHECK(with("ip", "192.0.2.1") == "");
-  mentions(with("ip", "x\naction=reboot"), "more than one line");
-  mentions(with("ip", "x "), "white space");
-  mentions(with("ip", "\"x\""), "quotes");
-  mentions(with("action", "reboot"), "clusterd's");
-  mentions(with("nodename", "n2"), "clusterd's");
-  mentions(with("missing-as-off", "1"), "plug is not found");
-  mentions(with("a=b", "c"), "not an option's name");
-  mentions(with("#ip", "c"), "not an option's name");
+  mentions(with("ip", "x\naction=reboot"), render(notice::fence_option_multiline()));
+  mentions(with("ip", "x "), render(notice::fence_option_trailing_space()));
+  mentions(with("ip", "\"x\""), render(notice::fence_option_quoted()));
+  mentions(with("action", "reboot"), render(notice::fence_option_reserved()));
+  mentions(with("nodename", "n2"), render(notice::fence_option_reserved()));
+  mentions(with("missing-as-off", "1"), render(notice::fence_option_missing_as_off()));
+  mentions(with("a=b", "c"), "invalid option name");
+  mentions(with("#ip", "c"), "invalid option name");
   mentions(with("ip", std::string(50000, 'x')), "48 KiB");
 }
 
-TEST_CASE("fence agent call: a secret file that others may read is refused") {
+TEST_CASE("fence agent call: an unprotected or invalid secret file is rejected") {
   FakeAgents agents;
   agents.agent("fence_x", "");
   const auto with = [&](const std::string& path) {
@@ -121,18 +133,18 @@ TEST_CASE("fence agent call: a secret file that others may read is refused") {
   mentions(with(agents.folder + "/missing"), "No such file");
   mentions(with(agents.folder), "not a regular file");
   mentions(with(agents.secret("empty", "\n")), "empty");
-  mentions(with(agents.secret("lines", "a\nb")), "more than one line");
-  mentions(with(agents.secret("blank", "a \n")), "white space");
+  mentions(with(agents.secret("lines", "a\nb")), render(notice::fence_option_multiline()));
+  mentions(with(agents.secret("blank", "a \n")), render(notice::fence_option_trailing_space()));
   mentions(with(agents.secret("large", std::string(5000, 'x'))), "4 KiB");
   const std::string owned = agents.secret("owned", "x");
   REQUIRE(::chown(owned.c_str(), 65534, 65534) == 0);  // tests run as root, as the daemon does
   mentions(with(owned), "owned by root");
   const std::string fifo = agents.folder + "/fifo";
   REQUIRE(::mkfifo(fifo.c_str(), 0600) == 0);
-  mentions(with(fifo), "not a regular file");  // and does not wait for a writer
+  mentions(with(fifo), "not a regular file");  // must not block until a writer opens it
 }
 
-TEST_CASE("fence agent call: an option given twice is refused") {
+TEST_CASE("fence agent call: an option that is also a secret is rejected") {
   FakeAgents agents;
   agents.agent("fence_x", "");
   const std::string file = agents.secret("p", "x");
@@ -140,14 +152,14 @@ TEST_CASE("fence agent call: an option given twice is refused") {
            "also given");
 }
 
-TEST_CASE("redaction: a secret is hidden wherever it stands, also across reads and the cut") {
+TEST_CASE("redaction: a secret is hidden even if it spans two reads or the truncation point") {
   std::vector<WipedText> secrets(2);
   secrets[0].append("hunter2");
   secrets[1].append("2hunt");
   OutputTail tail;
   for (const char c : std::string("login hunter2hunter2 failed")) tail.append({&c, 1});
   CHECK(tail.shown(secrets) == "login [hidden] failed");
-  // The cut goes through a secret at every possible place.
+  // Truncate at every position within the secrets.
   for (std::size_t fill = OutputTail::kShown - 30; fill < OutputTail::kShown + 10; ++fill) {
     OutputTail cut;
     cut.append("hunter2 hunter2 hunter2");
@@ -162,8 +174,10 @@ TEST_CASE("redaction: a secret is hidden wherever it stands, also across reads a
   }
 }
 
-TEST_CASE("redaction: what is kept is bounded") {
+TEST_CASE("redaction: the retained output is bounded") {
   OutputTail tail;
   for (int i = 0; i < 100; ++i) tail.append(std::string(100000, static_cast<char>('a' + i % 26)));
   CHECK(tail.shown({}) == std::string(OutputTail::kShown, 'v'));
 }
+
+}  // namespace agent_call_test

@@ -1,5 +1,5 @@
-// AgentFencer with agents that hang, lie, crash, chatter and breed: unknown is the answer, nothing
-// is left behind, nothing secret is told.
+// Tests AgentFencer with agents that hang, crash, fork or print garbage. The result must be
+// unknown, no process may remain, and no secret may be exposed.
 #include <dirent.h>
 
 #include <catch2/catch.hpp>
@@ -7,12 +7,14 @@
 #include "fencing/agent/agent_fencer.h"
 #include "tests/unit/fencing/agent/fake_agents.h"
 
+namespace agent_misbehaviour_test {
+
 using namespace clusterd;
 using namespace clusterd::fence_test;
 
 namespace {
 
-// The threads of this process, by id.
+// Returns the thread ids of this process.
 std::set<std::string> threads() {
   std::set<std::string> found;
   for (const auto& task : std::filesystem::directory_iterator("/proc/self/task")) {
@@ -28,7 +30,7 @@ struct Fixture {
   std::unique_ptr<AgentFencer> fencer =
       std::make_unique<AgentFencer>(sink, AgentFencerOptions{agents.folder, Duration(10)});
 
-  std::uint64_t readings = 0;
+  std::uint64_t statuses = 0;
 
   PowerOperationEnded run(const DispatchPower& what) {
     fencer->operate(what);
@@ -46,8 +48,8 @@ struct Fixture {
   }
 };
 
-// Leaves behind: a child in its group, a grandchild, and a child in a session of its own.
-const char* const kBreeder = R"(
+// Starts a child in the agent's process group, a grandchild, and a child in its own session.
+const char* const kForkChildren = R"(
 sleep 300 & echo $! >> pids
 (sleep 300 & echo $! >> pids; wait) &
 echo $! >> pids
@@ -55,55 +57,55 @@ setsid bash -c 'echo $$ >> pids; exec sleep 300' &
 echo $$ >> pids
 )";
 
-Power reading(Fixture& fixture, const std::string& body) {
+Power query_status(Fixture& fixture, const std::string& body) {
   fixture.agents.agent("fence_odd", body);
-  const auto ended =
-      fixture.run(order(PowerOpKind::read_power, {{device("bmc", "fence_odd")}},
-                        ++fixture.readings));
-  CHECK((ended.outcome == Outcome::done) == (ended.readings.at("bmc") != Power::unknown));
-  return ended.readings.at("bmc");
+  const auto ended = fixture.run(
+      request(PowerOpKind::power_status, {{device("bmc", "fence_odd")}}, ++fixture.statuses));
+  CHECK((ended.outcome == Outcome::done) == (ended.statuses.at("bmc") != Power::unknown));
+  return ended.statuses.at("bmc");
 }
 
 }  // namespace
 
 TEST_CASE_METHOD(Fixture, "fencer: a timeout kills the agent with all its descendants") {
   agents.agent("fence_breed",
-               "[ $action = status ] && exit 1\n" + std::string(kBreeder) + "wait");
+               "[ $action = status ] && exit 1\n" + std::string(kForkChildren) + "wait");
   const auto ended =
-      run(order(PowerOpKind::fence, {{device("bmc", "fence_breed", Duration(3500))}}, 1, 3));
+      run(request(PowerOpKind::fence, {{device("bmc", "fence_breed", Duration(3500))}}, 1, 3));
   CHECK(ended.outcome == Outcome::unknown);
-  CHECK(ended.readings.at("bmc") == Power::unknown);
+  CHECK(ended.statuses.at("bmc") == Power::unknown);
   CHECK(ended.detail.find("took longer than 3.5 s and was killed") != std::string::npos);
   for (const pid_t pid : pids(5)) {
     INFO(pid);
     CHECK(eventually([pid] { return !alive(pid); }));
   }
   CHECK(agents.count("off bmc") == 1);     // a timeout is not retried
-  CHECK(agents.count("status bmc") == 4);  // but on the last level its power is looked at
+  CHECK(agents.count("status bmc") == 4);  // but the last level is still verified
 }
 
-TEST_CASE_METHOD(Fixture, "fencer: what an agent leaves in its group goes when it ends") {
+TEST_CASE_METHOD(Fixture, "fencer: an agent's process group is killed when the agent exits") {
   agents.agent("fence_litter", "sleep 300 & echo $! >> pids\ngood");
-  CHECK(run(order(PowerOpKind::fence, {{device("bmc", "fence_litter")}})).outcome == Outcome::done);
+  CHECK(run(request(PowerOpKind::fence, {{device("bmc", "fence_litter")}})).outcome ==
+        Outcome::done);
   for (const pid_t pid : pids(2)) CHECK(eventually([pid] { return !alive(pid); }));
 }
 
-TEST_CASE_METHOD(Fixture, "fencer: cancel kills, answers unknown, and nothing more is spawned") {
-  agents.agent("fence_breed", std::string(kBreeder) + "wait");
+TEST_CASE_METHOD(Fixture, "fencer: cancel kills the agent, gives unknown and starts no other") {
+  agents.agent("fence_breed", std::string(kForkChildren) + "wait");
   agents.agent("fence_good", "good");
-  const DispatchPower what = order(
+  const DispatchPower what = request(
       PowerOpKind::fence, {{device("bmc", "fence_breed")}, {device("pdu", "fence_good")}}, 1, 5);
   fencer->operate(what);
-  const auto bred = pids(5);
+  const auto children = pids(5);
   fencer->cancel(what.op);
   const auto ended = sink.power();
   CHECK(ended.outcome == Outcome::unknown);
   CHECK(ended.detail == "cancelled");
-  for (const pid_t pid : bred) CHECK(eventually([pid] { return !alive(pid); }));
+  for (const pid_t pid : children) CHECK(eventually([pid] { return !alive(pid); }));
   fencer->cancel(what.op);  // no effect any more
   fencer->cancel(OpId{Epoch(9), LogIndex(9)});
-  // Another operation passes through the same worker: whatever stood before it has been done.
-  CHECK(run(order(PowerOpKind::read_power, {{device("other", "fence_good")}}, 2)).outcome ==
+  // Requests are processed in order, so both cancellations are done when this operation ends.
+  CHECK(run(request(PowerOpKind::power_status, {{device("other", "fence_good")}}, 2)).outcome ==
         Outcome::done);
   CHECK(agents.count("off bmc") == 1);
   CHECK(agents.count("off pdu") == 0);
@@ -113,7 +115,7 @@ TEST_CASE_METHOD(Fixture, "fencer: cancel kills, answers unknown, and nothing mo
 TEST_CASE_METHOD(Fixture, "fencer: cancel also reaches an operation between two attempts") {
   agents.agent("fence_fail", "exit 1");
   fencer = std::make_unique<AgentFencer>(sink, AgentFencerOptions{agents.folder, Duration(60000)});
-  const DispatchPower what = order(PowerOpKind::fence, {{device("bmc", "fence_fail")}}, 1, 5);
+  const DispatchPower what = request(PowerOpKind::fence, {{device("bmc", "fence_fail")}}, 1, 5);
   fencer->operate(what);
   REQUIRE(eventually([&] { return agents.count("end off bmc") == 1; }));
   fencer->cancel(what.op);
@@ -121,53 +123,53 @@ TEST_CASE_METHOD(Fixture, "fencer: cancel also reaches an operation between two 
   CHECK(agents.count("off bmc") == 1);
 }
 
-TEST_CASE_METHOD(Fixture, "fencer: its end kills what runs") {
-  agents.agent("fence_breed", std::string(kBreeder) + "wait");
-  fencer->operate(order(PowerOpKind::fence, {{device("bmc", "fence_breed")}}));
-  const auto bred = pids(5);
+TEST_CASE_METHOD(Fixture, "fencer: destroying the fencer kills the running agents") {
+  agents.agent("fence_breed", std::string(kForkChildren) + "wait");
+  fencer->operate(request(PowerOpKind::fence, {{device("bmc", "fence_breed")}}));
+  const auto children = pids(5);
   fencer.reset();
-  for (const pid_t pid : bred) CHECK(eventually([pid] { return !alive(pid); }));
+  for (const pid_t pid : children) CHECK(eventually([pid] { return !alive(pid); }));
   CHECK(sink.count() == 0);
 }
 
-TEST_CASE_METHOD(Fixture, "fencer: a status that is not clear is unknown, never off") {
-  CHECK(reading(*this, "echo Status: OFF; exit 2") == Power::off);
-  CHECK(reading(*this, "echo Status: ON; exit 0") == Power::on);
+TEST_CASE_METHOD(Fixture, "fencer: exit code 0 means on, and exit code 2 with OFF means off") {
+  CHECK(query_status(*this, "echo Status: OFF; exit 2") == Power::off);
+  CHECK(query_status(*this, "echo Status: ON; exit 0") == Power::on);
 }
 
-TEST_CASE_METHOD(Fixture, "fencer: garbage is unknown") {
+TEST_CASE_METHOD(Fixture, "fencer: any other exit code gives unknown") {
   const char* body = GENERATE("exit 1", "echo Status: OFF; exit 1", "echo Status: OFF; exit 3",
                               "exit 127", "head -c 300000 /dev/urandom; exit 1");
-  CHECK(reading(*this, body) == Power::unknown);
+  CHECK(query_status(*this, body) == Power::unknown);
 }
 
-TEST_CASE_METHOD(Fixture, "fencer: a crash is unknown, also with off on its lips") {
+TEST_CASE_METHOD(Fixture, "fencer: a crash gives unknown, even after the agent printed OFF") {
   const char* body = GENERATE("echo Status: OFF; kill -SEGV $$", "kill -KILL $$", "kill -TERM $$");
-  CHECK(reading(*this, body) == Power::unknown);
+  CHECK(query_status(*this, body) == Power::unknown);
 }
 
-// python3 says exit code 2 when it cannot open its script, a shell for a syntax error.
+// python3 exits with 2 if it cannot open its script, and a shell does so after a syntax error.
 TEST_CASE_METHOD(Fixture, "fencer: exit code 2 of an interpreter's own error is not off") {
   const char* body = GENERATE("exit 2", "echo official offline offset >&2; exit 2",
                               "exec python3 /no/such/agent.py", "exec bash -c 'if'");
-  CHECK(reading(*this, body) == Power::unknown);
+  CHECK(query_status(*this, body) == Power::unknown);
 }
 
-TEST_CASE_METHOD(Fixture, "fencer: an agent that is no program is not started") {
+TEST_CASE_METHOD(Fixture, "fencer: an agent that cannot be executed fails without effect") {
   std::ofstream(agents.folder + "/fence_text") << "#!/no/such/interpreter\n";
   REQUIRE(::chmod((agents.folder + "/fence_text").c_str(), 0755) == 0);
-  const auto ended = run(order(PowerOpKind::fence, {{device("bmc", "fence_text")}}));
+  const auto ended = run(request(PowerOpKind::fence, {{device("bmc", "fence_text")}}));
   CHECK(ended.outcome == Outcome::failed_without_effect);
 }
 
-TEST_CASE_METHOD(Fixture, "fencer: an agent may close its input unread, and print without end") {
+TEST_CASE_METHOD(Fixture, "fencer: an agent may close its input unread and print megabytes") {
   agents.agent("fence_good", "good");
   std::ofstream(agents.folder + "/fence_rude")
       << "#!/bin/bash\nexec 0<&-\nhead -c 5000000 /dev/zero | tr '\\0' 'x'\necho Status: OFF\nexit "
          "2\n";
   REQUIRE(::chmod((agents.folder + "/fence_rude").c_str(), 0755) == 0);
-  const auto ended = run(order(PowerOpKind::read_power, {{device("bmc", "fence_rude")}}));
-  CHECK(ended.readings.at("bmc") == Power::off);
+  const auto ended = run(request(PowerOpKind::power_status, {{device("bmc", "fence_rude")}}));
+  CHECK(ended.statuses.at("bmc") == Power::off);
 }
 
 TEST_CASE_METHOD(Fixture, "fencer: a secret that the agent echoes is hidden") {
@@ -175,7 +177,7 @@ TEST_CASE_METHOD(Fixture, "fencer: a secret that the agent echoes is hidden") {
   NamedDevice bmc = device("bmc", "fence_echo");
   bmc.device.options["username"] = "admin";
   bmc.device.secrets["password"] = agents.secret("password", "tops3cret\n");
-  const auto ended = run(order(PowerOpKind::read_power, {{bmc}}));
+  const auto ended = run(request(PowerOpKind::power_status, {{bmc}}));
   INFO(ended.detail);
   CHECK(agents.read("input").find("password=tops3cret\n") != std::string::npos);
   CHECK(ended.detail.find("tops3cret") == std::string::npos);
@@ -190,9 +192,9 @@ TEST_CASE_METHOD(Fixture, "fencer: a secret that the agent echoes is hidden") {
   CHECK(json.find("[hidden]") != std::string::npos);
 }
 
-TEST_CASE_METHOD(Fixture, "fencer: an agent gets no descriptor, signal mask or variable of ours") {
+TEST_CASE_METHOD(Fixture, "fencer: an agent inherits no descriptor, signal mask or variable") {
   ::setenv("CLUSTERD_TEST_VARIABLE", "x", 1);
-  agents.agent("fence_look", R"(
+  agents.agent("fence_inspect", R"(
 ls -l /proc/self/fd > fds
 grep -E 'SigBlk|SigIgn' /proc/self/status > masks
 env > variables
@@ -200,7 +202,7 @@ ps -o pid=,pgid=,sid= -p $$ > ids
 echo $$ > me
 good)");
   const int leaked = ::dup(1);  // without close-on-exec, as a library might
-  CHECK(run(order(PowerOpKind::read_power, {{device("bmc", "fence_look")}})).outcome ==
+  CHECK(run(request(PowerOpKind::power_status, {{device("bmc", "fence_inspect")}})).outcome ==
         Outcome::done);
   ::close(leaked);
   ::unsetenv("CLUSTERD_TEST_VARIABLE");
@@ -209,8 +211,8 @@ good)");
   for (std::string line; std::getline(fds, line);) {
     if (line.find(" -> ") != line.npos) ++open;
   }
-  CHECK(open == 4);  // three, and the folder that ls reads
-  // The two lowest real-time signals are glibc's own; it ignores them on the way to the program.
+  CHECK(open == 4);  // the standard streams, and the directory that ls reads
+  // The mask excludes the two lowest real-time signals, which glibc reserves and ignores.
   std::istringstream masks(agents.read("masks"));
   std::size_t checked = 0;
   for (std::string name, mask; masks >> name >> mask; ++checked) {
@@ -226,9 +228,9 @@ good)");
   CHECK(pid == session);
 }
 
-TEST_CASE_METHOD(Fixture, "fencer: at idle nothing runs and nothing wakes up") {
+TEST_CASE_METHOD(Fixture, "fencer: the worker thread does not wake up while it is idle") {
   agents.agent("fence_good", "good");
-  CHECK(run(order(PowerOpKind::read_power, {{device("bmc", "fence_good")}})).outcome ==
+  CHECK(run(request(PowerOpKind::power_status, {{device("bmc", "fence_good")}})).outcome ==
         Outcome::done);
   const auto switches = [this] {
     std::size_t sum = 0;
@@ -246,3 +248,5 @@ TEST_CASE_METHOD(Fixture, "fencer: at idle nothing runs and nothing wakes up") {
   std::this_thread::sleep_for(std::chrono::milliseconds(500));
   CHECK(switches() - before <= 1);
 }
+
+}  // namespace agent_misbehaviour_test

@@ -1,5 +1,4 @@
-// What the tests of the fencer share: real executable agents made of a few lines of shell, in a
-// folder of their own, and a sink that can be waited on.
+// Fixtures for the fencer tests: fence agents written in shell, and a sink that tests can wait on.
 #pragma once
 
 #include <signal.h>
@@ -22,7 +21,7 @@
 #include <thread>
 #include <vector>
 
-#include "clusterd/model/effect.h"
+#include "clusterd/ports/fencer.h"
 #include "clusterd/ports/sink.h"
 #include "tests/support/temporary_folder.h"
 
@@ -38,12 +37,13 @@ inline bool eventually(const std::function<bool()>& condition) {
 
 class FakeAgents {
  public:
-  // An agent that reads its options into $action and $dev, notes "action dev" in `calls` when it
-  // begins and "end action dev" when its body has ended, and runs the body in its folder. The
-  // bodies may use `state`, a file with on or off for each device, through `tell` and `set`.
+  // Creates an agent that sets $action and $dev from its input and runs `body` in `folder`. It
+  // appends "ACTION DEV" to the file `calls` at its start, and "end ACTION DEV" at its exit. A body
+  // can call `good` to act as a correct agent, which stores the power state in the file state.DEV.
   void agent(const std::string& name, const std::string& body) {
     const std::string path = folder + "/" + name;
-    std::ofstream(path) << "#!/bin/bash\ncd " << folder << "\n" << R"sh(
+    std::ofstream(path) << "#!/bin/bash\ncd " << folder << "\n"
+                        << R"sh(
 while IFS= read -r line; do
   case "$line" in
     action=*) action=${line#action=} ;;
@@ -51,14 +51,14 @@ while IFS= read -r line; do
   esac
   printf '%s\n' "$line" >> input
 done
-tell() {
+report() {
   case "$(cat state.$dev 2>/dev/null || echo on)" in
     on) echo "Status: ON"; return 0 ;;
     off) echo "Status: OFF"; return 2 ;;
   esac
 }
 set_state() { echo "$1" > state.$dev; }
-good() { if [ $action = status ]; then tell; else set_state $action; fi; }
+good() { if [ $action = status ]; then report; else set_state $action; fi; }
 echo "$action $dev" >> calls
 trap 'echo "end $action $dev" >> calls' EXIT
 )sh" << body << "\n";
@@ -99,8 +99,8 @@ inline NamedDevice device(const std::string& name, const std::string& agent,
   return {name, FenceDevice{agent, {{"dev", name}}, {}, timeout}};
 }
 
-inline DispatchPower order(PowerOpKind kind, std::vector<std::vector<NamedDevice>> levels,
-                           std::uint64_t op = 1, std::uint32_t retries = 0) {
+inline DispatchPower request(PowerOpKind kind, std::vector<std::vector<NamedDevice>> levels,
+                             std::uint64_t op = 1, std::uint32_t retries = 0) {
   return {OpId{Epoch(1), LogIndex(op)}, kind, NodeId(3), "n3", std::move(levels), retries};
 }
 
@@ -111,13 +111,8 @@ inline bool alive(pid_t pid) {
   return text.find(") Z ") == text.npos;
 }
 
-class PowerSink final : public EventSink {
+class PowerSink final : public Sink<FencerEvent> {
  public:
-  void post(Event event) override {
-    const std::lock_guard<std::mutex> lock(mutex_);
-    events_.push_back(std::move(event));
-    changed_.notify_all();
-  }
   PowerOperationEnded power(std::uint64_t op = 1) {
     return wait<PowerOperationEnded>(
         [&](const PowerOperationEnded& e) { return e.op.index == LogIndex(op); });
@@ -134,12 +129,18 @@ class PowerSink final : public EventSink {
   }
 
  private:
+  void on_posted(FencerEvent event) override {
+    const std::lock_guard<std::mutex> lock(mutex_);
+    events_.push_back(std::move(event));
+    changed_.notify_all();
+  }
+
   template <class T>
   T wait(const std::function<bool(const T&)>& wanted) {
     std::unique_lock<std::mutex> lock(mutex_);
     T found;
     const bool came = changed_.wait_for(lock, std::chrono::seconds(30), [&] {
-      for (const Event& event : events_) {
+      for (const FencerEvent& event : events_) {
         const T* one = std::get_if<T>(&event);
         if (one == nullptr || !wanted(*one)) continue;
         found = *one;
@@ -153,7 +154,7 @@ class PowerSink final : public EventSink {
 
   std::mutex mutex_;
   std::condition_variable changed_;
-  std::vector<Event> events_;
+  std::vector<FencerEvent> events_;
 };
 
 }  // namespace clusterd::fence_test

@@ -1,4 +1,4 @@
-// Slots on real files, read and written as on a shared device.
+// Tests the slot format and SlotDevice on real files.
 #include "fencing/storage/slot_device.h"
 
 #include <unistd.h>
@@ -8,6 +8,8 @@
 #include <fstream>
 
 #include "tests/support/cluster_builder.h"
+
+namespace slot_device_test {
 
 using namespace clusterd;
 using clusterd::test::numbered_uuid;
@@ -21,7 +23,7 @@ Slot slot(std::uint32_t node, std::uint64_t beat, const ClusterId& cluster = kCl
   return Slot{cluster, {NodeId(node), BootId{numbered_uuid(4, node)}}, beat, 1767225600000};
 }
 
-// A file of a MiB of zeros, in the present folder: some /tmp know no direct I/O.
+// A file with 1 MiB of zeros. It is in the current directory, as /tmp may not support direct I/O.
 struct SharedFile {
   std::string path = "clusterd-slots-XXXXXX";
 
@@ -48,34 +50,34 @@ struct SharedFile {
   }
 };
 
-using Hearts = FlatMap<NodeId, Heart>;
+using Heartbeats = FlatMap<NodeId, HeartbeatSlot>;
 
-Hearts seen(SlotDevice& device, const Slot& ours) {
-  auto looked = device.look(ours, 3);
-  if (const auto* failed = std::get_if<LookFailed>(&looked)) FAIL(failed->problem);
-  return std::get<Hearts>(looked);
+Heartbeats seen(SlotDevice& device, const Slot& ours) {
+  auto result = device.poll(ours, 3);
+  if (const auto* failed = std::get_if<PollError>(&result)) FAIL(failed->problem);
+  return std::get<Heartbeats>(result);
 }
 
-LookFailed failure(SlotDevice& device, const Slot& ours, std::uint32_t highest = 3) {
-  auto looked = device.look(ours, highest);
-  REQUIRE(std::holds_alternative<LookFailed>(looked));
-  return std::get<LookFailed>(looked);
+PollError failure(SlotDevice& device, const Slot& ours, std::uint32_t highest = 3) {
+  auto result = device.poll(ours, highest);
+  REQUIRE(std::holds_alternative<PollError>(result));
+  return std::get<PollError>(result);
 }
 
 }  // namespace
 
-TEST_CASE("slots: hosts see each other's heartbeats, through descriptors of their own") {
+TEST_CASE("slots: nodes read each other's heartbeats through separate descriptors") {
   const SharedFile file;
   SlotDevice one(file.path);
   SlotDevice two(file.path);
   CHECK(seen(one, slot(1, 100)).empty());
-  CHECK(seen(two, slot(2, 70)) == Hearts{{NodeId(1), {slot(1, 0).host.boot, 100}}});
-  const Hearts both = seen(one, slot(1, 101));
+  CHECK(seen(two, slot(2, 70)) == Heartbeats{{NodeId(1), {slot(1, 0).host.boot, 100}}});
+  const Heartbeats both = seen(one, slot(1, 101));
   CHECK(both.at(NodeId(2)).beat == 70);
   CHECK(both.at(NodeId(1)).beat == 100);
 }
 
-TEST_CASE("slots: a torn one, and one with a flipped bit, is no heartbeat, and mends itself") {
+TEST_CASE("slots: a damaged slot is ignored until the next write replaces it") {
   const SharedFile file;
   SlotDevice one(file.path);
   SlotDevice two(file.path);
@@ -89,7 +91,7 @@ TEST_CASE("slots: a torn one, and one with a flipped bit, is no heartbeat, and m
     flipped[60] = static_cast<char>(flipped[60] ^ 4);
     file.write(2 * kSlotSize, flipped);
   }
-  SECTION("of another node") {
+  SECTION("written by another node") {
     file.write(2 * kSlotSize, encode_slot(slot(3, 71)));
   }
   CHECK(seen(one, slot(1, 100)).empty());
@@ -97,65 +99,67 @@ TEST_CASE("slots: a torn one, and one with a flipped bit, is no heartbeat, and m
   CHECK(seen(one, slot(1, 101)).at(NodeId(2)).beat == 72);
 }
 
-TEST_CASE("slots: every byte of a slot is under its digest") {
+TEST_CASE("slots: a change to any byte invalidates a slot") {
   const std::string whole = encode_slot(slot(2, 71));
   REQUIRE(decode_slot(whole) == slot(2, 71));
   for (std::size_t at = 0; at < whole.size(); ++at) {
     std::string damaged = whole;
     damaged[at] = static_cast<char>(damaged[at] ^ 1);
-    if (decode_slot(damaged)) FAIL("a flipped bit at " << at << " is believed");
+    if (decode_slot(damaged)) FAIL("a flipped bit at " << at << " is accepted");
   }
   CHECK_FALSE(decode_slot(whole.substr(0, 512)));
   CHECK_FALSE(decode_slot(std::string(kSlotSize, '\0')));
 }
 
-TEST_CASE("slots: what belongs to another cluster is left alone") {
+TEST_CASE("slots: storage of another cluster is not modified") {
   const SharedFile file;
   SlotDevice theirs(file.path);
   SlotDevice ours(file.path);
   CHECK(seen(theirs, slot(1, 100, kOtherCluster)).empty());
-  const LookFailed no = failure(ours, slot(1, 7));
-  CHECK(no.how == LookFailure::unfit);
-  CHECK(no.problem.find("belongs to another cluster, " + kOtherCluster.str()) != no.problem.npos);
+  const PollError error = failure(ours, slot(1, 7));
+  CHECK(error.how == PollFailure::unusable);
+  CHECK(error.problem.find("another cluster (" + kOtherCluster.str()) != error.problem.npos);
   CHECK(seen(theirs, slot(2, 50, kOtherCluster)).at(NodeId(1)).beat == 100);
 }
 
-TEST_CASE("slots: nothing is written where anything else lies") {
+TEST_CASE("slots: storage with other data is not modified") {
   const SharedFile file;
   const std::size_t at = GENERATE(0, 1080, 5 * kSlotSize, kSlotsSize - 1);
   file.write(at, "x");
   SlotDevice device(file.path);
-  const LookFailed no = failure(device, slot(1, 7));
-  CHECK(no.how == LookFailure::unfit);
-  CHECK(no.problem.find("something else lies there") != no.problem.npos);
+  const PollError error = failure(device, slot(1, 7));
+  CHECK(error.how == PollFailure::unusable);
+  CHECK(error.problem.find("contains other data") != error.problem.npos);
   std::string before(kSlotsSize, '\0');
   before[at] = 'x';
   CHECK(file.read(0, kSlotsSize) == before);
 }
 
-TEST_CASE("slots: storage that is wiped under the hosts is theirs again") {
+TEST_CASE("slots: storage that is erased while in use is claimed again") {
   const SharedFile file;
   SlotDevice one(file.path);
   SlotDevice two(file.path);
   CHECK(seen(one, slot(1, 100)).empty());
   file.write(0, std::string(kSlotsSize, '\0'));
   CHECK(seen(two, slot(2, 70)).empty());
-  file.write(0, std::string(kSlotSize, '\0'));  // the mark alone
+  file.write(0, std::string(kSlotSize, '\0'));  // only the cluster's block
   CHECK(seen(one, slot(1, 101)).contains(NodeId(2)));
   CHECK(decode_slot(file.read(0, kSlotSize))->cluster == kCluster);
 }
 
-TEST_CASE("slots: a file is never created, and must have room for all") {
+TEST_CASE("slots: the file must exist and have room for every node") {
   SlotDevice missing("clusterd-slots-missing");
-  const LookFailed no = failure(missing, slot(1, 7));
-  CHECK(no.how == LookFailure::silent);
-  CHECK(no.problem == "clusterd-slots-missing: No such file or directory");
+  const PollError error = failure(missing, slot(1, 7));
+  CHECK(error.how == PollFailure::io_error);
+  CHECK(error.problem == "clusterd-slots-missing: No such file or directory");
   CHECK_FALSE(std::filesystem::exists("clusterd-slots-missing"));
   const SharedFile file;
   SlotDevice device(file.path);
-  CHECK(failure(device, slot(256, 7)).problem.find("an id up to 255") != std::string::npos);
+  CHECK(failure(device, slot(256, 7)).problem.find("ids up to 255") != std::string::npos);
   std::filesystem::resize_file(file.path, kSlotSize);
   CHECK(failure(device, slot(1, 7)).problem.find("smaller than 1 MiB") != std::string::npos);
   std::filesystem::resize_file(file.path, kSlotsSize);
-  CHECK(seen(device, slot(1, 8)).empty());  // mended under the same descriptor's owner
+  CHECK(seen(device, slot(1, 8)).empty());  // the same SlotDevice recovers
 }
+
+}  // namespace slot_device_test

@@ -1,9 +1,10 @@
-// What libvirt's errors say of a guest's agent, and which addresses are worth asking.
 #include "resource-agents/libvirt/agent_calls.h"
 
 #include <catch2/catch.hpp>
 
 #include "resource-agents/libvirt/domain_xml.h"
+
+namespace agent_calls_test {
 
 using namespace clusterd;
 using namespace clusterd::libvirt;
@@ -11,35 +12,35 @@ using namespace clusterd::libvirt;
 using Kind = AgentFailure::Kind;
 
 // The messages are those of libvirt 9.0.
-TEST_CASE("agent calls: only what speaks against the guest is silent") {
+TEST_CASE("agent calls: an agent is unresponsive only if the guest is at fault") {
   CHECK(agent_failure_kind(VIR_ERR_AGENT_UNRESPONSIVE,
                            "Guest agent is not responding: QEMU guest agent is not connected") ==
-        Kind::silent);
+        Kind::unresponsive);
   CHECK(agent_failure_kind(VIR_ERR_AGENT_UNSYNCED, "guest agent replied with wrong id") ==
-        Kind::silent);
+        Kind::unresponsive);
   CHECK(agent_failure_kind(VIR_ERR_ARGUMENT_UNSUPPORTED,
                            "argument unsupported: QEMU guest agent is not configured") ==
-        Kind::silent);
-  CHECK(agent_failure_kind(VIR_ERR_INTERNAL_ERROR,
-                           "internal error: Missing agent reply object") == Kind::silent);
+        Kind::unresponsive);
+  CHECK(agent_failure_kind(VIR_ERR_INTERNAL_ERROR, "internal error: Missing agent reply object") ==
+        Kind::unresponsive);
   CHECK(agent_failure_kind(VIR_ERR_INTERNAL_ERROR,
                            "internal error: unable to execute QEMU agent command 'guest-exec': "
                            "Command guest-exec has been disabled: the agent is in frozen state") ==
         Kind::frozen);
   CHECK(agent_failure_kind(VIR_ERR_INTERNAL_ERROR,
                            "internal error: unable to execute QEMU agent command "
-                           "'guest-exec-status': PID 12 does not exist") == Kind::refused);
+                           "'guest-exec-status': PID 12 does not exist") == Kind::rejected);
   CHECK(agent_failure_kind(VIR_ERR_INTERNAL_ERROR,
-                           "The command has been disabled for this instance") == Kind::refused);
+                           "The command has been disabled for this instance") == Kind::rejected);
   CHECK(agent_failure_kind(VIR_ERR_OPERATION_INVALID,
                            "Requested operation is not valid: domain is not running") ==
-        Kind::not_asked);
+        Kind::not_sent);
   CHECK(agent_failure_kind(VIR_ERR_OPERATION_TIMEOUT,
                            "Timed out during operation: cannot acquire state change lock") ==
-        Kind::not_asked);
-  CHECK(agent_failure_kind(VIR_ERR_NO_DOMAIN, "Domain not found") == Kind::not_asked);
+        Kind::not_sent);
+  CHECK(agent_failure_kind(VIR_ERR_NO_DOMAIN, "Domain not found") == Kind::not_sent);
   CHECK(agent_failure_kind(VIR_ERR_RPC, "connection closed due to keepalive timeout") ==
-        Kind::not_asked);
+        Kind::not_sent);
 }
 
 TEST_CASE("agent calls: only the addresses that every guest has are omitted") {
@@ -66,3 +67,5 @@ TEST_CASE("domain xml: the MACs of its interfaces are read in lower case") {
       "<interface type='user'/></devices></domain>");
   CHECK(facts.macs == std::set<std::string>{"52:54:00:ab:cd:ef"});
 }
+
+}  // namespace agent_calls_test

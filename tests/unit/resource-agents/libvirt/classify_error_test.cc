@@ -4,7 +4,7 @@
 
 #include <catch2/catch.hpp>
 
-namespace clusterd::libvirt {
+namespace clusterd::libvirt::classify_error_test {
 namespace {
 
 struct Case {
@@ -64,4 +64,4 @@ TEST_CASE("libvirt: a specific error code takes precedence over the message") {
 }
 
 }  // namespace
-}  // namespace clusterd::libvirt
+}  // namespace clusterd::libvirt::classify_error_test

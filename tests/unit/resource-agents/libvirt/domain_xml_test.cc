@@ -2,6 +2,8 @@
 
 #include <catch2/catch.hpp>
 
+namespace domain_xml_test {
+
 using namespace clusterd;
 using namespace clusterd::libvirt;
 
@@ -23,7 +25,7 @@ bool contains(const std::string& text, const std::string& part) {
 
 }  // namespace
 
-TEST_CASE("domain xml: the operation comes back from the prepared XML") {
+TEST_CASE("domain xml: the prepared XML has the operation, the UUID and the lifecycle actions") {
   const auto xml = prepare_domain_xml(domain("<on_reboot>destroy</on_reboot>"), tag());
   REQUIRE(xml.ok());
   CHECK(read_domain_facts(xml.value()).started_by == tag().op);
@@ -33,7 +35,7 @@ TEST_CASE("domain xml: the operation comes back from the prepared XML") {
   CHECK(contains(xml.value(), "<on_reboot>restart</on_reboot>"));
 }
 
-TEST_CASE("domain xml: no crash action leaves a restart to libvirt") {
+TEST_CASE("domain xml: no crash action lets libvirt restart the guest") {
   const auto crash = [](const std::string& declared) {
     const auto xml = prepare_domain_xml(domain("<on_crash>" + declared + "</on_crash>"), tag());
     REQUIRE(xml.ok());
@@ -47,7 +49,7 @@ TEST_CASE("domain xml: no crash action leaves a restart to libvirt") {
   CHECK(crash("coredump-restart") == "coredump-destroy");
 }
 
-TEST_CASE("domain xml: no disk is written by io_uring, which outlives a killed QEMU") {
+TEST_CASE("domain xml: io_uring is replaced, because its writes can outlive a killed QEMU") {
   const auto xml = prepare_domain_xml(
       domain("<devices><disk><driver name='qemu' io='io_uring'/></disk><disk><driver io='native'/>"
              "</disk><disk/></devices>"),
@@ -57,7 +59,7 @@ TEST_CASE("domain xml: no disk is written by io_uring, which outlives a killed Q
   CHECK(contains(xml.value(), "<driver io=\"native\"/>"));
 }
 
-TEST_CASE("domain xml: an old operation is replaced, foreign metadata stays") {
+TEST_CASE("domain xml: an old operation is replaced and other metadata is kept") {
   const auto xml = prepare_domain_xml(
       domain("<metadata><c:operation xmlns:c='https://clusterd.dev/ns/1' epoch='1' index='1'/>"
              "<x:operation xmlns:x='urn:other' epoch='9' index='9'/></metadata>"),
@@ -68,7 +70,7 @@ TEST_CASE("domain xml: an old operation is replaced, foreign metadata stays") {
   CHECK(read_domain_facts(xml.value()).started_by == tag().op);
 }
 
-TEST_CASE("domain xml: another UUID, other XML and no XML are refused") {
+TEST_CASE("domain xml: a different UUID, another root element and invalid XML are rejected") {
   CHECK_FALSE(
       prepare_domain_xml(domain("<uuid>99999999-2222-3333-4444-555555555555</uuid>"), tag()).ok());
   CHECK_FALSE(prepare_domain_xml("<network/>", tag()).ok());
@@ -76,7 +78,7 @@ TEST_CASE("domain xml: another UUID, other XML and no XML are refused") {
   CHECK_FALSE(prepare_domain_xml("", tag()).ok());
 }
 
-TEST_CASE("domain xml: line breaks around name and UUID, which the loader accepts, are no others") {
+TEST_CASE("domain xml: white space around the name and the UUID is removed") {
   const auto xml = prepare_domain_xml(
       "<domain><name>\n  web\n</name><uuid>\n  " + std::string(kUuid) + "\n</uuid></domain>",
       tag());
@@ -85,7 +87,7 @@ TEST_CASE("domain xml: line breaks around name and UUID, which the loader accept
   CHECK(contains(xml.value(), std::string("<uuid>") + kUuid + "</uuid>"));
 }
 
-TEST_CASE("domain xml: foreign domains have no operation, broken numbers neither") {
+TEST_CASE("domain xml: missing or malformed metadata gives no operation") {
   CHECK_FALSE(read_domain_facts(domain("")).started_by);
   CHECK_FALSE(read_domain_facts("junk").started_by);
   const auto facts = read_domain_facts(
@@ -106,14 +108,14 @@ TEST_CASE("domain xml: the agent's channel counts only when the guest has opened
   CHECK_FALSE(read_domain_facts(channel("disconnected")).agent_connected);
 }
 
-TEST_CASE("domain xml: disks are told by their names in the guest") {
+TEST_CASE("domain xml: disks are listed by their target names") {
   const auto facts = read_domain_facts(
       domain("<devices><disk type='file'><target dev='vda' bus='virtio'/></disk>"
              "<disk type='block' device='cdrom'><target dev='sda'/></disk></devices>"));
   CHECK(facts.disks == std::vector<std::string>{"vda", "sda"});
 }
 
-TEST_CASE("domain xml: of a domain that nobody declared its name, size and system are told") {
+TEST_CASE("domain xml: the name, size and OS of an undeclared domain are read") {
   const auto found = read_undeclared_domain(
       "<domain><name>old shop</name><memory unit='KiB'>2097152</memory><vcpu placement='static'>4"
       "</vcpu><metadata><libosinfo:libosinfo "
@@ -123,3 +125,5 @@ TEST_CASE("domain xml: of a domain that nobody declared its name, size and syste
   CHECK(read_undeclared_domain("<domain/>") == clusterd::UndeclaredDomain{"", {0, 1}, ""});
   CHECK(read_undeclared_domain("junk") == clusterd::UndeclaredDomain{});
 }
+
+}  // namespace domain_xml_test

@@ -15,6 +15,8 @@
 #include "resource-agents/libvirt/process_scan.h"
 #include "tests/support/temporary_folder.h"
 
+namespace guard_files_test {
+
 using namespace clusterd;
 using namespace clusterd::libvirt;
 
@@ -39,9 +41,10 @@ void write(const std::string& path, const std::string& text) {
   std::ofstream(path, std::ios::binary) << text;
 }
 
-// A process in a /proc of our own that has lost its command line; its one thread is in this state,
-// and has this file open.
-std::string add_remains(const std::string& proc, int pid, char state, const std::string& file) {
+// Adds a process without a command line to a fake /proc. Its only thread is in `state` and has
+// `file` open. Returns the thread's directory.
+std::string add_killed_process(const std::string& proc, int pid, char state,
+                               const std::string& file) {
   const std::string thread = proc + "/" + std::to_string(pid) + "/task/" + std::to_string(pid + 1);
   write(thread + "/stat", std::to_string(pid + 1) + " (a) R) " + state + " 1 4036 4036 0 -1 0\n");
   std::filesystem::create_directory(thread + "/fd");
@@ -51,7 +54,7 @@ std::string add_remains(const std::string& proc, int pid, char state, const std:
 
 }  // namespace
 
-TEST_CASE("grants: a grant carries its operation and is readable by root alone") {
+TEST_CASE("grants: a grant contains its operation and only its owner can read it") {
   const test::TemporaryFolder run;
   Grants grants(run.path);
   REQUIRE(grants.issue(vm(), op(5)).ok());
@@ -64,7 +67,7 @@ TEST_CASE("grants: a grant carries its operation and is readable by root alone")
   CHECK_FALSE(std::filesystem::exists(path));
 }
 
-TEST_CASE("grants: after a revocation the operation can get none, however late it asks") {
+TEST_CASE("grants: a revoked operation, or an earlier one, cannot obtain a grant") {
   const test::TemporaryFolder run;
   Grants grants(run.path);
   REQUIRE(grants.revoke(vm(), op(5)).ok());
@@ -73,7 +76,7 @@ TEST_CASE("grants: after a revocation the operation can get none, however late i
   CHECK(grants.issue(vm(), op(6)).ok());
 }
 
-TEST_CASE("grants: a late clean-up of an old start leaves the new grant alone") {
+TEST_CASE("grants: revoking an old operation keeps the grant of a newer one") {
   const test::TemporaryFolder run;
   Grants grants(run.path);
   REQUIRE(grants.issue(vm(), op(5)).ok());
@@ -82,7 +85,7 @@ TEST_CASE("grants: a late clean-up of an old start leaves the new grant alone") 
   CHECK(content(run.path + "/grants/" + vm().str()) == "1.6\n");
 }
 
-TEST_CASE("grants: one left by an earlier daemon is taken back") {
+TEST_CASE("grants: the grant of an earlier daemon can be revoked") {
   const test::TemporaryFolder run;
   REQUIRE(Grants(run.path).issue(vm(), op(9)).ok());
   Grants restarted(run.path);
@@ -90,7 +93,7 @@ TEST_CASE("grants: one left by an earlier daemon is taken back") {
   CHECK_FALSE(std::filesystem::exists(run.path + "/grants/" + vm().str()));
 }
 
-TEST_CASE("grants: a new daemon begins without any") {
+TEST_CASE("grants: clear removes the grants of an earlier daemon") {
   const test::TemporaryFolder run;
   CHECK(Grants(run.path).clear().ok());  // no directory yet
   REQUIRE(Grants(run.path).issue(vm(), op(9)).ok());
@@ -98,7 +101,7 @@ TEST_CASE("grants: a new daemon begins without any") {
   CHECK(std::filesystem::is_empty(run.path + "/grants"));
 }
 
-TEST_CASE("protection: survives a restart and ignores what is no UUID") {
+TEST_CASE("protection: the set survives a restart and ignores other file names") {
   const test::TemporaryFolder state;
   Protection protection(state.path + "/deep");
   REQUIRE(protection.load().ok());  // nothing there yet
@@ -109,43 +112,43 @@ TEST_CASE("protection: survives a restart and ignores what is no UUID") {
   Protection again(state.path + "/deep");
   REQUIRE(again.load().ok());
   CHECK(again.all() == std::set<VmId>{vm()});
-  // Somebody has removed it, and the VM is declared again.
+  // An operator removes the file, and the VM is declared again.
   REQUIRE(std::filesystem::remove(state.path + "/deep/protected/" + vm().str()));
   REQUIRE(again.add(vm()).ok());
   CHECK(std::filesystem::exists(state.path + "/deep/protected/" + vm().str()));
 }
 
-TEST_CASE("protection: a place that cannot be written is an error") {
+TEST_CASE("protection: adding fails if the directory cannot be written") {
   const test::TemporaryFolder state;
   std::ofstream(state.path + "/protected") << "a file";
   CHECK_FALSE(Protection(state.path).add(vm()).ok());
 }
 
 TEST_CASE("process scan: a process that carries -uuid is found, a bare UUID is not") {
-  const auto planted = VmId{*Uuid::parse("aaaaaaaa-0000-4000-8000-00000000beef")};
+  const auto fake_qemu = VmId{*Uuid::parse("aaaaaaaa-0000-4000-8000-00000000beef")};
   const auto bare = VmId{*Uuid::parse("aaaaaaaa-0000-4000-8000-00000000dead")};
   const pid_t child = ::fork();
   if (child == 0) {
     ::execl("/bin/sh", "qemu-system-x86_64", "-c", "kill -STOP $$", "guest", "-uuid",
-            planted.str().c_str(), "-name", bare.str().c_str(), nullptr);
+            fake_qemu.str().c_str(), "-name", bare.str().c_str(), nullptr);
     ::_exit(127);
   }
   REQUIRE(child > 0);
   // Until exec has happened the child shows this program's own arguments.
   std::map<VmId, pid_t> found;
-  for (int tries = 0; tries < 1000 && found.count(planted) == 0; ++tries) {
+  for (int tries = 0; tries < 1000 && found.count(fake_qemu) == 0; ++tries) {
     const auto scan = processes_by_uuid(std::nullopt);
     REQUIRE(scan.ok());
     found = scan.value();
   }
   ::kill(child, SIGKILL);
   ::waitpid(child, nullptr, 0);
-  REQUIRE(found.count(planted) == 1);
-  CHECK(found.at(planted) == child);
+  REQUIRE(found.count(fake_qemu) == 1);
+  CHECK(found.at(fake_qemu) == child);
   CHECK(found.count(bare) == 0);
   const auto after = processes_by_uuid(std::nullopt);
   REQUIRE(after.ok());
-  CHECK(after.value().count(planted) == 0);
+  CHECK(after.value().count(fake_qemu) == 0);
   CHECK_FALSE(processes_by_uuid(std::nullopt, "/nowhere").ok());
 }
 
@@ -177,7 +180,7 @@ TEST_CASE("process scan: only root and QEMU's users count, and only outside cont
 
 TEST_CASE("process scan: another user's process is not read beyond its status") {
   const test::TemporaryFolder proc;
-  add_remains(proc.path, 500, 'D', "/run/libvirt/qemu/vm1.pid");
+  add_killed_process(proc.path, 500, 'D', "/run/libvirt/qemu/vm1.pid");
   std::filesystem::create_symlink("cmdline", proc.path + "/500/cmdline");  // reading it fails
   write(proc.path + "/500/status", "Name:\tqemu\nUid:\t1000\t1000\t1000\t1000\n");
   CHECK(processes_by_uuid(std::set<uid_t>{107}, proc.path).ok());
@@ -189,36 +192,38 @@ TEST_CASE("process scan: another user's process is not read beyond its status") 
   CHECK(processes_by_uuid(std::set<uid_t>{107}, proc.path).ok());
 }
 
-TEST_CASE("process scan: a killed QEMU that cannot end is there, whatever it still tells") {
+TEST_CASE("process scan: a killed QEMU that is blocked on I/O is never taken for absent") {
   const test::TemporaryFolder proc;
   const std::string number = "/run/libvirt/qemu/vm1.pid (deleted)";
-  add_remains(proc.path, 100, 'Z', number);               // not waited for yet
-  add_remains(proc.path, 300, 'D', "/backup/vm1.qcow2");  // qemu-img
-  write(proc.path + "/400/cmdline", "");                  // ends while it is looked at
-  const auto nobody = processes_by_uuid(std::nullopt, proc.path);
-  REQUIRE(nobody.ok());
-  CHECK(nobody.value().empty());
+  add_killed_process(proc.path, 100, 'Z', number);               // a zombie
+  add_killed_process(proc.path, 300, 'D', "/backup/vm1.qcow2");  // qemu-img
+  write(proc.path + "/400/cmdline", "");                         // exits during the scan
+  const auto without_qemu = processes_by_uuid(std::nullopt, proc.path);
+  REQUIRE(without_qemu.ok());
+  CHECK(without_qemu.value().empty());
   std::string thread;
-  for (const char state : {'R', 'D'}) {  // it has given its memory back, and is about to wait
+  for (const char state : {'R', 'D'}) {  // R: it has freed its memory and is about to block
     std::filesystem::remove_all(proc.path + "/500");
-    thread = add_remains(proc.path, 500, state, number);
-    const auto somebody = processes_by_uuid(std::nullopt, proc.path);
-    REQUIRE_FALSE(somebody.ok());
-    CHECK(somebody.error().message.find("domain vm1 ") != std::string::npos);
+    thread = add_killed_process(proc.path, 500, state, number);
+    const auto unidentified = processes_by_uuid(std::nullopt, proc.path);
+    REQUIRE_FALSE(unidentified.ok());
+    CHECK(unidentified.error().message.find("domain vm1 ") != std::string::npos);
   }
   write(thread + "/attr/current", "libvirt-" + vm().str() + " (enforce)\n");
   const auto labelled = processes_by_uuid(std::nullopt, proc.path);
   REQUIRE(labelled.ok());
   CHECK(labelled.value() == std::map<VmId, pid_t>{{vm(), 500}});
-  // A thread that is in the middle of a write has all of it.
+  // A thread that is blocked in a write still has its command line.
   const auto writer = VmId{*Uuid::parse("aaaaaaaa-0000-4000-8000-00000000feed")};
-  write(add_remains(proc.path, 600, 'D', number) + "/cmdline",
+  write(add_killed_process(proc.path, 600, 'D', number) + "/cmdline",
         "qemu-system-x86_64" + std::string("\0-uuid\0", 7) + writer.str() + '\0');
   const auto both = processes_by_uuid(std::nullopt, proc.path);
   REQUIRE(both.ok());
   CHECK(both.value() == std::map<VmId, pid_t>{{vm(), 500}, {writer, 600}});
-  // As good as any reason why a process that lives cannot be read.
+  // A symlink loop stands for any read error of a live process.
   std::filesystem::create_directory(proc.path + "/700");
   std::filesystem::create_symlink("cmdline", proc.path + "/700/cmdline");
   CHECK_FALSE(processes_by_uuid(std::nullopt, proc.path).ok());
 }
+
+}  // namespace guard_files_test

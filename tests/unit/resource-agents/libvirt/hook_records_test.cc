@@ -4,6 +4,8 @@
 #include "resource-agents/libvirt/hook/records.h"
 #include "tests/support/temporary_folder.h"
 
+namespace hook_records_test {
+
 using namespace clusterd;
 using namespace clusterd::hook;
 
@@ -74,11 +76,11 @@ TEST_CASE("hook records: a damaged status file is an error") {
 
 TEST_CASE("hook records: the user of a DAC label is recorded by number or by name") {
   HookedHost host;
-  for (const std::string label : {"+4242:+1", "nobody:nogroup", "no-such-user:x"}) {
+  for (const std::string label : {"+4242:+1", "daemon:daemon", "no-such-user:x"}) {
     const std::string xml = "<seclabel model='dac'><label>" + label + "</label></seclabel>";
     REQUIRE(host.call("reconnect", "", xml).ok());
   }
-  CHECK(host.records.qemu_users().value() == std::set<uid_t>{4242, 65534});
+  CHECK(host.records.qemu_users().value() == std::set<uid_t>{4242, 1});
 }
 
 TEST_CASE("QEMU's users: they are unknown unless every DAC base label can be resolved") {
@@ -91,3 +93,5 @@ TEST_CASE("QEMU's users: they are unknown unless every DAC base label can be res
   CHECK_FALSE(users("dac", "+:+"));
   CHECK_FALSE(users("selinux", "+1:+1"));
 }
+
+}  // namespace hook_records_test

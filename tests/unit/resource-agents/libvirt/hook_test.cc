@@ -4,6 +4,8 @@
 #include <map>
 #include <set>
 
+namespace hook_test {
+
 using namespace clusterd;
 using namespace clusterd::hook;
 
@@ -16,17 +18,17 @@ const char kForeign[] = "99999999-2222-3333-4444-555555555555";
 struct World {
   std::set<std::string> protections;
   std::map<std::string, OpId> grants;
-  FilePresence fault = FilePresence::absent;  // what a missing protection looks like
+  FilePresence fault = FilePresence::absent;  // returned for a VM that is not in `protections`
 
   [[nodiscard]] bool allows(const std::string& operation, const std::string& uuid,
                             const std::string& suboperation = "begin") const {
-    return ask(operation, uuid.empty() ? "<dom" : domain(uuid), suboperation).allowed;
+    return call(operation, uuid.empty() ? "<dom" : domain(uuid), suboperation).allowed;
   }
   static std::string domain(const std::string& uuid) {
     return "<domain><name>g</name><uuid>" + uuid + "</uuid></domain>";
   }
-  [[nodiscard]] Verdict ask(const std::string& operation, const std::string& xml,
-                            const std::string& suboperation = "begin") const {
+  [[nodiscard]] Decision call(const std::string& operation, const std::string& xml,
+                              const std::string& suboperation = "begin") const {
     const auto in = [](const std::set<std::string>& set, const Uuid& id) {
       return set.count(id.str()) != 0 ? FilePresence::present : FilePresence::absent;
     };
@@ -40,9 +42,9 @@ struct World {
                                                           : std::optional(found->second);
                            },
                            [&] { return protections.empty() ? fault : FilePresence::present; }};
-    auto verdict = decide({"g", operation, suboperation, xml}, files);
-    CHECK(verdict.allowed == verdict.reason.empty());
-    return verdict;
+    auto decision = decide({"g", operation, suboperation, xml}, files);
+    CHECK(decision.allowed == decision.reason.empty());
+    return decision;
   }
 };
 
@@ -59,23 +61,23 @@ TEST_CASE("hook: a protected domain runs only with a grant") {
   const std::string earlier =
       libvirt::tag_operation(World::domain(kOurs), {Epoch(3), LogIndex(40)});
   for (const char* operation : {"prepare", "start", "restore"}) {
-    CHECK(world.ask(operation, ours).allowed);
-    // Somebody else who starts it at the same moment, with or without the XML of an earlier run.
+    CHECK(world.call(operation, ours).allowed);
+    // A concurrent manual start is rejected, with or without the XML of an earlier run.
     CHECK_FALSE(world.allows(operation, kOurs));
-    CHECK_FALSE(world.ask(operation, earlier).allowed);
+    CHECK_FALSE(world.call(operation, earlier).allowed);
   }
 }
 
-TEST_CASE("hook: a guest that comes by migration carries the grant from then on") {
+TEST_CASE("hook: an incoming migration is tagged with the granted operation") {
   const World world{{kOurs}, {{kOurs, kOp}}};
-  const Verdict comes = world.ask("migrate", World::domain(kOurs));
-  CHECK(comes.allowed);
-  CHECK(world.ask("prepare", comes.xml).allowed);
-  CHECK(world.ask("start", comes.xml).allowed);
-  CHECK(world.ask("migrate", World::domain(kForeign)).xml.empty());
+  const Decision incoming = world.call("migrate", World::domain(kOurs));
+  CHECK(incoming.allowed);
+  CHECK(world.call("prepare", incoming.xml).allowed);
+  CHECK(world.call("start", incoming.xml).allowed);
+  CHECK(world.call("migrate", World::domain(kForeign)).xml.empty());
 }
 
-TEST_CASE("hook: what is running already is never touched") {
+TEST_CASE("hook: calls for a domain that is already running are always allowed") {
   const World world{{kOurs}, {}};
   // libvirt kills the QEMU of a domain whose reconnect hook fails.
   CHECK(world.allows("reconnect", kOurs));
@@ -85,7 +87,7 @@ TEST_CASE("hook: what is running already is never touched") {
   CHECK(world.allows("reconnect", ""));
 }
 
-TEST_CASE("hook: an unreadable domain is refused only where something is protected") {
+TEST_CASE("hook: invalid XML is rejected only on a node with protected VMs") {
   CHECK(World{}.allows("prepare", ""));
   CHECK_FALSE(World{{kOurs}, {}}.allows("prepare", ""));
   CHECK_FALSE(World{{kOurs}, {{kOurs, kOp}}}.allows("prepare", ""));
@@ -96,3 +98,5 @@ TEST_CASE("hook: an unreadable protection file fails closed") {
   CHECK_FALSE(world.allows("prepare", kOurs));
   CHECK_FALSE(world.allows("prepare", ""));
 }
+
+}  // namespace hook_test

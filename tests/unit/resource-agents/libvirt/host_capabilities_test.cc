@@ -1,12 +1,14 @@
-// The seeds of the fuzz target are what libvirt 9.0 with QEMU 7.2 said of one host, shortened.
+// The samples are the fuzz corpus: shortened output of libvirt 9.0 with QEMU 7.2.
 #include "resource-agents/libvirt/host_capabilities.h"
 
 #include <catch2/catch.hpp>
 #include <fstream>
 #include <iterator>
 
-#include "clusterd/base/archive.h"
+#include "clusterd/base/serialize.h"
 #include "tests/support/source_file.h"
+
+namespace host_capabilities_test {
 
 using namespace clusterd;
 using namespace clusterd::libvirt;
@@ -49,7 +51,7 @@ Digest features(const std::string& inside) {
 
 }  // namespace
 
-TEST_CASE("host capabilities: what KVM and emulation offer on a real host") {
+TEST_CASE("host capabilities: the KVM and emulation capabilities of a real host are read") {
   const HostFacts kvm = read("kvm", sample("host.xml"), sample("domain-kvm.xml"));
   CHECK(kvm.cpu_vendor == "AMD");
   CHECK(kvm.cpu_model == "EPYC-Milan");
@@ -67,32 +69,32 @@ TEST_CASE("host capabilities: what KVM and emulation offer on a real host") {
   CHECK(qemu.cpu_features != kvm.cpu_features);
 }
 
-TEST_CASE("host capabilities: what is replicated of a host is small") {
+TEST_CASE("host capabilities: the replicated facts of a host are small") {
   StringSink sink;
   write(sink, read("qemu", sample("host.xml"), sample("domain-qemu.xml")));
   CHECK(std::move(sink).take().size() < 2048);  // 64 such hosts: 128 KiB at most
 }
 
-TEST_CASE("host capabilities: domains of another type tell nothing") {
+TEST_CASE("host capabilities: XML for another domain type is ignored") {
   const HostFacts facts = read("qemu", sample("test-driver.xml"), sample("domain-kvm.xml"));
   CHECK(facts == facts_of("qemu"));
   CHECK(read("xen", sample("host.xml"), "").machines.empty());
 }
 
-TEST_CASE("host capabilities: without a host-model the CPU of the host is shown, in no pool") {
+TEST_CASE("host capabilities: without host-model, the host CPU is used and has no digest") {
   const HostFacts facts = read("kvm", sample("host.xml"), "");
   CHECK(facts.cpu_model == "kvm64");
   CHECK(facts.cpu_vendor == "AMD");
   CHECK(facts.cpu_features == Digest{});
 }
 
-TEST_CASE("host capabilities: only models that are surely usable count") {
+TEST_CASE("host capabilities: only CPU models that are marked as usable count") {
   const HostFacts facts = read("kvm", "", sample("maxphysaddr.xml"));
   CHECK(facts.cpu_model == "Skylake-Server");
   CHECK(facts.cpu_models == Names{"Skylake-Server"});
 }
 
-TEST_CASE("host capabilities: the digest tells features apart, and not their order") {
+TEST_CASE("host capabilities: the digest depends on the features but not on their order") {
   const std::string ss = "<feature policy='require' name='ss'/>";
   const std::string no_vme = "<feature policy='disable' name='vme'/>";
   CHECK(features(ss + no_vme) == features(no_vme + ss));
@@ -103,7 +105,7 @@ TEST_CASE("host capabilities: the digest tells features apart, and not their ord
         features("<maxphysaddr mode='passthrough' limit='39'/>"));
 }
 
-TEST_CASE("host capabilities: machine types of one domain type only are not those of all") {
+TEST_CASE("host capabilities: the machine types of other domain types are omitted") {
   HostFacts facts = facts_of("kvm");
   read_capabilities(
       "<capabilities><guest><arch name='x86_64'><machine>pc</machine><domain type='qemu'>"
@@ -114,7 +116,7 @@ TEST_CASE("host capabilities: machine types of one domain type only are not thos
   CHECK(facts.machines == Names{"new", "pc"});
 }
 
-TEST_CASE("host capabilities: no XML and other XML change nothing") {
+TEST_CASE("host capabilities: invalid and unrelated XML leave the facts unchanged") {
   for (const char* xml : {"", "junk", "<domain/>", "<capabilities/>", "<domainCapabilities/>",
                           "<domainCapabilities><domain>kvm</domain><cpu><mode supported='yes' "
                           "name='host-model'/></cpu></domainCapabilities>"}) {
@@ -122,3 +124,5 @@ TEST_CASE("host capabilities: no XML and other XML change nothing") {
     CHECK(read("kvm", xml, xml) == facts_of("kvm"));
   }
 }
+
+}  // namespace host_capabilities_test

@@ -1,5 +1,5 @@
-// The adapter against libvirt's test driver: what it supports is looks, lists, start, stop and
-// lifecycle events; stuck calls, the hook and agents are seen in tests/integration.
+// Tests the adapter with libvirt's test driver, which supports queries, starts, stops and lifecycle
+// events. tests/integration covers blocked calls, the hook and guest agents.
 #include "resource-agents/libvirt/libvirt_hypervisor.h"
 
 #include <libvirt/libvirt.h>
@@ -12,23 +12,21 @@
 #include <future>
 #include <mutex>
 
-#include "resource-agents/libvirt/link.h"
+#include "clusterd/ports/sink.h"
+#include "resource-agents/libvirt/event_connection.h"
 #include "resource-agents/libvirt/migration.h"
 #include "resource-agents/libvirt/observe.h"
 #include "tests/support/temporary_folder.h"
+
+namespace libvirt_hypervisor_test {
 
 using namespace clusterd;
 using namespace std::chrono_literals;
 
 namespace {
 
-class EventQueue final : public EventSink {
+class EventQueue final : public Sink<HypervisorEvent> {
  public:
-  void post(Event event) override {
-    const std::lock_guard lock(mutex_);
-    events_.push_back(std::move(event));
-    changed_.notify_all();
-  }
   // Waits for the next event of this type that `wanted` accepts; drops the ones before it.
   template <class T>
   std::optional<T> next(const std::function<bool(const T&)>& wanted = [](const T&) {
@@ -38,7 +36,7 @@ class EventQueue final : public EventSink {
     const auto limit = std::chrono::steady_clock::now() + 10s;
     for (;;) {
       while (!events_.empty()) {
-        const Event event = std::move(events_.front());
+        const HypervisorEvent event = std::move(events_.front());
         events_.pop_front();
         const auto* found = std::get_if<T>(&event);
         if (found != nullptr && wanted(*found)) return *found;
@@ -46,35 +44,37 @@ class EventQueue final : public EventSink {
       if (changed_.wait_until(lock, limit) == std::cv_status::timeout) return std::nullopt;
     }
   }
-  [[nodiscard]] std::size_t count() {
-    const std::lock_guard lock(mutex_);
-    return events_.size();
-  }
 
  private:
+  void on_posted(HypervisorEvent event) override {
+    const std::lock_guard lock(mutex_);
+    events_.push_back(std::move(event));
+    changed_.notify_all();
+  }
+
   std::mutex mutex_;
   std::condition_variable changed_;
-  std::deque<Event> events_;
+  std::deque<HypervisorEvent> events_;
 };
 
 struct Node {
   test::TemporaryFolder folder;
   const std::string& directory = folder.path;
   EventQueue events;
-  libvirt::CallCounter told;  // by the hook
+  libvirt::CallCounter called;
   libvirt::CallCounter returned;
   std::unique_ptr<LibvirtHypervisor> hypervisor;
 
-  explicit Node(const std::string& uri = "test:///default", Duration patience = 5000ms,
+  explicit Node(const std::string& uri = "test:///default", Duration timeout = 5000ms,
                 const std::string& hook = "") {
     LibvirtOptions options;
     options.uri = uri;
     options.run_dir = directory + "/run";
     options.state_dir = directory + "/state";
     options.hook = hook;
-    options.look_timeout = patience;
-    options.list_timeout = patience;
-    options.called = [this](const char* function) { told.count(function); };
+    options.query_timeout = timeout;
+    options.list_timeout = timeout;
+    options.called = [this](const char* function) { called.count(function); };
     options.returned = [this](const char* function, double seconds, bool failed) {
       if (seconds >= 0 && !failed) returned.count(function);
     };
@@ -85,9 +85,9 @@ struct Node {
   }
   ~Node() { hypervisor.reset(); }
   std::optional<VmOperationEnded> ended() { return events.next<VmOperationEnded>(); }
-  std::optional<LookedUp> look(VmId vm) {
-    hypervisor->look_up({vm, 77});
-    return events.next<LookedUp>();
+  std::optional<DomainQueried> query(VmId vm) {
+    hypervisor->query({vm, 77});
+    return events.next<DomainQueried>();
   }
 };
 
@@ -100,7 +100,7 @@ OpId op(std::uint64_t index) {
   return {Epoch(2), LogIndex(index)};
 }
 
-DispatchStart start_order(VmId id, std::uint64_t index) {
+DispatchStart start_request(VmId id, std::uint64_t index) {
   const std::string name = "vm" + id.str();
   return {op(index),
           id,
@@ -114,19 +114,19 @@ DispatchStart start_order(VmId id, std::uint64_t index) {
 
 }  // namespace
 
-TEST_CASE("libvirt: a start shows by a look with its operation, a stop ends absent") {
+TEST_CASE("libvirt: a started domain is running with its operation, and absent after a stop") {
   Node node;
-  node.hypervisor->start(start_order(vm(1), 10));
+  node.hypervisor->start(start_request(vm(1), 10));
   const auto started = node.ended();
   REQUIRE(started);
   CHECK(started->outcome == Outcome::done);
   CHECK(started->op == op(10));
   CHECK(started->state == DomainState::running);
-  // The grant is gone once the domain runs: it must not license another start.
+  // The grant is removed once the domain runs, so that it cannot allow another start.
   CHECK_FALSE(std::filesystem::exists(node.directory + "/run/grants/" + vm(1).str()));
-  const auto seen = node.look(vm(1));
+  const auto seen = node.query(vm(1));
   REQUIRE((seen && seen->found));
-  CHECK(seen->look == 77);
+  CHECK(seen->query_id == 77);
   CHECK(seen->found->state == DomainState::running);
   CHECK(seen->found->started_by == op(10));
   CHECK_FALSE(seen->found->agent);
@@ -135,14 +135,14 @@ TEST_CASE("libvirt: a start shows by a look with its operation, a stop ends abse
   REQUIRE(stopped);
   CHECK(stopped->outcome == Outcome::done);
   CHECK(stopped->state == DomainState::absent);
-  const auto gone = node.look(vm(1));
+  const auto gone = node.query(vm(1));
   REQUIRE((gone && gone->found));
   CHECK(gone->found->state == DomainState::absent);
 }
 
 TEST_CASE("libvirt: lifecycle events become DomainChanged with the cause") {
   Node node;
-  node.hypervisor->start(start_order(vm(2), 10));
+  node.hypervisor->start(start_request(vm(2), 10));
   REQUIRE(node.events.next<DomainChanged>([](const auto& e) { return e.vm == vm(2); }));
   node.hypervisor->stop({op(11), vm(2), 0ms, 3000ms});
   const auto stopped = node.events.next<DomainChanged>(
@@ -151,33 +151,33 @@ TEST_CASE("libvirt: lifecycle events become DomainChanged with the cause") {
   CHECK(stopped->cause == StopCause::destroyed);
 }
 
-TEST_CASE("libvirt: a start that libvirt refuses has failed without effect") {
+TEST_CASE("libvirt: a start that libvirt rejects fails without effect") {
   Node node;
-  auto order = start_order(vm(3), 10);
-  order.xml = "<domain type='nonsense'/>";
-  node.hypervisor->start(order);
-  const auto refused = node.ended();
-  REQUIRE(refused);
-  CHECK(refused->outcome == Outcome::failed_without_effect);
-  CHECK(refused->start_error == StartError::unsupported);  // VIR_ERR_CONFIG_UNSUPPORTED
-  CHECK_FALSE(refused->detail.empty());
+  auto request = start_request(vm(3), 10);
+  request.xml = "<domain type='nonsense'/>";
+  node.hypervisor->start(request);
+  const auto rejected = node.ended();
+  REQUIRE(rejected);
+  CHECK(rejected->outcome == Outcome::failed_without_effect);
+  CHECK(rejected->start_error == StartError::unsupported);  // VIR_ERR_CONFIG_UNSUPPORTED
+  CHECK_FALSE(rejected->detail.empty());
   CHECK_FALSE(std::filesystem::exists(node.directory + "/run/grants/" + vm(3).str()));
 }
 
-TEST_CASE("libvirt: a start of what runs already is done, not failed") {
+TEST_CASE("libvirt: starting a running domain succeeds") {
   Node node;
-  node.hypervisor->start(start_order(vm(4), 10));
+  node.hypervisor->start(start_request(vm(4), 10));
   REQUIRE(node.ended());
-  node.hypervisor->start(start_order(vm(4), 11));
+  node.hypervisor->start(start_request(vm(4), 11));
   const auto again = node.ended();
   REQUIRE(again);
   CHECK(again->outcome == Outcome::done);
-  const auto seen = node.look(vm(4));
+  const auto seen = node.query(vm(4));
   REQUIRE((seen && seen->found));
   CHECK(seen->found->started_by == op(10));
 }
 
-TEST_CASE("libvirt: a stop of what is not there is done") {
+TEST_CASE("libvirt: stopping an absent domain succeeds") {
   Node node;
   node.hypervisor->stop({op(10), vm(5), 1000ms, 1000ms});
   const auto ended = node.ended();
@@ -185,24 +185,24 @@ TEST_CASE("libvirt: a stop of what is not there is done") {
   CHECK(ended->outcome == Outcome::done);
 }
 
-TEST_CASE("libvirt: a revoked start does not run, even if its order comes afterwards") {
+TEST_CASE("libvirt: a start fails if its operation was revoked before the request arrived") {
   Node node;
-  node.hypervisor->revoke_and_look({op(10), vm(6), 5});
-  const auto looked = node.events.next<LookedUp>();
-  REQUIRE((looked && looked->found));
-  CHECK(looked->look == 5);
-  CHECK(looked->found->state == DomainState::absent);
-  node.hypervisor->start(start_order(vm(6), 10));
+  node.hypervisor->revoke_and_query({op(10), vm(6), 5});
+  const auto queried = node.events.next<DomainQueried>();
+  REQUIRE((queried && queried->found));
+  CHECK(queried->query_id == 5);
+  CHECK(queried->found->state == DomainState::absent);
+  node.hypervisor->start(start_request(vm(6), 10));
   const auto ended = node.ended();
   REQUIRE(ended);
   CHECK(ended->outcome == Outcome::failed_without_effect);
 }
 
-TEST_CASE("libvirt: the list has the known and the protected active domains, and the host") {
+TEST_CASE("libvirt: a listing has the known and protected active domains and the host facts") {
   Node node;
-  node.hypervisor->start(start_order(vm(7), 10));
+  node.hypervisor->start(start_request(vm(7), 10));
   REQUIRE(node.ended());
-  node.hypervisor->start(start_order(vm(8), 11));
+  node.hypervisor->start(start_request(vm(8), 11));
   REQUIRE(node.ended());
   REQUIRE(node.hypervisor->protect(vm(7)).ok());
   CHECK(node.hypervisor->protected_vms() == std::set<VmId>{vm(7)});
@@ -210,17 +210,17 @@ TEST_CASE("libvirt: the list has the known and the protected active domains, and
   const auto listed = node.events.next<DomainsListed>();
   REQUIRE(listed);
   CHECK(listed->ok);
-  CHECK(listed->look == 3);
+  CHECK(listed->query_id == 3);
   REQUIRE(listed->domains.size() == 2);
   CHECK(listed->domains[0].vm == vm(7));
   CHECK(listed->domains[1].vm == vm(8));
-  CHECK(listed->facts.total.vcpus == 16);  // what the test driver says
+  CHECK(listed->facts.total.vcpus == 16);  // fixed in the test driver
   CHECK(listed->facts.total.memory == 3145728ULL * 1024);
   CHECK(listed->facts.problem.empty());
 }
 
-// The test driver comes with a domain that runs.
-TEST_CASE("libvirt: what runs and was not asked for is told with its name and size") {
+// The test driver has one predefined running domain.
+TEST_CASE("libvirt: an undeclared domain is reported with its name and size") {
   Node node;
   node.hypervisor->list({3, {}});
   const auto listed = node.events.next<DomainsListed>();
@@ -229,8 +229,8 @@ TEST_CASE("libvirt: what runs and was not asked for is told with its name and si
   REQUIRE(listed->facts.undeclared.size() == 1);
   const auto& [id, domain] = *listed->facts.undeclared.begin();
   CHECK(domain == UndeclaredDomain{"test", {8ULL << 30, 2}, ""});
-  node.hypervisor->look_up({id, 4, true});
-  auto seen = node.events.next<LookedUp>();
+  node.hypervisor->query({id, 4, true});
+  auto seen = node.events.next<DomainQueried>();
   REQUIRE((seen && seen->found));
   CHECK(seen->found->undeclared == domain);
   node.hypervisor->list({5, {id}});
@@ -239,22 +239,22 @@ TEST_CASE("libvirt: what runs and was not asked for is told with its name and si
   CHECK(known->facts.undeclared.empty());
 }
 
-TEST_CASE("libvirt: a domain that runs here is described so that it can be declared") {
+TEST_CASE("libvirt: describe returns the XML of a running domain") {
   Node node;
-  const auto ask = [&](const std::string& name) {
-    std::promise<Result<std::string>> answer;
-    auto told = answer.get_future();
-    node.hypervisor->describe(name, [&](Result<std::string> xml) { answer.set_value(xml); });
-    return told.get();
+  const auto call = [&](const std::string& name) {
+    std::promise<Result<std::string>> reply;
+    auto future = reply.get_future();
+    node.hypervisor->describe(name, [&](Result<std::string> xml) { reply.set_value(xml); });
+    return future.get();
   };
-  const auto xml = ask("test");
+  const auto xml = call("test");
   REQUIRE(xml.ok());
   CHECK(xml.value().find("<name>test</name>") != std::string::npos);
   CHECK(xml.value().find("<uuid>") != std::string::npos);
-  CHECK_FALSE(ask("nobody").ok());
+  CHECK_FALSE(call("missing").ok());
 }
 
-TEST_CASE("libvirt: a persistent definition of an HA domain is a problem of the host") {
+TEST_CASE("libvirt: a persistent definition of a cluster VM is reported as a node problem") {
   Node node;
   const std::unique_ptr<virConnect, int (*)(virConnectPtr)> connection(
       virConnectOpen("test:///default"), virConnectClose);
@@ -270,39 +270,39 @@ TEST_CASE("libvirt: a persistent definition of an HA domain is a problem of the 
   CHECK(listed->domains.empty());
   CHECK(listed->facts.problem.find(vm(9).str()) != std::string::npos);
   CHECK(listed->facts.problem.find("autostart") != std::string::npos);
-  const auto seen = node.look(vm(9));
+  const auto seen = node.query(vm(9));
   REQUIRE((seen && seen->found));
   CHECK(seen->found->state == DomainState::absent);
   virDomainUndefine(domain);
   virDomainFree(domain);
 }
 
-TEST_CASE("libvirt: calls are counted by name, and none is made without a reason") {
+TEST_CASE("libvirt: calls are counted by function, and an idle adapter makes none") {
   Node node;
   const auto before = node.hypervisor->calls();
   CHECK(before.at("virConnectOpen") == 1);
-  REQUIRE(node.look(vm(10)));
+  REQUIRE(node.query(vm(10)));
   const auto after = node.hypervisor->calls();
   CHECK(after.at("virDomainLookupByUUID") == 1);
   CHECK(node.hypervisor->calls() == after);
-  CHECK(node.told.snapshot() == after);
-  // That there is no such domain is an answer.
+  CHECK(node.called.snapshot() == after);
+  // A lookup of a missing domain does not count as a failure.
   CHECK(node.returned.snapshot().at("virDomainLookupByUUID") == 1);
 }
 
-TEST_CASE("libvirt: nobody is told of calls once the counter is closed") {
-  int told = 0;
-  libvirt::CallCounter calls([&](const char*) { ++told; });
+TEST_CASE("libvirt: a closed call counter runs no callbacks") {
+  int callbacks = 0;
+  libvirt::CallCounter calls([&](const char*) { ++callbacks; });
   calls.count("virConnectOpen");
   calls.close();
   calls.count("virConnectOpen");
-  CHECK(told == 1);
+  CHECK(callbacks == 1);
   CHECK(calls.snapshot().at("virConnectOpen") == 2);
 }
 
-TEST_CASE("libvirt: where libvirt cannot be reached everything is unknown, in time") {
+TEST_CASE("libvirt: if libvirt is unreachable, every request ends as unknown in time") {
   Node node("qemu+unix:///system?socket=/nowhere/libvirt-sock", 200ms);
-  const auto seen = node.look(vm(1));
+  const auto seen = node.query(vm(1));
   REQUIRE(seen);
   CHECK_FALSE(seen->found);
   node.hypervisor->list({9, {vm(1)}});
@@ -310,16 +310,16 @@ TEST_CASE("libvirt: where libvirt cannot be reached everything is unknown, in ti
   REQUIRE(listed);
   CHECK_FALSE(listed->ok);
   CHECK_FALSE(listed->facts.problem.empty());
-  auto order = start_order(vm(1), 10);
-  order.timeout = 200ms;
-  node.hypervisor->start(order);
+  auto request = start_request(vm(1), 10);
+  request.timeout = 200ms;
+  node.hypervisor->start(request);
   const auto ended = node.ended();
   REQUIRE(ended);
   CHECK(ended->outcome == Outcome::unknown);
   CHECK_FALSE(std::filesystem::exists(node.directory + "/run/grants/" + vm(1).str()));
 }
 
-TEST_CASE("libvirt: every domain state has its meaning, and a new one means nothing") {
+TEST_CASE("libvirt: known domain states are converted, and others give no result") {
   using libvirt::domain_state;
   CHECK(domain_state(VIR_DOMAIN_RUNNING, 0) == DomainState::running);
   CHECK(domain_state(VIR_DOMAIN_BLOCKED, 0) == DomainState::running);
@@ -337,7 +337,7 @@ TEST_CASE("libvirt: every domain state has its meaning, and a new one means noth
   CHECK_FALSE(domain_state(99, 0));
 }
 
-TEST_CASE("libvirt: the cause of a stop keeps guest, operator, crash and failure apart") {
+TEST_CASE("libvirt: the stop cause distinguishes shutdown, destroy, crash and failure") {
   using libvirt::stop_cause;
   const auto stopped = [](int detail, bool killed = false) {
     return stop_cause(VIR_DOMAIN_EVENT_STOPPED, detail, killed);
@@ -356,13 +356,13 @@ TEST_CASE("libvirt: the cause of a stop keeps guest, operator, crash and failure
         StopCause::none);
 }
 
-TEST_CASE("libvirt: a host without the hook says that nothing may start on it") {
+TEST_CASE("libvirt: a missing hook is reported as a node problem") {
   Node bare("test:///default", 5000ms, "/nowhere/hook");
   bare.hypervisor->list({5, {}});
   auto listed = bare.events.next<DomainsListed>();
   REQUIRE(listed);
   CHECK(listed->ok);
-  CHECK(listed->facts.problem.find("/nowhere/hook is not installed") != std::string::npos);
+  CHECK(listed->facts.problem.find("/nowhere/hook") != std::string::npos);
 
   Node guarded("test:///default", 5000ms, "/bin/true");
   guarded.hypervisor->list({5, {}});
@@ -374,72 +374,74 @@ TEST_CASE("libvirt: a host without the hook says that nothing may start on it") 
 namespace {
 
 template <class T>
-std::optional<AgentAnswer<T>> answer_of(
-    const std::function<void(GuestAgent::Answered<T>)>& ask) {
-  const auto answered = std::make_shared<std::promise<AgentAnswer<T>>>();
-  auto answer = answered->get_future();
-  ask([answered](AgentAnswer<T> told) { answered->set_value(std::move(told)); });
-  if (answer.wait_for(10s) != std::future_status::ready) return std::nullopt;
-  return answer.get();
+std::optional<AgentReply<T>> reply_of(
+    const std::function<void(GuestAgent::ReplyHandler<T>)>& call) {
+  const auto promise = std::make_shared<std::promise<AgentReply<T>>>();
+  auto future = promise->get_future();
+  call([promise](AgentReply<T> reply) { promise->set_value(std::move(reply)); });
+  if (future.wait_for(10s) != std::future_status::ready) return std::nullopt;
+  return future.get();
 }
 
 template <class T>
-bool failed_as(const std::optional<AgentAnswer<T>>& answer, AgentFailure::Kind kind) {
-  REQUIRE(answer);
-  const auto* failure = std::get_if<AgentFailure>(&*answer);
+bool failed_as(const std::optional<AgentReply<T>>& reply, AgentFailure::Kind kind) {
+  REQUIRE(reply);
+  const auto* failure = std::get_if<AgentFailure>(&*reply);
   if (failure != nullptr) INFO(failure->detail);
   return failure != nullptr && failure->kind == kind;
 }
 
 }  // namespace
 
-// The test driver has no agents, and cannot bound a wait for one: so it is not waited for. That is
-// no word on the guest.
-TEST_CASE("libvirt: questions to a guest's agent are answered once, also where there is none") {
+// The test driver cannot set an agent timeout, so the adapter does not call the agent at all.
+TEST_CASE("libvirt: every agent call gets one reply, even if the domain has no agent") {
   Node node;
   LibvirtHypervisor& agents = *node.hypervisor;
-  node.hypervisor->start(start_order(vm(20), 40));
+  node.hypervisor->start(start_request(vm(20), 40));
   REQUIRE(node.ended());
-  const auto alive = answer_of<AgentAlive>([&](auto told) { agents.ping(vm(20), 2000ms, told); });
-  CHECK(failed_as(alive, AgentFailure::Kind::not_asked));
+  const auto alive =
+      reply_of<AgentAlive>([&](auto on_reply) { agents.ping(vm(20), 2000ms, on_reply); });
+  CHECK(failed_as(alive, AgentFailure::Kind::not_sent));
   CHECK(node.hypervisor->calls().count("virDomainGetTime") == 0);
-  CHECK(failed_as(answer_of<std::string>([&](auto told) {
-                    agents.command(vm(20), R"({"execute":"guest-ping"})", 2000ms, told);
+  CHECK(failed_as(reply_of<std::string>([&](auto on_reply) {
+                    agents.command(vm(20), R"({"execute":"guest-ping"})", 2000ms, on_reply);
                   }),
-                  AgentFailure::Kind::not_asked));
-  const auto output = answer_of<GuestOutput>([&](auto told) { agents.output(vm(20), told); });
+                  AgentFailure::Kind::not_sent));
+  const auto output =
+      reply_of<GuestIoCounters>([&](auto on_reply) { agents.output(vm(20), on_reply); });
   REQUIRE(output);
   CHECK(node.hypervisor->calls().at("virDomainListGetStats") == 1);
-  const auto gone = answer_of<AgentAlive>([&](auto told) { agents.ping(vm(21), 2000ms, told); });
-  CHECK(failed_as(gone, AgentFailure::Kind::not_asked));
+  const auto gone =
+      reply_of<AgentAlive>([&](auto on_reply) { agents.ping(vm(21), 2000ms, on_reply); });
+  CHECK(failed_as(gone, AgentFailure::Kind::not_sent));
 }
 
-TEST_CASE("libvirt: where libvirt cannot be reached no agent was asked") {
+TEST_CASE("libvirt: if libvirt is unreachable, agent calls fail as not sent") {
   Node node("qemu+unix:///system?socket=/nowhere/libvirt-sock", 200ms);
   LibvirtHypervisor& agents = *node.hypervisor;
   using Kind = AgentFailure::Kind;
-  CHECK(failed_as(
-      answer_of<AgentAlive>([&](auto told) { agents.ping(vm(1), 100ms, told); }), Kind::not_asked));
-  CHECK(failed_as(answer_of<std::vector<std::string>>(
-                      [&](auto told) { agents.addresses(vm(1), 100ms, told); }),
-                  Kind::not_asked));
-  CHECK(failed_as(answer_of<GuestOutput>([&](auto told) { agents.output(vm(1), told); }),
-                  Kind::not_asked));
+  CHECK(failed_as(reply_of<AgentAlive>([&](auto on_reply) { agents.ping(vm(1), 100ms, on_reply); }),
+                  Kind::not_sent));
+  CHECK(failed_as(reply_of<std::vector<std::string>>(
+                      [&](auto on_reply) { agents.addresses(vm(1), 100ms, on_reply); }),
+                  Kind::not_sent));
+  CHECK(failed_as(reply_of<GuestIoCounters>([&](auto on_reply) { agents.output(vm(1), on_reply); }),
+                  Kind::not_sent));
 }
 
-TEST_CASE("libvirt: who does not migrate for a job is told which, and how it ends") {
+TEST_CASE("libvirt: the error for a blocked migration names the job and how to abort it") {
+  using Catch::Contains;
   using libvirt::disk_job_text;
   using libvirt::guest_job_text;
-  CHECK(disk_job_text("web1", "vda", VIR_DOMAIN_BLOCK_JOB_TYPE_COPY) ==
-        "a copy of its disk vda is under way: it can move when that has ended, or after "
-        "`virsh blockjob web1 vda --abort`");
-  // libvirt ends it by the job of the whole guest only.
-  CHECK(disk_job_text("web1", "vdb", VIR_DOMAIN_BLOCK_JOB_TYPE_BACKUP) ==
-        "a backup of its disk vdb is under way: it can move when that has ended, or after "
-        "`virsh domjobabort web1`");
-  CHECK(disk_job_text("web1", "vda", 99).starts_with("a job of its disk vda is under way"));
-  CHECK(guest_job_text("web1", VIR_DOMAIN_JOB_OPERATION_DUMP) ==
-        "a dump of it is under way: it can move when that has ended, or after "
-        "`virsh domjobabort web1`");
-  CHECK(guest_job_text("web1", 99).starts_with("a job of it is under way"));
+  CHECK_THAT(disk_job_text("web1", "vda", VIR_DOMAIN_BLOCK_JOB_TYPE_COPY),
+             Contains("copy") && Contains("virsh blockjob web1 vda --abort"));
+  // A backup can be aborted only for the whole domain.
+  CHECK_THAT(disk_job_text("web1", "vdb", VIR_DOMAIN_BLOCK_JOB_TYPE_BACKUP),
+             Contains("backup") && Contains("vdb") && Contains("virsh domjobabort web1"));
+  CHECK_THAT(disk_job_text("web1", "vda", 99), Contains("a job") && Contains("vda"));
+  CHECK_THAT(guest_job_text("web1", VIR_DOMAIN_JOB_OPERATION_DUMP),
+             Contains("dump") && Contains("virsh domjobabort web1"));
+  CHECK_THAT(guest_job_text("web1", 99), Contains("a job"));
 }
+
+}  // namespace libvirt_hypervisor_test

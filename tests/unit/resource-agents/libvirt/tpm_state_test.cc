@@ -6,6 +6,8 @@
 #include "resource-agents/libvirt/hook/decision.h"
 #include "tests/support/temporary_folder.h"
 
+namespace tpm_state_test {
+
 using namespace clusterd;
 using namespace clusterd::libvirt;
 namespace fs = std::filesystem;
@@ -54,7 +56,7 @@ TEST_CASE("tpm: started and migrated domains keep the state of an emulated TPM")
         std::string::npos);
 }
 
-TEST_CASE("tpm: the hook saves only a state of the cluster that libvirt would delete") {
+TEST_CASE("tpm: the hook saves the state only for a protected VM, if libvirt would delete it") {
   using hook::FilePresence;
   using hook::TpmAction;
   const auto action = [](const char* operation, const char* backend, FilePresence protection) {
@@ -78,7 +80,7 @@ TEST_CASE_METHOD(Storage, "tpm: the latest saved state is restored, and stays pr
     CHECK(read() == content);
     fs::remove_all(state);
   }
-  REQUIRE(save_tpm_state(folder.path, kDomain).ok());  // after a refused start
+  REQUIRE(save_tpm_state(folder.path, kDomain).ok());  // after a rejected start
   CHECK(fs::status(saved / "tpm2").permissions() == fs::perms::owner_all);
   REQUIRE(restore_tpm_state(folder.path, kDomain).ok());
   CHECK(read() == "new");
@@ -108,3 +110,5 @@ TEST_CASE_METHOD(Storage, "tpm: a restore that fails keeps the saved state") {
   REQUIRE(restore_tpm_state(folder.path, kDomain).ok());
   CHECK(read() == "secret");
 }
+
+}  // namespace tpm_state_test

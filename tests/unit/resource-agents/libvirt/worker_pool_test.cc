@@ -5,6 +5,8 @@
 
 #include "resource-agents/libvirt/slow_agents.h"
 
+namespace worker_pool_test {
+
 using namespace clusterd;
 using namespace clusterd::libvirt;
 using namespace std::chrono_literals;
@@ -17,7 +19,7 @@ VmId vm(std::uint8_t n) {
   return id;
 }
 
-// A pool whose work never opens the connections it gets.
+// A pool whose sessions are never connected.
 struct Bench {
   CallCounter calls;
   WorkerPool pool;
@@ -26,7 +28,7 @@ struct Bench {
       : pool([this] { return std::make_unique<Session>("test:///default", calls); }, options) {}
 };
 
-// Stands for a libvirt call that does not return until it is let go.
+// Simulates a libvirt call that blocks until the gate is opened.
 struct Gate {
   std::promise<void> opener;
   std::shared_future<void> opened = opener.get_future().share();
@@ -38,104 +40,104 @@ bool soon(const std::future<T>& future) {
 }
 
 Work blocked(WorkKind kind, VmId lane, const Gate& gate, Clock::duration timeout,
-             std::shared_ptr<std::promise<std::string>> answer) {
+             std::shared_ptr<std::promise<std::string>> reply) {
   return {kind, lane, Clock::now() + timeout,
-          [opened = gate.opened, answer](Session&, Ticket& ticket) {
+          [opened = gate.opened, reply](Session&, Ticket& ticket) {
             opened.wait();
-            if (ticket.claim()) answer->set_value("done");
+            if (ticket.claim()) reply->set_value("done");
           },
-          [answer] { answer->set_value("expired"); }};
+          [reply] { reply->set_value("expired"); }};
 }
 
-Work quick(WorkKind kind, VmId lane, std::shared_ptr<std::promise<std::string>> answer) {
+Work quick(WorkKind kind, VmId lane, std::shared_ptr<std::promise<std::string>> reply) {
   return {kind, lane, Clock::now() + 10s,
-          [answer](Session&, Ticket& ticket) {
-            if (ticket.claim()) answer->set_value("done");
+          [reply](Session&, Ticket& ticket) {
+            if (ticket.claim()) reply->set_value("done");
           },
-          [answer] { answer->set_value("expired"); }};
+          [reply] { reply->set_value("expired"); }};
 }
 
-std::shared_ptr<std::promise<std::string>> answer() {
+std::shared_ptr<std::promise<std::string>> reply() {
   return std::make_shared<std::promise<std::string>>();
 }
 
 }  // namespace
 
-TEST_CASE("workers: a stuck call is answered once, by its deadline, and counted") {
+TEST_CASE("workers: a blocked call expires once, at its deadline, and is counted as stuck") {
   Bench bench;
   Gate gate;
-  const auto stuck = answer();
-  auto told = stuck->get_future();
+  const auto stuck = reply();
+  auto result = stuck->get_future();
   bench.pool.submit(blocked(WorkKind::start, vm(1), gate, 30ms, stuck));
-  REQUIRE(soon(told));
-  CHECK(told.get() == "expired");
+  REQUIRE(soon(result));
+  CHECK(result.get() == "expired");
   CHECK(bench.pool.stuck() == 1);
-  gate.opener.set_value();  // the late result must not answer again: the promise would throw
-  const auto next = answer();
+  gate.opener.set_value();  // a second result would make the promise throw
+  const auto next = reply();
   auto after = next->get_future();
   bench.pool.submit(quick(WorkKind::start, vm(1), next));
   REQUIRE(soon(after));
   CHECK(bench.pool.stuck() == 0);
 }
 
-TEST_CASE("workers: other VMs and looks at the stuck VM go on, its own lane waits") {
+TEST_CASE("workers: a blocked start delays only the starts and stops of the same VM") {
   Bench bench;
   Gate gate;
-  bench.pool.submit(blocked(WorkKind::start, vm(1), gate, 10s, answer()));
-  const auto other = answer();
-  auto other_told = other->get_future();
+  bench.pool.submit(blocked(WorkKind::start, vm(1), gate, 10s, reply()));
+  const auto other = reply();
+  auto other_result = other->get_future();
   bench.pool.submit(quick(WorkKind::start, vm(2), other));
-  const auto look = answer();
-  auto look_told = look->get_future();
-  bench.pool.submit(quick(WorkKind::look, vm(1), look));
-  REQUIRE(soon(other_told));
-  REQUIRE(soon(look_told));
-  const auto behind = answer();
-  auto behind_told = behind->get_future();
+  const auto query = reply();
+  auto query_result = query->get_future();
+  bench.pool.submit(quick(WorkKind::query, vm(1), query));
+  REQUIRE(soon(other_result));
+  REQUIRE(soon(query_result));
+  const auto behind = reply();
+  auto behind_result = behind->get_future();
   bench.pool.submit(quick(WorkKind::stop, vm(1), behind));
-  CHECK(behind_told.wait_for(50ms) == std::future_status::timeout);
+  CHECK(behind_result.wait_for(50ms) == std::future_status::timeout);
   gate.opener.set_value();
-  REQUIRE(soon(behind_told));
-  CHECK(behind_told.get() == "done");
+  REQUIRE(soon(behind_result));
+  CHECK(behind_result.get() == "done");
 }
 
-TEST_CASE("workers: what waits beyond its deadline expires and is never run") {
+TEST_CASE("workers: queued work that misses its deadline expires and never runs") {
   WorkerOptions options;
   options.threads = {1, 1, 1, 1};
   Bench bench(options);
   Gate gate;
-  bench.pool.submit(blocked(WorkKind::start, vm(1), gate, 10s, answer()));
+  bench.pool.submit(blocked(WorkKind::start, vm(1), gate, 10s, reply()));
   bool ran = false;
-  const auto waiting = answer();
-  auto told = waiting->get_future();
+  const auto waiting = reply();
+  auto result = waiting->get_future();
   bench.pool.submit({WorkKind::start, vm(2), Clock::now() + 30ms,
                      [&ran](Session&, Ticket&) { ran = true; },
                      [waiting] { waiting->set_value("expired"); }});
-  REQUIRE(soon(told));
+  REQUIRE(soon(result));
   CHECK(bench.pool.stuck() == 0);
   gate.opener.set_value();
-  const auto next = answer();
+  const auto next = reply();
   auto after = next->get_future();
   bench.pool.submit(quick(WorkKind::start, vm(3), next));
   REQUIRE(soon(after));
   CHECK_FALSE(ran);
 }
 
-TEST_CASE("workers: threads are bounded and end when idle") {
+TEST_CASE("workers: the number of threads is limited, and idle threads exit") {
   WorkerOptions options;
   options.threads = {3, 1, 1, 1};
   options.idle = 20ms;
   Bench bench(options);
   Gate gate;
-  std::vector<std::future<std::string>> told;
+  std::vector<std::future<std::string>> result;
   for (std::uint8_t n = 0; n < 12; ++n) {
-    const auto promise = answer();
-    told.push_back(promise->get_future());
+    const auto promise = reply();
+    result.push_back(promise->get_future());
     bench.pool.submit(blocked(WorkKind::start, vm(n), gate, 10s, promise));
   }
   CHECK(bench.pool.threads() <= 3);
   gate.opener.set_value();
-  for (auto& future : told) {
+  for (auto& future : result) {
     REQUIRE(soon(future));
     CHECK(future.get() == "done");
   }
@@ -144,17 +146,17 @@ TEST_CASE("workers: threads are bounded and end when idle") {
   CHECK(bench.pool.threads() == 0);
 }
 
-TEST_CASE("workers: the end does not wait for a stuck call") {
+TEST_CASE("workers: the destructor does not wait for a blocked call") {
   Gate gate;
   const auto begun = Clock::now();
   {
     WorkerOptions options;
-    options.parting = 50ms;
-    // The stuck thread outlives the pool; so what it touches must be its own.
+    options.shutdown_timeout = 50ms;
+    // The blocked thread outlives the pool, so it must own everything that it uses.
     auto calls = std::make_shared<CallCounter>();
     WorkerPool pool([calls] { return std::make_unique<Session>("test:///default", *calls); },
                     options);
-    pool.submit(blocked(WorkKind::stop, vm(1), gate, 20s, answer()));
+    pool.submit(blocked(WorkKind::stop, vm(1), gate, 20s, reply()));
     while (pool.threads() == 0) std::this_thread::yield();
   }
   CHECK(Clock::now() - begun < 10s);
@@ -174,11 +176,11 @@ TEST_CASE("workers: slow agents leave libvirtd's workers free and do not delay t
   for (std::uint8_t i = 1; i <= 30; ++i) {
     agents.record(vm(i), now - 3s, now);
     agents.record(vm(i), now, now);  // a quick reply does not end the penalty
-    bench.pool.submit(blocked(agents.kind_for(vm(i), now), vm(i), gate, 60s, answer()));
+    bench.pool.submit(blocked(agents.kind_for(vm(i), now), vm(i), gate, 60s, reply()));
   }
   CHECK(bench.pool.threads() == threads(WorkKind::slow_agent));
   agents.record(vm(99), now - 5ms, now);
-  const auto other = answer();
+  const auto other = reply();
   bench.pool.submit(quick(agents.kind_for(vm(99), now), vm(99), other));
   CHECK(other->get_future().get() == "done");
   CHECK(agents.kind_for(vm(1), now + SlowAgents::kPenalty) == WorkKind::agent);
@@ -195,3 +197,5 @@ TEST_CASE("workers: a timed task runs when it is due, without a worker thread") 
   CHECK(when.get() >= due);
   CHECK(bench.pool.threads() == 0);
 }
+
+}  // namespace worker_pool_test

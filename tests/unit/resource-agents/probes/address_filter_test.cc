@@ -1,4 +1,4 @@
-// Which agent-reported addresses are probed. The prober's tests count real connections.
+// Tests which agent-reported addresses are probed. The prober tests count real connections.
 #include "resource-agents/probes/address_filter.h"
 
 #include <ifaddrs.h>
@@ -7,6 +7,8 @@
 
 #include "resource-agents/probes/socket_address.h"
 #include "tests/unit/resource-agents/probes/fake_guest.h"
+
+namespace address_filter_test {
 
 using namespace clusterd;
 using namespace clusterd::probe_test;
@@ -38,13 +40,13 @@ struct ReportingGuest : Bench {
     agent.on_addresses = [this](VmId) { return reported; };
   }
   void watch(const std::string& declared = "", const List& networks = {}) {
-    WatchGuest order = watch_order(vm(1), 1, {probe(ProbeKind::tcp, server.port)}, declared);
-    order.policy.networks = networks;
-    prober->watch(order);
+    WatchGuest request = watch_request(vm(1), 1, {probe(ProbeKind::tcp, server.port)}, declared);
+    request.policy.networks = networks;
+    prober->watch(request);
   }
   void wait_for_more_checks() {
-    const auto before = prober->counts().inconclusive;
-    REQUIRE(eventually([&] { return prober->counts().inconclusive >= before + 5; }));
+    const auto before = counts().inconclusive;
+    REQUIRE(eventually([&] { return counts().inconclusive >= before + 5; }));
   }
   ~ReportingGuest() { prober.reset(); }
 
@@ -145,7 +147,7 @@ TEST_CASE_METHOD(ReportingGuest, "probes: a rejected address gets no connection 
   prober->exclude(excluded);
   watch("", networks);
   wait_for_more_checks();
-  agent.change([](FakeAgent& fake) { fake.on_addresses = [](VmId) { return silent(); }; });
+  agent.change([](FakeAgent& fake) { fake.on_addresses = [](VmId) { return unresponsive(); }; });
   wait_for_more_checks();
   CHECK(contains(sink.first(vm(1)).detail, "127.0.0.1"));
   for (const auto& result : sink.checked(vm(1))) CHECK(result.outcome == CheckOutcome::unknown);
@@ -168,7 +170,7 @@ TEST_CASE_METHOD(ReportingGuest, "probes: a cached address is dropped when it be
   wait_for_more_checks();
   CHECK(sink.checked(vm(1)).back().outcome == CheckOutcome::unknown);
   // The check resumes with the last reported address even if the agent has died in the meantime.
-  agent.change([](FakeAgent& fake) { fake.on_addresses = [](VmId) { return silent(); }; });
+  agent.change([](FakeAgent& fake) { fake.on_addresses = [](VmId) { return unresponsive(); }; });
   prober->exclude({});
   CHECK(eventually([&] { return sink.checked(vm(1)).back().outcome == CheckOutcome::passed; }));
 }
@@ -179,7 +181,7 @@ TEST_CASE_METHOD(ReportingGuest, "probes: a script never receives a rejected add
   Probe script = probe(ProbeKind::script);
   script.name = "script";
   script.command = {"/bin/sh", "-c", "test -n \"$CLUSTERD_ADDRESS\""};
-  prober->watch(watch_order(vm(1), 1, {probe(ProbeKind::tcp, server.port), script}, ""));
+  prober->watch(watch_request(vm(1), 1, {probe(ProbeKind::tcp, server.port), script}, ""));
   const auto script_was = [&](CheckOutcome outcome) {
     const auto results = sink.checked(vm(1));
     return std::any_of(results.begin(), results.end(), [&](const GuestChecked& result) {
@@ -203,3 +205,5 @@ TEST_CASE("probes: an HTTP redirect does not lead to a second connection") {
   CHECK(bench.first_of(probe(ProbeKind::http, guest.port)).outcome == CheckOutcome::failed);
   CHECK(target.served == 0);
 }
+
+}  // namespace address_filter_test

@@ -1,4 +1,4 @@
-// Commands in guests, scripts on the host, repairs.
+// Tests exec probes, script probes and repair commands.
 #include <signal.h>
 #include <stdlib.h>
 
@@ -9,6 +9,8 @@
 #include "tests/support/temporary_folder.h"
 #include "tests/unit/resource-agents/probes/fake_guest.h"
 
+namespace command_probes_test {
+
 using namespace clusterd;
 using namespace clusterd::probe_test;
 
@@ -17,27 +19,27 @@ namespace {
 constexpr auto kPassed = CheckOutcome::passed;
 constexpr auto kFailed = CheckOutcome::failed;
 
-// The agent's side of guest-exec. Used under the agent's lock.
+// Simulates guest-exec in an agent. Access it only under the agent's lock.
 struct Guest {
   int begun = 0;
   int reaped = 0;
-  int most_alive = 0;
+  int max_alive = 0;
   int next_pid = 100;
   std::map<int, bool> alive;  // pid -> still running
   bool runs_on = false;       // commands do not end
   std::string end = R"("exitcode":0)";
   nlohmann::json last;
 
-  AgentAnswer<std::string> answer(const nlohmann::json& asked) {
-    if (asked.at("execute") == "guest-exec") {
-      last = asked;
+  AgentReply<std::string> reply(const nlohmann::json& sent) {
+    if (sent.at("execute") == "guest-exec") {
+      last = sent;
       ++begun;
       alive[++next_pid] = true;
-      most_alive = std::max(most_alive, static_cast<int>(alive.size()));
+      max_alive = std::max(max_alive, static_cast<int>(alive.size()));
       return R"({"return":{"pid":)" + std::to_string(next_pid) + "}}";
     }
-    const int pid = asked.at("arguments").at("pid");
-    if (!alive.contains(pid)) return refused("PID " + std::to_string(pid) + " does not exist");
+    const int pid = sent.at("arguments").at("pid");
+    if (!alive.contains(pid)) return rejected("PID " + std::to_string(pid) + " does not exist");
     if (runs_on) return R"({"return":{"exited":false}})";
     alive.erase(pid);
     ++reaped;
@@ -49,12 +51,12 @@ struct GuestBench : Bench {
   Guest guest;
 
   GuestBench() {
-    agent.on_command = [this](VmId, const nlohmann::json& asked) { return guest.answer(asked); };
+    agent.on_command = [this](VmId, const nlohmann::json& sent) { return guest.reply(sent); };
   }
   ~GuestBench() { prober.reset(); }
 
   template <class T>
-  T look(T Guest::*member) {
+  T read(T Guest::*member) {
     const std::lock_guard lock(agent.mutex);
     return guest.*member;
   }
@@ -69,21 +71,21 @@ Probe exec_probe(Duration timeout = 10s) {
   return exec;
 }
 
-GuestChecked exec_told(const std::string& end) {
+GuestChecked exec_result(const std::string& end) {
   GuestBench bench;
   bench.guest.end = end;
-  const auto told = bench.first_of(exec_probe());
-  CHECK(told.detail.size() <= 200);
-  CHECK(is_utf8(told.detail));
-  CHECK_FALSE(has_control(told.detail));
-  return told;
+  const auto result = bench.first_of(exec_probe());
+  CHECK(result.detail.size() <= 200);
+  CHECK(is_utf8(result.detail));
+  CHECK_FALSE(has_control(result.detail));
+  return result;
 }
 
-WatchGuest repair_order(Duration timeout = 10s) {
-  WatchGuest order = watch_order(vm(1), 4, {});
-  order.policy.repair = {"/bin/fix"};
-  order.policy.repair_timeout = timeout;
-  return order;
+WatchGuest repair_request(Duration timeout = 10s) {
+  WatchGuest request = watch_request(vm(1), 4, {});
+  request.policy.repair = {"/bin/fix"};
+  request.policy.repair_timeout = timeout;
+  return request;
 }
 
 Probe script_probe(const std::string& text, Duration timeout = 10s) {
@@ -94,73 +96,74 @@ Probe script_probe(const std::string& text, Duration timeout = 10s) {
 
 }  // namespace
 
-TEST_CASE("probes: exec passes by exit code 0 and is reaped") {
+TEST_CASE("probes: exec passes with exit code 0, and the command is reaped") {
   GuestBench bench;
   CHECK(bench.first_of(exec_probe()).outcome == kPassed);
-  REQUIRE(eventually([&] { return bench.look(&Guest::reaped) >= 5; }));
+  REQUIRE(eventually([&] { return bench.read(&Guest::reaped) >= 5; }));
   CHECK(bench.sink.checked(vm(1)).size() == 1);
-  CHECK(bench.look(&Guest::most_alive) == 1);
-  const auto asked = bench.look(&Guest::last).at("arguments");
-  CHECK(asked.at("path") == "/bin/check");
-  CHECK(asked.at("arg") == nlohmann::json({"--fast", "a b"}));
-  CHECK(asked.at("capture-output") == true);
+  CHECK(bench.read(&Guest::max_alive) == 1);
+  const auto sent = bench.read(&Guest::last).at("arguments");
+  CHECK(sent.at("path") == "/bin/check");
+  CHECK(sent.at("arg") == nlohmann::json({"--fast", "a b"}));
+  CHECK(sent.at("capture-output") == true);
 }
 
-TEST_CASE("probes: exec fails by exit code or signal, with the command's last words") {
+TEST_CASE("probes: exec fails on another exit code or a signal, with the end of the output") {
   // "disk full\n"
-  const auto code = exec_told(R"("exitcode":3,"out-data":"b2sK","err-data":"ZGlzayBmdWxsCg==")");
+  const auto code = exec_result(R"("exitcode":3,"out-data":"b2sK","err-data":"ZGlzayBmdWxsCg==")");
   CHECK(code.outcome == kFailed);
   CHECK(code.detail == "exit code 3: disk full");
-  const auto signal = exec_told(R"("signal":9)");
+  const auto signal = exec_result(R"("signal":9)");
   CHECK(signal.outcome == kFailed);
-  CHECK(signal.detail == "ended by signal 9");
+  CHECK(signal.detail == "killed by signal 9");
 }
 
-TEST_CASE("probes: exec output of megabytes or of garbage harms nobody") {
-  const auto big = exec_told(R"("exitcode":1,"out-data":")" + std::string(10'000'000, '/') + "\"");
+TEST_CASE("probes: exec tolerates huge and malformed replies") {
+  const auto big =
+      exec_result(R"("exitcode":1,"out-data":")" + std::string(10'000'000, '/') + "\"");
   CHECK(big.outcome == kFailed);
   CHECK(contains(big.detail, "exit code 1: ???"));
-  CHECK(exec_told(R"("exitcode":0,"out-data":"=#!\u0000","x":[[[]]])").outcome == kPassed);
-  CHECK(exec_told(R"("exitcode":99999999999)").outcome == kFailed);
-  CHECK(exec_told("\"exitcode\":\"0\"").outcome == kFailed);
-  CHECK(exec_told("\"exitcode\":null").outcome == kFailed);
-  CHECK(exec_told("\xff\xfe").outcome == kFailed);
-  CHECK(exec_told("\"a\":" + std::string(1'000'000, '[')).outcome == kFailed);
+  CHECK(exec_result(R"("exitcode":0,"out-data":"=#!\u0000","x":[[[]]])").outcome == kPassed);
+  CHECK(exec_result(R"("exitcode":99999999999)").outcome == kFailed);
+  CHECK(exec_result("\"exitcode\":\"0\"").outcome == kFailed);
+  CHECK(exec_result("\"exitcode\":null").outcome == kFailed);
+  CHECK(exec_result("\xff\xfe").outcome == kFailed);
+  CHECK(exec_result("\"a\":" + std::string(1'000'000, '[')).outcome == kFailed);
 }
 
-TEST_CASE("probes: exec that hangs fails at each interval, runs once, and is reaped in the end") {
+TEST_CASE("probes: a hung exec fails at each interval, runs only once and is finally reaped") {
   GuestBench bench;
   bench.guest.runs_on = true;
-  const auto told = bench.first_of(exec_probe(60ms));
-  CHECK(told.outcome == kFailed);
-  CHECK(told.detail == "not over within 0.06 s");
+  const auto result = bench.first_of(exec_probe(60ms));
+  CHECK(result.outcome == kFailed);
+  CHECK(result.detail == "timed out after 0.06 s");
   REQUIRE(eventually([&] { return bench.sink.checked(vm(1)).size() >= 4; }));
-  CHECK(bench.sink.checked(vm(1))[2].detail == "the run before this one is not over yet");
-  CHECK(bench.look(&Guest::begun) == 1);
+  CHECK(bench.sink.checked(vm(1))[2].detail == "the previous run has not finished");
+  CHECK(bench.read(&Guest::begun) == 1);
   bench.change_guest([](Guest& guest) { guest.runs_on = false; });
   REQUIRE(eventually([&] { return bench.sink.checked(vm(1)).back().outcome == kPassed; }));
-  CHECK(bench.look(&Guest::begun) >= 2);
-  CHECK(bench.look(&Guest::most_alive) == 1);
+  CHECK(bench.read(&Guest::begun) >= 2);
+  CHECK(bench.read(&Guest::max_alive) == 1);
 }
 
 TEST_CASE("probes: exec of an ended watch is reaped, and a new watch waits for it") {
   GuestBench bench;
   bench.guest.runs_on = true;
   bench.start();
-  bench.prober->watch(watch_order(vm(1), 1, {exec_probe()}));
-  REQUIRE(eventually([&] { return bench.look(&Guest::begun) == 1; }));
-  bench.prober->watch(watch_order(vm(1), 2, {exec_probe(60ms)}));
-  const auto told = bench.sink.first(vm(1));
-  CHECK(told.watch == 2);
-  CHECK(told.detail == "the run before this one is not over yet");
-  CHECK(bench.look(&Guest::begun) == 1);
+  bench.prober->watch(watch_request(vm(1), 1, {exec_probe()}));
+  REQUIRE(eventually([&] { return bench.read(&Guest::begun) == 1; }));
+  bench.prober->watch(watch_request(vm(1), 2, {exec_probe(60ms)}));
+  const auto result = bench.sink.first(vm(1));
+  CHECK(result.watch == 2);
+  CHECK(result.detail == "the previous run has not finished");
+  CHECK(bench.read(&Guest::begun) == 1);
   bench.prober->unwatch({vm(1)});
   bench.change_guest([](Guest& guest) { guest.runs_on = false; });
-  CHECK(eventually([&] { return bench.look(&Guest::reaped) == 1; }));
-  CHECK(bench.look(&Guest::begun) == 1);
+  CHECK(eventually([&] { return bench.read(&Guest::reaped) == 1; }));
+  CHECK(bench.read(&Guest::begun) == 1);
 }
 
-TEST_CASE("probes: exec goes on after the agent forgot its command") {
+TEST_CASE("probes: exec recovers after the agent has lost the command") {
   GuestBench bench;
   bench.guest.runs_on = true;
   (void)bench.first_of(exec_probe(60ms));
@@ -171,55 +174,54 @@ TEST_CASE("probes: exec goes on after the agent forgot its command") {
   CHECK(eventually([&] { return bench.sink.checked(vm(1)).back().outcome == kPassed; }));
 }
 
-TEST_CASE("probes: exec tells whether the agent is silent, refuses, is frozen or was not asked") {
+TEST_CASE("probes: exec fails if the agent is unresponsive or rejects it, and not otherwise") {
   Bench bench;
-  bench.agent.on_command = [](VmId of, const nlohmann::json&) -> AgentAnswer<std::string> {
-    if (of == vm(1)) return silent();
-    if (of == vm(2)) return refused("guest-exec has been disabled");
+  bench.agent.on_command = [](VmId of, const nlohmann::json&) -> AgentReply<std::string> {
+    if (of == vm(1)) return unresponsive();
+    if (of == vm(2)) return rejected("guest-exec has been disabled");
     if (of == vm(3)) return frozen();
-    return not_asked();
+    return not_sent();
   };
   bench.start();
-  for (unsigned i = 1; i <= 4; ++i) bench.prober->watch(watch_order(vm(i), 1, {exec_probe()}));
+  for (unsigned i = 1; i <= 4; ++i) bench.prober->watch(watch_request(vm(i), 1, {exec_probe()}));
   CHECK(bench.sink.first(vm(1)).outcome == kFailed);
   CHECK(bench.sink.first(vm(2)).outcome == kFailed);
   CHECK(contains(bench.sink.first(vm(2)).detail, "has been disabled"));
-  REQUIRE(eventually([&] { return bench.prober->counts().inconclusive >= 10; }));
+  REQUIRE(eventually([&] { return bench.counts().inconclusive >= 10; }));
   CHECK(bench.sink.checked(vm(3)).empty());
   CHECK(bench.sink.checked(vm(4)).empty());
 }
 
-TEST_CASE("probes: exec that froze under way is neither told nor run twice") {
+TEST_CASE("probes: an exec that a freeze interrupts is neither reported nor run twice") {
   GuestBench bench;
   bench.guest.runs_on = true;
   bool thaw = false;
-  bench.agent.on_command = [&](VmId, const nlohmann::json& asked) -> AgentAnswer<std::string> {
-    if (asked.at("execute") != "guest-exec" && !thaw) return frozen();
-    return bench.guest.answer(asked);
+  bench.agent.on_command = [&](VmId, const nlohmann::json& sent) -> AgentReply<std::string> {
+    if (sent.at("execute") != "guest-exec" && !thaw) return frozen();
+    return bench.guest.reply(sent);
   };
   bench.start();
-  bench.prober->watch(watch_order(vm(1), 1, {exec_probe()}));
-  REQUIRE(eventually([&] { return bench.prober->counts().inconclusive >= 4; }));
+  bench.prober->watch(watch_request(vm(1), 1, {exec_probe()}));
+  REQUIRE(eventually([&] { return bench.counts().inconclusive >= 4; }));
   CHECK(bench.sink.checked(vm(1)).empty());
-  CHECK(bench.look(&Guest::begun) == 1);
+  CHECK(bench.read(&Guest::begun) == 1);
   bench.change_guest([&](Guest& guest) {
     guest.runs_on = false;
     thaw = true;
   });
   CHECK(bench.sink.first(vm(1)).outcome == kPassed);
-  CHECK(bench.look(&Guest::most_alive) == 1);
+  CHECK(bench.read(&Guest::max_alive) == 1);
 }
 
-TEST_CASE("probes: a script passes by exit code 0 and knows its guest") {
+TEST_CASE("probes: a script passes with exit code 0 and receives only clusterd's environment") {
   const test::TemporaryFolder folder;
   Bench bench;
   ::setenv("CLUSTERD_SECRET", "x", 1);
-  const auto told =
-      bench.first_of(script_probe("env > " + folder.path + "/new; mv " + folder.path + "/new " +
-                                  folder.path + "/env"));
+  const auto result = bench.first_of(script_probe("env > " + folder.path + "/new; mv " +
+                                                  folder.path + "/new " + folder.path + "/env"));
   ::unsetenv("CLUSTERD_SECRET");
-  INFO(told.detail);
-  CHECK(told.outcome == kPassed);
+  INFO(result.detail);
+  CHECK(result.outcome == kPassed);
   std::ifstream file(folder.path + "/env");
   const std::string environment(std::istreambuf_iterator<char>(file), {});
   CHECK(contains(environment, "CLUSTERD_VM=web\n"));
@@ -229,14 +231,14 @@ TEST_CASE("probes: a script passes by exit code 0 and knows its guest") {
   CHECK_FALSE(contains(environment, "CLUSTERD_SECRET"));
 }
 
-TEST_CASE("probes: a script passes as an OCF agent's monitor does when its service runs") {
+TEST_CASE("probes: a script passes with the OCF exit codes of a running service") {
   Bench bench;
   bench.start();
   const std::vector<std::pair<int, CheckOutcome>> ends{
       {8, kPassed}, {190, kPassed}, {191, kPassed}, {7, kFailed}, {9, kFailed}};
   for (unsigned i = 0; i < ends.size(); ++i) {
     bench.prober->watch(
-        watch_order(vm(i), 1, {script_probe("exit " + std::to_string(ends[i].first))}));
+        watch_request(vm(i), 1, {script_probe("exit " + std::to_string(ends[i].first))}));
   }
   for (unsigned i = 0; i < ends.size(); ++i) {
     INFO(ends[i].first);
@@ -244,15 +246,15 @@ TEST_CASE("probes: a script passes as an OCF agent's monitor does when its servi
   }
 }
 
-TEST_CASE("probes: a script fails by any other end, with its last words") {
+TEST_CASE("probes: a script fails on any other exit, with the end of its output") {
   Bench bench;
   bench.start();
   const std::string fails = "echo $((1233 + 1)); echo 'no \033db' >&2; exit 7";
-  bench.prober->watch(watch_order(vm(1), 1, {script_probe(fails)}));
-  bench.prober->watch(watch_order(vm(2), 1, {script_probe("kill -9 $$")}));
+  bench.prober->watch(watch_request(vm(1), 1, {script_probe(fails)}));
+  bench.prober->watch(watch_request(vm(2), 1, {script_probe("kill -9 $$")}));
   Probe missing = probe(ProbeKind::script);
   missing.command = {"/nowhere/check"};
-  bench.prober->watch(watch_order(vm(3), 1, {missing}));
+  bench.prober->watch(watch_request(vm(3), 1, {missing}));
   CHECK(bench.sink.first(vm(1)).outcome == kFailed);
   CHECK(bench.sink.first(vm(1)).detail == "exit code 7: 1234 / no ?db");
   CHECK(bench.sink.first(vm(2)).outcome == kFailed);
@@ -278,12 +280,12 @@ TEST_CASE("probes: a script that any user can edit is not run, and its result is
   CHECK_FALSE(std::filesystem::exists(file + ".ran"));
 }
 
-TEST_CASE("probes: a probe without a command fails, and is no reason to crash") {
+TEST_CASE("probes: a probe without a command fails") {
   Bench bench;
   bench.start();
   Probe exec = probe(ProbeKind::exec);
   exec.name = "q";
-  bench.prober->watch(watch_order(vm(1), 1, {probe(ProbeKind::script), exec}));
+  bench.prober->watch(watch_request(vm(1), 1, {probe(ProbeKind::script), exec}));
   CHECK(bench.sink.outcomes(vm(1), 2) == std::vector<CheckOutcome>{kFailed, kFailed});
   CHECK(bench.sink.first(vm(1)).detail == "the probe has no command");
 }
@@ -291,12 +293,12 @@ TEST_CASE("probes: a probe without a command fails, and is no reason to crash") 
 TEST_CASE("probes: a script that hangs is killed with its children") {
   const test::TemporaryFolder folder;
   Bench bench;
-  const auto told = bench.first_of(script_probe(
-      "setsid sleep 1000 & echo $! $$ > " + folder.path + "/new; mv " + folder.path + "/new " +
-          folder.path + "/$$; wait",
-      1000ms));
-  CHECK(told.outcome == kFailed);
-  CHECK(told.detail == "not over within 1 s, and killed");
+  const auto result =
+      bench.first_of(script_probe("setsid sleep 1000 & echo $! $$ > " + folder.path + "/new; mv " +
+                                      folder.path + "/new " + folder.path + "/$$; wait",
+                                  1000ms));
+  CHECK(result.outcome == kFailed);
+  CHECK(result.detail == "timed out after 1 s and was killed");
   bench.prober.reset();
   int scripts = 0;
   for (const auto& file : std::filesystem::directory_iterator(folder.path)) {
@@ -312,19 +314,19 @@ TEST_CASE("probes: a script that hangs is killed with its children") {
 
 TEST_CASE("probes: a script's endless output is read and dropped") {
   Bench bench;
-  const auto told = bench.first_of(script_probe("yes 'so much to say'", 500ms));
-  CHECK(told.outcome == kFailed);
-  CHECK(contains(told.detail, "killed"));
+  const auto result = bench.first_of(script_probe("yes 'endless output'", 500ms));
+  CHECK(result.outcome == kFailed);
+  CHECK(contains(result.detail, "killed"));
 }
 
-TEST_CASE("probes: too many scripts at a time are not run, and not told") {
+TEST_CASE("probes: scripts beyond the concurrency limit are inconclusive") {
   Bench bench;
   GuestProberOptions options = quick();
   options.scripts = 1;
   bench.start(options);
-  bench.prober->watch(watch_order(vm(1), 1, {script_probe("sleep 1000", 600s)}));
-  bench.prober->watch(watch_order(vm(2), 1, {script_probe("sleep 1000", 600s)}));
-  REQUIRE(eventually([&] { return bench.prober->counts().inconclusive >= 3; }));
+  bench.prober->watch(watch_request(vm(1), 1, {script_probe("sleep 1000", 600s)}));
+  bench.prober->watch(watch_request(vm(2), 1, {script_probe("sleep 1000", 600s)}));
+  REQUIRE(eventually([&] { return bench.counts().inconclusive >= 3; }));
   CHECK(bench.sink.checked(vm(1)).empty());
   CHECK(bench.sink.checked(vm(2)).empty());
 }
@@ -332,35 +334,35 @@ TEST_CASE("probes: too many scripts at a time are not run, and not told") {
 TEST_CASE("probes: a repair runs the policy's command in the guest") {
   GuestBench bench;
   bench.start();
-  bench.prober->watch(repair_order());
-  bench.prober->repair({vm(1), 3});  // an older watch: no answer
-  bench.prober->repair({vm(2), 4});  // not watched: no answer
+  bench.prober->watch(repair_request());
+  bench.prober->repair({vm(1), 3});  // an older watch: ignored
+  bench.prober->repair({vm(2), 4});  // not watched: ignored
   bench.prober->repair({vm(1), 4});
   REQUIRE(eventually([&] { return !bench.sink.repaired().empty(); }));
   CHECK(bench.sink.repaired().front().ok);
   CHECK(bench.sink.repaired().front().watch == 4);
-  CHECK(bench.look(&Guest::last).at("arguments").at("path") == "/bin/fix");
+  CHECK(bench.read(&Guest::last).at("arguments").at("path") == "/bin/fix");
   bench.change_guest([](Guest& guest) { guest.end = R"("exitcode":1,"out-data":"bm8=")"; });
   bench.prober->repair({vm(1), 4});
   REQUIRE(eventually([&] { return bench.sink.repaired().size() == 2; }));
   CHECK_FALSE(bench.sink.repaired().back().ok);
   CHECK(bench.sink.repaired().back().detail == "exit code 1: no");
-  CHECK(bench.look(&Guest::begun) == 2);
+  CHECK(bench.read(&Guest::begun) == 2);
 }
 
-TEST_CASE("probes: a repair is answered once, at its timeout at the latest") {
+TEST_CASE("probes: a repair reports its result once, at its timeout at the latest") {
   Bench bench;
-  bench.agent.on_command = nullptr;  // nobody answers
+  bench.agent.on_command = nullptr;  // the agent never replies
   bench.start();
-  bench.prober->watch(repair_order(100ms));
+  bench.prober->watch(repair_request(100ms));
   bench.prober->repair({vm(1), 4});
   REQUIRE(eventually([&] { return !bench.sink.repaired().empty(); }));
   CHECK_FALSE(bench.sink.repaired().front().ok);
-  CHECK(bench.sink.repaired().front().detail == "not over within 0.1 s");
+  CHECK(bench.sink.repaired().front().detail == "timed out after 0.1 s");
   bench.agent.change([](FakeAgent& agent) {
-    for (const auto& answer : agent.kept) answer();
+    for (const auto& reply : agent.kept) reply();
   });
-  WatchGuest bare = repair_order();
+  WatchGuest bare = repair_request();
   bare.watch = 5;
   bare.policy.repair.clear();
   bench.prober->watch(bare);
@@ -369,3 +371,5 @@ TEST_CASE("probes: a repair is answered once, at its timeout at the latest") {
   CHECK_FALSE(bench.sink.repaired().back().ok);
   CHECK(bench.sink.repaired().back().watch == 5);
 }
+
+}  // namespace command_probes_test

@@ -1,5 +1,4 @@
-// What the tests of the prober share: an agent whose answers the test decides, a sink that can be
-// waited on, and a server on the loopback.
+// Fixtures for the prober's tests: a scripted guest agent, an event sink and a loopback server.
 #pragma once
 
 #include <netinet/in.h>
@@ -19,6 +18,7 @@
 #include <thread>
 #include <vector>
 
+#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/ports/sink.h"
 #include "resource-agents/libvirt/guest_agent.h"
 #include "resource-agents/probes/guest_prober.h"
@@ -29,8 +29,8 @@ using namespace std::chrono_literals;
 using Clock = std::chrono::steady_clock;
 
 inline bool eventually(const std::function<bool()>& condition,
-                       std::chrono::milliseconds patience = 20s) {
-  const auto limit = Clock::now() + patience;
+                       std::chrono::milliseconds timeout = 20s) {
+  const auto limit = Clock::now() + timeout;
   while (!condition()) {
     if (Clock::now() > limit) return false;
     std::this_thread::sleep_for(2ms);
@@ -45,17 +45,10 @@ inline VmId vm(unsigned n) {
   return id;
 }
 
-// Collects what is told of guests.
-class Sink final : public EventSink {
+class ResultSink final : public Sink<ProberEvent> {
  public:
-  std::function<void(const Event&)> on_post;  // set before the prober is made
+  std::function<void(const ProberEvent&)> on_post;  // set it before the prober is created
 
-  void post(Event event) override {
-    if (on_post) on_post(event);
-    const std::lock_guard lock(mutex_);
-    if (const auto* checked = std::get_if<GuestChecked>(&event)) checked_.push_back(*checked);
-    if (const auto* repaired = std::get_if<GuestRepaired>(&event)) repaired_.push_back(*repaired);
-  }
   std::vector<GuestChecked> checked(VmId of) const {
     const std::lock_guard lock(mutex_);
     std::vector<GuestChecked> found;
@@ -68,7 +61,7 @@ class Sink final : public EventSink {
     const std::lock_guard lock(mutex_);
     return repaired_;
   }
-  // The first `count` outcomes of this VM, once they are there.
+  // Waits for the first `count` outcomes of a VM and returns them.
   std::vector<CheckOutcome> outcomes(VmId of, std::size_t count) const {
     REQUIRE(eventually([&] { return checked(of).size() >= count; }));
     std::vector<CheckOutcome> found;
@@ -76,53 +69,69 @@ class Sink final : public EventSink {
     found.resize(count);
     return found;
   }
-  // The first event of this VM.
+  // Waits for the first result of a VM and returns it.
   GuestChecked first(VmId of) const {
     REQUIRE(eventually([&] { return !checked(of).empty(); }));
     return checked(of).front();
   }
 
  private:
+  void on_posted(ProberEvent event) override {
+    if (on_post) on_post(event);
+    const std::lock_guard lock(mutex_);
+    if (const auto* checked = std::get_if<GuestChecked>(&event)) checked_.push_back(*checked);
+    if (const auto* repaired = std::get_if<GuestRepaired>(&event)) repaired_.push_back(*repaired);
+  }
+
   mutable std::mutex mutex_;
   std::vector<GuestChecked> checked_;
   std::vector<GuestRepaired> repaired_;
 };
 
-inline AgentFailure silent() { return {AgentFailure::Kind::silent, "agent not connected"}; }
-inline AgentFailure frozen() { return {AgentFailure::Kind::frozen, "in frozen state"}; }
-inline AgentFailure refused(const std::string& why) { return {AgentFailure::Kind::refused, why}; }
-inline AgentFailure not_asked() { return {AgentFailure::Kind::not_asked, "libvirt is away"}; }
+inline AgentFailure unresponsive() {
+  return {AgentFailure::Kind::unresponsive, "agent not connected"};
+}
+inline AgentFailure frozen() {
+  return {AgentFailure::Kind::frozen, "in frozen state"};
+}
+inline AgentFailure rejected(const std::string& why) {
+  return {AgentFailure::Kind::rejected, why};
+}
+inline AgentFailure not_sent() {
+  return {AgentFailure::Kind::not_sent, "libvirt is down"};
+}
 
-// Answers at once, on the thread that asks. Each function is called under the lock; without one the
-// question is kept and never answered.
+// Replies synchronously, with the result of an on_* function that runs under the lock. If the
+// function is empty, the reply is stored in `kept` instead.
 class FakeAgent final : public GuestAgent {
  public:
-  std::function<AgentAnswer<AgentAlive>(VmId)> on_ping = [](VmId) { return AgentAlive{}; };
-  std::function<AgentAnswer<std::string>(VmId, const nlohmann::json&)> on_command;
-  std::function<AgentAnswer<std::vector<std::string>>(VmId)> on_addresses;
-  std::function<AgentAnswer<GuestOutput>(VmId)> on_output = [](VmId) { return GuestOutput{}; };
+  std::function<AgentReply<AgentAlive>(VmId)> on_ping = [](VmId) { return AgentAlive{}; };
+  std::function<AgentReply<std::string>(VmId, const nlohmann::json&)> on_command;
+  std::function<AgentReply<std::vector<std::string>>(VmId)> on_addresses;
+  std::function<AgentReply<GuestIoCounters>(VmId)> on_output = [](VmId) {
+    return GuestIoCounters{};
+  };
 
-  void ping(VmId of, Duration, Answered<AgentAlive> answered) override {
+  void ping(VmId of, Duration, ReplyHandler<AgentAlive> on_reply) override {
     const std::lock_guard lock(mutex);
     ++pings[of];
-    if (on_ping) return answered(on_ping(of));
-    kept.push_back([answered] { answered(silent()); });
+    if (on_ping) return on_reply(on_ping(of));
+    kept.push_back([on_reply] { on_reply(unresponsive()); });
   }
-  void command(VmId of, std::string json, Duration, Answered<std::string> answered) override {
+  void command(VmId of, std::string json, Duration, ReplyHandler<std::string> on_reply) override {
     const std::lock_guard lock(mutex);
-    if (on_command) return answered(on_command(of, nlohmann::json::parse(json)));
-    kept.push_back([answered] { answered(not_asked()); });
+    if (on_command) return on_reply(on_command(of, nlohmann::json::parse(json)));
+    kept.push_back([on_reply] { on_reply(not_sent()); });
   }
-  void addresses(VmId of, Duration,
-                 Answered<std::vector<std::string>> answered) override {
+  void addresses(VmId of, Duration, ReplyHandler<std::vector<std::string>> on_reply) override {
     const std::lock_guard lock(mutex);
     ++lookups;
-    if (on_addresses) return answered(on_addresses(of));
-    kept.push_back([answered] { answered(silent()); });
+    if (on_addresses) return on_reply(on_addresses(of));
+    kept.push_back([on_reply] { on_reply(unresponsive()); });
   }
-  void output(VmId of, Answered<GuestOutput> answered) override {
+  void output(VmId of, ReplyHandler<GuestIoCounters> on_reply) override {
     const std::lock_guard lock(mutex);
-    answered(on_output(of));
+    on_reply(on_output(of));
   }
 
   int pinged(VmId of) {
@@ -141,18 +150,18 @@ class FakeAgent final : public GuestAgent {
   std::vector<std::function<void()>> kept;
 };
 
-// A socket that listens on a port of 127.0.0.1, and which.
+// A socket that listens on a free port of 127.0.0.1.
 struct Listener {
-  int socket = -1;
+  Descriptor socket{::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0)};
   sockaddr_in address{};
 
-  explicit Listener(int backlog) : socket(::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0)) {
+  explicit Listener(int backlog) {
     address.sin_family = AF_INET;
     address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
     socklen_t size = sizeof address;
-    REQUIRE(::bind(socket, any(), size) == 0);
-    REQUIRE(::getsockname(socket, any(), &size) == 0);
-    REQUIRE(::listen(socket, backlog) == 0);
+    REQUIRE(::bind(socket.get(), any(), size) == 0);
+    REQUIRE(::getsockname(socket.get(), any(), &size) == 0);
+    REQUIRE(::listen(socket.get(), backlog) == 0);
   }
   [[nodiscard]] sockaddr* any() { return reinterpret_cast<sockaddr*>(&address); }
   [[nodiscard]] std::uint16_t port() const { return ntohs(address.sin_port); }
@@ -164,16 +173,13 @@ class Server {
   using Serve = std::function<void(int fd)>;
 
   explicit Server(Serve serve) : serve_(std::move(serve)) {
-    const Listener listener(4096);
-    listener_ = listener.socket;
-    port = listener.port();
+    port = listener_.port();
     acceptor_ = std::thread([this] { accept_all(); });
   }
   ~Server() {
     closing_ = true;
-    ::shutdown(listener_, SHUT_RDWR);
+    ::shutdown(listener_.socket.get(), SHUT_RDWR);
     acceptor_.join();
-    ::close(listener_);
     {
       const std::lock_guard lock(mutex_);
       for (const int fd : open_) ::shutdown(fd, SHUT_RDWR);
@@ -184,13 +190,13 @@ class Server {
   Server& operator=(const Server&) = delete;
 
   std::uint16_t port = 0;
-  std::atomic<int> served{0};  // connections, so far
-  std::atomic<int> live{0};    // of them still being served
+  std::atomic<int> served{0};  // connections accepted
+  std::atomic<int> live{0};    // connections still open
 
  private:
   void accept_all() {
     while (!closing_) {
-      const int fd = ::accept4(listener_, nullptr, nullptr, SOCK_CLOEXEC);
+      const int fd = ::accept4(listener_.socket.get(), nullptr, nullptr, SOCK_CLOEXEC);
       if (fd < 0) continue;
       ++served;
       if (!serve_) {
@@ -211,7 +217,7 @@ class Server {
   }
 
   Serve serve_;
-  int listener_ = -1;
+  Listener listener_{4096};
   std::atomic<bool> closing_{false};
   std::thread acceptor_;
   std::mutex mutex_;
@@ -219,11 +225,11 @@ class Server {
   std::vector<std::thread> threads_;
 };
 
-// False once the other side has gone.
+// Returns false if the peer has closed the connection.
 inline bool send_text(int fd, const std::string& text) {
   return ::send(fd, text.data(), text.size(), MSG_NOSIGNAL) == static_cast<ssize_t>(text.size());
 }
-// To the end of an HTTP request.
+// Reads up to the end of the HTTP headers.
 inline std::string receive_request(int fd) {
   std::string request;
   char buffer[1024];
@@ -234,7 +240,6 @@ inline std::string receive_request(int fd) {
   }
   return request;
 }
-// Until the other side closes.
 inline void wait_for_close(int fd) {
   char buffer[1024];
   while (::recv(fd, buffer, sizeof buffer, 0) > 0) {
@@ -243,7 +248,7 @@ inline void wait_for_close(int fd) {
 
 inline GuestProberOptions quick(Duration late_after = 20s) {
   GuestProberOptions options;
-  // Machines that run tests stall: only tests about that want to hear of it.
+  // Test machines can stall, so the default effectively disables stall detection.
   options.late_after = late_after;
   options.first_pause = 5ms;
   options.longest_pause = 20ms;
@@ -261,35 +266,50 @@ inline Probe probe(ProbeKind kind, std::uint16_t port = 0, Duration timeout = 10
   return probe;
 }
 
-inline WatchGuest watch_order(VmId of, std::uint64_t number, std::vector<Probe> probes,
-                              const std::string& address = "127.0.0.1") {
-  WatchGuest order;
-  order.vm = of;
-  order.name = "web";
-  order.watch = number;
-  order.policy.probes = std::move(probes);
-  order.policy.address = address;
-  return order;
+inline WatchGuest watch_request(VmId of, std::uint64_t number, std::vector<Probe> probes,
+                                const std::string& address = "127.0.0.1") {
+  WatchGuest request;
+  request.vm = of;
+  request.name = "web";
+  request.watch = number;
+  request.policy.probes = std::move(probes);
+  request.policy.address = address;
+  return request;
 }
 
-inline WatchGuest agent_order(VmId of, std::uint64_t number = 1, Duration interval = 20ms) {
-  WatchGuest order = watch_order(of, number, {});
-  order.policy.guest_agent = GuestAgentCheck{interval, 1s, 3, false};
-  return order;
+inline WatchGuest agent_request(VmId of, std::uint64_t number = 1, Duration interval = 20ms) {
+  WatchGuest request = watch_request(of, number, {});
+  request.policy.guest_agent = GuestAgentCheck{interval, 1s, 3, false};
+  return request;
 }
 
-// One prober with one guest, asked by one probe or by what `order` says.
+struct ProbeCounts {
+  std::uint64_t passed, failed, busy, inconclusive;
+};
+
+// A prober with a fake agent and a sink.
 struct Bench {
   FakeAgent agent;
-  Sink sink;
+  ResultSink sink;
+  std::mutex counts_mutex;
+  std::map<std::string, std::uint64_t> by_outcome;
   std::unique_ptr<GuestProber> prober;
 
+  ProbeCounts counts() {
+    const std::lock_guard lock(counts_mutex);
+    return {by_outcome["passed"], by_outcome["failed"], by_outcome["busy"],
+            by_outcome["inconclusive"]};
+  }
   void start(GuestProberOptions options = quick()) {
+    options.counted = [this](const char* outcome) {
+      const std::lock_guard lock(counts_mutex);
+      ++by_outcome[outcome];
+    };
     prober = std::make_unique<GuestProber>(options, agent, sink);
   }
-  GuestChecked first_of(const Probe& asked) {
+  GuestChecked first_of(const Probe& sent) {
     if (!prober) start();
-    prober->watch(watch_order(vm(1), 1, {asked}));
+    prober->watch(watch_request(vm(1), 1, {sent}));
     return sink.first(vm(1));
   }
 };

@@ -1,0 +1,97 @@
+#include "fencing/storage/heartbeat_client.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "fencing/watchdog/boottime.h"
+
+namespace clusterd {
+
+HeartbeatClient::HeartbeatClient(Loop& loop, Sink<HeartbeatEvent>& events,
+                                 HeartbeatClientOptions options)
+    : loop_(loop),
+      events_(events),
+      options_(std::move(options)),
+      connection_(loop, options_.socket,
+                  {[this] { send(); }, [this](std::string_view packet) { receive(packet); },
+                   [this](const std::string& why) { unreachable(why); }}) {}
+
+HeartbeatClient::~HeartbeatClient() {
+  if (timer_ != Loop::kNoTimer) loop_.cancel_timer(timer_);
+}
+
+void HeartbeatClient::configure(const ConfigureHeartbeat& request) {
+  const Instant now = boottime();
+  HeartbeatRequest packet{kHeartbeatVersion, request.cluster, request.self, 0, {}};
+  std::erase_if(storages_, [&](const auto& known) {
+    const auto wanted = request.storages.find(known.first);
+    return wanted == request.storages.end() || wanted->second.path != known.second.path;
+  });
+  for (const auto& [name, wanted] : request.storages) {
+    packet.paths[name] = wanted.path;
+    if (!wanted.others.empty()) {
+      packet.highest = std::max(packet.highest, wanted.others.rbegin()->first.value);
+    }
+    const auto storage =
+        storages_.try_emplace(name, Storage{wanted.path, HeartbeatTracker(now), std::nullopt})
+            .first;
+    storage->second.tracker.watch(wanted.others, now);
+  }
+  if (request_ != packet) {
+    request_ = std::move(packet);
+    if (connected_) {
+      send();
+    } else {
+      // Connect even without storage, to stop the heartbeats that an earlier daemon configured.
+      connected_ = true;
+      connection_.connect();
+    }
+  }
+  if (timer_ == Loop::kNoTimer && !storages_.empty()) advance_clock();
+}
+
+void HeartbeatClient::send() {
+  if (request_) connection_.send(to_packet(*request_));
+}
+
+void HeartbeatClient::unreachable(const std::string& why) {
+  for (auto& [name, storage] : storages_) {
+    storage.tracker.fail(PollFailure::unusable, "clusterd-heartbeat cannot be reached: " + why);
+  }
+}
+
+void HeartbeatClient::receive(std::string_view packet) {
+  const auto result = from_packet<HeartbeatResult>(packet);
+  if (!result) return connection_.drop("it uses another protocol version");
+  const auto storage = storages_.find(result->storage);
+  // Ignore a late result for storage that was removed or has a new path.
+  if (storage == storages_.end() || storage->second.path != result->path) return;
+  if (result->failure) {
+    storage->second.tracker.fail(*result->failure, result->problem);
+    return;
+  }
+  if (options_.on_poll) {
+    options_.on_poll(result->storage, static_cast<double>(result->duration) / 1e6);
+  }
+  storage->second.tracker.record_poll(result->heartbeats, result->begun, boottime());
+  post_if_changed(storage->first, storage->second);
+}
+
+// Storage that hangs produces no packet, so only a timer can detect it.
+void HeartbeatClient::advance_clock() {
+  timer_ = Loop::kNoTimer;
+  for (auto& [name, storage] : storages_) post_if_changed(name, storage);
+  if (storages_.empty()) return;
+  timer_ = loop_.add_timer(kHeartbeatInterval, [this] { advance_clock(); });
+}
+
+void HeartbeatClient::post_if_changed(const std::string& name, Storage& storage) {
+  std::optional<StorageObserved> observed = storage.tracker.observation(boottime());
+  if (!observed) return;
+  observed->storage = name;
+  if (storage.posted == observed) return;
+  storage.posted = observed;
+  events_.post(std::move(*observed));
+}
+
+}  // namespace clusterd

@@ -1,0 +1,68 @@
+// The protocol between the daemon and clusterd-heartbeat: one struct per packet, encoded by
+// base/serialize.h. Both programs are in the same package, and `version` detects a mismatch.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <string>
+#include <string_view>
+
+#include "clusterd/base/serialize.h"
+#include "clusterd/model/heartbeat_tracker.h"
+
+namespace clusterd {
+
+inline constexpr std::uint32_t kHeartbeatVersion = 1;
+inline constexpr const char* kHeartbeatSocket = "/run/clusterd/heartbeat";
+
+// Selects the heartbeats to write. It applies until the next request.
+struct HeartbeatRequest {
+  std::uint32_t version = kHeartbeatVersion;
+  ClusterId cluster;
+  NodeBoot self;
+  std::uint32_t highest = 0;                 // the highest node id to read
+  std::map<std::string, std::string> paths;  // by storage
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.version, s.cluster, s.self, s.highest, s.paths);
+  }
+  friend bool operator==(const HeartbeatRequest&, const HeartbeatRequest&) = default;
+};
+
+// The result of one poll of one storage: reading all heartbeats and writing this node's.
+struct HeartbeatResult {
+  std::uint32_t version = kHeartbeatVersion;
+  std::string storage;
+  std::string path;
+  Instant begun;               // on CLOCK_BOOTTIME
+  std::uint64_t duration = 0;  // microseconds
+  std::optional<PollFailure> failure;
+  std::string problem;
+  FlatMap<NodeId, HeartbeatSlot> heartbeats;  // empty after a failure
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.version, s.storage, s.path, s.begun, s.duration, s.failure, s.problem, s.heartbeats);
+  }
+};
+
+template <class T>
+[[nodiscard]] std::string to_packet(const T& value) {
+  StringSink sink;
+  write(sink, value);
+  return std::move(sink).take();
+}
+
+// Returns nullopt if the packet is malformed or has another version.
+template <class T>
+[[nodiscard]] std::optional<T> from_packet(std::string_view packet) {
+  T value;
+  Reader reader(packet);
+  reader.read(value);
+  if (!reader.complete() || value.version != kHeartbeatVersion) return std::nullopt;
+  return value;
+}
+
+}  // namespace clusterd

@@ -1,0 +1,47 @@
+// HeartbeatWriter writes this node's heartbeats to shared storage and reports the heartbeats of the
+// other nodes to the daemon.
+//
+// It runs in its own process, because not even SIGKILL can interrupt I/O on storage that hangs. A
+// killed daemon with such a thread would keep its sockets and locks, so the other nodes would wait
+// for it and no new daemon could start. This process also keeps writing while the daemon restarts.
+#pragma once
+
+#include <map>
+#include <memory>
+#include <string>
+
+#include "clusterd/adapters/process/descriptor.h"
+#include "clusterd/base/result.h"
+#include "fencing/storage/heartbeat_protocol.h"
+
+namespace clusterd {
+
+class HeartbeatWriter {
+ public:
+  // Listens on the path `socket`. Fails if the socket cannot be created.
+  [[nodiscard]] static Result<std::unique_ptr<HeartbeatWriter>> create(const std::string& socket);
+  // Does not wait for I/O in progress.
+  ~HeartbeatWriter();
+  HeartbeatWriter(const HeartbeatWriter&) = delete;
+  HeartbeatWriter& operator=(const HeartbeatWriter&) = delete;
+
+  // Waits up to `timeout` for a connection or a request, and processes it.
+  void run_once(Duration timeout);
+
+ private:
+  struct Connection;  // shared with the threads
+  struct Poller;      // the state of one storage, shared with its thread
+
+  explicit HeartbeatWriter(int listener);
+  void accept_client();
+  void receive_request();
+  void apply_request(const HeartbeatRequest& request);
+  static void run_poller(const std::shared_ptr<Poller>& poller,
+                         const std::shared_ptr<Connection>& connection);
+
+  Descriptor listener_;
+  std::shared_ptr<Connection> connection_;
+  std::map<std::string, std::shared_ptr<Poller>> pollers_;  // by storage
+};
+
+}  // namespace clusterd

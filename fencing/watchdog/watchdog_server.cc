@@ -1,0 +1,207 @@
+#include "fencing/watchdog/watchdog_server.h"
+
+#include <fcntl.h>
+#include <fmt/core.h>
+#include <poll.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <atomic>
+#include <cerrno>
+#include <chrono>
+#include <cstdio>
+#include <filesystem>
+#include <mutex>
+#include <system_error>
+#include <thread>
+#include <utility>
+#include <vector>
+
+#include "clusterd/adapters/process/packet_socket.h"
+#include "clusterd/base/rfc3339.h"
+#include "clusterd/base/units.h"
+
+namespace clusterd {
+namespace {
+
+Instant instant(std::int64_t ms) {
+  return Instant(Duration(ms));
+}
+
+ClusterTime wall_time() {
+  const auto now = std::chrono::system_clock::now().time_since_epoch();
+  return ClusterTime{std::chrono::duration_cast<Duration>(now).count()};
+}
+
+void write_durably(const std::string& file, const std::string& text) {
+  const Descriptor fd(::open(file.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600));
+  const auto size = static_cast<ssize_t>(text.size());
+  if (!fd || ::write(fd.get(), text.data(), text.size()) != size || fsync(fd.get()) != 0) {
+    std::perror(file.c_str());
+  }
+  const std::string folder = std::filesystem::path(file).parent_path();
+  const Descriptor parent(::open(folder.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  if (!parent || fsync(parent.get()) != 0) std::perror(folder.c_str());
+}
+
+}  // namespace
+
+// The reset reason file is written by detached threads, because the main thread must not block on a
+// hung disk. The mutex serializes them, and a thread skips its write unless it is the newest.
+struct WatchdogServer::ReasonWriter {
+  std::mutex mutex;
+  std::atomic<std::uint64_t> newest = 0;
+};
+
+Result<std::unique_ptr<WatchdogServer>> WatchdogServer::create(WatchdogServerOptions options) {
+  const auto listener = listen_for_packets(options.socket);
+  if (!listener) return listener.error();
+  return std::unique_ptr<WatchdogServer>(new WatchdogServer(std::move(options), listener.value()));
+}
+
+WatchdogServer::WatchdogServer(WatchdogServerOptions options, int listener)
+    : options_(std::move(options)),
+      listener_(listener),
+      reason_writer_(std::make_shared<ReasonWriter>()) {}
+
+bool WatchdogServer::run_once(Duration timeout) {
+  std::vector<pollfd> waits{{listener_.get(), POLLIN, 0}};
+  for (const auto& [fd, client] : clients_) waits.push_back({fd, POLLIN, 0});
+  Duration left = timeout;
+  if (device_) left = std::clamp(next_feed_ - boottime(), Duration(0), timeout);
+  if (poll(waits.data(), waits.size(), static_cast<int>(left.count())) > 0) {
+    if (waits[0].revents != 0) accept_client();
+    for (std::size_t i = 1; i < waits.size(); ++i) {
+      if (waits[i].revents != 0) receive_requests(waits[i].fd);
+    }
+  }
+  const Instant now = boottime();
+  if (device_ && now >= next_feed_) feed(now);
+  return !closed_;
+}
+
+void WatchdogServer::accept_client() {
+  const int client = accept4(listener_.get(), nullptr, nullptr, SOCK_CLOEXEC | SOCK_NONBLOCK);
+  if (client < 0) return;
+  clients_[client].socket.reset(client);
+  send_status(client, 0);
+}
+
+void WatchdogServer::receive_requests(int client) {
+  // Read all queued requests before feeding, because only the last one's deadline counts.
+  for (;;) {
+    WatchdogRequest request;
+    const ssize_t got = recv(client, &request, sizeof request, 0);
+    if (got < 0 && (errno == EAGAIN || errno == EINTR)) return;
+    if (got < static_cast<ssize_t>(kMinRequestSize)) {
+      clients_.erase(client);  // its last request stays in force
+      return;
+    }
+    clients_.at(client).last_request = request.number;
+    apply_request(request);
+  }
+}
+
+void WatchdogServer::apply_request(const WatchdogRequest& request) {
+  const bool was_open = device_ != nullptr && !unstoppable_;
+  const std::string problem = problem_;
+  request_ = request;
+  // A close request first opens the device if necessary: after an earlier server has died, the
+  // hardware timer keeps running until the device is opened and closed again.
+  if (!was_open && boottime() < instant(request.until_ms)) open();
+  if (request.close != 0) close();
+  const bool is_open = device_ != nullptr && !unstoppable_;
+  if (request.close != 0 || is_open != was_open || problem != problem_) broadcast_status();
+}
+
+void WatchdogServer::open() {
+  problem_.clear();
+  expired_ = false;
+  next_feed_ = boottime();
+  if (std::exchange(unstoppable_, false)) return;
+  auto opened =
+      WatchdogDevice::open(text_of(request_.device), std::chrono::seconds(request_.timeout_s));
+  if (!opened) {
+    problem_ = opened.error().message;
+    return;
+  }
+  device_ = std::move(opened).value();
+  closed_ = false;
+  identity_ = device_->identity();
+  unsafe_ = device_->unsafe();
+  std::printf("Opened %s (%s), timeout %lld s\n", text_of(request_.device).c_str(),
+              identity_.c_str(), static_cast<long long>(device_->timeout().count()));
+}
+
+void WatchdogServer::close() {
+  if (!device_ || unstoppable_) return;
+  if (device_->stop()) {
+    device_.reset();
+    closed_ = true;
+    std::printf("Closed the watchdog\n");
+  } else {
+    unstoppable_ = true;
+    std::printf("The watchdog cannot be stopped (nowayout) and is now fed unconditionally\n");
+  }
+}
+
+void WatchdogServer::feed(Instant now) {
+  next_feed_ = now + std::chrono::duration_cast<Duration>(device_->timeout()) / 4;
+  const bool should_feed = unstoppable_ || now < instant(request_.until_ms);
+  if (should_feed != !expired_) record_reset(!should_feed);
+  expired_ = !should_feed;
+  if (!should_feed) return;
+  const Status fed = device_->feed();
+  const std::string problem = fed ? "" : fed.error().message;
+  if (problem == problem_) return;
+  problem_ = problem;
+  broadcast_status();
+}
+
+// Writes the cause of an imminent reset to the reason file, or removes the file if the lease was
+// renewed in time.
+void WatchdogServer::record_reset(bool imminent) {
+  std::string text;
+  if (imminent) {
+    const std::string reason =
+        fmt::format("{}: fewer than half of the nodes responded for {}", format_time(wall_time()),
+                    format_duration(Duration(request_.lease_ms)));
+    std::fprintf(stderr, "The watchdog will reset this node within %lld s: %s\n",
+                 static_cast<long long>(device_->timeout().count()), reason.c_str());
+    text = fmt::format("{} {}\n", text_of(request_.boot), reason);
+  }
+  std::thread([writer = reason_writer_, number = ++reason_writer_->newest,
+               file = options_.reason_file, text] {
+    const std::lock_guard<std::mutex> lock(writer->mutex);
+    if (number != writer->newest) return;
+    if (text.empty()) {
+      unlink(file.c_str());
+    } else {
+      write_durably(file, text);
+    }
+  }).detach();
+}
+
+void WatchdogServer::send_status(int client, std::uint64_t number) const {
+  WatchdogReply reply;
+  reply.open = device_ != nullptr && !unstoppable_ && problem_.empty() ? 1 : 0;
+  reply.number = number;
+  reply.until_ms = request_.until_ms;
+  reply.lease_ms = request_.lease_ms;
+  reply.timeout_s = device_ ? device_->timeout().count() : 0;
+  set_text(reply.identity, identity_);
+  set_text(reply.unsafe, unsafe_);
+  set_text(reply.problem, problem_);
+  // A client that misses this packet receives the status when it reconnects.
+  if (send(client, &reply, sizeof reply, MSG_NOSIGNAL | MSG_DONTWAIT) < 0) {
+    std::perror("Cannot send the status to clusterd");
+  }
+}
+
+void WatchdogServer::broadcast_status() {
+  for (const auto& [fd, client] : clients_) send_status(fd, client.last_request);
+}
+
+}  // namespace clusterd

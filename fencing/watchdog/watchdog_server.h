@@ -1,0 +1,72 @@
+// WatchdogServer feeds this node's watchdog until the end of the lease: a deadline that the daemon
+// keeps extending while enough nodes respond to it (R20).
+//
+// It runs in its own small process that never blocks, so the daemon can hang, crash or be replaced
+// while the lease is valid. Requests carry an absolute deadline instead of "feed now", so a delayed
+// request cannot extend the lease.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <memory>
+#include <string>
+
+#include "clusterd/adapters/process/descriptor.h"
+#include "fencing/watchdog/boottime.h"
+#include "fencing/watchdog/watchdog_device.h"
+#include "fencing/watchdog/watchdog_protocol.h"
+
+namespace clusterd {
+
+struct WatchdogServerOptions {
+  std::string socket = kWatchdogSocket;
+  std::string reason_file = kResetReason;  // stores the cause of a reset for the next boot
+};
+
+class WatchdogServer {
+ public:
+  // Fails if the socket cannot be created. The device is opened by the first request.
+  [[nodiscard]] static Result<std::unique_ptr<WatchdogServer>> create(
+      WatchdogServerOptions options);
+  WatchdogServer(const WatchdogServer&) = delete;
+  WatchdogServer& operator=(const WatchdogServer&) = delete;
+
+  // Waits up to `timeout` for requests, processes them, and feeds the watchdog if that is due.
+  // Returns false once the watchdog has been closed cleanly, so that the process can safely exit.
+  bool run_once(Duration timeout);
+
+ private:
+  struct Client {
+    Descriptor socket;
+    std::uint64_t last_request = 0;
+  };
+
+  WatchdogServer(WatchdogServerOptions options, int listener);
+  void accept_client();
+  void receive_requests(int client);
+  void apply_request(const WatchdogRequest& request);
+  void open();
+  void close();
+  void feed(Instant now);
+  void send_status(int client, std::uint64_t number) const;
+  void broadcast_status();
+  void record_reset(bool imminent);
+
+  const WatchdogServerOptions options_;
+  std::unique_ptr<WatchdogDevice> device_;
+  Descriptor listener_;
+  std::map<int, Client> clients_;  // by descriptor
+  bool unstoppable_ =
+      false;              // the device could not be stopped, so it is fed regardless of the lease
+  bool expired_ = false;  // the lease has expired, and the reset is imminent
+  bool closed_ = false;   // the device was closed cleanly and has not been reopened
+  WatchdogRequest request_;
+  Instant next_feed_;
+  std::string identity_;  // of the device that was opened last
+  std::string unsafe_;
+  std::string problem_;
+  struct ReasonWriter;
+  std::shared_ptr<ReasonWriter> reason_writer_;
+};
+
+}  // namespace clusterd

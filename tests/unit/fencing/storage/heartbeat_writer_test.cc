@@ -1,0 +1,132 @@
+// Tests HeartbeatClient and HeartbeatWriter of two nodes, with real sockets, time and a shared
+// file.
+#include "fencing/storage/heartbeat_writer.h"
+
+#include <fcntl.h>
+#include <unistd.h>
+
+#include <atomic>
+#include <catch2/catch.hpp>
+#include <filesystem>
+#include <functional>
+#include <thread>
+
+#include "clusterd/adapters/qb/main_loop.h"
+#include "clusterd/runtime/event_queue.h"
+#include "fencing/storage/heartbeat_client.h"
+#include "fencing/storage/slots.h"
+#include "fencing/watchdog/boottime.h"
+#include "tests/support/background_loop.h"
+#include "tests/support/cluster_builder.h"
+#include "tests/support/temporary_folder.h"
+
+namespace heartbeat_writer_test {
+
+using namespace clusterd;
+using clusterd::test::numbered_uuid;
+
+namespace {
+
+constexpr Duration kTimeout{30000};
+
+using RunningWriter = test::BackgroundLoop<HeartbeatWriter>;
+
+struct TwoNodes {
+  // /tmp may be a tmpfs, which does not support direct I/O.
+  test::TemporaryFolder home{std::filesystem::current_path()};
+  const std::string& folder = home.path;
+  std::unique_ptr<MainLoop> loop = std::move(MainLoop::create()).value();
+  std::vector<StorageObserved> events;
+  std::unique_ptr<EventQueue> queue;
+
+  TwoNodes() {
+    REQUIRE(close(creat((folder + "/san").c_str(), 0600)) == 0);
+    std::filesystem::resize_file(folder + "/san", kSlotsSize);
+    queue = std::make_unique<EventQueue>(
+        *loop, [this](const Event& event) { events.push_back(std::get<StorageObserved>(event)); });
+  }
+
+  [[nodiscard]] std::string socket(int host) const { return folder + "/" + std::to_string(host); }
+  static NodeBoot host(std::uint32_t id) { return {NodeId(id), BootId{numbered_uuid(4, id)}}; }
+  [[nodiscard]] ConfigureHeartbeat request(std::uint32_t self, std::uint32_t other) const {
+    ConfigureHeartbeat request{ClusterId{numbered_uuid(1, 1)}, host(self), {}};
+    request.storages["san"] = {folder + "/san",
+                               {{NodeId(other), {host(other).boot, Presence::absent}}}};
+    return request;
+  }
+
+  void until(const std::function<bool()>& condition) {
+    const Instant deadline = boottime() + kTimeout;
+    bool done = false;
+    std::function<void()> poll = [&] {
+      done = condition();
+      if (done || boottime() > deadline) return loop->stop();
+      loop->add_timer(Duration(20), poll);
+    };
+    poll();
+    loop->run();
+    REQUIRE(done);
+  }
+  [[nodiscard]] std::optional<bool> beats(std::uint32_t id) const {
+    if (events.empty() || !events.back().peers.contains(NodeId(id))) return std::nullopt;
+    return events.back().peers.at(NodeId(id)).writing;
+  }
+};
+
+}  // namespace
+
+TEST_CASE("heartbeat writer: heartbeats continue without the daemon until the writer exits") {
+  TwoNodes bench;
+  const RunningWriter ours(HeartbeatWriter::create(bench.socket(1)));
+  std::vector<double> took;
+  HeartbeatClient port(*bench.loop, *bench.queue,
+                       {bench.socket(1), [&](const std::string& storage, double seconds) {
+                          CHECK(storage == "san");
+                          took.push_back(seconds);
+                        }});
+  auto theirs = std::make_unique<RunningWriter>(HeartbeatWriter::create(bench.socket(2)));
+  {
+    HeartbeatClient daemon(*bench.loop, *bench.queue, {bench.socket(2), {}});
+    daemon.configure(bench.request(2, 1));
+    bench.until([&] { return !bench.events.empty(); });
+  }
+  bench.events.clear();
+  port.configure(bench.request(1, 2));
+  bench.until([&] { return bench.beats(2) == true; });
+  CHECK(bench.events.back().storage == "san");
+  CHECK_FALSE(bench.events.back().lost);
+  CHECK(took.size() >= 3);
+  theirs.reset();
+  bench.until([&] { return bench.beats(2) == false; });
+  CHECK_FALSE(bench.events.back().lost);
+}
+
+TEST_CASE("heartbeat writer: a missing writer is reported, but the storage is not lost") {
+  TwoNodes bench;
+  HeartbeatClient port(*bench.loop, *bench.queue, {bench.socket(1), {}});
+  port.configure(bench.request(1, 2));
+  bench.until([&] { return !bench.events.empty(); });
+  CHECK_FALSE(bench.events.back().lost);
+  CHECK(bench.events.back().problem ==
+        "clusterd-heartbeat cannot be reached: No such file or directory");
+  const RunningWriter deadline(HeartbeatWriter::create(bench.socket(1)));
+  bench.until([&] { return bench.events.back().problem.empty(); });
+}
+
+TEST_CASE("heartbeat writer: a request without storage stops the earlier daemon's heartbeats") {
+  TwoNodes bench;
+  const RunningWriter writer(HeartbeatWriter::create(bench.socket(1)));
+  {
+    HeartbeatClient daemon(*bench.loop, *bench.queue, {bench.socket(1), {}});
+    daemon.configure(bench.request(1, 2));
+    bench.until([&] { return !bench.events.empty(); });
+  }
+  HeartbeatClient next(*bench.loop, *bench.queue, {bench.socket(1), {}});
+  next.configure({ClusterId{numbered_uuid(1, 1)}, TwoNodes::host(1), {}});
+  bench.until([deadline = boottime() + Duration(1500)] { return boottime() > deadline; });
+  const auto written = std::filesystem::last_write_time(bench.folder + "/san");
+  bench.until([deadline = boottime() + Duration(2500)] { return boottime() > deadline; });
+  CHECK(std::filesystem::last_write_time(bench.folder + "/san") == written);
+}
+
+}  // namespace heartbeat_writer_test
