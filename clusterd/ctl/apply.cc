@@ -1,90 +1,145 @@
-#include "clusterd/ctl/apply.h"
+// `clusterctl apply` and `delete`. Both let the daemon review the change before they submit it.
+#include <fmt/core.h>
 
-#include <cstdio>
-#include <vector>
-
-#include "clusterd/base/archive.h"
-#include "clusterd/ctl/show.h"
-#include "clusterd/ctl/told.h"
-#include "clusterd/engine/state_size.h"
+#include "clusterd/base/serialize.h"
+#include "clusterd/ctl/command.h"
+#include "clusterd/ctl/config_errors.h"
+#include "clusterd/ctl/format.h"
+#include "clusterd/engine/admin/state_size.h"
+#include "clusterd/model/config/merge.h"
 #include "clusterd/model/limits.h"
-#include "clusterd/model/merge.h"
+#include "clusterd/notices/config.h"
+#include "clusterd/notices/ctl.h"
 #include "fencing/agent/agent_metadata.h"
 
 namespace clusterd::ctl {
 namespace {
 
-constexpr int kRefused = static_cast<int>(ReplyCode::refused);
-
-std::vector<Finding> findings_of(const Json& review) {
-  std::vector<Finding> findings;
-  for (const Json& finding : review.at("findings")) {
-    findings.push_back({finding.at("path"), finding.at("message"),
-                        finding.at("severity") == "error" ? Severity::error : Severity::warning});
-    finding.at("related").get_to(findings.back().related);
+std::string format_change(const Json& change) {
+  const std::string path = field(change, "path");
+  const std::string op = field(change, "op");
+  if (op == "replace") {
+    return fmt::format("~ {}: {} -> {}\n", path, change.at("before").dump(),
+                       change.at("after").dump());
   }
-  return findings;
+  const Json& value = change.at(op == "add" ? "after" : "before");
+  return fmt::format("{} {}{}\n", op == "add" ? '+' : '-', path,
+                     value.is_object() ? "" : ": " + value.dump());
 }
 
-// Errors of the files make others that follow from them: a VM that could not be read is missing
-// its domain. Only what a reader can still believe is kept.
-bool follows_from(const Finding& finding, const LoadedDeclarations& loaded) {
-  const std::string& path = finding.path;
-  const bool domain = path.size() > 7 && path.compare(path.size() - 7, 7, ".domain") == 0;
-  return domain && finding.message == kNoDomainXml && !loaded.errors.empty();
+std::string format_consequence(const Json& consequence) {
+  const std::string step = field(consequence, "step");
+  const std::string vm = field(consequence, "vm");
+  const std::string node = field(consequence, "node");
+  const std::string reason = field(consequence, "reason");
+  if (step == "resize") return fmt::format("{} will keep running: {}\n", vm, reason);
+  if (step == "wait") {
+    return fmt::format("{} will be pending{}: {}\n", vm, node.empty() ? "" : " for " + node,
+                       reason);
+  }
+  return fmt::format("{} will {} on {}\n", vm, step, node);
 }
 
-int review_and_send(const Options& options, ApplyConfiguration request,
-                    const LoadedDeclarations& loaded, bool dry_run) {
+std::string format_review(const Json& review) {
+  if (review.at("changes").empty()) return "No changes\n";
+  std::string text;
+  for (const Json& change : review.at("changes")) text += format_change(change);
+  for (const Json& vm : review.at("through_profile")) {
+    text += fmt::format("~ {}: changed by profile {}\n", field(vm, "vm"), field(vm, "profile"));
+  }
+  for (const Json& consequence : review.at("consequences")) text += format_consequence(consequence);
+  text += format_reserve("Reserve afterwards", review.at("reserve"), false);
+  if (const std::string blocker = field(review, "blocked_by"); !blocker.empty()) {
+    text += fmt::format("No VM can start at present: {}\n", blocker);
+  }
+  return text;
+}
+
+// Omits the "domain missing" findings if the loader had errors: unreadable domain XML causes both.
+Json without_follow_up_errors(const Json& findings, const LoadedDeclarations& loaded) {
+  Json kept = Json::array();
+  for (const Json& finding : findings) {
+    const bool no_domain = field(finding, "code") == notice::config_domain_missing.name;
+    if (!no_domain || loaded.errors.empty()) kept.push_back(finding);
+  }
+  return kept;
+}
+
+// Prints all errors at once, or the difference and its consequences. Applies the change unless
+// there is an error or `dry_run` is set.
+int review_and_apply(const Options& options, ApplyConfiguration request,
+                     const LoadedDeclarations& loaded, bool dry_run) {
   request.dry_run = true;
   // The daemon would close the connection instead of reviewing a request of this size.
   const bool too_large = encoded_size(request.upsert) > limits::kSnapshot;
-  const ControlReply reply = too_large ? ControlReply{ReplyCode::refused} : ask(options, request);
-  Json review = Json::parse(reply.json, nullptr, false);
-  const bool reviewed = reply.code == ReplyCode::done && !review.is_discarded();
-  std::vector<Finding> findings;
-  if (reviewed) findings = findings_of(review);
-  if (too_large) findings = check_state_limits({}, merge({}, request.upsert));
-  std::erase_if(findings, [&](const Finding& finding) { return follows_from(finding, loaded); });
-  bool refused = false;
-  for (const Told& told : placed(findings, loaded, "stored configuration")) {
-    std::fprintf(stderr, "%s\n", told.text.c_str());
-    refused = refused || told.hinders;
+  const ControlReply reply =
+      too_large ? ControlReply{ReplyCode::rejected} : send_request(options, request);
+  Json review;
+  Json findings = Json::array();
+  if (too_large) findings = findings_json(check_state_limits({}, merge({}, request.upsert)));
+  if (reply.code == ReplyCode::done) {
+    review = Json::parse(reply.payload);
+    findings = review.at("findings");
   }
-  if (refused) {
-    std::fputs("nothing was applied\n", stderr);
-    return kRefused;
+  findings =
+      print_findings(without_follow_up_errors(findings, loaded), loaded, "stored configuration");
+  if (contains_error(findings)) {
+    return finish(options, {ReplyCode::rejected, {notice::ctl_apply_invalid()}},
+                  {{"findings", findings}});
   }
-  if (!reviewed) return finish(reply);
-  if (!options.json) std::fputs(show_review(review).c_str(), stdout);
-  if (dry_run || review.at("changes").empty()) {
-    if (options.json) std::printf("%s\n", reply.json.c_str());
-    return 0;
-  }
+  if (reply.code != ReplyCode::done) return finish(options, reply);
+  review["findings"] = findings;
+  if (!options.json) print_text(format_review(review));
+  if (dry_run || review.at("changes").empty()) return finish(options, {}, review);
+
   request.dry_run = false;
   request.base = ConfigVersion(review.at("version").get<std::uint64_t>());
-  ControlReply applied = ask(options, request);
-  if (applied.code != ReplyCode::done) return finish(applied);
-  if (options.json) {
-    std::printf("%s\n", reply.json.c_str());
-  } else {
-    std::printf("applied: configuration version %llu\n",
-                static_cast<unsigned long long>(request.base.value + 1));
-  }
-  return 0;
+  ControlReply applied = send_request(options, request);
+  if (applied.code != ReplyCode::done) return finish(options, applied);
+  applied.notices.insert(applied.notices.begin(), notice::ctl_apply_done(request.base.value + 1));
+  return finish(options, applied, review);
 }
 
 }  // namespace
 
-int apply(const Options& options, const std::string& path, bool dry_run) {
-  LoadedDeclarations loaded = load_declarations(path, agent_metadata);
-  ApplyConfiguration request;
-  request.upsert = std::move(loaded.declarations);
-  return review_and_send(options, std::move(request), loaded, dry_run);
-}
-
-int remove(const Options& options, ApplyConfiguration request, bool dry_run) {
-  return review_and_send(options, std::move(request), {}, dry_run);
+Commands apply_commands() {
+  static std::string path;
+  static std::string kind;
+  static std::string name;
+  static bool dry_run = false;
+  const auto apply_files = [](const Options& options) {
+    LoadedDeclarations loaded = load_declarations(path, agent_metadata);
+    ApplyConfiguration request;
+    request.upsert = std::move(loaded.declarations);
+    return review_and_apply(options, std::move(request), loaded, dry_run);
+  };
+  const auto delete_object = [](const Options& options) {
+    ApplyConfiguration request;
+    if (kind == "vm") request.delete_vms.insert(name);
+    if (kind == "node") request.delete_nodes.insert(name);
+    if (kind == "fence-device") request.delete_fence_devices.insert(name);
+    if (kind == "profile") request.delete_profiles.insert(name);
+    return review_and_apply(options, std::move(request), {}, dry_run);
+  };
+  const Argument preview{"--dry-run", &dry_run, "Only show the changes and their consequences"};
+  return {{"apply",
+           "Create or update the objects that configuration files declare",
+           {{.name = "-f,--file",
+             .target = &path,
+             .help = "YAML file, or directory of YAML files",
+             .required = true},
+            preview},
+           apply_files},
+          {"delete",
+           "Remove a VM, node, fence device or profile from the configuration",
+           {{.name = "kind",
+             .target = &kind,
+             .help = "Kind of object",
+             .required = true,
+             .choices = {"vm", "node", "fence-device", "profile"}},
+            {.name = "name", .target = &name, .help = "Name of the object", .required = true},
+            preview},
+           delete_object}};
 }
 
 }  // namespace clusterd::ctl

@@ -6,6 +6,7 @@
 
 #include "clusterd/adapters/process/trusted_path.h"
 #include "clusterd/base/ip_address.h"
+#include "clusterd/notices/ctl.h"
 #include "fencing/agent/agent_call.h"
 
 namespace clusterd::ctl {
@@ -41,27 +42,29 @@ std::vector<SharedTarget> resolve_shared_targets(const Configuration& config) {
   return shared_power_targets(config, resolved);
 }
 
-std::vector<std::string> untrusted_programs(const Configuration& config,
+std::vector<Notice> find_untrusted_programs(const Configuration& config,
                                             const std::string& notify) {
-  std::vector<std::string> messages;
-  const auto add = [&](const std::string& what, const std::optional<UntrustedPath>& untrusted) {
-    if (untrusted) messages.push_back(what + " is not run on this node: " + untrusted->message());
-  };
-  const auto add_probes = [&](const std::string& owner, const VmPolicy& policy) {
+  std::vector<Notice> found;
+  const auto check_probes = [&](const std::string& owner, const VmPolicy& policy) {
     if (!policy.health) return;
     for (const Probe& probe : policy.health->probes) {
       if (probe.kind != ProbeKind::script) continue;
-      add("probe " + probe.name + " of " + owner, check_command(probe.command, kRoot));
+      if (const auto path = check_command(probe.command, kRoot)) {
+        found.push_back(notice::doctor_probe_untrusted(probe.name, owner, path->message()));
+      }
     }
   };
-  for (const auto& [name, profile] : config.profiles) add_probes("profile " + name, profile);
-  for (const auto& [name, vm] : config.vms) add_probes("VM " + name, vm.policy);
+  for (const auto& [name, profile] : config.profiles) check_probes("profiles." + name, profile);
+  for (const auto& [name, vm] : config.vms) check_probes("vms." + name, vm.policy);
   for (const auto& [name, device] : config.fence_devices) {
-    add("the agent of fence device " + name,
-        check_device_files(device, agent_search_path(""), kRoot));
+    if (const auto path = check_device_files(device, agent_search_path(""), kRoot)) {
+      found.push_back(notice::doctor_fence_agent_untrusted(name, path->message()));
+    }
   }
-  if (!notify.empty()) add("the notify program", check_command({notify}, kRoot));
-  return messages;
+  if (const auto path = notify.empty() ? std::nullopt : check_command({notify}, kRoot)) {
+    found.push_back(notice::doctor_notify_untrusted(path->message()));
+  }
+  return found;
 }
 
 }  // namespace clusterd::ctl

@@ -5,7 +5,7 @@
 #include <string>
 #include <vector>
 
-#include "clusterd/model/fence_target.h"
+#include "clusterd/model/config/fence_target.h"
 
 namespace clusterd::ctl {
 
@@ -13,9 +13,9 @@ namespace clusterd::ctl {
 // as long as the resolver needs. A name that does not resolve is compared as text.
 [[nodiscard]] std::vector<SharedTarget> resolve_shared_targets(const Configuration& config);
 
-// Returns one message for each script probe, fence device and notify program that the daemon on
-// this host refuses to run because a user other than root could modify it. `notify` may be empty.
-[[nodiscard]] std::vector<std::string> untrusted_programs(const Configuration& config,
+// Returns a notice for each script probe, fence agent and notify program that the daemon on this
+// host does not run because a user other than root could modify it. `notify` may be empty.
+[[nodiscard]] std::vector<Notice> find_untrusted_programs(const Configuration& config,
                                                           const std::string& notify);
 
 }  // namespace clusterd::ctl

@@ -1,80 +1,114 @@
-#include "clusterd/ctl/discover.h"
+// `clusterctl discover`: lists running VMs that are not declared, and writes declarations for them.
+#include <fmt/core.h>
 
 #include <algorithm>
-#include <cstdio>
 #include <filesystem>
 
-#include "clusterd/config/declarations_file.h"
+#include "clusterd/base/units.h"
+#include "clusterd/ctl/command.h"
+#include "clusterd/ctl/config_errors.h"
+#include "clusterd/ctl/format.h"
 #include "clusterd/ctl/new_file.h"
-#include "clusterd/ctl/show.h"
+#include "clusterd/ctl/table.h"
+#include "clusterd/notices/ctl.h"
 
 namespace clusterd::ctl {
 namespace {
 
-constexpr int kRefused = static_cast<int>(ReplyCode::refused);
+constexpr std::string_view kAdoptedVmTemplate =
+    R"(# Written by `clusterctl discover --adopt {0}`.
+# The configuration reference describes all keys.
+vms:
+  {0}:
+    domain: domains/{0}.xml
+    placement: {{ prefer: [{1}] }}
+    # priority: 500
+    # health: {{ guest_agent: {{}} }}
+)";
 
-std::string declaration_of(const std::string& name, const std::string& node) {
-  return "# `clusterctl discover --adopt " + name +
-         "`; /usr/share/doc/clusterd/configuration.md names every key.\nvms:\n  " + name +
-         ":\n    domain: domains/" + name + ".xml\n    placement: { prefer: [" + node + "] }\n" +
-         "    # priority: 500\n    # health: { guest_agent: {} }\n";
+std::string format_discovery(const Json& status) {
+  Table vms({"VM", "NODE", "MEMORY", "VCPUS", "OS"});
+  for (const Json& vm : status.at("undeclared")) {
+    vms.add({field(vm, "name"), field(vm, "node"),
+             format_size(vm.at("memory").get<std::uint64_t>()), field(vm, "vcpus"),
+             field(vm, "os", "-")});
+  }
+  const std::string text =
+      vms.empty() ? "All running VMs are declared\n"
+                  : vms.str() +
+                        "\nThese VMs are not recovered if their node fails. To declare one, "
+                        "run `clusterctl discover --adopt NAME` on its node.\n";
+  const Json& coverage = status.at("coverage");
+  const auto active = coverage.at("active").get<std::size_t>();
+  if (active == 0) return text;
+  Table table({"PROTECTION", "RUNNING VMS", "SHARE"});
+  const auto add = [&](const char* key, const char* label) {
+    const auto count = coverage.at(key).get<std::size_t>();
+    table.add(
+        {label, fmt::format("{} of {}", count, active), fmt::format("{}%", count * 100 / active)});
+  };
+  add("recovered", "restarted after a host failure");
+  add("checked", "monitored by health checks");
+  add("placed", "capacity reserved for any single host failure");
+  return text + "\n" + table.str();
 }
 
-void tell_next_steps(const std::string& name, const std::string& file,
-                     const LoadedDeclarations& loaded) {
-  std::printf("written: %s and its domain XML. Look them over, then\n\n"
-              "  clusterctl apply -f %s\n"
-              "  virsh undefine --keep-nvram --keep-tpm %s"
-              "      # if the domain is persistent; it keeps running\n",
-              file.c_str(), file.c_str(), name.c_str());
-  const auto vm = loaded.declarations.vms.find(name);
-  if (vm == loaded.declarations.vms.end() || vm->second.domain.disks.empty()) return;
-  std::fputs("\nEvery host that may run it must reach its disks:\n", stdout);
-  for (const std::string& disk : vm->second.domain.disks) std::printf("  %s\n", disk.c_str());
+// Writes DIRECTORY/NAME.yaml and DIRECTORY/domains/NAME.xml. Changes nothing in the cluster.
+int adopt_vm(const Options& options, const Json& undeclared, const std::string& name,
+             const std::string& directory) {
+  const auto vm = std::find_if(undeclared.begin(), undeclared.end(),
+                               [&](const Json& candidate) { return candidate.at("name") == name; });
+  if (vm == undeclared.end()) return reject(options, notice::ctl_adopt_not_found(name));
+  if (!is_name(name)) return reject(options, notice::ctl_adopt_invalid_name(name));
+  const std::string node = field(*vm, "node");
+  ControlReply xml = send_request(options, DescribeDomain{name});
+  if (xml.code != ReplyCode::done) {
+    xml.notices.push_back(notice::ctl_adopt_on_other_node(name, node));
+    return finish(options, {ReplyCode::rejected, xml.notices});
+  }
+  std::error_code ignored;  // writing the files reports the failure
+  std::filesystem::create_directories(directory + "/domains", ignored);
+  const std::string file = fmt::format("{}/{}.yaml", directory, name);
+  Status written = write_new_file(fmt::format("{}/domains/{}.xml", directory, name), xml.payload);
+  if (written) written = write_new_file(file, fmt::format(kAdoptedVmTemplate, name, node));
+  if (!written) return reject(options, notice::ctl_write_failed(written.error().message));
+
+  const LoadedDeclarations loaded = load_declarations(file, {});
+  const Json findings = print_findings(Json::array(), loaded, "");
+  ControlReply result{findings.empty() ? ReplyCode::done : ReplyCode::rejected,
+                      {notice::ctl_adopt_done(name, file)}};
+  const auto declared = loaded.declarations.vms.find(name);
+  if (declared != loaded.declarations.vms.end() && !declared->second.domain.disks.empty()) {
+    result.notices.push_back(notice::ctl_adopt_disks(declared->second.domain.disks));
+  }
+  return finish(options, result, {{"findings", findings}});
 }
 
 }  // namespace
 
-int discover(const Options& options) {
-  const ControlReply reply = ask(options, GetStatus{});
-  if (reply.code != ReplyCode::done) return finish(reply);
-  const Json status = Json::parse(reply.json);
-  const Json found{{"undeclared", status.at("undeclared")}, {"coverage", status.at("coverage")}};
-  std::fputs(options.json ? (found.dump() + "\n").c_str() : show_discovery(found).c_str(), stdout);
-  return 0;
-}
-
-int adopt(const Options& options, const std::string& name, const std::string& folder) {
-  const ControlReply status = ask(options, GetStatus{});
-  if (status.code != ReplyCode::done) return finish(status);
-  const Json all = Json::parse(status.json).at("undeclared");
-  const auto known = std::find_if(all.begin(), all.end(),
-                                  [&](const Json& vm) { return vm.at("name") == name; });
-  if (known == all.end()) {
-    return refuse("no VM " + name + " runs undeclared: `clusterctl discover` names those that do");
-  }
-  if (!is_name(name)) {
-    return refuse("the cluster's names have letters, digits, '.', '_' and '-' only: shut it down, "
-                  "then `virsh domrename`");
-  }
-  const auto node = known->at("node").get<std::string>();
-  const ControlReply xml = ask(options, DescribeDomain{name});
-  if (xml.code != ReplyCode::done) {
-    return refuse(xml.message + "; it was seen on " + node + ": run this command there");
-  }
-  std::error_code problem;
-  std::filesystem::create_directories(folder + "/domains", problem);
-  const std::string file = folder + "/" + name + ".yaml";
-  for (const auto& [path, text] : {std::pair{folder + "/domains/" + name + ".xml", xml.message},
-                                   std::pair{file, declaration_of(name, node)}}) {
-    if (const Status written = write_new(path, text); !written) {
-      return refuse(written.error().message);
+Commands discover_commands() {
+  static std::string name;
+  static std::string directory = ".";
+  const auto discover = [](const Options& options) {
+    const ControlReply reply = send_request(options, GetStatus{});
+    if (reply.code != ReplyCode::done) return finish(options, reply);
+    const Json status = Json::parse(reply.payload);
+    if (!name.empty()) return adopt_vm(options, status.at("undeclared"), name, directory);
+    if (options.json) {
+      print_json({{"undeclared", status.at("undeclared")}, {"coverage", status.at("coverage")}});
+    } else {
+      print_text(format_discovery(status));
     }
-  }
-  const LoadedDeclarations loaded = load_declarations(file, {});
-  for (const ConfigError& error : loaded.errors) std::fprintf(stderr, "%s\n", error.str().c_str());
-  tell_next_steps(name, file, loaded);
-  return loaded.errors.empty() ? 0 : kRefused;
+    return 0;
+  };
+  return {{"discover",
+           "List running VMs that are not declared in the configuration",
+           {{"--adopt", &name, "Write the files that `apply` needs to declare this VM"},
+            {.name = "--to",
+             .target = &directory,
+             .help = "Output directory (default: the current directory)",
+             .needs = "--adopt"}},
+           discover}};
 }
 
 }  // namespace clusterd::ctl

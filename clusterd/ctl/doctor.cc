@@ -1,330 +1,332 @@
-#include "clusterd/ctl/doctor.h"
-
+// `clusterctl doctor`: checks this host, Corosync and the cluster for problems that would prevent a
+// failover. It also works without a daemon, because the daemon may be the problem.
+#include <fmt/core.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
-#include <cstdio>
 #include <future>
 #include <map>
-#include <string>
-#include <utility>
-#include <vector>
 
 #include "clusterd/adapters/corosync/corosync_settings.h"
 #include "clusterd/adapters/corosync/qdevice_status.h"
 #include "clusterd/adapters/host/disk_locks.h"
-#include "clusterd/adapters/host/migration_way.h"
+#include "clusterd/adapters/host/migration_check.h"
 #include "clusterd/adapters/host/sleep.h"
-#include "clusterd/base/text.h"
+#include "clusterd/codec/json_notice.h"
 #include "clusterd/config/node_settings.h"
+#include "clusterd/ctl/command.h"
 #include "clusterd/ctl/config_audit.h"
-#include "clusterd/ctl/export.h"
-#include "clusterd/ctl/show.h"
+#include "clusterd/ctl/format.h"
+#include "clusterd/model/api/names.h"
+#include "clusterd/model/config/resolve.h"
 #include "clusterd/model/cut_off.h"
-#include "clusterd/model/resolve.h"
-#include "clusterd/model/watchdog.h"
+#include "clusterd/model/watchdog_timing.h"
+#include "clusterd/notices/ctl.h"
 
 namespace clusterd::ctl {
 namespace {
 
-constexpr const char* kHook = "/etc/libvirt/hooks/qemu.d/clusterd";
-constexpr const char* kStateFolder = "/var/lib/clusterd";
-constexpr const char* kNodeSettings = "/etc/clusterd/clusterd.yaml";
-constexpr const char* kSecrets = "/etc/clusterd/secrets";
+constexpr const char* kLibvirtHook = "/etc/libvirt/hooks/qemu.d/clusterd";
+constexpr const char* kNodeSettingsFile = "/etc/clusterd/clusterd.yaml";
 
-enum class Verdict { ok, warning, problem };
+enum class CheckResult : std::uint8_t { ok, warning, problem };
 
-struct Check {
-  std::string about;  // corosync, host, cluster, storage, downtime, disks, migration, fencing,
-                      // programs
-  Verdict verdict = Verdict::ok;
-  std::string text;
+// The results of all checks, in the order in which they ran.
+class Checks {
+ public:
+  // `category` is public (docs/reference/api.md). `notice` is the JSON form of a notice.
+  void add(const char* category, CheckResult result, Json notice) {
+    checks_.push_back({category, result, std::move(notice)});
+  }
+  void add(const char* category, CheckResult result, const Notice& notice) {
+    add(category, result, notice_json(notice));
+  }
+
+  [[nodiscard]] bool has_problem() const {
+    return std::any_of(checks_.begin(), checks_.end(),
+                       [](const Check& check) { return check.result == CheckResult::problem; });
+  }
+
+  [[nodiscard]] Json json() const {
+    Json all = Json::array();
+    for (const Check& check : checks_) {
+      all.push_back({{"category", check.category}, {"result", style(check.result).first}});
+      all.back().update(check.notice);
+    }
+    return {{"checks", std::move(all)}};
+  }
+
+  // Returns one line for each check, with the problems first.
+  [[nodiscard]] std::string text(bool colour) const {
+    std::string lines;
+    for (const auto result : {CheckResult::problem, CheckResult::warning, CheckResult::ok}) {
+      const std::string label = colourize(style(result).first, style(result).second, colour);
+      for (const Check& check : checks_) {
+        if (check.result != result) continue;
+        lines += fmt::format("{} {}: {}\n", label, check.category, field(check.notice, "message"));
+      }
+    }
+    return lines;
+  }
+
+ private:
+  struct Check {
+    const char* category;
+    CheckResult result;
+    Json notice;
+  };
+
+  static std::pair<const char*, Colour> style(CheckResult result) {
+    if (result == CheckResult::ok) return {"ok", Colour::green};
+    if (result == CheckResult::warning) return {"warning", Colour::yellow};
+    return {"problem", Colour::red};
+  }
+
+  std::vector<Check> checks_;
 };
 
-using Checks = std::vector<Check>;
-
-// What it found; the default if Corosync does not run.
+// Returns the settings of Corosync, or the defaults if it is not running.
 CorosyncSettings examine_corosync(Checks& checks) {
   const auto read = read_corosync_settings();
   if (!read) {
-    checks.push_back({"corosync", Verdict::problem, read.error().message});
+    checks.add("corosync", CheckResult::problem,
+               notice::doctor_corosync_unavailable(read.error().message));
     return {};
   }
   CorosyncSettings settings = read.value();
-  if (settings.arbiter) settings.arbiter->answers = qdevice_connected();
-  for (const SettingFinding& finding : judge(settings)) {
-    const Verdict verdict = finding.gravity == Gravity::good   ? Verdict::ok
-                            : finding.gravity == Gravity::weak ? Verdict::warning
-                                                               : Verdict::problem;
-    checks.push_back({"corosync", verdict, finding.text});
+  if (settings.qdevice) settings.qdevice->connected = qdevice_connected();
+  for (const SettingFinding& finding : evaluate_corosync(settings)) {
+    const CheckResult result = finding.rating == SettingRating::good   ? CheckResult::ok
+                               : finding.rating == SettingRating::weak ? CheckResult::warning
+                                                                       : CheckResult::problem;
+    checks.add("corosync", result, finding.notice);
   }
-  checks.push_back({"corosync", Verdict::ok,
-                    "the shortest lease of a watchdog: " + lease_text(settings.ring_change)});
+  checks.add("corosync", CheckResult::ok,
+             notice::doctor_minimum_lease(lease_formula(settings.ring_change)));
   return settings;
 }
 
-// A folder that only root should read; one that is not there is nobody's secret.
-void examine_folder(const char* folder, Checks& checks) {
-  struct stat found{};
-  if (stat(folder, &found) != 0) return;
-  if ((found.st_mode & (S_IRWXG | S_IRWXO)) == 0) return;
-  checks.push_back({"host", Verdict::warning,
-                    std::string(folder) + " is open to others than root: chmod 0700 " + folder});
-}
-
-// libvirtd stops accepting all clients, including clusterd, while 20 connections have not
-// authenticated (max_anonymous_clients in libvirtd.conf).
-void examine_libvirt_sockets(Checks& checks) {
-  for (const std::string socket : {"/run/libvirt/libvirt-sock", "/run/libvirt/libvirt-sock-ro"}) {
-    struct stat found{};
-    if (stat(socket.c_str(), &found) != 0 || (found.st_mode & S_IWOTH) == 0) continue;
-    checks.push_back({"libvirt", Verdict::warning,
-                      "every local user can connect to " + socket +
-                          ", and can block all starts on this node by holding connections open: "
-                          "run `chmod o= " + socket + "`, and see SECURITY.md"});
-  }
+// Returns whether the path exists and has one of the permission bits.
+bool has_permission_bit(const char* path, mode_t bits) {
+  struct stat info {};
+  return ::stat(path, &info) == 0 && (info.st_mode & bits) != 0;
 }
 
 void examine_host(Checks& checks) {
-  const auto say = [&](Verdict verdict, std::string text) {
-    checks.push_back({"host", verdict, std::move(text)});
-  };
-  if (access(kHook, X_OK) == 0) {
-    say(Verdict::ok, "libvirt's hook keeps VMs from being started behind the cluster's back");
+  if (::access(kLibvirtHook, X_OK) == 0) {
+    checks.add("host", CheckResult::ok, notice::doctor_hook_installed());
   } else {
-    say(Verdict::problem,
-        std::string(kHook) +
-            " is not installed: nothing is started here. Install the package clusterd again");
+    checks.add("host", CheckResult::problem, notice::doctor_hook_missing(kLibvirtHook));
   }
   if (may_sleep()) {
-    say(Verdict::problem,
-        "this host can be suspended: asleep it reads off, and wakes up with its VMs. So nothing "
-        "proves its death, and they start nowhere else. `systemctl mask sleep.target "
-        "suspend.target hibernate.target hybrid-sleep.target suspend-then-hibernate.target`");
+    checks.add("host", CheckResult::problem, notice::doctor_suspend_enabled());
   } else {
-    say(Verdict::ok, "this host cannot be suspended: an \"off\" of its fence device counts");
+    checks.add("host", CheckResult::ok, notice::doctor_suspend_disabled());
   }
-  examine_folder(kStateFolder, checks);
-  examine_folder(kSecrets, checks);
-  examine_libvirt_sockets(checks);
+  for (const char* directory : {"/var/lib/clusterd", "/etc/clusterd/secrets"}) {
+    if (!has_permission_bit(directory, S_IRWXG | S_IRWXO)) continue;
+    checks.add("host", CheckResult::warning, notice::doctor_directory_exposed(directory));
+  }
+  // libvirtd stops accepting all clients, including clusterd, while 20 connections have not
+  // authenticated (max_anonymous_clients in libvirtd.conf).
+  for (const char* socket : {"/run/libvirt/libvirt-sock", "/run/libvirt/libvirt-sock-ro"}) {
+    if (!has_permission_bit(socket, S_IWOTH)) continue;
+    checks.add("libvirt", CheckResult::warning, notice::doctor_libvirt_socket_exposed(socket));
+  }
 }
 
-std::string phases(const Json& downtime) {
-  const auto at = [&](const char* key) {
-    return seconds_text(Duration(downtime.at(key).get<std::int64_t>()));
-  };
-  return at("total") + ": " + at("detected") + " until the others miss it, " + at("agreed") +
-         " to agree, " + at("fenced") + " to prove its death, " + at("started") + " to start";
+std::optional<Duration> predicted_downtime(const Json& vm) {
+  const Json& phases = vm.at("downtime_ms");
+  return phases.is_null() ? std::nullopt : duration_field(phases, "total");
 }
 
-// Of each node the VM that would be down longest, and every VM that may not be down so long.
+Notice downtime_phases(const Json& vm) {
+  const auto phase = [&](const char* key) { return duration_field(vm.at("downtime_ms"), key); };
+  return notice::doctor_downtime_phases(phase("total"), phase("detected"), phase("agreed"),
+                                        phase("fenced"), phase("started"));
+}
+
+// Reports every VM that exceeds its rto, and the VM with the longest downtime on each node.
 void examine_downtime(const Json& vms, Checks& checks) {
   std::map<std::string, const Json*> slowest;
   for (const Json& vm : vms) {
-    const auto name = vm.at("name").get<std::string>();
-    const Json& foreseen = vm.at("downtime_ms");
-    const Json& seen = vm.at("measured_downtime_ms");
-    if (!foreseen.is_null()) {
-      const Json*& worst = slowest[vm.at("node").get<std::string>()];
-      if (worst == nullptr || worst->at("downtime_ms").at("total") < foreseen.at("total")) {
-        worst = &vm;
-      }
+    const auto predicted = predicted_downtime(vm);
+    const auto measured = duration_field(vm, "measured_downtime_ms");
+    const auto rto = duration_field(vm, "rto_ms");
+    if (predicted) {
+      const Json*& slowest_vm = slowest[field(vm, "node")];
+      if (slowest_vm == nullptr || predicted_downtime(*slowest_vm) < predicted) slowest_vm = &vm;
     }
-    if (vm.at("rto_ms").is_null()) continue;
-    const auto rto = vm.at("rto_ms").get<std::int64_t>();
-    const std::string allowed = name + " may be down for " + seconds_text(Duration(rto)) + " (rto)";
-    if (!foreseen.is_null() && foreseen.at("total").get<std::int64_t>() > rto) {
-      checks.push_back({"downtime", Verdict::warning,
-                        allowed + ", and would be for " + phases(foreseen)});
+    if (rto && predicted && *predicted > *rto) {
+      checks.add("downtime", CheckResult::warning,
+                 notice::doctor_rto_at_risk(field(vm, "name"), rto, downtime_phases(vm)));
     }
-    if (!seen.is_null() && seen.get<std::int64_t>() > rto) {
-      checks.push_back({"downtime", Verdict::warning,
-                        allowed + ", and was for " +
-                            seconds_text(Duration(seen.get<std::int64_t>())) +
-                            " in its last failover"});
+    if (rto && measured && *measured > *rto) {
+      checks.add("downtime", CheckResult::warning,
+                 notice::doctor_rto_missed(field(vm, "name"), rto, measured));
     }
   }
   for (const auto& [node, vm] : slowest) {
-    checks.push_back({"downtime", Verdict::ok,
-                      "if " + node + " loses its power, " + vm->at("name").get<std::string>() +
-                          " runs again after " + phases(vm->at("downtime_ms"))});
+    checks.add("downtime", CheckResult::ok,
+               notice::doctor_longest_downtime(node, field(*vm, "name"), downtime_phases(*vm)));
   }
 }
 
-// What becomes of this host and its VMs when it loses the others.
-void foresee_cut_off(const Json& status, const CorosyncSettings& corosync,
-                     const WatchdogSettings& watchdog, Checks& checks) {
+// Reports what would happen to this node and its VMs if it were isolated from the other nodes.
+void examine_isolation(const Json& status, const CorosyncSettings& corosync,
+                       const WatchdogSettings& settings, Checks& checks) {
   const Json& nodes = status.at("nodes");
-  const auto here = std::find_if(nodes.begin(), nodes.end(), [&](const Json& node) {
+  const auto self = std::find_if(nodes.begin(), nodes.end(), [&](const Json& node) {
     return node.at("id") == corosync.self.value;
   });
-  if (here == nodes.end()) return;
-  CutOff host{.two_node = corosync.two_node, .provable = here->at("fenceable").get<bool>()};
-  const Json& dog = here->at("watchdog");
-  if (!dog.is_null() && dog.at("armed").get<bool>()) host.reset = latest_reset(watchdog);
+  if (self == nodes.end()) return;
+  CutOff isolation{.two_node = corosync.two_node, .fenceable = self->at("fenceable").get<bool>()};
+  const Json& watchdog = self->at("watchdog");
+  if (!watchdog.is_null() && watchdog.at("armed").get<bool>())
+    isolation.reset = latest_reset(settings);
   for (const Json& vm : status.at("vms")) {
-    const Json& foreseen = vm.at("downtime_ms");
-    if (foreseen.is_null() || vm.at("node") != here->at("name")) continue;
-    const Duration total(foreseen.at("total").get<std::int64_t>());
-    host.elsewhere = std::max(host.elsewhere.value_or(total), total);
+    if (vm.at("node") != self->at("name")) continue;
+    isolation.elsewhere = std::max(isolation.elsewhere, predicted_downtime(vm));
   }
-  checks.push_back({"downtime", Verdict::ok, when_cut_off(host)});
+  checks.add("downtime", CheckResult::ok, describe_cut_off(isolation));
 }
 
-// What one node misses on shared storage; what it has lost is an alarm.
-void examine_storage(const Json& node, Checks& checks) {
-  const std::string name = node.at("name").get<std::string>();
+// Skips storage that the node has lost and watchdogs that are not trusted: both raise an alarm.
+void examine_node(const Json& node, Checks& checks) {
+  const std::string name = field(node, "name");
   for (const Json& storage : node.at("storages")) {
-    if (!storage.at("problem").get<std::string>().empty()) continue;
-    const std::string place = storage.at("name").get<std::string>();
-    if (storage.at("unseen").empty()) {
-      checks.push_back(
-          {"storage", Verdict::ok,
-           name + " writes its heartbeat on " + place + ", and sees those of the others"});
-      continue;
+    if (!storage.at("problem").is_null()) continue;
+    const auto missing = storage.at("missing_heartbeats").get<std::vector<std::string>>();
+    if (missing.empty()) {
+      checks.add("storage", CheckResult::ok,
+                 notice::doctor_heartbeats_ok(name, field(storage, "name")));
+    } else {
+      checks.add("storage", CheckResult::warning,
+                 notice::doctor_heartbeats_missing(name, field(storage, "name"), missing));
     }
-    std::string others;
-    for (const Json& other : storage.at("unseen")) {
-      others += (others.empty() ? "" : ", ") + other.get<std::string>();
-    }
-    checks.push_back(
-        {"storage", Verdict::warning,
-         name + " sees no heartbeat of " + others + " on " + place +
-             ": is the path in cluster.storage_heartbeats the same storage on both, and "
-             "does clusterd-heartbeat run?"});
+  }
+  const Json& watchdog = node.at("watchdog");
+  if (!watchdog.is_null() && watchdog.at("trusted").get<bool>() &&
+      !watchdog.at("problem").is_null()) {
+    checks.add("cluster", CheckResult::warning,
+               notice::doctor_watchdog_unsafe(name, field(watchdog, "problem")));
   }
 }
 
-// Whether VMs can leave this host while they run: without that a drain moves nobody.
+// Checks live migration from this node, which a drain depends on. Needs root's keys.
 void examine_migration(const Json& status, const Configuration& config, NodeId self,
                        Checks& checks) {
-  const bool wanted = std::any_of(config.vms.begin(), config.vms.end(), [&](const auto& vm) {
+  const bool used = std::any_of(config.vms.begin(), config.vms.end(), [&](const auto& vm) {
     return resolve(config, vm.second).migration == MigrationPolicy::live;
   });
-  if (!wanted || geteuid() != 0) return;
+  if (!used || ::geteuid() != 0) return;
   const MigrationTransport transport = config.cluster.migration.transport;
-  std::map<std::string, std::future<std::string>> ways;
+  std::map<std::string, std::future<Status>> connections;
   for (const Json& node : status.at("nodes")) {
-    const auto name = node.at("name").get<std::string>();
+    const std::string name = field(node, "name");
     const auto declared = config.nodes.find(name);
     if (declared == config.nodes.end() || node.at("id") == self.value) continue;
-    if (node.at("state") != "online") continue;
+    if (field(node, "state") != name_of(NodeStatus::online)) continue;
     const std::string& address = declared->second.address;
-    ways[name] =
-        std::async(std::launch::async, way_problem, transport, address.empty() ? name : address);
+    connections[name] = std::async(std::launch::async, check_libvirt_connection, transport,
+                                   address.empty() ? name : address);
   }
-  std::map<std::string, std::string> hosts;  // by what hinders; empty: nothing
-  for (auto& [name, way] : ways) add_to_list(hosts[way.get()], name);
-  if (transport == MigrationTransport::tls && !ways.empty()) {
-    const std::string missing = missing_certificate();
-    if (!missing.empty()) hosts = {{"QEMU has no " + missing, "any host"}};
-  }
-  for (const auto& [problem, names] : hosts) {
-    if (problem.empty()) {
-      checks.push_back({"migration", Verdict::ok, "VMs can move to " + names + " while they run"});
-    } else {
-      checks.push_back({"migration", Verdict::warning,
-                        "no VM can move to " + names + " while it runs: " + problem +
-                            " (operations.md, \"What live migration needs\")"});
+  if (transport == MigrationTransport::tls && !connections.empty()) {
+    if (const auto path = missing_certificate()) {
+      return checks.add("migration", CheckResult::warning,
+                        notice::doctor_migration_certificate_missing(*path));
     }
   }
-}
-
-void examine_fence_targets(const Configuration& config, Checks& checks) {
-  for (const SharedTarget& shared : resolve_shared_targets(config)) {
-    checks.push_back({"fencing", Verdict::problem, finding_of(shared).message});
+  std::vector<std::string> reachable;
+  std::map<std::string, std::vector<std::string>> nodes_by_error;
+  for (auto& [name, connection] : connections) {
+    const Status connected = connection.get();
+    (connected ? reachable : nodes_by_error[connected.error().message]).push_back(name);
+  }
+  if (!reachable.empty())
+    checks.add("migration", CheckResult::ok, notice::doctor_migration_ok(reachable));
+  for (const auto& [error, nodes] : nodes_by_error) {
+    checks.add("migration", CheckResult::warning,
+               notice::doctor_migration_unreachable(nodes, error));
   }
 }
 
 void examine_programs(const Configuration& config, Checks& checks) {
-  const auto loaded = load_node_settings(kNodeSettings);
+  const auto loaded = load_node_settings(kNodeSettingsFile);
   const auto* settings = std::get_if<NodeSettings>(&loaded);
   if (settings == nullptr) {
-    checks.push_back({"programs", Verdict::warning,
-                      "the notify program was not checked: " +
-                          std::get<ConfigErrors>(loaded).front().str()});
+    checks.add("programs", CheckResult::warning,
+               notice::doctor_notify_unchecked(std::get<ConfigErrors>(loaded).front().str()));
   }
-  for (std::string& message : untrusted_programs(config, settings ? settings->notify : "")) {
-    checks.push_back({"programs", Verdict::problem, std::move(message)});
+  for (const Notice& program : find_untrusted_programs(config, settings ? settings->notify : "")) {
+    checks.add("programs", CheckResult::problem, program);
   }
+}
+
+void examine_configuration(const Options& options, const Json& status,
+                           const CorosyncSettings& corosync, Checks& checks) {
+  const auto stored = fetch_configuration(options);
+  if (const auto* failed = std::get_if<ControlReply>(&stored)) {
+    return checks.add("cluster", CheckResult::warning,
+                      notice::doctor_configuration_unchecked(failed->notices));
+  }
+  const auto& config = std::get<Configuration>(stored);
+  examine_isolation(status, corosync, config.cluster.watchdog, checks);
+  for (const LockFinding& finding : evaluate_disk_locks(read_disk_locks(), config)) {
+    checks.add("disks", finding.gap ? CheckResult::warning : CheckResult::ok, finding.notice);
+  }
+  examine_migration(status, config, corosync.self, checks);
+  for (const SharedTarget& shared : resolve_shared_targets(config)) {
+    checks.add("fencing", CheckResult::problem, finding_of(shared).notice);
+  }
+  examine_programs(config, checks);
 }
 
 void examine_cluster(const Options& options, const CorosyncSettings& corosync, Checks& checks) {
-  const ControlReply reply = ask(options, GetStatus{});
+  const ControlReply reply = send_request(options, GetStatus{});
   if (reply.code != ReplyCode::done) {
-    checks.push_back({"cluster", Verdict::problem, reply.message});
-    return;
+    return checks.add("cluster", CheckResult::problem,
+                      notice::doctor_status_unavailable(reply.notices));
   }
-  const Json status = Json::parse(reply.json);
-  const Json& cluster = status.at("cluster");
-  const std::string waiting = cluster.at("waiting").get<std::string>();
-  if (!waiting.empty()) checks.push_back({"cluster", Verdict::problem, "it waits: " + waiting});
-  for (const Json& alarm : status.at("alarms")) {
-    checks.push_back({"cluster", Verdict::problem, alarm.get<std::string>()});
-  }
+  const Json status = Json::parse(reply.payload);
+  const Json& blocker = status.at("cluster").at("blocked_by");
+  if (!blocker.is_null()) checks.add("cluster", CheckResult::problem, blocker);
+  for (const Json& alarm : status.at("alarms")) checks.add("cluster", CheckResult::problem, alarm);
   examine_downtime(status.at("vms"), checks);
-  const auto stored = stored_configuration(options);
-  if (const auto* config = std::get_if<Configuration>(&stored)) {
-    foresee_cut_off(status, corosync, config->cluster.watchdog, checks);
-    for (const LockFinding& finding : judge(read_disk_locks(), *config)) {
-      checks.push_back({"disks", finding.gap ? Verdict::warning : Verdict::ok, finding.text});
-    }
-    examine_migration(status, *config, corosync.self, checks);
-    examine_fence_targets(*config, checks);
-    examine_programs(*config, checks);
-  } else {
-    checks.push_back({"cluster", Verdict::warning,
-                      "disks, migration, fence devices and programs were not checked: " +
-                          std::get<ControlReply>(stored).message});
-  }
-  for (const Json& node : status.at("nodes")) {
-    examine_storage(node, checks);
-    const Json& watchdog = node.at("watchdog");
-    if (watchdog.is_null() || !watchdog.at("counts").get<bool>()) continue;  // else an alarm
-    const std::string unsafe = watchdog.at("problem").get<std::string>();
-    if (unsafe.empty()) continue;
-    checks.push_back({"cluster", Verdict::warning,
-                      "allow_unsafe_watchdog: " + node.at("name").get<std::string>() +
-                          " may wake up after its VMs were started elsewhere: " + unsafe});
-  }
-  const Json& reserve = cluster.at("reserve");
+  examine_configuration(options, status, corosync, checks);
+  for (const Json& node : status.at("nodes")) examine_node(node, checks);
+  const Json& reserve = status.at("cluster").at("reserve");
   if (!reserve.is_null() && !reserve.at("ok").get<bool>()) {
-    checks.push_back(
-        {"cluster", Verdict::warning,
-         "the reserve does not hold, limited by " + reserve.at("limit").value("code", "") + ": " +
-             reserve.at("limit").value("message", "")});
+    const Json& limit = reserve.at("limit");
+    checks.add("cluster", CheckResult::warning,
+               notice::doctor_reserve_insufficient(field(limit, "code"), field(limit, "reason")));
   }
-  if (waiting.empty() && status.at("alarms").empty()) {
-    checks.push_back(
-        {"cluster", Verdict::ok, "the daemon is in a cluster that works, without alarms"});
+  if (blocker.is_null() && status.at("alarms").empty()) {
+    checks.add("cluster", CheckResult::ok, notice::doctor_cluster_ok());
   }
 }
 
-const char* word(Verdict verdict) {
-  static constexpr const char* kWords[] = {"ok", "warning", "problem"};
-  return kWords[static_cast<std::size_t>(verdict)];
-}
-
-}  // namespace
-
-int doctor(const Options& options) {
+int run_doctor(const Options& options) {
   Checks checks;
   const CorosyncSettings corosync = examine_corosync(checks);
   examine_host(checks);
   examine_cluster(options, corosync, checks);
-  Json told = Json::array();
-  bool problems = false;
-  for (const Check& check : checks) {
-    told.push_back(
-        {{"about", check.about}, {"verdict", word(check.verdict)}, {"text", check.text}});
-    problems = problems || check.verdict == Verdict::problem;
+  if (options.json) {
+    print_json(checks.json());
+  } else {
+    print_text(checks.text(options.terminal));
   }
-  const Json report{{"checks", std::move(told)}};
-  const std::string text =
-      options.json ? report.dump() + "\n" : show_doctor(report, options.terminal);
-  std::fputs(text.c_str(), stdout);
-  return problems ? static_cast<int>(ReplyCode::refused) : 0;
+  return checks.has_problem() ? exit_code(ReplyCode::rejected) : 0;
+}
+
+}  // namespace
+
+Commands doctor_commands() {
+  return {{"doctor",
+           "Check this node and the cluster for problems that would prevent a failover",
+           {},
+           run_doctor}};
 }
 
 }  // namespace clusterd::ctl

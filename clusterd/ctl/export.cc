@@ -1,64 +1,64 @@
-#include "clusterd/ctl/export.h"
-
-#include <algorithm>
-#include <cstdio>
+// `clusterctl config export`: writes the stored configuration as files that `apply` reads.
 #include <filesystem>
 
-#include "clusterd/base/archive.h"
-#include "clusterd/config/declarations_file.h"
 #include "clusterd/config/write_declarations.h"
+#include "clusterd/ctl/command.h"
+#include "clusterd/ctl/config_errors.h"
 #include "clusterd/ctl/new_file.h"
+#include "clusterd/notices/ctl.h"
 
 namespace clusterd::ctl {
 namespace {
 
-Status write_all(const std::string& folder, const std::map<std::string, std::string>& files) {
-  if (const Status made = make_folder(folder + "/domains"); !made) return made;
+// `files` maps paths below `directory` to their content.
+Status write_all_or_none(const std::string& directory,
+                         const std::map<std::string, std::string>& files) {
+  if (const Status created = create_private_directory(directory + "/domains"); !created)
+    return created;
   std::error_code ignored;
   for (auto file = files.begin(); file != files.end(); ++file) {
-    const Status written = write_new(folder + "/" + file->first, file->second);
+    const Status written = write_new_file(directory + "/" + file->first, file->second);
     if (written) continue;
-    for (auto ours = files.begin(); ours != file; ++ours) {
-      std::filesystem::remove(folder + "/" + ours->first, ignored);
+    for (auto earlier = files.begin(); earlier != file; ++earlier) {
+      std::filesystem::remove(directory + "/" + earlier->first, ignored);
     }
     return written;
   }
   return ok_status();
 }
 
-}  // namespace
-
-std::variant<Configuration, ControlReply> stored_configuration(const Options& options) {
-  ControlReply reply = ask(options, ExportConfiguration{});
-  if (reply.code != ReplyCode::done) return reply;
-  Configuration config;
-  Reader answer(reply.message);
-  answer.read(config);
-  if (!answer.complete()) return ControlReply{ReplyCode::refused, kOtherVersion, {}, false};
-  return config;
+int export_to(const Options& options, const std::string& directory) {
+  const auto stored = fetch_configuration(options);
+  if (const auto* failed = std::get_if<ControlReply>(&stored)) return finish(options, *failed);
+  const auto& config = std::get<Configuration>(stored);
+  // VM names become file names, and a client other than clusterctl may have declared them.
+  for (const auto& [name, vm] : config.vms) {
+    if (!is_name(name)) return reject(options, notice::ctl_export_invalid_name(name));
+  }
+  if (const Status written = write_all_or_none(directory, write_declarations(config)); !written) {
+    return reject(options, notice::ctl_export_failed(written.error().message));
+  }
+  // Read the files back, so that a problem such as their size shows now and not during a restore.
+  const std::string file = directory + "/cluster.yaml";
+  const Json findings = print_findings(Json::array(), load_declarations(file, {}), "");
+  const ReplyCode code = findings.empty() ? ReplyCode::done : ReplyCode::rejected;
+  return finish(options, {code, {notice::ctl_export_done(file, config.vms.size())}},
+                {{"findings", findings}});
 }
 
-int export_configuration(const Options& options, const std::string& folder) {
-  const auto stored = stored_configuration(options);
-  if (const auto* failed = std::get_if<ControlReply>(&stored)) return finish(*failed);
-  const auto& config = std::get<Configuration>(stored);
-  // They become names of files, and others than clusterctl may have declared them.
-  if (!std::all_of(config.vms.begin(), config.vms.end(),
-                   [](const auto& vm) { return is_name(vm.first); })) {
-    return refuse("a VM has a name that no file can declare: `clusterctl get vms` shows it");
-  }
-  if (const Status written = write_all(folder, write_declarations(config)); !written) {
-    return refuse(written.error().message + "; nothing was written");
-  }
-  // Whoever needs them one day should not be the first to see that they are, say, too large.
-  const std::string file = folder + "/cluster.yaml";
-  const ConfigErrors errors = load_declarations(file, {}).errors;
-  for (const ConfigError& error : errors) std::fprintf(stderr, "%s\n", error.str().c_str());
-  std::printf(
-      "written: %s and the domain XML of %zu VMs. What reads them back:\n\n"
-      "  clusterctl apply -f %s\n",
-      file.c_str(), config.vms.size(), file.c_str());
-  return errors.empty() ? 0 : static_cast<int>(ReplyCode::refused);
+}  // namespace
+
+Commands export_commands() {
+  static std::string directory;
+  const Command export_files{"export",
+                             "Write the stored configuration as files that `apply` can read",
+                             {{.name = "--to",
+                               .target = &directory,
+                               .help = "Output directory, created if necessary",
+                               .required = true}},
+                             [](const Options& options) { return export_to(options, directory); }};
+  return {
+      {.name = "config", .help = "Export the stored configuration", .subcommands = {export_files}}};
 }
 
 }  // namespace clusterd::ctl

@@ -1,171 +1,174 @@
 #include "clusterd/ctl/failover_costs.h"
 
+#include <fmt/core.h>
+
 #include <algorithm>
 #include <array>
-#include <cstdio>
 #include <cstdlib>
+
+#include "clusterd/base/units.h"
+#include "clusterd/ctl/format.h"
 
 namespace clusterd::ctl {
 namespace {
 
-// What happened between two phases.
-struct Step {
-  const char* phase;  // its end
-  const char* what;
-  const char* lever;
+struct PhaseLabel {
+  const char* end;  // the key in "phases_ms"
+  const char* name;
+  const char* depends_on;
 };
-constexpr std::array<Step, 6> kSteps{{
-    {"activated", "the others agreed on going on without it", "how busy the hosts are"},
-    {"fenced", "its death was proven", "the fence device: `clusterctl fence-test` times it"},
-    {"planned", "places were found", "the number of VMs and rules"},
-    {"first_active", "the first VM was started", "libvirt and the storage of the new host"},
-    {"last_active", "the others were started", "`parallel_starts_per_node`, and the storage"},
-    {"agents", "the guests booted", "the guests themselves"},
+constexpr std::array<PhaseLabel, 6> kPhaseLabels{{
+    {"view_installed", "membership change", "the load on the hosts"},
+    {"fenced", "fencing", "the fence device, which `clusterctl fence-test` measures"},
+    {"planned", "placement", "the number of VMs and placement rules"},
+    {"first_active", "start of the first VM", "libvirt and the storage of the target node"},
+    {"last_active", "start of the other VMs", "`parallel_starts_per_node` and the storage"},
+    {"agents", "guest boot", "the guest operating systems"},
 }};
 
-// Consensus included, with the shortest token that does not lose busy hosts (docs/operations.md).
-constexpr std::int64_t kShortestDetection = 2200;
-// Half a second of silence, and two readings a second apart (docs/decisions/0013).
-constexpr std::int64_t kEarlyProof = 2000;
-constexpr std::int64_t kWorthTelling = 100;
+// Corosync's token and consensus timeouts, with the shortest token (1 s) that busy hosts tolerate.
+constexpr Duration kMinDetection{2200};
+// The time from a power loss until the power pre-check confirms it (R18): half a second until the
+// links are down, then two power queries one second apart (decision 0013).
+constexpr Duration kPrecheckDuration{2000};
+// An alternative that saves less than this is not shown.
+constexpr Duration kMinSaving{100};
 
-// Phases that came together, or out of order, cost nothing of their own.
-std::vector<FailoverCosts::Part> parts_of(const Json& record, std::int64_t detection) {
-  std::vector<FailoverCosts::Part> parts;
-  if (detection > 0) {
-    parts.push_back({"its silence was noticed, at most", "`token` in corosync.conf", detection});
+// A phase that ended together with an earlier one, or before it, has a duration of zero.
+std::vector<FailoverCosts::Phase> phase_durations(const Json& record, Duration detection) {
+  std::vector<FailoverCosts::Phase> phases;
+  if (detection > Duration(0)) {
+    phases.push_back({"failure detection (at most)", "`token` in corosync.conf", detection});
   }
-  std::int64_t last = 0;
-  for (const Step& step : kSteps) {
-    const auto at = number(record.at("phases_ms").at(step.phase));
-    if (!at) continue;
-    parts.push_back({step.what, step.lever, std::max<std::int64_t>(*at - last, 0)});
-    last = std::max(last, *at);
+  Duration previous{0};
+  for (const PhaseLabel& label : kPhaseLabels) {
+    const auto end = duration_field(record.at("phases_ms"), label.end);
+    if (!end) continue;
+    phases.push_back({label.name, label.depends_on, std::max(*end - previous, Duration(0))});
+    previous = std::max(previous, *end);
   }
-  return parts;
+  return phases;
 }
 
-// How long the fence devices of a node wait because they are told to.
-std::int64_t told_to_wait(const Json& settings, const std::string& node) {
-  const Json& nodes = settings.at("nodes");
-  if (!nodes.contains(node) || nodes.at(node).at("fencing").empty()) return 0;
-  std::int64_t longest = 0;
-  for (const Json& name : nodes.at(node).at("fencing").at(0)) {
-    const Json& options = settings.at("fence_devices").at(name.get<std::string>()).at("options");
-    std::int64_t wait = 0;
+// Returns the longest sum of `power_wait` and `delay` of a device in the node's first fencing
+// level.
+Duration configured_fence_delay(const Json& config, const std::string& node) {
+  const Json& nodes = config.at("nodes");
+  Duration longest{0};
+  if (!nodes.contains(node) || nodes.at(node).at("fencing").empty()) return longest;
+  for (const Json& device : nodes.at(node).at("fencing").at(0)) {
+    const Json& options = config.at("fence_devices").at(device.get<std::string>()).at("options");
+    Duration delay{0};
     for (const char* key : {"power_wait", "delay"}) {
-      const std::string said = options.value(key, "0");
-      wait += std::max(std::strtol(said.c_str(), nullptr, 10), 0L) * 1000;
+      const std::string seconds = options.value(key, "0");
+      delay += std::chrono::seconds(std::max(std::strtol(seconds.c_str(), nullptr, 10), 0L));
     }
-    longest = std::max(longest, wait);
+    longest = std::max(longest, delay);
   }
   return longest;
 }
 
-// When the last host would have been proven dead, from the new ring, if each had been `sooner` by
-// what that gives in ms; never before the others had agreed.
-template <class Sooner>
-std::int64_t last_proof(const Json& record, Sooner sooner) {
-  const std::int64_t agreed = number(record.at("phases_ms").at("activated")).value_or(0);
-  std::int64_t last = agreed;
+// Returns when fencing would have ended, counted from the new ring, if each lost node had been
+// confirmed dead earlier by saving(node, actual time). Fencing cannot end before the view changes.
+template <class Saving>
+Duration estimate_fencing_end(const Json& record, Saving saving) {
+  Duration end = duration_field(record.at("phases_ms"), "view_installed").value_or(Duration(0));
   for (const Json& lost : record.at("lost")) {
-    const std::int64_t at = number(lost.at("fenced_ms")).value_or(0);
-    last = std::max(last, std::min(at, std::max(agreed, at - sooner(lost, at))));
+    const Duration actual = duration_field(lost, "fenced_ms").value_or(Duration(0));
+    end = std::max(end, std::min(actual, actual - saving(lost, actual)));
   }
-  return last;
+  return end;
 }
 
-// When the last VM would have run, from the new ring, if none had waited for another one.
-std::int64_t all_at_once(const Json& record, std::int64_t last_active) {
-  std::int64_t first = last_active;
-  std::int64_t longest = 0;
+// Returns when the last VM would have been active, counted from the new ring, if all VMs had been
+// started together with the first one.
+Duration estimate_parallel_start(const Json& record, Duration last_active) {
+  Duration first_planned = last_active;
+  Duration longest_start{0};
   for (const Json& vm : record.at("vms")) {
-    const auto planned = number(vm.at("planned_ms"));
-    const auto active = number(vm.at("active_ms"));
+    const auto planned = duration_field(vm, "planned_ms");
+    const auto active = duration_field(vm, "active_ms");
     if (!planned || !active) return last_active;
-    first = std::min(first, *planned);
-    longest = std::max(longest, *active - *planned);
+    first_planned = std::min(first_planned, *planned);
+    longest_start = std::max(longest_start, *active - *planned);
   }
-  return first + longest;
+  return first_planned + longest_start;
 }
 
-std::vector<FailoverCosts::Other> others_of(const Json& record, std::int64_t detection,
-                                            const Json& settings) {
-  const auto active = number(record.at("phases_ms").at("last_active"));
-  const auto fenced = number(record.at("phases_ms").at("fenced"));
-  if (detection == 0 || !active || !fenced) return {};
-  std::vector<FailoverCosts::Other> others;
-  const auto add = [&](const char* with, std::int64_t saved) {
-    if (saved >= kWorthTelling) others.push_back({with, *active + detection - saved});
+std::vector<FailoverCosts::Alternative> estimate_alternatives(const Json& record,
+                                                              Duration detection,
+                                                              const Json& config) {
+  const auto active = duration_field(record.at("phases_ms"), "last_active");
+  const auto fenced = duration_field(record.at("phases_ms"), "fenced");
+  if (detection == Duration(0) || !active || !fenced) return {};
+  std::vector<FailoverCosts::Alternative> alternatives;
+  const auto add = [&](const char* change, Duration saving) {
+    if (saving >= kMinSaving) alternatives.push_back({change, *active + detection - saving});
   };
-  add("a `token` of 1 s in all, the shortest that is safe", detection - kShortestDetection);
-  const auto early = [&](const Json& lost, std::int64_t at) {
-    const bool lived = !lost.at("cut_off").get<std::string>().empty();
-    return lived ? 0 : at - std::max<std::int64_t>(kEarlyProof - detection, 0);
+  const auto with_precheck = [&](const Json& lost, Duration actual) {
+    // An isolated node still had power, so the pre-check could not have found it off.
+    if (!lost.at("cut_off").is_null()) return Duration(0);
+    return actual - std::max(kPrecheckDuration - detection, Duration(0));
   };
-  add("its death proven before the ring noticed it: power gone, on a host that cannot sleep",
-      *fenced - last_proof(record, early));
-  const auto at_once = [&](const Json& lost, std::int64_t) {
-    return told_to_wait(settings, lost.at("node").get<std::string>());
+  const auto without_delay = [&](const Json& lost, Duration) {
+    return configured_fence_delay(config, field(lost, "node"));
   };
-  add("fence devices without `power_wait` and `delay`", *fenced - last_proof(record, at_once));
-  add("all VMs started at once (`parallel_starts_per_node`, `start_after`)",
-      *active - all_at_once(record, *active));
-  return others;
+  add("an effective Corosync `token` of 1 s, the shortest safe value", detection - kMinDetection);
+  add("power loss confirmed before the ring changed (requires a host that cannot suspend)",
+      *fenced - estimate_fencing_end(record, with_precheck));
+  add("fence devices without `power_wait` and `delay`",
+      *fenced - estimate_fencing_end(record, without_delay));
+  add("all VMs started in parallel (`parallel_starts_per_node`, `start_after`)",
+      *active - estimate_parallel_start(record, *active));
+  return alternatives;
 }
 
 }  // namespace
 
-FailoverCosts costs_of(const Json& record, std::int64_t detection, const Json& settings) {
+FailoverCosts analyze_failover(const Json& record, Duration detection, const Json& config) {
   FailoverCosts costs;
-  if (const auto active = number(record.at("phases_ms").at("last_active"))) {
-    costs.down = *active + detection;
+  if (const auto active = duration_field(record.at("phases_ms"), "last_active")) {
+    costs.downtime = *active + detection;
   }
-  costs.parts = parts_of(record, detection);
-  costs.others = others_of(record, detection, settings);
+  costs.phases = phase_durations(record, detection);
+  costs.alternatives = estimate_alternatives(record, detection, config);
   return costs;
 }
 
-Table cost_table(const FailoverCosts& costs) {
-  Table table({"WHAT", "TOOK"});
-  for (const auto& part : costs.parts) table.add({part.what, seconds(part.took)});
+Table phase_table(const FailoverCosts& costs) {
+  Table table({"PHASE", "DURATION"});
+  for (const auto& phase : costs.phases) table.add({phase.name, format_duration(phase.duration)});
   return table;
 }
 
-Table others_table(const FailoverCosts& costs) {
-  Table table({"WITH", "ALL WOULD HAVE RUN AGAIN AFTER"});
-  for (const auto& other : costs.others) table.add({other.with, seconds(other.took)});
+Table alternative_table(const FailoverCosts& costs) {
+  Table table({"ALTERNATIVE", "ESTIMATED DOWNTIME"});
+  for (const auto& alternative : costs.alternatives) {
+    table.add({alternative.change, format_duration(alternative.downtime)});
+  }
   return table;
 }
 
-std::string fate_of(const Json& lost, bool done) {
-  const std::string name = lost.at("node").get<std::string>();
-  const auto fenced = number(lost.at("fenced_ms"));
-  std::string text = name;
-  if (fenced) {
-    text += " was proven dead " + seconds(*fenced) +
-            " after the new ring: " + lost.at("proof").get<std::string>();
+std::string format_lost_node(const Json& lost, bool done) {
+  const std::string node = field(lost, "node");
+  std::string text;
+  if (const auto fenced = duration_field(lost, "fenced_ms")) {
+    text = fmt::format("{} was confirmed dead {} after the ring changed: {}\n", node,
+                       format_duration(*fenced), field(lost, "confirmation"));
+  } else if (done) {
+    text = node + " was not confirmed dead: it rejoined, or its VMs no longer needed recovery\n";
   } else {
-    text += done ? " was not proven dead: it came back, or nobody wanted its VMs any more"
-                 : " is not proven dead yet";
+    text = node + " is not confirmed dead yet\n";
   }
-  if (const auto ready = number(lost.at("found_off_ms"))) {
-    text += "\nthat proof was ready " + seconds(std::abs(*ready)) +
-            (*ready < 0 ? " before" : " after") + " the new ring";
+  if (const auto off = duration_field(lost, "found_off_ms")) {
+    text += fmt::format("{} was found powered off {} {} the ring changed\n", node,
+                        format_duration(std::chrono::abs(*off)),
+                        *off < Duration(0) ? "before" : "after");
   }
-  const std::string seen = lost.at("cut_off").get<std::string>();
-  return text + "\n" + (seen.empty() ? "" : name + " was cut off, and lived: " + seen + "\n");
-}
-
-std::string seconds(std::int64_t ms) {
-  char text[32];
-  std::snprintf(text, sizeof text, "%.1f s", static_cast<double>(ms) / 1000);
+  if (!lost.at("cut_off").is_null()) {
+    text += fmt::format("{} was isolated but still running: {}\n", node, field(lost, "cut_off"));
+  }
   return text;
-}
-
-std::optional<std::int64_t> number(const Json& json) {
-  if (!json.is_number()) return std::nullopt;
-  return json.get<std::int64_t>();
 }
 
 }  // namespace clusterd::ctl

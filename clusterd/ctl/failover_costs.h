@@ -1,8 +1,6 @@
-// What a failover cost, part by part, and what it would have cost under other settings. Pure: made
-// of the daemon's answers; both forms of `failover show` tell it.
+// Breaks the downtime of a failover into phases, and estimates it for other settings.
 #pragma once
 
-#include <cstdint>
 #include <optional>
 #include <string>
 #include <vector>
@@ -13,33 +11,30 @@
 namespace clusterd::ctl {
 
 struct FailoverCosts {
-  struct Part {
-    std::string what;
-    std::string lever;      // where one would look to make it shorter
-    std::int64_t took = 0;  // ms
+  struct Phase {
+    std::string name;
+    std::string depends_on;  // where an operator could shorten it
+    Duration duration{0};
   };
-  struct Other {
-    std::string with;       // a setting, other than it was
-    std::int64_t took = 0;  // ms until all VMs ran again, had everything else been the same
+  struct Alternative {
+    std::string change;
+    Duration downtime{0};  // if everything else had been the same
   };
-  std::optional<std::int64_t> down;  // ms until all VMs ran again; nullopt: not all of them do
-  std::vector<Part> parts;           // in their order
-  std::vector<Other> others;         // that would have saved something
+  std::optional<Duration> downtime;       // until all VMs were active again; nullopt if one is not
+  std::vector<Phase> phases;              // in chronological order
+  std::vector<Alternative> alternatives;  // only those that would have been faster
 };
 
-// `record`: one of `failover show --json`; `detection`: its `detection_ms`, 0 if not known;
-// `settings`: `get config --json`.
-[[nodiscard]] FailoverCosts costs_of(const Json& record, std::int64_t detection,
-                                     const Json& settings);
+// `record` is one element of "failovers" in the daemon's JSON. `detection` is the longest time from
+// a failure to the new ring, or 0 if unknown. `config` is the output of `get config --json`.
+[[nodiscard]] FailoverCosts analyze_failover(const Json& record, Duration detection,
+                                             const Json& config);
 
-[[nodiscard]] Table cost_table(const FailoverCosts& costs);
-[[nodiscard]] Table others_table(const FailoverCosts& costs);
+[[nodiscard]] Table phase_table(const FailoverCosts& costs);
+[[nodiscard]] Table alternative_table(const FailoverCosts& costs);
 
-// "n1 was proven dead after 5.0 s: bmc-n1 says off", and whether it had been cut off; one sentence
-// a line. `lost`: one of the record's; `done`: the record is.
-[[nodiscard]] std::string fate_of(const Json& lost, bool done);
-
-[[nodiscard]] std::string seconds(std::int64_t ms);                  // "5.0 s"
-[[nodiscard]] std::optional<std::int64_t> number(const Json& json);  // nullopt: null
+// Returns lines that state when and how a node was confirmed dead, and whether it was only
+// isolated. `lost` is one element of a record's "lost", and `done` is whether the failover ended.
+[[nodiscard]] std::string format_lost_node(const Json& lost, bool done);
 
 }  // namespace clusterd::ctl

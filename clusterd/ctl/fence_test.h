@@ -1,17 +1,13 @@
-// FenceTest: what fence devices say, held against what the cluster knows. A device only knows
-// whether there is power; that its host is alive, so that "off" is wrong, the cluster does.
+// `clusterctl fence-test`: queries the fence devices and compares their status with the cluster's.
 #pragma once
 
 #include "clusterd/ctl/session.h"
 
 namespace clusterd::ctl {
 
-// Asks the devices, prints. Returns the exit code: 1 if one of them has a problem.
-[[nodiscard]] int fence_test(const Options& options, const TestFencing& test);
-
-// Each "off" of a host that is alive becomes a problem. `test`: the daemon's answer; `status`:
-// taken after it, as a host that is shut down leaves the cluster before it is off. True if there is
-// one.
-[[nodiscard]] bool contradict(Json& test, const Json& status);
+// Marks each device in `test` as failed if it reports "off" for a running node, and returns whether
+// there is one. `status` must be newer than `test`. Otherwise a node that shut down between the two
+// would count as running, and its correct "off" would be a false alarm.
+[[nodiscard]] bool mark_false_power_off(Json& test, const Json& status);
 
 }  // namespace clusterd::ctl

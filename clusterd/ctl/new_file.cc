@@ -1,6 +1,7 @@
 #include "clusterd/ctl/new_file.h"
 
 #include <fcntl.h>
+#include <fmt/core.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -8,30 +9,30 @@
 #include <cstring>
 #include <filesystem>
 
+#include "clusterd/adapters/process/descriptor.h"
+
 namespace clusterd::ctl {
 
-Status make_folder(const std::string& path) {
-  const mode_t before = ::umask(077);
-  std::error_code problem;
-  std::filesystem::create_directories(path, problem);
-  ::umask(before);
-  if (problem) return Error{path + ": " + problem.message()};
+Status create_private_directory(const std::string& path) {
+  const mode_t previous_mask = ::umask(077);
+  std::error_code error;
+  std::filesystem::create_directories(path, error);
+  ::umask(previous_mask);
+  if (error) return Error{fmt::format("Cannot create {}: {}", path, error.message())};
   return ok_status();
 }
 
-Status write_new(const std::string& path, std::string_view content) {
-  const int fd = ::open(path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-  if (fd < 0 && errno == EEXIST) {
-    return Error{path + " is there already, and is left alone: name another folder"};
+Status write_new_file(const std::string& path, std::string_view content) {
+  const Descriptor file(::open(path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
+  if (!file && errno == EEXIST) {
+    return Error{path + " already exists and was not overwritten. Choose another directory"};
   }
-  if (fd < 0) return Error{path + ": " + std::strerror(errno)};
-  const bool whole =
-      ::write(fd, content.data(), content.size()) == static_cast<ssize_t>(content.size());
-  const int problem = errno;
-  ::close(fd);
-  if (whole) return ok_status();
+  if (!file) return Error{fmt::format("Cannot create {}: {}", path, std::strerror(errno))};
+  if (::write(file.get(), content.data(), content.size()) == std::ssize(content))
+    return ok_status();
+  Error error{fmt::format("Cannot write {}: {}", path, std::strerror(errno))};
   ::unlink(path.c_str());
-  return Error{path + " cannot be written: " + std::strerror(problem)};
+  return error;
 }
 
 }  // namespace clusterd::ctl

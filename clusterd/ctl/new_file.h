@@ -1,4 +1,4 @@
-// Files that clusterctl writes for a person.
+// Creates private output files. Domain XML and guest diagnostics may contain secrets.
 #pragma once
 
 #include <string>
@@ -8,11 +8,10 @@
 
 namespace clusterd::ctl {
 
-// Makes the folder, and those above it, unless it is there; only its owner may look into it.
-[[nodiscard]] Status make_folder(const std::string& path);
+// Creates the directory and its missing parents with mode 0700. Succeeds if it already exists.
+[[nodiscard]] Status create_private_directory(const std::string& path);
 
-// A new file that only its owner may read: what comes from a guest or its XML may hold secrets. An
-// error, and no file, if there is one already or not all of it can be written.
-[[nodiscard]] Status write_new(const std::string& path, std::string_view content);
+// Creates the file with mode 0600. Fails if it exists. Removes it if it cannot be written in full.
+[[nodiscard]] Status write_new_file(const std::string& path, std::string_view content);
 
 }  // namespace clusterd::ctl

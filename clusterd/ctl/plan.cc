@@ -1,30 +1,38 @@
-#include "clusterd/ctl/plan.h"
-
-#include <algorithm>
-#include <cstdio>
-#include <optional>
-#include <variant>
+// `clusterctl plan`, which runs the scheduler on files and needs no daemon, and `what-if`, which
+// requests the same prediction for the running cluster.
+#include <fmt/core.h>
 
 #include "clusterd/codec/json_report.h"
 #include "clusterd/codec/json_status.h"
 #include "clusterd/codec/validate.h"
-#include "clusterd/ctl/show.h"
-#include "clusterd/ctl/told.h"
-#include "clusterd/engine/forecast.h"
-#include "clusterd/engine/offline.h"
-#include "clusterd/engine/queries.h"
-#include "clusterd/engine/rebalance.h"
-#include "clusterd/engine/tolerance.h"
+#include "clusterd/ctl/command.h"
+#include "clusterd/ctl/config_errors.h"
+#include "clusterd/ctl/forecast.h"
+#include "clusterd/engine/balance/rebalance.h"
+#include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/protection/tolerance.h"
+#include "clusterd/engine/whatif/forecast.h"
+#include "clusterd/engine/whatif/offline.h"
+#include "clusterd/model/config/merge.h"
 #include "clusterd/model/limits.h"
-#include "clusterd/model/merge.h"
+#include "clusterd/model/node_name.h"
+#include "clusterd/notices/config.h"
+#include "clusterd/notices/ctl.h"
+#include "clusterd/notices/render.h"
 
 namespace clusterd::ctl {
 namespace {
 
-constexpr int kRefused = static_cast<int>(ReplyCode::refused);
+struct PlanArguments {
+  std::string declarations;
+  std::string status_file;  // empty: no VM runs yet
+  std::set<std::string> down;
+  std::string quorum_device;  // if set, overrides the Corosync votes in the saved status
+  bool rebalance = false;
+};
 
-// Nothing without a file, or with errors.
-std::optional<StatusReport> read_saved(const std::string& file, ConfigErrors& errors) {
+// Returns nullopt if `file` is empty, or after appending to `errors`.
+std::optional<StatusReport> load_saved_status(const std::string& file, ConfigErrors& errors) {
   if (file.empty()) return std::nullopt;
   const auto text = read_text_file(file, limits::kSnapshot, errors);
   if (!text) return std::nullopt;
@@ -36,97 +44,115 @@ std::optional<StatusReport> read_saved(const std::string& file, ConfigErrors& er
   return std::nullopt;
 }
 
-// A VM whose domain or memory could not be read has no size either: that was told already.
-bool follows_from(const Finding& finding, const LoadedDeclarations& loaded) {
-  const bool said = loaded.places.contains(finding.path + ".domain") ||
-                    loaded.places.contains(finding.path + ".memory");
-  return said && finding.message == "has neither a domain nor memory: its size is not known";
-}
-
-// The cluster of the files, with what hinders it on standard error; nullopt: something does.
-std::optional<OfflineState> read_cluster(const PlanOptions& wanted, bool& has_saved) {
-  LoadedDeclarations loaded = load_declarations(wanted.declarations, {}, Purpose::plan);
+// Builds the cluster state from the files. Appends to `loaded.errors`.
+OfflineState load_offline_state(const PlanArguments& arguments, LoadedDeclarations& loaded) {
   // The daemon enforces some limits that the loader does not.
-  const std::string invalid =
-      loaded.errors.empty() ? validate(ApplyConfiguration{{}, loaded.declarations}) : "";
-  if (!invalid.empty()) {
-    loaded.errors.push_back({{wanted.declarations}, "a daemon would reject this: " + invalid});
+  if (loaded.errors.empty()) {
+    if (const auto invalid = validate(ApplyConfiguration{{}, loaded.declarations})) {
+      loaded.errors.push_back({{arguments.declarations},
+                               "the daemon would reject this configuration: " + render(invalid)});
+    }
   }
-  const auto saved = read_saved(wanted.state, loaded.errors);
-  has_saved = saved.has_value();
-  OfflineState offline = offline_state(merge(Configuration{}, loaded.declarations),
-                                       saved ? &*saved : nullptr, wanted.quorum_device);
-  std::erase_if(offline.findings,
-                [&](const Finding& finding) { return follows_from(finding, loaded); });
-  bool refused = false;
-  for (const Told& told : placed(offline.findings, loaded, "saved status")) {
-    std::fprintf(stderr, "%s\n", told.text.c_str());
-    refused = refused || told.hinders;
-  }
-  if (refused) return std::nullopt;
+  const auto saved = load_saved_status(arguments.status_file, loaded.errors);
+  const QuorumDevice device = arguments.quorum_device.empty()    ? QuorumDevice::none
+                              : arguments.quorum_device == "lms" ? QuorumDevice::lms
+                                                                 : QuorumDevice::ffsplit;
+  OfflineState offline =
+      offline_state(merge(Configuration{}, loaded.declarations), saved ? &*saved : nullptr, device);
+  // A VM with an invalid `domain` or `memory` has no size. The loader has reported the cause.
+  std::erase_if(offline.findings, [&](const Finding& finding) {
+    return finding.notice == notice::config_size_unknown &&
+           (loaded.places.contains(finding.path + ".domain") ||
+            loaded.places.contains(finding.path + ".memory"));
+  });
   return offline;
 }
 
-// Where VMs run once everything that is declared has started.
-std::vector<ForecastReport::Place> places(const ClusterState& state) {
-  std::vector<ForecastReport::Place> places;
+std::vector<ForecastReport::Place> active_placements(const ClusterState& state) {
+  std::vector<ForecastReport::Place> placements;
   for (const auto& [name, declaration] : state.config.vms) {
     const auto host = active_on(state.vms.at(declaration.domain.uuid));
-    if (host) places.push_back({name, node_name(state, host->node)});
+    if (host) placements.push_back({name, node_name(state, host->node)});
   }
-  return places;
+  return placements;
 }
 
-void print_assumptions(const OfflineState& offline, std::size_t nodes, QuorumDevice device) {
-  if (offline.votes_assumed && device == QuorumDevice::none) {
-    std::printf("assumed: one Corosync vote for each node, %s (see --quorum-device and --state)\n",
-                nodes == 2 ? "two_node" : "no QDevice");
+void print_assumptions(const OfflineState& offline, const PlanArguments& arguments) {
+  if (offline.votes_assumed && arguments.quorum_device.empty()) {
+    print_text(fmt::format(
+        "Assumed: one Corosync vote for each node, {} (see --quorum-device and --state)\n",
+        offline.state.nodes.size() == 2 ? "two_node" : "no quorum device"));
   }
   if (offline.fencing_assumed) {
-    std::puts("assumed: every node can be fenced, although the files declare no fencing");
+    print_text("Assumed: every node can be fenced, although the files declare no fencing\n");
   }
 }
 
-int tell_moves(const Options& options, const ClusterState& state) {
-  const std::string json = to_json(report_rebalance(state, rebalance(state, state.time)));
-  const std::string text = options.json ? json + "\n" : show_rebalance(Json::parse(json));
-  std::fputs(text.c_str(), stdout);
-  return 0;
+int run_plan(const Options& options, const PlanArguments& arguments) {
+  LoadedDeclarations loaded = load_declarations(arguments.declarations, {}, Purpose::plan);
+  OfflineState offline = load_offline_state(arguments, loaded);
+  const Json findings = print_findings(findings_json(offline.findings), loaded, "saved status");
+  if (contains_error(findings)) {
+    return finish(options, {ReplyCode::rejected, {notice::ctl_plan_invalid()}},
+                  {{"findings", findings}});
+  }
+  ClusterState& state = offline.state;
+  const auto named = nodes_named(state, arguments.down);
+  if (const auto* unknown = std::get_if<Notice>(&named)) return reject(options, *unknown);
+  const auto& down = std::get<FlatSet<NodeId>>(named);
+  // --down and --rebalance need running VMs. Without a saved status, the scheduler places them.
+  const bool place_first = (!down.empty() || arguments.rebalance) && arguments.status_file.empty();
+  if (place_first) state = forecast(state, {}, state.time).after;
+  if (arguments.rebalance) {
+    const std::string json = to_json(report_rebalance(state, rebalance(state, state.time)));
+    print_text(options.json ? json + "\n" : format_rebalance(Json::parse(json)));
+    return 0;
+  }
+  ForecastReport report = report_forecast(state, forecast_failure(state, down, state.time));
+  report.reserve_before = report_reserve(state, reserve_of(state, state.time), state.time);
+  if (place_first) report.assumed = active_placements(state);
+  const std::string json = to_json(report);
+  print_text(options.json ? json + "\n" : format_forecast(Json::parse(json), options.terminal));
+  if (!options.json) print_assumptions(offline, arguments);
+  return report.feasible ? 0 : exit_code(ReplyCode::rejected);
+}
+
+int run_what_if(const Options& options, const WhatIf& request) {
+  if (request.down.empty() && request.drain.empty()) {
+    return finish(options, {ReplyCode::usage, {notice::ctl_what_if_no_node()}});
+  }
+  return run_query(options, request,
+                   [&](const Json& json) { return format_forecast(json, options.terminal); });
 }
 
 }  // namespace
 
-int plan(const Options& options, const PlanOptions& wanted) {
-  bool has_saved = false;
-  auto offline = read_cluster(wanted, has_saved);
-  if (!offline) {
-    std::fputs("nothing was planned\n", stderr);
-    return kRefused;
-  }
-  ClusterState state = std::move(offline->state);
-  const auto named = nodes_named(state, wanted.down);
-  if (const auto* problem = std::get_if<std::string>(&named)) {
-    std::fprintf(stderr, "%s\n", problem->c_str());
-    return kRefused;
-  }
-  const auto& down = std::get<FlatSet<NodeId>>(named);
-  // Who loses hosts or moves VMs asks about a cluster that runs: as the planner would have started
-  // it.
-  const bool starts_first = (!down.empty() || wanted.rebalance) && !has_saved;
-  if (starts_first) state = forecast(state, {}, state.time).after;
-  if (wanted.rebalance) return tell_moves(options, state);
-  const Forecast told = forecast_failure(state, down, state.time);
-  ForecastReport report = report_forecast(state, told);
-  report.reserve_before = report_reserve(state, reserve_of(state, state.time), state.time);
-  if (starts_first) report.assumed = places(state);
-  const std::string json = to_json(report);
-  if (options.json) {
-    std::printf("%s\n", json.c_str());
-  } else {
-    std::fputs(show_forecast(Json::parse(json), options.terminal).c_str(), stdout);
-    print_assumptions(*offline, state.nodes.size(), wanted.quorum_device);
-  }
-  return told.feasible ? 0 : kRefused;
+Commands plan_commands() {
+  static PlanArguments plan;
+  static WhatIf what_if;
+  const char* down_help = "Assume that this node fails (repeatable)";
+  return {{"plan",
+           "Compute the VM placement from configuration files, without a cluster",
+           {{.name = "-f,--file",
+             .target = &plan.declarations,
+             .help = "YAML file, or directory of YAML files",
+             .required = true},
+            {"--state", &plan.status_file, "Start from this saved output of `status --json`"},
+            {"--down", &plan.down, down_help},
+            {.name = "--quorum-device",
+             .target = &plan.quorum_device,
+             .help = "Assume a quorum device with this algorithm",
+             .choices = {"ffsplit", "lms"}},
+            {.name = "--rebalance",
+             .target = &plan.rebalance,
+             .help = "Show the recommended migrations instead",
+             .excludes = "--down"}},
+           [](const Options& options) { return run_plan(options, plan); }},
+          {"what-if",
+           "Predict what the cluster would do if nodes failed or were drained now",
+           {{"--down", &what_if.down, down_help},
+            {"--drain", &what_if.drain, "Assume that this node is drained (repeatable)"}},
+           [](const Options& options) { return run_what_if(options, what_if); }}};
 }
 
 }  // namespace clusterd::ctl

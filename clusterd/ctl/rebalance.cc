@@ -1,34 +1,39 @@
-#include "clusterd/ctl/rebalance.h"
-
-#include <cstdio>
-#include <iostream>
-#include <string>
-#include <variant>
+// `clusterctl rebalance`. The search tries hundreds of placements, so it runs here and not in the
+// daemon. Each recommended migration is then an ordinary `vm migrate` command.
+#include "clusterd/engine/balance/rebalance.h"
 
 #include "clusterd/codec/json_report.h"
 #include "clusterd/codec/json_status.h"
-#include "clusterd/ctl/export.h"
-#include "clusterd/ctl/show.h"
-#include "clusterd/engine/offline.h"
-#include "clusterd/engine/rebalance.h"
+#include "clusterd/ctl/command.h"
+#include "clusterd/ctl/forecast.h"
+#include "clusterd/engine/whatif/offline.h"
+#include "clusterd/notices/ctl.h"
 
 namespace clusterd::ctl {
 namespace {
 
-bool agreed(const Options& options) {
-  if (!options.terminal) {
-    std::fputs("nobody is here to agree: repeat it with --yes\n", stderr);
-    return false;
+int run_rebalance(const Options& options, bool dry_run, bool confirmed) {
+  auto stored = fetch_configuration(options);
+  if (const auto* failed = std::get_if<ControlReply>(&stored)) return finish(options, *failed);
+  const ControlReply reply = send_request(options, GetStatus{});
+  if (reply.code != ReplyCode::done) return finish(options, reply);
+  const auto parsed = read_status(reply.payload);
+  const auto* status = std::get_if<StatusReport>(&parsed);
+  if (status == nullptr) return reject(options, notice::ctl_reply_unreadable());
+  const ClusterState state =
+      offline_state(std::move(std::get<Configuration>(stored)), status).state;
+  const RebalanceReport report = report_rebalance(state, rebalance(state, state.time));
+  const std::string json = to_json(report);
+  print_text(options.json ? json + "\n" : format_rebalance(Json::parse(json)));
+  if (report.moves.empty() || dry_run) return 0;
+  if (!confirmed) {
+    const std::string input = prompt(options, "Run these migrations, one at a time? [y/N] ");
+    if (input != "y" && input != "Y") return reject(options, notice::ctl_rebalance_not_confirmed());
   }
-  std::fputs("Make these moves, one after the other? [y/N] ", stderr);
-  std::string line;
-  std::getline(std::cin, line);
-  return line == "y" || line == "Y";
-}
-
-int make(const Options& options, const RebalanceReport& plan) {
-  for (const RebalanceReport::Move& move : plan.moves) {
-    const int code = finish(ask(options, VmCommand{move.vm, VmOrderKind::migrate, true, move.to}));
+  // Each migration depends on the previous ones, so the first failure ends the run.
+  for (const auto& migration : report.moves) {
+    const int code =
+        run_command(options, VmCommand{migration.vm, VmCommandKind::migrate, true, migration.to});
     if (code != 0) return code;
   }
   return 0;
@@ -36,23 +41,14 @@ int make(const Options& options, const RebalanceReport& plan) {
 
 }  // namespace
 
-int rebalance(const Options& options, const RebalanceOptions& wanted) {
-  auto stored = stored_configuration(options);
-  if (const auto* failed = std::get_if<ControlReply>(&stored)) return finish(*failed);
-  const ControlReply told = ask(options, GetStatus{});
-  if (told.code != ReplyCode::done) return finish(told);
-  const auto status = read_status(told.json);
-  const auto* known = std::get_if<StatusReport>(&status);
-  if (known == nullptr) return finish({ReplyCode::refused, kOtherVersion, {}, false});
-  const ClusterState state =
-      offline_state(std::move(std::get<Configuration>(stored)), known).state;
-  const RebalanceReport plan = report_rebalance(state, clusterd::rebalance(state, state.time));
-  const std::string json = to_json(plan);
-  std::fputs((options.json ? json + "\n" : show_rebalance(Json::parse(json))).c_str(), stdout);
-  if (plan.moves.empty() || wanted.dry_run) return 0;
-  std::fflush(stdout);
-  if (!wanted.yes && !agreed(options)) return static_cast<int>(ReplyCode::refused);
-  return make(options, plan);
+Commands rebalance_commands() {
+  static bool dry_run = false;
+  static bool confirmed = false;
+  return {{"rebalance",
+           "Live-migrate VMs to preferred nodes, off backup nodes, or to balance load",
+           {{"--dry-run", &dry_run, "Only show the recommended migrations"},
+            {"--yes", &confirmed, "Do not prompt for confirmation"}},
+           [](const Options& options) { return run_rebalance(options, dry_run, confirmed); }}};
 }
 
 }  // namespace clusterd::ctl

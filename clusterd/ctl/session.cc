@@ -2,86 +2,144 @@
 
 #include <chrono>
 #include <cstdio>
+#include <iostream>
 
 #include "clusterd/adapters/control/control_client.h"
-#include "clusterd/model/permission.h"
+#include "clusterd/codec/json_notice.h"
+#include "clusterd/model/api/permission.h"
+#include "clusterd/model/serialization.h"
+#include "clusterd/notices/ctl.h"
+#include "clusterd/notices/render.h"
 
 namespace clusterd::ctl {
 namespace {
 
-ControlReply unavailable(const std::string& why) {
-  return {ReplyCode::unavailable, why, {}, false};
+constexpr Duration kSendTimeout{10000};
+
+std::string_view result_name(const ControlReply& reply) {
+  if (reply.more) return "in_progress";
+  switch (reply.code) {
+    case ReplyCode::done:
+      return "done";
+    case ReplyCode::rejected:
+      return "rejected";
+    case ReplyCode::usage:
+      return "usage";
+    case ReplyCode::unavailable:
+      return "unavailable";
+    case ReplyCode::unknown:
+      break;
+  }
+  return "unknown";
 }
 
-ControlReply unknown(const std::string& why) {
-  return {ReplyCode::unknown,
-          why + "; it may still happen: look with `clusterctl status` and `clusterctl history`",
-          {}, false};
+Json result_json(const ControlReply& reply) {
+  return {{"result", result_name(reply)}, {"notices", notice_json(reply.notices)}};
 }
 
-bool changes_something(const ControlRequest& request) {
-  return classify(request).kind == RequestKind::change;
-}
-
-ControlReply silent(const ControlRequest& request) {
-  if (changes_something(request)) return unknown("no answer in time");
-  return unavailable(
-      "clusterd runs and does not answer: `journalctl -u clusterd`; ask another host");
+void print_progress(const Options& options, const ControlReply& reply) {
+  if (options.json) {
+    print_json(result_json(reply));
+  } else if (options.terminal) {
+    for (const Notice& progress : reply.notices) print_error(render(progress));
+  }
 }
 
 }  // namespace
 
-ControlReply ask(const Options& options, const ControlRequest& request) {
+void print_text(std::string_view text) {
+  std::fwrite(text.data(), 1, text.size(), stdout);
+  std::fflush(stdout);
+}
+
+void print_json(const Json& json) {
+  print_text(json.dump(-1, ' ', false, Json::error_handler_t::replace) + "\n");
+}
+
+void print_error(std::string_view line) {
+  std::cerr << line << '\n';
+}
+
+ControlReply send_request(const Options& options, const ControlRequest& request) {
+  const bool is_change = classify(request).kind == RequestKind::change;
+  const auto unavailable = [](const Error& error) {
+    return ControlReply{ReplyCode::unavailable, {notice::ctl_connection_failed(error.message)}};
+  };
+  const auto disconnected = [&](const Error& error) {
+    if (!is_change) return unavailable(error);
+    return ControlReply{ReplyCode::unknown, {notice::ctl_connection_lost(error.message)}};
+  };
   auto connected = ControlClient::connect(options.run_dir);
-  if (!connected) return unavailable(connected.error().message);
+  if (!connected) return unavailable(connected.error());
   const auto client = std::move(connected).value();
-  const bool changes = changes_something(request);
-  if (const Status sent = client->send(request, Duration(10000)); !sent) {
-    return changes ? unknown(sent.error().message) : unavailable(sent.error().message);
+  if (const Status sent = client->send(request, kSendTimeout); !sent) {
+    return disconnected(sent.error());
   }
-  const auto deadline = std::chrono::steady_clock::now() + options.timeout;
+  using Clock = std::chrono::steady_clock;
+  const auto deadline = Clock::now() + options.timeout;
   while (true) {
-    const auto left = std::chrono::duration_cast<Duration>(deadline -
-                                                           std::chrono::steady_clock::now());
-    if (left.count() <= 0) return silent(request);
-    auto received = client->receive(left);
-    if (!received) {
-      return changes ? unknown("the daemon went away: " + received.error().message)
-                     : unavailable(received.error().message);
-    }
+    const auto remaining = std::chrono::duration_cast<Duration>(deadline - Clock::now());
+    if (remaining.count() <= 0) break;
+    const auto received = client->receive(remaining);
+    if (!received) return disconnected(received.error());
     const auto& reply = received.value();
-    if (!reply) return silent(request);
+    if (!reply) break;
     if (!reply->more) return *reply;
-    if (options.terminal) std::fprintf(stderr, "%s\n", reply->message.c_str());
+    print_progress(options, *reply);
   }
+  if (is_change) return {ReplyCode::unknown, {notice::ctl_command_timed_out(options.timeout)}};
+  return {ReplyCode::unavailable, {notice::ctl_query_timed_out()}};
 }
 
-int finish(const ControlReply& reply) {
-  std::FILE* out = reply.code == ReplyCode::done ? stdout : stderr;
-  if (!reply.message.empty()) std::fprintf(out, "%s\n", reply.message.c_str());
-  return static_cast<int>(reply.code);
-}
-
-int refuse(const std::string& why) {
-  std::fprintf(stderr, "%s\n", why.c_str());
-  return static_cast<int>(ReplyCode::refused);
-}
-
-int read(const Options& options, const ControlRequest& request,
-         const std::function<void(const Json&)>& print) {
-  const ControlReply reply = ask(options, request);
-  if (reply.code != ReplyCode::done && reply.json.empty()) return finish(reply);
+int finish(const Options& options, const ControlReply& reply, const Json& details) {
+  for (const Notice& result : reply.notices) {
+    if (reply.code != ReplyCode::done) {
+      print_error(render(result));
+    } else if (!options.json) {
+      print_text(render(result) + "\n");
+    }
+  }
   if (options.json) {
-    std::printf("%s\n", reply.json.c_str());
-    return static_cast<int>(reply.code);
+    Json json = result_json(reply);
+    json.update(details);
+    print_json(json);
   }
-  const Json json = Json::parse(reply.json, nullptr, false);
-  if (json.is_discarded()) {
-    std::fprintf(stderr, "%s\n", kOtherVersion);
-    return static_cast<int>(ReplyCode::refused);
-  }
-  print(json);
-  return static_cast<int>(reply.code);
+  return exit_code(reply.code);
+}
+
+int reject(const Options& options, const Notice& cause) {
+  return finish(options, {ReplyCode::rejected, {cause}});
+}
+
+int run_command(const Options& options, const ControlRequest& request) {
+  return finish(options, send_request(options, request));
+}
+
+int run_query(const Options& options, const ControlRequest& request,
+              const std::function<std::string(const Json&)>& format) {
+  const ControlReply reply = send_request(options, request);
+  // A negative result, such as an infeasible `what-if`, is a rejection that has a payload.
+  if (reply.code != ReplyCode::done && reply.payload.empty()) return finish(options, reply);
+  print_text(options.json ? reply.payload + "\n" : format(Json::parse(reply.payload)));
+  return exit_code(reply.code);
+}
+
+std::variant<Configuration, ControlReply> fetch_configuration(const Options& options) {
+  ControlReply reply = send_request(options, ExportConfiguration{});
+  if (reply.code != ReplyCode::done) return reply;
+  Configuration config;
+  Reader reader(reply.payload);
+  reader.read(config);
+  if (reader.complete()) return config;
+  return ControlReply{ReplyCode::rejected, {notice::ctl_reply_unreadable()}};
+}
+
+std::string prompt(const Options& options, std::string_view question) {
+  std::string line;
+  if (!options.terminal) return line;
+  std::cerr << question;
+  std::getline(std::cin, line);
+  return line;
 }
 
 }  // namespace clusterd::ctl

@@ -1,41 +1,64 @@
-// Session: one request to the daemon of this host and its answers; how every command ends.
+// Sends requests to the local daemon, and prints replies as text or JSON.
 #pragma once
 
 #include <functional>
 #include <nlohmann/json.hpp>
 #include <string>
+#include <string_view>
+#include <variant>
 
 #include "clusterd/base/time.h"
-#include "clusterd/model/control.h"
+#include "clusterd/model/api/control.h"
 
 namespace clusterd::ctl {
 
-// What every command knows of its surroundings.
+// The settings that apply to every command.
 struct Options {
   std::string run_dir = "/run/clusterd";
-  Duration timeout{120000};  // of a change; then the outcome is unknown
+  Duration timeout{120000};  // for the final reply to a request
   bool json = false;
-  bool terminal = false;     // progress and colour only then
+  bool terminal = false;  // standard output is a terminal: enables colour, progress and prompts
 };
 
 using Json = nlohmann::ordered_json;
 
-inline constexpr const char* kOtherVersion =
-    "the daemon's answer is not understood: install clusterctl and clusterd of one version";
+[[nodiscard]] constexpr int exit_code(ReplyCode code) {
+  return static_cast<int>(code);
+}
 
-// Sends and waits for the last answer. Never throws: a daemon that is not there, or does not answer
-// a question, is a reply with ReplyCode::unavailable; one that does not answer a change in time is
-// ReplyCode::unknown.
-[[nodiscard]] ControlReply ask(const Options& options, const ControlRequest& request);
+// Writes to standard output, without adding a line break.
+void print_text(std::string_view text);
+// Writes one line to standard output.
+void print_json(const Json& json);
+// Writes one line to standard error.
+void print_error(std::string_view line);
 
-// Prints a reply's message (stderr when it failed) and turns it into the exit code.
-[[nodiscard]] int finish(const ControlReply& reply);
+// Sends the request, prints progress replies and returns the final reply. A connection error or a
+// timeout becomes ReplyCode::unknown if the request may have changed something, and
+// ReplyCode::unavailable otherwise.
+[[nodiscard]] ControlReply send_request(const Options& options, const ControlRequest& request);
 
-// Prints why this program itself does not go on; the exit code for it.
-[[nodiscard]] int refuse(const std::string& why);
+// Prints the reply's notices and returns its exit code. A failure is printed to standard error.
+// With --json, standard output receives {"result", "notices"}, followed by the keys of `details`.
+[[nodiscard]] int finish(const Options& options, const ControlReply& reply,
+                         const Json& details = Json::object());
 
-// Asks a reading request. With --json the answer is printed as it came, else `print` shows it.
-[[nodiscard]] int read(const Options& options, const ControlRequest& request,
-                       const std::function<void(const Json&)>& print);
+// Calls finish() for a rejection by clusterctl itself.
+[[nodiscard]] int reject(const Options& options, const Notice& cause);
+
+// Sends a request that has no payload in its reply, prints the result and returns the exit code.
+[[nodiscard]] int run_command(const Options& options, const ControlRequest& request);
+
+// Sends a query and returns the exit code. Prints the reply's JSON unchanged with --json, and the
+// result of `format` otherwise. Throws Json::exception if the JSON is not as expected.
+[[nodiscard]] int run_query(const Options& options, const ControlRequest& request,
+                            const std::function<std::string(const Json&)>& format);
+
+// Returns the stored configuration including its confidential values, or the failed reply.
+[[nodiscard]] std::variant<Configuration, ControlReply> fetch_configuration(const Options& options);
+
+// Prints `question` to standard error and returns the line that the user enters. Returns an empty
+// string at once if there is no terminal.
+[[nodiscard]] std::string prompt(const Options& options, std::string_view question);
 
 }  // namespace clusterd::ctl

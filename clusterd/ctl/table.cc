@@ -1,19 +1,10 @@
 #include "clusterd/ctl/table.h"
 
 #include <algorithm>
-#include <cstdint>
-#include <cstdio>
 
 #include "clusterd/base/text.h"
 
 namespace clusterd::ctl {
-namespace {
-
-char lower(char letter) {
-  return letter >= 'A' && letter <= 'Z' ? static_cast<char>(letter - 'A' + 'a') : letter;
-}
-
-}  // namespace
 
 void Table::add(std::vector<std::string> row) {
   for (std::string& cell : row) cell = sanitize_line(cell);
@@ -42,30 +33,15 @@ std::string Table::str() const {
 std::string Table::markdown() const {
   std::string text;
   for (const auto& row : rows_) {
-    const bool head = &row == rows_.data();
+    const bool is_header = &row == rows_.data();
     std::string rule = "|";
     text += "|";
-    for (std::string cell : row) {
-      if (head) std::transform(cell.begin(), cell.end(), cell.begin(), lower);
-      text += " " + cell + " |";
+    for (const std::string& cell : row) {
+      text += " " + (is_header ? lower_ascii(cell) : cell) + " |";
       rule += "---|";
     }
-    text += "\n" + (head ? rule + "\n" : "");
+    text += "\n" + (is_header ? rule + "\n" : "");
   }
-  return text;
-}
-
-std::string human_bytes(std::uint64_t bytes) {
-  static constexpr const char* kUnits[] = {"B", "KiB", "MiB", "GiB", "TiB", "PiB"};
-  std::size_t unit = 0;
-  std::uint64_t scaled = bytes * 10;
-  while (scaled >= 10240 && unit + 1 < sizeof kUnits / sizeof *kUnits) {
-    scaled /= 1024;
-    ++unit;
-  }
-  char text[40];
-  std::snprintf(text, sizeof text, "%llu.%llu %s", static_cast<unsigned long long>(scaled / 10),
-                static_cast<unsigned long long>(scaled % 10), kUnits[unit]);
   return text;
 }
 

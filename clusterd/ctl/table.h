@@ -1,4 +1,4 @@
-// Table: columns that line up, for a terminal or a pipe. The last column is never padded.
+// Table: text in aligned columns, or as Markdown.
 #pragma once
 
 #include <string>
@@ -11,15 +11,15 @@ class Table {
   explicit Table(std::vector<std::string> header) : rows_{std::move(header)} {}
   // Appends a row. Each cell is reduced to one line of printable text.
   void add(std::vector<std::string> row);
+  // Returns whether the table has only its header.
   [[nodiscard]] bool empty() const { return rows_.size() == 1; }
+  // Returns the aligned rows, without trailing spaces.
   [[nodiscard]] std::string str() const;
-  [[nodiscard]] std::string markdown() const;  // its heads in lower case
+  // Returns a Markdown table with its header in lower case.
+  [[nodiscard]] std::string markdown() const;
 
  private:
   std::vector<std::vector<std::string>> rows_;
 };
-
-// "12.0 GiB" with one digit, 1024-based.
-[[nodiscard]] std::string human_bytes(std::uint64_t bytes);
 
 }  // namespace clusterd::ctl

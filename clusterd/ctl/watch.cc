@@ -1,26 +1,27 @@
 #include "clusterd/ctl/watch.h"
 
+#include <fmt/core.h>
 #include <sys/ioctl.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <chrono>
 #include <csignal>
-#include <cstdio>
 #include <string_view>
 #include <thread>
 #include <vector>
 
-#include "clusterd/ctl/show.h"
+#include "clusterd/ctl/status.h"
+#include "clusterd/notices/render.h"
 
 namespace clusterd::ctl {
 namespace {
 
-constexpr std::chrono::seconds kAgain{1};
-constexpr std::string_view kBegin = "\033[?1049h\033[?25l";  // another screen, without a cursor
-constexpr std::string_view kEnd = "\033[?25h\033[?1049l";
+constexpr std::chrono::seconds kRefreshInterval{1};
+constexpr std::string_view kEnterAlternateScreen = "\033[?1049h\033[?25l";  // also hides the cursor
+constexpr std::string_view kLeaveAlternateScreen = "\033[?25h\033[?1049l";
 
-void write_all(std::string_view text) {
+void write_to_terminal(std::string_view text) {
   while (!text.empty()) {
     const ssize_t written = ::write(STDOUT_FILENO, text.data(), text.size());
     if (written <= 0) return;
@@ -28,101 +29,102 @@ void write_all(std::string_view text) {
   }
 }
 
-// The signal's own action follows: SA_RESETHAND has brought it back.
-void end_by_signal(int signal) {
-  write_all(kEnd);
+// SA_RESETHAND has restored the default action, so raising the signal again ends the program.
+void restore_screen_and_raise(int signal) {
+  write_to_terminal(kLeaveAlternateScreen);
   ::raise(signal);
 }
 
-// Takes the terminal's other screen as long as it lives, or until a signal ends the program.
+// Uses the terminal's alternate screen until destruction, or until a signal ends the program.
 class Screen {
  public:
   Screen() {
     struct sigaction action {};
-    action.sa_handler = end_by_signal;
+    action.sa_handler = restore_screen_and_raise;
     action.sa_flags = static_cast<int>(SA_RESETHAND);
     for (const int signal : {SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGABRT}) {
       ::sigaction(signal, &action, nullptr);
     }
-    std::signal(SIGTSTP, SIG_IGN);  // who is stopped would leave this screen to the shell
-    write_all(kBegin);
+    std::signal(SIGTSTP, SIG_IGN);  // Ctrl-Z would leave the shell on the alternate screen
+    write_to_terminal(kEnterAlternateScreen);
   }
-  ~Screen() { write_all(kEnd); }
+  ~Screen() { write_to_terminal(kLeaveAlternateScreen); }
   Screen(const Screen&) = delete;
   Screen& operator=(const Screen&) = delete;
 
   void show(const std::string& text) const {
     winsize size{};
     const bool known = ::ioctl(STDOUT_FILENO, TIOCGWINSZ, &size) == 0 && size.ws_row > 0;
-    write_all(frame(text, known ? ScreenSize{size.ws_row, size.ws_col} : ScreenSize{}));
+    write_to_terminal(
+        render_frame(text, known ? ScreenSize{size.ws_row, size.ws_col} : ScreenSize{}));
   }
 };
 
-// As much of a line as fits. Colours take no room, and those behind the cut still end.
-std::string fitting(std::string_view line, std::size_t columns) {
+// Escape sequences have no width and are always kept, so that every colour is reset.
+std::string truncate_line(std::string_view line, std::size_t columns) {
   std::string text;
-  std::size_t shown = 0;
-  bool colour = false;
+  std::size_t width = 0;
+  bool in_escape = false;
   for (const char byte : line) {
-    colour = colour || byte == '\033';
-    const bool begins = (static_cast<unsigned char>(byte) & 0xC0) != 0x80;  // a letter of UTF-8
-    if (!colour && begins) ++shown;
-    if (colour || shown <= columns) text += byte;
-    colour = colour && byte != 'm';
+    in_escape = in_escape || byte == '\033';
+    const bool starts_character = (static_cast<unsigned char>(byte) & 0xC0) != 0x80;  // UTF-8
+    if (!in_escape && starts_character) ++width;
+    if (in_escape || width <= columns) text += byte;
+    in_escape = in_escape && byte != 'm';
   }
   return text;
 }
 
-int follow(const Options& options) {
-  for (bool answered = false;; std::this_thread::sleep_for(kAgain)) {
-    const int code = read(options, GetStatus{}, [&](const Json& json) {
-      std::printf("%s\n", show_status(json, options.terminal).c_str());
+int print_status_repeatedly(const Options& options) {
+  for (bool first = true;; first = false) {
+    const int code = run_query(options, GetStatus{}, [&](const Json& status) {
+      return format_status(status, options.terminal) + "\n";
     });
-    answered = answered || code == 0;
-    if (!answered) return code;
-    std::fflush(stdout);
+    if (first && code != 0) return code;
+    std::this_thread::sleep_for(kRefreshInterval);
   }
 }
 
 }  // namespace
 
-std::string frame(const std::string& text, ScreenSize size) {
-  // What clears the rest of a full line would take its last letter.
+std::string render_frame(const std::string& text, ScreenSize size) {
+  // The last column stays empty, because clearing the rest of a full line would erase it.
   const std::size_t columns = std::max<std::size_t>(size.columns, 1) - 1;
   std::vector<std::string> lines;
   for (std::size_t at = 0; at < text.size();) {
     const std::size_t end = std::min(text.find('\n', at), text.size());
-    lines.push_back(fitting(std::string_view(text).substr(at, end - at), columns));
+    lines.push_back(truncate_line(std::string_view(text).substr(at, end - at), columns));
     at = end + 1;
   }
   if (lines.size() > size.rows) {
-    const std::size_t missing = lines.size() - size.rows + 1;
+    const std::size_t omitted = lines.size() - size.rows + 1;
     lines.resize(size.rows);
-    lines.back() = fitting(
-        "... " + std::to_string(missing) + " more lines: a higher window, or `clusterctl status`",
+    lines.back() = truncate_line(
+        fmt::format("... {} more lines. Enlarge the window, or run `clusterctl status`", omitted),
         columns);
   }
-  std::string painted = "\033[H";
+  std::string output = "\033[H";
   for (std::size_t i = 0; i < lines.size(); ++i) {
-    painted += (i == 0 ? "" : "\r\n") + lines[i] + "\033[K";
+    output += (i == 0 ? "" : "\r\n") + lines[i] + "\033[K";
   }
-  return painted + "\033[J";
+  return output + "\033[J";
 }
 
 int watch_status(const Options& options) {
-  if (!options.terminal || options.json) return follow(options);
-  ControlReply reply = ask(options, GetStatus{});
-  if (reply.json.empty()) return finish(reply);
+  if (!options.terminal || options.json) return print_status_repeatedly(options);
+  ControlReply reply = send_request(options, GetStatus{});
+  if (reply.payload.empty()) return finish(options, reply);
   const Screen screen;
-  for (std::string last;; reply = ask(options, GetStatus{})) {
-    std::string away;
-    if (reply.json.empty()) {
-      away = reply.message + "\nwhat follows is the last that it said\n\n";
+  for (std::string status;; reply = send_request(options, GetStatus{})) {
+    std::string error;
+    if (reply.payload.empty()) {
+      for (const Notice& cause : reply.notices) error += render(cause) + "\n";
+      error += "Showing the last status that was received\n\n";
     } else {
-      last = show_status(Json::parse(reply.json), true);
+      status = format_status(Json::parse(reply.payload), true);
     }
-    screen.show(away + last);
-    std::this_thread::sleep_for(kAgain);
+    screen.show(error + status);
+    std::this_thread::sleep_for(kRefreshInterval);
   }
 }
 

@@ -1,4 +1,4 @@
-// Watch: `status --watch`. On a terminal it takes the whole screen, and gives it back at its end.
+// `clusterctl status --watch`.
 #pragma once
 
 #include <cstddef>
@@ -8,8 +8,8 @@
 
 namespace clusterd::ctl {
 
-// Asks every second until somebody ends it. Returns, with the exit code, only if the first answer
-// is none. Into a pipe, or with --json, one answer follows the other.
+// Prints the status every second until a signal ends the program. On a terminal and without --json
+// it redraws the alternate screen. Returns the exit code only if the first query fails.
 [[nodiscard]] int watch_status(const Options& options);
 
 struct ScreenSize {
@@ -17,8 +17,8 @@ struct ScreenSize {
   std::size_t columns = 80;
 };
 
-// What paints this text over the one before: from the top, each line and all below it cleared, and
-// no line wrapped. If there are too many lines, the last one says how many are missing.
-[[nodiscard]] std::string frame(const std::string& text, ScreenSize size);
+// Returns the terminal output that replaces the screen's content with `text`. Long lines are
+// truncated. If there are too many lines, the last row shows how many are omitted.
+[[nodiscard]] std::string render_frame(const std::string& text, ScreenSize size);
 
 }  // namespace clusterd::ctl

@@ -5,12 +5,14 @@
 #include <nlohmann/json.hpp>
 
 #include "clusterd/base/rfc3339.h"
-#include "clusterd/base/text.h"
+#include "clusterd/notices/core.h"
+#include "clusterd/notices/render.h"
+#include "clusterd/notices/web.h"
 
 namespace clusterd::web {
 namespace {
 
-std::vector<std::string> parts_of(const std::string& path) {
+std::vector<std::string> split_path(const std::string& path) {
   std::vector<std::string> parts(1);
   for (const char c : path) {
     if (c == '/') {
@@ -22,13 +24,12 @@ std::vector<std::string> parts_of(const std::string& path) {
   return parts;
 }
 
-// What stands where the route has braces; nullopt: another path.
-std::optional<std::vector<std::pair<std::string, std::string>>> matched(const Route& route,
-                                                                        const std::string& path) {
-  const auto wanted = parts_of(route.path);
-  const auto given = parts_of(path);
+// Returns the values of the route's path parameters, or nullopt if the path does not match.
+std::optional<Parameters> match_route(const Route& route, const std::string& path) {
+  const auto wanted = split_path(route.path);
+  const auto given = split_path(path);
   if (wanted.size() != given.size()) return std::nullopt;
-  std::vector<std::pair<std::string, std::string>> found;
+  Parameters found;
   for (std::size_t i = 0; i < wanted.size(); ++i) {
     if (wanted[i].starts_with('{') && !given[i].empty()) {
       found.emplace_back(wanted[i].substr(1, wanted[i].size() - 2), given[i]);
@@ -39,16 +40,14 @@ std::optional<std::vector<std::pair<std::string, std::string>>> matched(const Ro
   return found;
 }
 
-std::string unknown_parameter(const Route& route, const HttpRequest& request) {
+std::optional<Notice> check_parameters(const Route& route, const HttpRequest& request) {
+  const auto& known = route.parameters;
   for (const auto& [name, value] : request.query) {
-    const auto& known = route.parameters;
-    if (std::find(known.begin(), known.end(), name) != known.end()) continue;
-    std::string names;
-    for (const char* one : known) add_to_list(names, one);
-    return "there is no parameter " + name +
-           " here; known are: " + (names.empty() ? "none" : names);
+    if (std::find(known.begin(), known.end(), name) == known.end()) {
+      return notice::api_unknown_parameter(name, known);
+    }
   }
-  return {};
+  return std::nullopt;
 }
 
 }  // namespace
@@ -61,27 +60,27 @@ std::string Arguments::text(const char* name) const {
 
 std::set<std::string> Arguments::texts(const char* name) const {
   std::set<std::string> found;
-  for (const auto& [its_name, value] : all_) {
-    if (its_name == name) found.insert(value);
+  for (const auto& [key, value] : all_) {
+    if (key == name) found.insert(value);
   }
   return found;
 }
 
 std::optional<std::uint64_t> Arguments::number(const char* name) {
-  const std::string said = text(name);
-  if (said.empty()) return std::nullopt;
+  const std::string given = text(name);
+  if (given.empty()) return std::nullopt;
   std::uint64_t number = 0;
-  const auto [end, error] = std::from_chars(said.data(), said.data() + said.size(), number);
-  if (error == std::errc{} && end == said.data() + said.size()) return number;
-  problem_ = std::string(name) + " has to be a number";
+  const auto [end, error] = std::from_chars(given.data(), given.data() + given.size(), number);
+  if (error == std::errc{} && end == given.data() + given.size()) return number;
+  rejection_ = notice::api_invalid_number(name);
   return std::nullopt;
 }
 
 std::optional<ClusterTime> Arguments::time(const char* name) {
-  const std::string said = text(name);
-  if (said.empty()) return std::nullopt;
-  const auto time = parse_time(said);
-  if (!time) problem_ = std::string(name) + " has to be a time such as 2026-01-31T03:00:00Z";
+  const std::string given = text(name);
+  if (given.empty()) return std::nullopt;
+  const auto time = parse_time(given);
+  if (!time) rejection_ = notice::api_invalid_time(name);
   return time;
 }
 
@@ -90,48 +89,50 @@ const std::vector<Route>& routes() {
       {"/api/v1/status", {}, [](Arguments&) -> ControlRequest { return GetStatus{}; }},
       {"/api/v1/history",
        {"after", "since", "until", "vm", "node", "newest"},
-       [](Arguments& said) -> ControlRequest {
-         const auto after = said.number("after");
+       [](Arguments& given) -> ControlRequest {
+         const auto after = given.number("after");
          return GetHistory{after.value_or(0),
-                           said.time("since"),
-                           said.text("vm"),
-                           said.text("node"),
-                           said.time("until"),
-                           said.number("newest").value_or(after ? 0 : GetHistory::kMostEvents)};
+                           given.time("since"),
+                           given.text("vm"),
+                           given.text("node"),
+                           given.time("until"),
+                           given.number("newest").value_or(after ? 0 : GetHistory::kMaxEvents)};
        }},
       {"/api/v1/failovers", {}, [](Arguments&) -> ControlRequest { return GetFailovers{}; }},
       {"/api/v1/failovers/{id}",
        {},
-       [](Arguments& said) -> ControlRequest { return GetFailovers{said.number("id")}; }},
+       [](Arguments& given) -> ControlRequest { return GetFailovers{given.number("id")}; }},
       {"/api/v1/vms/{name}/explain",
        {},
-       [](Arguments& said) -> ControlRequest { return ExplainVm{said.text("name")}; }},
-      {"/api/v1/what-if", {"down", "drain"}, [](Arguments& said) -> ControlRequest {
-         return WhatIf{said.texts("down"), said.texts("drain")};
+       [](Arguments& given) -> ControlRequest { return ExplainVm{given.text("name")}; }},
+      {"/api/v1/what-if", {"down", "drain"}, [](Arguments& given) -> ControlRequest {
+         return WhatIf{given.texts("down"), given.texts("drain")};
        }}};
   return kRoutes;
 }
 
-std::variant<ControlRequest, HttpAnswer> api_request(const HttpRequest& request) {
+std::variant<ControlRequest, HttpResponse> api_request(const HttpRequest& request) {
   for (const Route& route : routes()) {
-    auto arguments = matched(route, request.path);
-    if (!arguments) continue;
-    if (const std::string problem = unknown_parameter(route, request); !problem.empty()) {
-      return api_error(400, problem);
-    }
-    arguments->insert(arguments->end(), request.query.begin(), request.query.end());
-    Arguments said(std::move(*arguments));
-    ControlRequest wanted = route.request(said);
-    if (!said.problem().empty()) return api_error(400, said.problem());
-    return wanted;
+    auto parameters = match_route(route, request.path);
+    if (!parameters) continue;
+    if (const auto rejection = check_parameters(route, request)) return api_error(400, *rejection);
+    parameters->insert(parameters->end(), request.query.begin(), request.query.end());
+    Arguments arguments(std::move(*parameters));
+    ControlRequest result = route.request(arguments);
+    if (arguments.rejection()) return api_error(400, *arguments.rejection());
+    return result;
   }
-  return api_error(404, "there is nothing here; /api/v1/openapi.json has all that there is");
+  return api_error(404, notice::api_unknown_path());
 }
 
-HttpAnswer api_error(int status, const std::string& why) {
+HttpResponse api_error(int status, const Notice& cause) {
+  const nlohmann::json body{{"code", cause.code()}, {"error", render(cause)}};
   return {status, "application/json",
-          nlohmann::json{{"error", why}}.dump(-1, ' ', false,
-                                              nlohmann::json::error_handler_t::replace)};
+          body.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace)};
+}
+
+Notice rejection_of(const ControlReply& reply) {
+  return reply.notices.empty() ? notice::external_message("") : reply.notices.front();
 }
 
 }  // namespace clusterd::web

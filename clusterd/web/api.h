@@ -1,47 +1,54 @@
-// The HTTP API: which address asks what of the daemon. Each route sends one of the reading requests
-// that clusterctl sends, and answers with the same JSON. assets/openapi.json describes them.
+// The routes of the HTTP API. Each route maps to a read-only request that clusterctl also sends,
+// and returns the same JSON. assets/openapi.json describes them.
 #pragma once
 
+#include <set>
 #include <string>
 #include <variant>
 #include <vector>
 
-#include "clusterd/model/control.h"
+#include "clusterd/model/api/control.h"
 #include "clusterd/ports/website.h"
 
 namespace clusterd::web {
 
-// What an address says beside its path.
+using Parameters = std::vector<std::pair<std::string, std::string>>;
+
+// Typed access to the path and query parameters of a request.
 class Arguments {
  public:
-  // The parts of the path in braces come first.
-  explicit Arguments(std::vector<std::pair<std::string, std::string>> all) : all_(std::move(all)) {}
+  explicit Arguments(Parameters all) : all_(std::move(all)) {}
 
-  [[nodiscard]] std::string text(const char* name) const;  // empty: not given
+  // Returns the first value, or an empty string if the parameter is absent.
+  [[nodiscard]] std::string text(const char* name) const;
   [[nodiscard]] std::set<std::string> texts(const char* name) const;
-  // These note a problem when what is given is no number or no time.
+  // Return nullopt if the parameter is absent or invalid. An invalid value also sets rejection().
   [[nodiscard]] std::optional<std::uint64_t> number(const char* name);
   [[nodiscard]] std::optional<ClusterTime> time(const char* name);
 
-  [[nodiscard]] const std::string& problem() const { return problem_; }
+  [[nodiscard]] const std::optional<Notice>& rejection() const { return rejection_; }
 
  private:
-  std::vector<std::pair<std::string, std::string>> all_;
-  std::string problem_;
+  Parameters all_;
+  std::optional<Notice> rejection_;
 };
 
 struct Route {
-  const char* path;                     // "/api/v1/vms/{name}/explain"
-  std::vector<const char*> parameters;  // that may follow it; others are refused
+  const char* path;                     // such as "/api/v1/vms/{name}/explain"
+  std::vector<const char*> parameters;  // the permitted query parameters
   ControlRequest (*request)(Arguments& arguments);
 };
 
 [[nodiscard]] const std::vector<Route>& routes();
 
-// Why not: 404 for an address that there is not, 400 for a parameter that means nothing.
-[[nodiscard]] std::variant<ControlRequest, HttpAnswer> api_request(const HttpRequest& request);
+// Returns the request for the daemon, or an error response: 404 for an unknown path, and 400 for an
+// unknown or invalid parameter.
+[[nodiscard]] std::variant<ControlRequest, HttpResponse> api_request(const HttpRequest& request);
 
-// {"error": why}
-[[nodiscard]] HttpAnswer api_error(int status, const std::string& why);
+// Returns a response with the body {"code": ..., "error": the text of `cause`}.
+[[nodiscard]] HttpResponse api_error(int status, const Notice& cause);
+
+// Returns the cause of a reply that has no payload.
+[[nodiscard]] Notice rejection_of(const ControlReply& reply);
 
 }  // namespace clusterd::web

@@ -1,11 +1,11 @@
-// The files of clusterd/web/assets, compiled in (cmake/clusterd_assets.cmake).
+// The files of clusterd/web/assets, which cmake/clusterd_assets.cmake embeds in the program.
 #pragma once
 
 #include <string_view>
 
 namespace clusterd::web {
 
-// Empty: there is no such file.
+// Returns the content of the file, or an empty string if it does not exist.
 [[nodiscard]] std::string_view asset(std::string_view name);
 
 }  // namespace clusterd::web

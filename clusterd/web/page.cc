@@ -1,5 +1,7 @@
 #include "clusterd/web/page.h"
 
+#include <fmt/core.h>
+
 #include <algorithm>
 #include <array>
 #include <cctype>
@@ -8,81 +10,76 @@
 
 #include "clusterd/base/assert.h"
 #include "clusterd/base/rfc3339.h"
+#include "clusterd/notices/render.h"
+#include "clusterd/web/api.h"
 #include "clusterd/web/assets.h"
+#include "clusterd/web/format.h"
 #include "clusterd/web/view.h"
-#include "clusterd/web/words.h"
 
 namespace clusterd::web {
 namespace {
 
 using kainjow::mustache::data;
 
-constexpr std::size_t kMostEvents = 40;
-constexpr std::int64_t kHour = 3'600'000;
+constexpr std::size_t kMaxPageEvents = 40;
 
-// What the reader has chosen. Each part of the page changes its own, and keeps the others.
-struct Choice {
+// The user's selection, from the URL. Each form changes its own part and preserves the others.
+struct Selection {
   std::string vm;
   std::set<std::string> down;
   std::set<std::string> drain;
-  std::string of_node;
-  std::string of_vm;
-  std::int64_t hours = 24;  // 0: all
+  std::string history_node;
+  std::string history_vm;
+  std::int64_t hours = 24;  // of history to show; 0 shows all
 };
 
-Choice choice_of(const HttpRequest& request) {
-  Choice choice;
+Selection selection_of(const HttpRequest& request) {
+  Selection selection;
   for (const auto& [name, value] : request.query) {
     if (value.empty()) continue;
-    if (name == "vm") choice.vm = value;
-    if (name == "down") choice.down.insert(value);
-    if (name == "drain") choice.drain.insert(value);
-    if (name == "of_node") choice.of_node = value;
-    if (name == "of_vm") choice.of_vm = value;
-    if (name == "hours") choice.hours = std::clamp(std::atoi(value.c_str()), 0, 24 * 365);
+    if (name == "vm") selection.vm = value;
+    if (name == "down") selection.down.insert(value);
+    if (name == "drain") selection.drain.insert(value);
+    if (name == "history_node") selection.history_node = value;
+    if (name == "history_vm") selection.history_vm = value;
+    if (name == "hours") selection.hours = std::clamp(std::atoi(value.c_str()), 0, 24 * 365);
   }
-  return choice;
+  return selection;
 }
 
-using Pairs = std::vector<std::pair<std::string, std::string>>;
-
-Pairs forecast_pairs(const Choice& choice) {
-  Pairs pairs;
-  for (const std::string& node : choice.down) pairs.emplace_back("down", node);
-  for (const std::string& node : choice.drain) pairs.emplace_back("drain", node);
-  return pairs;
+Parameters forecast_parameters(const Selection& selection) {
+  Parameters parameters;
+  for (const std::string& node : selection.down) parameters.emplace_back("down", node);
+  for (const std::string& node : selection.drain) parameters.emplace_back("drain", node);
+  return parameters;
 }
 
-Pairs event_pairs(const Choice& choice) {
-  Pairs pairs;
-  if (!choice.of_node.empty()) pairs.emplace_back("of_node", choice.of_node);
-  if (!choice.of_vm.empty()) pairs.emplace_back("of_vm", choice.of_vm);
-  if (choice.hours != 24) pairs.emplace_back("hours", std::to_string(choice.hours));
-  return pairs;
+Parameters event_parameters(const Selection& selection) {
+  Parameters parameters;
+  if (!selection.history_node.empty())
+    parameters.emplace_back("history_node", selection.history_node);
+  if (!selection.history_vm.empty()) parameters.emplace_back("history_vm", selection.history_vm);
+  if (selection.hours != 24) parameters.emplace_back("hours", std::to_string(selection.hours));
+  return parameters;
 }
 
-std::string escaped(std::string_view text) {
-  static constexpr char kDigits[] = "0123456789ABCDEF";
+std::string url_encode(std::string_view text) {
   std::string result;
   for (const char c : text) {
     const auto byte = static_cast<unsigned char>(c);
     const bool plain = std::isalnum(byte) != 0 || c == '.' || c == '_' || c == '-';
-    if (plain) {
-      result += c;
-    } else {
-      result += {'%', kDigits[byte >> 4U], kDigits[byte & 15U]};
-    }
+    result += plain ? std::string(1, c) : fmt::format("%{:02X}", byte);
   }
   return result;
 }
 
-Json hidden_fields(const Pairs& pairs) {
+Json hidden_fields(const Parameters& parameters) {
   Json fields = Json::array();
-  for (const auto& [name, value] : pairs) fields.push_back({{"name", name}, {"value", value}});
+  for (const auto& [name, value] : parameters) fields.push_back({{"name", name}, {"value", value}});
   return fields;
 }
 
-// As the template wants it: what is empty is false.
+// Converts JSON to template data. Null and "" become false, so that their sections are skipped.
 data data_of(const Json& json) {
   switch (json.type()) {
     case Json::value_t::object: {
@@ -112,61 +109,66 @@ data data_of(const Json& json) {
   return data{json.dump()};
 }
 
-Json node_choices(const Json& status, const Choice& choice) {
+Json node_choices(const Json& status, const Selection& selection) {
   Json choices = Json::array();
   for (const Json& node : status.at("nodes")) {
     const std::string name = node.at("name");
     choices.push_back({{"name", name},
-                       {"lost", choice.down.contains(name)},
-                       {"drained", choice.drain.contains(name)},
-                       {"asked", choice.of_node == name}});
+                       {"lost", selection.down.contains(name)},
+                       {"drained", selection.drain.contains(name)},
+                       {"selected", selection.history_node == name}});
   }
   return choices;
 }
 
-Json span_choices(const Choice& choice) {
-  static constexpr std::array<std::pair<int, const char*>, 5> kSpans = {
-      {{1, "an hour"}, {24, "a day"}, {168, "a week"}, {720, "a month"}, {0, "all there is"}}};
+Json span_choices(const Selection& selection) {
+  static constexpr std::array<std::pair<int, const char*>, 5> kSpans = {{{1, "Last hour"},
+                                                                         {24, "Last 24 hours"},
+                                                                         {168, "Last 7 days"},
+                                                                         {720, "Last 30 days"},
+                                                                         {0, "All"}}};
   Json spans = Json::array();
   for (const auto& [hours, text] : kSpans) {
     spans.push_back(
-        {{"hours", std::to_string(hours)}, {"text", text}, {"asked", hours == choice.hours}});
+        {{"hours", std::to_string(hours)}, {"text", text}, {"selected", hours == selection.hours}});
   }
   return spans;
 }
 
-void add_vm(Json& view, const Choice& choice, const Ask& ask) {
-  if (choice.vm.empty()) return;
-  const ControlReply reply = ask(ExplainVm{choice.vm});
-  view["vm"] = reply.json.empty() ? Json{{"name", choice.vm}, {"missing", reply.message}}
-                                  : vm_view(Json::parse(reply.json));
+Json rejection_view(const ControlReply& reply) {
+  const Notice cause = rejection_of(reply);
+  return {{"code", cause.code()}, {"message", render(cause)}};
 }
 
-void add_forecast(Json& view, const Choice& choice, const Ask& ask) {
-  if (choice.down.empty() && choice.drain.empty()) return;
-  const ControlReply reply = ask(WhatIf{choice.down, choice.drain});
-  view["forecast"] = reply.json.empty() ? Json{{"tone", "warn"}, {"headline", reply.message}}
-                                        : forecast_view(Json::parse(reply.json));
+Json selected_vm(const Selection& selection, const Query& query) {
+  if (selection.vm.empty()) return nullptr;
+  const ControlReply reply = query(ExplainVm{selection.vm});
+  if (!reply.payload.empty()) return vm_view(Json::parse(reply.payload));
+  return {{"name", selection.vm}, {"error", rejection_view(reply)}};
 }
 
-void add_events(Json& view, const std::string& now, const Choice& choice, const Ask& ask) {
-  GetHistory wanted;
-  wanted.node = choice.of_node;
-  wanted.vm = choice.of_vm;
-  if (const auto time = parse_time(now); time && choice.hours > 0) {
-    wanted.since = *time + Duration(-kHour * choice.hours);
+Json selected_forecast(const Selection& selection, const Query& query) {
+  if (selection.down.empty() && selection.drain.empty()) return nullptr;
+  const ControlReply reply = query(WhatIf{selection.down, selection.drain});
+  if (!reply.payload.empty()) return forecast_view(Json::parse(reply.payload));
+  const Notice cause = rejection_of(reply);
+  return {{"tone", css_class(Tone::warn)}, {"code", cause.code()}, {"headline", render(cause)}};
+}
+
+Json selected_history(const Selection& selection, const std::string& now, const Query& query) {
+  GetHistory request;
+  request.node = selection.history_node;
+  request.vm = selection.history_vm;
+  if (const auto time = parse_time(now); time && selection.hours > 0) {
+    request.since = *time + Duration(std::chrono::hours(-selection.hours));
   }
-  wanted.newest = kMostEvents;
-  const ControlReply reply = ask(wanted);
-  if (reply.json.empty()) {
-    view["events_told"] = reply.message;
-    return;
-  }
-  const Json history = Json::parse(reply.json);
-  view["events"] = events_view(history, kMostEvents);
-  view["events_told"] = history.at("events").empty() ? "Nothing happened in that time."
-                        : history.at("more")         ? "Only the newest are shown."
-                                                     : "";
+  request.newest = kMaxPageEvents;
+  const ControlReply reply = query(request);
+  if (reply.payload.empty()) return {{"error", rejection_view(reply)}};
+  const Json history = Json::parse(reply.payload);
+  return {{"events", events_view(history.at("events"), kMaxPageEvents)},
+          {"empty", history.at("events").empty()},
+          {"more", history.at("more")}};
 }
 
 }  // namespace
@@ -175,53 +177,53 @@ struct Page::Template {
   kainjow::mustache::mustache page{std::string(asset("page.html"))};
 };
 
-Page::Page(std::string host) : host_(std::move(host)), template_(std::make_unique<Template>()) {
+Page::Page(std::string node) : node_(std::move(node)), template_(std::make_unique<Template>()) {
   CLUSTERD_ASSERT(template_->page.is_valid());
 }
 Page::~Page() = default;
 
-HttpAnswer Page::get(const HttpRequest& request, const Ask& ask) {
-  const Choice choice = choice_of(request);
-  const ControlReply told = ask(GetStatus{});
-  if (told.json.empty()) return {503, "text/plain; charset=utf-8", told.message + "\n"};
-  const Json status = Json::parse(told.json);
+HttpResponse Page::get(const HttpRequest& request, const Query& query) {
+  const Selection selection = selection_of(request);
+  const ControlReply reply = query(GetStatus{});
+  if (reply.payload.empty()) {
+    return {503, "text/plain; charset=utf-8", render(rejection_of(reply)) + "\n"};
+  }
+  const Json status = Json::parse(reply.payload);
   const Json& cluster = status.at("cluster");
   const std::string now = cluster.at("time");
+  const std::string cluster_name = cluster.at("name");
   Json view;
-  view["host"] = host_;
+  view["served_by"] = node_;
   view["time"] = clock_of(now);
-  const std::string its_name = cluster.at("name");
-  view["name"] = its_name.empty() ? "clusterd" : its_name;
-  view["verdict"] = verdict_view(status);
-  view["title"] =
-      view["verdict"]["headline"].get<std::string>() + " - " + view["name"].get<std::string>();
-  view["work"] = work_view(status);
-  view["has_work"] = !view["work"].empty();
+  view["name"] = cluster_name.empty() ? "clusterd" : cluster_name;
+  view["summary"] = summary_view(status);
+  view["operations"] = operations_view(status);
+  view["has_operations"] = !view["operations"].empty();
   view["reserve"] = reserve_view(cluster.at("reserve"));
   view["nodes"] = nodes_view(status);
-  view["homeless"] = homeless_view(status);
-  view["has_homeless"] = !view["homeless"].empty();
-  view["choices"] = node_choices(status, choice);
-  view["spans"] = span_choices(choice);
-  view["of_vm"] = choice.of_vm;
-  const Json failovers = Json::parse(ask(GetFailovers{}).json);
+  view["unassigned"] = unassigned_view(status);
+  view["has_unassigned"] = !view["unassigned"].empty();
+  view["choices"] = node_choices(status, selection);
+  view["spans"] = span_choices(selection);
+  view["history_vm"] = selection.history_vm;
+  const Json failovers = Json::parse(query(GetFailovers{}).payload);
   view["failovers"] = failovers_view(failovers, now);
   const Json& detection = failovers.at("detection_ms");
-  view["detection"] = detection.is_null() ? Json(nullptr) : Json(seconds_text(detection));
-  add_events(view, now, choice, ask);
-  add_vm(view, choice, ask);
-  add_forecast(view, choice, ask);
-  view["keep_down"] = hidden_fields(event_pairs(choice));
-  view["keep_events"] = hidden_fields(forecast_pairs(choice));
-  std::string keep;
-  for (const Pairs& pairs : {forecast_pairs(choice), event_pairs(choice)}) {
-    for (const auto& [name, value] : pairs) keep += "&" + name + "=" + escaped(value);
+  view["detection"] = detection.is_null() ? "" : duration_text(detection);
+  view["history"] = selected_history(selection, now, query);
+  view["selected_vm"] = selected_vm(selection, query);
+  view["forecast"] = selected_forecast(selection, query);
+  view["history_fields"] = hidden_fields(event_parameters(selection));
+  view["forecast_fields"] = hidden_fields(forecast_parameters(selection));
+  std::string kept;  // the query parameters that each link to a VM carries along
+  for (const Parameters& part : {forecast_parameters(selection), event_parameters(selection)}) {
+    for (const auto& [name, value] : part) kept += fmt::format("&{}={}", name, url_encode(value));
   }
-  view["keep"] = keep;
-  view["keep_vm"] = keep.empty() ? "" : keep.substr(1);
+  view["kept_query"] = kept;
+  view["close_query"] = kept.empty() ? "" : kept.substr(1);
   data root = data_of(view);
-  root.set("a_group", data{std::string(asset("group.html"))});
-  root.set("vm_names", data{std::string(asset("names.html"))});
+  root.set("group_partial", data{std::string(asset("group.html"))});
+  root.set("names_partial", data{std::string(asset("names.html"))});
   return {200, "text/html; charset=utf-8", template_->page.render(root)};
 }
 

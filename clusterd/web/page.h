@@ -1,32 +1,32 @@
-// Page: the HTML of "/", made of what the API answers. What the reader has chosen (a VM to explain,
-// hosts to lose, events to see) stands in the address, so that everything works without scripts and
-// can be sent to a colleague.
+// Renders the HTML of "/" from the JSON of the API. The user's selection (a VM, a what-if scenario
+// and the history filter) is part of the URL, so the page works without scripts and can be shared.
 #pragma once
 
 #include <functional>
 #include <memory>
 #include <string>
 
-#include "clusterd/model/control.h"
+#include "clusterd/model/api/control.h"
 #include "clusterd/ports/website.h"
 
 namespace clusterd::web {
 
-// Answers reading requests out of the state of one moment.
-using Ask = std::function<ControlReply(const ControlRequest& request)>;
+// Serves any number of read-only requests from one snapshot of the state.
+using Query = std::function<ControlReply(const ControlRequest& request)>;
 
 class Page {
  public:
-  // `host`: who serves it, as the reader knows it.
-  explicit Page(std::string host);
+  // `node` is the name of the node that serves the page.
+  explicit Page(std::string node);
   ~Page();
 
-  [[nodiscard]] HttpAnswer get(const HttpRequest& request, const Ask& ask);
+  // Returns the page, or status 503 if the cluster status is unavailable.
+  [[nodiscard]] HttpResponse get(const HttpRequest& request, const Query& query);
 
  private:
   struct Template;
 
-  const std::string host_;
+  const std::string node_;
   const std::unique_ptr<Template> template_;
 };
 

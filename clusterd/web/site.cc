@@ -1,5 +1,7 @@
 #include "clusterd/web/site.h"
 
+#include <fmt/core.h>
+
 #include <nlohmann/json.hpp>
 
 #include "clusterd/base/overloaded.h"
@@ -19,62 +21,62 @@ constexpr File kFiles[] = {{"/page.css", "text/css; charset=utf-8"},
                            {"/api/v1/openapi.json", "application/json"}};
 constexpr const char* kStream = "/api/v1/events";
 
-HttpAnswer http_answer(ControlReply reply) {
-  // A refusal with JSON is an answer, too: what-if says so that not every VM has a place.
-  if (!reply.json.empty()) return {200, "application/json", std::move(reply.json)};
-  if (reply.code == ReplyCode::usage) return api_error(400, reply.message);
-  return api_error(reply.code == ReplyCode::unavailable ? 503 : 404, reply.message);
+HttpResponse response_of(ControlReply reply) {
+  // An infeasible what-if is rejected but has a payload, and counts as a successful query.
+  if (!reply.payload.empty()) return {200, "application/json", std::move(reply.payload)};
+  if (reply.code == ReplyCode::usage) return api_error(400, rejection_of(reply));
+  return api_error(reply.code == ReplyCode::unavailable ? 503 : 404, rejection_of(reply));
 }
 
 }  // namespace
 
-Site::Site(std::string host, Look look) : look_(std::move(look)), page_(std::move(host)) {}
+Site::Site(std::string node, TakeSnapshot take_snapshot)
+    : take_snapshot_(std::move(take_snapshot)), page_(std::move(node)) {}
 
-HttpAnswer Site::get(const HttpRequest& request) {
-  if (request.path == "/") return page_.get(request, look_());
+HttpResponse Site::get(const HttpRequest& request) {
+  if (request.path == "/") return page_.get(request, take_snapshot_());
   for (const File& file : kFiles) {
     if (request.path != file.path) continue;
     return {200, file.type, std::string(asset(file.path.substr(file.path.rfind('/') + 1)))};
   }
   if (request.path == kStream) return open_stream(request);
   if (!request.path.starts_with("/api/")) {
-    return {404, "text/plain; charset=utf-8", "there is nothing here; the page is at /\n"};
+    return {404, "text/plain; charset=utf-8", "Not found. The status page is at /\n"};
   }
   return std::visit(
-      overloaded{[](const HttpAnswer& refusal) { return refusal; },
-                 [&](const ControlRequest& wanted) { return http_answer(look_()(wanted)); }},
+      overloaded{[](const HttpResponse& error) { return error; },
+                 [&](const ControlRequest& query) { return response_of(take_snapshot_()(query)); }},
       api_request(request));
 }
 
-// Begins with what happens next, unless the client names the last event that it knows.
-HttpAnswer Site::open_stream(const HttpRequest& request) {
+// The stream begins with the next event, unless the client names the last event that it received.
+HttpResponse Site::open_stream(const HttpRequest& request) {
   auto query = request.query;
   if (!request.last_event.empty()) query = {{"after", request.last_event}};
-  Arguments said(std::move(query));
-  HttpAnswer answer;
-  answer.stream = said.number("after");
-  if (!said.problem().empty()) return api_error(400, said.problem());
-  if (!answer.stream) {
+  Arguments arguments(std::move(query));
+  HttpResponse response;
+  response.stream = arguments.number("after");
+  if (arguments.rejection()) return api_error(400, *arguments.rejection());
+  if (!response.stream) {
     GetHistory last;
     last.newest = 1;
-    const ControlReply reply = look_()(last);
-    const auto history = nlohmann::json::parse(reply.json, nullptr, false);
-    answer.stream = 0;
+    const auto history = nlohmann::json::parse(take_snapshot_()(last).payload, nullptr, false);
+    response.stream = 0;
     if (!history.is_discarded() && !history.at("events").empty()) {
-      answer.stream = history.at("events").back().at("sequence").get<std::uint64_t>();
+      response.stream = history.at("events").back().at("sequence").get<std::uint64_t>();
     }
   }
-  return answer;
+  return response;
 }
 
-std::string Site::news(std::uint64_t& seen) {
-  const ControlReply reply = look_()(GetHistory{seen, {}, "", "", {}, 0});
-  if (reply.json.empty()) return {};
-  const auto history = nlohmann::ordered_json::parse(reply.json);
+std::string Site::events_after(std::uint64_t& seen) {
+  const ControlReply reply = take_snapshot_()(GetHistory{seen, {}, "", "", {}, 0});
+  if (reply.payload.empty()) return {};
+  const auto history = nlohmann::ordered_json::parse(reply.payload);
   std::string text;
   for (const auto& event : history.at("events")) {
     seen = event.at("sequence");
-    text += "event: history\nid: " + std::to_string(seen) + "\ndata: " + event.dump() + "\n\n";
+    text += fmt::format("event: history\nid: {}\ndata: {}\n\n", seen, event.dump());
   }
   return text;
 }

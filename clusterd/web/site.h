@@ -1,4 +1,4 @@
-// Site: all that `web_listen` serves: the page, its files, the API and the stream of events.
+// Everything that is served at `web_listen`: the page, its files, the API and the event stream.
 #pragma once
 
 #include <string>
@@ -7,21 +7,21 @@
 
 namespace clusterd::web {
 
-// The present moment. It costs time: one is enough for a request.
-using Look = std::function<Ask()>;
+// Takes a snapshot of the state. This is expensive, so Site calls it at most once per request.
+using TakeSnapshot = std::function<Query()>;
 
 class Site final : public Website {
  public:
-  // `host` is the name of the node that answers.
-  Site(std::string host, Look look);
+  // `node` is the name of the local node.
+  Site(std::string node, TakeSnapshot take_snapshot);
 
-  [[nodiscard]] HttpAnswer get(const HttpRequest& request) override;
-  [[nodiscard]] std::string news(std::uint64_t& seen) override;
+  [[nodiscard]] HttpResponse get(const HttpRequest& request) override;
+  [[nodiscard]] std::string events_after(std::uint64_t& seen) override;
 
  private:
-  [[nodiscard]] HttpAnswer open_stream(const HttpRequest& request);
+  [[nodiscard]] HttpResponse open_stream(const HttpRequest& request);
 
-  const Look look_;
+  const TakeSnapshot take_snapshot_;
   Page page_;
 };
 

@@ -1,31 +1,51 @@
-// Views: what the API says, arranged for the page's template. Each takes an answer as JSON and
-// gives JSON whose keys are the names in assets/page.html. The page can show nothing that the API
-// does not.
+// Views convert the JSON of the API into the variables of assets/page.html, so the page shows only
+// data that the API provides. Notices pass through as objects: the template prints their `message`
+// and puts their `code` in a `data-code` attribute. A view throws if its input lacks a key.
 #pragma once
 
 #include <nlohmann/json.hpp>
-#include <optional>
 #include <string>
+
+#include "clusterd/base/units.h"
+#include "clusterd/model/api/names.h"
 
 namespace clusterd::web {
 
 using Json = nlohmann::json;
 
-// A group of VMs: one word, one reason, many names. From more than a few the template folds them.
-[[nodiscard]] Json named_group(const std::string& text, Json names);
+// Returns the enumerator whose public name is the value of `key`.
+template <class Enum>
+[[nodiscard]] Enum enum_at(const Json& json, const char* key) {
+  return value_named<Enum>(json.at(key).get_ref<const std::string&>()).value();
+}
 
-// Of `status`.
-[[nodiscard]] Json verdict_view(const Json& status);  // what is broken, in one sentence and in full
-[[nodiscard]] Json work_view(const Json& status);
+// Returns the value of `key`, or an empty string if it is null.
+[[nodiscard]] inline std::string text_at(const Json& json, const char* key) {
+  return json.at(key).is_null() ? "" : json.at(key).get<std::string>();
+}
+
+[[nodiscard]] inline std::string duration_text(std::int64_t ms) {
+  return format_duration(Duration(ms));
+}
+
+// Returns a list of VM names with a label, for assets/names.html, which collapses a long list.
+[[nodiscard]] Json vm_group(const std::string& label, Json names);
+
+// These take the JSON of `status`, or a part of it.
+[[nodiscard]] Json summary_view(const Json& status);  // the worst condition, and all alarms
+[[nodiscard]] Json operations_view(const Json& status);
 [[nodiscard]] Json nodes_view(const Json& status);
-[[nodiscard]] Json homeless_view(const Json& status);  // VMs that are on no node
-[[nodiscard]] Json reserve_view(const Json& reserve);
+[[nodiscard]] Json unassigned_view(const Json& status);  // the VMs that are on no node
+[[nodiscard]] Json reserve_view(const Json& reserve);    // null if `reserve` is null
 
-// Of `failovers`: the newest ones. `now`: for those that are not over.
+// Returns the latest failovers. In their timeline charts, a phase that is still in progress ends
+// at `now`, an RFC 3339 time.
 [[nodiscard]] Json failovers_view(const Json& failovers, const std::string& now);
-// Of `what-if`, `history` and `explain`.
+// Takes the JSON of `what-if`.
 [[nodiscard]] Json forecast_view(const Json& forecast);
-[[nodiscard]] Json events_view(const Json& events, std::size_t most);
-[[nodiscard]] Json vm_view(const Json& explained);
+// Returns at most `limit` of an array of history events, newest first.
+[[nodiscard]] Json events_view(const Json& events, std::size_t limit);
+// Takes the JSON of `explain vm`.
+[[nodiscard]] Json vm_view(const Json& explanation);
 
 }  // namespace clusterd::web

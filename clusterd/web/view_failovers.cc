@@ -1,27 +1,21 @@
+#include <fmt/core.h>
+
 #include <algorithm>
 #include <array>
 
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/base/text.h"
+#include "clusterd/web/format.h"
 #include "clusterd/web/view.h"
-#include "clusterd/web/words.h"
 
 namespace clusterd::web {
 namespace {
 
-constexpr std::size_t kMostFailovers = 5;
-constexpr std::size_t kMostRows = 12;  // VMs of one failover
+constexpr std::size_t kMaxShownFailovers = 5;
+constexpr std::size_t kMaxVmRows = 12;  // per failover
 
-// "0", "0.5 s", "2 s"
-std::string tick_text(std::int64_t ms) {
-  std::string text = std::to_string(ms / 1000);
-  if (ms % 1000 != 0) text += "." + std::to_string(1000 + ms % 1000).substr(1);
-  while (ms % 1000 != 0 && text.back() == '0') text.pop_back();
-  return ms == 0 ? text : text + " s";
-}
-
-// The time axis of one failover: from the new ring to a little after the last VM ran. Guest agents
-// answer much later, and are told in numbers.
+// The time axis of one failover, in milliseconds from the new ring. It ends shortly after the last
+// VM became active. Guest agents respond much later, so their bars are clipped.
 class Axis {
  public:
   explicit Axis(std::int64_t last) : end_(std::max<std::int64_t>(100, last * 5 / 4)) {}
@@ -38,7 +32,7 @@ class Axis {
                                     [&](std::int64_t ms) { return end_ / ms < 6; });
     Json ticks = Json::array();
     for (std::int64_t at = 0; at <= end_ && ticks.size() < 20; at += *step) {
-      ticks.push_back({{"x", percent(at)}, {"text", tick_text(at)}});
+      ticks.push_back({{"x", percent(at)}, {"text", duration_text(at)}});
     }
     return ticks;
   }
@@ -56,18 +50,19 @@ std::optional<std::int64_t> ms_of(const Json& json, const char* key) {
   return value.is_null() ? std::nullopt : std::optional(value.get<std::int64_t>());
 }
 
-std::string when_text(std::optional<std::int64_t> at) {
-  return at ? seconds_text(*at) : "not yet";
+std::string phase_text(std::optional<std::int64_t> at) {
+  return at ? duration_text(*at) : "not reached";
 }
 
-Json death_row(const Json& lost, std::int64_t activated, std::int64_t now, const Axis& axis) {
+Json fence_row(const Json& lost, std::int64_t installed, std::int64_t now, const Axis& axis) {
   const auto fenced = ms_of(lost, "fenced_ms");
-  const auto found_off = ms_of(lost, "found_off_ms");
-  const bool early = found_off && *found_off < 0;
-  return {{"who", lost.at("node").get<std::string>() + " proven dead"},
-          {"bars", Json::array({axis.bar("death", activated, fenced.value_or(now))})},
-          {"when", when_text(fenced) +
-                       (early ? ", found off " + seconds_text(-*found_off) + " before" : "")}};
+  std::string when = phase_text(fenced);
+  if (const auto found_off = ms_of(lost, "found_off_ms"); found_off && *found_off < 0) {
+    when += fmt::format(" (found powered off at {})", duration_text(*found_off));
+  }
+  return {{"subject", text_at(lost, "node") + " confirmed dead"},
+          {"bars", Json::array({axis.bar("fence", installed, fenced.value_or(now))})},
+          {"when", when}};
 }
 
 Json vm_row(const Json& vm, std::int64_t now, const Axis& axis) {
@@ -77,41 +72,45 @@ Json vm_row(const Json& vm, std::int64_t now, const Axis& axis) {
   Json bars = Json::array();
   if (planned) bars.push_back(axis.bar("start", *planned, active.value_or(now)));
   if (active) bars.push_back(axis.bar("boot", *active, agent.value_or(now)));
-  std::string who = vm.at("vm");
-  if (!vm.at("to").is_null()) who += " on " + vm.at("to").get<std::string>();
-  return {{"who", who},
+  std::string subject = vm.at("vm");
+  if (!vm.at("to").is_null()) subject += " on " + text_at(vm, "to");
+  return {{"subject", subject},
           {"bars", bars},
-          {"when", when_text(active) + (agent ? ", agent " + seconds_text(*agent) : "")}};
+          {"when", phase_text(active) + (agent ? ", agent " + duration_text(*agent) : "")}};
 }
 
-// `detection`: the longest time in milliseconds from a failure to the new ring, if it is known.
-std::string headline_of(const Json& record, std::size_t running,
-                        std::optional<std::int64_t> detection) {
-  std::string text;
-  for (const Json& lost : record.at("lost")) {
-    add_to_list(text, lost.at("node").get<std::string>());
-  }
-  text += " lost";
-  const std::size_t vms = record.at("vms").size();
-  if (vms == 0) return text + (record.at("done") ? ", no VM ran there" : ", not over yet");
+// Returns the code and the text of a failover's result. `detection` is the longest time in
+// milliseconds from a failure to the new ring, if it is known.
+std::pair<const char*, std::string> failover_result(const Json& record, std::size_t running,
+                                                    std::optional<std::int64_t> detection) {
+  const std::size_t count = record.at("vms").size();
+  if (count == 0 && record.at("done")) return {"no_vms", "no VM was affected"};
+  if (count == 0) return {"incomplete", "the failover is in progress"};
+  const std::string vms = count_text(count, "VM", "VMs");
   const auto last = ms_of(record.at("phases_ms"), "last_active");
-  if (running < vms || !last) {
-    return text + ", " + std::to_string(running) + " of " + count_text(vms, "VM", "VMs") +
-           " recovered";
+  if (running < count || !last)
+    return {"incomplete", fmt::format("{} of {} recovered", running, vms)};
+  if (!detection) {
+    return {"recovered", fmt::format("{} recovered in {}, plus an unknown detection time", vms,
+                                     duration_text(*last))};
   }
-  text += ", " + count_text(vms, "VM runs", "VMs run") + " again after ";
-  if (!detection) return text + seconds_text(*last) + " plus an unknown detection time";
-  return text + "at most " + seconds_text(*detection + *last) + ", including " +
-         seconds_text(*detection) + " for detection";
+  return {"recovered", fmt::format("{} recovered within {}, including {} for detection", vms,
+                                   duration_text(*detection + *last), duration_text(*detection))};
 }
 
 Json phases_view(const Json& record) {
-  static constexpr std::array<const char*, 8> kPhases = {
-      "ring",         "activated",   "fenced",          "planned",
-      "first_active", "last_active", "create_returned", "agents"};
+  static constexpr std::pair<const char*, const char*> kPhases[] = {
+      {"ring", "Failure detected"},
+      {"view_installed", "Membership agreed"},
+      {"fenced", "Confirmed dead"},
+      {"planned", "Placement decided"},
+      {"first_active", "First VM running"},
+      {"last_active", "Last VM running"},
+      {"create_returned", "Starts completed"},
+      {"agents", "Guest agents up"}};
   Json phases = Json::array();
-  for (const char* name : kPhases) {
-    phases.push_back({{"name", name}, {"text", when_text(ms_of(record.at("phases_ms"), name))}});
+  for (const auto& [key, label] : kPhases) {
+    phases.push_back({{"label", label}, {"text", phase_text(ms_of(record.at("phases_ms"), key))}});
   }
   return phases;
 }
@@ -119,12 +118,12 @@ Json phases_view(const Json& record) {
 Json failover_view(const Json& record, ClusterTime now, std::optional<std::int64_t> detection) {
   const std::string ring = record.at("ring_at");
   const std::int64_t age = (now - parse_time(ring).value_or(now)).count();
-  const std::int64_t activated = ms_of(record.at("phases_ms"), "activated").value_or(0);
+  const std::int64_t installed = ms_of(record.at("phases_ms"), "view_installed").value_or(0);
   std::vector<Json> vms = record.at("vms");
   const auto active_at = [&](const Json& vm) { return ms_of(vm, "active_ms").value_or(age); };
   std::stable_sort(vms.begin(), vms.end(),
                    [&](const Json& a, const Json& b) { return active_at(a) < active_at(b); });
-  std::int64_t last = activated;
+  std::int64_t last = installed;
   std::size_t running = 0;
   for (const Json& lost : record.at("lost")) {
     last = std::max(last, ms_of(lost, "fenced_ms").value_or(age));
@@ -135,20 +134,22 @@ Json failover_view(const Json& record, ClusterTime now, std::optional<std::int64
   }
   const Axis axis(last);
   Json rows = Json::array();
+  std::string nodes;
   for (const Json& lost : record.at("lost")) {
-    rows.push_back(death_row(lost, activated, age, axis));
+    rows.push_back(fence_row(lost, installed, age, axis));
+    add_to_list(nodes, text_at(lost, "node"));
   }
-  const std::size_t left_out = vms.size() > kMostRows ? vms.size() - kMostRows : 0;
-  for (std::size_t i = left_out; i < vms.size(); ++i) rows.push_back(vm_row(vms[i], age, axis));
+  const std::size_t omitted = vms.size() > kMaxVmRows ? vms.size() - kMaxVmRows : 0;
+  for (std::size_t i = omitted; i < vms.size(); ++i) rows.push_back(vm_row(vms[i], age, axis));
+  const auto [code, result] = failover_result(record, running, detection);
   return {{"id", record.at("id")},
-          {"headline", headline_of(record, running, detection)},
+          {"code", code},
+          {"headline", fmt::format("{} lost: {}", nodes, result)},
           {"day", day_of(ring)},
           {"clock", clock_of(ring)},
           {"ticks", axis.ticks()},
           {"rows", rows},
-          {"more", left_out == 0 ? Json(nullptr)
-                                 : Json("These are the last; " + std::to_string(left_out) +
-                                        " more ran before them.")},
+          {"omitted", omitted == 0 ? "" : count_text(omitted, "earlier VM is", "earlier VMs are")},
           {"phases", phases_view(record)}};
 }
 
@@ -159,7 +160,7 @@ Json failovers_view(const Json& failovers, const std::string& now) {
   const Json& records = failovers.at("failovers");
   Json views = Json::array();
   for (auto record = records.rbegin(); record != records.rend(); ++record) {
-    if (views.size() == kMostFailovers) break;
+    if (views.size() == kMaxShownFailovers) break;
     views.push_back(failover_view(*record, time, ms_of(failovers, "detection_ms")));
   }
   return views;

@@ -1,235 +1,282 @@
+#include <fmt/core.h>
+
 #include <algorithm>
 #include <map>
-#include <set>
 #include <tuple>
 
 #include "clusterd/base/text.h"
+#include "clusterd/web/format.h"
 #include "clusterd/web/view.h"
-#include "clusterd/web/words.h"
 
 namespace clusterd::web {
 namespace {
 
-constexpr std::size_t kFold = 24;         // more names than these are folded
-constexpr std::size_t kMostReasons = 12;  // of one node; further VMs are told without theirs
-constexpr std::size_t kMostAlarms = 8;    // further ones are folded
+constexpr std::size_t kMaxExpandedNames = 24;
+constexpr std::size_t kMaxExpandedAlarms = 8;
+constexpr std::size_t kMaxReasonsPerNode = 12;  // further VMs are listed without a reason
 
-std::string text_of(const Json& json, const char* key) {
-  const auto found = json.find(key);
-  return found == json.end() || !found->is_string() ? "" : found->get<std::string>();
+using Names = std::vector<std::string>;
+
+// Returns a label such as "running" or "running, booting".
+std::string vm_label(VmStatus state, Health health) {
+  if (health == Health::none || health == Health::healthy) return std::string(name_of(state));
+  if (health != Health::unknown) return fmt::format("{}, {}", name_of(state), name_of(health));
+  return fmt::format("{}{}", name_of(state), state == VmStatus::unknown ? "" : ", health unknown");
 }
 
-// "running", "running, booting"
-std::string word_of(const Json& vm) {
-  static const std::set<std::string> kTold = {"booting", "degraded", "suspect", "unhealthy"};
-  const std::string state = text_of(vm, "state");
-  const std::string health = text_of(vm, "health");
-  if (health == "unknown" && state != "unknown") return state + ", health unknown";
-  return state + (kTold.contains(health) ? ", " + health : "");
-}
-
-// VMs of the same state for the same reason are one group; the worst first.
-class Groups {
+// Groups the VMs of one node by state and reason, the worst state first.
+class VmGroups {
  public:
   void add(const Json& vm) {
-    const Tone tone = tone_of_vm(text_of(vm, "state"), text_of(vm, "health"));
-    Key key{tone, word_of(vm), text_of(vm, "reason")};
-    if (names_.size() >= kMostReasons && !names_.contains(key)) std::get<2>(key).clear();
-    names_[key].push_back(vm.at("name"));
+    const auto state = enum_at<VmStatus>(vm, "state");
+    const auto health = enum_at<Health>(vm, "health");
+    const Json& reason = vm.at("reason");
+    Key key{tone_of(state, health), vm_label(state, health), reason.is_null() ? "" : reason.dump()};
+    std::string& reason_key = std::get<2>(key);
+    if (groups_.size() >= kMaxReasonsPerNode && !groups_.contains(key)) reason_key.clear();
+    Group& group = groups_[key];
+    if (group.names.empty() && !reason_key.empty()) group.reason = reason;
+    group.state = state;
+    group.names.push_back(vm.at("name"));
   }
-  // It runs, and nobody has declared it: told by name only, as there is nothing to explain.
-  void add_undeclared(const std::string& name) {
-    add_to_list(undeclared_, name);
-    ++count_undeclared_;
-  }
+
+  void add_undeclared(const std::string& name) { undeclared_.push_back(name); }
+
   [[nodiscard]] Json view() const {
-    Json groups = Json::array();
-    if (count_undeclared_ > 0) {
-      groups.push_back({{"tone", name_of(Tone::warn)},
-                        {"count", std::to_string(count_undeclared_)},
-                        {"word", "not declared, nobody would recover them"},
-                        {"reason", undeclared_}});
+    Json views = Json::array();
+    if (!undeclared_.empty()) {
+      // These names are not links, because `explain vm` works only for declared VMs.
+      views.push_back({{"tone", css_class(Tone::warn)},
+                       {"state", "undeclared"},
+                       {"count", undeclared_.size()},
+                       {"label", "undeclared, not protected by the cluster"},
+                       {"reason", nullptr},
+                       {"unlinked", joined(undeclared_)}});
     }
-    for (const auto& [key, names] : names_) {
-      const auto& [tone, word, reason] = key;
-      Json group = named_group(word, names);
-      group["tone"] = name_of(tone);
-      group["reason"] = reason;
-      groups.push_back(std::move(group));
+    for (const auto& [key, group] : groups_) {
+      Json one = vm_group(std::get<1>(key), group.names);
+      one["tone"] = css_class(std::get<0>(key));
+      one["state"] = name_of(group.state);
+      one["reason"] = group.reason;
+      views.push_back(std::move(one));
     }
-    return groups;
+    return views;
   }
 
  private:
-  using Key = std::tuple<Tone, std::string, std::string>;
-  std::map<Key, Json::array_t> names_;
-  std::string undeclared_;
-  std::size_t count_undeclared_ = 0;
+  using Key = std::tuple<Tone, std::string, std::string>;  // tone, label and encoded reason
+  struct Group {
+    VmStatus state = VmStatus::unknown;
+    Json reason;
+    Json::array_t names;
+  };
+  std::map<Key, Group> groups_;
+  Names undeclared_;
 };
 
-std::map<std::string, Groups> groups_by_node(const Json& status) {
-  std::map<std::string, Groups> groups;
-  for (const Json& vm : status.at("vms")) groups[text_of(vm, "node")].add(vm);
+// The empty key holds the VMs that are on no node.
+std::map<std::string, VmGroups> groups_by_node(const Json& status) {
+  std::map<std::string, VmGroups> groups;
+  for (const Json& vm : status.at("vms")) groups[text_at(vm, "node")].add(vm);
   for (const Json& vm : status.at("undeclared")) {
-    groups[text_of(vm, "node")].add_undeclared(text_of(vm, "name"));
+    groups[text_at(vm, "node")].add_undeclared(text_at(vm, "name"));
   }
   return groups;
 }
 
-std::string joined(const std::vector<std::string>& names) {
+// Returns whether `json` is the notice `wanted` or has it among its nested values.
+bool contains_notice(const Json& json, const Json& wanted) {
+  if (!json.is_structured()) return false;
+  return json == wanted || std::any_of(json.begin(), json.end(), [&](const Json& part) {
+           return contains_notice(part, wanted);
+         });
+}
+
+// Returns "a", "a and b" or "a, b and c".
+std::string prose_list(const Names& names) {
   std::string text;
   for (std::size_t i = 0; i < names.size(); ++i) {
-    text += (i == 0 ? "" : i + 1 == names.size() ? " and " : ", ") + names[i];
+    add_to_list(text, names[i], i + 1 == names.size() ? " and " : ", ");
   }
   return text;
 }
 
-struct Census {
-  std::vector<std::string> twice;  // VMs that are active on several hosts
-  std::vector<std::string> held;   // VMs that wait for an operator to release them
-  std::vector<std::string> lost;   // nodes that are gone and not proven dead
-  std::vector<std::string> dead;   // nodes that are
-  std::size_t online = 0;          // nodes
-  std::size_t running = 0;         // VMs
-  std::size_t missing = 0;         // VMs that are wanted and do not run
+struct Totals {
+  Names duplicate_vms;
+  Names held_vms;
+  Names lost_nodes;  // not yet confirmed dead
+  Names dead_nodes;
+  std::size_t online_nodes = 0;
+  std::size_t running_vms = 0;
+  std::size_t down_vms = 0;  // should be running, but are not
 };
 
-Census census_of(const Json& status) {
-  Census census;
+Totals totals_of(const Json& status) {
+  Totals totals;
   for (const Json& vm : status.at("vms")) {
-    const std::string state = text_of(vm, "state");
-    if (state == "duplicate") census.twice.push_back(vm.at("name"));
-    if (state == "held" && text_of(vm, "desired") != "ignored") {
-      census.held.push_back(vm.at("name"));
+    const auto state = enum_at<VmStatus>(vm, "state");
+    const auto desired = enum_at<DesiredState>(vm, "desired");
+    if (state == VmStatus::duplicate) totals.duplicate_vms.push_back(vm.at("name"));
+    if (state == VmStatus::held && desired != DesiredState::unmanaged) {
+      totals.held_vms.push_back(vm.at("name"));
     }
-    census.running += state == "running" ? 1U : 0U;
-    const bool there = state == "running" || state == "duplicate" || state == "migrating";
-    census.missing += !there && text_of(vm, "desired") == "running" ? 1U : 0U;
+    if (state == VmStatus::running) ++totals.running_vms;
+    const bool active =
+        state == VmStatus::running || state == VmStatus::duplicate || state == VmStatus::migrating;
+    if (!active && desired == DesiredState::running) ++totals.down_vms;
   }
   for (const Json& node : status.at("nodes")) {
-    const std::string state = text_of(node, "state");
-    if (state == "lost" || state == "fencing") census.lost.push_back(node.at("name"));
-    census.online += state == "online" ? 1U : 0U;
-    if (state == "dead") census.dead.push_back(node.at("name"));
+    const auto state = enum_at<NodeStatus>(node, "state");
+    if (state == NodeStatus::lost || state == NodeStatus::fencing) {
+      totals.lost_nodes.push_back(node.at("name"));
+    }
+    if (state == NodeStatus::dead) totals.dead_nodes.push_back(node.at("name"));
+    if (state == NodeStatus::online) ++totals.online_nodes;
   }
-  return census;
+  return totals;
 }
 
 struct Headline {
   Tone tone;
+  const char* code;  // identifies the condition in the page's `data-code` attribute
   std::string text;
+  Names subjects = {};  // the nodes or VMs that the text names
 };
 
-Headline headline_of(const Json& status, const Census& census) {
+Headline headline_about(const Names& names, Tone tone, const char* code, const char* condition) {
+  const char* verb = names.size() == 1 ? "is" : "are";
+  return {tone, code, fmt::format("{} {} {}", prose_list(names), verb, condition), names};
+}
+
+// Returns the most urgent condition.
+Headline cluster_headline(const Json& status, const Totals& totals) {
+  using enum Tone;
   const Json& cluster = status.at("cluster");
-  const std::size_t alarms = status.at("alarms").size();
-  const auto are = [](const auto& names) {
-    return joined(names) + (names.size() == 1 ? " is " : " are ");
-  };
-  if (!census.twice.empty()) {
-    return {Tone::bad, joined(census.twice) + (census.twice.size() == 1 ? " runs" : " run") +
-                           " on several hosts at once"};
+  if (!totals.duplicate_vms.empty()) {
+    return headline_about(totals.duplicate_vms, bad, "vm_duplicate",
+                          "active on more than one host");
   }
-  if (!cluster.at("founded")) return {Tone::warn, "No cluster is founded yet"};
-  if (!cluster.at("quorate")) return {Tone::bad, "No quorum here: nothing is started"};
-  if (!cluster.at("active")) return {Tone::warn, "This node does not follow the cluster now"};
-  if (!cluster.at("armed")) return {Tone::warn, "Disarmed: nothing is started, stopped or fenced"};
-  if (!census.lost.empty()) return {Tone::bad, are(census.lost) + "lost"};
-  if (!census.held.empty()) return {Tone::bad, are(census.held) + "held after a migration"};
-  if (census.missing > 0) {
-    const bool soon = !status.at("operations").empty();
-    return {soon ? Tone::busy : Tone::bad,
-            count_text(census.missing, "VM does", "VMs do") + (soon ? " not run yet" : " not run")};
+  if (!cluster.at("initialized")) {
+    return {warn, "not_initialized", "The cluster has not been initialized"};
   }
-  if (alarms > 0) return {Tone::warn, count_text(alarms, "thing needs", "things need") + " you"};
-  if (!census.dead.empty()) return {Tone::warn, are(census.dead) + "dead; every VM runs"};
+  if (!cluster.at("quorate")) {
+    return {bad, "no_quorum", "This node has no quorum and cannot start VMs"};
+  }
+  if (!cluster.at("synced")) {
+    return {warn, "not_synced", "This node is not synced with the cluster"};
+  }
+  if (!cluster.at("armed")) {
+    return {warn, "disarmed", "The cluster is disarmed: automatic actions are suspended"};
+  }
+  if (!totals.lost_nodes.empty())
+    return headline_about(totals.lost_nodes, bad, "node_lost", "lost");
+  if (!totals.held_vms.empty()) {
+    return headline_about(totals.held_vms, bad, "vm_held", "held after an external migration");
+  }
+  if (totals.down_vms > 0) {
+    const std::string vms = count_text(totals.down_vms, "VM is", "VMs are");
+    if (status.at("operations").empty()) return {bad, "vms_down", vms + " not running"};
+    return {busy, "vms_starting", vms + " not running yet"};
+  }
+  if (const std::size_t alarms = status.at("alarms").size(); alarms > 0) {
+    return {warn, "alarms", count_text(alarms, "alarm needs", "alarms need") + " attention"};
+  }
+  if (!totals.dead_nodes.empty()) {
+    return headline_about(totals.dead_nodes, warn, "node_dead", "dead; all VMs are running");
+  }
   if (const Json& reserve = cluster.at("reserve");
       !status.at("vms").empty() && !reserve.is_null() && !reserve.at("ok")) {
-    return {Tone::warn,
-            "Insufficient reserve, limited by " + text_of(reserve.at("limit"), "code")};
+    return {warn, "reserve_insufficient", "The failover reserve is insufficient"};
   }
-  return {Tone::ok, "All is well"};
+  return {ok, "healthy", "The cluster is healthy"};
 }
 
-std::string step_text(const Json& operation) {
-  const std::string kind = text_of(operation, "kind");
-  const std::string node = text_of(operation, "node");
-  const std::string executor = text_of(operation, "executor");
-  if (kind == "start") return "starting on " + node;
-  if (kind == "stop") return "stopping on " + node;
-  if (kind == "migrate") return "migrating away from " + node;
-  if (kind == "take_over") return "taken over by " + node;
-  if (kind == "discard") return "a copy that is not needed ends on " + node;
-  if (kind == "fence") return executor + " fences " + node;
-  if (kind == "read_power") return executor + " asks whether " + node + " has power";
-  if (kind == "power_on") return executor + " switches " + node + " on";
-  return kind + " on " + node;
-}
-
-// "starting on n4: n1 was lost"
-std::string operation_text(const Json& operation) {
-  return step_text(operation) + ": " + text_of(operation, "cause");
-}
-
-std::string hosts_text(std::size_t count) {
-  return count == 1 ? "any one host" : "any " + std::to_string(count) + " hosts at once";
+std::string operation_label(const Json& operation) {
+  const std::string node = operation.at("node");
+  const std::string executor = operation.at("executor");
+  switch (enum_at<OperationKind>(operation, "kind")) {
+    case OperationKind::start:
+      return "Starting on " + node;
+    case OperationKind::stop:
+      return "Stopping on " + node;
+    case OperationKind::migrate:
+      return "Migrating from " + node;
+    case OperationKind::migrate_finish:
+      return "Finishing the migration on " + node;
+    case OperationKind::migrate_cleanup:
+      return "Removing an unused migration copy on " + node;
+    case OperationKind::fence:
+      return fmt::format("{} is fencing {}", executor, node);
+    case OperationKind::power_status:
+      return fmt::format("{} is querying the power status of {}", executor, node);
+    case OperationKind::power_on:
+      break;
+  }
+  return fmt::format("{} is powering on {}", executor, node);
 }
 
 }  // namespace
 
-Json named_group(const std::string& text, Json names) {
+Json vm_group(const std::string& label, Json names) {
   const std::size_t count = names.size();
-  return {{"word", text},
-          {"count", std::to_string(count)},
-          {"many", count > kFold ? Json("all " + std::to_string(count)) : Json(nullptr)},
+  return {{"label", label},
+          {"count", count},
+          {"collapsed", count > kMaxExpandedNames},
           {"names", std::move(names)}};
 }
 
-Json verdict_view(const Json& status) {
-  const Census census = census_of(status);
-  const Headline headline = headline_of(status, census);
-  const std::string waiting = text_of(status.at("cluster"), "waiting");
-  Json facts = Json::array();
-  if (!waiting.empty()) facts.push_back("Waiting: " + waiting + ".");
-  if (status.at("cluster").at("founded") && !status.at("cluster").at("active")) {
-    facts.push_back("The current state of the VMs and of unreachable nodes is unknown here.");
+Json summary_view(const Json& status) {
+  const Json& cluster = status.at("cluster");
+  const Totals totals = totals_of(status);
+  const Headline headline = cluster_headline(status, totals);
+  std::string detail;
+  if (cluster.at("initialized") && !cluster.at("synced")) {
+    detail = "This node cannot determine the current state of the VMs or of unreachable nodes.";
   } else if (!status.at("vms").empty()) {
-    std::string told = count_text(census.running, "VM runs", "VMs run") + " on " +
-                       count_text(census.online, "node", "nodes");
-    if (census.missing > 0) {
-      told += ", " + count_text(census.missing, "should and does not", "should and do not");
+    detail = fmt::format("{} running, and {} online.",
+                         count_text(totals.running_vms, "VM is", "VMs are"),
+                         count_text(totals.online_nodes, "node is", "nodes are"));
+    if (totals.down_vms > 0) {
+      detail +=
+          fmt::format(" {} should be running.", count_text(totals.down_vms, "more VM", "more VMs"));
     }
-    facts.push_back(told + ".");
   }
-  const Json::array_t& alarms = status.at("alarms").get_ref<const Json::array_t&>();
-  const auto fold =
-      alarms.begin() + static_cast<std::ptrdiff_t>(std::min(alarms.size(), kMostAlarms));
-  const auto further = static_cast<std::size_t>(alarms.end() - fold);
-  return {{"tone", name_of(headline.tone)},
+  const auto& alarms = status.at("alarms").get_ref<const Json::array_t&>();
+  const std::size_t shown = std::min(alarms.size(), kMaxExpandedAlarms);
+  const auto split = alarms.begin() + static_cast<std::ptrdiff_t>(shown);
+  return {{"tone", css_class(headline.tone)},
+          {"code", headline.code},
+          {"subjects", joined(headline.subjects, " ")},
           {"headline", headline.text},
-          {"facts", std::move(facts)},
+          {"blocked_by", cluster.at("blocked_by")},
+          {"detail", detail},
           {"has_alarms", !alarms.empty()},
-          {"alarms", Json::array_t(alarms.begin(), fold)},
-          {"more", further == 0 ? "" : std::to_string(further) + " more"},
-          {"further", Json::array_t(fold, alarms.end())}};
+          {"alarms", Json::array_t(alarms.begin(), split)},
+          {"collapsed_count", shown == alarms.size() ? Json() : Json(alarms.size() - shown)},
+          {"collapsed_alarms", Json::array_t(split, alarms.end())}};
 }
 
-Json work_view(const Json& status) {
-  std::map<std::string, std::pair<std::string, Json::array_t>> groups;  // text -> since, VMs
+Json operations_view(const Json& status) {
+  struct Group {
+    const Json* oldest = nullptr;
+    Json::array_t names;
+  };
+  std::map<std::pair<std::string, std::string>, Group> groups;  // by label and encoded cause
   for (const Json& operation : status.at("operations")) {
-    auto& [since, names] = groups[operation_text(operation)];
-    const std::string began = text_of(operation, "since");
-    if (since.empty() || began < since) since = began;
-    if (!operation.at("vm").is_null()) names.push_back(operation.at("vm"));
+    Group& group = groups[{operation_label(operation), operation.at("cause").dump()}];
+    if (group.oldest == nullptr || operation.at("since") < group.oldest->at("since")) {
+      group.oldest = &operation;
+    }
+    if (!operation.at("vm").is_null()) group.names.push_back(operation.at("vm"));
   }
-  Json work = Json::array();
-  for (const auto& [text, group] : groups) {
-    Json told = named_group(text, group.second);
-    told["text"] = text;
-    told["clock"] = clock_of(group.first);
-    work.push_back(std::move(told));
+  Json views = Json::array();
+  for (const auto& [key, group] : groups) {
+    Json view = vm_group(key.first, group.names);
+    for (const char* name : {"kind", "node", "cause"}) view[name] = group.oldest->at(name);
+    view["clock"] = clock_of(text_at(*group.oldest, "since"));
+    views.push_back(std::move(view));
   }
-  return work;
+  return views;
 }
 
 Json nodes_view(const Json& status) {
@@ -238,23 +285,27 @@ Json nodes_view(const Json& status) {
   for (Json& node : nodes) {
     const std::uint64_t total = node.at("memory_total");
     const std::uint64_t used = node.at("memory_used");
-    const std::string state = text_of(node, "state");
-    // A node that is reachable from an outdated replica is alive, but may be unable to act.
-    const bool doubtful = node.at("degraded") || !status.at("cluster").at("active");
-    node["tone"] = name_of(doubtful && state == "online" ? Tone::warn : tone_of_node(state));
-    node["backup"] = node.at("role") == "backup";
+    const auto state = enum_at<NodeStatus>(node, "state");
+    // Without sync, "online" shows only that a node is reachable, not that it can act.
+    const bool doubtful = node.at("degraded") || !status.at("cluster").at("synced");
+    node["tone"] = css_class(doubtful && state == NodeStatus::online ? Tone::warn : tone_of(state));
+    std::string label(name_of(state));
+    std::replace(label.begin(), label.end(), '_', ' ');
+    node["label"] = label + (enum_at<NodeRole>(node, "role") == NodeRole::backup ? ", backup" : "");
     node["memory_percent"] = total == 0 ? 0 : std::min<std::uint64_t>(100, used * 100 / total);
-    node["memory_text"] = total == 0 ? "memory not known" : share_text(used, total);
+    node["memory_text"] = total == 0
+                              ? "memory size unknown"
+                              : fmt::format("{} of {}", format_size(used), format_size(total));
     node["groups"] = groups[node.at("name")].view();
-    for (const Json& group : node["groups"]) {
-      const bool told = text_of(group, "reason").find(text_of(node, "reason")) != std::string::npos;
-      if (told) node["reason"] = "";
+    // The reason of the VMs on a lost node includes the node's reason. Show it only once.
+    for (const Json& group : node.at("groups")) {
+      if (contains_notice(group.at("reason"), node.at("reason"))) node["reason"] = nullptr;
     }
   }
   return nodes;
 }
 
-Json homeless_view(const Json& status) {
+Json unassigned_view(const Json& status) {
   return groups_by_node(status)[""].view();
 }
 
@@ -262,45 +313,33 @@ Json reserve_view(const Json& reserve) {
   if (reserve.is_null()) return nullptr;
   const std::size_t required = reserve.at("required");
   const std::size_t tolerated = reserve.at("tolerated");
-  std::string text;
-  if (required == 0 && tolerated == 0) {
-    text = "None is asked for, and there is none.";
-  } else if (tolerated > 0) {
-    text = hosts_text(tolerated) + " may be lost, and every guaranteed VM finds a place.";
-    text.front() = 'A';
-  } else {
-    text = "No host may be lost now.";
+  const auto failures = [](const Json& result) {
+    return (result.at("at_least") ? "at least " : "") +
+           count_text(result.at("tolerated"), "host failure", "host failures");
+  };
+  std::string text =
+      fmt::format("The cluster tolerates {} ({} required).", failures(reserve), required);
+  if (!reserve.at("ok") && enum_at<Proof>(reserve, "proof") != Proof::exact) {
+    text += " The search for a failover plan reached its work limit.";
   }
   const Json& limit = reserve.at("limit");
   const Json& capacity = reserve.at("capacity");
-  const std::string code = limit.at("code");
-  std::string detail;
-  if (code != "capacity") {
-    detail = ": " + text_of(limit, "message") + ". Capacity alone would tolerate " +
-             (capacity.at("at_least") ? "at least " : "") +
-             count_text(capacity.at("tolerated"), "failure", "failures");
-  }
-  if (!reserve.at("ok")) {
-    text += " Asked for is " + hosts_text(required) + ".";
-    if (reserve.at("proof") != "exact") text += " The search for a proof came to no end.";
-  }
+  const bool limited_by_capacity = limit.at("code") == "capacity";
   Json pips = Json::array();
   for (std::size_t i = 0; i < std::max(required, tolerated); ++i) {
     pips.push_back(i < tolerated ? "have" : "lack");
   }
   Json blocking = Json::array();
   for (const Json& one : reserve.at("blocking")) {
-    if (capacity.at("ok")) break;  // these stand against more than is asked for
-    const std::string vm = text_of(one, "vm");
-    blocking.push_back("Without " + joined(one.at("down")) +
-                       (vm.empty() ? " it could not be decided." : " " + vm + " finds no place."));
+    if (capacity.at("ok")) break;  // only sets of more failures than required are listed then
+    const std::string down = prose_list(one.at("down"));
+    const std::string vm = text_at(one, "vm");
+    blocking.push_back(vm.empty() ? fmt::format("The result without {} is undecided.", down)
+                                  : fmt::format("Without {}, {} fits on no node.", down, vm));
   }
-  return {{"text", text},
-          {"pips", pips},
-          {"limit_code", code},
-          {"limit", "Limited by " + code + detail + "."},
-          {"blocking", blocking},
-          {"remedy", reserve.at("remedy")}};
+  return {{"text", text},         {"pips", pips},
+          {"limit", limit},       {"capacity_text", limited_by_capacity ? "" : failures(capacity)},
+          {"blocking", blocking}, {"remedy", reserve.at("remedy")}};
 }
 
 }  // namespace clusterd::web

@@ -1,11 +1,11 @@
 #!/usr/bin/python3
-"""Writes the dashboards beside this file; edit here, not there.
+"""Generates the Grafana dashboards in this directory. Edit this script, not the JSON files.
 
   generate.py           writes *.json
-  generate.py --check   exit code 1 if a file is not what this program writes
+  generate.py --check   exits with 1 if a file is out of date
 
-Every daemon tells about the whole cluster, so a panel asks those that are quorate and follow it
-(told), and takes one of them. Import the files into Grafana 9 or later.
+Every daemon reports on the whole cluster, so most panels show the maximum over the daemons that are
+synced and quorate. The dashboards need Grafana 9 or later.
 """
 
 import json
@@ -15,52 +15,53 @@ import sys
 HERE = os.path.dirname(os.path.abspath(__file__))
 SOURCE = {"type": "prometheus", "uid": "${datasource}"}
 CLUSTER = 'cluster=~"$cluster"'
-FOLLOWS = "on (instance) (clusterd_synced == 1 and clusterd_quorate == 1)"
+AUTHORITATIVE = "on (instance) (clusterd_synced == 1 and clusterd_quorate == 1)"
 
-GOOD, MIDDLING, BAD, DARK, CALM = "green", "orange", "red", "dark-red", "blue"
-NODE_STATES = {"online": GOOD, "joining": CALM, "maintenance": CALM, "left": CALM,
-               "unmanaged": MIDDLING, "lost": BAD, "fencing": BAD, "dead": DARK, "condemned": DARK,
-               "unknown": "gray"}
-VM_STATES = {"running": GOOD, "starting": CALM, "stopping": CALM, "migrating": CALM,
-             "stopped": "gray", "preempted": MIDDLING, "waiting": BAD, "paused": MIDDLING,
-             "stuck": MIDDLING, "failed": BAD, "unknown": BAD, "duplicate": DARK, "held": BAD}
-HEALTHS = {"healthy": GOOD, "booting": CALM, "none": "gray", "unknown": "gray",
-           "degraded": MIDDLING, "suspect": MIDDLING, "unhealthy": BAD}
+GOOD, WARN, BAD, SEVERE, INFO = "green", "orange", "red", "dark-red", "blue"
+NODE_STATES = {"online": GOOD, "joining": INFO, "maintenance": INFO, "offline": INFO,
+               "daemon_down": WARN, "lost": BAD, "fencing": BAD, "dead": SEVERE,
+               "fenced_but_alive": SEVERE, "replaced": SEVERE, "unknown": "gray"}
+VM_STATES = {"running": GOOD, "starting": INFO, "stopping": INFO, "migrating": INFO,
+             "stopped": "gray", "preempted": WARN, "pending": BAD, "paused": WARN,
+             "stuck": WARN, "failed": BAD, "unknown": BAD, "duplicate": SEVERE, "held": BAD}
+HEALTHS = {"healthy": GOOD, "booting": INFO, "none": "gray", "unknown": "gray",
+           "degraded": WARN, "suspect": WARN, "unhealthy": BAD}
 
 
-def told(by, metric, *selectors, wanted=""):
-    """The word of the cluster on a metric, one series for each of `by`."""
+def reported(by, metric, *selectors, suffix=""):
+    """Returns a query for the cluster-wide value of a metric, grouped by the labels `by`."""
     selector = ",".join((CLUSTER, *selectors))
-    return f"max by ({by}) ({metric}{{{selector}}}{wanted} and {FOLLOWS})"
+    return f"max by ({by}) ({metric}{{{selector}}}{suffix} and {AUTHORITATIVE})"
 
 
-def grown(metric, *selectors):
-    """By how much a counter has grown within five minutes. `increase` needs two samples, and would
-    not tell of the event that made the counter appear."""
+def increase_of(metric, *selectors):
+    """Returns a query for the increase of a counter within five minutes. `increase` alone needs
+    two samples, and would miss the event that created the series."""
     counter = f"{metric}{{{','.join(selectors)}}}"
     return f"(({counter} unless {counter} offset 5m) or increase({counter}[5m]))"
 
 
-def as_number(metric, thing, label, words, *selectors):
-    """A state as the number of its word in `words`: what a state timeline can show."""
-    parts = [told(thing, metric, *selectors, f'{label}="{word}"', wanted=" == 1") + f" * {number}"
-             for number, word in enumerate(words, 1)]
+def as_number(metric, by, label, states, *selectors):
+    """Returns a query that maps each state to its position in `states`, for a state timeline."""
+    parts = [reported(by, metric, *selectors, f'{label}="{state}"', suffix=" == 1")
+             + f" * {number}" for number, state in enumerate(states, 1)]
     return " or ".join(parts)
 
 
-def mappings(words):
+def mappings(states):
     return [{"type": "value", "options": {
-        str(number): {"text": word, "color": colour, "index": number}
-        for number, (word, colour) in enumerate(words.items(), 1)}}]
+        str(number): {"text": state, "color": colour, "index": number}
+        for number, (state, colour) in enumerate(states.items(), 1)}}]
 
 
-def panel(kind, title, question, *queries, width=12, height=7, unit="short", words=None,
+def panel(kind, title, description, *queries, width=12, height=7, unit="short", states=None,
           limits=None, minimum=None):
-    """`queries`: (expression, legend). `limits`: [(from, colour)], the first from anything."""
+    """Returns a panel. Each query is (expression, legend). `limits` is a list of (threshold,
+    colour), of which the first has the threshold None."""
     # Value mappings colour the states. The mode "thresholds" would override them in a timeline.
-    colour_mode = ({"mode": "fixed", "fixedColor": "gray"} if words
+    colour_mode = ({"mode": "fixed", "fixedColor": "gray"} if states
                    else {"mode": "thresholds" if limits else "palette-classic"})
-    defaults = {"unit": unit, "min": minimum, "mappings": mappings(words) if words else [],
+    defaults = {"unit": unit, "min": minimum, "mappings": mappings(states) if states else [],
                 "color": colour_mode,
                 "thresholds": {"mode": "absolute", "steps": [
                     {"value": value, "color": colour}
@@ -77,7 +78,7 @@ def panel(kind, title, question, *queries, width=12, height=7, unit="short", wor
     if kind == "bargauge":
         options = {"orientation": "horizontal", "displayMode": "basic",
                    "reduceOptions": {"calcs": ["last"]}}
-    return {"type": kind, "title": title, "description": question, "datasource": SOURCE,
+    return {"type": kind, "title": title, "description": description, "datasource": SOURCE,
             "gridPos": {"w": width, "h": height}, "options": options,
             "fieldConfig": {"defaults": defaults, "overrides": []},
             "targets": [{"refId": chr(ord("A") + number), "datasource": SOURCE, "expr": expression,
@@ -97,7 +98,7 @@ def variable(name, metric, label, many=False):
 
 
 def dashboard(uid, title, panels, *variables):
-    """Panels flow from left to right, as text does."""
+    """Returns a dashboard with the panels laid out in rows, from left to right."""
     x = y = 0
     for number, each in enumerate(panels, 1):
         place = each["gridPos"]
@@ -117,35 +118,41 @@ def dashboard(uid, title, panels, *variables):
 
 
 def overview():
-    vms = told("state", "clusterd_vms", wanted=" > 0")
+    vms = reported("state", "clusterd_vms", suffix=" > 0")
     return dashboard("clusterd-overview", "clusterd: cluster", [
-        panel("stat", "Quorate daemons", "Can the cluster act at all?",
+        panel("stat", "Quorate daemons",
+              "Number of daemons with quorum. The cluster needs quorum to act.",
               (f"sum(clusterd_quorate{{{CLUSTER}}})", ""), width=4, height=4,
               limits=[(None, BAD), (1, GOOD)]),
-        panel("stat", "Host failures it can bear", "What if a host dies now?",
-              (told("cluster", "clusterd_reserve_tolerated_failures"), ""), width=4, height=4,
+        panel("stat", "Tolerated node failures",
+              "Number of simultaneous node failures that the cluster would recover from.",
+              (reported("cluster", "clusterd_reserve_tolerated_failures"), ""), width=4, height=4,
               limits=[(None, BAD), (1, GOOD)]),
-        panel("stat", "Alarms", "Is there anything to do? `clusterctl status` tells what.",
-              (told("cluster", "clusterd_alarms"), ""), width=4, height=4,
+        panel("stat", "Alarms", "Number of active alarms. `clusterctl status` lists them.",
+              (reported("cluster", "clusterd_alarms"), ""), width=4, height=4,
               limits=[(None, GOOD), (1, BAD)]),
-        panel("stat", "VMs nobody would recover", "Which VMs would stay down, and why?",
-              (told("reason", "clusterd_unprotected_vms", wanted=" > 0") + " or "
-               + f"sum({told('reason', 'clusterd_unprotected_vms')}) == 0", "{{reason}}"),
-              width=6, height=4, limits=[(None, GOOD), (1, MIDDLING)]),
-        panel("stat", "Armed", "Does anything happen by itself?",
-              (told("cluster", "clusterd_armed"), ""), width=3, height=4,
+        panel("stat", "Unprotected VMs",
+              "VMs that would not be restarted after a node failure, by reason.",
+              (reported("reason", "clusterd_unprotected_vms", suffix=" > 0") + " or "
+               + f"sum({reported('reason', 'clusterd_unprotected_vms')}) == 0", "{{reason}}"),
+              width=6, height=4, limits=[(None, GOOD), (1, WARN)]),
+        panel("stat", "Armed", "1 if automatic recovery is enabled, 0 if the cluster is disarmed.",
+              (reported("cluster", "clusterd_armed"), ""), width=3, height=4,
               limits=[(None, BAD), (1, GOOD)]),
-        panel("stat", "Versions", "Is an update half done?",
+        panel("stat", "Versions",
+              "Number of clusterd versions. More than one indicates an unfinished upgrade.",
               (f"count(count by (version) (clusterd_build_info{{{CLUSTER}}}))", ""),
-              width=3, height=4, limits=[(None, GOOD), (2, MIDDLING)]),
-        panel("state-timeline", "Nodes", "Which host was away, and when?",
+              width=3, height=4, limits=[(None, GOOD), (2, WARN)]),
+        panel("state-timeline", "Node states", "State of each node over time.",
               (as_number("clusterd_node_state", "node", "state", NODE_STATES), "{{node}}"),
-              words=NODE_STATES, width=24),
-        panel("timeseries", "VMs that do not run as they should", "Was anybody without service?",
-              (told("state", "clusterd_vms",
-                    'state=~"waiting|failed|unknown|stuck|duplicate|paused|held"'), "{{state}}"),
+              states=NODE_STATES, width=24),
+        panel("timeseries", "VMs with problems",
+              "Number of VMs in each state that needs attention.",
+              (reported("state", "clusterd_vms",
+                    'state=~"pending|failed|unknown|stuck|duplicate|paused|held"'), "{{state}}"),
               minimum=0),
-        panel("timeseries", "VMs", "What do the VMs do?", (vms, "{{state}}"), minimum=0),
+        panel("timeseries", "VMs by state", "Number of VMs in each state.",
+              (vms, "{{state}}"), minimum=0),
     ])
 
 
@@ -153,123 +160,141 @@ def node():
     this = 'node="$node"'
     own = f'{CLUSTER},instance=~"$node([.:].*)?"'  # n1:9465 or n1.example.org:9465, not n10
     return dashboard("clusterd-node", "clusterd: node", [
-        panel("state-timeline", "State", "Was this host there?",
+        panel("state-timeline", "Node state", "State of the node over time.",
               (as_number("clusterd_node_state", "node", "state", NODE_STATES, this), "{{node}}"),
-              words=NODE_STATES, width=24, height=4),
-        panel("timeseries", "Memory of its VMs", "Is there room?",
-              (told("node", "clusterd_node_memory_used_bytes", this), "used"),
-              (told("node", "clusterd_node_memory_bytes", this), "offered"),
+              states=NODE_STATES, width=24, height=4),
+        panel("timeseries", "VM memory",
+              "Memory allocated to VMs on the node, and the total available to VMs.",
+              (reported("node", "clusterd_node_memory_used_bytes", this), "used"),
+              (reported("node", "clusterd_node_memory_bytes", this), "available"),
               unit="bytes", minimum=0),
-        panel("timeseries", "VMs there", "How much would fail with this host?",
-              (f"count({told('vm', 'clusterd_vm_node', this)})", "VMs"), minimum=0),
-        panel("state-timeline", "Fence devices", "Could its death be proven?",
-              (told("device", "clusterd_fence_device_working", this) + " + 1", "{{device}}"),
-              words={"broken": BAD, "works": GOOD}),
-        panel("timeseries", "Answers of its fence devices", "Do they get slower?",
-              (told("device", "clusterd_fence_device_answer_seconds", this), "{{device}}"),
+        panel("timeseries", "VMs on the node",
+              "Number of VMs that a failure of the node would affect.",
+              (f"count({reported('vm', 'clusterd_vm_node', this)})", "VMs"), minimum=0),
+        panel("state-timeline", "Fence devices",
+              "Result of the status check of each fence device of the node.",
+              (reported("device", "clusterd_fence_device_up", this) + " + 1", "{{device}}"),
+              states={"down": BAD, "up": GOOD}),
+        panel("timeseries", "Fence device response time",
+              "Duration of the last status query of each fence device.",
+              (reported("device", "clusterd_fence_device_monitor_seconds", this), "{{device}}"),
               unit="s", minimum=0),
-        panel("timeseries", "Latency of the links to it", "Is the network to this host well?",
+        panel("timeseries", "Corosync link latency",
+              "Mean latency from the other nodes to this node.",
               (f"clusterd_corosync_link_latency_seconds{{{CLUSTER},{this}}}",
                "{{instance}} link {{link}}"), unit="s", minimum=0),
-        panel("timeseries", "Its disk and its daemon", "Does anything there take too long?",
+        panel("timeseries", "Disk and event loop latency",
+              "Mean duration of a log sync and of a main loop iteration.",
               (f"rate(clusterd_store_sync_duration_seconds_sum{{{own}}}[5m])"
                f" / rate(clusterd_store_sync_duration_seconds_count{{{own}}}[5m])",
-               "a write of the state"),
-              (f"rate(clusterd_turn_duration_seconds_sum{{{own}}}[5m])"
-               f" / rate(clusterd_turn_duration_seconds_count{{{own}}}[5m])",
-               "a turn of the daemon"),
+               "log sync"),
+              (f"rate(clusterd_event_loop_duration_seconds_sum{{{own}}}[5m])"
+               f" / rate(clusterd_event_loop_duration_seconds_count{{{own}}}[5m])",
+               "main loop iteration"),
               unit="s", minimum=0),
-        panel("timeseries", "Calls of libvirt", "Which call is slow? (mean)",
+        panel("timeseries", "libvirt call duration", "Mean duration of each libvirt function.",
               (f"rate(clusterd_libvirt_call_duration_seconds_sum{{{own}}}[5m])"
                f" / rate(clusterd_libvirt_call_duration_seconds_count{{{own}}}[5m])", "{{call}}"),
               unit="s", minimum=0),
-        panel("timeseries", "Errors of libvirt", "Which call fails?",
-              (grown("clusterd_libvirt_errors_total", own), "{{call}}"), minimum=0),
+        panel("timeseries", "libvirt errors",
+              "Failed libvirt calls within five minutes, by function.",
+              (increase_of("clusterd_libvirt_errors_total", own), "{{call}}"), minimum=0),
     ], variable("node", "clusterd_node_state", "node"))
 
 
 def vm():
     this = 'vm="$vm"'
     return dashboard("clusterd-vm", "clusterd: VM", [
-        panel("state-timeline", "State", "Did it run?",
+        panel("state-timeline", "VM state", "State of the VM over time.",
               (as_number("clusterd_vm_state", "vm", "state", VM_STATES, this), "{{vm}}"),
-              words=VM_STATES, width=24, height=4),
-        panel("state-timeline", "Health", "Was its guest well?",
+              states=VM_STATES, width=24, height=4),
+        panel("state-timeline", "Guest health", "Result of the guest health checks over time.",
               (as_number("clusterd_vm_health", "vm", "health", HEALTHS, this), "{{vm}}"),
-              words=HEALTHS, width=24, height=4),
-        panel("timeseries", "Where it was", "When did it move?",
-              (told("node", "clusterd_vm_node", this), "{{node}}"), minimum=0),
-        panel("timeseries", "Starts", "Why was it started?",
-              (f"max by (cause) {grown('clusterd_vm_restarts_total', CLUSTER, this)}",
+              states=HEALTHS, width=24, height=4),
+        panel("timeseries", "Placement", "Node on which the VM ran.",
+              (reported("node", "clusterd_vm_node", this), "{{node}}"), minimum=0),
+        panel("timeseries", "Starts", "Starts of the VM within five minutes, by cause.",
+              (f"max by (cause) {increase_of('clusterd_vm_restarts_total', CLUSTER, this)}",
                "{{cause}}"), minimum=0),
-        panel("timeseries", "Downtime if its host dies", "Would it be back in time?",
-              (told("vm", "clusterd_rto_predicted_seconds", this), "foreseen"),
-              (told("vm", "clusterd_rto_measured_seconds", this), "last failover"),
-              (told("vm", "clusterd_rto_seconds", this), "allowed (rto)"),
+        panel("timeseries", "Failover downtime",
+              "Predicted and measured downtime, and the recovery time objective (RTO).",
+              (reported("vm", "clusterd_rto_predicted_seconds", this), "predicted"),
+              (reported("vm", "clusterd_rto_measured_seconds", this), "last failover"),
+              (reported("vm", "clusterd_rto_seconds", this), "RTO"),
               unit="s", minimum=0, width=24),
     ], variable("vm", "clusterd_vm_state", "vm"))
 
 
 def failovers():
-    lasted = "clusterd_failover_duration_seconds"
+    phases = "clusterd_failover_duration_seconds"
     return dashboard("clusterd-failovers", "clusterd: failovers", [
-        panel("stat", "Under way", "Are VMs being recovered now?",
-              (told("cluster", "clusterd_failovers_under_way"), ""), width=4, height=4,
-              limits=[(None, GOOD), (1, MIDDLING)]),
-        panel("stat", "The last one", "When was it?",
-              (told("cluster", "clusterd_last_failover_timestamp_seconds") + " * 1000", ""),
+        panel("stat", "Failovers in progress",
+              "Number of failovers with VMs that are not yet recovered.",
+              (reported("cluster", "clusterd_failovers_in_progress"), ""), width=4, height=4,
+              limits=[(None, GOOD), (1, WARN)]),
+        panel("stat", "Last failover", "Start of the latest failover.",
+              (reported("cluster", "clusterd_last_failover_timestamp_seconds") + " * 1000", ""),
               width=8, height=4, unit="dateTimeFromNow"),
-        panel("stat", "Time until a dead host is missed", "What does detection cost? (Corosync)",
+        panel("stat", "Failure detection time", "Sum of the Corosync token and consensus timeouts.",
               (f"max(clusterd_corosync_token_timeout_seconds{{{CLUSTER}}}"
                f" + clusterd_corosync_consensus_timeout_seconds{{{CLUSTER}}})", ""),
               width=12, height=4, unit="s"),
         panel("bargauge", "Mean time to each phase",
-              "Where does the time go, from the new ring on?",
-              (f"sort(max by (phase) ({lasted}_sum{{{CLUSTER}}} / {lasted}_count{{{CLUSTER}}}))",
+              "Mean time from the new Corosync ring to each phase of a failover.",
+              (f"sort(max by (phase) ({phases}_sum{{{CLUSTER}}} / {phases}_count{{{CLUSTER}}}))",
                "{{phase}}"), unit="s", height=9),
-        panel("state-timeline", "Nodes", "Which hosts were lost?",
+        panel("state-timeline", "Node states", "State of each node over time.",
               (as_number("clusterd_node_state", "node", "state", NODE_STATES), "{{node}}"),
-              words=NODE_STATES, height=9),
-        panel("timeseries", "Fences", "Did the fence devices do what they were told?",
-              (f"max by (node, device, outcome) {grown('clusterd_fence_total', CLUSTER)}",
+              states=NODE_STATES, height=9),
+        panel("timeseries", "Fence operations",
+              "Fence operations within five minutes, by device and outcome.",
+              (f"max by (node, device, outcome) {increase_of('clusterd_fence_total', CLUSTER)}",
                "{{device}} {{outcome}}"), minimum=0),
-        panel("timeseries", "Links that went down", "Was it the network?",
-              (grown("clusterd_corosync_link_losses_total", CLUSTER),
+        panel("timeseries", "Corosync link failures",
+              "Number of times that each link went down within five minutes.",
+              (increase_of("clusterd_corosync_link_down_total", CLUSTER),
                "{{instance}} to {{node}}, link {{link}}"), minimum=0),
-        panel("timeseries", "Token", "Was Corosync near its timeout without any failure?",
+        panel("timeseries", "Corosync token",
+              "Token rotation time, compared with the token timeout.",
               (f"clusterd_corosync_token_rotation_seconds{{{CLUSTER}}}", "{{instance}}"),
               (f"max(clusterd_corosync_token_timeout_seconds{{{CLUSTER}}})", "timeout"),
               unit="s", minimum=0),
-        panel("timeseries", "Downtime of VMs", "How long were they down, and is that allowed?",
-              (told("vm", "clusterd_rto_measured_seconds"), "{{vm}}"), unit="s", minimum=0),
+        panel("timeseries", "VM downtime", "Downtime of each VM in its last failover.",
+              (reported("vm", "clusterd_rto_measured_seconds"), "{{vm}}"), unit="s", minimum=0),
     ])
 
 
 def capacity():
     def share(used, total):
-        return f"{told('node', used)} / {told('node', total)}"
+        return f"{reported('node', used)} / {reported('node', total)}"
     return dashboard("clusterd-capacity", "clusterd: capacity and reserve", [
-        panel("timeseries", "Host failures", "Since when is the reserve lost?",
-              (told("cluster", "clusterd_reserve_tolerated_failures"), "can be borne"),
-              (told("cluster", "clusterd_reserve_capacity_failures"), "by capacity alone"),
-              (told("limit", "clusterd_reserve_tolerated_failures",
-                    wanted=" * on (cluster, instance) group_left (limit) clusterd_reserve_limit"),
+        panel("timeseries", "Tolerated node failures",
+              "Number of node failures that the cluster tolerates, and the required number.",
+              (reported("cluster", "clusterd_reserve_tolerated_failures"), "tolerated"),
+              (reported("cluster", "clusterd_reserve_capacity_failures"), "by capacity alone"),
+              (reported("limit", "clusterd_reserve_tolerated_failures",
+                    suffix=" * on (cluster, instance) group_left (limit) clusterd_reserve_limit"),
                "limited by {{limit}}"),
-              (told("cluster", "clusterd_reserve_required_failures"), "must be"), minimum=0),
-        panel("timeseries", "Coverage", "Which share of the VMs that run is taken care of?",
-              (told("by", "clusterd_coverage_ratio"), "{{by}}"), unit="percentunit", minimum=0),
-        panel("bargauge", "Memory", "Which host is full?",
+              (reported("cluster", "clusterd_reserve_required_failures"), "required"), minimum=0),
+        panel("timeseries", "Protection coverage",
+              "Fraction of the active VMs with each kind of protection.",
+              (reported("by", "clusterd_coverage_ratio"), "{{by}}"), unit="percentunit", minimum=0),
+        panel("bargauge", "Memory allocation",
+              "Fraction of each node's memory that is allocated to VMs.",
               (share("clusterd_node_memory_used_bytes", "clusterd_node_memory_bytes"), "{{node}}"),
-              unit="percentunit", minimum=0, limits=[(None, GOOD), (0.9, MIDDLING), (1.0, BAD)]),
-        panel("bargauge", "Virtual processors", "Which host is busy?",
+              unit="percentunit", minimum=0, limits=[(None, GOOD), (0.9, WARN), (1.0, BAD)]),
+        panel("bargauge", "vCPU allocation",
+              "Fraction of each node's vCPUs that is allocated to VMs.",
               (share("clusterd_node_vcpus_used", "clusterd_node_vcpus"), "{{node}}"),
-              unit="percentunit", minimum=0, limits=[(None, GOOD), (0.9, MIDDLING), (1.0, BAD)]),
-        panel("timeseries", "Memory of all VMs", "When will there be no room?",
-              (f"sum({told('node', 'clusterd_node_memory_used_bytes')})", "used"),
-              (f"sum({told('node', 'clusterd_node_memory_bytes')})", "offered"),
+              unit="percentunit", minimum=0, limits=[(None, GOOD), (0.9, WARN), (1.0, BAD)]),
+        panel("timeseries", "Cluster memory",
+              "Memory allocated to all VMs, and the total available to VMs.",
+              (f"sum({reported('node', 'clusterd_node_memory_used_bytes')})", "used"),
+              (f"sum({reported('node', 'clusterd_node_memory_bytes')})", "available"),
               unit="bytes", minimum=0),
-        panel("timeseries", "Undeclared VMs", "What runs outside of any plan?",
-              (f"count by (node) ({told('node, vm', 'clusterd_undeclared_vm')})", "{{node}}"),
+        panel("timeseries", "Undeclared VMs",
+              "Number of running domains that are not in the configuration, by node.",
+              (f"count by (node) ({reported('node, vm', 'clusterd_undeclared_vm')})", "{{node}}"),
               minimum=0),
     ])
 
@@ -286,7 +311,7 @@ def main():
         with open(path, encoding="utf-8") as file:
             stale += [path] if file.read() != text else []
     for path in stale:
-        print(f"{path} is not what generate.py writes")
+        print(f"{path} is out of date: run generate.py")
     return 1 if stale else 0
 
 

@@ -1,16 +1,18 @@
-# Alerts on clusterd clusters. prometheus.yml beside this file shows how it is used.
+# Prometheus alerting rules for clusterd. prometheus.yml in this directory shows how to load them.
 #
-# Every daemon tells about the whole cluster; only those count that are quorate and follow it
-# (clusterd:follows). Several clusters in one Prometheus are kept apart by a target label `cluster`;
-# the scrape job of all of them is called clusterd.
-# The runbooks are sections of docs/operations.md; the installation puts it where the URLs point to:
+# Every daemon reports on the whole cluster. The rules use only daemons that are synced and quorate
+# (clusterd:authoritative). The scrape job must be named clusterd, and the target label `cluster`
+# distinguishes several clusters.
+#
+# The URLs point to the installed runbooks (docs/runbooks). To use a copy on a web server:
 #   sed -i 's|file:///usr/share/doc/clusterd|https://wiki.example.com/clusterd|' clusterd.rules.yml
 #
-# severity: critical wakes somebody; warning is for the next working day; info is for dashboards.
+# Severities: critical pages the on-call operator, warning can wait for the next working day, and
+# info is for dashboards.
 groups:
   - name: clusterd
     rules:
-      - record: clusterd:follows
+      - record: clusterd:authoritative
         expr: clusterd_synced == 1 and clusterd_quorate == 1
 
       # --- the cluster ------------------------------------------------------------------------
@@ -20,16 +22,16 @@ groups:
         for: 15s
         labels: { severity: critical }
         annotations:
-          summary: "No node of cluster {{ $labels.cluster }} is quorate: nothing is recovered"
-          runbook_url: file:///usr/share/doc/clusterd/operations.html#no-quorum
+          summary: "Cluster {{ $labels.cluster }} has no quorum and cannot recover VMs"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdQuorumLost.html
 
-      - alert: ClusterdNotFollowing
+      - alert: ClusterdNotSynced
         expr: clusterd_synced == 0 or clusterd_quorate == 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "The daemon at {{ $labels.instance }} does not follow the cluster"
-          runbook_url: file:///usr/share/doc/clusterd/operations.html#a-daemon-does-not-follow
+          summary: "clusterd on {{ $labels.instance }} is not synced or has no quorum"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdNotSynced.html
 
       - alert: ClusterdMetricsAbsent
         expr: >
@@ -38,16 +40,16 @@ groups:
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: "No clusterd{{ with $labels.cluster }} of cluster {{ . }}{{ end }} is scraped: nobody would tell if anything were wrong"
-          runbook_url: file:///usr/share/doc/clusterd/operations.html#no-metrics
+          summary: "Prometheus cannot scrape any clusterd daemon{{ with $labels.cluster }} of cluster {{ . }}{{ end }}, so no other alert can fire"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdMetricsAbsent.html
 
       - alert: ClusterdDisarmed
-        expr: max by (cluster) (clusterd_armed and on (instance) clusterd:follows) == 0
+        expr: max by (cluster) (clusterd_armed and on (instance) clusterd:authoritative) == 0
         for: 2h
         labels: { severity: warning }
         annotations:
-          summary: "Cluster {{ $labels.cluster }} has been disarmed for two hours: nothing is recovered"
-          runbook_url: file:///usr/share/doc/clusterd/operations.html#work-on-the-network-or-on-storage
+          summary: "Cluster {{ $labels.cluster }} has been disarmed for two hours and does not recover VMs"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdDisarmed.html
 
       # A disarmed cluster has its own alert, which allows two hours for planned work.
       - alert: ClusterdReserveLost
@@ -55,110 +57,114 @@ groups:
           max by (cluster, limit) (
           (clusterd_reserve_tolerated_failures < clusterd_reserve_required_failures)
           * on (cluster, instance) group_left (limit) clusterd_reserve_limit
-          and on (instance) clusterd:follows unless on (instance) clusterd_armed == 0)
+          and on (instance) clusterd:authoritative unless on (instance) clusterd_armed == 0)
         for: 5s
         labels: { severity: warning }
         annotations:
-          summary: "Cluster {{ $labels.cluster }} would recover only {{ $value }} more node failures, limited by {{ $labels.limit }}"
-          runbook_url: file:///usr/share/doc/clusterd/operations.html#the-reserve-is-lost
+          summary: "Cluster {{ $labels.cluster }} tolerates only {{ $value }} node failures (limited by {{ $labels.limit }})"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdReserveLost.html
 
       - alert: ClusterdVersionSkew
         expr: count by (cluster) (count by (cluster, version) (clusterd_build_info)) > 1
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: "Cluster {{ $labels.cluster }} runs {{ $value }} versions of clusterd"
-          runbook_url: file:///usr/share/doc/clusterd/operations.html#several-versions
+          summary: "Cluster {{ $labels.cluster }} runs {{ $value }} different versions of clusterd"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVersionSkew.html
 
-      - alert: ClusterdMessagesRefused
+      - alert: ClusterdMessagesRejected
         expr: >
           sum by (cluster, source)
           (increase(clusterd_rejected_messages_total{source!~"local_client|web|metrics"}[10m])) > 0
         labels: { severity: warning }
         annotations:
-          summary: "Daemons refuse what {{ $labels.source }} sends"
-          runbook_url: file:///usr/share/doc/clusterd/operations.html#messages-are-refused
+          summary: "Cluster messages from {{ $labels.source }} are being rejected"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdMessagesRejected.html
 
       # --- failovers --------------------------------------------------------------------------
 
-      # The second half, so that nobody misses one that was over between two scrapes.
+      # The second condition catches a failover that began and ended between two scrapes.
       - alert: ClusterdFailover
         expr: >
-          max by (cluster) (clusterd_failovers_under_way and on (instance) clusterd:follows) > 0
+          max by (cluster) (clusterd_failovers_in_progress
+          and on (instance) clusterd:authoritative) > 0
           or time() - max by (cluster)
-          (clusterd_last_failover_timestamp_seconds and on (instance) clusterd:follows) < 60
+          (clusterd_last_failover_timestamp_seconds and on (instance) clusterd:authoritative) < 60
         labels: { severity: info }
         annotations:
-          summary: "Cluster {{ $labels.cluster }} recovers VMs of a lost host"
-          runbook_url: file:///usr/share/doc/clusterd/operations.html#a-node-is-lost
+          summary: "Cluster {{ $labels.cluster }} is recovering the VMs of a failed node"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdFailover.html
 
       - alert: ClusterdFailoverSlow
         expr: >
-          max by (cluster, vm) (clusterd_rto_measured_seconds and on (instance) clusterd:follows)
+          max by (cluster, vm) (clusterd_rto_measured_seconds
+          and on (instance) clusterd:authoritative)
           > max by (cluster, vm) (clusterd_rto_seconds)
         labels: { severity: warning }
         annotations:
-          summary: "VM {{ $labels.vm }} was down for {{ $value }} s, longer than its rto"
-          runbook_url: file:///usr/share/doc/clusterd/operations.html#a-failover-takes-too-long
+          summary: "VM {{ $labels.vm }} was down for {{ $value }} s, which exceeds its RTO"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdFailoverSlow.html
 
-      - alert: ClusterdFailoverWouldBeSlow
+      - alert: ClusterdRtoAtRisk
         expr: >
-          max by (cluster, vm) (clusterd_rto_predicted_seconds and on (instance) clusterd:follows)
+          max by (cluster, vm) (clusterd_rto_predicted_seconds
+          and on (instance) clusterd:authoritative)
           > max by (cluster, vm) (clusterd_rto_seconds)
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "VM {{ $labels.vm }} would be down for {{ $value }} s, longer than its rto"
-          runbook_url: file:///usr/share/doc/clusterd/operations.html#a-failover-takes-too-long
+          summary: "The predicted failover time of VM {{ $labels.vm }} is {{ $value }} s, which exceeds its RTO"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdRtoAtRisk.html
 
       # --- nodes ------------------------------------------------------------------------------
 
       - alert: ClusterdNodeLost
         expr: >
           max by (cluster, node) (clusterd_node_state{state=~"lost|fencing|dead"} == 1
-          and on (instance) clusterd:follows)
+          and on (instance) clusterd:authoritative)
         labels: { severity: critical }
         annotations:
           summary: "Node {{ $labels.node }} is down"
-          runbook_url: file:///usr/share/doc/clusterd/operations.html#a-node-is-lost
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdNodeLost.html
 
-      - alert: ClusterdNodeNotProvenDead
+      - alert: ClusterdFencingStalled
         expr: >
           max by (cluster, node) (clusterd_node_state{state=~"lost|fencing"} == 1
-          and on (instance) clusterd:follows)
+          and on (instance) clusterd:authoritative)
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "Node {{ $labels.node }} is lost and not proven dead: VMs that it had may still run there, and start nowhere else"
-          runbook_url: file:///usr/share/doc/clusterd/operations.html#the-fence-device-does-not-answer
+          summary: "Node {{ $labels.node }} is lost but not confirmed dead, so its VMs cannot be restarted elsewhere"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdFencingStalled.html
 
-      - alert: ClusterdNodeCondemned
+      - alert: ClusterdFencedNodeAlive
         expr: >
-          max by (cluster, node) (clusterd_node_state{state="condemned"} == 1
-          and on (instance) clusterd:follows)
+          max by (cluster, node) (clusterd_node_state{state=~"fenced_but_alive|replaced"} == 1
+          and on (instance) clusterd:authoritative)
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "Node {{ $labels.node }} was proven dead and is alive, or is another machine now"
-          runbook_url: file:///usr/share/doc/clusterd/operations.html#a-host-is-condemned
+          summary: "Node {{ $labels.node }} is alive although it was confirmed dead, or another machine uses its name"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdFencedNodeAlive.html
 
       - alert: ClusterdDaemonDown
         expr: >
-          max by (cluster, node) (clusterd_node_state{state="unmanaged"} == 1
-          and on (instance) clusterd:follows)
+          max by (cluster, node) (clusterd_node_state{state="daemon_down"} == 1
+          and on (instance) clusterd:authoritative)
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "The daemon of {{ $labels.node }} is down: its VMs run on unwatched"
-          runbook_url: file:///usr/share/doc/clusterd/operations.html#a-daemon-is-down
+          summary: "clusterd is down on {{ $labels.node }}, so the VMs on that node are not monitored"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdDaemonDown.html
 
-      - alert: ClusterdNodeFlaps
+      - alert: ClusterdNodeFlapping
         expr: >
-          max by (cluster, node) (clusterd_node_quarantined and on (instance) clusterd:follows) == 1
+          max by (cluster, node) (clusterd_node_quarantined
+          and on (instance) clusterd:authoritative) == 1
         labels: { severity: warning }
         annotations:
-          summary: "Node {{ $labels.node }} went without a goodbye three times within an hour"
-          runbook_url: file:///usr/share/doc/clusterd/operations.html#quarantine
+          summary: "Node {{ $labels.node }} failed three times within an hour and is quarantined"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdNodeFlapping.html
 
       - alert: ClusterdLinkDown
         expr: >
@@ -167,58 +173,60 @@ groups:
         for: 30s
         labels: { severity: warning }
         annotations:
-          summary: "Link {{ $labels.link }} from {{ $labels.instance }} to {{ $labels.node }} is down"
-          runbook_url: file:///usr/share/doc/clusterd/operations.html#a-link-is-down
+          summary: "Corosync link {{ $labels.link }} from {{ $labels.instance }} to {{ $labels.node }} is down"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdLinkDown.html
 
       # --- fencing ----------------------------------------------------------------------------
 
       - alert: ClusterdFenceDeviceBroken
         expr: >
-          max by (cluster, node, device) (clusterd_fence_device_working
-          and on (instance) clusterd:follows) == 0
+          max by (cluster, node, device) (clusterd_fence_device_up
+          and on (instance) clusterd:authoritative) == 0
         for: 5s
         labels: { severity: critical }
         annotations:
-          summary: "Fence device {{ $labels.device }} of {{ $labels.node }} does not work"
-          runbook_url: file:///usr/share/doc/clusterd/operations.html#a-fence-device-is-broken
+          summary: "Fence device {{ $labels.device }} of {{ $labels.node }} fails its status check"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdFenceDeviceBroken.html
 
-      - alert: ClusterdFenceDeviceUnreached
+      - alert: ClusterdFenceDeviceUnreachable
         expr: >
-          max by (cluster, node, device) (clusterd_fence_device_unreached_nodes
-          and on (instance) clusterd:follows) > 0
+          max by (cluster, node, device) (clusterd_fence_device_unreachable_nodes
+          and on (instance) clusterd:authoritative) > 0
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} node(s) cannot reach fence device {{ $labels.device }} of {{ $labels.node }}"
-          runbook_url: file:///usr/share/doc/clusterd/operations.html#a-fence-device-is-not-reached-by-all
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdFenceDeviceUnreachable.html
 
       - alert: ClusterdNodeUnfenceable
         expr: >
-          max by (cluster, node) (clusterd_node_fenceable and on (instance) clusterd:follows) == 0
+          max by (cluster, node) (clusterd_node_fenceable
+          and on (instance) clusterd:authoritative) == 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "Nobody could fence {{ $labels.node }}: if it died its VMs would wait for a person"
-          runbook_url: file:///usr/share/doc/clusterd/operations.html#a-node-cannot-be-fenced
+          summary: "Node {{ $labels.node }} cannot be fenced, so a failover of its VMs would need an operator"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdNodeUnfenceable.html
 
       - alert: ClusterdWatchdogNotArmed
         expr: >
-          max by (cluster, node) (clusterd_watchdog_armed and on (instance) clusterd:follows) == 0
+          max by (cluster, node) (clusterd_watchdog_armed
+          and on (instance) clusterd:authoritative) == 0
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: "The watchdog of {{ $labels.node }} is not armed"
-          runbook_url: file:///usr/share/doc/clusterd/operations.html#a-watchdog-is-not-armed
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdWatchdogNotArmed.html
 
       - alert: ClusterdStorageLost
         expr: >
           max by (cluster, node, storage) (clusterd_storage_usable and on (instance)
-          clusterd:follows) == 0
+          clusterd:authoritative) == 0
         for: 5s
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.node }} has lost {{ $labels.storage }}"
-          runbook_url: file:///usr/share/doc/clusterd/operations.html#shared-storage-is-lost
+          summary: "Node {{ $labels.node }} cannot access shared storage {{ $labels.storage }}"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdStorageLost.html
 
       - alert: ClusterdStorageSlow
         expr: >
@@ -227,107 +235,108 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "A heartbeat of {{ $labels.instance }} on {{ $labels.storage }} takes {{ $value | humanizeDuration }}"
-          runbook_url: file:///usr/share/doc/clusterd/operations.html#a-heartbeat-is-slow
+          summary: "Storage heartbeats of {{ $labels.instance }} on {{ $labels.storage }} take {{ $value | humanizeDuration }}"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdStorageSlow.html
 
       - alert: ClusterdVmsUnprotected
         expr: >
           max by (cluster, reason) (clusterd_unprotected_vms{reason!="undeclared"}
-          and on (instance) clusterd:follows unless on (instance) clusterd_armed == 0) > 0
+          and on (instance) clusterd:authoritative unless on (instance) clusterd_armed == 0) > 0
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value }} VMs would not be recovered: {{ $labels.reason }}"
-          runbook_url: file:///usr/share/doc/clusterd/operations.html#vms-without-protection
+          summary: "{{ $value }} VMs would not be recovered after a node failure ({{ $labels.reason }})"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmsUnprotected.html
 
       - alert: ClusterdVmUndeclared
         expr: >
-          max by (cluster, node, vm) (clusterd_undeclared_vm and on (instance) clusterd:follows)
+          max by (cluster, node, vm) (clusterd_undeclared_vm
+          and on (instance) clusterd:authoritative)
         for: 10s
         labels: { severity: warning }
         annotations:
-          summary: "VM {{ $labels.vm }} runs on {{ $labels.node }} and nobody has declared it"
-          runbook_url: file:///usr/share/doc/clusterd/operations.html#vms-that-nobody-declared
+          summary: "VM {{ $labels.vm }} is running on {{ $labels.node }} but is not in the configuration"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmUndeclared.html
 
       # --- VMs --------------------------------------------------------------------------------
 
       - alert: ClusterdVmDuplicate
         expr: >
           max by (cluster, vm) (clusterd_vm_state{state="duplicate"}
-          and on (instance) clusterd:follows)
+          and on (instance) clusterd:authoritative)
         labels: { severity: critical }
         annotations:
-          summary: "VM {{ $labels.vm }} runs on two hosts and destroys its data"
-          runbook_url: file:///usr/share/doc/clusterd/operations.html#a-vm-runs-twice
+          summary: "VM {{ $labels.vm }} may be running on two nodes, which corrupts its disks"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmDuplicate.html
 
       - alert: ClusterdVmHeld
         expr: >
-          max by (cluster, vm, cause) (clusterd_vm_held and on (instance) clusterd:follows)
+          max by (cluster, vm, cause) (clusterd_vm_held and on (instance) clusterd:authoritative)
         labels: { severity: critical }
         annotations:
-          summary: "VM {{ $labels.vm }} may run outside the cluster and is held: {{ $labels.cause }}"
-          runbook_url: file:///usr/share/doc/clusterd/operations.html#a-vm-is-held
+          summary: "VM {{ $labels.vm }} is held because it may be running outside the cluster ({{ $labels.cause }})"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmHeld.html
 
       - alert: ClusterdVmDown
         expr: >
-          max by (cluster, vm, state) (clusterd_vm_state{state=~"waiting|unknown|failed|paused"}
-          and on (instance) clusterd:follows)
+          max by (cluster, vm, state) (clusterd_vm_state{state=~"pending|unknown|failed|paused"}
+          and on (instance) clusterd:authoritative)
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "VM {{ $labels.vm }} should run and does not: {{ $labels.state }}"
-          runbook_url: file:///usr/share/doc/clusterd/operations.html#a-vm-is-down
+          summary: "VM {{ $labels.vm }} should be running, but its state is {{ $labels.state }}"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmDown.html
 
       - alert: ClusterdVmStuck
         expr: >
           max by (cluster, vm, state) (clusterd_vm_state{state="stuck"}
-          and on (instance) clusterd:follows)
+          and on (instance) clusterd:authoritative)
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "VM {{ $labels.vm }} is {{ $labels.state }}"
-          runbook_url: file:///usr/share/doc/clusterd/operations.html#a-vm-is-down
+          summary: "An operation on VM {{ $labels.vm }} is stuck"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmStuck.html
 
       - alert: ClusterdVmUnhealthy
         expr: >
           max by (cluster, vm) (clusterd_vm_health{health="unhealthy"}
-          and on (instance) clusterd:follows)
+          and on (instance) clusterd:authoritative)
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "The guest of VM {{ $labels.vm }} fails its checks"
-          runbook_url: file:///usr/share/doc/clusterd/operations.html#a-guest-is-unhealthy
+          summary: "VM {{ $labels.vm }} is failing its health checks"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmUnhealthy.html
 
       - alert: ClusterdVmHealthUnknown
         expr: >
           max by (cluster, vm) (clusterd_vm_health{health="unknown"}
           and on (instance, vm) clusterd_vm_state{state="running"}
-          and on (instance) clusterd:follows)
+          and on (instance) clusterd:authoritative)
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "A health check of VM {{ $labels.vm }} cannot run"
-          runbook_url: file:///usr/share/doc/clusterd/operations.html#a-health-check-cannot-run
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmHealthUnknown.html
 
-      - alert: ClusterdVmFlaps
+      - alert: ClusterdVmFlapping
         expr: >
           max by (cluster, vm) (sum by (cluster, instance, vm)
           (increase(clusterd_vm_restarts_total{cause=~"restart_in_place|relocation|unhealthy"}[1h])))
           > 2
         labels: { severity: warning }
         annotations:
-          summary: "VM {{ $labels.vm }} is restarted again and again"
-          runbook_url: file:///usr/share/doc/clusterd/operations.html#a-vm-is-restarted-again-and-again
+          summary: "VM {{ $labels.vm }} was restarted more than twice within an hour"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmFlapping.html
 
       # --- hosts ------------------------------------------------------------------------------
 
-      - alert: ClusterdLibvirtHangs
+      - alert: ClusterdLibvirtUnresponsive
         expr: clusterd_queue_length{queue="stuck_libvirt_calls"} > 0
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "libvirt does not answer at {{ $labels.instance }}"
-          runbook_url: file:///usr/share/doc/clusterd/operations.html#libvirt-does-not-answer
+          summary: "libvirt does not respond on {{ $labels.instance }}"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdLibvirtUnresponsive.html
 
       - alert: ClusterdDiskSlow
         expr: >
@@ -336,5 +345,5 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "The state's disk at {{ $labels.instance }} takes {{ $value }} s for a write"
-          runbook_url: file:///usr/share/doc/clusterd/operations.html#the-states-disk-is-slow
+          summary: "Writes to the state directory on {{ $labels.instance }} take {{ $value }} s"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdDiskSlow.html

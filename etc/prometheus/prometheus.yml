@@ -1,5 +1,6 @@
-# How Prometheus watches a clusterd cluster. metrics_listen of /etc/clusterd/clusterd.yaml has to be
-# an address that Prometheus reaches; web_config there asks for a password, and this file has it below.
+# An example Prometheus configuration for clusterd. On each node, set metrics_listen in
+# /etc/clusterd/clusterd.yaml to an address that Prometheus can reach. If web_config requires TLS or
+# a password, enable the commented settings below.
 global:
   scrape_interval: 10s
   evaluation_interval: 10s

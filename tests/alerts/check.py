@@ -1,14 +1,13 @@
 #!/usr/bin/python3
-"""Holds together what an operator is woken by: alert rules, metrics, runbooks, dashboards.
+"""Checks that the alert rules, metrics, runbooks and dashboards are consistent.
 
-  check.py             says what is wrong, exit code 1 if anything is
-  check.py --selftest  plants one mistake of each kind and sees it found
+  check.py             prints the problems, and exits with 1 if there are any
+  check.py --selftest  injects one mistake of each kind and verifies that it is detected
 
-- promtool takes the rules, and every alert fires when tests/alerts/cases.yml says so, and not
-  before, not otherwise, and not in a calm cluster.
-- Every alert has a severity, and a runbook_url into a section of docs/operations.md.
-- Metrics, labels and their values in rules and dashboards stand in docs/metrics.md, which a unit
-  test (metrics_exporter_test.cc) holds against what the daemon serves.
+- promtool accepts the rules, and each alert fires only as tests/alerts/cases.yml specifies.
+- Each alert has a severity and a runbook, docs/runbooks/<AlertName>.md, with the standard sections.
+- The metrics, labels and label values in rules and dashboards are documented in
+  docs/reference/metrics.md. metrics_exporter_test.cc compares that page with a real scrape.
 """
 
 import glob
@@ -24,9 +23,12 @@ import yaml
 ROOT = os.path.realpath(os.path.join(os.path.dirname(__file__), "../.."))
 RULES = "etc/prometheus/clusterd.rules.yml"
 SEVERITIES = {"critical", "warning", "info"}
-RUNBOOKS = "file:///usr/share/doc/clusterd/operations.html#"
+METRICS = "docs/reference/metrics.md"
+RUNBOOKS = "docs/runbooks"
+RUNBOOK_URL = "file:///usr/share/doc/clusterd/runbooks/{}.html"
+RUNBOOK_SECTIONS = ("Meaning", "Impact", "Diagnosis", "Action")
 STEP = 30  # seconds between two evaluations
-LONG = 3 * 3600  # by then every alert has fired that would
+LONG = 3 * 3600  # seconds; longer than the `for` period of every alert
 # Labels that Prometheus adds, or that belong to a histogram.
 FOREIGN_LABELS = {"instance", "job", "cluster", "le"}
 
@@ -36,20 +38,22 @@ def read(path):
         return file.read()
 
 
-def anchors(manual):
-    """The sections of a Markdown file, as a link names them."""
-    heads = re.findall(r"^#+ (.+)$", manual, re.M)
-    return {re.sub(r"[^a-z0-9 _-]", "", head.lower()).replace(" ", "-") for head in heads}
+def read_runbooks():
+    """Returns the text of each runbook by alert name. README.md is the index, not a runbook."""
+    paths = glob.glob(os.path.join(ROOT, RUNBOOKS, "*.md"))
+    runbooks = {os.path.basename(path).removesuffix(".md"): read(path) for path in paths}
+    runbooks.pop("README", None)
+    return runbooks
 
 
-def documented(manual):
-    """metric -> (labels, the text of its row), from the tables of docs/metrics.md."""
-    rows = [line.split("|") for line in manual.splitlines() if line.startswith("| `clusterd_")]
+def documented(page):
+    """Returns {metric: (labels, description)} from the tables of the metrics reference."""
+    rows = [line.split("|") for line in page.splitlines() if line.startswith("| `clusterd_")]
     return {row[1].strip(" `"): (set(re.findall(r"`(\w+)`", row[3])), row[4]) for row in rows}
 
 
 def check_expression(where, expression, metrics):
-    """What an expression names that docs/metrics.md does not."""
+    """Yields the undocumented metrics, labels and label values of a PromQL expression."""
     for name, selector in re.findall(r"\b(clusterd_\w+)(?:\{([^}]*)\})?", expression):
         known = metrics.get(name) or metrics.get(re.sub("_(bucket|sum|count)$", "", name))
         if known is None:
@@ -60,37 +64,49 @@ def check_expression(where, expression, metrics):
                 continue
             if label not in known[0]:
                 yield f"{where}: {name} has no label {label}"
-            for word in value.split("|"):
-                if re.fullmatch(r"\w+", word) and f"`{word}`" not in known[1]:
-                    yield f"{where}: {name} never has {label}={word}"
+            for choice in value.split("|"):
+                if re.fullmatch(r"\w+", choice) and f"`{choice}`" not in known[1]:
+                    yield f"{where}: {name} never has {label}={choice}"
 
 
-def check_rules(rules, cases, metrics, sections):
-    """The parts of each alert."""
+def check_rules(rules, cases, metrics):
+    """Yields the problems of the rules' expressions, severities, URLs and test cases."""
     alerts = [rule for rule in rules if "alert" in rule]
     for rule in rules:
         yield from check_expression(rule.get("alert", "rule"), rule["expr"], metrics)
     for alert in alerts:
         name = alert["alert"]
         if alert["labels"].get("severity") not in SEVERITIES:
-            yield f"{name}: its severity is none of {sorted(SEVERITIES)}"
-        link = alert["annotations"].get("runbook_url", "")
-        if not link.startswith(RUNBOOKS) or link[len(RUNBOOKS):] not in sections:
-            yield f"{name}: {link or 'no runbook_url'} is no section of docs/operations.md"
+            yield f"{name}: the severity must be one of {sorted(SEVERITIES)}"
+        if alert["annotations"].get("runbook_url") != RUNBOOK_URL.format(name):
+            yield f"{name}: the runbook_url must be {RUNBOOK_URL.format(name)}"
         if name not in cases:
-            yield f"{name}: tests/alerts/cases.yml does not say when it fires"
+            yield f"{name}: there is no case in tests/alerts/cases.yml"
     for name in cases.keys() - {alert["alert"] for alert in alerts}:
         yield f"tests/alerts/cases.yml: there is no alert {name}"
+
+
+def check_runbooks(rules, runbooks):
+    """Yields the runbooks that are missing, belong to no alert or lack a section."""
+    alerts = {rule["alert"] for rule in rules if "alert" in rule}
+    for name in sorted(alerts - runbooks.keys()):
+        yield f"{RUNBOOKS}/{name}.md: the runbook is missing"
+    for name, text in sorted(runbooks.items()):
+        if name not in alerts:
+            yield f"{RUNBOOKS}/{name}.md: there is no alert {name}"
+        for section in RUNBOOK_SECTIONS:
+            if not re.search(rf"^#+ {section}$", text, re.M):
+                yield f"{RUNBOOKS}/{name}.md: the section {section} is missing"
 
 
 def seconds(text):
     return int(text[:-1]) * {"s": 1, "m": 60, "h": 3600}[text[-1]] if text else 0
 
 
-def series(calm, changes):
-    """promtool's input: the calm cluster with these changes, all with cluster="prod"."""
+def series(baseline, changes):
+    """Returns promtool's input series: the baseline with `changes`, labeled cluster="prod"."""
     found = []
-    for name, value in {**calm, **changes}.items():
+    for name, value in {**baseline, **changes}.items():
         if value is None:
             continue
         values = value if isinstance(value, str) else f"{value}x2000"
@@ -105,36 +121,37 @@ def expected(alert, case):
 
 
 def promtool_tests(alerts, cases):
-    calm = cases["calm"]
+    baseline = cases["baseline"]
     quiet = [{"eval_time": f"{at}s", "alertname": alert["alert"], "exp_alerts": []}
              for alert in alerts for at in (60, 660, LONG)]
-    tests = [{"interval": f"{STEP}s", "input_series": series(calm, {}), "alert_rule_test": quiet}]
+    tests = [{"interval": f"{STEP}s", "input_series": series(baseline, {}),
+              "alert_rule_test": quiet}]
     for alert in alerts:
         name = alert["alert"]
         case = cases["cases"][name]
-        patience = seconds(alert.get("for", ""))
-        # Rates need a while before they say anything.
-        late = patience + (1200 if "[" in alert["expr"] else STEP)
+        delay = seconds(alert.get("for", ""))
+        # A range function needs enough samples before it returns a value.
+        late = delay + (1200 if "[" in alert["expr"] else STEP)
         checks = [{"eval_time": f"{late}s", "alertname": name,
                    "exp_alerts": [expected(alert, case)]}]
-        if patience > STEP:
-            checks.append({"eval_time": f"{patience - STEP}s", "alertname": name, "exp_alerts": []})
-        tests.append({"interval": f"{STEP}s", "input_series": series(calm, case["when"]),
+        if delay > STEP:
+            checks.append({"eval_time": f"{delay - STEP}s", "alertname": name, "exp_alerts": []})
+        tests.append({"interval": f"{STEP}s", "input_series": series(baseline, case["when"]),
                       "alert_rule_test": checks})
-        tests.append({"interval": f"{STEP}s", "input_series": series(calm, case["not"]),
+        tests.append({"interval": f"{STEP}s", "input_series": series(baseline, case["not"]),
                       "alert_rule_test": [{"eval_time": f"{late}s", "alertname": name,
                                            "exp_alerts": []}]})
     return tests
 
 
-def promtool(*words):
-    """What it says if it is not content."""
-    said = subprocess.run(["promtool", *words], text=True, capture_output=True, check=False)
-    return (said.stdout + said.stderr).strip() if said.returncode else ""
+def promtool(*arguments):
+    """Runs promtool. Returns its output if it fails, and an empty string otherwise."""
+    result = subprocess.run(["promtool", *arguments], text=True, capture_output=True, check=False)
+    return (result.stdout + result.stderr).strip() if result.returncode else ""
 
 
-def play(rules_text, cases):
-    """Plays the cases against these rules."""
+def run_cases(rules_text, cases):
+    """Runs the cases against the rules. Returns promtool's errors, or an empty string."""
     rules = [rule for group in yaml.safe_load(rules_text)["groups"] for rule in group["rules"]]
     with tempfile.TemporaryDirectory() as folder:
         path = os.path.join(folder, "rules.yml")
@@ -148,7 +165,7 @@ def play(rules_text, cases):
 
 
 def panels(dashboard):
-    """All panels, those in rows too."""
+    """Yields all panels, including those inside rows."""
     for panel in dashboard.get("panels", []):
         yield panel
         yield from panels(panel)
@@ -181,19 +198,19 @@ def check_instances(where, expression):
 
 
 def check_dashboard(name, dashboard, metrics):
-    """A dashboard that shows what there is, each panel with a question and a unit of its own."""
+    """Yields the problems of a dashboard's panels and variables."""
     seen = set()
     for panel in panels(dashboard):
         where = f"{name}: {panel.get('title') or 'a panel without a title'}"
         if panel["id"] in seen:
-            yield f"{where}: its id {panel['id']} is another one's"
+            yield f"{where}: the id {panel['id']} is not unique"
         seen.add(panel["id"])
         if panel["type"] == "row":
             continue
         if not panel.get("description"):
-            yield f"{where}: does not say what it answers"
+            yield f"{where}: the description is missing"
         if not panel.get("targets"):
-            yield f"{where}: shows nothing"
+            yield f"{where}: there is no query"
         for target in panel.get("targets", []):
             plain = re.sub(r"\$\w+", "*", target["expr"])
             yield from check_expression(where, plain, metrics)
@@ -206,43 +223,46 @@ def check_dashboard(name, dashboard, metrics):
                                         variable["definition"], metrics)
 
 
-def problems(rules_text, cases, operations, dashboards):
-    """Everything that is wrong."""
-    metrics = documented(read("docs/metrics.md"))
+def problems(rules_text, cases, runbooks, dashboards):
+    """Returns all problems. The slow promtool cases run only if the other checks pass."""
+    metrics = documented(read(METRICS))
     rules = [rule for group in yaml.safe_load(rules_text)["groups"] for rule in group["rules"]]
-    found = list(check_rules(rules, cases["cases"], metrics, anchors(operations)))
+    found = [*check_rules(rules, cases["cases"], metrics), *check_runbooks(rules, runbooks)]
     for name, dashboard in dashboards.items():
         found += check_dashboard(name, dashboard, metrics)
-    if not found:
-        told = play(rules_text, cases)
-        found += [told] if told else []
+    if not found and (errors := run_cases(rules_text, cases)):
+        found.append(errors)
     return found
 
 
-def selftest(rules_text, cases, operations, dashboards):
-    """Each of these must be noticed."""
+def selftest(rules_text, cases, runbooks, dashboards):
+    """Returns the injected mistakes that problems() does not detect."""
     first = next(iter(dashboards.values()))
     broken = json.loads(json.dumps(first).replace("clusterd_quorate", "clusterd_accurate"))
+    (name, text), *others = runbooks.items()
     mistakes = {
-        "a metric that is not": (rules_text.replace("_armed", "_armored"), operations),
-        "a label that is not": (rules_text.replace('{queue="stuck', '{heap="stuck'), operations),
-        "a value that is not": (rules_text.replace('"condemned"', '"damned"'), operations),
-        "a section that is not": (rules_text, operations.replace("## No quorum", "## Quorum")),
-        "an alert for nothing": (rules_text.replace("|failed", "|failed|stopped"), operations),
-        "an alert that never fires": (rules_text.replace("> 0.5", "> 50"), operations),
+        "an unknown metric": (rules_text.replace("_armed", "_armored"), runbooks),
+        "an unknown label": (rules_text.replace('{queue="stuck', '{heap="stuck'), runbooks),
+        "an unknown label value": (rules_text.replace('"daemon_down"', '"asleep"'), runbooks),
+        "a wrong runbook URL": (rules_text.replace(f"/{name}.html", "/Other.html"), runbooks),
+        "a missing runbook": (rules_text, dict(others)),
+        "a runbook without an alert": (rules_text, {**runbooks, "ClusterdOther": text}),
+        "a missing section": (rules_text, {**runbooks, name: text.replace("# Impact", "# Other")}),
+        "a false alarm": (rules_text.replace("|failed", "|failed|stopped"), runbooks),
+        "an alert that never fires": (rules_text.replace("> 0.5", "> 50"), runbooks),
     }
-    missed = [what for what, (rules, manual) in mistakes.items()
-              if not problems(rules, cases, manual, {})]
-    if not problems(rules_text, cases, operations, {"broken": broken}):
-        missed.append("a dashboard with a metric that is not")
-    return [f"not noticed: {what}" for what in missed]
+    missed = [mistake for mistake, (rules, pages) in mistakes.items()
+              if not problems(rules, cases, pages, {})]
+    if not problems(rules_text, cases, runbooks, {"broken": broken}):
+        missed.append("a dashboard with an unknown metric")
+    return [f"not detected: {mistake}" for mistake in missed]
 
 
 def main():
     files = sorted(glob.glob(os.path.join(ROOT, "etc/grafana/*.json")))
     cases = yaml.safe_load(read("tests/alerts/cases.yml"))
     dashboards = {os.path.basename(path): json.loads(read(path)) for path in files}
-    given = (read(RULES), cases, read("docs/operations.md"), dashboards)
+    given = (read(RULES), cases, read_runbooks(), dashboards)
     found = selftest(*given) if "--selftest" in sys.argv else problems(*given)
     if not files:
         found.append("there are no dashboards in etc/grafana")

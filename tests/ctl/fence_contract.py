@@ -1,6 +1,6 @@
 #!/usr/bin/python3
-"""fencing/contract/fence-contract, with agents that are made up: one that keeps the contract, and
-for each clause one that breaks it.
+"""Tests fencing/contract/fence-contract with a fake fence agent. The agent either meets the
+contract or has one fault, and exactly the expected clauses must be reported as broken.
 """
 
 import os
@@ -16,7 +16,7 @@ AGENT = """#!/bin/sh
 cd "$(dirname "$0")" || exit 1
 read -r fault <fault
 if [ "$1" = -o ]; then
-  [ "$fault" = mute ] || cat metadata
+  [ "$fault" = no_metadata ] || cat metadata
   exit 0
 fi
 while IFS== read -r key value; do
@@ -27,9 +27,9 @@ while IFS== read -r key value; do
   esac
 done
 [ "$fault" != slow ] || sleep 60
-if [ "$password" != right ] && [ "$fault" != trusting ]; then echo "access denied"; exit 1; fi
+if [ "$password" != right ] && [ "$fault" != ignores_password ]; then echo "denied"; exit 1; fi
 if [ "$ip" != here ]; then
-  [ "$fault" != blind ] || { echo "Status: OFF"; exit 2; }
+  [ "$fault" != off_if_unreachable ] || { echo "Status: OFF"; exit 2; }
   exit 1
 fi
 case $action in
@@ -38,8 +38,8 @@ case $action in
     echo "Status: OFF"
     exit 2 ;;
   off)
-    if [ ! -e power ] && [ "$fault" = stubborn ]; then exit 1; fi
-    [ "$fault" = lazy ] || rm -f power ;;
+    if [ ! -e power ] && [ "$fault" = not_idempotent ]; then exit 1; fi
+    [ "$fault" = ignores_off ] || rm -f power ;;
   on) touch power ;;
 esac
 """
@@ -50,16 +50,16 @@ METADATA = """<resource-agent name="fence_fake">
 </resource-agent>
 """
 
-# What is wrong with the agent, and the clauses that this breaks.
-BROKEN = {
+# The checks that must fail for each fault of the agent.
+FAILURES = {
     "none": [],
-    "mute": ["it says what options and actions it has"],
-    "slow": ["a host that is on reads on"],
-    "trusting": ["with a wrong password it reads nothing", "`off` with a wrong password fails",
-                 "and the host still reads on"],
-    "blind": ["where nobody answers it reads nothing"],
-    "lazy": ["then the host reads off"],
-    "stubborn": ["`off` succeeds if it is off already"],
+    "no_metadata": ["the metadata lists the required options and actions"],
+    "slow": ["a running host is reported as on"],
+    "ignores_password": ["a wrong password gives no status", "`off` with a wrong password fails",
+                         "the host is still reported as on"],
+    "off_if_unreachable": ["an unused address gives no status"],
+    "ignores_off": ["the host is then reported as off"],
+    "not_idempotent": ["`off` succeeds if the host is already off"],
 }
 
 
@@ -68,8 +68,8 @@ def write(folder, name, text):
         file.write(text)
 
 
-def broken_by(folder, fault):
-    """The exit code, and the clauses that are called broken."""
+def run_contract(folder, fault):
+    """Returns the exit code and the checks that failed."""
     write(folder, "fault", fault + "\n")
     write(folder, "power", "")
     agent = os.path.join(folder, "fence_fake")
@@ -77,7 +77,7 @@ def broken_by(folder, fault):
                          input="password=right\n", capture_output=True, text=True, timeout=60,
                          check=False)
     print(f"--- {fault}\n{run.stdout}{run.stderr}", end="")
-    return run.returncode, re.findall(r"^BROKEN (.*?): ", run.stdout, re.M)
+    return run.returncode, re.findall(r"^FAILED (.*?): ", run.stdout, re.M)
 
 
 def main():
@@ -86,11 +86,11 @@ def main():
         write(folder, "fence_fake", AGENT)
         os.chmod(os.path.join(folder, "fence_fake"), 0o755)
         write(folder, "metadata", METADATA)
-        for fault, clauses in BROKEN.items():
-            expected = (1 if clauses else 0, clauses)
-            seen = broken_by(folder, fault)
-            if seen != expected:
-                print(f"FAILED: {fault}: {seen}, not {expected}")
+        for fault, failures in FAILURES.items():
+            expected = (1 if failures else 0, failures)
+            actual = run_contract(folder, fault)
+            if actual != expected:
+                print(f"FAILED: {fault}: got {actual}, expected {expected}")
                 failed = True
     return 1 if failed else 0
 

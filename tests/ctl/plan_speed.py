@@ -1,11 +1,11 @@
 #!/usr/bin/python3
-"""How long `clusterctl plan` takes for 64 nodes and 4,000 VMs, YAML included.
+"""Measures `clusterctl plan` for 64 nodes and 4,000 VMs, including the YAML parsing.
 
   plan_speed.py BIN_DIR
 
-Goal: less than a second of the processor's time, which others on the machine lengthen less than
-the clock's. From 16 nodes and 1,000 VMs on it grows by 16 where every VM looks at every node, by 4
-elsewhere.
+The goal is less than one second of processor time, which depends less on other load than elapsed
+time does. Compared with 16 nodes and 1,000 VMs, linear work grows by a factor of 4, and work for
+each pair of VM and node by a factor of 16.
 """
 
 import os
@@ -15,11 +15,11 @@ import sys
 import tempfile
 
 GOAL_S = 1.0
-FAILS_S = 2 * GOAL_S  # a busy neighbour may double it; what is quadratic again is far beyond
+LIMIT_S = 2 * GOAL_S  # other load may double the time; a quadratic algorithm would take far longer
 
 
 def write_cluster(path, nodes, vms):
-    """Every tenth VM keeps away from the one before; sizes from 2 to 6 GiB."""
+    """Writes VMs of 2 to 6 GiB. Every tenth VM has an anti-affinity rule with its predecessor."""
     with open(path, "w", encoding="utf-8") as file:
         file.write("cluster:\n  name: speed\n  reserve: { host_failures: 1 }\nnodes:\n")
         share = vms // nodes + 1
@@ -32,11 +32,11 @@ def write_cluster(path, nodes, vms):
             file.write(f"  vm{v}:\n    profile: web\n    memory: {2 + v % 5}GiB\n    vcpus: 2\n"
                        f"    priority: {100 * (v % 7)}\n")
             if v % 10 == 9:
-                file.write(f"    placement: {{ away_from: [vm{v - 1}] }}\n")
+                file.write(f"    placement: {{ anti_affinity: [vm{v - 1}] }}\n")
 
 
 def seconds(program, path, *more):
-    """The least of three runs, of the processor's time."""
+    """Returns the lowest processor time of three runs."""
     best = None
     for _ in range(3):
         before = resource.getrusage(resource.RUSAGE_CHILDREN)
@@ -44,9 +44,9 @@ def seconds(program, path, *more):
                              stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
         after = resource.getrusage(resource.RUSAGE_CHILDREN)
         if run.returncode != 0:
-            sys.exit(f"clusterctl plan ended with {run.returncode}: {run.stderr[:2000]}")
-        took = after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
-        best = took if best is None else min(best, took)
+            sys.exit(f"clusterctl plan exited with {run.returncode}: {run.stderr[:2000]}")
+        used = after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
+        best = used if best is None else min(best, used)
     return best
 
 
@@ -61,9 +61,9 @@ def main():
             few, many = seconds(program, small, *more), seconds(program, large, *more)
             print(f"plan {' '.join(more):9}  16 nodes, 1000 VMs: {few:.3f} s   "
                   f"64 nodes, 4000 VMs: {many:.3f} s   growth {many / few:.1f}")
-            failed = failed or many > FAILS_S
+            failed = failed or many > LIMIT_S
     if failed:
-        print(f"longer than {FAILS_S} s; the goal is {GOAL_S} s")
+        print(f"longer than {LIMIT_S} s; the goal is {GOAL_S} s")
     return 1 if failed else 0
 
 

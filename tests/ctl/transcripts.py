@@ -1,11 +1,11 @@
 #!/usr/bin/python3
-"""Plays clusterctl's commands that need no daemon, and compares what they print.
+"""Runs the clusterctl commands that need no daemon, and compares their output with transcripts.
 
-  transcripts.py BIN_DIR [CASE...]     plays tests/ctl/cases/CASE.txt, all of them by default
+  transcripts.py BIN_DIR [CASE...]     runs tests/ctl/cases/CASE.txt, or all cases
 
-A case is a transcript: `$ ARGUMENTS`, what clusterctl printed (standard error first, its lines
-marked `! `), and `= EXIT CODE`. Commands run in tests/ctl/files. JSON is shown indented. With
-CLUSTERD_REWRITE=1 what differs is written anew, for review in the diff.
+A transcript has `$ ARGUMENTS`, the output (standard error first, with the prefix `! `), and
+`= EXIT CODE`. Commands run in tests/ctl/files. With CLUSTERD_REWRITE=1, differing transcripts are
+rewritten, so that the change can be reviewed as a diff.
 """
 
 import difflib
@@ -19,8 +19,8 @@ import sys
 HERE = os.path.dirname(os.path.abspath(__file__))
 
 
-def shown_json(text):
-    """One line for each entry of a list, so that a difference reads as one."""
+def format_json(text):
+    """Prints each key and each list element on its own line, which keeps diffs readable."""
     lines = []
     for key, value in json.loads(text).items():
         if isinstance(value, list) and value:
@@ -31,24 +31,24 @@ def shown_json(text):
     return "".join(line + "\n" for line in lines)
 
 
-def play(program, arguments):
+def run_command(program, arguments):
     run = subprocess.run([program, *arguments], cwd=os.path.join(HERE, "files"), text=True,
                          capture_output=True, timeout=60, check=False)
     out = run.stdout
     if "--json" in arguments and out:
-        out = shown_json(out)
-    told = "".join(f"! {line}\n" for line in run.stderr.splitlines())
-    return told + out + f"= {run.returncode}\n"
+        out = format_json(out)
+    errors = "".join(f"! {line}\n" for line in run.stderr.splitlines())
+    return errors + out + f"= {run.returncode}\n"
 
 
-def played(program, transcript):
-    """The transcript as it is now, with its comments and blank lines."""
+def rerun(program, transcript):
+    """Returns the transcript with the current output. Keeps comments and blank lines."""
     text = ""
     skipping = False
     for line in transcript.splitlines(keepends=True):
         if line.startswith("$ "):
             skipping = True
-            text += line + play(program, shlex.split(line[2:]))
+            text += line + run_command(program, shlex.split(line[2:]))
         elif not skipping:
             text += line
         elif line.startswith("= "):
@@ -68,19 +68,19 @@ def main():
     failed = 0
     for case in cases:
         with open(case, encoding="utf-8") as file:
-            wanted = file.read()
-        found = played(program, wanted)
-        if found == wanted:
+            expected = file.read()
+        actual = rerun(program, expected)
+        if actual == expected:
             continue
         if os.environ.get("CLUSTERD_REWRITE") == "1":
             with open(case, "w", encoding="utf-8") as file:
-                file.write(found)
-            print(f"written anew: {case}")
+                file.write(actual)
+            print(f"rewritten: {case}")
             continue
         failed += 1
-        sys.stdout.writelines(difflib.unified_diff(wanted.splitlines(True), found.splitlines(True),
-                                                   case, "played now"))
-    print(f"{len(cases) - failed} of {len(cases)} transcripts are as written")
+        sys.stdout.writelines(difflib.unified_diff(
+            expected.splitlines(True), actual.splitlines(True), case, "actual output"))
+    print(f"{len(cases) - failed} of {len(cases)} transcripts match")
     return 1 if failed else 0
 
 

@@ -1,11 +1,12 @@
 #!/usr/bin/env node
-// Draws the dashboards of etc/grafana from a file of tests/lab/clusterlab/dashboards.py, much as
-// Grafana does, with the library that it draws with: dashboards.mjs FILE; see picture().
+// Usage: dashboards.mjs FILE
+// Draws the dashboards of etc/grafana from the data that tests/lab/clusterlab/dashboards.py wrote
+// to FILE. It uses uPlot, as Grafana does, and saves the results with picture().
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { openBrowser, picture } from "./browser.mjs";
 
-const ROW = 38; // pixels of one unit of a panel's height, as in Grafana
+const ROW = 38; // pixels per unit of panel height, as in Grafana
 const WIDTH = 1400;
 const STYLE = `
   body { margin: 12px; background: #f4f5f5; color: #24292e; font: 13px Inter, sans-serif; }
@@ -22,7 +23,7 @@ const STYLE = `
   .u-legend { font-size: 12px; text-align: left; }
   .u-legend th { font-weight: 400; }`;
 
-// Runs in the page.
+// This function runs in the browser.
 function draw(dashboard) {
   const COLOURS = { green: "#56a64b", blue: "#3274d9", orange: "#ff780a", red: "#e02f44",
     "dark-red": "#ad0317", yellow: "#f2cc0c" };
@@ -33,7 +34,7 @@ function draw(dashboard) {
     while (at + 1 < names.length && value >= steps) [value, at] = [value / steps, at + 1];
     return `${value >= 10 ? Math.round(value) : Math.round(value * 10) / 10} ${names[at]}`;
   };
-  const shown = (value, unit) => {
+  const formatValue = (value, unit) => {
     if (value === null || value === undefined) return "";
     if (unit === "percentunit") return `${Math.round(value * 100)} %`;
     if (unit === "bytes") return scaled(value, 1024, ["B", "KiB", "MiB", "GiB", "TiB"]);
@@ -49,27 +50,27 @@ function draw(dashboard) {
     return parent.appendChild(element);
   };
   const last = (series) => series.points.at(-1)[1];
-  const judged = (value, { steps }) =>
+  const thresholdColour = (value, { steps }) =>
     COLOURS[steps.findLast((step) => step.value === null || value >= step.value).color];
   const part = (at) => `${100 * (at - dashboard.begin) / (dashboard.end - dashboard.begin)}%`;
 
   const kinds = {
     stat: (panel, box, defaults) => {
       const text = panel.series.map((series) =>
-        `${shown(last(series), defaults.unit)} ${series.name}`.trim()).join(", ");
+        `${formatValue(last(series), defaults.unit)} ${series.name}`.trim()).join(", ");
       const mapped = defaults.mappings?.[0]?.options?.[text]?.text;
-      const colour = judged(Math.max(...panel.series.map(last)), defaults.thresholds);
+      const colour = thresholdColour(Math.max(...panel.series.map(last)), defaults.thresholds);
       add(box, "div", mapped ?? (text || "–"), "stat").style.color = colour;
     },
     bargauge: (panel, box, defaults) => {
-      const most = defaults.unit === "percentunit" ? 1 : Math.max(...panel.series.map(last));
+      const maximum = defaults.unit === "percentunit" ? 1 : Math.max(...panel.series.map(last));
       for (const series of panel.series) {
         const row = add(box, "div", "", "row");
         add(row, "span", series.name);
         const bar = add(add(row, "div", "", "bar"), "i");
-        bar.style.cssText = `left: 0; width: ${100 * last(series) / most}%;
-          background: ${judged(last(series), defaults.thresholds)}`;
-        add(row, "span", shown(last(series), defaults.unit)).style.width = "60px";
+        bar.style.cssText = `left: 0; width: ${100 * last(series) / maximum}%;
+          background: ${thresholdColour(last(series), defaults.thresholds)}`;
+        add(row, "span", formatValue(last(series), defaults.unit)).style.width = "60px";
       }
     },
     "state-timeline": (panel, box, defaults) => {
@@ -103,7 +104,7 @@ function draw(dashboard) {
         legend: { live: false },
         scales: { y: { range: (u, low, high) => [0, high > 0 ? high * 1.1 : 1] } },
         axes: [{ size: 30, values: (u, ticks) => ticks.map(clock) },
-          { size: 64, values: (u, ticks) => ticks.map((y) => shown(y, defaults.unit)) }],
+          { size: 64, values: (u, ticks) => ticks.map((y) => formatValue(y, defaults.unit)) }],
         series: [{}, ...lines] }, [times, ...values], box);
     },
   };

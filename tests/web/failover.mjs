@@ -1,21 +1,23 @@
 #!/usr/bin/env node
-// The page of a real cluster that loses a host: failover.mjs LOST ORIGIN... (the last one survives)
-// Speaks with tests/lab/scenarios/web_page.py, one JSON object a line. After "ready" LOST may die.
+// Usage: failover.mjs LOST ORIGIN...
+// Checks the page of a real cluster while the node LOST fails. The last ORIGIN must survive. Prints
+// one JSON object per line for tests/lab/scenarios/web_page.py, which powers LOST off on "ready".
 import assert from "node:assert/strict";
-import { lostHosts, openBrowser, openPage, picture, violations } from "./browser.mjs";
+import { openBrowser, openPage, picture, violations, whatIfCheckbox } from "./browser.mjs";
 
 const [lost, ...origins] = process.argv.slice(2);
-const tell = (what) => console.log(JSON.stringify(what));
+const report = (result) => console.log(JSON.stringify(result));
 
-// What the page says would happen: VM -> node.
+// Returns the node on which each VM would restart, according to the page.
 async function whatIf(page) {
-  await lostHosts(page).getByRole("checkbox", { name: lost, exact: true }).check();
+  await whatIfCheckbox(page, "down", lost).check();
   await page.locator("#what-if button").click();
   const steps = page.locator("#forecast .groups > li");
   await steps.first().waitFor();
   const found = {};
   for (const step of await steps.all()) {
-    const [, node] = (await step.innerText()).match(/^would start on (\S+), from/);
+    assert.equal(await step.getAttribute("data-action"), "start");
+    const node = await step.getAttribute("data-to");
     for (const vm of await step.locator(".names a").allInnerTexts()) found[vm] = node;
   }
   await page.goBack();
@@ -25,16 +27,16 @@ async function whatIf(page) {
 
 async function watch(page) {
   const begin = Date.now();
-  const headline = page.locator("#verdict h2");
-  // With a quick fence it is lost for less than the page takes to ask again.
-  await headline.filter({ hasText: new RegExp(`${lost} is (lost|dead)`) }).waitFor();
+  const summary = (code) => page.locator(`#summary[data-code=${code}][data-subjects="${lost}"]`);
+  // A fast fence may finish before the page is refreshed.
+  await summary("node_lost").or(summary("node_dead")).waitFor();
   const noticed = Date.now() - begin;
-  const told = page.locator("#failovers h3").filter({ hasText: /VMs? runs? again after/ });
-  await told.waitFor();
+  const failover = page.locator("#failovers [data-code=recovered] h3");
+  await failover.waitFor();
   const recovered = Date.now() - begin;
-  await headline.filter({ hasText: `${lost} is dead; every VM runs` }).waitFor();
-  assert.ok(await page.evaluate(() => globalThis.same), "it was not loaded anew");
-  return { noticed, recovered, failover: await told.innerText() };
+  await summary("node_dead").waitFor();
+  assert.ok(await page.evaluate(() => globalThis.notReloaded), "the page was reloaded");
+  return { noticed, recovered, failover: await failover.innerText() };
 }
 
 const browser = await openBrowser();
@@ -43,17 +45,17 @@ try {
   for (const origin of origins) {
     if (page) await page.finish();
     page = await openPage(browser, origin);
-    assert.equal(await page.locator("#verdict h2").innerText(), "All is well");
+    assert.equal(await page.locator("#summary").getAttribute("data-code"), "healthy");
     assert.deepEqual(await violations(page), []);
-    tell({ loaded: await page.locator(".seen").innerText() });
+    report({ loaded: await page.locator("#source").getAttribute("data-node") });
   }
-  await picture(page, "web-calm");
+  await picture(page, "web-healthy");
   page.setDefaultTimeout(60_000);
-  await page.evaluate(() => { globalThis.same = true; });
-  tell({ whatIf: await whatIf(page) });
+  await page.evaluate(() => { globalThis.notReloaded = true; });
+  report({ whatIf: await whatIf(page) });
   await page.locator("#live.on").waitFor({ state: "attached" });
-  tell({ ready: true });
-  tell(await watch(page));
+  report({ ready: true });
+  report(await watch(page));
   assert.deepEqual(await violations(page), []);
   await picture(page, "web-failover");
   await page.finish();

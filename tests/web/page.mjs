@@ -1,18 +1,19 @@
 #!/usr/bin/env node
-// The page in a real browser, over states that are made up: page.mjs PATH-OF-web-states
+// Usage: page.mjs PATH-OF-web-states
+// Tests the page in a real browser, with the synthetic cluster states of states.cc.
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { cpus, loadavg } from "node:os";
-import { lostHosts, openBrowser, openPage, picture, violations } from "./browser.mjs";
+import { openBrowser, openPage, picture, violations, whatIfCheckbox } from "./browser.mjs";
 
 const FIRST_PAINT_MS = 1000;
 
-// Serves one state while `work` runs; gives it the origin.
+// Serves one state while `work(origin)` runs.
 async function serving(state, work) {
   const server = spawn(process.argv[2], [state], { stdio: ["pipe", "pipe", "inherit"] });
   const port = await new Promise((resolve, reject) => {
-    server.stdout.once("data", (said) => resolve(String(said).trim()));
-    server.once("exit", (code) => reject(new Error(`web-states ended with ${code}`)));
+    server.stdout.once("data", (output) => resolve(String(output).trim()));
+    server.once("exit", (code) => reject(new Error(`web-states exited with ${code}`)));
   });
   try {
     await work(`http://127.0.0.1:${port}`);
@@ -21,46 +22,49 @@ async function serving(state, work) {
   }
 }
 
-const looks = {
+const displays = {
   light: {},
   dark: { colorScheme: "dark" },
   narrow: { viewport: { width: 390, height: 844 } },
 };
 
-async function everyLook(browser, state, headline) {
+async function checkAllDisplays(browser, state, code, subjects, firstAlarm) {
   await serving(state, async (origin) => {
-    for (const [look, options] of Object.entries(looks)) {
+    for (const [display, options] of Object.entries(displays)) {
       const page = await openPage(browser, origin, "/?vm=db2&down=n2", options);
-      assert.equal(await page.locator("#verdict h2").innerText(), headline);
-      assert.deepEqual(await violations(page), [], `${state}, ${look}`);
+      const summary = await page.locator("#summary").evaluate((section) => ({
+        ...section.dataset,
+        firstAlarm: section.querySelector(".alarms li")?.dataset.code ?? null,
+      }));
+      assert.deepEqual(summary, { code, subjects, firstAlarm });
+      assert.deepEqual(await violations(page), [], `${state}, ${display}`);
       const wide = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
-      assert.ok(wide <= 0, `${state}, ${look}: ${wide} pixels wider than the window`);
+      assert.ok(wide <= 0, `${state}, ${display}: ${wide} pixels wider than the window`);
       await page.locator("#vm .close").click();
       await page.locator("#vm").waitFor({ state: "detached" });
-      await picture(page, `${state}-${look}`);
+      await picture(page, `${state}-${display}`);
       await page.finish();
     }
-    console.log(`${state}: "${headline}", no finding in ${Object.keys(looks).join(", ")}`);
+    console.log(`${state}: no accessibility violations in ${Object.keys(displays).join(", ")}`);
   });
 }
 
 async function byKeyboard(browser) {
-  await serving("calm", async (origin) => {
+  await serving("healthy", async (origin) => {
     const page = await openPage(browser, origin);
-    await page.evaluate(() => { globalThis.same = true; });
+    await page.evaluate(() => { globalThis.notReloaded = true; });
     await page.getByRole("link", { name: "web2", exact: true }).focus();
     await page.keyboard.press("Enter");
     await page.locator("#vm:focus").waitFor();
     assert.equal(await page.locator("#vm h2").innerText(), "web2");
     await page.keyboard.press("Escape");
     await page.locator("#vm").waitFor({ state: "detached" });
-    await lostHosts(page).getByRole("checkbox", { name: "n3" }).focus();
+    await whatIfCheckbox(page, "down", "n3").focus();
     await page.keyboard.press("Space");
     await page.keyboard.press("Enter");
-    await page.locator("#forecast").getByText("Every VM would find a place").waitFor();
+    await page.locator("#forecast[data-code=placed]").waitFor();
     assert.equal(new URL(page.url()).search, "?down=n3");
-    const drained = page.getByRole("group", { name: "drained" });
-    await drained.getByRole("checkbox", { name: "n2" }).focus();
+    await whatIfCheckbox(page, "drain", "n2").focus();
     await page.keyboard.press("Space");
     await page.keyboard.press("Enter");
     await page.waitForURL(/drain=n2/);
@@ -70,9 +74,9 @@ async function byKeyboard(browser) {
     await page.goBack();
     await page.locator("#forecast").waitFor({ state: "detached" });
     await page.locator("#what-if input:checked").waitFor({ state: "detached" });
-    assert.ok(await page.evaluate(() => globalThis.same), "nothing of it loads the page anew");
+    assert.ok(await page.evaluate(() => globalThis.notReloaded), "the page was reloaded");
     await page.finish();
-    console.log("calm: a VM is explained and hosts are taken away by keyboard alone");
+    console.log("healthy: the VM panel and the what-if form work with the keyboard");
   });
 }
 
@@ -81,21 +85,21 @@ async function withoutScripts(browser) {
     const page = await openPage(browser, origin, "/", { javaScriptEnabled: false });
     await page.getByRole("link", { name: "app1", exact: true }).click();
     await page.getByRole("heading", { name: "app1" }).waitFor();
-    await page.getByRole("link", { name: "Close" }).click();
-    await lostHosts(page).getByRole("checkbox", { name: "n4" }).check();
+    await page.locator("#vm .close").click();
+    await whatIfCheckbox(page, "down", "n4").check();
     await page.locator("#what-if button").click();
     await page.locator("#forecast").waitFor();
     await page.finish();
-    console.log("lost: works without scripts");
+    console.log("lost: the page works without scripts");
   });
 }
 
 async function withoutQuorum(browser) {
   await serving("alone", async (origin) => {
     const page = await openPage(browser, origin, "/?vm=web1&down=n3");
-    assert.equal(await page.locator("main .ok").count(), 0, "nothing is green");
-    assert.equal(await page.locator("#node-n1 > .state").innerText(), "unknown");
-    assert.match(await page.locator("#vm .state").innerText(), /^unknown/);
+    assert.equal(await page.locator("main .ok").count(), 0, "an element is shown as healthy");
+    assert.equal(await page.locator("#node-n1").getAttribute("data-state"), "unknown");
+    assert.equal(await page.locator("#vm .state").getAttribute("data-state"), "unknown");
     assert.equal(await page.locator("#reserve .pip.have").count(), 0);
     assert.equal(await page.locator("#reserve [data-limit=quorum]").count(), 1);
     assert.deepEqual(await violations(page), []);
@@ -106,12 +110,12 @@ async function withoutQuorum(browser) {
 }
 
 async function quorumLimit(browser) {
-  await serving("calm", async (origin) => {
+  await serving("healthy", async (origin) => {
     const page = await openPage(browser, origin, "/?down=n1&down=n4");
     assert.equal(await page.locator("#forecast h3 .shape.bad").count(), 1);
     assert.equal(await page.locator("#forecast [data-limit=quorum]").count(), 1);
     await page.finish();
-    console.log("calm: what-if does not recover the loss of two nodes of four");
+    console.log("healthy: what-if does not recover the loss of two nodes of four");
   });
 }
 
@@ -126,10 +130,10 @@ async function detectionTime(browser) {
   });
 }
 
-async function large(browser) {
+async function firstPaint(browser) {
   await serving("large", async (origin) => {
     const times = [];
-    // Other work on this machine only adds to it: the best of some tries is the page's own.
+    // Other load on this machine can only add time, so the fastest attempt counts.
     while (times.length < 8 && !(Math.min(...times) < FIRST_PAINT_MS)) {
       const page = await openPage(browser, origin);
       times.push(await page.evaluate(async () => {
@@ -144,24 +148,24 @@ async function large(browser) {
     console.log(`large: 6000 VMs, first paint after ${times.map(Math.round).join(", ")} ms`);
     const [load] = loadavg();
     if (load > 2 * cpus().length) {
-      console.log(`  not judged: others keep the processors busy (load ${load.toFixed(1)})`);
+      console.log(`  time limit not checked: the machine is overloaded (load ${load.toFixed(1)})`);
       return;
     }
-    assert.ok(best < FIRST_PAINT_MS, `first paint takes ${best} ms, at most ${FIRST_PAINT_MS}`);
+    assert.ok(best < FIRST_PAINT_MS, `first paint: ${best} ms, limit: ${FIRST_PAINT_MS} ms`);
   });
 }
 
 const browser = await openBrowser();
 try {
-  await everyLook(browser, "calm", "All is well");
-  await everyLook(browser, "lost", "n1 is lost");
-  await everyLook(browser, "duplicate", "db2 runs on several hosts at once");
+  await checkAllDisplays(browser, "healthy", "healthy", "", null);
+  await checkAllDisplays(browser, "lost", "node_lost", "n1", "alarm_node_fencing");
+  await checkAllDisplays(browser, "duplicate", "vm_duplicate", "db2", "alarm_vm_duplicate");
   await byKeyboard(browser);
   await withoutScripts(browser);
   await withoutQuorum(browser);
   await quorumLimit(browser);
   await detectionTime(browser);
-  await large(browser);
+  await firstPaint(browser);
 } finally {
   await browser.close();
 }

@@ -1,6 +1,6 @@
-// web-states STATE [PORT]: the web page of a cluster that is made up, for sizes and moments that a
-// lab cannot show. Everything but the state is the real thing. Prints its port and serves until its
-// standard input ends.
+// Usage: web-states STATE [PORT]
+// Serves the real web page for a synthetic cluster state that is too large or too brief for the
+// lab. Prints the port, and runs until its standard input is closed.
 #include <unistd.h>
 
 #include <cstdio>
@@ -10,8 +10,12 @@
 
 #include "clusterd/adapters/http/http_server.h"
 #include "clusterd/adapters/qb/main_loop.h"
-#include "clusterd/engine/protection.h"
-#include "clusterd/runtime/mirror.h"
+#include "clusterd/engine/protection/protection.h"
+#include "clusterd/notices/fencing.h"
+#include "clusterd/notices/health.h"
+#include "clusterd/notices/membership.h"
+#include "clusterd/notices/vm.h"
+#include "clusterd/runtime/state_cache.h"
 #include "clusterd/web/site.h"
 #include "tests/support/cluster_builder.h"
 
@@ -20,23 +24,23 @@ namespace {
 using namespace clusterd;
 using namespace clusterd::test;
 
-constexpr std::int64_t kNight = 1'797'477'120'000;  // 2026-12-17T03:12:00Z
+constexpr std::int64_t kNow = 1'797'477'120'000;  // 2026-12-17T03:12:00Z
 
-void happened(ClusterState& state, std::int64_t ago_ms, EventKind kind, const std::string& text) {
+void add_event(ClusterState& state, std::int64_t ago_ms, EventKind kind, const Notice& what) {
   HistoryEvent event;
   event.sequence = state.next_event++;
-  event.at = ClusterTime{kNight - ago_ms};
+  event.at = ClusterTime{kNow - ago_ms};
   event.kind = kind;
-  event.text = text;
+  event.notice = what;
   state.history[event.sequence] = event;
 }
 
-// `workers` with `vms` each, and a backup node for the VMs of one of them.
+// Returns `workers` nodes with `vms` VMs each, and one backup node of the same size.
 ClusterBuilder cluster_of(int workers, int vms) {
   ClusterBuilder cluster;
   ClusterState& state = cluster.state();
   state.name = state.config.cluster.name = "prod";
-  state.time = ClusterTime{kNight};
+  state.time = ClusterTime{kNow};
   state.position.index = LogIndex(1);
   const auto room = gib(4) * static_cast<std::uint64_t>(vms);
   for (int i = 1; i <= workers; ++i) {
@@ -51,15 +55,18 @@ ClusterBuilder cluster_of(int workers, int vms) {
                    std::to_string(i / 3 + 1),
                {.on = node, .memory = gib(4), .vcpus = 2});
   }
+  std::vector<std::string> names;
   for (const auto& [id, node] : state.nodes) {
+    names.push_back(node.name);
     state.config.nodes.at(node.name).fencing = {{"bmc-" + node.name}};
     assume_devices_work(state, id);
   }
-  happened(state, 90 * 60'000, EventKind::activated, "epoch 12: all nodes");
+  add_event(state, 90 * 60'000, EventKind::view_installed,
+            notice::view_installed(12, names, std::nullopt));
   return cluster;
 }
 
-ClusterState calm() {
+ClusterState healthy() {
   return cluster_of(3, 3).build();
 }
 
@@ -67,19 +74,19 @@ ClusterState lost() {
   ClusterBuilder cluster = cluster_of(3, 3);
   cluster.lose("n1");
   ClusterState& state = cluster.state();
-  happened(state, 1200, EventKind::node_lost, "n1 was lost");
-  happened(state, 1100, EventKind::fence_started, "n2 fences n1");
+  add_event(state, 1200, EventKind::node_lost, notice::node_lost("n1"));
+  add_event(state, 1100, EventKind::fence_started, notice::fence_started("n1", "n2"));
   NodeState& node = cluster.node_state("n1");
   node.power.emplace();
   node.power->id = {Epoch(13), LogIndex(2)};
   node.power->kind = PowerOpKind::fence;
   node.power->target = cluster.host("n1");
   node.power->executor = cluster.host("n2");
-  node.power->since = ClusterTime{kNight - 1100};
+  node.power->since = ClusterTime{kNow - 1100};
   FailoverRecord& record = state.failovers[1];
   record.id = 1;
-  record.ring = ClusterTime{kNight - 1200};
-  record.activated = record.ring + Duration(12);
+  record.ring = ClusterTime{kNow - 1200};
+  record.view_installed = record.ring + Duration(12);
   record.fenced[cluster.node_id("n1")] = std::nullopt;
   return cluster.build();
 }
@@ -87,18 +94,19 @@ ClusterState lost() {
 ClusterState duplicate() {
   ClusterBuilder cluster = cluster_of(3, 3);
   cluster.run("db2", "n3");
-  happened(cluster.state(), 4000, EventKind::vm_duplicate, "db2 is active on n2 and n3");
+  add_event(cluster.state(), 4000, EventKind::vm_duplicate,
+            notice::vm_duplicate("db2", "n2", "n3"));
   return cluster.build();
 }
 
-// One of them has just been recovered, and some of its VMs are ill.
+// 6,000 VMs. Those of n1 have just been recovered, and some of them are unhealthy.
 ClusterState large() {
   ClusterBuilder cluster = cluster_of(15, 400);
   ClusterState& state = cluster.state();
   FailoverRecord& record = state.failovers[1];
   record.id = 1;
-  record.ring = ClusterTime{kNight - 60'000};
-  record.activated = record.ring + Duration(20);
+  record.ring = ClusterTime{kNow - 60'000};
+  record.view_installed = record.ring + Duration(20);
   record.fenced[cluster.node_id("n1")] = record.ring + Duration(510);
   record.done = true;
   std::int64_t number = 0;
@@ -111,12 +119,14 @@ ClusterState large() {
     recovery.to = cluster.node_id("n16");
     recovery.planned = record.ring + Duration(520);
     recovery.active = record.ring + Duration(900 + 11 * ++number);
-    happened(state, 59'100 - 11 * number, EventKind::vm_running, vm.name + " runs on n16");
+    add_event(state, 59'100 - 11 * number, EventKind::vm_running,
+              notice::vm_running(vm.name, "n16"));
     if (number % 90 != 0) continue;
     vm.holders.begin()->second.health = Health::unhealthy;
-    vm.holders.begin()->second.health_reason = "http: no answer within 5 s, three times";
+    vm.holders.begin()->second.health_reason =
+        notice::check_failed(notice::check_probe("http"), 3, "timed out");
   }
-  cluster.prove_dead("n1");
+  cluster.record_death("n1");
   return cluster.build();
 }
 
@@ -129,8 +139,8 @@ int serve(ClusterState state, bool alone, const std::string& port) {
   local.quorate = local.active = !alone;
   local.group = {NodeId(2)};
   local.detection = Duration(2200);
-  Mirror mirror(*loop.value(), [&] { return Mirror::Source{state, local, state.time}; });
-  web::Site site("n2", [&] { return mirror.look(); });
+  StateCache cache(*loop.value(), [&] { return StateCache::Source{state, local, state.time}; });
+  web::Site site("n2", [&] { return cache.responder(); });
   HttpServerOptions options;
   options.listen = "127.0.0.1:" + port;
   options.log = [](const std::string& line) { std::fprintf(stderr, "%s\n", line.c_str()); };
@@ -149,14 +159,16 @@ int serve(ClusterState state, bool alone, const std::string& port) {
 
 }  // namespace
 
-int main(int count, char** words) {
-  const std::map<std::string, std::function<ClusterState()>> states = {
-      {"calm", calm},   {"lost", lost},  {"duplicate", duplicate},
-      {"large", large}, {"alone", calm}};
-  const auto wanted = states.find(count > 1 ? words[1] : "");
+int main(int count, char** arguments) {
+  const std::map<std::string, std::function<ClusterState()>> states = {{"healthy", healthy},
+                                                                       {"lost", lost},
+                                                                       {"duplicate", duplicate},
+                                                                       {"large", large},
+                                                                       {"alone", healthy}};
+  const auto wanted = states.find(count > 1 ? arguments[1] : "");
   if (wanted == states.end()) {
-    std::fputs("usage: web-states calm|lost|duplicate|large|alone [PORT]\n", stderr);
+    std::fputs("usage: web-states healthy|lost|duplicate|large|alone [PORT]\n", stderr);
     return 2;
   }
-  return serve(wanted->second(), wanted->first == "alone", count > 2 ? words[2] : "0");
+  return serve(wanted->second(), wanted->first == "alone", count > 2 ? arguments[2] : "0");
 }

@@ -1,15 +1,15 @@
-// Keeps the page as fresh as the cluster, and follows its links and forms without loading it anew.
-// The server makes the page; this only puts what is new into its place. Without it all works, too.
+// Updates the page when the cluster changes, and follows links and forms without a full reload. The
+// server renders all HTML, so the page also works without this script.
 "use strict";
 
 const live = () => document.getElementById("live");
 let busy = false;
-let again = false;
+let outdated = false;
 
-// Makes `old` what `next` is, and touches only what differs: what is focused, selected or unfolded
-// stays so.
-function become(old, next) {
-  if (old.isEqualNode(next) || old.hasAttribute("data-own")) return;
+// Changes the element `old` to match `next`. Only the differences are applied, which preserves the
+// focus, the text selection and expanded lists.
+function patch(old, next) {
+  if (old.isEqualNode(next) || old.hasAttribute("data-preserve")) return;
   const keeps = (name) => name === "open" && old.nodeName === "DETAILS";
   for (const { name } of [...old.attributes]) {
     if (!next.hasAttribute(name) && !keeps(name)) old.removeAttribute(name);
@@ -20,15 +20,15 @@ function become(old, next) {
   const named = new Map([...old.children].filter((child) => child.id).map((child) => [child.id, child]));
   let place = old.firstChild;
   for (const child of [...next.childNodes]) {
-    const alike = place && place.nodeName === child.nodeName && !place.id ? place : null;
-    const found = child.id ? named.get(child.id) : alike;
+    const similar = place && place.nodeName === child.nodeName && !place.id ? place : null;
+    const found = child.id ? named.get(child.id) : similar;
     if (!found) {
       old.insertBefore(child, place);
       continue;
     }
     if (found === place) place = place.nextSibling;
     else old.insertBefore(found, place);
-    if (found.nodeType === Node.ELEMENT_NODE) become(found, child);
+    if (found.nodeType === Node.ELEMENT_NODE) patch(found, child);
     else if (found.nodeValue !== child.nodeValue) found.nodeValue = child.nodeValue;
   }
   while (place) {
@@ -38,28 +38,28 @@ function become(old, next) {
   }
 }
 
-// One request at a time; what changes meanwhile is fetched after it.
+// Sends one request at a time. A call during a request causes one more request afterwards.
 async function refresh() {
-  again = true;
+  outdated = true;
   if (busy) return;
   busy = true;
   try {
-    while (again) {
-      again = false;
-      const answer = await fetch(location.href);
-      if (!answer.ok) throw new Error(await answer.text());
-      const next = new DOMParser().parseFromString(await answer.text(), "text/html");
+    while (outdated) {
+      outdated = false;
+      const response = await fetch(location.href);
+      if (!response.ok) throw new Error(await response.text());
+      const next = new DOMParser().parseFromString(await response.text(), "text/html");
       document.title = next.title;
-      become(document.body, next.body);
+      patch(document.body, next.body);
     }
   } catch (error) {
-    lost();
+    markDisconnected();
   } finally {
     busy = false;
   }
 }
 
-// Shows another address; what was typed or ticked for the one before does not count there.
+// Shows the current URL, and discards form input that belongs to the previous one.
 async function show() {
   await refresh();
   for (const form of document.forms) form.reset();
@@ -76,7 +76,7 @@ document.addEventListener("click", (event) => {
   const link = event.target.closest("a[href]");
   const plain = event.button === 0 && !(event.metaKey || event.ctrlKey || event.shiftKey || event.altKey);
   if (!link || !plain || link.origin !== location.origin || link.pathname !== location.pathname) return;
-  if (link.search === location.search) return; // a place on this page
+  if (link.search === location.search) return; // an anchor on this page
   event.preventDefault();
   visit(link.href);
 });
@@ -95,11 +95,11 @@ document.addEventListener("keydown", (event) => {
 
 addEventListener("popstate", show);
 
-// What stands here must never look fresh when it is not.
-function lost() {
+// Outdated data must never appear to be current.
+function markDisconnected() {
   if (live().className === "lost") return;
   live().className = "lost";
-  live().textContent = "No contact since " + new Date().toISOString().slice(11, 19) + " UTC: this is old.";
+  live().textContent = `Disconnected since ${new Date().toISOString().slice(11, 19)} UTC. The data is outdated.`;
 }
 
 let stream = null;
@@ -111,11 +111,11 @@ function listen() {
   stream.addEventListener("open", async () => {
     live().textContent = "";
     live().className = "on";
-    refresh(); // for what has happened before
+    refresh(); // the state may have changed before the stream was opened
   });
   stream.addEventListener("changed", refresh);
   stream.addEventListener("error", () => {
-    lost();
+    markDisconnected();
     if (stream && stream.readyState === EventSource.CLOSED) setTimeout(listen, 5000);
   });
 }

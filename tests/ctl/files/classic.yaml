@@ -1,4 +1,4 @@
-# Three hosts with three VMs each, and n4 that can run all nine.
+# Three nodes run three VMs each, and n4 can run all nine.
 cluster:
   name: classic
   reserve: { host_failures: 1 }

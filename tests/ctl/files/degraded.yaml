@@ -1,4 +1,4 @@
-# n4 takes the VMs of one host at their full memory, those of two in degraded mode.
+# n4 can run the VMs of one node with their full memory, and those of two in degraded mode.
 cluster:
   name: degraded
   fencing: { min_healthy: 25% }

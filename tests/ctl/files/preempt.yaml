@@ -1,4 +1,4 @@
-# Only without ci can one host take what both run.
+# One node can run the VMs of both nodes only if ci is preempted.
 nodes:
   n1: { capacity: { memory: 16GiB, vcpus: 8 } }
   n2: { capacity: { memory: 16GiB, vcpus: 8 } }

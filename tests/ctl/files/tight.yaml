@@ -1,4 +1,4 @@
-# One host is not enough for what both run.
+# One node cannot run the VMs of both nodes.
 nodes:
   n1: { capacity: { memory: 16GiB, vcpus: 8 } }
   n2: { capacity: { memory: 16GiB, vcpus: 8 } }

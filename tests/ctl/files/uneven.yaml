@@ -1,4 +1,4 @@
-# Two hosts and no wish where VMs run: only the load speaks for a move.
+# Two nodes without placement preferences, so only the load can justify a migration.
 cluster:
   name: uneven
   reserve: { host_failures: 0 }

@@ -1,37 +1,41 @@
-// What people are told of a failover: its costs, why it hangs, and nothing that is not so.
+#include "clusterd/ctl/failover.h"
+
 #include <catch2/catch.hpp>
 
 #include "clusterd/ctl/failover_costs.h"
-#include "clusterd/ctl/post_mortem.h"
-#include "clusterd/ctl/show.h"
+#include "clusterd/ctl/format.h"
+
+namespace failover_test {
+
+using namespace clusterd::ctl;
+using clusterd::Duration;
 
 namespace {
 
-using namespace clusterd::ctl;
+constexpr Duration kDetection{5100};
 
 // n1 was lost with two VMs, which started one after the other.
-Json failovers() {
-  return Json::parse(R"({"detection_ms": 5100, "failovers": [
+Json recovered() {
+  return Json::parse(R"(
       {"id": 12, "ring_at": "2026-12-17T03:12:00.000Z", "ring_at_ms": 1000000, "coordinator": "n2",
        "done": true,
-       "lost": [{"node": "n1", "fenced_ms": 7000, "proof": "bmc-n1 says off", "found_off_ms": null,
-                 "cut_off": ""}],
+       "lost": [{"node": "n1", "fenced_ms": 7000, "confirmation": {"message": "CONFIRMATION"},
+                 "found_off_ms": null, "cut_off": null}],
        "vms": [{"vm": "a", "from": "n1", "to": "n4", "planned_ms": 7010, "active_ms": 9000,
                 "create_returned_ms": 9000, "agent_ms": null},
                {"vm": "b", "from": "n1", "to": "n4", "planned_ms": 9010, "active_ms": 12000,
                 "create_returned_ms": 12000, "agent_ms": null}],
-       "phases_ms": {"ring": 0, "activated": 12, "fenced": 7000, "planned": 9010,
+       "phases_ms": {"ring": 0, "view_installed": 12, "fenced": 7000, "planned": 9010,
                      "first_active": 9000, "last_active": 12000, "create_returned": 12000,
-                     "agents": null}}]})");
+                     "agents": null}})");
 }
 
-// Nobody has proven its death, and nothing was started.
-Json unproven(bool done) {
-  Json all = failovers();
-  Json& record = all.at("failovers").at(0);
+// n1 is not confirmed dead, and no VM was started.
+Json unconfirmed(bool done) {
+  Json record = recovered();
   record["done"] = done;
   record["lost"][0]["fenced_ms"] = nullptr;
-  record["lost"][0]["proof"] = "";
+  record["lost"][0]["confirmation"] = nullptr;
   for (Json& vm : record["vms"]) {
     for (const char* key : {"to", "planned_ms", "active_ms", "create_returned_ms"}) {
       vm[key] = nullptr;
@@ -41,97 +45,103 @@ Json unproven(bool done) {
        {"fenced", "planned", "first_active", "last_active", "create_returned"}) {
     record["phases_ms"][phase] = nullptr;
   }
-  return all;
+  return record;
 }
 
-Json settings() {
+Json fencing_config() {
   return Json::parse(R"({"nodes": {"n1": {"fencing": [["bmc-n1"]]}},
                          "fence_devices": {"bmc-n1": {"options": {"power_wait": "5"}}}})");
 }
 
-Json event(std::int64_t at_ms, const char* kind, const char* text) {
+Json event_json(std::int64_t at_ms, const char* kind, const char* message) {
   return {{"at", "2026-12-17T03:12:00.000Z"},
           {"at_ms", at_ms},
           {"kind", kind},
-          {"text", text},
+          {"message", message},
           {"by", nullptr}};
 }
 
-bool has(const std::string& text, const std::string& part) {
-  return text.find(part) != std::string::npos;
+std::string plain_text(const Json& record) {
+  return format_failover(record, kDetection, fencing_config());
+}
+
+std::string markdown_text(const Json& record, const Json& events = Json::array()) {
+  return format_failover_report(record, kDetection, fencing_config(), events);
 }
 
 }  // namespace
 
-TEST_CASE("failover costs: what each part took, and what other settings would have saved") {
-  const FailoverCosts costs = costs_of(failovers().at("failovers").at(0), 5100, settings());
-  CHECK(costs.down == 17100);
-  std::int64_t sum = 0;
-  for (const auto& part : costs.parts) sum += part.took;
-  CHECK(sum == costs.down);
-  REQUIRE(costs.others.size() == 4);
-  CHECK(costs.others[0].took == 17100 - 2900);  // a token of 1 s
-  CHECK(costs.others[1].took == 17100 - 6988);  // proven dead when the others had agreed
-  CHECK(costs.others[2].took == 17100 - 5000);  // power_wait
-  CHECK(costs.others[3].took == 17100 - 2000);  // b did not wait for a
+TEST_CASE("failover: the phases add up to the downtime, and each alternative shortens it") {
+  const FailoverCosts costs = analyze_failover(recovered(), kDetection, fencing_config());
+  CHECK(costs.downtime == Duration(17100));
+  Duration sum{0};
+  for (const auto& phase : costs.phases) sum += phase.duration;
+  CHECK(sum == costs.downtime);
+  REQUIRE(costs.alternatives.size() == 4);
+  CHECK(costs.alternatives[0].downtime.count() == 17100 - 2900);  // a token of 1 s
+  CHECK(costs.alternatives[1].downtime.count() == 17100 - 6988);  // confirmed with the new view
+  CHECK(costs.alternatives[2].downtime.count() == 17100 - 5000);  // no power_wait
+  CHECK(costs.alternatives[3].downtime.count() == 17100 - 2000);  // b starts together with a
 }
 
-TEST_CASE("failover costs: a host that lived could not have been found off early") {
-  Json record = failovers().at("failovers").at(0);
-  record["lost"][0]["cut_off"] = "it writes on san-a";
-  CHECK(costs_of(record, 5100, settings()).others.size() == 3);
+TEST_CASE("failover: the power pre-check is no alternative for a node that was only isolated") {
+  Json record = recovered();
+  record["lost"][0]["cut_off"] = {{"message", "HEARTBEAT"}};
+  CHECK(analyze_failover(record, kDetection, fencing_config()).alternatives.size() == 3);
+  CHECK_THAT(plain_text(record), Catch::Contains("HEARTBEAT"));
 }
 
-TEST_CASE("failover costs: nothing is compared while VMs are down, or nobody knows the token") {
-  CHECK(costs_of(unproven(false).at("failovers").at(0), 5100, settings()).others.empty());
-  CHECK(costs_of(failovers().at("failovers").at(0), 0, settings()).others.empty());
+TEST_CASE("failover: there are no alternatives while VMs are down or the token is unknown") {
+  CHECK(analyze_failover(unconfirmed(false), kDetection, fencing_config()).alternatives.empty());
+  CHECK(analyze_failover(recovered(), Duration(0), fencing_config()).alternatives.empty());
 }
 
-TEST_CASE("failover show: both forms tell the same costs") {
-  const std::string plain = show_failover(failovers(), settings());
-  const std::string report = post_mortem(failovers(), {{"events", Json::array()}}, settings());
-  CHECK(has(plain, "n1 was proven dead 7.0 s after the new ring: bmc-n1 says off\n"));
-  CHECK(has(report, "n1 was proven dead 7.0 s after the new ring: bmc-n1 says off\n"));
-  CHECK(has(plain, "\nits death was proven" + std::string(22, ' ') + "7.0 s\n"));
-  CHECK(has(report, "| what | took |\n|---|---|\n"));
-  CHECK(has(report, "| its death was proven | 7.0 s |\n"));
-  CHECK(has(report, "| fence devices without `power_wait` and `delay` | 12.1 s |\n"));
+TEST_CASE("failover: the text and the Markdown report show the same confirmation and durations") {
+  const FailoverCosts costs = analyze_failover(recovered(), kDetection, fencing_config());
+  const std::string confirmation = format_lost_node(recovered().at("lost").at(0), true);
+  CHECK_THAT(confirmation, Catch::Contains(" 7 s ") && Catch::Contains("CONFIRMATION"));
+  CHECK_THAT(plain_text(recovered()), Catch::Contains(confirmation) &&
+                                          Catch::Contains(phase_table(costs).str()) &&
+                                          Catch::Contains(alternative_table(costs).str()));
+  CHECK_THAT(markdown_text(recovered()), Catch::Contains(confirmation) &&
+                                             Catch::Contains(phase_table(costs).markdown()) &&
+                                             Catch::Contains(" | 12.1 s |\n"));
 }
 
-TEST_CASE("failover show: a host that was found off early, and how early") {
-  Json all = failovers();
-  Json& lost = all.at("failovers").at(0).at("lost").at(0);
-  lost["found_off_ms"] = -800;
-  CHECK(has(show_failover(all, settings()), "\nthat proof was ready 0.8 s before the new ring\n"));
-  lost["found_off_ms"] = 300;
-  CHECK(has(show_failover(all, settings()), "\nthat proof was ready 0.3 s after the new ring\n"));
+TEST_CASE("failover: the output shows whether a node was found off before or after the new ring") {
+  Json record = recovered();
+  record["lost"][0]["found_off_ms"] = -800;
+  CHECK_THAT(plain_text(record), Catch::Contains(" 0.8 s before "));
+  record["lost"][0]["found_off_ms"] = 300;
+  CHECK_THAT(plain_text(record), Catch::Contains(" 0.3 s after "));
 }
 
-TEST_CASE("failover show: one that hangs tells why") {
-  const Json history = {
-      {"events", {event(1'090'000, "fence_failed", "fencing n1 failed: no answer")}}};
-  const std::string report = post_mortem(unproven(false), history, settings());
-  CHECK(has(report, "Not all of them run again yet."));
-  CHECK(has(report, "n1 is not proven dead yet\n"));
-  CHECK(has(report, "- 90.0 s: fencing n1 failed: no answer\n"));
+TEST_CASE("failover: the report of an unfinished failover includes all later events") {
+  const Json events = Json::array({event_json(1'090'000, "fence_failed", "FENCE FAILED")});
+  CHECK_THAT(markdown_text(unconfirmed(false), events),
+             Catch::Contains(format_lost_node(unconfirmed(false).at("lost").at(0), false)) &&
+                 Catch::Contains("| a | n1 | - | still down |\n") &&
+                 Catch::Contains("- 90 s: FENCE FAILED\n"));
 }
 
-TEST_CASE("failover show: a host that came back was not proven dead, and nothing is under way") {
-  const Json history = {{"events",
-                         {event(1'004'000, "node_joined", "n1 joins"),
-                          event(1'004'100, "failover_done", "failover 12 is over"),
-                          event(1'900'000, "order", "something else")}}};
-  const std::string report = post_mortem(unproven(true), history, settings());
-  CHECK(has(report, "None of them had to start elsewhere."));
-  CHECK(has(report, "n1 was not proven dead: it came back, or nobody wanted its VMs any more\n"));
-  CHECK(has(report, "- 4.0 s: n1 joins\n"));
-  CHECK_FALSE(has(report, "something else"));
-  CHECK(has(show_failover(unproven(true), settings()), "n1 was not proven dead: it came back"));
+TEST_CASE("failover: the report ends when the node rejoins without having been confirmed dead") {
+  const Json events = {event_json(1'004'000, "node_joined", "JOINED"),
+                       event_json(1'004'100, "failover_done", "FINISHED"),
+                       event_json(1'900'000, "command", "UNRELATED")};
+  const Json lost = unconfirmed(true).at("lost").at(0);
+  const std::string rejoined = format_lost_node(lost, true);
+  CHECK(rejoined != format_lost_node(lost, false));
+  CHECK_THAT(markdown_text(unconfirmed(true), events),
+             Catch::Contains("0 of 2 VMs") && Catch::Contains(rejoined) &&
+                 Catch::Contains("- 4 s: JOINED\n") && !Catch::Contains("UNRELATED"));
+  CHECK_THAT(plain_text(unconfirmed(true)), Catch::Contains(rejoined));
 }
 
-TEST_CASE("history: a line has the time as --since takes it, and who gave the order") {
-  Json order = event(1, "order", "node drain n1");
-  CHECK(event_line(order) == "2026-12-17T03:12:00.000Z  node drain n1\n");
-  order["by"] = "alice on n2";
-  CHECK(event_line(order) == "2026-12-17T03:12:00.000Z  node drain n1 (alice on n2)\n");
+TEST_CASE("history: a line has the time in the format of --since, and the user of a command") {
+  Json events = Json::array({event_json(1, "command", "node drain n1")});
+  CHECK(format_events(events) == "2026-12-17T03:12:00.000Z  node drain n1\n");
+  events[0]["by"] = "alice on n2";
+  CHECK(format_events(events) == "2026-12-17T03:12:00.000Z  node drain n1 (alice on n2)\n");
 }
+
+}  // namespace failover_test

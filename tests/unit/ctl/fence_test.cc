@@ -1,29 +1,38 @@
-// What `fence-test` makes of the devices' answers.
 #include "clusterd/ctl/fence_test.h"
 
 #include <catch2/catch.hpp>
 
+#include "clusterd/codec/json_notice.h"
+#include "clusterd/notices/ctl.h"
+
+namespace fence_test {
+
 using namespace clusterd::ctl;
 
-TEST_CASE("fence-test: \"off\" is a problem where the host is alive, and only there") {
+TEST_CASE("fence-test: a device that reports off fails only if its node is running") {
   Json test = Json::parse(R"({"nodes": [
-    {"node": "n1", "devices": [{"device": "bmc-n1", "power": "off", "ok": true, "problem": ""}]},
+    {"node": "n1", "devices": [{"device": "bmc-n1", "power": "off", "ok": true, "problem": null}]},
     {"node": "n2", "devices": [
-      {"device": "bmc-n2", "power": "on", "ok": true, "problem": ""},
-      {"device": "pdu-n2", "power": "off", "ok": true, "problem": ""},
-      {"device": "pdu-x", "power": "off", "ok": false, "problem": "no such plug"}]}]})");
-  Json status = Json::parse(R"({"nodes": [{"name": "n1", "state": "left"},
+      {"device": "bmc-n2", "power": "on", "ok": true, "problem": null},
+      {"device": "pdu-n2", "power": "off", "ok": true, "problem": null},
+      {"device": "pdu-x", "power": "off", "ok": false,
+       "problem": {"code": "external_message"}}]}]})");
+  Json status = Json::parse(R"({"nodes": [{"name": "n1", "state": "offline"},
                                           {"name": "n2", "state": "maintenance"}]})");
-  CHECK(contradict(test, status));
-  const Json& living = test["nodes"][1]["devices"];
+  CHECK(mark_false_power_off(test, status));
+  Json& devices = test["nodes"][1]["devices"];
   CHECK(test["nodes"][0]["devices"][0]["ok"] == true);
-  CHECK(living[0]["ok"] == true);
-  CHECK(living[1]["ok"] == false);
-  CHECK(living[1]["problem"] ==
-        "pdu-n2: says off although n2 is alive: it is wired to another host, or lies");
-  CHECK(living[2]["problem"] == "no such plug");
+  CHECK(devices[0]["ok"] == true);
+  CHECK(devices[1]["ok"] == false);
+  CHECK(devices[1]["problem"] ==
+        clusterd::notice_json(clusterd::notice::ctl_fence_false_off("pdu-n2", "n2")));
+  CHECK(devices[2]["problem"]["code"] == "external_message");
 
+  devices[1]["ok"] = true;
   status["nodes"][1]["state"] = "lost";
-  test["nodes"][1]["devices"][1]["ok"] = true;
-  CHECK_FALSE(contradict(test, status));
+  CHECK_FALSE(mark_false_power_off(test, status));
+  status["nodes"][1]["state"] = "daemon_down";
+  CHECK(mark_false_power_off(test, status));
 }
+
+}  // namespace fence_test

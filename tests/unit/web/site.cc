@@ -1,13 +1,19 @@
-// What web_listen serves: the API as its own description has it, and a page that shows the same.
+// Tests the API against its OpenAPI description, and the page that shows the same data.
 #include "clusterd/web/site.h"
 
 #include <catch2/catch.hpp>
+#include <fstream>
 #include <nlohmann/json.hpp>
 
-#include "clusterd/runtime/answers.h"
+#include "clusterd/model/api/names.h"
+#include "clusterd/notices/core.h"
+#include "clusterd/runtime/read_requests.h"
 #include "clusterd/web/api.h"
 #include "clusterd/web/assets.h"
 #include "tests/support/cluster_builder.h"
+#include "tests/support/source_file.h"
+
+namespace site_test {
 
 using namespace clusterd;
 using namespace clusterd::test;
@@ -15,10 +21,10 @@ using Json = nlohmann::json;
 
 namespace {
 
-// Two hosts, one of them just proven dead: its VM waits, and a failover is under way.
-class Shown {
+// A cluster in a failover: n1 is confirmed dead, web1 is starting on n2, and big fits on no node.
+class SiteFixture {
  public:
-  Shown() {
+  SiteFixture() {
     cluster.node("n1").node("n2").backup("n3").vm("web1", {.on = "n1"}).vm("db1", {.on = "n2"});
     cluster.vm("big", {.on = "n1", .memory = gib(500)});
     ClusterState& state = cluster.state();
@@ -28,14 +34,14 @@ class Shown {
     event.kind = EventKind::node_lost;
     event.node = cluster.node_id("n1");
     event.vm = cluster.vm_id("web1");
-    event.text = "<script>alert('n1')</script>";
+    event.notice = notice::external_message("<script>alert('n1')</script>");
     FailoverRecord& record = state.failovers[1];
     record.id = 1;
-    record.ring = record.activated = state.time;
+    record.ring = record.view_installed = state.time;
     record.fenced[cluster.node_id("n1")] = state.time + Duration(500);
     record.names[cluster.vm_id("web1")] = "web1";
     record.vms[cluster.vm_id("web1")].planned = state.time + Duration(510);
-    cluster.prove_dead("n1");
+    cluster.record_death("n1");
     VmState& vm = cluster.vm_state("web1");
     vm.operation.emplace();
     vm.operation->executor = cluster.host("n2");
@@ -43,22 +49,21 @@ class Shown {
     vm.operation->deadline = state.time + Duration(60'000);
   }
 
-  HttpAnswer get(const std::string& path,
-                 std::vector<std::pair<std::string, std::string>> query = {}) {
+  HttpResponse get(const std::string& path, web::Parameters query = {}) {
     return site.get({path, std::move(query), {}});
   }
-  ControlReply ask(const ControlRequest& request) {
+  ControlReply query_daemon(const ControlRequest& request) {
     LocalView local;
     local.in_view = local.quorate = local.active = true;
-    return answer(request, cluster.state(), local, cluster.state().time, reserve);
+    return serve_query(request, cluster.state(), local, cluster.state().time, reserve);
   }
 
   ClusterBuilder cluster;
   ReserveWatch reserve;
-  std::size_t looks = 0;
+  std::size_t snapshots = 0;
   web::Site site{"n2", [this] {
-                   ++looks;
-                   return [this](const ControlRequest& request) { return ask(request); };
+                   ++snapshots;
+                   return [this](const ControlRequest& request) { return query_daemon(request); };
                  }};
 };
 
@@ -66,7 +71,7 @@ Json description() {
   return Json::parse(web::asset("openapi.json"));
 }
 
-// Every key of an answer is described, and every one that is described is there.
+// Checks that `value` has exactly the keys and the types of `schema`.
 void check_shape(const Json& document, Json schema, const Json& value, const std::string& path) {
   if (schema.contains("$ref")) {
     const std::string name = schema.at("$ref").get<std::string>().substr(1);
@@ -87,24 +92,24 @@ void check_shape(const Json& document, Json schema, const Json& value, const std
     CHECK((type == "string"    ? value.is_string()
            : type == "boolean" ? value.is_boolean()
                                : value.is_number_integer()));
-    const Json words = schema.value("enum", Json::array({value}));
-    CHECK(std::find(words.begin(), words.end(), value) != words.end());
+    const Json allowed = schema.value("enum", Json::array({value}));
+    CHECK(std::find(allowed.begin(), allowed.end(), value) != allowed.end());
     return;
   }
   REQUIRE(value.is_object());
   const Json properties = schema.value("properties", Json::object());
   for (const auto& [key, one] : value.items()) {
-    INFO(path << "." << key << " is answered and not described");
+    INFO(path << "." << key << " is in the response but not in the schema");
     REQUIRE((properties.contains(key) || properties.empty()));
     if (!properties.empty()) check_shape(document, properties.at(key), one, path + "." + key);
   }
   for (const auto& [key, one] : properties.items()) {
-    INFO(path << "." << key << " is described and not answered");
+    INFO(path << "." << key << " is in the schema but not in the response");
     CHECK(value.contains(key));
   }
 }
 
-std::string filled(std::string path) {
+std::string with_path_parameters(std::string path) {
   for (const auto& [part, value] : {std::pair{"{name}", "web1"}, {"{id}", "1"}}) {
     const std::size_t at = path.find(part);
     if (at != path.npos) path.replace(at, std::string(part).size(), value);
@@ -112,25 +117,50 @@ std::string filled(std::string path) {
   return path;
 }
 
+// Checks that an enum of the OpenAPI document, and the reference of states, list every value.
+template <class Enum>
+void check_values_documented(const std::string& property) {
+  std::ifstream file(source_file("docs/reference/states.md"));
+  const std::string reference{std::istreambuf_iterator<char>(file), {}};
+  Json names = Json::array();
+  for (const Enum value : all_values<Enum>()) {
+    const std::string name(name_of(value));
+    names.push_back(name);
+    INFO("docs/reference/states.md should list " << name);
+    CHECK(reference.find("`" + name + "`") != std::string::npos);
+  }
+  CHECK(description().at(Json::json_pointer("/components/schemas/" + property + "/enum")) == names);
+}
+
 }  // namespace
 
-TEST_CASE("web: openapi.json describes what is answered, and all of it") {
-  Shown shown;
+TEST_CASE("web: openapi.json and the reference list every state and every kind") {
+  check_values_documented<NodeStatus>("Node/properties/state");
+  check_values_documented<VmStatus>("Vm/properties/state");
+  check_values_documented<Health>("Vm/properties/health");
+  check_values_documented<DesiredState>("Vm/properties/desired");
+  check_values_documented<OperationKind>("Operation/properties/kind");
+  check_values_documented<EventKind>("Event/properties/kind");
+  check_values_documented<StartError>("StartError/properties/code");
+}
+
+TEST_CASE("web: openapi.json describes every route and every key of its response") {
+  SiteFixture fixture;
   const Json document = description();
   for (const auto& [path, item] : document.at("paths").items()) {
     INFO(path);
-    CHECK(item.size() == 1);  // nothing but GET
-    const auto query = path == "/api/v1/what-if"
-                           ? std::vector<std::pair<std::string, std::string>>{{"down", "n2"}}
-                           : std::vector<std::pair<std::string, std::string>>{};
-    const HttpAnswer answer = shown.get(filled(path), query);
-    REQUIRE(answer.status == 200);
+    CHECK(item.size() == 1);  // only GET
+    const auto query =
+        path == "/api/v1/what-if" ? web::Parameters{{"down", "n2"}} : web::Parameters{};
+    const HttpResponse serve_query = fixture.get(with_path_parameters(path), query);
+    REQUIRE(serve_query.status == 200);
     const Json& content = item.at("get").at("responses").at("200").at("content");
-    if (answer.stream) {
+    if (serve_query.stream) {
       CHECK(content.contains("text/event-stream"));
       continue;
     }
-    check_shape(document, content.at(answer.type).at("schema"), Json::parse(answer.body), path);
+    check_shape(document, content.at(serve_query.type).at("schema"), Json::parse(serve_query.body),
+                path);
   }
   for (const web::Route& route : web::routes()) {
     INFO(route.path);
@@ -144,94 +174,102 @@ TEST_CASE("web: openapi.json describes what is answered, and all of it") {
   }
 }
 
-TEST_CASE("web: the API says what clusterctl --json says") {
-  Shown shown;
-  CHECK(shown.get("/api/v1/what-if", {{"down", "n2"}, {"down", "n3"}}).body ==
-        shown.ask(WhatIf{{"n2", "n3"}, {}}).json);
-  CHECK(shown.get("/api/v1/vms/web1/explain").body == shown.ask(ExplainVm{"web1"}).json);
-  const std::string all = shown.get("/api/v1/history").body;
-  CHECK(all == shown.ask(GetHistory{}).json);
-  CHECK(shown.get("/api/v1/history", {{"since", "1970-01-01T00:16:40.000Z"}}).body == all);
-  for (const auto& [name, value] :
-       std::vector<std::pair<std::string, std::string>>{{"after", "1"},
-                                                        {"since", "1970-01-01T00:16:40.001Z"},
-                                                        {"until", "1970-01-01T00:16:39Z"},
-                                                        {"vm", "db1"},
-                                                        {"node", "n2"}}) {
+TEST_CASE("web: the API returns the same JSON as clusterctl --json") {
+  SiteFixture fixture;
+  CHECK(fixture.get("/api/v1/what-if", {{"down", "n2"}, {"down", "n3"}}).body ==
+        fixture.query_daemon(WhatIf{{"n2", "n3"}, {}}).payload);
+  CHECK(fixture.get("/api/v1/vms/web1/explain").body ==
+        fixture.query_daemon(ExplainVm{"web1"}).payload);
+  const std::string all = fixture.get("/api/v1/history").body;
+  CHECK(all == fixture.query_daemon(GetHistory{}).payload);
+  CHECK(fixture.get("/api/v1/history", {{"since", "1970-01-01T00:16:40.000Z"}}).body == all);
+  for (const auto& [name, value] : web::Parameters{{"after", "1"},
+                                                   {"since", "1970-01-01T00:16:40.001Z"},
+                                                   {"until", "1970-01-01T00:16:39Z"},
+                                                   {"vm", "db1"},
+                                                   {"node", "n2"}}) {
     INFO(name);
-    CHECK(shown.get("/api/v1/history", {{name, value}}).body == R"({"events":[],"more":false})");
+    CHECK(fixture.get("/api/v1/history", {{name, value}}).body == R"({"events":[],"more":false})");
   }
 }
 
-TEST_CASE("web: what means nothing is refused with a reason") {
-  Shown shown;
-  const auto status = [&](const std::string& path, const std::string& name = "",
-                          const std::string& value = "") {
-    const HttpAnswer answer = name.empty() ? shown.get(path) : shown.get(path, {{name, value}});
-    if (answer.type == std::string("application/json")) {
-      CHECK_FALSE(Json::parse(answer.body).value("error", "").empty());
-    }
-    return answer.status;
+TEST_CASE("web: an invalid request is rejected with a code and a message") {
+  SiteFixture fixture;
+  const auto error = [&](const std::string& path, web::Parameters query = {}) {
+    const HttpResponse response = fixture.get(path, std::move(query));
+    const Json body = Json::parse(response.body);
+    CHECK_FALSE(body.value("error", "").empty());
+    return std::to_string(response.status) + " " + body.value("code", "");
   };
-  CHECK(status("/api/v1/vms/nobody/explain") == 404);
-  CHECK(status("/api/v1/vms//explain") == 404);
-  CHECK(status("/api/v1/what-if", "down", "n9") == 404);
-  CHECK(status("/api/v1/statu") == 404);
-  CHECK(status("/../../etc/passwd") == 404);
-  CHECK(status("/page.html") == 404);
-  CHECK(status("/api/v1/status", "x", "1") == 400);
-  CHECK(status("/api/v1/history", "after", "-1") == 400);
-  CHECK(status("/api/v1/history", "since", "yesterday") == 400);
-  CHECK(status("/api/v1/failovers/x") == 400);
-  CHECK(status("/api/v1/events", "after", "x") == 400);
+  CHECK(error("/api/v1/vms/missing/explain") == "404 unknown_vm");
+  CHECK(error("/api/v1/vms//explain") == "404 api_unknown_path");
+  CHECK(error("/api/v1/what-if", {{"down", "n9"}}) == "404 unknown_node");
+  CHECK(error("/api/v1/statu") == "404 api_unknown_path");
+  CHECK(error("/api/v1/status", {{"x", "1"}}) == "400 api_unknown_parameter");
+  CHECK(error("/api/v1/history", {{"after", "-1"}}) == "400 api_invalid_number");
+  CHECK(error("/api/v1/history", {{"since", "yesterday"}}) == "400 api_invalid_time");
+  CHECK(error("/api/v1/failovers/x") == "400 api_invalid_number");
+  CHECK(error("/api/v1/events", {{"after", "x"}}) == "400 api_invalid_number");
+  CHECK(fixture.get("/../../etc/passwd").status == 404);
+  CHECK(fixture.get("/page.html").status == 404);
 }
 
-TEST_CASE("web: the page shows what is wrong, and nothing that the cluster says becomes markup") {
-  Shown shown;
-  const HttpAnswer answer =
-      shown.get("/", {{"vm", "web1"}, {"down", "n2"}, {"of_vm", "\"><b>"}, {"hours", "0"}});
-  CHECK(answer.status == 200);
+TEST_CASE("web: the page shows a failover in progress, and escapes all external text") {
+  SiteFixture fixture;
+  const HttpResponse response =
+      fixture.get("/", {{"vm", "web1"}, {"down", "n2"}, {"history_vm", "\"><b>"}, {"hours", "0"}});
+  CHECK(response.status == 200);
   for (const char* part :
-       {"2 VMs do not run yet", "starting on n2", "n1</h3>", "dead", "big", "&lt;script&gt;alert(",
-        "value=\"&quot;&gt;&lt;b&gt;\"", "&amp;of_vm=%22%3E%3Cb%3E"}) {
+       {R"(data-code="vms_starting")", R"(data-kind="start" data-node="n2")",
+        R"(id="node-n1" class="off" data-state="dead")", R"(data-state="pending")", ">big</a>",
+        R"(id="failover-1" data-code="incomplete")", "&lt;script&gt;alert(",
+        R"(value="&quot;&gt;&lt;b&gt;")", "&amp;history_vm=%22%3E%3Cb%3E"}) {
     INFO(part);
-    CHECK(answer.body.find(part) != std::string::npos);
+    CHECK(response.body.find(part) != std::string::npos);
   }
-  CHECK(answer.body.find("<script>") == std::string::npos);
-  CHECK(answer.body.find("{{") == std::string::npos);
-  CHECK(shown.get("/", {{"vm", "nobody"}, {"down", "n9"}}).body.find("there is no VM nobody") !=
-        std::string::npos);
+  for (const char* part : {"<script>", "{{", R"(data-code="")"}) {
+    INFO(part);
+    CHECK(response.body.find(part) == std::string::npos);
+  }
 }
 
-TEST_CASE("web: a request costs one look at the state, whatever it shows") {
-  Shown shown;
-  const HttpAnswer page = shown.get("/", {{"vm", "web1"}, {"down", "n2"}, {"drain", "n3"}});
-  CHECK(shown.looks == 1);
+TEST_CASE("web: the page reports a selected VM or node that does not exist") {
+  const std::string page = SiteFixture().get("/", {{"vm", "missing"}, {"down", "n9"}}).body;
+  CHECK(page.find(R"(data-code="unknown_vm")") != std::string::npos);
+  CHECK(page.find(R"(data-code="unknown_node")") != std::string::npos);
+}
+
+TEST_CASE("web: a request takes at most one snapshot of the state") {
+  SiteFixture fixture;
+  const HttpResponse page = fixture.get("/", {{"vm", "web1"}, {"down", "n2"}, {"drain", "n3"}});
+  CHECK(fixture.snapshots == 1);
   CHECK(page.body.find("name=\"drain\" value=\"n3\" checked") != std::string::npos);
   CHECK(page.body.find("name=\"down\" value=\"n3\">") != std::string::npos);
-  CHECK(shown.get("/api/v1/status").status == 200);
-  CHECK(shown.get("/api/v1/events").stream == 1);
-  CHECK(shown.looks == 3);
-  CHECK(shown.get("/page.css").status == 200);
-  CHECK(shown.looks == 3);
+  CHECK(fixture.get("/api/v1/status").status == 200);
+  CHECK(fixture.get("/api/v1/events").stream == 1);
+  CHECK(fixture.snapshots == 3);
+  CHECK(fixture.get("/page.css").status == 200);
+  CHECK(fixture.snapshots == 3);
 }
 
-TEST_CASE("web: before a cluster is founded the page says so") {
-  Shown shown;
-  shown.cluster.state() = ClusterState{};
-  const HttpAnswer answer = shown.get("/");
-  CHECK(answer.status == 200);
-  CHECK(answer.body.find("No cluster is founded yet") != std::string::npos);
-  CHECK(answer.body.find("<h1>clusterd</h1>") != std::string::npos);
+TEST_CASE("web: the page reports that the cluster is not initialized") {
+  SiteFixture fixture;
+  fixture.cluster.state() = ClusterState{};
+  const HttpResponse serve_query = fixture.get("/");
+  CHECK(serve_query.status == 200);
+  CHECK(serve_query.body.find(R"(data-code="not_initialized")") != std::string::npos);
+  CHECK(serve_query.body.find("<h1>clusterd</h1>") != std::string::npos);
 }
 
-TEST_CASE("web: a stream begins where the client says, or now") {
-  Shown shown;
-  CHECK(shown.get("/api/v1/events").stream == 1);
-  CHECK(shown.site.get({"/api/v1/events", {}, "0"}).stream == 0);
+TEST_CASE("web: a stream begins after the client's last event, or with the next event") {
+  SiteFixture fixture;
+  CHECK(fixture.get("/api/v1/events").stream == 1);
+  CHECK(fixture.site.get({"/api/v1/events", {}, "0"}).stream == 0);
   std::uint64_t seen = 0;
-  const std::string news = shown.site.news(seen);
+  const std::string events = fixture.site.events_after(seen);
   CHECK(seen == 1);
-  CHECK(news.starts_with("event: history\nid: 1\ndata: {\"sequence\":1,"));
-  CHECK(shown.site.news(seen).empty());
+  CHECK(events.starts_with("event: history\nid: 1\ndata: {\"sequence\":1,"));
+  CHECK(fixture.site.events_after(seen).empty());
 }
+
+}  // namespace site_test

@@ -1,25 +1,29 @@
-// How the page arranges what the API says, where a state that shows it is hard to build.
+// Tests how the views group and limit data, with inputs that are hard to produce from a state.
 #include "clusterd/web/view.h"
 
 #include <catch2/catch.hpp>
 
-#include "clusterd/web/words.h"
+namespace view_test {
 
 using namespace clusterd::web;
 
 namespace {
 
-Json vm(const std::string& name, const std::string& state, const std::string& reason = "") {
-  return {{"name", name}, {"state", state},   {"node", "n1"},
-          {"health", ""}, {"reason", reason}, {"desired", "running"}};
+Json reason(const std::string& code, Json args = Json::object()) {
+  return {{"code", code}, {"args", std::move(args)}, {"message", "text"}};
+}
+
+Json vm(const std::string& name, const std::string& state, const Json& why = nullptr) {
+  return {{"name", name},     {"state", state}, {"node", "n1"},
+          {"health", "none"}, {"reason", why},  {"desired", "running"}};
 }
 
 Json status_of(Json vms) {
-  return {{"cluster", {{"active", true}}},
+  return {{"cluster", {{"synced", true}}},
           {"nodes",
            {{{"name", "n1"},
              {"state", "online"},
-             {"reason", ""},
+             {"reason", nullptr},
              {"role", "worker"},
              {"degraded", false},
              {"memory_total", 3U << 20},
@@ -28,76 +32,91 @@ Json status_of(Json vms) {
           {"undeclared", Json::array()}};
 }
 
-std::vector<std::string> groups_of(const Json& status) {
+Json empty_forecast() {
+  const Json none = Json::array();
+  return {{"feasible", true},   {"actions", none},          {"staying", none},
+          {"unplaced", none},   {"unrecovered", none},      {"blocked_by", nullptr},
+          {"reserve", nullptr}, {"drain_rejected", nullptr}};
+}
+
+// Returns [count, state, reason] for each group of the first node.
+Json groups_of(const Json& status) {
   const Json nodes = nodes_view(status);
-  std::vector<std::string> told;
+  Json groups = Json::array();
   for (const Json& group : nodes.at(0).at("groups")) {
-    told.push_back(group.at("count").get<std::string>() + " " +
-                   group.at("word").get<std::string>() + ": " +
-                   group.at("reason").get<std::string>());
+    groups.push_back({group.at("count"), group.at("state"), group.at("reason")});
   }
-  return told;
+  return groups;
 }
 
 }  // namespace
 
-TEST_CASE("web view: VMs are told in groups, the worst first, undeclared ones too") {
-  Json status = status_of({vm("a", "running"), vm("b", "failed", "no disk"), vm("c", "running"),
-                           vm("d", "failed", "no disk"), vm("e", "starting", "it is wanted")});
+TEST_CASE("web view: VMs are grouped by state and reason, undeclared and worst first") {
+  Json status = status_of({vm("a", "running"), vm("b", "failed", reason("x")), vm("c", "running"),
+                           vm("d", "failed", reason("x")), vm("e", "starting", reason("y"))});
   status["undeclared"] = {{{"name", "old1"}, {"node", "n1"}}, {{"name", "old2"}, {"node", "n1"}}};
-  CHECK(groups_of(status) ==
-        std::vector<std::string>{"2 not declared, nobody would recover them: old1, old2",
-                                 "2 failed: no disk", "1 starting: it is wanted", "2 running: "});
+  CHECK(groups_of(status) == Json{{2, "undeclared", nullptr},
+                                  {2, "failed", reason("x")},
+                                  {1, "starting", reason("y")},
+                                  {2, "running", nullptr}});
+  CHECK(nodes_view(status).at(0).at("groups").at(0).at("unlinked") == "old1, old2");
 }
 
-TEST_CASE("web view: what is under way says why, VMs of one reason together") {
+TEST_CASE("web view: the reason of a node is omitted if the reason of its VMs includes it") {
+  Json status = status_of(Json::array({vm("a", "unknown", reason("x", {{"cause", reason("y")}}))}));
+  status["nodes"][0]["reason"] = reason("y");
+  CHECK(nodes_view(status).at(0).at("reason").is_null());
+  status["nodes"][0]["reason"] = reason("z");
+  CHECK(nodes_view(status).at(0).at("reason") == reason("z"));
+}
+
+TEST_CASE("web view: operations with the same node and cause are grouped") {
   const auto start = [](const char* name, const char* cause) {
-    return Json{{"kind", "start"},  {"vm", name},     {"node", "n4"},
-                {"executor", "n4"}, {"cause", cause}, {"since", "2026-12-17T03:12:00.000Z"}};
+    return Json{{"kind", "start"},        {"vm", name},
+                {"node", "n4"},           {"executor", "n4"},
+                {"cause", reason(cause)}, {"since", "2026-12-17T03:12:00.000Z"}};
   };
-  const Json work = work_view(
-      {{"operations",
-        {start("a", "n1 was lost"), start("b", "it is wanted"), start("c", "n1 was lost")}}});
-  REQUIRE(work.size() == 2);
-  CHECK(work.at(1).at("text") == "starting on n4: n1 was lost");
-  CHECK(work.at(1).at("names") == Json{"a", "c"});
+  const Json groups =
+      operations_view({{"operations", {start("a", "y"), start("b", "x"), start("c", "y")}}});
+  REQUIRE(groups.size() == 2);
+  CHECK(groups.at(1).at("node") == "n4");
+  CHECK(groups.at(1).at("cause") == reason("y"));
+  CHECK(groups.at(1).at("names") == Json{"a", "c"});
 }
 
-TEST_CASE("web view: a thousand reasons do not make a thousand lines") {
+TEST_CASE("web view: beyond twelve different reasons, VMs are listed without a reason") {
   Json vms = Json::array();
+  Json forecast = empty_forecast();
   for (int i = 0; i < 1000; ++i) {
-    vms.push_back(vm("vm" + std::to_string(i), "failed", "reason " + std::to_string(i)));
+    const std::string name = "vm" + std::to_string(i);
+    const Json why = reason("x", {{"number", i}});
+    vms.push_back(vm(name, "failed", why));
+    forecast["unplaced"].push_back({{"vm", name}, {"reason", why}, {"reasons", Json::array()}});
   }
-  const auto told = groups_of(status_of(std::move(vms)));
-  CHECK(told.size() == 13);
-  CHECK(told.front() == "988 failed: ");
+  const Json groups = groups_of(status_of(std::move(vms)));
+  CHECK(groups.size() == 13);
+  CHECK(groups.front() == Json{988, "failed", nullptr});
+  const Json unplaced = forecast_view(forecast).at("unplaced");
+  CHECK(unplaced.size() == 13);
+  CHECK(unplaced.back().at("count") == 988);
+  CHECK_FALSE(unplaced.back().contains("reason"));
 }
 
-TEST_CASE("web view: who would leave a drained host, and who would stay") {
-  const Json forecast = {
-      {"feasible", true},
-      {"actions",
-       {{{"vm", "web"}, {"action", "migrate"}, {"from", "n1"}, {"to", "n2"}},
-        {{"vm", "app"}, {"action", "migrate"}, {"from", "n1"}, {"to", "n2"}}}},
-      {"staying", {{{"vm", "old"}, {"node", "n1"}, {"reason", "migration: never"}}}},
-      {"unplaced", Json::array()},
-      {"unrecovered", Json::array()},
-      {"blocked_by", nullptr},
-      {"drain_refused", nullptr},
-      {"reserve", nullptr}};
+TEST_CASE("web view: a forecast lists the VMs that would leave a drained node or remain on it") {
+  Json forecast = empty_forecast();
+  forecast["actions"] = {{{"vm", "web"}, {"action", "migrate"}, {"from", "n1"}, {"to", "n2"}},
+                         {{"vm", "app"}, {"action", "migrate"}, {"from", "n1"}, {"to", "n2"}}};
+  forecast["staying"] = {{{"vm", "old"}, {"node", "n1"}, {"reason", reason("x")}}};
   const Json view = forecast_view(forecast);
-  CHECK(view.at("headline") == "1 VM would not leave a drained host");
+  CHECK(view.at("code") == "staying");
   CHECK(view.at("tone") == "warn");
-  REQUIRE(view.at("steps").size() == 2);
-  CHECK(view.at("steps")[0].at("text") == "would move to n2, from n1:");
-  CHECK(view.at("steps")[1].at("text") == "would stay on n1 (migration: never):");
+  const Json& steps = view.at("steps");
+  REQUIRE(steps.size() == 2);
+  CHECK(steps[0].at("action") == "migrate");
+  CHECK(steps[0].at("to") == "n2");
+  CHECK(steps[0].at("names") == Json{"web", "app"});
+  CHECK(steps[1].at("action") == "stay");
+  CHECK(steps[1].at("reason") == reason("x"));
 }
 
-TEST_CASE("web view: sizes, times and shares are said briefly") {
-  CHECK(size_text(1536ULL << 20) == "1.5 GiB");
-  CHECK(size_text(12ULL << 30) == "12 GiB");
-  CHECK(share_text(0, 64ULL << 30) == "0 of 64 GiB");
-  CHECK(share_text(1ULL << 20, 3ULL << 20) == "1.0 of 3.0 MiB");
-  CHECK(seconds_text(680) == "0.68 s");
-  CHECK(seconds_text(125'000) == "125 s");
-}
+}  // namespace view_test

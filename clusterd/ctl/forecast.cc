@@ -1,0 +1,111 @@
+#include "clusterd/ctl/forecast.h"
+
+#include <fmt/core.h>
+
+#include <algorithm>
+#include <cmath>
+#include <utility>
+
+#include "clusterd/ctl/format.h"
+#include "clusterd/ctl/table.h"
+
+namespace clusterd::ctl {
+namespace {
+
+// Returns a table with the given keys of each object, and a blank line. Empty without objects.
+std::string format_section(const Json& objects, std::vector<std::string> header,
+                           std::initializer_list<const char*> keys) {
+  Table table(std::move(header));
+  for (const Json& object : objects) {
+    std::vector<std::string> row;
+    for (const char* key : keys) row.push_back(field(object, key, "-"));
+    table.add(std::move(row));
+  }
+  return table.empty() ? "" : table.str() + "\n";
+}
+
+std::string format_unplaced(const Json& vms) {
+  Table table({"UNPLACED VM", "NODE", "REASON"});
+  for (const Json& vm : vms) {
+    // Only the first row of a VM shows its name.
+    std::string name = field(vm, "vm") + (vm.at("guaranteed").get<bool>() ? "" : " (preemptible)");
+    if (!vm.at("reason").is_null()) table.add({std::exchange(name, ""), "", field(vm, "reason")});
+    for (const Json& node : vm.at("reasons")) {
+      table.add({std::exchange(name, ""), field(node, "node"), field(node, "reason")});
+    }
+  }
+  return table.empty() ? "" : table.str() + "\n";
+}
+
+std::string format_feasibility(const Json& forecast, bool colour) {
+  const auto failure = [&](std::string_view label) {
+    return colourize(label, Colour::red, colour);
+  };
+  const Json& unplaced = forecast.at("unplaced");
+  const auto guaranteed = std::count_if(unplaced.begin(), unplaced.end(), [](const Json& vm) {
+    return vm.at("guaranteed").get<bool>();
+  });
+  std::string text;
+  if (const std::string cause = field(forecast, "drain_rejected"); !cause.empty()) {
+    text += fmt::format("{}: {}\n", failure("The drain would be rejected"), cause);
+  }
+  if (const Json& limit = forecast.at("blocked_by"); !limit.is_null()) {
+    text += fmt::format("{} ({}): {}\n", failure("NOT RECOVERED"), field(limit, "code"),
+                        field(limit, "reason"));
+    if (guaranteed == 0) return text;
+  }
+  if (forecast.at("feasible").get<bool>()) {
+    return text + colourize("Feasible", Colour::green, colour) +
+           ": all guaranteed VMs can be placed\n";
+  }
+  return text + fmt::format("{}: {} cannot be placed\n", failure("NOT FEASIBLE"),
+                            count_of(static_cast<std::uint64_t>(guaranteed), "guaranteed VM"));
+}
+
+std::string describe_benefit(const std::string& reason) {
+  if (reason == "preference") return "satisfies a placement preference";
+  if (reason == "backup") return "frees a backup node";
+  return reason == "load" ? "balances the load" : reason;
+}
+
+}  // namespace
+
+std::string format_forecast(const Json& forecast, bool colour) {
+  std::string text = format_section(forecast.at("assumed"), {"VM", "ASSUMED NODE"}, {"vm", "node"});
+  if (forecast.at("actions").empty()) text += "No VM would be started, stopped or migrated\n\n";
+  text += format_section(forecast.at("actions"), {"VM", "ACTION", "FROM", "TO"},
+                         {"vm", "action", "from", "to"});
+  text += format_unplaced(forecast.at("unplaced"));
+  text +=
+      format_section(forecast.at("unrecovered"), {"UNRECOVERED VM", "FAILED NODE"}, {"vm", "node"});
+  text += format_section(forecast.at("staying"), {"REMAINING VM", "NODE", "REASON"},
+                         {"vm", "node", "reason"});
+  if (const Json& nodes = forecast.at("degraded"); !nodes.empty()) {
+    text += fmt::format("Memory overcommitted (degraded_memory) on: {}\n", join_names(nodes));
+  }
+  text += format_reserve("Reserve now", forecast.at("reserve_before"), colour);
+  text += format_reserve("Reserve afterwards", forecast.at("reserve"), colour);
+  return text + format_feasibility(forecast, colour);
+}
+
+std::string format_rebalance(const Json& rebalance) {
+  const auto percent = [&](const char* key) {
+    return std::lround(rebalance.at(key).get<double>() * 100);
+  };
+  if (const std::string blocker = field(rebalance, "blocked_by"); !blocker.empty()) {
+    return fmt::format("Rebalancing is blocked: {}\n", blocker);
+  }
+  Table table({"VM", "FROM", "TO", "BENEFIT"});
+  for (const Json& migration : rebalance.at("migrations")) {
+    table.add({field(migration, "vm"), field(migration, "from"), field(migration, "to"),
+               describe_benefit(field(migration, "reason"))});
+  }
+  if (table.empty()) {
+    return fmt::format("No migrations recommended (load imbalance: {}%)\n",
+                       percent("imbalance_before"));
+  }
+  return fmt::format("{}\nLoad imbalance: {}% now, {}% after these migrations\n", table.str(),
+                     percent("imbalance_before"), percent("imbalance_after"));
+}
+
+}  // namespace clusterd::ctl

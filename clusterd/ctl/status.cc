@@ -1,0 +1,173 @@
+#include "clusterd/ctl/status.h"
+
+#include <fmt/core.h>
+
+#include "clusterd/base/text.h"
+#include "clusterd/base/units.h"
+#include "clusterd/ctl/command.h"
+#include "clusterd/ctl/format.h"
+#include "clusterd/ctl/table.h"
+#include "clusterd/ctl/watch.h"
+
+namespace clusterd::ctl {
+namespace {
+
+std::string format_cluster_summary(const Json& cluster, bool colour) {
+  const auto warning = [&](std::string_view text) {
+    return colourize(text, Colour::yellow, colour);
+  };
+  const std::string blocker = field(cluster, "blocked_by");
+  if (!cluster.at("initialized").get<bool>()) {
+    return fmt::format("{}: {}\n", warning("No cluster"), blocker);
+  }
+  std::string text = fmt::format(
+      "Cluster {}: {}, epoch {}, coordinator {}, members {}{}\n", field(cluster, "name"),
+      cluster.at("quorate").get<bool>() ? colourize("quorate", Colour::green, colour)
+                                        : colourize("NOT QUORATE", Colour::red, colour),
+      field(cluster, "epoch"), field(cluster, "coordinator", "-"),
+      joined(cluster.at("members").get<std::vector<std::string>>(), " "),
+      cluster.at("armed").get<bool>() ? "" : ", " + warning("DISARMED"));
+  if (!cluster.at("synced").get<bool>()) {
+    text += warning("This node is not synced") + ": the following information may be outdated\n";
+  }
+  if (!blocker.empty()) text += fmt::format("{}: {}\n", warning("Blocked"), blocker);
+  return text;
+}
+
+// Returns, for example, "bmc-n1:ok watchdog:off".
+std::string format_fence_methods(const Json& node) {
+  std::string text;
+  for (const Json& device : node.at("fence_devices")) {
+    const bool verified = device.at("verified").get<bool>();
+    add_to_list(text, field(device, "name") + ":" + (verified ? "ok" : field(device, "power")),
+                " ");
+    for (const Json& other : device.at("unreachable_from")) {
+      text += ",unreachable-from-" + other.get<std::string>();
+    }
+  }
+  if (const Json& watchdog = node.at("watchdog"); !watchdog.is_null()) {
+    const char* state = !watchdog.at("trusted").get<bool>() ? "watchdog:off"
+                        : watchdog.at("problem").is_null()  ? "watchdog:ok"
+                                                            : "watchdog:unsafe";
+    add_to_list(text, state, " ");
+  }
+  return text.empty() ? "-" : text;
+}
+
+std::string format_nodes(const Json& status, bool with_cpu) {
+  std::vector<std::string> header{"NODE", "STATE", "ROLE", "VMS", "MEMORY", "FENCING"};
+  if (with_cpu) header.emplace_back("CPU POOL");
+  header.emplace_back("REASON");
+  Table table(header);
+  for (const Json& node : status.at("nodes")) {
+    std::vector<std::string> row{
+        field(node, "name"),
+        field(node, "state"),
+        field(node, "role"),
+        field(node, "vms"),
+        fmt::format("{} of {}", format_size(node.at("memory_used").get<std::uint64_t>()),
+                    format_size(node.at("memory_total").get<std::uint64_t>())),
+        format_fence_methods(node)};
+    if (with_cpu) {
+      const std::string cpu = field(node, "cpu_pool", field(node, "cpu_model"));
+      row.push_back(cpu.empty() ? "-" : cpu);
+    }
+    row.push_back(field(node, "reason"));
+    table.add(std::move(row));
+  }
+  return table.str();
+}
+
+std::string format_vms(const Json& status) {
+  Table table({"VM", "STATE", "NODE", "HEALTH", "DESIRED", "REASON"});
+  for (const Json& vm : status.at("vms")) {
+    table.add({field(vm, "name"), field(vm, "state"), field(vm, "node", "-"), field(vm, "health"),
+               field(vm, "desired"), field(vm, "reason")});
+  }
+  return table.empty() ? "No VMs are declared\n" : table.str();
+}
+
+std::string format_explanation(const Json& explanation) {
+  const Json& vm = explanation.at("vm");
+  const std::string node = field(vm, "node");
+  std::string text = fmt::format("{}: {}{} (desired state: {}, health: {})\n", field(vm, "name"),
+                                 field(vm, "state"), node.empty() ? "" : " on " + node,
+                                 field(vm, "desired"), field(vm, "health"));
+  for (const Json& reason : explanation.at("reasons"))
+    text += "  " + field(reason, "message") + "\n";
+  Table table({"NODE", "ELIGIBLE", "REASON"});
+  for (const Json& candidate : explanation.at("nodes")) {
+    table.add({field(candidate, "node"), candidate.at("fits").get<bool>() ? "yes" : "no",
+               field(candidate, "reason")});
+  }
+  const std::string events = format_events(explanation.at("history"));
+  return text + "\n" + table.str() + (events.empty() ? "" : "\n" + events);
+}
+
+int run_get(const Options& options, const std::string& kind) {
+  if (kind == "config") {
+    return run_query(options, GetConfiguration{},
+                     [](const Json& json) { return json.dump(2) + "\n"; });
+  }
+  return run_query(options, GetStatus{}, [&](const Json& status) {
+    return kind == "nodes" ? format_nodes(status, true) : format_vms(status);
+  });
+}
+
+}  // namespace
+
+std::string format_status(const Json& status, bool colour) {
+  const Json& cluster = status.at("cluster");
+  std::string text = format_cluster_summary(cluster, colour);
+  for (const Json& alarm : status.at("alarms")) {
+    text +=
+        fmt::format("{}: {}\n", colourize("Alarm", Colour::red, colour), field(alarm, "message"));
+  }
+  if (!cluster.at("initialized").get<bool>()) return text;
+  text += format_reserve("Reserve", cluster.at("reserve"), colour);
+  text += "\n" + format_nodes(status, false) + "\n" + format_vms(status);
+  if (const Json& undeclared = status.at("undeclared"); !undeclared.empty()) {
+    text += fmt::format("\nNot protected: {}. Run `clusterctl discover` for details\n",
+                        count_of(undeclared.size(), "undeclared VM"));
+  }
+  Table operations({"OPERATION", "KIND", "VM", "NODE", "EXECUTOR", "SINCE", "CAUSE"});
+  for (const Json& operation : status.at("operations")) {
+    operations.add({field(operation, "id"), field(operation, "kind"), field(operation, "vm", "-"),
+                    field(operation, "node"), field(operation, "executor"),
+                    field(operation, "since"), field(operation, "cause")});
+  }
+  return operations.empty() ? text : text + "\n" + operations.str();
+}
+
+Commands status_commands() {
+  static bool watch = false;
+  static std::string kind;
+  static std::string vm;
+  const auto status = [](const Options& options) {
+    if (watch) return watch_status(options);
+    return run_query(options, GetStatus{},
+                     [&](const Json& json) { return format_status(json, options.terminal); });
+  };
+  const Command explain_vm{
+      "vm",
+      "Explain the state and the placement of a VM",
+      {{.name = "name", .target = &vm, .help = "Name of the VM", .required = true}},
+      [](const Options& options) { return run_query(options, ExplainVm{vm}, format_explanation); }};
+  return {{"status",
+           "Show the cluster, its nodes, VMs, alarms and operations in progress",
+           {{"--watch", &watch, "Refresh every second"}},
+           status},
+          {"get",
+           "List the nodes or the VMs, or print the stored configuration",
+           {{.name = "kind",
+             .target = &kind,
+             .help = "Kind of object",
+             .required = true,
+             .choices = {"nodes", "vms", "config"}}},
+           [](const Options& options) { return run_get(options, kind); }},
+          {.name = "explain",
+           .help = "Explain why a VM runs on its node, or why it does not run",
+           .subcommands = {explain_vm}}};
+}
+
+}  // namespace clusterd::ctl

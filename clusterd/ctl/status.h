@@ -1,0 +1,13 @@
+// `clusterctl status`, `get` and `explain`.
+#pragma once
+
+#include <string>
+
+#include "clusterd/ctl/session.h"
+
+namespace clusterd::ctl {
+
+// Returns the output of `status` for the daemon's status JSON.
+[[nodiscard]] std::string format_status(const Json& status, bool colour);
+
+}  // namespace clusterd::ctl
