@@ -1,8 +1,8 @@
-// replay_tests FILE.rec...: replays recordings of incidents. The effects must be those recorded,
-// bit for bit, and the story that replay tells must be FILE.txt. CLUSTERD_REWRITE=1 accepts what
-// this version decides: both files are written anew, and the difference of FILE.txt is what to
-// review.
-#include <cstdio>
+// replay_tests FILE.rec... replays recorded incidents. The effects must be identical to the
+// recorded ones, and the timeline must equal FILE.txt. CLUSTERD_REWRITE=1 accepts this version's
+// decisions and rewrites both files; review the difference in FILE.txt.
+#include <fmt/core.h>
+
 #include <cstdlib>
 #include <stdexcept>
 #include <string>
@@ -13,7 +13,7 @@ namespace {
 
 using namespace clusterd::sim;
 
-// Accepts what this version decides, and brings the file to its encoding.
+// Rewrites the recording with this version's decisions and encoding. Returns any error.
 std::string rewritten(const std::string& file) {
   ReplayOptions options;
   options.cut = true;
@@ -22,21 +22,21 @@ std::string rewritten(const std::string& file) {
   return done.problem;
 }
 
-// Empty: as expected. Otherwise what is not.
+// Describes the first mismatch. Returns an empty string if there is none.
 std::string check(const std::string& file, bool rewrite) {
   if (rewrite) {
     if (std::string problem = rewritten(file); !problem.empty()) return problem;
   }
-  std::string story;
+  std::string timeline;
   ReplayOptions options;
-  options.say = [&](const std::string& line) { story += line + "\n"; };
+  options.print = [&](const std::string& line) { timeline += line + "\n"; };
   const Replayed done = replay(read_recording(file), options);
   if (!done.problem.empty()) return done.problem;
   if (!done.differences.empty()) return done.differences.front();
-  const std::string story_file = file.substr(0, file.rfind('.')) + ".txt";
-  if (rewrite) write_file(story_file, story);
-  const bool same = read_recording(story_file).front().bytes == story;
-  return same ? "" : story_file + " tells another story than this version";
+  const std::string timeline_file = file.substr(0, file.rfind('.')) + ".txt";
+  if (rewrite) write_file(timeline_file, timeline);
+  const bool same = read_recording(timeline_file).front().bytes == timeline;
+  return same ? "" : timeline_file + " differs from this version's timeline";
 }
 
 }  // namespace
@@ -49,12 +49,12 @@ int main(int argc, char** argv) {
     try {
       const std::string problem = check(argv[i], rewrite);
       if (problem.empty()) continue;
-      std::printf("%s\nCLUSTERD_REWRITE=1 accepts it: docs/testing.md\n", problem.c_str());
+      fmt::print("{}\nSet CLUSTERD_REWRITE=1 to accept the change.\n", problem);
     } catch (const std::exception& error) {
-      std::printf("%s\n", error.what());
+      fmt::print("{}\n", error.what());
     }
     ++failed;
   }
-  std::printf("%d of %d recordings failed\n", failed, argc - 1);
+  fmt::print("{} of {} recordings failed\n", failed, argc - 1);
   return failed == 0 && argc > 1 ? 0 : 1;
 }

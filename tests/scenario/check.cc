@@ -1,49 +1,104 @@
-// What a scenario expects: empty if it is so, otherwise what is the case instead.
-#include "clusterd/engine/report_current.h"
-#include "clusterd/engine/reserve.h"
+// Evaluates the conditions of `expect` and `until`.
+#include <algorithm>
+
+#include "clusterd/engine/reserve/reserve.h"
+#include "clusterd/engine/status/current_status.h"
+#include "clusterd/model/api/names.h"
+#include "tests/scenario/pattern.h"
 #include "tests/scenario/player.h"
+#include "tests/sim/describe.h"
 
 namespace clusterd::scenario {
 namespace {
 
-// vm1 shows waiting | vm1 because memory: needs 8 GiB
-std::string shown(const std::string& state, const std::string& reason, const Words& condition) {
-  const std::string wanted = joined(condition, 2);
-  const bool so =
-      condition[1] == "shows" ? state == wanted : reason.find(wanted) != std::string::npos;
-  return so ? "" : "it shows " + state + ": " + reason;
+// An unknown name is an error, so that a negated condition cannot pass after a rename.
+template <class Enum>
+std::string check_name(Enum actual, const std::string& wanted) {
+  if (!value_named<Enum>(wanted)) throw Failure("unknown state '{}'", wanted);
+  return name_of(actual) == wanted ? "" : fmt::format("it is {}", name_of(actual));
+}
+
+std::string list_notices(const std::vector<Notice>& notices) {
+  std::string text;
+  for (const Notice& notice : notices) text += "\n    " + pattern_of(notice);
+  return text.empty() ? " none" : text;
+}
+
+// Checks that at least one notice matches.
+std::string check_notices(const Pattern& pattern, const std::vector<Notice>& notices) {
+  const auto matches = [&](const Notice& notice) { return pattern.matches(notice); };
+  return std::ranges::any_of(notices, matches) ? "" : "the notices are:" + list_notices(notices);
+}
+
+std::string check_notice(const Pattern& pattern, const std::optional<Notice>& notice) {
+  return check_notices(pattern, notice ? std::vector{*notice} : std::vector<Notice>{});
+}
+
+// NAME state STATE | NAME reason PATTERN | NAME health HEALTH
+template <class Report>
+std::string check_report(const std::vector<Report>& reports, const Words& condition) {
+  const Pattern pattern(condition, condition[1] == "reason" ? 2 : condition.size());
+  const auto report = std::ranges::find(reports, condition[0], &Report::name);
+  if (report == reports.end()) return "the status does not list it";
+  if (condition[1] == "reason") return check_notice(pattern, report->reason);
+  if constexpr (std::same_as<Report, VmReport>) {
+    if (condition[1] == "health") return check_name(report->health, word(condition, 2));
+  }
+  const std::string instead = check_name(report->state, word(condition, 2));
+  return instead.empty() || !report->reason ? instead : instead + ": " + render(report->reason);
 }
 
 }  // namespace
 
 std::string Player::check(Words condition) const {
   const std::string first = word(condition, 0);
-  if (first == "not") {
+  if (first == "not" || first == "no") {
     condition.erase(condition.begin());
-    return check(condition).empty() ? "it is so" : "";
+    return check(condition).empty() ? "the opposite is true" : "";
   }
   if (first == "all" && word(condition, 1) == "run") {
     return cluster().all_run() ? "" : "they do not:\n" + cluster().describe();
   }
   if (first == "settled") return cluster().unsettled();
-  if (first == "reserve" && word(condition, 1) == "holds") return lost_reserve();
+  if (first == "reserve" && word(condition, 1) == "holds") return check_reserve();
   if (first == "tolerates" || first == "reported") return check_current(condition);
-  if (first == "answer") {
-    static const std::map<std::string, ReplyCode> kCodes = {{"done", ReplyCode::done},
-                                                            {"refused", ReplyCode::refused},
-                                                            {"unavailable", ReplyCode::unavailable},
-                                                            {"unknown", ReplyCode::unknown}};
-    const auto code = kCodes.find(word(condition, 1));
-    if (code == kCodes.end()) throw Failure("an answer is done, refused, unavailable or unknown");
-    const bool says = answer_.message.find(joined(condition, 2)) != std::string::npos;
-    return code->second == answer_.code && says ? "" : "it was: " + answer_.message;
-  }
+  if (first == "reply") return check_reply(condition);
+  if (first == "events") return check_events(condition);
+  if (first == "alarm") return check_notices(Pattern(condition, 1), status().alarms);
   if (first.starts_with("vm")) return check_vm(condition);
   if (first.starts_with("n")) return check_node(condition);
   return check_count(condition);
 }
 
-// What users get from the first daemon that responds, whether or not it is synced:
+// reply done | reply rejected PATTERN
+std::string Player::check_reply(const Words& condition) const {
+  const std::string& code = word(condition, 1);
+  const auto is_named = [&](ReplyCode one) { return code == sim::reply_code_name(one); };
+  if (std::ranges::none_of(all_values<ReplyCode>(), is_named)) {
+    throw Failure("unknown reply code '{}'", code);
+  }
+  const Pattern pattern(condition, 2);
+  if (!is_named(reply_.code)) return "it was " + sim::describe_reply(reply_);
+  return condition.size() == 2 ? "" : check_notices(pattern, reply_.notices);
+}
+
+// events 2 PATTERN: counts the history events since `bootstrap` or the last `mark`.
+std::string Player::check_events(const Words& condition) const {
+  const std::uint64_t wanted = number(word(condition, 1));
+  const Pattern pattern(condition, 2);
+  const ClusterState* state = newest();
+  if (state == nullptr) return "no daemon responds";
+  std::uint64_t found = 0;
+  std::vector<Notice> all;
+  for (const auto& [sequence, event] : state->history) {
+    if (sequence < marked_event_) continue;
+    if (pattern.matches(event.notice)) ++found;
+    all.push_back(event.notice);
+  }
+  return found == wanted ? "" : fmt::format("{} of these match:{}", found, list_notices(all));
+}
+
+// Checks the status of the first responsive daemon, whether or not it is synced:
 // tolerates 1 too_few_votes | reported n2 unknown | reported vm2 unknown
 std::string Player::check_current(const Words& condition) const {
   for (std::uint32_t n = 1; n <= options_.nodes; ++n) {
@@ -52,30 +107,26 @@ std::string Player::check_current(const Words& condition) const {
     const Reserve capacity = reserve_of(at.state(), at.state().time);
     const StatusReport report =
         report_current_status(at.state(), at.local(), at.state().time, &capacity);
-    std::string actual;
-    if (condition[0] == "tolerates") {
-      actual = std::to_string(report.reserve->tolerated) + " " +
-               std::string(names_of(report.reserve->limit.cause).cause);
+    if (condition[0] == "reported") {
+      const Words state = {word(condition, 1), "state", word(condition, 2)};
+      return state[0].starts_with("vm") ? check_report(report.vms, state)
+                                        : check_report(report.nodes, state);
     }
-    for (const NodeReport& node : report.nodes) {
-      if (node.name == word(condition, 1)) actual = node.name + " " + node.state;
-    }
-    for (const VmReport& vm : report.vms) {
-      if (vm.name == word(condition, 1)) actual = vm.name + " " + vm.state;
-    }
+    const std::string actual = fmt::format("{} {}", report.reserve->tolerated,
+                                           names_of(report.reserve->limit.cause).cause);
     return actual == joined(condition, 1) ? "" : "the status has '" + actual + "'";
   }
-  return "no daemon answers";
+  return "no daemon responds";
 }
 
-// Empty if as many hosts may be lost as the cluster wants, else the first set that may not.
-std::string Player::lost_reserve() const {
+std::string Player::check_reserve() const {
   const ClusterState* state = newest();
-  if (state == nullptr) return "no daemon answers";
+  if (state == nullptr) return "no daemon responds";
   const Reserve reserve = reserve_of(*state, state->time);
   if (reserve.ok) return "";
-  std::string text = "only " + std::to_string(reserve.tolerated) + " hosts may be lost; not";
-  if (reserve.blocking.empty()) return text + " proven";
+  std::string text = fmt::format("it tolerates only {} host failures", reserve.tolerated);
+  if (reserve.blocking.empty()) return text;
+  text += ", and not the loss of";
   for (const NodeId node : reserve.blocking.front().down) text += " " + sim::name_of(node);
   return text;
 }
@@ -88,7 +139,7 @@ const ClusterState* Player::newest() const {
   return nullptr;
 }
 
-// As `clusterctl status` tells it there.
+// Returns the status of the node that has the newest state.
 StatusReport Player::status() const {
   for (std::uint32_t n = 1; n <= options_.nodes; ++n) {
     const sim::SimNode& at = cluster().node(n);
@@ -96,47 +147,37 @@ StatusReport Player::status() const {
       return report_status(at.state(), at.local(), at.state().time);
     }
   }
-  throw Failure("no daemon answers");
+  throw Failure("no daemon responds");
 }
 
-// vm1 on n4 | vm1 nowhere | vm1 held by n1 | vm1 shows unknown | vm1 health suspect
+// vm1 on n4 | nowhere | held by n1 | state unknown | reason PATTERN | health suspect
 std::string Player::check_vm(const Words& condition) const {
   const std::uint32_t vm = vm_number(condition[0]);
   const std::string& what = word(condition, 1);
   if (what == "on" || what == "nowhere") {
     std::string where;
-    for (const NodeId id : cluster().active_on(vm))
+    for (const NodeId id : cluster().active_on(vm)) {
       where += (where.empty() ? "" : ",") + sim::name_of(id);
+    }
     const std::string wanted = what == "on" ? word(condition, 2) : "";
     return where == wanted ? "" : "it is " + (where.empty() ? "nowhere" : "on " + where);
   }
   if (what == "held") {
     const sim::SimNode* best = cluster().authority();
-    if (best == nullptr) return "nobody has authority";
+    if (best == nullptr) return "no node is active in a committed view";
     std::string held;
-    for (const auto& [host, sighting] : best->state().vms.at(sim::vm_id(vm)).holders) {
-      held += (held.empty() ? "" : ",") + sim::name_of(host.node);
+    for (const auto& [holder, observed] : best->state().vms.at(sim::vm_id(vm)).holders) {
+      held += (held.empty() ? "" : ",") + sim::name_of(holder.node);
     }
     return held == word(condition, 3) ? "" : "it is held by '" + held + "'";
   }
-  if (what == "shows" || what == "because") {
-    for (const VmReport& told : status().vms) {
-      if (told.name == condition[0]) return shown(told.state, told.reason, condition);
-    }
-    return "it is not shown at all";
+  if (what == "state" || what == "reason" || what == "health") {
+    return check_report(status().vms, condition);
   }
-  if (what == "health") {
-    for (const VmReport& told : status().vms) {
-      if (told.name == condition[0]) {
-        return told.health == word(condition, 2) ? "" : "it is " + told.health;
-      }
-    }
-    return "it is not shown at all";
-  }
-  throw Failure("a VM is on, nowhere, held by, shows, because, or health");
+  throw Failure("expected on, nowhere, held by, state, reason or health, not '{}'", what);
 }
 
-// n1 on | n1 off | n1 active | n1 shows unmanaged | n1 runs undeclared vm9
+// n1 on | off | active | waiting PATTERN | state lost | reason PATTERN | runs undeclared vm9
 std::string Player::check_node(const Words& condition) const {
   const sim::SimNode& at = node(condition[0]);
   const std::string& what = word(condition, 1);
@@ -145,59 +186,34 @@ std::string Player::check_node(const Words& condition) const {
   }
   if (what == "active") {
     if (!at.running()) return "it has no daemon";
-    return at.local().active && at.local().quorate ? "" : "it is not: " + at.local().waiting;
+    const LocalView local = at.local();
+    return local.active && local.quorate ? "" : "it is not: " + render(local.waiting);
   }
-  if (what == "waits") {
-    if (!at.running()) return "it has no daemon";
-    const std::string text = joined(condition, 2);
-    return at.local().waiting.find(text) != std::string::npos ? "" : "'" + at.local().waiting + "'";
+  if (what == "waiting") {
+    const Pattern pattern(condition, 2);
+    return at.running() ? check_notice(pattern, at.local().waiting) : "it has no daemon";
   }
   if (what == "runs" && word(condition, 2) == "undeclared") {
-    for (const UndeclaredReport& told : status().undeclared) {
-      if (told.node == condition[0] && told.name == word(condition, 3)) return "";
+    for (const UndeclaredReport& domain : status().undeclared) {
+      if (domain.node == condition[0] && domain.name == word(condition, 3)) return "";
     }
-    return "nobody tells of it";
+    return "the status does not list it";
   }
-  if (what == "shows" || what == "because") {
-    for (const NodeReport& told : status().nodes) {
-      if (told.name == condition[0]) return shown(told.state, told.reason, condition);
-    }
-    return "it is not shown at all";
-  }
-  throw Failure("a node is on, off, active, waits, shows, because or runs undeclared");
+  if (what == "state" || what == "reason") return check_report(status().nodes, condition);
+  throw Failure("expected on, off, active, waiting, state, reason or runs, not '{}'", what);
 }
 
-// alarm TEXT; since `found` or the last `mark`: starts 3 | stops 0 | fences 1 | exits 0 |
-// told 2 TEXT (events of the history)
+// starts 3 | stops 0 | fences 1 | exits 0: counts since `bootstrap` or the last `mark`.
 std::string Player::check_count(const Words& condition) const {
-  if (condition[0] == "alarm") {
-    const std::string text = joined(condition, 1);
-    std::string others;
-    for (const std::string& alarm : status().alarms) {
-      if (alarm.find(text) != std::string::npos) return "";
-      others += "\n    " + alarm;
-    }
-    return "the alarms are:" + others;
-  }
-  if (condition[0] == "told") {
-    const std::string text = joined(condition, 2);
-    const ClusterState* state = newest();
-    if (state == nullptr) return "no daemon answers";
-    std::uint64_t times = 0;
-    for (const auto& [sequence, event] : state->history) {
-      if (sequence >= marked_event_ && event.text.find(text) != std::string::npos) ++times;
-    }
-    return times == number(word(condition, 1)) ? "" : "it was told " + std::to_string(times);
-  }
   const sim::Activity& now = cluster().checkers().activity();
   const std::map<std::string, std::uint64_t> counts = {{"starts", now.starts - marked_.starts},
                                                        {"stops", now.stops - marked_.stops},
                                                        {"fences", now.fences - marked_.fences},
                                                        {"exits", now.exits - marked_.exits}};
   const auto found = counts.find(condition[0]);
-  if (found == counts.end()) throw Failure("nothing is known of '" + joined(condition) + "'");
+  if (found == counts.end()) throw Failure("unknown condition '{}'", joined(condition));
   const std::uint64_t wanted = number(word(condition, 1));
-  return found->second == wanted ? "" : "there were " + std::to_string(found->second);
+  return found->second == wanted ? "" : fmt::format("there were {}", found->second);
 }
 
 }  // namespace clusterd::scenario

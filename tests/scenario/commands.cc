@@ -1,4 +1,4 @@
-// What a scenario does to its cluster: faults, guests and libvirt, operators.
+// The scenario commands that inject faults and send operator requests.
 #include "clusterd/codec/wire.h"
 #include "tests/scenario/player.h"
 
@@ -11,17 +11,17 @@ void Player::add_faults() {
       for (std::size_t i = 1; i < words.size(); ++i) act(node(words[i]));
     };
   };
-  on_node("cut", [](sim::SimNode& n) { n.power_off(); });
+  on_node("power-off", [](sim::SimNode& n) { n.power_off(); });
   on_node("power-on", [](sim::SimNode& n) { n.power_on(); });
   on_node("kill", [](sim::SimNode& n) { n.kill_daemon(); });
-  on_node("kill-for-good", [](sim::SimNode& n) { n.kill_daemon(true); });
+  on_node("kill-no-restart", [](sim::SimNode& n) { n.kill_daemon(true); });
   on_node("stop-daemon", [](sim::SimNode& n) { n.stop_daemon(); });
   on_node("start-daemon", [](sim::SimNode& n) { n.start_daemon(); });
-  // A package: its daemon is of that version from the next start on.
+  // Installs a package. The version takes effect at the daemon's next start.
   on_node("install-old", [](sim::SimNode& n) { n.install(1); });
   on_node("install-new", [](sim::SimNode& n) { n.install(kFeatureLevel); });
   on_node("hang-daemon", [](sim::SimNode& n) { n.freeze_daemon(); });
-  on_node("wake-daemon", [](sim::SimNode& n) { n.thaw_daemon(); });
+  on_node("unhang-daemon", [](sim::SimNode& n) { n.thaw_daemon(); });
   on_node("stop-corosync", [](sim::SimNode& n) { n.stop_corosync(); });
   on_node("freeze", [](sim::SimNode& n) { n.freeze(); });
   on_node("thaw", [](sim::SimNode& n) { n.thaw(); });
@@ -29,37 +29,36 @@ void Player::add_faults() {
   on_node("wipe", [](sim::SimNode& n) { n.store().wipe(); });
   on_node("corrupt", [](sim::SimNode& n) { n.store().corrupt(); });
   on_node("fill-disk", [](sim::SimNode& n) { n.store().set_full(true); });
-  on_node("empty-disk", [](sim::SimNode& n) { n.store().set_full(false); });
+  on_node("free-disk", [](sim::SimNode& n) { n.store().set_full(false); });
   on_node("break-disk", [](sim::SimNode& n) { n.store().set_broken(true); });
-  on_node("mend-disk", [](sim::SimNode& n) { n.store().set_broken(false); });
+  on_node("repair-disk", [](sim::SimNode& n) { n.store().set_broken(false); });
   commands_["slow-disk"] = [this](const Words& w) {
     node(word(w, 1)).store().set_delay(span(word(w, 2)));
   };
-  // The disk has lost this many records that it had acknowledged.
-  commands_["cut-tail"] = [this](const Words& w) {
+  // truncate-log n1 3: the disk loses this many synced records.
+  commands_["truncate-log"] = [this](const Words& w) {
     node(word(w, 1)).store().cut_acked_tail(number(word(w, 2)));
   };
-  // Somebody puts another box in the place of a host that is off, perhaps with its old disk.
+  // replace-machine n1 [keep-disk]: replaces the hardware of a node that is off.
   commands_["replace-machine"] = [this](const Words& w) {
     sim::SimNode& which = node(word(w, 1));
     sim::SimHost& host = cluster().env().world.host(which.id());
     host.machine = MachineId{cluster().env().uuid()};
-    if (w.size() > 2 && either(w[2], "with-its-disk", "without")) return;
+    if (w.size() > 2 && either(w[2], "keep-disk", "new-disk")) return;
     which.store().wipe();
-    host.guarded.clear();
+    host.hook_files.clear();
   };
-  // dog n1 stalls: when its lease runs out the host freezes while it feeds its watchdog; latency
-  // 1000: resets only when its timeout has run out twice; orphaned 3s: has no keeper for so long.
-  commands_["dog"] = [this](const Words& w) {
-    sim::SimWatchdog& dog = node(word(w, 1)).watchdog();
-    if (word(w, 2) == "stalls") {
-      dog.stall_at_the_end();
+  // watchdog n1 late-feed | latency 1000 | server-down 3s: see SimWatchdog.
+  commands_["watchdog"] = [this](const Words& w) {
+    sim::SimWatchdog& watchdog = node(word(w, 1)).watchdog();
+    if (word(w, 2) == "late-feed") {
+      watchdog.freeze_before_last_feed();
     } else if (w[2] == "latency") {
-      dog.set_latency(static_cast<std::int64_t>(number(word(w, 3))));
-    } else if (w[2] == "orphaned") {
-      dog.kill_keeper(span(word(w, 3)));
+      watchdog.set_latency(static_cast<std::int64_t>(number(word(w, 3))));
+    } else if (w[2] == "server-down") {
+      watchdog.kill_server(span(word(w, 3)));
     } else {
-      throw Failure("a dog stalls, has a latency, or is orphaned");
+      throw Failure("expected late-feed, latency or server-down, not '{}'", w[2]);
     }
   };
   commands_["clock"] = [this](const Words& w) {
@@ -76,84 +75,86 @@ void Player::add_faults() {
 
 void Player::add_network() {
   commands_["partition"] = [this](const Words& words) { partition(words); };
-  commands_["take-out"] = [this](const Words& w) {
+  commands_["corosync-remove"] = [this](const Words& w) {
     cluster().network().set_listed(node(word(w, 1)).id(), false);
   };
-  commands_["put-in"] = [this](const Words& w) {
+  commands_["corosync-add"] = [this](const Words& w) {
     cluster().network().set_listed(node(word(w, 1)).id(), true);
   };
   commands_["heal"] = [this](const Words&) { cluster().heal(); };
-  commands_["disturb"] = [this](const Words& w) {
+  commands_["reform-ring"] = [this](const Words& w) {
     cluster().network().disturb(node(word(w, 1)).id());
   };
   commands_["flow"] = [this](const Words& w) {
     cluster().network().set_flow(node(word(w, 1)).id(), either(word(w, 2), "open", "closed"));
   };
-  commands_["arbiter"] = [this](const Words& w) {
-    const bool answers = either(word(w, 1), "answers", "silent");
-    if (w.size() == 2) return cluster().network().set_arbiter(answers);
-    cluster().network().set_arbiter(node(word(w, 2)).id(), answers);
+  commands_["qdevice"] = [this](const Words& w) {
+    const bool up = either(word(w, 1), "up", "down");
+    if (w.size() == 2) return cluster().network().set_qdevice_reachable(up);
+    cluster().network().set_qdevice_reachable(node(word(w, 2)).id(), up);
   };
   commands_["garbage"] = [this](const Words& w) {
     const auto sent = cluster().network().multicast(node(word(w, 1)).id(), "CLDM?? not a message");
-    if (sent != SendStatus::queued) throw Failure("it cannot be sent now");
+    if (sent != SendStatus::queued) throw Failure("the message cannot be sent now");
   };
-  commands_["lie"] = [this](const Words& words) { lie(words); };
+  commands_["forge"] = [this](const Words& words) { forge(words); };
 }
 
-// lie n2 start vm1 n3 [late], lie n2 fence n3, lie n2 confirm-dead n3, lie n2 activate, lie n2
-// advance 3h: a message that n2 would never send; `late`: of the epoch before this one. The boot
-// confirmed dead is one that n3 never had; the Activate calls all synced; the Advance is stamped
-// that much later.
-void Player::lie(const Words& words) {
-  const sim::SimNode& liar = node(word(words, 1));
-  if (!liar.running()) throw Failure(words[1] + " has no daemon");
+// Sends a message that a correct daemon would never send. `old-epoch` at the end of the line gives
+// it the previous epoch.
+//   forge n2 start vm1 n3
+//   forge n2 fence n3
+//   forge n2 confirm-dead n3   names a boot that n3 never had
+//   forge n2 install-view      marks all nodes as synced
+//   forge n2 tick 3h           carries a time that far in the future
+void Player::forge(const Words& words) {
+  const sim::SimNode& sender = running_node(word(words, 1));
   const std::string& what = word(words, 2);
-  const ClusterState& state = liar.state();
-  const auto own = state.view.members.find(liar.id());
+  const ClusterState& state = sender.state();
+  const auto own = state.view.members.find(sender.id());
   Message message{state.position.epoch,
                   own == state.view.members.end() ? Incarnation(1) : own->second.incarnation,
                   state.time, Body{}};
-  if (what == "activate") {
-    Activate activate;
-    activate.epoch = state.position.epoch.next();
+  if (what == "install-view") {
+    InstallView install;
+    install.epoch = state.position.epoch.next();
     for (std::uint32_t number = 1; number <= cluster().options().nodes; ++number) {
-      Member& member = activate.members[NodeId(number)];
+      Member& member = install.members[NodeId(number)];
       member.boot = cluster().node(number).host().boot;
       member.incarnation = Incarnation(1);
       member.phase = MemberPhase::synced;
     }
-    message.body = activate;
-  } else if (what == "advance") {
+    message.body = install;
+  } else if (what == "tick") {
     message.stamp = state.time + std::chrono::duration_cast<Duration>(span(word(words, 3)));
-    message.body = Advance{};
+    message.body = Tick{};
   } else {
-    const sim::SimNode& whom = node(word(words, what == "start" ? 4 : 3));
-    const Host target{whom.id(), whom.host().boot};
+    const sim::SimNode& subject = node(word(words, what == "start" ? 4 : 3));
+    const NodeBoot target{subject.id(), subject.host().boot};
     if (what == "confirm-dead") {
-      const Host never{whom.id(), BootId{cluster().env().uuid()}};
-      message.body = OrderNode{never, NodeOrderKind::confirm_dead, true};
+      const NodeBoot never{subject.id(), BootId{cluster().env().uuid()}};
+      message.body = NodeCommandEntry{never, NodeCommandKind::confirm_dead, true};
     } else if (either(what, "start", "fence")) {
       const VmId vm = sim::vm_id(vm_number(word(words, 3)));
       message.body = StartVm{vm, state.vms.at(vm).generation, target, Cause::desired};
     } else {
-      message.body = OperatePower{PowerOpKind::fence, target, liar.id()};
+      message.body = OperatePower{PowerOpKind::fence, target, sender.id()};
     }
   }
-  if (words.back() == "late") message.epoch = Epoch(message.epoch.value - 1);
-  const auto sent = cluster().network().multicast(liar.id(), encode(message));
-  if (sent != SendStatus::queued) throw Failure("it cannot be sent now");
+  if (words.back() == "old-epoch") message.epoch = Epoch(message.epoch.value - 1);
+  const auto sent = cluster().network().multicast(sender.id(), encode(message));
+  if (sent != SendStatus::queued) throw Failure("the message cannot be sent now");
 }
 
 void Player::add_devices() {
   commands_["pull-cord"] = [this](const Words& w) { cluster().pull_cord(node_number(word(w, 1))); };
   commands_["plug-cord"] = [this](const Words& w) { cluster().plug_cord(node_number(word(w, 1))); };
-  // bmc n1 silent: short for device bmc-n1 silent
+  // `bmc n1 ...` is short for `device bmc-n1 ...`.
   commands_["bmc"] = [this](const Words& w) {
     operate_device(cluster().device(node_number(word(w, 1))), w);
   };
   commands_["device"] = [this](const Words& w) {
-    if (!cluster().devices().knows(word(w, 1))) throw Failure("there is no device " + w[1]);
+    if (!cluster().devices().knows(word(w, 1))) throw Failure("unknown device '{}'", w[1]);
     operate_device(cluster().devices().device(w[1]), w);
   };
 }
@@ -162,28 +163,26 @@ void Player::operate_device(sim::SimDevice& device, const Words& words) {
   const std::string& what = word(words, 2);
   if (what == "on" || what == "off") {
     cluster().devices().turn(device, what == "on");
-  } else if (what == "takes") {
+  } else if (what == "latency") {
     device.latency = span(word(words, 3));
-  } else if (what == "wired") {
+  } else if (what == "wired-to") {
     device.target = node(word(words, 3)).id();
-  } else if (what == "deaf") {
-    device.deaf_to = {node(word(words, 3)).id()};
-  } else if (what == "agent") {
+  } else if (what == "unreachable-from") {
+    device.unreachable_nodes = {node(word(words, 3)).id()};
+  } else if (what == "agent-error") {
     device.agent_problem = joined(words, 3);
   } else {
-    const bool pretends = what == "pretends";
-    device.says_off = what == "lies" || pretends;
-    device.acts_late = what == "late";
-    device.ignores = what == "ignores" || pretends;
-    device.answers = what == "answers" || device.says_off || device.ignores;
-    if (what == "answers") {
+    const bool fakes_off = what == "fakes-off";
+    device.reports_off = what == "reports-off" || fakes_off;
+    device.acts_late = what == "acts-late";
+    device.ignores = what == "ignores-commands" || fakes_off;
+    device.responds = what == "ok" || device.reports_off || device.ignores;
+    if (what == "ok") {
       device.agent_problem.clear();
-      device.deaf_to.clear();
+      device.unreachable_nodes.clear();
     }
-    if (!device.answers && !device.acts_late && what != "silent") {
-      throw Failure(
-          "a device is silent, late, answers, ignores, lies, pretends, on, off, takes, deaf or "
-          "wired");
+    if (!device.responds && !device.acts_late && what != "unreachable") {
+      throw Failure("unknown device behaviour '{}'", what);
     }
   }
 }
@@ -200,15 +199,12 @@ void Player::partition(const Words& words) {
 void Player::add_world() {
   const auto in_guest = [this](const char* name, void (*act)(sim::SimHypervisor&, VmId)) {
     commands_[name] = [this, act](const Words& words) {
-      const std::uint32_t vm = vm_number(word(words, 1));
-      const auto on = cluster().active_on(vm);
-      if (on.empty()) throw Failure("vm" + std::to_string(vm) + " runs nowhere");
-      act(cluster().node(on.front()).hypervisor(), sim::vm_id(vm));
+      act(node_of_vm(word(words, 1)).hypervisor(), sim::vm_id(vm_number(words[1])));
     };
   };
   in_guest("crash", [](sim::SimHypervisor& h, VmId vm) { h.crash(vm); });
   in_guest("shutdown", [](sim::SimHypervisor& h, VmId vm) { h.guest_shuts_down(vm); });
-  in_guest("destroy", [](sim::SimHypervisor& h, VmId vm) { h.destroyed_by_hand(vm); });
+  in_guest("destroy", [](sim::SimHypervisor& h, VmId vm) { h.manual_destroy(vm); });
   in_guest("suspend",
            [](sim::SimHypervisor& h, VmId vm) { h.set_domain_state(vm, DomainState::paused); });
   in_guest("panic",
@@ -220,9 +216,7 @@ void Player::add_world() {
   in_guest("end-process", [](sim::SimHypervisor& h, VmId vm) { h.end_unknown_process(vm); });
   commands_["virsh-migrate"] = [this](const Words& w) {
     const VmId vm = sim::vm_id(vm_number(word(w, 1)));
-    const auto on = cluster().env().world.active_on(vm);
-    if (on.empty()) throw Failure(word(w, 1) + " runs nowhere");
-    sim::SimHypervisor& source = cluster().node(on.front()).hypervisor();
+    sim::SimHypervisor& source = node_of_vm(w[1]).hypervisor();
     if (word(w, 2) == "begin") {
       if (!source.begin_external_migration(vm)) throw Failure("libvirt rejects the migration");
     } else if (either(word(w, 2), "complete", "abort")) {
@@ -236,58 +230,55 @@ void Player::add_world() {
     copy.running = either(word(w, 2), "runs", "stops");
   };
   add_guests();
-  // storage n1 lost: whatever writes there is paused by an I/O error; back: it can be resumed.
+  // storage n1 lost|back: guests pause with an I/O error, and can be resumed once it is back.
   commands_["storage"] = [this](const Words& w) {
     node(word(w, 1)).set_storage(either(word(w, 2), "back", "lost"));
   };
   add_libvirt();
 }
 
-// What happens inside guests; their checks notice it.
+// Faults inside guests, which only their health checks can detect.
 void Player::add_guests() {
   const auto in_guest = [this](const char* name, void (*act)(sim::SimProber&, VmId)) {
     commands_[name] = [this, act](const Words& words) {
-      const std::uint32_t vm = vm_number(word(words, 1));
-      const auto on = cluster().active_on(vm);
-      if (on.empty()) throw Failure("vm" + std::to_string(vm) + " runs nowhere");
-      act(cluster().node(on.front()).prober(), sim::vm_id(vm));
+      act(node_of_vm(word(words, 1)).prober(), sim::vm_id(vm_number(words[1])));
     };
   };
   in_guest("hang", [](sim::SimProber& p, VmId vm) { p.set_hung(vm, true); });
-  in_guest("go-on", [](sim::SimProber& p, VmId vm) { p.set_hung(vm, false); });
+  in_guest("unhang", [](sim::SimProber& p, VmId vm) { p.set_hung(vm, false); });
   in_guest("kill-agent", [](sim::SimProber& p, VmId vm) { p.set_agent_dead(vm, true); });
   in_guest("kill-app", [](sim::SimProber& p, VmId vm) { p.set_app_dead(vm, true); });
   in_guest("break-app", [](sim::SimProber& p, VmId vm) { p.break_app(vm, sim::SimTime::max()); });
-  commands_["mend-app"] = [this](const Words& w) {
+  commands_["repair-app"] = [this](const Words& w) {
     cluster().env().broken_apps[sim::vm_id(vm_number(word(w, 1)))] = cluster().now();
   };
   in_guest("reboot-guest", [](sim::SimProber& p, VmId vm) { p.reboot(vm, ""); });
   in_guest("watchdog-fires",
            [](sim::SimProber& p, VmId vm) { p.reboot(vm, "its watchdog reset it"); });
-  // stall n1 begins: all guests of the host stand still; ends: they go on.
-  commands_["stall"] = [this](const Words& w) {
-    const bool begins = either(word(w, 2), "begins", "ends");
+  // guests n1 hang|unhang: affects all guests of the node.
+  commands_["guests"] = [this](const Words& w) {
+    const bool hung = either(word(w, 2), "hang", "unhang");
     sim::SimNode& at = node(word(w, 1));
-    for (const auto& [vm, domain] : at.host().domains) at.prober().set_hung(vm, begins);
+    for (const auto& [vm, domain] : at.host().domains) at.prober().set_hung(vm, hung);
   };
 }
 
 void Player::add_libvirt() {
-  // virsh-start vm1 n2 [past-the-hook]
+  // virsh-start vm1 n2 [bypass-hook]
   commands_["virsh-start"] = [this](const Words& w) {
     const VmId vm = sim::vm_id(vm_number(word(w, 1)));
-    const auto hook = w.size() > 3 && w[3] == "past-the-hook" ? sim::SimHypervisor::Hook::bypassed
-                                                              : sim::SimHypervisor::Hook::asked;
-    const bool began = node(word(w, 2)).hypervisor().start_by_hand(vm, hook);
-    cluster().env().trace.say([&] {
-      return "virsh   " + word(w, 1) + " on " + word(w, 2) + (began ? " starts" : " is refused");
+    const auto hook = w.size() > 3 && w[3] == "bypass-hook" ? sim::SimHypervisor::Hook::bypassed
+                                                            : sim::SimHypervisor::Hook::checked;
+    const bool began = node(word(w, 2)).hypervisor().manual_start(vm, hook);
+    cluster().env().trace.log([&] {
+      return "virsh   " + word(w, 1) + " on " + word(w, 2) + (began ? " starts" : " is rejected");
     });
   };
-  // unguard n2 vm1: somebody removes the file that libvirt's hook asks for.
-  commands_["unguard"] = [this](const Words& w) {
-    node(word(w, 1)).hypervisor().lose_guard(sim::vm_id(vm_number(word(w, 2))));
+  // remove-hook-file n2 vm1: removes the file that marks the VM as managed for libvirt's hook.
+  commands_["remove-hook-file"] = [this](const Words& w) {
+    node(word(w, 1)).hypervisor().remove_hook_file(sim::vm_id(vm_number(word(w, 2))));
   };
-  // define n2 vm1: by hand, so that libvirt could start it; the next list shows it.
+  // define n2 vm1: adds a persistent libvirt definition, which the next domain list reports.
   commands_["define"] = [this](const Words& w) {
     const VmId vm = sim::vm_id(vm_number(word(w, 2)));
     node(word(w, 1)).hypervisor().set_definition(vm, word(w, 2) + " has a persistent definition");
@@ -296,7 +287,7 @@ void Player::add_libvirt() {
     node(word(w, 1)).hypervisor().set_definition(sim::vm_id(vm_number(word(w, 2))), {});
   };
   commands_["libvirt"] = [this](const Words& w) {
-    node(word(w, 1)).hypervisor().set_available(either(word(w, 2), "answers", "away"));
+    node(word(w, 1)).hypervisor().set_available(either(word(w, 2), "up", "down"));
   };
   commands_["fail-starts"] = [this](const Words& w) {
     node(word(w, 1)).hypervisor().fail_next_starts(static_cast<int>(number(word(w, 2))));
@@ -306,7 +297,7 @@ void Player::add_libvirt() {
     const VmId vm = sim::vm_id(vm_number(word(w, 1)));
     cluster().env().locked_images[vm] = cluster().now() + span(word(w, 2));
   };
-  // start-error vm1 n2 network_unavailable: every start of the VM there fails so; `none` ends it.
+  // start-error vm1 n2 network_unavailable|none: every start there fails with this error.
   commands_["start-error"] = [this](const Words& w) {
     const std::pair key(sim::vm_id(vm_number(word(w, 1))), node(word(w, 2)).id());
     auto& errors = cluster().env().start_errors;
@@ -317,75 +308,75 @@ void Player::add_libvirt() {
     }
     if (word(w, 3) != "none" && !errors.contains(key)) throw Failure("unknown start error");
   };
-  // How long before the hook is asked, and from then to the answer.
+  // hang-start n1 30s 1s: the times before and after the hook, for the next start.
   commands_["hang-start"] = [this](const Words& w) {
     node(word(w, 1)).hypervisor().hang_next_start(span(word(w, 2)), span(word(w, 3)));
   };
   commands_["stops"] = [this](const Words& w) {
     node(word(w, 1)).hypervisor().set_stop_hangs(either(word(w, 2), "hang", "work"));
   };
-  // The next migration from there takes this long; answers lost: the source goes on beside it.
-  commands_["slow-copy"] = [this](const Words& w) {
+  // migration-time n1 60s: the duration of the node's next outgoing migration.
+  commands_["migration-time"] = [this](const Words& w) {
     node(word(w, 1)).hypervisor().set_next_copy(span(word(w, 2)));
   };
-  // copied n1 vm1 43 10s: so much of it has come then, as libvirt says.
-  commands_["copied"] = [this](const Words& w) {
+  // migration-progress n1 vm1 43 10s: libvirt reports this percentage after the delay.
+  commands_["migration-progress"] = [this](const Words& w) {
     sim::SimHypervisor& source = node(word(w, 1)).hypervisor();
     const VmId vm = sim::vm_id(vm_number(word(w, 2)));
     cluster().env().queue.after(span(word(w, 4)), [&source, vm, percent = number(word(w, 3))] {
-      source.tell_copied(vm, percent);
+      source.report_progress(vm, percent);
     });
   };
-  commands_["lose-answers"] = [this](const Words&) { cluster().env().faults.finish_lost = 1000; };
-  // ... as the source's libvirt dies: the guest stands still on both hosts.
-  commands_["leave-between"] = [this](const Words&) { cluster().env().faults.left_between = 1000; };
-  commands_["slow-looks"] = [this](const Words& w) {
-    node(word(w, 1)).hypervisor().set_look_delay(span(word(w, 2)));
+  commands_["lose-migration-confirmations"] = [this](const Words&) {
+    cluster().env().faults.finish_lost = 1000;
+  };
+  // The source's libvirt dies during every handover, and the guest stays paused on both hosts.
+  commands_["interrupt-handovers"] = [this](const Words&) {
+    cluster().env().faults.handover_interrupted = 1000;
+  };
+  commands_["slow-queries"] = [this](const Words& w) {
+    node(word(w, 1)).hypervisor().set_query_delay(span(word(w, 2)));
   };
 }
 
 void Player::add_operator() {
-  commands_["ask"] = [this](const Words& words) { ask(words); };
+  commands_["ctl"] = [this](const Words& words) { ctl(words); };
   commands_["apply"] = [this](const Words& words) { apply(words); };
   commands_["delete"] = [this](const Words& words) {
-    sim::SimNode& at = node(word(words, 1));
-    if (!at.running()) throw Failure(words[1] + " has no daemon");
+    sim::SimNode& at = running_node(word(words, 1));
     ApplyConfiguration apply;
     apply.base = at.state().config.version;
     for (std::size_t i = 2; i < words.size(); ++i) {
       (words[i].starts_with("vm") ? apply.delete_vms : apply.delete_nodes).insert(words[i]);
     }
-    answer_ = cluster().ask(at.id(), apply);
+    reply_ = cluster().request(at.id(), apply);
   };
-  // lease n1 20s: of every watchdog from now on
+  // lease n1 20s: changes the cluster's watchdog lease.
   commands_["lease"] = [this](const Words& words) {
-    sim::SimNode& at = node(word(words, 1));
-    if (!at.running()) throw Failure(words[1] + " has no daemon");
+    sim::SimNode& at = running_node(word(words, 1));
     ApplyConfiguration apply;
     apply.base = at.state().config.version;
     apply.upsert.cluster = at.state().config.cluster;
     apply.upsert.cluster->watchdog.lease =
         std::chrono::duration_cast<Duration>(span(word(words, 2)));
-    answer_ = cluster().ask(at.id(), apply);
+    reply_ = cluster().request(at.id(), apply);
   };
-  // rename n1 vm1 web: the same domain under another name
+  // rename n1 vm1 web: declares the same domain under another name.
   commands_["rename"] = [this](const Words& words) {
-    sim::SimNode& at = node(word(words, 1));
-    if (!at.running()) throw Failure(words[1] + " has no daemon");
+    sim::SimNode& at = running_node(word(words, 1));
     const Configuration& config = at.state().config;
     ApplyConfiguration apply;
     apply.base = config.version;
     apply.upsert.vms[word(words, 3)] = config.vms.at(word(words, 2));
     apply.delete_vms.insert(words[2]);
-    answer_ = cluster().ask(at.id(), apply);
+    reply_ = cluster().request(at.id(), apply);
   };
 }
 
-// apply n1 [base=2] vm vm3 prefer=n2; a VM that is not declared yet is added. apply n1 device
-// bmc-n1 ip=192.0.2.15 changes the options of that device.
+// apply n1 [base=2] vm vm3 prefer=n2: changes a VM, or adds it if it is not declared yet.
+// apply n1 device bmc-n1 ip=192.0.2.15: changes the options of a fence device.
 void Player::apply(const Words& words) {
-  sim::SimNode& at = node(word(words, 1));
-  if (!at.running()) throw Failure(words[1] + " has no daemon");
+  sim::SimNode& at = running_node(word(words, 1));
   const Configuration& config = at.state().config;
   ApplyConfiguration apply;
   apply.base = config.version;
@@ -407,70 +398,74 @@ void Player::apply(const Words& words) {
   if (change[0] == "vm") apply.upsert.vms[name] = all.vms.at(name);
   if (change[0] == "node") apply.upsert.nodes[name] = all.nodes.at(name);
   if (change[0] == "device") apply.upsert.fence_devices[name] = all.fence_devices.at(name);
-  answer_ = cluster().ask(at.id(), apply);
+  reply_ = cluster().request(at.id(), apply);
 }
 
-// ask n1 start vm3, ask n1 confirm-dead n2 [--force], ask n1 accept n2, ask n1 init. With --no-wait
-// at the end the answer is not waited for.
-void Player::ask(const Words& words) {
-  static const std::map<std::string, VmOrderKind> kVmOrders = {
-      {"start", VmOrderKind::start},     {"stop", VmOrderKind::stop},
-      {"restart", VmOrderKind::restart}, {"enable", VmOrderKind::enable},
-      {"disable", VmOrderKind::disable}, {"migrate", VmOrderKind::migrate},
-      {"stay", VmOrderKind::stay},       {"release", VmOrderKind::release}};
-  static const std::map<std::string, NodeOrderKind> kNodeOrders = {
-      {"fence", NodeOrderKind::fence},
-      {"confirm-dead", NodeOrderKind::confirm_dead},
-      {"cancel-fence", NodeOrderKind::cancel_fence},
-      {"drain", NodeOrderKind::drain},
-      {"resume", NodeOrderKind::resume}};
+// Sends a clusterctl command to a node, as in `ctl n1 start vm3` or `ctl n1 confirm-dead n2
+// --force`. Waits for the reply unless the line ends with --no-wait.
+void Player::ctl(const Words& words) {
+  static const std::map<std::string, VmCommandKind> kVmCommands = {
+      {"start", VmCommandKind::start},
+      {"stop", VmCommandKind::stop},
+      {"restart", VmCommandKind::restart},
+      {"manage", VmCommandKind::manage},
+      {"unmanage", VmCommandKind::unmanage},
+      {"migrate", VmCommandKind::migrate},
+      {"migrate-cancel", VmCommandKind::migrate_cancel},
+      {"release", VmCommandKind::release}};
+  static const std::map<std::string, NodeCommandKind> kNodeCommands = {
+      {"fence", NodeCommandKind::fence},
+      {"confirm-dead", NodeCommandKind::confirm_dead},
+      {"cancel-fence", NodeCommandKind::cancel_fence},
+      {"drain", NodeCommandKind::drain},
+      {"undrain", NodeCommandKind::undrain}};
   const NodeId at = node(word(words, 1)).id();
   const std::string& what = word(words, 2);
   if (what == "init") {
-    answer_ = cluster().ask(at, InitCluster{"sim"});
+    reply_ = cluster().request(at, InitCluster{"sim"});
     return;
   }
-  static const std::map<std::string, ClusterOrderKind> kClusterOrders = {
-      {"disarm", ClusterOrderKind::disarm},
-      {"arm", ClusterOrderKind::arm},
-      {"shutdown", ClusterOrderKind::shutdown},
-      {"start-all", ClusterOrderKind::start}};
-  if (const auto kind = kClusterOrders.find(what); kind != kClusterOrders.end()) {
+  static const std::map<std::string, ClusterCommandKind> kClusterCommands = {
+      {"disarm", ClusterCommandKind::disarm},
+      {"arm", ClusterCommandKind::arm},
+      {"shutdown", ClusterCommandKind::shutdown},
+      {"start-all", ClusterCommandKind::start}};
+  if (const auto kind = kClusterCommands.find(what); kind != kClusterCommands.end()) {
     ClusterCommand command{kind->second, "", true};
     if (words.back() == "--no-wait") {
       cluster().send(at, command);
     } else {
       command.reason = joined(words, 3);
-      answer_ = cluster().ask(at, command);
+      reply_ = cluster().request(at, command);
     }
     return;
   }
-  const std::string& whom = word(words, 3);
+  const std::string& subject = word(words, 3);
   const bool force = words.size() > 4 && words[4] == "--force";
   const bool wait = words.back() != "--no-wait";
   const bool until_boot = words.size() > 4 && words[4] == "--until-boot";
-  const auto say = [&](ControlRequest request) {
-    answer_ = ControlReply{ReplyCode::unknown, "not waited for", "", false};
+  const auto send = [&](ControlRequest request) {
+    reply_ = ControlReply{ReplyCode::unknown};
     if (wait) {
-      answer_ = cluster().ask(at, std::move(request));
+      reply_ = cluster().request(at, std::move(request));
     } else {
       cluster().send(at, std::move(request));
     }
   };
-  if (const auto order = kVmOrders.find(what); order != kVmOrders.end()) {
+  if (const auto vm_kind = kVmCommands.find(what); vm_kind != kVmCommands.end()) {
     const bool named =
-        (order->second == VmOrderKind::migrate || order->second == VmOrderKind::start) &&
-        words.size() > 4 && words[4].rfind("--", 0) != 0;
+        (vm_kind->second == VmCommandKind::migrate || vm_kind->second == VmCommandKind::start) &&
+        words.size() > 4 && !words[4].starts_with("--");
     static constexpr std::string_view kGroup = "group:";
-    const bool group = whom.starts_with(kGroup);
-    say(VmCommand{group ? whom.substr(kGroup.size()) : whom, order->second, true,
-                  named ? words[4] : "", group});
-  } else if (const auto kind = kNodeOrders.find(what); kind != kNodeOrders.end()) {
-    say(NodeCommand{whom, kind->second, force, true, until_boot});
+    const bool group = subject.starts_with(kGroup);
+    send(VmCommand{group ? subject.substr(kGroup.size()) : subject, vm_kind->second, true,
+                   named ? words[4] : "", group});
+  } else if (const auto kind = kNodeCommands.find(what); kind != kNodeCommands.end()) {
+    send(NodeCommand{subject, kind->second, force, true, until_boot});
   } else if (what == "accept") {
-    say(RecoverCluster{whom});
+    send(RecoverCluster{subject});
   } else {
-    throw Failure("nobody can be asked to '" + what + "'");
+    throw Failure("unknown clusterctl command '{}'", what);
   }
 }
 

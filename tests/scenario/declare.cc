@@ -1,4 +1,4 @@
-// How a scenario declares its cluster: words into declarations.
+// The scenario commands that declare and bootstrap the cluster.
 #include "tests/scenario/player.h"
 
 namespace clusterd::scenario {
@@ -21,13 +21,13 @@ const VmSetters& health_setters() {
     return *vm.policy.health;
   };
   static const VmSetters kSetters = {
-      // Of agent (the guest agent) and app (a probe), which are asked ...
+      // The checks to enable: `agent` (the guest agent) and `app` (a probe).
       {"health",
        [](auto& vm, auto& v) {
          if (name_set(v).contains("agent")) health(vm).guest_agent.emplace();
          if (name_set(v).contains("app")) health(vm).probes.push_back(application_probe());
        }},
-      // ... and which of them, named after that, are required.
+      // The checks that are required. Must follow `health`.
       {"required",
        [](auto& vm, auto& v) {
          if (name_set(v).contains("agent")) health(vm).guest_agent.value().required = true;
@@ -65,8 +65,8 @@ const VmSetters& vm_setters() {
       {"prefer", [](auto& vm, auto& v) { rules(vm).prefer.nodes = split(v, ','); }},
       {"allow", [](auto& vm, auto& v) { rules(vm).allow = name_set(v); }},
       {"avoid", [](auto& vm, auto& v) { rules(vm).avoid = name_set(v); }},
-      {"away_from", [](auto& vm, auto& v) { rules(vm).away_from = name_set(v); }},
-      {"together_with", [](auto& vm, auto& v) { rules(vm).together_with = name_set(v); }},
+      {"anti_affinity", [](auto& vm, auto& v) { rules(vm).anti_affinity = name_set(v); }},
+      {"affinity", [](auto& vm, auto& v) { rules(vm).affinity = name_set(v); }},
       {"requires", [](auto& vm, auto& v) { vm.policy.requires_ = name_set(v); }},
       {"priority",
        [](auto& vm, auto& v) { vm.policy.priority = static_cast<std::uint32_t>(number(v)); }},
@@ -150,7 +150,7 @@ const NodeSetters& node_setters() {
   return kSetters;
 }
 
-// What the host's libvirt tells, of the same line.
+// The keys of a `node` line that set what the host's libvirt reports.
 using FactSetters = std::map<std::string, std::function<void(HostFacts&, const std::string&)>>;
 
 const FactSetters& fact_setters() {
@@ -176,29 +176,30 @@ const ClusterSetters& cluster_setters() {
       {"backups", [](auto& options, auto& v) { options.backups = count(v); }},
       {"vms", [](auto& options, auto& v) { options.vms = count(v); }},
       {"token", [](auto& options, auto& v) { options.network.token = span(v); }},
-      // The lease of hosts that have a watchdog and reset themselves.
+      // Enables watchdog self-fencing with this lease.
       {"watchdog", [](auto& options,
                       auto& v) { options.lease = std::chrono::duration_cast<Duration>(span(v)); }},
       {"softdog",
        [](auto& options, auto& v) {
          options.node.watchdog.unsafe = "it is softdog";
-         options.node.watchdog.allowed = either(v, "allowed", "refused");
+         options.node.watchdog.allowed = either(v, "allowed", "rejected");
        }},
-      // Shared by all, with heartbeats: cluster heartbeats=san-a
+      // Names shared storage with heartbeats, as in heartbeats=san-a.
       {"heartbeats", [](auto& options, auto& v) { options.storage = v; }},
-      // These begin with an old clusterd: cluster old=n1,n3
+      // The nodes that start with an old clusterd, as in old=n1,n3.
       {"old",
        [](auto& options, auto& v) {
          for (const std::string& name : name_set(v)) options.old.insert(node_number(name));
        }},
       {"seed", [](auto& options, auto& v) { options.seed = count(v); }},
-      {"arbiter", [](auto& options, auto& v) { options.network.device_votes = count(v); }},
+      {"qdevice_votes", [](auto& options, auto& v) { options.network.device_votes = count(v); }},
       {"wait_for_all",
        [](auto& options, auto& v) { options.network.wait_for_all = count(v) != 0; }},
       {"two_node", [](auto& options, auto& v) { options.network.two_node = count(v) != 0; }},
       {"reserve", [](auto& options, auto& v) { options.reserve = count(v); }},
-      {"links", [](auto& options, auto& v) { options.network.tells_links = v == "told"; }},
-      {"fences_per_hour", [](auto& options, auto& v) { options.fences_per_hour = count(v); }},
+      {"link_status",
+       [](auto& options, auto& v) { options.network.reports_links = count(v) != 0; }},
+      {"fences_per_hour", [](auto& options, auto& v) { options.max_fences_per_hour = count(v); }},
       {"fence_without_daemon",
        [](auto& options, auto& v) {
          options.daemon_grace = std::chrono::duration_cast<Duration>(span(v));
@@ -207,7 +208,7 @@ const ClusterSetters& cluster_setters() {
        [](auto& options, auto& v) {
          options.admission = either(v, "enforce", "warn") ? Admission::enforce : Admission::warn;
        }},
-      // clusterd makes the moves that pay, after so long a calm.
+      // Enables automatic balancing with this stabilization window.
       {"balance", [](auto& options,
                      auto& v) { options.balance = std::chrono::duration_cast<Duration>(span(v)); }},
       {"degraded_memory", [](auto& options, auto& v) { options.degraded_memory = count(v); }},
@@ -215,7 +216,7 @@ const ClusterSetters& cluster_setters() {
   return kSetters;
 }
 
-// `others` are the words of the same line that somebody else sets.
+// Skips the keys in `others`, which a separate call handles.
 template <class Setters, class Declaration, class Others = Setters>
 void set_all(const Setters& setters, Declaration& declaration, const Words& words,
              const Others& others = {}) {
@@ -223,7 +224,7 @@ void set_all(const Setters& setters, Declaration& declaration, const Words& word
     const auto [key, value] = key_and_value(words[i]);
     if (others.contains(key)) continue;
     const auto setter = setters.find(key);
-    if (setter == setters.end()) throw Failure("'" + words[0] + "' has no '" + key + "'");
+    if (setter == setters.end()) throw Failure("unknown key '{}' for '{}'", key, words[0]);
     setter->second(declaration, value);
   }
 }
@@ -235,16 +236,20 @@ void Player::add_declaring() {
     for (std::size_t i = 1; i < words.size(); ++i) {
       const auto [key, value] = key_and_value(words[i]);
       const auto setter = cluster_setters().find(key);
-      if (setter == cluster_setters().end()) throw Failure("'cluster' has no '" + key + "'");
+      if (setter == cluster_setters().end()) throw Failure("unknown key '{}' for 'cluster'", key);
       setter->second(options_, value);
     }
   };
   const auto keep = [this](const Words& words) { declared_.push_back(words); };
   commands_["vm"] = keep;
   commands_["node"] = keep;
-  // feed pdu-a n1: one of the outlets that power it; devices are declared like the rest.
-  commands_["feed"] = keep;
-  commands_["found"] = [this](const Words&) { found(); };
+  // outlet pdu-a n1: declares one of the PDU outlets that power a node.
+  commands_["outlet"] = keep;
+  commands_["timeline"] = [this](const Words&) {
+    if (cluster_) throw Failure("`timeline` must come before `bootstrap` or `boot`");
+    keeps_timeline_ = true;
+  };
+  commands_["bootstrap"] = [this](const Words&) { bootstrap(); };
   commands_["boot"] = [this](const Words&) {
     make_cluster();
     for (std::uint32_t n = 1; n <= options_.nodes; ++n) cluster_->node(n).power_on();
@@ -257,30 +262,32 @@ void Player::declare(Declarations& all, const Words& words) const {
   const std::string& name = word(words, 1);
   if (words[0] == "vm") {
     const auto vm = all.vms.find(name);
-    if (vm == all.vms.end()) throw Failure("there is no VM " + name);
+    if (vm == all.vms.end()) throw Failure("unknown VM '{}'", name);
     set_all(vm_setters(), vm->second, words, health_setters());
     set_all(health_setters(), vm->second, words, vm_setters());
     if (!vm->second.profile.empty()) all.profiles[vm->second.profile];
-  } else if (words[0] == "feed") {
+  } else if (words[0] == "outlet") {
     all.fence_devices[name].agent = "fence_sim";
   } else if (words[0] == "device") {
     const auto device = all.fence_devices.find(name);
-    if (device == all.fence_devices.end()) throw Failure("there is no fence device " + name);
+    if (device == all.fence_devices.end()) throw Failure("unknown fence device '{}'", name);
     for (std::size_t i = 2; i < words.size(); ++i) {
       device->second.options.insert(key_and_value(words[i]));
     }
   } else {
     const auto host = all.nodes.find(name);
-    if (host == all.nodes.end()) throw Failure("there is no node " + name);
+    if (host == all.nodes.end()) throw Failure("unknown node '{}'", name);
     set_all(node_setters(), host->second, words, fact_setters());
   }
 }
 
 void Player::make_cluster() {
+  constexpr std::size_t kTraceLines = 1000000;
+  if (keeps_timeline_ || mode_ == Mode::print) options_.trace_lines = kTraceLines;
   cluster_ = std::make_unique<sim::SimCluster>(options_);
-  cluster_->network().on_ordered = [this](NodeId, const std::string& bytes) { ordered(bytes); };
+  cluster_->network().on_ordered = [this](NodeId, const std::string& bytes) { on_ordered(bytes); };
   for (const Words& words : declared_) {
-    if (words[0] == "feed") {
+    if (words[0] == "outlet") {
       cluster_->devices().add(word(words, 1), NodeId(node_number(word(words, 2))), true);
     } else if (words[0] == "node") {
       HostFacts& facts = cluster_->node(node_number(word(words, 1))).hypervisor().facts();
@@ -290,20 +297,21 @@ void Player::make_cluster() {
 }
 
 void Player::begin_timeline() {
-  told_ = cluster_->env().trace.lines().size();
+  printed_ = cluster_->env().trace.lines().size();
   zero_ = cluster_->now();
   mark();
 }
 
-void Player::found() {
+void Player::bootstrap() {
   options_.adjust = [this](Declarations& all) {
     for (const Words& words : declared_) declare(all, words);
   };
   make_cluster();
-  const std::string problem = cluster_->found();
-  if (problem.empty()) cluster_->run_for(seconds(40));  // agents answer, devices are calibrated
+  const std::string problem = cluster_->bootstrap();
+  // Let the guest agents start and the fence devices be verified.
+  if (problem.empty()) cluster_->run_for(seconds(40));
   begin_timeline();
-  if (!problem.empty()) throw Failure(problem);
+  if (!problem.empty()) throw Failure("{}", problem);
 }
 
 }  // namespace clusterd::scenario

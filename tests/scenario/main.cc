@@ -1,7 +1,12 @@
-// scenario_tests [--expectations | --other-seeds] FILE...: plays scenario files. CLUSTERD_REWRITE=1
-// writes their timelines anew. With --expectations a timeline may differ, only what is expected
-// must hold; with --other-seeds also with other delays, unless the file names its seed.
-#include <cstdio>
+// Runs scenario files.
+//
+//   scenario_tests FILE...                 checks expectations and timelines
+//   scenario_tests --expectations FILE...  checks only expectations
+//   scenario_tests --other-seeds FILE...   checks expectations with further seeds as well
+//   scenario_tests --print FILE...         prints the timeline and continues after failures
+//
+// With CLUSTERD_REWRITE=1, the first form rewrites the timeline of each passing scenario that has
+// the `timeline` directive, and removes it from the others.
 #include <cstdlib>
 #include <fstream>
 #include <sstream>
@@ -10,6 +15,9 @@
 #include "tests/scenario/player.h"
 
 namespace {
+
+using clusterd::scenario::Played;
+using clusterd::scenario::Player;
 
 std::string read(const char* file) {
   std::ifstream in(file);
@@ -25,73 +33,77 @@ std::vector<std::string> lines_of(const std::string& text) {
   return lines;
 }
 
-// From the first difference on: what the file says, and what happened.
+// Prints a few lines of both texts, starting at their first difference.
 void print_difference(const char* file, const std::string& expected, const std::string& actual) {
   constexpr std::size_t kShown = 12;
   const auto old_lines = lines_of(expected);
   const auto new_lines = lines_of(actual);
   std::size_t at = 0;
   while (at < old_lines.size() && at < new_lines.size() && old_lines[at] == new_lines[at]) ++at;
-  std::printf("%s:%zu: the timeline differs; CLUSTERD_REWRITE=1 writes it anew\n", file, at + 1);
+  fmt::print("{}:{}: the timeline differs; set CLUSTERD_REWRITE=1 to rewrite it\n", file, at + 1);
   for (std::size_t i = at; i < old_lines.size() && i < at + kShown; ++i) {
-    std::printf("- %s\n", old_lines[i].c_str());
+    fmt::print("- {}\n", old_lines[i]);
   }
   for (std::size_t i = at; i < new_lines.size() && i < at + kShown; ++i) {
-    std::printf("+ %s\n", new_lines[i].c_str());
+    fmt::print("+ {}\n", new_lines[i]);
   }
 }
 
-bool play(const char* file, bool rewrite, bool any_timeline) {
-  const std::string text = read(file);
-  if (text.empty()) {
-    std::printf("%s: cannot be read, or is empty\n", file);
-    return false;
-  }
-  const auto played = clusterd::scenario::Player().play(text);
-  for (const std::string& failure : played.failures) std::printf("%s: %s\n", file, failure.c_str());
-  if (!played.failures.empty()) {
-    print_difference(file, text, played.text);
-    return false;
-  }
-  if (any_timeline || played.text == text) return true;
-  if (!rewrite) {
-    print_difference(file, text, played.text);
-    return false;
+bool check_timeline(const char* file, const std::string& text, const Played& played) {
+  if (played.text == text) return true;
+  const char* rewrite = std::getenv("CLUSTERD_REWRITE");
+  if (rewrite == nullptr || std::string(rewrite) != "1") {
+    if (played.keeps_timeline) print_difference(file, text, played.text);
+    return !played.keeps_timeline;
   }
   std::ofstream out(file);
   out << played.text;
   out.close();
-  if (!out) std::printf("%s: cannot be written\n", file);
+  if (!out) fmt::print("{}: cannot be written\n", file);
   return static_cast<bool>(out);
 }
 
-bool holds_without_luck(const char* file) {
+// Checks that the expectations do not depend on the random delays of one seed.
+bool check_other_seeds(const char* file, const std::string& text) {
   constexpr std::uint64_t kLastSeed = 12;
-  const std::string text = read(file);
   for (std::uint64_t seed = 2; seed <= kLastSeed; ++seed) {
-    const auto played = clusterd::scenario::Player(seed).play(text);
+    const Played played = Player(Player::Mode::test, seed).play(text);
     if (played.failures.empty()) continue;
-    std::printf("%s: with `cluster seed=%s`: %s\n", file, std::to_string(seed).c_str(),
-                played.failures.front().c_str());
+    fmt::print("{}: with `cluster seed={}`: {}\n", file, seed, played.failures.front());
     return false;
   }
   return true;
 }
 
+bool run_file(const char* file, const std::string& option) {
+  const std::string text = read(file);
+  if (text.empty()) {
+    fmt::print("{}: cannot be read, or is empty\n", file);
+    return false;
+  }
+  if (option == "--print") {
+    const Played played = Player(Player::Mode::print).play(text);
+    fmt::print("{}", played.text);
+    return played.failures.empty();
+  }
+  const Played played = Player(Player::Mode::test).play(text);
+  if (!played.failures.empty()) {
+    fmt::print("{0}: {1}\nTo see its timeline, run: scenario_tests --print {0}\n", file,
+               played.failures.front());
+    return false;
+  }
+  if (option == "--other-seeds") return check_other_seeds(file, text);
+  return option == "--expectations" || check_timeline(file, text, played);
+}
+
 }  // namespace
 
 int main(int argc, char** argv) {
-  const char* set = std::getenv("CLUSTERD_REWRITE");
-  const bool rewrite = set != nullptr && std::string(set) == "1";
-  const std::string option = argc > 1 ? argv[1] : "";
-  const bool other_seeds = option == "--other-seeds";
-  const bool any_timeline = other_seeds || option == "--expectations";
-  const int first = any_timeline ? 2 : 1;
+  std::string option = argc > 1 ? argv[1] : "";
+  if (option != "--expectations" && option != "--other-seeds" && option != "--print") option = "";
+  const int first = option.empty() ? 1 : 2;
   int failed = 0;
-  for (int i = first; i < argc; ++i) {
-    const bool holds = play(argv[i], rewrite, any_timeline);
-    if (!holds || (other_seeds && !holds_without_luck(argv[i]))) ++failed;
-  }
-  std::printf("%d of %d scenarios failed\n", failed, argc - first);
+  for (int i = first; i < argc; ++i) failed += run_file(argv[i], option) ? 0 : 1;
+  if (option != "--print") fmt::print("{} of {} scenarios failed\n", failed, argc - first);
   return failed == 0 && argc > first ? 0 : 1;
 }

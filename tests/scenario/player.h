@@ -1,8 +1,9 @@
-// Plays a scenario file on a simulated cluster; docs/testing.md has the commands.
+// Runs a scenario file on a simulated cluster.
 //
-// A scenario reads as an incident timeline: commands, and below each of them, indented, what then
-// happened. Playing it writes the timeline anew; the file is right if nothing differs and every
-// `expect` and `until` held. Rewriting a file can therefore never bless a broken expectation.
+// A scenario consists of commands and expectations. If it has the `timeline` directive, each
+// command is followed by indented lines with the events that it caused. Running the scenario
+// generates these lines again, and they must not differ. Expectations are never generated, so
+// rewriting a file cannot make a broken expectation pass.
 #pragma once
 
 #include <functional>
@@ -12,25 +13,31 @@
 #include <string>
 #include <vector>
 
-#include "clusterd/model/report.h"
+#include "clusterd/model/api/report.h"
 #include "tests/scenario/words.h"
 #include "tests/sim/cluster.h"
 
 namespace clusterd::scenario {
 
 struct Played {
-  std::string text;                   // the file with the timeline as it was now
-  std::vector<std::string> failures;  // "line 12: expected vm1 on n4, but ..."
+  std::string text;                   // the file with the timeline of this run, if it has one
+  bool keeps_timeline = false;        // the file has the `timeline` directive
+  std::vector<std::string> failures;  // such as "line 12: expected vm1 on n4, but ..."
 };
 
 class Player {
  public:
-  // `seed`: of a scenario that names none.
-  explicit Player(std::uint64_t seed = 1);
+  enum class Mode : std::uint8_t {
+    test,   // stops at the first failure
+    print,  // always generates the timeline, marks failures in it, and stops only at a violation
+  };
+
+  // `seed` applies unless the scenario sets its own.
+  explicit Player(Mode mode, std::uint64_t seed = 1);
   ~Player();
 
-  // `text` is the whole file. A line that cannot be understood, an expectation that does not hold
-  // and a rule that is violated are failures; playing stops at the first.
+  // Runs the text of a whole file. An invalid line, an expectation that does not hold and a
+  // violated invariant are failures.
   [[nodiscard]] Played play(const std::string& text);
 
  private:
@@ -46,51 +53,61 @@ class Player {
   void add_operator();
   void add_time();
   void run(const std::string& line);
-  void tell_timeline(std::string& text);
+  void append_timeline(std::string& text);
 
   void declare(Declarations& all, const Words& words) const;
   void make_cluster();
   void begin_timeline();
-  void found();
+  void bootstrap();
   void mark();
   void when(const Words& words);
-  void ordered(const std::string& bytes);  // a message has its place; only its sender delivered it
+  void on_ordered(const std::string& bytes);
   void operate_device(sim::SimDevice& device, const Words& words);
   void apply(const Words& words);
-  void lie(const Words& words);
-  void ask(const Words& words);
+  void forge(const Words& words);
+  void ctl(const Words& words);
   void partition(const Words& words);
   void expect(const Words& words);
   void until(const Words& words);
 
-  // Empty if it holds, otherwise what is the case instead.
+  // Each returns an empty string if the condition holds, and otherwise describes what was found.
   [[nodiscard]] std::string check(Words condition) const;
   [[nodiscard]] std::string check_vm(const Words& condition) const;
   [[nodiscard]] std::string check_node(const Words& condition) const;
   [[nodiscard]] std::string check_current(const Words& condition) const;
+  [[nodiscard]] std::string check_reply(const Words& condition) const;
+  [[nodiscard]] std::string check_events(const Words& condition) const;
   [[nodiscard]] std::string check_count(const Words& condition) const;
-  [[nodiscard]] StatusReport status() const;
-  // The newest established state, without one the best that any daemon has; none: nullptr.
-  [[nodiscard]] const ClusterState* newest() const;
-  [[nodiscard]] std::string lost_reserve() const;
+  [[nodiscard]] std::string check_reserve() const;
 
+  [[nodiscard]] StatusReport status() const;
+  // Returns the newest committed state, else that of any responsive daemon, else nullptr.
+  [[nodiscard]] const ClusterState* newest() const;
+
+  // Each throws Failure if the object does not exist.
   sim::SimCluster& cluster() const;
   sim::SimNode& node(const std::string& name) const;
+  sim::SimNode& running_node(const std::string& name) const;
+  sim::SimNode& node_of_vm(const std::string& name) const;
 
+  // The pending `when` command.
+  struct Awaited {
+    std::size_t kind = 0;  // an index of Body
+    std::string then;
+  };
+
+  const Mode mode_;
+  bool keeps_timeline_ = false;
   std::map<std::string, Command> commands_;
   sim::SimOptions options_;
   std::vector<Words> declared_;
   std::unique_ptr<sim::SimCluster> cluster_;
-  sim::SimTime zero_{0};    // the timeline's beginning
-  std::size_t told_ = 0;    // lines of the trace that stand in the file already
-  sim::Activity marked_;    // counts since here
-  std::uint64_t marked_event_ = 0;  // of the history; told since here
-  struct Awaited {
-    std::size_t kind = 0;
-    std::string then;
-  };
+  sim::SimTime zero_{0};            // the start of the timeline
+  std::size_t printed_ = 0;         // trace lines that are already in the timeline
+  sim::Activity marked_;            // the counts at the last `mark`
+  std::uint64_t marked_event_ = 0;  // the first history event after the last `mark`
   std::optional<Awaited> awaited_;
-  ControlReply answer_;     // to the last `ask`
+  ControlReply reply_;  // to the last operator request
 };
 
 }  // namespace clusterd::scenario

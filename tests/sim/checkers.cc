@@ -1,48 +1,51 @@
 #include "tests/sim/checkers.h"
 
+#include <fmt/core.h>
+
 #include <algorithm>
 #include <chrono>
 #include <utility>
 
-#include "clusterd/base/archive.h"
-#include "clusterd/engine/lease.h"
-#include "clusterd/engine/queries.h"
+#include "clusterd/base/serialize.h"
+#include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/watchdog/lease.h"
+#include "clusterd/model/api/names.h"
 #include "clusterd/model/state_digest.h"
 
 namespace clusterd::sim {
 namespace {
 
-// A daemon that reads its socket may still act on what it was told this long ago.
-constexpr SimTime kReading{std::chrono::milliseconds(50)};
-// The whole state is hashed only now and then: it is most of the cost of a run.
+// A daemon may act on outdated quorum information for this long, until it has read its socket.
+constexpr SimTime kQuorumReportDelay{std::chrono::milliseconds(50)};
+// The whole state is hashed only at this interval, because hashing dominates the cost of a run.
 constexpr std::uint64_t kDigestEvery = 64;
-constexpr std::size_t kRemembered = 20000;
-// Hosts whose daemons have been in one group for so long know of each other, whatever is slow.
-constexpr SimTime kAcquainted{std::chrono::seconds(10)};
-// Links that flap make a host lost anew each time; the back-off keeps everything else far below.
+constexpr std::size_t kMaxDigests = 20000;
+// Daemons that have shared a group for this long know of each other, despite any delay.
+constexpr SimTime kMutuallyKnownAfter{std::chrono::seconds(10)};
+// Flapping links cause repeated fences. The back-off keeps all other cases far below this limit.
 constexpr std::size_t kFencesPerMinute = 30;
-// After so long a lost host counts as one that is missing, and hinders no fence (min_healthy).
-constexpr Duration kLostLately{600000};
-// What was wrong so long ago is no reason to restart a guest now.
-constexpr SimTime kTroubleForgotten{std::chrono::seconds(90)};
+// After this time, a lost node no longer counts against min_healthy.
+constexpr Duration kRecentLoss{600000};
+// A fault that is older than this does not justify restarting a guest.
+constexpr SimTime kRecentFault{std::chrono::seconds(90)};
 using std::chrono::seconds;
 
 }  // namespace
 
+// The text is part of a run's fingerprint.
 std::string Activity::str() const {
-  return std::to_string(starts) + " starts, " + std::to_string(stops) + " stops, " +
-         std::to_string(moves) + " moves, " + std::to_string(fences) + " fences, " +
-         std::to_string(power_changes) + " power changes, " + std::to_string(appeared) +
-         " VMs appeared, " + std::to_string(vanished) + " vanished, " + std::to_string(exits) +
-         " daemon exits";
+  return fmt::format(
+      "{} starts, {} stops, {} moves, {} fences, {} power changes, {} VMs appeared, {} vanished, "
+      "{} daemon exits",
+      starts, stops, moves, fences, power_changes, appeared, vanished, exits);
 }
 
 void Checkers::fail(std::string rule, std::string detail) {
-  env_.trace.say([&] { return "VIOLATION " + rule + ": " + detail; });
+  env_.trace.log([&] { return "VIOLATION " + rule + ": " + detail; });
   if (!violation_) violation_ = Violation{std::move(rule), std::move(detail)};
 }
 
-void Checkers::check_alone(const SimHost& host, VmId vm, const char* when) {
+void Checkers::check_alone(const SimHost& host, VmId vm, const char* when, const char* rule) {
   const auto outside = env_.world.outside.find(vm);
   if (outside != env_.world.outside.end() && outside->second.running) {
     fail("S1", name_of(vm) + " on " + name_of(host.id) + " " + when +
@@ -50,57 +53,58 @@ void Checkers::check_alone(const SimHost& host, VmId vm, const char* when) {
   }
   for (const auto& [id, other] : env_.world.hosts()) {
     if (id == host.id || !other.powered) continue;
-    const std::string who = name_of(vm) + " on " + name_of(host.id) + " " + when;
-    if (other.active(vm)) {
-      fail(std::string(when) == "becomes active" ? "S1" : "S2",
-           who + " while it is active on " + name_of(id));
-    }
+    const std::string subject = name_of(vm) + " on " + name_of(host.id) + " " + when;
+    if (other.active(vm)) fail(rule, subject + " while it is active on " + name_of(id));
     const auto starting = other.starting.find(vm);
     const auto grant = other.grants.find(vm);
     if (starting != other.starting.end() && grant != other.grants.end() &&
         starting->second == grant->second) {
-      fail("S2", who + " while a granted start is under way on " + name_of(id));
+      fail("S2", subject + " while a granted start is in progress on " + name_of(id));
     }
   }
 }
 
 void Checkers::on_active(const SimHost& host, VmId vm) {
   ++activity_.appeared;
-  check_alone(host, vm, "becomes active");
+  check_alone(host, vm, "becomes active", "S1");
 }
 
-void Checkers::on_gone(const SimHost&, VmId) { ++activity_.vanished; }
+void Checkers::on_gone(const SimHost&, VmId) {
+  ++activity_.vanished;
+}
 
-void Checkers::on_power(const SimHost&) { ++activity_.power_changes; }
+void Checkers::on_power(const SimHost&) {
+  ++activity_.power_changes;
+}
 
 void Checkers::check_may_act(const SimHost& host, const std::string& what) {
-  const Standing standing = standing_(host.id);
-  const std::string who = name_of(host.id) + " " + what;
-  if (!standing.known) {
-    fail("S3", who + " without a daemon");
-  } else if (!standing.local.quorate || !standing.local.active) {
-    fail("S3", who + ", but is " + (standing.local.quorate ? "not active" : "not quorate"));
-  } else if (!standing.told_quorate && standing.told_for > kReading) {
-    fail("S3", who + ", but Corosync has told it that it is not quorate");
+  const DaemonView view = view_of_(host.id);
+  const std::string subject = name_of(host.id) + " " + what;
+  if (!view.known) {
+    fail("S3", subject + " without a daemon");
+  } else if (!view.local.quorate || !view.local.active) {
+    fail("S3", subject + ", but is " + (view.local.quorate ? "not active" : "not quorate"));
+  } else if (!view.reported_quorate && view.reported_for > kQuorumReportDelay) {
+    fail("S3", subject + ", but Corosync has reported the loss of quorum");
   }
 }
 
 void Checkers::check_once(const SimHost& host, OpId op, const std::string& what) {
-  if (dispatched_.emplace(Host{host.id, host.boot}, op).second) return;
+  if (dispatched_.emplace(NodeBoot{host.id, host.boot}, op).second) return;
   fail("S2", name_of(host.id) + " " + what + " twice for operation " + op.str());
 }
 
-void Checkers::on_start(const SimHost& host, const DispatchStart& order) {
+void Checkers::on_start(const SimHost& host, const DispatchStart& request) {
   ++activity_.starts;
-  check_may_act(host, "starts " + name_of(order.vm));
-  check_alone(host, order.vm, "is started");
-  check_once(host, order.op, "starts " + name_of(order.vm));
-  check_armed(host, order.op, "starts " + name_of(order.vm));
-  check_constraints(host, order.vm);
-  started_.insert(order.vm);
+  check_may_act(host, "starts " + name_of(request.vm));
+  check_alone(host, request.vm, "is started");
+  check_once(host, request.op, "starts " + name_of(request.vm));
+  check_armed(host, request.op, "starts " + name_of(request.vm));
+  check_constraints(host, request.vm);
+  started_.insert(request.vm);
 }
 
-// What somebody started by hand is nobody's decision.
+// Manually started VMs are not the cluster's decision and do not count.
 void Checkers::check_constraints(const SimHost& host, VmId vm) {
   std::set<VmId> there;
   for (const auto& [id, domain] : host.domains) {
@@ -111,37 +115,37 @@ void Checkers::check_constraints(const SimHost& host, VmId vm) {
     if (grant != host.grants.end() && grant->second == op) there.insert(id);
   }
   there.erase(vm);
-  const std::string who = name_of(vm) + " is started on " + name_of(host.id);
+  const std::string subject = name_of(vm) + " is started on " + name_of(host.id);
   const auto size_of = [this](VmId id) {
     const auto size = rules_.memory.find(id);
     return size == rules_.memory.end() ? 0 : size->second;
   };
   std::uint64_t needed = size_of(vm);
   for (const VmId id : there) needed += size_of(id);
-  const bool in_need = started_.count(vm) != 0 && rules_.preemptible.count(vm) == 0;
+  const bool may_overcommit = started_.count(vm) != 0 && rules_.preemptible.count(vm) == 0;
   const std::uint64_t offer =
-      in_need ? std::max(rules_.host_memory, rules_.degraded_memory) : rules_.host_memory;
+      may_overcommit ? std::max(rules_.host_memory, rules_.degraded_memory) : rules_.host_memory;
   if (rules_.host_memory != 0 && needed > offer) {
-    fail("S4", who + " beside " + std::to_string(there.size()) + " VMs: not enough memory");
+    fail("S4", subject + " beside " + std::to_string(there.size()) + " VMs: not enough memory");
   }
   if (const auto barred = rules_.barred.find(vm); barred != rules_.barred.end()) {
     const auto why = barred->second.find(host.id);
-    if (why != barred->second.end()) fail("S4", who + ", which " + why->second);
+    if (why != barred->second.end()) fail("S4", subject + ", which " + why->second);
   }
-  const auto enemies = rules_.away_from.find(vm);
-  if (enemies == rules_.away_from.end()) return;
-  for (const VmId enemy : enemies->second) {
-    if (there.count(enemy) != 0) fail("S4", who + " beside " + name_of(enemy));
+  const auto conflicts = rules_.anti_affinity.find(vm);
+  if (conflicts == rules_.anti_affinity.end()) return;
+  for (const VmId conflict : conflicts->second) {
+    if (there.count(conflict) != 0) fail("S4", subject + " beside " + name_of(conflict));
   }
 }
 
-void Checkers::on_stop(const SimHost& host, const DispatchStop& order) {
+void Checkers::on_stop(const SimHost& host, const DispatchStop& request) {
   ++activity_.stops;
-  if (order.op.epoch == kPurgeEpoch) return;  // a condemned boot purges itself (R21)
-  check_may_act(host, "stops " + name_of(order.vm));
-  check_armed(host, order.op, "stops " + name_of(order.vm));
-  const bool for_trouble = order.cause == Cause::unhealthy || order.cause == Cause::io_error;
-  if (for_trouble) check_trouble(host, order.vm);
+  if (request.op.epoch == kCleanupEpoch) return;  // the local cleanup of a fenced node (R21)
+  check_may_act(host, "stops " + name_of(request.vm));
+  check_armed(host, request.op, "stops " + name_of(request.vm));
+  const bool for_health = request.cause == Cause::unhealthy || request.cause == Cause::io_error;
+  if (for_health) check_had_fault(host, request.vm);
 }
 
 void Checkers::on_resume(const SimHost& host, VmId vm) {
@@ -152,138 +156,138 @@ void Checkers::on_resume(const SimHost& host, VmId vm) {
   check_alone(host, vm, "is resumed");
 }
 
-void Checkers::on_migrate(const SimHost& host, const DispatchMigration& order) {
+void Checkers::on_migrate(const SimHost& host, const DispatchMigration& request) {
   ++activity_.moves;
-  const std::string what = "migrates " + name_of(order.vm);
+  const std::string what = "migrates " + name_of(request.vm);
   check_may_act(host, what);
-  check_once(host, order.op, what);
-  check_armed(host, order.op, what);
-  check_constraints(env_.world.host(order.target), order.vm);
-  check_rest(host, order.vm);
+  check_once(host, request.op, what);
+  check_armed(host, request.op, what);
+  check_constraints(env_.world.host(request.target), request.vm);
+  check_cooldown(host, request.vm);
 }
 
-// In the history that this host follows: where others were replaced, their moves are forgotten. Who
-// starts anew may have been deleted and declared again.
-void Checkers::check_rest(const SimHost& host, VmId vm) {
-  const Standing standing = standing_(host.id);
-  if (!standing.known || rules_.balance_rest == Duration(0)) return;
+// Uses this node's own history, because migrations in a discarded history are forgotten. A new
+// start resets the cooldown, because the VM may have been deleted and declared again.
+void Checkers::check_cooldown(const SimHost& host, VmId vm) {
+  const DaemonView view = view_of_(host.id);
+  if (!view.known || rules_.balance_cooldown == Duration(0)) return;
   std::optional<ClusterTime> last;
-  for (const auto& [sequence, event] : standing.state->history) {
+  for (const auto& [sequence, event] : view.state->history) {
     if (event.vm != vm) continue;
-    const bool anew =
+    const bool restarted =
         event.kind == EventKind::vm_starting || event.kind == EventKind::vm_unexpected;
-    if (anew) last.reset();
-    if (event.kind != EventKind::vm_moving || event.cause != Cause::balance) continue;
-    if (last && event.at - *last < rules_.balance_rest) {
-      fail("B1", name_of(vm) + " is moved to balance the cluster, and was " +
-                     std::to_string((event.at - *last).count() / 1000) + " s ago");
+    if (restarted) last.reset();
+    if (event.kind != EventKind::migration_started || event.cause != Cause::balance) continue;
+    if (last && event.at - *last < rules_.balance_cooldown) {
+      fail("B1", fmt::format("balancing migrates {} again after only {} s", name_of(vm),
+                             (event.at - *last).count() / 1000));
     }
     last = event.at;
   }
 }
 
-void Checkers::on_take_over(const SimHost& host, const DispatchTakeOver& order) {
-  check_may_act(host, "takes over " + name_of(order.vm));
-  check_alone(host, order.vm, "is taken over");
+void Checkers::on_migrate_finish(const SimHost& host, const FinishMigration& request) {
+  check_may_act(host, "finishes the migration of " + name_of(request.vm));
+  check_alone(host, request.vm, "is resumed after a migration");
 }
 
 void Checkers::on_stale_copy(const SimHost& host, VmId vm) {
-  fail("R24", name_of(vm) + " runs on at " + name_of(host.id) +
+  fail("R24", name_of(vm) + " is resumed on " + name_of(host.id) +
                   " from a copy that is older than its disks");
 }
 
-// Nothing is restarted for its health but what was troubled a moment ago: not for its agent alone.
-void Checkers::check_trouble(const SimHost& host, VmId vm) {
+// A restart for health reasons requires a recent fault. A dead guest agent alone is not enough.
+void Checkers::check_had_fault(const SimHost& host, VmId vm) {
   const auto domain = host.domains.find(vm);
   const auto broken = env_.broken_apps.find(vm);
-  const bool was_broken = broken != env_.broken_apps.end() &&
-                          env_.queue.now() - broken->second < kTroubleForgotten;
+  const bool was_broken =
+      broken != env_.broken_apps.end() && env_.queue.now() - broken->second < kRecentFault;
   if (domain == host.domains.end() || was_broken) return;
   const SimDomain& guest = domain->second;
-  const bool troubled = guest.troubled >= SimTime(0) &&
-                        env_.queue.now() - guest.troubled < kTroubleForgotten;
-  if (troubled || guest.hung || guest.app_dead || guest.state != DomainState::running) return;
-  // An agent that must answer, and has died before any daemon heard of it.
-  const Standing standing = standing_(host.id);
-  const auto known = standing.state->vms.find(vm);
-  const auto policy = resolved(*standing.state, known->second);
+  const bool last_fault =
+      guest.last_fault >= SimTime(0) && env_.queue.now() - guest.last_fault < kRecentFault;
+  if (last_fault || guest.hung || guest.app_dead || guest.state != DomainState::running) return;
+  // The exception is an agent that the policy requires.
+  const DaemonView view = view_of_(host.id);
+  const auto known = view.state->vms.find(vm);
+  const auto policy = resolved(*view.state, known->second);
   const auto& agent = policy->health.guest_agent;
   if (guest.agent_dead && agent && agent->required) return;
-  fail("H1", name_of(host.id) + " stops " + name_of(vm) + " for its health, and it is well");
+  fail("H1", name_of(host.id) + " stops " + name_of(vm) + " as unhealthy, but it had no fault");
 }
 
-// R28: what was decided after a disarm is not carried out. Who has not heard of it cannot obey.
+// R28: a daemon that has applied a disarm executes no operation that was decided after it.
 void Checkers::check_armed(const SimHost& host, OpId op, const std::string& what) {
-  const Standing standing = standing_(host.id);
-  if (!standing.known || standing.state->armed) return;
-  if (op.index <= standing.state->disarm.index) return;
+  const DaemonView view = view_of_(host.id);
+  if (!view.known || view.state->is_armed()) return;
+  if (op.index <= view.state->disarm->index) return;
   fail("R28", name_of(host.id) + " " + what + ", which was decided after a disarm");
 }
 
-// An operator wants this host off, whatever hinders the cluster.
-bool Checkers::is_ordered(const SimHost& host, NodeId target) const {
-  const Standing standing = standing_(host.id);
-  if (!standing.known) return false;
-  const auto node = standing.state->nodes.find(target);
-  if (node == standing.state->nodes.end()) return false;
-  return node->second.fence_ordered.has_value() ||
-         (node->second.loss && node->second.loss->ordered);
+// Returns whether an operator requested the fence, which overrides the automatic limits.
+bool Checkers::is_fence_requested(const SimHost& host, NodeId target) const {
+  const DaemonView view = view_of_(host.id);
+  if (!view.known) return false;
+  const auto node = view.state->nodes.find(target);
+  if (node == view.state->nodes.end()) return false;
+  return node->second.fence_requested.has_value() ||
+         (node->second.loss && node->second.loss->manual == ManualFence::requested);
 }
 
-void Checkers::on_power_order(const SimHost& host, const DispatchPower& order) {
-  // Reading is allowed at any time (R18).
-  if (order.kind == PowerOpKind::read_power) return;
-  ++(order.kind == PowerOpKind::fence ? activity_.fences : activity_.power_ons);
-  check_may_act(host, "acts on the power of " + name_of(order.target));
-  check_once(host, order.op, "acts on the power of " + name_of(order.target));
-  if (order.target == host.id) fail("S6", name_of(host.id) + " switches itself");
-  if (is_ordered(host, order.target)) return;
-  const Standing standing = standing_(host.id);
-  if (standing.known && !standing.state->armed) {
-    fail("R28", name_of(host.id) + " acts on the power of " + name_of(order.target) +
+void Checkers::on_power_request(const SimHost& host, const DispatchPower& request) {
+  // Power status queries are always allowed (R18).
+  if (request.kind == PowerOpKind::power_status) return;
+  ++(request.kind == PowerOpKind::fence ? activity_.fences : activity_.power_ons);
+  check_may_act(host, "acts on the power of " + name_of(request.target));
+  check_once(host, request.op, "acts on the power of " + name_of(request.target));
+  if (request.target == host.id) fail("S6", name_of(host.id) + " switches its own power");
+  if (is_fence_requested(host, request.target)) return;
+  const DaemonView view = view_of_(host.id);
+  if (view.known && !view.state->is_armed()) {
+    fail("R28", name_of(host.id) + " acts on the power of " + name_of(request.target) +
                     " although it is disarmed");
   }
-  if (order.kind == PowerOpKind::fence) check_fence(host, order.target);
+  if (request.kind == PowerOpKind::fence) check_fence(host, request.target);
 }
 
 void Checkers::check_fence(const SimHost& host, NodeId target) {
-  const std::string who = name_of(host.id) + " fences " + name_of(target);
-  const Standing victim = standing_(target);
-  const SimTime heard = std::min(victim.responsive_for, together_(host.id, target));
-  if (victim.known && heard > kAcquainted) {
-    fail("S6", who + ", although their daemons hear each other");
+  const std::string subject = name_of(host.id) + " fences " + name_of(target);
+  const DaemonView victim = view_of_(target);
+  const SimTime together = std::min(victim.responsive_for, together_(host.id, target));
+  if (victim.known && together > kMutuallyKnownAfter) {
+    fail("S6", subject + ", although their daemons are in one group");
   }
   auto& times = fenced_[target];
   times.push_back(env_.queue.now());
   while (times.front() + seconds(60) < env_.queue.now()) times.pop_front();
   if (times.size() > kFencesPerMinute) {
-    fail("S6", who + ": " + std::to_string(times.size()) + " times within a minute");
+    fail("S6", subject + ": " + std::to_string(times.size()) + " times within a minute");
   }
   check_healthy(host, target);
 }
 
-// Who has lost that many at once may be the one that is cut off. Judged is the moment in which the
-// fence was decided: others may have been lost since.
+// A node that has lost many peers at once may itself be the isolated one. The check refers to the
+// time when the fence was decided, because more nodes may have been lost since.
 void Checkers::check_healthy(const SimHost& host, NodeId target) {
-  const Standing standing = standing_(host.id);
-  if (!standing.known) return;
-  const auto victim = standing.state->nodes.find(target);
-  if (victim == standing.state->nodes.end() || !victim->second.power) return;
+  const DaemonView view = view_of_(host.id);
+  if (!view.known) return;
+  const auto victim = view.state->nodes.find(target);
+  if (victim == view.state->nodes.end() || !victim->second.power) return;
   const PowerOperation& fence = *victim->second.power;
-  const auto& nodes = standing.state->nodes;
+  const auto& nodes = view.state->nodes;
   const auto lost = std::count_if(nodes.begin(), nodes.end(), [&](const auto& node) {
     const auto& loss = node.second.loss;
-    // By the log, too: the cluster's time may have stood still since (seed 35209).
+    // Compare log positions too, because cluster time may not have advanced (seed 35209).
     return loss && !loss->cold_start && loss->at <= fence.id.index && loss->since <= fence.since &&
-           fence.since - loss->since <= kLostLately;
+           fence.since - loss->since <= kRecentLoss;
   });
   const std::size_t hosts = env_.world.hosts().size();
   if (static_cast<std::size_t>(lost) * 100 <= hosts * (100 - rules_.min_healthy_percent)) return;
-  fail("S6", name_of(host.id) + " fences " + name_of(target) + " although " + std::to_string(lost) +
-                 " of " + std::to_string(hosts) + " hosts were lost lately (min_healthy)");
+  fail("S6", fmt::format("{} fences {} although {} of {} nodes were lost recently (min_healthy)",
+                         name_of(host.id), name_of(target), lost, hosts));
 }
 
-// Whoever counts as reset is reset, whatever it ran.
+// A boot that is recorded as reset by its watchdog must really have ended, even if it ran no VM.
 void Checkers::check_watchdogs(NodeId node, const ClusterState& state) {
   if (!self_fences(state)) return;
   for (const auto& [id, host] : env_.world.hosts()) {
@@ -291,20 +295,20 @@ void Checkers::check_watchdogs(NodeId node, const ClusterState& state) {
     if (!host.powered || known == state.nodes.end()) continue;
     const auto death = known->second.dead.find(host.boot);
     if (death == known->second.dead.end() || death->second.cause != DeathCause::watchdog) continue;
-    fail("S2",
-         name_of(node) + " takes " + name_of(id) + " for reset by its watchdog, and it lives");
+    fail("S2", fmt::format("{} considers {} reset by its watchdog, but it is still running",
+                           name_of(node), name_of(id)));
   }
 }
 
-// That it has just gone may not be known yet.
+// The status may still be "running" if the VM has only just stopped.
 void Checkers::on_report(VmId vm, const VmReport& report) {
-  const bool waits = report.desired == DesiredState::running && report.state != "running";
-  if (!waits || !report.reason.empty() || !env_.world.active_on(vm).empty()) return;
-  fail("L2", name_of(vm) + " is " + report.state + ", and nothing tells why");
+  const bool waits = report.desired == DesiredState::running && report.state != VmStatus::running;
+  if (!waits || report.reason || !env_.world.active_on(vm).empty()) return;
+  fail("L2", fmt::format("{} is {} without a reason", name_of(vm), name_of(report.state)));
 }
 
-// Daemons that answer each other's entries for ever touch nothing in the world, but they do it as
-// fast as the ring turns. The most that is honest: every node reports every VM, a few times over.
+// Detects daemons that react to each other's entries in an endless loop without any external
+// effect. The limit allows every node to report every VM several times.
 void Checkers::check_flood(NodeId node, Run& run, const ClusterState& state) {
   if (env_.queue.now() - run.counts_since > std::chrono::seconds(10)) {
     run.counts_since = env_.queue.now();
@@ -329,22 +333,22 @@ void Checkers::on_applied(NodeId node, std::uint32_t process, const ClusterState
     return name_of(node) + " at " + std::to_string(at.epoch.value) + "." +
            std::to_string(at.index.value);
   };
-  // Two sides of a partition may count alike; the runs of their daemons tell them apart.
+  // Two partitions may reach the same position. The members' incarnations distinguish them.
   std::uint64_t runs = 0;
   for (const auto& [id, member] : state.view.members) runs += id.value + member.incarnation.value;
   const auto key = std::tuple(at.epoch, at.index, runs);
   if (chain_at_.try_emplace(key, at.chain).first->second != at.chain) {
-    fail("S5", where() + " has applied other entries than another member of the same view");
+    fail("S5", where() + " and another member of the same view have applied different entries");
   }
   check_watchdogs(node, state);
   if (at.index.value % kDigestEvery != 0) return;
   const Digest digest = state_digest(state);
   const auto [same, first] = state_of_chain_.emplace(at.chain, digest);
   if (!first && same->second != digest) {
-    fail("S5", where() + " has another state than another member after the same entries");
+    fail("S5", where() + " and another member have different states after the same entries");
   }
-  if (chain_at_.size() > kRemembered) chain_at_.erase(chain_at_.begin());
-  if (state_of_chain_.size() > kRemembered) state_of_chain_.clear();
+  if (chain_at_.size() > kMaxDigests) chain_at_.erase(chain_at_.begin());
+  if (state_of_chain_.size() > kMaxDigests) state_of_chain_.clear();
 }
 
 }  // namespace clusterd::sim

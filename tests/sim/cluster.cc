@@ -1,12 +1,17 @@
 #include "tests/sim/cluster.h"
 
+#include <fmt/core.h>
+
 #include <algorithm>
 #include <set>
 #include <utility>
 
-#include "clusterd/engine/balance.h"
-#include "clusterd/engine/queries.h"
-#include "clusterd/engine/report_vm.h"
+#include "clusterd/engine/balance/balance.h"
+#include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/status/vm_status.h"
+#include "clusterd/notices/render.h"
+#include "clusterd/notices/reserve.h"
+#include "tests/sim/describe.h"
 
 namespace clusterd::sim {
 
@@ -15,30 +20,30 @@ using std::chrono::seconds;
 
 namespace {
 
-// Why this VM may never run on this host; empty: it may.
-std::string bar(const VmDeclaration& vm, const std::string& host, const NodeDeclaration& node,
-                const HostFacts& facts) {
+// Describes why the VM must never run on this host. Returns an empty string if it may.
+std::string forbidden_because(const VmDeclaration& vm, const std::string& host,
+                              const NodeDeclaration& node, const HostFacts& facts) {
   const PlacementRules rules = vm.policy.placement.value_or(PlacementRules{});
   const bool named = rules.allow.contains(host);
-  if (!named && !rules.allow.empty()) return "is not among those that may run it";
-  if (!named && node.exclusive) return "takes only VMs that name it";
-  if (rules.avoid.contains(host)) return "it must avoid";
+  if (!named && !rules.allow.empty()) return "is not in its allow list";
+  if (!named && node.exclusive) return "is exclusive";
+  if (rules.avoid.contains(host)) return "is in its avoid list";
   for (const std::string& need : vm.policy.requires_.value_or(std::set<std::string>{})) {
     if (!node.provides.contains(need)) return "lacks " + need;
   }
-  // A host that tells of none may have it.
+  // A host that reports an empty list may support anything.
   const auto lacks = [](const std::set<std::string>& known, const std::string& wanted) {
     return !wanted.empty() && !known.empty() && !known.contains(wanted);
   };
   const DomainFacts& domain = vm.domain;
   if (lacks(facts.machines, domain.machine)) return "has no machine type " + domain.machine;
-  if (lacks(facts.cpu_models, domain.cpu.model)) return "cannot be a " + domain.cpu.model;
+  if (lacks(facts.cpu_models, domain.cpu.model)) return "lacks the CPU model " + domain.cpu.model;
   return "";
 }
 
-// Somebody wants it to run, and its guest has not gone by itself.
+// Returns whether the VM should run and its guest has not shut itself down.
 bool is_wanted(const VmState& vm) {
-  return vm.ordered.value_or(vm.declared) == DesiredState::running && !vm.guest_off &&
+  return vm.commanded.value_or(vm.declared) == DesiredState::running && !vm.guest_off &&
          !vm.tombstone && !vm.hold;
 }
 
@@ -49,7 +54,7 @@ SimCluster::SimCluster(SimOptions options)
       env_(options_.seed),
       network_(env_, options_.network),
       checkers_(std::make_unique<Checkers>(
-          env_, [this](NodeId id) { return standing(id); },
+          env_, [this](NodeId id) { return view(id); },
           [this](NodeId a, NodeId b) { return network_.together_for(a, b); })),
       devices_(env_, [this](NodeId id, bool on) { power(id, on); }) {
   env_.trace.keep(options_.trace_lines);
@@ -67,20 +72,18 @@ SimCluster::SimCluster(SimOptions options)
     if (node.state().feature_level > node.feature_level()) {
       checkers_->fail("R29", name_of(node.id()) + " follows a state that is too new for it");
     }
-    if (options_.trace_lines > 0) tell_history(node.state());
+    if (options_.trace_lines > 0) trace_history(node.state());
   };
-  hooks.exited = [this](SimNode&, int, const std::string&) { checkers_->count_exit(); };
-  hooks.misspoke = [this](SimNode& node) {
-    checkers_->fail("L2", name_of(node.id()) + " would send what every member refuses");
+  hooks.exited = [this] { checkers_->count_exit(); };
+  hooks.sent_invalid = [this](SimNode& node) {
+    checkers_->fail("L2", name_of(node.id()) + " produced an invalid message");
   };
   hooks.replied = [this](ClientId client, const ControlReply& reply) {
-    env_.trace.say([&] {
-      return "client  " + std::to_string(client.value) + " is answered " +
-             std::to_string(static_cast<int>(reply.code)) + " " + reply.message;
-    });
+    env_.trace.log(
+        [&] { return fmt::format("client  {} {}", client.value, describe_reply(reply)); });
     if (reply.more) return;
     replies_[client] = reply;
-    asked_.erase(client);
+    pending_.erase(client);
   };
   if (options_.lease) {
     options_.node.watchdog.present = true;
@@ -103,31 +106,32 @@ SimCluster::SimCluster(SimOptions options)
 
 SimCluster::~SimCluster() = default;
 
-Standing SimCluster::standing(NodeId id) const {
+DaemonView SimCluster::view(NodeId id) const {
   const SimNode& node = *nodes_.at(id);
-  Standing standing;
-  standing.known = node.running();
-  if (!standing.known) return standing;
-  standing.responsive_for = node.responsive_for();
-  standing.local = node.local();
-  standing.state = &node.state();
-  const auto told = network_.told(id);
-  standing.told_quorate = told.quorate;
-  standing.told_for = env_.queue.now() - told.since;
-  return standing;
+  DaemonView view;
+  view.known = node.running();
+  if (!view.known) return view;
+  view.responsive_for = node.responsive_for();
+  view.local = node.local();
+  view.state = &node.state();
+  const auto reported = network_.reported(id);
+  view.reported_quorate = reported.quorate;
+  view.reported_for = env_.queue.now() - reported.since;
+  return view;
 }
 
-// What the cluster says of itself, once, as the first member knows it; where histories part, what
-// each of them says.
-void SimCluster::tell_history(const ClusterState& state) {
-  const auto told = [this](const auto& entry) {
-    return history_.contains({entry.first, entry.second.text});
+// Traces each history event once, when the first member applies it. If histories diverge, the
+// events of each branch are traced.
+void SimCluster::trace_history(const ClusterState& state) {
+  const auto traced = [this](const auto& entry) {
+    return history_.contains({entry.first, describe_notice(entry.second.notice)});
   };
   auto event = state.history.end();
-  while (event != state.history.begin() && !told(*std::prev(event))) --event;
+  while (event != state.history.begin() && !traced(*std::prev(event))) --event;
   for (; event != state.history.end(); ++event) {
-    history_.emplace(event->first, event->second.text);
-    env_.trace.say([&] { return "history " + event->second.text; });
+    const std::string text = describe_notice(event->second.notice);
+    history_.emplace(event->first, text);
+    env_.trace.log([&] { return "history " + text; });
   }
 }
 
@@ -138,7 +142,7 @@ std::vector<std::string> SimCluster::outlets_of(const std::string& node) const {
 
 void SimCluster::power(NodeId id, bool on) {
   SimNode& target = node(id);
-  env_.trace.say([&] { return "bmc     " + name_of(id) + (on ? " on" : " off"); });
+  env_.trace.log([&] { return "bmc     " + name_of(id) + (on ? " on" : " off"); });
   if (on) {
     target.power_on();
   } else {
@@ -154,10 +158,10 @@ Declarations SimCluster::declarations() const {
   settings.name = "sim";
   settings.reserve_host_failures = options_.reserve;
   settings.admission = options_.admission;
-  settings.fences_per_hour = options_.fences_per_hour;
+  settings.max_fences_per_hour = options_.max_fences_per_hour;
   settings.startup_wait = Duration(60000);
   settings.timers.failed_retry = Duration(60000);
-  settings.timers.leave_grace = options_.daemon_grace.value_or(Duration(60000));
+  settings.timers.rejoin_timeout = options_.daemon_grace.value_or(Duration(60000));
   if (options_.daemon_grace) settings.on_daemon_death = OnDaemonDeath::fence;
   settings.timers.restart_backoff_max = Duration(30000);
   settings.timers.start_after_timeout = Duration(30000);
@@ -195,27 +199,29 @@ Declarations SimCluster::declarations() const {
   return all;
 }
 
-// Said once, before anything is declared; operators of the simulator change none of this.
+// The rules are set once, because the simulated operators never change them.
 void SimCluster::set_hard_rules() {
   HardRules rules;
   const Declarations all = declarations();
   rules.host_memory = options_.node.size.total.memory;
   rules.degraded_memory = rules.host_memory * all.cluster->overcommit.degraded_memory / 1000;
   rules.min_healthy_percent = all.cluster->min_healthy_percent;
-  if (options_.balance) rules.balance_rest = all.cluster->balance.hold * kHoldsOfRest;
+  if (options_.balance)
+    rules.balance_cooldown = all.cluster->balance.stabilization_window * kCooldownWindows;
   for (const auto& [name, vm] : all.vms) {
     rules.memory[vm.domain.uuid] = vm.domain.size.memory;
     for (const auto& [id, node] : nodes_) {
       const auto declared = all.nodes.find(name_of(id));
       if (declared == all.nodes.end()) continue;
-      std::string why = bar(vm, declared->first, declared->second, node->hypervisor().facts());
+      std::string why =
+          forbidden_because(vm, declared->first, declared->second, node->hypervisor().facts());
       if (!why.empty()) rules.barred[vm.domain.uuid][id] = std::move(why);
     }
     if (vm.policy.preemptible.value_or(false)) rules.preemptible.insert(vm.domain.uuid);
     if (!vm.policy.placement) continue;
-    for (const std::string& enemy : vm.policy.placement->away_from) {
-      rules.away_from[vm.domain.uuid].insert(all.vms.at(enemy).domain.uuid);
-      rules.away_from[all.vms.at(enemy).domain.uuid].insert(vm.domain.uuid);
+    for (const std::string& conflict : vm.policy.placement->anti_affinity) {
+      rules.anti_affinity[vm.domain.uuid].insert(all.vms.at(conflict).domain.uuid);
+      rules.anti_affinity[all.vms.at(conflict).domain.uuid].insert(vm.domain.uuid);
     }
   }
   checkers_->set_rules(std::move(rules));
@@ -231,9 +237,9 @@ std::pair<VmDeclaration, std::string> SimCluster::new_vm(std::uint32_t number) c
   return {vm, xml};
 }
 
-std::string SimCluster::found() {
-  const std::uint32_t founders = options_.nodes - options_.later;
-  const auto later = nodes_.upper_bound(NodeId(founders));
+std::string SimCluster::bootstrap() {
+  const std::uint32_t initial_nodes = options_.nodes - options_.later;
+  const auto later = nodes_.upper_bound(NodeId(initial_nodes));
   for (auto host = later; host != nodes_.end(); ++host) network().set_listed(host->first, false);
   for (auto host = nodes_.begin(); host != later; ++host) host->second->power_on();
   const auto together = [&] {
@@ -243,11 +249,11 @@ std::string SimCluster::found() {
   };
   if (!run_until(together, seconds(120))) return "the nodes did not find each other";
   run_for(seconds(5));
-  const ControlReply init = ask(NodeId(1), InitCluster{"sim"});
-  if (init.code != ReplyCode::done) return "init: " + init.message;
-  const auto active = [&] { return active_nodes().size() == founders; };
-  if (!run_until(active, seconds(30))) return "the founded cluster is not active on every node";
-  // Every host tells what it has before anything is placed, or preferences meet empty nodes.
+  const ControlReply init = request(NodeId(1), InitCluster{"sim"});
+  if (init.code != ReplyCode::done) return "init: " + describe_reply(init);
+  const auto active = [&] { return active_nodes().size() == initial_nodes; };
+  if (!run_until(active, seconds(30))) return "the new cluster is not active on every node";
+  // Wait until all nodes have reported their capacity, so that placement preferences take effect.
   run_for(seconds(3));
   ApplyConfiguration apply;
   apply.base = node(1).state().config.version;
@@ -256,21 +262,22 @@ std::string SimCluster::found() {
     apply.upsert.nodes.erase(name_of(host->first));
   }
   set_hard_rules();
-  ControlReply applied = ask(NodeId(1), apply);
-  const bool for_reserve = applied.message.find("would lose the reserve") != std::string::npos;
-  if (options_.warns_if_refused && for_reserve) {
+  ControlReply applied = request(NodeId(1), apply);
+  const bool for_reserve = std::ranges::any_of(
+      applied.notices, [](const Notice& one) { return one.contains(notice::admission_denied); });
+  if (options_.warns_if_rejected && for_reserve) {
     options_.admission = Admission::warn;
     apply.upsert = declarations();
-    applied = ask(NodeId(1), apply);
+    applied = request(NodeId(1), apply);
   }
-  if (applied.code != ReplyCode::done) return "apply: " + applied.message;
+  if (applied.code != ReplyCode::done) return "apply: " + describe_reply(applied);
   if (!settle(seconds(180))) return "not settled: " + unsettled();
   return "";
 }
 
 ClientId SimCluster::send(NodeId id, ControlRequest what) {
   const ClientId client(next_client_++);
-  asked_[client] = {id, node(id).process()};
+  pending_[client] = {id, node(id).process()};
   node(id).request(client, std::move(what));
   return client;
 }
@@ -280,18 +287,18 @@ const ControlReply* SimCluster::reply_to(ClientId client) const {
   return found == replies_.end() ? nullptr : &found->second;
 }
 
-ControlReply SimCluster::ask(NodeId id, ControlRequest what, SimTime limit) {
+ControlReply SimCluster::request(NodeId id, ControlRequest what, SimTime limit) {
   const ClientId client = send(id, std::move(what));
   run_until([&] { return reply_to(client) != nullptr; }, limit);
   if (const ControlReply* reply = reply_to(client)) return *reply;
-  return ControlReply{ReplyCode::unknown, "no answer in time", "", false};
+  return ControlReply{ReplyCode::unknown};
 }
 
 std::string SimCluster::unanswered() const {
   std::string names;
-  for (const auto& [client, asked] : asked_) {
-    // Who was connected to a daemon that is gone knows that he has no answer.
-    if (nodes_.at(asked.first)->process() != asked.second || asked.second == 0) continue;
+  for (const auto& [client, pending] : pending_) {
+    // A client whose daemon has ended notices the closed connection.
+    if (nodes_.at(pending.first)->process() != pending.second || pending.second == 0) continue;
     names += (names.empty() ? "client " : ", ") + std::to_string(client.value);
   }
   return names;
@@ -301,11 +308,11 @@ void SimCluster::read_reports() {
   const SimNode* best = authority();
   if (best == nullptr) return;
   const ClusterState& state = best->state();
-  std::optional<Prospects> prospects;
+  std::optional<VmOutlook> outlook;
   for (const auto& [id, vm] : state.vms) {
     if (!is_wanted(vm) || !env_.world.active_on(id).empty()) continue;
-    if (!prospects) prospects.emplace(state, state.time);
-    checkers_->on_report(id, report_vm(state, id, vm, *prospects, state.time));
+    if (!outlook) outlook.emplace(state, state.time);
+    checkers_->on_report(id, report_vm(state, best->local(), id, *outlook, state.time));
   }
 }
 
@@ -344,12 +351,12 @@ SimDevice& SimCluster::device(std::uint32_t number) {
 }
 
 void SimCluster::pull_cord(std::uint32_t number) {
-  device(number).answers = false;
+  device(number).responds = false;
   node(number).power_off();
 }
 
 void SimCluster::plug_cord(std::uint32_t number) {
-  device(number).answers = true;
+  device(number).responds = true;
   devices_.plug_in(NodeId(number));
 }
 
@@ -365,7 +372,7 @@ void SimCluster::partition(const std::vector<std::vector<std::uint32_t>>& sides)
     ++side;
     for (const std::uint32_t number : members) of[NodeId(number)] = side;
   }
-  env_.trace.say([&] {
+  env_.trace.log([&] {
     std::string line = "net     partition";
     for (const auto& [id, number] : of) line += " " + name_of(id) + ":" + std::to_string(number);
     return line;
@@ -373,7 +380,7 @@ void SimCluster::partition(const std::vector<std::vector<std::uint32_t>>& sides)
   network_.partition(of);
 }
 
-// ---- the truth -----------------------------------------------------------------------------
+// ---- ground truth ------------------------------------------------------------------------------
 
 std::vector<std::uint32_t> SimCluster::vms_of(std::uint32_t number) const {
   std::vector<std::uint32_t> found;
@@ -395,7 +402,7 @@ std::vector<NodeId> SimCluster::active_nodes() const {
   for (const auto& [id, node] : nodes_) {
     if (!node->responsive()) continue;
     const LocalView local = node->local();
-    const bool established = node->state().view.authority == Authority::established;
+    const bool established = node->state().view.authority == Authority::committed;
     if (local.active && local.quorate && established) found.push_back(id);
   }
   return found;
@@ -418,51 +425,54 @@ std::string SimCluster::unsettled() const {
     if (!node->host().powered) return name_of(id) + " is off";
     if (!node->responsive()) return name_of(id) + " does not respond";
     const LocalView local = node->local();
-    if (!local.active || !local.quorate) return name_of(id) + " is not active: " + local.waiting;
+    if (!local.active || !local.quorate) {
+      return name_of(id) + " is not active: " + render(local.waiting);
+    }
   }
   const SimNode* best = authority();
-  if (best == nullptr) return "nobody has authority";
+  if (best == nullptr) return "no node is active in a committed view";
   const ClusterState& state = best->state();
   for (const auto& [id, node] : nodes_) {
     if (!network_.is_listed(id)) continue;
     const auto member = state.view.members.find(id);
-    if (member == state.view.members.end()) return name_of(id) + " is no member";
+    if (member == state.view.members.end()) return name_of(id) + " is not a member";
     if (member->second.phase != MemberPhase::synced) return name_of(id) + " is not synced";
     if (node->state().position.chain != state.position.chain) return name_of(id) + " lags";
   }
   for (const auto& [id, node] : state.nodes) {
-    if (node.loss) return name_of(id) + " counts as lost";
-    // A device may be asked at any time; only a question that nobody answers is a fault.
-    const bool asking = node.power && node.power->kind == PowerOpKind::read_power &&
+    if (node.loss) return name_of(id) + " is lost";
+    // A power status query may run at any time. It only counts if it does not complete.
+    const bool asking = node.power && node.power->kind == PowerOpKind::power_status &&
                         state.time - node.power->since < Duration(60000);
     if (node.power && !asking) return "an operation on the power of " + name_of(id) + " is open";
   }
   const auto oldest = std::min_element(nodes_.begin(), nodes_.end(), [](auto& a, auto& b) {
     return a.second->feature_level() < b.second->feature_level();
   });
-  if (state.feature_level < oldest->second->feature_level()) return "all daemons know more";
-  if (!state.accepted) return "an operator must accept the state";
+  if (state.feature_level < oldest->second->feature_level())
+    return "the feature level has not been raised";
+  if (!state.is_accepted()) return "an operator must accept the state";
   for (const auto& [id, vm] : state.vms) {
-    if (vm.operation || vm.leftover) return name_of(id) + " has an open operation";
+    if (vm.operation || vm.stale_target) return name_of(id) + " has an open operation";
     if (vm.hold && !env_.world.outside.contains(id)) {
       return name_of(id) + " is held, but had no external migration";
     }
-    // After a failed migration it waits, for minutes perhaps, before it tries again.
-    const bool leaves = vm.moving.next > state.time &&
+    // After a failed migration, the next attempt may be minutes away.
+    const bool leaves = vm.migration.next > state.time &&
                         std::any_of(vm.holders.begin(), vm.holders.end(), [&](const auto& holder) {
                           return state.nodes.at(holder.first.node).maintenance;
                         });
-    if (leaves) return name_of(id) + " is still to leave a drained host";
+    if (leaves) return name_of(id) + " has not left a drained node yet";
     const bool wanted = is_wanted(vm);
     const std::size_t copies = env_.world.active_on(id).size();
-    if (wanted && copies == 0) return name_of(id) + " does not run: " + vm.failures.reason;
-    // One that was deleted is nobody's any more: it may run on.
+    if (wanted && copies == 0) return name_of(id) + " does not run: " + render(vm.failures.reason);
+    // A deleted VM is no longer managed and may keep running.
     const bool unwanted =
-        !vm.tombstone && vm.ordered.value_or(vm.declared) == DesiredState::stopped;
+        !vm.tombstone && vm.commanded.value_or(vm.declared) == DesiredState::stopped;
     if (unwanted && copies != 0) return name_of(id) + " runs";
-    if (copies != vm.holders.size()) return name_of(id) + " is not where the state says";
+    if (copies != vm.holders.size()) return name_of(id) + " is not active on exactly its holders";
     if (wanted) {
-      if (std::string unwell = unwell_guest(state, id, vm); !unwell.empty()) return unwell;
+      if (std::string problem = guest_problem(state, id, vm); !problem.empty()) return problem;
     }
   }
   return "";
@@ -473,35 +483,37 @@ bool SimCluster::balances(SimTime soon) const {
   if (!unsettled().empty()) return true;
   const SimNode& node = *authority();
   const ClusterTime time = node.cluster_time();
-  const BalanceBrake brake = balance_brake(node.state(), time);
+  const BalanceBlocker blocker = balance_blocker(node.state(), time);
   // A quarantine may last for an hour.
-  if (!brake.reason.empty()) return brake.next && SimTime(*brake.next - time) <= soon;
-  // A host where a VM has failed is forgiven by time alone, and may be the better one (seed 13004).
+  if (blocker.reason) return blocker.next && SimTime(*blocker.next - time) <= soon;
+  // A node's record of a VM failure expires with time, and may make it a better target (seed
+  // 13004).
   const ClusterTime then = time + std::chrono::ceil<Duration>(soon);
-  return next_balance_move(node.state(), time) || next_balance_move(node.state(), then);
+  return next_balance_migration(node.state(), time) || next_balance_migration(node.state(), then);
 }
 
-// What its checks can notice, and the cluster must heal, is not healed yet.
-std::string SimCluster::unwell_guest(const ClusterState& state, VmId id, const VmState& vm) const {
-  for (const auto& [holder, sighting] : vm.holders) {
+// Describes a fault that the guest's checks can detect and the cluster has not repaired yet.
+std::string SimCluster::guest_problem(const ClusterState& state, VmId id, const VmState& vm) const {
+  for (const auto& [holder, observed] : vm.holders) {
     const SimDomain& guest = env_.world.hosts().at(holder.node).domains.at(id);
     if (guest.state == DomainState::paused_io_error) return name_of(id) + " waits for its disk";
   }
   const HealthPolicy* const policy = health_policy(state, vm);
   if (policy == nullptr || policy->on_unhealthy == OnUnhealthy::alert) return "";
-  for (const auto& [holder, sighting] : vm.holders) {
+  for (const auto& [holder, observed] : vm.holders) {
     const SimDomain& guest = env_.world.hosts().at(holder.node).domains.at(id);
-    // Who asks the application through a dead agent hears nothing of it.
+    // An exec probe cannot detect a dead application while the guest agent is dead.
     const bool seen =
-        sighting.answered.contains("app") &&
+        observed.passed_checks.contains("app") &&
         !(guest.agent_dead &&
           std::any_of(policy->probes.begin(), policy->probes.end(),
                       [](const Probe& probe) { return probe.kind == ProbeKind::exec; }));
-    const bool unnoticed = (guest.hung && !sighting.answered.empty()) || (guest.app_dead && seen);
-    if (unnoticed) return "the guest of " + name_of(id) + " is in trouble";
-    if (sighting.health == Health::booting) return "the guest of " + name_of(id) + " boots";
-    if (sighting.health == Health::suspect || sighting.health == Health::unhealthy) {
-      return "the guest of " + name_of(id) + " is unwell: " + sighting.health_reason;
+    const bool unnoticed =
+        (guest.hung && !observed.passed_checks.empty()) || (guest.app_dead && seen);
+    if (unnoticed) return "the guest of " + name_of(id) + " has an undetected fault";
+    if (observed.health == Health::booting) return "the guest of " + name_of(id) + " boots";
+    if (observed.health == Health::suspect || observed.health == Health::unhealthy) {
+      return "the guest of " + name_of(id) + " is not healthy: " + render(observed.health_reason);
     }
   }
   return "";
@@ -509,7 +521,7 @@ std::string SimCluster::unwell_guest(const ClusterState& state, VmId id, const V
 
 std::string SimCluster::trace() const {
   std::string text;
-  for (const std::string& line : env_.trace.lines()) text += line + "\n";
+  for (const SimTrace::Line& line : env_.trace.lines()) text += line.str() + "\n";
   return text;
 }
 
@@ -527,20 +539,19 @@ std::string SimCluster::describe() const {
     }
     const LocalView local = node->local();
     const Position& at = node->state().position;
-    text += std::string(node->responsive() ? "" : "frozen, ") +
-            (local.quorate ? "quorate, " : "not quorate, ") + (local.active ? "active" : "idle") +
-            (local.coordinator ? ", coordinator" : "") + ", at " + std::to_string(at.epoch.value) +
-            "." + std::to_string(at.index.value) +
-            (local.waiting.empty() ? "" : ", " + local.waiting) + "\n";
+    text += fmt::format("{}{}, {}{}, at {}.{}{}\n", node->responsive() ? "" : "frozen, ",
+                        local.quorate ? "quorate" : "not quorate", local.active ? "active" : "idle",
+                        local.coordinator ? ", coordinator" : "", at.epoch.value, at.index.value,
+                        local.waiting ? ", " + render(local.waiting) : "");
   }
   const SimNode* best = authority();
-  if (best == nullptr) return text + "nobody has authority\n";
+  if (best == nullptr) return text + "no node is active in a committed view\n";
   for (const auto& [id, vm] : best->state().vms) {
     text += name_of(id) + ":";
-    for (const auto& [host, sighting] : vm.holders) text += " held by " + name_of(host.node);
+    for (const auto& [host, observed] : vm.holders) text += " held by " + name_of(host.node);
     for (const NodeId on : env_.world.active_on(id)) text += " active on " + name_of(on);
     if (vm.operation) text += " operation " + vm.operation->id.str();
-    if (!vm.failures.reason.empty()) text += " (" + vm.failures.reason + ")";
+    if (vm.failures.reason) text += " (" + render(vm.failures.reason) + ")";
     text += "\n";
   }
   return text;

@@ -1,5 +1,5 @@
-// SimCluster: a whole cluster in one process: real drivers and controllers on simulated hosts.
-// The scenario tests, the nemesis and clusterd-sim drive it; the checkers watch it all the time.
+// A whole cluster in one process, with real drivers and controllers on simulated hosts. Scenario
+// tests and clusterd-sim drive it, and the checkers observe it continuously.
 #pragma once
 
 #include <functional>
@@ -18,30 +18,30 @@ namespace clusterd::sim {
 struct SimOptions {
   std::uint64_t seed = 1;
   std::uint32_t nodes = 4;
-  std::uint32_t backups = 1;  // the last ones
-  std::uint32_t later = 0;    // so many of the last ones are off at first, and known to nobody
-  // Behind the BMC a second level of fencing: two outlets, and the host has current from either.
+  std::uint32_t backups = 1;  // the last nodes have the backup role
+  std::uint32_t later = 0;    // the number of last nodes that start powered off and unconfigured
+  // Adds a second fencing level after the BMC: two outlets, either of which powers the host.
   bool outlets = false;
   std::uint32_t vms = 9;  // spread over the workers by preference
   Resources vm_size{4ULL << 30, 2};
   std::uint32_t degraded_memory = 1000;  // overcommit.degraded_memory in thousandths
   std::uint32_t reserve = 1;
-  std::optional<std::uint32_t> fences_per_hour;
-  std::optional<Duration> daemon_grace;  // after it a host without its daemon is fenced
+  std::optional<std::uint32_t> max_fences_per_hour;
+  std::optional<Duration> daemon_grace;  // a node without its daemon is fenced after this time
   Admission admission = Admission::enforce;
-  // An operator whose first declarations are refused for the reserve says `admission: warn`.
-  bool warns_if_refused = false;
-  std::set<std::uint32_t> old;    // nodes that begin with a clusterd of feature level 1
-  std::optional<Duration> lease;  // hosts have watchdogs, and reset themselves
-  std::string storage;  // shared by all hosts, which write heartbeats there; empty: there is none
-  std::optional<Duration> balance;  // clusterd makes the moves that pay, after so long a calm
+  // If admission rejects the initial declarations, applies them again with `admission: warn`.
+  bool warns_if_rejected = false;
+  std::set<std::uint32_t> old;      // nodes that start with feature level 1
+  std::optional<Duration> lease;    // enables watchdog self-fencing
+  std::string storage;              // if not empty, the name of shared storage with heartbeats
+  std::optional<Duration> balance;  // enables balancing with this stabilization window
   SimNodeOptions node;
   SimNetworkOptions network;
   std::size_t trace_lines = 0;
   bool echo = false;
   // May change the declarations before they are applied.
   std::function<void(Declarations&)> adjust;
-  // What the libvirt of node `number` tells of its host; empty: all are alike.
+  // May change the capabilities that a node's libvirt reports.
   std::function<void(std::uint32_t number, HostFacts&)> facts;
 };
 
@@ -51,26 +51,26 @@ class SimCluster {
   ~SimCluster();
 
   // ---- the operator ----
-  // Powers everything on, founds the cluster and applies the declarations; waits until every VM
-  // runs. Empty, or what did not work.
-  [[nodiscard]] std::string found();
+  // Powers all hosts on, initializes the cluster, applies the declarations and waits until every VM
+  // runs. Returns a description of the failure, or an empty string.
+  [[nodiscard]] std::string bootstrap();
   // Sends a request to the daemon on a node and waits for its final reply.
-  ControlReply ask(NodeId node, ControlRequest what, SimTime limit = std::chrono::seconds(120));
-  // The same without waiting.
+  ControlReply request(NodeId node, ControlRequest what, SimTime limit = std::chrono::seconds(120));
+  // Sends a request without waiting.
   ClientId send(NodeId node, ControlRequest what);
   [[nodiscard]] const ControlReply* reply_to(ClientId client) const;
-  // Empty, or who still waits for a final reply of a daemon that lives (L2).
+  // Lists the clients that still wait for the final reply of a running daemon (L2).
   [[nodiscard]] std::string unanswered() const;
-  // Reads what operators are told of VMs that should run and do not (L2).
+  // Checks the status of the VMs that should run but do not (L2).
   void read_reports();
   [[nodiscard]] Declarations declarations() const;
-  // A VM with this number, without wishes, and its domain's XML.
+  // Returns the declaration, without placement rules, and the domain XML of a numbered VM.
   [[nodiscard]] std::pair<VmDeclaration, std::string> new_vm(std::uint32_t number) const;
 
   // ---- time ----
-  // Each stops at the first violation.
+  // Both functions stop at the first violation.
   void run_for(SimTime span);
-  // True if it came true in time.
+  // Returns whether the condition became true within the limit.
   bool run_until(const std::function<bool()>& what, SimTime limit);
   [[nodiscard]] SimTime now() const { return env_.queue.now(); }
 
@@ -81,29 +81,29 @@ class SimCluster {
   SimDevice& device(std::uint32_t number);  // the BMC of node `number`
   SimDevices& devices() { return devices_; }
   void power_cut(std::uint32_t number) { node(number).power_off(); }
-  void pull_cord(std::uint32_t number);  // the BMC dies with its host
-  void plug_cord(std::uint32_t number);  // ... and answers again; the host stays off
-  // Somebody plugs it in and switches it on.
+  void pull_cord(std::uint32_t number);  // the BMC loses power with its host
+  void plug_cord(std::uint32_t number);  // the BMC responds again; the host stays off
+  // Restores power and boots the host.
   void power_back(std::uint32_t number);
-  // {{1, 2}, {3, 4}}: who hears whom; who is not mentioned is alone with the others like it.
+  // Takes the partitions, such as {{1, 2}, {3, 4}}. Unlisted nodes form one further partition.
   void partition(const std::vector<std::vector<std::uint32_t>>& sides);
   void heal() { network_.heal(); }
 
-  // ---- the truth ----
+  // ---- ground truth ----
   [[nodiscard]] std::vector<NodeId> active_on(std::uint32_t vm) const {
     return env_.world.active_on(vm_id(vm));
   }
-  // VMs that are active on this node.
+  // Returns the numbers of the VMs that are active on this node.
   [[nodiscard]] std::vector<std::uint32_t> vms_of(std::uint32_t number) const;
   [[nodiscard]] bool all_run() const;
-  // Empty, or what stands between this cluster and everything being as it should (L1).
+  // Describes why the cluster has not converged (L1). Returns an empty string if it has.
   [[nodiscard]] std::string unsettled() const;
-  // clusterd moves somebody by itself, or will within `soon` without anything else happening.
+  // Returns whether a balancing migration is in progress or will start within `soon`.
   [[nodiscard]] bool balances(SimTime soon) const;
   bool settle(SimTime limit);
-  // Nodes whose daemon is active in an established view, ascending.
+  // Returns the nodes whose daemon is active in a committed view, in ascending order.
   [[nodiscard]] std::vector<NodeId> active_nodes() const;
-  // A node with an active daemon whose state is the newest; none: nullptr.
+  // Returns the active node with the newest state, or nullptr if there is none.
   [[nodiscard]] const SimNode* authority() const;
 
   [[nodiscard]] const Checkers& checkers() const { return *checkers_; }
@@ -113,16 +113,15 @@ class SimCluster {
   [[nodiscard]] const SimOptions& options() const { return options_; }
   [[nodiscard]] std::string trace() const;
 
-  // Every VM the declarations have, and what should be known of nodes, as the engine's words:
-  // "vm3: reason". For failing tests.
+  // Describes every node and VM, for the output of a failing test.
   [[nodiscard]] std::string describe() const;
 
  private:
-  [[nodiscard]] Standing standing(NodeId node) const;
-  [[nodiscard]] std::string unwell_guest(const ClusterState& state, VmId id,
-                                         const VmState& vm) const;
+  [[nodiscard]] DaemonView view(NodeId node) const;
+  [[nodiscard]] std::string guest_problem(const ClusterState& state, VmId id,
+                                          const VmState& vm) const;
   void set_hard_rules();
-  void tell_history(const ClusterState& state);
+  void trace_history(const ClusterState& state);
   [[nodiscard]] std::vector<std::string> outlets_of(const std::string& node) const;
   void power(NodeId node, bool on);
 
@@ -132,10 +131,10 @@ class SimCluster {
   std::unique_ptr<Checkers> checkers_;
   SimDevices devices_;
   std::map<NodeId, std::unique_ptr<SimNode>> nodes_;
-  std::map<ClientId, ControlReply> replies_;                    // final ones
-  std::map<ClientId, std::pair<NodeId, std::uint32_t>> asked_;  // whom, and which run of it
+  std::map<ClientId, ControlReply> replies_;                      // final replies only
+  std::map<ClientId, std::pair<NodeId, std::uint32_t>> pending_;  // the node and its process
   std::uint64_t next_client_ = 1;
-  std::set<std::pair<std::uint64_t, std::string>> history_;  // told in the trace
+  std::set<std::pair<std::uint64_t, std::string>> history_;  // events already in the trace
 };
 
 }  // namespace clusterd::sim

@@ -1,5 +1,5 @@
-// `virsh migrate` to a host outside the cluster (R30): libvirt's side, and the nemesis's fault.
-#include "clusterd/engine/hold.h"
+// Simulates `virsh migrate` to a host outside the cluster (R30), in libvirt and as a fault.
+#include "clusterd/engine/core/hold.h"
 #include "tests/sim/hypervisor.h"
 #include "tests/sim/nemesis.h"
 
@@ -14,9 +14,9 @@ ExternalMigration SimHypervisor::external_migration(VmId vm) const {
 }
 
 bool SimHypervisor::begin_external_migration(VmId vm) {
-  if (observe(vm).state != DomainState::running || host_.leaving.contains(vm)) return false;
+  if (observe(vm).state != DomainState::running || host_.outgoing.contains(vm)) return false;
   if (!host_.migrating_out.insert(vm).second) return false;
-  env_.trace.say([&] { return name_of(host_.id) + "      virsh migrates " + name_of(vm); });
+  env_.trace.log([&] { return name_of(host_.id) + "      virsh migrates " + name_of(vm); });
   env_.world.outside[vm] = {host_.id, false};
   changed(vm, StopCause::none);  // libvirt's first iteration event
   return true;
@@ -33,7 +33,7 @@ void SimHypervisor::abort_external_migration(VmId vm) {
 }
 
 void SimHypervisor::end_unknown_process(VmId vm) {
-  env_.trace.say([&] { return name_of(host_.id) + "      gone " + name_of(vm); });
+  env_.trace.log([&] { return name_of(host_.id) + "      gone " + name_of(vm); });
   env_.world.domain_gone(host_, vm);
 }
 
@@ -51,15 +51,15 @@ void Nemesis::external_migration(Prng& prng) {
     source.hypervisor().abort_external_migration(vm);
   });
   watch_external_migration(vm, source.host().session, source.host().boot);
-  later(takes + seconds(prng.between(5, 120)), [this, vm, asked = any_node(prng).id()] {
+  later(takes + seconds(prng.between(5, 120)), [this, vm, via = any_node(prng).id()] {
     SimOutsideCopy& copy = cluster_.env().world.outside.at(vm);
     cluster_.node(copy.source).hypervisor().abort_external_migration(vm);
     copy.running = false;
-    cluster_.send(asked, VmCommand{name_of(vm), VmOrderKind::release, false, {}});
+    cluster_.send(via, VmCommand{name_of(vm), VmCommandKind::release, false, {}});
   });
 }
 
-// Ends the outside copy where docs/failure-model.md promises nothing: the source is gone before the
+// Ends the outside copy where the failure model gives no guarantee: the source is gone before the
 // cluster has recorded the migration, or an operator deletes the VM. `session` and `boot` identify
 // the source's boot; session 0 means that every node has the record on disk.
 void Nemesis::watch_external_migration(VmId vm, std::uint64_t session, BootId boot) {

@@ -16,9 +16,9 @@ std::vector<std::string> SimDevices::names() const {
 
 void SimDevices::repair() {
   for (auto& [name, device] : devices_) {
-    device.answers = true;
-    device.deaf_to.clear();
-    device.acts_late = device.refuses = device.ignores = device.says_off = false;
+    device.responds = true;
+    device.unreachable_nodes.clear();
+    device.acts_late = device.rejects = device.ignores = device.reports_off = false;
     device.on = true;
   }
 }
@@ -29,7 +29,7 @@ void SimDevices::plug_in(NodeId target) {
   }
 }
 
-// A host without outlets of ours has current always.
+// A host without simulated outlets always has current.
 bool SimDevices::has_current(NodeId target) const {
   bool any = false;
   for (const auto& [name, device] : devices_) {
@@ -47,13 +47,13 @@ void SimDevices::turn(SimDevice& device, bool on) {
   }
   const bool before = has_current(device.target);
   device.on = on;
-  // A host that gets current again starts, as servers are set to.
+  // Servers are usually configured to boot when power returns.
   if (has_current(device.target) != before) power_(device.target, !before);
 }
 
 bool SimDevices::operate(const std::string& name, bool on) {
   SimDevice& device = devices_.at(name);
-  if (!answers(device)) {
+  if (!responds(device)) {
     if (device.acts_late) {
       env_.queue.after(env_.between(seconds(1), seconds(30)), [this, &device, on] {
         if (device.outlet || has_current(device.target)) turn(device, on);
@@ -61,20 +61,22 @@ bool SimDevices::operate(const std::string& name, bool on) {
     }
     return false;
   }
-  if (device.refuses) return false;
+  if (device.rejects) return false;
   if (!device.ignores) turn(device, on);
   return true;
 }
 
 Power SimDevices::read(const std::string& name) const {
   const SimDevice& device = devices_.at(name);
-  if (!answers(device)) return Power::unknown;
-  if (device.says_off) return Power::off;
+  if (!responds(device)) return Power::unknown;
+  if (device.reports_off) return Power::off;
   if (device.outlet) return device.on ? Power::on : Power::off;
   return env_.world.hosts().at(device.target).powered ? Power::on : Power::off;
 }
 
-void SimFencer::connect(Post post) { post_ = std::move(post); }
+void SimFencer::connect(Post post) {
+  post_ = std::move(post);
+}
 
 void SimFencer::disconnect() {
   post_ = nullptr;
@@ -82,18 +84,18 @@ void SimFencer::disconnect() {
   runs_.clear();
 }
 
-void SimFencer::operate(const DispatchPower& order) {
-  observer_.on_power_order(host_, order);
-  env_.trace.say([&] {
-    static constexpr const char* kNames[] = {"fence ", "read power of ", "power on "};
-    return name_of(host_.id) + "      " + kNames[static_cast<int>(order.kind)] +
-           name_of(order.target) + " op " + order.op.str();
+void SimFencer::operate(const DispatchPower& request) {
+  observer_.on_power_request(host_, request);
+  env_.trace.log([&] {
+    static constexpr const char* kNames[] = {"fence ", "query power of ", "power on "};
+    return name_of(host_.id) + "      " + kNames[static_cast<int>(request.kind)] +
+           name_of(request.target) + " op " + request.op.str();
   });
   const auto run = std::make_shared<Run>();
-  run->order = order;
-  run->status_pass = order.kind == PowerOpKind::read_power;
-  runs_[order.op] = run;
-  if (order.levels.empty()) {
+  run->request = request;
+  run->status_pass = request.kind == PowerOpKind::power_status;
+  runs_[request.op] = run;
+  if (request.levels.empty()) {
     run->problem = "no device";
     env_.on_host(host_, milliseconds(1), [this, run] { end(run, Outcome::unknown, {}); });
     return;
@@ -103,7 +105,7 @@ void SimFencer::operate(const DispatchPower& order) {
 
 void SimFencer::next(const RunPtr& run) {
   if (run->over) return;
-  const auto& level = run->order.levels[run->level];
+  const auto& level = run->request.levels[run->level];
   if (run->device < level.size()) {
     call(run, level[run->device]);
   } else if (run->status_pass) {
@@ -111,7 +113,7 @@ void SimFencer::next(const RunPtr& run) {
   } else {
     run->status_pass = true;
     run->device = 0;
-    run->readings.clear();
+    run->statuses.clear();
     next(run);
   }
 }
@@ -122,12 +124,12 @@ void SimFencer::call(const RunPtr& run, const NamedDevice& device) {
   const SimDevice& model = known ? devices_.device(device.name) : none;
   const bool dies = env_.prng.chance(env_.faults.agent_dies);
   SimTime delay = model.latency + env_.between(SimTime(0), model.latency);
-  const bool heard = !model.deaf_to.contains(host_.id);
-  if (known && !(model.answers && heard)) delay = SimTime(device.device.timeout);
+  const bool reached = !model.unreachable_nodes.contains(host_.id);
+  if (known && !(model.responds && reached)) delay = SimTime(device.device.timeout);
   env_.on_host(host_, delay, [this, run, device, known, dies] {
     if (run->over) return;
     std::string problem = known ? devices_.device(device.name).agent_problem : "unknown";
-    if (problem.empty() && dies) problem = "the agent ended without an answer";
+    if (problem.empty() && dies) problem = "the agent exited without a result";
     if (!problem.empty()) {
       run->problem = device.name + ": " + problem;
       level_failed(run);
@@ -138,56 +140,56 @@ void SimFencer::call(const RunPtr& run, const NamedDevice& device) {
 }
 
 void SimFencer::acted(const RunPtr& run, const NamedDevice& device) {
-  const bool heard = !devices_.device(device.name).deaf_to.contains(host_.id);
-  const bool on = run->order.kind == PowerOpKind::power_on;
+  const bool reached = !devices_.device(device.name).unreachable_nodes.contains(host_.id);
+  const bool on = run->request.kind == PowerOpKind::power_on;
   if (run->status_pass) {
-    run->readings[device.name] = heard ? devices_.read(device.name) : Power::unknown;
-  } else if (!heard || !devices_.operate(device.name, on)) {
-    run->problem = device.name + " does not answer";
+    run->statuses[device.name] = reached ? devices_.read(device.name) : Power::unknown;
+  } else if (!reached || !devices_.operate(device.name, on)) {
+    run->problem = device.name + " does not respond";
     level_failed(run);
     return;
   }
   ++run->device;
-  // The switch may have hit the host on which this agent runs.
+  // A miswired device may have powered off the host that runs this agent.
   if (host_.powered) next(run);
 }
 
 void SimFencer::level_read(const RunPtr& run) {
-  const auto& level = run->order.levels[run->level];
+  const auto& level = run->request.levels[run->level];
   std::vector<std::string> names;
   bool all_off = true;
   bool all_on = true;
   bool clear = true;
   for (const NamedDevice& device : level) {
     names.push_back(device.name);
-    const Power reading = run->readings[device.name];
+    const Power reading = run->statuses[device.name];
     all_off = all_off && reading == Power::off;
     all_on = all_on && reading == Power::on;
     clear = clear && reading != Power::unknown;
   }
-  const bool done = (run->order.kind == PowerOpKind::fence && all_off) ||
-                    (run->order.kind == PowerOpKind::power_on && all_on) ||
-                    (run->order.kind == PowerOpKind::read_power && clear);
+  const bool done = (run->request.kind == PowerOpKind::fence && all_off) ||
+                    (run->request.kind == PowerOpKind::power_on && all_on) ||
+                    (run->request.kind == PowerOpKind::power_status && clear);
   if (done) {
     end(run, Outcome::done, std::move(names));
     return;
   }
-  run->problem = "not every device of the level said so";
+  run->problem = "not every device of the level reported the expected status";
   level_failed(run);
 }
 
 void SimFencer::level_failed(const RunPtr& run) {
   run->device = 0;
-  run->status_pass = run->order.kind == PowerOpKind::read_power;
+  run->status_pass = run->request.kind == PowerOpKind::power_status;
   const bool more_levels =
-      run->order.kind != PowerOpKind::read_power && run->level + 1 < run->order.levels.size();
+      run->request.kind != PowerOpKind::power_status && run->level + 1 < run->request.levels.size();
   if (more_levels) {
     ++run->level;
     next(run);
     return;
   }
   run->level = 0;
-  if (run->attempt < run->order.retries) {
+  if (run->attempt < run->request.retries) {
     ++run->attempt;
     env_.on_host(host_, seconds(1), [this, run] { next(run); });
     return;
@@ -198,9 +200,9 @@ void SimFencer::level_failed(const RunPtr& run) {
 void SimFencer::end(const RunPtr& run, Outcome outcome, std::vector<std::string> level) {
   if (run->over) return;
   run->over = true;
-  runs_.erase(run->order.op);
+  runs_.erase(run->request.op);
   if (!post_) return;
-  post_(PowerOperationEnded{run->order.op, run->order.target, outcome, run->readings,
+  post_(PowerOperationEnded{run->request.op, run->request.target, outcome, run->statuses,
                             std::move(level), run->problem});
 }
 
@@ -212,13 +214,13 @@ void SimFencer::cancel(OpId op) {
   runs_.erase(found);
   env_.on_host(host_, milliseconds(1), [this, run] {
     if (!post_) return;
-    post_(PowerOperationEnded{run->order.op, run->order.target, Outcome::unknown, run->readings,
-                              {}, "cancelled"});
+    post_(PowerOperationEnded{
+        run->request.op, run->request.target, Outcome::unknown, run->statuses, {}, "cancelled"});
   });
 }
 
-void SimFencer::test(const RunFenceTest& order) {
-  env_.on_host(host_, milliseconds(200), [this, client = order.client] {
+void SimFencer::test(const RunFenceTest& request) {
+  env_.on_host(host_, milliseconds(200), [this, client = request.client] {
     if (post_) post_(FenceTestEnded{client, "{}", true});
   });
 }

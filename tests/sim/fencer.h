@@ -1,8 +1,7 @@
-// SimFencer: fence agents on one host, and the power devices they talk to.
+// Simulates the fence agents of one host, and the power devices that they control.
 //
-// A device really switches its host. A call may be slow, be refused, stay unanswered (the agent
-// ends in `unknown`, and what it asked for may happen late), or find the device dead with its
-// host: a BMC has no current when all outlets of its host are off.
+// A call may be slow, be rejected or time out. After a timeout the outcome is `unknown`, and the
+// device may still act later. A BMC does not respond while all outlets of its host are off.
 #pragma once
 
 #include <functional>
@@ -11,28 +10,28 @@
 #include <string>
 #include <vector>
 
+#include "clusterd/ports/event_sink.h"
 #include "clusterd/ports/fencer.h"
-#include "clusterd/ports/sink.h"
 #include "tests/sim/hypervisor.h"
 #include "tests/sim/world.h"
 
 namespace clusterd::sim {
 
 struct SimDevice {
-  NodeId target;              // whom it is wired to
-  bool outlet = false;        // of a power distribution unit; otherwise a BMC
-  bool on = true;             // of an outlet
-  bool answers = true;        // on the network, and alive
-  bool acts_late = false;     // while it does not answer: what was asked happens afterwards
-  bool refuses = false;       // answers: failed
-  bool ignores = false;       // answers: done; does nothing
-  bool says_off = false;      // it lies
-  std::string agent_problem;  // not empty: the agent cannot ask the device at all
-  FlatSet<NodeId> deaf_to;    // hosts whose way to it is broken
+  NodeId target;        // the host that the device is wired to
+  bool outlet = false;  // a PDU outlet if true, otherwise a BMC
+  bool on = true;       // the state of an outlet
+  bool responds = true;
+  bool acts_late = false;     // while unresponsive, executes commands after a delay
+  bool rejects = false;       // reports a failure
+  bool ignores = false;       // reports success without acting
+  bool reports_off = false;   // always reports "off"
+  std::string agent_problem;  // if not empty, the agent fails with this error
+  FlatSet<NodeId> unreachable_nodes;
   SimTime latency{std::chrono::milliseconds(150)};
 };
 
-// All devices, by name, and what switches hosts.
+// All power devices, by name.
 class SimDevices {
  public:
   using Switch = std::function<void(NodeId, bool on)>;
@@ -46,22 +45,22 @@ class SimDevices {
     return device;
   }
   [[nodiscard]] std::vector<std::string> names() const;
-  // Everything answers again and has current; switches nothing on.
+  // Clears the devices' faults and turns all outlets on, without booting any host.
   void repair();
-  // The outlets of this host have current.
+  // Turns the outlets of this host on, without booting it.
   void plug_in(NodeId target);
   [[nodiscard]] SimDevice& device(const std::string& name) { return devices_.at(name); }
   [[nodiscard]] bool knows(const std::string& name) const { return devices_.count(name) != 0; }
-  // Asks for off or on; false: no answer, but it may happen all the same, later.
+  // Requests power on or off. Returns false on failure; the device may still act later.
   [[nodiscard]] bool operate(const std::string& name, bool on);
   [[nodiscard]] Power read(const std::string& name) const;
-  // By a hand at the outlet, or by what was asked.
+  // Switches the device immediately, regardless of its faults.
   void turn(SimDevice& device, bool on);
 
  private:
   [[nodiscard]] bool has_current(NodeId target) const;
-  [[nodiscard]] bool answers(const SimDevice& device) const {
-    return device.answers && (device.outlet || has_current(device.target));
+  [[nodiscard]] bool responds(const SimDevice& device) const {
+    return device.responds && (device.outlet || has_current(device.target));
   }
 
   SimEnv& env_;
@@ -77,22 +76,22 @@ class SimFencer final : public Fencer {
       : env_(env), host_(host), devices_(devices), observer_(observer) {}
 
   void connect(Post post);
-  // The daemon died; its agents die with it.
+  // Ends the running agents together with their daemon.
   void disconnect();
 
-  void operate(const DispatchPower& order) override;
+  void operate(const DispatchPower& request) override;
   void cancel(OpId op) override;
-  void test(const RunFenceTest& order) override;
+  void test(const RunFenceTest& request) override;
 
  private:
   struct Run {
-    DispatchPower order;
+    DispatchPower request;
     std::size_t level = 0;
     std::size_t device = 0;
     bool status_pass = false;
     std::uint32_t attempt = 0;
     bool over = false;
-    std::map<std::string, Power> readings;
+    std::map<std::string, Power> statuses;
     std::string problem;
   };
   using RunPtr = std::shared_ptr<Run>;

@@ -17,60 +17,60 @@ void SimHeartbeat::disconnect() {
 
 void SimHeartbeat::power_cut() {
   disconnect();
-  order_ = {};
-  turning_ = looking_ = false;
+  request_ = {};
+  ticking_ = io_pending_ = false;
 }
 
-void SimHeartbeat::keep(const KeepHeartbeat& order) {
-  order_ = order;
+void SimHeartbeat::configure(const ConfigureHeartbeat& request) {
+  request_ = request;
   const Instant now = clock_();
   std::erase_if(storages_,
-                [&](const auto& known) { return !order.storages.contains(known.first); });
-  for (const auto& [name, wanted] : order.storages) {
+                [&](const auto& known) { return !request.storages.contains(known.first); });
+  for (const auto& [name, wanted] : request.storages) {
     const auto storage =
-        storages_.try_emplace(name, Storage{StorageWatch(now), std::nullopt}).first;
+        storages_.try_emplace(name, Storage{HeartbeatTracker(now), std::nullopt}).first;
     storage->second.watch.watch(wanted.others, now);
   }
-  if (!turning_ && !order_.storages.empty()) turn();
+  if (!ticking_ && !request_.storages.empty()) tick();
 }
 
-void SimHeartbeat::turn() {
-  turning_ = !order_.storages.empty();
-  if (!turning_) return;
-  if (!looking_ && !lost_) {
-    looking_ = true;
-    env_.on_host(host_, delay_, [this, begun = clock_()] { look(begun); });
+void SimHeartbeat::tick() {
+  ticking_ = !request_.storages.empty();
+  if (!ticking_) return;
+  if (!io_pending_ && !lost_) {
+    io_pending_ = true;
+    env_.on_host(host_, delay_, [this, begun = clock_()] { exchange(begun); });
   }
-  judge();
-  env_.on_host(host_, SimTime(kHeartbeatInterval), [this] { turn(); });
+  report();
+  env_.on_host(host_, SimTime(kHeartbeatInterval), [this] { tick(); });
 }
 
-// What was asked before the storage was lost waits there.
-void SimHeartbeat::look(Instant begun) {
+// I/O that was issued before the storage was lost blocks until the storage returns.
+void SimHeartbeat::exchange(Instant begun) {
   if (lost_) {
-    env_.on_host(host_, SimTime(kHeartbeatInterval), [this, begun] { look(begun); });
+    env_.on_host(host_, SimTime(kHeartbeatInterval), [this, begun] { exchange(begun); });
     return;
   }
-  looking_ = false;
+  io_pending_ = false;
   const Instant now = clock_();
-  for (const auto& [name, storage] : order_.storages) {
-    FlatMap<NodeId, Heart>& hearts = env_.hearts[storage.path];
-    hearts[host_.id] =
-        Heart{order_.self.boot, static_cast<std::uint64_t>(now.time_since_epoch().count())};
+  for (const auto& [name, storage] : request_.storages) {
+    FlatMap<NodeId, HeartbeatSlot>& heartbeats = env_.heartbeats[storage.path];
+    heartbeats[host_.id] = HeartbeatSlot{
+        request_.self.boot, static_cast<std::uint64_t>(now.time_since_epoch().count())};
     const auto known = storages_.find(name);
-    if (known != storages_.end()) known->second.watch.see(hearts, begun, now);
+    if (known != storages_.end()) known->second.watch.record_poll(heartbeats, begun, now);
   }
-  judge();
+  report();
 }
 
-void SimHeartbeat::judge() {
+void SimHeartbeat::report() {
   if (!post_) return;
   for (auto& [name, storage] : storages_) {
-    std::optional<StorageSeen> seen = storage.watch.verdict(clock_());
+    std::optional<StorageObserved> seen = storage.watch.observation(clock_());
     if (!seen) continue;
     seen->storage = name;
-    if (storage.told == seen) continue;
-    storage.told = seen;
+    if (storage.reported == seen) continue;
+    storage.reported = seen;
     post_(*seen);
   }
 }

@@ -1,5 +1,4 @@
-// SimHeartbeat: one host's heartbeats on shared storage: the program that writes them for the
-// daemon, and the host's way to the storage.
+// Simulates one host's heartbeat writer and its path to the shared storage.
 #pragma once
 
 #include <functional>
@@ -7,7 +6,7 @@
 #include <optional>
 #include <string>
 
-#include "clusterd/model/heartbeat.h"
+#include "clusterd/model/heartbeat_tracker.h"
 #include "clusterd/ports/heartbeat.h"
 #include "tests/sim/world.h"
 
@@ -20,37 +19,37 @@ class SimHeartbeat final : public Heartbeat {
   SimHeartbeat(SimEnv& env, SimHost& host, std::function<Instant()> clock)
       : env_(env), host_(host), clock_(std::move(clock)) {}
 
-  // The port of a daemon that begins.
+  // Returns the port for a daemon that is starting.
   [[nodiscard]] Heartbeat* connect(Post post);
   void disconnect();
   void power_cut();
 
-  void keep(const KeepHeartbeat& order) override;
+  void configure(const ConfigureHeartbeat& request) override;
 
   // ---- faults ----
-  // What this host asks of any shared storage has no answer until it is back.
+  // While the storage is lost, all I/O from this host blocks.
   void set_lost(bool lost) { lost_ = lost; }
   [[nodiscard]] bool lost() const { return lost_; }
-  // Each look takes so long.
+  // Sets the duration of each write and read cycle.
   void set_delay(SimTime delay) { delay_ = delay; }
 
  private:
   struct Storage {
-    StorageWatch watch;
-    std::optional<StorageSeen> told;
+    HeartbeatTracker watch;
+    std::optional<StorageObserved> reported;
   };
-  void turn();
-  void look(Instant begun);
-  void judge();
+  void tick();
+  void exchange(Instant begun);
+  void report();
 
   SimEnv& env_;
   SimHost& host_;
   const std::function<Instant()> clock_;
   Post post_;
-  KeepHeartbeat order_;                      // outlives daemons
-  std::map<std::string, Storage> storages_;  // of the present daemon
-  bool turning_ = false;
-  bool looking_ = false;
+  ConfigureHeartbeat request_;               // survives daemon restarts
+  std::map<std::string, Storage> storages_;  // reset for each daemon
+  bool ticking_ = false;
+  bool io_pending_ = false;
   bool lost_ = false;
   SimTime delay_{0};
 };

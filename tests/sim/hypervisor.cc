@@ -14,7 +14,7 @@ using std::chrono::seconds;
 void SimHypervisor::connect(Post post) {
   post_ = std::move(post);
   ++session_;
-  answered_.clear();
+  completed_.clear();
   host_.grants.clear();
   if (!available_) return;
   post_later(env_.between(milliseconds(5), milliseconds(50)), HypervisorConnection{true, ""});
@@ -29,7 +29,7 @@ void SimHypervisor::set_available(bool available) {
   if (available_ == available) return;
   available_ = available;
   post_later(milliseconds(20),
-             HypervisorConnection{available, available ? "" : "libvirtd does not answer"});
+             HypervisorConnection{available, available ? "" : "libvirtd does not respond"});
 }
 
 void SimHypervisor::post(Event event) {
@@ -46,10 +46,10 @@ void SimHypervisor::post_later(SimTime delay, Event event) {
   });
 }
 
-// As the adapter: nothing was done, but who cannot look cannot say so.
-void SimHypervisor::not_reached(OpId op, VmId vm) {
+// Nothing was done, but like the real adapter, this cannot be confirmed without libvirt.
+void SimHypervisor::report_unavailable(OpId op, VmId vm) {
   post_later(seconds(5), VmOperationEnded{op, vm, Outcome::unknown, DomainState::absent,
-                                          "libvirtd does not answer"});
+                                          "libvirtd does not respond"});
 }
 
 // ---- start -------------------------------------------------------------------------------------
@@ -74,77 +74,78 @@ SimHypervisor::Plan SimHypervisor::draw_plan() {
   return plan;
 }
 
-void SimHypervisor::start(const DispatchStart& order) {
-  observer_.on_start(host_, order);
-  env_.trace.say([&] {
-    return name_of(host_.id) + "      start " + name_of(order.vm) + " op " + order.op.str();
+void SimHypervisor::start(const DispatchStart& request) {
+  observer_.on_start(host_, request);
+  env_.trace.log([&] {
+    return name_of(host_.id) + "      start " + name_of(request.vm) + " op " + request.op.str();
   });
-  host_.departed.erase(order.vm);
-  host_.grants[order.vm] = order.op;
-  host_.starting[order.vm] = order.op;
+  host_.departed.erase(request.vm);
+  host_.grants[request.vm] = request.op;
+  host_.starting[request.vm] = request.op;
   const Plan plan = draw_plan();
   env_.on_host(host_, plan.before_hook,
-               [this, order, plan, session = session_] { pass_hook(order, plan, session); });
-  env_.on_host(host_, order.timeout, [this, order, session = session_] {
-    if (session != session_ || !answered_.insert(order.op).second) return;
-    end(order, Outcome::unknown, DomainState::absent, "libvirt did not answer in time");
+               [this, request, plan, session = session_] { pass_hook(request, plan, session); });
+  env_.on_host(host_, request.timeout, [this, request, session = session_] {
+    if (session != session_ || !completed_.insert(request.op).second) return;
+    end(request, Outcome::unknown, DomainState::absent, "libvirt did not respond in time");
   });
 }
 
-void SimHypervisor::pass_hook(const DispatchStart& order, const Plan& plan,
+void SimHypervisor::pass_hook(const DispatchStart& request, const Plan& plan,
                               std::uint64_t session) {
-  const auto under_way = host_.starting.find(order.vm);
-  if (under_way != host_.starting.end() && under_way->second == order.op) {
-    host_.starting.erase(under_way);
+  const auto pending = host_.starting.find(request.vm);
+  if (pending != host_.starting.end() && pending->second == request.op) {
+    host_.starting.erase(pending);
   }
-  const auto grant = host_.grants.find(order.vm);
-  const bool granted = grant != host_.grants.end() && grant->second == order.op;
-  const std::optional<StartError> fault = start_fault(env_, order.vm, host_.id);
+  const auto grant = host_.grants.find(request.vm);
+  const bool granted = grant != host_.grants.end() && grant->second == request.op;
+  const std::optional<StartError> fault = start_fault(env_, request.vm, host_.id);
   const bool fails = plan.fails || fault;
   const bool starts =
-      granted && !fails && !host_.active(order.vm) && host_.arriving.count(order.vm) == 0;
-  if (starts) appear(order.vm, order.op);
-  env_.on_host(host_, plan.after_hook, [this, order, starts, fault, session] {
-    if (session != session_ || !answered_.insert(order.op).second) return;
+      granted && !fails && !host_.active(request.vm) && host_.incoming.count(request.vm) == 0;
+  if (starts) appear(request.vm, request.op);
+  env_.on_host(host_, plan.after_hook, [this, request, starts, fault, session] {
+    if (session != session_ || !completed_.insert(request.op).second) return;
     if (!available_) {
-      end(order, Outcome::unknown, DomainState::absent, "the connection to libvirt was lost",
+      end(request, Outcome::unknown, DomainState::absent, "the connection to libvirt was lost",
           StartError::libvirt_unavailable);
       return;
     }
     if (starts) {
-      if (host_.grants[order.vm] == order.op) host_.grants.erase(order.vm);
-      end(order, Outcome::done, observe(order.vm).state, "");
+      if (host_.grants[request.vm] == request.op) host_.grants.erase(request.vm);
+      end(request, Outcome::done, observe(request.vm).state, "");
       return;
     }
-    // Revoked, then looked: what is there now was there before.
-    revoke(order.vm, order.op);
-    const DomainState state = observe(order.vm).state;
+    // The grant is revoked before the query, so a domain that exists now existed before this start.
+    revoke(request.vm, request.op);
+    const DomainState state = observe(request.vm).state;
     const Outcome outcome =
         state == DomainState::absent ? Outcome::failed_without_effect : Outcome::unknown;
-    end(order, outcome, state, "QEMU did not start", fault.value_or(StartError::unrecognized));
+    end(request, outcome, state, "QEMU did not start", fault.value_or(StartError::unrecognized));
   });
 }
 
-void SimHypervisor::end(const DispatchStart& order, Outcome outcome, DomainState state,
+void SimHypervisor::end(const DispatchStart& request, Outcome outcome, DomainState state,
                         std::string detail, StartError error) {
   if (outcome == Outcome::done && state == DomainState::absent) {
-    // It came up and is gone already; the event about it tells the rest.
+    // The domain started and has already stopped. A separate event reports the stop.
     state = DomainState::running;
   }
-  post(VmOperationEnded{order.op, order.vm, outcome, state, std::move(detail), {}, error});
+  post(VmOperationEnded{request.op, request.vm, outcome, state, std::move(detail), {}, error});
 }
 
 void SimHypervisor::appear(VmId vm, OpId op) {
-  env_.trace.say([&] { return name_of(host_.id) + "      active " + name_of(vm); });
+  env_.trace.log([&] { return name_of(host_.id) + "      active " + name_of(vm); });
   host_.departed.erase(vm);
   env_.world.domain_active(host_, vm, SimDomain{.started_by = op});
   changed(vm, StopCause::none);
-  if (host_.storage_lost) env_.on_host(host_, seconds(1), [this, vm] { miss_disk(vm); });
-  come_up(vm);
+  if (host_.storage_lost)
+    env_.on_host(host_, seconds(1), [this, vm] { pause_if_storage_lost(vm); });
+  boot_guest(vm);
 }
 
-// The guest boots, here from now on.
-void SimHypervisor::come_up(VmId vm) {
+// Lets the guest finish booting on this host.
+void SimHypervisor::boot_guest(VmId vm) {
   const SimDomain now = host_.domains.at(vm);
   env_.on_host(host_, env_.between(seconds(5), seconds(20)), [this, vm, now] {
     const auto domain = host_.domains.find(vm);
@@ -161,12 +162,13 @@ void SimHypervisor::set_domain_state(VmId vm, DomainState state) {
   if (domain == host_.domains.end()) return;
   SimDomain& guest = domain->second;
   const bool disk_fails = state == DomainState::paused_io_error;
-  if (disk_fails || guest.state == DomainState::paused_io_error) guest.troubled = env_.queue.now();
+  if (disk_fails || guest.state == DomainState::paused_io_error)
+    guest.last_fault = env_.queue.now();
   guest.state = state;
   changed(vm, StopCause::none);
 }
 
-void SimHypervisor::miss_disk(VmId vm) {
+void SimHypervisor::pause_if_storage_lost(VmId vm) {
   const auto domain = host_.domains.find(vm);
   const bool writes = domain != host_.domains.end() && domain->second.state == DomainState::running;
   if (host_.storage_lost && writes) set_domain_state(vm, DomainState::paused_io_error);
@@ -174,72 +176,74 @@ void SimHypervisor::miss_disk(VmId vm) {
 
 void SimHypervisor::set_storage(bool reached) {
   host_.storage_lost = !reached;
-  for (const auto& [vm, domain] : host_.domains) miss_disk(vm);
+  for (const auto& [vm, domain] : host_.domains) pause_if_storage_lost(vm);
 }
 
-void SimHypervisor::resume(const ResumeGuest& order) {
-  observer_.on_resume(host_, order.vm);
-  if (!available_) return post_later(seconds(5), GuestResumed{order.vm});
-  env_.on_host(host_, env_.between(milliseconds(5), milliseconds(50)), [this, vm = order.vm] {
+void SimHypervisor::resume(const ResumeGuest& request) {
+  observer_.on_resume(host_, request.vm);
+  if (!available_) return post_later(seconds(5), GuestResumed{request.vm});
+  env_.on_host(host_, env_.between(milliseconds(5), milliseconds(50)), [this, vm = request.vm] {
     const auto domain = host_.domains.find(vm);
     const bool waits =
         domain != host_.domains.end() && domain->second.state == DomainState::paused_io_error;
     if (waits && !host_.storage_lost) set_domain_state(vm, DomainState::running);
   });
-  post_later(env_.between(milliseconds(60), milliseconds(90)), GuestResumed{order.vm});
+  post_later(env_.between(milliseconds(60), milliseconds(90)), GuestResumed{request.vm});
 }
 
-bool SimHypervisor::start_by_hand(VmId vm, Hook hook) {
-  if (!host_.powered || host_.active(vm) || host_.arriving.count(vm) != 0) return false;
-  // A grant names an operation, and what is started by hand belongs to none.
-  if (hook == Hook::asked && host_.guarded.count(vm) != 0) return false;
+bool SimHypervisor::manual_start(VmId vm, Hook hook) {
+  if (!host_.powered || host_.active(vm) || host_.incoming.count(vm) != 0) return false;
+  // A grant names an operation, so it never covers a manual start.
+  if (hook == Hook::checked && host_.hook_files.count(vm) != 0) return false;
   appear(vm, OpId{});
   return true;
 }
 
 // ---- stop --------------------------------------------------------------------------------------
 
-void SimHypervisor::stop(const DispatchStop& order) {
-  observer_.on_stop(host_, order);
-  env_.trace.say([&] {
-    return name_of(host_.id) + "      stop " + name_of(order.vm) + " op " + order.op.str();
+void SimHypervisor::stop(const DispatchStop& request) {
+  observer_.on_stop(host_, request);
+  env_.trace.log([&] {
+    return name_of(host_.id) + "      stop " + name_of(request.vm) + " op " + request.op.str();
   });
-  if (!available_) return not_reached(order.op, order.vm);
-  const SimTime dumped = dump_memory(order);
+  if (!available_) return report_unavailable(request.op, request.vm);
+  const SimTime dumped = dump_memory(request);
   const bool obeys = env_.prng.chance(700);
   SimTime delay = env_.between(milliseconds(200), seconds(4));
-  if (order.shutdown_timeout == Duration(0)) {
+  if (request.shutdown_timeout == Duration(0)) {
     delay = env_.between(milliseconds(20), milliseconds(300));
-  } else if (!obeys || delay > SimTime(order.shutdown_timeout)) {
-    delay = SimTime(order.shutdown_timeout) + env_.between(milliseconds(20), milliseconds(300));
+  } else if (!obeys || delay > SimTime(request.shutdown_timeout)) {
+    delay = SimTime(request.shutdown_timeout) + env_.between(milliseconds(20), milliseconds(300));
   }
   const bool hangs = stop_hangs_ || env_.prng.chance(env_.faults.stop_hangs);
   if (hangs) {
     const SimTime deadline =
-        dumped + SimTime(order.shutdown_timeout) + SimTime(order.destroy_timeout);
-    post_later(deadline, VmOperationEnded{order.op, order.vm, Outcome::unknown,
+        dumped + SimTime(request.shutdown_timeout) + SimTime(request.destroy_timeout);
+    post_later(deadline, VmOperationEnded{request.op, request.vm, Outcome::unknown,
                                           DomainState::shutting_down, "destroy did not return"});
     if (!stop_hangs_) {
-      env_.on_host(host_, deadline + env_.between(seconds(1), seconds(60)), [this, vm = order.vm] {
-        host_.grants.erase(vm);
-        host_.arriving.erase(vm);
-        vanish(vm, StopCause::destroyed);
-      });
+      env_.on_host(host_, deadline + env_.between(seconds(1), seconds(60)),
+                   [this, vm = request.vm] {
+                     host_.grants.erase(vm);
+                     host_.incoming.erase(vm);
+                     vanish(vm, StopCause::destroyed);
+                   });
     }
     return;
   }
   env_.on_host(host_, dumped + delay,
-               [this, order, session = session_] { finish_stop(order, session); });
+               [this, request, session = session_] { finish_stop(request, session); });
 }
 
-// Halts the guest for as long as this says.
-SimTime SimHypervisor::dump_memory(const DispatchStop& order) {
-  const auto domain = host_.domains.find(order.vm);
+// Pauses the guest for a memory dump, if one is requested. Returns the duration of the dump.
+SimTime SimHypervisor::dump_memory(const DispatchStop& request) {
+  const auto domain = host_.domains.find(request.vm);
   const bool runs = domain != host_.domains.end() && domain->second.state == DomainState::running;
-  if (!runs || !order.findings || order.findings->memory_dump == Duration(0)) return SimTime(0);
-  const SimTime took = env_.between(SimTime(0), SimTime(order.findings->memory_dump));
-  set_domain_state(order.vm, DomainState::paused);
-  env_.on_host(host_, took, [this, vm = order.vm] {
+  if (!runs || !request.diagnostics || request.diagnostics->memory_dump == Duration(0))
+    return SimTime(0);
+  const SimTime took = env_.between(SimTime(0), SimTime(request.diagnostics->memory_dump));
+  set_domain_state(request.vm, DomainState::paused);
+  env_.on_host(host_, took, [this, vm = request.vm] {
     const auto halted = host_.domains.find(vm);
     if (halted == host_.domains.end() || halted->second.state != DomainState::paused) return;
     set_domain_state(vm, DomainState::running);
@@ -247,24 +251,24 @@ SimTime SimHypervisor::dump_memory(const DispatchStop& order) {
   return took;
 }
 
-// The grant of a newer operation stays.
+// Keeps the grant of a newer operation.
 void SimHypervisor::revoke(VmId vm, OpId op) {
   const auto grant = host_.grants.find(vm);
   if (grant != host_.grants.end() && grant->second <= op) host_.grants.erase(grant);
 }
 
-void SimHypervisor::finish_stop(const DispatchStop& order, std::uint64_t session) {
-  revoke(order.vm, order.op);
-  host_.arriving.erase(order.vm);
-  vanish(order.vm, StopCause::destroyed);
+void SimHypervisor::finish_stop(const DispatchStop& request, std::uint64_t session) {
+  revoke(request.vm, request.op);
+  host_.incoming.erase(request.vm);
+  vanish(request.vm, StopCause::destroyed);
   if (session != session_) return;
   post_later(env_.between(milliseconds(1), milliseconds(20)),
-             VmOperationEnded{order.op, order.vm, Outcome::done, DomainState::absent, ""});
+             VmOperationEnded{request.op, request.vm, Outcome::done, DomainState::absent, ""});
 }
 
 void SimHypervisor::vanish(VmId vm, StopCause cause) {
   if (!host_.active(vm)) return;
-  env_.trace.say([&] { return name_of(host_.id) + "      gone " + name_of(vm); });
+  env_.trace.log([&] { return name_of(host_.id) + "      gone " + name_of(vm); });
   if (host_.migrating_out.erase(vm) != 0) host_.departed.insert(vm);  // by the hook
   env_.world.domain_gone(host_, vm);
   changed(vm, cause);
@@ -275,15 +279,15 @@ void SimHypervisor::changed(VmId vm, StopCause cause) {
   post_later(env_.between(milliseconds(1), milliseconds(10)), DomainChanged{vm, cause});
 }
 
-// ---- looks -------------------------------------------------------------------------------------
+// ---- queries -----------------------------------------------------------------------------------
 
 DomainObservation SimHypervisor::observe(VmId vm) const {
   DomainObservation seen;
   seen.vm = vm;
   seen.external = external_migration(vm);
   const auto domain = host_.domains.find(vm);
-  if (const auto comes = host_.arriving.find(vm); comes != host_.arriving.end()) {
-    seen.state = comes->second.complete ? DomainState::paused : DomainState::paused_incoming;
+  if (const auto incoming = host_.incoming.find(vm); incoming != host_.incoming.end()) {
+    seen.state = incoming->second.complete ? DomainState::paused : DomainState::paused_incoming;
   }
   if (domain == host_.domains.end()) return seen;
   seen.state = domain->second.state;
@@ -292,57 +296,57 @@ DomainObservation SimHypervisor::observe(VmId vm) const {
   return seen;
 }
 
-// What is seen is true at some moment between the question and the answer.
-void SimHypervisor::answer_look(VmId vm, std::uint64_t look, bool describe) {
-  if (!available_ || env_.prng.chance(env_.faults.look_silent)) {
-    post_later(seconds(5), LookedUp{vm, look, std::nullopt});
+// The result describes some moment between the query and the reply.
+void SimHypervisor::reply_to_query(VmId vm, std::uint64_t query, bool describe) {
+  if (!available_ || env_.prng.chance(env_.faults.query_times_out)) {
+    post_later(seconds(5), DomainQueried{vm, query, std::nullopt});
     return;
   }
   env_.on_host(host_, env_.between(milliseconds(0), milliseconds(5)),
-               [this, vm, look, describe, session = session_] {
+               [this, vm, query, describe, session = session_] {
                  if (session != session_) return;
                  DomainObservation seen = observe(vm);
                  if (describe && seen.state != DomainState::absent) seen.undeclared = label(vm);
-                 post_later(look_delay_ + env_.between(milliseconds(0), milliseconds(20)),
-                            LookedUp{vm, look, std::move(seen)});
+                 post_later(query_delay_ + env_.between(milliseconds(0), milliseconds(20)),
+                            DomainQueried{vm, query, std::move(seen)});
                });
 }
 
-void SimHypervisor::revoke_and_look(const RevokeAndLook& order) {
-  // A create call that has not reached its hook finds no grant there any more, and a guest that has
-  // not left stays.
-  revoke(order.vm, order.op);
-  host_.leaving.erase(order.vm);
-  if (available_) abort_external_migration(order.vm);
-  if (order.leaves && available_) go_on(order.vm);
-  answer_look(order.vm, order.look, false);
+void SimHypervisor::revoke_and_query(const RevokeAndQuery& request) {
+  // The hook now rejects a create call that has not reached it yet, and an outgoing migration that
+  // has not completed is aborted.
+  revoke(request.vm, request.op);
+  host_.outgoing.erase(request.vm);
+  if (available_) abort_external_migration(request.vm);
+  if (request.outgoing_migration && available_) resume_source(request.vm);
+  reply_to_query(request.vm, request.query_id, false);
 }
 
-void SimHypervisor::look_up(const LookUp& order) {
-  answer_look(order.vm, order.look, order.describe);
+void SimHypervisor::query(const QueryDomain& request) {
+  reply_to_query(request.vm, request.query_id, request.describe);
 }
 
-void SimHypervisor::list(const ListDomains& order) {
-  if (!available_ || env_.prng.chance(env_.faults.look_silent)) {
-    post_later(seconds(5), DomainsListed{order.look, false, {}, {}});
+void SimHypervisor::list(const ListDomains& request) {
+  if (!available_ || env_.prng.chance(env_.faults.query_times_out)) {
+    post_later(seconds(5), DomainsListed{request.query_id, false, {}, {}});
     return;
   }
   env_.on_host(host_, env_.between(milliseconds(1), milliseconds(20)),
-               [this, order, session = session_] {
+               [this, request, session = session_] {
                  if (session != session_) return;
-                 DomainsListed listed{order.look, true, {}, facts_};
-                 std::set<VmId> wanted = order.known;
-                 wanted.insert(host_.guarded.begin(), host_.guarded.end());
+                 DomainsListed listed{request.query_id, true, {}, facts_};
+                 std::set<VmId> wanted = request.known;
+                 wanted.insert(host_.hook_files.begin(), host_.hook_files.end());
                  for (const VmId vm : wanted) listed.domains.push_back(observe(vm));
                  for (const auto& [vm, domain] : host_.domains) {
-                   if (!order.known.contains(vm)) listed.facts.undeclared.emplace(vm, label(vm));
+                   if (!request.known.contains(vm)) listed.facts.undeclared.emplace(vm, label(vm));
                  }
                  post_later(env_.between(milliseconds(1), milliseconds(40)), std::move(listed));
                });
 }
 
 Status SimHypervisor::protect(VmId vm) {
-  host_.guarded.insert(vm);
+  host_.hook_files.insert(vm);
   return ok_status();
 }
 

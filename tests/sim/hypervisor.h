@@ -1,9 +1,8 @@
-// SimHypervisor: libvirt, its hook, and the guests of one host. It outlives the daemon: a create
-// call under way goes on when clusterd dies, and its answer is lost.
+// Simulates libvirt, its hook and the guests of one host. It outlives the daemon: a create call
+// continues when clusterd dies, and its result is lost.
 //
-// A start is: grant written; the create call waits; the hook asks for the grant; from then on
-// the domain is there; the call returns. A start may fail before or after the hook, or hang on
-// either side of it.
+// A start writes a grant and calls create. The hook then checks the grant, the domain becomes
+// active, and the call returns. A start may fail, or hang before or after the hook.
 #pragma once
 
 #include <functional>
@@ -11,13 +10,13 @@
 #include <set>
 #include <string>
 
+#include "clusterd/ports/event_sink.h"
 #include "clusterd/ports/hypervisor.h"
-#include "clusterd/ports/sink.h"
 #include "tests/sim/world.h"
 
 namespace clusterd::sim {
 
-// Sees what the daemons do to the world, before it happens.
+// Receives each action of a daemon before it takes effect.
 class DispatchObserver {
  public:
   virtual ~DispatchObserver() = default;
@@ -25,10 +24,10 @@ class DispatchObserver {
   virtual void on_stop(const SimHost&, const DispatchStop&) {}
   virtual void on_resume(const SimHost&, VmId) {}
   virtual void on_migrate(const SimHost&, const DispatchMigration&) {}
-  virtual void on_take_over(const SimHost&, const DispatchTakeOver&) {}
-  // A copy runs on although its guest has gone on elsewhere since: its disks have changed under it.
+  virtual void on_migrate_finish(const SimHost&, const FinishMigration&) {}
+  // A migration copy is resumed although the guest has since written to its disks on the source.
   virtual void on_stale_copy(const SimHost&, VmId) {}
-  virtual void on_power_order(const SimHost&, const DispatchPower&) {}
+  virtual void on_power_request(const SimHost&, const DispatchPower&) {}
 };
 
 struct SimHostSize {
@@ -47,38 +46,37 @@ class SimHypervisor final : public Hypervisor {
     env_.hypervisors[host_.id] = this;
   }
 
-  // The daemon that runs now; it is told that the connection is up, if it is.
+  // Connects a new daemon, and reports the libvirt connection to it if libvirt is available.
   void connect(Post post);
   void disconnect();
-  // libvirtd goes away, or comes back; while it is away nothing is answered but `unknown`.
+  // Stops or starts libvirtd. While it is down, every operation ends as `unknown`.
   void set_available(bool available);
 
-  void start(const DispatchStart& order) override;
-  void stop(const DispatchStop& order) override;
-  void resume(const ResumeGuest& order) override;
-  void migrate(const DispatchMigration& order) override;
-  void cancel(const CancelMigration& order) override;
-  void take_over(const DispatchTakeOver& order) override;
-  [[nodiscard]] Status admit(const AdmitMigration& order) override;
-  void revoke_and_look(const RevokeAndLook& order) override;
-  void look_up(const LookUp& order) override;
-  void list(const ListDomains& order) override;
+  void start(const DispatchStart& request) override;
+  void stop(const DispatchStop& request) override;
+  void resume(const ResumeGuest& request) override;
+  void migrate(const DispatchMigration& request) override;
+  void cancel(const CancelMigration& request) override;
+  void finish_migration(const FinishMigration& request) override;
+  [[nodiscard]] Status admit(const AdmitMigration& request) override;
+  void revoke_and_query(const RevokeAndQuery& request) override;
+  void query(const QueryDomain& request) override;
+  void list(const ListDomains& request) override;
   [[nodiscard]] Status protect(VmId vm) override;
-  [[nodiscard]] std::set<VmId> protected_vms() const override { return host_.guarded; }
+  [[nodiscard]] std::set<VmId> protected_vms() const override { return host_.hook_files; }
 
-  // ---- faults and events of the world ----
+  // ---- faults and external events ----
   void crash(VmId vm) { vanish(vm, StopCause::failed); }
   void guest_shuts_down(VmId vm) { vanish(vm, StopCause::guest_shutdown); }
-  void destroyed_by_hand(VmId vm) { vanish(vm, StopCause::destroyed); }
-  // What QEMU does with a guest whose disk does not answer, whose kernel panics, or that somebody
-  // suspends or resumes. No effect on a VM that is not here.
+  void manual_destroy(VmId vm) { vanish(vm, StopCause::destroyed); }
+  // Simulates an I/O error, a guest panic, or a manual suspend or resume. Has no effect on a VM
+  // that is not active here.
   void set_domain_state(VmId vm, DomainState state);
-  // This host loses the VMs' disks, or has them back; the guests stand still until they are
-  // resumed.
+  // Disconnects or reconnects the VMs' disks. Paused guests stay paused until they are resumed.
   void set_storage(bool reached);
-  // `virsh start`: false if the hook refuses. Past it: somebody runs QEMU without libvirt's hook.
-  enum class Hook : std::uint8_t { asked, bypassed };
-  bool start_by_hand(VmId vm, Hook hook = Hook::asked);
+  // Runs `virsh start`, or QEMU directly if the hook is bypassed. Returns whether the VM started.
+  enum class Hook : std::uint8_t { checked, bypassed };
+  bool manual_start(VmId vm, Hook hook = Hook::checked);
   // Starts `virsh migrate` to a host outside the cluster. Returns false, without effect, unless the
   // VM runs here and no other migration of it is in progress.
   bool begin_external_migration(VmId vm);
@@ -87,29 +85,29 @@ class SimHypervisor final : public Hypervisor {
   void abort_external_migration(VmId vm);
   // Ends a QEMU process that libvirt does not know (DomainState::unknown). There is no event.
   void end_unknown_process(VmId vm);
-  // Somebody removes the file by which the hook knows the VM.
-  void lose_guard(VmId vm) { host_.guarded.erase(vm); }
-  // Somebody defines a VM of the cluster here, or removes that definition (empty).
+  // Removes the file that marks the VM as managed for the hook.
+  void remove_hook_file(VmId vm) { host_.hook_files.erase(vm); }
+  // Adds a persistent definition of a managed VM, or removes it if `problem` is empty.
   void set_definition(VmId vm, std::string problem) {
     facts_.problem = std::move(problem);
     changed(vm, StopCause::none);
   }
-  // The next start on this host hangs before (or after) its hook for this long.
+  // Makes the next start on this host take these times before and after its hook.
   void hang_next_start(SimTime before_hook, SimTime after_hook);
   void fail_next_starts(int count) { failing_starts_ = count; }
   void set_stop_hangs(bool hangs) { stop_hangs_ = hangs; }
-  // Every look takes this much longer; what it saw was true when it began.
-  void set_look_delay(SimTime extra) { look_delay_ = extra; }
-  // The next migration from here takes this long.
+  // Delays the reply to every query. The reply describes the state at the start of the query.
+  void set_query_delay(SimTime extra) { query_delay_ = extra; }
+  // Sets the duration of the next outgoing migration.
   void set_next_copy(SimTime time) { next_copy_ = time; }
-  // libvirt is asked how far this VM's migration from here is, and says so.
-  void tell_copied(VmId vm, std::uint64_t percent) {
+  // Reports the progress of the VM's outgoing migration, which must be in progress.
+  void report_progress(VmId vm, std::uint64_t percent) {
     constexpr std::uint64_t kMemory = 1ULL << 30;
-    post(CopyProgress{host_.leaving.at(vm), vm, kMemory, kMemory / 100 * (100 - percent)});
+    post(CopyProgress{host_.outgoing.at(vm), vm, kMemory, kMemory / 100 * (100 - percent)});
   }
-  // Called when a guest has come up.
-  void on_guest_up(std::function<void(VmId)> told) { guest_up_ = std::move(told); }
-  // What libvirt tells of this host; a change shows when it is listed next.
+  // Sets the function that is called when a guest has booted.
+  void on_guest_up(std::function<void(VmId)> callback) { guest_up_ = std::move(callback); }
+  // The host's capabilities. The daemon receives a change with the next domain list.
   HostFacts& facts() { return facts_; }
 
  private:
@@ -121,29 +119,29 @@ class SimHypervisor final : public Hypervisor {
 
   void post(Event event);
   void post_later(SimTime delay, Event event);
-  void not_reached(OpId op, VmId vm);
+  void report_unavailable(OpId op, VmId vm);
   Plan draw_plan();
-  void pass_hook(const DispatchStart& order, const Plan& plan, std::uint64_t session);
+  void pass_hook(const DispatchStart& request, const Plan& plan, std::uint64_t session);
   void appear(VmId vm, OpId op);
-  void miss_disk(VmId vm);
-  SimTime dump_memory(const DispatchStop& order);
+  void pause_if_storage_lost(VmId vm);
+  SimTime dump_memory(const DispatchStop& request);
   void vanish(VmId vm, StopCause cause);
   void changed(VmId vm, StopCause cause);
-  void answer_look(VmId vm, std::uint64_t look, bool describe);
-  void end(const DispatchStart& order, Outcome outcome, DomainState state, std::string detail,
+  void reply_to_query(VmId vm, std::uint64_t query, bool describe);
+  void end(const DispatchStart& request, Outcome outcome, DomainState state, std::string detail,
            StartError error = StartError::timeout);
   void revoke(VmId vm, OpId op);
-  void finish_stop(const DispatchStop& order, std::uint64_t session);
-  void come_up(VmId vm);
-  void copy(const DispatchMigration& order, std::uint64_t session);
-  void hand_over(const DispatchMigration& order, std::uint64_t session);
-  void end_copy(const DispatchMigration& order, std::uint64_t session, std::string why);
-  void watch_arrival(VmId vm, OpId op, NodeId from);
-  void finish_take_over(const DispatchTakeOver& order, std::uint64_t session);
-  void go_on(VmId vm);
+  void finish_stop(const DispatchStop& request, std::uint64_t session);
+  void boot_guest(VmId vm);
+  void copy(const DispatchMigration& request, std::uint64_t session);
+  void hand_over(const DispatchMigration& request, std::uint64_t session);
+  void end_copy(const DispatchMigration& request, std::uint64_t session, std::string why);
+  void watch_incoming(VmId vm, OpId op, NodeId from);
+  void resume_incoming(const FinishMigration& request, std::uint64_t session);
+  void resume_source(VmId vm);
   [[nodiscard]] DomainObservation observe(VmId vm) const;
   [[nodiscard]] ExternalMigration external_migration(VmId vm) const;
-  // What a domain looks like to somebody who does not know it.
+  // Returns the description of a domain that is not declared in the cluster.
   [[nodiscard]] static UndeclaredDomain label(VmId vm) {
     return {name_of(vm), {1ULL << 30, 1}, "debian 12"};
   }
@@ -158,11 +156,12 @@ class SimHypervisor final : public Hypervisor {
   bool available_ = true;
   bool stop_hangs_ = false;
   int failing_starts_ = 0;
-  SimTime look_delay_{0};
+  SimTime query_delay_{0};
   std::optional<SimTime> next_copy_;
-  std::map<OpId, std::pair<DispatchMigration, std::uint64_t>> copies_;  // under way, by session
+  // in progress, with the session that started each
+  std::map<OpId, std::pair<DispatchMigration, std::uint64_t>> copies_;
   std::optional<Plan> next_plan_;
-  std::set<OpId> answered_;  // starts whose deadline has passed or that have ended
+  std::set<OpId> completed_;  // starts that have ended or timed out
 };
 
 }  // namespace clusterd::sim

@@ -1,4 +1,7 @@
-// clusterd-sim: whole clusters under faults, one seed a run; see run.h.
+// clusterd-sim simulates whole clusters under faults, one run for each seed. See run.h.
+#include <fmt/format.h>
+
+#include <unistd.h>
 #include <CLI/CLI.hpp>
 #include <chrono>
 #include <cinttypes>
@@ -8,7 +11,6 @@
 #include <ctime>
 #include <map>
 #include <string>
-#include <unistd.h>
 
 #include "tests/sim/replay_command.h"
 #include "tests/sim/run.h"
@@ -22,7 +24,7 @@ constexpr int kUsage = 2;
 constexpr int kLiveness = 3;
 constexpr int kSafety = 4;
 constexpr std::size_t kTraceLines = 300;
-// Every so many seeds one runs twice: it must do the same again.
+// Seeds that are multiples of this run twice, to verify determinism.
 constexpr std::uint64_t kTwice = 20;
 
 struct Job {
@@ -33,30 +35,22 @@ struct Job {
   bool shrink = false;
 };
 
-// An assertion of the product ends the process: the seed must still be told.
+// A failed assertion in the product aborts the process, so a signal handler prints the seed.
 char reproduce_line[256];
-extern "C" void tell_seed(int) {
+extern "C" void print_seed(int) {
   const auto length = std::char_traits<char>::length(reproduce_line);
   static_cast<void>(!::write(STDERR_FILENO, reproduce_line, length));
   std::_Exit(kSafety);
 }
 
 std::string reproduce(const RunOptions& run) {
-  std::string line = "reproduce: clusterd-sim --seed=" + std::to_string(run.seed);
-  if (run.nodes != 0) line += " --nodes=" + std::to_string(run.nodes);
-  if (run.vms != 0) line += " --vms=" + std::to_string(run.vms);
-  line += " --duration=" +
-          std::to_string(std::chrono::duration_cast<std::chrono::seconds>(run.duration).count()) +
-          "s";
+  std::string line = fmt::format("reproduce: clusterd-sim --seed={}", run.seed);
+  if (run.nodes != 0) line += fmt::format(" --nodes={}", run.nodes);
+  if (run.vms != 0) line += fmt::format(" --vms={}", run.vms);
+  line += fmt::format(" --duration={}s", run.duration / std::chrono::seconds(1));
   if (run.faults == Faults::none) line += " --calm";
   if (run.faults == Faults::every) line += " --every-fault";
-  if (!run.only) return line;
-  line += " --only=";
-  const char* separator = "";
-  for (const std::uint32_t number : *run.only) {
-    line += separator + std::to_string(number);
-    separator = ",";
-  }
+  if (run.only) line += fmt::format(" --only={}", fmt::join(*run.only, ","));
   return line;
 }
 
@@ -64,22 +58,21 @@ int report(const Job& job, RunOptions run, const RunResult& result) {
   if (job.shrink) run = shrink(run, result);
   run.trace_lines = job.lines;
   const RunResult again = run_seed(run);
-  std::printf("%s", again.trace.c_str());
-  std::printf("\n%s", again.situation.c_str());
-  std::printf("seed %" PRIu64 " faults: %s\n", run.seed, result.faults.c_str());
+  fmt::print("{}\n{}seed {} faults: {}\n", again.trace, again.situation, run.seed, result.faults);
   if (job.shrink) {
-    std::printf("shrunk to %zu of %u faults and commands\n", run.only->size(), result.entries);
+    fmt::print("shrunk to {} of {} faults and commands\n", run.only->size(), result.entries);
   } else if (again.fingerprint != result.fingerprint) {
-    std::printf("the second run of this seed differs: the simulator is not deterministic\n");
+    fmt::print("the second run of this seed differs: the simulator is not deterministic\n");
   }
   const Violation& violation = again.violation ? *again.violation : *result.violation;
-  std::printf("violation of %s: %s\n", violation.rule.c_str(), violation.detail.c_str());
-  std::printf("%s\n", reproduce(run).c_str());
+  fmt::print("violation of {}: {}\n{}\n", violation.rule, violation.detail, reproduce(run));
   return result.liveness ? kLiveness : kSafety;
 }
 
-// Of this process, in seconds: what others do on the machine does not change it much.
-double cpu_time() { return static_cast<double>(std::clock()) / CLOCKS_PER_SEC; }
+// Returns this process's processor time in seconds, which other load barely affects.
+double cpu_time() {
+  return static_cast<double>(std::clock()) / CLOCKS_PER_SEC;
+}
 
 // The recovery that came nearest to its bound.
 struct Slowest {
@@ -87,18 +80,19 @@ struct Slowest {
   double seconds = 0;
   double bound = 0;
 
-  void look(std::uint64_t of, const RunResult& result) {
+  void update(std::uint64_t run_seed, const RunResult& result) {
     const double took = std::chrono::duration<double>(result.recovery).count();
-    const double most = std::chrono::duration<double>(result.bound).count();
-    if (took * bound <= seconds * most && seed != 0) return;
-    seed = of;
+    const double limit = std::chrono::duration<double>(result.bound).count();
+    if (took * bound <= seconds * limit && seed != 0) return;
+    seed = run_seed;
     seconds = took;
-    bound = most;
+    bound = limit;
   }
-  void tell() const {
+  void print() const {
     if (bound == 0) return;
-    std::printf("slowest recovery: %.1f s after the last fault, predicted at most %.0f s "
-                "(seed %" PRIu64 ")\n", seconds, bound, seed);
+    fmt::print(
+        "slowest recovery: {:.1f} s after the last fault, predicted at most {:.0f} s (seed {})\n",
+        seconds, bound, seed);
   }
 };
 
@@ -111,44 +105,43 @@ int run_all(const Job& job, ReplayCommand& recordings) {
   Slowest slowest;
   RunOptions run = job.run;
   for (; run.seed < job.run.seed + job.seeds; ++run.seed) {
-    std::snprintf(reproduce_line, sizeof(reproduce_line), "%s\n", reproduce(run).c_str());
+    *fmt::format_to_n(reproduce_line, sizeof(reproduce_line) - 1, "{}\n", reproduce(run)).out = 0;
     RunResult result = run_seed(run);
     recordings.take(run.seed, result);
     const unsigned runs = run.seed % kTwice == 0 ? 2 : 1;
     simulated += runs * std::chrono::duration<double>(result.simulated).count();
     steps += runs * result.steps;
-    slowest.look(run.seed, result);
+    slowest.update(run.seed, result);
     fingerprint = fingerprint * 31 + result.fingerprint;
     if (runs == 2 && run_seed(run).fingerprint != result.fingerprint) {
-      std::printf("seed %" PRIu64 " runs differently the second time\n%s\n", run.seed,
-                  reproduce(run).c_str());
+      fmt::print("seed {} runs differently the second time\n{}\n", run.seed, reproduce(run));
       return kSafety;
     }
     if (!result.violation) continue;
     if (!job.keep_going) return report(job, run, result);
     worst = std::max(worst, result.liveness ? kLiveness : kSafety);
-    std::printf("seed %" PRIu64 " violates %s: %s [%s]\n", run.seed,
-                result.violation->rule.c_str(), result.violation->detail.c_str(),
-                result.faults.c_str());
+    fmt::print("seed {} violates {}: {} [{}]\n", run.seed, result.violation->rule,
+               result.violation->detail, result.faults);
     std::fflush(stdout);
   }
   const double cpu = cpu_time() - begin;
-  std::printf("%" PRIu64 " seeds %s, %.0f simulated seconds in %.1f s of a core: %.0f a second, "
-              "%.0f events a second, fingerprint %016" PRIx64 "\n",
-              job.seeds, worst == kClean ? "clean" : "run", simulated, cpu, simulated / cpu,
-              static_cast<double>(steps) / cpu, fingerprint);
-  slowest.tell();
-  std::printf("%s", recordings.summary().c_str());
+  fmt::print(
+      "{} seeds {}, {:.0f} simulated seconds in {:.1f} s of processor time: {:.0f} per second, "
+      "{:.0f} events per second, fingerprint {:016x}\n",
+      job.seeds, worst == kClean ? "clean" : "run", simulated, cpu, simulated / cpu,
+      static_cast<double>(steps) / cpu, fingerprint);
+  slowest.print();
+  fmt::print("{}", recordings.summary());
   return worst;
 }
 
-// The two figures of the goal: 5 nodes, 20 VMs, calm and under every kind of fault.
+// Measures the simulator's speed with 5 nodes and 20 VMs, without faults and with every kind.
 int measure(Job job, ReplayCommand& recordings) {
   job.run.nodes = 5;
   job.run.vms = 20;
   job.seeds = 50;
   for (const Faults faults : {Faults::none, Faults::every}) {
-    std::printf("%s: ", faults == Faults::none ? "calm" : "every fault");
+    fmt::print("{}: ", faults == Faults::none ? "no faults" : "every fault");
     std::fflush(stdout);
     job.run.faults = faults;
     if (const int status = run_all(job, recordings); status != kClean) return status;
@@ -162,7 +155,8 @@ bool read_duration(const std::string& text, SimTime& into) {
   char unit[2] = "";
   if (std::sscanf(text.c_str(), "%" SCNd64 "%1s", &amount, unit) != 2 || units.count(unit) == 0 ||
       amount <= 0 || amount > 1000000) {
-    std::fprintf(stderr, "--duration: %s is not like 90s, 10m or 2h\n", text.c_str());
+    fmt::print(stderr, "invalid --duration \"{}\": expected a value such as 90s, 10m or 2h\n",
+               text);
     return false;
   }
   into = std::chrono::seconds(amount * units.at(unit));
@@ -180,19 +174,21 @@ int main(int argc, char** argv) {
   bool calm = false;
   bool every = false;
   CLI::App app{"Simulates whole clusters under faults, deterministically."};
-  app.add_option("--seed", run.seed, "the first seed")->capture_default_str();
-  app.add_option("--seeds", job.seeds, "how many seeds")->capture_default_str();
-  app.add_option("--nodes", run.nodes, "nodes (default: drawn from the seed)");
-  app.add_option("--vms", run.vms, "VMs (default: drawn from the seed)");
-  app.add_option("--duration", duration, "time with faults: 90s, 10m, 2h")->capture_default_str();
-  app.add_option("--only", only, "numbers of the faults and commands that happen")->delimiter(',');
-  app.add_option("--trace-lines", job.lines, "lines shown of a violation")->capture_default_str();
-  app.add_flag("--calm", calm, "no faults");
-  app.add_flag("--every-fault", every, "all kinds of faults in every run")->excludes("--calm");
-  app.add_flag("--keep-going", job.keep_going, "tell every violating seed in one line, no traces");
-  app.add_flag("--shrink", job.shrink, "leave out faults and commands while the violation remains");
-  app.add_flag("--throughput", throughput, "measure: 5 nodes, 20 VMs, calm and with every fault");
-  app.add_flag("--echo", run.echo, "print the trace while running");
+  app.add_option("--seed", run.seed, "First seed")->capture_default_str();
+  app.add_option("--seeds", job.seeds, "Number of seeds")->capture_default_str();
+  app.add_option("--nodes", run.nodes, "Number of nodes (default: drawn from the seed)");
+  app.add_option("--vms", run.vms, "Number of VMs (default: drawn from the seed)");
+  app.add_option("--duration", duration, "Time with faults: 90s, 10m, 2h")->capture_default_str();
+  app.add_option("--only", only, "Numbers of the faults and commands to execute")->delimiter(',');
+  app.add_option("--trace-lines", job.lines, "Trace lines to print for a violation")
+      ->capture_default_str();
+  app.add_flag("--calm", calm, "Inject no faults");
+  app.add_flag("--every-fault", every, "Inject all kinds of fault in every run")
+      ->excludes("--calm");
+  app.add_flag("--keep-going", job.keep_going, "Print one line for each failing seed and continue");
+  app.add_flag("--shrink", job.shrink, "Omit faults and commands while the violation remains");
+  app.add_flag("--throughput", throughput, "Measure the simulator's speed with 5 nodes and 20 VMs");
+  app.add_flag("--echo", run.echo, "Print the trace while running");
   ReplayCommand recordings;
   recordings.add_to(app);
   CLI11_PARSE(app, argc, argv);
@@ -203,7 +199,7 @@ int main(int argc, char** argv) {
   if (every) run.faults = Faults::every;
   if (!only.empty()) run.only.emplace(only.begin(), only.end());
   if (!read_duration(duration, run.duration)) return kUsage;
-  std::signal(SIGABRT, tell_seed);
-  std::signal(SIGSEGV, tell_seed);
+  std::signal(SIGABRT, print_seed);
+  std::signal(SIGSEGV, print_seed);
   return throughput ? measure(job, recordings) : run_all(job, recordings);
 }

@@ -1,10 +1,10 @@
-// SimHypervisor: live migration from libvirt to libvirt, and what the network does to it.
+// The part of SimHypervisor that simulates live migration and its failures.
 //
-// The guest runs at the source until all of its memory has come; then it stands still on both
-// hosts, and the source's libvirt destroys its own as soon as it hears that the copy is complete.
-// If it does not hear it (finish_lost) the source goes on, and a complete copy waits at the target
-// that gets older every moment. If it dies before it hears it (left_between) its successor lets the
-// guest stand still. Source: libvirt 9.0, qemu_migration.c and qemuProcessRecoverMigrationOut().
+// The guest runs on the source until all memory has been transferred. It is then paused on both
+// hosts, and the source's libvirt destroys its domain when the target confirms the transfer. If the
+// confirmation is lost (finish_lost), the source resumes and a stale copy remains on the target. If
+// the source's libvirt dies first (handover_interrupted), the guest stays paused after libvirt
+// restarts. Source: libvirt 9.0, qemu_migration.c and qemuProcessRecoverMigrationOut().
 #include <utility>
 
 #include "tests/sim/hypervisor.h"
@@ -14,185 +14,189 @@ namespace clusterd::sim {
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
-Status SimHypervisor::admit(const AdmitMigration& order) {
-  host_.grants[order.vm] = order.op;
+Status SimHypervisor::admit(const AdmitMigration& request) {
+  host_.grants[request.vm] = request.op;
   return ok_status();
 }
 
-void SimHypervisor::migrate(const DispatchMigration& order) {
-  observer_.on_migrate(host_, order);
-  env_.trace.say([&] {
-    return name_of(host_.id) + "      migrates " + name_of(order.vm) + " to " +
-           name_of(order.target);
+void SimHypervisor::migrate(const DispatchMigration& request) {
+  observer_.on_migrate(host_, request);
+  env_.trace.log([&] {
+    return name_of(host_.id) + "      migrates " + name_of(request.vm) + " to " +
+           name_of(request.target);
   });
-  host_.leaving[order.vm] = order.op;
+  host_.outgoing[request.vm] = request.op;
   env_.on_host(host_, env_.between(milliseconds(20), milliseconds(200)),
-               [this, order, session = session_] { copy(order, session); });
+               [this, request, session = session_] { copy(request, session); });
 }
 
-// What the source's call says in the end, if the daemon that asked is still there.
-void SimHypervisor::end_copy(const DispatchMigration& order, std::uint64_t session,
+// Reports a failed migration, unless the daemon that requested it has ended.
+void SimHypervisor::end_copy(const DispatchMigration& request, std::uint64_t session,
                              std::string why) {
-  const auto job = host_.leaving.find(order.vm);
-  if (job != host_.leaving.end() && job->second == order.op) host_.leaving.erase(job);
+  const auto job = host_.outgoing.find(request.vm);
+  if (job != host_.outgoing.end() && job->second == request.op) host_.outgoing.erase(job);
   if (session != session_) return;
-  const DomainState state = observe(order.vm).state;
+  const DomainState state = observe(request.vm).state;
   const bool lost = !available_;
   const Outcome outcome = lost ? Outcome::unknown : Outcome::failed_without_effect;
   post_later(env_.between(milliseconds(1), milliseconds(30)),
-             VmOperationEnded{order.op, order.vm, outcome, state, std::move(why)});
+             VmOperationEnded{request.op, request.vm, outcome, state, std::move(why)});
 }
 
-void SimHypervisor::copy(const DispatchMigration& order, std::uint64_t session) {
-  if (!host_.active(order.vm)) return end_copy(order, session, "there is no such domain");
-  if (host_.leaving.count(order.vm) == 0) return end_copy(order, session, "it was cancelled");
-  if (host_.migrating_out.contains(order.vm)) {
-    return end_copy(order, session, "another migration is in progress");
+void SimHypervisor::copy(const DispatchMigration& request, std::uint64_t session) {
+  if (!host_.active(request.vm)) return end_copy(request, session, "there is no such domain");
+  if (host_.outgoing.count(request.vm) == 0) return end_copy(request, session, "it was cancelled");
+  if (host_.migrating_out.contains(request.vm)) {
+    return end_copy(request, session, "another migration is in progress");
   }
-  SimHypervisor& target = *env_.hypervisors.at(order.target);
-  if (!env_.connected(host_.id, order.target) || !target.available_) {
-    env_.on_host(host_, env_.between(seconds(1), seconds(5)), [this, order, session] {
-      end_copy(order, session, "no route to the target's libvirt");
+  SimHypervisor& target = *env_.hypervisors.at(request.target);
+  if (!env_.connected(host_.id, request.target) || !target.available_) {
+    env_.on_host(host_, env_.between(seconds(1), seconds(5)), [this, request, session] {
+      end_copy(request, session, "no route to the target's libvirt");
     });
     return;
   }
-  const auto grant = target.host_.grants.find(order.vm);
-  const bool granted = grant != target.host_.grants.end() && grant->second == order.op;
-  const bool taken = target.host_.active(order.vm) || target.host_.arriving.count(order.vm) != 0;
-  if (!granted || taken) return end_copy(order, session, "the target's hook refused it");
-  target.host_.departed.erase(order.vm);
-  target.host_.arriving[order.vm] = SimArrival{order.op, host_.domains.at(order.vm)};
-  target.watch_arrival(order.vm, order.op, host_.id);
+  const auto grant = target.host_.grants.find(request.vm);
+  const bool granted = grant != target.host_.grants.end() && grant->second == request.op;
+  const bool taken =
+      target.host_.active(request.vm) || target.host_.incoming.count(request.vm) != 0;
+  if (!granted || taken) return end_copy(request, session, "the target's hook rejected it");
+  target.host_.departed.erase(request.vm);
+  target.host_.incoming[request.vm] = IncomingMigration{request.op, host_.domains.at(request.vm)};
+  target.watch_incoming(request.vm, request.op, host_.id);
   SimTime time = env_.between(milliseconds(500), seconds(12));
   if (env_.prng.chance(env_.faults.migration_slow)) time = env_.between(seconds(30), seconds(400));
   if (next_copy_) time = *std::exchange(next_copy_, std::nullopt);
-  copies_[order.op] = {order, session};
-  env_.on_host(host_, time, [this, order, session] { hand_over(order, session); });
+  copies_[request.op] = {request, session};
+  env_.on_host(host_, time, [this, request, session] { hand_over(request, session); });
 }
 
-// An incoming guest whose source is silent is given up by libvirt's keepalive.
-void SimHypervisor::watch_arrival(VmId vm, OpId op, NodeId from) {
+// libvirt's keepalive discards an incoming domain when its source stops responding.
+void SimHypervisor::watch_incoming(VmId vm, OpId op, NodeId from) {
   env_.on_host(host_, env_.between(seconds(5), seconds(28)), [this, vm, op, from] {
-    const auto comes = host_.arriving.find(vm);
-    if (comes == host_.arriving.end() || comes->second.op != op || comes->second.complete) return;
+    const auto incoming = host_.incoming.find(vm);
+    if (incoming == host_.incoming.end() || incoming->second.op != op || incoming->second.complete)
+      return;
     const SimHost& source = env_.world.host(from);
-    const auto job = source.leaving.find(vm);
+    const auto job = source.outgoing.find(vm);
     const bool alive = source.powered && env_.connected(host_.id, from) &&
-                       job != source.leaving.end() && job->second == op;
-    if (alive) return watch_arrival(vm, op, from);
-    host_.arriving.erase(comes);
+                       job != source.outgoing.end() && job->second == op;
+    if (alive) return watch_incoming(vm, op, from);
+    host_.incoming.erase(incoming);
     changed(vm, StopCause::none);
   });
 }
 
-void SimHypervisor::hand_over(const DispatchMigration& order, std::uint64_t session) {
-  if (copies_.erase(order.op) == 0) return;  // it was cancelled, and has ended
-  SimHypervisor& target = *env_.hypervisors.at(order.target);
-  const auto comes = target.host_.arriving.find(order.vm);
-  const bool there = comes != target.host_.arriving.end() && comes->second.op == order.op;
-  const auto job = host_.leaving.find(order.vm);
-  const bool wanted = job != host_.leaving.end() && job->second == order.op;
-  const bool reached = env_.connected(host_.id, order.target) && target.available_;
-  if (!there || !wanted || !reached || !host_.active(order.vm) ||
+void SimHypervisor::hand_over(const DispatchMigration& request, std::uint64_t session) {
+  if (copies_.erase(request.op) == 0) return;  // already ended by a cancellation
+  SimHypervisor& target = *env_.hypervisors.at(request.target);
+  const auto incoming = target.host_.incoming.find(request.vm);
+  const bool there = incoming != target.host_.incoming.end() && incoming->second.op == request.op;
+  const auto job = host_.outgoing.find(request.vm);
+  const bool wanted = job != host_.outgoing.end() && job->second == request.op;
+  const bool reached = env_.connected(host_.id, request.target) && target.available_;
+  if (!there || !wanted || !reached || !host_.active(request.vm) ||
       env_.prng.chance(env_.faults.migration_fails)) {
-    if (there && reached) target.host_.arriving.erase(comes);
-    // Whom nobody answers is waited for by keepalive.
-    const SimTime patience = reached ? SimTime(0) : env_.between(seconds(4), seconds(29));
-    env_.on_host(host_, patience, [this, order, session, wanted] {
-      end_copy(order, session, wanted ? "the target did not answer" : "it was cancelled");
+    if (there && reached) target.host_.incoming.erase(incoming);
+    // An unreachable target is only detected by the keepalive timeout.
+    const SimTime timeout = reached ? SimTime(0) : env_.between(seconds(4), seconds(29));
+    env_.on_host(host_, timeout, [this, request, session, wanted] {
+      end_copy(request, session, wanted ? "the target did not respond" : "it was cancelled");
     });
     return;
   }
-  comes->second.complete = true;
-  comes->second.domain = host_.domains.at(order.vm);
-  const std::uint32_t between = env_.faults.left_between;
+  incoming->second.complete = true;
+  incoming->second.domain = host_.domains.at(request.vm);
+  const std::uint32_t between = env_.faults.handover_interrupted;
   if (between != 0 && env_.prng.chance(between)) {
-    host_.leaving.erase(job);
-    host_.domains.at(order.vm).state = DomainState::paused_incoming;
+    host_.outgoing.erase(job);
+    host_.domains.at(request.vm).state = DomainState::paused_incoming;
     if (session != session_) return;
-    post_later(milliseconds(20), VmOperationEnded{order.op, order.vm, Outcome::unknown,
-                                                  DomainState::absent, "libvirt hung up"});
+    post_later(milliseconds(20),
+               VmOperationEnded{request.op, request.vm, Outcome::unknown, DomainState::absent,
+                                "libvirt closed the connection"});
     return;
   }
   if (env_.prng.chance(env_.faults.finish_lost)) {
-    comes->second.stale = true;
-    return end_copy(order, session, "the target's answer was lost");
+    incoming->second.stale = true;
+    return end_copy(request, session, "the target's confirmation was lost");
   }
-  host_.leaving.erase(job);
-  vanish(order.vm, StopCause::migrated);
+  host_.outgoing.erase(job);
+  vanish(request.vm, StopCause::migrated);
   if (session != session_) return;
   const Outcome outcome = available_ ? Outcome::done : Outcome::unknown;
   post_later(env_.between(milliseconds(11), milliseconds(50)),
-             VmOperationEnded{order.op, order.vm, outcome, DomainState::absent, ""});
+             VmOperationEnded{request.op, request.vm, outcome, DomainState::absent, ""});
 }
 
-// The guest that stands still between two hosts goes on here, and copies of it get old.
-void SimHypervisor::go_on(VmId vm) {
+// Resumes a source domain that was paused for the handover. Its copies become stale.
+void SimHypervisor::resume_source(VmId vm) {
   const auto domain = host_.domains.find(vm);
   if (domain == host_.domains.end()) return;
   if (domain->second.state != DomainState::paused_incoming) return;
-  env_.trace.say([&] { return name_of(host_.id) + "      goes on with " + name_of(vm); });
+  env_.trace.log([&] { return name_of(host_.id) + "      resumes paused " + name_of(vm); });
   domain->second.state = DomainState::running;
   for (const auto& [id, other] : env_.hypervisors) {
-    const auto copy = other->host_.arriving.find(vm);
-    if (copy != other->host_.arriving.end()) copy->second.stale = true;
+    const auto copy = other->host_.incoming.find(vm);
+    if (copy != other->host_.incoming.end()) copy->second.stale = true;
   }
 }
 
-void SimHypervisor::cancel(const CancelMigration& order) {
-  const auto job = host_.leaving.find(order.vm);
-  if (job == host_.leaving.end() || job->second != order.op) return;
-  host_.leaving.erase(job);
-  const auto copy = copies_.find(order.op);
+void SimHypervisor::cancel(const CancelMigration& request) {
+  const auto job = host_.outgoing.find(request.vm);
+  if (job == host_.outgoing.end() || job->second != request.op) return;
+  host_.outgoing.erase(job);
+  const auto copy = copies_.find(request.op);
   if (copy == copies_.end()) return;
   env_.on_host(host_, env_.between(milliseconds(10), milliseconds(500)),
                [this, ended = copy->second] { hand_over(ended.first, ended.second); });
 }
 
-void SimHypervisor::take_over(const DispatchTakeOver& order) {
-  observer_.on_take_over(host_, order);
-  if (!available_) return not_reached(order.op, order.vm);
-  answered_.erase(order.op);  // each try has its answer
+void SimHypervisor::finish_migration(const FinishMigration& request) {
+  observer_.on_migrate_finish(host_, request);
+  if (!available_) return report_unavailable(request.op, request.vm);
+  completed_.erase(request.op);  // each attempt reports its own result
   SimTime time = env_.between(milliseconds(5), milliseconds(60));
   if (const std::uint32_t fails = env_.faults.start_fails; fails != 0 && env_.prng.chance(fails)) {
-    if (env_.prng.chance(300)) host_.arriving.erase(order.vm);  // its QEMU dies
-    if (observe(order.vm).state == DomainState::paused) {
-      return post_later(time, VmOperationEnded{order.op, order.vm, Outcome::unknown,
+    if (env_.prng.chance(300)) host_.incoming.erase(request.vm);  // its QEMU dies
+    if (observe(request.vm).state == DomainState::paused) {
+      return post_later(time, VmOperationEnded{request.op, request.vm, Outcome::unknown,
                                                DomainState::paused, "it cannot be resumed"});
     }
   }
   if (env_.prng.chance(env_.faults.start_hangs)) time = env_.between(seconds(20), seconds(200));
   env_.on_host(host_, time,
-               [this, order, session = session_] { finish_take_over(order, session); });
-  env_.on_host(host_, order.timeout, [this, order, session = session_] {
-    if (session != session_ || !answered_.insert(order.op).second) return;
-    post(VmOperationEnded{order.op, order.vm, Outcome::unknown, DomainState::absent,
-                          "libvirt did not answer in time"});
+               [this, request, session = session_] { resume_incoming(request, session); });
+  env_.on_host(host_, request.timeout, [this, request, session = session_] {
+    if (session != session_ || !completed_.insert(request.op).second) return;
+    post(VmOperationEnded{request.op, request.vm, Outcome::unknown, DomainState::absent,
+                          "libvirt did not respond in time"});
   });
 }
 
-void SimHypervisor::finish_take_over(const DispatchTakeOver& order, std::uint64_t session) {
-  revoke(order.vm, order.op);
-  const auto comes = host_.arriving.find(order.vm);
-  if (comes != host_.arriving.end()) {
-    const SimArrival arrival = comes->second;
-    host_.arriving.erase(comes);
+void SimHypervisor::resume_incoming(const FinishMigration& request, std::uint64_t session) {
+  revoke(request.vm, request.op);
+  const auto incoming = host_.incoming.find(request.vm);
+  if (incoming != host_.incoming.end()) {
+    const IncomingMigration arrival = incoming->second;
+    host_.incoming.erase(incoming);
     if (arrival.complete) {
-      if (arrival.stale) observer_.on_stale_copy(host_, order.vm);
-      env_.trace.say([&] { return name_of(host_.id) + "      takes over " + name_of(order.vm); });
-      env_.world.domain_active(host_, order.vm, arrival.domain);
-      if (!arrival.domain.agent) come_up(order.vm);  // it was booting when it left
-      changed(order.vm, StopCause::none);
-      miss_disk(order.vm);
+      if (arrival.stale) observer_.on_stale_copy(host_, request.vm);
+      env_.trace.log(
+          [&] { return name_of(host_.id) + "      finishes migration of " + name_of(request.vm); });
+      env_.world.domain_active(host_, request.vm, arrival.domain);
+      if (!arrival.domain.agent) boot_guest(request.vm);  // it was migrated while booting
+      changed(request.vm, StopCause::none);
+      pause_if_storage_lost(request.vm);
     }
   }
-  if (session != session_ || !answered_.insert(order.op).second) return;
-  const bool runs = host_.active(order.vm);
-  post_later(
-      env_.between(milliseconds(1), milliseconds(20)),
-      VmOperationEnded{order.op, order.vm, runs ? Outcome::done : Outcome::failed_without_effect,
-                       runs ? DomainState::running : DomainState::absent,
-                       runs ? "" : "its copy was not complete"});
+  if (session != session_ || !completed_.insert(request.op).second) return;
+  const bool runs = host_.active(request.vm);
+  post_later(env_.between(milliseconds(1), milliseconds(20)),
+             VmOperationEnded{request.op, request.vm,
+                              runs ? Outcome::done : Outcome::failed_without_effect,
+                              runs ? DomainState::running : DomainState::absent,
+                              runs ? "" : "its copy was not complete"});
 }
 
 }  // namespace clusterd::sim

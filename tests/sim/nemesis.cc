@@ -8,14 +8,6 @@ namespace clusterd::sim {
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
-namespace {
-
-SimTime between(Prng& prng, SimTime low, SimTime high) {
-  return SimTime(prng.between(low.count(), high.count()));
-}
-
-}  // namespace
-
 const std::vector<Nemesis::Kind>& Nemesis::all_kinds() {
   static const std::vector<Kind> kinds = {
       {"power_cut", &Nemesis::power_cut},
@@ -28,43 +20,43 @@ const std::vector<Nemesis::Kind>& Nemesis::all_kinds() {
       {"starve_daemon", &Nemesis::starve_daemon},
       {"partition", &Nemesis::partition},
       {"flapping_links", &Nemesis::flapping_links},
-      {"deaf_host", &Nemesis::deaf_host},
+      {"one_way_loss", &Nemesis::one_way_loss},
       {"cut_at_message", &Nemesis::cut_at_message},
       {"flow_closed", &Nemesis::flow_closed},
-      {"arbiter_gone", &Nemesis::arbiter_gone},
+      {"qdevice_down", &Nemesis::qdevice_down},
       {"vm_crash", &Nemesis::vm_crash},
       {"guest_shutdown", &Nemesis::guest_shutdown},
-      {"destroyed_by_hand", &Nemesis::destroyed_by_hand},
-      {"started_by_hand", &Nemesis::started_by_hand},
-      {"start_trouble", &Nemesis::start_trouble},
-      {"stop_trouble", &Nemesis::stop_trouble},
-      {"libvirt_gone", &Nemesis::libvirt_gone},
-      {"device_silent", &Nemesis::device_silent},
-      {"device_refuses", &Nemesis::device_refuses},
+      {"manual_destroy", &Nemesis::manual_destroy},
+      {"manual_start", &Nemesis::manual_start},
+      {"start_faults", &Nemesis::start_faults},
+      {"stop_faults", &Nemesis::stop_faults},
+      {"libvirt_down", &Nemesis::libvirt_down},
+      {"device_unreachable", &Nemesis::device_unreachable},
+      {"device_rejects", &Nemesis::device_rejects},
       {"device_ignores", &Nemesis::device_ignores},
-      {"agent_trouble", &Nemesis::agent_trouble},
+      {"agent_faults", &Nemesis::agent_faults},
       {"slow_disk", &Nemesis::slow_disk},
       {"sync_failure", &Nemesis::sync_failure},
       {"full_disk", &Nemesis::full_disk},
       {"wipe_disk", &Nemesis::wipe_disk},
       {"corrupt_disk", &Nemesis::corrupt_disk},
-      {"lying_disk", &Nemesis::lying_disk},
+      {"lost_writes", &Nemesis::lost_writes},
       {"crash_loop", &Nemesis::crash_loop},
       {"guest_hangs", &Nemesis::guest_hangs},
       {"agent_dies", &Nemesis::agent_dies},
       {"application_dies", &Nemesis::application_dies},
       {"application_broken", &Nemesis::application_broken},
       {"guest_reboots", &Nemesis::guest_reboots},
-      {"guests_stall", &Nemesis::guests_stall},
-      {"migration_trouble", &Nemesis::migration_trouble},
-      {"half_fed", &Nemesis::half_fed},
-      {"keeper_dies", &Nemesis::keeper_dies},
+      {"all_guests_hang", &Nemesis::all_guests_hang},
+      {"migration_faults", &Nemesis::migration_faults},
+      {"late_watchdog_feed", &Nemesis::late_watchdog_feed},
+      {"watchdog_server_dies", &Nemesis::watchdog_server_dies},
       {"storage_lost", &Nemesis::storage_lost},
       {"storage_slow", &Nemesis::storage_slow},
       {"other_version", &Nemesis::other_version},
       {"wall_clock_steps", &Nemesis::wall_clock_steps},
       {"clock_drifts", &Nemesis::clock_drifts},
-      {"device_lies", &Nemesis::device_lies},
+      {"device_reports_off", &Nemesis::device_reports_off},
       {"external_migration", &Nemesis::external_migration},
       {"stale_locks", &Nemesis::stale_locks},
       {"unstartable_vm", &Nemesis::unstartable_vm},
@@ -74,26 +66,26 @@ const std::vector<Nemesis::Kind>& Nemesis::all_kinds() {
 
 Nemesis::Nemesis(SimCluster& cluster, std::uint64_t seed, bool every_kind) : cluster_(cluster) {
   Prng prng(seed);
-  // Under half of all kinds a cluster is seldom whole for long enough to finish a migration.
+  // With half of all kinds enabled, a migration rarely completes. Some runs therefore use fewer.
   Prng mix(seed ^ 0x666577);
   const bool few = mix.chance(200);
   const bool around_libvirt = few && mix.chance(500);
-  static constexpr Strike kLibvirt[] = {&Nemesis::start_trouble, &Nemesis::stop_trouble,
-                                        &Nemesis::libvirt_gone, &Nemesis::migration_trouble};
+  static constexpr Inject kLibvirt[] = {&Nemesis::start_faults, &Nemesis::stop_faults,
+                                        &Nemesis::libvirt_down, &Nemesis::migration_faults};
   for (const Kind& kind : all_kinds()) {
-    // Each draws all it could need: leaving a kind out changes none of the others.
+    // Each kind has its own generator, so that disabling one does not change the others.
     Prng own(prng.next());
-    const bool favoured = around_libvirt && std::ranges::count(kLibvirt, kind.strike) != 0;
+    const bool favoured = around_libvirt && std::ranges::count(kLibvirt, kind.inject) != 0;
     if (!every_kind && own.chance(favoured ? 250 : few ? 900 : 500)) continue;
-    // From a few seconds to minutes, each order of magnitude alike.
+    // The mean interval ranges from seconds to minutes on a logarithmic scale.
     std::int64_t mean = 4;
     while (mean < 250 && own.chance(650)) mean *= 2;
     drawn_.push_back({kind, seconds(every_kind ? 64 : mean), own.next()});
   }
   cluster_.network().on_ordered = [this](NodeId sender, const std::string&) {
-    if (!cut_armed_ || calm_-- > 0) return;
+    if (!cut_armed_ || messages_before_cut_-- > 0) return;
     cut_armed_ = false;
-    // At once, but not inside the network's own call.
+    // Run immediately, but outside the network's call stack.
     cluster_.env().queue.after(SimTime(0), [this, sender] { cut_sender(sender); });
   };
 }
@@ -111,8 +103,8 @@ void Nemesis::plan(Schedule& schedule, SimTime begin, SimTime end) {
   for (const Drawn& drawn : drawn_) {
     Prng prng(drawn.seed);
     for (SimTime at = begin; (at += between(prng, SimTime(0), 2 * drawn.mean)) < end;) {
-      schedule.add(at, drawn.kind.name, prng.next(), [this, strike = drawn.kind.strike](Prng& own) {
-        if (!quiet_) (this->*strike)(own);
+      schedule.add(at, drawn.kind.name, prng.next(), [this, inject = drawn.kind.inject](Prng& own) {
+        if (!quiet_) (this->*inject)(own);
       });
     }
   }
@@ -164,17 +156,16 @@ void Nemesis::freeze_host(Prng& prng) {
   later(between(prng, seconds(0), seconds(90)), [&node] { node.thaw(); });
 }
 
-void Nemesis::half_fed(Prng& prng) {
-  any_node(prng).watchdog().stall_at_the_end();
+void Nemesis::late_watchdog_feed(Prng& prng) {
+  any_node(prng).watchdog().freeze_before_last_feed();
 }
 
-void Nemesis::keeper_dies(Prng& prng) {
+void Nemesis::watchdog_server_dies(Prng& prng) {
   SimNode& node = any_node(prng);
   if (!node.host().frozen)
-    node.watchdog().kill_keeper(between(prng, milliseconds(100), seconds(4)));
+    node.watchdog().kill_server(between(prng, milliseconds(100), seconds(4)));
 }
 
-// One host loses its way to the shared storage, or the storage fails for all.
 void Nemesis::storage_slow(Prng& prng) {
   SimNode& node = any_node(prng);
   node.heartbeat().set_delay(between(prng, milliseconds(100), seconds(15)));
@@ -194,7 +185,7 @@ void Nemesis::crash_daemons(Prng& prng) {
   }
 }
 
-// What kills one daemon kills its likes: they die together and return together, again and again.
+// A bug that crashes one daemon usually crashes the others too, at the same time and repeatedly.
 void Nemesis::crash_loop(Prng& prng) {
   SimTime at{0};
   for (std::uint64_t rounds = prng.below(8) + 1; rounds > 0; --rounds) {
@@ -209,7 +200,7 @@ void Nemesis::stop_daemon(Prng& prng) {
   later(between(prng, seconds(5), seconds(90)), [&node] { node.start_daemon(); });
 }
 
-// An upgrade; or somebody goes back to a version that may not understand the state any more.
+// Upgrades a node, or downgrades it to a version that may no longer understand the state.
 void Nemesis::other_version(Prng& prng) {
   SimNode& node = any_node(prng);
   node.install(prng.chance(800) ? kFeatureLevel : 1);
@@ -217,16 +208,16 @@ void Nemesis::other_version(Prng& prng) {
   later(between(prng, seconds(1), seconds(30)), [&node] { node.start_daemon(); });
 }
 
-// Nobody sets it right again: nothing may need that.
+// The clock is never corrected, because recovery must not depend on that.
 void Nemesis::wall_clock_steps(Prng& prng) {
-  constexpr Duration kMost = std::chrono::hours(3);
-  any_node(prng).step_wall_clock(Duration(prng.between(-kMost.count(), kMost.count())));
+  constexpr Duration kMaxStep = std::chrono::hours(3);
+  any_node(prng).step_wall_clock(Duration(prng.between(-kMaxStep.count(), kMaxStep.count())));
 }
 
 void Nemesis::clock_drifts(Prng& prng) {
   SimNode& node = any_node(prng);
-  const std::int64_t most = cluster_.options().lease ? 1 : 30;  // thousandths
-  node.set_clock_speed(1000 + prng.between(-most, most));
+  const std::int64_t limit = cluster_.options().lease ? 1 : 30;  // thousandths
+  node.set_clock_speed(1000 + prng.between(-limit, limit));
   later(between(prng, seconds(10), seconds(300)), [&node] { node.set_clock_speed(1000); });
 }
 
@@ -289,7 +280,7 @@ void Nemesis::guest_reboots(Prng& prng) {
   if (guest) guest->first->prober().reboot(guest->second, "");
 }
 
-void Nemesis::guests_stall(Prng& prng) {
+void Nemesis::all_guests_hang(Prng& prng) {
   SimNode& node = any_node(prng);
   std::vector<VmId> guests;
   for (const auto& [vm, domain] : node.host().domains) guests.push_back(vm);
@@ -325,7 +316,7 @@ void Nemesis::partition(Prng& prng) {
   later(between(prng, seconds(1), seconds(60)), [this] { cluster_.heal(); });
 }
 
-// Who hears whom changes faster than rings form: what a half-dead switch does.
+// Changes the topology faster than rings can form, as a failing switch does.
 void Nemesis::flapping_links(Prng& prng) {
   const SimTime until = cluster_.now() + between(prng, seconds(2), seconds(30));
   flap(prng, until);
@@ -345,34 +336,34 @@ void Nemesis::flap(Prng prng, SimTime until) {
   later(pause, [this, prng, until] { flap(prng, until); });
 }
 
-// The others form a ring without it; it tries again and again, each time alone.
-void Nemesis::deaf_host(Prng& prng) {
+// The other nodes form a ring without the host, which repeatedly forms a ring by itself.
+void Nemesis::one_way_loss(Prng& prng) {
   const NodeId id = any_node(prng).id();
   cluster_.partition({{id.value}});
   const SimTime until = cluster_.now() + between(prng, seconds(1), seconds(40));
-  shake(id, prng, until);
+  keep_reforming(id, prng, until);
 }
 
-void Nemesis::shake(NodeId node, Prng prng, SimTime until) {
+void Nemesis::keep_reforming(NodeId node, Prng prng, SimTime until) {
   if (cluster_.now() > until) {
     cluster_.heal();
     return;
   }
   cluster_.network().disturb(node);
   const SimTime pause = between(prng, milliseconds(500), milliseconds(4000));
-  later(pause, [this, node, prng, until] { shake(node, prng, until); });
+  later(pause, [this, node, prng, until] { keep_reforming(node, prng, until); });
 }
 
 void Nemesis::cut_at_message(Prng& prng) {
   cut_armed_ = true;
-  calm_ = prng.below(40);
+  messages_before_cut_ = prng.below(40);
   cut_prng_ = prng;
 }
 
 void Nemesis::cut_sender(NodeId sender) {
   Sides sides(2);
   for (std::uint32_t number = 1; number <= cluster_.options().nodes; ++number) {
-    // Mostly alone; sometimes others go with it.
+    // The sender is usually isolated alone, and sometimes with other nodes.
     const bool with_sender = number == sender.value || cut_prng_.chance(200);
     sides[with_sender ? 0 : 1].push_back(number);
   }
@@ -387,26 +378,26 @@ void Nemesis::flow_closed(Prng& prng) {
         [this, id] { cluster_.network().set_flow(id, true); });
 }
 
-// For everybody, or for one host alone.
-void Nemesis::arbiter_gone(Prng& prng) {
+// Affects either all nodes or a single one.
+void Nemesis::qdevice_down(Prng& prng) {
   SimNetwork& network = cluster_.network();
   const SimTime back = between(prng, seconds(1), seconds(60));
   if (prng.chance(500)) {
-    network.set_arbiter(false);
-    later(back, [&network] { network.set_arbiter(true); });
+    network.set_qdevice_reachable(false);
+    later(back, [&network] { network.set_qdevice_reachable(true); });
     return;
   }
   const NodeId id = any_node(prng).id();
-  network.set_arbiter(id, false);
-  later(back, [&network, id] { network.set_arbiter(id, true); });
+  network.set_qdevice_reachable(id, false);
+  later(back, [&network, id] { network.set_qdevice_reachable(id, true); });
 }
 
 // ---- guests and libvirt ------------------------------------------------------------------------
 
-void Nemesis::active_vm(Prng& prng, const std::function<void(SimNode&, VmId)>& strike) {
+void Nemesis::active_vm(Prng& prng, const std::function<void(SimNode&, VmId)>& inject) {
   const VmId vm = vm_id(static_cast<std::uint32_t>(prng.below(cluster_.options().vms) + 1));
   for (const NodeId id : cluster_.env().world.active_on(vm)) {
-    if (!cluster_.node(id).host().frozen) strike(cluster_.node(id), vm);
+    if (!cluster_.node(id).host().frozen) inject(cluster_.node(id), vm);
   }
 }
 
@@ -418,46 +409,46 @@ void Nemesis::guest_shutdown(Prng& prng) {
   active_vm(prng, [](SimNode& node, VmId vm) { node.hypervisor().guest_shuts_down(vm); });
 }
 
-void Nemesis::destroyed_by_hand(Prng& prng) {
-  active_vm(prng, [](SimNode& node, VmId vm) { node.hypervisor().destroyed_by_hand(vm); });
+void Nemesis::manual_destroy(Prng& prng) {
+  active_vm(prng, [](SimNode& node, VmId vm) { node.hypervisor().manual_destroy(vm); });
 }
 
-// The hook refuses it almost always; that is its job.
-void Nemesis::started_by_hand(Prng& prng) {
+// The hook rejects almost all of these starts.
+void Nemesis::manual_start(Prng& prng) {
   SimNode& node = any_node(prng);
   if (node.host().frozen) return;
   const auto vm = static_cast<std::uint32_t>(prng.below(cluster_.options().vms) + 1);
-  node.hypervisor().start_by_hand(vm_id(vm));
+  node.hypervisor().manual_start(vm_id(vm));
 }
 
 void Nemesis::faults_end_later(Prng& prng) {
   later(between(prng, seconds(5), seconds(60)), [this] { cluster_.env().faults = SimFaults{}; });
 }
 
-void Nemesis::start_trouble(Prng& prng) {
+void Nemesis::start_faults(Prng& prng) {
   const auto share = static_cast<std::uint32_t>(prng.between(50, 600));
   cluster_.env().faults.start_fails = share;
   cluster_.env().faults.start_hangs = share / 3;
   faults_end_later(prng);
 }
 
-void Nemesis::stop_trouble(Prng& prng) {
+void Nemesis::stop_faults(Prng& prng) {
   const auto share = static_cast<std::uint32_t>(prng.between(50, 600));
   cluster_.env().faults.stop_hangs = share;
-  cluster_.env().faults.look_silent = share / 3;
+  cluster_.env().faults.query_times_out = share / 3;
   faults_end_later(prng);
 }
 
-void Nemesis::migration_trouble(Prng& prng) {
+void Nemesis::migration_faults(Prng& prng) {
   const auto share = static_cast<std::uint32_t>(prng.between(50, 600));
   cluster_.env().faults.migration_slow = share;
   cluster_.env().faults.migration_fails = share / 3;
   cluster_.env().faults.finish_lost = share / 2;
-  cluster_.env().faults.left_between = share / 4;
+  cluster_.env().faults.handover_interrupted = share / 4;
   faults_end_later(prng);
 }
 
-void Nemesis::libvirt_gone(Prng& prng) {
+void Nemesis::libvirt_down(Prng& prng) {
   SimNode& node = any_node(prng);
   node.hypervisor().set_available(false);
   later(between(prng, seconds(1), seconds(60)), [&node] { node.hypervisor().set_available(true); });
@@ -465,17 +456,17 @@ void Nemesis::libvirt_gone(Prng& prng) {
 
 // ---- fence devices -----------------------------------------------------------------------------
 
-void Nemesis::device_silent(Prng& prng) {
+void Nemesis::device_unreachable(Prng& prng) {
   SimDevice& device = any_device(prng);
-  device.answers = false;
+  device.responds = false;
   device.acts_late = prng.chance(500);
-  later(between(prng, seconds(5), seconds(120)), [&device] { device.answers = true; });
+  later(between(prng, seconds(5), seconds(120)), [&device] { device.responds = true; });
 }
 
-void Nemesis::device_refuses(Prng& prng) {
+void Nemesis::device_rejects(Prng& prng) {
   SimDevice& device = any_device(prng);
-  device.refuses = true;
-  later(between(prng, seconds(5), seconds(120)), [&device] { device.refuses = false; });
+  device.rejects = true;
+  later(between(prng, seconds(5), seconds(120)), [&device] { device.rejects = false; });
 }
 
 void Nemesis::device_ignores(Prng& prng) {
@@ -484,20 +475,20 @@ void Nemesis::device_ignores(Prng& prng) {
   later(between(prng, seconds(5), seconds(120)), [&device] { device.ignores = false; });
 }
 
-// It comes out of a power cut confused, and says "off" of the boot that follows. A lie that begins
-// after an "on" of the same boot is beyond docs/failure-model.md.
-void Nemesis::device_lies(Prng& prng) {
+// After a power failure, the device reports the next boot as off. A false "off" that follows an
+// "on" during the same boot is outside the failure model.
+void Nemesis::device_reports_off(Prng& prng) {
   SimDevice& device = any_device(prng);
   SimNode& node = cluster_.node(device.target);
   node.power_off();
   power_back_later(prng, node.id());
-  device.says_off = true;
+  device.reports_off = true;
   if (prng.chance(700)) device.ignores = true;
   later(between(prng, seconds(30), seconds(400)),
-        [&device] { device.says_off = device.ignores = false; });
+        [&device] { device.reports_off = device.ignores = false; });
 }
 
-void Nemesis::agent_trouble(Prng& prng) {
+void Nemesis::agent_faults(Prng& prng) {
   cluster_.env().faults.agent_dies = static_cast<std::uint32_t>(prng.between(50, 600));
   faults_end_later(prng);
 }
@@ -523,8 +514,8 @@ void Nemesis::full_disk(Prng& prng) {
   later(between(prng, seconds(5), seconds(90)), [&node] { node.store().set_full(false); });
 }
 
-// While the others keep the state: never on so many nodes that only an operator can tell what is
-// true (R10); that has its own scenarios.
+// A majority always keeps its state. Otherwise only an operator could choose the valid state (R10),
+// which scenarios cover separately.
 bool Nemesis::lose_state(Prng& prng, SimNode& node) {
   if (2 * (lost_states_ + 1) >= cluster_.options().nodes) return false;
   ++lost_states_;
@@ -543,15 +534,15 @@ void Nemesis::corrupt_disk(Prng& prng) {
   if (lose_state(prng, node)) node.store().corrupt();
 }
 
-void Nemesis::lying_disk(Prng& prng) {
+void Nemesis::lost_writes(Prng& prng) {
   SimNode& node = any_node(prng);
   if (lose_state(prng, node)) node.store().cut_acked_tail(prng.below(20) + 1);
 }
 
-// ---- the end -----------------------------------------------------------------------------------
+// ---- ending the faults -------------------------------------------------------------------------
 
-// One guest that hangs is for the cluster to find; whole hosts of them take it too long.
-void Nemesis::end_stall(SimNode& node) {
+// Leaves a single hung guest for the cluster to detect. Several on one host would take too long.
+void Nemesis::unhang_guests(SimNode& node) {
   std::vector<VmId> hung;
   for (const auto& [vm, domain] : node.host().domains) {
     if (domain.hung || domain.app_dead) hung.push_back(vm);
@@ -566,12 +557,12 @@ void Nemesis::end_stall(SimNode& node) {
 void Nemesis::quiet() {
   quiet_ = true;
   cut_armed_ = false;
-  cluster_.env().trace.say([] { return std::string("nemesis is quiet"); });
+  cluster_.env().trace.log([] { return std::string("faults  end"); });
   cluster_.env().faults = SimFaults{};
   cluster_.env().start_errors.clear();
   for (auto& [vm, until] : cluster_.env().broken_apps) until = std::min(until, cluster_.now());
   cluster_.heal();
-  cluster_.network().set_arbiter(true);
+  cluster_.network().set_qdevice_reachable(true);
   cluster_.devices().repair();
   for (std::uint32_t number = 1; number <= cluster_.options().nodes; ++number) {
     SimNode& node = cluster_.node(number);
@@ -583,13 +574,13 @@ void Nemesis::quiet() {
     node.set_storage(true);
     node.thaw();
     node.thaw_daemon();
-    end_stall(node);
+    unhang_guests(node);
     node.set_clock_speed(1000);
     node.install(kFeatureLevel);
     if (node.feature_level() != kFeatureLevel) node.kill_daemon();
     cluster_.power_back(number);
     node.start_daemon();
-    // A daemon that was asked to stop while its host was frozen stops only now.
+    // A daemon that received SIGTERM while its host was frozen only stops now.
     cluster_.env().queue.after(seconds(20), [&node] { node.start_daemon(); });
   }
 }

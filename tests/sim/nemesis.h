@@ -1,8 +1,8 @@
-// Nemesis: what goes wrong, drawn from the seed.
+// Injects faults that are drawn from the seed.
 //
-// Swarm testing: for each run some kinds of faults are off entirely and the others have wildly
-// different rates, so that rare combinations get their turn. Each fault undoes itself after a
-// while; quiet() undoes everything, after which the cluster must converge (L1).
+// In each run, some kinds of fault are disabled and the others have widely different rates, so that
+// rare combinations occur. Each fault ends after some time. quiet() ends all faults, after which
+// the cluster must converge (L1).
 // Source: A. Groce et al., "Swarm Testing", ISSTA 2012.
 #pragma once
 
@@ -18,29 +18,28 @@ namespace clusterd::sim {
 
 class Nemesis {
  public:
-  // `every_kind`: all kinds, each at a middling rate, instead of what the seed draws.
+  // `every_kind` enables all kinds of fault at a medium rate, instead of a random selection.
   Nemesis(SimCluster& cluster, std::uint64_t seed, bool every_kind);
 
-  // Adds what goes wrong from `begin` to `end`.
+  // Schedules faults between `begin` and `end`.
   void plan(Schedule& schedule, SimTime begin, SimTime end);
-  // Nothing goes wrong any more, and everything is repaired: links, devices, disks, frozen and
-  // dead hosts.
+  // Stops injecting faults and repairs all links, devices, disks and hosts.
   void quiet();
-  // Some daemons, or all, die in one instant.
+  // Kills a random subset of the daemons at the same instant.
   void crash_daemons(Prng& prng);
-  // "power_cut/4s partition/64s ...": the kinds and their mean pauses.
+  // Returns the enabled kinds and their mean intervals, such as "power_cut/4s partition/64s".
   [[nodiscard]] std::string kinds() const;
 
  private:
-  using Strike = void (Nemesis::*)(Prng&);
+  using Inject = void (Nemesis::*)(Prng&);
   struct Kind {
     const char* name;
-    Strike strike;
+    Inject inject;
   };
   static const std::vector<Kind>& all_kinds();
   struct Drawn {
     Kind kind;
-    SimTime mean;  // pause between two
+    SimTime mean;  // the mean interval
     std::uint64_t seed;
   };
 
@@ -49,8 +48,8 @@ class Nemesis {
   void cord_pulled(Prng& prng);
   void reboot(Prng& prng);
   void freeze_host(Prng& prng);
-  void half_fed(Prng& prng);  // the next time that its lease runs out
-  void keeper_dies(Prng& prng);
+  void late_watchdog_feed(Prng& prng);  // takes effect when the lease next expires
+  void watchdog_server_dies(Prng& prng);
   void storage_slow(Prng& prng);
   void kill_daemon(Prng& prng);
   void crash_loop(Prng& prng);
@@ -59,66 +58,66 @@ class Nemesis {
   void starve_daemon(Prng& prng);
   void other_version(Prng& prng);
   void wall_clock_steps(Prng& prng);
-  void clock_drifts(Prng& prng);  // as far as docs/failure-model.md allows
+  void clock_drifts(Prng& prng);  // within the limits of the failure model
   // ---- guests ----
   void guest_hangs(Prng& prng);
   void agent_dies(Prng& prng);
   void application_dies(Prng& prng);
   void application_broken(Prng& prng);
   void guest_reboots(Prng& prng);
-  void guests_stall(Prng& prng);  // all of one host, for a while
-  static void end_stall(SimNode& node);
+  void all_guests_hang(Prng& prng);  // temporarily hangs all guests of one host
+  static void unhang_guests(SimNode& node);
   void storage_lost(Prng& prng);  // on one host, or on all
-  // A VM that is active somewhere, and where; nullopt: this one is not.
+  // Picks a random VM and returns it with its node, or nullopt if it is not active.
   [[nodiscard]] std::optional<std::pair<SimNode*, VmId>> any_guest(Prng& prng);
   // ---- network ----
   void partition(Prng& prng);
   void flapping_links(Prng& prng);
-  void deaf_host(Prng& prng);       // it hears, and nobody hears it
-  void cut_at_message(Prng& prng);  // the sender alone has delivered it (R1)
+  void one_way_loss(Prng& prng);    // the host receives packets, but its own are lost
+  void cut_at_message(Prng& prng);  // after only the sender has delivered it (R1)
   void flow_closed(Prng& prng);
-  void arbiter_gone(Prng& prng);
+  void qdevice_down(Prng& prng);
   // ---- guests and libvirt ----
   void vm_crash(Prng& prng);
   void guest_shutdown(Prng& prng);
-  void destroyed_by_hand(Prng& prng);
-  void started_by_hand(Prng& prng);
-  void start_trouble(Prng& prng);
-  void stale_locks(Prng& prng);       // a host dies, and the locks on its images outlive it
-  void unstartable_vm(Prng& prng);    // one VM cannot start on some nodes, or on any
-  void stop_trouble(Prng& prng);
-  void migration_trouble(Prng& prng);
+  void manual_destroy(Prng& prng);
+  void manual_start(Prng& prng);
+  void start_faults(Prng& prng);
+  void stale_locks(Prng& prng);     // a host dies, and the locks on its images outlive it
+  void unstartable_vm(Prng& prng);  // one VM cannot start on some nodes, or on any
+  void stop_faults(Prng& prng);
+  void migration_faults(Prng& prng);
   void external_migration(Prng& prng);  // `virsh migrate` to a host outside the cluster
   void watch_external_migration(VmId vm, std::uint64_t session, BootId boot);
-  void libvirt_gone(Prng& prng);
+  void libvirt_down(Prng& prng);
   // ---- fence devices ----
-  void device_silent(Prng& prng);
-  void device_refuses(Prng& prng);
-  void device_ignores(Prng& prng);  // says yes, does nothing
-  void device_lies(Prng& prng);     // says "off" of a host that runs
-  void agent_trouble(Prng& prng);
+  void device_unreachable(Prng& prng);
+  void device_rejects(Prng& prng);
+  void device_ignores(Prng& prng);      // reports success without acting
+  void device_reports_off(Prng& prng);  // reports a running host as off
+  void agent_faults(Prng& prng);
   // ---- disks ----
   void slow_disk(Prng& prng);
   void sync_failure(Prng& prng);
   void full_disk(Prng& prng);
   void wipe_disk(Prng& prng);
   void corrupt_disk(Prng& prng);
-  void lying_disk(Prng& prng);  // what it said was written is not there after the power returns
+  void lost_writes(Prng& prng);  // synced records are missing after a power failure
 
   using Sides = std::vector<std::vector<std::uint32_t>>;
   [[nodiscard]] Sides draw_sides(Prng& prng) const;
   void flap(Prng prng, SimTime until);
-  void shake(NodeId node, Prng prng, SimTime until);
+  void keep_reforming(NodeId node, Prng prng, SimTime until);
   void starve(SimNode& node, Prng prng, SimTime until);
   void cut_sender(NodeId sender);
-  void active_vm(Prng& prng, const std::function<void(SimNode&, VmId)>& strike);
-  // True if one more host may lose its state; its power is cut then.
+  void active_vm(Prng& prng, const std::function<void(SimNode&, VmId)>& inject);
+  // Powers the node off and returns true, unless too many nodes have already lost their state.
   bool lose_state(Prng& prng, SimNode& node);
   void power_back_later(Prng& prng, NodeId id);
   SimDevice& any_device(Prng& prng);
   SimNode& any_node(Prng& prng);
   void faults_end_later(Prng& prng);
-  // Runs `undo` later, unless quiet() came first and repaired everything.
+  // Runs `undo` after the delay, unless quiet() has been called by then.
   void later(SimTime delay, std::function<void()> undo);
 
   SimCluster& cluster_;
@@ -126,7 +125,7 @@ class Nemesis {
   bool quiet_ = false;
   bool cut_armed_ = false;
   Prng cut_prng_{0};
-  std::uint64_t calm_ = 0;  // messages that pass before an armed cut
+  std::uint64_t messages_before_cut_ = 0;  // messages to pass before cut_at_message takes effect
   std::uint32_t lost_states_ = 0;
 };
 

@@ -1,9 +1,12 @@
-// SimNetwork: Corosync on all hosts: rings, quorum, the process group with its agreed order.
+// Simulates Corosync on all hosts: rings, quorum and the process group with its agreed order.
 //
-// What is nasty in the real one is nasty here: a sender delivers its own message before anybody
-// else holds it; members that go together into the next ring deliver the same messages of the
-// old one, others may miss a suffix (protocol R1); what is queued when a ring breaks is delivered
-// in a later view; a daemon restarts without a new ring; the queue is bounded (try_again).
+// It reproduces these difficult behaviours of the real Corosync:
+// - A sender delivers its own message before any other node has received it.
+// - Nodes that enter the next ring together deliver the same messages of the old ring. Other nodes
+//   may miss a suffix (R1).
+// - Messages that are queued when a ring breaks are delivered in a later view.
+// - A daemon restart does not form a new ring.
+// - The send queue is bounded (try_again).
 #pragma once
 
 #include <deque>
@@ -20,12 +23,12 @@ namespace clusterd::sim {
 
 struct SimNetworkOptions {
   SimTime token{std::chrono::milliseconds(1000)};
-  std::uint32_t device_votes = 0;  // of an arbiter; cast for the largest side
-  // As votequorum does it: without quorum a node waits until it meets one that has not lost it, or
+  std::uint32_t device_votes = 0;  // the quorum device's votes, cast for the largest partition
+  // As in votequorum, a node without quorum waits until it meets a node that has kept quorum, or
   // all nodes at once. Source: corosync 3.1.7, exec/votequorum.c.
   bool wait_for_all = false;
-  bool two_node = false;  // one vote of two is a quorum; implies wait_for_all
-  bool tells_links = false;  // knet says who is silent before the ring knows (R18)
+  bool two_node = false;       // one vote of two is a quorum; implies wait_for_all
+  bool reports_links = false;  // knet reports link failures before the ring changes (R18)
   std::map<NodeId, std::uint32_t> votes = {};  // quorum_votes; a node without an entry has one
   std::uint32_t expected_votes = 0;            // counts only if it exceeds the sum of all votes
 };
@@ -37,42 +40,42 @@ class SimNetwork {
   void add(SimHost& host);
 
   // ---- hosts ----
-  void start(NodeId node);  // Corosync starts
-  void stop(NodeId node);   // the host or its Corosync is gone
-  // A host froze or thawed (SimHost::frozen says which).
+  void start(NodeId node);  // starts Corosync
+  void stop(NodeId node);   // the host or its Corosync has stopped
+  // Must be called after SimHost::frozen has changed.
   void freeze_changed(NodeId node);
-  // Hosts with different sides cannot hear each other.
+  // Hosts on different sides cannot communicate.
   void partition(const std::map<NodeId, int>& sides);
   void heal() { partition({}); }
-  // Somebody whom the ring cannot hear talks into it (a one-way loss): it forms anew.
+  // Makes the node's ring form again, as one-way packet loss does.
   void disturb(NodeId node);
-  // The arbiter answers nobody, or again; or only this host cannot ask it.
-  void set_arbiter(bool answers);
-  void set_arbiter(NodeId node, bool answers);
-  // Somebody adds it to corosync.conf or deletes it there, on all hosts.
+  // Sets whether the quorum device is reachable, for all nodes or for one.
+  void set_qdevice_reachable(bool up);
+  void set_qdevice_reachable(NodeId node, bool up);
+  // Adds the node to corosync.conf, or removes it, on all hosts.
   void set_listed(NodeId node, bool named);
-  [[nodiscard]] bool is_listed(NodeId node) const { return !taken_out_.contains(node); }
+  [[nodiscard]] bool is_listed(NodeId node) const { return !unlisted_.contains(node); }
 
   // ---- daemons ----
   // `wake` is called after each call of the listener.
   void attach(NodeId node, std::uint32_t process, GroupListener& listener,
               std::function<void()> wake);
-  void detach(NodeId node);  // the process is gone, whatever it wanted
+  void detach(NodeId node);  // the daemon's process has ended
   [[nodiscard]] SendStatus multicast(NodeId node, std::string_view bytes);
   void set_flow(NodeId node, bool open);
 
   // ---- for checkers and scenarios ----
-  // What the daemon on this node was told last, and when.
-  struct Told {
+  // The quorum state that was last reported to a node's daemon, and the time of its last change.
+  struct ReportedQuorum {
     bool quorate = false;
     SimTime since{0};
   };
-  [[nodiscard]] Told told(NodeId node) const { return stations_.at(node).told; }
-  // For how long both have been in one ring with their daemons in the group; zero: they are not.
+  [[nodiscard]] ReportedQuorum reported(NodeId node) const { return endpoints_.at(node).reported; }
+  // Returns how long both daemons have been in one ring and group, or zero if they are not.
   [[nodiscard]] SimTime together_for(NodeId a, NodeId b) const;
-  [[nodiscard]] bool is_up(NodeId node) const { return stations_.at(node).up; }
-  [[nodiscard]] int side(NodeId node) const { return stations_.at(node).side; }
-  // Called when a message has its place in the order, and only its sender has delivered it.
+  [[nodiscard]] bool is_up(NodeId node) const { return endpoints_.at(node).up; }
+  [[nodiscard]] int side(NodeId node) const { return endpoints_.at(node).side; }
+  // Called when a message has been ordered and only its sender has delivered it.
   std::function<void(NodeId sender, const std::string& bytes)> on_ordered;
 
  private:
@@ -80,17 +83,17 @@ class SimNetwork {
     GroupMember sender;
     std::string bytes;
     bool is_change = false;
-    std::vector<GroupMember> members;  // of a change
+    std::vector<GroupMember> members;  // the new members, if is_change
   };
-  struct Station;
+  struct Endpoint;
   struct Ring {
     FlatSet<NodeId> hosts;
-    std::vector<Station*> stations;  // of these
+    std::vector<Endpoint*> endpoints;  // one for each host
     std::deque<Entry> log;
-    std::uint64_t base = 0;  // entries before the log's front
+    std::uint64_t base = 0;  // the number of entries trimmed from the log
     std::vector<GroupMember> members;
     std::uint32_t device_votes = 0;
-    SimTime born{0};
+    SimTime formed_at{0};
     bool broken = false;
     bool token_due = false;
     std::size_t turn = 0;
@@ -103,65 +106,66 @@ class SimNetwork {
     std::uint32_t process = 0;
     std::string bytes;
   };
-  struct Station {
+  struct Endpoint {
     SimHost* host = nullptr;
     bool up = false;
-    bool waits_for_all = false;  // booted, and has met no quorum yet
+    bool waits_for_all = false;  // see SimNetworkOptions::wait_for_all
     int side = 0;
     RingPtr ring;
     std::uint64_t received = 0;
     std::deque<Outgoing> outbox;
-    std::uint32_t process = 0;  // 0: no daemon
+    std::uint32_t process = 0;  // 0 if no daemon runs
     GroupListener* listener = nullptr;
     std::function<void()> wake;
     bool in_group = false;  // has delivered its own join
     SimTime attached{0};
     bool flow_open = true;
     bool writable_wanted = false;
-    Told told;
-    FlatSet<NodeId> silent;  // what its daemon was told of its links
-    bool asks_arbiter = true;
+    ReportedQuorum reported;
+    FlatSet<NodeId> silent;  // the unreachable peers last reported to the daemon
+    bool reaches_qdevice = true;
   };
 
-  [[nodiscard]] bool reachable(const Station& station) const {
-    return station.up && !station.host->frozen;
+  [[nodiscard]] bool reachable(const Endpoint& endpoint) const {
+    return endpoint.up && !endpoint.host->frozen;
   }
   [[nodiscard]] std::vector<FlatSet<NodeId>> components() const;
   void topology_changed();
-  void tell_links();
+  void report_links();
   void reform();
   void form(const FlatSet<NodeId>& hosts);
   void recover(const FlatSet<NodeId>& hosts);
-  [[nodiscard]] std::map<NodeId, FlatSet<NodeId>> strangers(const FlatSet<NodeId>& hosts) const;
+  [[nodiscard]] std::map<NodeId, FlatSet<NodeId>> find_newcomers(
+      const FlatSet<NodeId>& hosts) const;
   void assign_device();
   void pump(const RingPtr& ring);
   void pass_token(const RingPtr& ring);
-  void order(const RingPtr& ring, Station& sender);
-  void advance(Station& station, std::uint64_t upto);
-  void deliver(Station& station, const Entry& entry);
-  void tell_view(NodeId node, const std::vector<GroupMember>& members,
-                 const FlatSet<NodeId>& strange = {});
-  void tell_quorum(NodeId node);
-  void offer_writable(Station& station);
+  void order_next(const RingPtr& ring, Endpoint& sender);
+  void advance(Endpoint& endpoint, std::uint64_t upto);
+  void deliver(Endpoint& endpoint, const Entry& entry);
+  void report_view(NodeId node, const std::vector<GroupMember>& members,
+                   const FlatSet<NodeId>& newcomer_ids = {});
+  void report_quorum(NodeId node);
+  void offer_writable(Endpoint& endpoint);
   void update_waiting(const Ring& ring);
   [[nodiscard]] std::size_t listed(const FlatSet<NodeId>& hosts) const;
-  [[nodiscard]] std::uint32_t device_votes(const Station& station) const {
-    return station.asks_arbiter ? station.ring->device_votes : 0U;
+  [[nodiscard]] std::uint32_t device_votes(const Endpoint& endpoint) const {
+    return endpoint.reaches_qdevice ? endpoint.ring->device_votes : 0U;
   }
   [[nodiscard]] std::uint32_t votes_of(NodeId node) const;
   [[nodiscard]] std::uint32_t quorum() const;
-  [[nodiscard]] bool has_votes(const Station& station) const;
-  [[nodiscard]] QuorumFacts facts(const Station& station) const;
+  [[nodiscard]] bool has_votes(const Endpoint& endpoint) const;
+  [[nodiscard]] QuorumFacts facts(const Endpoint& endpoint) const;
   static void trim(Ring& ring);
 
   SimEnv& env_;
   SimNetworkOptions options_;
-  std::map<NodeId, Station> stations_;
-  FlatSet<NodeId> taken_out_;
-  bool arbiter_ = true;
+  std::map<NodeId, Endpoint> endpoints_;
+  FlatSet<NodeId> unlisted_;
+  bool qdevice_up_ = true;
 };
 
-// The Group port of one run of a daemon.
+// The Group port of one daemon process.
 class SimGroup final : public Group {
  public:
   SimGroup(SimNetwork& network, NodeId node) : network_(network), node_(node) {}

@@ -1,5 +1,5 @@
-// SimNode: one host with its disk, Corosync's end, hypervisor and fence agents, and the real
-// Driver and Controller on it. The daemon is a process: it can be killed, stopped, restarted.
+// One simulated host with its disk, Corosync, hypervisor and fence agents. It runs the real Driver
+// and Controller as a daemon that can be killed, stopped and restarted.
 #pragma once
 
 #include <deque>
@@ -8,6 +8,7 @@
 #include <string>
 
 #include "clusterd/runtime/driver.h"
+#include "tests/sim/clock.h"
 #include "tests/sim/fencer.h"
 #include "tests/sim/heartbeat.h"
 #include "tests/sim/hypervisor.h"
@@ -31,9 +32,9 @@ class SimControl final : public Control {
 };
 
 struct SimNodeOptions {
-  SimTime boot{std::chrono::seconds(20)};     // power to Corosync
-  SimTime restart{std::chrono::seconds(2)};   // systemd's RestartSec
-  // At most this long from joining the group until the daemon handles what it is told.
+  SimTime boot{std::chrono::seconds(20)};    // from power-on until Corosync starts
+  SimTime restart{std::chrono::seconds(2)};  // systemd's RestartSec
+  // The maximum time from joining the group until the daemon handles its first event.
   SimTime startup{0};
   SimHostSize size;
   bool record = false;
@@ -44,9 +45,9 @@ class SimNode {
  public:
   struct Hooks {
     std::function<void(SimNode&)> applied;  // after each delivery
-    std::function<void(SimNode&, int code, const std::string&)> exited;
+    std::function<void()> exited;
     SimControl::Listener replied;
-    std::function<void(SimNode&)> misspoke;  // it would have sent what every member refuses
+    std::function<void(SimNode&)> sent_invalid;  // the daemon produced an invalid message
   };
 
   SimNode(SimEnv& env, SimHost& host, SimNetwork& network, SimDevices& devices,
@@ -61,49 +62,49 @@ class SimNode {
   void thaw();
 
   // ---- the daemon ----
-  // No effect while the host is down, booting (the boot starts it) or frozen.
+  // Has no effect while the host is off, frozen or booting. A boot starts the daemon itself.
   void start_daemon();
-  // kill -9; started again after `restart` unless `stay_down`.
+  // Sends SIGKILL. The daemon restarts after SimNodeOptions::restart unless `stay_down` is set.
   void kill_daemon(bool stay_down = false);
-  void stop_daemon();  // SIGTERM; not started again by itself
+  void stop_daemon();  // sends SIGTERM; the daemon is not restarted
   void freeze_daemon();
   void thaw_daemon();
-  // The version that the next daemon is of (model/feature_level.h).
+  // Sets the feature level of the next daemon that starts (model/feature_level.h).
   void install(std::uint32_t feature_level) { installed_ = feature_level; }
-  // Of the daemon that runs, or would be started.
+  // Returns the level of the running daemon, or of the installed one if none runs.
   [[nodiscard]] std::uint32_t feature_level() const {
     return driver_ ? driver_->controller().self().feature_level : installed_;
   }
-  // A bit of the replica in memory is not what was applied (R29). S5 is not asked of this daemon
-  // any more; it must find out by itself.
+  // Corrupts the replica in memory (R29). The daemon must detect this itself, and is exempt from
+  // the S5 check until it restarts.
   void flip_bit();
-  // ntpd, or a person, sets wall time; monotonic time goes on.
-  void step_wall_clock(Duration by) { wall_skew_ += by; }
-  // Monotonic time runs at this share of the true one from now on; 1000: as it should.
+  // Steps the wall clock, as ntpd or an operator would. Monotonic time is not affected.
+  void step_wall_clock(Duration by) { clock_.step_wall(by); }
+  // Sets the speed of the monotonic clock, in thousandths of the true speed.
   void set_clock_speed(std::int64_t thousandths);
-  // `systemctl stop corosync` under a running daemon and running VMs.
+  // Runs `systemctl stop corosync` while the daemon and the VMs keep running.
   void stop_corosync();
   [[nodiscard]] bool flipped() const { return flipped_; }
   void request(ClientId client, ControlRequest what);
 
-  // Names this run of the daemon; 0: none runs.
-  [[nodiscard]] std::uint32_t process() const { return process_; }
+  // Identifies the daemon's process. Returns 0 if none runs.
+  [[nodiscard]] std::uint32_t process() const { return process_.id; }
   [[nodiscard]] bool running() const { return driver_ != nullptr; }
-  // Powered, awake, and its daemon as well.
+  // Returns whether the daemon runs, and neither it nor its host is frozen.
   [[nodiscard]] bool responsive() const {
-    return driver_ != nullptr && !host_.frozen && !daemon_frozen_;
+    return driver_ != nullptr && !host_.frozen && !process_.frozen;
   }
-  // For how long it has been so without a break; a daemon that starts counts from its host's thaw.
+  // Returns the time since the host or the daemon last thawed, or zero if it is not responsive.
   [[nodiscard]] SimTime responsive_for() const {
     return responsive() ? env_.queue.now() - thawed_ : SimTime(0);
   }
   [[nodiscard]] NodeId id() const { return host_.id; }
   [[nodiscard]] const SimHost& host() const { return host_; }
-  // Precondition of both: running().
+  // The following accessors require running().
   [[nodiscard]] const ClusterState& state() const { return driver_->controller().state(); }
   [[nodiscard]] LocalView local() const { return driver_->controller().local_view(); }
   [[nodiscard]] ClusterTime cluster_time() const {
-    return driver_->controller().cluster_time(local_now());
+    return driver_->controller().cluster_time(clock_.monotonic());
   }
   [[nodiscard]] const DriverCounters& counters() const { return driver_->counters(); }
 
@@ -112,20 +113,16 @@ class SimNode {
   SimProber& prober() { return prober_; }
   SimWatchdog& watchdog() { return watchdog_; }
   SimHeartbeat& heartbeat() { return heartbeat_; }
-  // Whether this host reaches the shared storage: its guests' disks, and the heartbeats there.
+  // Connects or disconnects the shared storage, for both guest disks and heartbeats.
   void set_storage(bool reached) {
     hypervisor_.set_storage(reached);
     heartbeat_.set_lost(!reached);
   }
-  // Of all its daemons, one after the other.
+  // Returns the recordings of all daemons that have run on this host.
   [[nodiscard]] const SimRecording& recording() const { return recording_; }
 
  private:
-  [[nodiscard]] Instant local_now() const;
-  [[nodiscard]] ClusterTime wall_now() const;
   void wake();
-  void run_at(SimTime when);
-  void set_alarm();
   void run();
   void end_daemon();
   void restart_later();
@@ -148,19 +145,19 @@ class SimNode {
   SimRecording recording_;
   std::unique_ptr<Recorder> recorder_;  // of the running daemon
   std::unique_ptr<Driver> driver_;
-  std::uint32_t process_ = 0;  // of the running daemon
-  std::uint32_t last_process_ = 100;
-  bool daemon_frozen_ = false;
-  SimTime thawed_{0};  // the host or its daemon, last
+  struct DaemonProcess {
+    std::uint32_t id = 0;  // 0 while no daemon runs
+    std::uint32_t last_id = 100;
+    bool frozen = false;
+  };
+  DaemonProcess process_;
+  SimTime thawed_{0};  // when the host or the daemon last thawed
   bool flipped_ = false;
   std::uint32_t installed_ = kFeatureLevel;
-  bool supervised_ = true;     // systemd starts the daemon again when it ends
-  Duration clock_offset_;
-  std::int64_t drift_ppm_ = 0;
-  Duration wall_skew_;
-  SimTime ready_{0};  // not before this
-  SimTime next_run_;
-  std::vector<SimTime> alarms_;  // that the queue holds, the earliest last; each sets the next
+  bool supervised_ = true;  // systemd restarts the daemon when it exits
+  SimClock clock_;
+  SimTime ready_{0};  // the daemon handles no event before this time
+  SimTimer timer_;    // calls run()
 };
 
 }  // namespace clusterd::sim

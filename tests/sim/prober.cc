@@ -25,98 +25,102 @@ SimDomain* SimProber::guest(VmId vm) {
   return found == host_.domains.end() ? nullptr : &found->second;
 }
 
-SimProber::Question* SimProber::question(VmId vm, std::uint64_t number, const std::string& check) {
+SimProber::Check* SimProber::find_check(VmId vm, std::uint64_t number, const std::string& check) {
   const auto watch = watches_.find(vm);
   if (watch == watches_.end() || watch->second.number != number) return nullptr;
-  const auto found = watch->second.questions.find(check);
-  return found == watch->second.questions.end() ? nullptr : &found->second;
+  const auto found = watch->second.checks.find(check);
+  return found == watch->second.checks.end() ? nullptr : &found->second;
 }
 
 // ---- checks ------------------------------------------------------------------------------------
 
-void SimProber::watch(const WatchGuest& order) {
+void SimProber::watch(const WatchGuest& request) {
   Watch watch;
-  watch.number = order.watch;
-  if (const auto& agent = order.policy.guest_agent) {
-    watch.questions[kAgentCheck] = {agent->interval, agent->timeout, false, false, false, false};
+  watch.number = request.watch;
+  if (const auto& agent = request.policy.guest_agent) {
+    watch.checks[kAgentCheck] = {agent->interval, agent->timeout, false, false, false, false};
   }
-  for (const Probe& probe : order.policy.probes) {
+  for (const Probe& probe : request.policy.probes) {
     const bool exec = probe.kind == ProbeKind::exec;
-    watch.questions[probe.name] = {probe.interval, probe.timeout, exec, false, false, false};
+    watch.checks[probe.name] = {probe.interval, probe.timeout, exec, false, false, false};
   }
-  watches_[order.vm] = std::move(watch);
-  changed(order.vm);
+  watches_[request.vm] = std::move(watch);
+  changed(request.vm);
 }
 
-void SimProber::unwatch(const UnwatchGuest& order) { watches_.erase(order.vm); }
+void SimProber::unwatch(const UnwatchGuest& request) {
+  watches_.erase(request.vm);
+}
 
 void SimProber::changed(VmId vm) {
   const auto watch = watches_.find(vm);
   if (watch == watches_.end()) return;
-  for (auto& [check, asked] : watch->second.questions) {
-    if (!asked.asked) ask_later(vm, check, env_.between(SimTime(0), SimTime(asked.interval)));
+  for (auto& [check, state] : watch->second.checks) {
+    if (!state.scheduled)
+      schedule_check(vm, check, env_.between(SimTime(0), SimTime(state.interval)));
   }
 }
 
-void SimProber::ask_later(VmId vm, const std::string& check, SimTime delay) {
+void SimProber::schedule_check(VmId vm, const std::string& check, SimTime delay) {
   Watch& watch = watches_.at(vm);
-  watch.questions.at(check).asked = true;
+  watch.checks.at(check).scheduled = true;
   env_.on_host(host_, delay, [this, vm, check, number = watch.number, session = session_] {
-    if (session == session_ && question(vm, number, check) != nullptr) ask(vm, check);
+    if (session == session_ && find_check(vm, number, check) != nullptr) run_check(vm, check);
   });
 }
 
-// Precondition: there is this question.
-void SimProber::ask(VmId vm, const std::string& check) {
+// The check must exist.
+void SimProber::run_check(VmId vm, const std::string& check) {
   Watch& watch = watches_.at(vm);
-  Question& asked = watch.questions.at(check);
-  asked.asked = false;
+  Check& state = watch.checks.at(check);
+  state.scheduled = false;
   SimDomain* domain = guest(vm);
   if (domain == nullptr || !post_) return;
   const bool alive = domain->agent && !domain->hung && domain->state == DomainState::running;
   const bool agent = alive && !domain->agent_dead;
   const auto broken = env_.broken_apps.find(vm);
-  const bool mended = broken == env_.broken_apps.end() || broken->second <= env_.queue.now();
-  const bool app = alive && !domain->app_dead && mended;
-  const bool needs_agent = check == kAgentCheck || asked.exec;
+  const bool recovered = broken == env_.broken_apps.end() || broken->second <= env_.queue.now();
+  const bool app = alive && !domain->app_dead && recovered;
+  const bool needs_agent = check == kAgentCheck || state.exec;
   const bool passes = (check == kAgentCheck || app) && (agent || !needs_agent);
   CheckOutcome outcome = passes ? CheckOutcome::passed : CheckOutcome::failed;
-  // Counters are compared with those of the failure before.
+  // Activity counters are compared with those of the previous failure, so `busy` needs two.
   const bool silent = needs_agent && alive && !agent;
-  if (silent && asked.silent) outcome = CheckOutcome::busy;
-  asked.silent = silent;
-  if (!passes) ask_later(vm, check, SimTime(std::max(asked.interval, asked.timeout)));
-  if (passes && std::exchange(asked.told_pass, true)) return;
-  asked.told_pass = passes;
-  const SimTime takes = passes ? env_.between(milliseconds(1), milliseconds(20))
-                               : SimTime(asked.timeout);
-  GuestChecked ended{vm, watch.number, check, outcome, passes ? "" : "no answer"};
+  if (silent && state.silent) outcome = CheckOutcome::busy;
+  state.silent = silent;
+  if (!passes) schedule_check(vm, check, SimTime(std::max(state.interval, state.timeout)));
+  if (passes && std::exchange(state.pass_reported, true)) return;
+  state.pass_reported = passes;
+  const SimTime takes =
+      passes ? env_.between(milliseconds(1), milliseconds(20)) : SimTime(state.timeout);
+  GuestChecked ended{vm, watch.number, check, outcome, passes ? "" : "no response"};
   env_.on_host(host_, takes, [this, what = std::move(ended), session = session_] {
     if (session != session_ || !post_) return;
-    if (question(what.vm, what.watch, what.check) != nullptr) post_(what);
+    if (find_check(what.vm, what.watch, what.check) != nullptr) post_(what);
   });
 }
 
-void SimProber::repair(const RepairGuest& order) {
-  env_.on_host(host_, env_.between(seconds(1), seconds(5)), [this, order, session = session_] {
-    const auto watch = watches_.find(order.vm);
-    if (session != session_ || watch == watches_.end() || watch->second.number != order.watch) {
+void SimProber::repair(const RepairGuest& request) {
+  env_.on_host(host_, env_.between(seconds(1), seconds(5)), [this, request, session = session_] {
+    const auto watch = watches_.find(request.vm);
+    if (session != session_ || watch == watches_.end() || watch->second.number != request.watch) {
       return;
     }
-    SimDomain* domain = guest(order.vm);
+    SimDomain* domain = guest(request.vm);
     const bool works = domain != nullptr && domain->agent && !domain->hung && !domain->agent_dead;
     if (works) domain->app_dead = false;
-    post_(GuestRepaired{order.vm, order.watch, works, works ? "" : "the agent does not answer"});
+    post_(
+        GuestRepaired{request.vm, request.watch, works, works ? "" : "the agent does not respond"});
   });
 }
 
-// ---- the world ---------------------------------------------------------------------------------
+// ---- faults ------------------------------------------------------------------------------------
 
 void SimProber::set_hung(VmId vm, bool hung) {
   SimDomain* domain = guest(vm);
   if (domain == nullptr) return;
   domain->hung = hung;
-  domain->troubled = env_.queue.now();
+  domain->last_fault = env_.queue.now();
   changed(vm);
 }
 
@@ -131,7 +135,7 @@ void SimProber::set_app_dead(VmId vm, bool dead) {
   SimDomain* domain = guest(vm);
   if (domain == nullptr) return;
   domain->app_dead = dead;
-  domain->troubled = env_.queue.now();
+  domain->last_fault = env_.queue.now();
   changed(vm);
 }
 
@@ -146,13 +150,13 @@ void SimProber::reboot(VmId vm, const std::string& reason) {
   const OpId start = domain->started_by;
   const std::uint64_t boot = ++domain->boots;
   domain->agent = domain->hung = domain->agent_dead = domain->app_dead = false;
-  domain->troubled = env_.queue.now();
+  domain->last_fault = env_.queue.now();
   if (post_) post_(GuestRebooted{vm, reason});
   env_.on_host(host_, env_.between(seconds(5), seconds(20)), [this, vm, start, boot] {
     SimDomain* guest_now = guest(vm);
     if (guest_now == nullptr || guest_now->started_by != start || guest_now->boots != boot) return;
     guest_now->agent = true;
-    guest_now->troubled = env_.queue.now();
+    guest_now->last_fault = env_.queue.now();
     changed(vm);
   });
   changed(vm);

@@ -1,6 +1,6 @@
-// SimProber: how the guests of one host answer their checks. Asks only as long as something is
-// wrong: a check that passes is asked again when its guest changes, so that healthy guests cost
-// the simulation nothing. What the daemon is told is the same.
+// Simulates the health checks of one host's guests. A passing check is repeated only when its guest
+// changes, so healthy guests cost no simulation time. The daemon receives the same events as it
+// would from periodic checks.
 #pragma once
 
 #include <cstdint>
@@ -19,46 +19,44 @@ class SimProber final : public Prober {
 
   SimProber(SimEnv& env, SimHost& host) : env_(env), host_(host) {}
 
-  // The daemon that runs now.
   void connect(Post post);
   void disconnect();
 
-  void watch(const WatchGuest& order) override;
-  void unwatch(const UnwatchGuest& order) override;
-  void repair(const RepairGuest& order) override;
+  void watch(const WatchGuest& request) override;
+  void unwatch(const UnwatchGuest& request) override;
+  void repair(const RepairGuest& request) override;
   void exclude(const ExcludeFromProbes&) override {}  // simulated guests have no addresses
 
-  // ---- faults and events of the world; no effect on a guest that is not here ----
-  // It stands still, with all in it, or goes on.
+  // ---- faults and external events; they have no effect on a guest that is not on this host ----
   void set_hung(VmId vm, bool hung);
   void set_agent_dead(VmId vm, bool dead);
-  // The application behind every probe.
+  // Stops or starts the application that all probes check.
   void set_app_dead(VmId vm, bool dead);
-  // ... and no restart of the guest helps.
+  // Makes the application fail until the given time, even if the guest is restarted.
   void break_app(VmId vm, SimTime until);
-  // From inside, in the same QEMU process.
+  // Reboots the guest inside the same QEMU process.
   void reboot(VmId vm, const std::string& reason);
-  // A guest came up, or something in it has changed.
+  // Repeats the guest's checks after it has booted or changed.
   void changed(VmId vm);
 
  private:
-  struct Question {
+  struct Check {
     Duration interval{0};
     Duration timeout{0};
-    bool exec = false;  // through the agent
-    bool asked = false;
-    bool silent = false;  // the last question found the agent silent, and the guest alive
-    bool told_pass = false;
+    bool exec = false;  // runs through the guest agent
+    bool scheduled = false;
+    bool silent = false;  // in the last check, the guest was alive but its agent did not respond
+    bool pass_reported = false;
   };
   struct Watch {
     std::uint64_t number = 0;
-    std::map<std::string, Question> questions;
+    std::map<std::string, Check> checks;
   };
 
-  void ask_later(VmId vm, const std::string& check, SimTime delay);
-  void ask(VmId vm, const std::string& check);
+  void schedule_check(VmId vm, const std::string& check, SimTime delay);
+  void run_check(VmId vm, const std::string& check);
   [[nodiscard]] SimDomain* guest(VmId vm);
-  [[nodiscard]] Question* question(VmId vm, std::uint64_t number, const std::string& check);
+  [[nodiscard]] Check* find_check(VmId vm, std::uint64_t number, const std::string& check);
 
   SimEnv& env_;
   SimHost& host_;

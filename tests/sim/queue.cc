@@ -5,13 +5,13 @@
 
 namespace clusterd::sim {
 
-void SimQueue::at(SimTime when, std::function<void()> what) {
-  constexpr std::ptrdiff_t kSoon = 12;  // so many are passed one by one
+void SimQueue::at(SimTime when, std::function<void()> action) {
+  constexpr std::ptrdiff_t kSoon = 12;  // the number of items that are searched linearly
   if (free_.empty()) {
-    free_.push_back(whats_.size());
-    whats_.emplace_back();
+    free_.push_back(actions_.size());
+    actions_.emplace_back();
   }
-  whats_[free_.back()].swap(what);
+  actions_[free_.back()].swap(action);
   when = std::max(when, now_);
   const auto later = [when](const Item& item) { return item.when > when; };
   const auto soon = items_.end() - std::min(std::ssize(items_), kSoon);
@@ -30,15 +30,17 @@ bool SimQueue::step(SimTime limit) {
   if (items_.empty() || items_.back().when > limit) return false;
   const Item item = items_.back();
   items_.pop_back();
-  const std::function<void()> what = std::move(whats_[item.what]);
-  free_.push_back(item.what);
+  const std::function<void()> action = std::move(actions_[item.action]);
+  free_.push_back(item.action);
   now_ = item.when;
   ++executed_;
   fingerprint_ = (fingerprint_ ^ static_cast<std::uint64_t>(now_.count())) * 0x100000001b3ULL;
-  what();
+  action();
   return true;
 }
 
-void SimQueue::advance_to(SimTime when) { now_ = std::max(now_, when); }
+void SimQueue::advance_to(SimTime when) {
+  now_ = std::max(now_, when);
+}
 
 }  // namespace clusterd::sim

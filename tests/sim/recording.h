@@ -1,6 +1,6 @@
-// SimRecording: what the daemons of one host recorded, in memory, without a bound. It begins a new
-// segment after a random number of records, so that replay starts at any moment of a life. Chance
-// of its own: a run with it is the same run.
+// Keeps the recordings of one host's daemons in memory, without a size limit. It starts a new
+// segment after a random number of records, so that replay is tested from arbitrary points. It has
+// its own generator, so recording does not change the run.
 #pragma once
 
 #include <string>
@@ -18,8 +18,8 @@ class SimRecording final : public Recording {
  public:
   explicit SimRecording(std::uint64_t seed) : prng_(seed) {}
 
-  [[nodiscard]] Wants wants() const override {
-    return left_ == 0 ? Wants::segment : Wants::records;
+  [[nodiscard]] State state() const override {
+    return left_ == 0 ? State::segment_full : State::open;
   }
   void begin(std::string bytes) override {
     segments_.push_back(std::move(bytes));
@@ -29,7 +29,7 @@ class SimRecording final : public Recording {
     segments_.back() += bytes;
     if (left_ > 0) --left_;
   }
-  // In memory nothing is too large.
+  // The recorder only stops at a size limit, and there is none.
   void stop(const std::string&) override { CLUSTERD_ASSERT(false); }
 
   [[nodiscard]] const std::vector<std::string>& segments() const { return segments_; }

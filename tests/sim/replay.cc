@@ -1,30 +1,34 @@
 #include "tests/sim/replay.h"
 
+#include <fmt/core.h>
+
 #include <memory>
 #include <utility>
 
 #include "clusterd/codec/recording.h"
 #include "clusterd/engine/controller.h"
-#include "tests/sim/storyteller.h"
-#include "tests/sim/words.h"
+#include "tests/sim/describe.h"
+#include "tests/sim/timeline.h"
 
 namespace clusterd::sim {
 namespace {
 
-constexpr std::size_t kMostDifferences = 10;
+constexpr std::size_t kMaxDifferences = 10;
 
-std::string in_words(const Effects& effects, const ClusterState& state) {
+std::string describe_all(const Effects& effects, const ClusterState& state) {
   std::string text;
-  for (const Effect& effect : effects) text += (text.empty() ? "" : "; ") + words(effect, state);
+  for (const Effect& effect : effects) {
+    text += (text.empty() ? "" : "; ") + describe_effect(effect, state);
+  }
   return text.empty() ? "nothing" : text;
 }
 
 class Player {
  public:
   explicit Player(const ReplayOptions& options)
-      : options_(options), teller_(options.say, options.every_step) {}
+      : options_(options), timeline_(options.print, options.every_step) {}
 
-  // False: it cannot go on.
+  // Returns false if the replay cannot continue.
   bool play(const RecordedFile& file);
   [[nodiscard]] Replayed take() && { return std::move(done_); }
 
@@ -38,16 +42,16 @@ class Player {
   }
 
   const ReplayOptions& options_;
-  Storyteller teller_;
+  Timeline timeline_;
   Replayed done_;
   std::unique_ptr<Controller> controller_;
-  std::uint64_t of_daemon_ = 0;  // its steps so far
+  std::uint64_t daemon_steps_ = 0;  // the steps of the current daemon so far
   SegmentWriter cut_;
   Incarnation cut_of_;
 };
 
 void Player::differ(std::string where) {
-  if (done_.differences.size() < kMostDifferences) done_.differences.push_back(std::move(where));
+  if (done_.differences.size() < kMaxDifferences) done_.differences.push_back(std::move(where));
 }
 
 bool Player::begin(const RecordedFile& file, const RecordingHead& head) {
@@ -62,14 +66,14 @@ bool Player::begin(const RecordedFile& file, const RecordingHead& head) {
     return false;
   }
   const bool same = controller_ && controller_->self().incarnation == restored->self().incarnation;
-  const bool follows = same && of_daemon_ == head.steps;
+  const bool follows = same && daemon_steps_ == head.steps;
   if (same && !follows) done_.warnings.push_back("steps are missing before " + file.name);
   if (follows && controller_->checkpoint() != restored->checkpoint()) {
-    differ(file.name + ": the replay has come to another state than its checkpoint");
+    differ(file.name + ": the replayed state differs from the checkpoint");
   }
   controller_ = std::move(restored);
-  of_daemon_ = head.steps;
-  if (!follows && options_.say) teller_.begin(*controller_, head.product);
+  daemon_steps_ = head.steps;
+  if (!follows && options_.print) timeline_.begin(*controller_, head.product);
   return true;
 }
 
@@ -78,27 +82,30 @@ void Player::add_to_cut(const RecordedStep& recorded) {
     cut_of_ = controller_->self().incarnation;
     done_.cut = cut_.begin({product_version(), 0, controller_->checkpoint()});
   }
-  if (cut_of_ == controller_->self().incarnation) done_.cut += cut_.add(recorded.told);
+  if (cut_of_ == controller_->self().incarnation) done_.cut += cut_.add(recorded.input);
 }
 
 void Player::step(const RecordedFile& file, const RecordedStep& recorded, bool last) {
   ++done_.steps;
-  ++of_daemon_;
+  ++daemon_steps_;
   const bool cuts = options_.cut && inside();
   if (cuts) add_to_cut(recorded);
-  const auto& [now, event] = recorded.told;
+  const auto& [now, event] = recorded.input;
   const Effects effects = controller_->step(now, event);
   if (cuts && !effects.empty() && cut_of_ == controller_->self().incarnation) {
-    done_.cut += cut_.add(Did{digest_of(effects)});
+    done_.cut += cut_.add(RecordedEffects{digest_of(effects)});
   }
-  if (options_.say && inside()) teller_.tell(done_.steps, *controller_, now, event, effects);
-  // Behind the last step nothing may stand because the daemon ended in it.
-  const bool equal = recorded.did ? digest_of(effects) == *recorded.did : effects.empty() || last;
+  if (options_.print && inside()) {
+    timeline_.add_step(done_.steps, *controller_, now, event, effects);
+  }
+  // The last step may have no recorded effects because the daemon ended during it.
+  const bool equal =
+      recorded.effects ? digest_of(effects) == *recorded.effects : effects.empty() || last;
   if (!equal) {
-    differ(file.name + ", step " + std::to_string(done_.steps) + ": " +
-           words(event, controller_->state()) + ": recorded are " +
-           (recorded.did ? "other effects" : "no effects") +
-           ", here: " + in_words(effects, controller_->state()));
+    differ(fmt::format("{}, step {}: {}: the recording has {} effects; the replay produced: {}",
+                       file.name, done_.steps, describe_event(event, controller_->state()),
+                       recorded.effects ? "other" : "no",
+                       describe_all(effects, controller_->state())));
   }
 }
 
@@ -109,9 +116,9 @@ bool Player::play(const RecordedFile& file) {
     return false;
   }
   const auto& segment = std::get<Segment>(parsed);
-  if (segment.torn != 0) {
-    done_.warnings.push_back(file.name + ": its last " + std::to_string(segment.torn) +
-                             " bytes are torn and left out");
+  if (segment.torn_bytes != 0) {
+    done_.warnings.push_back(file.name + ": its last " + std::to_string(segment.torn_bytes) +
+                             " bytes are incomplete and were ignored");
   }
   if (!begin(file, segment.head)) return false;
   for (const RecordedStep& recorded : segment.steps) {

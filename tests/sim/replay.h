@@ -1,8 +1,7 @@
-// Replay: makes the steps of a recording again and compares the effects of each with those
-// recorded.
+// Replays a recording and compares the effects of each step with the recorded ones.
 //
-// The same program gives the same effects, bit for bit. Where it does not, the recording is of
-// another version, or the daemon's memory was damaged, or the engine is not deterministic.
+// The same program produces identical effects. A difference means that the recording is from
+// another version, that the daemon's memory was corrupted, or that the engine is not deterministic.
 #pragma once
 
 #include <cstdint>
@@ -14,35 +13,34 @@
 namespace clusterd::sim {
 
 struct RecordedFile {
-  std::string name;  // for people
+  std::string name;  // used in messages
   std::string bytes;
 };
 
 struct ReplayOptions {
-  // Gets every line that tells what was decided and why; empty: nothing is told.
-  std::function<void(const std::string& line)> say;
-  bool every_step = false;  // tells also of steps that only keep the books
-  // Steps are counted from 1 over the whole recording; what lies outside is replayed all the same.
+  // Receives each line of the timeline. May be empty.
+  std::function<void(const std::string& line)> print;
+  bool every_step = false;  // also prints steps that only log and acknowledge entries
+  // The steps to print, counted from 1. Steps outside the range are still replayed.
   std::uint64_t from = 1;
   std::uint64_t to = std::numeric_limits<std::uint64_t>::max();
-  bool cut = false;  // make one segment of the steps from `from` to `to`
+  bool cut = false;  // extracts the steps in the range as one segment
 };
 
 struct Replayed {
-  std::string problem;  // why it cannot be replayed (further); empty: it was, to its end
+  std::string problem;  // why the replay stopped early; empty if it reached the end
   std::vector<std::string> warnings;
-  std::vector<std::string> differences;  // where the effects differ, the first ones
+  std::vector<std::string> differences;  // the first steps whose effects differ
   std::uint64_t steps = 0;
-  std::string cut;  // ends where the daemon does that it begins with; digests are of this replay
+  std::string cut;  // covers only the first daemon in the range, with this replay's digests
 
   [[nodiscard]] bool equal() const { return problem.empty() && differences.empty(); }
 };
 
-// `files`: segments in the order of their recording, also of several daemons one after the other.
-// At each checkpoint the replay so far is compared with it, and goes on from it.
+// Replays segments in the order of their recording. They may come from several successive daemons.
+// At each checkpoint, the replayed state is compared with the checkpoint and then replaced by it.
 [[nodiscard]] Replayed replay(const std::vector<RecordedFile>& files, const ReplayOptions& options);
 
-// The version of this program's engine.
 [[nodiscard]] const char* product_version();
 
 }  // namespace clusterd::sim

@@ -1,5 +1,7 @@
 #include "tests/sim/replay_command.h"
 
+#include <fmt/core.h>
+
 #include <algorithm>
 #include <cstdio>
 #include <filesystem>
@@ -45,36 +47,35 @@ void write_file(const std::string& path, const std::string& bytes) {
 
 void ReplayCommand::add_to(CLI::App& app) {
   app.add_option("--replay", path_,
-                 "replay a recording (FILE, or FOLDER with *.rec) and explain its decisions");
-  app.add_option("--from", options_.from, "with --replay: the first step told")
+                 "Replay a recording (a file, or a directory of *.rec) and explain its decisions");
+  app.add_option("--from", options_.from, "With --replay: the first step to print")
       ->capture_default_str();
-  app.add_option("--to", options_.to, "with --replay: the last step told");
+  app.add_option("--to", options_.to, "With --replay: the last step to print");
   app.add_flag("--every-step", options_.every_step,
-               "with --replay: also steps that decide nothing");
-  app.add_option("--cut", cut_,
-                 "with --replay: write the steps told into this file, as one segment");
-  app.add_flag("--check-replay", check_, "record every daemon, replay it, compare");
-  app.add_option("--record", folder_, "write the recordings of each seed into this folder");
+               "With --replay: also print steps without a decision");
+  app.add_option("--cut", cut_, "With --replay: write the selected steps to this file");
+  app.add_flag("--check-replay", check_, "Record every daemon and verify that its replay is equal");
+  app.add_option("--record", folder_, "Write the recordings of each seed to this directory");
 }
 
 int ReplayCommand::run() const {
   ReplayOptions options = options_;
   options.cut = !cut_.empty();
-  options.say = [](const std::string& line) {
-    std::printf("%s\n", line.c_str());
+  options.print = [](const std::string& line) {
+    fmt::print("{}\n", line);
     std::fflush(stdout);  // the next step may end the process
   };
   try {
     const Replayed done = replay(read_recording(path_), options);
-    for (const std::string& warning : done.warnings) std::printf("warning: %s\n", warning.c_str());
-    for (const std::string& text : done.differences) std::printf("differs: %s\n", text.c_str());
+    for (const std::string& warning : done.warnings) fmt::print("warning: {}\n", warning);
+    for (const std::string& text : done.differences) fmt::print("differs: {}\n", text);
     if (!done.problem.empty()) throw std::runtime_error(done.problem);
-    std::printf("%llu steps replayed: %s\n", static_cast<unsigned long long>(done.steps),
-                done.equal() ? "bit for bit equal" : "NOT EQUAL");
+    fmt::print("{} steps replayed: {}\n", done.steps,
+               done.equal() ? "bit for bit equal" : "NOT EQUAL");
     if (options.cut) write_file(cut_, done.cut);
     return done.equal() ? 0 : kDiffers;
   } catch (const std::exception& error) {
-    std::printf("%s\n", error.what());
+    fmt::print("{}\n", error.what());
     return kUnreadable;
   }
 }
@@ -91,9 +92,7 @@ void ReplayCommand::take(std::uint64_t seed, RunResult& result) {
       const std::string folder = folder_ + "/" + std::to_string(seed) + "/" + node;
       std::filesystem::create_directories(folder);
       for (std::size_t i = 0; i < segments.size(); ++i) {
-        char name[32];
-        std::snprintf(name, sizeof name, "/%08zu.rec", i + 1);
-        write_file(folder + name, segments[i]);
+        write_file(fmt::format("{}/{:08}.rec", folder, i + 1), segments[i]);
       }
     }
     if (!check_) continue;
@@ -109,8 +108,8 @@ void ReplayCommand::take(std::uint64_t seed, RunResult& result) {
 
 std::string ReplayCommand::summary() const {
   if (!records()) return {};
-  return std::to_string(segments_) + " segments recorded, " + std::to_string(bytes_) + " bytes, " +
-         std::to_string(steps_) + " steps replayed\n";
+  return fmt::format("{} segments recorded, {} bytes, {} steps replayed\n", segments_, bytes_,
+                     steps_);
 }
 
 }  // namespace clusterd::sim

@@ -1,4 +1,4 @@
-// ReplayCommand: what clusterd-sim's command line asks of recordings.
+// The command-line options of clusterd-sim for recording and replay.
 #pragma once
 
 #include <CLI/CLI.hpp>
@@ -10,26 +10,26 @@
 
 namespace clusterd::sim {
 
-// A FILE, or all *.rec of a FOLDER in the order of their names. Throws std::runtime_error.
+// Reads a file, or all *.rec files of a directory in name order. Throws std::runtime_error.
 [[nodiscard]] std::vector<RecordedFile> read_recording(const std::string& path);
 void write_file(const std::string& path, const std::string& bytes);
 
 class ReplayCommand {
  public:
-  // 1: the replay differs; 2: it cannot be read.
+  // Exit codes.
   static constexpr int kDiffers = 1;
   static constexpr int kUnreadable = 2;
 
   void add_to(CLI::App& app);
-  // True: only a replay is asked for, by run(), which gives the exit code.
+  // Returns whether only a replay was requested. run() performs it and returns the exit code.
   [[nodiscard]] bool alone() const { return !path_.empty(); }
   [[nodiscard]] int run() const;
 
-  // True: runs are to record.
+  // Returns whether the simulation must record its daemons.
   [[nodiscard]] bool records() const { return check_ || !folder_.empty(); }
-  // After a run: writes its recordings, and replays them. A difference becomes the run's violation.
+  // Writes and replays the recordings of a run. A difference becomes the run's violation.
   void take(std::uint64_t seed, RunResult& result);
-  // What was replayed and recorded in all; empty without records().
+  // Returns the totals of all runs, or an empty string if nothing was recorded.
   [[nodiscard]] std::string summary() const;
 
  private:

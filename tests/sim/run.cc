@@ -3,12 +3,12 @@
 #include <algorithm>
 #include <vector>
 
-#include "clusterd/base/archive.h"
-#include "clusterd/engine/recovery_bound.h"
-#include "clusterd/model/merge.h"
-#include "clusterd/model/watchdog.h"
+#include "clusterd/base/serialize.h"
+#include "clusterd/model/config/merge.h"
+#include "clusterd/model/watchdog_timing.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/nemesis.h"
+#include "tests/sim/recovery_bound.h"
 #include "tests/sim/start_faults.h"
 #include "tests/sim/workload.h"
 
@@ -18,14 +18,13 @@ namespace {
 using std::chrono::minutes;
 using std::chrono::seconds;
 
-// After the faults, what recovery_bound() does not count: hosts boot, a ring forms, and operators
-// are asked a few things, one after the other.
-constexpr SimTime kBeside = minutes(3);
-constexpr SimTime kCalm = minutes(3);
-constexpr SimTime kLook = seconds(20);  // between two looks at what operators are told
+// Allows for what recovery_bound() excludes: booting hosts, forming a ring and operator actions.
+constexpr SimTime kRecoveryAllowance = minutes(3);
+constexpr SimTime kIdleTime = minutes(3);
+constexpr SimTime kStatusInterval = seconds(20);  // between two checks of the VM status (L2)
 
-// Groups of VMs that must not meet, and hosts that have just enough memory for all to fit in
-// whatever order they come. Some VMs may have to make room for others, some hosts be overfilled.
+// Draws anti-affinity groups, and gives hosts just enough memory for all VMs to fit in any start
+// order. Some runs also use preemption or overcommit.
 void draw_constraints(SimOptions& sim, Prng& prng) {
   const std::uint32_t largest = std::min<std::uint32_t>(sim.nodes, 4);
   const auto group = prng.chance(500) ? 1 : static_cast<std::uint32_t>(prng.between(1, largest));
@@ -41,14 +40,14 @@ void draw_constraints(SimOptions& sim, Prng& prng) {
       vm.policy.preemptible = preemption && number(name) % 3 == 0;
       for (const auto& [other, theirs] : all.vms) {
         if (name == other || (number(name) - 1) / group != (number(other) - 1) / group) continue;
-        if (group > 1) vm.policy.placement->away_from.insert(other);
+        if (group > 1) vm.policy.placement->anti_affinity.insert(other);
       }
     }
   };
 }
 
-// What one VM asks of its host. Somebody is always left: n1 can do everything, and of the others n2
-// alone is exclusive.
+// Draws one VM's host constraint. At least one node always satisfies it, because n1 has every
+// capability and only n2 is exclusive.
 void draw_host_rule(VmDeclaration& vm, std::uint32_t nodes, Prng& prng) {
   PlacementRules& placement = *vm.policy.placement;
   const auto any = [&] {
@@ -69,7 +68,7 @@ void draw_host_rule(VmDeclaration& vm, std::uint32_t nodes, Prng& prng) {
   vm.domain.virt_type = "kvm";
 }
 
-// Hosts that are not alike, and VMs that not each of them may run. Each has room for all.
+// Draws hosts with different capabilities, and VMs that need them. Each host has room for all VMs.
 void draw_host_rules(SimOptions& sim, Prng& prng) {
   sim.node.size.total.memory = sim.vm_size.memory * sim.vms;
   sim.facts = [](std::uint32_t number, HostFacts& facts) {
@@ -89,11 +88,11 @@ void draw_host_rules(SimOptions& sim, Prng& prng) {
   };
 }
 
-// Some guests are asked how they are; of those some need a repair, some only an alert.
+// Gives some guests health checks, with a mix of repair, restart, relocation and alert policies.
 void draw_health(Declarations& all, Prng prng) {
   for (auto& [name, vm] : all.vms) {
     const std::uint64_t kind = prng.below(8);
-    const bool patient = prng.chance(500);
+    const bool slow = prng.chance(500);
     if (kind < 2) continue;
     HealthPolicy& health = vm.policy.health.emplace();
     health.boot_grace = Duration(60000);
@@ -103,15 +102,16 @@ void draw_health(Declarations& all, Prng prng) {
       probe.name = "app";
       probe.port = 80;
       probe.kind = kind == 5 ? ProbeKind::exec : ProbeKind::tcp;
-      probe.interval = Duration(patient ? 10000 : 3000);
+      if (kind == 5) probe.command = {"/bin/check"};
+      probe.interval = Duration(slow ? 10000 : 3000);
       probe.required = kind == 6;
     }
     if (kind == 6) health.repair = {"/sbin/repair"};
-    if (kind == 7) health.on_unhealthy = patient ? OnUnhealthy::relocate : OnUnhealthy::alert;
+    if (kind == 7) health.on_unhealthy = slow ? OnUnhealthy::relocate : OnUnhealthy::alert;
   }
 }
 
-// A lease that outlives any new ring; some hosts have nothing but their watchdog.
+// Draws a lease that is longer than any ring change. Some nodes get no fence device.
 void draw_watchdogs(SimOptions& sim, Prng& prng) {
   const Duration ring = std::chrono::ceil<Duration>(2 * sim.network.token) + Duration(200);
   sim.lease = shortest_lease(ring) + Duration(prng.between(0, 10000));
@@ -126,7 +126,7 @@ void draw_watchdogs(SimOptions& sim, Prng& prng) {
   };
 }
 
-// Storage that all hosts share; half of the VMs need it.
+// Adds storage that all hosts share and half of the VMs require.
 void draw_storage(SimOptions& sim) {
   sim.storage = "san";
   sim.adjust = [before = std::move(sim.adjust)](Declarations& all) {
@@ -160,10 +160,10 @@ SimOptions draw(const RunOptions& options) {
   } else {
     draw_constraints(sim, prng);
   }
-  // Half of the clusters whose reserve holds refuse what would lose it.
+  // Half of the clusters reject changes that would break the reserve.
   sim.admission = prng.chance(500) ? Admission::enforce : Admission::warn;
-  sim.warns_if_refused = true;
-  sim.network.tells_links = prng.chance(600);
+  sim.warns_if_rejected = true;
+  sim.network.reports_links = prng.chance(600);
   if (prng.chance(700)) sim.node.startup = SimTime(prng.between(1000, 50000));
   const std::uint64_t guests = prng.next();
   if (prng.chance(600)) {
@@ -172,7 +172,7 @@ SimOptions draw(const RunOptions& options) {
       draw_health(all, Prng(guests));
     };
   }
-  // A third of the VMs does not wait for its disk for long.
+  // A third of the VMs are relocated after an I/O error.
   sim.adjust = [before = std::move(sim.adjust), guests](Declarations& all) {
     if (before) before(all);
     std::uint64_t left = guests;
@@ -184,7 +184,7 @@ SimOptions draw(const RunOptions& options) {
   if (sim.nodes > 2 && prng.chance(500)) draw_watchdogs(sim, prng);
   if (prng.chance(400)) draw_storage(sim);
   if (prng.chance(300)) sim.daemon_grace = Duration(prng.between(20000, 120000));
-  // Where more than half of the hosts must be healthy, a fence may wait although there is quorum.
+  // With min_healthy above 50 %, fencing may be blocked although the cluster has quorum.
   if (prng.chance(200)) {
     sim.adjust = [before = std::move(sim.adjust),
                   percent = static_cast<std::uint32_t>(prng.between(55, 90))](Declarations& all) {
@@ -196,14 +196,14 @@ SimOptions draw(const RunOptions& options) {
   for (std::uint32_t number = 1; mixed && number <= sim.nodes; ++number) {
     if (prng.chance(500)) sim.old.insert(number);
   }
-  // Drawn apart from the others, which stay what they were. Nobody's rest ends within the run.
+  // A separate generator leaves the other draws unchanged. No cooldown ends within the run.
   Prng balance(options.seed ^ 0x62616c616e6365);
   if (balance.chance(250)) {
     sim.balance = std::chrono::ceil<Duration>(std::max<SimTime>(minutes(1), options.duration / 10));
   }
-  // As etc/corosync/four-nodes-and-arbiter.conf has it: the last host can go on alone.
-  Prng arbiter(options.seed ^ 0x61726269746572);
-  if (sim.nodes > 2 && arbiter.chance(200)) {
+  // A quorum device with the lms algorithm, which lets the last node continue alone.
+  Prng qdevice(options.seed ^ 0x61726269746572);
+  if (sim.nodes > 2 && qdevice.chance(200)) {
     sim.network.device_votes = sim.nodes - 1;
     sim.network.wait_for_all = true;
   }
@@ -213,11 +213,11 @@ SimOptions draw(const RunOptions& options) {
   return sim;
 }
 
-// Whenever somebody looks, he is told why a VM waits (L2).
-void suffer(SimCluster& cluster, SimTime span) {
+// Runs the cluster, and regularly checks that every pending VM has a reason (L2).
+void run_with_faults(SimCluster& cluster, SimTime span) {
   const SimTime end = cluster.now() + span;
   while (!cluster.violated() && cluster.now() < end) {
-    cluster.run_for(std::min(kLook, end - cluster.now()));
+    cluster.run_for(std::min(kStatusInterval, end - cluster.now()));
     if (!cluster.violated()) cluster.read_reports();
   }
 }
@@ -225,45 +225,45 @@ void suffer(SimCluster& cluster, SimTime span) {
 bool converges(SimCluster& cluster, Workload& workload, RunResult& result) {
   const SimTime begin = cluster.now();
   const Duration bound = recovery_bound(merge(Configuration{}, cluster.declarations()));
-  result.bound = SimTime(bound) + kBeside;
+  result.bound = SimTime(bound) + kRecoveryAllowance;
   while (!cluster.violated() && cluster.now() < begin + result.bound) {
     const bool settled = cluster.settle(seconds(30));
     result.recovery = std::max(result.recovery, cluster.now() - begin);
     if (settled) return true;
     cluster.read_reports();
-    workload.help();
+    workload.unblock();
   }
   return cluster.unsettled().empty();
 }
 
-// The moves that pay come to an end, one after the other.
-void even_out(SimCluster& cluster) {
+// Requires automatic balancing to terminate.
+void finish_balancing(SimCluster& cluster) {
   const SimOptions& options = cluster.options();
-  const SimTime soon = kCalm + minutes(1);
+  const SimTime soon = kIdleTime + minutes(1);
   const SimTime limit = SimTime(options.balance.value_or(Duration(0))) * 3 + minutes(options.vms);
   const SimTime end = cluster.now() + soon + limit;
   while (!cluster.violated() && cluster.balances(soon)) {
-    if (cluster.now() >= end) return cluster.checkers().fail("L1", "balancing comes to no end");
+    if (cluster.now() >= end) return cluster.checkers().fail("L1", "balancing does not terminate");
     cluster.run_for(seconds(10));
   }
 }
 
-void stay_calm(SimCluster& cluster) {
+void check_idle(SimCluster& cluster) {
   const Activity before = cluster.checkers().activity();
-  cluster.run_for(kCalm);
+  cluster.run_for(kIdleTime);
   const Activity after = cluster.checkers().activity();
   if (!(before == after)) {
-    cluster.checkers().fail("L3",
-                            "calm, and yet: before " + before.str() + "; after " + after.str());
+    cluster.checkers().fail(
+        "L3", "activity without faults: before " + before.str() + "; after " + after.str());
   }
-  if (const std::string who = cluster.unanswered(); !who.empty()) {
-    cluster.checkers().fail("L2", who + " never had an answer");
+  if (const std::string subject = cluster.unanswered(); !subject.empty()) {
+    cluster.checkers().fail("L2", subject + " never received a reply");
   }
 }
 
-void live(SimCluster& cluster, const RunOptions& options, RunResult& result) {
-  if (const std::string problem = cluster.found(); !problem.empty()) {
-    if (!cluster.violated()) cluster.checkers().fail("L1", "founding: " + problem);
+void run_phases(SimCluster& cluster, const RunOptions& options, RunResult& result) {
+  if (const std::string problem = cluster.bootstrap(); !problem.empty()) {
+    if (!cluster.violated()) cluster.checkers().fail("L1", "bootstrap: " + problem);
     return;
   }
   Prng seeds(options.seed ^ 0x5eedULL);
@@ -278,13 +278,13 @@ void live(SimCluster& cluster, const RunOptions& options, RunResult& result) {
     workload.plan(schedule, begin, end);
     schedule.start(cluster.env(), options.only);
   }
-  suffer(cluster, options.duration);
+  run_with_faults(cluster, options.duration);
   result.entries = schedule.before(cluster.now());
   if (options.faults != Faults::none) {
     nemesis.quiet();
     workload.quiet();
-    // Whatever the first convergence went through, the second one begins at this fault alone: no
-    // later view hides what it leaves behind.
+    // Converge twice. The second round follows a single daemon crash, so that no later view change
+    // can hide the effects of that crash.
     for (const bool again : {false, true}) {
       if (again) nemesis.crash_daemons(seeds);
       if (!converges(cluster, workload, result)) {
@@ -293,11 +293,11 @@ void live(SimCluster& cluster, const RunOptions& options, RunResult& result) {
       }
     }
     check_start_retries(cluster, seeds);
-    // What was under way when the last VM came up may end.
+    // Let operations finish that were in progress when the last VM started.
     cluster.run_for(minutes(1));
   }
-  even_out(cluster);
-  stay_calm(cluster);
+  finish_balancing(cluster);
+  check_idle(cluster);
 }
 
 }  // namespace
@@ -305,7 +305,7 @@ void live(SimCluster& cluster, const RunOptions& options, RunResult& result) {
 RunResult run_seed(const RunOptions& options) {
   SimCluster cluster(draw(options));
   RunResult result;
-  live(cluster, options, result);
+  run_phases(cluster, options, result);
   result.violation = cluster.checkers().violation();
   result.liveness = result.violation && result.violation->rule.starts_with("L");
   result.simulated = cluster.now();

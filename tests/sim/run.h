@@ -1,5 +1,5 @@
-// One run of the simulator: found a cluster, let it suffer for a while, then stop the faults: it
-// must converge, and then stay calm. Everything follows from the seed.
+// One simulation run: bootstraps a cluster, injects faults for some time, and then requires the
+// cluster to converge and stay idle. The seed determines everything.
 #pragma once
 
 #include <cstdint>
@@ -15,7 +15,7 @@ namespace clusterd::sim {
 
 enum class Faults : std::uint8_t {
   none,
-  drawn,  // some kinds, as the seed has it
+  drawn,  // a selection of kinds that depends on the seed
   every,  // all kinds
 };
 
@@ -25,33 +25,32 @@ struct RunOptions {
   std::uint32_t vms = 0;    // 0: drawn from the seed
   SimTime duration{std::chrono::minutes(10)};
   Faults faults = Faults::drawn;
-  Selection only;  // of the schedule's entries
+  Selection only;  // the schedule entries to execute
   std::size_t trace_lines = 0;
   bool echo = false;
-  bool record = false;  // every daemon
+  bool record = false;  // record every daemon for replay
 };
 
 struct RunResult {
   std::optional<Violation> violation;
   bool liveness = false;  // the violation is one of L1-L3
   SimTime simulated{0};
-  SimTime recovery{0};            // from the last fault until all ran again
-  SimTime bound{0};               // and the longest that it may take (L1)
-  std::uint64_t steps = 0;        // of the event queue
+  SimTime recovery{0};            // from the last fault until all VMs ran again
+  SimTime bound{0};               // the limit for `recovery` (L1)
+  std::uint64_t steps = 0;        // executed actions of the event queue
   std::uint64_t fingerprint = 0;  // equal for equal runs, in every build
-  std::uint32_t entries = 0;      // of the schedule, up to the end or the violation
+  std::uint32_t entries = 0;      // schedule entries before the end or the violation
   std::string faults;             // the kinds that this seed drew
-  std::string trace;              // if lines were asked for
-  std::string situation;          // of a violation: every node and VM
-  std::map<std::string, std::vector<std::string>> recordings;  // segments by node, if asked for
+  std::string trace;              // empty unless trace_lines is set
+  std::string situation;          // the state of all nodes and VMs after a violation
+  std::map<std::string, std::vector<std::string>> recordings;  // segments by node, if recorded
 };
 
 [[nodiscard]] RunResult run_seed(const RunOptions& options);
 
-// The same run with as few entries of the schedule as still violate the same rule: leaves out
-// halves, quarters ... single entries. Source: A. Zeller, R. Hildebrandt, "Simplifying and
-// Isolating Failure-Inducing Input", IEEE TSE 2002 (the complement half of ddmin).
-// Precondition: `result` is that of `run`, with a violation.
+// Returns options with a minimal selection of schedule entries that still violates the same rule.
+// `result` must be the result of `run` and contain a violation. Source: A. Zeller, R. Hildebrandt,
+// "Simplifying and Isolating Failure-Inducing Input", IEEE TSE 2002 (the complement half of ddmin).
 [[nodiscard]] RunOptions shrink(RunOptions run, const RunResult& result);
 
 }  // namespace clusterd::sim

@@ -17,7 +17,7 @@ void Schedule::start(SimEnv& env, const Selection& only) {
     ++number;
     if (only && only->count(number) == 0) continue;
     env.queue.at(entry.at, [&env, &entry, number] {
-      env.trace.say([&] { return "#" + std::to_string(number) + " " + entry.what; });
+      env.trace.log([&] { return "#" + std::to_string(number) + " " + entry.what; });
       Prng prng(entry.seed);
       entry.act(prng);
     });

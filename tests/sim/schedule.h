@@ -1,6 +1,6 @@
-// Schedule: what goes wrong in a run and what operators do, as a numbered list drawn before the
-// run begins. Each entry draws what it needs from a seed of its own: leaving one out changes none
-// of the others, and so a violation can be shrunk to the few that it needs.
+// The numbered list of a run's faults and operator commands, drawn before the run starts. Each
+// entry has its own seed, so omitting one does not change the others. This allows a violation to be
+// shrunk to the few entries that cause it.
 #pragma once
 
 #include <cstdint>
@@ -14,7 +14,7 @@
 
 namespace clusterd::sim {
 
-// Numbers of entries, from 1; nothing: all of them.
+// Entry numbers, starting at 1. nullopt selects all entries.
 using Selection = std::optional<std::set<std::uint32_t>>;
 
 class Schedule {
@@ -22,10 +22,10 @@ class Schedule {
   using Act = std::function<void(Prng&)>;
 
   void add(SimTime at, std::string what, std::uint64_t seed, Act act);
-  // Numbers the entries by time and lets the selected ones happen. Precondition: called once.
+  // Numbers the entries by time and schedules the selected ones. Must be called only once.
   void start(SimEnv& env, const Selection& only);
   [[nodiscard]] std::uint32_t size() const { return static_cast<std::uint32_t>(entries_.size()); }
-  // How many lie before `when`.
+  // Returns the number of entries that are scheduled before `when`.
   [[nodiscard]] std::uint32_t before(SimTime when) const;
 
  private:

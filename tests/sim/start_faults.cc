@@ -1,8 +1,8 @@
 #include "tests/sim/start_faults.h"
 
-#include "clusterd/engine/constraints.h"
-#include "clusterd/engine/moves.h"
-#include "clusterd/engine/queries.h"
+#include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/scheduler/constraints.h"
+#include "clusterd/engine/scheduler/relocations.h"
 #include "tests/sim/nemesis.h"
 
 namespace clusterd::sim {
@@ -15,10 +15,6 @@ constexpr SimTime kAfterRelease = seconds(5);
 // For one failed start and the choice of the next node.
 constexpr SimTime kPerNode = seconds(2);
 
-SimTime between(Prng& prng, SimTime low, SimTime high) {
-  return SimTime(prng.between(low.count(), high.count()));
-}
-
 // Returns the nodes that can take the VM without preemption. Returns none if the VM does not run,
 // or if a rule other than capacity may delay its restart.
 std::vector<NodeId> restart_targets(const SimNode& authority, VmId id) {
@@ -26,14 +22,14 @@ std::vector<NodeId> restart_targets(const SimNode& authority, VmId id) {
   const auto vm = state.vms.find(id);
   if (vm == state.vms.end() || !should_run(vm->second) || !active_on(vm->second)) return {};
   if (!may_start(state) || !resolved(state, vm->second)->start_after.empty()) return {};
-  // A VM that waits for room would take the room that the restart releases.
+  // A VM that is waiting for capacity would take the capacity that the restart releases.
   for (const auto& [other_id, other] : state.vms) {
     if (other.operation || (should_run(other) && other.holders.empty())) return {};
   }
-  if (!plan_moves(state, authority.cluster_time()).moves.empty()) return {};
+  if (!plan_relocations(state, authority.cluster_time()).relocations.empty()) return {};
   std::vector<NodeId> targets;
   for (const auto& [node, unused] : state.nodes) {
-    if (!refuses(state, id, node, authority.cluster_time())) targets.push_back(node);
+    if (!check_constraints(state, id, node, authority.cluster_time())) targets.push_back(node);
   }
   return targets;
 }
@@ -82,10 +78,10 @@ void check_start_retries(SimCluster& cluster, Prng& prng) {
   for (const auto& [node, unused] : authority->state().nodes) {
     if (!locked && node != only) env.start_errors[{id, node}] = StartError::network_unavailable;
   }
-  env.trace.say([&] { return "start retries of " + name_of(id) + " are checked"; });
+  env.trace.log([&] { return "start retries of " + name_of(id) + " are checked"; });
   const auto runs = [&] { return !env.world.active_on(id).empty(); };
   cluster.send(authority->id(),
-               VmCommand{authority->state().vms.at(id).name, VmOrderKind::restart});
+               VmCommand{authority->state().vms.at(id).name, VmCommandKind::restart});
   if (!cluster.run_until([&] { return !runs(); }, seconds(600))) {
     cluster.checkers().fail("L1", name_of(id) + " was not stopped for its restart");
   }

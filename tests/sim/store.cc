@@ -11,7 +11,7 @@ using std::chrono::milliseconds;
 Result<StoredState> SimStore::load() {
   StoredState stored;
   if (damaged_) {
-    stored.condition = StoreCondition::amnesiac;
+    stored.condition = StoreCondition::state_lost;
     stored.problem = "record with a bad checksum before valid ones";
     return stored;
   }
@@ -38,15 +38,16 @@ void SimStore::sync(LogIndex upto) {
   SimTime delay = env_.between(milliseconds(1), milliseconds(8)) + extra_;
   if (env_.prng.chance(env_.faults.sync_slow)) delay += milliseconds(3000);
   const bool fails = env_.prng.chance(env_.faults.sync_fails) || broken_;
-  unanswered_ = upto;
-  env_.on_host(host_, delay, [this, upto, fails, session = session_, generation = generation_,
-                              count = records_.size()] {
-    if (generation != generation_) return;  // install() has answered it
-    if (!fails) durable_ = std::max(durable_, count);
-    if (session != session_) return;
-    if (unanswered_ == upto) unanswered_.reset();
-    post_(StoreSynced{upto, !fails, fails ? "input/output error" : ""});
-  });
+  pending_sync_ = upto;
+  env_.on_host(
+      host_, delay,
+      [this, upto, fails, session = session_, generation = generation_, count = records_.size()] {
+        if (generation != generation_) return;  // install() has already reported the result
+        if (!fails) durable_ = std::max(durable_, count);
+        if (session != session_) return;
+        if (pending_sync_ == upto) pending_sync_.reset();
+        post_(StoreSynced{upto, !fails, fails ? "input/output error" : ""});
+      });
 }
 
 Status SimStore::install(std::string_view snapshot, std::optional<LogIndex> upto) {
@@ -57,12 +58,12 @@ Status SimStore::install(std::string_view snapshot, std::optional<LogIndex> upto
   initialised_ = true;
   damaged_ = false;
   ++generation_;
-  if (const auto asked = std::exchange(unanswered_, {})) post_(StoreSynced{*asked, true, ""});
+  if (const auto pending = std::exchange(pending_sync_, {})) post_(StoreSynced{*pending, true, ""});
   if (upto) post_(StoreSynced{*upto, true, ""});
   return ok_status();
 }
 
-Status SimStore::set_aside(std::string_view /*state*/) {
+Status SimStore::move_aside(std::string_view /*state*/) {
   corrupt();
   return ok_status();
 }

@@ -1,12 +1,12 @@
-// SimStore: a host's disk as far as clusterd's state goes. What is not synced survives the death
-// of the daemon (page cache), but not the loss of power.
+// A simulated state directory. Unsynced data survives a daemon crash in the page cache, but may be
+// lost in a power failure.
 #pragma once
 
 #include <functional>
 #include <string>
 #include <vector>
 
-#include "clusterd/ports/sink.h"
+#include "clusterd/ports/event_sink.h"
 #include "clusterd/ports/store.h"
 #include "tests/sim/world.h"
 
@@ -18,8 +18,12 @@ class SimStore final : public Store {
 
   SimStore(SimEnv& env, SimHost& host) : env_(env), host_(host) {}
 
-  // Where answers go: to the daemon that runs now. Answers to a dead one go nowhere.
-  void connect(Post post) { post_ = std::move(post); ++session_; unanswered_.reset(); }
+  // Sends results to a new daemon. Results for the previous daemon are dropped.
+  void connect(Post post) {
+    post_ = std::move(post);
+    ++session_;
+    pending_sync_.reset();
+  }
 
   [[nodiscard]] Result<StoredState> load() override;
   [[nodiscard]] Status try_write(std::size_t bytes) override;
@@ -27,14 +31,14 @@ class SimStore final : public Store {
   void sync(LogIndex upto) override;
   [[nodiscard]] Status install(std::string_view snapshot, std::optional<LogIndex> upto) override;
 
-  [[nodiscard]] Status set_aside(std::string_view state) override;
+  [[nodiscard]] Status move_aside(std::string_view state) override;
 
   // ---- faults ----
-  void power_cut();        // of the unsynced tail, a random part remains
-  void wipe();             // a new disk
-  void corrupt();          // a checksum in the middle is wrong
-  void cut_acked_tail(std::size_t records);  // a disk that lied about fsync; the store notices
-  // Syncs take this much longer.
+  void power_cut();                          // keeps a random part of the unsynced tail
+  void wipe();                               // replaces the disk with an empty one
+  void corrupt();                            // damages a checksum in the middle of the log
+  void cut_acked_tail(std::size_t records);  // loses synced records; load() detects it
+  // Adds a delay to each sync.
   void set_delay(SimTime extra) { extra_ = extra; }
   void set_full(bool full) { full_ = full; }
   void set_broken(bool broken) { broken_ = broken; }  // fsync fails
@@ -48,8 +52,8 @@ class SimStore final : public Store {
   SimHost& host_;
   Post post_;
   std::uint64_t session_ = 0;
-  std::uint64_t generation_ = 0;  // +1 per installed snapshot
-  std::optional<LogIndex> unanswered_;  // the newest sync that was asked
+  std::uint64_t generation_ = 0;          // incremented by install() and wipe()
+  std::optional<LogIndex> pending_sync_;  // the most recently requested sync
   bool initialised_ = false;
   bool damaged_ = false;
   bool full_ = false;

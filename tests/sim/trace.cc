@@ -1,17 +1,19 @@
 #include "tests/sim/trace.h"
 
-#include <cinttypes>
-#include <cstdio>
+#include <fmt/core.h>
+
+#include <utility>
 
 namespace clusterd::sim {
 
+std::string SimTrace::Line::str() const {
+  return fmt::format("{:8}.{:06} {}", at.count() / 1000000, at.count() % 1000000, text);
+}
+
 void SimTrace::add(std::string line) {
-  char time[32];
-  const auto us = static_cast<std::int64_t>(queue_.now().count());
-  std::snprintf(time, sizeof(time), "%8" PRId64 ".%06" PRId64 " ", us / 1000000, us % 1000000);
-  lines_.push_back(time + line);
+  lines_.push_back({queue_.now(), std::move(line)});
   if (lines_.size() > keep_) lines_.pop_front();
-  if (echo_) std::fprintf(stderr, "%s\n", lines_.back().c_str());
+  if (echo_) fmt::print(stderr, "{}\n", lines_.back().str());
 }
 
 }  // namespace clusterd::sim

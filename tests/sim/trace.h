@@ -1,5 +1,5 @@
-// SimTrace: one line a transition, only kept when asked for: a run is fast without it, and a seed
-// that fails is simply run again with it.
+// A log with one line for each transition. It is off by default for speed, because a failing seed
+// can be run again with the trace enabled.
 #pragma once
 
 #include <cstddef>
@@ -15,17 +15,22 @@ class SimTrace {
  public:
   explicit SimTrace(const SimQueue& queue) : queue_(queue) {}
 
-  // Keeps the newest `lines`; 0: none.
+  // Keeps the newest `lines` lines. 0 disables the trace.
   void keep(std::size_t lines) { keep_ = lines; }
-  // Writes every line to standard error as it happens, too.
+  // Also writes each line to standard error immediately.
   void echo(bool on) { echo_ = on; }
 
-  // `text` is a function that makes the line, called only when somebody reads it.
+  // `text` is a function that returns the line. It is called only if the trace is enabled.
   template <class F>
-  void say(F&& text) {
+  void log(F&& text) {
     if (keep_ > 0) add(text());
   }
-  [[nodiscard]] const std::deque<std::string>& lines() const { return lines_; }
+  struct Line {
+    SimTime at;
+    std::string text;
+    [[nodiscard]] std::string str() const;
+  };
+  [[nodiscard]] const std::deque<Line>& lines() const { return lines_; }
 
  private:
   void add(std::string line);
@@ -33,7 +38,7 @@ class SimTrace {
   const SimQueue& queue_;
   std::size_t keep_ = 0;
   bool echo_ = false;
-  std::deque<std::string> lines_;
+  std::deque<Line> lines_;
 };
 
 }  // namespace clusterd::sim

@@ -1,6 +1,7 @@
 #include "tests/sim/watchdog.h"
 
-#include <cstdio>
+#include <fmt/core.h>
+
 #include <utility>
 
 namespace clusterd::sim {
@@ -10,83 +11,84 @@ using std::chrono::microseconds;
 Watchdog* SimWatchdog::connect(Post post) {
   if (!options_.present) return nullptr;
   post_ = std::move(post);
-  // The daemon is still being made: nobody would hear it.
-  env_.on_host(host_, microseconds(1), [this] { tell(away_ ? "its keeper does not run" : ""); });
+  // The daemon is still being constructed and cannot receive the event yet.
+  env_.on_host(host_, microseconds(1),
+               [this] { report(server_down_ ? "the watchdog server is not running" : ""); });
   return this;
 }
 
-void SimWatchdog::tell(const std::string& problem) {
+void SimWatchdog::report(const std::string& problem) {
   if (!post_) return;
-  post_(WatchdogChanged{counting_, order_.until, order_.lease, timeout_, "sim_wdt", options_.unsafe,
-                        problem, last_reset_, options_.ring});
+  post_(WatchdogChanged{counting_, request_.until, request_.lease, timeout_, "sim_wdt",
+                        options_.unsafe, problem, last_reset_, options_.ring});
 }
 
 void SimWatchdog::power_cut() {
-  counting_ = open_ = away_ = false;
+  counting_ = open_ = server_down_ = false;
   ++fed_;
-  ++keeper_;
-  order_ = {};
+  ++server_;
+  request_ = {};
   post_ = {};
 }
 
-void SimWatchdog::keep(const KeepWatchdog& order) {
-  order_ = order;
-  if (!open_ && !away_ && hooks_.clock() < order_.until) open();
+void SimWatchdog::renew(const RenewWatchdog& request) {
+  request_ = request;
+  if (!open_ && !server_down_ && hooks_.clock() < request_.until) open();
 }
 
 void SimWatchdog::open() {
   open_ = counting_ = true;
-  timeout_ = order_.timeout;
-  env_.trace.say([&] { return name_of(host_.id) + "      watchdog is open"; });
+  timeout_ = request_.timeout;
+  env_.trace.log([&] { return name_of(host_.id) + "      watchdog is open"; });
   feed();
-  look();
-  tell();
+  check_lease();
+  report();
 }
 
 void SimWatchdog::close() {
-  order_.until = {};
-  if (away_ || !counting_) return;  // the next keeper is told
-  env_.trace.say([&] { return name_of(host_.id) + "      watchdog is closed"; });
+  request_.until = {};
+  if (server_down_ || !counting_) return;  // a restarted server closes the device
+  env_.trace.log([&] { return name_of(host_.id) + "      watchdog is closed"; });
   counting_ = open_ = false;
   ++fed_;
-  ++keeper_;
-  tell();
+  ++server_;
+  report();
 }
 
-void SimWatchdog::kill_keeper(SimTime away) {
-  if (!host_.powered || away_ || !options_.present) return;
-  env_.trace.say([&] { return name_of(host_.id) + "      watchdog's keeper dies"; });
-  if (counting_) feed();  // as the kernel does when it finds the device closed without a word
+void SimWatchdog::kill_server(SimTime away) {
+  if (!host_.powered || server_down_ || !options_.present) return;
+  env_.trace.log([&] { return name_of(host_.id) + "      watchdog server dies"; });
+  if (counting_) feed();  // the kernel feeds a device that is closed without the magic character
   open_ = false;
-  away_ = true;
-  ++keeper_;
-  tell("its keeper does not run");
+  server_down_ = true;
+  ++server_;
+  report("the watchdog server is not running");
   env_.on_host(host_, away, [this] {
-    away_ = false;
-    if (hooks_.clock() < order_.until) {
+    server_down_ = false;
+    if (hooks_.clock() < request_.until) {
       open();
-    } else if (post_ && order_.until == Instant{}) {
+    } else if (post_ && request_.until == Instant{}) {
       close();
     } else {
-      tell();
+      report();
     }
   });
 }
 
-void SimWatchdog::look() {
-  const bool lives = hooks_.clock() < order_.until;
+void SimWatchdog::check_lease() {
+  const bool lives = hooks_.clock() < request_.until;
   if (lives) {
-    env_.on_host(host_, env_.between(microseconds(1), microseconds(200)), [this, keeper = keeper_] {
-      if (keeper == keeper_) feed();
+    env_.on_host(host_, env_.between(microseconds(1), microseconds(200)), [this, server = server_] {
+      if (server == server_) feed();
     });
-    const bool last = hooks_.clock() + timeout_ / 4 >= order_.until;
-    if (last && std::exchange(stalls_, false)) {
+    const bool last = hooks_.clock() + timeout_ / 4 >= request_.until;
+    if (last && std::exchange(feeds_late_, false)) {
       hooks_.freeze();
       env_.queue.at(fires_ - microseconds(100), hooks_.thaw);
     }
   }
-  env_.on_host(host_, SimTime(timeout_) / 4, [this, keeper = keeper_] {
-    if (keeper == keeper_) look();
+  env_.on_host(host_, SimTime(timeout_) / 4, [this, server = server_] {
+    if (server == server_) check_lease();
   });
 }
 
@@ -98,13 +100,11 @@ void SimWatchdog::feed() {
   });
 }
 
-// The hardware is no part of the host: it waits for nobody.
+// Runs even while the host is frozen.
 void SimWatchdog::fire() {
-  char text[64];
-  std::snprintf(text, sizeof text, "its lease was over at %.1f s",
-                static_cast<double>(env_.queue.now().count()) / 1e6);
-  last_reset_ = text;
-  env_.trace.say([&] { return name_of(host_.id) + "      watchdog resets the host"; });
+  last_reset_ = fmt::format("its lease expired at {:.1f} s",
+                            static_cast<double>(env_.queue.now().count()) / 1e6);
+  env_.trace.log([&] { return name_of(host_.id) + "      watchdog resets the host"; });
   hooks_.reset();
 }
 

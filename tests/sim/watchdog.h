@@ -1,8 +1,8 @@
-// SimWatchdog: one host's hardware watchdog, and the keeper that feeds it for the daemon.
+// Simulates one host's hardware watchdog, and the watchdog server that feeds it for the daemon.
 //
-// The hardware has a clock of its own: it counts on while the host is frozen, and resets it in any
-// case, sometimes only at its second expiry. The keeper belongs to the host: frozen with it, it may
-// have looked at its clock and not yet fed.
+// The hardware has its own clock. It keeps counting while the host is frozen and always resets the
+// host, but sometimes only at its second expiry. The server freezes with the host, possibly between
+// checking its lease and feeding the device.
 #pragma once
 
 #include <functional>
@@ -16,16 +16,16 @@ namespace clusterd::sim {
 
 struct SimWatchdogOptions {
   bool present = false;
-  std::string unsafe;  // why it proves nothing by itself ...
-  bool allowed = false;  // ... and is believed all the same
-  Duration ring{0};    // what the daemon is told of its Corosync
+  std::string unsafe;    // if not empty, why the device cannot be relied on
+  bool allowed = false;  // the configuration accepts an unsafe device
+  Duration ring{0};      // the time that Corosync needs to form a new ring
 };
 
 class SimWatchdog final : public Watchdog {
  public:
   using Post = std::function<void(Event)>;
   struct Hooks {
-    std::function<Instant()> clock;  // of the host; counts on while it is frozen
+    std::function<Instant()> clock;  // the host's clock, which keeps running while it is frozen
     std::function<void()> reset;
     std::function<void()> freeze;
     std::function<void()> thaw;
@@ -34,26 +34,26 @@ class SimWatchdog final : public Watchdog {
   SimWatchdog(SimEnv& env, SimHost& host, SimWatchdogOptions options, Hooks hooks)
       : env_(env), host_(host), options_(std::move(options)), hooks_(std::move(hooks)) {}
 
-  // The port of a daemon that begins; nullptr: this host has none.
+  // Returns the port for a daemon that is starting, or nullptr if this host has no watchdog.
   [[nodiscard]] Watchdog* connect(Post post);
   void disconnect() { post_ = {}; }
   void power_cut();
 
-  void keep(const KeepWatchdog& order) override;
+  void renew(const RenewWatchdog& request) override;
   void close() override;
 
-  // Its driver closes the device with the keeper, which does not stop it; another keeper comes.
-  void kill_keeper(SimTime away);
-  // The worst that can happen: when its lease runs out the host freezes between the keeper's last
-  // look at its clock and the feeding, and wakes up just before the hardware fires.
-  void stall_at_the_end() { stalls_ = true; }
-  // Resets after this share of its timeout, in thousandths; otherwise drawn each time.
+  // Kills the server and restarts it after `away`. The hardware keeps counting.
+  void kill_server(SimTime away);
+  // Arranges the worst case: at the end of the lease, the host freezes between the server's last
+  // lease check and the feed, and thaws just before the hardware fires.
+  void freeze_before_last_feed() { feeds_late_ = true; }
+  // Fixes the delay of the reset after the timeout, in thousandths of it. The default is random.
   void set_latency(std::int64_t thousandths) { latency_ = thousandths; }
 
  private:
-  void tell(const std::string& problem = "");
+  void report(const std::string& problem = "");
   void open();
-  void look();
+  void check_lease();
   void feed();
   void fire();
 
@@ -62,15 +62,15 @@ class SimWatchdog final : public Watchdog {
   SimWatchdogOptions options_;
   Hooks hooks_;
   Post post_;
-  KeepWatchdog order_;
-  bool counting_ = false;  // the hardware
-  bool open_ = false;      // by the keeper
-  bool away_ = false;      // there is no keeper
+  RenewWatchdog request_;
+  bool counting_ = false;     // the hardware timer is running
+  bool open_ = false;         // the server has the device open
+  bool server_down_ = false;  // the server is not running
   Duration timeout_{0};
-  std::uint64_t fed_ = 0;     // names the count that is under way
-  std::uint64_t keeper_ = 0;  // names the keeper that is
-  bool stalls_ = false;
-  SimTime fires_{0};  // when, if it is not fed again
+  std::uint64_t fed_ = 0;     // identifies the current countdown
+  std::uint64_t server_ = 0;  // identifies the current server process
+  bool feeds_late_ = false;
+  SimTime fires_{0};  // the time of the reset, unless the device is fed again
   std::optional<std::int64_t> latency_;
   std::string last_reset_;
 };

@@ -1,5 +1,5 @@
-// Workload: operators who use the cluster while it suffers, and who do at the end what the runbook
-// says: accept a state, confirm what nobody can prove.
+// Simulates operators who use the cluster during the faults, and who afterwards follow the
+// runbooks: they accept a state and confirm deaths that the cluster cannot confirm itself.
 #pragma once
 
 #include "tests/sim/cluster.h"
@@ -11,35 +11,35 @@ class Workload {
  public:
   Workload(SimCluster& cluster, std::uint64_t seed) : cluster_(cluster), seed_(seed) {}
 
-  // Adds what operators do from `begin` to `end`.
+  // Schedules operator commands between `begin` and `end`.
   void plan(Schedule& schedule, SimTime begin, SimTime end);
-  // Nothing more is ordered.
+  // Disables all remaining scheduled commands.
   void quiet();
-  // What an operator does when the cluster waits for a word: looks at every node, and gives it.
-  void help();
+  // Inspects every node and issues the commands that the cluster is waiting for.
+  void unblock();
 
  private:
   using Act = void (Workload::*)(Prng&);
-  struct Habit {
+  struct WeightedAction {
     const char* name;
     std::uint32_t weight;
     Act act;
   };
-  void plan(Schedule& schedule, SimTime begin, SimTime end, const Habit* habits, Prng& prng,
-            SimTime mean);
-  void order_vm(Prng& prng);
+  void plan(Schedule& schedule, SimTime begin, SimTime end, const WeightedAction* actions,
+            Prng& prng, SimTime mean);
+  void command_vm(Prng& prng);
   void change_priority(Prng& prng);
   void delete_vm(Prng& prng);
   void declare_all(Prng& prng);
   void fence_node(Prng& prng);
-  void move_vm(Prng& prng);
+  void migrate_vm(Prng& prng);
   void drain(Prng& prng);
-  void resume(Prng& prng);
+  void undrain(Prng& prng);
   void disarm(Prng& prng);
   void arm(Prng& prng);
   void shut_down(Prng& prng);
   void start_all(Prng& prng);
-  void end_holds(const SimNode& node);
+  void restore_nodes(const SimNode& node);
   void confirm_dead(Prng& prng);
   void apply(NodeId to, ApplyConfiguration what);
   [[nodiscard]] NodeId any_node(Prng& prng) const;

@@ -36,9 +36,9 @@ void SimWorld::power_off(SimHost& host) {
   host.deferred.clear();
   host.grants.clear();
   host.starting.clear();
-  host.leaving.clear();
+  host.outgoing.clear();
   host.migrating_out.clear();
-  host.arriving.clear();
+  host.incoming.clear();
   while (!host.domains.empty()) domain_gone(host, host.domains.begin()->first);
   for (WorldObserver* observer : observers_) observer->on_power(host);
 }

@@ -1,7 +1,5 @@
-// SimWorld: the truth. Which host has power, which VM is active where, at every instant.
-//
-// Nothing of the product is asked for it: the checkers look at this from above. SimEnv is what
-// all models of the outside world share: time, chance, trace, faults, world.
+// The ground truth of a simulation: which hosts have power and where each VM is active. The
+// checkers read it directly and do not depend on the product's own view.
 #pragma once
 
 #include <functional>
@@ -12,7 +10,7 @@
 
 #include "clusterd/base/prng.h"
 #include "clusterd/model/effect.h"
-#include "clusterd/model/heartbeat.h"
+#include "clusterd/model/heartbeat_tracker.h"
 #include "tests/sim/queue.h"
 #include "tests/sim/trace.h"
 
@@ -21,44 +19,44 @@ namespace clusterd::sim {
 struct SimDomain {
   DomainState state = DomainState::running;
   OpId started_by;
-  bool agent = false;  // the guest is up
+  bool agent = false;  // the guest has booted
   bool hung = false;
   bool agent_dead = false;
   bool app_dead = false;
   std::uint64_t boots = 0;  // since QEMU started
-  SimTime troubled{-1};     // when it last had what may cost it its life; negative: never
+  SimTime last_fault{-1};   // the last fault that may justify a restart; negative if none
 };
 
-// A guest on its way here: until a daemon lets it run on it is nothing but memory.
-struct SimArrival {
+// The target side of a migration. The copy does not run until the target's daemon resumes it.
+struct IncomingMigration {
   OpId op;
   SimDomain domain;
-  bool complete = false;  // all of it has come
-  bool stale = false;     // ... and the guest has gone on elsewhere since
+  bool complete = false;  // all memory has been transferred
+  bool stale = false;     // the guest has run on the source since the transfer
 };
 
 struct SimHost {
   NodeId id;
   MachineId machine;
   BootId boot;
-  std::uint64_t session = 0;  // times that it was switched on; a purge changes the boot only
+  std::uint64_t session = 0;  // counts power-ons; a local cleanup changes only `boot`
   bool powered = false;
   bool frozen = false;
-  bool storage_lost = false;  // whatever writes to a disk from here is paused by an I/O error
+  bool storage_lost = false;  // guests on this host pause with an I/O error
   std::map<VmId, SimDomain> domains;
   std::map<VmId, OpId> grants;    // start grants, on tmpfs
-  std::map<VmId, OpId> starting;  // create calls under way whose hook has not been asked yet
-  std::map<VmId, OpId> leaving;   // migrations from here that nobody has ended
-  std::map<VmId, SimArrival> arriving;
-  std::set<VmId> guarded;                       // on disk: the hook refuses these without a grant
-  std::set<VmId> migrating_out;                 // by an external migration
-  std::set<VmId> departed;                      // on disk: the hook's departure records
-  std::vector<std::function<void()>> deferred;  // what waits for the host to thaw
+  std::map<VmId, OpId> starting;  // create calls that have not reached the hook yet
+  std::map<VmId, OpId> outgoing;  // outgoing migrations in progress
+  std::map<VmId, IncomingMigration> incoming;
+  std::set<VmId> hook_files;     // on disk: the hook rejects starts of these VMs without a grant
+  std::set<VmId> migrating_out;  // by an external migration
+  std::set<VmId> departed;       // on disk: the hook's departure records
+  std::vector<std::function<void()>> deferred;  // actions that run when the host thaws
 
   [[nodiscard]] bool active(VmId vm) const { return domains.count(vm) != 0; }
 };
 
-// What a checker may see, as it happens.
+// Receives changes of the ground truth as they happen.
 class WorldObserver {
  public:
   virtual ~WorldObserver() = default;
@@ -67,19 +65,19 @@ class WorldObserver {
   virtual void on_power(const SimHost&) {}
 };
 
-// How often things go wrong, in thousandths, and how slow they are. Changed during a run.
+// Fault probabilities, in thousandths. They change during a run.
 struct SimFaults {
   std::uint32_t start_fails = 0;
-  std::uint32_t start_hangs = 0;      // the create call answers after minutes, if at all
+  std::uint32_t start_hangs = 0;  // the create call takes up to minutes
   std::uint32_t stop_hangs = 0;
-  std::uint32_t look_silent = 0;      // libvirt does not tell in time
-  std::uint32_t sync_slow = 0;        // a sync of seconds
+  std::uint32_t query_times_out = 0;  // a libvirt query times out
+  std::uint32_t sync_slow = 0;        // a sync takes seconds
   std::uint32_t sync_fails = 0;
-  std::uint32_t agent_dies = 0;      // a fence agent ends without an answer
-  std::uint32_t migration_slow = 0;  // minutes instead of seconds
+  std::uint32_t agent_dies = 0;      // a fence agent exits without a result
+  std::uint32_t migration_slow = 0;  // a migration takes minutes instead of seconds
   std::uint32_t migration_fails = 0;
-  std::uint32_t finish_lost = 0;  // all has come, and the source does not hear of it: it goes on
-  std::uint32_t left_between = 0;  // ... as its libvirt died: the guest stands still on both hosts
+  std::uint32_t finish_lost = 0;  // the source misses the target's confirmation and resumes
+  std::uint32_t handover_interrupted = 0;  // the source's libvirt dies; both copies stay paused
 };
 
 // A VM that an external migration has taken to a host outside the cluster.
@@ -102,7 +100,7 @@ class SimWorld {
   void power_on(SimHost& host, BootId boot);
   void power_off(SimHost& host);
 
-  // Hosts on which the VM is active now, ascending.
+  // Returns the hosts on which the VM is active, in ascending order.
   [[nodiscard]] std::vector<NodeId> active_on(VmId vm) const;
 
  private:
@@ -112,18 +110,21 @@ class SimWorld {
 
 class SimHypervisor;
 
+// Returns a uniformly distributed time.
+inline SimTime between(Prng& prng, SimTime low, SimTime high) {
+  return SimTime(prng.between(low.count(), high.count()));
+}
+
+// The state that all simulated components share.
 struct SimEnv {
   explicit SimEnv(std::uint64_t seed) : prng(seed), trace(queue) {}
   SimEnv(const SimEnv&) = delete;
   SimEnv& operator=(const SimEnv&) = delete;
 
-  // Uniform.
-  SimTime between(SimTime low, SimTime high) {
-    return SimTime(prng.between(low.count(), high.count()));
-  }
+  SimTime between(SimTime low, SimTime high) { return sim::between(prng, low, high); }
   Uuid uuid();
-  // Runs `what` after `delay` on a host: never if it has been switched off or rebooted meanwhile,
-  // and not before it thaws if it is frozen.
+  // Runs an action on a host after `delay`. The action is dropped if the host loses power or
+  // reboots first, and is deferred while the host is frozen.
   template <class F>
   void on_host(SimHost& host, SimTime delay, F what) {
     queue.after(delay, [&host, session = host.session, run = std::move(what)]() mutable {
@@ -142,18 +143,21 @@ struct SimEnv {
   Prng prng;
   SimTrace trace;
   SimFaults faults;
-  std::map<std::string, FlatMap<NodeId, Heart>> hearts;  // on shared storage, by its path
-  std::map<VmId, SimTime> broken_apps;            // dead until then, whatever is done
-  std::map<VmId, SimTime> locked_images;          // every start of the VM fails until then
+  // by the path of the shared storage
+  std::map<std::string, FlatMap<NodeId, HeartbeatSlot>> heartbeats;
+  std::map<VmId, SimTime> broken_apps;    // the application fails until then, even after a restart
+  std::map<VmId, SimTime> locked_images;  // every start of the VM fails until then
   std::map<std::pair<VmId, NodeId>, StartError> start_errors;  // every start there fails with it
-  std::map<NodeId, SimHypervisor*> hypervisors;   // they reach each other ...
-  std::function<bool(NodeId, NodeId)> connected;  // ... where the network lets them
+  std::map<NodeId, SimHypervisor*> hypervisors;                // for migrations
+  std::function<bool(NodeId, NodeId)> connected;               // whether two hosts can communicate
   SimWorld world;
 };
 
-// "n3", as the simulated Corosync names its nodes.
-[[nodiscard]] inline std::string name_of(NodeId id) { return "n" + std::to_string(id.value); }
-// "vm12": the simulator makes UUIDs that tell their number.
+// Returns the node's name in the simulated Corosync, such as "n3".
+[[nodiscard]] inline std::string name_of(NodeId id) {
+  return "n" + std::to_string(id.value);
+}
+// Returns a name such as "vm12". vm_id() encodes the number in the UUID.
 [[nodiscard]] std::string name_of(VmId vm);
 [[nodiscard]] VmId vm_id(std::uint32_t number);
 

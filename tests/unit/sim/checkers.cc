@@ -1,10 +1,12 @@
-// Negative controls: every checker of the simulator catches the violation it is there for.
+// Negative controls: each of the simulator's checkers detects the violation that it exists for.
 #include "tests/sim/checkers.h"
 
 #include <catch2/catch.hpp>
 
 #include "tests/sim/cluster.h"
 #include "tests/sim/run.h"
+
+namespace checkers_test {
 
 using namespace clusterd;
 using namespace clusterd::sim;
@@ -14,14 +16,14 @@ namespace {
 struct Bench {
   SimEnv env{1};
   ClusterState state;
-  Standing standing{true, std::chrono::seconds(60), LocalView{}, &state, true, SimTime(0)};
+  DaemonView view{true, std::chrono::seconds(60), LocalView{}, &state, true, SimTime(0)};
   SimTime together{0};
-  Checkers checkers{env, [this](NodeId) { return standing; },
+  Checkers checkers{env, [this](NodeId) { return view; },
                     [this](NodeId, NodeId) { return together; }};
 
   Bench() {
-    standing.local.quorate = true;
-    standing.local.active = true;
+    view.local.quorate = true;
+    view.local.active = true;
     env.world.observe(checkers);
     for (std::uint32_t n = 1; n <= 3; ++n) {
       env.world.power_on(env.world.add(NodeId(n), {}), BootId{env.uuid()});
@@ -29,12 +31,12 @@ struct Bench {
   }
   SimHost& host(std::uint32_t n) { return env.world.host(NodeId(n)); }
   DispatchStart start(std::uint32_t index) {
-    DispatchStart order;
-    order.op = OpId{Epoch(1), LogIndex(index)};
-    order.vm = vm_id(1);
-    return order;
+    DispatchStart request;
+    request.op = OpId{Epoch(1), LogIndex(index)};
+    request.vm = vm_id(1);
+    return request;
   }
-  // vm_id(1) starts there: the rule that is broken then, if any is.
+  // Starts vm1 on a host and returns the violated rule, if any.
   std::string start_on(std::uint32_t n, std::uint32_t index) {
     checkers.on_start(host(n), start(index));
     return rule();
@@ -55,7 +57,7 @@ TEST_CASE("checkers: S1 catches a VM that is active twice") {
   CHECK(bench.rule() == "S1");
 }
 
-TEST_CASE("checkers: S1 counts a frozen host's VM, and not a dead host's") {
+TEST_CASE("checkers: S1 counts a frozen host's VM, but not a dead host's") {
   Bench bench;
   bench.env.world.domain_active(bench.host(1), vm_id(1), {});
   bench.env.world.domain_active(bench.host(2), vm_id(2), {});
@@ -78,37 +80,37 @@ TEST_CASE("checkers: S2 catches a start while another host may still start the V
   CHECK(revoked.start_on(2, 6).empty());
 }
 
-TEST_CASE("checkers: S3 catches whoever acts without quorum or without an active view") {
+TEST_CASE("checkers: S3 catches a daemon that acts without quorum or without an active view") {
   Bench idle;
-  idle.standing.local.active = false;
+  idle.view.local.active = false;
   idle.checkers.on_stop(idle.host(1), {});
   CHECK(idle.rule() == "S3");
 
   Bench minority;
-  minority.standing.local.quorate = false;
+  minority.view.local.quorate = false;
   CHECK(minority.start_on(1, 1) == "S3");
 
-  Bench deaf;  // believes in a quorum that Corosync took away a second ago
-  deaf.standing.told_quorate = false;
-  deaf.standing.told_for = std::chrono::seconds(1);
+  Bench deaf;  // still assumes a quorum that Corosync withdrew a second ago
+  deaf.view.reported_quorate = false;
+  deaf.view.reported_for = std::chrono::seconds(1);
   DispatchPower fence;
   fence.kind = PowerOpKind::fence;
   fence.target = NodeId(2);
-  deaf.checkers.on_power_order(deaf.host(1), fence);
+  deaf.checkers.on_power_request(deaf.host(1), fence);
   CHECK(deaf.rule() == "S3");
 
   Bench reader;
-  reader.standing.local.quorate = false;
-  fence.kind = PowerOpKind::read_power;
-  reader.checkers.on_power_order(reader.host(1), fence);
+  reader.view.local.quorate = false;
+  fence.kind = PowerOpKind::power_status;
+  reader.checkers.on_power_request(reader.host(1), fence);
   CHECK(reader.rule().empty());
 }
 
-TEST_CASE("checkers: S4 catches a start without memory, and one beside a VM it must not meet") {
+TEST_CASE("checkers: S4 catches a start without memory, and one that violates anti-affinity") {
   HardRules rules;
   rules.host_memory = 10;
   rules.memory = {{vm_id(1), 5}, {vm_id(2), 5}, {vm_id(3), 1}};
-  rules.away_from[vm_id(1)] = {vm_id(3)};
+  rules.anti_affinity[vm_id(1)] = {vm_id(3)};
   const OpId op{Epoch(1), LogIndex(1)};
 
   Bench full;
@@ -121,7 +123,7 @@ TEST_CASE("checkers: S4 catches a start without memory, and one beside a VM it m
   Bench apart;
   rules.host_memory = 0;
   apart.checkers.set_rules(rules);
-  apart.env.world.domain_active(apart.host(2), vm_id(3), {});  // by hand: nobody's decision
+  apart.env.world.domain_active(apart.host(2), vm_id(3), {});  // started manually
   CHECK(apart.start_on(2, 2).empty());
   apart.env.world.domain_gone(apart.host(2), vm_id(3));
   apart.env.world.domain_active(apart.host(2), vm_id(3), {DomainState::running, op, false});
@@ -137,7 +139,7 @@ TEST_CASE("checkers: S4 catches a start on a host that may never run the VM") {
   CHECK(bench.start_on(2, 2) == "S4");
 }
 
-TEST_CASE("checkers: S4 knows what declarations and hosts forbid") {
+TEST_CASE("checkers: S4 derives its rules from the declarations and the hosts' capabilities") {
   SimOptions options;
   options.vms = 6;
   options.facts = [](std::uint32_t number, HostFacts& facts) {
@@ -148,7 +150,7 @@ TEST_CASE("checkers: S4 knows what declarations and hosts forbid") {
     for (const char* node : {"n1", "n2", "n3"}) all.nodes.at(node).provides.insert("dmz");
     all.nodes.at("n4").exclusive = true;
     for (auto& [name, vm] : all.vms) {
-      // All but the last may run on n4 as far as it is exclusive.
+      // All VMs except the last are allowed on the exclusive node n4.
       if (name != "vm6") vm.policy.placement->allow = {"n1", "n2", "n3", "n4"};
       vm.domain.virt_type = "kvm";
     }
@@ -160,46 +162,46 @@ TEST_CASE("checkers: S4 knows what declarations and hosts forbid") {
   };
   const std::uint32_t number = GENERATE(range(1U, 7U));
   SimCluster cluster(options);
-  REQUIRE(cluster.found() == "");
-  DispatchStart order;
-  order.op = OpId{Epoch(1), LogIndex(1)};
-  order.vm = vm_id(number);
+  REQUIRE(cluster.bootstrap() == "");
+  DispatchStart request;
+  request.op = OpId{Epoch(1), LogIndex(1)};
+  request.vm = vm_id(number);
   SimHost& host = cluster.env().world.host(NodeId(4));
   for (const NodeId on : cluster.active_on(number)) {
-    cluster.env().world.domain_gone(cluster.env().world.host(on), order.vm);
+    cluster.env().world.domain_gone(cluster.env().world.host(on), request.vm);
   }
-  cluster.checkers().on_start(host, order);
+  cluster.checkers().on_start(host, request);
   REQUIRE(cluster.violated());
   CHECK(cluster.checkers().violation()->rule == "S4");
 }
 
-TEST_CASE("checkers: B1 catches a second move of balancing within the VM's rest") {
+TEST_CASE("checkers: B1 catches a second balancing migration within the cooldown") {
   Bench bench;
   HardRules rules;
-  rules.balance_rest = Duration(60000);
+  rules.balance_cooldown = Duration(60000);
   bench.checkers.set_rules(rules);
   const auto moved_at = [&](std::int64_t ms, Cause cause) {
     HistoryEvent event;
     event.at = ClusterTime{ms};
-    event.kind = EventKind::vm_moving;
+    event.kind = EventKind::migration_started;
     event.vm = vm_id(1);
     event.cause = cause;
     const std::uint64_t sequence = bench.state.next_event++;
     bench.state.history[sequence] = event;
-    DispatchMigration order;
-    order.op = OpId{Epoch(1), LogIndex(sequence)};
-    order.vm = vm_id(1);
-    order.target = NodeId(2);
-    bench.checkers.on_migrate(bench.host(1), order);
+    DispatchMigration request;
+    request.op = OpId{Epoch(1), LogIndex(sequence)};
+    request.vm = vm_id(1);
+    request.target = NodeId(2);
+    bench.checkers.on_migrate(bench.host(1), request);
     return bench.rule();
   };
   CHECK(moved_at(1000, Cause::balance).empty());
-  CHECK(moved_at(2000, Cause::move_order).empty());
+  CHECK(moved_at(2000, Cause::migrate_command).empty());
   CHECK(moved_at(61000, Cause::balance).empty());
   CHECK(moved_at(120999, Cause::balance) == "B1");
 }
 
-TEST_CASE("checkers: S6 catches a fence although too many hosts were lost lately") {
+TEST_CASE("checkers: S6 catches a fence although too many hosts were lost recently") {
   DispatchPower fence;
   fence.kind = PowerOpKind::fence;
   fence.op = OpId{Epoch(1), LogIndex(1)};
@@ -212,41 +214,41 @@ TEST_CASE("checkers: S6 catches a fence although too many hosts were lost lately
   loss.since = ClusterTime{1000};
   bench.state.nodes[NodeId(2)].loss = loss;
   bench.state.nodes[NodeId(2)].power.emplace().since = ClusterTime{2000};
-  bench.checkers.on_power_order(bench.host(1), fence);  // one of three
+  bench.checkers.on_power_request(bench.host(1), fence);  // one of three
   CHECK(bench.rule().empty());
-  loss.since = ClusterTime{3000};  // after that was decided
+  loss.since = ClusterTime{3000};  // after the fence was decided
   bench.state.nodes[NodeId(3)].loss = loss;
   fence.op.index = LogIndex(2);
-  bench.checkers.on_power_order(bench.host(1), fence);
+  bench.checkers.on_power_request(bench.host(1), fence);
   CHECK(bench.rule().empty());
   bench.state.nodes[NodeId(2)].power->since = ClusterTime{4000};
   fence.op.index = LogIndex(3);
-  bench.checkers.on_power_order(bench.host(1), fence);
+  bench.checkers.on_power_request(bench.host(1), fence);
   CHECK(bench.rule() == "S6");
 }
 
-TEST_CASE("checkers: S6 catches a fence of oneself, of a host that is heard, and a storm") {
+TEST_CASE("checkers: S6 catches self-fencing, fencing a group member, and a fencing loop") {
   DispatchPower fence;
   fence.kind = PowerOpKind::fence;
   fence.op = OpId{Epoch(1), LogIndex(1)};
   fence.target = NodeId(1);
   Bench own;
-  own.checkers.on_power_order(own.host(1), fence);
+  own.checkers.on_power_request(own.host(1), fence);
   CHECK(own.rule() == "S6");
 
-  Bench heard;
+  Bench connected;
   fence.target = NodeId(2);
-  heard.checkers.on_power_order(heard.host(1), fence);
-  CHECK(heard.rule().empty());
-  heard.together = std::chrono::minutes(1);
+  connected.checkers.on_power_request(connected.host(1), fence);
+  CHECK(connected.rule().empty());
+  connected.together = std::chrono::minutes(1);
   fence.op.index = LogIndex(2);
-  heard.checkers.on_power_order(heard.host(1), fence);
-  CHECK(heard.rule() == "S6");
+  connected.checkers.on_power_request(connected.host(1), fence);
+  CHECK(connected.rule() == "S6");
 
   Bench storm;
   for (std::uint64_t index = 1; index <= 40; ++index) {
     fence.op.index = LogIndex(index);
-    storm.checkers.on_power_order(storm.host(1), fence);
+    storm.checkers.on_power_request(storm.host(1), fence);
   }
   CHECK(storm.rule() == "S6");
 }
@@ -257,43 +259,43 @@ TEST_CASE("checkers: S7 catches a daemon whose epoch goes back") {
   Bench bench;
   bench.checkers.on_applied(NodeId(1), 1, state);
   state.position.epoch = Epoch(4);
-  bench.checkers.on_applied(NodeId(1), 2, state);  // another run of it, after its disk lost a tail
+  bench.checkers.on_applied(NodeId(1), 2, state);  // a new process, after log truncation
   CHECK(bench.rule().empty());
   state.position.epoch = Epoch(3);
   bench.checkers.on_applied(NodeId(1), 2, state);
   CHECK(bench.rule() == "S7");
 }
 
-TEST_CASE("checkers: L2 sees a client whom a living daemon never answers") {
+TEST_CASE("checkers: L2 catches a client that gets no reply from a running daemon") {
   SimCluster cluster(SimOptions{});
-  REQUIRE(cluster.found() == "");
-  const ClientId client = cluster.send(NodeId(1), VmCommand{"vm1", VmOrderKind::restart, true});
+  REQUIRE(cluster.bootstrap() == "");
+  const ClientId client = cluster.send(NodeId(1), VmCommand{"vm1", VmCommandKind::restart, true});
   CHECK_FALSE(cluster.unanswered().empty());
   cluster.run_for(std::chrono::minutes(1));
   CHECK(cluster.unanswered().empty());
   REQUIRE(cluster.reply_to(client) != nullptr);
   CHECK(cluster.reply_to(client)->code == ReplyCode::done);
-  cluster.send(NodeId(2), VmCommand{"vm1", VmOrderKind::restart, true});
+  cluster.send(NodeId(2), VmCommand{"vm1", VmCommandKind::restart, true});
   cluster.node(2).kill_daemon();
   CHECK(cluster.unanswered().empty());
 }
 
-TEST_CASE("checkers: L2 sees a VM that waits, and nobody is told why") {
+TEST_CASE("checkers: L2 catches a pending VM without a reason") {
   Bench bench;
   VmReport report;
-  report.state = "waiting";
-  report.reason = "no node can take it";
+  report.state = VmStatus::pending;
+  report.reason = NoticeType<0>{{"some_reason"}}();
   bench.checkers.on_report(vm_id(1), report);
-  report.state = "running";  // it has just crashed
-  report.reason.clear();
+  report.state = VmStatus::running;  // it has just crashed
+  report.reason.reset();
   bench.checkers.on_report(vm_id(1), report);
   CHECK(bench.rule().empty());
-  report.state = "waiting";
+  report.state = VmStatus::pending;
   bench.checkers.on_report(vm_id(1), report);
   CHECK(bench.rule() == "L2");
 }
 
-TEST_CASE("checkers: S5 catches another entry, and another state, at the same position") {
+TEST_CASE("checkers: S5 catches a different entry or state at the same position") {
   ClusterState state;
   state.position = Position{Epoch(1), Epoch(1), LogIndex(64), Digest(77)};
   Bench bench;
@@ -326,11 +328,11 @@ TEST_CASE("checkers: L3 catches a log that grows as fast as the ring turns") {
   CHECK(rule_at(std::chrono::milliseconds(1)) == "L3");
 }
 
-TEST_CASE("checkers: L1 sees a VM that should run and does not, and one that should not") {
+TEST_CASE("checkers: L1 catches a VM that should run and does not") {
   SimCluster cluster(SimOptions{});
-  REQUIRE(cluster.found() == "");
+  REQUIRE(cluster.bootstrap() == "");
   REQUIRE(cluster.unsettled().empty());
-  // Behind the back of daemons that cannot see it.
+  // Remove the domain without notifying the daemons.
   SimHost& host = cluster.env().world.host(cluster.active_on(1).front());
   cluster.env().world.domain_gone(host, vm_id(1));
   CHECK_FALSE(cluster.unsettled().empty());
@@ -338,9 +340,9 @@ TEST_CASE("checkers: L1 sees a VM that should run and does not, and one that sho
   CHECK(cluster.unsettled().empty());
 }
 
-TEST_CASE("checkers: L3 counts what happens to a cluster that is left alone") {
+TEST_CASE("checkers: L3 counts no activity in an idle cluster, and counts a restart") {
   SimCluster cluster(SimOptions{});
-  REQUIRE(cluster.found() == "");
+  REQUIRE(cluster.bootstrap() == "");
   const Activity before = cluster.checkers().activity();
   cluster.run_for(std::chrono::minutes(2));
   CHECK(cluster.checkers().activity() == before);
@@ -349,15 +351,15 @@ TEST_CASE("checkers: L3 counts what happens to a cluster that is left alone") {
   CHECK_FALSE(cluster.checkers().activity() == before);
 }
 
-TEST_CASE("what was decided after a disarm is a violation, what was decided before is not") {
+TEST_CASE("checkers: R28 catches only the operations that were decided after a disarm") {
   Bench bench;
-  bench.state.armed = false;
-  bench.state.disarm.index = LogIndex(7);
+  bench.state.disarm = Disarm{};
+  bench.state.disarm->index = LogIndex(7);
   CHECK(bench.start_on(1, 7).empty());
   CHECK(bench.start_on(1, 8) == "R28");
 }
 
-TEST_CASE("simulator: one seed gives one run, another seed another") {
+TEST_CASE("simulator: equal seeds give equal runs, and different seeds differ") {
   RunOptions options;
   options.seed = 7;
   options.duration = std::chrono::minutes(2);
@@ -369,3 +371,5 @@ TEST_CASE("simulator: one seed gives one run, another seed another") {
   options.seed = 8;
   CHECK(run_seed(options).fingerprint != first.fingerprint);
 }
+
+}  // namespace checkers_test

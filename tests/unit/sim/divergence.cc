@@ -1,8 +1,10 @@
-// R29: a replica that differs from the others finds out, stops, and starts over with their state.
+// R29: a replica that diverges detects it, exits, and rejoins with the state of the others.
 #include <algorithm>
 #include <catch2/catch.hpp>
 
 #include "tests/sim/cluster.h"
+
+namespace divergence_test {
 
 using namespace clusterd;
 using namespace clusterd::sim;
@@ -11,20 +13,20 @@ using std::chrono::seconds;
 
 namespace {
 
-std::string reason_of_vm1(SimCluster& cluster, std::uint32_t node) {
+std::optional<Notice> reason_of_vm1(SimCluster& cluster, std::uint32_t node) {
   return cluster.node(node).state().vms.begin()->second.failures.reason;
 }
 
-// Enough entries for the next common position.
+// Appends enough entries to reach the next digest comparison.
 void pass_time(SimCluster& cluster) {
   for (int i = 0; i < 80; ++i) {
     ApplyConfiguration apply;
     apply.base = cluster.node(2).state().config.version;
-    cluster.ask(NodeId(2), apply);
+    cluster.request(NodeId(2), apply);
   }
 }
 
-bool was_set_aside(const ClusterState& state, NodeId node) {
+bool was_demoted(const ClusterState& state, NodeId node) {
   return std::any_of(state.history.begin(), state.history.end(), [&](const auto& event) {
     return event.second.kind == EventKind::node_demoted && event.second.node == node;
   });
@@ -32,13 +34,13 @@ bool was_set_aside(const ClusterState& state, NodeId node) {
 
 }  // namespace
 
-TEST_CASE("divergence: the one that differs starts over, be it the coordinator or not") {
+TEST_CASE("divergence: a diverged replica rejoins, whether or not it is the coordinator") {
   const std::uint32_t odd = GENERATE(1U, 3U);
   SimOptions options;
   options.nodes = 3;
   options.vms = 2;
   SimCluster cluster(options);
-  REQUIRE(cluster.found().empty());
+  REQUIRE(cluster.bootstrap().empty());
   REQUIRE(cluster.settle(minutes(2)));
   cluster.node(odd).flip_bit();
   REQUIRE(reason_of_vm1(cluster, odd) != reason_of_vm1(cluster, 2));
@@ -47,17 +49,17 @@ TEST_CASE("divergence: the one that differs starts over, be it the coordinator o
   REQUIRE(cluster.settle(minutes(2)));
   CHECK_FALSE(cluster.violated());
   CHECK(reason_of_vm1(cluster, odd) == reason_of_vm1(cluster, 2));
-  CHECK(was_set_aside(cluster.node(2).state(), NodeId(odd)));
+  CHECK(was_demoted(cluster.node(2).state(), NodeId(odd)));
   CHECK(cluster.all_run());
 }
 
-TEST_CASE("divergence: of two, the second one starts over") {
+TEST_CASE("divergence: in a two-node cluster, the second node rejoins") {
   SimOptions options;
   options.nodes = 2;
   options.backups = 0;
   options.vms = 2;
   SimCluster cluster(options);
-  REQUIRE(cluster.found().empty());
+  REQUIRE(cluster.bootstrap().empty());
   REQUIRE(cluster.settle(minutes(2)));
   cluster.node(2).flip_bit();
   pass_time(cluster);
@@ -66,3 +68,5 @@ TEST_CASE("divergence: of two, the second one starts over") {
   CHECK_FALSE(cluster.violated());
   CHECK(reason_of_vm1(cluster, 1) == reason_of_vm1(cluster, 2));
 }
+
+}  // namespace divergence_test

@@ -1,4 +1,4 @@
-// Recordings of whole clusters: replay gives the same effects, and notices when it does not.
+// Replays recordings of simulated clusters, and checks that differences are detected.
 #include "tests/sim/replay.h"
 
 #include <algorithm>
@@ -7,6 +7,8 @@
 #include "clusterd/codec/recording.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/run.h"
+
+namespace replay_test {
 
 using namespace clusterd;
 using namespace clusterd::sim;
@@ -30,18 +32,18 @@ std::vector<RecordedFile> files_of(const std::vector<std::string>& segments) {
   return files;
 }
 
-// n1 runs VMs and loses its power; what n2 recorded of it.
+// Returns n2's recording of a failover after n1 has lost power.
 std::vector<RecordedFile> failover() {
   SimCluster cluster(recorded());
-  REQUIRE(cluster.found().empty());
+  REQUIRE(cluster.bootstrap().empty());
   cluster.power_cut(1);
   REQUIRE(cluster.run_until([&] { return cluster.all_run(); }, minutes(2)));
   return files_of(cluster.node(2).recording().segments());
 }
 
-std::string told_of(const std::vector<RecordedFile>& files, ReplayOptions options) {
+std::string timeline_of(const std::vector<RecordedFile>& files, ReplayOptions options) {
   std::string text;
-  options.say = [&](const std::string& line) { text += line + "\n"; };
+  options.print = [&](const std::string& line) { text += line + "\n"; };
   const Replayed done = replay(files, options);
   CHECK(done.problem.empty());
   return text;
@@ -49,7 +51,7 @@ std::string told_of(const std::vector<RecordedFile>& files, ReplayOptions option
 
 }  // namespace
 
-TEST_CASE("replay: daemons under faults, bit for bit; a recorded run is the same run") {
+TEST_CASE("replay: recording does not change a run, and its replay is identical") {
   RunOptions options;
   options.seed = GENERATE(3U, 4U, 5U);
   options.duration = minutes(2);
@@ -69,17 +71,17 @@ TEST_CASE("replay: daemons under faults, bit for bit; a recorded run is the same
   CHECK(steps > 1000);
 }
 
-TEST_CASE("replay: tells what was decided, and why") {
-  const std::string text = told_of(failover(), {});
-  const auto tells = [&](const char* what) {
+TEST_CASE("replay: the timeline shows the decisions and their reasons") {
+  const std::string text = timeline_of(failover(), {});
+  const auto contains = [&](const char* what) {
     INFO(what);
     CHECK(text.find(what) != std::string::npos);
   };
-  tells("the view is n2 n3, the ring n2 n3, quorate -> says Hello");
-  tells("all inputs are handled -> says fence n1, done by");
-  tells("history: n1 is proven dead");
-  tells("-> says start vm1 on n");
-  tells("vm1 not on n1: ");
+  contains("new view n2 n3, ring n2 n3, quorate -> sends Hello");
+  contains("inputs drained -> sends fence n1, executor");
+  contains("history node_confirmed_dead: n1");
+  contains("-> sends start vm1 on n");
+  contains("vm1 not on n1: ");
 }
 
 TEST_CASE("replay: any segment alone can be replayed") {
@@ -93,7 +95,7 @@ TEST_CASE("replay: any segment alone can be replayed") {
   }
 }
 
-TEST_CASE("replay: a segment that is missing is told, and the rest replayed") {
+TEST_CASE("replay: a missing segment causes a warning, and the rest is replayed") {
   auto files = failover();
   REQUIRE(files.size() > 2);
   files.erase(files.begin() + 1);
@@ -103,7 +105,7 @@ TEST_CASE("replay: a segment that is missing is told, and the rest replayed") {
   CHECK(done.warnings[0] == "steps are missing before 3");
 }
 
-TEST_CASE("replay: a cut is a recording of its own, equal again") {
+TEST_CASE("replay: an extracted range of steps is a valid recording") {
   const auto files = failover();
   const std::uint64_t steps = replay(files, {}).steps;
   ReplayOptions options;
@@ -119,13 +121,13 @@ TEST_CASE("replay: a cut is a recording of its own, equal again") {
 
 TEST_CASE("replay: a bit that flipped in the daemon's memory shows as a difference") {
   SimCluster cluster(recorded());
-  REQUIRE(cluster.found().empty());
+  REQUIRE(cluster.bootstrap().empty());
   cluster.node(2).flip_bit();
-  // Enough entries for the next common position: there it finds out, and exits.
+  // Append enough entries to reach the next digest comparison, at which n2 exits.
   for (int i = 0; i < 80; ++i) {
     ApplyConfiguration apply;
     apply.base = cluster.node(3).state().config.version;
-    cluster.ask(NodeId(3), apply);
+    cluster.request(NodeId(3), apply);
   }
   const auto files = files_of(cluster.node(2).recording().segments());
   const Replayed done = replay(files, {});
@@ -134,32 +136,32 @@ TEST_CASE("replay: a bit that flipped in the daemon's memory shows as a differen
   CHECK(replay(files_of(cluster.node(3).recording().segments()), {}).equal());
 }
 
-TEST_CASE("replay: other effects than those recorded are told with their step") {
+TEST_CASE("replay: each step with different effects is reported") {
   const auto files = failover();
   const auto longest = std::max_element(
       files.begin(), files.end(),
       [](const auto& a, const auto& b) { return a.bytes.size() < b.bytes.size(); });
   const auto parsed = parse_segment(longest->bytes);
   const auto& segment = std::get<Segment>(parsed);
-  // The same again, with the digest of one step's effects changed and one left out.
+  // Copy the segment, omitting the effects of one step and changing the digest of another.
   SegmentWriter writer;
   std::string forged = writer.begin(segment.head);
   std::size_t with_effects = 0;
   for (const RecordedStep& step : segment.steps) {
-    forged += writer.add(step.told);
-    if (!step.did) continue;
+    forged += writer.add(step.input);
+    if (!step.effects) continue;
     ++with_effects;
     if (with_effects == 1) continue;
-    forged += writer.add(Did{with_effects == 2 ? step.did->next() : *step.did});
+    forged += writer.add(RecordedEffects{with_effects == 2 ? step.effects->next() : *step.effects});
   }
   REQUIRE(with_effects > 2);
   const Replayed done = replay({{"forged", forged}}, {});
   REQUIRE(done.differences.size() == 2);
-  CHECK(done.differences[0].find("recorded are no effects, here: ") != std::string::npos);
-  CHECK(done.differences[1].find("recorded are other effects, here: ") != std::string::npos);
+  CHECK(done.differences[0].find("has no effects") != std::string::npos);
+  CHECK(done.differences[1].find("has other effects") != std::string::npos);
 }
 
-TEST_CASE("replay: another version is a warning, a checkpoint that it cannot read an error") {
+TEST_CASE("replay: another version is a warning, and an unreadable checkpoint is an error") {
   auto files = failover();
   const auto parsed = parse_segment(files[0].bytes);
   RecordingHead head = std::get<Segment>(parsed).head;
@@ -170,16 +172,18 @@ TEST_CASE("replay: another version is a warning, a checkpoint that it cannot rea
   REQUIRE(other.warnings.size() == 1);
   CHECK(other.warnings[0].starts_with("file was recorded by version 9.9.9, this is "));
   head.checkpoint = "something else";
-  const Replayed strange = replay({{"file", writer.begin(head)}}, {});
-  CHECK(strange.problem ==
+  const Replayed newcomer_ids = replay({{"file", writer.begin(head)}}, {});
+  CHECK(newcomer_ids.problem ==
         "file: this version does not understand the checkpoint of version 9.9.9");
 }
 
-TEST_CASE("replay: a torn tail is left out") {
+TEST_CASE("replay: an incomplete last record is ignored") {
   auto files = failover();
   files.back().bytes.resize(files.back().bytes.size() - 5);
   const Replayed done = replay(files, {});
   CHECK(done.equal());
   REQUIRE(done.warnings.size() == 1);
-  CHECK(done.warnings[0].find("torn") != std::string::npos);
+  CHECK(done.warnings[0].find("incomplete") != std::string::npos);
 }
+
+}  // namespace replay_test

@@ -1,0 +1,391 @@
+#include "tests/sim/describe.h"
+
+#include <fmt/core.h>
+
+#include <array>
+
+#include "clusterd/model/api/names.h"
+#include "clusterd/model/node_name.h"
+#include "clusterd/notices/render.h"
+
+namespace clusterd::sim {
+namespace {
+
+template <class Enum, std::size_t N>
+const char* label_from(const std::array<const char*, N>& names, Enum value) {
+  static_assert(N == static_cast<std::size_t>(enum_last(Enum{})) + 1);
+  return names[static_cast<std::size_t>(value)];
+}
+
+const char* label(StoreCondition value) {
+  return label_from(std::array{"blank", "intact", "lost"}, value);
+}
+const char* label(Outcome value) {
+  return label_from(std::array{"done", "failed without effect", "unknown"}, value);
+}
+const char* label(DomainState value) {
+  return label_from(std::array{"absent", "running", "paused", "paused by an I/O error",
+                               "paused for migration", "shutting down", "crashed", "unknown"},
+                    value);
+}
+const char* label(StopCause value) {
+  return label_from(std::array{"", ": the guest shut down", ": destroyed", ": the guest crashed",
+                               ": QEMU died", ": migrated"},
+                    value);
+}
+const char* label(Cause value) {
+  return label_from(std::array{"desired", "restart in place", "relocation", "node lost",
+                               "restart command", "preempted", "unhealthy", "node drained",
+                               "migrate command", "failback", "I/O error", "balancing"},
+                    value);
+}
+const char* label(PowerOpKind value) {
+  return label_from(std::array{"fence", "query power of", "power on"}, value);
+}
+const char* label(VmCommandKind value) {
+  return label_from(std::array{"start", "stop", "restart", "manage", "unmanage", "migrate",
+                               "migrate-cancel", "release"},
+                    value);
+}
+const char* label(ClusterCommandKind value) {
+  return label_from(std::array{"disarm", "arm", "shutdown", "start"}, value);
+}
+const char* label(NodeCommandKind value) {
+  return label_from(std::array{"fence", "confirm-dead", "cancel-fence", "drain", "undrain"}, value);
+}
+
+std::string because(const std::string& text) {
+  return text.empty() ? "" : ": " + text;
+}
+
+class Describer {
+ public:
+  explicit Describer(const ClusterState& state) : state_(state) {}
+
+  // ---- messages --------------------------------------------------------------------------------
+  std::string operator()(const Hello& b) const {
+    return fmt::format("Hello, state {} at {}.{}{}", label(b.condition), b.position.epoch.value,
+                       b.position.index.value,
+                       b.continuously_quorate ? ", continuously quorate" : "");
+  }
+  std::string operator()(const Ack& b) const {
+    return fmt::format("Ack of {}, durable {}", b.applied.value, b.durable.value);
+  }
+  std::string operator()(const Snapshot& b) const { return fmt::format("Snapshot {}", b.mark); }
+  std::string operator()(const InstallView& b) const {
+    std::string text = fmt::format("InstallView of epoch {}:", b.epoch.value);
+    for (const auto& [id, member] : b.members) {
+      text += " " + node(id) + (member.phase == MemberPhase::synced ? "" : " (joining)");
+    }
+    return text + (b.bootstrap ? ", creates " + b.bootstrap->name : "");
+  }
+  std::string operator()(const Leave&) const { return "Leave"; }
+  std::string operator()(const SnapshotBarrier& b) const {
+    return fmt::format("SnapshotBarrier {}", b.mark);
+  }
+  std::string operator()(const Synced& b) const {
+    return fmt::format("Synced at {}", b.index.value);
+  }
+  std::string operator()(const Demote& b) const {
+    return "Demote " + node(b.node) + because(render(b.reason));
+  }
+  std::string operator()(const CommitView&) const { return "CommitView"; }
+  std::string operator()(const Tick&) const { return "Tick"; }
+  std::string operator()(const ReportVm& b) const {
+    return fmt::format("ReportVm: {} is {}{}{}{}{}", vm(b.vm), label(b.state), label(b.cause),
+                       b.agent ? ", guest agent up" : "",
+                       b.health == Health::none ? "" : fmt::format(", {}", name_of(b.health)),
+                       because(render(b.health_reason)));
+  }
+  std::string operator()(const InventoryDone& b) const {
+    return "InventoryDone" + because(b.facts.problem);
+  }
+  std::string operator()(const StartVm& b) const {
+    return fmt::format("start {} on {} ({})", vm(b.vm), node(b.on.node), label(b.cause));
+  }
+  std::string operator()(const StopVm& b) const {
+    return fmt::format("stop {} on {} ({})", vm(b.vm), node(b.on.node), label(b.cause));
+  }
+  std::string operator()(const MigrateVm& b) const {
+    return fmt::format("migrate {} from {} to {} ({})", vm(b.vm), node(b.from.node),
+                       node(b.to.node), label(b.cause));
+  }
+  std::string operator()(const AdmitVm& b) const { return "AdmitVm " + vm(b.vm); }
+  std::string operator()(const OperatePower& b) const {
+    return fmt::format("{} {}, executor {}", label(b.kind), node(b.target.node), node(b.executor));
+  }
+  std::string operator()(const VmOperationResult& b) const {
+    return fmt::format("result of operation {} on {}: {}, {}{}{}", b.op.str(), vm(b.vm),
+                       label(b.outcome), label(b.state), because(render(b.reason)),
+                       because(b.detail));
+  }
+  std::string operator()(const PowerOperationResult& b) const {
+    return fmt::format("result of power operation {} on {}: {}{}{}", b.op.str(), node(b.target),
+                       label(b.outcome), statuses(b.statuses), because(b.detail));
+  }
+  std::string operator()(const ChangeConfiguration& b) const {
+    return fmt::format("change of configuration {}: {} VMs, {} nodes, {} deleted", b.base.value,
+                       b.upsert.vms.size(), b.upsert.nodes.size(),
+                       b.delete_vms.size() + b.delete_nodes.size());
+  }
+  std::string operator()(const VmCommandEntry& b) const {
+    return fmt::format("command: {} {}", label(b.kind), vm(b.vm));
+  }
+  std::string operator()(const NodeCommandEntry& b) const {
+    return fmt::format("command: {} {}", label(b.kind), node(b.host.node));
+  }
+  std::string operator()(const ClusterCommandEntry& b) const {
+    return fmt::format("command: {}{}", label(b.kind), because(b.reason));
+  }
+  std::string operator()(const AcceptState& b) const {
+    return "accept the state of " + node(b.node);
+  }
+  std::string operator()(const NotifyFenced& b) const {
+    return "NotifyFenced " + node(b.host.node);
+  }
+  std::string operator()(const Ping& b) const { return fmt::format("Ping {}", b.sent); }
+  std::string operator()(const CopyProgress& b) const {
+    return fmt::format("migration of {}: {} of {} bytes remaining", vm(b.vm), b.left, b.total);
+  }
+  std::string operator()(const ReportWatchdog& b) const {
+    return fmt::format("ReportWatchdog: {}{}", b.status.armed ? "armed" : "not armed",
+                       because(render(b.status.problem)));
+  }
+  std::string operator()(const ReportStorage& b) const {
+    std::string text = "ReportStorage:";
+    for (const auto& [name, status] : b.storages) {
+      text += " " + name + (status.lost ? " is lost" : "") + because(status.problem);
+      for (const auto& [id, peer] : status.alive) text += ", " + node(id) + " is alive";
+      for (const NodeId id : status.unseen) text += ", " + node(id) + " has no heartbeat";
+    }
+    return text;
+  }
+  std::string operator()(const WatchdogExpired& b) const {
+    return "WatchdogExpired for " + node(b.host.node) + (b.agreed ? ", agreed" : "");
+  }
+  std::string operator()(const FoundOff& b) const { return "FoundOff " + node(b.target.node); }
+
+  // ---- events ----------------------------------------------------------------------------------
+  std::string operator()(const ViewChanged& e) const {
+    std::string text = "new view";
+    for (const GroupMember& member : e.members) text += " " + node(member.node);
+    text += ", ring";
+    for (const NodeId id : e.ring) text += " " + node(id);
+    return text + (e.quorum.quorate ? ", quorate" : ", not quorate");
+  }
+  std::string operator()(const PeersSilent& e) const {
+    std::string text = "all links are down to";
+    for (const NodeId id : e.silent) text += " " + node(id);
+    return e.silent.empty() ? "all nodes are reachable" : text;
+  }
+  std::string operator()(const QuorumChanged& e) const {
+    return e.quorum.quorate ? "Corosync is quorate" : "Corosync is not quorate";
+  }
+  std::string operator()(const Delivered& e) const {
+    return "from " + node(e.sender.node) + ": " + std::visit(*this, e.message.body);
+  }
+  std::string operator()(const InputsDrained&) const { return "inputs drained"; }
+  std::string operator()(const StoreSynced& e) const {
+    return e.ok ? fmt::format("durable up to {}", e.upto.value)
+                : "the store failed" + because(e.problem);
+  }
+  std::string operator()(const SnapshotArrived& e) const {
+    return fmt::format("snapshot {} arrived", e.mark);
+  }
+  std::string operator()(const DomainChanged& e) const {
+    return "libvirt: " + vm(e.vm) + " changed" + label(e.cause);
+  }
+  std::string operator()(const DomainQueried& e) const {
+    if (!e.found) return fmt::format("query {} for {} timed out", e.query_id, vm(e.vm));
+    return fmt::format("query {}: {} is {}", e.query_id, vm(e.vm), label(e.found->state));
+  }
+  std::string operator()(const DomainsListed& e) const {
+    std::string text = fmt::format("query {}: domain list{}", e.query_id, e.ok ? "" : " failed");
+    for (const DomainObservation& domain : e.domains) {
+      text += fmt::format(", {} {}", vm(domain.vm), label(domain.state));
+    }
+    return text;
+  }
+  std::string operator()(const VmOperationEnded& e) const {
+    return fmt::format("operation {} on {} ended: {}{}", e.op.str(), vm(e.vm), label(e.outcome),
+                       because(e.detail));
+  }
+  std::string operator()(const HypervisorConnection& e) const {
+    return e.up ? "libvirt is connected" : "libvirt is disconnected" + because(e.problem);
+  }
+  std::string operator()(const PowerOperationEnded& e) const {
+    return fmt::format("power operation {} on {} ended: {}{}{}", e.op.str(), node(e.target),
+                       label(e.outcome), statuses(e.statuses), because(e.detail));
+  }
+  std::string operator()(const FenceTestEnded& e) const {
+    return e.ok ? "the fence test passed" : "the fence test failed";
+  }
+  std::string operator()(const ClientRequest& e) const {
+    return "request from " + e.user + ": " +
+           std::visit([this](const auto& one) { return this->request(one); }, e.request);
+  }
+  std::string operator()(const ClientGone& e) const {
+    return fmt::format("client {} disconnected", e.client.value);
+  }
+  std::string operator()(const StopRequested&) const { return "daemon stop requested"; }
+  std::string operator()(const MessageRejected& e) const {
+    return "a message from " + node(e.sender) + " was rejected" + because(e.reason);
+  }
+  std::string operator()(const GuestChecked& e) const {
+    static constexpr std::array kOutcomes = {"passed", "failed", "failed, but the guest is active",
+                                             "was not run"};
+    return fmt::format("check \"{}\" of {} {}{}", e.check, vm(e.vm),
+                       label_from(kOutcomes, e.outcome), because(e.detail));
+  }
+  std::string operator()(const GuestRepaired& e) const {
+    return "the repair of " + vm(e.vm) + (e.ok ? " succeeded" : " failed") + because(e.detail);
+  }
+  std::string operator()(const GuestRebooted& e) const {
+    return "the guest of " + vm(e.vm) + " rebooted" + because(e.reason);
+  }
+  std::string operator()(const GuestResumed& e) const {
+    return "the attempt to resume " + vm(e.vm) + " ended";
+  }
+  std::string operator()(const WatchdogChanged& e) const {
+    return fmt::format("the watchdog is {}{}", e.open ? "open" : "closed", because(e.problem));
+  }
+  std::string operator()(const StorageObserved& e) const {
+    std::string text = "storage " + e.storage + (e.lost ? " is lost" : "") + because(e.problem);
+    for (const auto& [id, peer] : e.peers) {
+      text += ", " + node(id) + (peer.writing ? " is writing" : " is not writing");
+    }
+    return text;
+  }
+
+  // ---- effects ---------------------------------------------------------------------------------
+  std::string operator()(const Multicast& e) const {
+    return "sends " + std::visit(*this, e.message.body);
+  }
+  std::string operator()(const AppendToLog&) const { return "appends the entry to the log"; }
+  std::string operator()(const SyncLog& e) const {
+    return fmt::format("syncs the log to {}", e.upto.value);
+  }
+  std::string operator()(const InstallState& e) const {
+    return fmt::format("installs the state at {}", e.upto.value);
+  }
+  std::string operator()(const MoveStateAside&) const { return "moves its state aside"; }
+  std::string operator()(const SendSnapshot& e) const {
+    return fmt::format("sends the state for snapshot {}", e.mark);
+  }
+  std::string operator()(const Protect& e) const { return "protects " + vm(e.vm); }
+  std::string operator()(const DispatchStart& e) const {
+    return fmt::format("STARTS {} (operation {})", e.name, e.op.str());
+  }
+  std::string operator()(const DispatchStop& e) const {
+    return fmt::format("STOPS {} (operation {})", vm(e.vm), e.op.str());
+  }
+  std::string operator()(const RevokeAndQuery& e) const {
+    return fmt::format("revokes operation {} on {} (query {})", e.op.str(), vm(e.vm), e.query_id);
+  }
+  std::string operator()(const QueryDomain& e) const {
+    return fmt::format("queries {} (query {})", vm(e.vm), e.query_id);
+  }
+  std::string operator()(const ListDomains& e) const {
+    return fmt::format("lists all domains (query {})", e.query_id);
+  }
+  std::string operator()(const DispatchPower& e) const {
+    static constexpr std::array kActions = {"FENCES", "QUERIES THE POWER OF", "POWERS ON"};
+    return fmt::format("{} {} (operation {})", label_from(kActions, e.kind), e.target_name,
+                       e.op.str());
+  }
+  std::string operator()(const ResumeGuest& e) const { return "tries to resume " + vm(e.vm); }
+  std::string operator()(const DispatchMigration& e) const {
+    return "migrates " + vm(e.vm) + " to " + node(e.target);
+  }
+  std::string operator()(const CancelMigration& e) const {
+    return "cancels the migration of " + vm(e.vm);
+  }
+  std::string operator()(const AdmitMigration& e) const {
+    return "admits the incoming migration of " + vm(e.vm);
+  }
+  std::string operator()(const FinishMigration& e) const {
+    return "finishes the migration of " + vm(e.vm);
+  }
+  std::string operator()(const CancelPower& e) const { return "cancels operation " + e.op.str(); }
+  std::string operator()(const RunFenceTest&) const { return "tests the fence devices"; }
+  std::string operator()(const Reply& e) const {
+    return fmt::format("replies to client {}: {}", e.client.value, describe_reply(e.reply));
+  }
+  std::string operator()(const Exit& e) const {
+    return fmt::format("EXITS with {}: {}", e.code, describe_notice(e.reason));
+  }
+  std::string operator()(const LogLine& e) const { return "logs " + describe_notice(e.notice); }
+  std::string operator()(const WatchGuest& e) const {
+    return fmt::format("starts the checks of {} ({})", e.name, e.watch);
+  }
+  std::string operator()(const UnwatchGuest& e) const { return "stops the checks of " + vm(e.vm); }
+  std::string operator()(const ExcludeFromProbes&) const {
+    return "excludes the nodes and fence devices from probes";
+  }
+  std::string operator()(const RepairGuest& e) const { return "REPAIRS the guest of " + vm(e.vm); }
+  std::string operator()(const RenewWatchdog& e) const {
+    return fmt::format("renews the watchdog lease until {}", e.until.time_since_epoch().count());
+  }
+  std::string operator()(const CloseWatchdog&) const { return "closes the watchdog"; }
+  std::string operator()(const ConfigureHeartbeat& e) const {
+    std::string text = "writes heartbeats on";
+    for (const auto& [name, storage] : e.storages) text += " " + name;
+    return e.storages.empty() ? "writes no heartbeats" : text;
+  }
+
+ private:
+  std::string node(NodeId id) const { return node_name(state_, id); }
+  std::string vm(const VmId& id) const {
+    const auto found = state_.vms.find(id);
+    return found == state_.vms.end() ? "VM " + id.str() : found->second.name;
+  }
+  static std::string statuses(const std::map<std::string, Power>& all) {
+    std::string text;
+    for (const auto& [device, power] : all) text += fmt::format(", {} {}", device, name_of(power));
+    return text;
+  }
+  std::string request(const VmCommand& r) const { return label(r.kind) + (" " + r.name); }
+  std::string request(const NodeCommand& r) const { return label(r.kind) + (" " + r.name); }
+  std::string request(const ApplyConfiguration& r) const { return (*this)(change_of(r)); }
+  std::string request(const InitCluster& r) const { return "init " + r.name; }
+  std::string request(const RecoverCluster& r) const { return "accept the state of " + r.node; }
+  std::string request(const ClusterCommand& r) const { return label(r.kind) + because(r.reason); }
+  std::string request(const TestFencing& r) const { return "fence-test " + r.node; }
+  std::string request(const DescribeDomain& r) const { return "describe domain " + r.name; }
+  std::string request(const ExportConfiguration&) const { return "export the configuration"; }
+  std::string request(const GetDiagnostics& r) const { return "diagnostics of " + r.vm; }
+  template <class ReadRequest>
+  std::string request(const ReadRequest&) const {
+    return "read";
+  }
+
+  const ClusterState& state_;
+};
+
+}  // namespace
+
+std::string describe_event(const Event& event, const ClusterState& state) {
+  return std::visit(Describer(state), event);
+}
+
+std::string describe_effect(const Effect& effect, const ClusterState& state) {
+  return std::visit(Describer(state), effect);
+}
+
+std::string describe_notice(const Notice& notice) {
+  return fmt::format("{}: {}", notice.code(), render(notice));
+}
+
+const char* reply_code_name(ReplyCode code) {
+  return label_from(std::array{"done", "rejected", "usage", "unavailable", "unknown"}, code);
+}
+
+std::string describe_reply(const ControlReply& reply) {
+  std::string text = reply_code_name(reply.code);
+  for (const Notice& notice : reply.notices) {
+    text += (&notice == &reply.notices.front() ? " " : "; ") + describe_notice(notice);
+  }
+  return text;
+}
+
+}  // namespace clusterd::sim
