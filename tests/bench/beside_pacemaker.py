@@ -1,22 +1,19 @@
 #!/usr/bin/python3
-"""Watching, moving and restarting VMs beside a real Pacemaker: same nodes, guests and minutes.
+"""Compares clusterd with a running Pacemaker cluster, using the same lab nodes and guests.
 
   sudo tests/bench/beside_pacemaker.py [--failover] [--monitor] [--migrate] [--vms 30] [--runs 3]
 
---failover: a host with three guests loses its power, --runs times in turn under clusterd and under
-Pacemaker, each time in a fresh lab, with the same fence device and the same Corosync. Printed is
-the time from the new ring until libvirt of a survivor lists the first and the last of them.
+--failover: A node with three VMs loses power, --runs times for each cluster manager, each time in a
+new lab. Prints the time from the new ring until the first and the last VM are active elsewhere.
 
---monitor: --vms guests run on one host of three. Every 10 s each is asked for its agent and its web
-page, by clusterd, then by Pacemaker's VirtualDomain with a script that does the same. A
-VirtualDomain that only asks libvirt for the domain is measured, too. Printed is the processor time
-on that host.
+--monitor: One of three nodes runs --vms guests, whose guest agents and web servers are checked
+every 10 s. Pacemaker is also measured with a monitor that only queries the domain state. Prints the
+processor time on that node.
 
---migrate: three guests leave their host alive, two at a time, --runs times in turn by `clusterctl
-node drain` and by a Pacemaker whose node becomes standby, in two labs side by side. Printed is the
-time from the command until all run elsewhere and none is left, as /proc and libvirt tell.
+--migrate: Three VMs are live-migrated off a node, two at a time, alternately by `clusterctl node
+drain` and by Pacemaker's standby mode. Prints the time until all of them are running elsewhere.
 
-Without any: all. The packages of tests/bench/packages are installed. 20 minutes.
+By default all three run, which takes 20 minutes. Installs the packages in tests/bench/packages.
 """
 
 import argparse
@@ -42,7 +39,7 @@ from clusterlab.topology import DEFAULT_BIN  # noqa: E402
 from clusterlab.view import vms, wait_agents, wait_online  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 from clusterlab.witness_process import WitnessProcess  # noqa: E402
-from failover import fence_device_is_asked  # noqa: E402
+from failover import wait_fence_monitor  # noqa: E402
 from peers import pacemaker_lab  # noqa: E402
 from peers.measure import PeerError, install_peers  # noqa: E402
 
@@ -50,8 +47,8 @@ HOME = "n1"
 NODES = 3
 MOVING = 3
 WINDOW = 90.0  # seconds: nine monitors of each guest
-PATIENCE = 600.0
-# Many guests that boot at once on few cores must not break the ring.
+TIMEOUT = 600.0
+# The long token timeout keeps the ring stable while many guests boot on a few cores.
 TOKEN_MS = 3000
 FAILOVER_TOKEN_MS = 1000
 CLUSTERD = ("clusterd", "heartbeat", "watchdog")
@@ -67,30 +64,30 @@ def main():
         sys.exit(f"beside_pacemaker.py: {error}")
     capabilities.require(programs=pacemaker_lab.PROGRAMS)
     if not os.access(os.path.join(options.bin, "clusterd"), os.X_OK):
-        sys.exit(f"beside_pacemaker.py: there is no clusterd in {options.bin}: tests/run --build")
+        sys.exit(f"beside_pacemaker.py: clusterd is not in {options.bin}; run tests/run --build")
     every = not (options.failover or options.monitor or options.migrate)
     if options.failover or every:
         print_failovers(failovers(options))
     if options.monitor or every:
         print_costs(options)
     if options.migrate or every:
-        print_moves(moves(options))
+        print_drains(drains(options))
 
 
 def arguments():
     parser = argparse.ArgumentParser(description=__doc__,
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--failover", action="store_true", help="only how fast VMs run again")
-    parser.add_argument("--monitor", action="store_true", help="only the cost of watching")
-    parser.add_argument("--migrate", action="store_true", help="only how fast a host is empty")
-    parser.add_argument("--vms", type=int, default=30, help="guests that are watched (30)")
+    parser.add_argument("--failover", action="store_true", help="measure the failover time")
+    parser.add_argument("--monitor", action="store_true", help="measure the cost of monitoring")
+    parser.add_argument("--migrate", action="store_true", help="measure the drain time")
+    parser.add_argument("--vms", type=int, default=30, help="number of monitored VMs (default: 30)")
     parser.add_argument("--runs", type=int, default=3,
-                        help="failovers, and times that the host is emptied (3)")
+                        help="number of failovers and of drains (default: 3)")
     parser.add_argument("--bin", default=DEFAULT_BIN)
     return parser.parse_args()
 
 
-# --- the two labs -----------------------------------------------------------------------------
+# --- Labs ---
 
 
 @contextlib.contextmanager
@@ -100,7 +97,7 @@ def clusterd_lab(options, count, token_ms=TOKEN_MS, **declaration):
     try:
         cluster = Cluster.up(name, NODES, bin_directory=options.bin, token_ms=token_ms)
         cluster.wait_formed()
-        cluster.found(workers=[HOME], backup="n3", vms_per_node=count, **declaration)
+        cluster.initialize(workers=[HOME], backup="n3", vms_per_node=count, **declaration)
         wait_online(cluster)
         yield cluster
     finally:
@@ -117,35 +114,35 @@ def pacemaker_lab_with(count, token_ms=TOKEN_MS, **declaration):
         declarations.write(cluster.topology, folder, workers=[HOME], backup="n3",
                            vms_per_node=count, **declaration)
         pacemaker_lab.declare(cluster, guests(count), folder, home=HOME, lean=True)
-        wait_agents(cluster, {guest.name: HOME for guest in guests(count)}, PATIENCE)
+        wait_agents(cluster, {guest.name: HOME for guest in guests(count)}, TIMEOUT)
         yield cluster, folder
     finally:
         down(name)
 
 
 def guests(count):
-    """As declarations.plan_guests names them; only their names and addresses matter here."""
+    """Returns guests with the same names and addresses as declarations.plan_guests."""
     return [Guest(f"vm{number + 1}", number, "") for number in range(count)]
 
 
-# --- how fast VMs run again -------------------------------------------------------------------
+# --- Failover ---
 
 
 def failovers(options):
-    """Seconds from the new ring to the first and to the last VM, of each run, by who did it."""
+    """Returns {manager: [seconds from the new ring to the first and last VM, for each run]}."""
     rows = {"clusterd": [], "Pacemaker": []}
     home = {guest.name: HOME for guest in guests(MOVING)}
     for _ in range(options.runs):
         with clusterd_lab(options, MOVING, FAILOVER_TOKEN_MS,
-                          timers="{ calibration_interval: 10s }") as cluster:
-            wait_agents(cluster, home, PATIENCE)
-            fence_device_is_asked(cluster, HOME)
+                          timers="{ fence_monitor_interval: 10s }") as cluster:
+            wait_agents(cluster, home, TIMEOUT)
+            wait_fence_monitor(cluster, HOME)
             rows["clusterd"].append(power_is_lost(cluster))
         with pacemaker_lab_with(MOVING, FAILOVER_TOKEN_MS) as (cluster, _):
             pacemaker_lab.fence(cluster)
             rows["Pacemaker"].append(power_is_lost(cluster))
-        for who, runs in rows.items():
-            print(f"  {who}: {runs[-1][0]:.2f} s, {runs[-1][1]:.2f} s", file=sys.stderr)
+        for label, runs in rows.items():
+            print(f"  {label}: {runs[-1][0]:.2f} s, {runs[-1][1]:.2f} s", file=sys.stderr)
     return rows
 
 
@@ -157,25 +154,26 @@ def power_is_lost(cluster):
         def active():
             return {event["uuid"]: event["t"] for event in witness.events("active")
                     if event["node"] != HOME}
-        wait_until(lambda: len(active()) == MOVING, PATIENCE, "all guests run elsewhere")
+        wait_until(lambda: len(active()) == MOVING, TIMEOUT, "all guests run elsewhere")
         ring = ring_without(cluster.node("n3"), HOME, cut)
     witness.require_ok()
-    boot = time.time() - time.clock_gettime(time.CLOCK_BOOTTIME)  # the witness counts from there
+    # the origin of the witness's clock
+    boot = time.time() - time.clock_gettime(time.CLOCK_BOOTTIME)
     return [boot + when(active().values()) - ring.time for when in (min, max)]
 
 
 def print_failovers(rows):
-    print(f"a host with {MOVING} VMs loses its power; seconds from the new ring, medians:")
+    print(f"A node with {MOVING} VMs loses power; median seconds from the new ring:")
     own = None
-    for who, runs in rows.items():
+    for label, runs in rows.items():
         medians = [statistics.median(times) for times in zip(*runs)]
         own = own or medians
-        print(f"  {who:10} first VM {medians[0]:5.2f}  ratio {medians[0] / own[0]:4.1f}"
+        print(f"  {label:10} first VM {medians[0]:5.2f}  ratio {medians[0] / own[0]:4.1f}"
               f"   last VM {medians[1]:5.2f}  ratio {medians[1] / own[1]:4.1f}")
     print(flush=True)
 
 
-# --- the cost of watching ---------------------------------------------------------------------
+# --- Monitoring ---
 
 
 def costs_of_clusterd(options):
@@ -185,32 +183,32 @@ def costs_of_clusterd(options):
               for guest in guests(options.vms)}
     with clusterd_lab(options, options.vms, health=health) as cluster:
         def healthy():
-            told = vms(cluster, HOME)
-            return len(told) == options.vms and all(
-                vm["health"] == "healthy" and vm["node"] == HOME for vm in told.values())
-        wait_until(healthy, PATIENCE, f"all guests are healthy on {HOME}", 2.0)
-        yield "clusterd: agent and page", costs(cluster, CLUSTERD)
+            reported = vms(cluster, HOME)
+            return len(reported) == options.vms and all(
+                vm["health"] == "healthy" and vm["node"] == HOME for vm in reported.values())
+        wait_until(healthy, TIMEOUT, f"all guests are healthy on {HOME}", 2.0)
+        yield "clusterd: agent and HTTP", costs(cluster, CLUSTERD)
 
 
 def costs_of_pacemaker(options):
     with pacemaker_lab_with(options.vms) as (cluster, folder):
-        yield "Pacemaker: the domain alone", costs(cluster, PACEMAKER)
+        yield "Pacemaker: domain state only", costs(cluster, PACEMAKER)
         pacemaker_lab.declare_again(cluster, guests(options.vms), folder, home=HOME, lean=False)
-        yield "Pacemaker: agent and page", costs(cluster, PACEMAKER)
+        yield "Pacemaker: agent and HTTP", costs(cluster, PACEMAKER)
 
 
 def costs(cluster, managers):
-    """% of a core on HOME: the manager's, libvirtd's and Corosync's, with their children."""
-    asked = {"manager": managers, "libvirtd": ["libvirtd"], "corosync": ["corosync"]}
+    """Returns the percentage of a core that each group of services on HOME uses."""
+    groups = {"manager": managers, "libvirtd": ["libvirtd"], "corosync": ["corosync"]}
     node = cluster.node(HOME)
-    roots = {who: [node.service_pid(name) for name in names] for who, names in asked.items()}
-    before = {who: spent(pids) for who, pids in roots.items()}
+    roots = {label: [node.service_pid(name) for name in names] for label, names in groups.items()}
+    before = {label: spent(pids) for label, pids in roots.items()}
     time.sleep(WINDOW)
-    return {who: 100 * (spent(pids) - before[who]) / WINDOW for who, pids in roots.items()}
+    return {label: 100 * (spent(pids) - before[label]) / WINDOW for label, pids in roots.items()}
 
 
 def spent(roots):
-    """Processor seconds of these processes and of all their descendants, dead or alive."""
+    """Returns the CPU seconds of these processes and their descendants, including exited ones."""
     stats = {pid: stat for pid in all_pids() if (stat := read_stat(pid))}
 
     def family(pid):
@@ -221,41 +219,41 @@ def spent(roots):
 
 
 def print_costs(options):
-    """Each line as soon as it is known: the next one takes minutes."""
-    print(f"{options.vms} VMs watched on one host, every 10 s, {WINDOW:g} s, % of a core:")
+    """Prints each row immediately, because the next one takes minutes."""
+    print(f"{options.vms} VMs on one node, checked every 10 s for {WINDOW:g} s; % of a core:")
     print(f"  {'':28} {'manager':>8} {'libvirtd':>8} {'corosync':>8} {'manager, ratio':>14}")
     own = None
-    for who, row in itertools.chain(costs_of_clusterd(options), costs_of_pacemaker(options)):
+    for label, row in itertools.chain(costs_of_clusterd(options), costs_of_pacemaker(options)):
         own = own or row["manager"]
-        print(f"  {who:28} {row['manager']:8.2f} {row['libvirtd']:8.2f} {row['corosync']:8.2f}"
+        print(f"  {label:28} {row['manager']:8.2f} {row['libvirtd']:8.2f} {row['corosync']:8.2f}"
               f" {row['manager'] / own:14.1f}", flush=True)
     print()
 
 
-# --- how fast a host is empty -----------------------------------------------------------------
+# --- Drain ---
 
 
 @dataclasses.dataclass
-class Mover:
-    """Who empties HOME with the command `leave`, and how all come home again."""
+class Drain:
+    """Drains HOME with `command`, records the time, and calls `restore` to bring the VMs back."""
 
     cluster: Cluster
-    leave: list
-    back: callable
+    command: list
+    restore: callable
     seconds: list = dataclasses.field(default_factory=list)
 
     def run(self):
         begin = time.monotonic()
-        order = self.cluster.node(HOME).popen(self.leave, stdout=subprocess.DEVNULL)
-        wait_until(self._elsewhere, PATIENCE, f"all guests run, and none on {HOME}")
+        process = self.cluster.node(HOME).popen(self.command, stdout=subprocess.DEVNULL)
+        wait_until(self._elsewhere, TIMEOUT, f"all guests run, and none on {HOME}")
         self.seconds.append(time.monotonic() - begin)
-        if order.wait() != 0:
-            raise PeerError(f"{' '.join(self.leave)} ended with {order.returncode}")
-        self.back()
-        wait_until(self.at_home, PATIENCE, f"all guests run on {HOME}", 0.5)
+        if process.wait() != 0:
+            raise PeerError(f"{' '.join(self.command)} exited with {process.returncode}")
+        self.restore()
+        wait_until(self.at_home, TIMEOUT, f"all guests run on {HOME}", 0.5)
 
     def _elsewhere(self):
-        # /proc is cheap to ask, and libvirt ends the old process when the new one runs.
+        # Check /proc first, which is cheap. libvirt ends the source process once the target runs.
         return (all(process.node != HOME for process in self.cluster.qemu_processes())
                 and len(self._running(self.cluster.nodes)) == MOVING)
 
@@ -268,39 +266,39 @@ class Mover:
         return [vm for name in names for vm in self.cluster.node(name).run(listing).stdout.split()]
 
 
-def moves(options):
-    """Seconds of each run, by who did it."""
+def drains(options):
+    """Returns {manager: seconds of each run}."""
     migration = "{ transport: tcp }"
     with (clusterd_lab(options, MOVING, migration=migration) as ours,
           pacemaker_lab_with(MOVING, migration=migration) as (theirs, _)):
         def return_ours():
-            ours.ctl(HOME, "node", "resume", HOME)
-            ours.ctl(HOME, "rebalance", "--yes", timeout=PATIENCE)
+            ours.ctl(HOME, "node", "undrain", HOME)
+            ours.ctl(HOME, "rebalance", "--yes", timeout=TIMEOUT)
 
         def return_theirs():
             theirs.node(HOME).run(pacemaker_lab.standby(HOME, "off"))
             pacemaker_lab.settle(theirs)
-        movers = {
-            "clusterctl node drain": Mover(
+        contenders = {
+            "clusterctl node drain": Drain(
                 ours, ["clusterctl", "node", "drain", HOME], return_ours),
-            "Pacemaker, node standby": Mover(
+            "Pacemaker, node standby": Drain(
                 theirs, pacemaker_lab.standby(HOME, "on"), return_theirs),
         }
-        wait_agents(ours, {guest.name: HOME for guest in guests(MOVING)}, PATIENCE)
+        wait_agents(ours, {guest.name: HOME for guest in guests(MOVING)}, TIMEOUT)
         for _ in range(options.runs):
-            for who, mover in movers.items():
-                mover.run()
-                print(f"  {who}: {mover.seconds[-1]:.2f} s", file=sys.stderr)
-        return {who: mover.seconds for who, mover in movers.items()}
+            for label, drain in contenders.items():
+                drain.run()
+                print(f"  {label}: {drain.seconds[-1]:.2f} s", file=sys.stderr)
+        return {label: drain.seconds for label, drain in contenders.items()}
 
 
-def print_moves(rows):
-    print(f"{MOVING} running VMs leave their host, two at a time, seconds:")
+def print_drains(rows):
+    print(f"Seconds to migrate {MOVING} VMs off a node, two at a time:")
     own = statistics.median(next(iter(rows.values())))
-    for who, seconds in rows.items():
+    for label, seconds in rows.items():
         median = statistics.median(seconds)
         each = " ".join(f"{one:.2f}" for one in seconds)
-        print(f"  {who:28} median {median:6.2f}  ratio {median / own:5.1f}  ({each})")
+        print(f"  {label:28} median {median:6.2f}  ratio {median / own:5.1f}  ({each})")
     print(flush=True)
 
 

@@ -1,16 +1,15 @@
 #!/usr/bin/python3
-"""How fast is a failover, and what does watching cost? Real hosts of the lab, real guests.
+"""Measures failover times and idle resource usage in the lab.
 
   sudo tests/bench/failover.py [--vms 3,9] [--pairs 5] [--bin DIR]
 
-For each number of VMs a host that runs them all loses its power, in pairs: once it is the
-coordinator (n1), once it is not (n2). Printed are the phases of the cluster's own record, from the
-new ring on, and `active` as a witness outside the cluster samples it from libvirt, for which the
-clock of both is the same machine's. Beside them stands how long the last VM was down, and how long
-the cluster had foreseen that it would be (`clusterctl doctor`). Then the same number of guests is
-created by as many parallel `virsh create` on the host that has just taken over, in the same minute:
-the ratio says what is lost between libvirt and us. At last the steady state is measured: processor
-time of the daemon with its children, and its resident memory.
+For each number of VMs, the node that runs them all loses power. Each pair of runs fails the
+coordinator (n1) once and another node (n2) once. The report shows:
+  - the phases in the cluster's failover record, measured from the new ring;
+  - when libvirt listed the VMs as active, sampled by the witness and measured from the power cut;
+  - the downtime of the last VM, and the downtime that the cluster had predicted;
+  - as a baseline, the time of as many parallel `virsh create` commands on the same target node;
+  - the processor time and resident memory of each idle daemon.
 """
 
 import argparse
@@ -33,7 +32,7 @@ from clusterlab.wait import wait_until  # noqa: E402
 from clusterlab.witness_process import WitnessProcess  # noqa: E402
 
 NAME = "bench"
-PHASES = ("activated", "fenced", "planned", "first_active", "last_active", "create_returned",
+PHASES = ("view_installed", "fenced", "planned", "first_active", "last_active", "create_returned",
           "agents")
 IDLE_SECONDS = 30.0
 
@@ -60,17 +59,17 @@ def arguments():
 
 
 def measured(options, count, lost, idle):
-    """One failover in a fresh lab: its phases in ms, and what stands beside them."""
+    """Runs one failover in a new lab. Returns its phases and the baseline, in ms."""
     cluster = Cluster.up(NAME, 4, bin_directory=os.path.abspath(options.bin))
     try:
         cluster.wait_formed()
-        cluster.found(workers=[lost], backup="n4", vms_per_node=count,
-                      timers="{ calibration_interval: 10s }")
+        cluster.initialize(workers=[lost], backup="n4", vms_per_node=count,
+                      timers="{ fence_monitor_interval: 10s }")
         wait_online(cluster)
         homes = {f"vm{number + 1}": lost for number in range(count)}
         wait_vms(cluster, "n3", homes, 120.0)
         wait_agents(cluster, homes, 180.0)
-        fence_device_is_asked(cluster, lost)
+        wait_fence_monitor(cluster, lost)
         if idle:
             steady_state(cluster, lost, count)
         run = fail_over(cluster, lost, homes)
@@ -80,18 +79,19 @@ def measured(options, count, lost, idle):
         down(NAME)
 
 
-def fence_device_is_asked(cluster, lost):
-    """Once more, now that its host has nothing else to do: what is foreseen rests on its answer."""
-    def took():
+def wait_fence_monitor(cluster, lost):
+    """Waits for a new result of the fence device monitor. The predicted downtime depends on its
+    duration, which is distorted while the guests are booting."""
+    def duration():
         node, = (node for node in status(cluster, "n3")["nodes"] if node["name"] == lost)
-        return node["fence_devices"][0]["took_ms"]
-    before = took()
-    wait_until(lambda: took() != before, 60.0, f"the fence device of {lost} answers again")
+        return node["fence_devices"][0]["duration_ms"]
+    before = duration()
+    wait_until(lambda: duration() != before, 60.0, f"the fence device of {lost} is monitored again")
 
 
 def fail_over(cluster, lost, homes):
     path = os.path.join(cluster.topology.directory, "witness.jsonl")
-    foreseen = {name: vm["downtime_ms"]["total"] for name, vm in vms(cluster, "n3").items()}
+    predicted = {name: vm["downtime_ms"]["total"] for name, vm in vms(cluster, "n3").items()}
     with WitnessProcess(cluster, path, activity=True) as witness:
         cut = time.clock_gettime(time.CLOCK_BOOTTIME)
         cluster.node(lost).power_cut()
@@ -101,22 +101,22 @@ def fail_over(cluster, lost, homes):
 
         def record():
             return cluster.ctl("n3", "failover", "list", "--json")["failovers"][-1]
-        wait_until(lambda: record()["phases_ms"]["agents"] is not None, 60.0, "agents' phase")
+        wait_until(lambda: record()["phases_ms"]["agents"] is not None, 60.0, "the agents phase")
         run = dict(record()["phases_ms"])
         uuids = {vm["uuid"] for vm in vms(cluster, "n3").values()}
         active = [event["t"] - cut for event in witness.events("active", node="n4")
                   if event["uuid"] in uuids]
     witness.require_ok()
-    down = {name: vm["measured_downtime_ms"] for name, vm in vms(cluster, "n3").items()}
-    run["foreseen"] = [(foreseen[name], down[name]) for name in homes]
+    downtime = {name: vm["measured_downtime_ms"] for name, vm in vms(cluster, "n3").items()}
+    run["downtimes"] = [(predicted[name], downtime[name]) for name in homes]
     run["witness_first"], run["witness_last"] = min(active) * 1000, max(active) * 1000
     return run
 
 
 def raw_create(cluster, count):
-    """ms until as many parallel `virsh create` on n4 have returned, with nothing else running."""
+    """Returns the ms that `count` parallel `virsh create` commands take on an empty n4."""
     for name in vms(cluster, "n3"):
-        cluster.ctl("n3", "vm", "disable", name)
+        cluster.ctl("n3", "vm", "unmanage", name)
     node = cluster.node("n4")
     for name in node.run(["virsh", "-q", "list", "--name"]).stdout.split():
         node.run(["virsh", "destroy", name])
@@ -135,7 +135,7 @@ def raw_create(cluster, count):
 
 
 def steady_state(cluster, busy, count):
-    """Prints what each daemon costs while nothing happens."""
+    """Prints the resource usage of each idle daemon."""
     def costs():
         return {name: read_stat(node.service_pid("clusterd"))
                 for name, node in cluster.nodes.items()}
@@ -165,18 +165,18 @@ def libvirt_calls(cluster, name):
 def report(count, runs):
     print(f"{count} VMs, medians in ms of {len(runs['n1'])} paired runs, from the new ring"
           " (witness: from the power cut):")
-    print(f"  {'':16} {'coordinator':>12} {'other host':>12} {'ratio':>7}")
+    print(f"  {'':16} {'coordinator':>12} {'other node':>12} {'ratio':>7}")
     for phase in (*PHASES, "witness_first", "witness_last", "raw_create"):
         values = [statistics.median(run[phase] for run in runs[lost]) for lost in ("n1", "n2")]
         ratio = f"{values[0] / values[1]:7.2f}" if values[1] else "      -"
         print(f"  {phase:16} {values[0]:12.0f} {values[1]:12.0f} {ratio}")
     both = runs["n1"] + runs["n2"]
     for number, run in enumerate(both, 1):
-        worst = max(run["foreseen"], key=lambda pair: pair[1])
-        print(f"  failover {number}: the last VM was down for {worst[1]} ms, {worst[0]} were"
-              f" foreseen ({worst[0] / worst[1]:.2f} times)")
+        predicted, actual = max(run["downtimes"], key=lambda pair: pair[1])
+        print(f"  failover {number}: the last VM was down for {actual} ms; {predicted} ms were"
+              f" predicted (ratio {predicted / actual:.2f})")
     ratios = [(run["create_returned"] - run["planned"]) / run["raw_create"] for run in both]
-    print(f"  all creates, from the plan to the last return, against raw virsh create:"
+    print("  time from the plan to the last create, relative to plain virsh create:"
           f" median {statistics.median(ratios):.2f}, worst {max(ratios):.2f}\n", flush=True)
 
 

@@ -1,7 +1,7 @@
-// What planning costs: a plan after one node was lost, the guard of one start, the proof that the
-// reserve holds (from scratch, and after one change), and the memory of the proof. Prints one line
-// a size, and how fast each figure grows: the exponent e in figure ~ VMs^e since the line above.
-// Optimised build; the best of many runs, as noise only adds; of changes the worst.
+// Measures the scheduler for several cluster sizes: a plan after one node failure, the constraint
+// check for one start, and the reserve proof (from scratch, after one change, and its memory). Each
+// "growth" line shows the exponent e in figure ~ VMs^e between two sizes. Use an optimized build.
+// Times are the best of several runs, except that the worst of the changes is reported.
 #include <malloc.h>
 
 #include <algorithm>
@@ -13,8 +13,8 @@
 #include <string>
 #include <vector>
 
-#include "clusterd/engine/placement.h"
-#include "clusterd/engine/reserve.h"
+#include "clusterd/engine/reserve/reserve.h"
+#include "clusterd/engine/scheduler/placement.h"
 #include "tests/support/cluster_builder.h"
 
 // ---- memory in use, counted at every allocation ------------------------------------------------
@@ -49,12 +49,11 @@ struct Size {
   std::uint32_t vms;
 };
 
-// ---- clusters
-// ------------------------------------------------------------------------------------
+// ---- clusters ----------------------------------------------------------------------------------
 
-// VMs of different sizes, four fifths of all memory; every tenth keeps away from another, every
-// seventh needs a SAN that three of four nodes have, every ninth may be stopped. Each node takes
-// its share as far as the rules allow.
+// VMs of different sizes use 80 % of all memory and are spread evenly. Every tenth has an
+// anti-affinity, every ninth is preemptible, and every seventh requires a SAN that three of four
+// nodes provide.
 ClusterBuilder cluster_of(const Size& size) {
   ClusterBuilder cluster;
   const std::uint64_t share = (size.vms + size.nodes - 1) / size.nodes;
@@ -76,7 +75,7 @@ ClusterBuilder cluster_of(const Size& size) {
     options.on = "n" + std::to_string(home);
     options.memory = gib(2 + v % 5);
     options.priority = 100 * (v % 7);
-    if (v % 10 == 9) options.placement.away_from = {"vm" + std::to_string(v - 1)};
+    if (v % 10 == 9) options.placement.anti_affinity = {"vm" + std::to_string(v - 1)};
     const std::string name = "vm" + std::to_string(v);
     cluster.vm(name, options);
     if (v % 9 == 4) cluster.declaration(name).policy.preemptible = true;
@@ -90,19 +89,18 @@ struct Loss {
 };
 
 Loss lose_one(ClusterBuilder cluster) {
-  cluster.prove_dead("n1");
+  cluster.record_death("n1");
   Loss loss;
   loss.state = cluster.build();
   for (const auto& [id, vm] : loss.state.vms) {
-    if (vm.holders.empty()) loss.demands.push_back({id, Cause::host_lost, std::nullopt, ""});
+    if (vm.holders.empty()) loss.demands.push_back({id, Cause::node_lost, std::nullopt, {}});
   }
   return loss;
 }
 
-// ---- figures
-// -------------------------------------------------------------------------------------
+// ---- measurements ------------------------------------------------------------------------------
 
-// Processor time: what others do on the machine does not count.
+// Measures processor time, so that other load on the machine does not count.
 template <class F>
 double milliseconds(F&& work) {
   const std::clock_t begin = std::clock();
@@ -140,7 +138,8 @@ void measure_plan(const Loss& loss, Figures& out) {
       }));
   const NodeId last = loss.state.nodes.rbegin()->first;
   out.guard = best_milliseconds(20, [&] {
-    static_cast<void>(refuses(loss.state, loss.demands.front().vm, last, loss.state.time));
+    static_cast<void>(
+        check_constraints(loss.state, loss.demands.front().vm, last, loss.state.time));
   });
 }
 
@@ -154,7 +153,7 @@ void measure_proof(ClusterBuilder cluster, const Size& size, Figures& out) {
   ReserveProver prover;
   static_cast<void>(prover.prove(cluster.state(), cluster.state().time));
   out.megabytes = static_cast<double>(peak - before) / 1e6;
-  // The worst of changes here and there; every one is followed by its proof.
+  // Measures the slowest proof after changing one VM at a time.
   const std::uint32_t step = std::max(1U, size.vms / 20);
   for (std::uint32_t v = 0; v < size.vms; v += step) {
     const std::string name = "vm" + std::to_string(v);
@@ -164,7 +163,7 @@ void measure_proof(ClusterBuilder cluster, const Size& size, Figures& out) {
                            static_cast<void>(prover.prove(cluster.state(), cluster.state().time));
                          }));
     cluster.vm_state(name).holders.clear();
-    cluster.order(name, DesiredState::stopped);
+    cluster.command(name, DesiredState::stopped);
     out.stopped = std::max(out.stopped, best_milliseconds(1, [&] {
                              static_cast<void>(prover.prove(cluster.state(), cluster.state().time));
                            }));

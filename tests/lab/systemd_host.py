@@ -16,7 +16,7 @@ import sys
 import time
 import traceback
 
-# KeeperOrder and the first two fields of KeeperWord in fencing/watchdog/keeper_words.h.
+# WatchdogRequest, and the start of WatchdogReply, in fencing/watchdog/watchdog_protocol.h.
 REQUEST = struct.Struct("IIQqqq256s64s")
 STATUS = struct.Struct("II")
 RESET_REASON = "/var/lib/clusterd/last-reset"

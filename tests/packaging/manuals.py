@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Manuals and completion say what the programs say: manuals.py BIN_FOLDER
+"""Checks that the manual pages and the shell completion cover every command, option and key.
 
-Each failure names the file, and the line to add.
+  manuals.py BIN_FOLDER
 """
 import os
 import re
@@ -10,7 +10,8 @@ import sys
 import tempfile
 
 TREE = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-WORDS = "packaging/completion/words"
+COMPLETION = "packaging/completion/words"
+MANUALS = "docs/reference/man"
 BIN = os.path.abspath(sys.argv[1])
 CLUSTERCTL = os.path.join(BIN, "clusterctl")
 problems = []
@@ -25,62 +26,61 @@ def run(*command):
     return subprocess.run(command, capture_output=True, text=True, cwd=TREE, check=False)
 
 
-def words(*line):
-    """What the completion offers after these words."""
-    told = run("sh", WORDS, CLUSTERCTL, *line)
-    if told.stderr:
-        problems.append(f"the completion of `clusterctl {' '.join(line)}` prints: {told.stderr}")
-    return {entry.partition("\t")[0] for entry in told.stdout.splitlines()}
+def completions(*line):
+    """Returns the completions of the last word of a clusterctl command line."""
+    result = run("sh", COMPLETION, CLUSTERCTL, *line)
+    if result.stderr:
+        problems.append(f"the completion of `clusterctl {' '.join(line)}` prints: {result.stderr}")
+    return {entry.partition("\t")[0] for entry in result.stdout.splitlines()}
 
 
 def check_command(path):
-    """The completion offers all that the help names, and knows what each option takes."""
-    told = run(CLUSTERCTL, *path, "--help").stdout
-    options, _, inner = told.partition("Subcommands:\n")
+    """Compares the completion with --help, recursively. Returns the subcommands of `path`."""
+    options, _, inner = run(CLUSTERCTL, *path, "--help").stdout.partition("Subcommands:\n")
     for option, kind in re.findall(r"^  (?:-\w,)?(--[\w-]+)(?: (TEXT))?", options, re.M):
-        if option not in words(*path, "-"):
-            problems.append(f"{WORDS} does not offer `{option}` after `{' '.join(path)}`")
-        if kind and not re.search(rf"^ .*(^|[ |]){option}( \||\))", text_of(WORDS), re.M):
-            problems.append(f"{WORDS} does not know what `{option}` takes: add it to one of the "
-                            "lines of option_values")
+        if option not in completions(*path, "-"):
+            problems.append(f"{COMPLETION} does not offer `{option}` after `{' '.join(path)}`")
+        if kind and not re.search(rf"^ .*(^|[ |]){option}( \||\))", text_of(COMPLETION), re.M):
+            problems.append(f"{COMPLETION} does not complete the value of `{option}`: add the "
+                            "option to option_values")
     commands = re.findall(r"^  ([\w-]+)", inner, re.M)
-    if not set(commands) <= words(*path, ""):
-        problems.append(f"{WORDS} does not offer all of {commands} after `{' '.join(path)}`")
+    if not set(commands) <= completions(*path, ""):
+        problems.append(f"{COMPLETION} does not offer all of {commands} after `{' '.join(path)}`")
     for command in commands:
         check_command([*path, command])
     return commands
 
 
 def check_clusterd():
-    """Its few options, and the keys of clusterd.yaml, which it names when it does not know one."""
+    """Checks the daemon's options, and the keys that it lists when it rejects an unknown key."""
     clusterd = os.path.join(BIN, "clusterd")
     for option in set(re.findall(r"--[\w-]+", run(clusterd, "--help").stderr)):
-        if f"`{option}`" not in text_of("docs/man/clusterd.8.md"):
-            problems.append(f"docs/man/clusterd.8.md does not describe `{option}`")
+        if f"`{option}`" not in text_of(f"{MANUALS}/clusterd.8.md"):
+            problems.append(f"{MANUALS}/clusterd.8.md does not describe `{option}`")
     with tempfile.NamedTemporaryFile("w", suffix=".yaml") as file:
         file.write("no_such_key: 1\n")
         file.flush()
-        told = run(clusterd, "--config", file.name, "--check-config").stderr
-        keys = told.partition("known are ")[2].strip().split(", ")
+        error = run(clusterd, "--config", file.name, "--check-config").stderr
+        keys = error.partition("expected one of ")[2].strip().split(", ")
         if len(keys) < 5:
-            problems.append(f"clusterd does not name its keys any more: {told}")
+            problems.append(f"cannot find the list of keys in clusterd's error message: {error}")
         for key in keys:
-            if f"`{key}`" not in text_of("docs/man/clusterd.yaml.5.md"):
-                problems.append(f"docs/man/clusterd.yaml.5.md does not describe `{key}`")
+            if f"`{key}`" not in text_of(f"{MANUALS}/clusterd.yaml.5.md"):
+                problems.append(f"{MANUALS}/clusterd.yaml.5.md does not describe `{key}`")
         defaults = re.sub(r"^# (\w+:)", r"\1", text_of("etc/clusterd/clusterd.yaml"), flags=re.M)
         file.seek(0)
         file.write(defaults)
         file.flush()
-        told = run(clusterd, "--config", file.name, "--check-config")
-        if told.returncode != 0:
-            problems.append(f"the defaults in etc/clusterd/clusterd.yaml are wrong: {told.stderr}")
+        result = run(clusterd, "--config", file.name, "--check-config")
+        if result.returncode != 0:
+            problems.append(f"etc/clusterd/clusterd.yaml has invalid defaults: {result.stderr}")
 
 
-manual = run("packaging/manual", "docs/man/clusterctl.8.md", BIN, "--check")
+manual = run("packaging/manual", f"{MANUALS}/clusterctl.8.md", BIN, "--check")
 if manual.returncode != 0:
     problems.append((manual.stdout + manual.stderr).strip())
 if len(check_command([])) < 10:
-    problems.append("clusterctl --help names hardly any command")
+    problems.append("found fewer than 10 commands in `clusterctl --help`: has its format changed?")
 check_clusterd()
-print("\n".join(problems) or "manuals and completion know all that the programs know")
+print("\n".join(problems) or "passed")
 sys.exit(1 if problems else 0)

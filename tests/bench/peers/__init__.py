@@ -1,1 +1,1 @@
-"""What placement_peers.py is made of: one cluster, said in everybody's language, and measured."""
+"""Generates clusters, converts them for each compared program, and measures the programs."""

@@ -1,4 +1,4 @@
-"""The cluster as declarations and as a saved `status --json`, and what `clusterctl plan` says."""
+"""Writes a cluster as a configuration and a saved status, and parses `clusterctl plan`."""
 
 import json
 
@@ -28,8 +28,8 @@ def yaml(cluster):
     yield "vms:"
     for vm in cluster.vms:
         apart = ""
-        if vm.away_from:
-            apart = f", placement: {{ away_from: [{', '.join(vm.away_from)}] }}"
+        if vm.anti_affinity:
+            apart = f", placement: {{ anti_affinity: [{', '.join(vm.anti_affinity)}] }}"
         yield (f"  {vm.name}: {{ memory: {vm.memory}MiB, vcpus: {vm.vcpus},"
                f" priority: {vm.priority}{apart} }}")
 
@@ -53,33 +53,37 @@ def command(bin_directory, files, down=()):
             "--json"]
 
 
-ACCEPTED = (0, 1)  # 1: not feasible, which is an answer
+ACCEPTED = (0, 1)  # 1 means that the plan is infeasible
 
 
 def plan(output):
-    actions = answer(output)["actions"]
+    actions = parse(output)["actions"]
     return Plan({action["vm"]: action["to"] for action in actions if action["action"] == "start"},
                 {action["vm"] for action in actions if action["action"] != "start"})
 
 
-def verdict(output):
-    return in_words(answer(output)["reserve"])
+def reserve_result(output):
+    return describe_reserve(parse(output)["reserve"])
 
 
-def in_words(reserve):
-    """For one host failure; `tolerated` may be more than what was asked for."""
+def describe_reserve(reserve):
+    """Returns whether the capacity tolerates one node failure: "yes", "no" or "unknown"."""
     if reserve is None:
-        raise PeerError("clusterctl plan tells no reserve")
-    if reserve["proof"] != "exact":
+        raise PeerError("clusterctl plan reported no reserve")
+    return _describe(reserve["proof"], reserve["capacity"]["tolerated"])
+
+
+def _describe(proof, tolerated):
+    if proof != "exact":
         return "unknown"
-    return "yes" if reserve["capacity"]["tolerated"] >= 1 else "no"
+    return "yes" if tolerated >= 1 else "no"
 
 
-def answer(output):
+def parse(output):
     try:
         return json.loads(output)
     except ValueError as error:
-        raise PeerError(f"clusterctl plan gave no answer: {error}") from error
+        raise PeerError(f"cannot parse the output of clusterctl plan: {error}") from error
 
 
 def bench_command(bin_directory, files, down):
@@ -87,17 +91,18 @@ def bench_command(bin_directory, files, down):
 
 
 def plan_seconds(output):
-    return answer(output)["plan_ms"] / 1000
+    return parse(output)["plan_ms"] / 1000
 
 
 def proof_seconds(output):
-    return answer(output)["proof_ms"] / 1000
+    return parse(output)["proof_ms"] / 1000
 
 
-def bench_verdict(output):
-    return in_words(answer(output))
+def bench_reserve_result(output):
+    result = parse(output)
+    return _describe(result["proof"], result["tolerated"])
 
 
 def bench_plan(output):
-    said = answer(output)
-    return f"{said['placed']} of {said['demands']} placed"
+    result = parse(output)
+    return f"{result['placed']} of {result['demands']} placed"

@@ -1,7 +1,6 @@
-"""A cluster as all peers can be told it: nodes, VMs that run on them, pairs that stay apart.
+"""Generates clusters from a seed: nodes, running VMs and anti-affinity pairs.
 
-Memory is in MiB, vCPUs are counted; one vCPU of a host carries OVERCOMMIT of its guests' (the
-default of clusterd and of Ganeti). Everything follows from the seed.
+Memory is in MiB. Each host CPU can carry OVERCOMMIT vCPUs, the default of clusterd and of Ganeti.
 """
 
 import dataclasses
@@ -9,11 +8,11 @@ import random
 
 OVERCOMMIT = 4
 GIB = 1024
-VM_SIZES = (1, 2, 2, 2, 4, 4, 4, 8, 8, 12, 16, 32)  # GiB; drawn evenly
+VM_SIZES = (1, 2, 2, 2, 4, 4, 4, 8, 8, 12, 16, 32)  # GiB, drawn uniformly
 NODE_WEIGHTS = (2, 3, 3, 4)  # hosts of different generations
-FULL = 0.75  # of all memory
-FULL_AFTER_LOSS = 0.93  # at most this much of what is left without the biggest host
-PAIRS = 0.05  # so many of the VMs keep away from another one
+FULL = 0.75  # the share of all memory that is in use
+FULL_AFTER_LOSS = 0.93  # the maximum share after the largest node has failed
+PAIRS = 0.05  # anti-affinity pairs per VM
 
 
 @dataclasses.dataclass
@@ -30,7 +29,7 @@ class Vm:
     vcpus: int
     priority: int
     node: str
-    away_from: list = dataclasses.field(default_factory=list)  # names; said by both of a pair
+    anti_affinity: list = dataclasses.field(default_factory=list)  # VM names; symmetric
 
 
 @dataclasses.dataclass
@@ -42,11 +41,12 @@ class Cluster:
         return [vm for vm in self.vms if vm.node == name]
 
     def pairs(self):
-        return [(vm.name, other) for vm in self.vms for other in vm.away_from if vm.name < other]
+        return [(vm.name, other) for vm in self.vms for other in vm.anti_affinity
+                if vm.name < other]
 
 
 def generate(node_count, vm_count, seed):
-    """A big one: mixed hosts and guests, spread as operators spread them, about 75 % full."""
+    """Returns a cluster of mixed nodes and VMs that is evenly loaded and about 75 % full."""
     draw = random.Random(f"{seed} {node_count} {vm_count}")
     vms = [new_vm(draw, number) for number in range(1, vm_count + 1)]
     weights = [NODE_WEIGHTS[number % len(NODE_WEIGHTS)] for number in range(node_count)]
@@ -57,7 +57,7 @@ def generate(node_count, vm_count, seed):
     nodes = [Node(f"n{number}", GIB * max(32, round(capacity * weight / sum(weights) / GIB)),
                   max(8, round(cores * weight / sum(weights))))
              for number, weight in enumerate(weights, 1)]
-    keep_pairs_apart(draw, vms, int(vm_count * PAIRS))
+    add_anti_affinity(draw, vms, int(vm_count * PAIRS))
     spread(draw, nodes, vms)
     return Cluster(nodes, vms)
 
@@ -67,20 +67,20 @@ def new_vm(draw, number):
     return Vm(f"vm{number}", size * GIB, max(1, size // 4), 100 * draw.randrange(1, 8), "")
 
 
-def keep_pairs_apart(draw, vms, count):
+def add_anti_affinity(draw, vms, count):
     chosen = draw.sample(vms, 2 * count)
     for one, other in zip(chosen[::2], chosen[1::2]):
-        one.away_from.append(other.name)
-        other.away_from.append(one.name)
+        one.anti_affinity.append(other.name)
+        other.anti_affinity.append(one.name)
 
 
 def spread(draw, nodes, vms):
-    """The bigger VMs first, each on the relatively emptiest of three random hosts that take it."""
+    """Places the VMs, largest first, each on the least loaded of three random nodes that fit."""
     used = {node.name: 0 for node in nodes}
     cores = {node.name: 0 for node in nodes}
     homes = {}
     for vm in sorted(vms, key=lambda vm: -vm.memory):
-        barred = {homes.get(other) for other in vm.away_from}
+        barred = {homes.get(other) for other in vm.anti_affinity}
         fit = [node for node in nodes if node.name not in barred
                and used[node.name] + vm.memory <= node.memory
                and cores[node.name] + vm.vcpus <= node.vcpus * OVERCOMMIT]
@@ -94,9 +94,9 @@ def spread(draw, nodes, vms):
 
 
 def generate_small(draw, pairs):
-    """A few hosts that are about as full as one of them may be lost: yes and no are both likely.
+    """Returns a small cluster near the N+1 limit, so that both results are likely.
 
-    vCPUs are no matter here: Ganeti does not look at them when it evacuates a host.
+    vCPUs never limit the placement, because Ganeti ignores them when it evacuates a node.
     """
     node_count = draw.randint(4, 8)
     nodes = [Node(f"n{number}", draw.randint(8, 16) * GIB, 64)
@@ -116,14 +116,14 @@ def generate_small(draw, pairs):
     if pairs:
         for one, other in zip(*[iter(draw.sample(vms, len(vms) // 4 * 2))] * 2):
             if one.node != other.node:
-                one.away_from.append(other.name)
-                other.away_from.append(one.name)
+                one.anti_affinity.append(other.name)
+                other.anti_affinity.append(one.name)
     return Cluster(nodes, vms)
 
 
 @dataclasses.dataclass
 class Plan:
-    """Somebody's answer to the loss of a host: where VMs start, and which are stopped for good."""
+    """A scheduler's response to a node failure: the VMs that it moves, and those it stops."""
     moves: dict  # name -> node
     stopped: set
 
@@ -131,17 +131,17 @@ class Plan:
         return sum(1 for vm in cluster.on(lost) if vm.name in self.moves)
 
     def disturbed(self, cluster, lost):
-        """VMs of other hosts that it moves or stops."""
+        """Returns the number of VMs on healthy nodes that the plan moves or stops."""
         touched = set(self.moves) | self.stopped
         return sum(1 for vm in cluster.vms if vm.node != lost and vm.name in touched)
 
 
 def errors_of_plan(cluster, lost, plan):
-    """What is wrong with the places that a plan gives, by size of the hosts and pairs alone."""
+    """Returns a message for each violation of capacity or anti-affinity in a plan."""
     homes = {vm.name: vm.node for vm in cluster.vms if vm.node != lost}
     homes = {name: home for name, home in homes.items() if name not in plan.stopped} | plan.moves
     known = {node.name for node in cluster.nodes} - {lost}
-    wrong = [f"{name} goes to {home}" for name, home in homes.items() if home not in known]
+    wrong = [f"{name} is placed on {home}" for name, home in homes.items() if home not in known]
     here = {name: [] for name in known}
     for vm in cluster.vms:
         here.get(homes.get(vm.name), []).append(vm)
@@ -151,6 +151,6 @@ def errors_of_plan(cluster, lost, plan):
             wrong.append(f"{node.name} has too little memory")
         if sum(vm.vcpus for vm in guests) > node.vcpus * OVERCOMMIT:
             wrong.append(f"{node.name} has too few vCPUs")
-    wrong += [f"{one} and {other} meet" for one, other in cluster.pairs()
+    wrong += [f"{one} and {other} share a node" for one, other in cluster.pairs()
               if homes.get(one) is not None and homes.get(one) == homes.get(other)]
     return wrong

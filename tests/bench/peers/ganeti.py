@@ -1,9 +1,8 @@
-"""The cluster as htools' text backend reads it, and hcheck's N+1 verdict.
+"""Writes a cluster in the text format of Ganeti's htools, and parses the N+1 result of hcheck.
 
-The VMs have the disk template `ext` (storage that every node reaches), without which hcheck looks
-for mirrors on other nodes instead of asking where the VMs could go. One MiB is added to every node:
-htools wants some memory left over (new_mem <= 0 fails in Node.hs), we and arithmetic do not, and
-all sizes here are whole MiB.
+The VMs use the disk template `ext` (shared storage). Otherwise hcheck would check their mirrors
+instead of searching for evacuation targets. Each node gets one extra MiB, because htools rejects an
+exact fit (new_mem <= 0 in Node.hs) and the other programs accept it.
 """
 
 import re
@@ -13,13 +12,13 @@ from peers.measure import PeerError
 
 GROUP = "00000000-0000-4000-8000-000000000001"
 DISK = 1024
-NODE_DISK = 10**9  # never what binds
+NODE_DISK = 10**9  # large enough never to limit placement
 ISPECS = "1024,1,1024,1,1,1|1,1,1,1,0,1;1048576,1024,1048576,16,8,12"
 FAILING = re.compile(r"Cluster statistics initially\n(?:    .*\n)*?"
                      r"    Nodes not directly evacuateable: (\d+)\n")
 
 
-def write_text(cluster, path, apart=True):
+def write_text(cluster, path):
     used = {node.name: 0 for node in cluster.nodes}
     for vm in cluster.vms:
         used[vm.node] += vm.memory
@@ -29,7 +28,7 @@ def write_text(cluster, path, apart=True):
                      f"|{NODE_DISK}|{NODE_DISK}|{node.vcpus}|N|{GROUP}|1||N|0|0|1.0")
     lines.append("")
     tags = {}
-    for number, (one, other) in enumerate(cluster.pairs() if apart else [], 1):
+    for number, (one, other) in enumerate(cluster.pairs(), 1):
         for name in (one, other):
             tags.setdefault(name, []).append(f"apart:{number}")
     for vm in cluster.vms:
@@ -42,18 +41,18 @@ def write_text(cluster, path, apart=True):
 
 
 def command(path):
-    """Not --machine-readable: that makes hcheck compute everything a second time."""
+    """Omits --machine-readable, which makes hcheck compute everything twice."""
     return ["hcheck", "--no-simulation", "-t", path]
 
 
 def failing_nodes(output):
-    """How many hosts' loss could not be borne."""
+    """Returns the number of nodes whose failure cannot be tolerated."""
     found = FAILING.search(output)
     if found is None:
-        raise PeerError(f"hcheck gave no verdict:\n{output}")
+        raise PeerError(f"cannot parse the output of hcheck:\n{output}")
     return int(found[1])
 
 
-def verdict(output):
+def reserve_result(output):
     failing = failing_nodes(output)
-    return f"no: {failing} hosts" if failing else "yes"
+    return f"no: {failing} nodes" if failing else "yes"

@@ -1,7 +1,7 @@
-"""Runs a program and says what it cost: wall clock, processor time, peak memory.
+"""Runs a program and measures its elapsed time, processor time and peak memory.
 
-Peak memory is the kernel's, of the program alone (wait4). It starts from the size of the process
-that forks, so this one must stay small: clusters are generated in a child (apart()).
+The peak that wait4 reports is at least the size of the forking process. This process must therefore
+stay small, so it generates clusters in a child (`in_child`).
 """
 
 import dataclasses
@@ -23,23 +23,23 @@ class Run:
     wall: float  # seconds
     cpu: float  # seconds, user and system
     peak: int  # bytes
-    finished: bool  # False: it was ended at the limit
+    finished: bool  # False if it was killed at the time limit
 
 
 class PeerError(RuntimeError):
-    """A peer, or clusterd, could not be run or gave no answer."""
+    """A compared program could not be run, or its output could not be parsed."""
 
 
 def install_peers():
-    """Installs what is missing of tests/bench/packages; only root can."""
+    """Installs the missing packages of tests/bench/packages. Does nothing unless run as root."""
     packages = os.path.join(ROOT, "tests", "bench", "packages")
     install = [os.path.join(ROOT, "tests", "run"), f"--packages={packages}"]
     if os.geteuid() == 0 and subprocess.run(install, check=False).returncode != 0:
-        raise PeerError("the peers' packages could not be installed")
+        raise PeerError("cannot install the packages in tests/bench/packages")
 
 
 def run(command, limit, accept=(0,)):
-    """Runs it to its end, or until `limit` seconds; other exit codes than `accept` raise."""
+    """Runs a command for at most `limit` seconds. Raises PeerError unless `accept` has its code."""
     with tempfile.TemporaryFile() as output, tempfile.TemporaryFile() as errors:
         begin = time.monotonic()
         try:
@@ -55,7 +55,7 @@ def run(command, limit, accept=(0,)):
         child.returncode = os.waitstatus_to_exitcode(status)
         finished = child.returncode >= 0 or wall < limit
         if finished and child.returncode not in accept:
-            raise PeerError(f"{' '.join(command)} ended with {child.returncode}: {text(errors)}")
+            raise PeerError(f"{' '.join(command)} exited with {child.returncode}: {text(errors)}")
         return Run(text(output), wall, usage.ru_utime + usage.ru_stime, usage.ru_maxrss * 1024,
                    finished)
 
@@ -65,16 +65,16 @@ def text(file):
     return file.read().decode("utf-8", "replace")
 
 
-def apart(work, *arguments):
-    """Calls it in a child, whose memory is given back; returns what it returned, through JSON."""
+def in_child(work, *arguments):
+    """Calls `work` in a child process and returns its result, which must be JSON-compatible."""
     sys.stdout.flush()
-    with tempfile.TemporaryFile("w+", encoding="utf-8") as answer:
+    with tempfile.TemporaryFile("w+", encoding="utf-8") as result:
         child = os.fork()
         if child == 0:
             code = 1
             try:
-                json.dump(work(*arguments), answer)
-                answer.flush()
+                json.dump(work(*arguments), result)
+                result.flush()
                 code = 0
             except BaseException:  # pylint: disable=broad-except
                 traceback.print_exc()
@@ -83,5 +83,5 @@ def apart(work, *arguments):
                 os._exit(code)
         if os.waitpid(child, 0)[1] != 0:
             raise PeerError(f"{work.__qualname__} failed")
-        answer.seek(0)
-        return json.load(answer)
+        result.seek(0)
+        return json.load(result)

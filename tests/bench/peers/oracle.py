@@ -1,8 +1,8 @@
-"""Who is right: exhaustive search, for a few hosts and VMs. Naive on purpose, and nobody's code."""
+"""An exhaustive placement search for small clusters. It shares no code with any scheduler."""
 
 
 def recoverable(cluster, lost):
-    """Can every VM of the lost host be placed while all others stay where they are?"""
+    """Returns whether all VMs of the node `lost` can be placed without moving any other VM."""
     homes = {vm.name: vm.node for vm in cluster.vms if vm.node != lost}
     free = {node.name: node.memory for node in cluster.nodes if node.name != lost}
     for vm in cluster.vms:
@@ -12,26 +12,26 @@ def recoverable(cluster, lost):
     return search(displaced, free, homes, set())
 
 
-def search(displaced, free, homes, hopeless):
-    """`hopeless` remembers what was tried: so many VMs left, so much room, these neighbours."""
+def search(displaced, free, homes, dead_ends):
+    """Backtracks over `displaced`. `dead_ends` caches the search states that have no solution."""
     if not displaced:
         return True
     vm, rest = displaced[0], displaced[1:]
     known = (len(rest), tuple(free.values()),
-             tuple(homes.get(name) for left in displaced for name in left.away_from))
-    if known in hopeless:
+             tuple(homes.get(name) for left in displaced for name in left.anti_affinity))
+    if known in dead_ends:
         return False
     for node in free:
-        if free[node] < vm.memory or any(homes.get(name) == node for name in vm.away_from):
+        if free[node] < vm.memory or any(homes.get(name) == node for name in vm.anti_affinity):
             continue
         free[node] -= vm.memory
         homes[vm.name] = node
-        found = search(rest, free, homes, hopeless)
+        found = search(rest, free, homes, dead_ends)
         del homes[vm.name]
         free[node] += vm.memory
         if found:
             return True
-    hopeless.add(known)
+    dead_ends.add(known)
     return False
 
 

@@ -1,9 +1,9 @@
-"""The cluster as a CIB, and what crm_simulate says of it.
+"""Writes a cluster as a Pacemaker CIB, and parses the output of crm_simulate.
 
-The CIB is what a running Pacemaker 2.1 would hold just after the loss: VirtualDomain primitives
-with utilization, the result of the probe of every VM on every node (a real cluster keeps them),
-a start and a recurring monitor where the VM runs, and the lost host as unclean. The operations have
-the digests of their parameters: without them Pacemaker would restart every VM.
+The CIB is that of Pacemaker 2.1 just after a node failure. It has VirtualDomain primitives with
+utilization, the probe result of every VM on every node, a start and a recurring monitor on each
+VM's node, and the lost node as unclean. The operations include the digests of their parameters,
+because Pacemaker would otherwise restart every VM.
 """
 
 import hashlib
@@ -115,12 +115,12 @@ def node_state(cluster, number, name, lost, probes):
 
 
 def digest(parameters):
-    """As calculate_xml_digest_v1 in lib/common/digest.c: blank, element, line feed."""
+    """Follows calculate_xml_digest_v1 in lib/common/digest.c: a space, the element, a newline."""
     return hashlib.md5(f" <parameters{parameters}/>\n".encode("ascii")).hexdigest()
 
 
 def operation(vm, task, node, code, interval, parameters):
-    """One result as the local executor of a node reports it."""
+    """Returns one operation result, as a node's executor reports it."""
     key = f"{vm}_{task}_{interval}"
     identity = f"{vm}_last_0" if interval == 0 else key
     expected = 7 if code == 7 else 0
@@ -138,20 +138,20 @@ def command(path):
 
 
 def profile(folder, repeats):
-    """The scheduler alone, without reading and printing; the folder has one CIB."""
+    """Returns the command that times only the scheduler. `folder` contains one CIB."""
     return ["crm_simulate", "--profile", folder, "--repeat", str(repeats)]
 
 
 def profiled(output):
-    """Seconds of processor time of all repeats together."""
+    """Returns the total processor seconds of all repeats."""
     found = PROFILED.search(output)
     if found is None:
-        raise PeerError(f"crm_simulate told no time:\n{output}")
+        raise PeerError(f"cannot find the time in the output of crm_simulate:\n{output}")
     return float(found[1])
 
 
 def plan(output):
     if "Transition Summary:" not in output:
-        raise PeerError(f"crm_simulate gave no plan:\n{output}")
+        raise PeerError(f"cannot find the plan in the output of crm_simulate:\n{output}")
     return Plan({vm: target for vm, _, target in MOVED.findall(output)},
                 {vm for vm, _ in STOPPED.findall(output)})

@@ -1,8 +1,8 @@
-"""A running Pacemaker on nodes of the lab, with the lab's guests as VirtualDomain resources.
+"""Runs Pacemaker on lab nodes, with the lab's guests as VirtualDomain resources.
 
-What costs it time or work without need is switched off: the URI of libvirt is given, so that the
-agent does not ask for it at each monitor, and the load of the machine does not throttle it, which
-emulated guests would cause. Nothing is fenced before `fence`.
+For a fair comparison, avoidable overhead is removed. The libvirt URI is configured, so that the
+agent does not query it in each monitor. Load throttling is off, because emulated guests would
+trigger it. Fencing is disabled until `fence` is called.
 """
 
 import os
@@ -13,7 +13,7 @@ from clusterlab.configs import BMC_USER
 from clusterlab.system import write_file
 from clusterlab.wait import wait_until
 
-# What the package and systemd would have made. VirtualDomain keeps notes in resource-agents.
+# Creates the directories that the package and systemd would create, and starts Pacemaker.
 START = """
 install -d -m 750 -o hacluster -g haclient /run/crm /var/log/pacemaker /var/lib/pacemaker/blackbox \
   /var/lib/pacemaker/cib /var/lib/pacemaker/cores /var/lib/pacemaker/pengine
@@ -22,17 +22,17 @@ exec pacemakerd
 """
 SERVICE = {"name": "pacemaker", "argv": ["sh", "-c", START], "after": ["corosync", "libvirtd"],
            "notifies": False, "log": "/var/log/pacemaker.out"}
-NO_CLUSTERD = "/nonexistent"  # neither its daemons nor its hook in libvirt
+NO_CLUSTERD = "/nonexistent"  # a bin_directory without clusterd's daemons and libvirt hook
 PROGRAMS = {"pacemakerd": "pacemaker", "cibadmin": "pacemaker-cli-utils"}
-PATIENCE = 600.0  # of operations while many emulated guests boot
+TIMEOUT = 600.0  # seconds; operations are slow while many emulated guests boot
 
 SIZES = ("cpu", "host_memory", "hv_memory")
-# Load is no reason to wait (0%); as many migrations at a time as by clusterd's default.
+# A load threshold of 0% disables throttling. The migration limit equals clusterd's default.
 OPTIONS = {"stonith-enabled": "false", "load-threshold": "0%", "migration-limit": "2"}
 
 
 def up(name, node_count, **options):
-    """A lab whose nodes run Pacemaker instead of clusterd; returns when all are online."""
+    """Creates a lab that runs Pacemaker instead of clusterd, and waits until it is online."""
     cluster = Cluster.up(name, node_count, bin_directory=NO_CLUSTERD, services=[SERVICE],
                          own_folders=["/var/lib/pacemaker"], **options)
     cluster.wait_formed()
@@ -44,19 +44,19 @@ def up(name, node_count, **options):
 
 
 def online(cluster):
-    said = cluster.node("n1").run(["crm_mon", "-1", "--output-as=xml"], check=False)
-    if said.returncode != 0:
+    result = cluster.node("n1").run(["crm_mon", "-1", "--output-as=xml"], check=False)
+    if result.returncode != 0:
         return set()
-    return {node.get("name") for node in ElementTree.fromstring(said.stdout).iter("node")
+    return {node.get("name") for node in ElementTree.fromstring(result.stdout).iter("node")
             if node.get("online") == "true"}
 
 
 def declare(cluster, guests, folder, *, home, lean):
-    """Makes the guests, whose XML is in `folder`/domains, resources that prefer the node `home`.
+    """Creates a resource that prefers `home` for each guest. The XML is in `folder`/domains.
 
-    A monitor asks libvirt for the domain, the guest for its agent and its page, and compares the
-    VM's size with what the cluster knows, as is the agent's default; and a start ends when all
-    that succeeds, which takes minutes for many guests. `lean`: it asks for the domain alone.
+    With `lean`, a monitor only queries the domain state. Otherwise it also checks the guest agent
+    and the web server, and updates the VM's utilization, which is the agent's default. A start then
+    waits for all of these checks, which takes minutes with many guests.
     """
     for guest in guests:
         write_file(check_path(folder, guest), check(guest), mode=0o755)
@@ -73,17 +73,17 @@ def declare(cluster, guests, folder, *, home, lean):
 
 
 def declare_again(cluster, guests, folder, *, home, lean):
-    """The same for guests that run; forgotten and found again they are not restarted for it."""
+    """Like `declare`, but for running guests. Maintenance mode prevents their restart."""
     set_option(cluster, "maintenance-mode", "true")
     declare(cluster, guests, folder, home=home, lean=lean)
-    cluster.node("n1").run(["crm_resource", "--refresh", "--force"], timeout=PATIENCE)
+    cluster.node("n1").run(["crm_resource", "--refresh", "--force"], timeout=TIMEOUT)
     settle(cluster)
     set_option(cluster, "maintenance-mode", "false")
     settle(cluster)
 
 
 def fence(cluster):
-    """Gives each node the fence device with the options that the lab's clusterd is given, too."""
+    """Enables fencing, with the same devices and options that the lab gives clusterd."""
     devices = []
     for node in cluster.nodes.values():
         attributes = {"ip": node.plan.bmc_address, "username": BMC_USER,
@@ -101,7 +101,7 @@ def fence(cluster):
 
 
 def set_option(cluster, name, value):
-    """By crm_attribute: its controllers went on throttling when cibadmin brought the options."""
+    """Uses crm_attribute, because throttling stayed active when cibadmin set the options."""
     cluster.node("n1").run(["crm_attribute", "--name", name, "--update", value])
 
 
@@ -112,7 +112,7 @@ def primitive(guest, folder, lean):
                   "monitor_scripts": "" if lean else check_path(folder, guest)}
     attributes |= {f"autoset_utilization_{size}": str(not lean).lower() for size in SIZES}
     operations = "".join(
-        f'<op id="{name}-{action}" name="{action}" interval="{interval}" timeout="{PATIENCE:g}s"/>'
+        f'<op id="{name}-{action}" name="{action}" interval="{interval}" timeout="{TIMEOUT:g}s"/>'
         for action, interval in (("monitor", "10s"), ("start", 0), ("stop", 0), ("migrate_to", 0),
                                  ("migrate_from", 0)))
     return f"""
@@ -142,10 +142,10 @@ virsh -q -c qemu:///system qemu-agent-command {guest.name} '{ping}' &&
 
 def settle(cluster):
     """Waits until Pacemaker has nothing left to do."""
-    cluster.node("n1").run(["crm_resource", "--wait", f"--timeout={PATIENCE:g}"],
-                           timeout=PATIENCE + 5.0)
+    cluster.node("n1").run(["crm_resource", "--wait", f"--timeout={TIMEOUT:g}"],
+                           timeout=TIMEOUT + 5.0)
 
 
 def standby(node, value):
-    """The command that empties the node (value "on") or gives it back ("off")."""
+    """Returns the command that sets a node's standby mode to "on" or "off"."""
     return ["crm_attribute", "--node", node, "--name", "standby", "--update", value]

@@ -1,6 +1,4 @@
-"""A real cluster on one machine: namespaces as hosts, real Corosync, libvirt, QEMU and IPMI.
+"""Runs a cluster on one machine, with namespaces as hosts and real Corosync, libvirt and QEMU.
 
-`Cluster` (cluster.py) is the front door for scenarios and for the command line; README.md explains
-the picture. Nothing in here knows what clusterd decides: the lab only builds hosts, hurts them, and
-looks at them from outside.
+Start with `Cluster` in cluster.py. ../README.md gives an overview.
 """

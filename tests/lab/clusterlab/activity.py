@@ -1,7 +1,7 @@
-"""When does libvirt list a domain as active? Sampled for benchmarks.
+"""Samples the active domains of each node's libvirt, for the benchmarks.
 
-One virsh per node stays connected and is asked again and again, so a sample costs one libvirt call
-and no new process. The caller's events get the time at which the answer arrived.
+One virsh per node stays connected, so a sample costs one libvirt call and no new process. The time
+of an event is the arrival time of the reply.
 """
 
 import contextlib
@@ -13,7 +13,7 @@ from .system import LabError
 
 INTERVAL = 0.05
 RECONNECT_AFTER = 0.2
-MARK = "echo answered"
+MARK = "echo end-of-list"
 
 
 class ActivityWatch:
@@ -36,37 +36,37 @@ class ActivityWatch:
             thread.join(timeout=2.0)
 
     def _watch(self, node):
-        """One node, over its reboots."""
+        """Samples one node, and reconnects after reboots."""
         known = set()
         while not self._stop.is_set():
             with contextlib.suppress(LabError, OSError):
                 for active in self._samples(node):
-                    self._tell(node.name, known, active)
+                    self._report_changes(node.name, known, active)
                     known = active
             if not self._stop.is_set():
-                self._tell(node.name, known, set())  # its libvirt is gone
+                self._report_changes(node.name, known, set())  # the connection was lost
                 known = set()
             self._stop.wait(RECONNECT_AFTER)
 
-    def _tell(self, name, before, after):
+    def _report_changes(self, name, before, after):
         for uuid in sorted(after - before):
             self._report("active", node=name, uuid=uuid)
         for uuid in sorted(before - after):
             self._report("inactive", node=name, uuid=uuid)
 
     def _samples(self, node):
-        """Yields the set of active UUIDs, until libvirtd goes away or the watch ends."""
+        """Yields the set of active UUIDs until libvirtd disconnects or the watch is stopped."""
         uri = node.libvirt_uri
         with subprocess.Popen(["virsh", "-q", "-r", "-k", "1", "-K", "3", "-c", uri],
                               stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                               stderr=subprocess.DEVNULL, text=True, bufsize=1) as virsh:
             try:
-                # The path to the socket names one boot of the node.
+                # The URI contains the pid of the node's init, so it changes at each boot.
                 while not self._stop.is_set() and node.libvirt_uri == uri:
                     begin = time.monotonic()
                     virsh.stdin.write(f"list --uuid\n{MARK}\n")
                     virsh.stdin.flush()
-                    active = _answer(virsh.stdout)
+                    active = _read_list(virsh.stdout)
                     if active is None:
                         return
                     yield active
@@ -75,9 +75,9 @@ class ActivityWatch:
                 virsh.kill()
 
 
-def _answer(lines):
-    """The listed UUIDs; None if virsh ended. virsh repeats each command that it reads from a pipe,
-    so the repetition of the mark says that the list before it is complete."""
+def _read_list(lines):
+    """Returns the listed UUIDs, or None if virsh has exited. virsh echoes each command that it
+    reads from a pipe, so the echo of MARK ends the list."""
     active = set()
     for line in lines:
         if line.rstrip().endswith(MARK):

@@ -1,7 +1,7 @@
-"""The BMC of each node: a real ipmi_sim on the switch, whose power switch is power_switch.py. And a
-PDU, which is a second one for the same host, with an address and faults of its own.
+"""Emulates the BMC and the PDU outlet of a node, each with an ipmi_sim process on the switch.
 
-The BMC outlives its node. A stopped BMC is silent, as one without power: its address is gone.
+ipmi_sim runs power_switch.py to control the node's power. A BMC keeps running while its node is
+off. A stopped BMC loses its address, so requests time out as if it had no power.
 """
 
 import contextlib
@@ -13,7 +13,7 @@ from . import configs, network
 from .system import LabError, load_process, run, save_process, spawn_detached, write_file
 from .wait import wait_until
 
-START_TIMEOUT = 30.0  # four of them start at once, on a machine that may be busy
+START_TIMEOUT = 30.0  # several start at once, possibly on a busy machine
 
 
 class Bmc:
@@ -30,7 +30,7 @@ class Bmc:
         return load_process(self._pid_file) is not None
 
     def start(self):
-        """Starts the BMC, honest and quick. Returns when it answers."""
+        """Clears all faults, starts the BMC if necessary, and waits until it responds."""
         self.set_lying(False)
         self.set_delay(0)
         if self.running:
@@ -51,27 +51,27 @@ class Bmc:
             log=self._file("ipmi_sim.log"),
         )
         save_process(self._pid_file, process)
-        wait_until(self._answers, START_TIMEOUT, f"BMC of {self._plan.name} answers")
+        wait_until(self._responds, START_TIMEOUT, f"the BMC of {self._plan.name} responds")
 
     def stop(self):
-        """Takes the BMC away; what it was told and has not done yet does not happen."""
+        """Stops the BMC. Commands that it has not yet carried out are lost."""
         network.set_switch_address(self._topology, self._address, present=False)
         process = load_process(self._pid_file)
         if process:
             with contextlib.suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)  # a slow power switch goes with it
+                os.killpg(process.pid, signal.SIGKILL)  # also kills a delayed power_switch.py
             process.kill()
 
     def set_lying(self, lying):
-        """A lying BMC says "off" to every question and does nothing."""
+        """While `lying`, the BMC always reports "off" and ignores power commands."""
         self._set_flag("lie", "1" if lying else None)
 
     def set_delay(self, seconds):
-        """Every question and order takes this long."""
+        """Delays every query and command."""
         self._set_flag("delay", f"{seconds:g}" if seconds else None)
 
     def command(self, *words, timeout=30.0):
-        """Asks the BMC over the network as an operator would: command("chassis", "power", "off")"""
+        """Runs ipmitool and returns its output, as in command("chassis", "power", "off")."""
         return run(
             [*network.enter(self._topology.switch_namespace), "ipmitool", "-I", "lanplus", "-C",
              "3", "-H", self._address, "-U", configs.BMC_USER, "-E", *words],
@@ -79,13 +79,13 @@ class Bmc:
         ).stdout.strip()
 
     def status(self):
-        """For a person: what the BMC is made to do."""
+        """Returns "stopped", the injected faults, or "ok"."""
         if not self.running:
             return "stopped"
         faults = [name for name in ("lie", "delay") if os.path.exists(self._file(name))]
         return ", ".join(faults) or "ok"
 
-    def _answers(self):
+    def _responds(self):
         with contextlib.suppress(LabError):
             return "Chassis Power is" in self.command("chassis", "power", "status", timeout=5.0)
         return False
@@ -106,7 +106,7 @@ class Bmc:
 
 
 class Pdu(Bmc):
-    """The outlet of a PDU that feeds the node `plan`: another way to the same power."""
+    """A second fence device for the node `plan`, with its own address and faults."""
 
     def __init__(self, topology, plan):
         super().__init__(topology, plan)

@@ -1,7 +1,7 @@
-"""What a machine must offer for the lab, and a clear word on what is missing.
+"""Checks that this machine can run a lab.
 
-Exit code 77 means "skipped" to CTest. With CI=true a missing capability is a failure instead: a
-test server that cannot run the lab is broken, not excused.
+If it cannot, a test exits with 77, which CTest reports as skipped. With CI=true the test fails
+instead, so that a misconfigured CI runner is noticed.
 """
 
 import contextlib
@@ -28,36 +28,36 @@ GUEST_PROGRAMS = {
     "qemu-ga": "qemu-guest-agent", "cpio": "cpio", "modprobe": "kmod", "lz4": "lz4",
     "xz": "xz-utils", "ldd": "libc-bin",
 }
-ARBITER_PROGRAMS = {"corosync-qnetd": "corosync-qnetd", "corosync-qdevice": "corosync-qdevice"}
+QDEVICE_PROGRAMS = {"corosync-qnetd": "corosync-qnetd", "corosync-qdevice": "corosync-qdevice"}
 METRICS_PROGRAMS = {"prometheus": "prometheus", "promtool": "prometheus"}
 ALERTS_PROGRAMS = {**METRICS_PROGRAMS, "prometheus-alertmanager": "prometheus-alertmanager"}
 WEB_PROGRAMS = {"chromium": "chromium", "node": "nodejs"}
 SEARCH_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
-def missing(guests=True, arbiter=False, programs=None):
-    """A list of sentences, one for each thing that is missing; empty if the lab can run."""
+def missing(guests=True, qdevice=False, programs=None):
+    """Returns a message for each unmet requirement."""
     if os.geteuid() != 0:
-        return ["not root: the lab makes namespaces and network devices (try sudo)"]
+        return ["root is required to create namespaces and network devices (use sudo)"]
     wanted = {**PROGRAMS, **(GUEST_PROGRAMS if guests else {}),
-              **(ARBITER_PROGRAMS if arbiter else {}), **(programs or {})}
+              **(QDEVICE_PROGRAMS if qdevice else {}), **(programs or {})}
     absent = [f"{program} is not installed (Debian package {package})"
               for program, package in wanted.items()
               if shutil.which(program, path=SEARCH_PATH) is None]
     if guests and not glob.glob("/boot/vmlinuz-*-amd64"):
         absent.append("no kernel for the guests in /boot (Debian package linux-image-cloud-amd64)")
     if guests and not os.path.exists("/dev/net/tun"):
-        absent.append("/dev/net/tun is missing: guests get no network")
-    # The rest is tried with these programs, so it makes no sense without them.
+        absent.append("/dev/net/tun is missing, and the guests need it for their network")
+    # The probes use the programs above.
     return absent or [text for probe in (_namespaces, _switch, _realtime) for text in probe()]
 
 
-def require(guests=True, arbiter=False, programs=None):
-    """Ends the program with exit code 77 (CI=true: 1) and the reasons if the lab cannot run.
+def require(guests=True, qdevice=False, programs=None):
+    """Prints the unmet requirements and exits with 77 (1 if CI=true), if there are any.
 
-    `programs`: what a scenario needs on top, with the Debian package of each.
+    `programs` maps additional required programs to their Debian packages.
     """
-    reasons = missing(guests, arbiter, programs)
+    reasons = missing(guests, qdevice, programs)
     if not reasons:
         return
     in_ci = os.environ.get("CI") == "true"
@@ -73,11 +73,11 @@ def _namespaces():
         run(["unshare", "--pid", "--fork", "--mount", "--uts", "--ipc", "sh", "-c",
              "mount -t tmpfs tmpfs /run && mount -t proc proc /proc"])
     except LabError as error:
-        yield f"no pid, mount, uts and ipc namespaces: {error}"
+        yield f"cannot create pid, mount, UTS and IPC namespaces: {error}"
 
 
 def _switch():
-    """A bridge, a cable between namespaces, and rules on bridged packets."""
+    """Tests bridges, veth pairs and nftables bridge rules in a network namespace."""
     namespace = f"clusterlab-probe-{os.getpid()}"
     rules = "table bridge t {\n chain c { type filter hook forward priority 0;\n }\n}\n"
     try:
@@ -91,11 +91,11 @@ def _switch():
             with contextlib.suppress(LabError):
                 run(["ip", "netns", "delete", namespace])
     except LabError as error:
-        yield f"no network namespaces with bridges and packet rules: {error}"
+        yield f"cannot create a network namespace with a bridge and nftables rules: {error}"
 
 
 def _realtime():
     try:
         run(["chrt", "-r", "1", "true"])
     except LabError as error:
-        yield f"no real-time scheduling, Corosync would see pauses as failures: {error}"
+        yield f"real-time scheduling is not available: {error}"

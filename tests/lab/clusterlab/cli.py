@@ -1,6 +1,6 @@
-"""The command line `tests/lab/lab`: one subcommand per thing a person does to a lab.
+"""The `tests/lab/lab` command.
 
-Exit codes: 0 done; 1 refused or failed, the reason on stderr; 2 wrong usage; 77 the machine cannot
+Exit codes: 0 success; 1 failure, with the reason on stderr; 2 usage error; 77 this machine cannot
 run a lab. `exec` returns the exit code of its command.
 """
 
@@ -16,7 +16,7 @@ from . import capabilities, declarations, network
 from .cluster import Cluster, down
 from .system import LabError, complete_path
 from .topology import DEFAULT_BIN, directory_of
-from .wait import TooLate
+from .wait import WaitTimeout
 from .witness import watch_until_stopped
 
 NAME_VARIABLE = "CLUSTERD_LAB_NAME"
@@ -27,30 +27,30 @@ def main():
     complete_path()
     try:
         return arguments.action(arguments) or 0
-    except (LabError, TooLate) as error:
+    except (LabError, WaitTimeout) as error:
         print(f"lab: {error}", file=sys.stderr)
         return 1
     except KeyboardInterrupt:
         return 130
 
 
-# --- life ------------------------------------------------------------------------------------
+# --- Lifecycle ---
 
 
 def do_up(options):
     guests = not options.no_guests
-    capabilities.require(guests, options.arbiter)
+    capabilities.require(guests, options.qdevice)
     begin = time.monotonic()
     cluster = Cluster.up(
-        options.name, options.nodes, guests=guests, arbiter=options.arbiter,
+        options.name, options.nodes, guests=guests, qdevice=options.qdevice,
         token_ms=options.token, bin_directory=options.bin, hold_clusterd=options.hold_clusterd,
     )
     cluster.wait_formed()
-    took = time.monotonic() - begin
-    print(f"lab {options.name!r}: {options.nodes} nodes, one quorate ring after {took:.1f} s")
+    elapsed = time.monotonic() - begin
+    print(f"Lab {options.name!r}: {options.nodes} nodes reached quorum in {elapsed:.1f} s")
     if "clusterd" not in cluster.node("n1").services():
-        print(f"without clusterd: there is none in {cluster.topology.bin_directory}")
-    print(f"files: {cluster.topology.directory}")
+        print(f"clusterd was not started: it is not in {cluster.topology.bin_directory}")
+    print(f"Files: {cluster.topology.directory}")
 
 
 def do_down(options):
@@ -63,7 +63,7 @@ def do_status(options):
     if options.json:
         print(json.dumps(report, indent=1))
         return
-    print(f"lab {options.name!r} in {cluster.topology.directory}")
+    print(f"Lab {options.name!r} in {cluster.topology.directory}")
     guests = report["guests"]
     for name, node in report["nodes"].items():
         if not node["powered"]:
@@ -73,7 +73,7 @@ def do_status(options):
         quorum = "quorate" if node["quorate"] else "not quorate"
         services = "  ".join(f"{s} {state['state']}" for s, state in node["services"].items())
         power = "FROZEN" if node["frozen"] else "on"
-        print(f"{name}  {power:6}  BMC {node['bmc']}  sees {ring} ({quorum})  {services}")
+        print(f"{name}  {power:6}  BMC {node['bmc']}  members {ring} ({quorum})  {services}")
         for guest in (g for g in guests if g["node"] == name):
             print(f"      {guest['name']}  {guest['uuid']}  pid {guest['pid']}")
     for first, second in report["cuts"]:
@@ -81,7 +81,7 @@ def do_status(options):
 
 
 def status(cluster):
-    """The state of the lab as plain data."""
+    """Returns the state of the lab as JSON-compatible data."""
     nodes = {}
     for name, node in cluster.nodes.items():
         powered, frozen = node.powered, node.frozen
@@ -106,23 +106,23 @@ def do_shell(options):
 
 def do_exec(options):
     node = Cluster.open(options.name).node(options.node)
-    words = options.command[1:] if options.command[:1] == ["--"] else options.command
-    if not words:
+    argv = options.command[1:] if options.command[:1] == ["--"] else options.command
+    if not argv:
         raise LabError("exec: no command given")
-    return subprocess.call([*node.enter(), *words], env=node.environment())
+    return subprocess.call([*node.enter(), *argv], env=node.environment())
 
 
-# --- power and network -------------------------------------------------------------------------
+# --- Power and network ---
 
 
 def do_power_cut(options):
     if not _node(options).power_cut():
-        print(f"{options.node} was off")
+        print(f"{options.node} is already off")
 
 
 def do_power_on(options):
     if not _node(options).boot():
-        print(f"{options.node} was on")
+        print(f"{options.node} is already on")
 
 
 def do_reboot(options):
@@ -156,26 +156,26 @@ def do_thaw(options):
 
 def do_bmc(options):
     bmc = Cluster.open(options.name).bmc(options.node)
-    if options.order == "start":
+    if options.operation == "start":
         bmc.start()
-    elif options.order == "stop":
+    elif options.operation == "stop":
         bmc.stop()
-    elif options.order == "lie":
+    elif options.operation == "lie":
         bmc.set_lying(True)
-    elif options.order == "slow":
+    elif options.operation == "slow":
         if options.seconds is None:
-            raise LabError("bmc slow: how many seconds?")
+            raise LabError("bmc slow: the delay in seconds is required")
         bmc.set_delay(options.seconds)
     else:
-        print(bmc.command("chassis", "power", options.order))
+        print(bmc.command("chassis", "power", options.operation))
 
 
-# --- the daemon --------------------------------------------------------------------------------
+# --- Services ---
 
 
 def do_kill_daemon(options):
     if not _node(options).kill_service(options.service):
-        raise LabError(f"{options.service} does not run on {options.node}")
+        raise LabError(f"{options.service} is not running on {options.node}")
 
 
 def do_hold_daemon(options):
@@ -191,7 +191,7 @@ def do_crash_loop(options):
     _node(options).crash_service(options.service, options.life)
 
 
-# --- looking and declaring -----------------------------------------------------------------------
+# --- Witness and configuration ---
 
 
 def do_witness(options):
@@ -209,7 +209,7 @@ def do_declare(options):
     print(path)
 
 
-# --- arguments -----------------------------------------------------------------------------------
+# --- Arguments ---
 
 
 def _node(options):
@@ -217,67 +217,69 @@ def _node(options):
 
 
 def _parser():
-    parser = argparse.ArgumentParser(prog="lab", description="A real cluster on one machine.")
+    parser = argparse.ArgumentParser(prog="lab", description="Run a test cluster on one machine.")
     commands = parser.add_subparsers(required=True, metavar="COMMAND")
 
     def command(name, action, text, *, node=False, service=False):
-        made = commands.add_parser(name, help=text, description=text)
-        made.set_defaults(action=action)
-        made.add_argument("--name", metavar="PREFIX", type=_lab_name,
-                          default=os.environ.get(NAME_VARIABLE, "lab"),
-                          help=f"which lab (default: ${NAME_VARIABLE} or 'lab')")
+        added = commands.add_parser(name, help=text, description=text)
+        added.set_defaults(action=action)
+        added.add_argument("--name", metavar="PREFIX", type=_lab_name,
+                           default=os.environ.get(NAME_VARIABLE, "lab"),
+                           help=f"name of the lab (default: ${NAME_VARIABLE} or 'lab')")
         if node:
-            made.add_argument("node", help="n1, n2, ...")
+            added.add_argument("node", help="n1, n2, ...")
         if service:
-            made.add_argument("--service", default="clusterd",
-                              help="clusterd (default), corosync, libvirtd or qdevice")
-        return made
+            added.add_argument("--service", default="clusterd",
+                               help="clusterd (default), corosync, libvirtd or qdevice")
+        return added
 
-    up = command("up", do_up, "build and boot a lab (removes an earlier one of this name)")
+    up = command("up", do_up, "create and boot a lab, replacing any lab with the same name")
     up.add_argument("--nodes", type=int, default=4)
-    up.add_argument("--no-guests", action="store_true", help="do not build the guests' image")
-    up.add_argument("--arbiter", action="store_true", help="a corosync-qnetd with one vote more")
-    up.add_argument("--token", type=int, default=1000, metavar="MS",
-                    help="Corosync's token timeout")
-    up.add_argument("--bin", default=DEFAULT_BIN, metavar="DIR", help="where clusterd is")
-    up.add_argument("--hold-clusterd", action="store_true", help="boot without clusterd")
-    command("down", do_down, "end and remove everything of a lab")
-    command("status", do_status, "what is there").add_argument("--json", action="store_true")
-    command("shell", do_shell, "a shell in a node", node=True)
-    run = command("exec", do_exec, "run a command in a node: lab exec n1 -- CMD...", node=True)
+    up.add_argument("--no-guests", action="store_true", help="do not build the guest image")
+    up.add_argument("--qdevice", action="store_true", help="add a quorum device with one vote")
+    up.add_argument("--token", type=int, default=1000, metavar="MS", help="Corosync token timeout")
+    up.add_argument("--bin", default=DEFAULT_BIN, metavar="DIR", help="directory of clusterd")
+    up.add_argument("--hold-clusterd", action="store_true", help="do not start clusterd")
+    command("down", do_down, "stop a lab and remove its files")
+    show = command("status", do_status, "show nodes, services, guests and network faults")
+    show.add_argument("--json", action="store_true")
+    command("shell", do_shell, "open a shell on a node", node=True)
+    run = command("exec", do_exec, "run a command on a node: lab exec n1 -- CMD...", node=True)
     run.add_argument("command", nargs=argparse.REMAINDER)
 
-    command("power-cut", do_power_cut, "silent, instant death of a node", node=True)
+    command("power-cut", do_power_cut, "cut the power of a node", node=True)
     command("power-on", do_power_on, "boot a node", node=True)
-    reboot = command("reboot", do_reboot, "orderly shutdown and boot", node=True)
-    reboot.add_argument("--hard", action="store_true", help="power cut and boot")
-    partition = command("partition", do_partition, "cut the network: lab partition n1,n2 n3,n4")
+    reboot = command("reboot", do_reboot, "shut down a node cleanly and boot it", node=True)
+    reboot.add_argument("--hard", action="store_true", help="cut the power instead")
+    partition = command("partition", do_partition, "split the network: lab partition n1,n2 n3,n4")
     partition.add_argument("groups", nargs="+")
-    command("heal", do_heal, "take all cuts away")
-    freeze = command("freeze", do_freeze, "stop all processes of a node", node=True)
-    freeze.add_argument("--seconds", type=float, help="thaw after that long")
-    command("thaw", do_thaw, "let a frozen node run on", node=True)
-    bmc = command("bmc", do_bmc, "a node's BMC; on, off and status go over the wire", node=True)
-    bmc.add_argument("order", choices=["stop", "start", "lie", "slow", "on", "off", "status"],
-                     help="start also ends lie and slow")
-    bmc.add_argument("seconds", type=float, nargs="?", help="for slow")
+    command("heal", do_heal, "end all network partitions")
+    freeze = command("freeze", do_freeze, "suspend all processes of a node", node=True)
+    freeze.add_argument("--seconds", type=float, help="resume them after this time")
+    command("thaw", do_thaw, "resume a frozen node", node=True)
+    bmc = command("bmc", do_bmc, "inject a fault into a node's BMC, or use it over IPMI", node=True)
+    bmc.add_argument("operation", choices=["stop", "start", "lie", "slow", "on", "off", "status"],
+                     help="lie: always report 'off'; slow: delay all requests; start: clear all"
+                          " faults; on, off, status: send that IPMI power command")
+    bmc.add_argument("seconds", type=float, nargs="?", help="the delay for 'slow'")
 
-    command("kill-daemon", do_kill_daemon, "SIGKILL clusterd; init restarts it", node=True,
+    command("kill-daemon", do_kill_daemon, "kill clusterd; the node's init restarts it", node=True,
             service=True)
-    hold = command("hold-daemon", do_hold_daemon, "end clusterd and keep it down", node=True,
+    hold = command("hold-daemon", do_hold_daemon, "kill clusterd and keep it stopped", node=True,
                    service=True)
-    hold.add_argument("--term", action="store_true", help="by SIGTERM instead of SIGKILL")
-    command("release-daemon", do_release_daemon, "end hold-daemon or crash-loop", node=True,
+    hold.add_argument("--term", action="store_true", help="send SIGTERM instead of SIGKILL")
+    command("release-daemon", do_release_daemon, "undo hold-daemon or crash-loop", node=True,
             service=True)
-    crash = command("crash-loop", do_crash_loop, "let clusterd die after each start", node=True,
+    crash = command("crash-loop", do_crash_loop, "kill clusterd after each start", node=True,
                     service=True)
-    crash.add_argument("--life", type=float, default=0.5, metavar="S", help="seconds it lives")
+    crash.add_argument("--life", type=float, default=0.5, metavar="S",
+                       help="seconds from each start to the kill")
 
-    witness = command("witness", do_witness, "watch all guests from outside until stopped")
-    witness.add_argument("--out", required=True, metavar="FILE", help="JSON lines")
+    witness = command("witness", do_witness, "check that no VM runs twice, until interrupted")
+    witness.add_argument("--out", required=True, metavar="FILE", help="event log (JSON lines)")
     witness.add_argument("--active", action="store_true",
                          help="also record when libvirt lists a domain as active")
-    declare = command("declare", do_declare, "write declarations and domain XML")
+    declare = command("declare", do_declare, "write a cluster configuration and domain XML files")
     declare.add_argument("--workers", default="n1,n2,n3")
     declare.add_argument("--backup", default="n4")
     declare.add_argument("--vms-per-node", type=int, default=3)

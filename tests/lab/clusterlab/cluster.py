@@ -1,4 +1,4 @@
-"""The front door: a whole lab as one object, for scenarios, the demo and the command line.
+"""A lab as one object, for the scenarios, the demo and the `lab` command.
 
     cluster = Cluster.up("demo", 4)
     cluster.wait_formed()
@@ -6,12 +6,13 @@
     cluster.ctl("n2", "status", "--json")
     cluster.down()
 
-`Cluster.open(prefix)` finds a lab that another process brought up. Nothing lives in this object:
-the truth is in the kernel and in the lab's folder.
+`Cluster.open(prefix)` attaches to a lab that another process has created. This works because all
+state is kept in the kernel and in the lab's directory.
 """
 
 import concurrent.futures
 import contextlib
+import dataclasses
 import json
 import os
 import re
@@ -20,8 +21,8 @@ import shutil
 import signal
 import time
 
-from . import declarations, freezer, image, network, qemu, witness
-from .arbiter import Arbiter
+from . import declarations, freezer, image, network, notices, qemu, witness
+from .qdevice import QuorumDevice
 from .bmc import Bmc
 from .metrics import Metrics
 from .node import Node
@@ -31,39 +32,68 @@ from .wait import wait_until
 from .watchdog import Watchdog
 
 READY_TIMEOUT = 30.0
-MEMBERSHIP_INTERVAL = 0.25  # asking costs Corosync 18 ms of real-time CPU
+MEMBERSHIP_INTERVAL = 0.25  # each query costs Corosync 18 ms of CPU time
 METRICS_URL = "http://127.0.0.1:9465/metrics"
 
 
+@dataclasses.dataclass(frozen=True)
+class Reply:
+    """The result of `clusterctl --json`."""
+
+    returncode: int
+    documents: list  # one for each line of output: a forecast, progress reports, the result
+    stderr: str
+
+    @property
+    def final(self):
+        """The last document. Raises LabError if there is none, as after a usage error."""
+        if not self.documents:
+            raise LabError(f"clusterctl printed no JSON: {self}")
+        return self.documents[-1]
+
+    def find(self, *codes, **args):
+        """Applies notices.find to all documents. Raises LabError if there is none."""
+        return notices.find([*self.documents[:-1], self.final], *codes, **args)
+
+    def has(self, *codes, **args):
+        return bool(self.find(*codes, **args))
+
+    def rejected(self, *codes, **args):
+        """Returns whether the command was rejected with one of these notices."""
+        return notices.has(self.final, *codes, **args) and self.returncode == 1
+
+
 class Cluster:
-    """A lab that is up."""
+    """A running lab."""
 
     def __init__(self, topology):
         self.topology = topology
         self.nodes = {plan.name: Node(topology, plan.name) for plan in topology.nodes}
         self.bmcs = {plan.name: Bmc(topology, plan) for plan in topology.nodes}
-        self.arbiter = Arbiter(topology) if topology.arbiter else None
+        self.qdevice = QuorumDevice(topology) if topology.qdevice else None
 
-    # --- life --------------------------------------------------------------------------------
+    # --- Lifecycle ---
 
     @staticmethod
-    def up(prefix="lab", node_count=4, *, guests=True, arbiter=False, last_host=False,
+    def up(prefix="lab", node_count=4, *, guests=True, qdevice=False, last_host=False,
            token_ms=1000, bin_directory=DEFAULT_BIN, hold_clusterd=False, own_folders=(),
            services=()):
-        """Removes what is left of an earlier lab of this name, then builds and boots all nodes.
+        """Creates a lab and boots its nodes, after removing any earlier lab with this name.
 
-        Returns when every node's Corosync and libvirtd say they are ready; `wait_formed` waits for
-        the ring. `guests` builds the guests' image too, at the first time (some seconds).
-        With `last_host` the `arbiter` lets even a single node go on that has seen the others die.
-        `hold_clusterd` boots without clusterd; Node.release_service("clusterd") starts it.
-        `own_folders` and `services` are what nodes have on top, for another cluster manager.
+        Returns when Corosync and libvirtd are ready on every node. Use `wait_formed` to wait for
+        quorum.
+
+        guests: build the guest image unless it is cached, which takes a few seconds.
+        qdevice: add a quorum device. With `last_host`, it keeps a single surviving node quorate.
+        hold_clusterd: do not start clusterd until Node.release_service("clusterd").
+        own_folders, services: additional per-node directories and services, such as Pacemaker's.
         """
         if not 1 <= node_count <= MAX_NODES:
             raise LabError(f"a lab has 1 to {MAX_NODES} nodes, not {node_count}")
         down(prefix)
         topology = Topology(
             prefix=prefix, node_count=node_count, directory=directory_of(prefix),
-            bin_directory=os.path.abspath(bin_directory), guests=guests, arbiter=arbiter,
+            bin_directory=os.path.abspath(bin_directory), guests=guests, qdevice=qdevice,
             last_host=last_host, token_ms=token_ms, bmc_password=secrets.token_hex(6),
             own_folders=tuple(own_folders), services=tuple(services),
         )
@@ -71,8 +101,8 @@ class Cluster:
         topology.save()
         cluster = Cluster(topology)
         network.build(topology)
-        if cluster.arbiter:
-            cluster.arbiter.start()
+        if cluster.qdevice:
+            cluster.qdevice.start()
         for node in cluster.nodes.values():
             node.install()
             if guests:
@@ -92,10 +122,9 @@ class Cluster:
         return Cluster(Topology.load(prefix))
 
     def down(self):
-        """Ends and removes everything of this lab."""
         down(self.topology.prefix)
 
-    # --- parts -------------------------------------------------------------------------------
+    # --- Nodes and network ---
 
     def node(self, name):
         return self.nodes[self.topology.plan(name).name]
@@ -104,103 +133,111 @@ class Cluster:
         return self.bmcs[self.topology.plan(name).name]
 
     def partition(self, *groups):
-        """Cuts the network between groups of node names; everybody still reaches all BMCs."""
+        """Splits the network between groups of node names. All BMCs remain reachable."""
         network.partition(self.topology, groups)
 
     def heal(self):
         network.heal(self.topology)
 
-    # --- waiting -----------------------------------------------------------------------------
+    # --- Waiting ---
 
     def wait_ready(self, names=None, deadline=READY_TIMEOUT):
-        """Waits until Corosync and libvirtd of the nodes (default: all) run."""
+        """Waits until Corosync and libvirtd are running on the nodes (default: all)."""
         for name in names or self.nodes:
             node = self.node(name)
             wait_until(lambda n=node: _ready(n), deadline, f"services of {name} ready")
 
     def wait_formed(self, names=None, deadline=READY_TIMEOUT):
-        """Waits until all the named nodes see exactly each other, quorate; returns the seconds."""
+        """Waits until exactly these nodes form a quorate ring. Returns the elapsed seconds."""
         names = list(names or self.nodes)
         begin = time.monotonic()
         for name in names:
-            left = max(1.0, deadline - (time.monotonic() - begin))
-            wait_until(lambda n=name: self.membership(n) == (set(names), True), left,
-                       f"{name} sees {', '.join(names)}, quorate", MEMBERSHIP_INTERVAL)
+            remaining = max(1.0, deadline - (time.monotonic() - begin))
+            wait_until(lambda n=name: self.membership(n) == (set(names), True), remaining,
+                       f"{name} is in a quorate ring of {', '.join(names)}", MEMBERSHIP_INTERVAL)
         return time.monotonic() - begin
 
     def membership(self, name):
-        """(names that Corosync on this node sees, quorate); (set(), False) if it does not answer"""
+        """Returns (member names, quorate) from a node's Corosync, or (set(), False) on failure."""
         with contextlib.suppress(LabError):
-            said = self.node(name).run(["corosync-quorumtool", "-s"], check=False, timeout=5).stdout
-            listed = said.partition("Membership information")[2]
+            text = self.node(name).run(["corosync-quorumtool", "-s"], check=False, timeout=5).stdout
+            listed = text.partition("Membership information")[2]
             members = re.findall(r"^ *[1-9]\d* .* (n\d+)(?: \(local\))?$", listed, re.M)
-            return set(members), bool(re.search(r"^Quorate:\s+Yes", said, re.M))
+            return set(members), bool(re.search(r"^Quorate:\s+Yes", text, re.M))
         return set(), False
 
-    # --- the cluster's own word --------------------------------------------------------------
+    # --- clusterctl and metrics ---
 
-    def found(self, via="n1", **declaration):
-        """Founds the cluster and declares VMs, as an operator would; see declarations.write."""
-        # Daemons that have just been started have yet to hear of each other.
+    def initialize(self, via="n1", **declaration):
+        """Runs `clusterctl init` and applies a configuration; see declarations.write."""
+        # `init` is rejected until the newly started daemons have formed their group.
         wait_until(lambda: self.ctl_result(via, "init", self.topology.prefix).returncode == 0,
-                   READY_TIMEOUT, f"{via} founds the cluster (what hinders it, `init` there tells)")
+                   READY_TIMEOUT, f"`clusterctl init` succeeds on {via}")
         self.declare(via, **declaration)
 
     def declare(self, via="n1", **declaration):
-        """Declares everything, in place of what was declared before; see declarations.write."""
+        """Writes and applies a complete configuration; see declarations.write."""
         folder = os.path.join(self.topology.directory, "declarations")
         declarations.write(self.topology, folder, **declaration)
         self.ctl(via, "apply", "-f", os.path.join(folder, "lab.yaml"))
 
     def ctl(self, name, *words, timeout=60.0):
-        """Runs clusterctl on a node. With --json among the words: the parsed answer, else text.
+        """Runs clusterctl on a node. Returns its output, or with --json its last JSON document.
 
-        Raises CommandFailed (its `result` has exit code and stderr) on any exit code but 0.
+        Raises CommandFailed if the exit code is not 0.
         """
         result = self.ctl_result(name, *words, timeout=timeout)
         if result.returncode != 0:
             raise CommandFailed(["clusterctl", *words], result)
-        return json.loads(result.stdout) if "--json" in words else result.stdout
+        if "--json" in words:
+            return json.loads(result.stdout.strip().split("\n")[-1])
+        return result.stdout
 
     def ctl_result(self, name, *words, timeout=60.0):
-        """The same for a caller that expects a refusal: returns the CompletedProcess."""
+        """Runs clusterctl on a node and returns the CompletedProcess, whatever the exit code."""
         return self.node(name).run(["clusterctl", *words], check=False, timeout=timeout)
 
+    def ctl_json(self, name, *words, timeout=60.0):
+        """Runs `clusterctl --json` on a node and returns a Reply, whatever the exit code."""
+        result = self.ctl_result(name, "--json", *words, timeout=timeout)
+        documents = [json.loads(line) for line in result.stdout.split("\n") if line]
+        return Reply(result.returncode, documents, result.stderr)
+
     def metrics(self, name):
-        """What clusterd on the node shows to Prometheus, now."""
+        """Scrapes the node's metrics."""
         page = self.node(name).run(["busybox", "wget", "-q", "-O", "-", METRICS_URL], timeout=5)
         return Metrics(page.stdout)
 
-    # --- what is really there ----------------------------------------------------------------
+    # --- Checks that bypass clusterd ---
 
     def qemu_processes(self):
-        """All QEMU processes of the lab's guests, straight from /proc; see qemu.QemuProcess."""
+        """Returns a qemu.QemuProcess for each QEMU process of the lab, read from /proc."""
         return qemu.scan(qemu.node_map(self.topology))
 
     def qemu_pids(self):
-        """vm uuid -> list of (node name, pid as the host counts)."""
+        """Returns {VM UUID: [(node name, pid in the machine's namespace)]}."""
         found = {}
         for process in self.qemu_processes():
             found.setdefault(process.uuid, []).append((process.node, process.pid))
         return found
 
     def agent_ping(self, name, vm, timeout=2.0):
-        """Whether the guest agent of the VM, asked through the node's libvirt, answers."""
+        """Returns whether the VM's guest agent responds through the node's libvirt."""
         command = ["virsh", "-k", "1", "-K", "3", "qemu-agent-command", "--timeout",
                    str(max(1, int(timeout))), vm, '{"execute":"guest-ping"}']
         with contextlib.suppress(LabError):
-            answer = self.node(name).run(command, check=False, timeout=timeout + 2.0)
-            return answer.returncode == 0 and '"return"' in answer.stdout
+            reply = self.node(name).run(command, check=False, timeout=timeout + 2.0)
+            return reply.returncode == 0 and '"return"' in reply.stdout
         return False
 
     def _each(self, action):
-        """Runs action(node name) for all nodes in parallel; the first error is raised."""
+        """Runs action(node name) for all nodes in parallel, and raises the first error."""
         with concurrent.futures.ThreadPoolExecutor(max_workers=8) as pool:
             list(pool.map(action, self.nodes))
 
 
 def down(prefix):
-    """Ends every process of the lab `prefix` and removes what it made, however it was left."""
+    """Kills all processes of the lab `prefix` and removes its resources, in any state."""
     directory = directory_of(prefix)
     with contextlib.suppress(LabError):
         cluster = Cluster.open(prefix)
@@ -221,13 +258,13 @@ def down(prefix):
     shutil.rmtree(directory, ignore_errors=True)
 
 
-def leftovers(prefix):
-    """What a `down` should have removed and did not, as sentences."""
+def remaining_resources(prefix):
+    """Returns a description of each resource that `down` has failed to remove."""
     found = [f"network namespace {name}" for name in network.namespaces_of(prefix)]
     found += [f"control group of {name}" for name in freezer.groups_of(prefix)]
     directory = directory_of(prefix)
     if os.path.exists(directory):
-        found.append(f"folder {directory}")
+        found.append(f"directory {directory}")
     for pid in all_pids():
         with contextlib.suppress(OSError), open(f"/proc/{pid}/cmdline", "rb") as file:
             if f"{directory}/".encode() in file.read() and pid != os.getpid():
@@ -238,7 +275,7 @@ def leftovers(prefix):
 
 
 def _end_strays(prefix):
-    """Kills what still lives in the lab's network namespaces: arbiter, shells, half-built nodes."""
+    """Kills the processes that remain in the lab's network namespaces, such as qnetd or shells."""
     inodes = set()
     for name in network.namespaces_of(prefix):
         with contextlib.suppress(OSError):

@@ -1,25 +1,25 @@
-"""The configuration files of a node, as text. Values come from the topology, nothing is read."""
+"""Generates the configuration files of a node from the topology."""
 
-from .topology import ARBITER_ADDRESS
+from .topology import QNETD_ADDRESS
 
-WATCHDOG_FILE = "/var/lib/clusterd/watchdog-device"  # see watchdog.py; else there is none
+WATCHDOG_FILE = "/var/lib/clusterd/watchdog-device"  # exists only if a test starts watchdog.py
 BOOT_ID_FILE = "/run/clusterd-lab-boot-id"
 SECRET_FILE = "/etc/clusterd/secrets/bmc"
-METRICS_ADDRESS = "0.0.0.0:9465"  # the lab's networks reach nobody else
-WEB_PORT = 9466  # on every address: the lab's browser sits on the switch
+METRICS_ADDRESS = "0.0.0.0:9465"  # the lab's networks are isolated
+WEB_PORT = 9466  # the browser connects from the switch
 BMC_USER = "admin"
 
 
 def corosync_key(topology):
-    """Returns the 256 characters of a lab's authkey. It is no secret: the lab has no way out."""
+    """Returns the 256 characters of the authkey. It is not secret, since the lab is isolated."""
     return (topology.prefix * 256)[:256]
 
 
 def corosync_conf(topology):
-    # Corosync's parser wants every brace to end its line.
+    # Corosync's parser requires a line break after every brace.
     nodes = "".join(_nodelist_entry(node) for node in topology.nodes)
-    # Without real-time scheduling: on few processors the rings of a whole lab, each spinning for
-    # its slice of 100 ms while they form a membership, keep each other from ever forming it.
+    # Real-time scheduling is off. While it forms a membership, each Corosync spins for its whole
+    # 100 ms time slice. On a machine with few cores, the nodes would starve each other.
     return f"""system {{
     sched_rr: no
     priority: max
@@ -37,7 +37,7 @@ nodelist {{
 {nodes}}}
 quorum {{
     provider: corosync_votequorum
-{_arbiter_device(topology) if topology.arbiter else ''}{_special(topology)}}}
+{_quorum_device(topology) if topology.qdevice else ''}{_quorum_options(topology)}}}
 logging {{
     to_stderr: no
     to_syslog: no
@@ -48,9 +48,9 @@ logging {{
 """
 
 
-def _special(topology):
-    """Either of two nodes keeps the quorum; at a start both must be there (wait_for_all). So must
-    all whose last one may go on alone."""
+def _quorum_options(topology):
+    """If one node alone can stay quorate, all must be present at startup. `two_node` implies
+    `wait_for_all`."""
     if topology.last_host:
         return "    wait_for_all: 1\n"
     return "    two_node: 1\n" if topology.node_count == 2 else ""
@@ -66,17 +66,17 @@ def _nodelist_entry(node):
 """
 
 
-def _arbiter_device(topology):
-    # The arbiter answers only when it has heard of every member's fate, and it believes a silent
-    # node alive for 1.2 x timeout. With the default of 10 s a ring would wait 12 s for quorum.
-    # Without `votes` it has one less than there are nodes: lms wants that.
+def _quorum_device(topology):
+    # qnetd votes only when it has the state of every member, and it detects a silent node after 1.2
+    # x timeout. The default timeout of 10 s would delay quorum by 12 s. lms requires the default
+    # for `votes`, which is the number of nodes minus one.
     votes, algorithm = ("", "lms") if topology.last_host else ("        votes: 1\n", "ffsplit")
     return f"""    device {{
         model: net
         timeout: {2 * topology.token_ms}
 {votes}        net {{
             tls: off
-            host: {ARBITER_ADDRESS}
+            host: {QNETD_ADDRESS}
             algorithm: {algorithm}
             tie_breaker: lowest
         }}
@@ -85,7 +85,7 @@ def _arbiter_device(topology):
 
 
 def libvirtd_conf(host_uuid):
-    # The short keepalive lets a migration to a silent host fail after 4 s instead of 29.
+    # With the short keepalive, a migration to an unresponsive host fails after 4 s instead of 29 s.
     return f"""auth_unix_rw = "none"
 unix_sock_group = "root"
 unix_sock_ro_perms = "0770"
@@ -117,7 +117,7 @@ boot_id_file: {BOOT_ID_FILE}
 metrics_listen: {METRICS_ADDRESS}
 web_listen: 0.0.0.0:{WEB_PORT}
 watchdog_device: {WATCHDOG_FILE}
-evidence_size: 1024MiB
+diagnostics_size: 1024MiB
 """
 
 
@@ -128,7 +128,7 @@ def hosts(topology):
 
 
 def ipmi_lan(topology, node, address, power_command):
-    """lan.conf of ipmi_sim: one BMC with one user; the power state is `power_command`'s."""
+    """Returns ipmi_sim's lan.conf for one BMC whose power is controlled by `power_command`."""
     return f"""name "{node.name}"
 set_working_mc 0x20
 startlan 1

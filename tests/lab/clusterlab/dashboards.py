@@ -1,7 +1,4 @@
-"""The dashboards of etc/grafana, filled with what a real Prometheus answers to their queries.
-
-tests/web/dashboards.mjs draws them.
-"""
+"""Runs the queries of the dashboards in etc/grafana, for tests/web/dashboards.mjs to draw."""
 
 import glob
 import json
@@ -14,8 +11,8 @@ STEP = 1.0  # seconds between two points
 
 
 def filled(monitoring, begin, end, chosen):
-    """Every dashboard with the series of its panels between two times (Unix seconds); `chosen` are
-    the values of its variables, by name."""
+    """Returns every dashboard with the series of its panels between two Unix times. `chosen` maps
+    the names of dashboard variables to values."""
     dashboards = []
     for path in sorted(glob.glob(os.path.join(REPOSITORY, "etc/grafana/*.json"))):
         with open(path, encoding="utf-8") as file:
@@ -38,7 +35,7 @@ def _series(monitoring, panel, begin, end, chosen):
             name = re.sub(r"{{(\w+)}}", lambda label, of=labels: of.get(label[1], ""),
                           target.get("legendFormat", ""))
             found.append({"name": name,
-                          # A rate of nothing is no number.
+                          # Ratios are NaN while there are no observations.
                           "points": [[at, float(value) if value != "NaN" else None]
                                      for at, value in points]})
     return found

@@ -1,8 +1,4 @@
-"""Writing the declarations of a lab: what an operator would put in YAML, and the domain XML.
-
-Three workers with some VMs each and one backup node that can hold all of them is the main case.
-The result is a folder that `clusterctl apply -f` takes: lab.yaml and domains/NAME.xml.
-"""
+"""Writes a lab's configuration for `clusterctl apply -f`: lab.yaml and domains/NAME.xml."""
 
 import dataclasses
 import json
@@ -17,7 +13,7 @@ HOST_RESERVED_MIB = 64
 
 
 def plan_guests(topology, workers, vms_per_node, migratable=False):
-    """[(node name, Guest)]: VMs vm1, vm2, ... spread over the workers in blocks."""
+    """Returns [(node name, Guest)] for vm1, vm2, ..., filling one worker after another."""
     placed = []
     for worker in workers:
         for _ in range(vms_per_node):
@@ -29,31 +25,28 @@ def plan_guests(topology, workers, vms_per_node, migratable=False):
 
 
 def write(topology, directory, *, workers, backup=None, vms_per_node=3, after_fence="stay_off",
-          fence_timeout="20s", preemptible=(), room=None, health=None, timers="{}",
+          fence_timeout="20s", preemptible=(), vm_capacity=None, health=None, timers="{}",
           migration=None, watchdog=None, hardware=None, keys=None, settings="", storage=None,
           pdus=False, fence_options=""):
-    """Writes lab.yaml, the domains and the (empty) disks; returns the path of lab.yaml.
+    """Writes lab.yaml, the domain XML and empty disks. Returns the path of lab.yaml.
 
-    `preemptible` names VMs that may be stopped to make room; `room` (node -> VMs) says for how many
-    VMs a node has memory, where that is not what _memory() says. `health` (VM -> YAML of that
-    section, in one line) says how a guest is asked; the others are not asked. `migration` is that
-    section of the cluster; with it VMs get disks with which libvirt migrates them.
+    Declares every node of the lab, and `vms_per_node` VMs for each of `workers`. Every YAML
+    argument must be a single line.
 
-    `hardware` (VM -> fields of Guest) is what some have beyond the others, `keys` (VM -> YAML, a
-    line) what else they declare, `settings` what else the cluster does.
-
-    With `watchdog` (the YAML of fencing.watchdog) hosts reset themselves when they are cut off, and
-    no fence device is declared.
-
-    With `pdus` every node has its PDU as a second level of fencing.
-
-    `storage` (name -> path) is shared storage with heartbeats, which every node provides and every
-    VM requires.
-
-    All nodes of the lab are declared. `after_fence` is stay_off by default, so that a node comes
-    back only when the test says so. `fence_timeout` is that of one call of a fence agent, and
-    `fence_options` what it is told on top: `, KEY: VALUE`. `timers` is YAML of that section, in one
-    line.
+    after_fence    With the default, a fenced node stays off until the test boots it.
+    fence_timeout  The timeout of one fence agent call.
+    fence_options  Additional fence agent options, as ", KEY: VALUE".
+    pdus           Whether each node has its PDU as a second fencing level.
+    watchdog       The YAML of fencing.watchdog. Nodes then self-fence and have no fence devices.
+    vm_capacity    {node: number of VMs that fit in its memory}. See _memory for the default.
+    preemptible    The names of VMs that may be stopped to make room.
+    health         {VM: YAML of its health section}. Other VMs have no health checks.
+    hardware       {VM: fields of Guest}.
+    keys           {VM: additional YAML for that VM}.
+    timers         The YAML of cluster.timers.
+    migration      The YAML of cluster.migration. It also gives the VMs migratable disks.
+    settings       Additional YAML for the cluster section.
+    storage        {name: path} of heartbeat storage that all nodes provide and all VMs require.
     """
     placed = [(node, dataclasses.replace(guest, **(hardware or {}).get(guest.name, {})))
               for node, guest
@@ -63,7 +56,7 @@ def write(topology, directory, *, workers, backup=None, vms_per_node=3, after_fe
         write_file(os.path.join(directory, "domains", f"{guest.name}.xml"), guest.domain_xml())
     path = os.path.join(directory, "lab.yaml")
     memory = {node.name: _memory(node, placed, backup) for node in topology.nodes}
-    for name, count in (room or {}).items():
+    for name, count in (vm_capacity or {}).items():
         memory[name] = HOST_RESERVED_MIB + count * MEMORY_MIB + MEMORY_MIB // 2
     write_file(path,
                _yaml(topology, placed, backup, after_fence, fence_timeout, memory, preemptible,
@@ -90,8 +83,8 @@ def _yaml(topology, placed, backup, after_fence, fence_timeout, memory, preempti
         lines += [f"    watchdog: {watchdog}", "    allow_unsafe_watchdog: true"]
     lines += ["", "fence_devices:" if not watchdog else "fence_devices: {}"]
     for node in topology.nodes if not watchdog else ():
-        # Cipher 17, the default, is refused by ipmi_sim. The agent's default power_wait is 2 s of
-        # sleep after the order; this BMC has switched off when it answers.
+        # ipmi_sim rejects the default cipher suite, 17. The default power_wait of 2 s is not
+        # needed, because this BMC replies after the power is off.
         devices = {"bmc": node.bmc_address} | ({"pdu": node.pdu_address} if pdus else {})
         for device, address in devices.items():
             lines += [
@@ -133,8 +126,9 @@ def _yaml(topology, placed, backup, after_fence, fence_timeout, memory, preempti
 
 
 def _memory(node, placed, backup):
-    """MiB a node offers: the backup node holds all VMs, a worker its own and as many again."""
+    """Returns a node's memory in MiB: enough for all VMs on the backup node, and for twice the
+    initial number of VMs on a worker."""
     per_node = [name for name, _ in placed]
-    most = max(map(per_node.count, per_node), default=0)
-    vms = len(placed) if node.name == backup else 2 * max(most, 1)
+    largest = max(map(per_node.count, per_node), default=0)
+    vms = len(placed) if node.name == backup else 2 * max(largest, 1)
     return HOST_RESERVED_MIB + vms * MEMORY_MIB * 3 // 2

@@ -1,8 +1,7 @@
-"""Stopping all processes of a node at one moment, and letting them run on.
+"""Suspends and resumes all processes of a node.
 
-A control group of the freezer (version 1, else 2) does it without the processes noticing; a node
-starts inside its group and its children inherit it. Where the machine offers neither, SIGSTOP goes
-to every process of the node's pid namespace.
+The cgroup freezer (version 1, or else 2) does this invisibly to the processes. Without a writable
+cgroup hierarchy, every process in the node's pid namespace receives SIGSTOP instead.
 """
 
 import contextlib
@@ -19,7 +18,7 @@ GROUP_PREFIX = "clusterd-lab-"
 
 
 class Freezer:
-    """The freezer of one node; `name` is its namespace name, unique on the machine."""
+    """The freezer of one node. `name` is the name of the node's network namespace."""
 
     def __init__(self, name):
         self._group, self._is_v1 = _group_for(name)
@@ -31,7 +30,7 @@ class Freezer:
             _write(os.path.join(self._group, "cgroup.procs"), os.getpid())
 
     def freeze(self, init_pid):
-        """Stops every process of the node; returns when all are stopped."""
+        """Suspends all processes of the node, and waits until they are frozen."""
         if not self._group:
             _signal_all(init_pid, signal.SIGSTOP)
             return
@@ -46,7 +45,7 @@ class Freezer:
             _signal_all(init_pid, signal.SIGCONT)
 
     def frozen(self, init_pid):
-        """Whether the node's init is stopped right now."""
+        """Returns whether the node's init is suspended."""
         if self._group:
             return self._is_frozen()
         with contextlib.suppress(OSError), open(f"/proc/{init_pid}/stat", encoding="ascii") as file:
@@ -63,12 +62,12 @@ class Freezer:
             os.rmdir(self._group)
         except FileNotFoundError:
             return True
-        except OSError:  # the last process is still leaving
+        except OSError:  # the last process has not exited yet
             return False
         return True
 
     def _adopt_all(self, init_pid):
-        # What `lab exec` brought into the node is not a child of its init.
+        # Processes started by `lab exec` are not descendants of init, so they are not in the group.
         for pid in pids_in_namespace(init_pid):
             with contextlib.suppress(OSError):
                 _write(os.path.join(self._group, "cgroup.procs"), pid)
@@ -91,7 +90,7 @@ class Freezer:
 
 
 def groups_of(prefix):
-    """The control groups left by the lab `prefix`, as namespace names."""
+    """Returns the namespace names for which the lab `prefix` has control groups."""
     found = []
     for root in (V1_ROOT, *V2_ROOTS):
         with contextlib.suppress(OSError):
@@ -102,7 +101,7 @@ def groups_of(prefix):
 
 
 def pids_in_namespace(init_pid):
-    """All pids (as the host counts) that live in the pid namespace of `init_pid`."""
+    """Returns the machine's pids of all processes in the pid namespace of `init_pid`."""
     inode = namespace_inode(init_pid, "pid")
     if inode is None:
         return []
@@ -119,7 +118,7 @@ def _group_for(name):
 
 
 def _writable(root):
-    """Whether groups can be made there: read-only mounts are usual in containers."""
+    """Returns whether groups can be created in `root`. Containers often mount it read-only."""
     probe = os.path.join(root, f"{GROUP_PREFIX}probe-{os.getpid()}")
     try:
         os.mkdir(probe)
@@ -130,7 +129,7 @@ def _writable(root):
 
 
 def _signal_all(init_pid, number):
-    # Twice: a process forked during the first round escapes only that one.
+    # The second pass catches processes that were forked during the first.
     for _ in range(2):
         for pid in pids_in_namespace(init_pid):
             with contextlib.suppress(ProcessLookupError):

@@ -1,8 +1,7 @@
-"""Guests: their identity, disk and domain XML.
+"""The identity, disk and domain XML of the lab's guests.
 
-A guest is a few megabytes of busybox with a real guest agent (guest_init.sh). Its UUID and MAC
-follow from its name, so they are the same in every lab and every run. Domains are plain emulation
-(`qemu`): nested virtualization hangs on many machines.
+A guest is a small BusyBox system with the QEMU guest agent (guest_init.sh). Its UUID and MAC
+address are derived from its name. Guests are emulated, because nested KVM hangs on many machines.
 """
 
 import dataclasses
@@ -28,17 +27,17 @@ KERNEL_ARGUMENTS = (
 
 @dataclasses.dataclass(frozen=True)
 class Guest:
-    """One VM; `number` (from 0, unique in the lab) gives it its address."""
+    """One VM. `number` starts at 0, is unique in the lab, and determines the IP address."""
 
     name: str
     number: int
     shared_directory: str
     domain_type: str = "qemu"
     with_network: bool = True
-    block: bool = False  # its disk is a block device: libvirt migrates no other one from here
-    screen: bool = False  # it has a graphics card, which costs boot time
-    watchdog: bool = False  # an i6300esb, which resets it
-    arguments: str = ""  # of its kernel, beside the usual ones
+    block: bool = False  # use a block device, since libvirt rejects migration of a local file
+    screen: bool = False  # add a graphics card, which slows the boot
+    watchdog: bool = False  # add an i6300esb watchdog that resets the guest
+    arguments: str = ""  # additional kernel arguments
     devices: str = ""  # XML of additional devices
 
     @property
@@ -59,7 +58,7 @@ class Guest:
         return disk_path(self.shared_directory, self.uuid)
 
     def make_disk(self):
-        """An empty disk on the shared storage; one that is there is kept."""
+        """Creates an empty disk on the shared storage, unless it exists."""
         if not os.path.exists(self.disk):
             with open(self.disk, "wb") as file:
                 file.truncate(DISK_BYTES)
@@ -69,7 +68,7 @@ class Guest:
 
     @property
     def device(self):
-        """The block device of its disk, which every node has; `down` gives it back."""
+        """The path of the disk's loop device, on every node. `down` detaches the device."""
         return os.path.join(self.shared_directory, f"{self.uuid}.dev")
 
     def _disk(self):
@@ -82,8 +81,8 @@ class Guest:
       <source file='{self.disk}'/>"""
 
     def domain_xml(self):
-        """The domain as an operator declares it. The disk is shareable on purpose: QEMU's own
-        image lock would otherwise hide a double start."""
+        """Returns the domain XML. The disk is deliberately shareable, because QEMU's image lock
+        would otherwise hide a double start."""
         image = guest_image()
         return f"""<domain type='{self.domain_type}'>
   <name>{self.name}</name>
@@ -136,5 +135,5 @@ class Guest:
 
 
 def disk_path(shared_directory, vm_uuid):
-    """Where the disk of a VM lies; named by UUID so that the witness finds it from a process."""
+    """Returns the path of a VM's disk. The witness relies on the UUID in the file name."""
     return os.path.join(shared_directory, f"{vm_uuid}.raw")

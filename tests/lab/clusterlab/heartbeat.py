@@ -1,15 +1,15 @@
-"""Reading the heartbeats that guests write to their disks, and proving two writers.
+"""Detects two writers on one disk from the heartbeats that the guests write.
 
-A guest draws a random boot id and writes `counter, boot id, uptime, counter` once a second, in turn
-to the two blocks of a region chosen by the boot id (guest_init.sh). A disk is therefore a table:
-for each boot that ever wrote, its last two records.
+Once a second, a guest writes `counter, boot id, uptime, counter` to a region that its random boot
+id selects (guest_init.sh). It alternates between the region's two blocks, so the disk holds the
+last two records of each boot.
 
-One guest at a time gives: boot A counts, stops for ever, boot B counts. Two writers give one of:
-  - boot A counts on after a younger boot B has written;
-  - one boot (the same guest memory running twice, as after a migration that left both sides
-    running) writes a counter again with another uptime, or goes back by more than one.
-All are certain. A reading that hits the middle of a write loses that record (the counters at its
-ends differ), which looks like going back by one and is therefore no proof.
+Each of these observations proves that there were two writers:
+  - A boot writes again after a newer boot has written.
+  - One boot writes the same counter with two uptimes, or its counter decreases by more than one.
+    The same guest memory is then running twice, as after a faulty migration.
+
+A torn read loses one record, because its two counters differ. A decrease by one is thus harmless.
 """
 
 import dataclasses
@@ -27,7 +27,7 @@ class Record:
 
 
 def read_disk(path):
-    """boot id -> its Records, newest last. Empty while no guest has written (or without disk)."""
+    """Returns {boot id: Records, newest last}, or {} if the disk is missing or empty."""
     try:
         with open(path, "rb", buffering=0) as file:
             content = file.read(REGIONS * 2 * BLOCK)
@@ -56,41 +56,42 @@ def _parse(block):
 
 @dataclasses.dataclass
 class _Boot:
-    """What is known of one guest boot."""
+    """The known state of one guest boot."""
 
     newest: Record
-    superseded_at: int = None  # its counter when a younger boot had written
+    superseded_at: int = None  # its counter when a newer boot first wrote
 
 
 class DiskHistory:
-    """What one disk has shown so far; `look` tells news and finds two writers."""
+    """Compares successive reads of one disk."""
 
     def __init__(self):
         self._boots = {}
 
-    def look(self, records):
-        """Takes a reading of the disk. Returns (new boot ids, proofs of two writers as text)."""
-        proofs = []
+    def update(self, records):
+        """Takes a result of read_disk. Returns (new boot ids, descriptions of write conflicts)."""
+        conflicts = []
         for boot in set(records) & set(self._boots):
-            proofs += self._judge(self._boots[boot], records[boot])
+            conflicts += self._conflicts(self._boots[boot], records[boot])
         new = sorted(set(records) - set(self._boots))
         if new:
-            # Boots found in one reading have no known order among each other.
+            # Boots that appear in the same read have no known order, so they do not supersede each
+            # other.
             for older in self._boots.values():
                 if older.superseded_at is None:
                     older.superseded_at = older.newest.counter
             self._boots.update((boot, _Boot(records[boot][-1])) for boot in new)
-        return new, proofs
+        return new, conflicts
 
     @staticmethod
-    def _judge(known, records):
-        """Compares a boot's records with what is known of it, then makes them known."""
+    def _conflicts(known, records):
+        """Yields the conflicts between a boot's records and `known`, and updates `known`."""
         newest, before = records[-1], known.newest
         name = f"boot {newest.boot}"
         if known.superseded_at is not None and newest.counter > known.superseded_at:
-            yield (f"{name} wrote counter {newest.counter} after a younger boot had written"
-                   f" (it stood at {known.superseded_at})")
-            known.superseded_at = newest.counter  # one proof per further write
+            yield (f"{name} wrote counter {newest.counter} after a newer boot had written"
+                   f" (previous counter: {known.superseded_at})")
+            known.superseded_at = newest.counter  # report each further write once
         for record in records:
             if record.counter == before.counter and record.uptime != before.uptime:
                 yield (f"{name} wrote counter {record.counter} twice, at uptime"

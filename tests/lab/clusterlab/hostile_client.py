@@ -21,10 +21,10 @@ ADMIN_SOCKET = "/run/clusterd/control-admin.sock"
 FOLDERS = ("/run/clusterd", "/var/lib/clusterd")
 TIMEOUT = 20.0
 
-# clusterd/adapters/control/protocol.h, and the order of ControlRequest in model/control.h.
+# See clusterd/adapters/control/protocol.h, and ControlRequest in clusterd/model/api/control.h.
 HEADER = struct.Struct("<4sII")
 MAGIC, VERSION = b"CLD1", 2
-REFUSED = 1
+REJECTED = 1
 REQUESTS = {
     "status": b"\x00",
     "configuration": b"\x01",
@@ -66,14 +66,14 @@ def final_code(data):
 
 
 def garbage(_keep, count):
-    """Sends `count` invalid messages. Reports how many were refused."""
-    chance = random.Random(count)
+    """Sends `count` invalid messages. Reports how many were rejected."""
+    rng = random.Random(count)
 
     def invalid(number):
-        noise = chance.randbytes(chance.randrange(16, 4000))
+        noise = rng.randbytes(rng.randrange(16, 4000))
         return (noise, message(b"\xff" + noise), HEADER.pack(MAGIC, VERSION, 2**32 - 1) + noise,
                 HEADER.pack(MAGIC, VERSION + 1, len(noise)) + noise)[number % 4]
-    return {"refused": sum(final_code(invalid(n)) == REFUSED for n in range(int(count)))}
+    return {"rejected": sum(final_code(invalid(n)) == REJECTED for n in range(int(count)))}
 
 
 def idle(keep, count):

@@ -1,9 +1,9 @@
 #!/usr/bin/python3
-"""Clients that mean no good, for a daemon's web page: `http_garbage.py HOST PORT SECONDS`.
+"""Attacks the daemon's web server: `http_garbage.py HOST PORT SECONDS`.
 
-Threads send nonsense, ask for the dearest answers as fast as they come, or do not take them. Half
-way a thousand connections join them that ask nothing, or only half. Prints what was answered, by
-status, as JSON.
+Threads send random bytes, send expensive and malformed requests without pause, or never read the
+responses. After half of the time, 1,000 more connections send nothing or an incomplete request.
+Prints the number of responses for each HTTP status as JSON.
 """
 
 import collections
@@ -16,7 +16,7 @@ import sys
 import threading
 import time
 
-CROWD = 1000
+IDLE_CONNECTIONS = 1000
 HEAD = b" HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n"
 TARGETS = (b"/", b"/api/v1/status", b"/api/v1/what-if?down=n1&down=n2", b"/..%2f..%2fetc/shadow",
            b"/%ff%fe", b"/%", b"/?vm=" + b"x" * 9000, b"/" + b"x" * 60000, b"/api/v1/events")
@@ -25,22 +25,23 @@ TARGETS = (b"/", b"/api/v1/status", b"/api/v1/what-if?down=n1&down=n2", b"/..%2f
 def main(host, port, seconds):
     resource.setrlimit(resource.RLIMIT_NOFILE, (4096, 4096))
     end = time.monotonic() + seconds
-    answers = collections.Counter()
-    threads = [threading.Thread(target=work, args=((host, port), end, answers, number))
-               for number, work in enumerate((ask, ask, ask, nonsense, refuse_answers))]
+    statuses = collections.Counter()
+    workers = [send_requests] * 3 + [send_random_bytes, ignore_responses]
+    threads = [threading.Thread(target=work, args=((host, port), end, statuses, number))
+               for number, work in enumerate(workers)]
     for thread in threads:
         thread.start()
     time.sleep(seconds / 2)
-    crowd = [half_a_request((host, port), number) for number in range(CROWD)]
+    connections = [open_idle((host, port), number) for number in range(IDLE_CONNECTIONS)]
     for thread in threads:
         thread.join()
-    for idle in crowd:
+    for idle in connections:
         idle.close()
-    print(json.dumps(answers))
+    print(json.dumps(statuses))
 
 
-def half_a_request(address, number):
-    """A connection that waits for its turn or has it, and never ends its request."""
+def open_idle(address, number):
+    """Returns a connection that never completes a request."""
     idle = socket.socket()
     idle.setblocking(False)
     idle.connect_ex(address)
@@ -54,28 +55,27 @@ def connected(address):
     return socket.create_connection(address, timeout=10)
 
 
-def ask(address, end, answers, seed):
-    chance = random.Random(seed)
+def send_requests(address, end, statuses, seed):
+    rng = random.Random(seed)
     while time.monotonic() < end:
-        with contextlib.suppress(OSError), connected(address) as asking:
-            asking.sendall(b"GET " + chance.choice(TARGETS) + HEAD)
-            answers[asking.recv(65536)[9:12].decode("ascii", "replace")] += 1
+        with contextlib.suppress(OSError), connected(address) as client:
+            client.sendall(b"GET " + rng.choice(TARGETS) + HEAD)
+            statuses[client.recv(65536)[9:12].decode("ascii", "replace")] += 1
 
 
-def nonsense(address, end, _answers, seed):
-    chance = random.Random(seed)
+def send_random_bytes(address, end, _statuses, seed):
+    rng = random.Random(seed)
     while time.monotonic() < end:
-        with contextlib.suppress(OSError), connected(address) as asking:
-            asking.sendall(chance.randbytes(chance.randrange(1, 70000)))
+        with contextlib.suppress(OSError), connected(address) as client:
+            client.sendall(rng.randbytes(rng.randrange(1, 70000)))
 
 
-def refuse_answers(address, end, _answers, _seed):
-    """Asks for much and reads nothing."""
-    open_ones = collections.deque(maxlen=100)
+def ignore_responses(address, end, _statuses, _seed):
+    clients = collections.deque(maxlen=100)
     while time.monotonic() < end:
         with contextlib.suppress(OSError):
-            open_ones.append(connected(address))
-            open_ones[-1].sendall((b"GET /api/v1/status" + HEAD) * 100)
+            clients.append(connected(address))
+            clients[-1].sendall((b"GET /api/v1/status" + HEAD) * 100)
 
 
 if __name__ == "__main__":

@@ -1,8 +1,7 @@
-"""The guests' kernel and initramfs, built once and kept in a cache.
+"""Builds and caches the guests' kernel and initramfs.
 
-An uncompressed kernel and an uncompressed archive boot fastest under emulation (README has the
-numbers). The cache key is the kernel's version and a hash of everything that goes into the recipe,
-so an edit of guest_init.sh or a new qemu-ga makes a new image.
+Both are uncompressed, which boots fastest under emulation. The cache key is the kernel version and
+a hash of the inputs, so a change to guest_init.sh or qemu-ga causes a rebuild.
 """
 
 import dataclasses
@@ -22,7 +21,7 @@ CAPABILITIES = "/var/cache/libvirt/qemu/capabilities"
 IMAGES_KEPT = 3  # 60 MB each
 GUEST_INIT = os.path.join(os.path.dirname(os.path.dirname(__file__)), "guest_init.sh")
 
-# Loaded by guest_init.sh in this order; what a kernel has built in is simply no file.
+# guest_init.sh loads these modules in this order. Built-in modules are skipped.
 AGENT_MODULES = ["virtio_pci", "virtio_console"]
 OTHER_MODULES = ["virtio_blk", "virtio_net", "button", "evdev"]
 
@@ -30,7 +29,7 @@ OTHER_MODULES = ["virtio_blk", "virtio_net", "button", "evdev"]
 COMPRESSIONS = ((b"\x02\x21\x4c\x18", ["lz4", "-dc"]), (b"\xfd7zXZ\x00", ["xz", "-dc"]))
 
 SHUTDOWN = """#!/bin/busybox sh
-# What the guest agent calls.
+# The guest agent runs this script.
 case "$*" in *-r*) reboot -f ;; *) poweroff -f ;; esac
 """
 POWER_BUTTON = "#!/bin/busybox sh\npoweroff -f\n"
@@ -43,7 +42,7 @@ class GuestImage:
 
 
 def guest_image():
-    """The image for this machine's newest Debian kernel; builds it if the cache has none."""
+    """Returns the image for the newest installed kernel, and builds it if it is not cached."""
     version = newest_kernel()
     name = f"{version}-{_recipe_hash(version)}"
     folder = os.path.join(CACHE_DIRECTORY, name)
@@ -56,40 +55,39 @@ def guest_image():
                 _build_initramfs(version, os.path.join(building, "initramfs.cpio"))
                 os.chmod(building, 0o755)
                 os.rename(building, folder)
-                _forget_old_images()
+                _remove_old_images()
             finally:
                 shutil.rmtree(building, ignore_errors=True)
     return image
 
 
-def _forget_old_images():
+def _remove_old_images():
     images = glob.glob(os.path.join(CACHE_DIRECTORY, "*-amd64-*"))
     for folder in sorted(images, key=os.path.getmtime)[:-IMAGES_KEPT]:
         shutil.rmtree(folder, ignore_errors=True)
 
 
 def share_capabilities(cluster):
-    """Lets all nodes know what QEMU can do, as hosts that have run for a while do.
+    """Fills libvirt's QEMU capability cache on all nodes, as on a host that has run for a while.
 
-    Each libvirtd would find out at its first start of a guest, which costs 0.8 s there and would
-    spoil measurements. One node does it (or reads the cache of an earlier lab, which libvirt
-    checks by itself), the others get its cache file before they look for one.
+    Otherwise each libvirtd would probe QEMU at its first guest start, which adds 0.8 s to the
+    measurements. One node probes, or validates an earlier lab's cache, and the others get a copy.
     """
     nodes = list(cluster.nodes.values())
     nodes[0].run(["virsh", "domcapabilities", "--virttype", "qemu"], timeout=60)
-    learnt = nodes[0].disk(CAPABILITIES)
+    probed = nodes[0].disk(CAPABILITIES)
     for folder in (*(node.disk(CAPABILITIES) for node in nodes[1:]), CAPABILITY_CACHE):
-        shutil.copytree(learnt, folder, dirs_exist_ok=True)
+        shutil.copytree(probed, folder, dirs_exist_ok=True)
 
 
 def preload_capabilities(node):
-    """Gives a node that was never booted what an earlier lab has learnt."""
+    """Copies the capability cache of an earlier lab to a node before its first boot."""
     if os.path.isdir(CAPABILITY_CACHE):
         shutil.copytree(CAPABILITY_CACHE, node.disk(CAPABILITIES), dirs_exist_ok=True)
 
 
 def newest_kernel():
-    """The version of the newest kernel in /boot, a cloud kernel if there is one."""
+    """Returns the version of the newest kernel in /boot, preferring cloud kernels."""
     versions = [path.partition("vmlinuz-")[2] for path in glob.glob("/boot/vmlinuz-*-amd64")]
     versions = [version for version in versions if os.path.isdir(f"/lib/modules/{version}/kernel")]
     if not versions:
@@ -126,14 +124,14 @@ def _extract_kernel(compressed, target):
             with tempfile.NamedTemporaryFile(dir=os.path.dirname(target)) as packed:
                 packed.write(content[offset:])
                 packed.flush()
-                # Bytes follow the compressed image, so the exit code may complain.
+                # Trailing bytes can make the decompressor fail, so check its output instead.
                 command = f"{' '.join(decompress)} < {packed.name} > {target}"
                 run(["sh", "-c", command], check=False, timeout=120)
             with open(target, "rb") as file:
                 if file.read(4) == b"\x7fELF":
                     return
             offset = content.find(magic, offset + 1)
-    raise LabError(f"{compressed}: no kernel with a known compression (lz4, xz) in it")
+    raise LabError(f"{compressed} contains no kernel compressed with lz4 or xz")
 
 
 def _build_initramfs(version, target):
@@ -153,7 +151,7 @@ def _build_initramfs(version, target):
 
 
 def _install_modules(version, names, root, list_name):
-    """Copies modules with what they depend on; writes modules/LIST_NAME in loading order."""
+    """Copies modules and their dependencies, and lists them in load order in modules/LIST_NAME."""
     order = []
     for name in names:
         shown = run(["modprobe", "-S", version, "--show-depends", name], check=False).stdout

@@ -1,4 +1,4 @@
-"""Reading a Prometheus text page."""
+"""Parses the Prometheus text exposition format."""
 
 import re
 
@@ -7,7 +7,7 @@ _LABEL = re.compile(r'([a-zA-Z_][a-zA-Z0-9_]*)="((?:[^"\\]|\\.)*)"')
 
 
 class Metrics:
-    """The samples of one page."""
+    """The samples of one scrape."""
 
     def __init__(self, page):
         self.samples = []  # (name, labels as a dict, value)
@@ -18,11 +18,11 @@ class Metrics:
                 self.samples.append((sample[1], labels, float(sample[3])))
 
     def all(self, name, **labels):
-        """The samples of that name whose labels include `labels`, as (labels, value)."""
+        """Returns (labels, value) for each sample with this name and at least these labels."""
         return [(found, value) for sample, found, value in self.samples
                 if sample == name and labels.items() <= found.items()]
 
     def value(self, name, **labels):
-        """The sum over the matching samples, None if there is none."""
+        """Returns the sum of the matching samples, or None if none matches."""
         matching = [value for _, value in self.all(name, **labels)]
         return sum(matching) if matching else None

@@ -1,4 +1,4 @@
-"""Migrations that something is to happen to."""
+"""Helpers for scenarios that inject a fault during a live migration."""
 
 import os
 import re
@@ -9,42 +9,43 @@ from .wait import wait_until
 DEADLINE = 90.0
 
 
-def slow_down(cluster, bandwidth):
-    """From now on a migration gets so many MiB/s: a guest has some 80 MiB to bring along."""
+def limit_bandwidth(cluster, bandwidth):
+    """Limits migrations to `bandwidth` MiB/s. A guest has about 80 MiB to copy."""
     path = os.path.join(cluster.topology.directory, "declarations", "slow.yaml")
     with open(path, "w", encoding="utf-8") as file:
         file.write(f"cluster:\n  migration: {{ transport: tcp, bandwidth: {bandwidth} }}\n")
     cluster.ctl("n2", "apply", "-f", path)
 
 
-def begin(cluster, name, target, asked="n4"):
-    """Begins to move a VM; returns where it comes from when its memory is on the way."""
-    source = vms(cluster, asked)[name]["node"]
-    cluster.ctl(asked, "vm", "migrate", name, "--to", target, "--no-wait")
+def start_migration(cluster, name, target, via="n4"):
+    """Starts a migration and waits until the target is receiving. Returns the source node."""
+    source = vms(cluster, via)[name]["node"]
+    cluster.ctl(via, "vm", "migrate", name, "--to", target, "--no-wait")
     incoming = ["virsh", "domstate", "--reason", name]
     wait_until(lambda: "migrating" in cluster.node(target).run(incoming, check=False).stdout,
-               DEADLINE, f"{name} is on its way to {target}")
+               DEADLINE, f"{name} is migrating to {target}")
     return source
 
 
-def memory_left(node, name):
-    """MiB of a leaving guest's memory that are still to be copied; infinite: it is not known."""
+def remaining_memory(node, name):
+    """Returns the MiB that the source `node` has yet to copy, or infinity if that is unknown."""
     job = node.run(["virsh", "domjobinfo", name], check=False).stdout
-    left = re.search(r"Memory remaining: ([0-9.]+) MiB", job)
-    return float(left.group(1)) if left else float("inf")
+    remaining = re.search(r"Memory remaining: ([0-9.]+) MiB", job)
+    return float(remaining.group(1)) if remaining else float("inf")
 
 
-def runs_once(scenario, cluster, name, asked="n4"):
-    """Waits until the cluster says where it runs, and its agent answers there; returns where."""
-    where = None  # a moment later what is left elsewhere may be under way again
+def wait_running(scenario, cluster, name, via="n4"):
+    """Waits until the VM is running, its guest agent responds, and no operation is in progress.
+    Returns the VM's node."""
+    node = None  # saved here, because a cleanup operation may start right after the wait
 
     def settled():
-        nonlocal where
-        told = status(cluster, asked)
-        vm = {vm["name"]: vm for vm in told["vms"]}.get(name)
-        where = vm and vm["state"] == "running" and not told["operations"] and vm["node"]
-        # It may have arrived on a host that has just died, and that nobody misses yet.
-        return where and cluster.agent_ping(where, name)
-    taken = wait_until(settled, DEADLINE, f"{name} runs, and its agent answers", 0.2)
-    scenario.step(f"    {name} runs on {where} after {taken:.1f} s")
-    return where
+        nonlocal node
+        report = status(cluster, via)
+        vm = {vm["name"]: vm for vm in report["vms"]}.get(name)
+        node = vm and vm["state"] == "running" and not report["operations"] and vm["node"]
+        # The status may name a node whose failure has not been detected yet.
+        return node and cluster.agent_ping(node, name)
+    elapsed = wait_until(settled, DEADLINE, f"{name} is running and its guest agent responds", 0.2)
+    scenario.step(f"    {name} is running on {node} after {elapsed:.1f} s")
+    return node

@@ -1,7 +1,6 @@
-"""A real Prometheus and a real Alertmanager beside the cluster, with the rules of etc/prometheus.
+"""Runs Prometheus and Alertmanager with the rules in etc/prometheus.
 
-They live in the switch's namespace, as on a machine of their own: it reaches every node, and no
-node's death takes them along.
+Both run in the switch's namespace, so they reach every node and survive node failures.
 """
 
 import contextlib
@@ -25,7 +24,7 @@ receivers: [ { name: lab } ]
 
 
 class Monitoring:
-    """`with Monitoring(cluster) as monitoring: ...`; both programs have gone afterwards."""
+    """A context manager that starts and stops both programs."""
 
     def __init__(self, cluster):
         self._topology = cluster.topology
@@ -42,8 +41,8 @@ class Monitoring:
             self._start("prometheus-alertmanager", "--config.file", "--storage.path",
                         f"--web.listen-address={ALERTMANAGER}", "--cluster.listen-address=")
             wait_until(lambda: self.query("count(up == 1)") == len(self._topology.nodes),
-                       START_TIMEOUT, "Prometheus reads the page of every node")
-            wait_until(lambda: self.alerts() is not None, START_TIMEOUT, "Alertmanager answers")
+                       START_TIMEOUT, "Prometheus scrapes every node")
+            wait_until(lambda: self.alerts() is not None, START_TIMEOUT, "Alertmanager responds")
         except BaseException:
             self.__exit__()
             raise
@@ -55,44 +54,44 @@ class Monitoring:
             program.wait()
 
     def query(self, expression):
-        """The value of an expression that has one series; None: none, or no answer yet."""
-        told = self._get(f"http://{PROMETHEUS}/api/v1/query?query="
-                         + urllib.parse.quote(expression))
-        found = told["data"]["result"] if told else []
+        """Returns the value of an expression, or None unless it yields exactly one series."""
+        reply = self._get(f"http://{PROMETHEUS}/api/v1/query?query="
+                          + urllib.parse.quote(expression))
+        found = reply["data"]["result"] if reply else []
         return float(found[0]["value"][1]) if len(found) == 1 else None
 
     def points(self, expression, begin, end, step=None):
-        """Every series of an expression, as (labels, [[time, value]]): between two times (Unix
-        seconds), or without `step` at the end alone and in the order of the expression."""
+        """Returns (labels, [[time, value]]) for each series between two Unix times. Without `step`,
+        runs an instant query at `end`, which preserves the sort order of the expression."""
         if step:
             query, when = "query_range", {"start": begin, "end": end, "step": step}
         else:
             query, when = "query", {"time": end}
-        told = self._get(f"http://{PROMETHEUS}/api/v1/{query}?"
-                         + urllib.parse.urlencode({"query": expression, **when}))
-        if told is None:
-            raise LabError(f"Prometheus does not answer {expression}")
+        reply = self._get(f"http://{PROMETHEUS}/api/v1/{query}?"
+                          + urllib.parse.urlencode({"query": expression, **when}))
+        if reply is None:
+            raise LabError(f"the Prometheus query failed: {expression}")
         return [(series["metric"], series["values"] if step else [series["value"]])
-                for series in told["data"]["result"]]
+                for series in reply["data"]["result"]]
 
     def alerts(self):
-        """What Alertmanager holds now, as {(alert's name, what it is about)}: the node, VM or
-        cluster. None: it does not answer."""
-        told = self._get(f"http://{ALERTMANAGER}/api/v2/alerts")
-        if told is None:
+        """Returns the active alerts as {(alert name, VM or node or "")}, or None if Alertmanager
+        does not respond."""
+        reply = self._get(f"http://{ALERTMANAGER}/api/v2/alerts")
+        if reply is None:
             return None
         return {(alert["labels"]["alertname"],
                  alert["labels"].get("vm") or alert["labels"].get("node") or "")
-                for alert in told if alert["status"]["state"] == "active"}
+                for alert in reply if alert["status"]["state"] == "active"}
 
     def fired(self):
-        """The names of all alerts that Prometheus has ever seen firing."""
-        told = self._get(f"http://{PROMETHEUS}/api/v1/query?query=" + urllib.parse.quote(
+        """Returns the names of all alerts that have fired in the last hour."""
+        reply = self._get(f"http://{PROMETHEUS}/api/v1/query?query=" + urllib.parse.quote(
             'count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[1h]))'))
-        return {series["metric"]["alertname"] for series in told["data"]["result"]}
+        return {series["metric"]["alertname"] for series in reply["data"]["result"]}
 
     def _configuration(self):
-        # The instances are called as etc/prometheus/prometheus.yml calls them.
+        # The instance labels have the same form as in etc/prometheus/prometheus.yml.
         targets = json.dumps([{"targets": [f"{node.address('c')}:9465"],
                                "labels": {"cluster": "lab", "instance": f"{node.name}:9465"}}
                               for node in self._topology.nodes])

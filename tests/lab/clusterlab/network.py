@@ -1,8 +1,7 @@
-"""The lab's cables: one namespace per node, one for the switch with a bridge per link, and cuts.
+"""The lab's network: a namespace for each node, and one for the switch with a bridge per link.
 
-Faults act in the switch, never in a node: packets vanish without a trace, as they do on a broken
-network. The BMCs' addresses belong to the switch itself, so a cut between nodes does not cut
-anybody off from the BMCs.
+Faults are injected in the switch, so that packets are dropped without an error on the nodes. The
+BMC addresses belong to the switch, so a partition between nodes does not affect them.
 """
 
 import itertools
@@ -11,15 +10,15 @@ import os
 import re
 
 from .system import LabError, run
-from .topology import ARBITER_ADDRESS, LINKS
+from .topology import QNETD_ADDRESS, LINKS
 
 NAMESPACE_ROOT = "/run/netns"
-GUEST_BRIDGE = "vmbr0"  # in every node: guests' taps and the node's own link c
+GUEST_BRIDGE = "vmbr0"  # in each node, connects the guests to link c
 FAULT_TABLE = "clusterlab"
 
 
 def enter(namespace):
-    """Command words that run what follows in a network namespace and in the host's file systems.
+    """Returns the prefix that makes a command line run in a network namespace.
 
     `ip netns exec` would also change the mount namespace and hide the control groups.
     """
@@ -27,22 +26,23 @@ def enter(namespace):
 
 
 def namespaces_of(prefix):
-    """The network namespaces that carry `prefix`, of a running lab or left by a dead one."""
+    """Returns the names of the existing network namespaces of the lab `prefix`."""
     try:
         names = os.listdir(NAMESPACE_ROOT)
     except FileNotFoundError:
         return []
-    # The exact shape: lab "a" must not touch what belongs to a lab "a-b".
+    # Match the whole name, so that lab "a" does not claim the namespaces of lab "a-b".
     return sorted(name for name in names if re.fullmatch(rf"{prefix}-(sw|n\d+)", name))
 
 
 def build(topology):
-    """Makes all namespaces, bridges and cables; every cable of a node is still unplugged."""
+    """Creates all namespaces, bridges and veth pairs. The nodes remain unplugged."""
     switch = topology.switch_namespace
     node_namespaces = [topology.namespace(node.name) for node in topology.nodes]
     for namespace in [switch, *node_namespaces]:
         run(["ip", "netns", "add", namespace])
-        # No IPv6: its address detection would talk on links that are meant to be silent.
+        # Disable IPv6, whose duplicate address detection sends packets on links that must be
+        # silent.
         run([*enter(namespace), "sh", "-c",
              "for f in all default; do echo 1 > /proc/sys/net/ipv6/conf/$f/disable_ipv6; done"
              " 2>/dev/null; ip link set lo up"])
@@ -53,27 +53,27 @@ def build(topology):
 
 
 def remove(prefix):
-    """Removes all namespaces of the lab; with them go the cables. Processes must be gone."""
+    """Removes the lab's namespaces and their devices. All processes must have exited."""
     for namespace in namespaces_of(prefix):
         run(["ip", "netns", "delete", namespace])
 
 
 def plug(topology, node):
-    """Connects all cables of a node, at the switch and in the node."""
+    """Brings up both ends of all links of a node."""
     _batch(topology.switch_namespace, [f"link set {node.port(link)} up" for link in LINKS])
     inside = [f"link set {node.interface(link)} up" for link in LINKS]
     _batch(topology.namespace(node.name), [*inside, "neigh flush all"])
 
 
 def unplug(topology, node):
-    """Cuts all cables of a node at the switch: from now on nobody hears it, not even a RST."""
+    """Takes down the node's switch ports, so that not even a TCP reset leaves the node."""
     _batch(topology.switch_namespace, [f"link set {node.port(link)} down" for link in LINKS])
 
 
 def partition(topology, groups, links=LINKS):
-    """Drops everything between nodes of different groups, on `links`; replaces earlier cuts.
+    """Drops all packets between nodes of different groups on `links`, replacing earlier cuts.
 
-    `groups` are lists of node names; nodes that are in no group keep all their connections.
+    `groups` are lists of node names. A node that is in no group keeps all its connections.
     """
     seen = list(itertools.chain.from_iterable(groups))
     if len(seen) != len(set(seen)):
@@ -87,7 +87,7 @@ def partition(topology, groups, links=LINKS):
 
 
 def cut(topology, pairs, links=LINKS):
-    """Drops what travels from `first` to `second` for each pair (one way each), on `links`."""
+    """Drops packets from `first` to `second`, in that direction only, for each pair."""
     rules = []
     for first, second in pairs:
         for link in links:
@@ -103,13 +103,13 @@ def cut(topology, pairs, links=LINKS):
 
 
 def heal(topology):
-    """Takes all cuts away."""
+    """Removes all cuts."""
     lines = [f"table bridge {FAULT_TABLE}", f"delete table bridge {FAULT_TABLE}", ""]
     _nft(topology, ["-f", "-"], "\n".join(lines))
 
 
 def cuts(topology):
-    """The cut directions in force, as sorted (from port, to port) pairs."""
+    """Returns the current cuts as sorted (source port, destination port) pairs."""
     listed = json.loads(_nft(topology, ["-j", "list", "ruleset"]).stdout)["nftables"]
     found = []
     for rule in (entry["rule"] for entry in listed if "rule" in entry):
@@ -119,7 +119,7 @@ def cuts(topology):
 
 
 def set_switch_address(topology, address, present):
-    """Gives the switch an address on link c or takes it away: without it, silence."""
+    """Adds or removes an address of the switch on link c."""
     verb = "replace" if present else "delete"
     run(["ip", "-n", topology.switch_namespace, "address", verb, f"{address}/24", "dev", "brc"],
         check=present)
@@ -129,7 +129,7 @@ def _switch_lines():
     for link in LINKS:
         yield f"link add br{link} type bridge stp_state 0 forward_delay 0 mcast_snooping 0"
         yield f"link set br{link} up"
-    yield f"address add {ARBITER_ADDRESS}/24 dev brc"
+    yield f"address add {QNETD_ADDRESS}/24 dev brc"
 
 
 def _cable_lines(topology, node):
@@ -142,7 +142,7 @@ def _cable_lines(topology, node):
 def _node_lines(node):
     for link in ("a", "b"):
         yield f"address add {node.address(link)}/24 dev {node.interface(link)}"
-    # A fixed MAC, or the bridge would take a new one whenever a guest's tap appears.
+    # Without a fixed MAC address, the bridge's address could change when a guest's tap is added.
     yield f"link add {GUEST_BRIDGE} address 52:54:00:99:00:{node.index:02x} type bridge"
     yield f"link set {node.interface('c')} master {GUEST_BRIDGE}"
     yield f"address add {node.address('c')}/24 dev {GUEST_BRIDGE}"

@@ -1,8 +1,7 @@
-"""One host of the lab: booting it, cutting its power, stopping and starting its services.
+"""Controls the power and the services of one lab node.
 
-A node is powered on as long as its init lives; nothing else remembers a power state. All methods
-work from any process (the command line, a scenario, the BMC's power script); changes of power
-exclude each other through a lock file.
+A node is powered on exactly while its init process exists. The methods can be called from any
+process, including the BMC's power script. A lock file serializes power changes.
 """
 
 import contextlib
@@ -21,13 +20,13 @@ from .system import (
 )
 from .wait import wait_until
 
-# What each node has of its own, kept over boots (its "disk"); everything else is the host's.
+# The node's disk: these paths are private and survive reboots. Others are shared with the machine.
 OWN_FOLDERS = (
     "/etc/corosync", "/etc/libvirt", "/etc/clusterd", "/etc/pki", "/var/lib/corosync",
     "/var/lib/libvirt", "/var/lib/clusterd", "/var/cache/libvirt", "/var/log",
 )
 OWN_FILES = ("/etc/machine-id", "/etc/hosts")
-# Where packages change things. Those of a node are gone with its power.
+# Directories that package installation modifies. A node's changes there are lost at power-off.
 PACKAGE_FOLDERS = ("/etc", "/usr", "/var/lib/dpkg", "/var/lib/systemd")
 BOOT_TIMEOUT = 10.0
 SHUTDOWN_TIMEOUT = 60.0
@@ -44,31 +43,31 @@ class Node:
         self.directory = topology.node_directory(name)
         self._freezer = Freezer(topology.namespace(name))
 
-    # --- paths -------------------------------------------------------------------------------
+    # --- Paths ---
 
     def disk(self, path):
-        """Where the host sees the node's own `path` (one below OWN_FOLDERS or OWN_FILES)."""
+        """Returns the machine's path for a node's `path` in OWN_FOLDERS or OWN_FILES."""
         return os.path.join(self.directory, "disk", path.lstrip("/"))
 
     def control(self, kind, service=""):
         return os.path.join(self.directory, "control", kind, service)
 
     def live_path(self, path):
-        """`path` of the running node, from the host; for what is in no OWN_FOLDER, as /run."""
+        """Returns the machine's path for any `path` of the running node, such as /run."""
         return f"/proc/{self._require_init().pid}/root{path}"
 
     @property
     def libvirt_uri(self):
-        """Libvirt of this node for clients on the host."""
+        """The URI of this node's libvirt, for clients outside the node."""
         return f"qemu:///system?socket={self.live_path('/run/libvirt/libvirt-sock')}"
 
-    # --- installation ------------------------------------------------------------------------
+    # --- Installation ---
 
     def install(self):
         """Writes the node's disk: configuration, machine id, secrets."""
         for folder in self._own_folders:
             os.makedirs(self.disk(folder), exist_ok=True)
-            os.makedirs(folder, exist_ok=True)  # a mount point on the host, stays empty there
+            os.makedirs(folder, exist_ok=True)  # the mount point
         for kind in ("held", "crash", "clock", "state"):
             os.makedirs(self.control(kind), exist_ok=True)
         machine_id = uuid.uuid4()
@@ -90,11 +89,11 @@ class Node:
             shutil.copyfile(source, target)
             os.chmod(target, 0o755)
 
-    # --- power -------------------------------------------------------------------------------
+    # --- Power ---
 
     @property
     def init(self):
-        """The ProcessId of the node's init, None when the node is off."""
+        """The ProcessId of the node's init, or None if the node is off."""
         return load_process(self._init_file)
 
     @property
@@ -102,7 +101,7 @@ class Node:
         return self.init is not None
 
     def boot(self):
-        """Switches the node on; returns False if it was on. Its services may still be starting."""
+        """Powers the node on, without waiting for its services. Returns False if it was on."""
         with self._power_lock():
             if self.powered:
                 return False
@@ -120,13 +119,13 @@ class Node:
             )
             wait_until(lambda: self.powered or not launcher.alive(), BOOT_TIMEOUT, "boot", 0.005)
             if not self.powered:
-                raise LabError(f"{self.name} does not boot, see {self.init_log}")
+                raise LabError(f"{self.name} failed to boot; see {self.init_log}")
             return True
 
     def power_cut(self):
-        """Cuts the power: silence first, then instant death of all that runs. False if it was off.
+        """Unplugs the node's network, then kills all its processes. Returns False if it was off.
 
-        When this returns no process of the node is left, so "off" may be reported.
+        All processes have exited when this returns, so the BMC may then report "off".
         """
         with self._power_lock():
             init = self.init
@@ -134,7 +133,8 @@ class Node:
                 return False
             network.unplug(self.topology, self.plan)
             if self.frozen:
-                # A frozen process dies when it thaws; with the signal pending it does nothing else.
+                # Frozen processes cannot exit. With SIGKILL pending, they exit as soon as they are
+                # thawed.
                 for pid in pids_in_namespace(init.pid):
                     with contextlib.suppress(ProcessLookupError):
                         os.kill(pid, signal.SIGKILL)
@@ -144,21 +144,21 @@ class Node:
             return True
 
     def shutdown(self):
-        """An orderly power-off: services stop in reverse order, then the node is off."""
+        """Stops the services in reverse order, and then powers the node off."""
         init = self.init
         if init is None:
             return
         init.signal(signal.SIGTERM)
         if not init.wait_gone(SHUTDOWN_TIMEOUT):
-            raise LabError(f"{self.name} does not shut down within {SHUTDOWN_TIMEOUT:g} s")
+            raise LabError(f"{self.name} did not shut down within {SHUTDOWN_TIMEOUT:g} s")
         with self._power_lock():
             if not self.powered:
                 network.unplug(self.topology, self.plan)
 
-    # --- freezing ----------------------------------------------------------------------------
+    # --- Freezing ---
 
     def freeze(self):
-        """Stops every process of the node, guests included; its cables stay plugged."""
+        """Suspends all processes of the node, including guests. Its network links stay up."""
         with self._power_lock():
             self._freezer.freeze(self._require_init().pid)
 
@@ -171,10 +171,10 @@ class Node:
         init = self.init
         return init is not None and self._freezer.frozen(init.pid)
 
-    # --- running things inside ---------------------------------------------------------------
+    # --- Commands ---
 
     def enter(self):
-        """Command words that run what follows inside the node."""
+        """Returns the prefix that makes a command line run inside the node."""
         return ["nsenter", "-t", str(self._require_init().pid), "-n", "-m", "-p", "-u", "-i", "--"]
 
     def environment(self):
@@ -183,19 +183,19 @@ class Node:
                 "TERM": os.environ.get("TERM", "dumb")}
 
     def run(self, argv, *, check=True, timeout=30.0, stdin_text=None):
-        """Runs a command in the node to its end; like system.run."""
-        guarded = [*self.enter(), "timeout", "-s", "KILL", f"{timeout:g}", *map(str, argv)]
-        return run(guarded, check=check, timeout=timeout + 3.0, stdin_text=stdin_text,
+        """Runs a command in the node; see system.run."""
+        limited = [*self.enter(), "timeout", "-s", "KILL", f"{timeout:g}", *map(str, argv)]
+        return run(limited, check=check, timeout=timeout + 3.0, stdin_text=stdin_text,
                    env=self.environment())
 
     def popen(self, argv, **options):
-        """Starts a command in the node as a child of the caller; dies with the node."""
+        """Starts a command in the node and returns its Popen. A power cut kills the command."""
         return subprocess.Popen([*self.enter(), *argv], env=self.environment(), **options)
 
-    # --- services ----------------------------------------------------------------------------
+    # --- Services ---
 
     def services(self):
-        """name -> {state, pid (in the node), starts, last_exit}; empty when the node is off."""
+        """Returns {name: {state, pid in the node, starts, last_exit}}, or {} while powered off."""
         if not self.powered:
             return {}
         plan = read_json(self._init_plan_file)
@@ -204,38 +204,38 @@ class Node:
                 for service in plan["services"]}
 
     def service_pid(self, service):
-        """The pid of a service as the host counts, None if it does not run."""
+        """Returns a service's pid in the machine's namespace, or None if it is not running."""
         inner = self.services().get(service, {}).get("pid")
         return None if inner is None else self._host_pid(inner)
 
     def kill_service(self, service, number=signal.SIGKILL):
-        """Signals a service; init restarts it after its back-off. False if it was not running."""
+        """Signals a service, which init then restarts. Returns False if it was not running."""
         pid = self.service_pid(service)
         identity = pid and ProcessId.of(pid)
         return bool(identity) and identity.signal(number)
 
     def hold_service(self, service, number=signal.SIGKILL):
-        """Ends a service and keeps it down, over reboots too, until release_service."""
+        """Signals a service and keeps it stopped, even across reboots, until release_service."""
         write_file(self.control("held", service), "")
-        self._tell_init()
+        self._reload_init()
         self.kill_service(service, number)
 
     def crash_service(self, service, life_seconds):
-        """From now on the service dies `life_seconds` after each of its starts."""
+        """Makes init kill the service `life_seconds` after each start."""
         write_file(self.control("crash", service), f"{life_seconds:g}")
-        self._tell_init()
+        self._reload_init()
 
     def release_service(self, service):
-        """Undoes hold_service and crash_service; the service starts at once."""
+        """Undoes hold_service and crash_service. The service starts immediately."""
         for kind in ("held", "crash"):
             with contextlib.suppress(FileNotFoundError):
                 os.unlink(self.control(kind, service))
-        self._tell_init()
+        self._reload_init()
 
-    # --- the rest ----------------------------------------------------------------------------
+    # --- Clock and files ---
 
     def set_wall_clock(self, ahead_seconds):
-        """Steps the wall clock of the services that were started since the first call."""
+        """Offsets the wall clock. Affects only services that were started after the first call."""
         write_file(self.control("clock", "wall"), f"{ahead_seconds:+d}\n")
 
     @property
@@ -277,7 +277,7 @@ class Node:
                         return pid
         return None
 
-    def _tell_init(self):
+    def _reload_init(self):
         init = self.init
         if init is not None:
             init.signal(signal.SIGHUP)
@@ -292,17 +292,17 @@ class Node:
         }
 
     def _has(self, program):
-        """Whether there is this program; one that a package may yet bring counts."""
+        """Returns whether the program exists, or may be installed later from a package."""
         return self.topology.packaged or os.access(program, os.X_OK)
 
     def _service_plans(self):
-        """What init runs, in starting order."""
+        """Returns the fields of each supervisor.Service, in start order."""
         services = [{
             # Debian's unit does not restart Corosync either.
             "name": "corosync", "argv": ["corosync", "-f"], "restarts": False,
             "log": "/var/log/corosync.out",
         }]
-        if self.topology.arbiter:
+        if self.topology.qdevice:
             services.append({
                 "name": "qdevice", "argv": ["corosync-qdevice", "-f"], "after": ["corosync"],
                 "log": "/var/log/qdevice.log",
@@ -311,16 +311,16 @@ class Node:
             "name": "libvirtd", "argv": ["libvirtd", "-l"], "first_delay": 0.1,
             "log": "/var/log/libvirtd.log",
         })
-        keeper = os.path.join(self.topology.bin_directory, "clusterd-watchdog")
-        if self._has(keeper):
+        watchdog = os.path.join(self.topology.bin_directory, "clusterd-watchdog")
+        if self._has(watchdog):
             services.append({
-                "name": "watchdog", "argv": [keeper], "notifies": False, "first_delay": 0.1,
+                "name": "watchdog", "argv": [watchdog], "notifies": False, "first_delay": 0.1,
                 "log": "/var/log/watchdog.log",
             })
-        beater = os.path.join(self.topology.bin_directory, "clusterd-heartbeat")
-        if self._has(beater):
+        heartbeat = os.path.join(self.topology.bin_directory, "clusterd-heartbeat")
+        if self._has(heartbeat):
             services.append({
-                "name": "heartbeat", "argv": [beater], "notifies": False, "first_delay": 0.1,
+                "name": "heartbeat", "argv": [heartbeat], "notifies": False, "first_delay": 0.1,
                 "log": "/var/log/heartbeat.log",
             })
         clusterd = os.path.join(self.topology.bin_directory, "clusterd")
@@ -328,6 +328,6 @@ class Node:
             services.append({
                 "name": "clusterd", "argv": [clusterd], "after": ["corosync", "libvirtd"],
                 "notifies": False, "owns_session": True, "log": "/var/log/clusterd.log",
-                "watchdog": 8.0,  # as clusterd.service
+                "watchdog": 8.0,  # WatchdogSec in clusterd.service
             })
         return [*services, *self.topology.services]

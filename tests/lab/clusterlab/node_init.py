@@ -1,9 +1,8 @@
 #!/usr/bin/python3
-"""Pid 1 of a lab node: mounts the node's own folders, then supervises its services.
+"""Pid 1 of a lab node: mounts the node's directories, then supervises its services.
 
-Started by node.py as `node_init.py INIT.json` in fresh pid, mount, uts and ipc namespaces and in
-the node's network namespace. Killing this process is the power cut: the kernel then kills whatever
-runs in the node, QEMU included.
+node.py runs `node_init.py INIT.json` in the node's network namespace and in new pid, mount, UTS and
+IPC namespaces. A power cut kills this process, and the kernel then kills all others in the node.
 """
 
 import ctypes
@@ -23,7 +22,7 @@ LIBC = ctypes.CDLL(None, use_errno=True)
 
 def main():
     plan = read_json(sys.argv[1])
-    # The host's /proc is still mounted here, so "self" is our pid as the host counts.
+    # The machine's /proc is still mounted, so "self" is the pid in the machine's namespace.
     myself = ProcessId.of(int(os.readlink("/proc/self")))
     mount_all(plan["changeable"], plan["binds"])
     socket.sethostname(plan["name"])
@@ -31,14 +30,13 @@ def main():
     write_file(plan["boot_id_file"], f"{uuid.uuid4()}\n")
     services = [Service(**service) for service in plan["services"]]
     supervisor = Supervisor(services, plan["control"], plan["environment"], "/run/notify")
-    save_process(plan["init_file"], myself)  # from here on the node counts as powered on
+    save_process(plan["init_file"], myself)  # the node now counts as powered on
     supervisor.run()
 
 
 def mount_all(changeable, binds):
-    """Gives the node its own view; `binds` are [source, target] pairs (folders or files). What it
-    changes in the `changeable` folders of the machine only the node sees, until its power is cut.
-    """
+    """Mounts the node's file systems. `binds` are [source, target] pairs. Each `changeable`
+    directory gets a private overlay, which is lost at power-off."""
     mount("tmpfs", "/run", "tmpfs", data="mode=0755")
     mount("tmpfs", "/dev/shm", "tmpfs", data="mode=1777")
     for folder in changeable:
@@ -50,7 +48,7 @@ def mount_all(changeable, binds):
     for source, target in binds:
         mount(source, target, None, MS_BIND)
     mount("proc", "/proc", "proc")
-    mount("sysfs", "/sys", "sysfs")  # or the node would see the host's network devices
+    mount("sysfs", "/sys", "sysfs")  # hides the machine's network devices
     for folder in ("/run/lock", "/run/corosync-qdevice"):
         os.makedirs(folder)
 

@@ -1,8 +1,8 @@
-"""For how long a guest's web page does not answer.
+"""Measures the downtime of the guests' web servers.
 
-Run inside a node as `python3 page_watch.py ADDRESS...`: asks each address for /healthz twenty times
-a second until its standard input ends, then prints a JSON object: address -> the longest time
-without an answer between two answers, in seconds.
+`python3 page_watch.py ADDRESS...` runs inside a node and requests /healthz from each address 20
+times a second until its standard input is closed. It then prints the JSON object
+{address: longest interval between two successful responses, in seconds}.
 """
 
 import http.client
@@ -13,7 +13,7 @@ import threading
 import time
 
 INTERVAL = 0.05
-PATIENCE = 0.25
+REQUEST_TIMEOUT = 0.25
 
 
 class PageWatch:
@@ -28,16 +28,16 @@ class PageWatch:
     def __enter__(self):
         self._process = self._node.popen([sys.executable, __file__, *self._addresses],
                                          stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-        self._process.stdout.readline()  # every page has answered once
+        self._process.stdout.readline()  # every server has responded once
         return self
 
     def __exit__(self, *_):
-        told, _ = self._process.communicate(timeout=30)
-        self.gaps = json.loads(told)
+        output, _ = self._process.communicate(timeout=30)
+        self.gaps = json.loads(output)
 
 
-def _answers(address):
-    connection = http.client.HTTPConnection(address, timeout=PATIENCE)
+def _responds(address):
+    connection = http.client.HTTPConnection(address, timeout=REQUEST_TIMEOUT)
     try:
         connection.request("GET", "/healthz")
         return connection.getresponse().status == 200
@@ -50,13 +50,13 @@ def _answers(address):
 def _watch(address, gaps, answered, stop):
     last = None
     while not stop.is_set():
-        if _answers(address):
+        if _responds(address):
             now = time.monotonic()
             gaps[address] = max(gaps.get(address, 0.0), now - (last or now))
             last = now
             answered.release()
         stop.wait(INTERVAL)
-    if last is not None:  # one that is silent at the end is silent until now
+    if last is not None:  # include an outage that has not ended
         gaps[address] = max(gaps[address], time.monotonic() - last)
 
 

@@ -1,15 +1,14 @@
 #!/usr/bin/python3
-"""The power switch behind a BMC; ipmi_sim calls it:
+"""The chassis control script that ipmi_sim runs for a BMC.
 
-    power_switch.py LAB-DIRECTORY NODE BMC-DIRECTORY get|set|check WHAT...
+    power_switch.py LAB-DIRECTORY NODE BMC-DIRECTORY COMMAND...
 
+    get power         Prints power:1 or power:0.
+    set power 0|1     Cuts the power, or boots the node.
+    set reset 1       Power-cycles the node if it is on.
+    check ...         Does nothing.
 
-    get power         prints power:1 or power:0
-    set power 0|1     cuts the power or boots
-    set reset 1       both, if the node was on
-    check ...         nothing to check
-
-Faults are files in the BMC's folder: `delay` (seconds before anything happens) and `lie`.
+The files `delay` and `lie` in BMC-DIRECTORY inject faults; see bmc.py.
 """
 
 import os
@@ -24,25 +23,25 @@ from clusterlab.topology import Topology  # noqa: E402
 
 def main():
     directory, name, bmc, verb = sys.argv[1:5]
-    words = sys.argv[5:]
+    arguments = sys.argv[5:]
     node = Node(Topology.load_from(directory), name)
     time.sleep(float(fault(bmc, "delay") or 0))
     lying = fault(bmc, "lie") is not None
     if verb == "get":
-        for what in words:
-            if what == "power":
+        for control in arguments:
+            if control == "power":
                 print(f"power:{int(node.powered and not lying)}")
     elif verb == "set" and not lying:
-        for what, value in zip(words[::2], words[1::2]):
-            turn(node, what, value)
+        for control, value in zip(arguments[::2], arguments[1::2]):
+            set_control(node, control, value)
 
 
-def turn(node, what, value):
-    if what == "reset" and node.power_cut():
+def set_control(node, control, value):
+    if control == "reset" and node.power_cut():
         node.boot()
-    elif what == "power" and value == "0":
+    elif control == "power" and value == "0":
         node.power_cut()
-    elif what == "power" and value == "1":
+    elif control == "power" and value == "1":
         node.boot()
 
 

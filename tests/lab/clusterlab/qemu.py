@@ -1,7 +1,7 @@
-"""Finding the lab's QEMU processes from outside, in the host's /proc.
+"""Finds the lab's QEMU processes in the machine's /proc.
 
-A process belongs to the node whose network namespace it is in: unlike the pid namespace that one
-stays the same over boots, so a QEMU is placed even while its node is going down or coming up.
+A process is assigned to a node by its network namespace. Unlike the pid namespace, that namespace
+survives reboots, so the assignment also works while a node is booting or shutting down.
 """
 
 import dataclasses
@@ -13,7 +13,7 @@ from .system import ProcessId, namespace_inode
 
 @dataclasses.dataclass(frozen=True)
 class QemuProcess:
-    """One QEMU that has a UUID; `boot` is its pid namespace, another one at each boot."""
+    """A QEMU process with a UUID. `boot` is its pid namespace, which changes at each boot."""
 
     identity: ProcessId
     node: str
@@ -28,7 +28,7 @@ class QemuProcess:
 
 
 def node_map(topology):
-    """network namespace inode -> node name."""
+    """Returns {network namespace inode: node name}."""
     return {
         os.stat(os.path.join(NAMESPACE_ROOT, topology.namespace(plan.name))).st_ino: plan.name
         for plan in topology.nodes
@@ -36,10 +36,10 @@ def node_map(topology):
 
 
 def scan(nodes, kernel_threads=None):
-    """All QEMU processes of the lab at this moment; `nodes` comes from node_map.
+    """Returns the lab's QEMU processes. `nodes` is the result of node_map.
 
-    Reads every command line anew (a process may exec at any time). `kernel_threads` is a set that
-    the caller keeps between scans: they never exec, so they are looked at only once.
+    Every scan reads every command line, because a process can call exec at any time. Kernel threads
+    cannot, so the caller may pass the same set as `kernel_threads` each time to skip them.
     """
     known = kernel_threads if kernel_threads is not None else set()
     found, present = [], set()
@@ -61,7 +61,7 @@ def scan(nodes, kernel_threads=None):
             process = _describe(int(entry), words, nodes)
             if process:
                 found.append(process)
-    known &= present  # a pid that went away may come back as something else
+    known &= present  # a pid can be reused
     return found
 
 
@@ -70,7 +70,7 @@ def _describe(pid, words, nodes):
     node = nodes.get(namespace_inode(pid, "net"))
     boot = namespace_inode(pid, "pid")
     if identity is None or node is None or boot is None:
-        return None  # of another lab, or of no lab, or just gone
+        return None  # it has exited, or is not part of this lab
     return QemuProcess(
         identity, node, boot, _value(words, b"-uuid").lower(), _guest_name(words),
         b"-incoming" in words,
@@ -83,7 +83,7 @@ def _value(words, option):
 
 
 def _guest_name(words):
-    """The domain's name: libvirt passes `-name guest=NAME,...`."""
+    """Returns the domain name from libvirt's `-name guest=NAME,...`."""
     if b"-name" not in words:
         return ""
     for part in _value(words, b"-name").split(","):
@@ -94,8 +94,8 @@ def _guest_name(words):
 
 
 def _is_kernel_thread(entry):
-    # An exiting process has an empty command line too, but only kernel threads have no executable
-    # and kthreadd (pid 2) as parent.
+    # An exiting process also has an empty command line, so check that the parent is kthreadd (pid
+    # 2) or that this is kthreadd.
     try:
         with open(f"/proc/{entry}/stat", encoding="ascii", errors="replace") as file:
             return file.read().rpartition(")")[2].split()[1] in ("0", "2") and entry != "1"

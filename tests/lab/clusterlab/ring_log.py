@@ -1,7 +1,6 @@
-"""Corosync's own account of its rings, with times to the millisecond.
+"""Reads membership changes, with millisecond timestamps, from Corosync's log.
 
-Reading the log costs the node nothing; a call of corosync-quorumtool costs Corosync 18 ms of
-real-time CPU, so nothing polls with it.
+Polling with corosync-quorumtool would distort measurements: each call costs Corosync 18 ms of CPU.
 """
 
 import dataclasses
@@ -15,14 +14,14 @@ _MEMBERS = re.compile(r"^Members\[\d+\]:((?: \d+)*)")
 
 @dataclasses.dataclass(frozen=True)
 class Ring:
-    """A membership as one node saw it: `time` as time.time(), `members` as node names."""
+    """A membership that one node logged. `time` is a Unix time, and `members` are node names."""
 
     time: float
     members: frozenset
 
 
 def rings(node):
-    """All memberships that the node's Corosync logged, oldest first, over its reboots."""
+    """Returns all memberships in the node's log, including earlier boots, oldest first."""
     found = []
     for when, message in _messages(node):
         members = _MEMBERS.match(message)
@@ -32,7 +31,7 @@ def rings(node):
 
 
 def ring_without(node, lost, since):
-    """The first Ring after `since` (time.time()) that lacks the node named `lost`, or None."""
+    """Returns the first Ring since the Unix time `since` without the node `lost`, or None."""
     for ring in rings(node):
         if ring.time >= since and lost not in ring.members:
             return ring
@@ -40,13 +39,13 @@ def ring_without(node, lost, since):
 
 
 def primary_changes(node, since):
-    """[(time, quorate)] for each time the node's Corosync gained or lost quorum after `since`."""
+    """Returns (time, quorate) for each gain or loss of quorum since the Unix time `since`."""
     return [(when, "non-primary" not in message) for when, message in _messages(node)
             if when >= since and "primary component" in message]
 
 
 def _messages(node):
-    year = datetime.datetime.now().year  # the log does not say
+    year = datetime.datetime.now().year  # the log omits the year
     try:
         with open(node.disk("/var/log/corosync.log"), encoding="utf-8", errors="replace") as file:
             for line in file:

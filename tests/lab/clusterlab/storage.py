@@ -1,11 +1,11 @@
-"""A block device that all nodes of a lab share, and that can stop answering single nodes.
+"""A shared block device whose I/O can be blocked for individual nodes.
 
     with SharedDevice(cluster, "san") as san:
-        san.lose("n2")
+        san.block("n2")
 
-The kernel throttles what that node's clusterd-heartbeat reads and writes there to a byte a second:
-its calls hang as they do on a real device without a path, and no signal ends them. On the way out
-every node gets its answers, or its processes could not be ended.
+The blkio controller throttles the node's clusterd-heartbeat to one byte per second. Its I/O then
+hangs uninterruptibly, as on a device that has lost all paths. Leaving the context unblocks all
+nodes, because their processes could not be killed otherwise.
 """
 
 import contextlib
@@ -20,7 +20,7 @@ SIZE = 1 << 20
 
 
 class SharedDevice:
-    """A loop device without cache; `path` is the same on every node."""
+    """A loop device with direct I/O. `path` is the same on every node."""
 
     def __init__(self, cluster, name):
         self._cluster = cluster
@@ -36,23 +36,23 @@ class SharedDevice:
 
     def __exit__(self, *_):
         for name in self._cluster.nodes:
-            self.back(name)
+            self.unblock(name)
 
-    def lose(self, name):
-        """What this node asks of the device has no answer from now on."""
+    def block(self, name):
+        """Blocks the I/O of the node's clusterd-heartbeat, and waits until it hangs."""
         pid = self._cluster.node(name).service_pid(SERVICE)
         os.makedirs(self._group(name), exist_ok=True)
         self._limit(name, 1)
         _write(os.path.join(self._group(name), "cgroup.procs"), pid)
-        wait_until(lambda: hangs(pid), 10.0, f"{name} hangs in {self.path}")
+        wait_until(lambda: is_blocked_on_io(pid), 10.0, f"I/O of {name} hangs on {self.path}")
 
-    def back(self, name):
+    def unblock(self, name):
         if not os.path.isdir(self._group(name)):
             return
         self._limit(name, 0)
         with open(os.path.join(self._group(name), "cgroup.procs"), encoding="ascii") as members:
             for pid in members.read().split():
-                with contextlib.suppress(OSError):  # it has ended meanwhile
+                with contextlib.suppress(OSError):  # the process may have exited
                     _write(os.path.join(GROUPS, "cgroup.procs"), pid)
         wait_until(lambda: self._removed(name), 5.0, f"{self._group(name)} is empty")
 
@@ -70,8 +70,8 @@ class SharedDevice:
         return not os.path.exists(self._group(name))
 
 
-def hangs(pid):
-    """Whether a thread of this process waits for a device, and for nothing else."""
+def is_blocked_on_io(pid):
+    """Returns whether a thread of the process is in uninterruptible sleep."""
     with contextlib.suppress(OSError):
         for thread in os.listdir(f"/proc/{pid}/task"):
             with open(f"/proc/{pid}/task/{thread}/stat", encoding="ascii") as file:

@@ -1,14 +1,12 @@
-"""The part of a node's init that keeps services running, as systemd would.
+"""The service manager of a lab node: a minimal replacement for systemd.
 
-It sleeps in one select() and wakes for SIGCHLD, for readiness messages (the sd_notify protocol,
-which Corosync and libvirtd speak), for SIGHUP ("read the control folder again"), and for its own
-next deadline. It never polls.
+It waits in one select() for SIGCHLD, sd_notify messages, its next deadline, and SIGHUP, which
+reloads the control directory. The lab controls the services through these files in that directory:
 
-The control folder belongs to the lab, outside of the node:
-    held/NAME     the service is not started while this file exists
-    crash/NAME    seconds of life after which the service is killed, each time it starts
-    clock/wall    seconds by which the wall clock is wrong, for services started while it exists
-    state/NAME    written here: what the service is doing (JSON)
+    held/NAME     While this file exists, the service is not started.
+    crash/NAME    The service is killed this many seconds after each start.
+    clock/wall    The wall clock offset in seconds, for services started while this file exists.
+    state/NAME    The state of the service as JSON, written by the supervisor.
 """
 
 import contextlib
@@ -26,29 +24,29 @@ import time
 from clusterlab.system import read_stat, write_json
 
 STOP_TIMEOUT = 20.0
-CALM_AFTER = 60.0  # a run this long forgets earlier failures
+BACKOFF_RESET_AFTER = 60.0  # seconds of uptime that reset the restart delay
 CREDENTIALS = struct.Struct("3i")
 
 
 @dataclasses.dataclass
 class Service:
-    """What to run and how, then what has become of it."""
+    """The definition of a service, followed by its runtime state."""
 
     name: str
     argv: list
     log: str
     after: list = dataclasses.field(default_factory=list)  # started once these have settled
-    notifies: bool = True  # says READY=1 when it is up; else it is up once started
+    notifies: bool = True  # ready when it sends READY=1, instead of immediately
     restarts: bool = True
     first_delay: float = 1.0  # before the first restart, doubling up to max_delay
     max_delay: float = 10.0
-    owns_session: bool = False  # its descendants die with it (systemd: KillMode=control-group)
-    watchdog: float = None  # seconds within which it must say WATCHDOG=1 (systemd: WatchdogSec)
+    owns_session: bool = False  # its descendants are killed when it exits (KillMode=control-group)
+    watchdog: float = None  # maximum seconds between WATCHDOG=1 messages (WatchdogSec)
 
     process: object = None
     state: str = "waiting"  # waiting, starting, running, backoff, held, ended
     started: float = 0.0
-    alive: float = None  # when it last said so; None: not yet
+    alive: float = None  # time of its last WATCHDOG=1, if any
     due: float = 0.0
     failures: int = 0
     starts: int = 0
@@ -86,7 +84,7 @@ class Supervisor:
         self._stop_all()
 
     def _advance(self, service, now):
-        """Starts the service if it is time to, or kills it if it is told to crash."""
+        """Starts the service if it is due, or kills it if a crash or watchdog timer expired."""
         if service.process:
             limit = _deadline(service)
             if limit is not None and now >= limit:
@@ -114,7 +112,7 @@ class Supervisor:
         self._set_state(service, "starting" if service.notifies else "running")
 
     def _clock_variables(self):
-        """No namespace has a wall clock of its own: libfaketime reads the file at every look."""
+        """Returns the environment for libfaketime. Namespaces cannot offset the wall clock."""
         if self._flag("clock", "wall") is None:
             return {}
         timers = shutil.which("libtrue-timerfd.so", path=self._environment["PATH"])
@@ -123,7 +121,7 @@ class Supervisor:
                 "FAKETIME_NO_CACHE": "1", "FAKETIME_DONT_FAKE_MONOTONIC": "1", "NO_FAKE_STAT": "1"}
 
     def _plan_restart(self, service, now, reason):
-        if now - service.started > CALM_AFTER:
+        if now - service.started > BACKOFF_RESET_AFTER:
             service.failures = 0
         service.process = None
         service.last_exit = reason
@@ -155,7 +153,7 @@ class Supervisor:
 
     def _on_exit(self, service, pid, status):
         code = os.waitstatus_to_exitcode(status)
-        service.process.returncode = code  # the Popen must not wait for it once more
+        service.process.returncode = code  # prevents Popen from waiting for the pid again
         if service.owns_session:
             _kill_session(pid)
         reason = f"exit code {code}" if code >= 0 else signal.Signals(-code).name
@@ -175,10 +173,10 @@ class Supervisor:
                        if kind == socket.SCM_CREDENTIALS]
             for service in self._services:
                 if service.process and service.process.pid in senders:
-                    said = message.split(b"\n")
-                    if b"READY=1" in said:
+                    lines = message.split(b"\n")
+                    if b"READY=1" in lines:
                         self._set_state(service, "running")
-                    if b"WATCHDOG=1" in said:
+                    if b"WATCHDOG=1" in lines:
                         service.alive = time.monotonic()
 
     def _read_control(self):
@@ -209,8 +207,8 @@ class Supervisor:
     def _stop_all(self):
         for service in reversed(self._services):
             service.restarts = False
-            for number, patience in ((signal.SIGTERM, STOP_TIMEOUT), (signal.SIGKILL, 5.0)):
-                deadline = time.monotonic() + patience
+            for number, timeout in ((signal.SIGTERM, STOP_TIMEOUT), (signal.SIGKILL, 5.0)):
+                deadline = time.monotonic() + timeout
                 if service.process:
                     _signal(service, number)
                 while service.process and time.monotonic() < deadline:
@@ -218,8 +216,7 @@ class Supervisor:
 
 
 def _signal(service, number):
-    """Signals a child that _reap has not seen yet. Popen's own methods would wait for it first,
-    and _reap would then never learn of its end."""
+    """Signals a service. Popen.send_signal could reap the child, and _reap would miss its exit."""
     os.kill(service.process.pid, number)
 
 
@@ -230,7 +227,7 @@ def _watchdog_variables(service):
 
 
 def _deadline(service):
-    """When the service needs attention next, or None. (One that waits for another needs none.)"""
+    """Returns the time of the service's next timer, or None."""
     if service.process:
         limits = [(service.started, service.crash_after), (service.alive, service.watchdog)]
         return min((since + limit for since, limit in limits if None not in (since, limit)),

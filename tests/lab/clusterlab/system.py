@@ -1,7 +1,7 @@
-"""Running commands, and naming processes without ever hitting a stranger.
+"""Helpers for commands, processes and files.
 
-A pid alone is not an identity, because the kernel reuses it. Everything the lab means to end later
-is a `ProcessId` (pid and start time), and signals go through a pidfd.
+The kernel reuses pids. To avoid killing an unrelated process, the lab identifies a process by its
+pid and start time (`ProcessId`), and sends signals through a pidfd.
 """
 
 import contextlib
@@ -20,38 +20,38 @@ ADMIN_PATH = "/usr/local/sbin:/usr/sbin:/sbin"
 
 
 def complete_path():
-    """Programs call this once: sudo and cron often leave the administrator's folders out."""
+    """Adds the sbin directories to PATH, because sudo and cron often omit them."""
     os.environ["PATH"] = f"{os.environ.get('PATH', '/usr/bin:/bin')}:{ADMIN_PATH}"
 
 
 class LabError(Exception):
-    """Something the lab was asked for could not be done; the text is for a person."""
+    """A lab operation has failed."""
 
 
 class CommandFailed(LabError):
-    """A command ended with another exit code than 0; `result` has its output."""
+    """A command has exited with a non-zero code. `result` is its CompletedProcess."""
 
     def __init__(self, argv, result):
         self.argv = list(argv)
         self.result = result
-        said = (result.stderr or result.stdout or "").strip()
-        super().__init__(f"{' '.join(self.argv)}: exit code {result.returncode}: {said}")
+        output = (result.stderr or result.stdout or "").strip()
+        super().__init__(f"{' '.join(self.argv)}: exit code {result.returncode}: {output}")
 
 
 def run(argv, *, check=True, timeout=30.0, stdin_text=None, env=None):
-    """Runs `argv` to its end and returns a CompletedProcess with text output.
+    """Runs `argv` and returns a CompletedProcess with text output.
 
-    Raises CommandFailed on a non-zero exit (unless `check` is false), LabError when `timeout`
-    seconds pass; then the command itself is killed, not what it left in the background.
+    With `check`, raises CommandFailed for a non-zero exit code. After `timeout` seconds, kills the
+    command, but not its children, and raises LabError.
     """
-    argv = [str(word) for word in argv]
+    argv = [str(argument) for argument in argv]
     feed = {"input": stdin_text} if stdin_text is not None else {"stdin": subprocess.DEVNULL}
     try:
         result = subprocess.run(
             argv, text=True, capture_output=True, timeout=timeout, env=env, errors="replace", **feed
         )
     except subprocess.TimeoutExpired:
-        raise LabError(f"{' '.join(argv)}: no answer within {timeout:g} s") from None
+        raise LabError(f"{' '.join(argv)}: timed out after {timeout:g} s") from None
     except FileNotFoundError:
         raise LabError(f"{argv[0]}: not installed") from None
     if check and result.returncode != 0:
@@ -61,14 +61,14 @@ def run(argv, *, check=True, timeout=30.0, stdin_text=None, env=None):
 
 @dataclasses.dataclass(frozen=True)
 class ProcessId:
-    """One process, once: the start time (clock ticks since boot) tells it from a later namesake."""
+    """Identifies a process despite pid reuse. `start_time` is in clock ticks since boot."""
 
     pid: int
     start_time: int
 
     @staticmethod
     def of(pid):
-        """The identity of a living process, or None if there is none (a zombie is none)."""
+        """Returns the identity of a process, or None if it does not exist or is a zombie."""
         stat = read_stat(pid)
         return ProcessId(pid, stat.start_time) if stat and stat.state != "Z" else None
 
@@ -76,7 +76,7 @@ class ProcessId:
         return ProcessId.of(self.pid) == self
 
     def signal(self, number):
-        """Sends a signal; returns whether the process was still there to get it."""
+        """Sends a signal. Returns False if the process has already exited."""
         with self._pidfd() as fd:
             if fd is None:
                 return False
@@ -86,7 +86,7 @@ class ProcessId:
         return False
 
     def wait_gone(self, timeout):
-        """Waits until the process has died (a zombie has); returns whether it did in time."""
+        """Waits up to `timeout` seconds for the process to exit. Returns whether it did."""
         with self._pidfd() as fd:
             if fd is None:
                 return True
@@ -95,10 +95,10 @@ class ProcessId:
             return bool(poller.poll(timeout * 1000))
 
     def kill(self, timeout=10.0):
-        """SIGKILL, then waits for the death; raises LabError if it does not come."""
+        """Sends SIGKILL and waits for the exit. Raises LabError after `timeout` seconds."""
         self.signal(signal.SIGKILL)
         if not self.wait_gone(timeout):
-            raise LabError(f"process {self.pid} survives SIGKILL for {timeout:g} s")
+            raise LabError(f"process {self.pid} is still running {timeout:g} s after SIGKILL")
 
     @contextlib.contextmanager
     def _pidfd(self):
@@ -124,11 +124,11 @@ class Stat:
     session: int
     start_time: int
     cpu: float  # seconds
-    reaped: float  # seconds of the children that have ended
+    reaped: float  # CPU seconds of children that have exited
 
 
 def read_stat(pid, proc="/proc"):
-    """Parses /proc/PID/stat; None if the process is gone."""
+    """Parses /proc/PID/stat. Returns None if the process does not exist."""
     try:
         with open(f"{proc}/{pid}/stat", encoding="ascii", errors="replace") as file:
             fields = file.read().rpartition(")")[2].split()
@@ -144,7 +144,7 @@ def save_process(path, identity):
 
 
 def load_process(path):
-    """The living process saved at `path`, or None."""
+    """Returns the ProcessId saved at `path`, or None unless that process is running."""
     saved = read_json(path)
     if saved is None:
         return None
@@ -153,10 +153,10 @@ def load_process(path):
 
 
 def spawn_detached(argv, *, log, before_exec=None, env=None):
-    """Starts a process that outlives its caller, in a session of its own, output appended to `log`.
+    """Starts a process in a new session, appends its output to `log`, and returns its ProcessId.
 
-    Returns its ProcessId. No descriptor of the caller leaks into it: a pipe held open by a node
-    would make the BMC simulator, which reads its power script to the end, wait for ever.
+    The process inherits no descriptors. ipmi_sim reads the output of its power script until
+    end-of-file, so it would hang if a booted node kept that pipe open.
     """
     with open(log, "ab") as output:
         child = subprocess.Popen(
@@ -166,12 +166,12 @@ def spawn_detached(argv, *, log, before_exec=None, env=None):
     identity = ProcessId.of(child.pid)
     if identity is None:
         child.wait()
-        raise LabError(f"{argv[0]} ended at once, see {log}")
+        raise LabError(f"{argv[0]} exited immediately; see {log}")
     return identity
 
 
 def namespace_inode(pid, kind):
-    """The inode that names the namespace of `pid` ("net", "pid", ...), or None if it is gone."""
+    """Returns the inode of a process's namespace ("net", "pid", ...), or None after its exit."""
     try:
         return os.stat(f"/proc/{pid}/ns/{kind}").st_ino
     except OSError:
@@ -183,7 +183,7 @@ def all_pids():
 
 
 def write_file(path, text, mode=0o644):
-    """Replaces `path` atomically; missing folders are made."""
+    """Replaces `path` atomically, and creates missing directories."""
     os.makedirs(os.path.dirname(path), exist_ok=True)
     fd, temporary = tempfile.mkstemp(dir=os.path.dirname(path), prefix=".new-")
     with os.fdopen(fd, "w", encoding="utf-8") as file:
@@ -197,7 +197,7 @@ def write_json(path, value):
 
 
 def read_json(path):
-    """The value stored at `path`, or None if there is no such file."""
+    """Returns the value stored at `path`, or None if the file does not exist."""
     try:
         with open(path, encoding="utf-8") as file:
             return json.load(file)

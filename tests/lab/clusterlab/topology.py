@@ -1,8 +1,7 @@
-"""What a lab consists of: names, addresses and folders. Pure data, saved as lab.json.
+"""The names, addresses and directories of a lab, which are saved as lab.json.
 
-Every lab lives in a folder of its own and gives its prefix to everything the kernel knows by a
-global name (namespaces, control groups). Addresses repeat from lab to lab: they never leave the
-lab's own network namespaces.
+Each lab has its own directory, and its prefix is part of the names of its namespaces and control
+groups. All labs use the same addresses, because their networks are isolated.
 """
 
 import dataclasses
@@ -15,17 +14,18 @@ BASE_VARIABLE = "CLUSTERD_LAB_DIR"
 DEFAULT_BASE = "/var/tmp/clusterd-lab"
 REPOSITORY = os.path.realpath(os.path.join(os.path.dirname(__file__), "../../.."))
 DEFAULT_BIN = os.path.join(REPOSITORY, "build/release/bin")
-PACKAGED_BIN = "/usr/sbin"  # with this one every node has to install clusterd, as a package
-MAX_NODES = 16  # Corosync with two links does not form with 32 (README)
+# as bin_directory: the nodes start without clusterd and install its packages
+PACKAGED_BIN = "/usr/sbin"
+MAX_NODES = 16  # 32 nodes with two links fail to form a ring in the lab
 
-# Links a and b carry Corosync; c is everything else: guests, migration, BMCs, the arbiter.
+# Links a and b carry Corosync. Link c carries guests, migrations, BMCs and the quorum device.
 LINKS = ("a", "b", "c")
 PREFIX_LENGTH = 24
 
 
 @dataclasses.dataclass(frozen=True)
 class NodePlan:
-    """Names and addresses of one node; `index` is also its Corosync node id, from 1."""
+    """The names and addresses of one node. `index` starts at 1 and is its Corosync node id."""
 
     index: int
 
@@ -34,12 +34,12 @@ class NodePlan:
         return f"n{self.index}"
 
     def port(self, link):
-        """The node's port on the switch (an interface in the switch's namespace)."""
+        """Returns the name of the link's interface in the switch."""
         return f"{self.name}{link}"
 
     @staticmethod
     def interface(link):
-        """The same cable's other end, in the node."""
+        """Returns the name of the link's interface in the node."""
         return f"eth{LINKS.index(link)}"
 
     def address(self, link):
@@ -54,25 +54,25 @@ class NodePlan:
         return f"10.99.2.{120 + self.index}"
 
 
-ARBITER_ADDRESS = "10.99.2.1"
-GUEST_NETWORK = "10.99.2"  # guests sit on link c, from .150
+QNETD_ADDRESS = "10.99.2.1"
+GUEST_NETWORK = "10.99.2"  # guests use link c, with addresses from .150
 
 
 @dataclasses.dataclass(frozen=True)
 class Topology:
-    """One lab, as `lab up` was told to build it."""
+    """The parameters of one lab; see Cluster.up."""
 
     prefix: str
     node_count: int
     directory: str
     bin_directory: str
     guests: bool = True
-    arbiter: bool = False
-    last_host: bool = False  # ... lets the last node go on alone
+    qdevice: bool = False
+    last_host: bool = False
     token_ms: int = 1000
     bmc_password: str = ""
-    own_folders: tuple = ()  # what a node has of its own on top of node.OWN_FOLDERS
-    services: tuple = ()  # what its init runs on top: fields of supervisor.Service
+    own_folders: tuple = ()  # in addition to node.OWN_FOLDERS
+    services: tuple = ()  # additional services, as fields of supervisor.Service
 
     @property
     def nodes(self):
@@ -83,11 +83,11 @@ class Topology:
             if node.name == name:
                 return node
         known = ", ".join(node.name for node in self.nodes)
-        raise LabError(f"no node {name!r} in lab {self.prefix!r} (there are: {known})")
+        raise LabError(f"lab {self.prefix!r} has no node {name!r} (its nodes are {known})")
 
     @property
     def packaged(self):
-        """Whether each node has Debian packages of its own, beyond those of the machine."""
+        """Whether each node can install its own Debian packages."""
         return self.bin_directory == PACKAGED_BIN
 
     @property
@@ -99,7 +99,7 @@ class Topology:
 
     @property
     def shared_directory(self):
-        """Shared storage: the same path in every node and on the host."""
+        """The shared storage, which has the same path on the machine and in every node."""
         return os.path.join(self.directory, "shared")
 
     def node_directory(self, name):
@@ -115,8 +115,8 @@ class Topology:
 
     @property
     def detection_bound(self):
-        """Seconds in which the others must have noticed a silent node, with slack for a busy
-        machine: token plus consensus is 2.2 x token."""
+        """The maximum seconds until Corosync removes a silent node: the token and consensus
+        timeouts (2.2 x token), plus a margin for a busy machine."""
         return 2.2 * self.token + 2.0
 
     def save(self):
@@ -124,23 +124,22 @@ class Topology:
 
     @staticmethod
     def load(prefix):
-        """The topology of the lab that is up under this name."""
+        """Returns the topology of the running lab `prefix`. Raises LabError if there is none."""
         return Topology.load_from(directory_of(prefix))
 
     @staticmethod
     def load_from(directory):
         saved = read_json(_lab_file(directory))
         if saved is None:
-            raise LabError(f"no lab is up in {directory}")
+            raise LabError(f"no lab is running in {directory}")
         return Topology(**saved)
 
 
 def directory_of(prefix):
-    """The folder of the lab `prefix`; refuses names that could reach outside of it."""
+    """Returns the directory of the lab `prefix`. Raises LabError for an invalid name."""
     if not re.fullmatch(rf"[a-z][a-z0-9-]{{0,{PREFIX_LENGTH - 1}}}", prefix):
-        raise LabError(
-            f"lab name {prefix!r}: lower case letters, digits and dashes, at most {PREFIX_LENGTH}"
-        )
+        raise LabError(f"invalid lab name {prefix!r}: expected a lower-case letter followed by"
+                       f" letters, digits or dashes, at most {PREFIX_LENGTH} characters in total")
     base = os.environ.get(BASE_VARIABLE) or DEFAULT_BASE
     return os.path.join(os.path.abspath(base), prefix)
 

@@ -1,138 +1,144 @@
-"""The cluster's own word, as clusterctl on one node tells it, and waiting for it."""
+"""Reads the cluster's state with clusterctl, and waits for changes.
+
+`via` is always the name of the node on which clusterctl runs. Deadlines are in seconds, and the
+wait functions raise WaitTimeout.
+"""
 
 import json
 
+from .notices import event_kinds
 from .wait import wait_until
 
 DEADLINE = 60.0
-BLANK = {"cluster": {"name": "", "founded": None, "coordinator": None, "quorate": None,
-                     "epoch": None, "members": [], "active": False},
+BLANK = {"cluster": {"name": "", "initialized": None, "coordinator": None, "quorate": None,
+                     "epoch": None, "members": [], "synced": False},
          "nodes": [], "vms": [], "operations": [], "alarms": []}
-HARM = {"node_lost", "node_dead", "fence_started", "vm_starting", "vm_stopping", "vm_failed"}
+DISRUPTIONS = ("node_lost", "node_dead", "fence_started", "vm_starting", "vm_stopping", "vm_failed")
 
 
-def status(cluster, asked):
-    """What `status --json` on a node says; blank while its daemon does not answer."""
-    result = cluster.ctl_result(asked, "status", "--json")
+def status(cluster, via):
+    """Returns the output of `status --json`, or BLANK while the daemon does not respond."""
+    result = cluster.ctl_result(via, "status", "--json")
     return json.loads(result.stdout) if result.returncode == 0 else BLANK
 
 
-def node_state(cluster, asked, name):
-    states = {node["name"]: node["state"] for node in status(cluster, asked)["nodes"]}
+def node_state(cluster, via, name):
+    states = {node["name"]: node["state"] for node in status(cluster, via)["nodes"]}
     return states.get(name)
 
 
-def wait_reserve(cluster, asked, tolerated, limit, deadline=30.0):
-    """Waits until `asked` reports this number of recoverable failures and this limit code."""
+def wait_reserve(cluster, via, tolerated, limit, deadline=30.0):
+    """Waits until `via` reports this number of recoverable failures and this limit code."""
     def reported():
-        reserve = status(cluster, asked)["cluster"].get("reserve")
+        reserve = status(cluster, via)["cluster"].get("reserve")
         return reserve and (reserve["tolerated"], reserve["limit"]["code"]) == (tolerated, limit)
-    return wait_until(reported, deadline, f"{asked} tolerates {tolerated}, limited by {limit}")
+    return wait_until(reported, deadline, f"{via} tolerates {tolerated}, limited by {limit}")
 
 
-def vms(cluster, asked):
-    """name -> what `status` says of each VM."""
-    return {vm["name"]: vm for vm in status(cluster, asked)["vms"]}
+def vms(cluster, via):
+    """Returns {name: status of the VM}."""
+    return {vm["name"]: vm for vm in status(cluster, via)["vms"]}
 
 
-def vms_on(cluster, asked, node):
-    """The names of the VMs that run on a node."""
-    return {name for name, vm in vms(cluster, asked).items()
+def vms_on(cluster, via, node):
+    """Returns the names of the VMs that are running on `node`."""
+    return {name for name, vm in vms(cluster, via).items()
             if vm["node"] == node and vm["state"] == "running"}
 
 
-def events(cluster, asked, after=0):
-    """The history after an event's number, oldest first."""
-    return cluster.ctl(asked, "history", "--after", str(after), "--json")["events"]
+def events(cluster, via, after=0):
+    """Returns the history events after the sequence number `after`, oldest first."""
+    return cluster.ctl(via, "history", "--after", str(after), "--json")["events"]
 
 
-def last_event(cluster, asked):
-    told = events(cluster, asked)
-    return told[-1]["sequence"] if told else 0
+def last_event(cluster, via):
+    """Returns the sequence number of the newest history event, or 0."""
+    history = events(cluster, via)
+    return history[-1]["sequence"] if history else 0
 
 
-def kinds(cluster, asked, after=0):
-    return [event["kind"] for event in events(cluster, asked, after)]
+def kinds(cluster, via, after=0):
+    return [event["kind"] for event in events(cluster, via, after)]
 
 
-def harm(cluster, asked, after):
-    """What the history after an event's number tells of nodes lost or fenced, VMs that started or
-    ended; empty: nothing."""
-    return HARM & set(kinds(cluster, asked, after))
+def disruptions(cluster, via, after):
+    """Returns the kinds of events in DISRUPTIONS that occurred after a sequence number."""
+    return event_kinds(*DISRUPTIONS) & set(kinds(cluster, via, after))
 
 
-def is_right(cluster, asked, homes):
-    """Whether a node says that all nodes are online, and that just these VMs (name -> node) run."""
-    told = status(cluster, asked)
-    ring = told["cluster"]
-    running = {vm["name"]: vm["node"] for vm in told["vms"] if vm["state"] == "running"}
-    return (ring["quorate"] and ring["active"] and set(ring["members"]) == set(cluster.nodes)
-            and {node["state"] for node in told["nodes"]} == {"online"} and running == homes)
+def is_settled(cluster, via, homes):
+    """Returns whether all nodes are online and exactly the VMs in {vm: node} run there."""
+    report = status(cluster, via)
+    summary = report["cluster"]
+    running = {vm["name"]: vm["node"] for vm in report["vms"] if vm["state"] == "running"}
+    return (summary["quorate"] and summary["synced"]
+            and set(summary["members"]) == set(cluster.nodes)
+            and {node["state"] for node in report["nodes"]} == {"online"} and running == homes)
 
 
 def wait_online(cluster, names=None, deadline=DEADLINE):
-    """Waits until each of these nodes (default: all) follows the group and sees all of them online.
+    """Waits until each of these nodes (default: all) reports all of them as online.
 
-    A node without quorum shows the last it knew, so that alone says nothing.
+    A node must also be quorate and synced, because it otherwise reports its last known state.
     """
     names = set(names or cluster.nodes)
 
-    def online(asked):
-        told = status(cluster, asked)
-        ring = told["cluster"]
-        return (ring["quorate"] and ring["active"] and names <= set(ring["members"]) and names
-                <= {node["name"] for node in told["nodes"] if node["state"] == "online"})
+    def online(via):
+        report = status(cluster, via)
+        summary = report["cluster"]
+        return (summary["quorate"] and summary["synced"] and names <= set(summary["members"]) and
+                names <= {node["name"] for node in report["nodes"] if node["state"] == "online"})
     for name in sorted(names):
-        wait_until(lambda n=name: online(n), deadline, f"{name} sees {sorted(names)} online")
+        wait_until(lambda n=name: online(n), deadline, f"{name} reports {sorted(names)} as online")
 
 
-def wait_armed(cluster, asked, deadline=DEADLINE):
-    """Waits until every host has an armed watchdog that counts; returns what is told of them."""
+def wait_armed(cluster, via, deadline=DEADLINE):
+    """Waits until every node has an armed and trusted watchdog. Returns the status of each."""
     def armed():
-        dogs = [node["watchdog"] for node in status(cluster, asked)["nodes"]]
-        return dogs and all(dog and dog["counts"] for dog in dogs) and dogs
+        watchdogs = [node["watchdog"] for node in status(cluster, via)["nodes"]]
+        return all(watchdog and watchdog["trusted"] for watchdog in watchdogs) and watchdogs
     wait_until(armed, deadline, "all watchdogs are armed")
     return armed()
 
 
-def wait_vms(cluster, asked, expected, deadline=DEADLINE):
-    """Waits until the VMs of `expected` (name -> node) run there; returns the seconds."""
-    def there():
-        seen = vms(cluster, asked)
-        return all(seen.get(name, {}).get("state") == "running" and seen[name]["node"] == node
-                   for name, node in expected.items())
-    return wait_until(there, deadline, f"{expected} on {asked}'s word", 0.1)
+def wait_vms(cluster, via, expected, deadline=DEADLINE):
+    """Waits until the VMs in {vm: node} are running there. Returns the elapsed seconds."""
+    def running():
+        reported = vms(cluster, via)
+        return all(reported.get(name, {}).get("state") == "running"
+                   and reported[name]["node"] == node for name, node in expected.items())
+    return wait_until(running, deadline, f"{via} reports {expected} as running", 0.1)
 
 
 def wait_agents(cluster, expected, deadline=DEADLINE):
-    """Waits until the guest agents of these VMs (name -> node) answer; returns the seconds."""
-    left = dict(expected)
+    """Waits until the guest agents of the VMs in {vm: node} respond. Returns elapsed seconds."""
+    pending = dict(expected)
 
-    def answered():
-        for name, node in list(left.items()):
+    def responded():
+        for name, node in list(pending.items()):
             if cluster.agent_ping(node, name):
-                del left[name]
-        return not left
-    return wait_until(answered, deadline, f"agents of {sorted(left)}", 0.2)
+                del pending[name]
+        return not pending
+    return wait_until(responded, deadline, f"the guest agents of {sorted(pending)} respond", 0.2)
 
 
-def found_and_wait(cluster, homes, **declaration):
-    """Founds and declares the cluster; waits until the VMs run at home and their agents answer."""
-    cluster.found(**declaration)
+def initialize_and_wait(cluster, homes, **declaration):
+    """Calls Cluster.initialize, then waits for the VMs in {vm: node} and their guest agents."""
+    cluster.initialize(**declaration)
     wait_online(cluster)
     wait_vms(cluster, min(cluster.nodes), homes)
     wait_agents(cluster, homes)
 
 
-def doctor(cluster, asked):
-    """The exit code of `doctor` on a node, and (verdict, about, text) of its checks."""
-    done = cluster.ctl_result(asked, "doctor", "--json")
-    checks = json.loads(done.stdout)["checks"]
-    return done.returncode, [(c["verdict"], c["about"], c["text"]) for c in checks]
+def doctor(cluster, via):
+    """Runs `clusterctl doctor`. Returns its exit code and [(result, category, notice)]."""
+    reply = cluster.ctl_json(via, "doctor")
+    return reply.returncode, [(check["result"], check["category"], check)
+                              for check in reply.final["checks"]]
 
 
-def agents_running(cluster):
-    """Whether a fence agent runs anywhere in the lab."""
+def fence_agents_running(cluster):
+    """Returns whether a fence agent is running on any node."""
     search = ["pgrep", "-f", "[f]ence_ipmilan"]
     return any(cluster.node(name).run(search, check=False).returncode == 0
                for name in cluster.nodes if cluster.node(name).powered)

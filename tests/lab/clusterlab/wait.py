@@ -1,41 +1,40 @@
-"""Waiting for conditions with a deadline. Nothing in the lab sleeps for a result."""
+"""Polls conditions with a deadline. Use these functions instead of sleeping for a result."""
 
 import time
 
 POLL_INTERVAL = 0.05
 
 
-class TooLate(Exception):
-    """The condition did not come true in time; the text says which, and what was seen last."""
+class WaitTimeout(Exception):
+    """A condition did not become true in time, or did not stay true."""
 
 
 def wait_until(condition, deadline, what=None, interval=POLL_INTERVAL):
-    """Calls `condition()` until it returns something true; returns the seconds that took.
+    """Calls `condition()` until it returns a true value. Returns the elapsed seconds.
 
-    `deadline` is in seconds from now. Raises TooLate with `what` and the last value seen. An
-    exception of `condition` passes through: a condition that may fail for a while catches that
-    itself.
+    After `deadline` seconds, raises WaitTimeout with `what` and the last value. Exceptions from
+    `condition` are not caught.
     """
     begin = time.monotonic()
     while True:
-        seen = condition()
+        value = condition()
         waited = time.monotonic() - begin
-        if seen:
+        if value:
             return waited
         if waited > deadline:
             what = what or getattr(condition, "__doc__", None) or "condition"
-            raise TooLate(f"{what}: not within {deadline:g} s (last seen: {seen!r})")
+            raise WaitTimeout(f"{what}: timed out after {deadline:g} s (last value: {value!r})")
         time.sleep(interval)
 
 
 def holds_for(condition, seconds, what=None, interval=POLL_INTERVAL):
-    """The opposite of wait_until: `condition()` must stay true for `seconds`, else TooLate."""
+    """Raises WaitTimeout unless `condition()` stays true for `seconds`."""
     begin = time.monotonic()
     while time.monotonic() - begin < seconds:
-        seen = condition()
-        if not seen:
-            raise TooLate(
-                f"{what or 'condition'}: broken after {time.monotonic() - begin:.1f} s"
-                f" (saw {seen!r})"
+        value = condition()
+        if not value:
+            raise WaitTimeout(
+                f"{what or 'condition'}: no longer true after {time.monotonic() - begin:.1f} s"
+                f" (last value: {value!r})"
             )
         time.sleep(interval)

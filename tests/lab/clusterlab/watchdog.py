@@ -1,12 +1,12 @@
 #!/usr/bin/python3
-"""A stand-in for a node's hardware watchdog: what /dev/watchdog is on a real host.
+"""Emulates the hardware watchdog of a node.
 
     watchdog.py LAB-DIRECTORY NODE TIMEOUT
 
-The keeper in the node writes to a FIFO. This process stands outside of the node, as hardware does:
-it counts on while the node is frozen or busy. When no byte came for TIMEOUT seconds it cuts the
-node's power (links first, then all processes) and notes when. 'V' switches it off until the next
-byte. Nothing boots the node again but the test.
+clusterd-watchdog writes to a FIFO instead of /dev/watchdog. This process runs outside the node, so
+its timer keeps running while the node is frozen. If no byte arrives for TIMEOUT seconds, it cuts
+the node's power and records the time. It does not boot the node again. A 'V' disarms the timer
+until the next byte.
 """
 
 import json
@@ -26,14 +26,14 @@ from clusterlab.witness import now  # noqa: E402
 
 
 class Watchdog:
-    """The watchdog of a node, as a test handles it. It ends with the lab."""
+    """Controls the watchdog process of one node. `down` stops it."""
 
     def __init__(self, node):
         self._node = node
         self._directory = node.directory
 
     def start(self, timeout):
-        """Puts the device into the node; returns when it can be opened."""
+        """Creates the device with a timeout in seconds, and waits until it exists."""
         fifo = self._node.disk(WATCHDOG_FILE)
         process = spawn_detached(
             [sys.executable, "-B", "-E", "-s", os.path.abspath(__file__),
@@ -48,7 +48,7 @@ class Watchdog:
             process.kill()
 
     def resets(self):
-        """[{fed, reset}]: when it was fed last and when it fired, by the witness's clock."""
+        """Returns [{fed, reset}]: the last keepalive and the reset, on the witness's clock."""
         try:
             with open(_record(self._directory), encoding="ascii") as file:
                 return [json.loads(line) for line in file]
@@ -65,12 +65,12 @@ def main():
     node = Node(Topology.load_from(directory), name)
     fifo = node.disk(WATCHDOG_FILE)
     os.mkfifo(fifo)
-    # For reading and writing: it never sees an end, whoever opens and closes the other side.
+    # With O_RDWR, a read never returns end-of-file when the writer closes the FIFO.
     device = os.open(fifo, os.O_RDWR | os.O_NONBLOCK)
     fed = None
     while True:
-        left = None if fed is None else max(0.0, fed + float(timeout) - now())
-        if select.select([device], [], [], left)[0]:
+        remaining = None if fed is None else max(0.0, fed + float(timeout) - now())
+        if select.select([device], [], [], remaining)[0]:
             fed = None if os.read(device, 4096).endswith(b"V") else now()
             continue
         node.power_cut()

@@ -1,24 +1,23 @@
-"""The witness: sees from outside which guests are alive where, and proves any double.
+"""The witness: an observer outside the cluster that checks that no VM runs twice (invariant S1).
 
-It asks nobody in the cluster. About twenty times a second it reads the host's /proc for QEMU
-processes (pid namespaces hide nothing from the host), and a few times a second the heartbeats on
-the guests' disks. What it sees goes out as JSON lines, one event each, with `t` in seconds of
-CLOCK_BOOTTIME (the clock of process start times):
+It does not rely on clusterd. It scans the machine's /proc for QEMU processes 20 times a second, and
+reads the heartbeats on the guests' disks 5 times a second. It writes one JSON line for each event,
+with `t` in seconds of CLOCK_BOOTTIME, which is also the clock of process start times:
 
-    start        the lab, and how often it means to look
-    appeared     a QEMU process: node, pid, uuid, name, boot, incoming, started (the kernel's word)
-    vanished     the same process is gone
-    twice        one UUID alive in two processes: S1 is broken
-    migrating    two processes of a UUID, but only one of them runs: no violation
-    undecided    two processes, one of them receives a migration, and libvirt does not answer
-    writer       a guest boot wrote to a disk for the first time
-    two_writers  proof that two guests wrote to one disk: S1 is broken
-    active       libvirt of a node lists a domain (only on request, see activity.py)
-    inactive     ... no longer
-    blind        no look for more than MAX_GAP: what happened in this time is unknown
-    end          looks, longest_gap, verdict (ok or failed), reasons
+    start        The witness has started: lab, interval.
+    appeared     A new QEMU process exists: node, pid, uuid, name, boot, incoming, started.
+    vanished     That process has exited.
+    duplicate    A VM is running in two processes, which violates S1: detected_by, processes.
+    migrating    A VM has two processes, but at most one is running.
+    undecided    A migrating VM has two processes, and libvirt does not respond.
+    writer       A new boot of a guest has written to its disk.
+    two_writers  Two guests have written to one disk, which violates S1: detail.
+    active       A node's libvirt lists a domain as active (optional; see activity.py).
+    inactive     That libvirt no longer lists the domain.
+    gap          No scan took place for more than MAX_GAP seconds.
+    end          The summary: scans, longest_gap, result ("ok" or "failed"), reasons.
 
-A run in which the witness was blind for more than MAX_GAP proves nothing and fails.
+A gap fails the run, because a violation could have been missed.
 """
 
 import contextlib
@@ -31,13 +30,13 @@ import time
 
 from . import heartbeat, qemu
 from .activity import ActivityWatch
-from .judge import MigrationJudge
+from .migration_state import MigrationStateQuery
 from .system import ProcessId, load_process, save_process
 
 INTERVAL = 0.05
 MAX_GAP = 1.0
-DISK_EVERY = 4  # looks
-UNDECIDED_LIMIT = 3.0  # seconds for which a migration may stay unclear
+DISK_EVERY = 4  # scans
+UNDECIDED_LIMIT = 3.0  # seconds for which the state of a migration may remain unknown
 
 
 def now():
@@ -45,46 +44,46 @@ def now():
 
 
 class Witness:
-    """Looks at one lab. `report(event, **fields)` is called for each event, from any thread."""
+    """Observes one lab, and calls `report(event, **fields)` for each event."""
 
-    def __init__(self, cluster, report, judge=None):
+    def __init__(self, cluster, report):
         self._report = report
         self._shared = cluster.topology.shared_directory
         self._nodes = qemu.node_map(cluster.topology)
-        self._judge = judge or MigrationJudge(cluster)
+        self._migrations = MigrationStateQuery(cluster)
         self._kernel_threads = set()
         self._alive = {}  # identity -> QemuProcess
-        self._doubles = set()  # frozensets of identities already reported
-        self._undecided = {}  # uuid -> since when
+        self._reported = set()  # frozensets of the identities of duplicates
+        self._undecided = {}  # uuid -> start time
         self._disks = {}  # uuid -> DiskHistory
-        self._last_look = None
-        self.looks = 0
+        self._last_scan = None
+        self._violations = []
+        self.scans = 0
         self.longest_gap = 0.0
-        self.reasons = []  # why this run fails, at most one a kind
 
-    def look(self):
-        """One look at everything."""
+    def scan(self):
+        """Checks the processes once, and the disks on every DISK_EVERY-th call."""
         begin = now()
-        gap = begin - self._last_look if self._last_look is not None else 0.0
+        gap = begin - self._last_scan if self._last_scan is not None else 0.0
         self.longest_gap = max(self.longest_gap, gap)
         if gap > MAX_GAP:
-            self._report("blind", t=begin, seconds=round(gap, 3))
-        self._last_look = begin
-        processes = self._scan()
+            self._report("gap", t=begin, seconds=round(gap, 3))
+        self._last_scan = begin
+        processes = self._processes()
         self._compare(begin, processes)
-        self._find_doubles(processes)
-        if self.looks % DISK_EVERY == 0:
-            self._look_at_disks()
-        self.looks += 1
+        self._find_duplicates(processes)
+        if self.scans % DISK_EVERY == 0:
+            self._check_disks()
+        self.scans += 1
 
-    def verdict(self):
-        """(ok, reasons) for everything up to now."""
-        reasons = list(self.reasons)
+    def failures(self):
+        """Returns the reasons why the run has failed so far. An empty list means success."""
+        reasons = list(self._violations)
         if self.longest_gap > MAX_GAP:
-            reasons.append(f"blind for {self.longest_gap:.2f} s (allowed: {MAX_GAP:g} s)")
-        return not reasons, reasons
+            reasons.append(f"no scan for {self.longest_gap:.2f} s (limit: {MAX_GAP:g} s)")
+        return reasons
 
-    def _scan(self):
+    def _processes(self):
         return {p.identity: p for p in qemu.scan(self._nodes, self._kernel_threads)}
 
     def _compare(self, seen_at, processes):
@@ -96,72 +95,74 @@ class Witness:
                 self._report("vanished", t=seen_at, **_fields(process))
         self._alive = processes
 
-    def _find_doubles(self, processes):
-        doubles = _doubles(processes)
-        if doubles:
-            # One scan is no instant. Who is also there after all others were seen overlapped.
-            again = self._scan()
-            doubles = _doubles({i: p for i, p in processes.items() if i in again})
-        for uuid in set(self._undecided) - set(doubles):
+    def _find_duplicates(self, processes):
+        duplicates = _duplicates(processes)
+        if duplicates:
+            # A scan is not atomic. Only processes that a second scan still finds have certainly
+            # existed at the same time.
+            again = self._processes()
+            duplicates = _duplicates({i: p for i, p in processes.items() if i in again})
+        for uuid in set(self._undecided) - set(duplicates):
             del self._undecided[uuid]
-        for uuid, double in doubles.items():
-            key = frozenset(process.identity for process in double)
-            if key in self._doubles:
+        for uuid, copies in duplicates.items():
+            key = frozenset(process.identity for process in copies)
+            if key in self._reported:
                 continue
-            if sum(not process.incoming for process in double) >= 2:
-                self._found_twice(key, uuid, double, "processes")
+            if sum(not process.incoming for process in copies) >= 2:
+                self._report_duplicate(key, uuid, copies, "processes")
             else:
-                self._judge_migration(key, uuid, double)
+                self._check_migration(key, uuid, copies)
 
-    def _judge_migration(self, key, uuid, double):
-        states = self._judge.states(uuid, double)  # None while the question is under way
+    def _check_migration(self, key, uuid, copies):
+        states = self._migrations.states(uuid, copies)
         if states is None:
             return
         running = sum(state == "running" for state in states.values())
-        where = {double_.node: states[double_.identity] for double_ in double}
+        by_node = {process.node: states[process.identity] for process in copies}
         if running >= 2:
-            self._found_twice(key, uuid, double, "libvirt")
+            self._report_duplicate(key, uuid, copies, "libvirt")
         elif "unknown" in states.values():
             since = self._undecided.setdefault(uuid, now())
-            self._report("undecided", uuid=uuid, states=where)
+            self._report("undecided", uuid=uuid, states=by_node)
             if now() - since > UNDECIDED_LIMIT:
-                self._fail(f"{uuid}: could not be proven to run once during a migration")
+                self._fail(f"{uuid}: cannot confirm that only one copy ran during a migration")
         else:
             self._undecided.pop(uuid, None)
-            self._report("migrating", uuid=uuid, states=where)
+            self._report("migrating", uuid=uuid, states=by_node)
 
-    def _found_twice(self, key, uuid, double, evidence):
-        self._doubles.add(key)
-        self._report("twice", uuid=uuid, evidence=evidence, processes=[_fields(p) for p in double])
-        self._fail(f"{uuid}: alive twice, on {' and '.join(sorted(p.node for p in double))}")
+    def _report_duplicate(self, key, uuid, copies, detected_by):
+        self._reported.add(key)
+        self._report("duplicate", uuid=uuid, detected_by=detected_by,
+                     processes=[_fields(p) for p in copies])
+        self._fail(f"{uuid}: ran twice, on {' and '.join(sorted(p.node for p in copies))}")
 
-    def _look_at_disks(self):
+    def _check_disks(self):
         for entry in os.listdir(self._shared):
             uuid, extension = os.path.splitext(entry)
             if extension != ".raw":
                 continue
             history = self._disks.setdefault(uuid, heartbeat.DiskHistory())
             records = heartbeat.read_disk(os.path.join(self._shared, entry))
-            new, proofs = history.look(records)
+            new, conflicts = history.update(records)
             for boot in new:
                 self._report("writer", uuid=uuid, boot=boot, counter=records[boot][-1].counter)
-            for proof in proofs:
-                self._report("two_writers", uuid=uuid, proof=proof)
+            for conflict in conflicts:
+                self._report("two_writers", uuid=uuid, detail=conflict)
                 self._fail(f"{uuid}: two guests wrote to its disk")
 
     def _fail(self, reason):
-        if reason not in self.reasons:
-            self.reasons.append(reason)
+        if reason not in self._violations:
+            self._violations.append(reason)
 
 
 def watch_until_stopped(cluster, path, *, activity=False):
-    """Runs a witness into the file `path` until SIGTERM or SIGINT; returns 0 for an ok verdict."""
+    """Logs events to `path` until SIGTERM or SIGINT. Returns 0 if the result is ok, else 1."""
     stop = threading.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda *_: stop.set())
-    with contextlib.suppress(OSError):  # a busy machine must not blind it
+    with contextlib.suppress(OSError):  # real-time priority prevents gaps on a busy machine
         os.sched_setscheduler(0, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(1))
-    # `down` ends the witnesses of its lab by this file.
+    # `down` uses this file to find the witness.
     identity = ProcessId.of(os.getpid())
     save_process(os.path.join(witness_directory(cluster.topology), str(identity.pid)), identity)
     with open(path, "w", encoding="utf-8") as file:
@@ -172,14 +173,14 @@ def watch_until_stopped(cluster, path, *, activity=False):
         with watch:
             due = now()
             while not stop.is_set():
-                witness.look()
+                witness.scan()
                 due = max(due + INTERVAL, now())
                 stop.wait(max(0.0, due - now()))
-        ok, reasons = witness.verdict()
-        report("end", looks=witness.looks, longest_gap=round(witness.longest_gap, 3),
-               verdict="ok" if ok else "failed", reasons=reasons)
+        reasons = witness.failures()
+        report("end", scans=witness.scans, longest_gap=round(witness.longest_gap, 3),
+               result="failed" if reasons else "ok", reasons=reasons)
         report.close()
-    return 0 if ok else 1
+    return 1 if reasons else 0
 
 
 def witness_directory(topology):
@@ -187,7 +188,7 @@ def witness_directory(topology):
 
 
 def end_all(topology):
-    """Ends the lab's witnesses; they still write their verdicts."""
+    """Stops the lab's witnesses, which write their summaries before they exit."""
     with contextlib.suppress(FileNotFoundError):
         for entry in os.listdir(witness_directory(topology)):
             process = load_process(os.path.join(witness_directory(topology), entry))
@@ -197,8 +198,7 @@ def end_all(topology):
 
 
 class _Reporter:
-    """Writes events as JSON lines from a thread of its own: a slow disk must not stop the looks.
-    Safe to call from any thread."""
+    """Writes JSON lines on its own thread, so that a slow disk cannot delay scans. Thread-safe."""
 
     def __init__(self, file):
         self._file = file
@@ -211,7 +211,7 @@ class _Reporter:
         self._lines.put(json.dumps(line) + "\n")
 
     def close(self):
-        """Returns when everything is written."""
+        """Waits until all events are written."""
         self._lines.put(None)
         self._thread.join()
 
@@ -221,8 +221,8 @@ class _Reporter:
             self._file.flush()
 
 
-def _doubles(processes):
-    """uuid -> its processes, for UUIDs that have more than one."""
+def _duplicates(processes):
+    """Returns {UUID: processes} for each UUID that has more than one process."""
     by_uuid = {}
     for process in processes.values():
         by_uuid.setdefault(process.uuid, []).append(process)

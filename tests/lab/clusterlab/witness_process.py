@@ -1,4 +1,4 @@
-"""A witness in a process of its own, for scenarios: start it, do harm, stop it, read it."""
+"""Runs the witness (witness.py) in a separate process and reads its events."""
 
 import contextlib
 import json
@@ -13,8 +13,8 @@ STOP_TIMEOUT = 10.0
 
 
 class WitnessProcess:
-    """Context manager around `lab witness`. The scenario must call `require_ok` (or look at
-    `verdict`) after it: a witness nobody asks proves nothing."""
+    """A context manager that runs `lab witness`. Leaving the context does not check the result:
+    the caller must then call `require_ok` or check `summary`."""
 
     def __init__(self, cluster, path=None, *, activity=False):
         self.path = path or os.path.join(cluster.topology.directory, "witness.jsonl")
@@ -32,7 +32,7 @@ class WitnessProcess:
         wait_until(lambda: self.events("start") or self._process.poll() is not None, 10.0,
                    "witness starts")
         if self._process.poll() is not None:
-            raise LabError("the witness ended at once")
+            raise LabError("the witness exited immediately")
         return self
 
     def __exit__(self, *_):
@@ -48,7 +48,7 @@ class WitnessProcess:
                 self._process.wait()
 
     def events(self, kind=None, **fields):
-        """What it has seen so far, oldest first; only of that kind, and with these fields."""
+        """Returns the events so far, oldest first, optionally filtered by kind and fields."""
         found = []
         with contextlib.suppress(FileNotFoundError), open(self.path, encoding="utf-8") as file:
             for line in file:
@@ -60,16 +60,16 @@ class WitnessProcess:
         return found
 
     @property
-    def verdict(self):
-        """The `end` event; raises LabError if the witness did not live to write it."""
+    def summary(self):
+        """The `end` event. Raises LabError if the witness has not written it."""
         ends = self.events("end")
         if not ends:
-            raise LabError(f"the witness has no verdict, see {self.path}")
+            raise LabError(f"the witness wrote no summary; see {self.path}")
         return ends[-1]
 
     def require_ok(self):
-        """Raises LabError with the reasons unless the witness saw nothing wrong all the time."""
-        verdict = self.verdict
-        if verdict["verdict"] != "ok":
-            raise LabError(f"witness: {'; '.join(verdict['reasons'])} (see {self.path})")
-        return verdict
+        """Returns the summary. Raises LabError with the reasons if the result is not ok."""
+        summary = self.summary
+        if summary["result"] != "ok":
+            raise LabError(f"witness: {'; '.join(summary['reasons'])} (see {self.path})")
+        return summary

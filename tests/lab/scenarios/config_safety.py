@@ -6,7 +6,6 @@ state that no daemon could load is rejected, and one just below the limit surviv
 unprivileged user reads no secret, and a script that any user can edit is not run.
 """
 
-import json
 import os
 import sys
 
@@ -14,6 +13,7 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
 from clusterlab import declarations  # noqa: E402
+from clusterlab.notices import find, has  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.system import write_file  # noqa: E402
 from clusterlab.view import doctor, status, vms, wait_online, wait_vms  # noqa: E402
@@ -21,7 +21,7 @@ from clusterlab.wait import wait_until  # noqa: E402
 
 SECRET = "hunter2hunter2"
 SCRIPT = "/run/check-vm1"
-NOBODY = ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups"]
+UNPRIVILEGED = ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups"]
 
 
 class Files:
@@ -37,16 +37,16 @@ class Files:
         return path
 
     def apply(self, name, text):
-        return self.cluster.ctl_result("n1", "apply", "-f", self.write(name, text))
+        return self.cluster.ctl_json("n1", "apply", "-f", self.write(name, text))
 
     def accepted(self, name, text):
         result = self.apply(name, text)
         expect(result.returncode == 0, f"{name} is accepted: {result.stderr}")
 
-    def rejected(self, name, text, *mentioned):
+    def rejected(self, name, text, code, *mentioned):
         before = status(self.cluster, "n1")["cluster"]["config_version"]
         result = self.apply(name, text)
-        expect(result.returncode == 1, f"{name} is rejected: exit code {result.returncode}")
+        expect(result.rejected(code), f"{name} is rejected with {code}: {result}")
         for part in mentioned:
             expect(part in result.stderr, f"the error names {part}: {result.stderr}")
         expect(status(self.cluster, "n1")["cluster"]["config_version"] == before,
@@ -76,16 +76,19 @@ def device(name, options):
 def shared_targets(scenario, files):
     scenario.step("a power target that would serve two nodes is rejected")
     files.rejected("both.yaml", "nodes:\n  n1: { fencing: [[bmc-n1]] }\n"
-                                "  n2: { fencing: [[bmc-n1]] }\n", "both.yaml:2", "both.yaml:3")
+                                "  n2: { fencing: [[bmc-n1]] }\n",
+                   "config_fence_device_shared", "both.yaml:2", "both.yaml:3")
     files.rejected("later.yaml", "nodes:\n  n2: { fencing: [[bmc-n2], [bmc-n1]] }\n",
+                   "config_fence_device_shared",
                    "later.yaml:2", "nodes.n1.fencing", "nodes.n2.fencing")
     address = files.cluster.topology.nodes[0].bmc_address
     files.rejected("edited.yaml",
                    "fence_devices:\n" + device("bmc-n2", f"ipaddr: {address}, ipport: 623"),
+                   "config_power_target_shared",
                    "edited.yaml:2", "fence_devices.bmc-n1", "fence_devices.bmc-n2")
     files.rejected("community.yaml", "fence_devices:\n  pdu:\n    agent: fence_apc_snmp\n"
                    f"    options: {{ ip: 127.0.0.1, plug: 1, community: {SECRET} }}\n",
-                   "community.yaml:4", "options.community")
+                   "config_secret_in_options", "community.yaml:4", "options.community")
 
 
 def resolved_targets(scenario, files):
@@ -93,14 +96,16 @@ def resolved_targets(scenario, files):
     cluster = files.cluster
     files.accepted("names.yaml", "fence_devices:\n" + device("bmc-n1", "ip: localhost") +
                    device("bmc-n2", "ip: 127.0.0.1"))
-    expect(problems(cluster, "fencing"), "doctor reports a problem")
-    test = json.loads(cluster.ctl_result("n1", "fence-test", "n1", "--json").stdout)
-    expect("bmc-n2" in test["nodes"][0]["devices"][0]["problem"], f"fence-test names it: {test}")
+    expect(has(problems(cluster, "fencing"), "config_power_target_shared"),
+           "doctor reports the shared target")
+    problem = cluster.ctl_json("n1", "fence-test", "n1").final["nodes"][0]["devices"][0]["problem"]
+    expect(has(problem, "config_power_target_shared") and "bmc-n2" in problem["args"].values(),
+           f"fence-test names the other device: {problem}")
 
 
-def problems(cluster, subject):
-    return [text for verdict, about, text in doctor(cluster, "n1")[1]
-            if (verdict, about) == ("problem", subject)]
+def problems(cluster, wanted_category):
+    return [notice for result, category, notice in doctor(cluster, "n1")[1]
+            if (result, category) == ("problem", wanted_category)]
 
 
 def writable_script(scenario, files):
@@ -116,19 +121,22 @@ def writable_script(scenario, files):
                    f" script: {{ command: [{SCRIPT}, {SECRET}] }} }} ] }}\n")
     wait_until(lambda: vms(cluster, "n2")["vm1"]["health"] == "unknown", 20.0, "vm1 is unknown")
     node.run(["test", "!", "-e", SCRIPT + ".ran"])
-    expect(any(SCRIPT in text for text in problems(cluster, "programs")), "doctor names the script")
+    untrusted = find(problems(cluster, "programs"), "doctor_probe_untrusted", probe="app")
+    expect(any(SCRIPT in notice["args"]["cause"] for notice in untrusted),
+           f"doctor names the script: {untrusted}")
 
-    scenario.step("the repaired script runs, and no answer to a local user contains its argument")
+    scenario.step("the repaired script runs, and no reply to a local user contains its argument")
     node.run(["chmod", "755", SCRIPT])
     wait_until(lambda: vms(cluster, "n1")["vm1"]["health"] == "unhealthy", 30.0, "the probe fails")
-    expect(not problems(cluster, "programs"), "doctor is content")
+    expect(not problems(cluster, "programs"), "doctor reports no untrusted program")
     # The directory of the lab's binaries may be closed to other users.
     node.run(["sh", "-c", 'install -m 755 "$(command -v clusterctl)" /run/clusterctl'])
-    answers = "".join(node.run([*NOBODY, "/run/clusterctl", *request, "--json"]).stdout
+    replies = "".join(node.run([*UNPRIVILEGED, "/run/clusterctl", *request, "--json"]).stdout
                       for request in (["get", "config"], ["status"], ["explain", "vm", "vm1"],
                                       ["history"]))
-    expect("cannot log in with" in answers, "the output of the probe is shown")
-    expect(SECRET not in answers and "xml_digest" not in answers, "the secrets are not")
+    expect("cannot log in with" in replies, "the output of the probe is shown")
+    expect(not any(secret in replies for secret in (SECRET, "<domain", "xml_digest")),
+           "no secret and no domain XML is shown")
     readable = node.run(["find", "/var/lib/clusterd", "-perm", "/077"]).stdout
     expect(not readable, f"the daemon's files are closed to other users: {readable}")
 
@@ -150,10 +158,10 @@ def large_vms(files, numbers):
 def state_size(scenario, files):
     scenario.step("a state that no daemon could load is rejected, at once and in steps")
     cluster = files.cluster
-    files.rejected("all.yaml", large_vms(files, range(280)), "all.yaml:")
+    files.rejected("all.yaml", large_vms(files, range(280)), "state_size_limit", "all.yaml:")
     for first in range(0, 210, 70):
         files.accepted("part.yaml", large_vms(files, range(first, first + 70)))
-    files.rejected("rest.yaml", large_vms(files, range(210, 280)), "rest.yaml:")
+    files.rejected("rest.yaml", large_vms(files, range(210, 280)), "state_size_limit", "rest.yaml:")
 
     scenario.step("the largest accepted state is loaded by a restarted daemon")
     node = cluster.node("n2")

@@ -1,8 +1,9 @@
 #!/usr/bin/python3
-"""Corosync takes the configurations of etc/corosync as they are, and refuses a broken one.
+# ctest: full
+"""Corosync accepts the example configurations in etc/corosync, and rejects an invalid one.
 
-No lab: `corosync -t` reads a file and ends. It wants the key that `corosync-keygen` would make, so
-a copy names one of its own.
+This test needs no lab, because `corosync -t` only checks a file. Corosync requires an
+authentication key, so each example is copied with a `keyfile` that names a temporary one.
 """
 
 import glob
@@ -24,27 +25,27 @@ def main():
             file.write(secrets.token_bytes(256))
         paths = sorted(glob.glob(EXAMPLES))
         if not paths:
-            sys.exit("there is no example")
+            sys.exit("no example was found")
         for path in paths:
             with open(path, encoding="utf-8") as file:
                 text = file.read().replace("totem {\n", f"totem {{\n    keyfile: {key}\n", 1)
-            sound = accepted(folder, text)
-            # The control: the test must be able to fail.
-            broken = accepted(folder, text.replace("nodeid: 2", "nodeid: 1", 1))
-            print(f"{os.path.basename(path)}: {'accepted' if sound else 'REFUSED'}; "
-                  f"with an id twice {'ACCEPTED' if broken else 'refused'}")
-            failed += not sound or broken
+            valid_accepted = is_accepted(folder, text)
+            # Negative control: a duplicate node id must be rejected.
+            invalid_accepted = is_accepted(folder, text.replace("nodeid: 2", "nodeid: 1", 1))
+            print(f"{os.path.basename(path)}: {'accepted' if valid_accepted else 'REJECTED'}; "
+                  f"with a duplicate id: {'ACCEPTED' if invalid_accepted else 'rejected'}")
+            failed += not valid_accepted or invalid_accepted
     print("FAILED" if failed else "passed")
     return 1 if failed else 0
 
 
-def accepted(folder, text):
+def is_accepted(folder, text):
     path = os.path.join(folder, "corosync.conf")
     with open(path, "w", encoding="utf-8") as file:
         file.write(text)
-    done = subprocess.run(["corosync", "-t", "-c", path], capture_output=True, text=True,
-                          check=False, timeout=30)
-    return done.returncode == 0
+    result = subprocess.run(["corosync", "-t", "-c", path], capture_output=True, text=True,
+                            check=False, timeout=30)
+    return result.returncode == 0
 
 
 if __name__ == "__main__":

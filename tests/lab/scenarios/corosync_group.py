@@ -1,9 +1,10 @@
 #!/usr/bin/python3
-"""CorosyncGroup on real Corosync nodes: each view is told once, whole, and in the group's order.
+# ctest: full
+"""CorosyncGroup on real Corosync nodes delivers each view once, complete, and in the group's order.
 
-corosync-probe runs in every node and prints what the adapter tells the daemon. Checked are the
-members, the ring and the quorum of each view, that messages stand in the same places of the story
-on all nodes, and that the adapter finds back by itself after Corosync died.
+corosync-probe runs on every node and prints the events that the adapter delivers. The test checks
+the members, ring and quorum of each view, that all nodes see the same sequence of views and
+messages, and that the adapter reconnects after Corosync has died.
 """
 
 import json
@@ -21,13 +22,13 @@ from clusterlab.wait import holds_for, wait_until  # noqa: E402
 
 BURST = 3000
 BURST_BYTES = 1000
-# knet waits ten times as long for a link's first pongs, and less with each of them (libknet,
-# KNET_LINK_PONG_TIMEOUT_BACKOFF); nothing tells when a link is past that.
-LINKS_GROW_UP = 6.0
+# knet multiplies the pong timeout of a new link by ten and reduces it with each pong
+# (KNET_LINK_PONG_TIMEOUT_BACKOFF in libknet). It does not report when that phase has ended.
+LINK_WARM_UP = 6.0
 
 
 class Probe:
-    """One corosync-probe in one node; `events` grows while it runs."""
+    """A corosync-probe process on one node. `events` grows while it runs."""
 
     def __init__(self, node):
         self.node = node
@@ -41,7 +42,7 @@ class Probe:
         for line in self.process.stdout:
             self.events.append(json.loads(line))
 
-    def say(self, text):
+    def send(self, text):
         self.process.stdin.write(text + "\n")
 
     def kill(self):
@@ -50,14 +51,14 @@ class Probe:
         self.process.wait()
 
     def wait(self, matches, deadline, what, mark=0):
-        """The first event since `mark` that matches, and the seconds until it was seen."""
+        """Returns the first matching event from index `mark` on, and the seconds waited for it."""
         found = []
 
-        def look():
+        def has_match():
             found[:] = [event for event in self.events[mark:] if matches(event)]
             return bool(found)
 
-        took = wait_until(look, deadline, f"{self.node.name}: {what}", 0.01)
+        took = wait_until(has_match, deadline, f"{self.node.name}: {what}", 0.01)
         return found[0], took
 
     def wait_view(self, members, ring, quorate, deadline, mark):
@@ -67,8 +68,9 @@ class Probe:
                     and event["ring"] == ring and event["quorate"] == quorate)
         return self.wait(matches, deadline, f"view {members} in ring {ring}", mark)
 
-    def story(self, mark):
-        """Views and messages since `mark`, comparable between nodes."""
+    def sequence(self, mark):
+        """Returns the views and messages from index `mark` on, in a form comparable between
+        nodes."""
         return [(event["event"], event.get("members"), event.get("from"), event.get("text"))
                 for event in self.events[mark:] if event["event"] in ("view", "message")]
 
@@ -84,12 +86,12 @@ def marks(probes):
 def body(scenario):
     cluster = scenario.cluster
     probes = {name: Probe(cluster.node(name)) for name in ("n1", "n2", "n3")}
-    everybody_joins(scenario, probes)
+    all_join(scenario, probes)
     daemon_dies_in_the_ring(scenario, probes)
     daemon_leaves(scenario, probes)
     power_cut_in_a_burst(scenario, probes)
     partition_and_heal(scenario, probes)
-    wakes_among_strangers(scenario, probes)
+    frozen_node_rejoins(scenario, probes)
     corosync_dies(scenario, probes)
 
 
@@ -99,9 +101,9 @@ def wait_all(scenario, probes, mark, what, deadline=15.0):
         scenario.measured(f"{name}: {what}", took, deadline)
 
 
-def everybody_joins(scenario, probes):
+def all_join(scenario, probes):
     scenario.step("three probes join")
-    wait_all(scenario, probes, {}, "sees all", 5.0)
+    wait_all(scenario, probes, {}, "full view", 5.0)
     votes = probes["n1"].events[-1]["votes"]
     expect(votes == {"n1": 1, "n2": 1, "n3": 1}, f"votes of the whole nodelist: {votes}")
 
@@ -115,20 +117,20 @@ def daemon_dies_in_the_ring(scenario, probes):
         scenario.measured(f"{name}: smaller view", took, 2.0)
     probes["n3"] = Probe(probes["n3"].node)
     mark["n3"] = 0
-    wait_all(scenario, probes, mark, "sees all again", 5.0)
+    wait_all(scenario, probes, mark, "full view again", 5.0)
 
 
 def daemon_leaves(scenario, probes):
     scenario.step("n3 leaves")
     mark = marks(probes)
-    probes["n3"].say("leave")
+    probes["n3"].send("leave")
     for name in ("n1", "n2"):
         probes[name].wait_view([1, 2], [1, 2, 3], True, 5.0, mark[name])
     probes["n3"].wait(lambda event: event["event"] == "lost", 5.0, "its own departure", mark["n3"])
     probes["n3"].process.wait(5)
     probes["n3"] = Probe(probes["n3"].node)
     mark["n3"] = 0
-    wait_all(scenario, probes, mark, "sees all again", 5.0)
+    wait_all(scenario, probes, mark, "full view again", 5.0)
 
 
 def power_cut_in_a_burst(scenario, probes):
@@ -137,7 +139,7 @@ def power_cut_in_a_burst(scenario, probes):
     survivors = {name: probes[name] for name in ("n1", "n2")}
     mark = marks(probes)
     for probe in survivors.values():
-        probe.say(f"burst {BURST} {BURST_BYTES}")
+        probe.send(f"burst {BURST} {BURST_BYTES}")
     node.power_cut()
     for name, probe in survivors.items():
         probe.wait_view([1, 2], [1, 2], True, 20.0, mark[name])
@@ -145,22 +147,23 @@ def power_cut_in_a_burst(scenario, probes):
             probe.wait(lambda event, sender=sender: event.get("from") == sender
                        and event["text"].startswith(f"burst {BURST - 1} "), 60.0,
                        f"all of {sender}'s messages", mark[name])
-    stories = [probe.story(mark[name]) for name, probe in survivors.items()]
-    expect(stories[0] == stories[1], "n1 and n2 tell the same story, views and messages")
-    expect(len(stories[0]) == 2 * BURST + 1, f"nothing is missing: {len(stories[0])} entries")
-    position = [entry[0] for entry in stories[0]].index("view")
-    scenario.step(f"    the view stands behind {position} of {2 * BURST} messages")
+    sequences = [probe.sequence(mark[name]) for name, probe in survivors.items()]
+    expect(sequences[0] == sequences[1],
+           "n1 and n2 received the same sequence of views and messages")
+    expect(len(sequences[0]) == 2 * BURST + 1, f"nothing is missing: {len(sequences[0])} entries")
+    position = [entry[0] for entry in sequences[0]].index("view")
+    scenario.step(f"    the view follows {position} of {2 * BURST} messages")
 
     scenario.step("n3 boots")
     mark = marks(probes)
     node.boot()
     probes["n3"] = Probe(node)
     mark["n3"] = 0
-    wait_all(scenario, probes, mark, "sees all again", 20.0)
+    wait_all(scenario, probes, mark, "full view again", 20.0)
 
 
 def partition_and_heal(scenario, probes):
-    time.sleep(LINKS_GROW_UP)
+    time.sleep(LINK_WARM_UP)
     scenario.step("partition n1,n2 | n3")
     cluster = scenario.cluster
     mark = marks(probes)
@@ -172,35 +175,36 @@ def partition_and_heal(scenario, probes):
         silence = [event for event in probes[name].events[mark[name]:]
                    if event["event"] == "silent" and event["hosts"] == [3]]
         expect(silence and silence[0]["ms"] < view["ms"],
-               f"{name} hears of the silence before the ring knows: {silence}")
-        scenario.step(f"    {name}: n3 was silent {view['ms'] - silence[0]['ms']} ms before")
+               f"{name} reports the link loss before the ring changes: {silence}")
+        scenario.step(f"    {name}: the link loss came {view['ms'] - silence[0]['ms']} ms earlier")
     alone, took = probes["n3"].wait_view([3], [3], False, bound, mark["n3"])
     scenario.measured("n3: alone, not quorate", took, bound)
-    said = [event for event in probes["n3"].events[mark["n3"]:] if event["ms"] < alone["ms"]]
-    expect(all(not event["quorate"] for event in said if "quorate" in event),
-           f"n3 never claims quorum after the cut: {said}")
-    probes["n3"].say("alone")
+    earlier = [event for event in probes["n3"].events[mark["n3"]:] if event["ms"] < alone["ms"]]
+    expect(all(not event["quorate"] for event in earlier if "quorate" in event),
+           f"n3 never claims quorum after the cut: {earlier}")
+    probes["n3"].send("alone")
     probes["n3"].wait(lambda event: event.get("text") == "alone", 5.0, "its message", mark["n3"])
 
     scenario.step("heal")
     mark = marks(probes)
     cluster.heal()
-    wait_all(scenario, probes, mark, "sees all again")
+    wait_all(scenario, probes, mark, "full view again")
     for name, probe in probes.items():
         probe.wait(lambda event: event["event"] == "silent" and event["hosts"] == [], 5.0,
-                   "all are heard again", mark[name])
+                   "all links are up again", mark[name])
     time.sleep(0.5)
-    heard = [event for name in ("n1", "n2") for event in probes[name].events
-             if event.get("text") == "alone"]
-    expect(not heard, "what n3 said alone reached nobody")
+    received = [event for name in ("n1", "n2") for event in probes[name].events
+                if event.get("text") == "alone"]
+    expect(not received, "the message of the isolated n3 reached no other node")
 
 
-def wakes_among_strangers(scenario, probes):
-    time.sleep(LINKS_GROW_UP)
-    scenario.step("n3 freezes until the others have gone on without it, and n2 has no probe")
+def frozen_node_rejoins(scenario, probes):
+    time.sleep(LINK_WARM_UP)
+    scenario.step("n3 freezes until the ring has removed it, while n2 has no probe")
     node, mark = probes["n3"].node, marks(probes)
     probes["n2"].kill()
-    for name in ("n1", "n3"):  # else n3 wakes up with this view, and the next one looks the same
+    # n3 must receive this view before it freezes, or it could not be distinguished from the next.
+    for name in ("n1", "n3"):
         probes[name].wait_view([1, 3], [1, 2, 3], True, 5.0, mark[name])
     node.freeze()
     probes["n1"].wait_view([1], [1, 2], True, scenario.cluster.topology.detection_bound + 1.5,
@@ -209,10 +213,10 @@ def wakes_among_strangers(scenario, probes):
     node.thaw()
     back = {name: probes[name].wait_view([1, 3], [1, 2, 3], True, 15.0, mark[name])[0]
             for name in ("n1", "n3")}
-    expect(back["n3"]["strangers"] == [1, 2], f"n3 has stayed with nobody: {back['n3']}")
-    expect(back["n1"]["strangers"] == [3], f"n1 has stayed with n2: {back['n1']}")
+    expect(back["n3"]["strangers"] == [1, 2], f"n1 and n2 are new to n3: {back['n3']}")
+    expect(back["n1"]["strangers"] == [3], f"only n3 is new to n1: {back['n1']}")
     probes["n2"] = Probe(probes["n2"].node)
-    wait_all(scenario, {"n2": probes["n2"]}, {}, "sees all again")
+    wait_all(scenario, {"n2": probes["n2"]}, {}, "full view again")
 
 
 def corosync_dies(scenario, probes):
@@ -222,15 +226,15 @@ def corosync_dies(scenario, probes):
     node.hold_service("corosync")
     _, took = probes["n3"].wait(lambda event: event["event"] == "lost", 5.0, "the loss",
                                 mark["n3"])
-    scenario.measured("n3: told that it is lost", took, 2.0)
+    scenario.measured("n3: connection loss reported", took, 2.0)
     for name in ("n1", "n2"):
         probes[name].wait_view([1, 2], [1, 2], True, scenario.cluster.topology.detection_bound,
                                mark[name])
     lost = [event for event in probes["n3"].events[mark["n3"]:] if event["event"] == "lost"]
-    holds_for(lambda: len(lost) == 1, 1.0, "the loss is told once")
+    holds_for(lambda: len(lost) == 1, 1.0, "the loss is reported once")
     mark = marks(probes)
     node.release_service("corosync")
-    wait_all(scenario, probes, mark, "sees all again", 20.0)
+    wait_all(scenario, probes, mark, "full view again", 20.0)
 
 
 if __name__ == "__main__":

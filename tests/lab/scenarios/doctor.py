@@ -1,10 +1,9 @@
 #!/usr/bin/python3
-"""What `clusterctl doctor` says of a real Corosync, and that clusterd does not run with a setting
-that changes majorities behind its back (protocol R8).
+"""`clusterctl doctor` checks a real Corosync, and clusterd rejects unsafe quorum options (rule R8).
 
-The lab's four nodes have no arbiter: that is weak, and no problem. n4 boots with last_man_standing:
-the doctor calls it a problem, clusterd there ends, and the others go on. Finally all nodes boot
-without authentication: the cluster works, and the doctor reports a problem.
+Four nodes without a quorum device cause only a warning. When n4 boots with last_man_standing,
+`doctor` reports a problem, clusterd exits there, and the other nodes continue. Finally all nodes
+boot without authentication: the cluster works, and `doctor` reports a problem.
 """
 
 import os
@@ -14,6 +13,7 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
 from clusterlab.configs import corosync_conf  # noqa: E402
+from clusterlab.notices import find, has  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.system import write_file  # noqa: E402
 from clusterlab.view import doctor, status, wait_online  # noqa: E402
@@ -24,28 +24,29 @@ CONF = "/etc/corosync/corosync.conf"
 
 def body(scenario):
     cluster = scenario.cluster
-    scenario.step("before the cluster is founded: one problem, and it says what to do")
+    scenario.step("before `init`, the only problem is the missing cluster")
     code, checks = doctor(cluster, "n1")
-    told = [text for verdict, _, text in checks if verdict == "problem"]
-    expect(code == 1 and len(told) == 1 and "clusterctl init" in told[0], f"{code}: {told}")
+    problems = with_result(checks, "problem")
+    expect(code == 1 and len(problems) == 1 and has(problems, "waiting_for_init"),
+           f"exit code {code}: {problems}")
 
-    scenario.step("a cluster that works: warnings only")
+    scenario.step("a working cluster has only warnings")
     cluster.ctl("n1", "init", "lab")
     wait_online(cluster)
     code, checks = doctor(cluster, "n1")
-    weak = [text for verdict, about, text in checks if (verdict, about) == ("warning", "corosync")]
-    expect(code == 0, f"no problem: {checks}")
-    expect(any("without an arbiter" in text for text in weak), f"four without an arbiter: {weak}")
-    good = [text for verdict, _, text in checks if verdict == "ok"]
-    expect(any("2 links" in text for text in good), f"two links: {good}")
-    expect(any("loses the others, its VMs run on" in text for text in good), f"cut off: {good}")
-    scenario.step("    " + next(text for text in good if "out of the ring after" in text))
+    expect(code == 0, f"doctor finds no problem: {checks}")
+    warnings = with_result(checks, "warning", "corosync")
+    expect(has(warnings, "corosync_even_nodes", nodes=4), f"no quorum device: {warnings}")
+    passed = with_result(checks, "ok")
+    expect(has(passed, "corosync_links_ok", links=2), f"two links: {passed}")
+    expect(has(passed, "isolation_freezes_node"), f"an isolated node keeps its VMs: {passed}")
+    expect(has(passed, "corosync_detection_time"), f"the detection time is shown: {passed}")
 
     scenario.step("a libvirt socket that every user can open is reported")
-    expect(not any(about == "libvirt" for _, about, _ in checks), f"closed sockets: {checks}")
+    expect(not has(checks, "doctor_libvirt_socket_exposed"), f"no socket is exposed: {checks}")
     cluster.node("n1").run(["chmod", "o+rw", "/run/libvirt/libvirt-sock-ro"])
-    found = [verdict for verdict, about, _ in doctor(cluster, "n1")[1] if about == "libvirt"]
-    expect(found == ["warning"], f"one open socket: {found}")
+    exposed = find(doctor(cluster, "n1")[1], "doctor_libvirt_socket_exposed")
+    expect([check["result"] for check in exposed] == ["warning"], f"one warning: {exposed}")
 
     scenario.step("n4 boots with last_man_standing: clusterd does not run there")
     node = cluster.node("n4")
@@ -53,14 +54,15 @@ def body(scenario):
     edit(node.disk(CONF), "quorum {\n",
          "quorum {\n    wait_for_all: 1\n    last_man_standing: 1\n")
     node.boot()
-    wait_until(lambda: "last_man_standing" in refused(cluster, "n4"), 30.0,
-               "the doctor on n4 names it")
-    expect(doctor(cluster, "n4")[0] == 1, "it is a problem")
+    wait_until(lambda: has(with_result(doctor(cluster, "n4")[1], "problem", "corosync"),
+                           "corosync_unsafe_option", option="last_man_standing"),
+               30.0, "doctor on n4 reports the option")
+    expect(doctor(cluster, "n4")[0] == 1, "doctor exits with 1")
     wait_until(lambda: node.services()["clusterd"]["state"] == "backoff", 10.0,
-               "clusterd ends at once")
+               "clusterd exits immediately")
     cluster.wait_formed()
     members = status(cluster, "n1")["cluster"]["members"]
-    expect(members == ["n1", "n2", "n3"], f"its Corosync is in the ring, but no member: {members}")
+    expect(members == ["n1", "n2", "n3"], f"n4 is in the ring but is not a member: {members}")
 
     scenario.step("explicit settings override `secauth: on`: no authentication is a problem")
     for name in cluster.nodes:
@@ -73,14 +75,14 @@ def body(scenario):
         cluster.node(name).boot()
     wait_online(cluster)
     code, checks = doctor(cluster, "n1")
-    problems = [about for verdict, about, _ in checks if verdict == "problem"]
-    expect(code == 1 and problems.count("corosync") == 1, f"{code}: {checks}")
+    problems = [notice["code"] for notice in with_result(checks, "problem", "corosync")]
+    expect(code == 1 and problems == ["corosync_not_authenticated"], f"exit code {code}: {checks}")
 
 
-def refused(cluster, name):
-    """What the doctor calls a problem of Corosync, in one text."""
-    return " ".join(text for verdict, about, text in doctor(cluster, name)[1]
-                    if (verdict, about) == ("problem", "corosync"))
+def with_result(checks, wanted_result, wanted_category=None):
+    """Returns the notices of the checks that have this result, optionally in one category."""
+    return [notice for result, category, notice in checks
+            if result == wanted_result and wanted_category in (None, category)]
 
 
 def edit(path, old, new):

@@ -1,6 +1,8 @@
 #!/usr/bin/python3
-"""Live migration as it is declared by default, encrypted (`transport: tls`), with the certificates
-that the example makes. `doctor` says when they are missing, before a drain does.
+# ctest: full
+"""Live migration with the default `transport: tls`, and certificates from the example script.
+
+`doctor` reports missing certificates before a drain would fail because of them.
 """
 
 import os
@@ -10,9 +12,10 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
 from clusterlab import system  # noqa: E402
+from clusterlab.notices import has, select  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.view import (  # noqa: E402
-    doctor, found_and_wait, kinds, last_event, vms, wait_agents)
+    doctor, events, initialize_and_wait, last_event, vms, wait_agents)
 
 REPOSITORY = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../..")
 PROGRAM = os.path.join(REPOSITORY, "etc/examples/migration-certificates")
@@ -22,29 +25,32 @@ PKI = "/etc/pki/qemu"
 
 def body(scenario):
     cluster = scenario.cluster
-    certify(cluster)
+    install_certificates(cluster)
     with scenario.witness() as witness:
-        found_and_wait(cluster, {"vm1": "n1"}, workers=["n1"], backup="n2", vms_per_node=1,
-                       migration="{ transport: tls }")
-        scenario.step("n1 has no certificates for QEMU: its doctor says so")
+        initialize_and_wait(cluster, {"vm1": "n1"}, workers=["n1"], backup="n2", vms_per_node=1,
+                            migration="{ transport: tls }")
+        scenario.step("doctor reports that n1 has no certificates for QEMU")
         node = cluster.node("n1")
         node.run(["mv", PKI, PKI + ".away"])
-        told = of_migration(cluster)
-        expect(told[0] == "warning" and PKI + "/ca-cert.pem" in told[1], f"{told}")
+        check = migration_check(cluster)
+        expect(check["result"] == "warning"
+               and has(check, "doctor_migration_certificate_missing", path=PKI + "/ca-cert.pem"),
+               f"doctor names the missing file: {check}")
         node.run(["mv", PKI + ".away", PKI])
-        told = of_migration(cluster)
-        expect(told == ("ok", "VMs can move to n2 while they run"), f"{told}")
-        scenario.step("vm1 moves to n2")
-        seen = last_event(cluster, "n1")
+        check = migration_check(cluster)
+        expect(check["result"] == "ok" and has(check, "doctor_migration_ok", nodes=["n2"]),
+               f"doctor reports that migration is possible: {check}")
+        scenario.step("vm1 migrates to n2")
+        since = last_event(cluster, "n1")
         cluster.ctl("n1", "vm", "migrate", "vm1")
-        expect(vms(cluster, "n1")["vm1"]["node"] == "n2", "it is there")
-        expect("vm_starting" not in kinds(cluster, "n1", seen), "it was not restarted")
+        expect(vms(cluster, "n1")["vm1"]["node"] == "n2", "vm1 runs on n2")
+        expect(not select(events(cluster, "n1", since), "vm_starting"), "vm1 was not restarted")
         wait_agents(cluster, {"vm1": "n2"})
-    scenario.saw_no_vm_twice(witness)
+    scenario.require_no_duplicates(witness)
 
 
-def certify(cluster):
-    """Gives every node its certificates, and a libvirtd that listens with them."""
+def install_certificates(cluster):
+    """Installs the certificates on every node, and restarts libvirtd with TLS enabled."""
     folder = cluster.topology.directory
     system.run(["sh", "-ec", 'cd "$1"; shift; "$@"', "sh", folder, PROGRAM, *cluster.nodes])
     for name, node in cluster.nodes.items():
@@ -55,11 +61,10 @@ def certify(cluster):
         node.kill_service("libvirtd")
 
 
-def of_migration(cluster):
-    """What the doctor on n1 says of it: (verdict, text)."""
-    found = [(verdict, text) for verdict, about, text in doctor(cluster, "n1")[1]
-             if about == "migration"]
-    expect(len(found) == 1, f"one word on migration: {found}")
+def migration_check(cluster):
+    """Returns the only check of `doctor` on n1 in the category "migration"."""
+    found = [check for _, category, check in doctor(cluster, "n1")[1] if category == "migration"]
+    expect(len(found) == 1, f"doctor has one check of migration: {found}")
     return found[0]
 
 

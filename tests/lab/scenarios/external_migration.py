@@ -87,11 +87,12 @@ def body(scenario):
         cluster.ctl("n2", "vm", "migrate", "vm2", "--to", "n2")
         cluster.ctl("n2", "vm", "migrate", "vm2", "--to", "n1")
         expect(not os.path.exists(cluster.node("n2").disk("/var/lib/clusterd/departed")),
-               "n2 recorded a departure")
+               "n2 recorded no departure")
 
         scenario.step("vm2 leaves while the daemon is down")
         source.hold_service("clusterd")
-        wait_until(lambda: node_state(cluster, "n2", "n1") == "unmanaged", DEADLINE, "n1 is down")
+        wait_until(lambda: node_state(cluster, "n2", "n1") == "daemon_down", DEADLINE,
+                   "n1's daemon is down")
         source.run(migrate("vm2", "--p2p"))
         source.release_service("clusterd")
         expect_held(cluster, "vm2", "migrated")
@@ -115,7 +116,7 @@ def body(scenario):
         kinds = [event["kind"] for event in events(cluster, "n2")]
         expect((kinds.count("vm_held"), kinds.count("vm_starting")) == (3, 4),
                f"the history has {kinds}")
-    scenario.saw_no_vm_twice(witness)
+    scenario.require_no_duplicates(witness)
 
 
 if __name__ == "__main__":

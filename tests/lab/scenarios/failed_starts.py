@@ -1,4 +1,5 @@
 #!/usr/bin/python3
+# ctest: full
 """A node dies, and its two VMs cannot start at the first attempt.
 
 The bridge of vm1 exists only on n1 and n5: vm1 must reach n5, and `explain` must show the error of
@@ -16,7 +17,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 from clusterlab import system  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
-from clusterlab.view import events, found_and_wait, last_event, vms, wait_vms  # noqa: E402
+from clusterlab.view import events, initialize_and_wait, last_event, vms, wait_vms  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
 BRIDGE = "rare0"
@@ -37,15 +38,15 @@ def body(scenario):
                f"<source file='{image}'/><target dev='vdb' bus='virtio'/></disk>",
     }
     with scenario.witness() as witness:
-        found_and_wait(cluster, {"vm1": "n1", "vm2": "n1"}, workers=["n1"], vms_per_node=2,
-                       hardware={name: {"devices": xml} for name, xml in devices.items()})
-        seen = last_event(cluster, "n2")
-        scenario.step("n1 loses its power, and the image of vm2 stays locked")
+        initialize_and_wait(cluster, {"vm1": "n1", "vm2": "n1"}, workers=["n1"], vms_per_node=2,
+                            hardware={name: {"devices": xml} for name, xml in devices.items()})
+        since = last_event(cluster, "n2")
+        scenario.step("n1 loses power, and the image of vm2 stays locked")
         cluster.node("n1").power_cut()
         with subprocess.Popen(["qemu-io", "-c", "sleep 300000", image]) as holder:
             try:
-                check_missing_bridge(scenario, cluster)
-                check_lock_is_reported(scenario, cluster, seen)
+                check_missing_bridge(scenario, cluster, since)
+                check_lock_is_reported(scenario, cluster, since)
                 expect(holder.poll() is None, "qemu-io still holds the lock")
             finally:
                 holder.kill()
@@ -53,32 +54,35 @@ def body(scenario):
                           "vm2 runs", 0.1)
         scenario.measured("vm2 runs after the release of the lock", took, AFTER_RELEASE)
         expect(vms(cluster, "n2")["vm2"]["start_blocked"] is None, "vm2 is no longer blocked")
-    scenario.saw_no_vm_twice(witness)
+    scenario.require_no_duplicates(witness)
 
 
-def check_missing_bridge(scenario, cluster):
+def check_missing_bridge(scenario, cluster, since):
     scenario.measured("vm1 runs on n5 after", wait_vms(cluster, "n2", {"vm1": "n5"}, 40.0))
     nodes = cluster.ctl("n2", "explain", "vm", "vm1", "--json")["nodes"]
     errors = {node["node"]: node["start_error"]["code"] for node in nodes if node["start_error"]}
-    expect(errors == dict.fromkeys(("n2", "n3", "n4"), "network_unavailable"),
-           f"explain has the error of each node that was tried: {errors}")
+    # The attempts of vm2 affect the scores, so vm1 may reach n5 before it has tried all others.
+    tried = [event["node"] for event in events(cluster, "n2", since)
+             if event["vm"] == "vm1" and event["kind"] == "vm_failed"]
+    expect(tried and errors == dict.fromkeys(tried, "network_unavailable"),
+           f"explain has the error of each node that was tried ({tried}): {errors}")
 
 
-def check_lock_is_reported(scenario, cluster, seen):
+def check_lock_is_reported(scenario, cluster, since):
     wait_until(lambda: vms(cluster, "n2")["vm2"]["start_blocked"], 30.0, "a start of vm2 fails")
 
     def retried_often():
         vm = vms(cluster, "n2")["vm2"]
         error = vm["start_blocked"]["error"]
         expect((vm["state"], error["code"], error["class"])
-               == ("waiting", "image_locked", "transient"), f"vm2 waits for the lock: {vm}")
+               == ("pending", "image_locked", "transient"), f"vm2 waits for the lock: {vm}")
         return vm["start_blocked"]["attempts"] >= ATTEMPTS
     scenario.measured(f"{ATTEMPTS} starts of vm2 have failed after",
                       wait_until(retried_often, 150.0, "vm2 is retried", 1.0))
     blocked = cluster.metrics("n2").value("clusterd_vm_start_blocked", vm="vm2",
                                           code="image_locked")
     expect(blocked == 1, "the metrics report the lock")
-    failed_on = [event["node"] for event in events(cluster, "n2", seen)
+    failed_on = [event["node"] for event in events(cluster, "n2", since)
                  if event["vm"] == "vm2" and event["kind"] == "vm_failed"]
     expect(sorted(failed_on) == ["n2", "n3", "n4", "n5"],
            f"the history has one failure for each node: {failed_on}")

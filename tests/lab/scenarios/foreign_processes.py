@@ -1,4 +1,5 @@
 #!/usr/bin/python3
+# ctest: full
 """Processes with `-uuid UUID` in their arguments, and which of them count as the VM.
 
 Those of uid 65534 and those in a container do not: the VM is recovered when its host dies. A real
@@ -14,8 +15,9 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
+from clusterlab.notices import select  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
-from clusterlab.view import kinds, last_event, status, vms, wait_online, wait_vms  # noqa: E402
+from clusterlab.view import events, last_event, status, vms, wait_online, wait_vms  # noqa: E402
 from clusterlab.wait import holds_for, wait_until  # noqa: E402
 
 DEADLINE = 60.0
@@ -29,13 +31,13 @@ def as_user(uid):
     return ["setpriv", f"--reuid={uid}", f"--regid={uid}", "--clear-groups"]
 
 
-def plant(node, prefix, uuid):
+def start_decoy(node, prefix, uuid):
     """Starts a process with the UUID on `node`. It ends when its standard input is closed."""
     # One argument, so that a `prefix` that stays as the parent does not have the option itself.
     command = f"exec sh -c 'echo; read line' sh -uuid {uuid}"
     process = node.popen([*prefix, "sh", "-c", command],
                          stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-    expect(process.stdout.readline(), f"{prefix} did not start on {node.name}")
+    expect(process.stdout.readline(), f"{prefix} has started on {node.name}")
     return process
 
 
@@ -56,8 +58,8 @@ def ignored_processes(scenario, uuid):
     cluster = scenario.cluster
     scenario.step("uid 65534 and a container have the UUID on n2 and n3; n1 dies")
     prefixes = (as_user(65534), ["setpriv", "--ruid=65534"], ["unshare", "--pid", "--fork"])
-    planted = [plant(cluster.node(name), prefix, uuid)
-               for name in ("n2", "n3") for prefix in prefixes]
+    decoys = [start_decoy(cluster.node(name), prefix, uuid)
+              for name in ("n2", "n3") for prefix in prefixes]
     for name in ("n2", "n3"):
         restart_daemon(cluster, name)
         wait_online(cluster)
@@ -65,8 +67,8 @@ def ignored_processes(scenario, uuid):
     wait_until(lambda: [node for node, _ in cluster.qemu_pids().get(uuid, [])] == ["n2"], DEADLINE,
                "a QEMU of vm1 runs on n2")
     wait_vms(cluster, "n3", {"vm1": "n2"})
-    expect("vm_duplicate" not in kinds(cluster, "n3"), "a planted process counted as vm1")
-    return planted
+    expect(not select(events(cluster, "n3"), "vm_duplicate"), "no decoy counted as vm1")
+    return decoys
 
 
 def forgotten_qemu(scenario, uuid):
@@ -75,7 +77,7 @@ def forgotten_qemu(scenario, uuid):
     scenario.step("libvirt on n2 forgets the running QEMU")
     node.run(["virsh", "create", "--paused", "/dev/stdin"], stdin_text=LABELED_DOMAIN)
     node.run(["virsh", "destroy", "labeled"])
-    labeled = plant(node, as_user(LABEL_UID), uuid)
+    labeled = start_decoy(node, as_user(LABEL_UID), uuid)
     [(_, qemu)] = cluster.qemu_pids()[uuid]
     mark = last_event(cluster, "n3")
     node.hold_service("libvirtd")
@@ -90,7 +92,8 @@ def forgotten_qemu(scenario, uuid):
     scenario.step("QEMU ends; a process of another user of QEMU remains")
     os.kill(qemu, signal.SIGKILL)
     holds_for(blocked, 2.5, "vm1 stays unknown")
-    expect("vm_starting" not in kinds(cluster, "n3", mark), "vm1 was started beside a process")
+    expect(not select(events(cluster, "n3", mark), "vm_starting"),
+           "vm1 was not started while such a process existed")
     labeled.communicate()
     wait_state(cluster, "running")
     wait_until(lambda: not next(n for n in status(cluster, "n3")["nodes"]
@@ -100,15 +103,15 @@ def forgotten_qemu(scenario, uuid):
 def body(scenario):
     cluster = scenario.cluster
     with scenario.witness() as witness:
-        cluster.found(workers=["n1"], backup="n2", vms_per_node=1)
+        cluster.initialize(workers=["n1"], backup="n2", vms_per_node=1)
         wait_online(cluster)
         wait_vms(cluster, "n3", {"vm1": "n1"})
         uuid = vms(cluster, "n3")["vm1"]["uuid"]
-        planted = ignored_processes(scenario, uuid)
+        decoys = ignored_processes(scenario, uuid)
         forgotten_qemu(scenario, uuid)
-        for process in planted:
+        for process in decoys:
             process.communicate()
-    scenario.saw_no_vm_twice(witness)
+    scenario.require_no_duplicates(witness)
 
 
 if __name__ == "__main__":

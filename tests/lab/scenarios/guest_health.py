@@ -1,10 +1,11 @@
 #!/usr/bin/python3
-"""What happens inside guests that the hypervisor cannot see: applications that die or hang behind
-an open port, agents that die alone, kernels that panic, guests that reboot or stand still.
+# ctest: full
+"""Health checks detect guest faults that the hypervisor cannot see.
 
-Each is noticed within what its checks promise, and answered in proportion; guests that stand still
-together are left alone. The witness sees no VM twice. Guests are emulated: a restart takes ten to
-twenty seconds.
+The faults are a dead application, a hung application with an open port, a dead guest agent, a
+kernel panic, a reboot and a frozen guest. Each must be detected within the configured time and get
+a proportionate response. Guests that freeze together are not restarted. No VM may run twice. The
+guests are emulated, so a restart takes 10 to 20 s.
 """
 
 import base64
@@ -18,16 +19,17 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
 from clusterlab import guests  # noqa: E402
-from clusterlab.inside import in_guest  # noqa: E402
+from clusterlab.guest_exec import in_guest  # noqa: E402
+from clusterlab.notices import event_kinds, find, has, select  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
-from clusterlab.view import events, found_and_wait, kinds, last_event, vms  # noqa: E402
+from clusterlab.view import events, initialize_and_wait, kinds, last_event, vms  # noqa: E402
 from clusterlab.wait import holds_for, wait_until  # noqa: E402
 
 HOMES = {"vm1": "n1", "vm2": "n1", "vm3": "n2", "vm4": "n2"}
 DEADLINE = 90.0
-FAST = 3 * 3.0 + 2.0  # three failures, 3 s apart, the last one after 2 s
-PROMISED = 15.0       # of preset fast, whatever libvirt adds
-STALL = 20.0
+FAST_DETECTION = 3 * 3.0 + 2.0  # three failures 3 s apart, and a timeout of 2 s for the last one
+DETECTION_LIMIT = 15.0  # of the preset `fast`, including the delays of libvirt
+FREEZE_SECONDS = 20.0
 WEB = ("{ preset: fast, boot_grace: 60s, guest_agent: {},"
        " probes: [ { name: web, http: { port: 80, path: /healthz, body: ok }, required: true } ] }")
 REPAIRED = ("{ preset: fast, boot_grace: 60s, guest_agent: {},"
@@ -42,175 +44,185 @@ DUMPED = "{ preset: fast, boot_grace: 60s, guest_agent: {}, memory_dump: 30s }"
 def body(scenario):
     cluster = scenario.cluster
     with scenario.witness() as witness:
-        found_and_wait(cluster, HOMES, workers=["n1", "n2"], backup="n4", vms_per_node=2,
-                       health={"vm1": WEB, "vm2": REPAIRED, "vm3": DUMPED, "vm4": AGENT},
-                       hardware={"vm1": {"screen": True}}, timers="{ unhealthy_timeout: 5s }")
+        initialize_and_wait(cluster, HOMES, workers=["n1", "n2"], backup="n4", vms_per_node=2,
+                            health={"vm1": WEB, "vm2": REPAIRED, "vm3": DUMPED, "vm4": AGENT},
+                            hardware={"vm1": {"screen": True}}, timers="{ unhealthy_timeout: 5s }")
         scenario.measured("all are healthy after", wait_health(cluster, HOMES, "healthy"))
         application_hangs(scenario, cluster)
         agent_dies_alone(scenario, cluster)
         guest_reboots(scenario, cluster)
         kernel_panics(scenario, cluster)
-        guest_stands_still(scenario, cluster)
-        guests_stand_still_together(scenario, cluster)
-    scenario.saw_no_vm_twice(witness)
+        guest_freezes(scenario, cluster)
+        guests_freeze_together(scenario, cluster)
+    scenario.require_no_duplicates(witness)
 
 
 def application_hangs(scenario, cluster):
-    scenario.step("vm1's web server hangs; its port still takes connections")
+    scenario.step("vm1's web server hangs, but its port still accepts connections")
     in_guest(cluster, "vm1", "killall -STOP httpd")
-    restarted(scenario, cluster, "vm1", "probe web failed 3 times in a row")
-    evidence_is_kept(scenario, cluster)
+    expect_restart(scenario, cluster, "vm1", "check_probe", name="web")
+    diagnostics_are_saved(scenario, cluster)
 
 
-def evidence_is_kept(scenario, cluster):
-    scenario.step("what vm1 looked like before is kept on its host, and the others know where")
+def diagnostics_are_saved(scenario, cluster):
+    scenario.step("the diagnostics of vm1 are saved on its node, and the other nodes refer to them")
     node = cluster.node("n1")
-    kept, = cluster.ctl("n1", "vm", "evidence", "vm1", "--json")["evidence"]
-    scenario.step(f"    {kept}")
-    names = {file["name"] for file in kept["files"]}
-    expect(names == {"verdict.txt", "counters.txt", "serial.log", "screen.png", "agent.txt"},
-           f"everything is there: {names}")
-    expect("probe web failed 3 times" in kept["verdict"], kept["verdict"])
-    written = cluster.ctl("n1", "vm", "evidence", "vm1", "--to", "/tmp/kept/vm1").split()
+    saved, = cluster.ctl("n1", "vm", "diagnostics", "vm1", "--json")["diagnostics"]
+    scenario.step(f"    {saved}")
+    names = {file["name"] for file in saved["files"]}
+    expect(names == {"reason.txt", "counters.txt", "serial.log", "screen.png", "agent.txt"},
+           f"all files were saved: {names}")
+    expect({"web", "3"} <= set(saved["reason"].split()),
+           f"the reason names the probe and its failures: {saved['reason']}")
+    reply = cluster.ctl("n1", "vm", "diagnostics", "vm1", "--to", "/tmp/saved/vm1", "--json")
+    written = find(reply, "ctl_diagnostics_saved")[0]["args"]["files"]
     files = {path.rpartition("-")[2]: node.run(["base64", "-w0", path]).stdout for path in written}
     files = {name: base64.b64decode(text) for name, text in files.items()}
     expect(files["screen.png"].startswith(b"\x89PNG\r\n\x1a\n"), "the screen is a PNG")
     width, height = struct.unpack(">II", files["screen.png"][16:24])
     scenario.step(f"    a screen of {width} x {height}, {len(files['screen.png'])} bytes")
     expect(b"guest up, boot" in files["serial.log"], "the log is that of the guest")
-    expect(b"block.0.wr.reqs" in files["counters.txt"], "the counters tell of its disk")
-    expect(b"os.kernel-release" in files["agent.txt"], "the agent tells of its system")
-    rights = node.run(["sh", "-c", "stat -c %a /var/lib/clusterd/evidence"
-                                   " /var/lib/clusterd/evidence/*/*/*"]).stdout.split()
-    expect(set(rights) == {"700", "600"}, f"only root may read it: {rights}")
-    elsewhere = cluster.ctl("n2", "vm", "evidence", "vm1", "--json")
-    expect(not elsewhere["evidence"] and [event["node"] for event in elsewhere["elsewhere"]]
-           == ["n1"], f"n2 knows where it is: {elsewhere}")
+    expect(b"block.0.wr.reqs" in files["counters.txt"], "the counters include the disk")
+    expect(b"os.kernel-release" in files["agent.txt"], "the guest agent reported the OS")
+    modes = node.run(["sh", "-c", "stat -c %a /var/lib/clusterd/diagnostics"
+                      " /var/lib/clusterd/diagnostics/*/*/*"]).stdout.split()
+    expect(set(modes) == {"700", "600"}, f"only root may read the files: {modes}")
+    on_n2 = cluster.ctl("n2", "vm", "diagnostics", "vm1", "--json")
+    expect(not on_n2["diagnostics"] and [event["node"] for event in on_n2["elsewhere"]] == ["n1"],
+           f"n2 refers to n1: {on_n2}")
 
 
 def application_is_repaired(scenario, cluster):
-    scenario.step("vm2's web server dies; the repair command starts it again, nothing else happens")
-    seen, before = last_event(cluster, "n1"), cluster.qemu_pids()
+    scenario.step("vm2's web server dies, and the repair command starts it without a VM restart")
+    since, before = last_event(cluster, "n1"), cluster.qemu_pids()
     in_guest(cluster, "vm2", "killall httpd")
-    scenario.measured("it is suspect after", wait_health(cluster, ["vm2"], "suspect"), FAST)
+    scenario.measured("it is suspect after", wait_health(cluster, ["vm2"], "suspect"),
+                      FAST_DETECTION)
     scenario.measured("and healthy after", wait_health(cluster, ["vm2"], "healthy"))
     expect(cluster.qemu_pids() == before, "no QEMU process changed")
-    expect(not set(kinds(cluster, "n1", seen)) & {"vm_stopping", "vm_failed", "vm_unhealthy"},
-           "nothing was done to the VM")
+    expect(not set(kinds(cluster, "n1", since)) & event_kinds("vm_stopping", "vm_failed",
+                                                              "vm_unhealthy"),
+           "the VM was not restarted")
 
 
 def agent_dies_alone(scenario, cluster):
-    scenario.step("vm3's agent dies, its guest goes on writing: degraded, and nothing happens")
-    seen, before = last_event(cluster, "n1"), cluster.qemu_pids()
-    in_guest(cluster, "vm3", "kill -STOP $(pidof qemu-ga)", answers=False)
-    scenario.measured("it is degraded after", wait_health(cluster, ["vm3"], "degraded"), 2 * FAST)
+    scenario.step("vm3's guest agent hangs while the guest writes to its disk: it is only degraded")
+    since, before = last_event(cluster, "n1"), cluster.qemu_pids()
+    in_guest(cluster, "vm3", "kill -STOP $(pidof qemu-ga)", wait=False)
+    scenario.measured("it is degraded after", wait_health(cluster, ["vm3"], "degraded"),
+                      2 * FAST_DETECTION)
     begin = time.monotonic()
     application_is_repaired(scenario, cluster)
-    left = max(1.0, begin + 20.0 - time.monotonic())
-    holds_for(lambda: vms(cluster, "n1")["vm3"]["health"] == "degraded", left, "it stays so", 0.5)
+    remaining = max(1.0, begin + 20.0 - time.monotonic())
+    holds_for(lambda: vms(cluster, "n1")["vm3"]["health"] == "degraded", remaining,
+              "vm3 stays degraded", 0.5)
     expect(cluster.qemu_pids() == before, "no QEMU process changed")
-    expect("vm_unhealthy" not in kinds(cluster, "n1", seen), "it was never unhealthy")
-    cluster.ctl("n1", "vm", "restart", "vm3")  # there is no other way to its agent
+    expect(not select(events(cluster, "n1", since), "vm_unhealthy"), "vm3 was never unhealthy")
+    cluster.ctl("n1", "vm", "restart", "vm3")  # the only way to revive its guest agent
 
 
 def guest_reboots(scenario, cluster):
-    scenario.step("vm1's guest reboots by itself: it is given its time, and is not restarted")
-    seen, before = last_event(cluster, "n1"), cluster.qemu_pids()
-    in_guest(cluster, "vm1", "sleep 0.2; echo b > /proc/sysrq-trigger", answers=False)
+    scenario.step("vm1's guest reboots: it gets time to boot, and is not restarted")
+    since, before = last_event(cluster, "n1"), cluster.qemu_pids()
+    in_guest(cluster, "vm1", "sleep 0.2; echo b > /proc/sysrq-trigger", wait=False)
     scenario.measured("it boots after", wait_health(cluster, ["vm1"], "booting"), 10.0)
     scenario.measured("and is healthy after", wait_health(cluster, ["vm1"], "healthy"))
     expect(cluster.qemu_pids() == before, "no QEMU process changed")
-    told = kinds(cluster, "n1", seen)
-    expect("vm_rebooted" in told and "vm_unhealthy" not in told, f"the history tells it: {told}")
+    history = events(cluster, "n1", since)
+    expect(select(history, "vm_rebooted") and not select(history, "vm_unhealthy"),
+           f"the history has a reboot and no failure: {history}")
 
 
 def kernel_panics(scenario, cluster):
     wait_health(cluster, ["vm3"], "healthy")
-    scenario.step("vm3's kernel panics and stays so; QEMU lives")
+    scenario.step("vm3's kernel panics without rebooting, and QEMU keeps running")
     in_guest(cluster, "vm3",
              "echo 0 > /proc/sys/kernel/panic; sleep 0.2; echo c > /proc/sysrq-trigger",
-             answers=False)
-    restarted(scenario, cluster, "vm3", "the guest agent failed 3 times in a row")
-    memory_is_kept(scenario, cluster)
+             wait=False)
+    expect_restart(scenario, cluster, "vm3", "check_guest_agent")
+    memory_dump_is_saved(scenario, cluster)
 
 
-def memory_is_kept(scenario, cluster):
-    scenario.step("its memory is kept, and tells of the panic")
+def memory_dump_is_saved(scenario, cluster):
+    scenario.step("the memory dump of vm3 contains the panic message")
     node = cluster.node("n2")
-    kept, = cluster.ctl("n2", "vm", "evidence", "vm3", "--json")["evidence"]
-    sizes = {file["name"]: file["bytes"] for file in kept["files"]}
-    expect(sizes.get("memory.elf", 0) >= guests.MEMORY_MIB << 20, f"all of it: {sizes}")
-    path = f"/var/lib/clusterd/evidence/{uuid_of(cluster, 'vm3')}/{kept['name']}/memory.elf"
+    saved, = cluster.ctl("n2", "vm", "diagnostics", "vm3", "--json")["diagnostics"]
+    sizes = {file["name"]: file["bytes"] for file in saved["files"]}
+    expect(sizes.get("memory.elf", 0) >= guests.MEMORY_MIB << 20, f"the dump is complete: {sizes}")
+    path = f"/var/lib/clusterd/diagnostics/{uuid_of(cluster, 'vm3')}/{saved['name']}/memory.elf"
     found = node.run(["grep", "-c", "-a", "Kernel panic - not syncing: sysrq", path]).stdout
     scenario.step(f"    {sizes['memory.elf'] >> 20} MiB, {found.strip()} lines of the panic")
-    expect(node.run(["head", "-c4", path]).stdout == "\x7fELF", "crash(8) can read it")
+    expect(node.run(["head", "-c4", path]).stdout == "\x7fELF", "the dump is an ELF file")
     expect(node.run(["stat", "-c", "%a %U", path]).stdout.strip() == "600 root",
            "only root may read it")
 
 
-def guest_stands_still(scenario, cluster):
-    scenario.step("vm3's QEMU is stopped: its vCPUs and its monitor stand still")
+def guest_freezes(scenario, cluster):
+    scenario.step("vm3's QEMU is stopped (SIGSTOP), including its vCPUs and its monitor")
     (_, pid), = cluster.qemu_pids()[uuid_of(cluster, "vm3")]
     os.kill(pid, signal.SIGSTOP)
-    restarted(scenario, cluster, "vm3", "the guest agent failed 3 times in a row")
+    expect_restart(scenario, cluster, "vm3", "check_guest_agent")
 
 
-def guests_stand_still_together(scenario, cluster):
-    scenario.step(f"all guests of n2 stand still for {STALL:g} s and go on: none is restarted")
-    seen, before = last_event(cluster, "n1"), cluster.qemu_pids()
-    stalled = [before[uuid_of(cluster, name)][0][1] for name in ("vm3", "vm4")]
-    for pid in stalled:
+def guests_freeze_together(scenario, cluster):
+    scenario.step(f"all guests of n2 freeze for {FREEZE_SECONDS:g} s, and none is restarted")
+    since, before = last_event(cluster, "n1"), cluster.qemu_pids()
+    frozen = [before[uuid_of(cluster, name)][0][1] for name in ("vm3", "vm4")]
+    for pid in frozen:
         os.kill(pid, signal.SIGSTOP)
     try:
         begin = time.monotonic()
-        took = wait_until(lambda: "vm_unhealthy" in kinds(cluster, "n1", seen), DEADLINE,
-                          "a verdict")
-        scenario.measured("the first is unhealthy after", took, PROMISED)
-        left = STALL - (time.monotonic() - begin)
-        holds_for(lambda: cluster.qemu_pids() == before, left, "no QEMU process changes", 0.5)
+        took = wait_until(lambda: "vm_unhealthy" in kinds(cluster, "n1", since), DEADLINE,
+                          "a guest is unhealthy")
+        scenario.measured("the first is unhealthy after", took, DETECTION_LIMIT)
+        remaining = FREEZE_SECONDS - (time.monotonic() - begin)
+        holds_for(lambda: cluster.qemu_pids() == before, remaining, "no QEMU process changes", 0.5)
     finally:
-        for pid in stalled:
+        for pid in frozen:
             os.kill(pid, signal.SIGCONT)
     scenario.measured("all are healthy after", wait_health(cluster, HOMES, "healthy"))
-    told = events(cluster, "n1", seen)
-    alarms = [event["text"] for event in told if event["kind"] == "alarm"]
-    scenario.step(f"    {alarms}")
-    expect(any("guests of n2 fail together" in text for text in alarms), "the history tells why")
-    expect(not {event["kind"] for event in told} & {"vm_stopping", "vm_starting"},
-           f"nothing was restarted: {told}")
+    history = events(cluster, "n1", since)
+    alarms = select(history, "alarm")
+    expect(has(alarms, "correlated_failure_ongoing", "correlated_failure_serial_restart",
+               scope="n2"),
+           f"the history records the correlated failure: {alarms}")
+    expect(not select(history, "vm_stopping", "vm_starting"), f"no VM was restarted: {history}")
     expect(cluster.qemu_pids() == before, "no QEMU process changed")
 
 
-def restarted(scenario, cluster, name, reason):
-    """The VM is found unhealthy within what its checks promise, and is healthy again elsewhere in
-    time: as another process on the same node, started once, and nothing else changed."""
-    seen, home = last_event(cluster, "n1"), vms(cluster, "n1")[name]["node"]
-    uuid = uuid_of(cluster, name)
+def expect_restart(scenario, cluster, vm, check_code, **check_args):
+    """Checks that a VM is found unhealthy in time, and is restarted once on the same node.
+
+    `check_code` and `check_args` are the notice of the health check that must fail three times.
+    """
+    since, home = last_event(cluster, "n1"), vms(cluster, "n1")[vm]["node"]
+    uuid = uuid_of(cluster, vm)
     before = cluster.qemu_pids()
     begin = time.monotonic()
 
-    def verdict():
-        return [event for event in events(cluster, "n1", seen) if event["kind"] == "vm_unhealthy"]
-    wait_until(verdict, DEADLINE, f"{name} is unhealthy")
-    scenario.measured("unhealthy after", time.monotonic() - begin, PROMISED)
-    told = verdict()[0]["text"]
-    scenario.step(f"    {told}")
-    expect(reason in told, f"the verdict tells why: {told}")
-    scenario.measured("healthy again after", wait_health(cluster, [name], "healthy"))
-    expect(vms(cluster, "n1")[name]["node"] == home, f"it runs on {home} again")
+    def detections():
+        return select(events(cluster, "n1", since), "vm_unhealthy")
+    wait_until(detections, DEADLINE, f"{vm} is unhealthy")
+    scenario.measured("unhealthy after", time.monotonic() - begin, DETECTION_LIMIT)
+    event = detections()[0]
+    scenario.step(f"    {event['message']}")
+    expect(has(find(event, "check_failed", count=3), check_code, **check_args),
+           f"the event names the failed check: {event}")
+    scenario.measured("healthy again after", wait_health(cluster, [vm], "healthy"))
+    expect(vms(cluster, "n1")[vm]["node"] == home, f"{vm} runs on {home} again")
     after = cluster.qemu_pids()
     expect(after.pop(uuid) != before.pop(uuid) and after == before,
-           "it is another process, and the others are the same")
-    starts = [event for event in events(cluster, "n1", seen) if event["kind"] == "vm_starting"]
-    expect([event["vm"] for event in starts] == [name], f"one start: {starts}")
+           "only this VM has a new process")
+    starts = select(events(cluster, "n1", since), "vm_starting")
+    expect([start["vm"] for start in starts] == [vm], f"one start: {starts}")
 
 
 def wait_health(cluster, names, health):
-    """Waits until the VMs have this health by the cluster's word; returns the seconds."""
-    def so():
-        told = vms(cluster, "n1")
-        return all(told[name]["health"] == health for name in names)
-    return wait_until(so, DEADLINE, f"{sorted(names)} are {health}", 0.1)
+    """Waits until these VMs are reported with this health. Returns the elapsed seconds."""
+    def reached():
+        reported = vms(cluster, "n1")
+        return all(reported[name]["health"] == health for name in names)
+    return wait_until(reached, DEADLINE, f"{sorted(names)} are {health}", 0.1)
 
 
 def uuid_of(cluster, name):

@@ -1,8 +1,9 @@
 #!/usr/bin/python3
-"""A node's init treats clusterd as the systemd unit would: restarts, back-off, no orphans.
+# ctest: full
+"""The init process of a lab node manages clusterd like its systemd unit does.
 
-Adoption of running VMs and crash loops are tested on top of this. A stand-in takes clusterd's
-place here, so that the lab is tested alone.
+It restarts the daemon with a back-off and leaves no orphans. The tests of VM adoption and crash
+loops depend on this. A stub replaces clusterd here, so that only the lab is tested.
 """
 
 import os
@@ -18,7 +19,7 @@ from clusterlab.system import CommandFailed, write_file  # noqa: E402
 from clusterlab.wait import holds_for, wait_until  # noqa: E402
 
 CLUSTERD = """#!/bin/sh
-# Serves a metrics page, has a child (as a fence agent would be), says how it ended.
+# Serves a metrics page, has a child process like a fence agent, and logs how it ends.
 echo "started with $(ls /run/libvirt/libvirt-sock)"
 trap 'echo "clean stop"; exit 0' TERM
 busybox httpd -f -p 127.0.0.1:9465 -h {folder}/www &
@@ -37,7 +38,7 @@ clusterd_quorate 0
 """
 
 
-def write_stand_in(folder):
+def write_stubs(folder):
     write_file(f"{folder}/clusterd", CLUSTERD.format(folder=folder), mode=0o755)
     write_file(f"{folder}/clusterctl", CLUSTERCTL, mode=0o755)
     write_file(f"{folder}/clusterd-qemu-hook", "#!/bin/sh\nexit 0\n", mode=0o755)
@@ -55,23 +56,24 @@ def body(scenario):
 
 
 def comes_up_in_order(scenario, cluster, node):
-    scenario.step("clusterd starts once libvirtd and Corosync are ready, its tools are in the PATH")
+    scenario.step("clusterd starts after libvirtd and Corosync, and its tools are in the PATH")
     wait_until(lambda: state(node) == "running", 10.0, "clusterd runs")
-    wait_until(lambda: "started with" in log(node), 10.0, "clusterd has looked around")
-    expect("/run/libvirt/libvirt-sock" in log(node), "libvirtd was there before clusterd")
-    expect(cluster.ctl("n1", "status", "--json") == {"node": "n1"}, "clusterctl answers JSON")
+    wait_until(lambda: "started with" in log(node), 10.0, "clusterd has logged its start")
+    expect("/run/libvirt/libvirt-sock" in log(node), "libvirtd was ready before clusterd")
+    expect(cluster.ctl("n1", "status", "--json") == {"node": "n1"}, "the JSON output is parsed")
     try:
         cluster.ctl("n1", "nonsense")
-        expect(False, "an exit code must be raised")
+        expect(False, "a non-zero exit code raises CommandFailed")
     except CommandFailed as error:
-        expect(error.result.returncode == 2, "the exit code is handed on")
+        expect(error.result.returncode == 2, "the exception has the exit code")
     page = cluster.metrics("n1")
-    expect(page.value("clusterd_vm_state", state="running") == 2, "metrics add up")
-    expect(page.value("clusterd_quorate") == 0 and page.value("nothing") is None, "zero is no lack")
+    expect(page.value("clusterd_vm_state", state="running") == 2, "matching series are summed")
+    expect(page.value("clusterd_quorate") == 0 and page.value("nothing") is None,
+           "a zero value differs from a missing series")
     hook = node.run(["stat", "-c", "%a", "/etc/libvirt/hooks/qemu.d/clusterd"]).stdout.strip()
     expect(hook == "755", "the hook is installed")
     secret = node.run(["stat", "-c", "%a", "/etc/clusterd/secrets/bmc"]).stdout.strip()
-    expect(secret == "600", "the BMC's password is nobody else's business")
+    expect(secret == "600", "only root can read the BMC's password")
 
 
 def restarts_with_back_off(scenario, node):
@@ -79,7 +81,7 @@ def restarts_with_back_off(scenario, node):
         scenario.step(f"kill -9 of clusterd: its children die, it is back after {wanted:g} s")
         starts = node.services()["clusterd"]["starts"]
         expect(count(node, "sleep 3600") == 1, "it has a child")
-        expect(node.kill_service("clusterd"), "it was running")
+        expect(node.kill_service("clusterd"), "clusterd was running")
         began = time.monotonic()
         wait_until(lambda: count(node, "sleep 3600") == 0, 1.0, "the child is gone")
         wait_until(lambda s=starts: node.services()["clusterd"]["starts"] > s, 15.0, "restarted")
@@ -106,11 +108,11 @@ def crashes_in_a_loop(scenario, node):
     expect(node.services()["clusterd"]["last_exit"] == "SIGKILL", "it was killed")
     node.release_service("clusterd")
     wait_until(lambda: state(node) == "running", 5.0, "clusterd runs")
-    holds_for(lambda: state(node) == "running", 1.0, "clusterd lives on")
+    holds_for(lambda: state(node) == "running", 1.0, "clusterd keeps running")
 
 
 def stops_cleanly(scenario, cluster, node):
-    scenario.step("an orderly shutdown ends it with SIGTERM")
+    scenario.step("a clean shutdown stops clusterd with SIGTERM")
     node.shutdown()
     expect("clean stop" in log(node), "clusterd got SIGTERM")
     expect(not node.powered, "n1 is off")
@@ -129,12 +131,12 @@ def log(node):
 
 
 def count(node, command):
-    """How many processes with this command line run in the node."""
+    """Returns the number of processes on the node that have this command line."""
     listed = node.run(["ps", "-e", "-o", "args"]).stdout.splitlines()
     return sum(line.strip() == command for line in listed)
 
 
 if __name__ == "__main__":
-    with tempfile.TemporaryDirectory() as stand_in:
-        write_stand_in(stand_in)
-        run(body, node_count=1, guests=False, bin_directory=stand_in)
+    with tempfile.TemporaryDirectory() as stubs:
+        write_stubs(stubs)
+        run(body, node_count=1, guests=False, bin_directory=stubs)

@@ -1,8 +1,10 @@
 #!/usr/bin/python3
-"""LibvirtHypervisor with a real libvirtd and QEMU: libvirt-probe walks through starts, stops,
-looks, hung creates, and a libvirtd that hangs, dies and comes back, and says what held.
+# ctest: full
+"""The libvirt adapter works with a real libvirtd and QEMU.
 
-Hook scripts in front of and behind clusterd's own wait while a file tells them to: a hung host.
+libvirt-probe checks starts, stops, queries, hung starts, and a libvirtd that hangs, dies and
+returns. To simulate a hung host, hook scripts before and after that of clusterd block while a
+marker file exists.
 """
 
 import os
@@ -37,12 +39,13 @@ def body(scenario):
     os.makedirs(node.disk("/var/log/libvirt"), exist_ok=True)
     node.run(["libvirtd", "-d"])
     image = guest_image()
-    done = node.run(["libvirt-probe", "--kernel", image.kernel, "--initrd", image.initramfs],
-                    check=False, timeout=360.0)
-    print(done.stdout + done.stderr, flush=True)
-    held = len(re.findall("^ok ", done.stdout, re.M))
-    expect(done.returncode == 0 and held > 50, f"{held} checks held, exit code {done.returncode}")
-    scenario.step(f"all {held} checks held")
+    result = node.run(["libvirt-probe", "--kernel", image.kernel, "--initrd", image.initramfs],
+                      check=False, timeout=360.0)
+    print(result.stdout + result.stderr, flush=True)
+    passed = len(re.findall("^ok ", result.stdout, re.M))
+    expect(result.returncode == 0 and passed > 50,
+           f"{passed} checks passed, exit code {result.returncode}")
+    scenario.step(f"all {passed} checks passed")
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 """An unprivileged local user cannot impersonate the daemon, keep it from starting, starve it, lock
-root out, or delay a fence. The HTTP API and clusterctl return the same answers.
+root out, or delay a fence. The HTTP API and clusterctl return the same replies.
 """
 
 import contextlib
@@ -15,37 +15,37 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
 from clusterlab import configs, hostile_client  # noqa: E402
+from clusterlab.notices import find  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
-from clusterlab.view import (  # noqa: E402
-    events, last_event, status, vms, wait_online, wait_vms)
+from clusterlab.view import events, last_event, status, vms, wait_online, wait_vms  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
 USER, ROOT = 65534, 0
 DEADLINE = 30.0
 METRICS_PORT = int(configs.METRICS_ADDRESS.split(":")[1])
-REJECTED = "clusterd_rejected_messages_total"
+REJECTED_METRIC = "clusterd_rejected_messages_total"
 CLUSTERCTL = "/run/clusterctl"  # a copy, because the user may be unable to enter the build folder
-REFUSED, UNAVAILABLE = 1, 3
+EXIT_REJECTED, EXIT_UNAVAILABLE = 1, 3
 LOG_LINES_PER_MINUTE = 10
 COROSYNC_SOCKETS = {"@cfg", "@cmap", "@cpg", "@quorum", "@votequorum"}
 
 
 @contextlib.contextmanager
-def hostile(node, uid, *words):
+def hostile(node, uid, *arguments):
     """Runs an action of hostile_client.py during the `with` block, and yields its report."""
-    argv = ["python3", "-B", hostile_client.__file__, *map(str, (uid, *words))]
+    argv = ["python3", "-B", hostile_client.__file__, *map(str, (uid, *arguments))]
     with node.popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
         yield json.loads(process.stdout.readline())
-        expect(process.poll() is None, f"{words} was still running at the end")
+        expect(process.poll() is None, f"{arguments} was still running at the end")
 
 
-def as_user(node, *words):
+def as_user(node, *arguments):
     return node.run(["setpriv", f"--reuid={USER}", f"--regid={USER}", "--clear-groups",
-                     CLUSTERCTL, *words], check=False)
+                     CLUSTERCTL, *arguments], check=False)
 
 
 def rejected(cluster, name, reason):
-    return cluster.metrics(name).value(REJECTED, source="local_client", reason=reason) or 0
+    return cluster.metrics(name).value(REJECTED_METRIC, source="local_client", reason=reason) or 0
 
 
 def get(node, port, path):
@@ -57,23 +57,24 @@ def log_lines(node):
         return len(log.readlines())
 
 
-def socket_is_the_only_way_in(scenario, cluster):
-    scenario.step("the user can reach the public socket and nothing else; garbage is refused")
+def only_the_socket_is_reachable(scenario, cluster):
+    scenario.step("the user can reach only the public socket, which rejects invalid messages")
     node = cluster.node("n1")
     pid = node.service_pid("clusterd")
     with hostile(node, USER, "survey") as found:
         expect(set(found["abstract"]) <= COROSYNC_SOCKETS, f"no abstract socket: {found}")
-        expect(found["writable"] == [hostile_client.PUBLIC_SOCKET], f"nothing else: {found}")
+        expect(found["writable"] == [hostile_client.PUBLIC_SOCKET],
+               f"only the socket is writable: {found}")
     with hostile(node, USER, "garbage", 200) as sent:
-        expect(sent["refused"] == 200, f"every invalid message is refused: {sent}")
-    expect(json.loads(as_user(node, "status", "--json").stdout)["cluster"]["active"],
+        expect(sent["rejected"] == 200, f"every invalid message is rejected: {sent}")
+    expect(json.loads(as_user(node, "status", "--json").stdout)["cluster"]["synced"],
            "the user may read")
     expect(node.service_pid("clusterd") == pid, "the daemon was not restarted")
     scenario.step("clusterctl does not trust a listener that is not root")
     node.run(["install", "-d", "-o", USER, "/run/impostor"])
     with hostile(node, USER, "impersonate", "/run/impostor"):
         result = cluster.ctl_result("n1", "--run-dir", "/run/impostor", "vm", "stop", "vm1")
-        expect(result.returncode == UNAVAILABLE, f"no daemon was reached: {result}")
+        expect(result.returncode == EXIT_UNAVAILABLE, f"no daemon was reached: {result}")
 
 
 def sigpipe_is_ignored(scenario, cluster):
@@ -90,15 +91,15 @@ def user_may_not_administer(scenario, cluster):
     commands = (["fence-test"], ["delete", "vm", "vm1", "--dry-run"], ["vm", "stop", "vm1"])
     for command in commands:
         result = as_user(cluster.node("n1"), *command)
-        expect(result.returncode == REFUSED and not result.stdout, f"{command}: {result}")
+        expect(result.returncode == EXIT_REJECTED and not result.stdout, f"{command}: {result}")
     expect(rejected(cluster, "n1", "not_permitted") == before + len(commands), "all are counted")
 
 
-def readers_starve_nobody(scenario, cluster):
+def readers_cannot_starve_others(scenario, cluster):
     scenario.step("idle connections and a flood of queries do not affect root or the cluster")
     node = cluster.node("n1")
     lines, epoch = log_lines(node), status(cluster, "n1")["cluster"]["epoch"]
-    seen = last_event(cluster, "n1")
+    since = last_event(cluster, "n1")
     with contextlib.ExitStack() as attacks:
         attacks.enter_context(
             hostile(node, USER, "flood", 60, "what-if", "status", "configuration"))
@@ -107,15 +108,15 @@ def readers_starve_nobody(scenario, cluster):
         for uid in range(USER - 10, USER - 1):  # together they exceed the limit for all users
             attacks.enter_context(hostile(node, uid, "idle", 20))
         slowest = 0.0
-        for order, desired in (("disable", "ignored"), ("enable", "running")) * 5:
+        for command, desired in (("unmanage", "unmanaged"), ("manage", "running")) * 5:
             begin = time.monotonic()
-            cluster.ctl("n1", "vm", order, "vm1")
+            cluster.ctl("n1", "vm", command, "vm1")
             expect(vms(cluster, "n1")["vm1"]["desired"] == desired, "root reads its own change")
             slowest = max(slowest, time.monotonic() - begin)
         scenario.measured("root's slowest change and query", slowest, 5.0)
     expect(rejected(cluster, "n1", "too_many_clients") >= 500 - 16, "the limit was enforced")
     expect(status(cluster, "n1")["cluster"]["epoch"] == epoch, "the view did not change")
-    caused = [event["kind"] for event in events(cluster, "n2", seen)]
+    caused = [event["kind"] for event in events(cluster, "n2", since)]
     expect(len(set(caused)) == 1, f"the history has only root's commands: {caused}")
     expect(log_lines(node) - lines <= len(caused) + 2 * LOG_LINES_PER_MINUTE, "the log is limited")
 
@@ -137,8 +138,9 @@ def daemon_starts_despite_the_user(scenario, cluster):
     ports = (METRICS_PORT, configs.WEB_PORT)
 
     def ports_in_alarms():
-        alarms = status(cluster, "n2")["alarms"]
-        return [port for port in ports if any(f":{port}" in alarm for alarm in alarms)]
+        alarms = find(status(cluster, "n2")["alarms"], "http_listen_failed")
+        return [port for port in ports
+                if any(f":{port}" in alarm["args"]["cause"] for alarm in alarms)]
     with hostile(node, USER, "occupy", *ports) as taken:
         for service in reversed(services):
             node.release_service(service)
@@ -154,12 +156,12 @@ def daemon_starts_despite_the_user(scenario, cluster):
     expect(node.service_pid("clusterd") == pid, "the daemon did not need a restart")
 
 
-def fence_goes_before_tests(scenario, cluster):
+def fence_preempts_fence_tests(scenario, cluster):
     scenario.step("n1 loses power while root floods the other nodes with fence tests")
     with contextlib.ExitStack() as attacks:
         for name in ("n2", "n3"):
             attacks.enter_context(hostile(cluster.node(name), ROOT, "flood", 2, "fence-test"))
-        wait_until(lambda: cluster.ctl_result("n2", "fence-test").returncode == UNAVAILABLE,
+        wait_until(lambda: cluster.ctl_result("n2", "fence-test").returncode == EXIT_UNAVAILABLE,
                    DEADLINE, "the queue of fence tests is full")
         cluster.node("n1").power_cut()
         scenario.measured("vm1 runs on n3 after", wait_vms(cluster, "n2", {"vm1": "n3"}, DEADLINE))
@@ -168,7 +170,7 @@ def fence_goes_before_tests(scenario, cluster):
 
 
 def api_equals_clusterctl(scenario, cluster):
-    scenario.step("the HTTP API and clusterctl return the same answer to every query")
+    scenario.step("the HTTP API and clusterctl return the same reply to every query")
     node = cluster.node("n2")
     failovers = cluster.ctl("n2", "failover", "list", "--json")["failovers"]
     commands = {
@@ -185,22 +187,22 @@ def api_equals_clusterctl(scenario, cluster):
            f"every route has a command: {routes}")
 
     def difference(route):
-        query, words = commands[route]
+        query, arguments = commands[route]
         path = route.format(name="vm1", id=number) + query
         pair = [json.loads(get(node, configs.WEB_PORT, path)),
-                json.loads(cluster.ctl_result("n2", *words, "--json").stdout)]
+                json.loads(cluster.ctl_result("n2", *arguments, "--json").stdout)]
         if route == "/api/v1/status":
-            for answer in pair:
-                del answer["cluster"]["time"]
+            for reply in pair:
+                del reply["cluster"]["time"]
         return pair[0] != pair[1]
     for route in commands:
         # The state can change between the two queries.
-        wait_until(lambda r=route: not difference(r), 10.0, f"equal answers for {route}", 0.3)
+        wait_until(lambda r=route: not difference(r), 10.0, f"equal replies for {route}", 0.3)
 
 
 def body(scenario):
     cluster = scenario.cluster
-    cluster.found(workers=["n1"], backup="n3", vms_per_node=1)
+    cluster.initialize(workers=["n1"], backup="n3", vms_per_node=1)
     wait_vms(cluster, "n2", {"vm1": "n1"})
     wait_until(lambda: vms(cluster, "n2")["vm1"]["downtime_ms"], DEADLINE, "a predicted downtime")
     cluster.node("n1").run(["install", f"{cluster.topology.bin_directory}/clusterctl", CLUSTERCTL])
@@ -208,9 +210,9 @@ def body(scenario):
         part(scenario, cluster)
 
 
-PARTS = (api_equals_clusterctl, socket_is_the_only_way_in, sigpipe_is_ignored,
-         user_may_not_administer, readers_starve_nobody, daemon_starts_despite_the_user,
-         fence_goes_before_tests, api_equals_clusterctl)
+PARTS = (api_equals_clusterctl, only_the_socket_is_reachable, sigpipe_is_ignored,
+         user_may_not_administer, readers_cannot_starve_others, daemon_starts_despite_the_user,
+         fence_preempts_fence_tests, api_equals_clusterctl)
 
 if __name__ == "__main__":
     run(body, node_count=3)

@@ -1,8 +1,8 @@
 #!/usr/bin/python3
-"""A real Prometheus scrapes real daemons: what it stores is what the cluster is.
+"""A real Prometheus scrapes real daemons, and the stored metrics match the cluster's state.
 
-No VM is declared here. Beside the states of nodes, garbage on both doors of a daemon (the control
-socket, the group) must be counted and must hurt nobody.
+No VM is declared. Invalid messages on the control socket and in the Corosync process group must be
+counted and must have no other effect.
 """
 
 import json
@@ -27,8 +27,8 @@ SCRAPE_INTERVAL = 1.0
 FRAMES = 30
 RANDOM, BROKEN, FLIPPED, SEED = 600, 600, 300, 7
 REJECTED = "clusterd_rejected_messages_total"
-# A snapshot is made a second after a change, Prometheus comes every second.
-SEEN_WITHIN = 2 * (1.0 + SCRAPE_INTERVAL)
+# The daemon updates its metrics one second after a change, and Prometheus scrapes every second.
+REPORTED_WITHIN = 2 * (1.0 + SCRAPE_INTERVAL)
 
 PASSWORD = "hunter2"
 WEB_CONFIG = """tls_server_config: { cert_file: web.pem, key_file: web.key }
@@ -43,15 +43,15 @@ scrape_configs:
       - targets: ["127.0.0.1:9465"]
 """
 
-# Who has the password, and who does not.
+# One job has the password, and the other does not.
 PROTECTED = """global: { scrape_interval: 1s }
 scrape_configs:
-  - job_name: known
+  - job_name: authorized
     scheme: https
     tls_config: { ca_file: %s }
     basic_auth: { username: prometheus, password: %s }
     static_configs: [{ targets: ["127.0.0.1:9465"] }]
-  - job_name: stranger
+  - job_name: anonymous
     scheme: https
     tls_config: { ca_file: %s }
     static_configs: [{ targets: ["127.0.0.1:9465"] }]
@@ -60,26 +60,26 @@ scrape_configs:
 
 def body(scenario):
     cluster = scenario.cluster
-    before_founding(scenario, cluster)
+    before_init(scenario, cluster)
     wait_until(lambda: cluster.ctl_result("n1", "init", "lab").returncode == 0, DEADLINE, "init")
     with prometheus(cluster) as query:
-        founded_and_scraped(scenario, cluster, query)
-        pages_are_clean(scenario, cluster)
+        initialized_and_scraped(scenario, cluster, query)
+        pages_pass_promtool(scenario, cluster)
         garbage_on_the_control_socket(scenario, cluster)
         garbage_in_the_group(scenario, cluster)
-        pages_are_clean(scenario, cluster)
-        lost_host_is_seen(scenario, cluster, query)
+        pages_pass_promtool(scenario, cluster)
+        lost_node_is_reported(scenario, cluster, query)
     protected_page(scenario, cluster)
 
 
-def before_founding(scenario, cluster):
-    scenario.step("before a cluster is founded: a page, no nodes on it, a quorum of Corosync's")
+def before_init(scenario, cluster):
+    scenario.step("before `init`, the metrics show quorum but no nodes")
     wait_until(lambda: value(cluster, "n1", "clusterd_quorate") == 1, DEADLINE, "n1 is quorate")
-    expect(value(cluster, "n1", "clusterd_synced") == 0, "nobody follows a state")
+    expect(value(cluster, "n1", "clusterd_synced") == 0, "n1 is not synced")
     expect(value(cluster, "n1", "clusterd_node_state") is None, "no node is known")
 
 
-def founded_and_scraped(scenario, cluster, query):
+def initialized_and_scraped(scenario, cluster, query):
     scenario.step("Prometheus on n1 scrapes n1's daemon")
     wait_until(lambda: query("up") == 1, DEADLINE, "up == 1")
     wait_until(lambda: query("clusterd_quorate") == 1, DEADLINE, "clusterd_quorate == 1")
@@ -87,78 +87,79 @@ def founded_and_scraped(scenario, cluster, query):
     for name in ALL:
         wait_until(lambda n=name: query(state_of(n, "online")) == 1, DEADLINE, f"{name} is online")
         expect(query(state_of(name, "lost")) == 0, f"{name} is not lost, and the series exists")
-    expect(query("clusterd_build_info") == 1, "the version is told")
-    expect(query('clusterd_vms{state="running"}') == 0, "no VM runs, and that is a number")
+    expect(query("clusterd_build_info") == 1, "the version is exported")
+    expect(query('clusterd_vms{state="running"}') == 0, "the series of running VMs exists and is 0")
     for call in ("virConnectOpen", "virConnectListAllDomains"):
         expect(query(f'clusterd_libvirt_calls_total{{call="{call}"}}') >= 1, f"{call} is counted")
     for name in ALL:
-        expect(value(cluster, name, REJECTED) is None, f"{name} has refused nothing")
-    scenario.step("an idle daemon calls libvirt not at all")
+        expect(value(cluster, name, REJECTED) is None, f"{name} has rejected no message")
+    scenario.step("an idle daemon does not call libvirt")
     calls = value(cluster, "n1", "clusterd_libvirt_calls_total")
     holds_for(lambda: value(cluster, "n1", "clusterd_libvirt_calls_total") == calls, 3.0,
               "no further calls", 0.5)
 
 
-def pages_are_clean(scenario, cluster):
-    scenario.step("promtool has nothing to say against any page")
+def pages_pass_promtool(scenario, cluster):
+    scenario.step("promtool reports no problem in any metrics page")
     for name in ALL:
-        said = cluster.node(name).run(["promtool", "check", "metrics"], check=False,
-                                      stdin_text=page(cluster, name))
-        told = (said.stdout + said.stderr).strip()
-        expect(said.returncode == 0 and not told, f"promtool on {name}: {told}")
+        result = cluster.node(name).run(["promtool", "check", "metrics"], check=False,
+                                        stdin_text=page(cluster, name))
+        output = (result.stdout + result.stderr).strip()
+        expect(result.returncode == 0 and not output, f"promtool on {name}: {output}")
 
 
 def garbage_on_the_control_socket(scenario, cluster):
     scenario.step(f"{FRAMES} invalid messages on n1's control socket")
     script = os.path.join(os.path.dirname(capabilities.__file__), "hostile_client.py")
     before = pids(cluster)
-    said = cluster.node("n1").run(["python3", "-B", script, "0", "garbage", FRAMES], timeout=60)
-    expect(json.loads(said.stdout)["refused"] == FRAMES, f"refusals that arrived: {said.stdout}")
+    result = cluster.node("n1").run(["python3", "-B", script, "0", "garbage", FRAMES], timeout=60)
+    expect(json.loads(result.stdout)["rejected"] == FRAMES, f"all are rejected: {result.stdout}")
     counted = value(cluster, "n1", REJECTED, source="local_client", reason="malformed")
-    expect(counted == FRAMES, f"all of them are counted, and nothing else: {counted}")
+    expect(counted == FRAMES, f"exactly these are counted: {counted}")
     expect(pids(cluster) == before, "no daemon died")
-    expect(cluster.ctl_result("n1", "status").returncode == 0, "others are served on")
+    expect(cluster.ctl_result("n1", "status").returncode == 0, "other clients are still served")
 
 
 def garbage_in_the_group(scenario, cluster):
     scenario.step(f"{RANDOM} random, {BROKEN} broken, {FLIPPED} flipped messages in the group")
     before = pids(cluster)
     epoch = value(cluster, "n1", "clusterd_epoch")
-    said = cluster.node("n1").run(
+    result = cluster.node("n1").run(
         ["cpg-garbage", str(RANDOM), str(BROKEN), str(FLIPPED), str(SEED)], timeout=90)
-    scenario.step(f"    {said.stdout.strip()}")
+    scenario.step(f"    {result.stdout.strip()}")
     for name in ALL:
-        # The sender came and went: two views. Who shows the second one has seen all of it.
+        # The sender joined and left, which caused two views. The second one follows all messages.
         wait_until(lambda n=name: (value(cluster, n, "clusterd_epoch") or 0) >= epoch + 2,
-                   DEADLINE, f"{name} has activated two views")
+                   DEADLINE, f"{name} has installed two views")
         wait_until(lambda n=name: online_nodes(cluster, n) == set(ALL), DEADLINE,
                    f"{name} sees all nodes online")
-    counts = {name: refused(cluster, name) for name in ALL}
-    scenario.step(f"    refused: {counts}")
-    expect(len(set(counts.values())) == 1, f"every daemon refuses the same ones: {counts}")
+    counts = {name: rejected_count(cluster, name) for name in ALL}
+    scenario.step(f"    rejected: {counts}")
+    expect(len(set(counts.values())) == 1, f"every daemon rejects the same number: {counts}")
     expect(RANDOM + BROKEN - 2 <= counts["n1"] <= RANDOM + BROKEN + FLIPPED,
-           "whatever cannot decode is refused")
+           "every undecodable message is rejected")
     expect(pids(cluster) == before, "no daemon died")
 
 
-def lost_host_is_seen(scenario, cluster, query):
-    scenario.step("n3 dies silently: without a fence device it counts as lost, and is seen so")
+def lost_node_is_reported(scenario, cluster, query):
+    scenario.step("n3 loses power and has no fence device, so it stays lost")
     cluster.node("n3").power_cut()
     took = wait_until(lambda: query(state_of("n3", "lost")) == 1, DEADLINE, "n3 is lost")
-    scenario.measured("Prometheus says so after", took,
-                      cluster.topology.detection_bound + SEEN_WITHIN)
-    expect(query(state_of("n3", "online")) == 0, "and online no more")
+    scenario.measured("Prometheus reports the loss after", took,
+                      cluster.topology.detection_bound + REPORTED_WITHIN)
+    expect(query(state_of("n3", "online")) == 0, "n3 is no longer online")
     expect(query(state_of("n2", "online")) == 1 and query("clusterd_quorate") == 1,
-           "the others go on")
-    expect(query("clusterd_alarms") >= 1, "an alarm stands")
-    scenario.step("n3 boots: online again, and its page knows all")
+           "the other nodes stay online and quorate")
+    expect(query("clusterd_alarms") >= 1, "an alarm is active")
+    scenario.step("n3 boots and is online again")
     cluster.node("n3").boot()
     wait_until(lambda: query(state_of("n3", "online")) == 1, DEADLINE, "n3 is online")
-    wait_until(lambda: online_nodes(cluster, "n3") == set(ALL), DEADLINE, "n3's own page")
+    wait_until(lambda: online_nodes(cluster, "n3") == set(ALL), DEADLINE,
+               "n3 reports all nodes as online")
 
 
 def protected_page(scenario, cluster):
-    scenario.step("with a web-config file n2's page is for those who know the password, by TLS")
+    scenario.step("with a web-config file, n2 requires TLS and a password")
     node = cluster.node("n2")
     node.hold_service("clusterd")
     certificate = node.disk("/etc/clusterd/web.pem")
@@ -171,15 +172,16 @@ def protected_page(scenario, cluster):
                configs.CLUSTERD_YAML + "web_config: /etc/clusterd/web-config.yml\n")
     node.release_service("clusterd")
     with prometheus(cluster, "n2", PROTECTED % (certificate, PASSWORD, certificate)) as query:
-        wait_until(lambda: query('up{job="known"}') == 1, DEADLINE, "who has it scrapes")
-        wait_until(lambda: query('clusterd_synced{job="known"}') == 1, DEADLINE, "all of it")
-        wait_until(lambda: query('up{job="stranger"}') == 0, DEADLINE, "who has none does not")
-        expect(query('clusterd_synced{job="stranger"}') is None, "and learns nothing")
+        wait_until(lambda: query('up{job="authorized"}') == 1, DEADLINE, "the password is accepted")
+        wait_until(lambda: query('clusterd_synced{job="authorized"}') == 1, DEADLINE,
+                   "the authorized job receives metrics")
+        wait_until(lambda: query('up{job="anonymous"}') == 0, DEADLINE, "the anonymous job fails")
+        expect(query('clusterd_synced{job="anonymous"}') is None, "it receives no metrics")
 
 
 @contextmanager
 def prometheus(cluster, name="n1", configuration=CONFIGURATION):
-    """Runs Prometheus in a node; gives a function from an expression to its one value, or None."""
+    """Runs Prometheus on a node, and yields a function that calls `run_query` there."""
     node = cluster.node(name)
     folder = os.path.join(cluster.topology.directory, f"prometheus-{name}")
     write_file(f"{folder}/prometheus.yml", configuration)
@@ -189,20 +191,21 @@ def prometheus(cluster, name="n1", configuration=CONFIGURATION):
              f"--storage.tsdb.path={folder}/data", "--web.listen-address=127.0.0.1:9090"],
             stdout=log, stderr=log)
     try:
-        yield lambda expression: asked(node, expression)
+        yield lambda expression: run_query(node, expression)
     finally:
         node.run(["pkill", "-KILL", "-x", "prometheus"], check=False)
         server.wait()
 
 
-def asked(node, expression):
-    """The value of an expression that has one series; None: none, or no answer yet."""
+def run_query(node, expression):
+    """Returns the value of a single-series expression, or None without a series or a response."""
     try:
-        said = node.run(["busybox", "wget", "-q", "-O", "-", API + urllib.parse.quote(expression)],
-                        timeout=5)
+        result = node.run(["busybox", "wget", "-q", "-O", "-",
+                           API + urllib.parse.quote(expression)],
+                          timeout=5)
     except LabError:
         return None
-    found = json.loads(said.stdout)["data"]["result"]
+    found = json.loads(result.stdout)["data"]["result"]
     expect(len(found) <= 1, f"{expression} has one series: {found}")
     return float(found[0]["value"][1]) if found else None
 
@@ -217,20 +220,20 @@ def page(cluster, name):
 
 
 def value(cluster, name, metric, **labels):
-    """A metric on a node's page, summed; None while there is no page or no such series."""
+    """Returns the sum of a metric on a node, or None without a page or a matching series."""
     try:
         return cluster.metrics(name).value(metric, **labels)
     except LabError:
         return None
 
 
-def refused(cluster, name):
-    """What a daemon has refused of n1's messages."""
+def rejected_count(cluster, name):
+    """Returns how many messages from n1 the daemon on this node has rejected."""
     return value(cluster, name, REJECTED, source="n1") or 0
 
 
 def online_nodes(cluster, name):
-    """Who is online on this node's page."""
+    """Returns the nodes that are online according to this node's metrics."""
     try:
         states = cluster.metrics(name).all("clusterd_node_state", state="online")
     except LabError:

@@ -1,14 +1,12 @@
 #!/usr/bin/python3
-"""A cluster of what the Debian packages hold, and nothing else of the build: installed, upgraded
-under running VMs, and its first failover.
+"""A cluster that runs only packaged files is installed, upgraded under running VMs, and fails over.
 
-Every node installs the previous version with dpkg, then the present one, as docs/operations.md
-says ("Upgrade, remove"). The packages' scripts run as on any host but for systemd, which a node
-does not have: its init does the restarts that they ask for, the rest is only noted. Units are not
-read (tests/packaging/install does).
+Every node installs the previous version with dpkg, and then the current one. Lab nodes have no
+systemd, so a stub records the `systemctl` calls of the maintainer scripts, and the test carries out
+the restarts. tests/packaging/install checks the unit files.
 
-CLUSTERD_OLD_PACKAGES=FOLDER has packages of a real previous version. Without it that is the present
-one under a lower number, in the packages and in what the daemon says of itself.
+Set CLUSTERD_OLD_PACKAGES to a folder with the packages of a real previous version. By default, the
+test uses the current packages with a lower version number.
 """
 
 import glob
@@ -25,16 +23,17 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 from clusterlab.cluster import DEFAULT_BIN  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.topology import PACKAGED_BIN  # noqa: E402
-from clusterlab.view import found_and_wait, harm, is_right, last_event, wait_vms  # noqa: E402
+from clusterlab.view import (  # noqa: E402
+    disruptions, initialize_and_wait, is_settled, last_event, wait_vms)
 from clusterlab.wait import wait_until  # noqa: E402
 
 HOMES = {"vm1": "n1", "vm2": "n2"}
 SERVICES = ("watchdog", "heartbeat", "clusterd")
 LIMIT = 5.0
 DEADLINE = 60.0
-ASKED = "/run/asked-of-systemd"
+SYSTEMCTL_LOG = "/run/systemctl-calls"
 SYSTEMCTL = f"""#!/bin/sh
-echo "$*" >>{ASKED}
+echo "$*" >>{SYSTEMCTL_LOG}
 """
 
 
@@ -42,14 +41,15 @@ def body(scenario):
     cluster = scenario.cluster
     install_all(scenario, cluster)
     with scenario.witness() as witness:
-        found_and_wait(cluster, HOMES, workers=["n1", "n2"], backup="n3", vms_per_node=1)
-        expect(offered(cluster, "vm", "stop") == ["vm1", "vm2"], "Tab offers the VMs")
-        expect(offered(cluster, "node", "fence") == ["n1", "n2", "n3"], "Tab offers the nodes")
+        initialize_and_wait(cluster, HOMES, workers=["n1", "n2"], backup="n3", vms_per_node=1)
+        expect(completions(cluster, "vm", "stop") == ["vm1", "vm2"], "the shell completes VM names")
+        expect(completions(cluster, "node", "fence") == ["n1", "n2", "n3"],
+               "the shell completes node names")
         upgrade_all(scenario, cluster)
-        scenario.step("n1 loses its power")
+        scenario.step("n1 loses power")
         cluster.node("n1").power_cut()
         scenario.measured("vm1 runs on n3 after", wait_vms(cluster, "n2", {"vm1": "n3"}))
-    scenario.saw_no_vm_twice(witness)
+    scenario.require_no_duplicates(witness)
 
 
 def install_all(scenario, cluster):
@@ -57,7 +57,7 @@ def install_all(scenario, cluster):
     for node in cluster.nodes.values():
         for service in SERVICES:
             node.hold_service(service)
-        # A machine that starts nothing by itself has a policy for that.
+        # policy-rc.d would keep the maintainer scripts from starting services.
         node.run(["sh", "-ec", "rm -f /usr/sbin/policy-rc.d; mkdir -p /run/systemd/system;"
                                " cd /usr/local/sbin; cat >systemctl; chmod 755 systemctl"],
                  stdin_text=SYSTEMCTL)
@@ -68,38 +68,40 @@ def install_all(scenario, cluster):
 
 
 def upgrade_all(scenario, cluster):
-    before, seen = cluster.qemu_pids(), last_event(cluster, "n1")
+    before, since = cluster.qemu_pids(), last_event(cluster, "n1")
     versions = dict.fromkeys(cluster.nodes, version_of(OLD))
-    expect(all_right(cluster, versions), f"all run {version_of(OLD)}")
+    expect(reports_versions(cluster, versions), f"all run {version_of(OLD)}")
     for name, node in cluster.nodes.items():
         scenario.step(f"{name} is upgraded to {version_of(NEW)}")
         cluster.ctl(name, "cluster", "upgrade-check", name)
         install(scenario, node, NEW)
         versions[name] = version_of(NEW)
-        took = wait_until(lambda: all_right(cluster, versions), DEADLINE, f"all tell {versions}")
-        scenario.measured("status is right on every host after", took, LIMIT)
-        expect(cluster.qemu_pids() == before, "every guest has its process")
-        told = harm(cluster, "n1", seen)
-        expect(not told, f"nobody was lost, fenced, started or stopped: {told}")
+        took = wait_until(lambda: reports_versions(cluster, versions), DEADLINE,
+                          f"every node reports {versions}")
+        scenario.measured("the status is correct on every node after", took, LIMIT)
+        expect(cluster.qemu_pids() == before, "every guest keeps its process")
+        found = disruptions(cluster, "n1", since)
+        expect(not found, f"nothing was lost, fenced, started or stopped: {found}")
 
 
-def all_right(cluster, versions):
-    """Whether every node tells the truth, also of who runs which version."""
-    return all(is_right(cluster, asked, HOMES) and versions == {
+def reports_versions(cluster, versions):
+    """Returns whether every node reports the correct status and these versions."""
+    return all(is_settled(cluster, via, HOMES) and versions == {
         node["name"]: node["version"]
-        for node in cluster.ctl(asked, "cluster", "upgrade-check", "--json")["nodes"]
-    } for asked in cluster.nodes)
+        for node in cluster.ctl(via, "cluster", "upgrade-check", "--json")["nodes"]
+    } for via in cluster.nodes)
 
 
 def install(scenario, node, folder):
-    """`apt install` of the packages in a folder, and the restarts that their scripts ask for."""
-    # Settings that are there stay. Triggers are for manuals, and take longer than all the rest.
+    """Installs the packages in a folder, and restarts the services that their scripts request."""
+    # Keep existing configuration files. Skip the triggers, which only index manuals and are slow.
     node.run(["sh", "-c", "dpkg --force-confold --no-triggers -i"
                           f" {folder}/clusterd_*.deb {folder}/clusterctl_*.deb"], timeout=60.0)
-    orders = node.run(["sh", "-ec", f"cat {ASKED}; rm {ASKED}"]).stdout.splitlines()
-    scenario.step(f"    {node.name}: systemctl {'; '.join(orders)}")
-    for order in orders:
-        verb, unit = order.split()[-2:]
+    commands = node.run(["sh", "-ec",
+                         f"cat {SYSTEMCTL_LOG}; rm {SYSTEMCTL_LOG}"]).stdout.splitlines()
+    scenario.step(f"    {node.name}: systemctl {'; '.join(commands)}")
+    for command in commands:
+        verb, unit = command.split()[-2:]
         if verb == "try-restart":
             restart(node, unit.removesuffix(".service").removeprefix("clusterd-"))
 
@@ -111,8 +113,8 @@ def restart(node, service):
     node.release_service(service)
 
 
-def offered(cluster, *line):
-    """What Tab offers on n2 after these words."""
+def completions(cluster, *line):
+    """Returns the shell completions on n2 for the word that follows `line`."""
     words = ["sh", "/usr/share/clusterctl/words", "clusterctl", *line, ""]
     return cluster.node("n2").run(words).stdout.split()
 
@@ -126,16 +128,16 @@ def make_packages(folder):
 
 
 def make_older(packages, folder):
-    """Makes the same packages once more, under a lower number."""
+    """Rebuilds the packages with a lower version number."""
     os.mkdir(folder)
-    present = version_of(packages)
-    older = re.sub("[0-9]", "0", present)  # as long: it is written into the program
+    current = version_of(packages)
+    older = re.sub("[0-9]", "0", current)  # the same length, because it is patched into the binary
     for package in ("clusterd", "clusterctl"):
         root = f"{folder}/{package}"
         call("dpkg-deb", "-R", *glob.glob(f"{packages}/{package}_*.deb"), root)
-        replace(f"{root}/DEBIAN/control", f"\nVersion: {present}", f"\nVersion: {older}")
+        replace(f"{root}/DEBIAN/control", f"\nVersion: {current}", f"\nVersion: {older}")
         if package == "clusterd":
-            replace(f"{root}/usr/sbin/clusterd", f"\0{present}\0", f"\0{older}\0")
+            replace(f"{root}/usr/sbin/clusterd", f"\0{current}\0", f"\0{older}\0")
         call("dpkg-deb", "-Znone", "-b", root, folder)
     return folder
 
@@ -148,7 +150,7 @@ def replace(path, old, new):
 
 
 def version_of(folder):
-    """What the daemon of these packages says of itself: their version without its revision."""
+    """Returns the version that the packaged daemon reports, which has no Debian revision."""
     package, = glob.glob(f"{folder}/clusterd_*.deb")
     return call("dpkg-deb", "-f", package, "Version").strip().rpartition("-")[0]
 

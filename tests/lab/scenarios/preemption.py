@@ -1,9 +1,10 @@
 #!/usr/bin/python3
-"""The backup node is full of dev/test VMs when a host with production VMs loses its power.
+# ctest: full
+"""A node with guaranteed VMs loses power while the backup node is full of preemptible VMs.
 
-The three VMs of n1 must run on n3 again, which has room for four: two of the three preemptible VMs
-there shut down to make it, no more, and the most important one runs on untouched. When n1 is back
-they start again, there. The witness sees that nothing ran twice.
+The three VMs of n1 must restart on n3, which has capacity for four. Exactly two of its three
+preemptible VMs are shut down, and the third keeps running. The two start on n1 when it returns. No
+VM may run twice.
 """
 
 import os
@@ -12,64 +13,66 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
+from clusterlab.notices import has  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.view import (  # noqa: E402
-    events, found_and_wait, last_event, status, vms, wait_agents, wait_online, wait_vms)
+    events, initialize_and_wait, last_event, status, vms, wait_agents, wait_online, wait_vms)
 from clusterlab.wait import wait_until  # noqa: E402
 
-PRODUCTION = {"vm1": "n1", "vm2": "n1", "vm3": "n1"}
-TESTS = {"vm4": "n3", "vm5": "n3", "vm6": "n3"}
-RECOVERED = {name: "n3" for name in PRODUCTION}
-PHASES = ("activated", "fenced", "planned", "first_active", "last_active", "agents")
+GUARANTEED = {"vm1": "n1", "vm2": "n1", "vm3": "n1"}
+PREEMPTIBLE = {"vm4": "n3", "vm5": "n3", "vm6": "n3"}
+RECOVERED = {name: "n3" for name in GUARANTEED}
+PHASES = ("view_installed", "fenced", "planned", "first_active", "last_active", "agents")
 
 
 def body(scenario):
     cluster = scenario.cluster
     with scenario.witness() as witness:
         scenario.step("three VMs on n1; n3, the backup node, is full of preemptible ones")
-        # The lab's VMs have equal sizes and priorities: the order of their ids decides.
-        found_and_wait(cluster, PRODUCTION | TESTS, workers=["n1", "n3"], backup="n3",
-                       preemptible=set(TESTS), room={"n1": 3, "n2": 0, "n3": 4})
-        expect(reserve(cluster)["ok"], f"the loss of any host can be borne: {reserve(cluster)}")
-        makes_room(scenario, cluster)
-        comes_back(scenario, cluster)
-    scenario.saw_no_vm_twice(witness)
+        # The lab's VMs have equal sizes and priorities, so their ids decide which are preempted.
+        initialize_and_wait(cluster, GUARANTEED | PREEMPTIBLE, workers=["n1", "n3"], backup="n3",
+                            preemptible=set(PREEMPTIBLE), vm_capacity={"n1": 3, "n2": 0, "n3": 4})
+        expect(reserve(cluster)["ok"], f"one host failure is tolerated: {reserve(cluster)}")
+        vms_are_preempted(scenario, cluster)
+        preempted_vms_restart(scenario, cluster)
+    scenario.require_no_duplicates(witness)
 
 
-def makes_room(scenario, cluster):
+def vms_are_preempted(scenario, cluster):
     scenario.step("power cut of n1")
-    foreseen = cluster.ctl("n2", "what-if", "--down", "n1", "--json")
-    leaving = {action["vm"] for action in foreseen["actions"] if action["action"] == "preempt"}
-    expect(foreseen["feasible"] and len(leaving) == 2 and leaving < set(TESTS),
-           f"what-if foresees two who leave: {foreseen['actions']}")
-    staying = (set(TESTS) - leaving).pop()
+    forecast = cluster.ctl("n2", "what-if", "--down", "n1", "--json")
+    preempted = {action["vm"] for action in forecast["actions"] if action["action"] == "preempt"}
+    expect(forecast["feasible"] and len(preempted) == 2 and preempted < set(PREEMPTIBLE),
+           f"what-if predicts two preemptions: {forecast['actions']}")
+    staying = (set(PREEMPTIBLE) - preempted).pop()
     before = process_of(cluster, staying)
-    seen = last_event(cluster, "n2")
+    since = last_event(cluster, "n2")
     cluster.node("n1").power_cut()
     scenario.measured("its VMs run on n3 after", wait_vms(cluster, "n2", RECOVERED))
-    scenario.measured("and their agents answer after", wait_agents(cluster, RECOVERED))
+    scenario.measured("their guest agents respond after", wait_agents(cluster, RECOVERED))
     wait_until(lambda: record(cluster)["phases_ms"]["agents"] is not None, 30.0,
-               "the record has the agents' phase")
-    stopped = {event["vm"] for event in events(cluster, "n2", seen)
+               "the failover record has the phase `agents`")
+    stopped = {event["vm"] for event in events(cluster, "n2", since)
                if event["kind"] == "vm_stopped"}
-    expect(stopped == leaving, f"exactly those left: {stopped}")
-    expect(process_of(cluster, staying) == before, f"{staying} runs on untouched")
-    shown = vms(cluster, "n2")
-    for name in leaving:
-        expect(shown[name]["state"] == "preempted" and "memory" in shown[name]["reason"],
-               f"{name} says why it waits: {shown[name]}")
-    ring = record(cluster)["phases_ms"]
-    scenario.step("    from the new ring: "
-                  + ", ".join(f"{phase} {ring[phase]} ms" for phase in PHASES))
+    expect(stopped == preempted, f"exactly the predicted VMs were stopped: {stopped}")
+    expect(process_of(cluster, staying) == before, f"{staying} keeps its process")
+    reported = vms(cluster, "n2")
+    for name in preempted:
+        expect(reported[name]["state"] == "preempted" and has(reported[name]["reason"],
+                                                              "excluded_memory"),
+               f"{name} waits for memory: {reported[name]}")
+    phases = record(cluster)["phases_ms"]
+    scenario.step("    time since the ring changed: "
+                  + ", ".join(f"{phase} {phases[phase]} ms" for phase in PHASES))
 
 
-def comes_back(scenario, cluster):
-    scenario.step("n1 gets its power back, and the others start there")
+def preempted_vms_restart(scenario, cluster):
+    scenario.step("n1 is powered on, and the preempted VMs start there")
     cluster.node("n1").boot()
     wait_online(cluster)
-    left = {name: "n1" for name, vm in vms(cluster, "n2").items() if vm["node"] != "n3"}
-    expect(len(left) == 2, f"two were away: {left}")
-    scenario.measured("they run after", wait_vms(cluster, "n2", left))
+    waiting = {name: "n1" for name, vm in vms(cluster, "n2").items() if vm["node"] != "n3"}
+    expect(len(waiting) == 2, f"two VMs were preempted: {waiting}")
+    scenario.measured("they run after", wait_vms(cluster, "n2", waiting))
     wait_vms(cluster, "n2", RECOVERED)
 
 

@@ -1,9 +1,9 @@
 #!/usr/bin/python3
-"""clusterd is restarted under running VMs, on one host after the other, then on all at once; then
-Corosync is, on one host, as docs/operations.md says ("Restart Corosync"), and crashes there.
+"""Restarting clusterd and Corosync does not affect running VMs.
 
-Every guest keeps its QEMU process, nobody is fenced, and 5 s after each restart the status is right
-on every host.
+clusterd is restarted on one node at a time, and then on all nodes at once. Corosync is restarted on
+one node with the documented procedure, and then crashes there. Every guest keeps its QEMU process,
+no node is fenced, and every node reports the correct status within 5 s of each restart.
 """
 
 import os
@@ -16,7 +16,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.view import (  # noqa: E402
-    found_and_wait, harm, is_right, last_event, node_state, status, wait_agents)
+    disruptions, initialize_and_wait, is_settled, last_event, node_state, status, wait_agents)
 from clusterlab.wait import wait_until  # noqa: E402
 
 HOMES = {"vm1": "n1", "vm2": "n2", "vm3": "n3"}
@@ -27,77 +27,78 @@ DEADLINE = 60.0
 def body(scenario):
     cluster = scenario.cluster
     with scenario.witness() as witness:
-        found_and_wait(cluster, HOMES, workers=["n1", "n2", "n3"], backup="n4", vms_per_node=1)
-        before, seen = cluster.qemu_pids(), last_event(cluster, "n1")
+        initialize_and_wait(cluster, HOMES, workers=["n1", "n2", "n3"], backup="n4", vms_per_node=1)
+        before, since = cluster.qemu_pids(), last_event(cluster, "n1")
         for name in cluster.nodes:
             scenario.step(f"clusterd of {name} is restarted")
             stop(scenario, cluster, "clusterd", name)
             start(scenario, cluster, name)
-            nobody_was_harmed(cluster, before, seen)
-        scenario.step("clusterd is restarted on all hosts at once")
+            expect_no_disruption(cluster, before, since)
+        scenario.step("clusterd is restarted on all nodes at once")
         stop(scenario, cluster, "clusterd", *cluster.nodes)
         start(scenario, cluster, *cluster.nodes)
-        nobody_was_harmed(cluster, before, seen)
-        corosync(scenario, cluster)
-        nobody_was_harmed(cluster, before, seen)
+        expect_no_disruption(cluster, before, since)
+        corosync_restarts(scenario, cluster)
+        expect_no_disruption(cluster, before, since)
         corosync_crashes(scenario, cluster)
-        nobody_was_harmed(cluster, before, seen)
+        expect_no_disruption(cluster, before, since)
         wait_agents(cluster, HOMES)
-    scenario.saw_no_vm_twice(witness)
+    scenario.require_no_duplicates(witness)
 
 
-def corosync(scenario, cluster):
+def corosync_restarts(scenario, cluster):
     scenario.step("Corosync of n2 is restarted: its clusterd is stopped first, and started last")
     stop(scenario, cluster, "clusterd", "n2")
     stop(scenario, cluster, "corosync", "n2")
     wait_until(lambda: "n2" not in status(cluster, "n1")["cluster"]["members"]
-               and cluster.membership("n1")[0] == {"n1", "n3", "n4"}, DEADLINE, "n2 is gone", 0.25)
-    scenario.step(f"    n1 says of n2: {node_state(cluster, 'n1', 'n2')}")
+               and cluster.membership("n1")[0] == {"n1", "n3", "n4"}, DEADLINE,
+               "n2 has left the ring", 0.25)
+    scenario.step(f"    n1 reports n2 as {node_state(cluster, 'n1', 'n2')}")
     cluster.node("n2").release_service("corosync")
     cluster.wait_ready(["n2"])
-    scenario.measured("all see each other again after", cluster.wait_formed())
+    scenario.measured("the ring is complete after", cluster.wait_formed())
     start(scenario, cluster, "n2")
 
 
 def corosync_crashes(scenario, cluster):
-    """It is back before the others have given its host up: see etc/systemd/corosync.service.d."""
+    """Corosync returns before its node counts as lost; see etc/systemd/corosync.service.d."""
     scenario.step("Corosync of n2 crashes, and is started again after a second")
     node = cluster.node("n2")
     node.hold_service("corosync", signal.SIGKILL)
     time.sleep(1.0)
     node.release_service("corosync")
-    took = wait_until(lambda: all(is_right(cluster, name, HOMES) for name in cluster.nodes),
-                      DEADLINE, "every host tells the truth")
-    scenario.measured("status is right on every host after", took)
+    took = wait_until(lambda: all(is_settled(cluster, name, HOMES) for name in cluster.nodes),
+                      DEADLINE, "every node reports the correct status")
+    scenario.measured("the status is correct on every node after", took)
 
 
 def stop(scenario, cluster, service, *names):
-    """As `systemctl stop` does: SIGTERM, and nothing starts it again."""
+    """Stops a service like `systemctl stop`: with SIGTERM, and without a restart."""
     for name in names:
         cluster.node(name).hold_service(service, signal.SIGTERM)
     took = wait_until(lambda: all(cluster.node(name).services()[service]["state"] == "held"
                                   for name in names), DEADLINE, f"{service} has ended")
     scenario.measured(f"{service} has ended after", took)
     for name in names:
-        how = cluster.node(name).services()[service]["last_exit"]
-        expect(how == "exit code 0", f"{service} of {name} has ended in order: {how}")
+        result = cluster.node(name).services()[service]["last_exit"]
+        expect(result == "exit code 0", f"{service} on {name} exited cleanly: {result}")
 
 
 def start(scenario, cluster, *names):
-    """Starts clusterd again, and waits until every host tells the truth."""
+    """Starts clusterd, and waits until every node reports the correct status."""
     for name in names:
         cluster.node(name).release_service("clusterd")
-    took = wait_until(lambda: all(is_right(cluster, name, HOMES) for name in cluster.nodes),
-                      DEADLINE, "every host tells the truth")
-    scenario.measured("status is right on every host after", took, LIMIT)
+    took = wait_until(lambda: all(is_settled(cluster, name, HOMES) for name in cluster.nodes),
+                      DEADLINE, "every node reports the correct status")
+    scenario.measured("the status is correct on every node after", took, LIMIT)
 
 
-def nobody_was_harmed(cluster, before, seen):
-    expect(cluster.qemu_pids() == before, "every guest has its process")
-    told = harm(cluster, "n1", seen)
-    expect(not told, f"nobody was lost, fenced, started or stopped: {told}")
+def expect_no_disruption(cluster, before, since):
+    expect(cluster.qemu_pids() == before, "every guest keeps its process")
+    found = disruptions(cluster, "n1", since)
+    expect(not found, f"nothing was lost, fenced, started or stopped: {found}")
 
 
 if __name__ == "__main__":
-    # Corosync's default. With the lab's second one that has crashed is back too late, at times.
+    # Corosync's default token. With the lab's 1 s, a crashed Corosync sometimes returns too late.
     run(body, token_ms=3000)

@@ -1,4 +1,5 @@
 #!/usr/bin/python3
+# ctest: full
 """An emulated TPM and the UEFI variables survive every stop of a VM.
 
 Six running VMs without persistent_state='yes' are adopted with the commands that
@@ -62,7 +63,7 @@ def state_directory(node, name):
 def expect_same_tpm(node, name):
     secret = uuid_of(name).encode()
     expect(tpm.read(state_directory(node, name), len(secret)) == secret,
-           f"the TPM of {name} on {node.name} has lost its NV index")
+           f"the TPM of {name} on {node.name} still has its NV index")
 
 
 def has_persistent_state(node, name):
@@ -97,19 +98,19 @@ def body(scenario):
     cluster = scenario.cluster
     node = cluster.node("n1")
     folder = os.path.join(cluster.topology.directory, "adopted")
-    cluster.found(workers=[], room={"n1": 8, "n2": 8}, migration="{ transport: tcp }")
+    cluster.initialize(workers=[], vm_capacity={"n1": 8, "n2": 8}, migration="{ transport: tcp }")
     wait_online(cluster)
     for name in NAMES:
         adopt(cluster, node, name, folder)
     wait_vms(cluster, "n1", dict.fromkeys(NAMES, "n1"))
     expect(not any(has_persistent_state(node, name) for name in NAMES),
-           "the test needs volatile TPMs")
+           "no TPM is persistent yet")
     nvram = os.open(node.disk(NVRAM), os.O_RDONLY)
 
     scenario.step("a live migration adds persistent_state")
     cluster.ctl("n1", "vm", "migrate", "migrated", "--to", "n2")
     wait_vms(cluster, "n1", {"migrated": "n2"})
-    expect(has_persistent_state(cluster.node("n2"), "migrated"), "the TPM is volatile on n2")
+    expect(has_persistent_state(cluster.node("n2"), "migrated"), "the TPM is persistent on n2")
     for name in ("uefi", "migrated"):
         cluster.ctl("n1", "vm", "stop", name)
     wait_until(lambda: "uefi" not in running(node) and not running(cluster.node("n2")), DEADLINE,
@@ -133,7 +134,7 @@ def body(scenario):
     wait_until(no_domain_is_left, DEADLINE, "libvirt has removed every domain")
     for parent, _, files in os.walk(node.disk("/var/lib/libvirt/swtpm")):
         expect(not files or stat.S_IMODE(os.stat(parent).st_mode) & 0o007 == 0,
-               f"every user can read {parent}")
+               f"other users cannot read {parent}")
     for entry in os.scandir(node.disk("/var/lib/libvirt/swtpm")):
         expect(entry.stat().st_uid == 0 and entry.stat().st_mode & 0o022 == 0,
                f"the hook assumes that only root can write to {entry.path}")
@@ -147,19 +148,19 @@ def body(scenario):
     wait_vms(cluster, "n1", dict.fromkeys(NAMES[:-1], "n1"))
     for name in NAMES[:-1]:
         expect_same_tpm(node, name)
-        expect(has_persistent_state(node, name), f"clusterd started {name} with a volatile TPM")
+        expect(has_persistent_state(node, name), f"clusterd started {name} with a persistent TPM")
 
-    scenario.step("a second stop, and a manual start that the hook refuses")
+    scenario.step("a second stop, and a manual start that the hook rejects")
     cluster.ctl("n1", "vm", "stop", "uefi")
     wait_until(lambda: "uefi" not in running(node), DEADLINE, "uefi has stopped")
     expect_same_tpm(node, "uefi")
     manual = node.run(["virsh", "create", os.path.join(folder, "uefi-original.xml")], check=False)
-    expect(manual.returncode != 0, "the hook allowed a manual start")
+    expect(manual.returncode != 0, "the hook rejects a manual start")
     cluster.ctl("n1", "vm", "start", "uefi")
     wait_vms(cluster, "n1", {"uefi": "n1"})
     expect_same_tpm(node, "uefi")
     expect(os.path.samestat(os.fstat(nvram), os.stat(node.disk(NVRAM))),
-           "the UEFI variables were replaced")
+           "the file of the UEFI variables was kept")
     os.close(nvram)
 
 

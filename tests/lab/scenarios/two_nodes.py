@@ -1,9 +1,10 @@
 #!/usr/bin/python3
-"""Two nodes and no arbiter: when they lose each other both may fence, and only one does.
+# ctest: full
+"""Two nodes without a quorum device both try to fence when they lose contact, and only one wins.
 
-The winner is quorate by itself, and runs all VMs; the loser comes back, with nothing to run. Then
-the winner loses its power. The other one would let it go first if it were alive, but sees that it
-is off.
+The winner has quorum alone and runs all VMs. The loser rejoins without VMs. Then the winner loses
+power. The other node would give a live winner precedence in the fence race, but finds it powered
+off and recovers the VMs.
 """
 
 import os
@@ -14,7 +15,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.view import (  # noqa: E402
-    found_and_wait, wait_agents, wait_online, wait_reserve, wait_vms)
+    initialize_and_wait, wait_agents, wait_online, wait_reserve, wait_vms)
 from clusterlab.wait import holds_for, wait_until  # noqa: E402
 
 HOMES = {"vm1": "n1", "vm2": "n1", "vm3": "n2", "vm4": "n2"}
@@ -24,22 +25,22 @@ DEADLINE = 60.0
 def body(scenario):
     cluster = scenario.cluster
     with scenario.witness() as witness:
-        found_and_wait(cluster, HOMES, workers=["n1", "n2"], vms_per_node=2)
+        initialize_and_wait(cluster, HOMES, workers=["n1", "n2"], vms_per_node=2)
         wait_reserve(cluster, "n1", 1, "capacity")  # with two_node, one vote is a quorum
-        scenario.step("the network between them is cut: each takes the other one for lost")
+        scenario.step("the nodes lose contact, and each considers the other lost")
         cluster.partition(["n1"], ["n2"])
-        wait_until(lambda: len(powered(cluster)) == 1, DEADLINE, "one of them is off")
+        wait_until(lambda: len(powered(cluster)) == 1, DEADLINE, "one node is powered off")
         [winner] = powered(cluster)
-        everything_runs_on(scenario, cluster, winner)
-        holds_for(lambda: powered(cluster) == [winner], 8.0, "the winner lives", 0.5)
+        expect_all_vms_on(scenario, cluster, winner)
+        holds_for(lambda: powered(cluster) == [winner], 8.0, "the winner keeps running", 0.5)
         wait_reserve(cluster, winner, 0, "capacity")
         cluster.heal()
         loser = "n2" if winner == "n1" else "n1"
         cluster.node(loser).boot()
         wait_online(cluster)
-        scenario.step(f"{winner}, where everything runs, loses its power")
+        scenario.step(f"{winner}, which runs all VMs, loses power")
         cluster.node(winner).power_cut()
-        everything_runs_on(scenario, cluster, loser)
+        expect_all_vms_on(scenario, cluster, loser)
     witness.require_ok()
 
 
@@ -47,11 +48,11 @@ def powered(cluster):
     return [name for name in cluster.nodes if cluster.node(name).powered]
 
 
-def everything_runs_on(scenario, cluster, name):
+def expect_all_vms_on(scenario, cluster, name):
     there = {vm: name for vm in HOMES}
     scenario.measured(f"all VMs run on {name} after", wait_vms(cluster, name, there, DEADLINE))
     wait_agents(cluster, there)
-    expect(len(cluster.qemu_pids()) == len(HOMES), "and nowhere else")
+    expect(len(cluster.qemu_pids()) == len(HOMES), "no other VM runs")
 
 
 if __name__ == "__main__":

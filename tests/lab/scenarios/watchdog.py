@@ -1,10 +1,10 @@
 #!/usr/bin/python3
-"""Hosts without fence devices, which reset themselves when they lose the others (protocol R20).
+"""Nodes without fence devices reset themselves when they are isolated (protocol rule R20).
 
-A flap of half a lease, a killed daemon, a killed keeper and a daemon that hardly gets a processor
-cost nobody anything. A host whose daemon hangs, and one that is cut off, are reset by their
-watchdogs; the others start their VMs when that is certain, and not before. CLUSTERD_CUTS=30 repeats
-the last part that often, for its margins.
+A network outage of half a lease, a killed daemon, a killed watchdog service and a CPU-starved
+daemon must not reset any node. A node with a hung daemon and an isolated node are reset by their
+watchdogs, and their VMs restart only after the reset is certain. Set CLUSTERD_CUTS=30 to repeat the
+isolation 30 times and measure the safety margin.
 """
 
 import os
@@ -15,129 +15,132 @@ import time
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
+from clusterlab.notices import event_kinds, find, has, select  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.view import (  # noqa: E402
-    doctor, events, found_and_wait, kinds, last_event, vms, wait_armed, wait_online)
+    doctor, events, initialize_and_wait, kinds, last_event, vms, wait_armed, wait_online)
 from clusterlab.wait import holds_for, wait_until  # noqa: E402
 from clusterlab.watchdog import Watchdog  # noqa: E402
 
 HOMES = {"vm1": "n1", "vm2": "n2", "vm3": "n3"}
 LEASE, TIMEOUT = 5.0, 3.0
-WAIT = 18.1  # (lease + 4 timeouts) x 1.002 + margin, as the cluster must say, too
-LATEST = LEASE + 2 * TIMEOUT
-STARVED, RUNS, ROUNDS = 1.2, 0.3, 15  # after 2 s the others would go on without it
+WAIT = 18.1  # (lease + 4 timeouts) x 1.002 + margin
+LATEST_RESET = LEASE + 2 * TIMEOUT
+STARVED, RUNS, ROUNDS = 1.2, 0.3, 15  # the other nodes would demote the daemon after 2 s
 DEADLINE = 60.0
 
 
 def body(scenario):
     cluster = scenario.cluster
-    dogs = {name: Watchdog(node) for name, node in cluster.nodes.items()}
-    for dog in dogs.values():
-        dog.start(TIMEOUT)
+    watchdogs = {name: Watchdog(node) for name, node in cluster.nodes.items()}
+    for watchdog in watchdogs.values():
+        watchdog.start(TIMEOUT)
     with scenario.witness() as witness:
-        found_and_wait(cluster, HOMES, workers=["n1", "n2", "n3"], backup="n4", vms_per_node=1,
-                       watchdog=f"{{ lease: {LEASE:g}s, timeout: {TIMEOUT:g}s }}")
-        dogs_told = wait_armed(cluster, "n1")
-        expect({dog["wait_ms"] for dog in dogs_told} == {int(WAIT * 1000)}, "all wait as computed")
-        told = [text for _, _, text in doctor(cluster, "n1")[1] if "loses the others" in text]
-        expect(len(told) == 1 and f"reset after at most {LATEST:.1f} s" in told[0], f"{told}")
-        scenario.step(f"    {told[0]}")
-        small_troubles_reset_nobody(scenario, cluster, dogs)
-        starved_daemon_resets_nobody(scenario, cluster, dogs)
-        hung_daemon(scenario, cluster, dogs["n3"], witness)
+        initialize_and_wait(cluster, HOMES, workers=["n1", "n2", "n3"], backup="n4", vms_per_node=1,
+                            watchdog=f"{{ lease: {LEASE:g}s, timeout: {TIMEOUT:g}s }}")
+        armed = wait_armed(cluster, "n1")
+        expect({watchdog["wait_ms"] for watchdog in armed} == {round(WAIT * 1000)},
+               f"every node reports a wait of {WAIT:g} s")
+        checks = doctor(cluster, "n1")[1]
+        resets = find(checks, "isolation_resets_node", within=round(LATEST_RESET * 1000))
+        expect(len(resets) == 1, f"doctor reports the time until a reset: {checks}")
+        brief_faults_cause_no_reset(scenario, cluster, watchdogs)
+        starved_daemon_causes_no_reset(scenario, cluster, watchdogs)
+        hung_daemon(scenario, cluster, watchdogs["n3"], witness)
         cuts = int(os.environ.get("CLUSTERD_CUTS", "1"))
-        margins = [cut_off(scenario, cluster, dogs, witness) for _ in range(cuts)]
-        scenario.step(f"{cuts} hosts cut off: between death and restart {min(margins):.2f} s"
-                      f" at least, {max(margins):.2f} s at most")
-    scenario.saw_no_vm_twice(witness)
+        margins = [isolate(scenario, cluster, watchdogs, witness) for _ in range(cuts)]
+        scenario.step(f"{cuts} isolations: {min(margins):.2f} to {max(margins):.2f} s between the"
+                      " end of the VM and its restart")
+    scenario.require_no_duplicates(witness)
 
 
-def small_troubles_reset_nobody(scenario, cluster, dogs):
+def brief_faults_cause_no_reset(scenario, cluster, watchdogs):
     before = cluster.qemu_pids()
-    scenario.step(f"n1 is cut off for {LEASE / 2:g} s; n2 loses its daemon, n3 its keeper")
+    scenario.step(f"n1 is isolated for {LEASE / 2:g} s; n2's daemon and n3's watchdog service die")
     cluster.partition(["n1"], ["n2", "n3", "n4"])
     expect(cluster.node("n2").kill_service("clusterd"), "a daemon was killed")
-    expect(cluster.node("n3").kill_service("watchdog"), "a keeper was killed")
+    expect(cluster.node("n3").kill_service("watchdog"), "the watchdog service was killed")
     holds_for(lambda: True, LEASE / 2)
     cluster.heal()
-    holds_for(lambda: all(node.powered for node in cluster.nodes.values()), LATEST + 1,
-              "all hosts live", 0.2)
+    holds_for(lambda: all(node.powered for node in cluster.nodes.values()), LATEST_RESET + 1,
+              "all nodes stay up", 0.2)
     wait_online(cluster)
     wait_armed(cluster, "n1")
-    expect(cluster.qemu_pids() == before, "every VM runs on")
-    expect(not any(dog.resets() for dog in dogs.values()), "no watchdog has fired")
+    expect(cluster.qemu_pids() == before, "every VM keeps running")
+    expect(not any(watchdog.resets() for watchdog in watchdogs.values()), "no watchdog has fired")
 
 
-def starved_daemon_resets_nobody(scenario, cluster, dogs):
-    scenario.step(f"n2's daemon stands still for {STARVED:g} s of every {STARVED + RUNS:g} s")
-    before, seen = cluster.qemu_pids(), last_event(cluster, "n1")
+def starved_daemon_causes_no_reset(scenario, cluster, watchdogs):
+    scenario.step(f"n2's daemon is stopped for {STARVED:g} s of every {STARVED + RUNS:g} s")
+    before, since = cluster.qemu_pids(), last_event(cluster, "n1")
     node, begin = cluster.node("n2"), time.monotonic()
     starts = node.services()["clusterd"]["starts"]
     for _ in range(ROUNDS):
-        for number, lasts in ((signal.SIGSTOP, STARVED), (signal.SIGCONT, RUNS)):
-            expect(node.kill_service("clusterd", number), "its daemon is there")
-            holds_for(lambda: node.powered, lasts, "n2 lives")
-    scenario.step(f"    n2 has lived with it for {time.monotonic() - begin:.1f} s")
+        for number, duration in ((signal.SIGSTOP, STARVED), (signal.SIGCONT, RUNS)):
+            expect(node.kill_service("clusterd", number), "the daemon is running")
+            holds_for(lambda: node.powered, duration, "n2 stays up")
+    scenario.step(f"    n2 stayed up for {time.monotonic() - begin:.1f} s")
     wait_online(cluster)
-    expect(node.services()["clusterd"]["starts"] == starts, "it is the same daemon")
-    expect(cluster.qemu_pids() == before, "every VM runs on")
-    expect(not any(dog.resets() for dog in dogs.values()), "no watchdog has fired")
-    told = set(kinds(cluster, "n1", seen))
-    expect(not told & {"node_lost", "node_dead", "fence_started"}, f"nobody was lost: {told}")
+    expect(node.services()["clusterd"]["starts"] == starts, "the daemon was not restarted")
+    expect(cluster.qemu_pids() == before, "every VM keeps running")
+    expect(not any(watchdog.resets() for watchdog in watchdogs.values()), "no watchdog has fired")
+    recorded = set(kinds(cluster, "n1", since))
+    expect(not recorded & event_kinds("node_lost", "node_dead", "fence_started"),
+           f"no node was lost: {recorded}")
 
 
-def hung_daemon(scenario, cluster, dog, witness):
-    scenario.step("n3's daemon hangs (SIGSTOP), and no other one is started; its host lives")
-    seen = last_event(cluster, "n1")
+def hung_daemon(scenario, cluster, watchdog, witness):
+    scenario.step("n3's daemon hangs (SIGSTOP) and is not replaced")
+    since = last_event(cluster, "n1")
     cluster.node("n3").hold_service("clusterd", signal.SIGSTOP)
-    fired = wait_until(dog.resets, LATEST + 2, "the watchdog of n3 fires")
-    scenario.measured("reset after", fired, LATEST)
-    home = started_elsewhere(scenario, cluster, witness, "vm3", "n3", "n1")["home"]
+    fired = wait_until(watchdog.resets, LATEST_RESET + 2, "the watchdog of n3 fires")
+    scenario.measured("reset after", fired, LATEST_RESET)
+    home = wait_recovered(scenario, cluster, witness, "vm3", "n3", "n1")["home"]
     expect(home == "n4", f"vm3 runs on the backup node: {home}")
     cluster.node("n3").release_service("clusterd")
-    come_back(cluster, "n3", seen, "n1")
+    rejoin(cluster, "n3", since, "n1")
 
 
-def cut_off(scenario, cluster, dogs, witness):
-    """Cuts off the host of vm1; how long it was dead when vm1 was started elsewhere."""
-    asked = next(name for name in cluster.nodes if name != vms(cluster, "n2")["vm1"]["node"])
-    victim = vms(cluster, asked)["vm1"]["node"]
-    scenario.step(f"{victim} is cut off")
-    seen, resets = last_event(cluster, asked), len(dogs[victim].resets())
+def isolate(scenario, cluster, watchdogs, witness):
+    """Isolates the node of vm1. Returns the seconds between the end of vm1 and its restart."""
+    via = next(name for name in cluster.nodes if name != vms(cluster, "n2")["vm1"]["node"])
+    victim = vms(cluster, via)["vm1"]["node"]
+    scenario.step(f"{victim} is isolated")
+    since, resets = last_event(cluster, via), len(watchdogs[victim].resets())
     cluster.partition([victim], [name for name in cluster.nodes if name != victim])
-    fired = wait_until(lambda: len(dogs[victim].resets()) > resets, LATEST + 2,
+    fired = wait_until(lambda: len(watchdogs[victim].resets()) > resets, LATEST_RESET + 2,
                        f"the watchdog of {victim} fires")
-    scenario.measured("reset after", fired, LATEST)
-    margin = started_elsewhere(scenario, cluster, witness, "vm1", victim, asked)["margin"]
+    scenario.measured("reset after", fired, LATEST_RESET)
+    margin = wait_recovered(scenario, cluster, witness, "vm1", victim, via)["margin"]
     cluster.heal()
-    come_back(cluster, victim, seen, asked)
+    rejoin(cluster, victim, since, via)
     return margin
 
 
-def started_elsewhere(scenario, cluster, witness, vm, victim, asked):
-    """Waits until the VM of a dead host runs elsewhere: where, and how long after its death."""
-    uuid = vms(cluster, asked)[vm]["uuid"]
-    wait_until(lambda: vms(cluster, asked)[vm]["state"] == "running"
-               and vms(cluster, asked)[vm]["node"] != victim, DEADLINE, f"{vm} runs elsewhere", 0.1)
-    home = vms(cluster, asked)[vm]["node"]
+def wait_recovered(scenario, cluster, witness, vm, victim, via):
+    """Waits until the VM runs on another node. Returns that node and the safety margin."""
+    uuid = vms(cluster, via)[vm]["uuid"]
+    wait_until(lambda: vms(cluster, via)[vm]["state"] == "running"
+               and vms(cluster, via)[vm]["node"] != victim, DEADLINE, f"{vm} runs elsewhere", 0.1)
+    home = vms(cluster, via)[vm]["node"]
     died = witness.events("vanished", uuid=uuid, node=victim)[-1]["t"]
     began = witness.events("appeared", uuid=uuid, node=home)[-1]["t"]
-    [proof] = [event["text"] for event in events(cluster, asked)
-               if event["kind"] == "node_dead" and event["node"] == victim][-1:]
-    expect(f"no sign of life for {WAIT:g} s" in proof, proof)
-    scenario.step(f"    {proof}")
-    scenario.step(f"    {vm} runs on {home}, started {began - died:.2f} s after it had died")
-    expect(began > died + 1.0, "the margin is left")
+    death = select(events(cluster, via), "node_dead", node=victim)[-1]
+    expect(has(death, "death_by_watchdog", wait=round(WAIT * 1000)),
+           f"the expired watchdog timeout confirmed the death: {death}")
+    scenario.step(f"    {death['message']}")
+    scenario.step(f"    {vm} started on {home} {began - died:.2f} s after it had died")
+    expect(began > died + 1.0, "the safety margin is more than 1 s")
     return {"home": home, "margin": began - died}
 
 
-def come_back(cluster, name, seen, asked):
+def rejoin(cluster, name, since, via):
     cluster.node(name).boot()
     wait_online(cluster)
-    wait_armed(cluster, asked)
-    told = [event["text"] for event in events(cluster, asked, seen) if event["kind"] == "watchdog"]
-    expect(any(f"{name} was reset by its watchdog" in text for text in told),
-           f"its next boot tells why it was reset: {told}")
+    wait_armed(cluster, via)
+    recorded = select(events(cluster, via, since), "watchdog")
+    expect(has(recorded, "watchdog_reset_node", node=name),
+           f"the history records the reset: {recorded}")
 
 
 if __name__ == "__main__":

@@ -1,7 +1,9 @@
 #!/usr/bin/python3
-"""Three of four hosts are off, and one VM must run all the same: an operator starts it by hand on
-the last host, as docs/operations.md says ("One VM must run without a quorum"), and stops it again
-before the others return. Then the cluster starts it, and guards it as before.
+# ctest: full
+"""An operator starts a VM manually on the last of four nodes, which has no quorum.
+
+The test follows the documented emergency procedure, and stops the VM again before the other nodes
+return. The cluster then starts the VM, and the libvirt hook protects it as before.
 """
 
 import os
@@ -13,7 +15,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.view import (  # noqa: E402
-    found_and_wait, node_state, status, vms, wait_online, wait_reserve, wait_vms)
+    initialize_and_wait, node_state, status, vms, wait_online, wait_reserve, wait_vms)
 from clusterlab.wait import wait_until  # noqa: E402
 
 HOMES = {"vm1": "n1"}
@@ -23,7 +25,7 @@ DEADLINE = 90.0
 def body(scenario):
     cluster = scenario.cluster
     with scenario.witness() as witness:
-        found_and_wait(cluster, HOMES, workers=["n1"], backup="n4", vms_per_node=1)
+        initialize_and_wait(cluster, HOMES, workers=["n1"], backup="n4", vms_per_node=1)
         uuid = vms(cluster, "n1")["vm1"]["uuid"]
         for name in ("n1", "n2", "n3"):
             cluster.node(name).power_cut()
@@ -32,19 +34,21 @@ def body(scenario):
                    "n4 has no quorum")
         wait_until(lambda: node_state(cluster, "n4", "n1") == "unknown", DEADLINE,
                    "n4 does not report the powered-off n1 as online")
-        expect(vms(cluster, "n4")["vm1"]["state"] == "unknown", "nor its VM as running")
+        expect(vms(cluster, "n4")["vm1"]["state"] == "unknown", "n4 does not report vm1 as running")
         wait_reserve(cluster, "n4", 0, "quorum")
         last = cluster.node("n4")
         folder = os.path.join(cluster.topology.directory, "export")
         cluster.ctl("n4", "config", "export", "--to", folder)
         create = ["virsh", "create", os.path.join(folder, "domains", "vm1.xml")]
-        refused = last.run(create, check=False)
-        expect(refused.returncode != 0 and uuid in refused.stderr, "libvirt's hook refuses it")
-        guard = last.disk(f"/var/lib/clusterd/protected/{uuid}")
-        os.unlink(guard)
+        result = last.run(create, check=False)
+        expect(result.returncode != 0 and uuid in result.stderr,
+               "the libvirt hook rejects a manual start")
+        protection_file = last.disk(f"/var/lib/clusterd/protected/{uuid}")
+        os.unlink(protection_file)
         last.run(create)
-        wait_until(lambda: cluster.agent_ping("n4", "vm1"), DEADLINE, "vm1 answers on n4")
-        scenario.step("vm1 runs on n4 by an operator's hand, who stops it before the others return")
+        wait_until(lambda: cluster.agent_ping("n4", "vm1"), DEADLINE,
+                   "vm1's guest agent responds on n4")
+        scenario.step("the manually started vm1 is stopped before the other nodes return")
         last.run(["virsh", "destroy", "vm1"])
         last.hold_service("clusterd", signal.SIGTERM)
         wait_until(lambda: last.services()["clusterd"]["state"] == "held", DEADLINE,
@@ -53,9 +57,10 @@ def body(scenario):
         for name in ("n1", "n2", "n3"):
             cluster.node(name).boot()
         wait_online(cluster)
-        scenario.measured("vm1 runs where it belongs after", wait_vms(cluster, "n4", HOMES))
-        wait_until(lambda: os.path.exists(guard), DEADLINE, "n4 guards it again")
-    scenario.saw_no_vm_twice(witness)
+        scenario.measured("vm1 runs on its preferred node after", wait_vms(cluster, "n4", HOMES))
+        wait_until(lambda: os.path.exists(protection_file), DEADLINE,
+                   "the hook on n4 protects vm1 again")
+    scenario.require_no_duplicates(witness)
 
 
 if __name__ == "__main__":

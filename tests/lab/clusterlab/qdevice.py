@@ -1,25 +1,25 @@
-"""The arbiter: a corosync-qnetd on the switch, reachable by every node on link c.
+"""The quorum device: a corosync-qnetd on the switch, which every node reaches on link c.
 
-It adds one vote, so that two of four nodes stay quorate when the others die one after the other,
-and it decides which half goes on after a split (algorithm ffsplit, lowest node id wins a tie). With
-`last_host` it adds one vote less than there are nodes, and one of them is enough (algorithm lms).
+By default it adds one vote (algorithm ffsplit). Two of four nodes then stay quorate if the others
+fail one at a time, and the half with the lowest node id wins an even split. With `last_host`, it
+has one vote fewer than there are nodes (algorithm lms), so a single node stays quorate.
 """
 
 import os
 
 from . import network
 from .system import load_process, save_process, spawn_detached
-from .topology import ARBITER_ADDRESS
+from .topology import QNETD_ADDRESS
 
 PORT = 5403
 
 
-class Arbiter:
-    """The qnetd of a lab that was built with an arbiter."""
+class QuorumDevice:
+    """Starts and stops corosync-qnetd."""
 
     def __init__(self, topology):
         self._topology = topology
-        self._directory = os.path.join(topology.directory, "arbiter")
+        self._directory = os.path.join(topology.directory, "qnetd")
 
     @property
     def running(self):
@@ -29,9 +29,9 @@ class Arbiter:
         if self.running:
             return
         os.makedirs(self._directory, exist_ok=True)
-        # A /run of its own: qnetd's lock file and socket have fixed paths.
+        # qnetd needs a private /run, because its lock file and socket have fixed paths.
         script = ("mount -t tmpfs tmpfs /run && mkdir /run/corosync-qnetd && exec corosync-qnetd"
-                  f" -f -s off -l {ARBITER_ADDRESS} -p {PORT}")
+                  f" -f -s off -l {QNETD_ADDRESS} -p {PORT}")
         process = spawn_detached(
             [*network.enter(self._topology.switch_namespace), "unshare", "--mount", "sh", "-c",
              script],

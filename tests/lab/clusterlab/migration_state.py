@@ -1,9 +1,7 @@
-"""Which process of a migrating VM runs? Answered by the nodes' libvirts, for the witness.
+"""Queries libvirt, for the witness, to find which QEMU process of a migrating VM is running.
 
-During a live migration two QEMU processes carry one UUID by design: the source runs, the target
-waits paused; then the other way round. Processes cannot tell this from outside, so for this case
-alone the witness asks. The answer comes from a thread, because the witness must not be blind while
-a libvirt hangs.
+During a live migration, two processes have the same UUID and at least one of them is paused. /proc
+does not show which one. The queries run on threads, so that a hung libvirt cannot delay the scans.
 """
 
 import concurrent.futures
@@ -13,8 +11,8 @@ from .system import LabError, run
 TIMEOUT = 1.0
 
 
-class MigrationJudge:
-    """Asks one question per UUID at a time."""
+class MigrationStateQuery:
+    """Runs at most one query for each UUID at a time."""
 
     def __init__(self, cluster):
         self._cluster = cluster
@@ -22,32 +20,29 @@ class MigrationJudge:
         self._pending = {}  # uuid -> (identities, future)
 
     def states(self, uuid, processes):
-        """identity -> "running", "paused", "off" or "unknown"; None until the answer is there.
-
-        The answers are valid together: "running" twice is only returned if the first one said so
-        again after the second one had.
-        """
+        """Returns {identity: "running", "paused", "off" or "unknown"}, or None while the query is
+        in progress. If two processes appear to be running, both are queried again to confirm it."""
         identities = frozenset(process.identity for process in processes)
-        asked, future = self._pending.get(uuid, (None, None))
-        if asked != identities:
-            self._pending[uuid] = (identities, self._pool.submit(self._ask_all, uuid, processes))
+        queried, future = self._pending.get(uuid, (None, None))
+        if queried != identities:
+            self._pending[uuid] = (identities, self._pool.submit(self._query_all, uuid, processes))
             return None
         if not future.done():
             return None
         del self._pending[uuid]
         return future.result()
 
-    def _ask_all(self, uuid, processes):
-        # Receivers first: once a target runs its source never runs again, so this order cannot
-        # take an ordinary handover for a double.
+    def _query_all(self, uuid, processes):
+        # Query the target first. The source never resumes once the target is running, so a normal
+        # handover between the two queries cannot appear as two running copies.
         order = sorted(processes, key=lambda process: not process.incoming)
-        states = {process.identity: self._ask(process.node, uuid) for process in order}
+        states = {process.identity: self._query(process.node, uuid) for process in order}
         for process in order:
             if list(states.values()).count("running") > 1:
-                states[process.identity] = self._ask(process.node, uuid)
+                states[process.identity] = self._query(process.node, uuid)
         return states
 
-    def _ask(self, node, uuid):
+    def _query(self, node, uuid):
         try:
             uri = self._cluster.node(node).libvirt_uri
             result = run(["virsh", "-q", "-r", "-k", "1", "-K", "1", "-c", uri, "domstate", uuid],

@@ -1,8 +1,9 @@
 #!/usr/bin/python3
-"""The lab itself: it forms, its faults are silent, and what was hurt comes back.
+# ctest: full
+"""The lab's fault injection: faults are silent, and the affected node recovers afterwards.
 
-Every end-to-end test builds on this: a power cut that peers notice at once (by a TCP reset) would
-make failover look faster than it is.
+Every other scenario depends on this. For example, a power cut that peers detect immediately through
+a TCP reset would make failovers appear faster than they are.
 """
 
 import os
@@ -13,14 +14,14 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
 from clusterlab import configs  # noqa: E402
-from clusterlab.cluster import Cluster, leftovers  # noqa: E402
+from clusterlab.cluster import Cluster, remaining_resources  # noqa: E402
 from clusterlab.ring_log import ring_without  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.wait import holds_for, wait_until  # noqa: E402
 
 FREEZE_SECONDS = 4.0
 
-# Connects to a peer's libvirtd, then says how the connection ends: by silence, if all is well.
+# Connects to a peer's libvirtd and prints how the connection ends. "silence" is expected.
 LISTENER = """
 import socket, sys
 peer = socket.create_connection((sys.argv[1], 16509), timeout=5)
@@ -43,8 +44,8 @@ def body(scenario):
     frozen_node_is_lost_and_returns(scenario, cluster)
     frozen_node_can_lose_its_power(scenario, cluster)
     halves_have_no_quorum(scenario, cluster)
-    services_come_back_by_themselves(scenario, cluster)
-    second_lab_is_apart(scenario, cluster)
+    services_are_restarted(scenario, cluster)
+    second_lab_is_independent(scenario, cluster)
 
 
 def power_cut_is_silent(scenario, cluster):
@@ -58,10 +59,10 @@ def power_cut_is_silent(scenario, cluster):
     scenario.measured("power_cut returned after", time.time() - began, 1.0)
     expect(not cluster.node("n4").powered, "n4 is off")
     measure_detection(scenario, cluster, "n4", ["n1", "n2", "n3"], began)
-    said = listener.communicate(timeout=10)[0].strip()
-    expect(said == "silence", f"an open connection to the dead node ended by: {said}")
+    output = listener.communicate(timeout=10)[0].strip()
+    expect(output == "silence", f"an open connection to n4 only falls silent: {output}")
     expect(cluster.membership("n1") == ({"n1", "n2", "n3"}, True), "three of four are quorate")
-    expect("off" in cluster.bmc("n4").command("chassis", "power", "status"), "its BMC reads off")
+    expect("off" in cluster.bmc("n4").command("chassis", "power", "status"), "its BMC reports off")
 
 
 def node_returns_as_a_new_boot(scenario, cluster):
@@ -76,31 +77,31 @@ def node_returns_as_a_new_boot(scenario, cluster):
     cluster.wait_ready(["n4"])
     cluster.wait_formed(deadline=15.0)
     scenario.measured("rejoined after", time.monotonic() - began, 15.0)
-    said = node.run(["cat", "/etc/machine-id"]).stdout
-    expect(said == before, "n4 keeps its machine id")
+    output = node.run(["cat", "/etc/machine-id"]).stdout
+    expect(output == before, "n4 keeps its machine id")
 
 
 def power_cut_through_the_bmc(scenario, cluster):
-    scenario.step("power off of n3 through its BMC, as a fence agent on n1 does it")
+    scenario.step("n3 is powered off through its BMC by a fence agent on n1")
     boot_id = cluster.node("n3").boot_id
     began = time.monotonic()
     fence(cluster, executor="n1", target="n3", action="off")
     scenario.measured("fence_ipmilan off", time.monotonic() - began, 5.0)
-    expect(not cluster.node("n3").powered, "n3 is off when the agent says so")
+    expect(not cluster.node("n3").powered, "n3 is off when the agent returns")
     cluster.node("n3").boot()
     cluster.wait_ready(["n3"])
     cluster.wait_formed(deadline=15.0)
-    expect(cluster.node("n3").boot_id != boot_id, "another boot has another boot id")
+    expect(cluster.node("n3").boot_id != boot_id, "the boot id has changed")
 
     cluster.bmc("n3").set_lying(True)
-    said = cluster.bmc("n3").command("chassis", "power", "status")
-    expect("off" in said and cluster.node("n3").powered, "a lying BMC says off")
+    output = cluster.bmc("n3").command("chassis", "power", "status")
+    expect("off" in output and cluster.node("n3").powered, "a faulty BMC reports off")
     cluster.bmc("n3").stop()
     agent = fence(cluster, executor="n1", target="n3", action="off", check=False)
     expect(agent.returncode != 0 and cluster.node("n3").powered, "a stopped BMC does nothing")
     cluster.bmc("n3").start()
-    said = cluster.bmc("n3").command("chassis", "power", "status")
-    expect("on" in said, "a started BMC is honest")
+    output = cluster.bmc("n3").command("chassis", "power", "status")
+    expect("on" in output, "a restarted BMC reports the true status")
 
 
 def frozen_node_is_lost_and_returns(scenario, cluster):
@@ -136,15 +137,16 @@ def halves_have_no_quorum(scenario, cluster):
     for name, half in halves.items():
         took = wait_until(lambda n=name, h=half: cluster.membership(n) == (h, False),
                           cluster.topology.detection_bound + 3.0,
-                          f"{name} sees its half, without quorum", 0.25)
-        scenario.measured(f"{name} alone with its half after", took)
+                          f"{name} is in a ring with its half, without quorum", 0.25)
+        scenario.measured(f"{name} formed a ring with its half after", took)
     for executor in ("n1", "n3"):
-        fence(cluster, executor=executor, target="n4", action="status")  # BMCs answer both halves
+        # both halves reach the BMCs
+        fence(cluster, executor=executor, target="n4", action="status")
     cluster.heal()
     scenario.measured("healed after", cluster.wait_formed(deadline=15.0))
 
 
-def services_come_back_by_themselves(scenario, cluster):
+def services_are_restarted(scenario, cluster):
     scenario.step("kill -9 of libvirtd on n1")
     node = cluster.node("n1")
     before = node.services()["libvirtd"]
@@ -152,7 +154,7 @@ def services_come_back_by_themselves(scenario, cluster):
     took = wait_until(lambda: node.services()["libvirtd"]["starts"] == before["starts"] + 1
                       and node.services()["libvirtd"]["state"] == "running", 10.0, "restart")
     scenario.measured("running again after", took)
-    scenario.step("corosync of n1 is held down, over a reboot")
+    scenario.step("Corosync on n1 is held down across a reboot")
     node.hold_service("corosync")
     wait_until(lambda: node.services()["corosync"]["state"] == "held", 5.0, "corosync held")
     node.shutdown()
@@ -163,30 +165,30 @@ def services_come_back_by_themselves(scenario, cluster):
     cluster.wait_formed(deadline=15.0)
 
 
-def second_lab_is_apart(scenario, cluster):
-    scenario.step("a second lab beside this one")
+def second_lab_is_independent(scenario, cluster):
+    scenario.step("a second lab runs next to this one")
     other = Cluster.up(cluster.topology.prefix[:20] + "-2", 2, guests=False)
     try:
         other.wait_formed()
         expect(other.membership("n1") == ({"n1", "n2"}, True), "the second lab has its own ring")
     finally:
         other.down()
-    expect(not leftovers(other.topology.prefix), "the second lab is gone")
+    expect(not remaining_resources(other.topology.prefix), "the second lab is gone")
     cluster.wait_formed(deadline=5.0)
 
 
 def measure_detection(scenario, cluster, lost, others, began):
-    """All others see a ring without the lost node in time; by Corosync's own time stamps."""
+    """Checks that the other nodes remove `lost` from the ring in time, using Corosync's log."""
     for name in others:
         node = cluster.node(name)
         wait_until(lambda n=node: ring_without(n, lost, began),
-                   cluster.topology.detection_bound + 2.0, f"{name} notices the loss of {lost}")
-        scenario.measured(f"{name} noticed after", ring_without(node, lost, began).time - began,
+                   cluster.topology.detection_bound + 2.0, f"{name} detects the loss of {lost}")
+        scenario.measured(f"{name} detected it after", ring_without(node, lost, began).time - began,
                           cluster.topology.detection_bound)
 
 
 def fence(cluster, *, executor, target, action, check=True):
-    """Runs the real fence agent on a node; returns its result."""
+    """Runs the real fence agent on a node, and returns the CompletedProcess."""
     options = {"ip": cluster.topology.plan(target).bmc_address, "username": configs.BMC_USER,
                "password": cluster.topology.bmc_password, "lanplus": 1, "cipher": 3,
                "power_wait": 0, "action": action}

@@ -1,0 +1,112 @@
+#!/usr/bin/python3
+# ctest: full
+"""A node loses access to the disks of running guests, and QEMU pauses them.
+
+With `on_io_error: wait`, the VM resumes in the same process when its disk returns. With `relocate`,
+it is restarted once on a node that can access the disk, and its diagnostics are saved. On n1 the
+disks are on small local file systems, which the test fills to cause a real and reversible I/O
+error. No VM may run twice.
+"""
+
+import os
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
+
+from clusterlab.declarations import plan_guests  # noqa: E402
+from clusterlab.notices import event_kinds, has, select  # noqa: E402
+from clusterlab.scenario import expect, run  # noqa: E402
+from clusterlab.view import events, initialize_and_wait, last_event, vms  # noqa: E402
+from clusterlab.wait import holds_for, wait_until  # noqa: E402
+
+HOMES = {"vm1": "n1", "vm2": "n1", "vm3": "n2", "vm4": "n2"}
+DEADLINE = 90.0
+IO_ERROR_TIMEOUT = 8.0  
+PAUSE_LIMIT = 10.0    # the guest writes once a second
+RESUME_LIMIT = 65.0    # clusterd tries to resume the guest at least once a minute
+
+
+def body(scenario):
+    cluster = scenario.cluster
+    guests = {guest.name: guest for _, guest in plan_guests(cluster.topology, ["n1", "n2"], 2)}
+    for name in ("vm1", "vm2"):
+        put_on_small_disk(cluster, guests[name])
+    with scenario.witness() as witness:
+        initialize_and_wait(cluster, HOMES, workers=["n1", "n2"], backup="n4", vms_per_node=2,
+                            timers=f"{{ io_error_timeout: {IO_ERROR_TIMEOUT:g}s }}",
+                            keys={"vm2": "on_io_error: relocate"})
+        vm_waits_for_its_disk(scenario, cluster)
+        vm_relocates(scenario, cluster)
+    scenario.require_no_duplicates(witness)
+
+
+def vm_waits_for_its_disk(scenario, cluster):
+    scenario.step("vm1's disk fails: the VM is paused and is not restarted")
+    since, before = last_event(cluster, "n1"), cluster.qemu_pids()
+    fill_disk(cluster, "vm1")
+    scenario.measured("it is paused after", wait_state(cluster, "vm1", "paused"), PAUSE_LIMIT)
+    reason = vms(cluster, "n1")["vm1"]["reason"]
+    expect(has(reason, "io_error_will_resume"), f"the status shows that vm1 waits: {reason}")
+    holds_for(lambda: cluster.qemu_pids() == before, 1.5 * IO_ERROR_TIMEOUT,
+              "no QEMU process changes", 0.5)
+    scenario.step("the disk works again, and vm1 resumes automatically")
+    cluster.node("n1").run(["rm", "/disks/vm1/filler"])
+    scenario.measured("it runs after", wait_state(cluster, "vm1", "running"), RESUME_LIMIT)
+    expect(cluster.agent_ping("n1", "vm1"), "its guest agent responds")
+    expect(cluster.qemu_pids() == before, "vm1 keeps its process")
+    history = {event["kind"] for event in events(cluster, "n1", since)}
+    expect(not history & event_kinds("vm_stopping", "vm_starting", "vm_failed"),
+           f"vm1 was not restarted: {history}")
+
+
+def vm_relocates(scenario, cluster):
+    scenario.step("vm2's disk fails only on n1, and vm2 relocates to another node")
+    since = last_event(cluster, "n1")
+    fill_disk(cluster, "vm2")
+    wait_state(cluster, "vm2", "paused")
+
+    def has_relocated():
+        vm = vms(cluster, "n1")["vm2"]
+        return vm["state"] == "running" and vm["node"] != "n1"
+    took = wait_until(has_relocated, DEADLINE, "vm2 runs elsewhere")
+    scenario.measured("it runs elsewhere after", took, IO_ERROR_TIMEOUT + 30.0)
+    expect(took > IO_ERROR_TIMEOUT - 1.0, "vm2 waited for io_error_timeout")
+    history = events(cluster, "n1", since)
+    starts = [event["vm"] for event in history if event["kind"] == "vm_starting"]
+    expect(starts == ["vm2"], f"one start: {starts}")
+    saved_on = [event["node"] for event in select(history, "vm_diagnostics")]
+    expect(saved_on == ["n1"], f"the diagnostics were saved on n1: {saved_on}")
+    home = vms(cluster, "n1")["vm2"]["node"]
+    wait_until(lambda: cluster.agent_ping(home, "vm2"), DEADLINE, "its guest agent responds")
+
+
+def put_on_small_disk(cluster, guest):
+    """On n1 only, bind-mounts a file on a small tmpfs over the guest's disk."""
+    guest.make_disk()
+    folder = f"/disks/{guest.name}"
+    cluster.node("n1").run(["sh", "-ec", f"""
+        mkdir -p {folder}
+        mount -t tmpfs -o size=8m tmpfs {folder}
+        cp --sparse=always {guest.disk} {folder}/disk
+        mount --bind {folder}/disk {guest.disk}"""])
+
+
+def fill_disk(cluster, name):
+    """Fills the file system and deallocates the disk's blocks, so that every write fails."""
+    fill = "dd if=/dev/zero of=filler bs=4k conv=notrunc oflag=append 2>/dev/null"
+    cluster.node("n1").run(["sh", "-c", f"""
+        cd /disks/{name}
+        {fill}
+        fallocate --punch-hole --offset 0 --length 4MiB disk
+        {fill}
+        true"""])
+
+
+def wait_state(cluster, name, state):
+    return wait_until(lambda: vms(cluster, "n1")[name]["state"] == state, DEADLINE,
+                      f"{name} is {state}", 0.1)
+
+
+if __name__ == "__main__":
+    run(body)
