@@ -1,4 +1,4 @@
-"""The negative control of layers.py: a violation of each rule, planted, has to be caught."""
+"""Tests layers.py: it must detect one example of each violation, and accept similar valid code."""
 
 import os
 import tempfile
@@ -6,8 +6,8 @@ import tempfile
 LONG_BODY = "  f();\n" * 90
 UNFINISHED_WORDS = ("TO" + "DO", "FIX" + "ME")
 
-# (rule, path, text): each alone in a tree must give exactly this rule.
-PLANTED = [
+# (rule, path, text): a tree with only this file must violate exactly this rule.
+VIOLATIONS = [
     ("layer", "clusterd/base/a.cc", '#include "clusterd/model/ids.h"\n'),
     ("layer", "clusterd/model/a.cc", '#include "clusterd/engine/apply.h"\n'),
     ("layer", "clusterd/engine/a.cc", '#include "clusterd/ports/group.h"\n'),
@@ -25,6 +25,12 @@ PLANTED = [
     ("layer", "resource-agents/libvirt/hook/a.cc", '#include "clusterd/codec/wire.h"\n'),
     ("layer", "fencing/agent/a.cc", '#include "resource-agents/libvirt/link.h"\n'),
     ("layer", "tests/sim/a.cc", '#include "clusterd/adapters/store/file.h"\n'),
+    ("module-order", "clusterd/engine/core/a.cc", '#include "clusterd/engine/vm/a.h"\n'),
+    ("module-order", "clusterd/engine/vm/a.cc", '#include "clusterd/engine/controller.h"\n'),
+    ("text-in-engine", "clusterd/engine/vm/a.cc", '#include "clusterd/notices/render.h"\n'),
+    ("adapter-sees-state", "fencing/agent/a.cc", '#include "clusterd/model/state.h"\n'),
+    ("fields", "clusterd/model/a.cc", "struct A {\n" + "  std::map<int, B> b{};\n" * 26 + "};\n"),
+    ("no-layer", "clusterd/engine/surprise/a.cc", "int x;\n"),
     ("no-layer", "clusterd/surprise/a.cc", "int x;\n"),
     ("include-from-root", "clusterd/model/a.cc", '#include "ids.h"\n'),
     ("include-from-root", "tests/unit/a.cc", '#include "../../clusterd/model/ids.h"\n'),
@@ -56,16 +62,16 @@ PLANTED = [
     ("file-length", "clusterd/model/a.cc", "int f();\n" * 601),
     ("scenario-mode", "tests/lab/scenarios/a.py", "#!/usr/bin/python3\n"),
 ]
-PLANTED += [("forbidden-header", f"clusterd/{layer}/a.cc", f"#include <{header}>\n")
+VIOLATIONS += [("forbidden-header", f"clusterd/{layer}/a.cc", f"#include <{header}>\n")
             for layer in ("model", "engine")
             for header in ("thread", "mutex", "iostream", "fstream", "filesystem", "random",
                            "unordered_map", "unordered_set", "ctime")]
-PLANTED += [("forbidden-header", "clusterd/codec/a.cc", "#include <fstream>\n"),
+VIOLATIONS += [("forbidden-header", "clusterd/codec/a.cc", "#include <fstream>\n"),
             ("forbidden-header", "clusterd/ports/a.cc", "#include <thread>\n")]
-PLANTED += [("unfinished", "clusterd/model/a.cc", f"// {word}: later\n")
+VIOLATIONS += [("unfinished", "clusterd/model/a.cc", f"// {word}: later\n")
             for word in UNFINISHED_WORDS]
 
-# Text that looks like a violation and is none.
+# Valid files that resemble a violation.
 CLEAN = [
     ("clusterd/model/a.cc", "// steady_clock, unordered_map: not here\n"
                             'const char* s = "steady_clock } {";\n'),
@@ -75,6 +81,7 @@ CLEAN = [
     ("clusterd/engine/c.cc", "void g() {\n" + "  f();\n" * 50 + "}\n"
                              "void h() {\n" + "  f();\n" * 50 + "}\n"),
     ("clusterd/engine/d.cc", "const std::map<int, int> table{\n" + "    {1, 2},\n" * 90 + "};\n"),
+    ("clusterd/engine/vm/a.cc", '#include "clusterd/engine/core/a.h"\n#include <fmt/core.h>\n'),
     ("clusterd/codec/json_text.cc", "#include <nlohmann/json.hpp>\n"),
     ("clusterd/adapters/qb/a.cc", "#include <qb/qbloop.h>\n#include <unistd.h>\n"),
     ("clusterd/ctl/a.cc", '#include "clusterd/adapters/control/control_client.h"\n'),
@@ -88,8 +95,8 @@ CLEAN = [
 
 
 def rules_in(violations, files):
-    """The rules that a tree of just these files breaks, in order."""
-    with tempfile.TemporaryDirectory(prefix="clusterd-tidy-") as root:
+    """Returns (path, rule) for each violation in a tree that has only these files."""
+    with tempfile.TemporaryDirectory(prefix="clusterd-lint-") as root:
         for path, text in files:
             os.makedirs(os.path.dirname(os.path.join(root, path)), exist_ok=True)
             with open(os.path.join(root, path), "w", encoding="utf-8") as file:
@@ -98,23 +105,27 @@ def rules_in(violations, files):
 
 
 def run(violations):
-    """Prints what was missed or wrongly reported; 0 if nothing was."""
+    """Prints each missed or false violation. Returns the exit code."""
     failures = 0
-    for rule, path, text in PLANTED:
+    for rule, path, text in VIOLATIONS:
         found = rules_in(violations, [(path, text)])
         if found != [(path, rule)]:
             failures += 1
-            print(f"planted {rule} in {path}: {text[:60]!r}: found {found}")
+            print(f"expected {rule} in {path}: {text[:60]!r}: found {found}")
     for path, text in CLEAN:
         found = rules_in(violations, [(path, text)])
         if found:
             failures += 1
             print(f"clean {path}: {text[:60]!r}: found {found}")
+    crowded = [(f"clusterd/engine/vm/a{number}.cc", "int x;\n") for number in range(23)]
+    if rules_in(violations, crowded) != [("clusterd/engine/vm", "module-size")]:
+        failures += 1
+        print("a module with too many files was not reported")
     base = ("clusterd/base/a.cc", '#include "clusterd/model/ids.h"\n')
     ports = ("clusterd/ports/a.h", "int x;\n")
     together = rules_in(violations, [base, CLEAN[0], ports])
     if together != [(base[0], "layer"), (ports[0], "pragma-once")]:
         failures += 1
         print(f"several files in one tree: found {together}")
-    print(f"{len(PLANTED)} planted, {len(CLEAN)} clean, {failures} failures")
+    print(f"{len(VIOLATIONS)} violations, {len(CLEAN)} clean, {failures} failures")
     return 1 if failures else 0

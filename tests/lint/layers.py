@@ -1,87 +1,101 @@
 #!/usr/bin/python3
-"""Checks what the compiler does not: which layer includes what, and the size of things.
+"""Checks the dependencies between layers, and the size of files, functions, classes and modules.
 
-  layers.py [ROOT]      prints every violation as `file:line: rule: message`, exit 1 if there is one
-  layers.py --selftest  plants one violation of each kind in an empty tree and sees it caught
+  layers.py [ROOT]      prints each violation as `file:line: rule: message`; exits with 1 if any
+  layers.py --selftest  checks that one example of each kind of violation is detected
 
-The table below is that of docs/architecture.md, section "Layers". An exception has to be written
-into ALLOWED, with its reason: there is none so far.
+docs/explanation/architecture.md explains the layers.
 """
 
 import ast
+import collections
+import functools
 import os
 import re
 import sys
 
-from cpp_text import code_only, function_bodies
+from cpp_text import class_fields, code_only, function_bodies
 
 MAX_LINE = 100
 MAX_FUNCTION = 85
 MAX_FILE = 600
+MAX_FIELDS = 25
+MAX_MODULE_FILES = 22
 
-# (rule, path) pairs that are let through.
-ALLOWED = set()
+REPOSITORY = os.path.realpath(os.path.join(os.path.dirname(__file__), "..", ".."))
 
-EDGE = ["clusterd/base", "clusterd/model", "clusterd/ports"]
-START_THREAD = "clusterd/adapters/process/start_thread.h"
-PURE = ["clusterd/base", "clusterd/model"]
+PURE = ["clusterd/base", "clusterd/model", "clusterd/notices"]
+EDGE = PURE + ["clusterd/ports"]
+# These need no library, so every adapter may include them.
+HEADER_ONLY = ["clusterd/adapters/process/descriptor.h", "clusterd/adapters/process/start_thread.h"]
 CORE = PURE + ["clusterd/engine", "clusterd/codec", "clusterd/ports", "clusterd/runtime"]
+
+# The state machine works with codes and arguments, and must not produce text.
+NO_TEXT = ("clusterd/model/", "clusterd/engine/")
+TEXT_HEADERS = ("clusterd/notices/render.h", "clusterd/base/units.h")
+# Adapters must not depend on the whole state, or every change to the model would rebuild them.
+ADAPTERS = ("clusterd/adapters/", "resource-agents/", "fencing/")
+STATE_HEADER = "clusterd/model/state.h"
 
 IO = {"cstdio", "filesystem", "fstream", "iostream", "syncstream"}
 THREADS = {"atomic", "barrier", "condition_variable", "future", "latch", "mutex", "semaphore",
            "shared_mutex", "stop_token", "thread"}
-CHANCE = {"ctime", "random", "unordered_map", "unordered_set", "locale"}
+NONDETERMINISTIC = {"ctime", "random", "unordered_map", "unordered_set", "locale"}
 
 
 class Layer:
-    """What the files below one folder may include; a folder may always include itself."""
+    """The headers that the files below one folder may include, besides their own."""
 
     def __init__(self, ours, libraries=(), forbidden=(), system=False, clocks=True):
         self.ours = ours            # folders or single headers of this repository
         self.libraries = libraries  # prefixes of library headers
         self.forbidden = set(forbidden)  # standard headers
         self.system = system        # may use headers of the C library and the kernel
-        self.clocks = clocks        # may read a clock, use chance or hash order
+        self.clocks = clocks        # may read a clock, random numbers or hash order
 
 
 # The longest folder that matches decides.
 LAYERS = {
     "clusterd/base": Layer([], ["xxh", "arpa/inet.h"],
-                           forbidden={"filesystem"} | CHANCE, clocks=False),
-    "clusterd/model": Layer(["clusterd/base"], forbidden=IO | THREADS | CHANCE, clocks=False),
-    "clusterd/engine": Layer(PURE, forbidden=IO | THREADS | CHANCE, clocks=False),
+                           forbidden={"filesystem"} | NONDETERMINISTIC, clocks=False),
+    "clusterd/model": Layer(PURE, forbidden=IO | THREADS | NONDETERMINISTIC, clocks=False),
+    "clusterd/notices": Layer(["clusterd/base"], forbidden=IO | THREADS | NONDETERMINISTIC,
+                              clocks=False),
+    "clusterd/engine": Layer(PURE, forbidden=IO | THREADS | NONDETERMINISTIC, clocks=False),
     "clusterd/codec": Layer(PURE, ["nlohmann/"], forbidden=IO | THREADS),
     "clusterd/config": Layer(PURE, ["gnutls/", "yaml-cpp/", "pugixml.hpp"], system=True),
     "clusterd/ports": Layer(PURE, forbidden=IO | THREADS),
     "clusterd/runtime": Layer(PURE + ["clusterd/engine", "clusterd/codec", "clusterd/ports"]),
     "clusterd/web": Layer(EDGE, ["kainjow/", "nlohmann/"]),
-    "clusterd/adapters/qb": Layer(EDGE, ["qb/"], system=True),
-    "clusterd/adapters/control": Layer(EDGE + [START_THREAD], system=True),
+    "clusterd/adapters/qb": Layer(EDGE + HEADER_ONLY, ["qb/"], system=True),
+    "clusterd/adapters/control": Layer(EDGE + HEADER_ONLY, system=True),
     "clusterd/adapters/corosync": Layer(EDGE + ["clusterd/adapters/process"], ["corosync/"],
                                         system=True),
     "clusterd/adapters/history": Layer(EDGE, ["sqlite3.h"], system=True),
     "clusterd/adapters/host": Layer(EDGE + ["clusterd/adapters/process"], system=True),
-    "clusterd/adapters/http": Layer(EDGE + [START_THREAD], ["gnutls/", "microhttpd.h", "zlib.h"],
+    "clusterd/adapters/http": Layer(EDGE + HEADER_ONLY, ["gnutls/", "microhttpd.h", "zlib.h"],
                                     system=True),
     "clusterd/adapters/metrics": Layer(EDGE, ["prometheus/"], system=True),
     "clusterd/adapters/process": Layer(EDGE, system=True),
-    "clusterd/adapters/store": Layer(EDGE, system=True),
+    "clusterd/adapters/store": Layer(EDGE + HEADER_ONLY, system=True),
     "clusterd/daemon": Layer(CORE + ["clusterd/config", "clusterd/adapters", "clusterd/web",
                                      "resource-agents",
                                      "fencing"], ["qb/"], system=True),
-    "clusterd/ctl": Layer(PURE + ["clusterd/codec", "clusterd/config", "clusterd/engine",
-                                  "clusterd/adapters/control/control_client.h",
-                                  "clusterd/adapters/corosync/corosync_settings.h",
-                                  "clusterd/adapters/corosync/qdevice_status.h",
-                                  "clusterd/adapters/host/disk_locks.h",
-                                  "clusterd/adapters/host/migration_way.h",
-                                  "clusterd/adapters/host/sleep.h",
-                                  "clusterd/adapters/host/virtual_machine.h",
-                                  "clusterd/adapters/process/trusted_path.h",
-                                  "fencing/agent/agent_call.h",
-                                  "fencing/agent/agent_metadata.h"],
+    "clusterd/ctl": Layer(PURE + HEADER_ONLY +
+                          ["clusterd/codec", "clusterd/config", "clusterd/engine",
+                           "clusterd/adapters/control/control_client.h",
+                           "clusterd/adapters/corosync/corosync_settings.h",
+                           "clusterd/adapters/corosync/qdevice_status.h",
+                           "clusterd/adapters/host/disk_locks.h",
+                           "clusterd/adapters/host/migration_check.h",
+                           "clusterd/adapters/host/sleep.h",
+                           "clusterd/adapters/host/virtual_machine.h",
+                           "clusterd/adapters/process/trusted_path.h",
+                           "fencing/agent/agent_call.h",
+                           "fencing/agent/agent_metadata.h"],
                           ["CLI/", "nlohmann/"], system=True),
-    "resource-agents/libvirt": Layer(EDGE, ["libvirt/", "png.h", "pugixml.hpp"], system=True),
+    "resource-agents/libvirt": Layer(EDGE + HEADER_ONLY, ["libvirt/", "png.h", "pugixml.hpp"],
+                                     system=True),
     "resource-agents/probes": Layer(EDGE + ["clusterd/adapters/process",
                                             "resource-agents/libvirt/guest_agent.h"],
                                     ["curl/", "nlohmann/"], system=True),
@@ -92,13 +106,13 @@ LAYERS = {
     "tests/sim": Layer(CORE + ["tests/support"], ["CLI/"], system=True),
 }
 
-# Code below these needs a line in LAYERS; tests may include anything, the simulator excepted.
+# Each folder below these needs an entry in LAYERS. Tests other than the simulator are exempt.
 ROOTS = ("clusterd", "resource-agents", "fencing", "tests")
 LIBRARIES = ("CLI/", "catch2/", "corosync/", "curl/", "gnutls/", "kainjow/", "libvirt/",
              "microhttpd.h", "nlohmann/", "png.h", "prometheus/", "pugixml.hpp", "qb/",
              "sqlite3.h", "xxh", "yaml-cpp/", "zlib.h")
 
-# What would make two runs differ, in code of the pure layers (docs/architecture.md).
+# Names that would make the pure layers nondeterministic.
 IMPURE = re.compile(r"\b(unordered_\w+|random_device|\w+_distribution|mt19937\w*|"
                     r"system_clock|steady_clock|high_resolution_clock|"
                     r"clock_gettime|gettimeofday|srand|setlocale)\b")
@@ -106,8 +120,25 @@ UNFINISHED = re.compile(r"\b(TO" r"DO|FIX" r"ME)\b")
 INCLUDE = re.compile(r'^\s*#\s*include\s*(["<])([^">]+)[">]')
 
 
+@functools.cache
+def engine_modules():
+    """Returns the engine's folders in dependency order, as CMakeLists.txt lists them."""
+    with open(os.path.join(REPOSITORY, "CMakeLists.txt"), encoding="utf-8") as file:
+        return re.search(r"^clusterd_engine\(([^)]*)\)", file.read(), re.MULTILINE)[1].split()
+
+
+def engine_rank(path):
+    """Returns the position of a file's module in that order, or None for an unlisted module."""
+    folders = path.split("/")[2:-1]
+    if not folders:
+        return len(engine_modules())
+    return engine_modules().index(folders[0]) if folders[0] in engine_modules() else None
+
+
 def layer_of(path):
-    """The longest folder of LAYERS that holds this path, or None."""
+    """Returns the longest folder in LAYERS that contains the path, or None."""
+    if path.startswith("clusterd/engine/") and engine_rank(path) is None:
+        return None
     holders = [folder for folder in LAYERS if path.startswith(folder + "/")]
     return max(holders, key=len) if holders else None
 
@@ -117,7 +148,7 @@ def is_test(path):
 
 
 def check_our_include(path, target):
-    """A quoted include: the arrow between the two folders has to be in the table."""
+    """Checks an include of one of our own headers."""
     if target.split("/")[0] not in ROOTS or ".." in target.split("/"):
         yield "include-from-root", f'"{target}" is not a path from the repository root'
         return
@@ -127,18 +158,23 @@ def check_our_include(path, target):
     ours = [folder] + LAYERS[folder].ours
     if not any((target + "/").startswith(allowed + "/") for allowed in ours):
         yield "layer", f'{folder} may not include "{target}"'
+    elif path.startswith(NO_TEXT) and target in TEXT_HEADERS:
+        yield "text-in-engine", f'return a Notice instead of including "{target}"'
+    elif folder == layer_of(target) == "clusterd/engine":
+        if engine_rank(target) > engine_rank(path):
+            yield "module-order", f'"{target}" belongs to a later module'
 
 
 def check_foreign_include(path, target):
-    """An angle include: a library's, the C++ standard's, or the system's."""
+    """Checks an include of a library, standard or system header."""
     if target.split("/")[0] in ROOTS:
-        yield "include-from-root", f"<{target}> is ours: write it in quotes"
+        yield "include-from-root", f"<{target}> is our own header: include it in quotes"
         return
     if is_test(path):
         return
     folder = layer_of(path)
     layer = LAYERS[folder]
-    if target in layer.libraries:
+    if target in layer.libraries or target.startswith("fmt/"):
         return
     if target.startswith(LIBRARIES):
         if not target.startswith(tuple(layer.libraries)):
@@ -159,7 +195,7 @@ def check_cpp(path, text):
         return
     lines = text.split("\n")
     if path.endswith(".h") and "#pragma once" not in lines:
-        yield 1, "pragma-once", "a header begins with #pragma once"
+        yield 1, "pragma-once", "a header must contain #pragma once"
     for number, line in enumerate(lines, 1):
         match = INCLUDE.match(line)
         if match:
@@ -176,6 +212,9 @@ def check_cpp(path, text):
     for first, last in function_bodies(code):
         if last - first + 1 > MAX_FUNCTION:
             yield first, "function-length", f"{last - first + 1} lines, at most {MAX_FUNCTION}"
+    for line, name, count in class_fields(code):
+        if count > MAX_FIELDS:
+            yield line, "fields", f"{name} has {count} fields, at most {MAX_FIELDS}"
 
 
 def check_python(text):
@@ -193,7 +232,7 @@ def check_python(text):
 
 
 def kind_of(path, text):
-    """cpp, python, other (a script or CMake file), or None for what is not code."""
+    """Returns "cpp", "python", "other" for a script or CMake file, or None if it is not code."""
     name = os.path.basename(path)
     if name.endswith((".h", ".cc")):
         return "cpp"
@@ -205,7 +244,7 @@ def kind_of(path, text):
 
 
 def check_scenario(root, path, text):
-    """ctest takes the executable files of this folder: one that lost its mode would not run."""
+    """CTest registers only executable lab scenarios, and would silently omit the others."""
     if os.path.dirname(path) == "tests/lab/scenarios" and text.startswith("#!"):
         if not os.access(os.path.join(root, path), os.X_OK):
             yield 1, "scenario-mode", "a scenario has to be executable, or ctest does not run it"
@@ -234,7 +273,7 @@ def check_file(root, path):
 
 
 def files_of(root):
-    """All files below root, as sorted paths from it; build folders and hidden ones left out."""
+    """Returns the sorted relative paths of all files, except in hidden and build folders."""
     found = []
     for folder, folders, names in os.walk(root):
         folders[:] = [name for name in folders
@@ -246,19 +285,39 @@ def files_of(root):
     return sorted(found)
 
 
+def include_chain(root, path, wanted, visited):
+    """Returns the headers through which a file includes `wanted`, or None if it does not."""
+    if path == wanted:
+        return [path]
+    if path in visited or not os.path.isfile(os.path.join(root, path)):
+        return None
+    visited.add(path)
+    with open(os.path.join(root, path), encoding="utf-8") as file:
+        targets = re.findall(r'^#include "([^"]+)"', file.read(), re.MULTILINE)
+    chains = (include_chain(root, target, wanted, visited) for target in targets)
+    return next(([path] + chain for chain in chains if chain), None)
+
+
 def violations(root):
-    """Yields (path, line, rule, message)."""
-    for path in files_of(root):
+    """Yields (path, line, rule, message) for the whole tree."""
+    paths = files_of(root)
+    for path in paths:
         for line, rule, message in check_file(root, path):
-            if (rule, path) not in ALLOWED:
-                yield path, line, rule, message
+            yield path, line, rule, message
+        if path.startswith(ADAPTERS) and path.endswith(".cc"):
+            chain = include_chain(root, path, STATE_HEADER, set())
+            if chain:
+                yield path, 1, "adapter-sees-state", "includes " + " -> ".join(chain[1:])
+    for folder, count in collections.Counter(map(os.path.dirname, paths)).items():
+        if folder.startswith("clusterd/engine") and count > MAX_MODULE_FILES:
+            yield folder, 1, "module-size", f"{count} files, at most {MAX_MODULE_FILES}"
 
 
 def main(arguments):
     if arguments == ["--selftest"]:
         import selftest
         return selftest.run(violations)
-    root = arguments[0] if arguments else os.path.join(os.path.dirname(__file__), "..", "..")
+    root = arguments[0] if arguments else REPOSITORY
     root = os.path.realpath(root)
     files = files_of(root)
     if not any(path.startswith("clusterd/") for path in files):

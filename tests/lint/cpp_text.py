@@ -1,4 +1,4 @@
-"""Just enough reading of C++ for tests/tidy: code without comments, and where functions lie."""
+"""A minimal C++ scanner for the lint tests. It finds comments, functions and fields."""
 
 import re
 
@@ -14,12 +14,12 @@ SCOPE = re.compile(r"\s*(inline\s+|typedef\s+)*(namespace|class|struct|union|enu
 
 
 def code_only(text):
-    """The text with comments and literals blanked; line numbers stay as they are."""
+    """Returns the text with comments and literals blanked. Line numbers do not change."""
     def blank(match):
         return re.sub(r"[^\n]", " ", match[0])
 
     lines = text.split("\n")
-    # An include's quotes are no literal that matters, and must stay readable to callers.
+    # Callers need the paths of includes, so those lines are kept.
     includes = {i: line for i, line in enumerate(lines) if line.lstrip().startswith("#include")}
     lines = TOKEN.sub(blank, text).split("\n")
     for number, line in includes.items():
@@ -33,7 +33,7 @@ def without_preprocessor(code):
 
 
 def without_template(head):
-    """Drops a leading `template <...>`, whose `class T` names no class."""
+    """Drops a leading `template <...>`, in which `class T` does not start a class."""
     while True:
         match = re.match(r"\s*template\s*<", head)
         if not match:
@@ -46,7 +46,7 @@ def without_template(head):
 
 
 def block_kind(head, inside):
-    """What the brace after `head` opens: a scope, a function, or something within or beside one."""
+    """Classifies the block after `head` as a "scope", a "function" or an "inner" block."""
     if "function" in inside:
         return "inner"
     head = without_template(ACCESS.sub(" ", head))
@@ -80,3 +80,22 @@ def function_bodies(code):
             if kind == "function":
                 begin = head + len(code[head:]) - len(code[head:].lstrip())
                 yield code.count("\n", 0, begin) + 1, code.count("\n", 0, at) + 1
+
+
+def class_fields(code):
+    """Yields (line, name, number of non-static data members) for every class and struct."""
+    code = without_preprocessor(code)
+    for head in re.finditer(r"(?<!enum )\b(?:class|struct) ([\w:]+)[\w\s:,<>]*\{", code):
+        depth, members = 1, ""
+        for char in code[head.end():]:
+            depth += {"{": 1, "}": -1}.get(char, 0)
+            if depth == 0:
+                break
+            if depth == 1:
+                members += ";" if char == "}" else char
+        count = 0
+        for member in ACCESS.sub(" ", members).split(";"):
+            declaration = re.sub(r"<.*>", " ", member.split("=")[0], flags=re.DOTALL)
+            other = r"[()]|\b(using|static|friend|struct|class|enum|template|operator)\b"
+            count += len(declaration.split()) > 1 and not re.search(other, declaration)
+        yield code.count("\n", 0, head.start()) + 1, head[1], count
