@@ -1,0 +1,335 @@
+#!/usr/bin/python3
+"""Checks the dependencies between layers, and the size of files, functions, classes and modules.
+
+  layers.py [ROOT]      prints each violation as `file:line: rule: message`; exits with 1 if any
+  layers.py --selftest  checks that one example of each kind of violation is detected
+
+docs/explanation/architecture.md explains the layers.
+"""
+
+import ast
+import collections
+import functools
+import os
+import re
+import sys
+
+from cpp_text import class_fields, code_only, function_bodies
+
+MAX_LINE = 100
+MAX_FUNCTION = 85
+MAX_FILE = 600
+MAX_FIELDS = 25
+MAX_MODULE_FILES = 22
+
+REPOSITORY = os.path.realpath(os.path.join(os.path.dirname(__file__), "..", ".."))
+
+PURE = ["clusterd/base", "clusterd/model", "clusterd/notices"]
+EDGE = PURE + ["clusterd/ports"]
+# These need no library, so every adapter may include them.
+HEADER_ONLY = ["clusterd/adapters/process/descriptor.h", "clusterd/adapters/process/start_thread.h"]
+CORE = PURE + ["clusterd/engine", "clusterd/codec", "clusterd/ports", "clusterd/runtime"]
+
+# The state machine works with codes and arguments, and must not produce text.
+NO_TEXT = ("clusterd/model/", "clusterd/engine/")
+TEXT_HEADERS = ("clusterd/notices/render.h", "clusterd/base/units.h")
+# Adapters must not depend on the whole state, or every change to the model would rebuild them.
+ADAPTERS = ("clusterd/adapters/", "resource-agents/", "fencing/")
+STATE_HEADER = "clusterd/model/state.h"
+
+IO = {"cstdio", "filesystem", "fstream", "iostream", "syncstream"}
+THREADS = {"atomic", "barrier", "condition_variable", "future", "latch", "mutex", "semaphore",
+           "shared_mutex", "stop_token", "thread"}
+NONDETERMINISTIC = {"ctime", "random", "unordered_map", "unordered_set", "locale"}
+
+
+class Layer:
+    """The headers that the files below one folder may include, besides their own."""
+
+    def __init__(self, ours, libraries=(), forbidden=(), system=False, clocks=True):
+        self.ours = ours            # folders or single headers of this repository
+        self.libraries = libraries  # prefixes of library headers
+        self.forbidden = set(forbidden)  # standard headers
+        self.system = system        # may use headers of the C library and the kernel
+        self.clocks = clocks        # may read a clock, random numbers or hash order
+
+
+# The longest folder that matches decides.
+LAYERS = {
+    "clusterd/base": Layer([], ["xxh", "arpa/inet.h"],
+                           forbidden={"filesystem"} | NONDETERMINISTIC, clocks=False),
+    "clusterd/model": Layer(PURE, forbidden=IO | THREADS | NONDETERMINISTIC, clocks=False),
+    "clusterd/notices": Layer(["clusterd/base"], forbidden=IO | THREADS | NONDETERMINISTIC,
+                              clocks=False),
+    "clusterd/engine": Layer(PURE, forbidden=IO | THREADS | NONDETERMINISTIC, clocks=False),
+    "clusterd/codec": Layer(PURE, ["nlohmann/"], forbidden=IO | THREADS),
+    "clusterd/config": Layer(PURE, ["gnutls/", "yaml-cpp/", "pugixml.hpp"], system=True),
+    "clusterd/ports": Layer(PURE, forbidden=IO | THREADS),
+    "clusterd/runtime": Layer(PURE + ["clusterd/engine", "clusterd/codec", "clusterd/ports"]),
+    "clusterd/web": Layer(EDGE, ["kainjow/", "nlohmann/"]),
+    "clusterd/adapters/qb": Layer(EDGE + HEADER_ONLY, ["qb/"], system=True),
+    "clusterd/adapters/control": Layer(EDGE + HEADER_ONLY, system=True),
+    "clusterd/adapters/corosync": Layer(EDGE + ["clusterd/adapters/process"], ["corosync/"],
+                                        system=True),
+    "clusterd/adapters/history": Layer(EDGE, ["sqlite3.h"], system=True),
+    "clusterd/adapters/host": Layer(EDGE + ["clusterd/adapters/process"], system=True),
+    "clusterd/adapters/http": Layer(EDGE + HEADER_ONLY, ["gnutls/", "microhttpd.h", "zlib.h"],
+                                    system=True),
+    "clusterd/adapters/metrics": Layer(EDGE, ["prometheus/"], system=True),
+    "clusterd/adapters/process": Layer(EDGE, system=True),
+    "clusterd/adapters/store": Layer(EDGE + HEADER_ONLY, system=True),
+    "clusterd/daemon": Layer(CORE + ["clusterd/config", "clusterd/adapters", "clusterd/web",
+                                     "resource-agents",
+                                     "fencing"], ["qb/"], system=True),
+    "clusterd/ctl": Layer(PURE + HEADER_ONLY +
+                          ["clusterd/codec", "clusterd/config", "clusterd/engine",
+                           "clusterd/adapters/control/control_client.h",
+                           "clusterd/adapters/corosync/corosync_settings.h",
+                           "clusterd/adapters/corosync/qdevice_status.h",
+                           "clusterd/adapters/host/disk_locks.h",
+                           "clusterd/adapters/host/migration_check.h",
+                           "clusterd/adapters/host/sleep.h",
+                           "clusterd/adapters/host/virtual_machine.h",
+                           "clusterd/adapters/process/trusted_path.h",
+                           "fencing/agent/agent_call.h",
+                           "fencing/agent/agent_metadata.h"],
+                          ["CLI/", "nlohmann/"], system=True),
+    "resource-agents/libvirt": Layer(EDGE + HEADER_ONLY, ["libvirt/", "png.h", "pugixml.hpp"],
+                                     system=True),
+    "resource-agents/probes": Layer(EDGE + ["clusterd/adapters/process",
+                                            "resource-agents/libvirt/guest_agent.h"],
+                                    ["curl/", "nlohmann/"], system=True),
+    "fencing/agent": Layer(EDGE + ["clusterd/adapters/process"], system=True),
+    "fencing/watchdog": Layer(EDGE + ["clusterd/adapters/process"], system=True),
+    "fencing/storage": Layer(EDGE + ["clusterd/adapters/process", "fencing/watchdog/boottime.h"],
+                             system=True),
+    "tests/sim": Layer(CORE + ["tests/support"], ["CLI/"], system=True),
+}
+
+# Each folder below these needs an entry in LAYERS. Tests other than the simulator are exempt.
+ROOTS = ("clusterd", "resource-agents", "fencing", "tests")
+LIBRARIES = ("CLI/", "catch2/", "corosync/", "curl/", "gnutls/", "kainjow/", "libvirt/",
+             "microhttpd.h", "nlohmann/", "png.h", "prometheus/", "pugixml.hpp", "qb/",
+             "sqlite3.h", "xxh", "yaml-cpp/", "zlib.h")
+
+# Names that would make the pure layers nondeterministic.
+IMPURE = re.compile(r"\b(unordered_\w+|random_device|\w+_distribution|mt19937\w*|"
+                    r"system_clock|steady_clock|high_resolution_clock|"
+                    r"clock_gettime|gettimeofday|srand|setlocale)\b")
+UNFINISHED = re.compile(r"\b(TO" r"DO|FIX" r"ME)\b")
+INCLUDE = re.compile(r'^\s*#\s*include\s*(["<])([^">]+)[">]')
+
+
+@functools.cache
+def engine_modules():
+    """Returns the engine's folders in dependency order, as CMakeLists.txt lists them."""
+    with open(os.path.join(REPOSITORY, "CMakeLists.txt"), encoding="utf-8") as file:
+        return re.search(r"^clusterd_engine\(([^)]*)\)", file.read(), re.MULTILINE)[1].split()
+
+
+def engine_rank(path):
+    """Returns the position of a file's module in that order, or None for an unlisted module."""
+    folders = path.split("/")[2:-1]
+    if not folders:
+        return len(engine_modules())
+    return engine_modules().index(folders[0]) if folders[0] in engine_modules() else None
+
+
+def layer_of(path):
+    """Returns the longest folder in LAYERS that contains the path, or None."""
+    if path.startswith("clusterd/engine/") and engine_rank(path) is None:
+        return None
+    holders = [folder for folder in LAYERS if path.startswith(folder + "/")]
+    return max(holders, key=len) if holders else None
+
+
+def is_test(path):
+    return path.startswith("tests/") and not path.startswith("tests/sim/")
+
+
+def check_our_include(path, target):
+    """Checks an include of one of our own headers."""
+    if target.split("/")[0] not in ROOTS or ".." in target.split("/"):
+        yield "include-from-root", f'"{target}" is not a path from the repository root'
+        return
+    if is_test(path):
+        return
+    folder = layer_of(path)
+    ours = [folder] + LAYERS[folder].ours
+    if not any((target + "/").startswith(allowed + "/") for allowed in ours):
+        yield "layer", f'{folder} may not include "{target}"'
+    elif path.startswith(NO_TEXT) and target in TEXT_HEADERS:
+        yield "text-in-engine", f'return a Notice instead of including "{target}"'
+    elif folder == layer_of(target) == "clusterd/engine":
+        if engine_rank(target) > engine_rank(path):
+            yield "module-order", f'"{target}" belongs to a later module'
+
+
+def check_foreign_include(path, target):
+    """Checks an include of a library, standard or system header."""
+    if target.split("/")[0] in ROOTS:
+        yield "include-from-root", f"<{target}> is our own header: include it in quotes"
+        return
+    if is_test(path):
+        return
+    folder = layer_of(path)
+    layer = LAYERS[folder]
+    if target in layer.libraries or target.startswith("fmt/"):
+        return
+    if target.startswith(LIBRARIES):
+        if not target.startswith(tuple(layer.libraries)):
+            yield "third-party", f"{folder} may not include <{target}>"
+        elif folder == "clusterd/codec" and "json" not in os.path.basename(path):
+            yield "third-party", f"only the json part of {folder} may include <{target}>"
+    elif "/" in target or "." in target:
+        if not layer.system:
+            yield "system-header", f"{folder} may not include <{target}>"
+    elif target in layer.forbidden:
+        yield "forbidden-header", f"{folder} may not include <{target}>"
+
+
+def check_cpp(path, text):
+    """Yields (line, rule, message) for one C++ file."""
+    if path.split("/")[0] in ROOTS and not is_test(path) and layer_of(path) is None:
+        yield 1, "no-layer", "this folder is in no layer: add it to LAYERS and to CMakeLists.txt"
+        return
+    lines = text.split("\n")
+    if path.endswith(".h") and "#pragma once" not in lines:
+        yield 1, "pragma-once", "a header must contain #pragma once"
+    for number, line in enumerate(lines, 1):
+        match = INCLUDE.match(line)
+        if match:
+            check = check_our_include if match[1] == '"' else check_foreign_include
+            for rule, message in check(path, match[2]):
+                yield number, rule, message
+    code = code_only(text)
+    folder = layer_of(path)
+    if folder and not LAYERS[folder].clocks:
+        for number, line in enumerate(code.split("\n"), 1):
+            found = IMPURE.search(line)
+            if found and not line.lstrip().startswith("#"):
+                yield number, "impure", f"{folder} may not use {found[0]}"
+    for first, last in function_bodies(code):
+        if last - first + 1 > MAX_FUNCTION:
+            yield first, "function-length", f"{last - first + 1} lines, at most {MAX_FUNCTION}"
+    for line, name, count in class_fields(code):
+        if count > MAX_FIELDS:
+            yield line, "fields", f"{name} has {count} fields, at most {MAX_FIELDS}"
+
+
+def check_python(text):
+    """Yields (line, rule, message) for one Python file."""
+    try:
+        tree = ast.parse(text)
+    except SyntaxError as error:
+        yield error.lineno or 1, "python-syntax", str(error.msg)
+        return
+    for node in ast.walk(tree):
+        if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)):
+            length = node.end_lineno - node.lineno + 1
+            if length > MAX_FUNCTION:
+                yield node.lineno, "function-length", f"{length} lines, at most {MAX_FUNCTION}"
+
+
+def kind_of(path, text):
+    """Returns "cpp", "python", "other" for a script or CMake file, or None if it is not code."""
+    name = os.path.basename(path)
+    if name.endswith((".h", ".cc")):
+        return "cpp"
+    if name.endswith(".py") or text.startswith(("#!/usr/bin/python", "#!/usr/bin/env python")):
+        return "python"
+    if name.endswith((".cmake", ".sh")) or name == "CMakeLists.txt" or text.startswith("#!"):
+        return "other"
+    return None
+
+
+def check_scenario(root, path, text):
+    """CTest registers only executable lab scenarios, and would silently omit the others."""
+    if os.path.dirname(path) == "tests/lab/scenarios" and text.startswith("#!"):
+        if not os.access(os.path.join(root, path), os.X_OK):
+            yield 1, "scenario-mode", "a scenario has to be executable, or ctest does not run it"
+
+
+def check_file(root, path):
+    """Yields (line, rule, message) for one file."""
+    with open(os.path.join(root, path), "rb") as file:
+        text = file.read().decode("utf-8", errors="replace")
+    kind = kind_of(path, text)
+    if kind is None:
+        return
+    lines = text.rstrip("\n").split("\n")
+    for number, line in enumerate(lines, 1):
+        if len(line) > MAX_LINE:
+            yield number, "line-length", f"{len(line)} columns, at most {MAX_LINE}"
+        if UNFINISHED.search(line):
+            yield number, "unfinished", "finish it, or write it down as an issue"
+    if len(lines) > MAX_FILE:
+        yield 1, "file-length", f"{len(lines)} lines, at most {MAX_FILE}"
+    if kind == "cpp":
+        yield from check_cpp(path, text)
+    elif kind == "python":
+        yield from check_python(text)
+    yield from check_scenario(root, path, text)
+
+
+def files_of(root):
+    """Returns the sorted relative paths of all files, except in hidden and build folders."""
+    found = []
+    for folder, folders, names in os.walk(root):
+        folders[:] = [name for name in folders
+                      if name not in ("__pycache__", "node_modules")
+                      and (not name.startswith(".") or name == ".ci")
+                      and os.path.join(folder, name) != os.path.join(root, "build")]
+        found += [os.path.relpath(os.path.join(folder, name), root) for name in names
+                  if os.path.isfile(os.path.join(folder, name))]
+    return sorted(found)
+
+
+def include_chain(root, path, wanted, visited):
+    """Returns the headers through which a file includes `wanted`, or None if it does not."""
+    if path == wanted:
+        return [path]
+    if path in visited or not os.path.isfile(os.path.join(root, path)):
+        return None
+    visited.add(path)
+    with open(os.path.join(root, path), encoding="utf-8") as file:
+        targets = re.findall(r'^#include "([^"]+)"', file.read(), re.MULTILINE)
+    chains = (include_chain(root, target, wanted, visited) for target in targets)
+    return next(([path] + chain for chain in chains if chain), None)
+
+
+def violations(root):
+    """Yields (path, line, rule, message) for the whole tree."""
+    paths = files_of(root)
+    for path in paths:
+        for line, rule, message in check_file(root, path):
+            yield path, line, rule, message
+        if path.startswith(ADAPTERS) and path.endswith(".cc"):
+            chain = include_chain(root, path, STATE_HEADER, set())
+            if chain:
+                yield path, 1, "adapter-sees-state", "includes " + " -> ".join(chain[1:])
+    for folder, count in collections.Counter(map(os.path.dirname, paths)).items():
+        if folder.startswith("clusterd/engine") and count > MAX_MODULE_FILES:
+            yield folder, 1, "module-size", f"{count} files, at most {MAX_MODULE_FILES}"
+
+
+def main(arguments):
+    if arguments == ["--selftest"]:
+        import selftest
+        return selftest.run(violations)
+    root = arguments[0] if arguments else REPOSITORY
+    root = os.path.realpath(root)
+    files = files_of(root)
+    if not any(path.startswith("clusterd/") for path in files):
+        print(f"no sources below {root}/clusterd: is this the repository?")
+        return 1
+    found = list(violations(root))
+    for path, line, rule, message in found:
+        print(f"{path}:{line}: {rule}: {message}")
+    print(f"{len(files)} files, {len(found)} violations")
+    return 1 if found else 0
+
+
+if __name__ == "__main__":
+    sys.dont_write_bytecode = True
+    sys.exit(main(sys.argv[1:]))
