@@ -510,6 +510,7 @@ bool Walkthrough::run() {
 }  // namespace clusterd
 
 int main(int argc, char** argv) {
+  ::signal(SIGPIPE, SIG_IGN);  // as in the daemon; libvirt may write to a closed connection
   clusterd::Options options;
   for (int i = 1; i + 1 < argc; i += 2) {
     if (std::string(argv[i]) == "--kernel") options.kernel = argv[i + 1];
