@@ -49,6 +49,12 @@ NodeId Workload::any_node(Prng& prng) const {
   return NodeId(static_cast<std::uint32_t>(prng.below(cluster_.options().nodes) + 1));
 }
 
+// Draws the node after the request. As two arguments of one call, the order of their random draws
+// would depend on the compiler.
+void Workload::send_to_any_node(Prng& prng, ControlRequest request) {
+  cluster_.send(any_node(prng), std::move(request));
+}
+
 void Workload::command_vm(Prng& prng) {
   static constexpr VmCommandKind kKinds[] = {VmCommandKind::start,   VmCommandKind::start,
                                              VmCommandKind::start,   VmCommandKind::stop,
@@ -56,7 +62,7 @@ void Workload::command_vm(Prng& prng) {
                                              VmCommandKind::manage,  VmCommandKind::manage};
   const auto vm = static_cast<std::uint32_t>(prng.below(cluster_.options().vms) + 1);
   const VmCommandKind request = kKinds[prng.below(std::size(kKinds))];
-  cluster_.send(any_node(prng), VmCommand{name_of(vm_id(vm)), request, prng.chance(500)});
+  send_to_any_node(prng, VmCommand{name_of(vm_id(vm)), request, prng.chance(500)});
 }
 
 // The base version is sometimes outdated by a concurrent change.
@@ -99,7 +105,7 @@ void Workload::declare_all(Prng& prng) {
 void Workload::fence_node(Prng& prng) {
   const NodeId target = any_node(prng);
   const auto kind = prng.chance(300) ? NodeCommandKind::cancel_fence : NodeCommandKind::fence;
-  cluster_.send(any_node(prng), NodeCommand{name_of(target), kind, prng.chance(300)});
+  send_to_any_node(prng, NodeCommand{name_of(target), kind, prng.chance(300)});
 }
 
 void Workload::migrate_vm(Prng& prng) {
@@ -107,35 +113,34 @@ void Workload::migrate_vm(Prng& prng) {
   VmCommand command{name_of(vm_id(vm)), VmCommandKind::migrate, prng.chance(500), {}};
   if (prng.chance(500)) command.to = name_of(any_node(prng));
   if (prng.chance(150)) command.kind = VmCommandKind::migrate_cancel;
-  cluster_.send(any_node(prng), command);
+  send_to_any_node(prng, command);
 }
 
 void Workload::drain(Prng& prng) {
   const NodeId node = any_node(prng);
-  cluster_.send(any_node(prng), NodeCommand{name_of(node), NodeCommandKind::drain, prng.chance(300),
-                                            prng.chance(500)});
+  send_to_any_node(
+      prng, NodeCommand{name_of(node), NodeCommandKind::drain, prng.chance(300), prng.chance(500)});
 }
 
 void Workload::undrain(Prng& prng) {
-  cluster_.send(any_node(prng),
-                NodeCommand{name_of(any_node(prng)), NodeCommandKind::undrain, false});
+  send_to_any_node(prng, NodeCommand{name_of(any_node(prng)), NodeCommandKind::undrain, false});
 }
 
 void Workload::disarm(Prng& prng) {
-  cluster_.send(any_node(prng), ClusterCommand{ClusterCommandKind::disarm, "work on the switches"});
+  send_to_any_node(prng, ClusterCommand{ClusterCommandKind::disarm, "work on the switches"});
 }
 
 void Workload::arm(Prng& prng) {
-  cluster_.send(any_node(prng), ClusterCommand{ClusterCommandKind::arm, ""});
+  send_to_any_node(prng, ClusterCommand{ClusterCommandKind::arm, ""});
 }
 
 void Workload::shut_down(Prng& prng) {
-  cluster_.send(any_node(prng), ClusterCommand{ClusterCommandKind::shutdown, "work on the mains",
-                                               prng.chance(500)});
+  send_to_any_node(
+      prng, ClusterCommand{ClusterCommandKind::shutdown, "work on the mains", prng.chance(500)});
 }
 
 void Workload::start_all(Prng& prng) {
-  cluster_.send(any_node(prng), ClusterCommand{ClusterCommandKind::start, ""});
+  send_to_any_node(prng, ClusterCommand{ClusterCommandKind::start, ""});
 }
 
 // The operator only confirms the death of a host that is really off.

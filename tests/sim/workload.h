@@ -43,6 +43,7 @@ class Workload {
   void confirm_dead(Prng& prng);
   void apply(NodeId to, ApplyConfiguration what);
   [[nodiscard]] NodeId any_node(Prng& prng) const;
+  void send_to_any_node(Prng& prng, ControlRequest request);
 
   SimCluster& cluster_;
   std::uint64_t seed_;
