@@ -51,7 +51,8 @@ void Nemesis::external_migration(Prng& prng) {
     source.hypervisor().abort_external_migration(vm);
   });
   watch_external_migration(vm, source.host().session, source.host().boot);
-  later(takes + seconds(prng.between(5, 120)), [this, vm, via = any_node(prng).id()] {
+  const NodeId via = any_node(prng).id();
+  later(takes + seconds(prng.between(5, 120)), [this, vm, via] {
     SimOutsideCopy& copy = cluster_.env().world.outside.at(vm);
     cluster_.node(copy.source).hypervisor().abort_external_migration(vm);
     copy.running = false;
