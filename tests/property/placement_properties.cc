@@ -10,6 +10,7 @@
 #include "clusterd/engine/scheduler/placement.h"
 #include "clusterd/notices/scheduler.h"
 #include "tests/support/cluster_builder.h"
+#include "tests/support/node_faults.h"
 
 namespace placement_properties_test {
 
@@ -43,36 +44,6 @@ PlacementRules random_rules(Prng& prng, std::uint64_t nodes, std::uint64_t vms,
   if (prng.chance(150)) other(rules.prefer.anti_affinity);
   if (prng.chance(150)) other(rules.prefer.affinity);
   return rules;
-}
-
-void break_something(Prng& prng, ClusterBuilder& cluster, const std::string& name) {
-  NodeState& node = cluster.node_state(name);
-  switch (prng.below(8)) {
-    case 0:
-      node.maintenance = true;
-      break;
-    case 1:
-      node.settle_until = cluster.state().time + Duration(prng.between(0, 2));
-      break;
-    case 2:
-      cluster.state().view.members.at(cluster.node_id(name)).inventory_done = false;
-      break;
-    case 3:
-      node.facts.problem = "down";
-      break;
-    case 4:
-      cluster.lose(name);
-      break;
-    case 5:
-      cluster.record_death(name);
-      break;
-    case 6:
-      cluster.come_back(name);
-      break;
-    case 7:
-      cluster.state().config.nodes.erase(name);
-      break;
-  }
 }
 
 ClusterBuilder random_cluster(Prng& prng) {
@@ -113,7 +84,7 @@ ClusterBuilder random_cluster(Prng& prng) {
     }
   }
   for (std::uint64_t n = 1; n <= nodes; ++n) {
-    if (prng.chance(350)) break_something(prng, cluster, node_of(n));
+    if (prng.chance(350)) inject_node_fault(prng, cluster, node_of(n));
   }
   cluster.settings([&](ClusterSettings& s) {
     s.parallel_starts_per_node = static_cast<std::uint32_t>(1 + prng.below(4));

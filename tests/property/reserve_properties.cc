@@ -12,6 +12,7 @@
 #include "clusterd/engine/scheduler/plan_vms.h"
 #include "tests/support/cases.h"
 #include "tests/support/cluster_builder.h"
+#include "tests/support/node_faults.h"
 #include "tests/support/packing_check.h"
 
 namespace reserve_properties_test {
@@ -43,36 +44,6 @@ PlacementRules random_rules(Prng& prng, std::uint64_t nodes, std::uint64_t vms, 
   if (prng.chance(bound)) other(rules.anti_affinity);
   if (prng.chance(bound / 2)) other(rules.affinity);
   return rules;
-}
-
-void break_something(Prng& prng, ClusterBuilder& cluster, const std::string& name) {
-  NodeState& node = cluster.node_state(name);
-  switch (prng.below(8)) {
-    case 0:
-      node.maintenance = true;
-      break;
-    case 1:
-      node.settle_until = cluster.state().time + Duration(prng.between(0, 2));
-      break;
-    case 2:
-      cluster.state().view.members.at(cluster.node_id(name)).inventory_done = false;
-      break;
-    case 3:
-      node.facts.problem = "down";
-      break;
-    case 4:
-      cluster.lose(name);
-      break;
-    case 5:
-      cluster.record_death(name);
-      break;
-    case 6:
-      cluster.come_back(name);
-      break;
-    case 7:
-      cluster.state().config.nodes.erase(name);
-      break;
-  }
 }
 
 void random_vm(Prng& prng, ClusterBuilder& cluster, std::uint64_t nodes, std::uint64_t vms,
@@ -112,7 +83,7 @@ ClusterBuilder random_cluster(Prng& prng) {
   }
   for (std::uint64_t v = 0; v < vms; ++v) random_vm(prng, cluster, nodes, vms, v, bound);
   for (std::uint64_t n = 1; n <= nodes; ++n) {
-    if (prng.chance(120)) break_something(prng, cluster, node_of(n));
+    if (prng.chance(120)) inject_node_fault(prng, cluster, node_of(n));
     if (prng.chance(30)) cluster.node_state(node_of(n)).maintenance = true;
   }
   cluster.settings([&](ClusterSettings& s) {
