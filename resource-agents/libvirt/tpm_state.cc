@@ -16,10 +16,6 @@ namespace fs = std::filesystem;
 
 enum class Existing { keep, replace };
 
-fs::path saved_path(const fs::path& directory, const Uuid& domain) {
-  return directory / (domain.str() + ".clusterd");
-}
-
 // swtpm's user can replace `from` at any time, and the hook runs as root. The file is therefore
 // opened once, without following a symbolic link, and skipped unless it is a regular file. It
 // appears under its new name only when it is complete.
@@ -61,10 +57,15 @@ void link_tree(const fs::path& from, const fs::path& to, Existing existing) {
 
 }  // namespace
 
+fs::path saved_tpm_directory(const fs::path& directory, const Uuid& domain) {
+  return directory / (domain.str() + ".clusterd");
+}
+
 Status save_tpm_state(const fs::path& directory, const Uuid& domain) {
   try {
     const fs::path state = directory / domain.str();
-    if (fs::exists(state)) link_tree(state, saved_path(directory, domain), Existing::replace);
+    const fs::path saved = saved_tpm_directory(directory, domain);
+    if (fs::exists(state)) link_tree(state, saved, Existing::replace);
   } catch (const fs::filesystem_error& error) {
     return Error{error.what()}.in("cannot save the TPM state of domain " + domain.str());
   }
@@ -73,7 +74,7 @@ Status save_tpm_state(const fs::path& directory, const Uuid& domain) {
 
 Status restore_tpm_state(const fs::path& directory, const Uuid& domain) {
   try {
-    const fs::path saved = saved_path(directory, domain);
+    const fs::path saved = saved_tpm_directory(directory, domain);
     if (!fs::exists(saved)) return ok_status();
     link_tree(saved, directory / domain.str(), Existing::keep);
     fs::remove_all(saved);

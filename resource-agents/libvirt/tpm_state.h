@@ -13,6 +13,10 @@
 
 namespace clusterd::libvirt {
 
+// Returns the directory in which save_tpm_state() keeps the state.
+[[nodiscard]] std::filesystem::path saved_tpm_directory(const std::filesystem::path& directory,
+                                                        const Uuid& domain);
+
 // Saves the state in `<directory>/UUID`, where `directory` is libvirt's swtpm storage directory.
 // Keeps an earlier saved state if there is no current one. Returns an error if a file cannot be
 // saved.

@@ -1,4 +1,4 @@
-"""Writes and reads an NV index in the state directory of an emulated TPM 2.0, through swtpm.
+"""Writes and reads an NV index of a TPM 2.0, in a guest or in the state directory of swtpm.
 
 The command layouts and constants are those of the TCG TPM 2.0 Library, parts 2 and 3.
 """
@@ -25,11 +25,24 @@ STATE_FILE = "tpm2-00.permall"
 def create(directory, data):
     """Creates a TPM in `directory` whose NV index contains `data`."""
     os.makedirs(directory, mode=0o700)
-    public = struct.pack(">IHIHH", INDEX, SHA256, OWNER_READ_WRITE, 0, len(data))
-    with _swtpm(directory) as send:
-        defined = send(NV_DEFINE_SPACE, [OWNER], _sized(b"") + _sized(public))
-        if defined is None or send(NV_WRITE, [OWNER, INDEX], _sized(data) + bytes(2)) is None:
-            raise LabError(f"the TPM in {directory} rejected the NV index")
+    with _swtpm(directory) as exchange:
+        write_index(exchange, data)
+
+
+def write_index(exchange, data):
+    """Writes `data` to the NV index, and defines the index if necessary. `exchange` sends the bytes
+    of one command to a TPM and returns those of the reply."""
+    if read_index(exchange, len(data)) is None:
+        public = struct.pack(">IHIHH", INDEX, SHA256, OWNER_READ_WRITE, 0, len(data))
+        _send(exchange, NV_DEFINE_SPACE, [OWNER], _sized(b"") + _sized(public))
+    if _send(exchange, NV_WRITE, [OWNER, INDEX], _sized(data) + bytes(2)) is None:
+        raise LabError("the TPM rejected the NV index")
+
+
+def read_index(exchange, size):
+    """Returns `size` bytes of the NV index, or None if it does not exist."""
+    reply = _send(exchange, NV_READ, [OWNER, INDEX], struct.pack(">HH", size, 0))
+    return reply and reply[6:6 + size]  # after the sizes of the parameters and of the data
 
 
 def read(directory, size):
@@ -42,9 +55,15 @@ def read(directory, size):
         return None
     with tempfile.TemporaryDirectory() as copy:
         shutil.copy(state, copy)
-        with _swtpm(copy) as send:
-            reply = send(NV_READ, [OWNER, INDEX], struct.pack(">HH", size, 0))
-    return reply and reply[6:6 + size]  # after the sizes of the parameters and of the data
+        with _swtpm(copy) as exchange:
+            return read_index(exchange, size)
+
+
+def _send(exchange, code, handles, parameters):
+    """Runs one command. Returns the body of the reply, or None if the command failed."""
+    body = struct.pack(f">{len(handles)}I", *handles) + EMPTY_PASSWORD + parameters
+    reply = exchange(struct.pack(">HII", 0x8002, 10 + len(body), code) + body)
+    return reply[10:] if reply[6:10] == bytes(4) else None
 
 
 def _sized(data):
@@ -53,20 +72,18 @@ def _sized(data):
 
 @contextlib.contextmanager
 def _swtpm(directory):
-    """Yields a function that runs one command and returns the reply, or None if it failed."""
+    """Yields a function that sends one command and returns the reply."""
     ours, theirs = socket.socketpair()
     ours.settimeout(30.0)
 
-    def send(code, handles, parameters):
-        body = struct.pack(f">{len(handles)}I", *handles) + EMPTY_PASSWORD + parameters
-        ours.sendall(struct.pack(">HII", 0x8002, 10 + len(body), code) + body)
-        reply = ours.recv(4096)
-        return reply[10:] if reply[6:10] == bytes(4) else None
+    def exchange(request):
+        ours.sendall(request)
+        return ours.recv(4096)
 
     command = ["swtpm", "chardev", "--tpm2", "--fd", str(theirs.fileno()), "--tpmstate",
                f"dir={directory}", "--flags", "not-need-init,startup-clear"]
     with ours, theirs, subprocess.Popen(command, pass_fds=[theirs.fileno()]) as process:
         try:
-            yield send
+            yield exchange
         finally:
             process.terminate()

@@ -1,0 +1,17 @@
+// The handler of the log entry that replicates firmware state (R32).
+#pragma once
+
+#include <optional>
+
+#include "clusterd/engine/core/apply_context.h"
+
+namespace clusterd {
+
+// Rejects a report from a node whose files may be stale. A report that exceeds the space for
+// firmware state is applied without its content.
+[[nodiscard]] std::optional<Notice> on(ApplyContext& entry, const ReportFirmware& body);
+
+// Records an alarm if the VM has started on `node` although its newest state is on another node.
+void record_outdated_firmware(ClusterState& state, const VmId& id, const VmState& vm, NodeId node);
+
+}  // namespace clusterd

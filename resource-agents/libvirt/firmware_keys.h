@@ -1,0 +1,44 @@
+// KeyRing encrypts firmware state with a key that is derived from Corosync's authentication key,
+// which all nodes already share (docs/decisions/0039). It keeps each derived key in a file, so that
+// it can still decrypt after the Corosync key has been replaced.
+#pragma once
+
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+#include <string_view>
+
+#include "clusterd/base/result.h"
+#include "clusterd/model/firmware.h"
+
+namespace clusterd::libvirt::firmware {
+
+class KeyRing {
+ public:
+  // Reads the keys in `directory`, and adds the one that `key_file` gives. A missing `key_file` is
+  // not an error. Fails on an I/O error. Calls must not overlap.
+  [[nodiscard]] static Result<KeyRing> load(const std::string& key_file,
+                                            const std::string& directory);
+
+  [[nodiscard]] std::set<FirmwareKeyId> ids() const;
+
+  // Compresses and encrypts `bytes` into file.key and file.content. The result is deterministic,
+  // and valid only for this VM and kind. Fails without a current key, or if the result exceeds
+  // kFirmwareFileLimit.
+  [[nodiscard]] Status seal(VmId vm, FirmwareKind kind, std::string_view bytes,
+                            FirmwareFile& file) const;
+  // Reverses seal(). Fails if the key is unknown or the content is not authentic.
+  [[nodiscard]] Result<std::string> open(VmId vm, FirmwareKind kind,
+                                         const FirmwareFile& file) const;
+
+  friend bool operator==(const KeyRing&, const KeyRing&) = default;
+
+ private:
+  std::string key_file_;
+  std::string directory_;
+  std::map<FirmwareKeyId, std::string> keys_;
+  std::optional<FirmwareKeyId> current_;
+};
+
+}  // namespace clusterd::libvirt::firmware

@@ -1,0 +1,236 @@
+// FirmwareStore on real files. Each Host has the directories of one node.
+#include "resource-agents/libvirt/firmware_store.h"
+
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <catch2/catch.hpp>
+#include <chrono>
+#include <filesystem>
+#include <fstream>
+#include <sstream>
+
+#include "clusterd/base/prng.h"
+#include "resource-agents/libvirt/tpm_state.h"
+#include "tests/support/temporary_folder.h"
+
+namespace clusterd::test::firmware_store_test {
+namespace {
+
+namespace fs = std::filesystem;
+
+const VmId kVm{*Uuid::parse("00000000-0000-4000-8000-000000000001")};
+const std::string kTpm = "<devices><tpm><backend type='emulator' version='2.0'/></tpm></devices>";
+const std::string kXml = "<domain><os firmware='efi'/>" + kTpm + "</domain>";
+
+void put(const fs::path& path, const std::string& content) {
+  fs::create_directories(path.parent_path());
+  std::ofstream(path) << content;
+}
+std::string get(const fs::path& path) {
+  std::ostringstream content;
+  content << std::ifstream(path).rdbuf();
+  return content.str();
+}
+std::string with_nvram(const std::string& element) {
+  return "<domain><os>" + element + "</os></domain>";
+}
+
+struct Host : TemporaryFolder {
+  std::string key = path + "/authkey";
+  std::string vars = path + "/nvram/web_VARS.fd";
+  std::string tpm = path + "/swtpm/" + kVm.str() + "/tpm2/tpm2-00.permall";
+  libvirt::FirmwareStore store{{key, path + "/nvram", path + "/swtpm"}, path, [](auto&) {}};
+
+  Host() {
+    put(key, std::string(256, 'k'));
+    fs::create_directory(path + "/nvram");
+  }
+  FirmwareCaptured capture(const std::string& xml = kXml) {
+    return store.capture({kVm, 1, false, store.paths(kVm, "web", xml)});
+  }
+  FirmwareFiles run(const std::string& content) {
+    put(vars, "vars " + content);
+    put(tpm, "tpm " + content);
+    const FirmwareCaptured captured = capture();
+    REQUIRE(captured.problem.empty());
+    return captured.files;
+  }
+  Status restore(const FirmwareFiles& files, const std::string& xml = kXml) {
+    return store.restore(kVm, "web", xml, files);
+  }
+  std::set<std::string> saved() const {
+    std::set<std::string> contents;
+    for (const auto& entry : fs::recursive_directory_iterator(path)) {
+      if (entry.is_regular_file() &&
+          entry.path().string().find("/replaced/") != std::string::npos) {
+        contents.insert(get(entry.path()));
+      }
+    }
+    return contents;
+  }
+};
+
+struct TwoHosts {
+  Host a;
+  Host b;
+};
+
+}  // namespace
+
+TEST_CASE_METHOD(TwoHosts, "firmware store: the files arrive, encrypted and private") {
+  const FirmwareFiles files = a.run("one");
+  CHECK(a.capture().files == files);
+  REQUIRE(b.restore(files).ok());
+  CHECK(get(b.vars) == "vars one");
+  CHECK(get(b.tpm) == "tpm one");
+  CHECK(fs::status(b.tpm).permissions() == (fs::perms::owner_read | fs::perms::owner_write));
+  CHECK(fs::status(fs::path(b.tpm).parent_path()).permissions() == fs::perms::owner_all);
+
+  Host stranger;
+  put(stranger.key, std::string(256, 's'));
+  CHECK_FALSE(stranger.restore(files).ok());
+  CHECK_FALSE(fs::exists(stranger.tpm));
+}
+
+TEST_CASE_METHOD(TwoHosts, "firmware store: content that is altered or misplaced is rejected") {
+  FirmwareFiles files = a.run("one");
+  CHECK_FALSE(b.store.restore(VmId{}, "web", kXml, files).ok());
+  SECTION("altered") {
+    files.at(FirmwareKind::uefi).content.back() ^= 1;
+  }
+  SECTION("truncated") {
+    files.at(FirmwareKind::uefi).content.resize(3);
+  }
+  SECTION("of another kind") {
+    files.at(FirmwareKind::uefi) = files.at(FirmwareKind::tpm2);
+  }
+  CHECK_FALSE(b.restore(files).ok());
+  CHECK_FALSE(fs::exists(b.vars));
+}
+
+TEST_CASE_METHOD(TwoHosts, "firmware store: a file from another run loses, and is saved") {
+  a.run("one");
+  const FirmwareFiles files = b.run("two");
+  put(a.tpm, "never logged");
+  fs::last_write_time(a.tpm, fs::last_write_time(b.tpm) + std::chrono::hours(1));
+  REQUIRE(a.restore(files).ok());
+  CHECK(get(a.vars) == "vars two");
+  CHECK(get(a.tpm) == "tpm two");
+  CHECK(a.saved() == std::set<std::string>{"vars one", "never logged"});
+}
+
+TEST_CASE_METHOD(TwoHosts, "firmware store: the captured file wins unless it has gone back") {
+  const FirmwareFiles files = a.run("one");
+  put(a.vars, "newer");
+  put(a.tpm, "from a backup");
+  fs::last_write_time(a.tpm, fs::last_write_time(a.tpm) - std::chrono::hours(1));
+  REQUIRE(a.restore(files).ok());
+  CHECK(get(a.vars) == "newer");
+  CHECK(get(a.tpm) == "tpm one");
+  put(a.tpm, "");
+  REQUIRE(a.restore(files).ok());
+  CHECK(get(a.tpm) == "tpm one");
+}
+
+TEST_CASE_METHOD(TwoHosts,
+                 "firmware store: a file on shared storage is never replaced or removed") {
+  const std::string xml = with_nvram("<nvram>" + a.vars + "</nvram>");
+  put(a.vars, "logged");
+  const FirmwareFiles files = a.capture(xml).files;
+  put(a.vars, "newer");
+  REQUIRE(b.restore(files, xml).ok());
+  REQUIRE(b.store.forget(kVm, files).ok());
+  CHECK(get(a.vars) == "newer");
+}
+
+TEST_CASE_METHOD(TwoHosts, "firmware store: a deletion removes the outdated copies") {
+  FirmwareFiles files = a.run("one");
+  const FirmwareFiles newest = b.run("two");
+  for (auto& [kind, file] : files) file.location = newest.at(kind).location;  // a's paths
+  REQUIRE(a.store.save_displaced(kVm, files).ok());
+  CHECK(a.saved().size() == 2);
+  REQUIRE(a.store.forget(kVm, files).ok());
+  CHECK(a.saved().empty());
+  CHECK(a.capture().files.empty());
+}
+
+TEST_CASE_METHOD(TwoHosts, "firmware store: earlier keys survive a rotation") {
+  const FirmwareFiles old = a.run("one");
+  REQUIRE(b.store.keys().ok());
+  for (const Host* host : {&a, &b}) put(host->key, std::string(256, 'n'));
+  CHECK(b.restore(old).ok());
+  CHECK(a.capture().files.at(FirmwareKind::tpm2).key != old.at(FirmwareKind::tpm2).key);
+}
+
+TEST_CASE_METHOD(TwoHosts, "firmware store: a state that cannot be sealed has no content") {
+  std::string content = "small";
+  SECTION("no key") {
+    fs::remove(a.key);
+  }
+  SECTION("too large") {
+    for (Prng prng(1); content.size() <= kFirmwareFileLimit;) {
+      content += static_cast<char>(prng.below(256));
+    }
+  }
+  put(a.vars, content);
+  const FirmwareCaptured captured = a.capture();
+  CHECK_FALSE(captured.problem.empty());
+  CHECK(captured.files.at(FirmwareKind::uefi).content.empty());
+}
+
+TEST_CASE_METHOD(TwoHosts, "firmware store: only regular files and trusted links are used") {
+  const FirmwareFiles files = a.run("one");
+  const std::string victim = b.path + "/etc/web_VARS.fd";
+  put(victim, "secret");
+  const fs::path link = GENERATE(true, false) ? b.vars : b.path + "/nvram";
+  fs::remove(link);
+  fs::create_symlink(link == b.vars ? victim : b.path + "/etc", link);
+  CHECK(b.capture().files.size() == 1);
+  if (::geteuid() == 0) {  // only root can give a link to another user
+    REQUIRE(::lchown(link.c_str(), 65534, 65534) == 0);
+    CHECK(b.capture().files.empty());
+    CHECK_FALSE(b.restore(files).ok());
+    CHECK(get(victim) == "secret");
+  }
+  fs::remove(a.vars);
+  REQUIRE(::mkfifo(a.vars.c_str(), 0600) == 0);
+  CHECK_FALSE(a.capture().problem.empty());
+}
+
+TEST_CASE_METHOD(TwoHosts, "firmware store: a TPM that only the hook has kept is captured") {
+  const FirmwareFiles before = a.run("one");
+  put(a.tpm, "last");
+  REQUIRE(libvirt::save_tpm_state(a.path + "/swtpm", kVm.uuid).ok());
+  fs::remove_all(a.path + "/swtpm/" + kVm.str());
+  const FirmwareFiles files = a.capture().files;
+  CHECK(files.at(FirmwareKind::tpm2).location == before.at(FirmwareKind::tpm2).location);
+  REQUIRE(b.restore(files).ok());
+  CHECK(get(b.tpm) == "last");
+}
+
+TEST_CASE_METHOD(TwoHosts, "firmware store: variables follow a new path if they fit its template") {
+  const FirmwareFiles files = a.run("one");
+  const bool fits = GENERATE(true, false);
+  put(b.path + "/template", fits ? "8 bytes." : "more than 8 bytes");
+  const auto xml = with_nvram("<nvram template='" + b.path + "/template'>" + b.vars + "</nvram>");
+  REQUIRE(b.restore(files, xml).ok());
+  CHECK(fs::exists(b.vars) == fits);
+}
+
+TEST_CASE_METHOD(TwoHosts, "firmware store: the paths are those that libvirt uses") {
+  const auto vars = [&](const std::string& element) {
+    FirmwarePaths paths = a.store.paths(kVm, "web", with_nvram(element));
+    return paths[FirmwareKind::uefi];
+  };
+  CHECK(vars("<loader type='pflash' readonly='yes'>/code</loader>") == a.vars);
+  CHECK(vars("<nvram type='file'><source file='/v'/></nvram>") == "/v");
+  CHECK(vars("<nvram type='network'><source protocol='rbd' name='p/v'/></nvram>").empty());
+  CHECK(vars("<loader type='pflash' readonly='yes' stateless='yes'>/code</loader>").empty());
+  CHECK(vars("<loader type='rom'>/bios</loader>").empty());
+  const std::string old =
+      "<domain><devices><tpm><backend type='emulator' version='1.2'/></tpm></devices></domain>";
+  CHECK(a.store.paths(kVm, "web", old).at(FirmwareKind::tpm1).ends_with("/tpm1.2/tpm-00.permall"));
+}
+
+}  // namespace clusterd::test::firmware_store_test
