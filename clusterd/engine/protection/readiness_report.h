@@ -1,0 +1,35 @@
+// Summarizes for reports whether other nodes have the resources of a VM (R33).
+#pragma once
+
+#include <optional>
+#include <vector>
+
+#include "clusterd/model/api/report.h"
+#include "clusterd/model/state.h"
+
+namespace clusterd {
+
+// Considers the nodes that accept VMs and that the VM's placement rules allow, so that a node on
+// which the VM is not meant to run raises no alarm. The state must outlive the object.
+class ReadyNodes {
+ public:
+  ReadyNodes(const ClusterState& state, ClusterTime now);
+
+  // Returns the best readiness among the nodes on which the VM is not active; `failed` if there is
+  // no such node or if its disks block its next start (R31). A VM without needs is `ready` on
+  // every node that host_exclusion() allows.
+  [[nodiscard]] Readiness best(const VmState& vm) const;
+  // Returns nullopt for a VM without needs.
+  [[nodiscard]] std::optional<ReadinessReport> report(const VmState& vm) const;
+
+ private:
+  [[nodiscard]] std::vector<NodeId> candidates(const VmState& vm) const;
+
+  const ClusterState& state_;
+  std::vector<NodeId> accepting_;
+};
+
+// Returns an alarm if the VM should run and the checks of all other nodes have failed.
+[[nodiscard]] std::optional<Notice> readiness_alarm(const VmReport& vm);
+
+}  // namespace clusterd

@@ -1,0 +1,32 @@
+// Queries on the needs of a VM, and on what the nodes have reported about them (R33).
+#pragma once
+
+#include <map>
+#include <string>
+
+#include "clusterd/base/notice.h"
+#include "clusterd/model/state.h"
+
+namespace clusterd {
+
+using Needs = std::map<Digest, Need>;  // by key_of()
+
+// Returns what a node must provide for the VM's next start, except the paths that its resource
+// agents activate. A deleted VM needs nothing.
+[[nodiscard]] Needs needs_of(const ClusterState& state, const VmState& vm);
+
+// Returns true if an agent that clusterd does not know may activate this path from needs_of(). The
+// path is checked, but its absence proves nothing.
+[[nodiscard]] bool may_be_activated(const Need& need);
+
+// Returns the node's readiness, which is `unknown` if it has not reported. O(log nodes).
+[[nodiscard]] Readiness readiness_on(const VmState& vm, NodeId node);
+// Returns whether the VM has needs on which the node has not reported yet.
+[[nodiscard]] bool is_check_pending(const VmState& vm, NodeId node);
+
+[[nodiscard]] Notice describe(const NeedProblem& problem, const Needs& needs, const VmState& vm);
+// Returns why the node is not ready. The list is empty if it is ready.
+[[nodiscard]] std::vector<Notice> describe_problems(const ClusterState& state, const VmState& vm,
+                                                    NodeId node);
+
+}  // namespace clusterd

@@ -1,0 +1,200 @@
+#include "clusterd/engine/readiness/readiness_monitor.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/readiness/apply_readiness.h"
+#include "clusterd/engine/readiness/conclusion.h"
+
+namespace clusterd {
+namespace {
+
+constexpr std::size_t kVmsPerReport = 500;
+
+bool doubts_storage(const NeedProblem& problem) {
+  return problem.cause == CheckCause::storage_unproven ||
+         problem.cause == CheckCause::different_storage;
+}
+
+}  // namespace
+
+void ReadinessMonitor::on(StepContext&, const ResourcesChecked& event) {
+  for (const auto& [key, result] : event.results) {
+    const auto users = users_.find(key);
+    if (users == users_.end()) continue;
+    results_[key] = result;
+    awaited_.erase(key);
+    unreported_.insert(users->second.begin(), users->second.end());
+  }
+}
+
+void ReadinessMonitor::on_applied(StepContext& context, NodeId sender, const Body& body) {
+  const ClusterState& state = context.state();
+  const NodeId self = context.self().node;
+  if (const auto* report = std::get_if<ReportReadiness>(&body)) {
+    if (sender == self) resend_at_.reset();
+    for (const auto& [id, conclusion] : report->vms) {
+      if (conclusion.storage) changed_.insert(id);
+      const auto vm = state.vms.find(id);
+      if (sender == self || vm == state.vms.end()) continue;
+      // The other node may have renewed the marker file, which makes the reference outdated.
+      if (vm->second.readiness.storage.recorder.node == self &&
+          std::ranges::any_of(conclusion.problems, doubts_storage)) {
+        doubted_.insert(id);
+        changed_.insert(id);
+      }
+    }
+  } else if (const auto id = vm_named_by(body)) {
+    changed_.insert(*id);
+  } else if (!std::holds_alternative<Tick>(body)) {
+    all_changed_ = true;
+    if (std::holds_alternative<InstallView>(body)) resend_at_.reset();
+  }
+}
+
+bool ReadinessMonitor::reconcile(StepContext& context) {
+  if (!context.synced()) return false;
+  follow_changes(context);
+  if (!resend_at_ || context.now() >= *resend_at_) report(context);
+  if (resend_at_) context.wake_at(*resend_at_);
+  if (has_first_results_) return false;
+  if (!first_results_due_)
+    first_results_due_ = context.now() + kResourceCheckTimeout + Duration(1000);
+  has_first_results_ =
+      (awaited_.empty() && unreported_.empty()) || context.now() >= *first_results_due_;
+  if (!has_first_results_) context.wake_at(*first_results_due_);
+  return has_first_results_;
+}
+
+void ReadinessMonitor::follow_changes(StepContext& context) {
+  const ClusterState& state = context.state();
+  const std::uint32_t requested = state.nodes.at(context.self().node).checks.requested;
+  const bool check_all = std::exchange(requested_, requested) != requested;
+  if (std::exchange(all_changed_, false) || check_all) {
+    for (const auto& [id, watched] : vms_) changed_.insert(id);
+    for (const auto& [id, vm] : state.vms) {
+      if (vm.readiness.needs != Digest{}) changed_.insert(id);
+    }
+  }
+  if (changed_.empty()) return;
+  CheckResources request;
+  bool pages_changed = false;
+  bool pages_concerned = false;
+  for (const VmId& id : std::exchange(changed_, {})) {
+    pages_changed = follow_vm(context, id, check_all, request) || pages_changed;
+    const auto watched = vms_.find(id);
+    pages_concerned = pages_concerned || (watched != vms_.end() && watched->second.huge_pages);
+  }
+  doubted_.clear();
+  for (auto vm = vms_.begin(); pages_concerned && vm != vms_.end(); ++vm) {
+    if (!vm->second.huge_pages) continue;
+    unreported_.insert(vm->first);
+    if (!pages_changed) continue;
+    for (const auto& [key, need] : needs_of(state, state.vms.at(vm->first))) {
+      if (need.kind == NeedKind::huge_pages) request.check.insert(need);
+    }
+  }
+  std::erase_if(request.forget, [&](Digest key) { return !users_.at(key).empty(); });
+  for (const Digest key : request.forget) {
+    users_.erase(key);
+    results_.erase(key);
+    awaited_.erase(key);
+  }
+  for (const Need& need : request.check) awaited_.insert(key_of(need));
+  if (!request.check.empty() || !request.forget.empty()) context.emit(std::move(request));
+}
+
+bool ReadinessMonitor::follow_vm(StepContext& context, const VmId& id, bool check_all,
+                                 CheckResources& request) {
+  const ClusterState& state = context.state();
+  const NodeBoot self = context.self_boot();
+  const auto found = state.vms.find(id);
+  const bool has_needs = found != state.vms.end() && found->second.readiness.needs != Digest{};
+  const Needs needs = has_needs ? needs_of(state, found->second) : Needs{};
+  const Watched before = std::exchange(vms_[id], {});
+  for (const Digest key : before.needs) {
+    if (needs.contains(key)) continue;
+    users_.at(key).erase(id);
+    request.forget.insert(key);
+  }
+  if (needs.empty()) {
+    vms_.erase(id);
+    unreported_.erase(id);
+    return false;
+  }
+  const VmState& vm = found->second;
+  Watched& now = vms_.at(id);
+  now.version = vm.readiness.version;
+  now.recorder = vm.readiness.storage.recorder;
+  now.failed_starts = vm.failures.starts.attempts;
+  now.held = vm.holders.contains(self);
+  now.active = active_on(vm) == self;
+  now.waiting = should_run(vm) && vm.holders.empty();
+  const bool moved = now.held != before.held || now.active != before.active;
+  const bool failed = now.failed_starts > before.failed_starts;
+  const bool second_chance = (failed || (now.waiting && !before.waiting)) &&
+                             readiness_on(vm, self.node) != Readiness::ready;
+  const bool everything =
+      check_all || moved || second_chance || (failed && vm.failures.starts.last == self.node);
+  // The recorder skips its own updates, or a file system with unstable attributes would cause a
+  // loop.
+  const bool own_update = now.recorder == before.recorder && now.recorder.node == self.node;
+  const bool storage = doubted_.contains(id) ||
+                       (now.version != before.version && (!own_update || vm.readiness.accepted));
+  for (const auto& [key, need] : needs) {
+    now.needs.insert(key);
+    now.huge_pages = now.huge_pages || need.kind == NeedKind::huge_pages;
+    const bool is_new = users_[key].insert(id).second;
+    if (is_new || everything || (storage && needs_same_storage(need))) request.check.insert(need);
+  }
+  unreported_.insert(id);
+  return moved && now.huge_pages;
+}
+
+// The VMs of one node fail together, and then compete for the pages of this node.
+std::map<VmId, std::uint64_t> ReadinessMonitor::huge_pages_ahead(const ClusterState& state) const {
+  std::map<VmId, std::uint64_t> ahead;
+  if (std::ranges::none_of(unreported_, [&](const VmId& id) { return vms_.at(id).huge_pages; })) {
+    return ahead;
+  }
+  std::map<std::pair<NodeId, std::string>, std::uint64_t> taken;  // by node and page size
+  for (const auto& [id, watched] : vms_) {
+    const auto host = watched.huge_pages ? active_on(state.vms.at(id)) : std::nullopt;
+    if (!host) continue;
+    for (const auto& [key, need] : needs_of(state, state.vms.at(id))) {
+      if (need.kind != NeedKind::huge_pages) continue;
+      std::uint64_t& sum = taken[{host->node, need.name}];
+      ahead[id] = std::max(ahead[id], std::exchange(sum, sum + need.bytes));
+    }
+  }
+  return ahead;
+}
+
+void ReadinessMonitor::report(StepContext& context) {
+  const ClusterState& state = context.state();
+  const NodeBoot self = context.self_boot();
+  resend_at_.reset();
+  const std::uint32_t completed = state.nodes.at(self.node).checks.completed;
+  ReportReadiness entry{{}, completed};
+  auto ahead = huge_pages_ahead(state);
+  auto id = unreported_.begin();
+  while (id != unreported_.end() && entry.vms.size() < kVmsPerReport) {
+    const VmState& vm = state.vms.at(*id);
+    const auto is_awaited = [&](Digest key) { return awaited_.contains(key); };
+    if (std::ranges::none_of(vms_.at(*id).needs, is_awaited)) {
+      auto conclusion = conclude(vm, self, needs_of(state, vm), results_, ahead[*id]);
+      if (!is_reported(conclusion, vm, self.node)) {
+        entry.vms.emplace(*id++, std::move(conclusion));
+        continue;
+      }
+    }
+    id = unreported_.erase(id);
+  }
+  if (awaited_.empty() && id == unreported_.end()) entry.completed = requested_;
+  if (entry.vms.empty() && entry.completed == completed) return;
+  context.propose(std::move(entry));
+  resend_at_ = context.now() + kProposalTimeout;
+}
+
+}  // namespace clusterd

@@ -1,0 +1,93 @@
+#include "resource-agents/readiness/check_queue.h"
+
+#include <algorithm>
+
+namespace clusterd::readiness {
+
+void CheckQueue::request(const CheckResources& request) {
+  for (const Digest key : request.forget) entries_.erase(key);
+  for (const Need& need : request.check) {
+    const Digest key = key_of(need);
+    Entry& entry = entries_.try_emplace(key, Entry{need}).first->second;
+    entry.reported.reset();
+    entry.outdated = running_.contains(key);
+    enqueue(key, entry);
+  }
+}
+
+void CheckQueue::repeat(const std::function<bool(const Need&)>& selected) {
+  for (auto& [key, entry] : entries_) {
+    if (selected(entry.need)) enqueue(key, entry);
+  }
+}
+
+void CheckQueue::enqueue(Digest key, Entry& entry) {
+  if (std::exchange(entry.queued, true)) return;
+  // A running check keeps its route even if the mounts have changed, so that it never runs twice.
+  const auto running = running_.find(key);
+  const Route route = running != running_.end() ? running->second : hooks_.route(entry.need);
+  lanes_[route.lane].waiting[route.place].push_back(key);
+}
+
+void CheckQueue::finish(Digest key, const ResourceResult& result) {
+  const Route route = std::move(running_.extract(key).mapped());
+  lanes_.at(route.lane).running.erase(route.place);
+  const auto entry = entries_.find(key);
+  if (entry != entries_.end() && !std::exchange(entry->second.outdated, false)) report(key, result);
+}
+
+void CheckQueue::report(Digest key, const ResourceResult& result) {
+  const auto entry = entries_.find(key);
+  if (entry == entries_.end() || entry->second.reported == result) return;
+  entry->second.reported = result;
+  hooks_.report(key, result);
+}
+
+void CheckQueue::start_checks(const std::string& name, Lane& lane, Instant now) {
+  auto place = lane.waiting.begin();
+  while (place != lane.waiting.end() && lane.running.size() < kChecksPerLane) {
+    if (lane.running.contains(place->first)) {
+      ++place;
+      continue;
+    }
+    const Digest key = place->second.front();
+    place->second.pop_front();
+    // A need that was forgotten and requested again may be in two queues.
+    const auto entry = entries_.find(key);
+    if (entry != entries_.end() && entry->second.queued &&
+        running_.try_emplace(key, Route{name, place->first}).second) {
+      entry->second.queued = false;
+      lane.running[place->first] = {key, now + kResourceCheckTimeout};
+      hooks_.start(key, entry->second.need);
+    }
+    if (place->second.empty()) place = lane.waiting.erase(place);
+  }
+}
+
+std::optional<Instant> CheckQueue::advance(Instant now) {
+  std::optional<Instant> next;
+  const auto time_out = [&](const std::deque<Digest>& keys) {
+    for (const Digest key : keys) report(key, {CheckCause::timeout});
+  };
+  for (auto& [name, lane] : lanes_) {
+    start_checks(name, lane, now);
+    std::size_t hung = 0;
+    for (const auto& [place, check] : lane.running) {
+      if (now < check.overdue_at) {
+        next = std::min(next.value_or(check.overdue_at), check.overdue_at);
+        continue;
+      }
+      ++hung;
+      time_out({check.key});
+      if (const auto behind = lane.waiting.find(place); behind != lane.waiting.end()) {
+        time_out(behind->second);
+      }
+    }
+    if (hung < kChecksPerLane) continue;
+    for (const auto& [place, keys] : lane.waiting) time_out(keys);
+  }
+  std::erase_if(lanes_, [](const auto& lane) { return lane.second.running.empty(); });
+  return next;
+}
+
+}  // namespace clusterd::readiness

@@ -1,0 +1,286 @@
+#include "resource-agents/readiness/check_service.h"
+
+#include <fcntl.h>
+#include <linux/netlink.h>
+#include <linux/rtnetlink.h>
+#include <poll.h>
+#include <sched.h>
+#include <sys/eventfd.h>
+#include <sys/prctl.h>
+#include <sys/resource.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <array>
+#include <atomic>
+#include <chrono>
+#include <condition_variable>
+#include <cstdio>
+#include <filesystem>
+#include <fstream>
+#include <sstream>
+#include <system_error>
+#include <thread>
+
+#include "clusterd/adapters/process/descriptor.h"
+#include "clusterd/adapters/process/packet_socket.h"
+#include "resource-agents/readiness/check_queue.h"
+#include "resource-agents/readiness/host_checks.h"
+#include "resource-agents/readiness/libvirt_checks.h"
+
+namespace clusterd::readiness {
+namespace {
+
+// Events come in bursts, and a host with containers has many.
+constexpr Duration kEventDelay{500};
+
+// What answers a check, and thus also which events call for its repetition.
+enum class Source : std::uint8_t { mounts, links, libvirt, other };
+
+Source source_of(const Need& need) {
+  using enum NeedKind;
+  const auto is = [&](auto... kinds) { return ((need.kind == kinds) || ...); };
+  if (is(writable_file, writable_device, readable_path, directory, program)) return Source::mounts;
+  if (is(bridge, host_interface)) return Source::links;
+  if (is(pool_volume, network, nwfilter, secret, firmware)) return Source::libvirt;
+  return Source::other;
+}
+
+Instant monotonic_now() {
+  const auto elapsed = std::chrono::steady_clock::now().time_since_epoch();
+  return Instant{} + std::chrono::duration_cast<Duration>(elapsed);
+}
+
+// Reading this list touches no file system.
+std::set<std::string> read_mount_points() {
+  std::set<std::string> points;
+  std::ifstream mounts("/proc/self/mounts");
+  for (std::string line; std::getline(mounts, line);) {
+    std::string point;
+    std::istringstream(line) >> point >> point;
+    points.insert(point);
+  }
+  return points;
+}
+
+// Returns no descriptor on failure. The interfaces are then only checked at intervals.
+Descriptor watch_links() {
+  Descriptor socket(::socket(AF_NETLINK, SOCK_RAW | SOCK_NONBLOCK | SOCK_CLOEXEC, NETLINK_ROUTE));
+  sockaddr_nl address{};
+  address.nl_family = AF_NETLINK;
+  address.nl_groups = RTMGRP_LINK;
+  if (::bind(socket.get(), reinterpret_cast<sockaddr*>(&address), sizeof address) != 0) return {};
+  return socket;
+}
+
+// The main thread only schedules. Each check has a thread of its own.
+class Service {
+ public:
+  explicit Service(const std::string& libvirt_uri)
+      : libvirt_(libvirt_uri, [this] {
+          libvirt_changed_ = true;
+          ::eventfd_write(wakeup_.get(), 1);
+        }) {}
+
+  [[noreturn]] void run() {
+    Instant periodic = monotonic_now();
+    while (true) {
+      const Instant now = monotonic_now();
+      if (now >= periodic) {
+        periodic = now + kResourceCheckInterval;
+        find_qemu_user();
+        queue_.repeat([](const Need&) { return true; });
+      }
+      if (!changed_.empty() && now >= changed_at_ + kEventDelay) repeat_changed();
+      Instant next = std::min(periodic, queue_.advance(now).value_or(periodic));
+      if (!changed_.empty()) next = std::min(next, changed_at_ + kEventDelay);
+      wait(next - now);
+    }
+  }
+
+ private:
+  void wait(Duration timeout) {
+    std::array<pollfd, 4> fds{{{STDIN_FILENO, POLLIN, 0},
+                               {wakeup_.get(), POLLIN, 0},
+                               {mounts_.get(), POLLPRI, 0},
+                               {links_.get(), POLLIN, 0}}};
+    if (::poll(fds.data(), fds.size(), static_cast<int>(timeout.count())) <= 0) return;
+    if (fds[0].revents != 0) receive();
+    if (eventfd_t count = 0; fds[1].revents != 0 && ::eventfd_read(wakeup_.get(), &count) == 0) {
+      std::unique_lock lock(mutex_);
+      const auto finished = std::exchange(finished_, {});
+      lock.unlock();
+      for (const auto& [key, result] : finished) queue_.finish(key, result);
+    }
+    if (libvirt_changed_.exchange(false)) note_change(Source::libvirt);
+    if (fds[2].revents != 0) note_change(Source::mounts);
+    if (fds[3].revents != 0) {
+      ::recv(links_.get(), packet_.data(), packet_.size(), 0);  // only the event itself matters
+      note_change(Source::links);
+    }
+  }
+
+  void receive() {
+    const ssize_t size = ::recv(STDIN_FILENO, packet_.data(), packet_.size(), 0);
+    if (size <= 0) ::_exit(0);
+    Reader reader(std::string_view{packet_.data(), static_cast<std::size_t>(size)});
+    CheckResources request;
+    reader.read(request);
+    if (!reader.complete()) ::_exit(1);
+    queue_.request(request);
+  }
+
+  void note_change(Source source) {
+    if (changed_.empty()) changed_at_ = monotonic_now();
+    changed_.insert(source);
+  }
+
+  void repeat_changed() {
+    const bool mounts = changed_.contains(Source::mounts);
+    if (mounts) mount_points_ = read_mount_points();
+    queue_.repeat([&](const Need& need) {
+      return changed_.contains(source_of(need)) || (mounts && need.kind == NeedKind::pool_volume);
+    });
+    changed_.clear();
+  }
+
+  [[nodiscard]] CheckQueue::Route route(const Need& need) const {
+    if (source_of(need) == Source::mounts) {
+      const auto directory = std::filesystem::path(need.name).lexically_normal().parent_path();
+      std::filesystem::path mount =
+          need.kind == NeedKind::directory ? need.name : directory.string();
+      while (mount.has_relative_path() && !mount_points_.contains(mount))
+        mount = mount.parent_path();
+      return {mount, need.kind == NeedKind::directory ? need.name : directory.string()};
+    }
+    if (need.kind == NeedKind::pool_volume)
+      return {"pool " + need.name.substr(0, need.name.find('/'))};
+    if (need.kind == NeedKind::network_disk) return {"servers " + need.detail(need_detail::kHosts)};
+    return {std::string(yaml_value(need.kind)), need.name};
+  }
+
+  void start(Digest key, const Need& need) {
+    const auto finish = [this, key](ResourceResult result) {
+      const std::lock_guard lock(mutex_);
+      finished_.emplace_back(key, std::move(result));
+      ::eventfd_write(wakeup_.get(), 1);
+    };
+    try {
+      std::thread([this, need, finish] { finish(check(need)); }).detach();
+    } catch (const std::system_error& error) {
+      finish({CheckCause::undetermined, error.what()});
+    }
+  }
+
+  // A hung libvirtd must not hold up the checks of files, so they wait only briefly for this.
+  void find_qemu_user() {
+    const std::lock_guard lock(mutex_);
+    if (user_ || std::exchange(finding_user_, true)) return;
+    std::thread([this] {
+      auto user = libvirt_.qemu_user();
+      const std::lock_guard found(mutex_);
+      user_ = std::move(user);
+      finding_user_ = false;
+      user_found_.notify_all();
+    }).detach();
+  }
+
+  ResourceResult check_path(const Need& need, const std::string& path) {
+    std::unique_lock lock(mutex_);
+    user_found_.wait_until(lock, user_deadline_, [this] { return !finding_user_; });
+    const PathRequest request{path, needs_same_storage(need),
+                              need.detail(need_detail::kProbedFormat) == "qcow2", user_};
+    lock.unlock();
+    return paths_.check(request);
+  }
+
+  ResourceResult check(const Need& need) {
+    switch (need.kind) {
+      case NeedKind::writable_file:
+      case NeedKind::writable_device:
+      case NeedKind::readable_path:
+        return check_path(need, need.name);
+      case NeedKind::directory:
+        return check_exists(need.name + "/");
+      case NeedKind::network_disk:
+        return check_network_disk(need);
+      case NeedKind::bridge:
+      case NeedKind::host_interface:
+        return check_interface(need);
+      case NeedKind::program:
+        return check_program(need);
+      case NeedKind::huge_pages:
+        return check_huge_pages(need);
+      case NeedKind::pci_device:
+        return check_exists("/sys/bus/pci/devices/" + need.name);
+      case NeedKind::usb_device:
+        return check_usb_device(need);
+      case NeedKind::scsi_device:
+        return check_scsi_device(need);
+      case NeedKind::mediated_device:
+        return check_exists("/sys/bus/mdev/devices/" + need.name);
+      case NeedKind::host_cpus:
+        return check_online(need, "/sys/devices/system/cpu/online");
+      case NeedKind::host_numa_nodes:
+        return check_online(need, "/sys/devices/system/node/online");
+      case NeedKind::tcp_port:
+        return check_port(need);
+      case NeedKind::pool_volume:
+      case NeedKind::network:
+      case NeedKind::nwfilter:
+      case NeedKind::secret:
+      case NeedKind::firmware:
+        break;
+    }
+    std::string volume_path;
+    const ResourceResult result = libvirt_.check(need, volume_path);
+    return volume_path.empty() ? result : check_path(need, volume_path);
+  }
+
+  static void report(Digest key, ResourceResult result) {
+    result.detail.resize(std::min(result.detail.size(), kNeedDetail));
+    const std::string packet = packet_of(ResourcesChecked{{{key, std::move(result)}}});
+    if (::send(STDIN_FILENO, packet.data(), packet.size(), MSG_NOSIGNAL) < 0) ::_exit(0);
+  }
+
+  const Descriptor wakeup_{::eventfd(0, EFD_CLOEXEC)};
+  const Descriptor mounts_{::open("/proc/self/mounts", O_RDONLY | O_CLOEXEC)};
+  const Descriptor links_ = watch_links();
+  std::atomic<bool> libvirt_changed_ = false;
+  LibvirtChecks libvirt_;
+  PathChecks paths_;
+
+  // Only for the main thread.
+  std::set<std::string> mount_points_ = read_mount_points();
+  std::set<Source> changed_;
+  Instant changed_at_;
+  std::vector<char> packet_ = std::vector<char>(kMaxPacket);
+  CheckQueue queue_{{[this](const Need& need) { return route(need); },
+                     [this](Digest key, const Need& need) { start(key, need); }, report}};
+
+  std::mutex mutex_;
+  std::vector<std::pair<Digest, ResourceResult>> finished_;
+  std::optional<QemuUser> user_;
+  bool finding_user_ = false;
+  std::condition_variable user_found_;
+  const std::chrono::steady_clock::time_point user_deadline_ =
+      std::chrono::steady_clock::now() + std::chrono::seconds(1);
+};
+
+}  // namespace
+
+void run_check_service(const std::string& libvirt_uri, bool enter_host_mounts) {
+  ::prctl(PR_SET_NAME, "clusterd-check");
+  ::setpriority(PRIO_PROCESS, 0, 0);  // the daemon's raised priority is not for these checks
+  // The sandbox of the service hides /tmp and makes /home read-only, but not for QEMU.
+  if (enter_host_mounts) {
+    const Descriptor mounts(::open("/proc/1/ns/mnt", O_RDONLY | O_CLOEXEC));
+    if (!mounts || ::setns(mounts.get(), CLONE_NEWNS) != 0) {
+      std::perror("cannot enter the mount namespace of the host, so the sandbox is checked");
+    }
+  }
+  Service(libvirt_uri).run();
+}
+
+}  // namespace clusterd::readiness

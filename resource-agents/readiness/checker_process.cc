@@ -1,0 +1,137 @@
+#include "resource-agents/readiness/checker_process.h"
+
+#include <fcntl.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include <array>
+#include <cerrno>
+#include <cstdlib>
+#include <utility>
+
+#include "clusterd/adapters/process/packet_socket.h"
+#include "clusterd/base/text.h"
+#include "resource-agents/readiness/check_service.h"
+
+namespace clusterd {
+namespace {
+
+constexpr Duration kRestartDelay{5000};
+constexpr Duration kResendDelay{20};
+constexpr int kResultsPerEvent = 256;
+
+bool is_system_service() {
+  const char* pid = std::getenv("SYSTEMD_EXEC_PID");
+  return ::getppid() == 1 && pid != nullptr && pid == std::to_string(::getpid());
+}
+
+}  // namespace
+
+CheckerProcess::CheckerProcess(Loop& loop, Sink<ResourceCheckerEvent>& sink,
+                               std::string libvirt_uri, Log log)
+    : loop_(loop), sink_(sink), libvirt_uri_(std::move(libvirt_uri)), log_(std::move(log)) {}
+
+CheckerProcess::~CheckerProcess() {
+  stop();
+}
+
+void CheckerProcess::check(const CheckResources& request) {
+  for (const Digest key : request.forget) {
+    needs_.erase(key);
+    unsent_.insert(key);
+  }
+  for (const Need& need : request.check) {
+    unsent_.insert(needs_.emplace(key_of(need), need).first->first);
+  }
+  if (timer_ == Loop::kNoTimer) return child_ ? send() : start();
+  if (!child_) post_undetermined();
+}
+
+void CheckerProcess::start() {
+  timer_ = Loop::kNoTimer;
+  std::array<int, 2> ends{};
+  if (::socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends.data()) != 0) {
+    return fail("cannot create a socket");
+  }
+  Descriptor ours(ends[0]);
+  const Descriptor theirs(ends[1]);
+  SpawnRequest request;
+  request.command = {kOwnProgram, readiness::kServiceOption, libvirt_uri_};
+  if (is_system_service()) request.command.emplace_back(readiness::kHostMounts);
+  request.input_fd = theirs.get();
+  auto spawned = ChildProcess::spawn(request);
+  if (const auto* refused = std::get_if<NotSpawned>(&spawned)) return fail(refused->problem);
+  child_.emplace(std::get<ChildProcess>(std::move(spawned)));
+  const Status watched = loop_.add_fd(ours.get(), [this](FdEvent) { receive(); });
+  if (!watched) return fail(watched.error().message);
+  socket_ = std::move(ours);
+  for (const auto& [key, need] : needs_) unsent_.insert(key);
+  send();
+}
+
+void CheckerProcess::stop() {
+  loop_.cancel_timer(std::exchange(timer_, Loop::kNoTimer));
+  if (socket_) loop_.remove_fd(socket_.get());
+  socket_.reset();
+  child_.reset();
+}
+
+void CheckerProcess::fail(const std::string& problem) {
+  read_log();
+  stop();
+  if (std::exchange(problem_, problem) != problem) log_("Cannot check resources: " + problem);
+  for (const auto& [key, need] : needs_) unsent_.insert(key);
+  post_undetermined();
+  timer_ = loop_.add_timer(kRestartDelay, [this] { start(); });
+}
+
+void CheckerProcess::post_undetermined() {
+  ResourcesChecked event;
+  for (const Digest key : std::exchange(unsent_, {})) {
+    event.results[key] = {CheckCause::undetermined, problem_};
+  }
+  sink_.post(std::move(event));
+}
+
+void CheckerProcess::send() {
+  timer_ = Loop::kNoTimer;
+  for (; !unsent_.empty(); unsent_.erase(unsent_.begin())) {
+    const Digest key = *unsent_.begin();
+    const auto need = needs_.find(key);
+    const std::string packet = readiness::packet_of(
+        need == needs_.end() ? CheckResources{{}, {key}} : CheckResources{{need->second}, {}});
+    if (packet.size() > kMaxPacket) {
+      sink_.post(
+          ResourcesChecked{{{key, {CheckCause::undetermined, "its description is too long"}}}});
+    } else if (::send(socket_.get(), packet.data(), packet.size(), MSG_DONTWAIT | MSG_NOSIGNAL) <
+               0) {
+      timer_ = loop_.add_timer(kResendDelay, [this] { send(); });  // receive() notices an exit
+      return;
+    }
+  }
+}
+
+void CheckerProcess::receive() {
+  read_log();
+  ResourcesChecked event;
+  std::array<char, 1024> packet{};
+  for (int count = 0; count < kResultsPerEvent; ++count) {
+    const ssize_t size = ::recv(socket_.get(), packet.data(), packet.size(), MSG_DONTWAIT);
+    if (size < 0 && (errno == EAGAIN || errno == EINTR)) break;
+    if (size <= 0) return fail("the process for the checks has ended");
+    Reader reader(std::string_view{packet.data(), static_cast<std::size_t>(size)});
+    ResourcesChecked one;
+    reader.read(one);
+    if (!reader.complete()) return fail("the process for the checks has sent an invalid result");
+    for (auto& [key, result] : one.results) event.results[key] = std::move(result);
+  }
+  problem_.clear();
+  sink_.post(std::move(event));
+}
+
+void CheckerProcess::read_log() {
+  if (!child_) return;
+  child_->read_output([this](std::string_view text) { log_("Checks: " + sanitize_line(text)); });
+}
+
+}  // namespace clusterd

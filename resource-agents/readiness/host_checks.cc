@@ -1,0 +1,189 @@
+#include "resource-agents/readiness/host_checks.h"
+
+#include <fmt/core.h>
+#include <net/if.h>
+#include <netdb.h>
+#include <poll.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <cstdio>
+#include <cstdlib>
+#include <filesystem>
+#include <fstream>
+#include <memory>
+#include <sstream>
+#include <system_error>
+
+#include "clusterd/adapters/process/descriptor.h"
+#include "clusterd/domain/values.h"
+#include "resource-agents/readiness/path_checks.h"
+
+namespace clusterd::readiness {
+namespace {
+
+std::vector<std::string> split_list(const std::string& text, char separator) {
+  std::vector<std::string> items;
+  std::istringstream stream(text);
+  for (std::string item; std::getline(stream, item, separator);) items.push_back(item);
+  return items;
+}
+
+using Addresses = std::unique_ptr<addrinfo, decltype(&::freeaddrinfo)>;
+
+Addresses resolve_stream(const std::string& host, const std::string& port) {
+  addrinfo hints{};
+  hints.ai_socktype = SOCK_STREAM;
+  addrinfo* found = nullptr;
+  if (::getaddrinfo(host.c_str(), port.c_str(), &hints, &found) != 0) found = nullptr;
+  return {found, &::freeaddrinfo};
+}
+
+// Connects to several addresses at once, so that one dead server does not hide the others.
+class Connections {
+ public:
+  void add(const std::string& host, const std::string& port) {
+    const Addresses addresses = resolve_stream(host, port);
+    if (!addresses) undecided_ = "cannot resolve " + host;
+    for (const addrinfo* at = addresses.get(); at != nullptr; at = at->ai_next) {
+      Descriptor socket(::socket(at->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
+      if (!socket) {
+        undecided_ = "cannot create a socket";
+      } else if (::connect(socket.get(), at->ai_addr, at->ai_addrlen) == 0 ||
+                 errno == EINPROGRESS) {
+        pending_.push_back({socket.get(), POLLOUT, 0});
+        sockets_.push_back(std::move(socket));
+      } else {
+        error_ = errno;
+      }
+    }
+  }
+
+  ResourceResult wait() {
+    constexpr int kTimeoutMs = 2000;
+    while (!pending_.empty()) {
+      if (::poll(pending_.data(), pending_.size(), kTimeoutMs) <= 0) return {CheckCause::timeout};
+      for (const pollfd& one : pending_) {
+        socklen_t size = sizeof error_;
+        if (one.revents == 0) continue;
+        if (::getsockopt(one.fd, SOL_SOCKET, SO_ERROR, &error_, &size) == 0 && error_ == 0)
+          return {};
+      }
+      std::erase_if(pending_, [](const pollfd& one) { return one.revents != 0; });
+    }
+    if (!undecided_.empty()) return {CheckCause::undetermined, undecided_};
+    if (error_ == 0) return {CheckCause::undetermined, "the XML names no server and port"};
+    return {CheckCause::unreachable, std::generic_category().message(error_)};
+  }
+
+ private:
+  std::vector<Descriptor> sockets_;
+  std::vector<pollfd> pending_;
+  int error_ = 0;
+  std::string undecided_;
+};
+
+}  // namespace
+
+ResourceResult check_exists(const std::string& path) {
+  if (::access(path.c_str(), F_OK) == 0) return {};
+  // An NFS server may deny root what it allows QEMU's user.
+  return errno == EACCES ? ResourceResult{CheckCause::undetermined, "root has no access"}
+                         : path_failure(errno);
+}
+
+ResourceResult check_interface(const Need& need) {
+  if (::if_nametoindex(need.name.c_str()) != 0) return {};
+  return path_failure(errno == ENODEV ? ENOENT : errno);
+}
+
+ResourceResult check_program(const Need& need) {
+  if (need.name.starts_with('/')) {
+    return ::access(need.name.c_str(), X_OK) == 0 ? ResourceResult{} : path_failure(errno);
+  }
+  for (const char* directory :
+       {"/usr/local/sbin/", "/usr/local/bin/", "/usr/sbin/", "/usr/bin/", "/sbin/", "/bin/"}) {
+    if (::access((directory + need.name).c_str(), X_OK) == 0) return {};
+  }
+  return {CheckCause::missing};
+}
+
+ResourceResult check_huge_pages(const Need& need) {
+  unsigned long kib = std::strtoul(need.name.c_str(), nullptr, 10);
+  std::ifstream memory("/proc/meminfo");
+  for (std::string line; kib == 0 && std::getline(memory, line);) {
+    if (std::sscanf(line.c_str(), "Hugepagesize: %20lu", &kib) == 1) break;
+  }
+  const auto pages = [&](const char* name) {
+    const std::string file = fmt::format("/sys/kernel/mm/hugepages/hugepages-{}kB/{}", kib, name);
+    return std::strtoll(read_attribute(file).c_str(), nullptr, 10);
+  };
+  const long long on_demand = pages("nr_overcommit_hugepages") - pages("surplus_hugepages");
+  const long long free =
+      pages("free_hugepages") - pages("resv_hugepages") + std::max(on_demand, 0LL);
+  return {.available = static_cast<std::uint64_t>(std::max(free, 0LL)) * kib * 1024};
+}
+
+ResourceResult check_usb_device(const Need& need) {
+  if (need.name.find('/') != std::string::npos) return check_exists("/dev/bus/usb/" + need.name);
+  std::error_code error;
+  std::filesystem::directory_iterator device("/sys/bus/usb/devices", error);
+  for (; !error && device != std::filesystem::directory_iterator(); device.increment(error)) {
+    const std::string path = device->path().string();
+    if (read_attribute(path + "/idVendor") + ":" + read_attribute(path + "/idProduct") ==
+        need.name) {
+      return {};
+    }
+  }
+  return path_failure(error ? error.value() : ENOENT);
+}
+
+ResourceResult check_scsi_device(const Need& need) {
+  const std::size_t number = std::min(need.name.find_first_of("0123456789"), need.name.size());
+  return check_exists("/sys/bus/scsi/devices/" + need.name.substr(number));
+}
+
+ResourceResult check_online(const Need& need, const std::string& online) {
+  const std::string listed = read_attribute(online);
+  const auto wanted = domain::parse_number_set(need.name);
+  const auto present = domain::parse_number_set(listed);
+  if (!wanted || !present || present->empty()) return {CheckCause::undetermined};
+  if (std::ranges::includes(*present, *wanted)) return {};
+  return {CheckCause::missing, "the node has " + listed};
+}
+
+// A socket with SO_REUSEADDR that does not listen is no obstacle to a QEMU that starts meanwhile.
+ResourceResult check_port(const Need& need) {
+  std::string host = need.detail(need_detail::kAddress);
+  if (host.empty()) host = "127.0.0.1";  // libvirt's default
+  const Addresses address = resolve_stream(host, need.name);
+  if (!address) return {CheckCause::undetermined, "cannot resolve " + host};
+  const Descriptor socket(::socket(address->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0));
+  const int yes = 1;
+  if (socket && ::setsockopt(socket.get(), SOL_SOCKET, SO_REUSEADDR, &yes, sizeof yes) == 0 &&
+      ::bind(socket.get(), address->ai_addr, address->ai_addrlen) == 0) {
+    return {};
+  }
+  if (errno == EADDRINUSE) return {CheckCause::in_use};
+  if (errno == EADDRNOTAVAIL) return {CheckCause::missing, "the node lacks the address " + host};
+  return {CheckCause::undetermined, std::generic_category().message(errno)};
+}
+
+ResourceResult check_network_disk(const Need& need) {
+  Connections connections;
+  for (const std::string& server : split_list(need.detail(need_detail::kHosts), ',')) {
+    if (server.starts_with('/')) return check_exists(server);
+    const std::size_t colon = server.ends_with(']') ? std::string::npos : server.rfind(':');
+    std::string host = server.substr(0, colon);
+    std::erase_if(host, [](char c) { return c == '[' || c == ']'; });
+    const auto ports = colon == std::string::npos
+                           ? domain::default_ports(need.detail(need_detail::kProtocol))
+                           : std::vector{server.substr(colon + 1)};
+    for (const std::string& port : ports) connections.add(host, port);
+  }
+  return connections.wait();
+}
+
+}  // namespace clusterd::readiness

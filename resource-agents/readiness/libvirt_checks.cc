@@ -1,0 +1,256 @@
+#include "resource-agents/readiness/libvirt_checks.h"
+
+#include <grp.h>
+#include <libvirt/virterror.h>
+#include <pwd.h>
+#include <string.h>
+
+#include <array>
+#include <cstdio>
+#include <cstdlib>
+#include <filesystem>
+#include <fstream>
+#include <pugixml.hpp>
+#include <thread>
+#include <utility>
+
+#include "resource-agents/readiness/host_checks.h"
+
+namespace clusterd::readiness {
+namespace {
+
+template <class T>
+std::unique_ptr<T, int (*)(T*)> owned(T* object, int (*release)(T*)) {
+  return {object, release};
+}
+
+std::string take_text(char* text) {
+  const std::unique_ptr<char, decltype(&std::free)> owner(text, &std::free);
+  return text == nullptr ? "" : text;
+}
+
+// Only libvirt's statement that the object does not exist is a definite failure.
+ResourceResult libvirt_failure() {
+  switch (virGetLastErrorCode()) {
+    case VIR_ERR_NO_NETWORK:
+    case VIR_ERR_NO_NWFILTER:
+    case VIR_ERR_NO_SECRET:
+    case VIR_ERR_NO_STORAGE_POOL:
+    case VIR_ERR_NO_STORAGE_VOL:
+      return {CheckCause::missing};
+    default:
+      return {CheckCause::undetermined, virGetLastErrorMessage()};
+  }
+}
+
+ResourceResult activity_result(int active) {
+  if (active < 0) return libvirt_failure();
+  return {active == 0 ? CheckCause::inactive : CheckCause::none};
+}
+
+// The API does not reveal whether a private secret has a value. libvirt stores the definition of a
+// persistent secret as UUID.xml, and its value in another file with the same stem.
+ResourceResult check_private_secret(virSecret* secret) {
+  std::array<char, VIR_UUID_STRING_BUFLEN> uuid{};
+  if (virSecretGetUUIDString(secret, uuid.data()) != 0) return libvirt_failure();
+  bool persistent = false;
+  std::error_code error;
+  for (std::filesystem::directory_iterator file("/etc/libvirt/secrets", error), end;
+       !error && file != end; file.increment(error)) {
+    if (file->path().stem() != uuid.data()) continue;
+    if (file->path().extension() != ".xml") return {};
+    persistent = true;
+  }
+  if (persistent && !error) return {CheckCause::missing, "it has no value"};
+  return {CheckCause::undetermined, "libvirt does not reveal whether it has a value"};
+}
+
+ResourceResult check_secret(virConnect* libvirt, const Need& need) {
+  const std::string usage = need.detail(need_detail::kUsage);
+  const int type = usage == "ceph"    ? VIR_SECRET_USAGE_TYPE_CEPH
+                   : usage == "iscsi" ? VIR_SECRET_USAGE_TYPE_ISCSI
+                                      : VIR_SECRET_USAGE_TYPE_VOLUME;
+  const auto secret =
+      owned(usage.empty() ? virSecretLookupByUUIDString(libvirt, need.name.c_str())
+                          : virSecretLookupByUsage(libvirt, type, need.name.c_str()),
+            virSecretFree);
+  if (!secret) return libvirt_failure();
+  std::size_t size = 0;
+  if (unsigned char* value = virSecretGetValue(secret.get(), &size, 0)) {
+    explicit_bzero(value, size);
+    std::free(value);
+    return {};
+  }
+  if (virGetLastErrorCode() == VIR_ERR_NO_SECRET) return {CheckCause::missing, "it has no value"};
+  if (virGetLastErrorCode() != VIR_ERR_INVALID_SECRET) return libvirt_failure();
+  return check_private_secret(secret.get());
+}
+
+ResourceResult check_network(virConnect* libvirt, const Need& need) {
+  const auto network = owned(virNetworkLookupByName(libvirt, need.name.c_str()), virNetworkFree);
+  if (!network) return libvirt_failure();
+  ResourceResult result = activity_result(virNetworkIsActive(network.get()));
+  if (result.cause != CheckCause::none) return result;
+  // A network that uses a bridge of the host is active even if that bridge does not exist.
+  pugi::xml_document document;
+  if (!document.load_string(take_text(virNetworkGetXMLDesc(network.get(), 0)).c_str())) {
+    return libvirt_failure();
+  }
+  const std::string bridge =
+      document.select_node("/network[forward/@mode='bridge']/bridge/@name").attribute().value();
+  if (bridge.empty()) return result;
+  result = check_interface({NeedKind::bridge, bridge});
+  if (result.cause == CheckCause::missing) result.detail = "the node lacks its bridge " + bridge;
+  return result;
+}
+
+ResourceResult check_volume(virConnect* libvirt, const Need& need, std::string& path) {
+  const std::size_t slash = need.name.find('/');
+  const auto pool = owned(virStoragePoolLookupByName(libvirt, need.name.substr(0, slash).c_str()),
+                          virStoragePoolFree);
+  if (!pool) return libvirt_failure();
+  ResourceResult result = activity_result(virStoragePoolIsActive(pool.get()));
+  if (result.cause != CheckCause::none) return result;
+  const auto volume =
+      owned(virStorageVolLookupByName(pool.get(), need.name.substr(slash + 1).c_str()),
+            virStorageVolFree);
+  if (!volume) return libvirt_failure();
+  const std::string location = take_text(virStorageVolGetPath(volume.get()));
+  if (location.empty()) return libvirt_failure();
+  if (location.starts_with('/')) {
+    path = location;
+  } else {
+    result.identity = {.scheme = IdentityScheme::volume_key,
+                       .name = digest_of(location),
+                       .place = digest_of(location)};
+  }
+  return result;
+}
+
+ResourceResult check_firmware(virConnect* libvirt, const Need& need) {
+  const std::string arch = need.detail(need_detail::kArch);
+  const std::string machine = need.detail(need_detail::kMachine);
+  const std::string xml = take_text(
+      virConnectGetDomainCapabilities(libvirt, nullptr, arch.empty() ? nullptr : arch.c_str(),
+                                      machine.empty() ? nullptr : machine.c_str(), nullptr, 0));
+  pugi::xml_document document;
+  if (xml.empty() || !document.load_string(xml.c_str())) return libvirt_failure();
+  const auto offers = [&](const char* path, const std::string& wanted) {
+    for (const auto& value : document.select_nodes(path)) {
+      if (value.node().child_value() == wanted) return true;
+    }
+    return false;
+  };
+  if (!offers("/*/os/enum[@name='firmware']/value", need.name)) return {CheckCause::missing};
+  if (need.detail(need_detail::kSecureBoot) == "yes" &&
+      !offers("/*/os/loader/enum[@name='secure']/value", "yes")) {
+    return {CheckCause::missing, "no firmware supports Secure Boot"};
+  }
+  return {};
+}
+
+bool has_dynamic_ownership() {
+  std::ifstream settings("/etc/libvirt/qemu.conf");
+  int value = 1;
+  for (std::string line; std::getline(settings, line);) {
+    if (std::sscanf(line.c_str(), " dynamic_ownership = %1d", &value) == 1) break;
+  }
+  return value != 0;
+}
+
+// The signature of libvirt's lifecycle callbacks.
+template <class Object>
+void on_lifecycle(virConnect*, Object*, int, int, void* changed) {
+  (*static_cast<std::function<void()>*>(changed))();
+}
+
+void on_secret_value(virConnect* libvirt, virSecret* secret, void* changed) {
+  on_lifecycle(libvirt, secret, 0, 0, changed);
+}
+
+template <class Generic, class Function>
+Generic generic_callback(Function* function) {
+  return reinterpret_cast<Generic>(reinterpret_cast<void (*)()>(function));
+}
+
+// If a driver has no events, its objects are still checked at intervals.
+void subscribe(virConnect* libvirt, std::function<void()>* changed) {
+  virConnectNetworkEventRegisterAny(
+      libvirt, nullptr, VIR_NETWORK_EVENT_ID_LIFECYCLE,
+      generic_callback<virConnectNetworkEventGenericCallback>(&on_lifecycle<virNetwork>), changed,
+      nullptr);
+  virConnectStoragePoolEventRegisterAny(
+      libvirt, nullptr, VIR_STORAGE_POOL_EVENT_ID_LIFECYCLE,
+      generic_callback<virConnectStoragePoolEventGenericCallback>(&on_lifecycle<virStoragePool>),
+      changed, nullptr);
+  virConnectSecretEventRegisterAny(
+      libvirt, nullptr, VIR_SECRET_EVENT_ID_LIFECYCLE,
+      generic_callback<virConnectSecretEventGenericCallback>(&on_lifecycle<virSecret>), changed,
+      nullptr);
+  virConnectSecretEventRegisterAny(libvirt, nullptr, VIR_SECRET_EVENT_ID_VALUE_CHANGED,
+                                   on_secret_value, changed, nullptr);
+}
+
+}  // namespace
+
+LibvirtChecks::LibvirtChecks(std::string uri, std::function<void()> changed)
+    : uri_(std::move(uri)), changed_(std::move(changed)) {
+  virSetErrorFunc(nullptr, [](void*, virError*) {});  // errors become results
+  if (virEventRegisterDefaultImpl() != 0) return;
+  std::thread([] {
+    while (virEventRunDefaultImpl() == 0) {
+    }
+  }).detach();
+}
+
+std::shared_ptr<virConnect> LibvirtChecks::connection() {
+  const std::lock_guard lock(mutex_);
+  if (connection_ && virConnectIsAlive(connection_.get()) == 1) return connection_;
+  connection_.reset();
+  virConnect* opened = virConnectOpen(uri_.c_str());
+  if (opened == nullptr) return nullptr;
+  connection_.reset(opened, virConnectClose);
+  subscribe(opened, &changed_);
+  return connection_;
+}
+
+ResourceResult LibvirtChecks::check(const Need& need, std::string& volume_path) {
+  const auto libvirt = connection();
+  if (!libvirt) return {CheckCause::undetermined, "libvirt is unavailable"};
+  if (need.kind == NeedKind::secret) return check_secret(libvirt.get(), need);
+  if (need.kind == NeedKind::pool_volume) return check_volume(libvirt.get(), need, volume_path);
+  if (need.kind == NeedKind::firmware) return check_firmware(libvirt.get(), need);
+  if (need.kind == NeedKind::nwfilter) {
+    const auto filter =
+        owned(virNWFilterLookupByName(libvirt.get(), need.name.c_str()), virNWFilterFree);
+    return filter ? ResourceResult{} : libvirt_failure();
+  }
+  return check_network(libvirt.get(), need);
+}
+
+std::optional<QemuUser> LibvirtChecks::qemu_user() {
+  const auto libvirt = connection();
+  pugi::xml_document document;
+  if (!libvirt ||
+      !document.load_string(take_text(virConnectGetCapabilities(libvirt.get())).c_str())) {
+    return std::nullopt;
+  }
+  const auto label = document.select_node("/*/host/secmodel[model='dac']/baselabel").node();
+  QemuUser user{.dynamic_ownership = has_dynamic_ownership()};
+  if (std::sscanf(label.child_value(), "+%10u:+%10u", &user.uid, &user.gid) != 2)
+    return std::nullopt;
+  passwd entry{};
+  passwd* found = nullptr;
+  std::array<char, 16384> buffer{};
+  ::getpwuid_r(user.uid, &entry, buffer.data(), buffer.size(), &found);
+  int count = 1024;
+  user.groups.resize(static_cast<std::size_t>(count));
+  if (found == nullptr ||
+      ::getgrouplist(entry.pw_name, entry.pw_gid, user.groups.data(), &count) < 0) {
+    count = 0;
+  }
+  user.groups.resize(static_cast<std::size_t>(count));
+  return user;
+}
+
+}  // namespace clusterd::readiness

@@ -1,0 +1,39 @@
+// Checks the needs that libvirt can answer: networks, filters, secrets, volumes and firmware.
+#pragma once
+
+#include <libvirt/libvirt.h>
+
+#include <functional>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <string>
+
+#include "clusterd/model/readiness.h"
+#include "resource-agents/readiness/path_checks.h"
+
+namespace clusterd::readiness {
+
+// Any thread may call the functions, and they block for as long as libvirt hangs. A process has one
+// such object, which it never destroys, because libvirt's event thread refers to it.
+class LibvirtChecks {
+ public:
+  // `changed` is called on another thread after a network, a secret or a pool has changed.
+  LibvirtChecks(std::string uri, std::function<void()> changed);
+
+  // For a volume that is a file or a device, this also stores its path in `volume_path`.
+  [[nodiscard]] ResourceResult check(const Need& need, std::string& volume_path);
+  // Returns the user that QEMU runs as by default, or nullopt if libvirt does not report it.
+  [[nodiscard]] std::optional<QemuUser> qemu_user();
+
+ private:
+  // Returns null if libvirt is unavailable.
+  [[nodiscard]] std::shared_ptr<virConnect> connection();
+
+  const std::string uri_;
+  std::function<void()> changed_;
+  std::mutex mutex_;
+  std::shared_ptr<virConnect> connection_;
+};
+
+}  // namespace clusterd::readiness

@@ -1,0 +1,322 @@
+#include "resource-agents/readiness/path_checks.h"
+
+#include <fcntl.h>
+#include <fmt/core.h>
+#include <linux/magic.h>
+#include <sys/fsuid.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/vfs.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <array>
+#include <cerrno>
+#include <climits>
+#include <cstdlib>
+#include <filesystem>
+#include <fstream>
+#include <random>
+#include <system_error>
+
+#include "clusterd/adapters/process/descriptor.h"
+#include "clusterd/base/text.h"
+
+namespace clusterd::readiness {
+namespace {
+
+namespace fs = std::filesystem;
+
+constexpr std::size_t kMarkerSize = 33;  // 32 hexadecimal digits and a line break
+constexpr int kMaxChain = 200;           // libvirt's limit
+
+// Runs a system call with QEMU's permissions. The raw calls affect only this thread.
+template <class Call>
+bool call_as(const QemuUser& user, Call call) {
+  if (::geteuid() != 0) return call();
+  ::syscall(SYS_setgroups, user.groups.size(), user.groups.data());
+  ::setfsgid(user.gid);
+  ::setfsuid(user.uid);
+  const bool succeeded = call();
+  const int error = errno;
+  ::setfsuid(0);
+  ::setfsgid(::getegid());
+  ::syscall(SYS_setgroups, 0, nullptr);
+  errno = error;
+  return succeeded;
+}
+
+// An NFS server may deny root what it allows QEMU's user (root_squash).
+template <class Call>
+bool call_as_either(const std::optional<QemuUser>& user, Call call) {
+  if (call()) return true;
+  return (errno == EACCES || errno == EPERM) && user && call_as(*user, call);
+}
+
+// Bypasses the attribute cache of a network file system.
+bool fresh_status(int directory, const char* path, struct statx& status) {
+  return ::statx(directory, path, AT_EMPTY_PATH | AT_STATX_FORCE_SYNC,
+                 STATX_BASIC_STATS | STATX_BTIME, &status) == 0;
+}
+
+std::uint64_t nanoseconds(const statx_timestamp& time) {
+  return static_cast<std::uint64_t>(time.tv_sec) * 1'000'000'000 + time.tv_nsec;
+}
+
+std::uint64_t birth_of(const struct statx& status) {
+  return (status.stx_mask & STATX_BTIME) != 0 ? nanoseconds(status.stx_btime) : 0;
+}
+
+// Returns whether all hosts get the same inode number for a file. FUSE and SMB make no such
+// promise.
+bool has_stable_inodes(const struct statfs& file_system) {
+  constexpr std::array<std::uint32_t, 12> kTypes{
+      EXT4_SUPER_MAGIC, XFS_SUPER_MAGIC,       BTRFS_SUPER_MAGIC, F2FS_SUPER_MAGIC,
+      TMPFS_MAGIC,      OVERLAYFS_SUPER_MAGIC, NFS_SUPER_MAGIC,   OCFS2_SUPER_MAGIC,
+      0x00c36400,  // CephFS
+      0x01161970,  // GFS2
+      0x2fc12fc1,  // ZFS
+      0x0bd00bd0,  // Lustre
+  };
+  return std::ranges::count(kTypes, static_cast<std::uint32_t>(file_system.f_type)) != 0;
+}
+
+bool create_marker(int directory) {
+  const Descriptor file(
+      ::openat(directory, kStorageMarker, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0644));
+  if (!file) return errno == EEXIST;
+  std::random_device random;
+  const std::string content =
+      fmt::format("{:08x}{:08x}{:08x}{:08x}\n", random(), random(), random(), random());
+  ::fchmod(file.get(), 0644);  // overrides the umask; some file systems have no modes
+  if (::write(file.get(), content.data(), kMarkerSize) == kMarkerSize && ::fsync(file.get()) == 0) {
+    return true;
+  }
+  const int error = errno;
+  ::unlinkat(directory, kStorageMarker, 0);
+  errno = error;
+  return false;
+}
+
+Descriptor open_marker(int directory, const std::optional<QemuUser>& user) {
+  Descriptor marker;
+  const auto open = [&] {
+    marker.reset(
+        ::openat(directory, kStorageMarker, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC));
+    return static_cast<bool>(marker);
+  };
+  if (!call_as_either(user, open) && errno == ENOENT &&
+      call_as_either(user, [&] { return create_marker(directory); })) {
+    call_as_either(user, open);
+  }
+  return marker;
+}
+
+void identify_device(const struct statx& status, ResourceResult& result) {
+  const std::string device =
+      fmt::format("/sys/dev/block/{}:{}/", status.stx_rdev_major, status.stx_rdev_minor);
+  if (read_attribute(device + "ro") == "1") result.cause = CheckCause::read_only;
+  if (const std::string uuid = read_attribute(device + "dm/uuid"); !uuid.empty()) {
+    result.identity = {.scheme = IdentityScheme::device_mapper, .name = digest_of(uuid)};
+  } else {
+    const std::string partition = read_attribute(device + "partition");
+    const std::string disk = partition.empty() ? device : device + "../";
+    std::string wwid = read_attribute(disk + "wwid");
+    if (wwid.empty()) wwid = read_attribute(disk + "device/wwid");
+    if (wwid.empty()) {
+      result.detail = "the device has neither a WWID nor a device-mapper UUID";
+      return;
+    }
+    result.identity = {.scheme = IdentityScheme::wwid, .name = digest_of(wwid + "/" + partition)};
+  }
+  result.identity->place = result.identity->name;
+}
+
+// Finds the file, and checks that QEMU could open it.
+ResourceResult check_access(const PathRequest& request, std::string& real, struct statx& status) {
+  const char* const path = request.path.c_str();
+  const bool found = call_as_either(request.user, [&] {
+    // Refreshing the directory makes an NFS client forget that a file did not exist.
+    std::array<char, PATH_MAX> buffer{};
+    if (!fresh_status(AT_FDCWD, fs::path(path).parent_path().c_str(), status) ||
+        ::realpath(path, buffer.data()) == nullptr) {
+      return false;
+    }
+    real = buffer.data();
+    return fresh_status(AT_FDCWD, real.c_str(), status);
+  });
+  if (!found) {
+    const bool denied_to_root_only = errno == EACCES && !request.user;
+    return denied_to_root_only ? ResourceResult{CheckCause::undetermined, "root has no access"}
+                               : path_failure(errno);
+  }
+  if (S_ISDIR(status.stx_mode)) return {CheckCause::missing, "it is a directory"};
+  if (!S_ISREG(status.stx_mode)) return {};  // libvirt creates QEMU's own device nodes
+  const int wanted = request.writable ? R_OK | W_OK : R_OK;
+  const auto may = [&](int mode) { return ::faccessat(AT_FDCWD, path, mode, AT_EACCESS) == 0; };
+  const bool root_may = may(wanted);
+  if (!root_may && errno != EACCES) return path_failure(errno);
+  const auto& user = request.user;
+  if (!user || call_as(*user, [&] { return may(wanted); })) return {};
+  if (!call_as(*user, [&] { return may(F_OK); })) {
+    return {CheckCause::no_access, fmt::format("user {} may not enter its directory", user->uid)};
+  }
+  if (root_may && user->dynamic_ownership) return {};
+  return {CheckCause::no_access, fmt::format("user {} lacks the permission", user->uid)};
+}
+
+// Opens only a regular file or a block device. The writer of an image chooses the path of its
+// backing file, and opening a character device can have effects, such as starting a watchdog.
+Descriptor open_image(const std::string& path) {
+  const Descriptor located(::open(path.c_str(), O_PATH | O_CLOEXEC));
+  struct stat status {};
+  if (!located || ::fstat(located.get(), &status) != 0) return {};
+  if (!S_ISREG(status.st_mode) && !S_ISBLK(status.st_mode)) {
+    errno = EINVAL;
+    return {};
+  }
+  const std::string self = fmt::format("/proc/self/fd/{}", located.get());
+  return Descriptor(::open(self.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
+}
+
+// Returns the backing file that a qcow2 header names, or nullopt if there is none or it is not a
+// local path. Running qemu-img for each disk would cost more than all other checks together.
+// Sets `error` if the header cannot be read. Source: QEMU, docs/interop/qcow2.txt.
+std::optional<PathRequest> backing_file(const PathRequest& image, int& error) {
+  constexpr std::uint64_t kMagic = 0x514649fb;
+  constexpr std::uint64_t kFormatExtension = 0xe2792aca;
+  Descriptor file;
+  call_as_either(image.user, [&] {
+    file = open_image(image.path);
+    return static_cast<bool>(file);
+  });
+  std::string header(4096, '\0');
+  if (!file || ::pread(file.get(), header.data(), header.size(), 0) < 0) {
+    if (errno != EINVAL) error = errno;  // EINVAL: it is not an image, so it has no header
+    return std::nullopt;
+  }
+  const auto number = [&](std::uint64_t at, std::size_t bytes) {
+    std::uint64_t value = 0;
+    for (const char byte : header.substr(at, bytes)) {
+      value = value << 8 | static_cast<unsigned char>(byte);
+    }
+    return value;
+  };
+  const std::uint64_t name_at = number(8, 8);
+  if (number(0, 4) != kMagic || name_at == 0 || name_at >= header.size()) return std::nullopt;
+  const std::string name = header.substr(name_at, number(16, 4));
+  if (name.empty() || name.find(':') < name.find('/')) return std::nullopt;  // json:, nbd:
+  PathRequest backing{(fs::path(image.path).parent_path() / name).string(), false, false,
+                      image.user};
+  std::uint64_t at = number(4, 4) == 2 ? 72 : number(100, 4);
+  for (; at + 8 <= name_at && number(at, 4) != 0; at += 8 + (number(at + 4, 4) + 7) / 8 * 8) {
+    if (number(at, 4) != kFormatExtension) continue;
+    backing.qcow2 = header.substr(at + 8, number(at + 4, 4)) == "qcow2";
+  }
+  return backing;
+}
+
+ResourceResult check_backing_chain(PathRequest image) {
+  for (int depth = 0; image.qcow2 && depth < kMaxChain; ++depth) {
+    int error = 0;
+    const auto backing = backing_file(image, error);
+    if (error != 0) {
+      return {CheckCause::undetermined, fmt::format("cannot read the header of {}: {}", image.path,
+                                                    std::generic_category().message(error))};
+    }
+    if (!backing) break;
+    image = *backing;
+    std::string real;
+    struct statx status {};
+    ResourceResult result = check_access(image, real, status);
+    if (result.cause == CheckCause::none) continue;
+    add_to_list(result.detail, "this concerns its backing file " + image.path);
+    return result;
+  }
+  return {};
+}
+
+}  // namespace
+
+ResourceResult path_failure(int error) {
+  if (error == ENOENT || error == ENOTDIR) return {CheckCause::missing};
+  if (error == EROFS) return {CheckCause::read_only};
+  const std::string text = std::generic_category().message(error);
+  if (error == EACCES || error == EPERM) return {CheckCause::no_access, text};
+  const bool broken = error == EIO || error == ESTALE || error == ENOTCONN || error == EHOSTDOWN;
+  return {broken ? CheckCause::unreachable : CheckCause::undetermined, text};
+}
+
+std::string read_attribute(const std::string& path) {
+  std::ifstream file(path);
+  std::string line;
+  std::getline(file, line);
+  return trimmed(line);
+}
+
+ResourceResult PathChecks::check(const PathRequest& request) {
+  if (!request.path.starts_with('/')) return {CheckCause::undetermined, "the path is relative"};
+  std::string real;
+  struct statx status {};
+  ResourceResult result = check_access(request, real, status);
+  const bool is_image = !real.empty() && (S_ISREG(status.stx_mode) || S_ISBLK(status.stx_mode));
+  if (!is_image) return result;
+  if (result.cause == CheckCause::none) result = check_backing_chain(request);
+  if (!request.writable) return result;
+  ResourceResult storage;
+  if (S_ISBLK(status.stx_mode)) {
+    identify_device(status, storage);
+  } else if ((status.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0) {
+    storage.detail = "the file is a mount point, so its directory does not identify it";
+  } else {
+    identify_file(request, real, storage);
+    if (storage.identity) {
+      storage.identity->place = digest_of(
+          fmt::format("{} {} {}", storage.identity->place.value, status.stx_ino, birth_of(status)));
+    }
+  }
+  if (result.cause == CheckCause::none) return storage;
+  result.identity = storage.identity;
+  return result;
+}
+
+void PathChecks::identify_file(const PathRequest& request, const std::string& real,
+                               ResourceResult& result) {
+  Descriptor directory;
+  const bool opened = call_as_either(request.user, [&] {
+    directory.reset(::open(fs::path(real).parent_path().c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC));
+    return static_cast<bool>(directory);
+  });
+  const Descriptor marker = opened ? open_marker(directory.get(), request.user) : Descriptor();
+  struct statx folder {};
+  struct statx status {};
+  struct statfs file_system {};
+  if (!marker || !fresh_status(directory.get(), "", folder) ||
+      !fresh_status(marker.get(), "", status) || ::fstatfs(marker.get(), &file_system) != 0) {
+    result.detail = fmt::format("{}: {}", kStorageMarker, std::generic_category().message(errno));
+    return;
+  }
+  std::string content(kMarkerSize, '\0');
+  if (!S_ISREG(status.stx_mode) || status.stx_size != kMarkerSize ||
+      ::pread(marker.get(), content.data(), kMarkerSize, 0) != kMarkerSize) {
+    result.detail = fmt::format("{} is damaged; delete it", kStorageMarker);
+    return;
+  }
+  const Digest place = digest_of(fmt::format(
+      "{}:{} {} {} {} {}", folder.stx_dev_major, folder.stx_dev_minor, file_system.f_fsid.__val[0],
+      file_system.f_fsid.__val[1], folder.stx_ino, birth_of(folder)));
+  if (std::unique_lock lock(mutex_); renewed_.insert(place).second) {
+    lock.unlock();
+    // Without the permission to do this, only a block-level clone remains undetected.
+    call_as_either(request.user, [&] { return ::futimens(marker.get(), nullptr) == 0; });
+    fresh_status(marker.get(), "", status);
+  }
+  const bool stable = has_stable_inodes(file_system);
+  result.identity = {.name = digest_of(content),
+                     .inode = stable ? status.stx_ino : 0,
+                     .born = stable ? birth_of(status) : 0,
+                     .changed = nanoseconds(status.stx_ctime),
+                     .place = place};
+}
+
+}  // namespace clusterd::readiness

@@ -1,0 +1,55 @@
+// Checks the files and block devices of a VM, and identifies the storage below a writable disk
+// (docs/decisions/0040). Every call may block for as long as a mount hangs. No call opens a disk
+// for writing.
+#pragma once
+
+#include <sys/types.h>
+
+#include <mutex>
+#include <optional>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "clusterd/model/readiness.h"
+
+namespace clusterd::readiness {
+
+// The file beside a writable disk that identifies its directory.
+inline constexpr const char* kStorageMarker = ".clusterd-storage";
+
+struct QemuUser {
+  uid_t uid = 0;
+  gid_t gid = 0;
+  std::vector<gid_t> groups{};
+  bool dynamic_ownership = true;  // libvirt gives the files of a starting VM to this user
+};
+
+struct PathRequest {
+  std::string path;
+  bool writable = false;
+  bool qcow2 = false;              // its header names its backing file
+  std::optional<QemuUser> user{};  // nullopt: QEMU's permissions are not checked
+};
+
+// Any thread may call check(), also concurrently.
+class PathChecks {
+ public:
+  // For a writable file, this creates the marker if there is none. It also renews the marker's
+  // change time when this object first meets it.
+  [[nodiscard]] ResourceResult check(const PathRequest& request);
+
+ private:
+  void identify_file(const PathRequest& request, const std::string& real, ResourceResult& result);
+
+  std::mutex mutex_;
+  std::set<Digest> renewed_;
+};
+
+// Returns the result for a system call on a path that has failed with `error`.
+[[nodiscard]] ResourceResult path_failure(int error);
+
+// Returns the first line of a file in /sys or /proc, or an empty string if it cannot be read.
+[[nodiscard]] std::string read_attribute(const std::string& path);
+
+}  // namespace clusterd::readiness

@@ -1,0 +1,67 @@
+// Simulates the resources of hosts and their checks, and verifies failover readiness (R33).
+#pragma once
+
+#include <functional>
+#include <map>
+#include <optional>
+#include <set>
+
+#include "clusterd/ports/resource_checker.h"
+#include "tests/sim/world.h"
+
+namespace clusterd::sim {
+
+class SimCluster;
+struct SimOptions;
+
+// The simulated needs. The disk's directory is shared by all hosts unless a fault replaces it.
+inline constexpr const char* kSimBridge = "br0";
+inline constexpr const char* kSimDisk = "/shared/disk";
+
+class SimChecker final : public ResourceChecker {
+ public:
+  using Post = std::function<void(Event)>;
+
+  SimChecker(SimEnv& env, SimHost& host) : env_(env), host_(host) {}
+
+  // Returns the port for a daemon that is starting.
+  [[nodiscard]] ResourceChecker* connect(Post post);
+  void disconnect();
+  void check(const CheckResources& request) override;
+
+  // Sets or, with nullopt, ends a fault of this host. The checks notice it shortly afterwards.
+  void set_fault(NeedKind kind, std::optional<SimNeedFault> fault);
+
+ private:
+  struct Watched {
+    Need need;
+    std::optional<ResourceResult> reported{};
+  };
+  void run_after(SimTime delay, bool repeats);
+  [[nodiscard]] ResourceResult result_of(const Need& need);
+
+  SimEnv& env_;
+  SimHost& host_;
+  Post post_;
+  std::uint64_t session_ = 0;
+  bool repeats_ = false;
+  std::map<Digest, Watched> watched_;
+  std::set<NodeId> renewed_;  // the keys of SimEnv::marker_times that this daemon has renewed
+};
+
+// Gives the VM a bridge or a writable disk.
+void add_need(VmDeclaration& vm, NeedKind kind);
+// Gives the VMs of some runs needs.
+void draw_needs(SimOptions& sim);
+// Returns the error of a start for which the host lacks a resource, or nullopt.
+[[nodiscard]] std::optional<StartError> need_fault(const SimEnv& env, VmId vm, NodeId node);
+
+void end_need_faults(SimCluster& cluster);
+// Acts as the operator for VMs that last ran on a copy of their disk that no longer exists.
+void accept_shared_storage(SimCluster& cluster);
+
+// Checks R33 in a settled cluster. Breaks resources at random, compares the reported readiness with
+// the truth, and then requires that a restarted VM stays down rather than run on a copy.
+void check_readiness(SimCluster& cluster, Prng& prng);
+
+}  // namespace clusterd::sim

@@ -1,0 +1,124 @@
+// Checks real files, sockets and attributes of this host.
+#include <netinet/in.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+
+#include <catch2/catch.hpp>
+#include <filesystem>
+#include <fstream>
+
+#include "clusterd/adapters/process/descriptor.h"
+#include "resource-agents/readiness/host_checks.h"
+#include "resource-agents/readiness/path_checks.h"
+#include "tests/support/temporary_folder.h"
+
+namespace resource_checks_test {
+
+using namespace clusterd;
+using namespace clusterd::readiness;
+namespace fs = std::filesystem;
+
+namespace {
+
+struct Storage {
+  test::TemporaryFolder folder;
+  const std::string shared = folder.path + "/shared";
+  const std::string marker = shared + "/" + kStorageMarker;
+  PathChecks node;
+
+  Storage() {
+    fs::create_directory(shared);
+    std::ofstream(shared + "/disk") << "data";
+  }
+  ResourceResult check(const std::string& directory) {
+    return node.check({directory + "/disk", true});
+  }
+  CheckCause compare_with(const std::string& directory) {
+    const StorageIdentity other = check(directory).identity.value();
+    return compare_storage(check(shared).identity.value(), other);
+  }
+};
+
+// Writes the header of a version 3 image whose backing file is in the qcow2 format.
+void write_overlay(const std::string& path, const std::string& backing) {
+  std::string header(512, '\0');
+  header.replace(0, 4, "QFI\xfb");
+  header[7] = 3;
+  header[15] = static_cast<char>(128);
+  header[19] = static_cast<char>(backing.size());
+  header[103] = 104;
+  header.replace(104, 4, "\xe2\x79\x2a\xca");
+  header[111] = 5;
+  header.replace(112, 5, "qcow2");
+  std::ofstream(path) << header.replace(128, backing.size(), backing);
+}
+
+}  // namespace
+
+TEST_CASE_METHOD(Storage, "path checks: a copy is different storage, with or without the marker") {
+  if (GENERATE(false, true)) REQUIRE(check(shared).identity);
+  fs::copy(shared, folder.path + "/copy");
+  CHECK(compare_with(folder.path + "/copy") == CheckCause::different_storage);
+}
+
+TEST_CASE_METHOD(Storage, "path checks: a link counts as the storage that it leads to") {
+  const auto written = fs::last_write_time(shared + "/disk");
+  fs::create_symlink(shared + "/disk", folder.path + "/disk");
+  CHECK(compare_with(folder.path) == CheckCause::none);
+  CHECK(fs::last_write_time(shared + "/disk") == written);
+}
+
+TEST_CASE_METHOD(Storage, "path checks: a marker that is a link or a pipe proves nothing") {
+  if (GENERATE(false, true)) {
+    fs::create_symlink(folder.path + "/victim", marker);
+  } else {
+    REQUIRE(::mkfifo(marker.c_str(), 0644) == 0);
+  }
+  CHECK_FALSE(check(shared).identity);
+  CHECK_FALSE(fs::exists(folder.path + "/victim"));
+}
+
+TEST_CASE_METHOD(Storage, "path checks: only the header of a qcow2 image is followed") {
+  write_overlay(shared + "/disk", "middle");
+  write_overlay(shared + "/middle", "base");
+  CHECK(node.check({shared + "/disk", true, true}).cause == CheckCause::missing);
+  CHECK(node.check({shared + "/disk", true, false}).cause == CheckCause::none);
+  write_overlay(shared + "/base", "disk");  // a loop
+  CHECK(node.check({shared + "/disk", true, true}).cause == CheckCause::none);
+}
+
+TEST_CASE_METHOD(Storage, "path checks: QEMU's user must be able to enter the directory") {
+  const PathRequest request{shared + "/disk", false, false, QemuUser{65534, 65534}};
+  fs::permissions(folder.path, fs::perms::owner_all | fs::perms::others_exec);
+  CHECK(node.check(request).cause == CheckCause::none);
+  fs::permissions(shared, fs::perms::none);
+  CHECK(node.check(request).cause == CheckCause::no_access);
+  fs::permissions(shared, fs::perms::owner_all);
+}
+
+TEST_CASE("host checks: a listener occupies a port and makes a network disk reachable") {
+  Descriptor server(::socket(AF_INET, SOCK_STREAM, 0));
+  sockaddr_in address{.sin_family = AF_INET, .sin_addr = {htonl(INADDR_LOOPBACK)}};
+  socklen_t size = sizeof address;
+  REQUIRE(::bind(server.get(), reinterpret_cast<sockaddr*>(&address), size) == 0);
+  REQUIRE(::getsockname(server.get(), reinterpret_cast<sockaddr*>(&address), &size) == 0);
+  const std::string port = std::to_string(ntohs(address.sin_port));
+  const Need disk{NeedKind::network_disk, "", {{need_detail::kHosts, "127.0.0.1:" + port}}};
+  CHECK(check_network_disk(disk).cause == CheckCause::unreachable);
+  REQUIRE(::listen(server.get(), 1) == 0);
+  CHECK(check_network_disk(disk).cause == CheckCause::none);
+  CHECK(check_port({NeedKind::tcp_port, port}).cause == CheckCause::in_use);
+}
+
+TEST_CASE("host checks: pinned CPUs must be online") {
+  const test::TemporaryFolder folder;
+  std::ofstream(folder.path + "/online") << "0-1,3\n";
+  const auto pinned = [&](const char* set) {
+    return check_online({NeedKind::host_cpus, set}, folder.path + "/online").cause;
+  };
+  CHECK(pinned("0-3,^2") == CheckCause::none);
+  CHECK(pinned("1-2") == CheckCause::missing);
+  CHECK(pinned("0-99999999") == CheckCause::undetermined);
+}
+
+}  // namespace resource_checks_test
