@@ -1,0 +1,67 @@
+#include "resource-agents/ocf/action_files.h"
+
+#include <filesystem>
+#include <fstream>
+#include <iterator>
+
+#include "clusterd/base/serialize.h"
+
+namespace clusterd {
+namespace {
+
+struct OcfResult {
+  std::string id;
+  ResourceAgentEnded ended;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.id, s.ended);
+  }
+};
+
+template <class T>
+Status write_action_file(const std::string& path, const T& value) {
+  StringSink sink;
+  write(sink, value);
+  const std::string draft = path + "." + value.id;
+  std::ofstream file(draft, std::ios::binary);
+  file << std::move(sink).take();
+  file.close();
+  std::error_code error;
+  if (file) std::filesystem::rename(draft, path, error);
+  if (file && !error) return ok_status();
+  std::filesystem::remove(draft, error);
+  return Error{"cannot write " + path};
+}
+
+template <class T>
+std::optional<T> read_action_file(const std::string& path, const std::string& id) {
+  std::ifstream file(path, std::ios::binary);
+  const std::string bytes{std::istreambuf_iterator<char>(file), {}};
+  T value;
+  Reader reader(bytes);
+  reader.read(value);
+  if (!reader.complete() || value.id != id) return std::nullopt;
+  return value;
+}
+
+}  // namespace
+
+Status ActionFiles::write_request(const OcfRequest& request) const {
+  return write_action_file(stem_ + ".request", request);
+}
+
+Status ActionFiles::write_result(const std::string& id, const ResourceAgentEnded& result) const {
+  return write_action_file(stem_ + ".result", OcfResult{id, result});
+}
+
+std::optional<OcfRequest> ActionFiles::read_request(const std::string& id) const {
+  return read_action_file<OcfRequest>(stem_ + ".request", id);
+}
+
+std::optional<ResourceAgentEnded> ActionFiles::read_result(const std::string& id) const {
+  const auto result = read_action_file<OcfResult>(stem_ + ".result", id);
+  return result ? std::optional(result->ended) : std::nullopt;
+}
+
+}  // namespace clusterd
