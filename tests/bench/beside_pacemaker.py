@@ -1,7 +1,8 @@
 #!/usr/bin/python3
 """Compares clusterd with a running Pacemaker cluster, using the same lab nodes and guests.
 
-  sudo tests/bench/beside_pacemaker.py [--failover] [--monitor] [--migrate] [--vms 30] [--runs 3]
+  sudo tests/bench/beside_pacemaker.py [--failover] [--monitor] [--migrate] [--first-write]
+                                       [--vms 30] [--runs 3]
 
 --failover: A node with three VMs loses power, --runs times for each cluster manager, each time in a
 new lab. Prints the time from the new ring until the first and the last VM are active elsewhere.
@@ -13,7 +14,10 @@ processor time on that node.
 --migrate: Three VMs are live-migrated off a node, two at a time, alternately by `clusterctl node
 drain` and by Pacemaker's standby mode. Prints the time until all of them are running elsewhere.
 
-By default all three run, which takes 20 minutes. Installs the packages in tests/bench/packages.
+--first-write: A node with one VM on Ceph RBD and one on iSCSI loses power, --runs times for each
+cluster manager. Prints the time from the power cut until each guest has completed a write.
+
+By default all four run, which takes 25 minutes. Installs the packages in tests/bench/packages.
 """
 
 import argparse
@@ -33,7 +37,9 @@ sys.path[:0] = [HERE, os.path.join(HERE, "..", "lab")]
 from clusterlab import capabilities, declarations  # noqa: E402
 from clusterlab.cluster import Cluster, down  # noqa: E402
 from clusterlab.guests import Guest  # noqa: E402
+from clusterlab.records import Records  # noqa: E402
 from clusterlab.ring_log import ring_without  # noqa: E402
+from clusterlab.storage_servers import Ceph, Iscsi, wait_client_known  # noqa: E402
 from clusterlab.system import all_pids, complete_path, read_stat  # noqa: E402
 from clusterlab.topology import DEFAULT_BIN  # noqa: E402
 from clusterlab.view import vms, wait_agents, wait_online  # noqa: E402
@@ -65,13 +71,15 @@ def main():
     capabilities.require(programs=pacemaker_lab.PROGRAMS)
     if not os.access(os.path.join(options.bin, "clusterd"), os.X_OK):
         sys.exit(f"beside_pacemaker.py: clusterd is not in {options.bin}; run tests/run --build")
-    every = not (options.failover or options.monitor or options.migrate)
+    every = not (options.failover or options.monitor or options.migrate or options.first_write)
     if options.failover or every:
         print_failovers(failovers(options))
     if options.monitor or every:
         print_costs(options)
     if options.migrate or every:
         print_drains(drains(options))
+    if options.first_write or every:
+        print_first_writes(first_writes(options))
 
 
 def arguments():
@@ -80,6 +88,8 @@ def arguments():
     parser.add_argument("--failover", action="store_true", help="measure the failover time")
     parser.add_argument("--monitor", action="store_true", help="measure the cost of monitoring")
     parser.add_argument("--migrate", action="store_true", help="measure the drain time")
+    parser.add_argument("--first-write", action="store_true",
+                        help="measure the time to the first write on RBD and on iSCSI")
     parser.add_argument("--vms", type=int, default=30, help="number of monitored VMs (default: 30)")
     parser.add_argument("--runs", type=int, default=3,
                         help="number of failovers and of drains (default: 3)")
@@ -91,13 +101,15 @@ def arguments():
 
 
 @contextlib.contextmanager
-def clusterd_lab(options, count, token_ms=TOKEN_MS, **declaration):
-    """A lab in which clusterd runs `count` guests on HOME."""
+def clusterd_lab(options, count, token_ms=TOKEN_MS, disks=None, **declaration):
+    """A lab in which clusterd runs `count` guests on HOME. `disks(cluster)` creates their disks,
+    and returns the `hardware` of declarations.write."""
     name = "beside-clusterd"
     try:
         cluster = Cluster.up(name, NODES, bin_directory=options.bin, token_ms=token_ms)
         cluster.wait_formed()
-        cluster.initialize(workers=[HOME], backup="n3", vms_per_node=count, **declaration)
+        cluster.initialize(workers=[HOME], backup="n3", vms_per_node=count,
+                           hardware=disks and disks(cluster), **declaration)
         wait_online(cluster)
         yield cluster
     finally:
@@ -105,14 +117,14 @@ def clusterd_lab(options, count, token_ms=TOKEN_MS, **declaration):
 
 
 @contextlib.contextmanager
-def pacemaker_lab_with(count, token_ms=TOKEN_MS, **declaration):
+def pacemaker_lab_with(count, token_ms=TOKEN_MS, disks=None, **declaration):
     """The same lab with the same guests, run by Pacemaker."""
     name = "beside-pacemaker"
     try:
         cluster = pacemaker_lab.up(name, NODES, token_ms=token_ms)
         folder = os.path.join(cluster.topology.directory, "declarations")
         declarations.write(cluster.topology, folder, workers=[HOME], backup="n3",
-                           vms_per_node=count, **declaration)
+                           vms_per_node=count, hardware=disks and disks(cluster), **declaration)
         pacemaker_lab.declare(cluster, guests(count), folder, home=HOME, lean=True)
         wait_agents(cluster, {guest.name: HOME for guest in guests(count)}, TIMEOUT)
         yield cluster, folder
@@ -173,10 +185,62 @@ def print_failovers(rows):
     print(flush=True)
 
 
+# --- First write ---
+
+
+def network_disks(cluster):
+    ceph = Ceph(cluster)
+    ceph.add_user("libvirt")
+    return {"vm1": {"disk_xml": ceph.add_image("vm1", "libvirt")},
+            "vm2": {"disk_xml": Iscsi(cluster).add_image("vm2")}}
+
+
+def first_writes(options):
+    """Returns {manager: [seconds to the first write on RBD and on iSCSI, for each run]}."""
+    rows = {"clusterd": [], "Pacemaker": []}
+    for _ in range(options.runs):
+        with clusterd_lab(options, 2, FAILOVER_TOKEN_MS, network_disks,
+                          timers="{ fence_monitor_interval: 10s }") as cluster:
+            wait_agents(cluster, {guest.name: HOME for guest in guests(2)}, TIMEOUT)
+            wait_fence_monitor(cluster, HOME)
+            wait_client_known(cluster, HOME, "vm1")
+            rows["clusterd"].append(writes_after_power_cut(cluster))
+        with pacemaker_lab_with(2, FAILOVER_TOKEN_MS, network_disks) as (cluster, _):
+            pacemaker_lab.fence(cluster)
+            rows["Pacemaker"].append(writes_after_power_cut(cluster))
+        for label, runs in rows.items():
+            print(f"  {label}: {runs[-1][0]:.2f} s, {runs[-1][1]:.2f} s", file=sys.stderr)
+    return rows
+
+
+def writes_after_power_cut(cluster):
+    names = [guest.name for guest in guests(2)]
+    with Records.of(cluster) as records:
+        for name in names:
+            records.wait_write(name, deadline=TIMEOUT)
+        cut = time.monotonic()
+        cluster.node(HOME).power_cut()
+        seconds = [records.wait_write(name, after=cut, new_boot=True, deadline=TIMEOUT) - cut
+                   for name in names]
+        for name in names:
+            records.verify(name)
+    return seconds
+
+
+def print_first_writes(rows):
+    print("A node loses power; median seconds until its guests have completed a write:")
+    for label, runs in rows.items():
+        rbd, iscsi = (statistics.median(times) for times in zip(*runs))
+        print(f"  {label:10} RBD {rbd:6.2f}   iSCSI {iscsi:6.2f}   difference {rbd - iscsi:6.2f}")
+    print(flush=True)
+
+
 # --- Monitoring ---
 
 
-def costs_of_clusterd(options):
+@contextlib.contextmanager
+def monitored_lab(options):
+    """A lab in which clusterd checks `options.vms` healthy guests on HOME."""
     health = {guest.name: f"{{ preset: normal, boot_grace: 10m, address: {guest.address},"
                           " guest_agent: {}, probes: [ { name: web,"
                           " http: { port: 80, path: /healthz, body: ok } } ] }"
@@ -187,6 +251,11 @@ def costs_of_clusterd(options):
             return len(reported) == options.vms and all(
                 vm["health"] == "healthy" and vm["node"] == HOME for vm in reported.values())
         wait_until(healthy, TIMEOUT, f"all guests are healthy on {HOME}", 2.0)
+        yield cluster
+
+
+def costs_of_clusterd(options):
+    with monitored_lab(options) as cluster:
         yield "clusterd: agent and HTTP", costs(cluster, CLUSTERD)
 
 
@@ -197,14 +266,16 @@ def costs_of_pacemaker(options):
         yield "Pacemaker: agent and HTTP", costs(cluster, PACEMAKER)
 
 
-def costs(cluster, managers):
+def costs(cluster, managers, seconds=WINDOW):
     """Returns the percentage of a core that each group of services on HOME uses."""
     groups = {"manager": managers, "libvirtd": ["libvirtd"], "corosync": ["corosync"]}
     node = cluster.node(HOME)
     roots = {label: [node.service_pid(name) for name in names] for label, names in groups.items()}
     before = {label: spent(pids) for label, pids in roots.items()}
-    time.sleep(WINDOW)
-    return {label: 100 * (spent(pids) - before[label]) / WINDOW for label, pids in roots.items()}
+    time.sleep(seconds)
+    if roots["manager"] != [node.service_pid(name) for name in managers]:
+        raise PeerError(f"one of {', '.join(managers)} was restarted during the measurement")
+    return {label: 100 * (spent(pids) - before[label]) / seconds for label, pids in roots.items()}
 
 
 def spent(roots):

@@ -1,0 +1,36 @@
+// Notices about the disks of running VMs.
+#pragma once
+
+#include "clusterd/base/notice.h"
+
+namespace clusterd::notice {
+
+CLUSTERD_NOTICE(report_during_operation, (vm),
+                "{vm} has an operation in progress or is not active on the sender");
+
+// History events and reasons.
+CLUSTERD_NOTICE(disk_io_failing, (vm, disk, node),
+                "{vm} receives I/O errors from its disk {disk}; check the storage on {node}");
+CLUSTERD_NOTICE(disk_io_hung, (vm, disk, node),
+                "{vm} waits for I/O on its disk {disk} that does not complete; check the storage "
+                "on {node}");
+CLUSTERD_NOTICE(disk_io_restored, (vm, disk), "The disk {disk} of {vm} works again");
+CLUSTERD_NOTICE(rbd_lock_released, (vm, node, clients),
+                "{node} has blocklisted the Ceph client {clients} of the previous QEMU process of "
+                "{vm}, and removed its lock");
+
+// Alarms.
+CLUSTERD_NOTICE(rbd_release_failed, (vm, error),
+                "The RBD lock of the previous QEMU process of {vm} was not removed: {error}. Check "
+                "that the guest can write");
+CLUSTERD_NOTICE(rbd_blocklist_denied, (vm, disk),
+                "{vm} could not write to {disk} after a failover, because its Ceph user may not "
+                "blocklist clients. Give the user the monitor capability \"profile rbd\"");
+CLUSTERD_NOTICE(rbd_client_unidentified, (vm, disk, error),
+                "After a failover, {vm} would wait for Ceph to time out its lock on {disk}, "
+                "because its Ceph client is not known: {error}");
+CLUSTERD_NOTICE(nfs_lock_permanent, (vm, disk),
+                "{vm} could not start on another node until its failed host boots again, because "
+                "locks on {disk} never expire with NFSv3. Mount the file system with NFSv4");
+
+}  // namespace clusterd::notice

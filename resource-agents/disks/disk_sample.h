@@ -1,0 +1,26 @@
+// The libvirt calls with which DiskWatcher samples a disk. None of them makes QEMU access the
+// storage. The bulk statistics of libvirt do, and can block QEMU's main loop on a hung storage.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "resource-agents/disks/io_tracker.h"
+#include "resource-agents/libvirt/session.h"
+
+namespace clusterd::disks {
+
+// Returns the number of writes that have succeeded on the disk, or nullopt if libvirt fails.
+[[nodiscard]] std::optional<std::uint64_t> read_writes(libvirt::Session& session,
+                                                       virDomainPtr domain,
+                                                       const std::string& target);
+
+// Returns the queues of the virtio device `alias`. Returns none if the guest is not running,
+// because a paused guest keeps its requests, or if QEMU is older than 7.2. libvirt marks the domain
+// as tainted, although the query changes nothing.
+[[nodiscard]] std::vector<VirtioQueue> read_queues(libvirt::Session& session, virDomainPtr domain,
+                                                   const std::string& alias);
+
+}  // namespace clusterd::disks

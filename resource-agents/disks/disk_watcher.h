@@ -1,0 +1,46 @@
+// DiskWatcher implements the Disks port with libvirt and clusterd-rbd. It has its own threads, so a
+// hung QEMU or Ceph cluster delays no start, stop or query.
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <string>
+
+#include "clusterd/ports/disks.h"
+#include "clusterd/ports/sink.h"
+
+namespace clusterd {
+
+struct DiskWatcherOptions {
+  std::string uri = "qemu:///system";
+  std::string rbd_program = "/usr/sbin/clusterd-rbd";
+  std::string secrets = "/etc/libvirt/secrets";
+  bool detect_hung_io = true;
+  std::function<void(const char* function)> called;  // before each libvirt call, on any thread
+};
+
+class DiskWatcher final : public Disks {
+ public:
+  // Makes no libvirt call before the first request. libvirt's event loop must be running by then.
+  DiskWatcher(DiskWatcherOptions options, Sink<DisksEvent>& sink);
+  // Posts no event after it returns. Abandons the threads that are blocked.
+  ~DiskWatcher() override;
+  DiskWatcher(const DiskWatcher&) = delete;
+  DiskWatcher& operator=(const DiskWatcher&) = delete;
+
+  void watch(const WatchDisks& request) override;
+  void unwatch(const UnwatchDisks& request) override;
+  void release(const ReleaseLocks& request) override;
+
+  // Records that QEMU has returned an error to the guest for the device `alias`. Any thread may
+  // call it, and it does not block.
+  void on_io_error(VmId vm, const std::string& alias);
+  // Records that the VM has a new QEMU process. Has the same contract.
+  void on_domain_started(VmId vm);
+
+ private:
+  class Core;
+  std::shared_ptr<Core> core_;
+};
+
+}  // namespace clusterd

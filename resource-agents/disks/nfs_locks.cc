@@ -1,0 +1,72 @@
+#include "resource-agents/disks/nfs_locks.h"
+
+#include <charconv>
+#include <sstream>
+#include <string>
+
+namespace clusterd::disks {
+namespace {
+
+// The default of Linux servers. Clients before Linux 5.3 do not show the lease.
+constexpr Duration kDefaultNfsLease{90000};
+
+// The kernel writes white space and backslashes in a path as three octal digits.
+std::string unescape_path(std::string_view text) {
+  std::string path;
+  for (std::size_t i = 0; i < text.size(); ++i) {
+    unsigned code = 0;
+    if (text[i] == '\\' && i + 3 < text.size()) {
+      std::from_chars(&text[i + 1], &text[i + 3] + 1, code, 8);
+    }
+    path += code == 0 ? text[i] : static_cast<char>(code);
+    if (code != 0) i += 3;
+  }
+  return path;
+}
+
+FileLock lock_on(const std::string& type, const std::string& details) {
+  const auto has = [&](const char* option) { return details.find(option) != details.npos; };
+  if (type != "nfs" && type != "nfs4") return {};
+  if (has(",nolock") || has("local_lock=all") || has("local_lock=posix")) return {};
+  if (type == "nfs" && !has("vers=4")) return {DiskLock::permanent};
+  constexpr std::string_view kKey = "lease_time=";
+  std::uint16_t seconds = 0;
+  if (const std::size_t at = details.find(kKey); at != details.npos) {
+    std::from_chars(details.data() + at + kKey.size(), details.data() + details.size(), seconds);
+  }
+  return {DiskLock::leased, seconds == 0 ? kDefaultNfsLease : std::chrono::seconds(seconds)};
+}
+
+}  // namespace
+
+FileLock nfs_lock_of(std::string_view mountstats, std::string_view path) {
+  std::string type;
+  std::string details;
+  std::size_t longest = 0;
+  bool selected = false;
+  std::istringstream lines{std::string(mountstats)};
+  for (std::string line; std::getline(lines, line);) {
+    // A mount begins with "device SOURCE mounted on PATH with fstype TYPE". NFS adds further lines.
+    if (line.starts_with('\t')) {
+      if (selected) details += line;
+      continue;
+    }
+    const std::size_t at = line.find(" mounted on ");
+    if (at == line.npos) continue;
+    std::istringstream words(line.substr(at));
+    std::string skipped;
+    std::string point;
+    std::string its_type;
+    words >> skipped >> skipped >> point >> skipped >> skipped >> its_type;
+    point = unescape_path(point);
+    if (!point.ends_with('/')) point += '/';
+    selected = path.starts_with(point) && point.size() >= longest;  // a later mount covers this one
+    if (!selected) continue;
+    longest = point.size();
+    type = its_type;
+    details.clear();
+  }
+  return lock_on(type, details);
+}
+
+}  // namespace clusterd::disks

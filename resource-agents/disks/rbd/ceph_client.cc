@@ -1,0 +1,236 @@
+#include "resource-agents/disks/rbd/ceph_client.h"
+
+#include <rbd/librbd.h>
+
+#include <array>
+#include <cerrno>
+#include <cstdint>
+#include <cstring>
+#include <map>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+namespace clusterd::rbd {
+namespace {
+
+constexpr const char* kLockName = "rbd_lock";
+constexpr std::uint64_t kResponseTimeoutMs = 1000;  // an OSD counts whole seconds
+constexpr std::size_t kMaxWatchers = 256;
+using Buffer = std::array<char, 4096>;
+
+Error failure(const std::string& doing, std::int64_t result) {
+  return Error{"cannot " + doing + ": " + std::strerror(static_cast<int>(-result))};
+}
+
+// Returns IP:PORT/NONCE without the protocol version, which only some calls of librados prefix.
+std::string plain_address(std::string_view address) {
+  for (const std::string_view prefix : {"v1:", "v2:", "any:"}) {
+    if (address.starts_with(prefix)) address.remove_prefix(prefix.size());
+  }
+  return std::string(address);
+}
+
+std::string ip_of(const std::string& address) {
+  return address.substr(0, address.rfind(':'));
+}
+
+// Without a nonce, or with the nonce 0, Ceph would blocklist every client at the IP address.
+bool is_one_instance(std::string_view client) {
+  const std::size_t slash = client.rfind('/');
+  if (slash == client.npos) return false;
+  const std::string_view nonce = client.substr(slash + 1);
+  return nonce.find_first_not_of("0123456789") == nonce.npos &&
+         nonce.find_first_not_of('0') != nonce.npos;
+}
+
+struct Lock {
+  std::string owner;  // client.ID
+  std::string cookie;
+  std::string address;
+};
+
+class Image {
+ public:
+  Image() = default;
+  ~Image() {
+    if (image_ != nullptr) rbd_close(image_);
+    if (pool_ != nullptr) rados_ioctx_destroy(pool_);
+  }
+  Image(const Image&) = delete;
+  Image& operator=(const Image&) = delete;
+
+  Status open(rados_t cluster, const std::string& spec) {
+    const std::size_t first = spec.find('/');
+    const std::size_t last = spec.rfind('/');
+    if (first == spec.npos) return Error{"the image name " + spec + " has no pool"};
+    int result = rados_ioctx_create(cluster, spec.substr(0, first).c_str(), &pool_);
+    if (result < 0) return failure("open the pool of " + spec, result);
+    if (last != first) {
+      rados_ioctx_set_namespace(pool_, spec.substr(first + 1, last - first - 1).c_str());
+    }
+    result = rbd_open_read_only(pool_, spec.substr(last + 1).c_str(), &image_, nullptr);
+    if (result < 0) return failure("open " + spec, result);
+    std::uint64_t features = 0;
+    result = rbd_get_features(image_, &features);
+    if (result < 0) return failure("read the features of " + spec, result);
+    if ((features & RBD_FEATURE_EXCLUSIVE_LOCK) == 0) return ok_status();
+    Buffer id{};
+    result = rbd_get_id(image_, id.data(), id.size());
+    if (result < 0) return failure("read the id of " + spec, result);
+    header_ = std::string("rbd_header.") + id.data();
+    return ok_status();
+  }
+
+  [[nodiscard]] bool uses_lock() const { return !header_.empty(); }
+
+  // Returns the address of each watcher, by its client id.
+  Result<std::map<std::uint64_t, std::string>> watchers() {
+    std::vector<rbd_image_watcher_t> list(kMaxWatchers);
+    std::size_t count = list.size();
+    const int result = rbd_watchers_list(image_, list.data(), &count);
+    if (result < 0) return failure("list the watchers", result);
+    std::map<std::uint64_t, std::string> found;
+    for (std::size_t i = 0; i < count; ++i) {
+      found[static_cast<std::uint64_t>(list[i].id)] = plain_address(list[i].addr);
+    }
+    rbd_watchers_list_cleanup(list.data(), count);
+    return found;
+  }
+
+  // Returns the exclusive lock. Its members are empty if no client has it.
+  Result<Lock> lock() {
+    int exclusive = 0;
+    std::array<Buffer, 4> text{};  // the tag, the owners, the cookies and the addresses
+    std::array<std::size_t, 4> size{};
+    size.fill(sizeof(Buffer));
+    const ssize_t count = rados_list_lockers(pool_, header_.c_str(), kLockName, &exclusive,
+                                             text[0].data(), &size[0], text[1].data(), &size[1],
+                                             text[2].data(), &size[2], text[3].data(), &size[3]);
+    if (count < 0) return failure("read the lock", count);
+    if (count != 1 || exclusive == 0) return Lock{};
+    return Lock{text[1].data(), text[2].data(), plain_address(text[3].data())};
+  }
+
+  // Returns the names of the clients that acknowledge a notification. An empty notification only
+  // makes them read the image's header again.
+  Result<std::set<std::string>> responding_clients() {
+    char* reply = nullptr;
+    std::size_t size = 0;
+    int result = rados_notify2(pool_, header_.c_str(), "", 0, kResponseTimeoutMs, &reply, &size);
+    notify_ack_t* acks = nullptr;
+    notify_timeout_t* timeouts = nullptr;
+    std::size_t count = 0;
+    std::size_t missed = 0;
+    if (result == 0 || result == -ETIMEDOUT) {
+      result = rados_decode_notify_response(reply, size, &acks, &count, &timeouts, &missed);
+    }
+    rados_buffer_free(reply);
+    if (result < 0) return failure("notify the watchers", result);
+    std::set<std::string> names;
+    for (std::size_t i = 0; i < count; ++i) {
+      names.insert("client." + std::to_string(acks[i].notifier_id));
+    }
+    rados_free_notify_response(acks, count, timeouts);
+    return names;
+  }
+
+  // Names the owner and its cookie, so a lock that another client has taken since is not affected.
+  Status remove(const Lock& held) {
+    const int result = rados_break_lock(pool_, header_.c_str(), kLockName, held.owner.c_str(),
+                                        held.cookie.c_str());
+    if (result < 0 && result != -ENOENT) return failure("remove the lock", result);
+    return ok_status();
+  }
+
+ private:
+  rados_ioctx_t pool_ = nullptr;
+  rbd_image_t image_ = nullptr;
+  std::string header_;  // the object that has the lock; empty if the image does not use it
+};
+
+}  // namespace
+
+CephClient::~CephClient() {
+  if (cluster_ != nullptr) rados_shutdown(cluster_);
+}
+
+Status CephClient::connect(const Credentials& credentials) {
+  const auto or_default = [](const std::string& text) {
+    return text.empty() ? nullptr : text.c_str();
+  };
+  int result = rados_create(&cluster_, or_default(credentials.user));
+  if (result < 0) return failure("create a Ceph client", result);
+  result = rados_conf_read_file(cluster_, or_default(credentials.config_file));
+  if (result < 0 && !credentials.config_file.empty()) {
+    return failure("read " + credentials.config_file, result);
+  }
+  // The configuration may name a socket and a log that are meant for QEMU.
+  std::map<std::string, std::string> options{
+      {"admin_socket", ""}, {"log_file", ""}, {"client_mount_timeout", "10"}};
+  if (!credentials.monitors.empty()) options["mon_host"] = credentials.monitors;
+  if (!credentials.key.empty()) options["key"] = credentials.key;
+  for (const auto& [name, value] : options) {
+    result = rados_conf_set(cluster_, name.c_str(), value.c_str());
+    if (result < 0) return failure("set the Ceph option " + name, result);
+  }
+  result = rados_connect(cluster_);
+  if (result < 0) return failure("connect to Ceph", result);
+  return ok_status();
+}
+
+// A monitor checks the permission before it parses the address. This address has the form that
+// `profile rbd` permits, but is invalid, so a permitted command fails with EINVAL.
+Result<bool> CephClient::may_blocklist() {
+  const char* command = R"({"prefix":"osd blocklist","blocklistop":"add","addr":"invalid/1"})";
+  const int result =
+      rados_mon_command(cluster_, &command, 1, "", 0, nullptr, nullptr, nullptr, nullptr);
+  if (result == -EACCES || result == -EPERM) return false;
+  if (result < 0 && result != -EINVAL) return failure("check the permission to blocklist", result);
+  return true;
+}
+
+Result<std::optional<std::set<std::string>>> CephClient::local_clients(const std::string& image) {
+  std::optional<std::set<std::string>> clients;
+  Image opened;
+  if (const Status status = opened.open(cluster_, image); !status) return status.error();
+  if (!opened.uses_lock()) return clients;
+  const auto watchers = opened.watchers();
+  if (!watchers) return watchers.error();
+  char* text = nullptr;
+  const int result = rados_getaddrs(cluster_, &text);
+  if (result < 0) return failure("read the address of this client", result);
+  const std::string own = plain_address(text);
+  rados_buffer_free(text);
+  clients.emplace();
+  for (const auto& [id, address] : watchers.value()) {
+    if (ip_of(address) == ip_of(own)) clients->insert(address);
+  }
+  return clients;
+}
+
+Result<bool> CephClient::release_lock(const std::string& image, const std::string& client) {
+  if (!is_one_instance(client)) return Error{client + " does not identify one client instance"};
+  Image opened;
+  if (const Status status = opened.open(cluster_, image); !status) return status.error();
+  if (!opened.uses_lock()) return false;
+  const auto lock = opened.lock();
+  if (!lock) return lock.error();
+  if (lock.value().address != client) return false;
+  const auto responding = opened.responding_clients();
+  if (!responding) return responding.error();
+  if (responding.value().contains(lock.value().owner)) {
+    return Error{"the client " + client + " is still running"};
+  }
+  // The blocklist comes first, so that no delayed write of the client follows one of the next
+  // owner. The newest map makes the OSD apply the blocklist before it removes the lock.
+  std::string address = client;
+  int result = rados_blocklist_add(cluster_, address.data(), 0);
+  if (result < 0) return failure("blocklist " + client, result);
+  result = rados_wait_for_latest_osdmap(cluster_);
+  if (result < 0) return failure("read the new OSD map", result);
+  if (const Status removed = opened.remove(lock.value()); !removed) return removed.error();
+  return true;
+}
+
+}  // namespace clusterd::rbd

@@ -1,0 +1,46 @@
+// CephClient: the calls of clusterd-rbd to librados and librbd. Every call may block. Images are
+// opened read-only, so this client never takes a lock and never appears among their watchers.
+#pragma once
+
+#include <rados/librados.h>
+
+#include <optional>
+#include <set>
+#include <string>
+
+#include "clusterd/base/result.h"
+
+namespace clusterd::rbd {
+
+// An empty member selects Ceph's default, as it does in QEMU.
+struct Credentials {
+  std::string user;
+  std::string monitors;
+  std::string config_file;
+  std::string key;
+};
+
+class CephClient {
+ public:
+  CephClient() = default;
+  ~CephClient();
+  CephClient(const CephClient&) = delete;
+  CephClient& operator=(const CephClient&) = delete;
+
+  // Must succeed before any other call.
+  [[nodiscard]] Status connect(const Credentials& credentials);
+  // Returns whether the monitors permit this user to blocklist a client. Changes nothing.
+  [[nodiscard]] Result<bool> may_blocklist();
+  // Returns the clients that have the image open for writing and that Ceph sees at the IP address
+  // of this client. Returns nullopt if the image does not use the exclusive lock.
+  [[nodiscard]] Result<std::optional<std::set<std::string>>> local_clients(
+      const std::string& image);
+  // Blocklists `client` and then removes its lock. Returns false, without effect, if it does not
+  // have the lock. Fails without effect if it responds, or if it names more than one instance.
+  [[nodiscard]] Result<bool> release_lock(const std::string& image, const std::string& client);
+
+ private:
+  rados_t cluster_ = nullptr;
+};
+
+}  // namespace clusterd::rbd

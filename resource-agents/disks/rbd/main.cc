@@ -1,0 +1,74 @@
+// clusterd-rbd: identifies the Ceph client of a QEMU, and removes its lock after that QEMU has
+// ended (protocol rule R34). It is a separate program so that the daemon does not need Ceph's
+// libraries, and so that a call to a Ceph cluster that does not respond can be killed.
+#include <iostream>
+#include <iterator>
+#include <string>
+#include <vector>
+
+#include "resource-agents/disks/rbd/ceph_client.h"
+
+namespace {
+
+using namespace clusterd;
+
+constexpr const char* kUsage = R"(Usage: clusterd-rbd inspect USER MONITORS CONFIG IMAGE...
+       clusterd-rbd release USER MONITORS CONFIG IMAGE CLIENT
+
+Reads the key of the Ceph user from the standard input. An empty key, USER, MONITORS or CONFIG
+selects Ceph's default. IMAGE is POOL/[NAMESPACE/]NAME, and CLIENT is ADDRESS:PORT/NONCE.
+
+inspect  Prints "permitted" or "denied", for the permission to blocklist. Then prints one line for
+         each image: "clients" followed by its clients at the address of this host, "unlocked" if
+         it does not use the exclusive lock, or "error" and a message. Changes nothing.
+release  If CLIENT has the lock of the image and does not respond, blocklists CLIENT, removes its
+         lock and prints "released". Prints "absent" if CLIENT does not have the lock.
+)";
+
+Status inspect(rbd::CephClient& ceph, const std::vector<std::string>& images) {
+  const auto permitted = ceph.may_blocklist();
+  if (!permitted) return permitted.error();
+  std::cout << (permitted.value() ? "permitted" : "denied") << std::endl;
+  for (const std::string& image : images) {
+    const auto clients = ceph.local_clients(image);
+    if (!clients) {
+      std::cout << "error " << clients.error().message;
+    } else if (!clients.value()) {
+      std::cout << "unlocked";
+    } else {
+      std::cout << "clients";
+      for (const std::string& client : *clients.value()) std::cout << ' ' << client;
+    }
+    std::cout << std::endl;
+  }
+  return ok_status();
+}
+
+Status release(rbd::CephClient& ceph, const std::string& image, const std::string& client) {
+  const auto released = ceph.release_lock(image, client);
+  if (!released) return released.error();
+  std::cout << (released.value() ? "released" : "absent") << std::endl;
+  return ok_status();
+}
+
+}  // namespace
+
+int main(int argc, char** argv) {
+  const std::vector<std::string> words(argv + 1, argv + argc);
+  const bool inspects = words.size() >= 5 && words[0] == "inspect";
+  if (!inspects && !(words.size() == 6 && words[0] == "release")) {
+    const bool asked = words == std::vector<std::string>{"--help"};
+    (asked ? std::cout : std::cerr) << kUsage;
+    return asked ? 0 : 2;
+  }
+  const std::string key(std::istreambuf_iterator<char>(std::cin), {});
+  rbd::CephClient ceph;
+  Status done = ceph.connect({words[1], words[2], words[3], key});
+  if (done) {
+    done = inspects ? inspect(ceph, {words.begin() + 4, words.end()})
+                    : release(ceph, words[4], words[5]);
+  }
+  if (done) return 0;
+  std::cout << "error " << done.error().message << std::endl;
+  return 1;
+}

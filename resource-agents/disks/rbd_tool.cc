@@ -1,0 +1,166 @@
+#include "resource-agents/disks/rbd_tool.h"
+
+#include <fmt/core.h>
+#include <gnutls/gnutls.h>
+
+#include <array>
+#include <cstring>
+#include <fstream>
+#include <iterator>
+#include <memory>
+#include <sstream>
+
+#include "clusterd/adapters/process/child_process.h"
+#include "clusterd/base/text.h"
+
+namespace clusterd::disks {
+namespace {
+
+constexpr Duration kRbdToolTimeout{25000};
+constexpr Duration kSecretTimeout{5000};
+constexpr std::size_t kMaxRbdOutput = 1024 * 1024;
+constexpr std::string_view kErrorPrefix = "error ";
+constexpr int kLibraryMissing = 127;  // the exit status of the dynamic linker
+
+struct FreeSecret {
+  void operator()(virSecretPtr secret) const { virSecretFree(secret); }
+};
+
+Result<std::string> base64_of(unsigned char* bytes, std::size_t size) {
+  const gnutls_datum_t input{bytes, static_cast<unsigned>(size)};
+  gnutls_datum_t output{};
+  if (gnutls_base64_encode2(&input, &output) < 0) return Error{"cannot encode the Ceph key"};
+  std::string text(output.data, output.data + output.size);
+  ::explicit_bzero(output.data, output.size);
+  gnutls_free(output.data);
+  return text;
+}
+
+Result<RbdInspection> parse_inspection(const std::string& line, bool may_blocklist) {
+  if (line.starts_with(kErrorPrefix)) return Error{line.substr(kErrorPrefix.size())};
+  std::istringstream words(line);
+  std::string first;
+  words >> first;
+  if (first != "clients" && first != "unlocked") return Error{"unexpected output: " + line};
+  return RbdInspection{
+      may_blocklist, first == "clients", {std::istream_iterator<std::string>(words), {}}};
+}
+
+}  // namespace
+
+bool has_same_credentials(const Need& one, const Need& other) {
+  using namespace need_detail;
+  for (const char* key : {kHosts, kUser, kSecretUuid, kSecretUsage, kConfigFile}) {
+    if (one.detail(key) != other.detail(key)) return false;
+  }
+  return true;
+}
+
+DiskStatus identify_client(const Need& disk, const RbdInspection& found, const DiskStatus& before) {
+  if (!found.uses_lock) return {};
+  DiskStatus status{DiskIo::ok, DiskLock::unidentified, kRbdLockTimeout};
+  if (before.client && found.clients.contains(before.client->address)) {
+    status.client = RbdClient{disk, before.client->address};
+  } else if (found.clients.size() == 1) {
+    status.client = RbdClient{disk, *found.clients.begin()};
+  }
+  if (!found.may_blocklist) {
+    status.lock = DiskLock::denied;
+  } else if (status.client) {
+    status.lock = DiskLock::removable;
+    status.lease = Duration(0);
+  } else {
+    status.problem = fmt::format("{} clients have the image open from the address of this node",
+                                 found.clients.size());
+  }
+  return status;
+}
+
+// Returns the key in Ceph's format, or an empty string if the disk has no libvirt secret.
+Result<std::string> RbdTool::key_of(libvirt::Session& session, const Need& disk) const {
+  const std::string uuid = disk.detail(need_detail::kSecretUuid);
+  const std::string usage = disk.detail(need_detail::kSecretUsage);
+  if (uuid.empty() && usage.empty()) return std::string();
+  const Status connected = session.ensure(libvirt::Clock::now() + kSecretTimeout);
+  if (!connected) return connected.error();
+  const std::unique_ptr<virSecret, FreeSecret> secret(session.call("virSecretLookup", [&] {
+    return uuid.empty() ? virSecretLookupByUsage(session.connection(), VIR_SECRET_USAGE_TYPE_CEPH,
+                                                 usage.c_str())
+                        : virSecretLookupByUUIDString(session.connection(), uuid.c_str());
+  }));
+  if (!secret) return libvirt::last_error("cannot find the secret " + uuid + usage);
+  std::size_t size = 0;
+  session.count("virSecretGetValue");
+  if (unsigned char* value = virSecretGetValue(secret.get(), &size, 0)) {
+    Result<std::string> key = base64_of(value, size);
+    ::explicit_bzero(value, size);
+    std::free(value);  // NOLINT: libvirt allocates with malloc
+    return key;
+  }
+  // libvirt does not return a private secret, even to root.
+  const Error refused = libvirt::last_error("cannot read the secret " + uuid + usage);
+  std::array<char, VIR_UUID_STRING_BUFLEN> name{};
+  virSecretGetUUIDString(secret.get(), name.data());
+  std::string key;
+  if (std::ifstream(fmt::format("{}/{}.base64", secrets_, name.data())) >> key) return key;
+  return refused;
+}
+
+// Returns the lines of the output. Ceph's own messages are discarded, because they can quote a key.
+Result<std::vector<std::string>> RbdTool::run(libvirt::Session& session, const char* action,
+                                              const Need& disk,
+                                              const std::vector<std::string>& more) const {
+  auto found = key_of(session, disk);
+  if (!found) return found.error();
+  std::string key = std::move(found).value();
+  SpawnRequest request{{program_, action, disk.detail(need_detail::kUser),
+                        disk.detail(need_detail::kHosts), disk.detail(need_detail::kConfigFile)},
+                       {},
+                       key,
+                       true};
+  request.command.insert(request.command.end(), more.begin(), more.end());
+  auto spawned = ChildProcess::spawn(request);
+  ::explicit_bzero(key.data(), key.size());
+  if (const auto* failed = std::get_if<NotSpawned>(&spawned)) return Error{failed->problem};
+  std::string output;
+  const auto ended = std::get<ChildProcess>(spawned).wait(
+      kRbdToolTimeout,
+      [&](std::string_view text) { output.append(text.substr(0, kMaxRbdOutput - output.size())); });
+  if (!ended) return Error{"Ceph did not respond in time"};
+  std::vector<std::string> lines;
+  std::istringstream text(output);
+  for (std::string line; std::getline(text, line);) lines.push_back(line);
+  if (!ended->by_signal && ended->code == 0 && !lines.empty()) return lines;
+  if (!lines.empty() && lines.back().starts_with(kErrorPrefix)) {
+    return Error{lines.back().substr(kErrorPrefix.size())};
+  }
+  if (ended->code == kLibraryMissing) return Error{program_ + " needs the package librbd1"};
+  return Error{fmt::format("{} ended with {} {}", program_, ended->by_signal ? "signal" : "status",
+                           ended->code)};
+}
+
+std::vector<Result<RbdInspection>> RbdTool::inspect(libvirt::Session& session,
+                                                    const std::vector<Need>& disks) const {
+  std::vector<std::string> images;
+  for (const Need& disk : disks) images.push_back(disk.detail(need_detail::kImage));
+  const auto lines = run(session, "inspect", disks.front(), images);
+  std::vector<Result<RbdInspection>> results;
+  for (std::size_t i = 1; i <= disks.size(); ++i) {
+    if (!lines) {
+      results.emplace_back(lines.error());
+    } else {
+      const std::vector<std::string>& text = lines.value();
+      results.push_back(parse_inspection(i < text.size() ? text[i] : "", text[0] == "permitted"));
+    }
+  }
+  return results;
+}
+
+Result<bool> RbdTool::release(libvirt::Session& session, const RbdClient& client) const {
+  const std::string image = client.disk.detail(need_detail::kImage);
+  const auto lines = run(session, "release", client.disk, {image, client.address});
+  if (!lines) return lines.error().in(image);
+  return lines.value().front() == "released";
+}
+
+}  // namespace clusterd::disks

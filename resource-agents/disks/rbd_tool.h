@@ -1,0 +1,50 @@
+// RbdTool runs clusterd-rbd with the credentials of a disk. Its calls block until a deadline.
+#pragma once
+
+#include <set>
+#include <string>
+#include <vector>
+
+#include "clusterd/base/result.h"
+#include "clusterd/model/disks.h"
+#include "resource-agents/libvirt/session.h"
+
+namespace clusterd::disks {
+
+struct RbdInspection {
+  bool may_blocklist = false;
+  bool uses_lock = true;
+  std::set<std::string> clients{};  // that have the image open for writing from this host's address
+};
+
+// Returns true if one connection to Ceph serves both disks.
+[[nodiscard]] bool has_same_credentials(const Need& one, const Need& other);
+
+// Returns the lock status of a disk that a running QEMU has open; `io` is the default. A client is
+// attributed to that QEMU only if it is the only one, or if `before` already names it.
+[[nodiscard]] DiskStatus identify_client(const Need& disk, const RbdInspection& found,
+                                         const DiskStatus& before);
+
+class RbdTool {
+ public:
+  // `secrets` is the directory in which libvirt stores the values of its secrets.
+  RbdTool(std::string program, std::string secrets)
+      : program_(std::move(program)), secrets_(std::move(secrets)) {}
+
+  // Returns one result for each disk. There is at least one, and all have the same credentials.
+  [[nodiscard]] std::vector<Result<RbdInspection>> inspect(libvirt::Session& session,
+                                                           const std::vector<Need>& disks) const;
+  // Returns true if the client had the lock, which is now removed, and false if it had none.
+  [[nodiscard]] Result<bool> release(libvirt::Session& session, const RbdClient& client) const;
+
+ private:
+  [[nodiscard]] Result<std::string> key_of(libvirt::Session& session, const Need& disk) const;
+  [[nodiscard]] Result<std::vector<std::string>> run(libvirt::Session& session, const char* action,
+                                                     const Need& disk,
+                                                     const std::vector<std::string>& more) const;
+
+  std::string program_;
+  std::string secrets_;
+};
+
+}  // namespace clusterd::disks

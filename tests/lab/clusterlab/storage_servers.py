@@ -1,0 +1,188 @@
+"""Ceph and iSCSI servers for the disks of the lab's guests.
+
+    ceph = Ceph(cluster)
+    ceph.add_user("good", mon="profile rbd")
+    disk = ceph.add_image("vm1", user="good")    # for Guest.disk_xml
+
+The servers are Debian's programs, and run on the switch. A partition between nodes does not affect
+them, and `Cluster.down` ends them with all other processes in the lab's namespaces.
+"""
+
+import json
+import os
+import uuid
+
+from . import network
+from .guests import disk_element
+from .system import run, spawn_detached, write_file
+from .topology import QNETD_ADDRESS as ADDRESS
+from .view import vms
+from .wait import wait_until
+
+# For capabilities.require: {program: Debian package}.
+CEPH_PROGRAMS = {"ceph-mon": "ceph-mon", "ceph-osd": "ceph-osd", "rbd": "ceph-common"}
+ISCSI_PROGRAMS = {"tgtd": "tgt"}
+
+POOL = "rbd"
+IMAGE_MIB = 16
+TARGET = "iqn.2026-01.example:lab"
+TIMEOUT = 90.0
+
+CEPH_CONF = """[global]
+fsid = {fsid}
+mon host = {address}
+keyring = {directory}/keyring
+run dir = {directory}
+log file = {directory}/$name.log
+mon cluster log file = {directory}/cluster.log
+crash dir = {directory}
+mon data = {directory}/mon
+mon data avail crit = 1
+osd data = {directory}/osd
+osd objectstore = memstore
+memstore device bytes = 536870912
+osd pool default size = 1
+osd pool default pg autoscale mode = off
+osd crush chooseleaf type = 0
+mon allow pool size one = true
+auth allow insecure global id reclaim = false
+"""
+
+
+def _disk(source):
+    return disk_element(source, kind="network")
+
+
+def wait_client_known(cluster, via, vm):
+    """Waits until clusterd could remove the RBD lock of the VM. The guest must have written."""
+    wait_until(lambda: vms(cluster, via)[vm]["disks"]["lock_lease_ms"] == 0, TIMEOUT,
+               f"the Ceph client of {vm} is known", 0.2)
+
+
+class Ceph:
+    """A Ceph cluster of one monitor and one OSD, which keeps its data in memory."""
+
+    def __init__(self, cluster):
+        self._cluster = cluster
+        self._switch = network.enter(cluster.topology.switch_namespace)
+        self._directory = os.path.join(cluster.topology.directory, "ceph")
+        self._conf = self._path("ceph.conf")
+        self._keys = {}
+        fsid = uuid.uuid4()
+        write_file(self._conf,
+                   CEPH_CONF.format(fsid=fsid, address=ADDRESS, directory=self._directory))
+        self._start_monitor(fsid)
+        self._start_osd()
+        self.command("osd", "pool", "create", POOL, "8")
+        self._run("rbd", "pool", "init", POOL)
+
+    def command(self, *words):
+        """Runs the `ceph` tool as the administrator, and returns its output."""
+        return self._run("ceph", *words)
+
+    def add_user(self, name, mon="profile rbd", private=False):
+        """Creates client.`name`, and defines its key as a libvirt secret on every node."""
+        self._keys[name] = self.command("auth", "get-or-create-key", f"client.{name}", "mon", mon,
+                                        "osd", "profile rbd").strip()
+        xml = (f"<secret ephemeral='no' private='{'yes' if private else 'no'}'>"
+               f"<uuid>{self._secret(name)}</uuid>"
+               f"<usage type='ceph'><name>{name}</name></usage></secret>")
+        for node in self._cluster.nodes.values():
+            node.run(["virsh", "secret-define", "/dev/stdin"], stdin_text=xml)
+            write_file(self._path("key"), self._keys[name], mode=0o600)
+            node.run(["virsh", "secret-set-value", self._secret(name), "--file", self._path("key")])
+
+    def key(self, user):
+        return self._keys[user]
+
+    def add_image(self, name, user):
+        """Creates an image. Returns a <disk> element with which `user` opens it."""
+        self._run("rbd", "create", "--size", f"{IMAGE_MIB}M", name)
+        return _disk(f"""<source protocol='rbd' name='{POOL}/{name}'>
+        <host name='{ADDRESS}'/>
+        <auth username='{user}'><secret type='ceph' uuid='{self._secret(user)}'/></auth>
+      </source>""")
+
+    def url(self, image):
+        """Returns the name with which QEMU's tools open an image as the administrator."""
+        return f"rbd:{POOL}/{image}:conf={self._conf}"
+
+    def blocklist(self):
+        """Returns the blocklisted addresses, as IP:PORT/NONCE."""
+        return {line.split()[0] for line in self.command("osd", "blocklist", "ls").splitlines()}
+
+    def lock_owner(self, image):
+        """Returns the address of the client that has the image's lock, or None."""
+        locks = json.loads(self._run("rbd", "lock", "ls", "--format=json", image))
+        return locks[0]["address"] if locks else None
+
+    def _start_monitor(self, fsid):
+        keyring, monmap = self._path("keyring"), self._path("monmap")
+        everything = [word for daemon in ("mon", "osd", "mgr")
+                      for word in ("--cap", daemon, "allow *")]
+        run(["ceph-authtool", "-C", keyring, "-g", "-n", "client.admin", *everything])
+        run(["ceph-authtool", keyring, "-g", "-n", "mon.", "--cap", "mon", "allow *"])
+        run(["ceph-authtool", keyring, "-g", "-n", "osd.0", "--cap", "mon", "allow profile osd",
+             "--cap", "osd", "allow *"])
+        run(["monmaptool", "--create", "--addv", "a", f"[v2:{ADDRESS}:3300,v1:{ADDRESS}:6789]",
+             "--fsid", fsid, monmap])
+        self._run("ceph-mon", "--mkfs", "-i", "a", "--monmap", monmap)
+        self._spawn("ceph-mon", "a")
+
+    def _start_osd(self):
+        self.command("osd", "create")
+        os.makedirs(self._path("osd"))
+        self._run("ceph-osd", "-i", "0", "--mkfs")
+        self._spawn("ceph-osd", "0")
+
+    def _spawn(self, program, name):
+        spawn_detached([*self._switch, program, "-c", self._conf, "-f", "-i", name],
+                       log=self._path(f"{program}.out"))
+
+    def _run(self, program, *words):
+        return run([*self._switch, program, "-c", self._conf, *words], timeout=TIMEOUT).stdout
+
+    def _path(self, name):
+        return os.path.join(self._directory, name)
+
+    @staticmethod
+    def _secret(user):
+        return str(uuid.uuid5(uuid.NAMESPACE_OID, f"ceph {user}"))
+
+
+class Iscsi:
+    """An iSCSI target, whose logical units are files."""
+
+    def __init__(self, cluster):
+        self._directory = os.path.join(cluster.topology.directory, "iscsi")
+        os.makedirs(self._directory)
+        self._environment = {**os.environ,
+                             "TGT_IPC_SOCKET": os.path.join(self._directory, "socket")}
+        self._units = 0
+        self.process = spawn_detached(
+            [*network.enter(cluster.topology.switch_namespace), "tgtd", "-f", "--iscsi",
+             f"portal={ADDRESS}:3260"],
+            log=os.path.join(self._directory, "tgtd.log"), env=self._environment)
+        wait_until(lambda: self._admin("show", "target", check=False).returncode == 0, TIMEOUT,
+                   "tgtd responds")
+        self._admin("new", "target", "--tid", "1", "--targetname", TARGET)
+        self._admin("bind", "target", "--tid", "1", "--initiator-address", "ALL")
+
+    def add_image(self, name):
+        """Creates a logical unit. Returns a <disk> element for it."""
+        self._units += 1
+        with open(self.path(name), "wb") as file:
+            file.truncate(IMAGE_MIB << 20)
+        self._admin("new", "logicalunit", "--tid", "1", "--lun", self._units, "--backing-store",
+                    self.path(name))
+        return _disk(f"""<source protocol='iscsi' name='{TARGET}/{self._units}'>
+        <host name='{ADDRESS}' port='3260'/>
+      </source>""")
+
+    def path(self, image):
+        """Returns the file that contains an image."""
+        return os.path.join(self._directory, image)
+
+    def _admin(self, operation, mode, *words, check=True):
+        return run(["tgtadm", "--lld", "iscsi", "--op", operation, "--mode", mode, *words],
+                   check=check, env=self._environment)
