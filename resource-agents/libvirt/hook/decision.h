@@ -31,6 +31,7 @@ struct GuardFiles {
   std::function<FilePresence(const Uuid&)> protection;
   std::function<std::optional<OpId>(const Uuid&)> grant;  // nullopt: absent or unreadable
   std::function<FilePresence()> any_protection;
+  std::function<FilePresence(const Uuid&)> revert_permit{};
 };
 
 struct Call {
@@ -77,6 +78,9 @@ struct Decision {
   const auto grant = files.grant(*uuid);
   if (grant && call.operation == "migrate") return {true, "", libvirt::tag_operation(xml, *grant)};
   if (grant && libvirt::read_domain_facts(xml).started_by == grant) return {};
+  // The XML of a snapshot has the metadata of the run in which it was taken, which proves nothing.
+  const bool restarts = call.operation == "prepare" || call.operation == "start";
+  if (restarts && files.revert_permit(*uuid) == FilePresence::present) return {};
   const char* const why = protection == FilePresence::present
                               ? "it is managed by the cluster"
                               : "its protection file cannot be read";

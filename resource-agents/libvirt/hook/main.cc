@@ -18,6 +18,7 @@
 #include <string>
 
 #include "resource-agents/libvirt/hook/decision.h"
+#include "resource-agents/libvirt/hook/end_of_run.h"
 #include "resource-agents/libvirt/hook/records.h"
 #include "resource-agents/libvirt/tpm_state.h"
 
@@ -39,6 +40,7 @@ using clusterd::hook::FilePresence;
 constexpr std::size_t kMaxXmlBytes = 16U << 20;
 const char kProtected[] = CLUSTERD_STATE_DIR "/protected";
 const char kGrants[] = CLUSTERD_RUN_DIR "/grants";
+const char kReverts[] = CLUSTERD_RUN_DIR "/reverts";
 
 FilePresence presence_of(const std::string& path) {
   struct stat found {};
@@ -105,12 +107,17 @@ int main(int argc, char** argv) {
   const clusterd::hook::GuardFiles files{
       [](const Uuid& uuid) { return presence_of(std::string(kProtected) + "/" + uuid.str()); },
       [](const Uuid& uuid) { return read_grant(std::string(kGrants) + "/" + uuid.str()); },
-      any_protection};
+      any_protection,
+      [](const Uuid& uuid) { return presence_of(std::string(kReverts) + "/" + uuid.str()); }};
   const auto decision = clusterd::hook::decide(call, files);
   if (decision.allowed) {
-    const auto recorded = clusterd::hook::update_records(
+    auto recorded = clusterd::hook::update_records(
         call, files, clusterd::libvirt::HookRecords(CLUSTERD_STATE_DIR),
         clusterd::libvirt::kStatusDirectory);
+    const auto ended = clusterd::hook::record_end_of_run(
+        call, files, clusterd::libvirt::SavedDomains(CLUSTERD_STATE_DIR),
+        clusterd::libvirt::RevertPermits(CLUSTERD_RUN_DIR), clusterd::libvirt::kStatusDirectory);
+    if (recorded) recorded = ended;
     if (!recorded) {
       std::fprintf(stderr, "clusterd: %s\n", recorded.error().message.c_str());
       // Fail only `stopped`, which libvirt just logs. Failing another call would end the domain.

@@ -19,6 +19,7 @@ struct World {
   std::set<std::string> protections;
   std::map<std::string, OpId> grants;
   FilePresence fault = FilePresence::absent;  // returned for a VM that is not in `protections`
+  std::set<std::string> reverts{};
 
   [[nodiscard]] bool allows(const std::string& operation, const std::string& uuid,
                             const std::string& suboperation = "begin") const {
@@ -41,7 +42,8 @@ struct World {
                              return found == grants.end() ? std::nullopt
                                                           : std::optional(found->second);
                            },
-                           [&] { return protections.empty() ? fault : FilePresence::present; }};
+                           [&] { return protections.empty() ? fault : FilePresence::present; },
+                           [&](const Uuid& id) { return in(reverts, id); }};
     auto decision = decide({"g", operation, suboperation, xml}, files);
     CHECK(decision.allowed == decision.reason.empty());
     return decision;

@@ -1,0 +1,320 @@
+#include "clusterd/domain/running_devices.h"
+
+#include <fmt/core.h>
+
+#include <algorithm>
+#include <initializer_list>
+#include <map>
+#include <sstream>
+#include <string_view>
+
+#include "clusterd/base/text.h"
+#include "clusterd/domain/device.h"
+#include "clusterd/domain/source.h"
+#include "clusterd/domain/values.h"
+#include "clusterd/model/limits.h"
+
+namespace clusterd::domain {
+namespace {
+
+using pugi::xml_node;
+
+constexpr const char* kVcpuKey = "vcpu";
+
+bool is_one_of(std::string_view name, std::initializer_list<std::string_view> names) {
+  return std::ranges::find(names, name) != names.end();
+}
+
+// ---- Signatures --------------------------------------------------------------------------------
+
+// Returns the element of each device that can be hot-plugged and that libvirt never adds by itself.
+std::map<std::string, xml_node> followed_elements(const xml_node& domain) {
+  std::map<std::string, xml_node> elements;
+  std::map<std::string, std::size_t> counts;
+  if (domain.child(kVcpuKey)) elements[kVcpuKey] = domain.child(kVcpuKey);
+  for (const xml_node& element : domain.child("devices").children()) {
+    const std::string name = element.name();
+    if (is_one_of(name, {"disk", "interface", "hostdev", "filesystem"})) {
+      if (const auto device = read_device(element)) elements[device->key] = element;
+    } else if (is_one_of(name, {"memory", "rng", "shmem", "redirdev", "vsock", "lease"}) ||
+               (name == "watchdog" && attribute_of(element, "model") != "itco") ||
+               (name == "input" && attribute_of(element, "type") == "tablet") ||
+               (name == "channel" && attribute_of(element.child("target"), "type") == "virtio")) {
+      elements[fmt::format("{}/{}", name, counts[name]++)] = element;
+    }
+  }
+  return elements;
+}
+
+void add_detail(DeviceSignature& signature, const char* name, const std::string& value) {
+  if (!value.empty()) signature.details[name] = value;
+}
+
+void read_disk_signature(const xml_node& disk, DeviceSignature& signature) {
+  const DeviceFacts facts = read_device(disk)->facts;
+  signature.written = !facts.writes.empty();
+  if (signature.written || !facts.reads.empty()) {
+    signature.source = signature.written ? facts.writes : facts.reads.front();
+  }
+  add_detail(signature, "bus", attribute_of(disk.child("target"), "bus"));
+  // An empty <backingStore/> ends the chain. Without one, libvirt detects the rest of the chain.
+  std::size_t depth = 0;
+  for (auto layer = disk.child("backingStore"); layer; layer = layer.child("backingStore")) {
+    DeviceFacts backing;
+    add_source(layer, attribute_of(layer, "type"), true, backing);
+    signature.details[fmt::format("backing{}", ++depth)] = backing.writes;
+  }
+}
+
+void read_interface_signature(const xml_node& interface, DeviceSignature& signature) {
+  const xml_node source = interface.child("source");
+  // A declaration that was copied from a running domain has the network and also its bridge.
+  for (const char* kind : {"dev", "bridge", "network"}) {
+    if (source.attribute(kind)) signature.source = attribute_of(source, kind);
+  }
+  const bool down = attribute_of(interface.child("link"), "state") == "down";
+  signature.details["link"] = down ? "down" : "up";
+  signature.details["filter"] = attribute_of(interface.child("filterref"), "filter");
+  add_detail(signature, "model", lower_ascii(attribute_of(interface.child("model"), "type")));
+  add_detail(signature, "vlan", attribute_of(interface.child("vlan").child("tag"), "id"));
+}
+
+// libvirt rounds the size up to the alignment of the machine, so it is not part of the source.
+void read_memory_signature(const xml_node& memory, DeviceSignature& signature) {
+  const xml_node size = memory.child("target").child("size");
+  const std::uint64_t unit = unit_bytes(attribute_of(size, "unit")).value_or(1);
+  signature.source = attribute_of(memory, "model");
+  signature.memory =
+      std::min(parse_whole(text_of(size)).value_or(0), limits::kMemory / unit) * unit;
+}
+
+void read_vcpu_signature(const xml_node& vcpu, DeviceSignature& signature) {
+  const std::size_t listed = vcpu.parent().select_nodes("vcpus/vcpu[@enabled='yes']").size();
+  const auto current = parse_whole(attribute_of(vcpu, "current"));
+  const std::uint64_t online =
+      listed != 0 ? listed : current.value_or(parse_whole(text_of(vcpu)).value_or(1));
+  signature.vcpus = static_cast<std::uint32_t>(std::min<std::uint64_t>(online, limits::kVcpus));
+  signature.source = std::to_string(signature.vcpus);
+}
+
+DeviceSignature signature_of(const xml_node& element) {
+  const std::string_view name = element.name();
+  DeviceSignature signature;
+  const std::string policy = attribute_of(element.child("source"), "startupPolicy");
+  signature.optional = policy == "optional" || policy == "requisite";
+  if (name == "disk") read_disk_signature(element, signature);
+  if (name == "interface") read_interface_signature(element, signature);
+  if (name == "memory") read_memory_signature(element, signature);
+  if (name == kVcpuKey) read_vcpu_signature(element, signature);
+  if (name == "filesystem") signature.source = attribute_of(element.child("source"), "dir");
+  if (name == "channel") signature.source = attribute_of(element.child("target"), "name");
+  if (name == "shmem") signature.source = attribute_of(element, "name");
+  if (name == "lease") signature.source = text_of(element.child("key"));
+  signature.source = sanitize_text(signature.source, limits::kDetail);
+  return signature;
+}
+
+// ---- The XML of a device -----------------------------------------------------------------------
+
+std::string print(const xml_node& node, const char* indent, unsigned flags) {
+  std::ostringstream out;
+  node.print(out, indent, flags | pugi::format_attribute_single_quote);
+  return out.str();
+}
+
+// Returns true for a child that libvirt generated for this run or host, or that holds a secret.
+bool is_transient(const xml_node& child) {
+  const std::string_view name = child.name();
+  const std::string_view parent = child.parent().name();
+  const auto has_prefix = [&](const char* attribute, std::string_view prefix) {
+    return attribute_of(child, attribute).starts_with(prefix);
+  };
+  if (name == "alias") return !has_prefix("name", "ua-");
+  if (name == "seclabel") return child.attribute("labelskip");
+  if (name == "target" && parent == "interface") {
+    return has_prefix("dev", "vnet") || has_prefix("dev", "macvtap");
+  }
+  if (name == "source" && parent == "channel") {
+    return has_prefix("path", "/dev/pts/") ||
+           attribute_of(child, "path").find("/qemu/channel/") != std::string::npos;
+  }
+  return is_one_of(
+      name, {"mirror", "privateData", "actual", "origstates", "cookies", "diskSecretsPlacement"});
+}
+
+void remove_transient(xml_node element) {
+  for (const char* attribute : {"index", "portid", "missing", "tlsFromConfig"}) {
+    element.remove_attribute(attribute);
+  }
+  if (element.attribute("network")) element.remove_attribute("bridge");
+  if (attribute_of(element, "type") == "virtio") element.remove_attribute("state");
+  for (xml_node child = element.first_child(); child;) {
+    const xml_node next = child.next_sibling();
+    if (is_transient(child)) {
+      element.remove_child(child);
+    } else {
+      remove_transient(child);
+    }
+    child = next;
+  }
+}
+
+// Controllers without an index are numbered in their order.
+xml_node scsi_controller(const xml_node& devices, const xml_node& user) {
+  const unsigned wanted = user.child("address").attribute("controller").as_uint();
+  unsigned position = 0;
+  for (const xml_node& controller : devices.children("controller")) {
+    if (attribute_of(controller, "type") != "scsi") continue;
+    if (controller.attribute("index").as_uint(position++) == wanted) return controller;
+  }
+  return {};
+}
+
+std::string portable_xml(const xml_node& element) {
+  pugi::xml_document copy;
+  remove_transient(copy.append_copy(element));
+  const bool scsi = attribute_of(element.child("target"), "bus") == "scsi" ||
+                    attribute_of(element, "type") == "scsi";
+  // libvirt would add a missing controller, but perhaps of a model for which the guest has no
+  // driver.
+  if (const xml_node controller = scsi ? scsi_controller(element.parent(), element) : xml_node()) {
+    xml_node added = copy.append_copy(controller);
+    added.remove_child("alias");
+  }
+  std::string xml = print(copy, "", pugi::format_raw);
+  if (xml.size() > limits::kText || !is_utf8(xml) || has_control(xml)) xml.clear();
+  return xml;
+}
+
+// ---- Applying changes --------------------------------------------------------------------------
+
+void copy_attribute(xml_node to, const xml_node& from, const char* name) {
+  if (!from.attribute(name)) {
+    to.remove_attribute(name);
+    return;
+  }
+  if (!to.attribute(name)) to.append_attribute(name);
+  to.attribute(name) = from.attribute(name).value();
+}
+
+void switch_disk(xml_node declared, const xml_node& running) {
+  copy_attribute(declared, running, "type");
+  copy_attribute(declared, running, "device");
+  if (!declared.child("driver")) declared.prepend_child("driver").append_attribute("name") = "qemu";
+  copy_attribute(declared.child("driver"), running.child("driver"), "type");
+  for (const char* name :
+       {"auth", "source", "backingStore", "encryption", "readonly", "shareable"}) {
+    const xml_node old = declared.child(name);
+    const xml_node place = old ? old : declared.child("target");
+    if (running.child(name)) declared.insert_copy_before(running.child(name), place);
+    declared.remove_child(old);
+  }
+}
+
+// A later declaration may have given the device's address to another one.
+void add_device(xml_node devices, const xml_node& device, const xml_node& before) {
+  xml_node added =
+      before ? devices.insert_copy_before(device, before) : devices.append_copy(device);
+  const auto address_of = [](const xml_node& element) {
+    const xml_node address = element.child("address");
+    std::string text = attribute_of(address, "type") + attribute_of(element.child("target"), "bus");
+    if (text.starts_with("pci")) text = "pci";
+    for (const char* part : {"bus", "slot", "function", "controller", "target", "unit", "port"}) {
+      text += fmt::format(":{}", parse_whole(attribute_of(address, part), true).value_or(0));
+    }
+    return text;
+  };
+  for (const xml_node& other : devices.children()) {
+    if (other != added && other != before && other.child("address") &&
+        address_of(other) == address_of(added)) {
+      added.remove_child("address");
+    }
+  }
+}
+
+void set_vcpus(xml_node domain, const xml_node& running, std::uint32_t online) {
+  xml_node vcpu = domain.child(kVcpuKey);
+  if (!vcpu) vcpu = domain.append_copy(running);
+  if (vcpu.text().as_uint() < online) vcpu.text() = online;
+  if (!vcpu.attribute("current")) vcpu.append_attribute("current");
+  vcpu.attribute("current") = online;
+  domain.remove_child("vcpus");
+}
+
+void apply_change(xml_node domain, xml_node declared, const RunningDevice& device) {
+  pugi::xml_document recorded;
+  recorded.load_string(device.xml.c_str());
+  const xml_node element = recorded.first_child();
+  if (!element) return;
+  if (device.signature.vcpus != 0) return set_vcpus(domain, element, device.signature.vcpus);
+  xml_node devices =
+      domain.child("devices") ? domain.child("devices") : domain.append_child("devices");
+  const std::string bus = attribute_of(declared.child("target"), "bus");
+  if (std::string_view(declared.name()) == "disk" &&
+      (bus.empty() || bus == attribute_of(element.child("target"), "bus"))) {
+    return switch_disk(declared, element);
+  }
+  if (recorded.child("controller") && !scsi_controller(devices, element)) {
+    add_device(devices, recorded.child("controller"), {});
+  }
+  add_device(devices, element, declared);
+  devices.remove_child(declared);
+}
+
+}  // namespace
+
+Signatures read_signatures(const xml_node& domain) {
+  // libvirt adds <vcpu>1</vcpu> to a domain that has no such element.
+  Signatures signatures{{kVcpuKey, {.source = "1", .vcpus = 1}}};
+  for (const auto& [key, element] : followed_elements(domain)) {
+    signatures[key] = signature_of(element);
+  }
+  return signatures;
+}
+
+RunningDevices read_running_devices(const xml_node& domain) {
+  RunningDevices devices;
+  for (const auto& [key, element] : followed_elements(domain)) {
+    RunningDevice& device = devices[key] = {signature_of(element), {}, portable_xml(element)};
+    if (auto known = read_device(element); known && known->key == key) {
+      device.facts = std::move(known->facts);
+    }
+  }
+  return devices;
+}
+
+std::string write_running_devices(const RunningDevices& devices) {
+  std::string vcpu;
+  std::map<std::pair<std::size_t, std::string>, std::string> ordered;  // rng/2 before rng/10
+  for (const auto& [key, device] : devices) {
+    (key == kVcpuKey ? vcpu : ordered[{key.size(), key}]) = device.xml;
+  }
+  std::string xml = "<domain>" + vcpu + "<devices>";
+  for (const auto& [key, device] : ordered) xml += device;
+  return xml + "</devices></domain>\n";
+}
+
+Result<std::string> apply_changes(const std::string& declared, const DeviceChanges& changes) {
+  if (changes.empty()) return declared;
+  pugi::xml_document document;
+  const auto parsed = document.load_buffer(declared.data(), declared.size(),
+                                           pugi::parse_default | pugi::parse_comments);
+  if (!parsed) return Error{fmt::format("invalid domain XML: {}", parsed.description())};
+  xml_node domain = document.child("domain");
+  auto elements = followed_elements(domain);
+  // Detached devices go first, because an attached one may have taken their address.
+  for (const auto& [key, device] : changes) {
+    if (!device) domain.child("devices").remove_child(elements[key]);
+    // The balloon would otherwise keep the guest at its declared size.
+    if (key.starts_with("memory/")) domain.remove_child("currentMemory");
+  }
+  for (const auto& [key, device] : changes) {
+    if (device && device->signature.written && device->xml.empty()) {
+      return Error{"the XML of the disk " + device->signature.source + " could not be recorded"};
+    }
+    if (device) apply_change(domain, elements[key], *device);
+  }
+  return print(document, "  ", pugi::format_indent);
+}
+
+}  // namespace clusterd::domain

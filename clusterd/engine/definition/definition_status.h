@@ -1,0 +1,14 @@
+// Reports how the running VMs differ from their declarations.
+#pragma once
+
+#include "clusterd/model/api/report.h"
+#include "clusterd/model/state.h"
+
+namespace clusterd {
+
+[[nodiscard]] DefinitionReport report_definition(const ClusterState& state, const VmId& id);
+
+// Adds the alarms for the definitions in `report.vms`.
+void report_definition_alarms(StatusReport& report);
+
+}  // namespace clusterd

@@ -1,0 +1,49 @@
+// What the hook records about the end of a protected VM's QEMU process: its devices (R31), and
+// whether libvirt is about to replace the process for `virsh snapshot-revert` (R23).
+#pragma once
+
+#include <pugixml.hpp>
+#include <sstream>
+#include <string>
+#include <string_view>
+
+#include "resource-agents/libvirt/guard_files.h"
+#include "resource-agents/libvirt/hook/decision.h"
+
+namespace clusterd::hook {
+
+// Updates the files for an allowed `call`. Fails on an I/O error.
+//
+// libvirt also calls `stopped` after a start that failed or that the hook rejected, with whatever
+// XML the client gave. Only its status file shows that the guest has run.
+[[nodiscard]] inline Status record_end_of_run(const Call& call, const GuardFiles& files,
+                                              const libvirt::SavedDomains& saved,
+                                              const libvirt::RevertPermits& reverts,
+                                              const std::string& status_directory) {
+  using libvirt::SavedBy;
+  if (call.operation != "prepare" && call.operation != "stopped") return ok_status();
+  const auto uuid = uuid_of_domain(call.xml);
+  if (!uuid || files.protection(*uuid) == FilePresence::absent) return ok_status();
+  const VmId vm{*uuid};
+  if (call.operation == "prepare") {
+    const Status removed = saved.remove(vm, SavedBy::daemon);
+    return removed ? saved.remove(vm, SavedBy::hook) : removed;
+  }
+  pugi::xml_document document;
+  document.load_file((status_directory + "/" + std::string(call.guest) + ".xml").c_str());
+  const auto status = document.child("domstatus");
+  const bool has_run = Uuid::parse(status.child("domain").child_value("uuid")) == uuid &&
+                       std::string_view(status.attribute("state").value()) != "shutoff" &&
+                       std::string_view(status.attribute("reason").value()) != "starting up";
+  // libvirt 9.0 reverts in a start job, and later versions do so in a snapshot job.
+  const std::string_view job = status.child("job").attribute("async").value();
+  const Status permitted =
+      has_run && (job == "start" || job == "snapshot") ? reverts.issue(vm) : reverts.revoke(vm);
+  if (!has_run) return permitted;
+  std::ostringstream xml;
+  status.child("domain").print(xml);
+  const Status written = saved.save(vm, SavedBy::hook, xml.str());
+  return written ? permitted : written;
+}
+
+}  // namespace clusterd::hook

@@ -1,0 +1,73 @@
+#!/usr/bin/python3
+"""`virsh snapshot-revert` works on the node that runs the VM, and permits no other start."""
+# ctest: full
+
+import os
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
+
+from clusterlab import guests, network  # noqa: E402
+from clusterlab.definition import Definition  # noqa: E402
+from clusterlab.guest_exec import in_guest  # noqa: E402
+from clusterlab.scenario import expect, run  # noqa: E402
+from clusterlab.view import (initialize_and_wait, kinds, last_event, wait_agents,  # noqa: E402
+                             wait_online, wait_vms)
+
+MAC = "52:54:00:00:27:02"
+
+
+def revert(cluster, vm):
+    """Changes a file in the guest's memory, and requires that the revert restores it."""
+    in_guest(cluster, "vm1", "echo friday > /day")
+    before = cluster.qemu_pids()
+    vm.virsh("snapshot-revert", "monday")
+    wait_agents(cluster, {"vm1": "n1"})
+    expect(cluster.qemu_pids() != before, "libvirt has replaced QEMU")
+    expect(in_guest(cluster, "vm1", "cat /day").strip() == "monday", "the guest is reverted")
+
+
+def body(scenario):
+    cluster = scenario.cluster
+    n1 = cluster.node("n1")
+    image = guests.make_image(os.path.join(cluster.topology.shared_directory, "vm1.qcow2"))
+    with scenario.witness(data=False) as witness:
+        disk = guests.disk_element(image, image_format="qcow2")
+        initialize_and_wait(cluster, {"vm1": "n1"}, workers=["n1"], backup="n2", vms_per_node=1,
+                            hardware={"vm1": {"disk_xml": disk}})
+        vm = Definition(scenario, "vm1", via="n2")
+        in_guest(cluster, "vm1", "echo monday > /day")
+        vm.virsh("snapshot-create-as", "monday")
+        mark = last_event(cluster, "n2")
+
+        scenario.step("a revert also removes an interface that was attached after the snapshot")
+        vm.change(f"interface/{MAC}", network.GUEST_BRIDGE, "attach-interface", "bridge",
+                  network.GUEST_BRIDGE, "--mac", MAC, "--model", "virtio")
+        revert(cluster, vm)
+        vm.wait_drift({})
+
+        scenario.step("a revert while the daemon is down")
+        n1.hold_service("clusterd")
+        revert(cluster, vm)
+        n1.release_service("clusterd")
+        wait_online(cluster)
+        wait_vms(cluster, "n2", {"vm1": "n1"})
+        events = kinds(cluster, "n2", mark)
+        expect(not {"vm_failed", "vm_starting", "vm_stopped"} & set(events), f"{events}")
+
+        scenario.step("the XML of the reverted domain cannot be started by hand")
+        saved = os.path.join(cluster.topology.shared_directory, "reverted.xml")
+        with open(saved, "w", encoding="utf-8") as file:
+            file.write(vm.virsh("dumpxml"))
+        cluster.ctl("n2", "vm", "stop", "vm1")
+        for node in (n1, cluster.node("n2")):
+            expect(node.run(["virsh", "create", saved], check=False).returncode != 0,
+                   "the hook rejects the start")
+            expect(not os.path.exists(node.disk("/var/lib/clusterd/devices")) or node is n1,
+                   "a rejected start saves no devices")
+    scenario.require_no_duplicates(witness)
+
+
+if __name__ == "__main__":
+    run(body, node_count=3)

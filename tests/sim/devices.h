@@ -1,0 +1,19 @@
+// Disk switches and hot-plugged devices in the simulator (R31). The domain XML of a simulated VM
+// names its disk vda. A VM without such a disk has no simulated devices.
+#pragma once
+
+#include <cstdint>
+#include <string>
+
+#include "tests/sim/cluster.h"
+
+namespace clusterd::sim {
+
+// Declares `source` as the disk vda of the VM `name`, which must be in `all`.
+void declare_image(Declarations& all, const std::string& name, const std::string& source);
+// Gives the VMs of some runs a disk.
+void draw_devices(SimOptions& sim, std::uint64_t seed);
+// Acts as an operator who gives up the data on each disk that a failed node could not report.
+void discard_missed_disks(SimCluster& cluster, const SimNode& coordinator);
+
+}  // namespace clusterd::sim

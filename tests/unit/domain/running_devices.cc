@@ -1,0 +1,123 @@
+#include "clusterd/domain/running_devices.h"
+
+#include <catch2/catch.hpp>
+
+#include "clusterd/domain/domain.h"
+#include "clusterd/engine/definition/devices.h"
+
+namespace running_devices_test {
+
+using namespace clusterd;
+
+namespace {
+
+std::string domain_with(const std::string& devices, const std::string& vcpu = "") {
+  return "<domain type='kvm'><name>g</name><uuid>11111111-2222-3333-4444-555555555555</uuid>"
+         "<memory>65536</memory>" +
+         vcpu + "<os><type>hvm</type></os><devices>" + devices + "</devices></domain>";
+}
+
+RunningDevices devices_of(const std::string& xml) {
+  pugi::xml_document document;
+  REQUIRE(document.load_string(xml.c_str()));
+  return domain::read_running_devices(document.child("domain"));
+}
+
+DeviceChanges changes_from(const std::string& declared, const std::string& live) {
+  return changes_between(domain::read(declared).facts.signatures, devices_of(live));
+}
+
+// Returns the declaration with the changes, which must leave no difference to `live`.
+std::string follow(const std::string& declared, const std::string& live) {
+  const std::string xml = domain::apply_changes(declared, changes_from(declared, live)).value();
+  CAPTURE(xml);
+  CHECK(domain::read(xml).problems.empty());
+  CHECK(changes_from(xml, live).empty());
+  return xml;
+}
+
+bool has(const std::string& xml, const char* xpath) {
+  pugi::xml_document document;
+  return document.load_string(xml.c_str()) && document.select_node(xpath);
+}
+
+const std::string kDisk =
+    "<disk type='file'><driver name='qemu' cache='none'/><source file='/san//base'/>"
+    "<target dev='vda'/></disk>";
+const std::string kNic =
+    "<interface type='network'><mac address='52:54:00:AA:00:01'/><source network='lan'/>"
+    "</interface>";
+const std::string kOneCpu = "<vcpu placement='static'>1</vcpu>";
+
+}  // namespace
+
+TEST_CASE("running devices: what libvirt adds at a start is not a change") {
+  const std::string declared = domain_with(
+      kDisk + kNic + "<rng model='virtio'/>" +
+      "<disk type='network'><source protocol='iscsi' name='iqn.2026-01.example:a'><host name='s'/>"
+      "</source><target dev='sda'/></disk>"
+      "<disk type='file' device='cdrom'><source file='/no.iso' startupPolicy='optional'/>"
+      "<target dev='hdc'/></disk>");
+  const std::string live = domain_with(
+      "<disk type='file' device='disk'><driver name='qemu' type='raw'/>"
+      "<source file='/san//base' index='1'/><backingStore/><mirror type='file' file='/copy'/>"
+      "<target dev='vda' bus='virtio'/></disk>"
+      "<disk type='network' device='disk'><source protocol='iscsi' name='iqn.2026-01.example:a/0'>"
+      "<host name='s' port='3260'/></source><target dev='sda' bus='scsi'/></disk>"
+      "<disk type='file' device='cdrom'><target dev='hdc' bus='ide'/><readonly/></disk>"
+      "<controller type='scsi' index='0'/><input type='mouse' bus='ps2'/>"
+      "<interface type='network'><mac address='52:54:00:aa:00:01'/><source network='lan'/>"
+      "<target dev='vnet3'/><model type='rtl8139'/></interface>"
+      "<rng model='virtio'><backend model='random'>/dev/random</backend></rng>"
+      "<watchdog model='itco'/><memballoon model='virtio'/>",
+      kOneCpu);
+  CHECK(changes_from(declared, live).empty());
+}
+
+TEST_CASE("running devices: a switched disk has its chain and format, and its declared settings") {
+  const std::string overlay =
+      "<disk type='file' device='disk'><driver name='qemu' type='qcow2'/>"
+      "<source file='/san/top' index='2'><privateData/></source>";
+  const std::string target = "<target dev='vda' bus='virtio'/></disk>";
+  const std::string xml =
+      follow(domain_with(kDisk),
+             domain_with(overlay +
+                             "<backingStore type='file' index='1'><format type='raw'/>"
+                             "<source file='/san/base'/><backingStore/></backingStore>" +
+                             target,
+                         kOneCpu));
+  CHECK(has(xml, "//disk[driver/@type='qcow2' and driver/@cache='none']/source[@file='/san/top']"));
+  CHECK(has(xml, "//disk/backingStore[format/@type='raw']/source[@file='/san/base']"));
+  CHECK_FALSE(has(xml, "//*[@index] | //privateData"));
+  const std::string pulled =
+      follow(xml, domain_with(overlay + "<backingStore/>" + target, kOneCpu));
+  CHECK_FALSE(has(pulled, "//backingStore/source"));
+}
+
+TEST_CASE("running devices: attached devices are added without what belongs to one run") {
+  const std::string slot = "<address type='pci' bus='0x00' slot='0x05' function='0x0'/>";
+  const std::string live = domain_with(
+      "<disk type='network' device='disk'><source protocol='https' name='a'><host name='h'/>"
+      "<cookies><cookie name='k'>secret</cookie></cookies></source><target dev='sdb' bus='scsi'/>"
+      "<address type='drive' controller='1'/></disk>"
+      "<controller type='scsi' index='1' model='virtio-scsi'/>"
+      "<interface type='bridge'><mac address='52:54:00:aa:00:02'/><source bridge='br1'/>"
+      "<target dev='vnet7'/><alias name='net1'/>" +
+          slot + "</interface><rng model='virtio'/>",
+      "<vcpu current='3'>4</vcpu>");
+  const std::string xml = follow(
+      domain_with(kDisk + kNic + "<video>" + slot + "</video>", "<vcpu current='1'>4</vcpu>"),
+      live);
+  CHECK(has(xml, "//controller[@model='virtio-scsi' and @index='1']"));
+  CHECK_FALSE(has(xml, "//cookie | //alias | //interface/target | //interface/address"));
+  CHECK_FALSE(has(xml, "//target[@dev='vda'] | //source[@network]"));
+  CHECK(domain::read(xml).facts.size.vcpus == 3);
+  CHECK(devices_of(domain::write_running_devices(devices_of(live))) == devices_of(live));
+}
+
+TEST_CASE("running devices: a writable disk without XML fails the start") {
+  const DeviceChanges changes{{"disk/vda", RunningDevice{{.source = "/san/top", .written = true}}}};
+  CHECK_FALSE(domain::apply_changes(domain_with(kDisk), changes).ok());
+}
+
+}  // namespace running_devices_test
