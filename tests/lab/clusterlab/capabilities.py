@@ -31,6 +31,8 @@ GUEST_PROGRAMS = {
 QDEVICE_PROGRAMS = {"corosync-qnetd": "corosync-qnetd", "corosync-qdevice": "corosync-qdevice"}
 METRICS_PROGRAMS = {"prometheus": "prometheus", "promtool": "prometheus"}
 ALERTS_PROGRAMS = {**METRICS_PROGRAMS, "prometheus-alertmanager": "prometheus-alertmanager"}
+HOST_PROGRAMS = {"mmdebstrap": "mmdebstrap", "systemd-nspawn": "systemd-container",
+                 "ssh": "openssh-client", "mkfs.ext4": "e2fsprogs"}
 WEB_PROGRAMS = {"chromium": "chromium", "node": "nodejs"}
 SEARCH_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 

@@ -196,7 +196,7 @@ def do_crash_loop(options):
 
 def do_witness(options):
     cluster = Cluster.open(options.name)
-    return watch_until_stopped(cluster, options.out, activity=options.active)
+    return watch_until_stopped(cluster, options.out, activity=options.active, locked=options.locked)
 
 
 def do_declare(options):
@@ -277,6 +277,8 @@ def _parser():
 
     witness = command("witness", do_witness, "check that no VM runs twice, until interrupted")
     witness.add_argument("--out", required=True, metavar="FILE", help="event log (JSON lines)")
+    witness.add_argument("--locked", action="append", default=[], metavar="VM",
+                         help="allow starts of VM to fail on its image lock")
     witness.add_argument("--active", action="store_true",
                          help="also record when libvirt lists a domain as active")
     declare = command("declare", do_declare, "write a cluster configuration and domain XML files")

@@ -21,11 +21,10 @@ import shutil
 import signal
 import time
 
-from . import declarations, freezer, image, network, notices, qemu, witness
+from . import declarations, freezer, hosts, image, network, notices, qemu, witness
 from .qdevice import QuorumDevice
 from .bmc import Bmc
 from .metrics import Metrics
-from .node import Node
 from .system import CommandFailed, LabError, ProcessId, all_pids, namespace_inode, run
 from .topology import DEFAULT_BIN, MAX_NODES, Topology, directory_of
 from .wait import wait_until
@@ -68,7 +67,7 @@ class Cluster:
 
     def __init__(self, topology):
         self.topology = topology
-        self.nodes = {plan.name: Node(topology, plan.name) for plan in topology.nodes}
+        self.nodes = {plan.name: hosts.node_of(topology, plan.name) for plan in topology.nodes}
         self.bmcs = {plan.name: Bmc(topology, plan) for plan in topology.nodes}
         self.qdevice = QuorumDevice(topology) if topology.qdevice else None
 
@@ -77,7 +76,7 @@ class Cluster:
     @staticmethod
     def up(prefix="lab", node_count=4, *, guests=True, qdevice=False, last_host=False,
            token_ms=1000, bin_directory=DEFAULT_BIN, hold_clusterd=False, own_folders=(),
-           services=()):
+           services=(), tier="namespaces", full_root=False):
         """Creates a lab and boots its nodes, after removing any earlier lab with this name.
 
         Returns when Corosync and libvirtd are ready on every node. Use `wait_formed` to wait for
@@ -87,6 +86,8 @@ class Cluster:
         qdevice: add a quorum device. With `last_host`, it keeps a single surviving node quorate.
         hold_clusterd: do not start clusterd until Node.release_service("clusterd").
         own_folders, services: additional per-node directories and services, such as Pacemaker's.
+        tier: "containers" or "emulated" selects nodes from hosts.py, and returns when they have
+            booted. With `full_root`, they have the optional software of tests/packaging/chroot.
         """
         if not 1 <= node_count <= MAX_NODES:
             raise LabError(f"a lab has 1 to {MAX_NODES} nodes, not {node_count}")
@@ -95,9 +96,19 @@ class Cluster:
             prefix=prefix, node_count=node_count, directory=directory_of(prefix),
             bin_directory=os.path.abspath(bin_directory), guests=guests, qdevice=qdevice,
             last_host=last_host, token_ms=token_ms, bmc_password=secrets.token_hex(6),
-            own_folders=tuple(own_folders), services=tuple(services),
+            own_folders=tuple(own_folders), services=tuple(services), tier=tier,
         )
         os.makedirs(topology.shared_directory)
+        with_systemd = tier != "namespaces"
+        if with_systemd:
+            root = hosts.prepare(topology.directory, topology.bin_directory, full_root)
+            topology = dataclasses.replace(topology, root=root)
+        elif os.path.isdir(topology.bin_directory):
+            # The daemon runs its helper programs only from a path that root alone can change.
+            copy = shutil.copytree(topology.bin_directory, f"{topology.directory}/bin")
+            for name in ("", *os.listdir(copy)):
+                os.chmod(os.path.join(copy, name), 0o755)
+            topology = dataclasses.replace(topology, bin_directory=copy)
         topology.save()
         cluster = Cluster(topology)
         network.build(topology)
@@ -105,12 +116,15 @@ class Cluster:
             cluster.qdevice.start()
         for node in cluster.nodes.values():
             node.install()
-            if guests:
+            if guests and not with_systemd:
                 image.preload_capabilities(node)
             if hold_clusterd:
                 node.hold_service("clusterd")
         cluster._each(lambda name: cluster.bmcs[name].start())
         cluster._each(lambda name: cluster.nodes[name].boot())
+        if with_systemd:
+            cluster._each(lambda name: cluster.nodes[name].wait_booted())
+            return cluster
         cluster.wait_ready()
         if guests:
             image.guest_image()
@@ -253,15 +267,14 @@ def down(prefix):
         if backing.strip().startswith(directory + "/"):
             run(["losetup", "-d", device])
     network.remove(prefix)
-    for name in freezer.groups_of(prefix):
-        freezer.Freezer(name).remove()
+    freezer.remove_groups(prefix)
     shutil.rmtree(directory, ignore_errors=True)
 
 
 def remaining_resources(prefix):
     """Returns a description of each resource that `down` has failed to remove."""
     found = [f"network namespace {name}" for name in network.namespaces_of(prefix)]
-    found += [f"control group of {name}" for name in freezer.groups_of(prefix)]
+    found += [f"control group {path}" for path in freezer.groups_of(prefix)]
     directory = directory_of(prefix)
     if os.path.exists(directory):
         found.append(f"directory {directory}")

@@ -8,6 +8,9 @@ SECRET_FILE = "/etc/clusterd/secrets/bmc"
 METRICS_ADDRESS = "0.0.0.0:9465"  # the lab's networks are isolated
 WEB_PORT = 9466  # the browser connects from the switch
 BMC_USER = "admin"
+# Real-time scheduling is off. While it forms a membership, each Corosync spins for its whole 100 ms
+# time slice. On a machine with few cores, the nodes would starve each other.
+COROSYNC_SYSTEM = "system {\n    sched_rr: no\n    priority: max\n}\n"
 
 
 def corosync_key(topology):
@@ -18,13 +21,7 @@ def corosync_key(topology):
 def corosync_conf(topology):
     # Corosync's parser requires a line break after every brace.
     nodes = "".join(_nodelist_entry(node) for node in topology.nodes)
-    # Real-time scheduling is off. While it forms a membership, each Corosync spins for its whole
-    # 100 ms time slice. On a machine with few cores, the nodes would starve each other.
-    return f"""system {{
-    sched_rr: no
-    priority: max
-}}
-totem {{
+    return f"""{COROSYNC_SYSTEM}totem {{
     version: 2
     cluster_name: {topology.prefix}
     transport: knet

@@ -27,13 +27,14 @@ def plan_guests(topology, workers, vms_per_node, migratable=False):
 def write(topology, directory, *, workers, backup=None, vms_per_node=3, after_fence="stay_off",
           fence_timeout="20s", preemptible=(), vm_capacity=None, health=None, timers="{}",
           migration=None, watchdog=None, hardware=None, keys=None, settings="", storage=None,
-          pdus=False, fence_options=""):
+          pdus=False, fence_options="", min_healthy="50%"):
     """Writes lab.yaml, the domain XML and empty disks. Returns the path of lab.yaml.
 
     Declares every node of the lab, and `vms_per_node` VMs for each of `workers`. Every YAML
     argument must be a single line.
 
     after_fence    With the default, a fenced node stays off until the test boots it.
+    min_healthy    The value of fencing.min_healthy.
     fence_timeout  The timeout of one fence agent call.
     fence_options  Additional fence agent options, as ", KEY: VALUE".
     pdus           Whether each node has its PDU as a second fencing level.
@@ -61,12 +62,12 @@ def write(topology, directory, *, workers, backup=None, vms_per_node=3, after_fe
     write_file(path,
                _yaml(topology, placed, backup, after_fence, fence_timeout, memory, preemptible,
                      health or {}, keys or {}, settings, timers, migration, watchdog,
-                     storage or {}, pdus, fence_options))
+                     storage or {}, pdus, fence_options, min_healthy))
     return path
 
 
 def _yaml(topology, placed, backup, after_fence, fence_timeout, memory, preemptible, health,
-          keys, settings, timers, migration, watchdog, storage, pdus, fence_options):
+          keys, settings, timers, migration, watchdog, storage, pdus, fence_options, min_healthy):
     lines = [
         "cluster:",
         f"  name: {topology.prefix}",
@@ -78,6 +79,7 @@ def _yaml(topology, placed, backup, after_fence, fence_timeout, memory, preempti
         "  fencing:",
         f"    startup_wait: {STARTUP_WAIT}",
         f"    after_fence: {after_fence}",
+        f"    min_healthy: {min_healthy}",
     ]
     if watchdog:
         lines += [f"    watchdog: {watchdog}", "    allow_unsafe_watchdog: true"]

@@ -21,6 +21,7 @@ WITNESS_MESSAGES = {
     "appeared": "QEMU process of {name} started on {node} (pid {pid})",
     "vanished": "QEMU process of {name} ended on {node} (pid {pid})",
     "duplicate": "ERROR: VM {uuid} is running twice",
+    "locked_out": "ERROR: only the image lock prevented a second copy of {name} on {node}",
     "two_writers": "ERROR: two guests wrote to the disk of VM {uuid}",
     "gap": "ERROR: no scan for {seconds} s; the machine is overloaded",
 }

@@ -3,30 +3,54 @@
 import base64
 import json
 
-from .scenario import expect
-from .view import vms
+from .system import CommandFailed, LabError
 from .wait import wait_until
 
 
-def in_guest(cluster, name, command, wait=True):
-    """Runs a shell command in a VM. With `wait`, raises Failure unless it exits with 0."""
-    node = cluster.node(vms(cluster, "n1")[name]["node"])
+def virsh_of(cluster):
+    """Returns a function `virsh(vm, *words)` that runs virsh on the node that has the VM's QEMU
+    process, and returns the output. It raises LabError unless there is exactly one such node."""
+    def virsh(vm, *words):
+        nodes = {process.node for process in cluster.qemu_processes() if process.name == vm}
+        if len(nodes) != 1:
+            raise LabError(f"{vm} must have a QEMU process on one node, not on {sorted(nodes)}")
+        return cluster.node(nodes.pop()).run(["virsh", *words], timeout=15.0).stdout
+    return virsh
 
-    def send(request):
-        reply = node.run(["virsh", "qemu-agent-command", name, json.dumps(request)],
-                         check=wait, timeout=10.0)
-        return json.loads(reply.stdout)["return"] if reply.returncode == 0 else None
-    started = send({"execute": "guest-exec",
-                    "arguments": {"path": "/bin/sh", "arg": ["-c", command],
-                                  "capture-output": True}})
-    if not wait:
-        return
+
+def run_in_guest(virsh, vm, command):
+    """Runs a shell command in a VM, and returns its output as bytes. For `virsh`, see virsh_of.
+    Raises LabError unless the command exits with 0."""
+    pid = _start(virsh, vm, command)
     state = {}
 
     def exited():
-        nonlocal state
-        state = send({"execute": "guest-exec-status", "arguments": {"pid": started["pid"]}})
+        state.update(_send(virsh, vm, "guest-exec-status", pid=pid))
         return state["exited"]
-    wait_until(exited, 20.0, f"`{command}` exits in {name}", 0.2)
-    errors = base64.b64decode(state.get("err-data", "")).decode(errors="replace")
-    expect(state.get("exitcode") == 0, f"`{command}` in {name}: {state}: {errors}")
+    wait_until(exited, 20.0, f"`{command}` exits in {vm}", 0.1)
+    if state.get("exitcode") != 0:
+        errors = base64.b64decode(state.get("err-data", "")).decode(errors="replace")
+        raise LabError(f"`{command}` in {vm}: {state}: {errors}")
+    return base64.b64decode(state.get("out-data", ""))
+
+
+def in_guest(cluster, name, command, wait=True):
+    """Runs a shell command in a VM of a lab, and returns its output as text; see run_in_guest.
+    Without `wait`, only sends the command, which may end the guest before the agent replies."""
+    if wait:
+        return run_in_guest(virsh_of(cluster), name, command).decode(errors="replace")
+    try:
+        _start(virsh_of(cluster), name, command)
+    except CommandFailed:
+        pass
+    return None
+
+
+def _start(virsh, vm, command):
+    arguments = {"path": "/bin/sh", "arg": ["-c", command], "capture-output": True}
+    return _send(virsh, vm, "guest-exec", **arguments)["pid"]
+
+
+def _send(virsh, vm, command, **arguments):
+    request = json.dumps({"execute": command, "arguments": arguments})
+    return json.loads(virsh(vm, "qemu-agent-command", vm, request))["return"]

@@ -8,7 +8,7 @@ import dataclasses
 import os
 import uuid
 
-from . import network
+from . import network, records
 from .image import guest_image
 from .system import run
 from .topology import GUEST_NETWORK
@@ -39,6 +39,8 @@ class Guest:
     watchdog: bool = False  # add an i6300esb watchdog that resets the guest
     arguments: str = ""  # additional kernel arguments
     devices: str = ""  # XML of additional devices
+    disk_xml: str = ""  # replaces the disk vda; see disk_element
+    shareable: bool = False  # turn off QEMU's image lock, so that the VM can run twice
 
     @property
     def uuid(self):
@@ -63,8 +65,7 @@ class Guest:
             with open(self.disk, "wb") as file:
                 file.truncate(DISK_BYTES)
         if self.block and not os.path.exists(self.device):
-            loop = run(["losetup", "-f", "--show", "--direct-io=on", self.disk]).stdout.strip()
-            os.symlink(loop, self.device)
+            os.symlink(attach_loop(self.disk), self.device)
 
     @property
     def device(self):
@@ -72,17 +73,14 @@ class Guest:
         return os.path.join(self.shared_directory, f"{self.uuid}.dev")
 
     def _disk(self):
+        if self.disk_xml:
+            return self.disk_xml
+        extra = "<shareable/>" if self.shareable else ""
         if self.block:
-            return f"""<disk type='block' device='disk'>
-      <driver name='qemu' type='raw' cache='none'/>
-      <source dev='{self.device}'/>"""
-        return f"""<disk type='file' device='disk'>
-      <driver name='qemu' type='raw'/>
-      <source file='{self.disk}'/>"""
+            return disk_element(self.device, kind="block", extra=extra)
+        return disk_element(self.disk, driver="", extra=extra)
 
     def domain_xml(self):
-        """Returns the domain XML. The disk is deliberately shareable, because QEMU's image lock
-        would otherwise hide a double start."""
         image = guest_image()
         return f"""<domain type='{self.domain_type}'>
   <name>{self.name}</name>
@@ -107,14 +105,15 @@ class Guest:
   <devices>
     <emulator>/usr/bin/qemu-system-x86_64</emulator>
     {self._disk()}
-      <target dev='vda' bus='virtio'/>
-      <shareable/>
-    </disk>
 {self._interface()}    <serial type='file'>
       <source path='/var/log/{self.name}-serial.log'/>
     </serial>
     <channel type='unix'>
       <target type='virtio' name='org.qemu.guest_agent.0'/>
+    </channel>
+    <channel type='file'>
+      <source path='{self.shared_directory}/{self.name}{records.SUFFIX}' append='on'/>
+      <target type='virtio' name='{records.CHANNEL}'/>
     </channel>
     {"<video><model type='vga'/></video>" if self.screen else ""}
     {"<watchdog model='i6300esb' action='reset'/>" if self.watchdog else ""}
@@ -132,6 +131,31 @@ class Guest:
       <model type='virtio'/>
     </interface>
 """
+
+
+def disk_element(source, target="vda", *, kind="file", image_format="raw", driver="cache='none'",
+                 extra=""):
+    """Returns the XML of a virtio disk. `source` is a path, or for the kind "network" the XML of
+    the source. `driver` has more attributes of the driver, and `extra` has more elements."""
+    if kind != "network":
+        source = f"<source {'dev' if kind == 'block' else 'file'}='{source}'/>"
+    return f"""<disk type='{kind}' device='disk'>
+      <driver name='qemu' type='{image_format}' {driver}/>
+      {source}
+      <target dev='{target}' bus='virtio'/>{extra}
+    </disk>"""
+
+
+def make_image(path, image_format="qcow2", backing=None):
+    """Creates an empty disk image, or an overlay of the raw image `backing`. Returns `path`."""
+    base = ["-b", backing, "-F", "raw"] if backing else []
+    run(["qemu-img", "create", "-q", "-f", image_format, *base, path, str(DISK_BYTES)])
+    return path
+
+
+def attach_loop(path):
+    """Returns the path of a new loop device for a file of the lab. `down` detaches the device."""
+    return run(["losetup", "-f", "--show", "--direct-io=on", path]).stdout.strip()
 
 
 def disk_path(shared_directory, vm_uuid):

@@ -24,6 +24,7 @@ GUEST_INIT = os.path.join(os.path.dirname(os.path.dirname(__file__)), "guest_ini
 # guest_init.sh loads these modules in this order. Built-in modules are skipped.
 AGENT_MODULES = ["virtio_pci", "virtio_console"]
 OTHER_MODULES = ["virtio_blk", "virtio_net", "button", "evdev"]
+UEFI_MODULES = ["efivarfs"]  # loaded by firmware.py
 
 # The kernel image inside a bzImage starts with the magic bytes of its compression.
 COMPRESSIONS = ((b"\x02\x21\x4c\x18", ["lz4", "-dc"]), (b"\xfd7zXZ\x00", ["xz", "-dc"]))
@@ -51,7 +52,7 @@ def guest_image():
         if not os.path.isdir(folder):
             building = tempfile.mkdtemp(dir=CACHE_DIRECTORY, prefix="building-")
             try:
-                _extract_kernel(f"/boot/vmlinuz-{version}", os.path.join(building, "vmlinux"))
+                extract_kernel(f"/boot/vmlinuz-{version}", os.path.join(building, "vmlinux"))
                 _build_initramfs(version, os.path.join(building, "initramfs.cpio"))
                 os.chmod(building, 0o755)
                 os.rename(building, folder)
@@ -115,7 +116,8 @@ def _agent_program():
     return found
 
 
-def _extract_kernel(compressed, target):
+def extract_kernel(compressed, target):
+    """Writes the uncompressed kernel inside the bzImage `compressed` to `target`."""
     with open(compressed, "rb") as file:
         content = file.read()
     for magic, decompress in COMPRESSIONS:
@@ -147,6 +149,7 @@ def _build_initramfs(version, target):
         _install_with_libraries(_agent_program(), root, "sbin/qemu-ga")
         _install_modules(version, AGENT_MODULES, root, "agent")
         _install_modules(version, OTHER_MODULES, root, "other")
+        _install_modules(version, UEFI_MODULES, root, "uefi")
         run(["sh", "-c", f"cd {root} && find . | cpio --quiet -o -H newc > {target}"])
 
 

@@ -49,13 +49,23 @@ def build(topology):
     _batch(switch, _switch_lines())
     _batch(switch, itertools.chain.from_iterable(_cable_lines(topology, n) for n in topology.nodes))
     for node in topology.nodes:
-        _batch(topology.namespace(node.name), _node_lines(node))
+        _batch(topology.namespace(node.name), node_lines(node))
 
 
 def remove(prefix):
     """Removes the lab's namespaces and their devices. All processes must have exited."""
     for namespace in namespaces_of(prefix):
         run(["ip", "netns", "delete", namespace])
+
+
+def attach_taps(topology, node):
+    """Bridges each link of a node to a device tapLINK, for an emulator that takes its addresses."""
+    lines = [f"link delete {GUEST_BRIDGE}"]
+    for link in LINKS:
+        lines += [f"address flush dev {node.interface(link)}", f"tuntap add tap{link} mode tap",
+                  f"link add br{link} up type bridge", f"link set tap{link} master br{link} up",
+                  f"link set {node.interface(link)} master br{link}"]
+    _batch(topology.namespace(node.name), lines)
 
 
 def plug(topology, node):
@@ -88,11 +98,15 @@ def partition(topology, groups, links=LINKS):
 
 def cut(topology, pairs, links=LINKS):
     """Drops packets from `first` to `second`, in that direction only, for each pair."""
+    cut_links(topology, [(first, second, link) for first, second in pairs for link in links])
+
+
+def cut_links(topology, triples):
+    """Drops packets for each (source node, destination node, link), replacing earlier cuts."""
     rules = []
-    for first, second in pairs:
-        for link in links:
-            source, target = topology.plan(first).port(link), topology.plan(second).port(link)
-            rules.append(f'  iifname "{source}" oifname "{target}" drop')
+    for first, second, link in triples:
+        source, target = topology.plan(first).port(link), topology.plan(second).port(link)
+        rules.append(f'  iifname "{source}" oifname "{target}" drop')
     table = [
         f"table bridge {FAULT_TABLE}", f"delete table bridge {FAULT_TABLE}",
         f"table bridge {FAULT_TABLE} {{",
@@ -139,7 +153,8 @@ def _cable_lines(topology, node):
         yield f"link set {node.port(link)} master br{link}"
 
 
-def _node_lines(node):
+def node_lines(node):
+    """Yields the commands of `ip` that configure the interfaces of a node."""
     for link in ("a", "b"):
         yield f"address add {node.address(link)}/24 dev {node.interface(link)}"
     # Without a fixed MAC address, the bridge's address could change when a guest's tap is added.

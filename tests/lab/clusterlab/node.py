@@ -26,8 +26,6 @@ OWN_FOLDERS = (
     "/var/lib/libvirt", "/var/lib/clusterd", "/var/cache/libvirt", "/var/log",
 )
 OWN_FILES = ("/etc/machine-id", "/etc/hosts")
-# Directories that package installation modifies. A node's changes there are lost at power-off.
-PACKAGE_FOLDERS = ("/etc", "/usr", "/var/lib/dpkg", "/var/lib/systemd")
 BOOT_TIMEOUT = 10.0
 SHUTDOWN_TIMEOUT = 60.0
 HOOK = "clusterd-qemu-hook"
@@ -235,7 +233,7 @@ class Node:
     # --- Clock and files ---
 
     def set_wall_clock(self, ahead_seconds):
-        """Offsets the wall clock. Affects only services that were started after the first call."""
+        """Offsets the wall clock of clusterd's programs that were started after the first call."""
         write_file(self.control("clock", "wall"), f"{ahead_seconds:+d}\n")
 
     @property
@@ -286,14 +284,9 @@ class Node:
         binds = [[self.disk(path), path] for path in (*self._own_folders, *OWN_FILES)]
         return {
             "name": self.name, "binds": binds, "boot_id_file": configs.BOOT_ID_FILE,
-            "changeable": PACKAGE_FOLDERS if self.topology.packaged else (),
             "init_file": self._init_file, "control": self.control("").rstrip("/"),
             "environment": self.environment(), "services": self._service_plans(),
         }
-
-    def _has(self, program):
-        """Returns whether the program exists, or may be installed later from a package."""
-        return self.topology.packaged or os.access(program, os.X_OK)
 
     def _service_plans(self):
         """Returns the fields of each supervisor.Service, in start order."""
@@ -312,19 +305,19 @@ class Node:
             "log": "/var/log/libvirtd.log",
         })
         watchdog = os.path.join(self.topology.bin_directory, "clusterd-watchdog")
-        if self._has(watchdog):
+        if os.access(watchdog, os.X_OK):
             services.append({
                 "name": "watchdog", "argv": [watchdog], "notifies": False, "first_delay": 0.1,
                 "log": "/var/log/watchdog.log",
             })
         heartbeat = os.path.join(self.topology.bin_directory, "clusterd-heartbeat")
-        if self._has(heartbeat):
+        if os.access(heartbeat, os.X_OK):
             services.append({
                 "name": "heartbeat", "argv": [heartbeat], "notifies": False, "first_delay": 0.1,
                 "log": "/var/log/heartbeat.log",
             })
         clusterd = os.path.join(self.topology.bin_directory, "clusterd")
-        if self._has(clusterd):
+        if os.access(clusterd, os.X_OK):
             services.append({
                 "name": "clusterd", "argv": [clusterd], "after": ["corosync", "libvirtd"],
                 "notifies": False, "owns_session": True, "log": "/var/log/clusterd.log",

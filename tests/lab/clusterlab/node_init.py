@@ -24,7 +24,7 @@ def main():
     plan = read_json(sys.argv[1])
     # The machine's /proc is still mounted, so "self" is the pid in the machine's namespace.
     myself = ProcessId.of(int(os.readlink("/proc/self")))
-    mount_all(plan["changeable"], plan["binds"])
+    mount_all(plan["binds"])
     socket.sethostname(plan["name"])
     os.umask(0o022)
     write_file(plan["boot_id_file"], f"{uuid.uuid4()}\n")
@@ -34,17 +34,10 @@ def main():
     supervisor.run()
 
 
-def mount_all(changeable, binds):
-    """Mounts the node's file systems. `binds` are [source, target] pairs. Each `changeable`
-    directory gets a private overlay, which is lost at power-off."""
+def mount_all(binds):
+    """Mounts the node's file systems. `binds` are [source, target] pairs."""
     mount("tmpfs", "/run", "tmpfs", data="mode=0755")
     mount("tmpfs", "/dev/shm", "tmpfs", data="mode=1777")
-    for folder in changeable:
-        upper, work = (f"/run/changes{folder}/{part}" for part in ("upper", "work"))
-        os.makedirs(upper)
-        os.makedirs(work)
-        mount("overlay", folder, "overlay",
-              data=f"lowerdir={folder},upperdir={upper},workdir={work}")
     for source, target in binds:
         mount(source, target, None, MS_BIND)
     mount("proc", "/proc", "proc")

@@ -17,14 +17,14 @@ import time
 
 sys.path[0] = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 
-from clusterlab.node import Node  # noqa: E402
+from clusterlab.hosts import node_of  # noqa: E402
 from clusterlab.topology import Topology  # noqa: E402
 
 
 def main():
     directory, name, bmc, verb = sys.argv[1:5]
     arguments = sys.argv[5:]
-    node = Node(Topology.load_from(directory), name)
+    node = node_of(Topology.load_from(directory), name)
     time.sleep(float(fault(bmc, "delay") or 0))
     lying = fault(bmc, "lie") is not None
     if verb == "get":

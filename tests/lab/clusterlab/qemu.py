@@ -4,11 +4,13 @@ A process is assigned to a node by its network namespace. Unlike the pid namespa
 survives reboots, so the assignment also works while a node is booting or shutting down.
 """
 
+import contextlib
 import dataclasses
+import glob
 import os
 
 from .network import NAMESPACE_ROOT
-from .system import ProcessId, namespace_inode
+from .system import TICKS, ProcessId, namespace_inode
 
 
 @dataclasses.dataclass(frozen=True)
@@ -25,6 +27,21 @@ class QemuProcess:
     @property
     def pid(self):
         return self.identity.pid
+
+    @property
+    def started(self):
+        """The start time, in seconds of CLOCK_BOOTTIME."""
+        return self.identity.start_time / TICKS
+
+    def guest_time(self):
+        """Returns the nanoseconds for which the vCPU threads have run, or 0 after the exit."""
+        total = 0
+        for thread in glob.glob(f"/proc/{self.pid}/task/*"):
+            with (contextlib.suppress(OSError), open(f"{thread}/comm", "rb") as name,
+                  open(f"{thread}/schedstat", "rb") as times):
+                if name.read().endswith((b"/TCG\n", b"/KVM\n")):
+                    total += int(times.read().split()[0])
+        return total
 
 
 def node_map(topology):

@@ -29,7 +29,8 @@ from .topology import DEFAULT_BIN, PREFIX_LENGTH, directory_of
 from .witness_process import WitnessProcess
 
 LOGS = ("nodes/*/disk/var/log", "nodes/*/disk/var/lib/clusterd", "nodes/*/control/state",
-        "nodes/*/init.log", "bmc/*/*.log", "qnetd/*.log", "declarations", "*.jsonl", "lab.json")
+        "nodes/*/init.log", "bmc/*/*.log", "qnetd/*.log", "declarations", "*.jsonl", "lab.json",
+        "shared/*.acks")
 
 
 class Failure(Exception):
@@ -53,10 +54,11 @@ class Scenario:
         self.step(f"    {what}: {seconds:.2f} s{bound}")
         expect(limit is None or seconds <= limit, f"{what} took {seconds:.2f} s{bound}")
 
-    def witness(self, name="witness", **options):
-        """Returns a WitnessProcess: `with scenario.witness() as witness: ...`."""
+    def witness(self, name="witness", *, data=True, **options):
+        """Returns a WitnessProcess: `with scenario.witness() as witness: ...`. With `data`, the end
+        of that block also checks that no acknowledged write is lost."""
         path = os.path.join(self.cluster.topology.directory, f"{name}.jsonl")
-        return WitnessProcess(self.cluster, path, **options)
+        return WitnessProcess(self.cluster, path, data=data, **options)
 
     def require_no_duplicates(self, witness):
         """Raises LabError unless the finished witness found no violation."""
@@ -72,7 +74,8 @@ def expect(condition, text):
 
 
 def run(body, *, node_count=4, guests=True, qdevice=False, last_host=False, token_ms=1000,
-        hold_clusterd=False, bin_directory=None, programs=None):
+        hold_clusterd=False, bin_directory=None, programs=None, tier="namespaces",
+        full_root=False):
     """Runs a scenario and exits. `bin_directory` overrides --bin. For `programs`, see
     capabilities.require, and for the other parameters, see Cluster.up."""
     options = _options()
@@ -85,11 +88,12 @@ def run(body, *, node_count=4, guests=True, qdevice=False, last_host=False, toke
         cluster = Cluster.up(
             options.name, node_count, guests=guests, qdevice=qdevice, last_host=last_host,
             token_ms=token_ms, bin_directory=bin_directory or options.bin,
-            hold_clusterd=hold_clusterd)
-        cluster.wait_formed()
+            hold_clusterd=hold_clusterd, tier=tier, full_root=full_root)
+        if tier == "namespaces":
+            cluster.wait_formed()
         scenario = Scenario(cluster)
-        scenario.step(f"lab {options.name}: {node_count} nodes formed a ring"
-                      f" in {time.monotonic() - begin:.1f} s")
+        scenario.step(f"lab {options.name}: {node_count} nodes are ready"
+                      f" after {time.monotonic() - begin:.1f} s")
         body(scenario)
         failed = False
     except Exception:

@@ -102,7 +102,7 @@ class Supervisor:
             try:
                 service.process = subprocess.Popen(
                     service.argv, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd="/",
-                    env=self._environment | _watchdog_variables(service) | self._clock_variables(),
+                    env=self._environment | _watchdog_variables(service) | self._clock(service),
                     start_new_session=True,
                 )
             except OSError as error:
@@ -111,9 +111,11 @@ class Supervisor:
                 return
         self._set_state(service, "starting" if service.notifies else "running")
 
-    def _clock_variables(self):
-        """Returns the environment for libfaketime. Namespaces cannot offset the wall clock."""
-        if self._flag("clock", "wall") is None:
+    def _clock(self, service):
+        """Returns the environment for libfaketime. Namespaces cannot offset the wall clock. Only
+        clusterd's programs get it, because libvirtd would pass it on to every QEMU."""
+        own = os.path.basename(service.argv[0]).startswith("clusterd")
+        if not own or self._flag("clock", "wall") is None:
             return {}
         timers = shutil.which("libtrue-timerfd.so", path=self._environment["PATH"])
         return {"LD_PRELOAD": f"{timers} /usr/$LIB/faketime/libfaketime.so.1",

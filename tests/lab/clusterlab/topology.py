@@ -14,8 +14,6 @@ BASE_VARIABLE = "CLUSTERD_LAB_DIR"
 DEFAULT_BASE = "/var/tmp/clusterd-lab"
 REPOSITORY = os.path.realpath(os.path.join(os.path.dirname(__file__), "../../.."))
 DEFAULT_BIN = os.path.join(REPOSITORY, "build/release/bin")
-# as bin_directory: the nodes start without clusterd and install its packages
-PACKAGED_BIN = "/usr/sbin"
 MAX_NODES = 16  # 32 nodes with two links fail to form a ring in the lab
 
 # Links a and b carry Corosync. Link c carries guests, migrations, BMCs and the quorum device.
@@ -73,6 +71,8 @@ class Topology:
     bmc_password: str = ""
     own_folders: tuple = ()  # in addition to node.OWN_FOLDERS
     services: tuple = ()  # additional services, as fields of supervisor.Service
+    tier: str = "namespaces"  # or "containers" or "emulated"; see hosts.py
+    root: str = ""  # the Debian system that the nodes of those two tiers boot
 
     @property
     def nodes(self):
@@ -84,11 +84,6 @@ class Topology:
                 return node
         known = ", ".join(node.name for node in self.nodes)
         raise LabError(f"lab {self.prefix!r} has no node {name!r} (its nodes are {known})")
-
-    @property
-    def packaged(self):
-        """Whether each node can install its own Debian packages."""
-        return self.bin_directory == PACKAGED_BIN
 
     @property
     def switch_namespace(self):

@@ -16,9 +16,9 @@ BLANK = {"cluster": {"name": "", "initialized": None, "coordinator": None, "quor
 DISRUPTIONS = ("node_lost", "node_dead", "fence_started", "vm_starting", "vm_stopping", "vm_failed")
 
 
-def status(cluster, via):
+def status(cluster, via, timeout=DEADLINE):
     """Returns the output of `status --json`, or BLANK while the daemon does not respond."""
-    result = cluster.ctl_result(via, "status", "--json")
+    result = cluster.ctl_result(via, "status", "--json", timeout=timeout)
     return json.loads(result.stdout) if result.returncode == 0 else BLANK
 
 

@@ -12,18 +12,23 @@ with `t` in seconds of CLOCK_BOOTTIME, which is also the clock of process start 
     undecided    A migrating VM has two processes, and libvirt does not respond.
     writer       A new boot of a guest has written to its disk.
     two_writers  Two guests have written to one disk, which violates S1: detail.
+    locked_out   QEMU's image lock prevented a second start, which violates S1: node, name.
     active       A node's libvirt lists a domain as active (optional; see activity.py).
     inactive     That libvirt no longer lists the domain.
     gap          No scan took place for more than MAX_GAP seconds.
     end          The summary: scans, longest_gap, result ("ok" or "failed"), reasons.
 
-A gap fails the run, because a violation could have been missed.
+A gap fails the run, because a violation could have been missed. A process that the image lock
+rejects can be too short-lived for the scans, so the witness also reads QEMU's logs. The holder of
+such a lock is always alive, because the kernel releases the lock when a lab node loses power.
 """
 
 import contextlib
+import glob
 import json
 import os
 import queue
+import re
 import signal
 import threading
 import time
@@ -36,7 +41,9 @@ from .system import ProcessId, load_process, save_process
 INTERVAL = 0.05
 MAX_GAP = 1.0
 DISK_EVERY = 4  # scans
-UNDECIDED_LIMIT = 3.0  # seconds for which the state of a migration may remain unknown
+UNDECIDED_LIMIT = 3.0  # seconds after which the vCPUs decide the unknown state of a migration
+QEMU_LOGS = "/var/log/libvirt/qemu/*.log"
+LOCK_REFUSED = re.compile(rb'Failed to get (shared )?"[a-z ]+" lock')
 
 
 def now():
@@ -44,9 +51,11 @@ def now():
 
 
 class Witness:
-    """Observes one lab, and calls `report(event, **fields)` for each event."""
+    """Observes one lab, and calls `report(event, **fields)` for each event. `locked` names the VMs
+    whose image the test itself has locked."""
 
-    def __init__(self, cluster, report):
+    def __init__(self, cluster, report, locked=()):
+        self._locked = locked
         self._report = report
         self._shared = cluster.topology.shared_directory
         self._nodes = qemu.node_map(cluster.topology)
@@ -54,8 +63,10 @@ class Witness:
         self._kernel_threads = set()
         self._alive = {}  # identity -> QemuProcess
         self._reported = set()  # frozensets of the identities of duplicates
-        self._undecided = {}  # uuid -> start time
+        self._undecided = {}  # uuid -> (start time, {identity: time of its vCPUs by then})
         self._disks = {}  # uuid -> DiskHistory
+        self._cluster = cluster
+        self._log_offsets = {path: os.path.getsize(path) for _, path in self._qemu_logs()}
         self._last_scan = None
         self._violations = []
         self.scans = 0
@@ -74,7 +85,22 @@ class Witness:
         self._find_duplicates(processes)
         if self.scans % DISK_EVERY == 0:
             self._check_disks()
+            self.check_logs()
         self.scans += 1
+
+    def check_logs(self):
+        """Reports each start that the image lock has rejected since the last call."""
+        for node, path in self._qemu_logs():
+            offset = self._log_offsets.get(path, 0)
+            with open(path, "rb") as file:
+                file.seek(offset)
+                text = file.read()
+            text = text[:text.rfind(b"\n") + 1]
+            self._log_offsets[path] = offset + len(text)
+            name = os.path.basename(path).removesuffix(".log")
+            if LOCK_REFUSED.search(text) and name not in self._locked:
+                self._report("locked_out", node=node, name=name)
+                self._fail(f"{name}: only the image lock prevented a second copy on {node}")
 
     def failures(self):
         """Returns the reasons why the run has failed so far. An empty list means success."""
@@ -83,13 +109,17 @@ class Witness:
             reasons.append(f"no scan for {self.longest_gap:.2f} s (limit: {MAX_GAP:g} s)")
         return reasons
 
+    def _qemu_logs(self):
+        return [(name, path) for name, node in self._cluster.nodes.items()
+                for path in glob.glob(node.disk(QEMU_LOGS))]
+
     def _processes(self):
         return {p.identity: p for p in qemu.scan(self._nodes, self._kernel_threads)}
 
     def _compare(self, seen_at, processes):
         for identity, process in processes.items():
             if identity not in self._alive:
-                self._report("appeared", t=seen_at, started=_started(process), **_fields(process))
+                self._report("appeared", t=seen_at, started=process.started, **_fields(process))
         for identity, process in self._alive.items():
             if identity not in processes:
                 self._report("vanished", t=seen_at, **_fields(process))
@@ -121,14 +151,21 @@ class Witness:
         by_node = {process.node: states[process.identity] for process in copies}
         if running >= 2:
             self._report_duplicate(key, uuid, copies, "libvirt")
-        elif "unknown" in states.values():
-            since = self._undecided.setdefault(uuid, now())
+        elif running + list(states.values()).count("unknown") >= 2:
             self._report("undecided", uuid=uuid, states=by_node)
-            if now() - since > UNDECIDED_LIMIT:
-                self._fail(f"{uuid}: cannot confirm that only one copy ran during a migration")
+            self._check_vcpus(uuid, copies)
         else:
             self._undecided.pop(uuid, None)
             self._report("migrating", uuid=uuid, states=by_node)
+
+    def _check_vcpus(self, uuid, copies):
+        """Fails if two copies have executed their guest while libvirt did not respond."""
+        times = {process.identity: process.guest_time() for process in copies}
+        since, before = self._undecided.setdefault(uuid, (now(), times))
+        if now() - since > UNDECIDED_LIMIT:
+            if sum(spent > before.get(identity, 0) for identity, spent in times.items()) >= 2:
+                self._fail(f"{uuid}: cannot confirm that only one copy ran during a migration")
+            self._undecided[uuid] = (now(), times)
 
     def _report_duplicate(self, key, uuid, copies, detected_by):
         self._reported.add(key)
@@ -155,7 +192,7 @@ class Witness:
             self._violations.append(reason)
 
 
-def watch_until_stopped(cluster, path, *, activity=False):
+def watch_until_stopped(cluster, path, *, activity=False, locked=()):
     """Logs events to `path` until SIGTERM or SIGINT. Returns 0 if the result is ok, else 1."""
     stop = threading.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
@@ -167,7 +204,7 @@ def watch_until_stopped(cluster, path, *, activity=False):
     save_process(os.path.join(witness_directory(cluster.topology), str(identity.pid)), identity)
     with open(path, "w", encoding="utf-8") as file:
         report = _Reporter(file)
-        witness = Witness(cluster, report)
+        witness = Witness(cluster, report, locked)
         watch = ActivityWatch(cluster, report) if activity else contextlib.nullcontext()
         report("start", lab=cluster.topology.prefix, interval=INTERVAL)
         with watch:
@@ -176,6 +213,7 @@ def watch_until_stopped(cluster, path, *, activity=False):
                 witness.scan()
                 due = max(due + INTERVAL, now())
                 stop.wait(max(0.0, due - now()))
+        witness.check_logs()
         reasons = witness.failures()
         report("end", scans=witness.scans, longest_gap=round(witness.longest_gap, 3),
                result="failed" if reasons else "ok", reasons=reasons)
@@ -232,7 +270,3 @@ def _duplicates(processes):
 def _fields(process):
     return {"node": process.node, "pid": process.pid, "uuid": process.uuid, "name": process.name,
             "boot": process.boot, "incoming": process.incoming}
-
-
-def _started(process):
-    return process.identity.start_time / os.sysconf("SC_CLK_TCK")

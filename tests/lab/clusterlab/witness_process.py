@@ -1,11 +1,13 @@
 """Runs the witness (witness.py) in a separate process and reads its events."""
 
+import concurrent.futures
 import contextlib
 import json
 import os
 import subprocess
 import sys
 
+from .records import Records, require_none
 from .system import LabError
 from .wait import wait_until
 
@@ -13,13 +15,18 @@ STOP_TIMEOUT = 10.0
 
 
 class WitnessProcess:
-    """A context manager that runs `lab witness`. Leaving the context does not check the result:
-    the caller must then call `require_ok` or check `summary`."""
+    """A context manager that runs `lab witness`, and follows the guests' writes in `records`.
 
-    def __init__(self, cluster, path=None, *, activity=False):
+    With `data`, leaving the context raises DataLoss if an acknowledged write is lost. It does not
+    check the witness's result: the caller must then call `require_ok` or check `summary`."""
+
+    def __init__(self, cluster, path=None, *, activity=False, data=False, locked=()):
+        self.records = Records.of(cluster)
+        self._cluster = cluster
+        self._data = data
         self.path = path or os.path.join(cluster.topology.directory, "witness.jsonl")
         self._prefix = cluster.topology.prefix
-        self._options = ["--active"] if activity else []
+        self._options = (["--active"] if activity else []) + [f"--locked={vm}" for vm in locked]
         self._process = None
 
     def __enter__(self):
@@ -33,10 +40,29 @@ class WitnessProcess:
                    "witness starts")
         if self._process.poll() is not None:
             raise LabError("the witness exited immediately")
+        self.records.__enter__()
         return self
 
-    def __exit__(self, *_):
+    def __exit__(self, error_type, *_):
         self.stop()
+        self.records.__exit__()
+        if self._data and error_type is None:
+            self._verify_data()
+
+    def _verify_data(self):
+        """Reads the disks of each guest whose agent responds. For any other VM, it can only check
+        that each boot found all earlier records."""
+        hosts = {process.name: process.node for process in self._cluster.qemu_processes()}
+
+        def verify(vm):
+            require_none(self.records.overwritten(vm))
+            if vm in hosts and self._cluster.agent_ping(hosts[vm], vm):
+                return f"{vm}: {self.records.verify(vm)} records read"
+            return f"{vm}: not readable, checked up to its last boot"
+        with concurrent.futures.ThreadPoolExecutor(max_workers=3) as pool:
+            results = list(pool.map(verify, self.records.vms()))
+        if results:
+            print(f"no acknowledged write is lost ({'; '.join(results)})", flush=True)
 
     def stop(self):
         if self._process.poll() is None:

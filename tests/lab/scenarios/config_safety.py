@@ -159,9 +159,9 @@ def state_size(scenario, files):
     scenario.step("a state that no daemon could load is rejected, at once and in steps")
     cluster = files.cluster
     files.rejected("all.yaml", large_vms(files, range(280)), "state_size_limit", "all.yaml:")
-    for first in range(0, 210, 70):
-        files.accepted("part.yaml", large_vms(files, range(first, first + 70)))
-    files.rejected("rest.yaml", large_vms(files, range(210, 280)), "state_size_limit", "rest.yaml:")
+    for first in range(0, 192, 64):
+        files.accepted("part.yaml", large_vms(files, range(first, first + 64)))
+    files.rejected("rest.yaml", large_vms(files, range(192, 256)), "state_size_limit", "rest.yaml:")
 
     scenario.step("the largest accepted state is loaded by a restarted daemon")
     node = cluster.node("n2")
@@ -170,7 +170,7 @@ def state_size(scenario, files):
     wait_until(lambda: node.services()["clusterd"]["state"] == "running" and
                node.service_pid("clusterd") != before, 30.0, "the daemon is restarted")
     wait_online(cluster)
-    expect(len(vms(cluster, "n2")) == 211, "n2 has all VMs")
+    expect(len(vms(cluster, "n2")) == 193, "n2 has all VMs")
     cluster.ctl("n2", "delete", "vm", "large0")
 
 

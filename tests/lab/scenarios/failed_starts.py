@@ -1,9 +1,9 @@
 #!/usr/bin/python3
 # ctest: full
-"""A node dies, and its two VMs cannot start at the first attempt.
+"""A node dies, and its two VMs cannot start everywhere.
 
-The bridge of vm1 exists only on n1 and n5: vm1 must reach n5, and `explain` must show the error of
-each other node. A qcow2 image of vm2 stays locked, as on an NFSv4 server after a client has died:
+The bridge of vm1 exists only on n1 and n5: vm1 must start on n5 without a failed
+attempt. A qcow2 image of vm2 stays locked, as on an NFSv4 server after a client has died:
 `status` must report the lock, the history must stay short, and vm2 must run within 5 s of the
 lock's release.
 """
@@ -37,7 +37,7 @@ def body(scenario):
         "vm2": "<disk type='file' device='disk'><driver name='qemu' type='qcow2'/>"
                f"<source file='{image}'/><target dev='vdb' bus='virtio'/></disk>",
     }
-    with scenario.witness() as witness:
+    with scenario.witness(locked=["vm2"]) as witness:
         initialize_and_wait(cluster, {"vm1": "n1", "vm2": "n1"}, workers=["n1"], vms_per_node=2,
                             hardware={name: {"devices": xml} for name, xml in devices.items()})
         since = last_event(cluster, "n2")
@@ -60,12 +60,11 @@ def body(scenario):
 def check_missing_bridge(scenario, cluster, since):
     scenario.measured("vm1 runs on n5 after", wait_vms(cluster, "n2", {"vm1": "n5"}, 40.0))
     nodes = cluster.ctl("n2", "explain", "vm", "vm1", "--json")["nodes"]
-    errors = {node["node"]: node["start_error"]["code"] for node in nodes if node["start_error"]}
-    # The attempts of vm2 affect the scores, so vm1 may reach n5 before it has tried all others.
+    fitting = [node["node"] for node in nodes if node["fits"]]
+    expect(fitting == ["n5"], f"explain excludes the nodes without the bridge: {nodes}")
     tried = [event["node"] for event in events(cluster, "n2", since)
              if event["vm"] == "vm1" and event["kind"] == "vm_failed"]
-    expect(tried and errors == dict.fromkeys(tried, "network_unavailable"),
-           f"explain has the error of each node that was tried ({tried}): {errors}")
+    expect(not tried, f"no node without the bridge was tried: {tried}")
 
 
 def check_lock_is_reported(scenario, cluster, since):

@@ -3,19 +3,22 @@
 """A node loses access to the disks of running guests, and QEMU pauses them.
 
 With `on_io_error: wait`, the VM resumes in the same process when its disk returns. With `relocate`,
-it is restarted once on a node that can access the disk, and its diagnostics are saved. On n1 the
-disks are on small local file systems, which the test fills to cause a real and reversible I/O
-error. No VM may run twice.
+it is restarted once on a node that can access the disk, and its diagnostics are saved. A file
+size limit on the QEMU process causes a real and reversible I/O error that leaves the disk intact.
+No VM may run twice, and no acknowledged write may be lost.
 """
 
 import os
+import resource
 import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
 from clusterlab.declarations import plan_guests  # noqa: E402
+from clusterlab.guests import disk_element  # noqa: E402
 from clusterlab.notices import event_kinds, has, select  # noqa: E402
+from clusterlab.records import CHUNK  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.view import events, initialize_and_wait, last_event, vms  # noqa: E402
 from clusterlab.wait import holds_for, wait_until  # noqa: E402
@@ -29,13 +32,14 @@ RESUME_LIMIT = 65.0    # clusterd tries to resume the guest at least once a minu
 
 def body(scenario):
     cluster = scenario.cluster
-    guests = {guest.name: guest for _, guest in plan_guests(cluster.topology, ["n1", "n2"], 2)}
-    for name in ("vm1", "vm2"):
-        put_on_small_disk(cluster, guests[name])
+    hardware = {guest.name: {"disk_xml": disk_element(guest.disk, driver="error_policy='stop'")}
+                for _, guest in plan_guests(cluster.topology, ["n1"], 2)}
     with scenario.witness() as witness:
         initialize_and_wait(cluster, HOMES, workers=["n1", "n2"], backup="n4", vms_per_node=2,
                             timers=f"{{ io_error_timeout: {IO_ERROR_TIMEOUT:g}s }}",
-                            keys={"vm2": "on_io_error: relocate"})
+                            keys={"vm2": "on_io_error: relocate"}, hardware=hardware)
+        for name in hardware:
+            witness.records.wait_write(name)
         vm_waits_for_its_disk(scenario, cluster)
         vm_relocates(scenario, cluster)
     scenario.require_no_duplicates(witness)
@@ -44,14 +48,14 @@ def body(scenario):
 def vm_waits_for_its_disk(scenario, cluster):
     scenario.step("vm1's disk fails: the VM is paused and is not restarted")
     since, before = last_event(cluster, "n1"), cluster.qemu_pids()
-    fill_disk(cluster, "vm1")
+    limit_writes(cluster, "vm1", CHUNK)
     scenario.measured("it is paused after", wait_state(cluster, "vm1", "paused"), PAUSE_LIMIT)
     reason = vms(cluster, "n1")["vm1"]["reason"]
     expect(has(reason, "io_error_will_resume"), f"the status shows that vm1 waits: {reason}")
     holds_for(lambda: cluster.qemu_pids() == before, 1.5 * IO_ERROR_TIMEOUT,
               "no QEMU process changes", 0.5)
     scenario.step("the disk works again, and vm1 resumes automatically")
-    cluster.node("n1").run(["rm", "/disks/vm1/filler"])
+    limit_writes(cluster, "vm1", resource.RLIM_INFINITY)
     scenario.measured("it runs after", wait_state(cluster, "vm1", "running"), RESUME_LIMIT)
     expect(cluster.agent_ping("n1", "vm1"), "its guest agent responds")
     expect(cluster.qemu_pids() == before, "vm1 keeps its process")
@@ -63,7 +67,7 @@ def vm_waits_for_its_disk(scenario, cluster):
 def vm_relocates(scenario, cluster):
     scenario.step("vm2's disk fails only on n1, and vm2 relocates to another node")
     since = last_event(cluster, "n1")
-    fill_disk(cluster, "vm2")
+    limit_writes(cluster, "vm2", CHUNK)
     wait_state(cluster, "vm2", "paused")
 
     def has_relocated():
@@ -81,26 +85,10 @@ def vm_relocates(scenario, cluster):
     wait_until(lambda: cluster.agent_ping(home, "vm2"), DEADLINE, "its guest agent responds")
 
 
-def put_on_small_disk(cluster, guest):
-    """On n1 only, bind-mounts a file on a small tmpfs over the guest's disk."""
-    guest.make_disk()
-    folder = f"/disks/{guest.name}"
-    cluster.node("n1").run(["sh", "-ec", f"""
-        mkdir -p {folder}
-        mount -t tmpfs -o size=8m tmpfs {folder}
-        cp --sparse=always {guest.disk} {folder}/disk
-        mount --bind {folder}/disk {guest.disk}"""])
-
-
-def fill_disk(cluster, name):
-    """Fills the file system and deallocates the disk's blocks, so that every write fails."""
-    fill = "dd if=/dev/zero of=filler bs=4k conv=notrunc oflag=append 2>/dev/null"
-    cluster.node("n1").run(["sh", "-c", f"""
-        cd /disks/{name}
-        {fill}
-        fallocate --punch-hole --offset 0 --length 4MiB disk
-        {fill}
-        true"""])
+def limit_writes(cluster, name, offset):
+    """Makes the VM's QEMU fail to write at or beyond `offset`. Its logs are smaller than CHUNK."""
+    [pid] = [process.pid for process in cluster.qemu_processes() if process.name == name]
+    resource.prlimit(pid, resource.RLIMIT_FSIZE, (offset, resource.RLIM_INFINITY))
 
 
 def wait_state(cluster, name, state):

@@ -116,7 +116,8 @@ def readers_cannot_starve_others(scenario, cluster):
         scenario.measured("root's slowest change and query", slowest, 5.0)
     expect(rejected(cluster, "n1", "too_many_clients") >= 500 - 16, "the limit was enforced")
     expect(status(cluster, "n1")["cluster"]["epoch"] == epoch, "the view did not change")
-    caused = [event["kind"] for event in events(cluster, "n2", since)]
+    caused = [event["kind"] for event in events(cluster, "n2", since)
+              if event["kind"] != "guest_agent_up"]  # the guest may still be booting
     expect(len(set(caused)) == 1, f"the history has only root's commands: {caused}")
     expect(log_lines(node) - lines <= len(caused) + 2 * LOG_LINES_PER_MINUTE, "the log is limited")
 

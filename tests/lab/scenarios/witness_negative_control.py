@@ -1,22 +1,30 @@
 #!/usr/bin/python3
-"""The witness detects a VM that runs twice, and accepts the legitimate cases.
+"""The witness detects a VM that runs twice and a lost write, and accepts the legitimate cases.
 
 The other scenarios rely on the witness to show that no VM ran twice. Here a VM really is started on
 two nodes with one shareable disk, and the witness must report both processes and both writers.
 Before that, it must accept a restart on another node, and a live migration, which has two processes
 by design.
+
+With an ordinary disk, the witness must report a second start that QEMU's image lock rejects. The
+check of the data must find a corrupt record, a stale copy of the disk and a missing disk.
 """
 
+import dataclasses
 import os
+import shutil
+import signal
 import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab.guests import Guest  # noqa: E402
+from clusterlab.guests import Guest, disk_element, make_image  # noqa: E402
+from clusterlab.records import CHUNK, RECORD_BYTES, DataLoss  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.system import write_file  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
+from clusterlab.witness import UNDECIDED_LIMIT  # noqa: E402
 
 GUEST_UP = 60.0  # 4 s on an idle machine
 DETECTION_DEADLINE = 10.0
@@ -24,7 +32,7 @@ DETECTION_DEADLINE = 10.0
 
 def body(scenario):
     cluster = scenario.cluster
-    guest = Guest("vm1", 0, cluster.topology.shared_directory)
+    guest = Guest("vm1", 0, cluster.topology.shared_directory, shareable=True)
     guest.make_disk()
     xml = os.path.join(cluster.topology.directory, "vm1.xml")
     write_file(xml, guest.domain_xml())
@@ -41,10 +49,73 @@ def body(scenario):
 
     scenario.step("vm1 has migrated to n2, and is started on n1 as well")
     runs_twice(scenario, cluster, guest, xml, first=None, detected_by="libvirt")
+    libvirt_hangs(scenario, cluster, guest)
     for node in ("n1", "n2"):
         cluster.node(node).run(["virsh", "destroy", "vm1"])
     scenario.step("vm1 is started on n2 and on n1")
     runs_twice(scenario, cluster, guest, xml, first="n2", detected_by="processes")
+    for node in ("n1", "n2"):
+        cluster.node(node).run(["virsh", "destroy", "vm1"])
+    ordinary = Guest("vm2", 1, cluster.topology.shared_directory)
+    ordinary.make_disk()
+    loses_data(scenario, cluster, ordinary, xml)
+    is_locked_out(scenario, cluster, ordinary, xml)
+
+
+def libvirt_hangs(scenario, cluster, guest):
+    scenario.step("libvirt hangs on n1: the witness accepts only a copy whose vCPUs do not run")
+    node = cluster.node("n1")
+    for command, result in (("suspend", "ok"), ("resume", "failed")):
+        node.run(["virsh", command, guest.name])
+        node.kill_service("libvirtd", signal.SIGSTOP)
+        with scenario.witness(f"undecided-{command}", data=False) as witness:
+            def undecided_too_long():
+                times = [event["t"] for event in witness.events("undecided")]
+                return times and times[-1] - times[0] > UNDECIDED_LIMIT + 0.1
+            wait_until(undecided_too_long, 3 * DETECTION_DEADLINE, "the state remains unknown")
+        node.kill_service("libvirtd", signal.SIGCONT)
+        expect(witness.summary["result"] == result, f"after {command}: {witness.summary}")
+
+
+def loses_data(scenario, cluster, guest, xml):
+    scenario.step("vm2 writes to two disks, and restarts with a stale copy of only the first")
+    second = disk_element(make_image(guest.disk + ".second"), "vdb", image_format="qcow2")
+    write_file(xml, dataclasses.replace(guest, devices=second).domain_xml())
+    try:
+        with scenario.witness("data") as witness:
+            records = witness.records
+            start(scenario, cluster, "n1", guest, xml)
+            records.wait_write("vm2", disk="vdb")
+            records.verify("vm2")
+            shutil.copyfile(guest.disk, guest.disk + ".stale")
+            copied = records.wait_write("vm2")  # this record may already be in the copy
+            records.wait_write("vm2")
+            cluster.node("n1").run(["virsh", "destroy", "vm2"])
+            before = records.acks("vm2")
+            os.replace(guest.disk + ".stale", guest.disk)
+            write_file(xml, guest.domain_xml())
+            start(scenario, cluster, "n2", guest, xml)
+            records.wait_write("vm2")
+            lost = set(records.lost("vm2"))
+            certain = {ack for ack in before if ack.disk == "vdb" or ack.time > copied}
+            expect(certain <= lost <= set(before) - {before[0]}, f"the lost records: {lost}")
+            with open(guest.disk, "r+b") as file:
+                file.seek(CHUNK + RECORD_BYTES - 2)
+                file.write(b"x")
+            expect(set(records.lost("vm2")) == lost | {before[0]}, "the corrupt record is found")
+    except DataLoss as loss:
+        scenario.step(f"    {loss}")
+    else:
+        expect(False, "leaving the witness reports the loss")
+
+
+def is_locked_out(scenario, cluster, guest, xml):
+    scenario.step("vm2 is started on n1 as well, and the image lock rejects it")
+    with scenario.witness("locked") as witness:
+        second = cluster.node("n1").run(["virsh", "create", xml], check=False, timeout=60)
+        expect(second.returncode != 0, "the second start fails")
+    expect(witness.events("locked_out", node="n1", name=guest.name), "the attempt is detected")
+    expect(witness.summary["result"] == "failed", "the witness reports a failure")
 
 
 def restart_on_other_node(scenario, cluster, guest, xml, witness):
@@ -72,7 +143,7 @@ def migrate(scenario, cluster, guest, witness):
 
 def runs_twice(scenario, cluster, guest, xml, *, first, detected_by):
     """Starts a second copy of vm1 on n1. If `first` names a node, starts the first copy there."""
-    with scenario.witness(f"alarmed-by-{detected_by}") as witness:
+    with scenario.witness(f"alarmed-by-{detected_by}", data=False) as witness:
         if first:
             start(scenario, cluster, first, guest, xml)
             wait_for_writers(witness, guest, 1)
@@ -101,7 +172,7 @@ def start(scenario, cluster, node, guest, xml):
     cluster.node(node).run(["virsh", "create", xml], timeout=60)
     took = wait_until(lambda: cluster.agent_ping(node, guest.name), GUEST_UP,
                       "the guest agent responds")
-    scenario.measured(f"vm1 started on {node}; its guest agent responds after", took)
+    scenario.measured(f"{guest.name} started on {node}; its guest agent responds after", took)
 
 
 def wait_for_writers(witness, guest, count):

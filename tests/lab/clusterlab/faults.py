@@ -1,0 +1,277 @@
+"""The faults and administrator actions of the fault runner, and their repair.
+
+The repair only undoes what a step has done. It never starts a VM that the cluster should recover.
+A BMC that falsely reports "off" is not among the faults, because the failure model excludes it.
+"""
+
+import contextlib
+import dataclasses
+import os
+import signal
+import threading
+
+from . import network
+from .guest_exec import in_guest
+from .notices import has
+from .system import LabError, ProcessId, write_file
+from .topology import LINKS
+
+SERVICES = ("clusterd", "corosync", "libvirtd")
+# kind -> weight. Injector has a method for each kind, or for the part before its colon.
+FAULTS = {
+    "power_cut": 8, "isolate": 3, "split": 1, "one_way": 1, "one_link": 2, "freeze": 3,
+    **{f"{verb}:{service}": 1.5 for verb in ("kill", "stop", "hang") for service in SERVICES},
+    "kill_qemu": 4, "hang_qemu": 1, "bmc_down": 1.5, "bmc_slow": 1, "clock_step": 1.5,
+}
+ACTIONS = {
+    "migrate": 6, "drain": 3, "vm_stop": 1.5, "vm_start": 1, "vm_restart": 2, "apply": 3,
+    "snapshot": 5, "blockcopy": 4, "blockcommit": 4, "attach_or_detach": 4, "stray_define": 2,
+    "manual_start": 2, "guest_poweroff": 2,
+}
+TIMEOUT = 4.0  # for a command that a fault may block
+HOUR = 3600
+
+
+@dataclasses.dataclass(frozen=True)
+class Target:
+    """The arguments of a step. `host` ran the VM when the round began."""
+
+    vm: str
+    host: str
+    node: object
+    variant: int
+    service: str
+
+
+class Injector:
+    """Carries out the steps of one round, from any thread. A step that has no effect, such as a
+    command on a node that is off, raises LabError."""
+
+    def __init__(self, cluster, records, disks):
+        self._cluster = cluster
+        self._records = records
+        self._disks = disks
+        self._folder = os.path.join(cluster.topology.directory, "declarations")
+        self._lock = threading.Lock()
+        self._cuts = set()  # (source, destination, link)
+        self._hung = []  # ProcessIds
+        self._stopped = set()  # VMs
+        self._defined = set()  # (node name, VM)
+        self._jobs = set()  # VMs that may have a block job
+
+    def inject(self, kind, vm, host, node, variant):
+        method, _, service = kind.partition(":")
+        getattr(self, f"_{method}")(Target(vm, host, self._cluster.node(node), variant, service))
+
+    def repair_hosts(self):
+        """Repairs the network, the BMCs, the nodes and their services. Call it repeatedly, because
+        a fence that is in progress can still power a node off."""
+        if self._cuts:
+            self._cuts.clear()
+            self._disks.disturb()
+            self._cluster.heal()
+        while self._hung:
+            self._hung.pop().signal(signal.SIGCONT)
+        for name, node in self._cluster.nodes.items():
+            self._cluster.bmc(name).start()
+            with contextlib.suppress(LabError):  # fenced in the meantime
+                if node.frozen:
+                    node.thaw()
+            services = node.services()
+            for service in SERVICES:
+                if (os.path.exists(node.control("held", service))
+                        or services.get(service, {}).get("state") in ("ended", "backoff")):
+                    node.release_service(service)
+            node.boot()
+
+    def undo_actions(self, via, report):
+        """Undoes the administrator's actions, given the status `report` of the node `via`. Returns
+        whether nothing was left to undo. Raises LabError if a command fails."""
+        commands = [("node", "undrain", node["name"]) for node in report["nodes"]
+                    if node["state"] == "maintenance"]
+        commands += [("vm", "start", vm["name"], "--no-wait") for vm in report["vms"]
+                     if vm["name"] in self._stopped
+                     and "stopped" in (vm["desired"], vm["state"])]
+        for name, vm in sorted(self._defined):
+            node = self._cluster.node(name)
+            listed = node.run(["virsh", "list", "--all", "--persistent", "--name"], timeout=TIMEOUT)
+            if vm in listed.stdout.split():
+                node.run(["virsh", "undefine", vm], timeout=TIMEOUT)
+            self._defined.remove((name, vm))
+        for words in commands:
+            self._cluster.ctl(via, *words, timeout=TIMEOUT)
+        for vm in sorted(self._jobs):
+            self._disks.abort_job(vm)
+            self._jobs.remove(vm)
+        return not commands
+
+    def give_up_missed_disks(self, via, report):
+        """Follows the runbook for each VM that was recovered without a disk that the cluster had no
+        time to record. Returns their names. Raises LabError if a command fails."""
+        unrecorded = {window.vm for window in self._disks.windows if window.host_died}
+        blocked = [vm["name"] for vm in report["vms"] if vm["name"] in unrecorded
+                   and has(vm["definition"]["start_blocked_by"], "disk_missed")]
+        for vm in report["vms"] if blocked else ():
+            exported = self._cluster.ctl(via, "vm", "export", vm["name"], "--json", timeout=TIMEOUT)
+            write_file(self._xml(vm["name"]), exported["xml"])
+        for name in blocked:
+            self._cluster.ctl(via, "apply", "-f", os.path.join(self._folder, "lab.yaml"), "--force",
+                              name, timeout=TIMEOUT)
+        return blocked
+
+    # --- Faults ---
+
+    def _power_cut(self, target):
+        self._disks.disturb()
+        _require(target.node.power_cut(), f"{target.node.name} is already off")
+
+    def _freeze(self, target):
+        self._disks.disturb()
+        target.node.freeze()
+
+    def _isolate(self, target, links=LINKS):
+        others = self._others(target.node.name)
+        self._cut([pair for other in others
+                   for pair in ((target.node.name, other), (other, target.node.name))], links)
+
+    def _one_link(self, target):
+        self._isolate(target, [LINKS[target.variant % len(LINKS)]])
+
+    def _split(self, target):
+        """Separates only two nodes, so that both still reach all others."""
+        other = self._other(target.node.name, target)
+        self._cut([(target.node.name, other), (other, target.node.name)], LINKS)
+
+    def _one_way(self, target):
+        pairs = [(target.node.name, other) for other in self._others(target.node.name)]
+        self._cut(pairs if target.variant % 2 else [pair[::-1] for pair in pairs], LINKS)
+
+    def _kill(self, target):
+        self._service(target).signal(signal.SIGKILL)
+
+    def _stop(self, target):
+        self._service(target)
+        target.node.hold_service(target.service, signal.SIGTERM)
+
+    def _hang(self, target):
+        self._suspend(self._service(target))
+
+    def _kill_qemu(self, target):
+        self._qemu(target).signal(signal.SIGKILL)
+
+    def _hang_qemu(self, target):
+        self._suspend(self._qemu(target))
+
+    def _bmc_down(self, target):
+        self._cluster.bmc(target.node.name).stop()
+
+    def _bmc_slow(self, target):
+        self._cluster.bmc(target.node.name).set_delay(1)
+
+    def _clock_step(self, target):
+        """The offset stays until the next step, so that the clocks differ in later rounds."""
+        target.node.set_wall_clock(round((target.variant - 5.5) * HOUR))
+
+    # --- Administrator actions ---
+
+    def _migrate(self, target):
+        self._ctl(target, "vm", "migrate", target.vm, "--to", self._other(target.host, target),
+                  "--no-wait")
+
+    def _drain(self, target):
+        self._ctl(target, "node", "drain", target.host, "--no-wait")
+
+    def _vm_stop(self, target):
+        self._stopped.add(target.vm)
+        self._ctl(target, "vm", "stop", target.vm, "--no-wait")
+
+    def _vm_start(self, target):
+        self._ctl(target, "vm", "start", target.vm, "--no-wait")
+
+    def _vm_restart(self, target):
+        self._ctl(target, "vm", "restart", target.vm, "--no-wait")
+
+    def _apply(self, target):
+        """Applies the files, which may name an outdated disk. Every second variant edits
+        the XML, and the edit is kept only if the cluster accepts it."""
+        with open(self._xml(target.vm), encoding="utf-8") as file:
+            original = file.read()
+        if target.variant % 2:
+            write_file(self._xml(target.vm), original.replace("</cmdline>", " edit</cmdline>"))
+        try:
+            self._ctl(target, "apply", "-f", os.path.join(self._folder, "lab.yaml"))
+        except LabError:
+            write_file(self._xml(target.vm), original)
+            raise
+
+    def _snapshot(self, target):
+        self._disks.snapshot(self._records, target.vm)
+
+    def _blockcopy(self, target):
+        self._jobs.add(target.vm)
+        self._disks.blockcopy(self._records, target.vm)
+
+    def _blockcommit(self, target):
+        self._jobs.add(target.vm)
+        self._disks.blockcommit(self._records, target.vm)
+
+    def _attach_or_detach(self, target):
+        self._disks.attach_or_detach(self._records, target.vm)
+
+    def _stray_define(self, target):
+        self._defined.add((target.node.name, target.vm))
+        target.node.run(["virsh", "define", self._xml(target.vm)], timeout=TIMEOUT)
+
+    def _manual_start(self, target):
+        """The hook must reject the start. The witness and the records check that."""
+        node = self._cluster.node(self._other(target.host, target))
+        node.run(["virsh", "version"], timeout=TIMEOUT)
+        node.run(["virsh", "create", self._xml(target.vm)], check=False, timeout=TIMEOUT)
+
+    def _guest_poweroff(self, target):
+        self._stopped.add(target.vm)
+        process = self._qemu(target)
+        in_guest(self._cluster, target.vm, "poweroff -f", wait=False)
+        _require(process.wait_gone(TIMEOUT), f"{target.vm} did not power off")
+
+    # --- Helpers ---
+
+    def _others(self, name):
+        return [other for other in self._cluster.nodes if other != name]
+
+    def _other(self, name, target):
+        others = self._others(name)
+        return others[target.variant % len(others)]
+
+    def _cut(self, pairs, links):
+        self._disks.disturb()
+        with self._lock:
+            self._cuts.update((*pair, link) for pair in pairs for link in links)
+            network.cut_links(self._cluster.topology, sorted(self._cuts))
+
+    def _service(self, target):
+        self._disks.disturb()
+        pid = target.node.service_pid(target.service)
+        return _require(pid and ProcessId.of(pid), f"{target.service} is not running")
+
+    def _qemu(self, target):
+        """Returns a process of the VM. During a migration, the variant selects one of the two."""
+        found = [process for process in self._cluster.qemu_processes() if process.name == target.vm]
+        _require(found, f"{target.vm} is not running")
+        return found[target.variant % len(found)].identity
+
+    def _suspend(self, process):
+        self._hung.append(process)
+        process.signal(signal.SIGSTOP)
+
+    def _ctl(self, target, *words):
+        self._cluster.ctl(target.node.name, *words, timeout=TIMEOUT)
+
+    def _xml(self, vm):
+        return os.path.join(self._folder, "domains", f"{vm}.xml")
+
+
+def _require(value, otherwise):
+    if not value:
+        raise LabError(otherwise)
+    return value

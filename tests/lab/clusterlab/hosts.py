@@ -1,0 +1,296 @@
+"""Lab nodes that boot Debian with systemd, and have only the built packages of clusterd.
+
+A Container shares the machine's kernel. An EmulatedHost runs Debian's kernel in QEMU. Both use the
+root directory from tests/packaging/chroot, and are plugged into the same switch and BMCs as any
+other Node. Control their services with systemctl: the service methods of Node do not apply.
+"""
+
+import glob
+import os
+import shlex
+import shutil
+import subprocess
+import uuid
+
+from . import configs, image, network
+from .freezer import Freezer
+from .node import Node
+from .system import (
+    LabError, ProcessId, run, save_process, spawn_detached, write_file)
+from .topology import LINKS, REPOSITORY
+from .wait import wait_until
+
+# The lab's shared directory in a host. The machine's path would not do, because it is below
+# /var/tmp, which is private to clusterd.service.
+SHARED = "/srv/shared"
+PACKAGES = f"{SHARED}/packages"
+PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+
+SSH_CLIENT = """StrictHostKeyChecking no
+UserKnownHostsFile /dev/null
+LogLevel ERROR
+BatchMode yes
+KexAlgorithms curve25519-sha256
+"""
+
+# Runs in a private mount namespace, so the mounts end with the host. systemd-nspawn needs the
+# unified hierarchy, and exits with 133 for a reboot.
+CONTAINER = """
+[ -e /sys/fs/cgroup/cgroup.procs ] || mount -t cgroup2 none /sys/fs/cgroup
+mount -t tmpfs none /run
+mount -t overlay none -o "lowerdir=$lower,upperdir=$node/disk,workdir=$node/work" "$node/root"
+group=/sys/fs/cgroup/$group/host
+status=133
+while [ $status = 133 ]; do
+  [ ! -d "$group" ] || find "$group" -depth -type d -exec rmdir {} +
+  mkdir "$group"
+  status=0
+  sh -c 'echo $$ >"$0/cgroup.procs" && exec "$@"' "$group" \\
+    systemd-nspawn --quiet --boot --directory="$node/root" --machine="$name" --register=no \\
+    --keep-unit --link-journal=no --resolv-conf=off --timezone=off --console=read-only \\
+    --network-namespace-path=/proc/self/ns/net --capability=CAP_NET_ADMIN,CAP_IPC_LOCK \\
+    --system-call-filter='@memlock bpf' --bind="$shared" || status=$?
+done
+"""
+
+# Writes the disk image. Installing the packages and probing QEMU's capabilities would take minutes
+# in the emulator, and so would the units that are masked here.
+MAKE_DISK = """
+root=$lab/root
+mount -t overlay none -o "lowerdir=$lower,upperdir=$lab/upper,workdir=$lab/work" "$root"
+unshare --pid --fork --mount-proc="$root/proc" \\
+  dpkg --root="$root" --no-triggers --force-confold --install "$lab"/shared/packages/*.deb
+unshare --pid --fork --net --root="$root" --mount-proc sh -ec '
+  mount -t sysfs none /sys; mount -t tmpfs none /run; libvirtd --daemon; virsh capabilities'
+systemctl --root="$root" enable lab-network
+systemctl --root="$root" disable nfs-server corosync
+systemctl --root="$root" mask serial-getty@ttyS0 systemd-udev-trigger systemd-binfmt logd \\
+  ldconfig e2scrub_reap systemd-journal-catalog-update systemd-hwdb-update
+mkfs.ext4 -q -d "$root" "$lab/root.raw" 4G
+"""
+NETWORK_UNIT = """[Unit]
+After=systemd-modules-load.service
+Before=network.target network-online.target
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStart=/bin/ip -batch /etc/lab-network/%H
+[Install]
+WantedBy=multi-user.target
+"""
+KERNEL_ARGUMENTS = (
+    "root=/dev/vda rw console=ttyS0 quiet net.ifnames=0 mitigations=off nokaslr cryptomgr.notests"
+    " no_timer_check fsck.mode=skip systemd.default_timeout_start_sec=600")
+
+
+class Host(Node):
+    """What containers and emulated hosts have in common. All processes of a host are in one
+    control group, and its `init` is the process that has launched it."""
+
+    boot_timeout = 120.0
+
+    def __init__(self, topology, name):
+        super().__init__(topology, name)
+        self._freezer = Freezer(topology.namespace(name), unified=True)
+
+    def boot(self):
+        with self._power_lock():
+            if self.powered:
+                return False
+            network.plug(self.topology, self.plan)
+            save_process(self._init_file, spawn_detached(
+                [*network.enter(self.topology.namespace(self.name)), *self._launcher()],
+                log=self.init_log, before_exec=self._freezer.adopt_self, env={"PATH": PATH}))
+            return True
+
+    def power_cut(self):
+        with self._power_lock():
+            powered = self.powered
+            network.unplug(self.topology, self.plan)
+            self._freezer.kill()
+            return powered
+
+    def wait_booted(self, previous=None):
+        """Waits until systemd has started all units of a boot other than the id `previous`."""
+        def booted():
+            if not self.powered:
+                raise LabError(f"{self.name} is powered off; see {self.init_log}")
+            try:
+                # A unit that the machine's kernel cannot support makes the state "degraded".
+                boot, state = self.shell("cat /proc/sys/kernel/random/boot_id;"
+                                         " systemctl is-system-running --wait || true").split()
+            except (LabError, ValueError):
+                return False
+            return boot != previous and state in ("running", "degraded")
+        wait_until(booted, self.boot_timeout, f"{self.name} has booted", 0.5)
+
+    def reboot(self):
+        """Runs `systemctl reboot`, and waits until the host has booted again."""
+        previous = self.boot_id
+        self.run(["systemctl", "reboot"], check=False)  # the shutdown may end the command
+        self.wait_booted(previous)
+
+    def shell(self, script, timeout=120.0):
+        """Runs a script with `bash -e` in /root, and returns its output; see Node.run."""
+        return self.run(["bash", "-ec", f"cd /root; {script}"], timeout=timeout).stdout
+
+    def write(self, path, text):
+        """Writes a file in the running host."""
+        self.run(["sh", "-c", 'cat >"$0"', path], stdin_text=text)
+
+    def environment(self):
+        return {**super().environment(), "PATH": PATH}
+
+    @property
+    def boot_id(self):
+        return self.shell("cat /proc/sys/kernel/random/boot_id").strip()
+
+    def _launcher(self):
+        """Returns the command line that runs for as long as the host is powered on."""
+        raise NotImplementedError
+
+
+class Container(Host):
+    """A host in systemd-nspawn. The packages are in PACKAGES, and are not installed yet."""
+
+    def install(self):
+        for folder in ("work", "root"):
+            os.makedirs(os.path.join(self.directory, folder))
+        _write_common_files(self.topology, self.disk(""))
+        write_file(self.disk("/etc/hostname"), f"{self.name}\n")
+        write_file(self.disk("/etc/machine-id"), f"{uuid.uuid4().hex}\n")
+
+    def _launcher(self):
+        return _script(
+            CONTAINER, lower=self.topology.root, node=self.directory, name=self.name,
+            group=os.path.basename(self._freezer.group),
+            shared=f"{self.topology.shared_directory}:{SHARED}",
+            SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1, SYSTEMD_NSPAWN_LOCK=0)
+
+    def _require_init(self):
+        """Returns the host's systemd, whose namespaces the commands of the test enter."""
+        try:
+            with open(f"{self._freezer.group}/host/payload/init.scope/cgroup.procs",
+                      encoding="ascii") as file:
+                found = [ProcessId.of(int(pid)) for pid in file]
+        except OSError:
+            found = []
+        if not any(found):
+            raise LabError(f"systemd is not running on {self.name}")
+        return min(filter(None, found), key=lambda process: process.start_time)
+
+
+class EmulatedHost(Host):
+    """A host in QEMU with an i6300esb watchdog, whose driver is not loaded. The packages are
+    installed and Corosync is configured, but neither is started. The witness cannot see its VMs."""
+
+    boot_timeout = 900.0
+
+    def install(self):
+        lab = self.topology.directory
+        if not os.path.exists(f"{lab}/root.raw"):
+            _make_disk(self.topology)
+        os.makedirs(self.directory)
+        run(["qemu-img", "create", "-q", "-f", "qcow2", "-F", "raw", "-b", f"{lab}/root.raw",
+             f"{self.directory}/disk.qcow2"])
+        network.attach_taps(self.topology, self.plan)
+
+    def run(self, argv, *, check=True, timeout=30.0, stdin_text=None):
+        """Runs a command by SSH. The timeout is scaled to the speed of the emulator."""
+        lab = self.topology.directory
+        return run(
+            [*network.enter(self.topology.switch_namespace), "ssh", "-F", f"{lab}/ssh_config",
+             "-i", f"{lab}/ssh_key", "-o", "ControlMaster=auto", "-o", "ControlPersist=yes",
+             "-o", f"ControlPath={self.directory}/ssh", "-o", "ConnectTimeout=60",
+             "-o", "ServerAliveInterval=15", f"root@{self.plan.address('c')}",
+             shlex.join(map(str, argv))],
+            check=check, timeout=5 * timeout, stdin_text=stdin_text)
+
+    def _launcher(self):
+        lab, index = self.topology.directory, self.plan.index
+        cables = [word for number, link in enumerate(LINKS) for word in (
+            "-netdev", f"tap,id={link},ifname=tap{link},script=no,downscript=no", "-device",
+            f"virtio-net-pci,netdev={link},mac=52:54:00:98:{number:02x}:{index:02x},romfile=")]
+        return [
+            "qemu-system-x86_64", "-accel", "tcg,tb-size=512", "-cpu", "qemu64", "-m", "1536",
+            "-nodefaults", "-display", "none", "-serial", "stdio", "-kernel", f"{lab}/vmlinux",
+            "-initrd", _newest(f"{self.topology.root}/boot/initrd.img-*"), "-append",
+            f"{KERNEL_ARGUMENTS} systemd.hostname={self.name} systemd.machine_id={index:032x}",
+            "-drive", f"file={self.directory}/disk.qcow2,if=virtio,cache=unsafe", "-virtfs",
+            f"local,path={self.topology.shared_directory},mount_tag=shared,security_model=none",
+            "-device", "virtio-rng-pci", "-device", "i6300esb", *cables,
+            # The host stays off after a reset, which is how a test observes one.
+            "-action", "watchdog=reset,reboot=shutdown"]
+
+
+def node_of(topology, name):
+    """Returns the node `name`, as an object of the class that the lab's tier uses."""
+    return {"namespaces": Node, "containers": Container, "emulated": EmulatedHost}[topology.tier](
+        topology, name)
+
+
+def prepare(directory, bin_directory, full):
+    """Builds the packages into the shared directory of the lab in `directory`, and creates its SSH
+    key. Returns the root directory of the hosts; for `full`, see tests/packaging/chroot."""
+    packages = f"{directory}/shared/packages"
+    run(["cpack", "--config", f"{os.path.dirname(bin_directory)}/CPackConfig.cmake", "-B", packages,
+         "-D", "CPACK_DEBIAN_COMPRESSION_TYPE=gzip",
+         "-D", "CPACK_COMPONENTS_ALL=clusterd;clusterctl"], timeout=600)
+    run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", f"{directory}/ssh_key"])
+    write_file(f"{directory}/ssh_config", SSH_CLIENT)
+    command = [f"{REPOSITORY}/tests/packaging/chroot", *(["--full"] if full else []),
+               *glob.glob(f"{packages}/*.deb")]
+    return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
+
+
+def domain_xml(guest):
+    """Returns the domain XML of a Guest, with the paths that it has in a host."""
+    return guest.domain_xml().replace(guest.shared_directory, SHARED)
+
+
+def _write_common_files(topology, root):
+    """Writes the host names, the guests' kernel, and a key with which root logs in everywhere."""
+    write_file(f"{root}/etc/hosts", configs.hosts(topology))
+    write_file(f"{root}/etc/ssh/sshd_config.d/lab.conf", "UsePAM no\n")
+    write_file(f"{root}/root/.ssh/config", SSH_CLIENT)
+    shutil.copy(f"{topology.directory}/ssh_key", f"{root}/root/.ssh/id_ed25519")
+    shutil.copy(f"{topology.directory}/ssh_key.pub", f"{root}/root/.ssh/authorized_keys")
+    guest = os.path.dirname(image.guest_image().kernel)
+    shutil.copytree(guest, root + guest)
+    os.makedirs(root + SHARED)
+
+
+def _make_disk(topology):
+    lab = topology.directory
+    upper = f"{lab}/upper"
+    for folder in ("work", "root"):
+        os.makedirs(f"{lab}/{folder}")
+    _write_common_files(topology, upper)
+    for plan in topology.nodes:
+        lines = [*network.node_lines(plan), *(f"link set {plan.interface(k)} up" for k in LINKS)]
+        write_file(f"{upper}/etc/lab-network/{plan.name}", "\n".join(lines) + "\n")
+    for path, text in {
+        "/etc/systemd/system/lab-network.service": NETWORK_UNIT,
+        # The emulator can stall the daemon for longer than a real host would.
+        "/etc/systemd/system/clusterd.service.d/lab.conf": "[Service]\nWatchdogSec=120s\n",
+        "/etc/hostname": "",
+        "/etc/machine-id": "",
+        "/etc/fstab": f"shared {SHARED} 9p trans=virtio\n",
+        "/etc/modules-load.d/lab.conf": "virtio_net\nvirtio_rng\n",
+        "/etc/corosync/corosync.conf": configs.corosync_conf(topology),
+        "/etc/corosync/authkey": configs.corosync_key(topology),
+        "/etc/clusterd/clusterd.yaml": "virt_type: qemu\n",
+    }.items():
+        write_file(upper + path, text, mode=0o400 if path.endswith("authkey") else 0o644)
+    run(_script(MAKE_DISK, lower=topology.root, lab=lab), timeout=600)
+    image.extract_kernel(_newest(f"{topology.root}/boot/vmlinuz-*"), f"{lab}/vmlinux")
+
+
+def _newest(pattern):
+    return max(glob.glob(pattern), key=os.path.getmtime)
+
+
+def _script(text, **variables):
+    """Returns a command line that runs a script with these variables in a new mount namespace."""
+    return ["env", *(f"{name}={value}" for name, value in variables.items()),
+            "unshare", "--mount", "sh", "-ec", text]

@@ -1,0 +1,174 @@
+#!/usr/bin/python3
+# ctest: full timeout=3000
+"""On Debian's kernel, a watchdog resets an isolated host, and its VM restarts from NFS 4.2.
+
+The hosts are emulated, so that they have AppArmor, an NFS client and server, and a watchdog device
+of their own. One failover tests all three, because everything is slow there. n3 is the NFS server.
+Linux would need many minutes to boot in an emulator inside an emulator, so the VM has no operating
+system, and the test writes to the disk through the VM's QEMU.
+"""
+
+import concurrent.futures
+import os
+import sys
+import time
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
+
+from clusterlab import hosts  # noqa: E402
+from clusterlab.capabilities import HOST_PROGRAMS  # noqa: E402
+from clusterlab.guests import disk_element  # noqa: E402
+from clusterlab.notices import select  # noqa: E402
+from clusterlab.scenario import expect, run  # noqa: E402
+from clusterlab.system import write_file  # noqa: E402
+from clusterlab.view import events, vms, wait_armed, wait_online  # noqa: E402
+from clusterlab.wait import wait_until  # noqa: E402
+from clusterlab.witness import LOCK_REFUSED  # noqa: E402
+
+DEADLINE = 600.0
+NFS_LEASE = 120  # seconds; long enough for a start to be attempted after the watchdog wait
+DISK = "/srv/nfs/vm1.img"
+BLOCK = 4096
+DOMAIN = f"""<domain type='qemu'>
+  <name>vm1</name>
+  <uuid>0c6381da-3dc8-55c3-a042-8c763657860d</uuid>
+  <memory unit='MiB'>32</memory>
+  <os><type arch='x86_64' machine='pc'>hvm</type></os>
+  <devices>
+    {disk_element(DISK, extra="<alias name='ua-disk'/>")}
+    <controller type='usb' model='none'/>
+    <memballoon model='none'/>
+  </devices>
+</domain>
+"""
+# The unit must allow both names of the device.
+WATCHDOGS = {"n1": "/dev/watchdog", "n2": "/dev/watchdog0", "n3": "/dev/watchdog"}
+CONFIGURATION = """
+cluster:
+  name: emulated
+  timers: { start_timeout: 300s }
+  on_quorum_loss: self_fence
+  fencing: { watchdog: { lease: 30s }, allow_unsafe_watchdog: true }
+nodes:
+  n1: { host_reserved: { memory: 512MiB, vcpus: 0 } }
+  n2: { host_reserved: { memory: 512MiB, vcpus: 0 } }
+  n3: { host_reserved: { memory: 512MiB, vcpus: 0 } }
+vms:
+  vm1: { domain: vm1.xml, placement: { prefer: [n1, n2] } }
+"""
+# A server without earlier clients needs no grace period.
+NFS_SERVER = f"""
+mkdir -p /export; truncate -s 4M /export/{os.path.basename(DISK)}
+echo '/export *(rw,sync,no_subtree_check,no_root_squash)' >/etc/exports
+printf '[nfsd]\\ngrace-time=10\\nlease-time={NFS_LEASE}\\n' >/etc/nfs.conf.d/lab.conf
+systemctl start nfs-server
+"""
+
+
+def body(scenario):
+    cluster = scenario.cluster
+    start_cluster(scenario)
+    cluster.ctl("n1", "apply", "-f", f"{hosts.SHARED}/cluster.yaml")
+    wait_until(lambda: running_on(cluster) == "n1", DEADLINE, "vm1 runs on n1", 2)
+    check_watchdogs(scenario)
+    check_apparmor(scenario, "n1")
+    check_nfs(scenario)
+    write_blocks(cluster.node("n1"), range(0, 8))
+
+    scenario.step("n1 is isolated")
+    isolated = time.monotonic()
+    cluster.partition(["n1"], ["n2", "n3"])
+    wait_until(lambda: not cluster.node("n1").powered, DEADLINE, "the watchdog resets n1", 0.5)
+    scenario.measured("the watchdog has reset n1 after", time.monotonic() - isolated)
+    expect(not select(events(cluster, "n2"), "node_dead"), "the others wait beyond the reset")
+    wait_until(lambda: running_on(cluster) in ("n2", "n3"), DEADLINE, "vm1 runs again", 2)
+    scenario.measured("vm1 runs again after", time.monotonic() - isolated)
+    print(cluster.ctl("n2", "history"))
+    logs = "".join(cluster.node(name).shell("cat /var/log/libvirt/qemu/vm1.log || true")
+                   for name in ("n2", "n3"))
+    expect(LOCK_REFUSED.search(logs.encode()), "the server has kept the lock of n1 for its lease")
+
+    home = cluster.node(running_on(cluster))
+    scenario.step(f"the disk has the writes from n1 and from {home.name}")
+    write_blocks(home, range(8, 16))
+    found = home.shell(f"dd if={DISK} iflag=direct bs={BLOCK} count=16 status=none")
+    expect(found == "".join(chr(65 + number) * BLOCK for number in range(16)), "the data is intact")
+    check_apparmor(scenario, home.name)
+
+
+def running_on(cluster):
+    expect(cluster.node("n2").powered, "n2 has not been reset; is the machine overloaded?")
+    vm = vms(cluster, "n2").get("vm1", {})
+    return vm.get("state") == "running" and vm["node"]
+
+
+def write_blocks(node, numbers):
+    """Makes the VM's QEMU fill each of these blocks with its own letter, and flush the disk."""
+    requests = [f"write -P {65 + number} {number * BLOCK} {BLOCK}" for number in numbers]
+    node.run(["virsh", "; ".join(
+        f"qemu-monitor-command vm1 --hmp 'qemu-io -d ua-disk/virtio-backend \"{request}\"'"
+        for request in [*requests, "flush"])])
+
+
+def start_cluster(scenario):
+    cluster = scenario.cluster
+    shared = cluster.topology.shared_directory
+    write_file(f"{shared}/vm1.xml", DOMAIN)
+    write_file(f"{shared}/cluster.yaml", CONFIGURATION)
+    scenario.step("n3 starts the NFS server; all hosts mount it and start the cluster")
+    cluster.node("n3").shell(NFS_SERVER)
+
+    def start(name):
+        # The driver is loaded after the service has started, as on a host that is being set up.
+        cluster.node(name).shell(
+            f"mkdir /srv/nfs; mount -t nfs -o vers=4.2 n3:/export /srv/nfs;"
+            f" echo 'watchdog_device: {WATCHDOGS[name]}' >>/etc/clusterd/clusterd.yaml;"
+            " virsh capabilities; systemctl start clusterd-watchdog; modprobe i6300esb;"
+            " systemctl start clusterd")
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        list(pool.map(start, cluster.nodes))
+    wait_until(lambda: cluster.ctl_result("n1", "init", "emulated").returncode == 0, DEADLINE,
+               "`clusterctl init` succeeds", 2)
+    scenario.step("the cluster exists; vm1 is declared")
+
+
+def check_watchdogs(scenario):
+    scenario.step("every watchdog is active, and its service cannot be delayed")
+    wait_online(scenario.cluster, deadline=DEADLINE)
+    wait_armed(scenario.cluster, "n2", DEADLINE)
+    for node in scenario.cluster.nodes.values():
+        node.shell("""grep -qx active /sys/class/watchdog/watchdog0/state
+            pid=$(systemctl show --value -p MainPID clusterd-watchdog)
+            [ "$(ps -o class=,rtprio= $pid | xargs)" = 'RR 50' ]
+            grep -qE '^VmLck:\\s+[1-9]' /proc/$pid/status
+            grep -qE '^Seccomp:\\s+2' /proc/$pid/status""")
+
+
+def check_apparmor(scenario, home):
+    scenario.step(f"libvirtd and QEMU are confined on {home}, and the hook works on n3")
+    cluster = scenario.cluster
+    labels = cluster.node(home).shell("ps -o label= -C libvirtd,qemu-system-x86").splitlines()
+    expect(len(labels) >= 2 and all("(enforce)" in label for label in labels), f"labels: {labels}")
+    other = cluster.node("n3" if home != "n3" else "n2")
+    refused = other.run(["virsh", "create", f"{hosts.SHARED}/vm1.xml"], check=False, timeout=60)
+    expect(refused.returncode != 0 and "hooks/qemu.d/clusterd" in refused.stderr,
+           f"the hook refuses a second copy: {refused.stderr}")
+    for node in (cluster.node(home), other):
+        denied = [line for line in node.shell("dmesg").splitlines() if "DENIED" in line]
+        expect(not denied, f"AppArmor denies nothing on {node.name}: {denied}")
+
+
+def check_nfs(scenario):
+    scenario.step("the lease of the NFS server is known, and every node could start the VM")
+
+    def reported():
+        vm = vms(scenario.cluster, "n2")["vm1"]
+        print(vm["disks"], vm["readiness"], flush=True)
+        return (vm["disks"]["lock_lease_ms"] == 1000 * NFS_LEASE
+                and vm["readiness"]["ready"] == ["n1", "n2", "n3"])
+    wait_until(reported, DEADLINE, "the status shows the lease and three ready nodes", 5)
+
+
+if __name__ == "__main__":
+    run(body, node_count=3, token_ms=5000, tier="emulated", full_root=True, programs=HOST_PROGRAMS)

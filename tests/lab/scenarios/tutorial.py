@@ -1,0 +1,74 @@
+#!/usr/bin/python3
+# ctest: timeout=900
+"""The commands of the tutorial "Your first cluster" lead to a failover that loses no data.
+
+The hosts boot systemd, and receive nothing of clusterd but its packages. The commands are extracted
+from the page, so the test fails if the page, the packages or their dependencies are wrong. An
+orderly reboot follows, which depends on the order of the packaged units.
+"""
+
+import os
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
+
+from clusterlab.capabilities import HOST_PROGRAMS  # noqa: E402
+from clusterlab.notices import select  # noqa: E402
+from clusterlab.scenario import expect, run  # noqa: E402
+from clusterlab.tutorial import VM, Tutorial  # noqa: E402
+from clusterlab.view import events, kinds, last_event, vms, wait_online, wait_vms  # noqa: E402
+from clusterlab.wait import wait_until  # noqa: E402
+
+
+def body(scenario):
+    cluster = scenario.cluster
+    tutorial = Tutorial(scenario)
+    with scenario.witness() as witness:
+        tutorial.prepare()
+        before = cluster.qemu_pids()
+        tutorial.follow(until="Test the failover")
+        expect(cluster.qemu_pids() == before, "the VM was adopted without a restart")
+        expect(completions(cluster, "vm", "stop") == [VM], "the shell completes VM names")
+        expect(completions(cluster, "node", "fence") == ["n1", "n2", "n3"],
+               "the shell completes node names")
+        written = witness.records.wait_write(VM)
+        tutorial.follow()
+        expect("fence_started" in kinds(cluster, "n2"), "n1 was fenced")
+        witness.records.wait_write(VM, after=written, new_boot=True)
+        witness.records.verify(VM)
+
+        scenario.step("n1 is powered on again and rejoins")
+        wait_until(lambda: cluster.node("n1").powered, 60.0, "n1 is powered on")
+        cluster.node("n1").wait_booted()
+        wait_online(cluster)
+        home = vms(cluster, "n1")[VM]["node"]
+        expect(home in ("n2", "n3"), "the VM stays on its new node")
+        reboot(scenario, cluster.node(home), witness.records)
+    scenario.require_no_duplicates(witness)
+
+
+def reboot(scenario, node, records):
+    scenario.step(f"{node.name} is rebooted: the guest shuts down, and starts there again")
+    cluster = scenario.cluster
+    since, written = last_event(cluster, "n1"), records.wait_write(VM)
+    node.reboot()
+    log = node.shell(f"cat /var/log/libvirt/qemu/{VM}.log")
+    expect("shutting down, reason=shutdown" in log, f"the guest powered itself off: {log[-500:]}")
+    records.wait_write(VM, after=written, new_boot=True)
+    wait_vms(cluster, "n1", {VM: node.name})
+    found = select(events(cluster, "n1", since),
+                   "vm_failed", "vm_guest_off", "node_lost", "fence_started")
+    expect(not found, f"nothing has failed: {found}")
+    starts = cluster.metrics("n1").value("clusterd_vm_restarts_total", vm=VM, cause="node_rebooted")
+    expect(starts == 1, f"the start is counted as one after a reboot: {starts}")
+
+
+def completions(cluster, *line):
+    """Returns the shell completions on n2 for the word that follows `line`."""
+    words = ["sh", "/usr/share/clusterctl/words", "clusterctl", *line, ""]
+    return cluster.node("n2").run(words).stdout.split()
+
+
+if __name__ == "__main__":
+    run(body, node_count=3, tier="containers", programs=HOST_PROGRAMS)
