@@ -31,6 +31,8 @@ foreach(module corosync_common cpg quorum votequorum cmap cfg qb virt virt-qemu)
   pkg_check_modules(${pkg} REQUIRED IMPORTED_TARGET ${pkg})
 endforeach()
 pkg_check_modules(pugixml REQUIRED IMPORTED_TARGET pugixml)
+pkg_check_modules(xml2 REQUIRED IMPORTED_TARGET libxml-2.0)
+find_path(DTL_INCLUDE_DIR dtl/dtl.hpp REQUIRED)
 pkg_check_modules(xxhash REQUIRED IMPORTED_TARGET libxxhash>=0.8) # XXH3 is stable since 0.8
 pkg_check_modules(microhttpd REQUIRED IMPORTED_TARGET libmicrohttpd)
 pkg_check_modules(sqlite3 REQUIRED IMPORTED_TARGET sqlite3)
@@ -40,6 +42,8 @@ pkg_check_modules(systemd REQUIRED IMPORTED_TARGET libsystemd)
 find_package(CURL REQUIRED)
 find_package(PNG REQUIRED)
 find_package(ZLIB REQUIRED)
+find_library(RADOS rados REQUIRED)
+find_library(RBD rbd REQUIRED)
 find_package(yaml-cpp REQUIRED)
 find_package(prometheus-cpp REQUIRED)
 find_package(nlohmann_json REQUIRED)
@@ -55,11 +59,14 @@ target_link_libraries(clusterd_base PUBLIC fmt::fmt)
 clusterd_layer(model clusterd/model RECURSIVE HOT DEPENDS base)
 clusterd_layer(notices clusterd/notices DEPENDS base)
 # A module may use only the modules that are listed before it.
-clusterd_engine(core packing inventory storage health watchdog scheduler reserve balance vm
+clusterd_engine(core resources packing inventory definition firmware storage disks
+  health watchdog readiness
+  scheduler reserve balance vm
   migration fencing membership protection admin status log replica whatif)
 clusterd_layer(codec clusterd/codec HOT DEPENDS base model notices
   LIBS nlohmann_json::nlohmann_json)
-clusterd_layer(config clusterd/config DEPENDS base model notices
+clusterd_layer(domain clusterd/domain DEPENDS base model LIBS PkgConfig::pugixml)
+clusterd_layer(config clusterd/config DEPENDS base model notices domain
   LIBS yaml-cpp PkgConfig::pugixml PkgConfig::gnutls)
 clusterd_layer(ports clusterd/ports DEPENDS base model)
 clusterd_layer(runtime clusterd/runtime HOT DEPENDS ${edge} engine codec)
@@ -79,13 +86,21 @@ clusterd_layer(adapters_metrics clusterd/adapters/metrics DEPENDS ${edge}
   LIBS prometheus-cpp::core)
 clusterd_layer(adapters_http clusterd/adapters/http DEPENDS ${edge}
   LIBS PkgConfig::microhttpd PkgConfig::gnutls PkgConfig::crypt ZLIB::ZLIB Threads::Threads)
+clusterd_layer(adapters_watch clusterd/adapters/watch DEPENDS ${edge} LIBS Threads::Threads)
 clusterd_layer(adapters_store clusterd/adapters/store DEPENDS ${edge})
 
-clusterd_layer(agent_libvirt resource-agents/libvirt DEPENDS ${edge}
-  LIBS PkgConfig::libvirt PkgConfig::libvirt-qemu PkgConfig::pugixml PNG::PNG Threads::Threads)
+clusterd_layer(agent_libvirt resource-agents/libvirt DEPENDS ${edge} adapters_watch domain
+  LIBS PkgConfig::libvirt PkgConfig::libvirt-qemu PkgConfig::pugixml PNG::PNG Threads::Threads
+       PkgConfig::gnutls ZLIB::ZLIB)
 # The probes include resource-agents/libvirt/guest_agent.h, but link nothing from that folder.
 clusterd_layer(agent_probes resource-agents/probes DEPENDS ${edge} adapters_process
   LIBS CURL::libcurl nlohmann_json::nlohmann_json Threads::Threads)
+clusterd_layer(agent_disks resource-agents/disks
+  DEPENDS ${edge} domain adapters_process agent_libvirt
+  LIBS PkgConfig::libvirt PkgConfig::libvirt-qemu PkgConfig::pugixml PkgConfig::gnutls
+       nlohmann_json::nlohmann_json Threads::Threads)
+clusterd_layer(agent_readiness resource-agents/readiness DEPENDS ${edge} domain adapters_process
+  LIBS PkgConfig::libvirt PkgConfig::pugixml Threads::Threads)
 clusterd_layer(fencing_agent fencing/agent DEPENDS ${edge} adapters_process LIBS Threads::Threads)
 clusterd_layer(fencing_watchdog fencing/watchdog DEPENDS ${edge} adapters_process
   LIBS Threads::Threads)
@@ -93,20 +108,24 @@ clusterd_layer(fencing_watchdog fencing/watchdog DEPENDS ${edge} adapters_proces
 clusterd_layer(fencing_storage fencing/storage DEPENDS ${edge} adapters_process
   LIBS Threads::Threads)
 
+# This layer uses the secret files and the redaction of fencing/agent.
+clusterd_layer(agent_ocf resource-agents/ocf
+  DEPENDS ${edge} adapters_process fencing_agent LIBS Threads::Threads)
+
 # --- Programs ------------------------------------------------------------------------------------
 
 clusterd_program(clusterd clusterd/daemon/main.cc
   DEPENDS base model engine codec config ports runtime web
           adapters_qb adapters_control adapters_corosync adapters_history adapters_host
-          adapters_http adapters_metrics adapters_process adapters_store agent_libvirt agent_probes
-          fencing_agent fencing_watchdog fencing_storage
+          adapters_http adapters_metrics adapters_process adapters_store agent_libvirt agent_ocf
+          agent_probes agent_disks agent_readiness fencing_agent fencing_watchdog fencing_storage
   LIBS PkgConfig::systemd Threads::Threads)
 target_compile_definitions(clusterd PRIVATE CLUSTERD_VERSION="${PROJECT_VERSION}")
 # clusterctl without main(), so that the unit tests can link it.
 clusterd_layer(ctl clusterd/ctl
   DEPENDS ${edge} codec config engine fencing_agent
           adapters_control adapters_corosync adapters_host adapters_process
-  LIBS nlohmann_json::nlohmann_json yaml-cpp CLI11::CLI11 EXCLUDE main.cc)
+  LIBS nlohmann_json::nlohmann_json yaml-cpp CLI11::CLI11 PkgConfig::xml2 EXCLUDE main.cc)
 clusterd_program(clusterctl clusterd/ctl/main.cc ALONE
   DEPENDS ctl LIBS CLI11::CLI11 nlohmann_json::nlohmann_json)
 # clusterctl does not use web_config.cc, so its package need not depend on GnuTLS.
@@ -115,15 +134,19 @@ clusterd_program(clusterd-watchdog fencing/watchdog/server/main.cc
   DEPENDS base fencing_watchdog LIBS Threads::Threads)
 clusterd_program(clusterd-heartbeat fencing/storage/writer/main.cc
   DEPENDS base fencing_storage LIBS Threads::Threads)
+clusterd_program(clusterd-ocf resource-agents/ocf/runner/main.cc
+  DEPENDS base model adapters_process agent_ocf LIBS Threads::Threads)
+clusterd_program(clusterd-rbd resource-agents/disks/rbd/main.cc DEPENDS base LIBS ${RBD} ${RADOS})
 clusterd_program(clusterd-qemu-hook resource-agents/libvirt/hook/main.cc
-  DEPENDS base model LIBS PkgConfig::pugixml)
+  DEPENDS base model domain LIBS PkgConfig::pugixml)
 target_sources(clusterd-qemu-hook PRIVATE
   resource-agents/libvirt/external_migration.cc resource-agents/libvirt/guard_files.cc
   resource-agents/libvirt/qemu_users.cc resource-agents/libvirt/domain_xml.cc
   resource-agents/libvirt/tpm_state.cc)
 # The programs that run on a cluster node. The demo builds only these.
 add_custom_target(node_programs
-  DEPENDS clusterd clusterctl clusterd-watchdog clusterd-heartbeat clusterd-qemu-hook)
+  DEPENDS clusterd clusterctl clusterd-watchdog clusterd-heartbeat clusterd-ocf clusterd-qemu-hook
+          clusterd-rbd)
 
 # The simulator without main(), so that the unit tests can link it.
 clusterd_layer(simlib tests/sim HOT DEPENDS ${edge} engine codec runtime EXCLUDE main.cc)

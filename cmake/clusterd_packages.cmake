@@ -13,7 +13,8 @@ set(documents ${CMAKE_BINARY_DIR}/documents)
 
 # --- The daemon -----------------------------------------------------------------------------------
 
-foreach(program clusterd clusterd-watchdog clusterd-heartbeat clusterd-qemu-hook)
+foreach(program clusterd clusterd-watchdog clusterd-heartbeat clusterd-ocf clusterd-qemu-hook
+                clusterd-rbd)
   if(TARGET ${program})
     install(TARGETS ${program} RUNTIME DESTINATION ${CMAKE_INSTALL_SBINDIR})
   endif()
@@ -104,6 +105,11 @@ set(CPACK_COMPONENTS_GROUPING ONE_PER_GROUP)
 set(CPACK_DEBIAN_FILE_NAME DEB-DEFAULT)
 set(CPACK_DEBIAN_PACKAGE_RELEASE 1 CACHE STRING "Debian revision, as in 0.1.0-REVISION")
 set(CPACK_DEBIAN_PACKAGE_SHLIBDEPS ON)
+# Only clusterd-rbd uses Ceph's libraries. It runs only if QEMU uses them too, so they are not
+# dependencies of the package.
+set(CPACK_PROJECT_CONFIG_FILE ${CMAKE_BINARY_DIR}/generated/cpack_options.cmake)
+file(CONFIGURE OUTPUT ${CPACK_PROJECT_CONFIG_FILE}
+  CONTENT "set(SHLIBDEPS_EXECUTABLE dpkg-shlibdeps -xlibrados2 -xlibrbd1)\n")
 set(CPACK_DEBIAN_COMPRESSION_TYPE xz)
 
 # clusterd_package(NAME section summary description [DEPENDS ..] [RECOMMENDS ..] [SUGGESTS ..])
@@ -125,12 +131,13 @@ nodes. To protect their disks, it waits until the node is confirmed dead."
   # fence-agents recommends the programs that its PDU agents need, but not ipmitool.
   DEPENDS "corosync, libvirt-daemon-system, systemd, fence-agents, ipmitool"
   RECOMMENDS "clusterctl, qemu-system-x86"
-  SUGGESTS "corosync-qdevice, clusterd-sim, prometheus")
+  SUGGESTS "corosync-qdevice, qemu-block-extra, resource-agents, clusterd-sim, prometheus")
 clusterd_package(clusterctl admin "command-line client for the clusterd HA cluster manager"
 "clusterctl shows the status and history of a cluster, applies configuration,
 predicts the effect of node failures, and checks nodes for problems that would
 prevent a failover."
-  RECOMMENDS "bash-completion"
+  # libvirt0 has the schema for domain XML.
+  RECOMMENDS "bash-completion, libvirt0"
   SUGGESTS "clusterd")
 clusterd_package(clusterd-sim admin "simulator and replay tool for clusterd"
 "clusterd-sim replays the recording of a clusterd daemon and explains each

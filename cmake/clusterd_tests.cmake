@@ -37,6 +37,7 @@ function(clusterd_unit_tests)
   set_target_properties(unit_tests PROPERTIES UNITY_BUILD_MODE GROUP)
   target_precompile_headers(unit_tests PRIVATE <catch2/catch.hpp> <nlohmann/json.hpp>
     <deque> <filesystem> <fstream> <mutex> <thread>)
+  add_dependencies(unit_tests clusterd-ocf) # ocf_agents_test runs it
   clusterd_test_entries(unit)
   clusterd_test_entries(property)
   # This test needs ipmi_sim and the fence agents from tests/lab/packages.

@@ -48,6 +48,24 @@ Json json_of(const std::vector<NodeReport::Storage>& storages) {
   return json;
 }
 
+Json json_of(const std::vector<ResourceReport>& resources) {
+  Json json = Json::array();
+  for (const ResourceReport& resource : resources) {
+    Json holders = Json::array();
+    for (const ResourceReport::Holder& holder : resource.holders) {
+      holders.push_back({{"node", holder.node},
+                         {"state", yaml_value(holder.state)},
+                         {"problem", notice_json(holder.problem)}});
+    }
+    json.push_back({{"name", resource.name},
+                    {"agent", resource.agent},
+                    {"exclusive", resource.exclusive},
+                    {"duplicate", resource.duplicate},
+                    {"holders", holders}});
+  }
+  return json;
+}
+
 Json json_of(const VoteStatus& votes) {
   if (votes.quorum == 0) return nullptr;
   return {{"own", votes.votes},
@@ -97,11 +115,9 @@ Json json_of(const NodeReport& node) {
 
 Json json_of(const std::optional<DowntimeReport>& downtime) {
   if (!downtime) return nullptr;
-  return {{"detected", downtime->detected.count()},
-          {"agreed", downtime->agreed.count()},
-          {"fenced", downtime->fenced.count()},
-          {"started", downtime->started.count()},
-          {"total", downtime->total().count()}};
+  return {{"detected", downtime->detected.count()}, {"agreed", downtime->agreed.count()},
+          {"fenced", downtime->fenced.count()},     {"started", downtime->started.count()},
+          {"locked", downtime->locked.count()},     {"total", downtime->total().count()}};
 }
 
 Json json_of(const std::optional<StartErrorReport>& failed) {
@@ -120,6 +136,22 @@ Json json_of(const std::optional<StartBlockedReport>& blocked) {
           {"attempts", blocked->attempts}};
 }
 
+Json json_of(const DefinitionReport& definition) {
+  const auto list = [](const std::vector<DefinitionReport::Difference>& differences) {
+    const auto source = [](const auto& text) { return text ? Json(*text) : Json(nullptr); };
+    Json devices = Json::array();
+    for (const auto& one : differences) {
+      devices.push_back({{"device", one.device},
+                         {"declared", source(one.declared)},
+                         {"running", source(one.running)}});
+    }
+    return devices;
+  };
+  return {{"drift", list(definition.drift)},
+          {"pending", list(definition.pending)},
+          {"start_blocked_by", notice_json(definition.start_blocked_by)}};
+}
+
 Json json_of(const std::optional<HoldReport>& hold) {
   if (!hold) return nullptr;
   return {
@@ -129,6 +161,36 @@ Json json_of(const std::optional<HoldReport>& hold) {
 Json json_of(const std::optional<VmReport::MigrationProgress>& progress) {
   if (!progress) return nullptr;
   return {{"percent", progress->percent}, {"remaining", progress->remaining}};
+}
+
+Json json_of(const std::optional<ReadinessReport>& readiness) {
+  if (!readiness) return nullptr;
+  Json problems = Json::array();
+  for (const auto& problem : readiness->problems) {
+    problems.push_back({{"node", problem.node},
+                        {"readiness", yaml_value(readiness_of(problem.cause))},
+                        {"cause", yaml_value(problem.cause)},
+                        {"kind", text_or_null(problem.kind)},
+                        {"resource", text_or_null(problem.resource)},
+                        {"reason", notice_json(problem.reason)}});
+  }
+  return {
+      {"best", yaml_value(readiness->best)}, {"ready", readiness->ready}, {"problems", problems}};
+}
+
+Json json_of(const VmReport::Disks& disks) {
+  Json problems = Json::array();
+  for (const Notice& problem : disks.io_problems) problems.push_back(notice_json(problem));
+  for (const Notice& problem : disks.lock_problems) problems.push_back(notice_json(problem));
+  return {{"lock_lease_ms", ms_or_null(disks.lock_lease)}, {"problems", std::move(problems)}};
+}
+
+Json json_of(const std::optional<FirmwareReport>& firmware) {
+  if (!firmware) return nullptr;
+  return {{"state", name_of(firmware->state)},
+          {"size", firmware->size},
+          {"changed", firmware->changed ? Json(format_time(*firmware->changed)) : Json(nullptr)},
+          {"reason", notice_json(firmware->reason)}};
 }
 
 Json json_of(const VmReport& vm) {
@@ -149,7 +211,12 @@ Json json_of(const VmReport& vm) {
           {"downtime_ms", json_of(vm.downtime)},
           {"measured_downtime_ms", ms_or_null(vm.measured_downtime)},
           {"start_blocked", json_of(vm.start_blocked)},
+          {"readiness", json_of(vm.readiness)},
           {"hold", json_of(vm.hold)},
+          {"definition", json_of(vm.definition)},
+          {"firmware", json_of(vm.firmware)},
+          {"defined_on", vm.defined_on},
+          {"disks", json_of(vm.disks)},
           {"migration_progress", json_of(vm.migration_progress)}};
 }
 
@@ -305,6 +372,7 @@ std::string to_json(const StatusReport& report) {
                {"vms", vms},
                {"operations", operations},
                {"undeclared", undeclared},
+               {"resources", json_of(report.resources)},
                {"coverage",
                 {{"active", report.coverage.active},
                  {"recovered", report.coverage.recovered},

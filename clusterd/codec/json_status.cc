@@ -2,6 +2,7 @@
 
 #include <fmt/core.h>
 
+#include <algorithm>
 #include <nlohmann/json.hpp>
 #include <set>
 
@@ -79,6 +80,22 @@ class Object {
     if (value->is_object()) return Object(*value, path_ + "." + key, problems_);
     fail(key, "must be an object");
     return std::nullopt;
+  }
+
+  // Returns the objects in the list at `key`, which may be absent.
+  std::vector<Object> objects(const char* key) const {
+    std::vector<Object> items;
+    const InputJson* list = find(key);
+    if (list == nullptr) return items;
+    if (!list->is_array() ||
+        !std::all_of(list->begin(), list->end(), [](auto& one) { return one.is_object(); })) {
+      fail(key, "must be a list of objects");
+      return items;
+    }
+    for (const InputJson& item : *list) {
+      items.emplace_back(item, fmt::format("{}.{}[{}]", path_, key, items.size()), problems_);
+    }
+    return items;
   }
 
   template <class Enum>
@@ -193,6 +210,23 @@ class StatusReader {
     vm.priority = static_cast<std::uint32_t>(object.number("priority", 0xffffffff));
     vm.size = object.resources();
     vm.preemptible = object.boolean("preemptible", false);
+    if (const auto readiness = object.object("readiness")) {
+      vm.readiness.emplace();
+      for (const Object& problem : readiness->objects("problems")) {
+        const auto reason = problem.object("reason");
+        vm.readiness->problems.push_back(
+            {.node = problem.text("node"),
+             .cause = problem.choice<CheckCause>("cause").value_or(CheckCause::undetermined),
+             .reason =
+                 notice::external_message(reason ? reason->text("message", limits::kText) : "")});
+      }
+    }
+    if (const auto definition = object.object("definition")) {
+      if (const auto blocker = definition->object("start_blocked_by")) {
+        vm.definition.start_blocked_by =
+            notice::external_message(blocker->text("message", limits::kText));
+      }
+    }
     if (!vms_.insert(vm.name).second) object.fail("name", "duplicate name " + vm.name);
     if (!vm.node.empty() && !names_.contains(vm.node)) {
       object.fail("node", "unknown node " + vm.node);

@@ -119,11 +119,22 @@ class Validator {
     at_most(r.memory, limits::kMemory, "memory");
     at_most(r.vcpus, limits::kVcpus, "vcpus");
   }
+  void rules(const DeviceSignature& d) {
+    text(d.source, limits::kDetail);
+    not_empty(d.written && d.source.empty(), "source");
+    rules(Resources{d.memory, d.vcpus});
+  }
   void rules(const UndeclaredDomain& d) {
     text(d.name, limits::kName);
     text(d.os, limits::kName);
   }
-  void rules(const HostFacts& f) { at_most(f.undeclared.size(), kUndeclaredLimit, "undeclared"); }
+  void rules(const HostFacts& f) {
+    at_most(f.undeclared.size(), kUndeclaredLimit, "undeclared");
+    at_most(f.stray_definitions.size(), kUndeclaredLimit, "stray_definitions");
+    at_most(f.firmware_keys.size(), kFirmwareKeyLimit, "firmware_keys");
+  }
+  void rules(const FirmwareFile& f) { text(f.path, limits::kDetail); }
+  void rules(const ReportFirmware& r) { text(r.problem, limits::kDetail); }
   // This runs before the generic checks of the fields, whose notices do not name the key.
   void rules(const Declarations& d) { ranges(d); }
   void rules(const Configuration& c) { ranges(c); }
@@ -140,7 +151,10 @@ class Validator {
     level(h.feature_level);
   }
   void rules(const Member& m) { level(m.feature_level); }
-  void rules(const ClusterState& s) { level(s.feature_level); }
+  void rules(const ClusterState& s) {
+    level(s.feature_level);
+    for (const auto& [vm, disks] : s.former_disks) not_empty(disks.empty(), "former_disks");
+  }
   void rules(const Bootstrap& f) {
     name(f.name);
     not_empty(f.cluster.uuid.is_nil(), "cluster");
@@ -182,7 +196,22 @@ class Validator {
       text(*detail, limits::kDetail);
     }
   }
+  void rules(const ReportResource& r) {
+    name(r.resource);
+    text(r.problem, kResourceProblemLimit);
+  }
+  void rules(const NeedProblem& p) { text(p.detail, kNeedDetail); }
+  void rules(const ReportReadiness::Vm& r) {
+    at_most(r.problems.size(), kMaxNeedProblems, "problems");
+  }
   void rules(const StorageStatus& w) { text(w.problem, limits::kDetail); }
+  void rules(const DiskStatus& d) { text(d.problem, limits::kDetail); }
+  void rules(const RbdClient& c) { name(c.address); }
+  void rules(const ReportDisks& r) { at_most(r.disks.size(), kMaxWatchedDisks, "disks"); }
+  void rules(const LocksReleased& r) {
+    at_most(r.blocklisted.size(), kMaxWatchedDisks, "clients");
+    text(r.problem, limits::kDetail);
+  }
   void rules(const WatchdogExpired& o) { node(o.host.node); }
   void rules(const NotifyFenced& c) { node(c.host.node); }
   void rules(const FoundOff& f) {
@@ -205,7 +234,9 @@ template <class T>
 void Validator::check_parts(const T& value) {
   using namespace serialize_detail;
   if (problem_) return;
-  if constexpr (is_text<T>) {
+  if constexpr (std::is_same_v<T, Ciphertext>) {
+    at_most(value.size(), kFirmwareFileLimit, "content");
+  } else if constexpr (is_text<T>) {
     text(value, limits::kText);
   } else if constexpr (std::is_same_v<T, Notice>) {
     notice_parts(value);

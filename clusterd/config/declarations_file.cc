@@ -68,6 +68,11 @@ class Loader {
                    add(d.fence_devices, name, v, std::move(device));
                    check_device(v, d.fence_devices.at(name));
                  })},
+                {"resources", section([&](const std::string& name, const YamlValue& v) {
+                   OcfResource resource;
+                   read_section(v, resource);
+                   add(d.resources, name, v, std::move(resource));
+                 })},
                 {"nodes", section([&](const std::string& name, const YamlValue& v) {
                    NodeDeclaration node;
                    if (!v.is_null()) read_section(v, node);
@@ -125,6 +130,7 @@ class Loader {
     auto facts = read_domain(file, *xml, vm, out_.errors);
     if (!facts) return;
     out_.declarations.domain_xml.emplace(facts->xml, *xml);
+    out_.domain_files.emplace(facts->xml, file);
     declaration.domain = std::move(*facts);
   }
 

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <functional>
+#include <map>
 #include <optional>
 #include <string>
 
@@ -19,6 +20,7 @@ using AgentMetadata = std::function<Result<std::string>(const std::string& agent
 struct LoadedDeclarations {
   Declarations declarations;  // partial if there are errors
   Places places;
+  std::map<Digest, std::string> domain_files;  // the file of each Declarations::domain_xml
   ConfigErrors errors;
 };
 

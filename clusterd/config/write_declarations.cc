@@ -90,6 +90,7 @@ std::map<std::string, std::string> write_declarations(const Configuration& confi
   root["cluster"] = to_yaml(config.cluster);
   root["fence_devices"] = to_yaml(config.fence_devices);
   root["nodes"] = to_yaml(config.nodes);
+  if (!config.resources.empty()) root["resources"] = to_yaml(config.resources);
   root["profiles"] = to_yaml(config.profiles);
   root["vms"] = to_yaml(vms);
   std::string& text = files["cluster.yaml"] = emit_yaml(root, YAML::Auto);

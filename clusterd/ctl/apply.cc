@@ -4,7 +4,9 @@
 #include "clusterd/base/serialize.h"
 #include "clusterd/ctl/command.h"
 #include "clusterd/ctl/config_errors.h"
+#include "clusterd/ctl/domain_schema.h"
 #include "clusterd/ctl/format.h"
+#include "clusterd/ctl/xml_changes.h"
 #include "clusterd/engine/admin/state_size.h"
 #include "clusterd/model/config/merge.h"
 #include "clusterd/model/limits.h"
@@ -18,6 +20,7 @@ namespace {
 std::string format_change(const Json& change) {
   const std::string path = field(change, "path");
   const std::string op = field(change, "op");
+  if (change.contains("diff")) return format_xml_change(change);
   if (op == "replace") {
     return fmt::format("~ {}: {} -> {}\n", path, change.at("before").dump(),
                        change.at("after").dump());
@@ -68,7 +71,8 @@ Json without_follow_up_errors(const Json& findings, const LoadedDeclarations& lo
 // Prints all errors at once, or the difference and its consequences. Applies the change unless
 // there is an error or `dry_run` is set.
 int review_and_apply(const Options& options, ApplyConfiguration request,
-                     const LoadedDeclarations& loaded, bool dry_run) {
+                     const LoadedDeclarations& loaded, bool dry_run,
+                     const std::vector<Finding>& warnings = {}) {
   request.dry_run = true;
   // The daemon would close the connection instead of reviewing a request of this size.
   const bool too_large = encoded_size(request.upsert) > limits::kSnapshot;
@@ -81,6 +85,7 @@ int review_and_apply(const Options& options, ApplyConfiguration request,
     review = Json::parse(reply.payload);
     findings = review.at("findings");
   }
+  for (const Json& warning : findings_json(warnings)) findings.push_back(warning);
   findings =
       print_findings(without_follow_up_errors(findings, loaded), loaded, "stored configuration");
   if (contains_error(findings)) {
@@ -89,8 +94,10 @@ int review_and_apply(const Options& options, ApplyConfiguration request,
   }
   if (reply.code != ReplyCode::done) return finish(options, reply);
   review["findings"] = findings;
+  add_xml_diffs(options, request.upsert, review.at("changes"));
   if (!options.json) print_text(format_review(review));
-  if (dry_run || review.at("changes").empty()) return finish(options, {}, review);
+  const bool idle = review.at("changes").empty() && request.force_vms.empty();
+  if (dry_run || idle) return finish(options, {}, review);
 
   request.dry_run = false;
   request.base = ConfigVersion(review.at("version").get<std::uint64_t>());
@@ -107,11 +114,15 @@ Commands apply_commands() {
   static std::string kind;
   static std::string name;
   static bool dry_run = false;
+  static std::set<std::string> force_vms;
+  static bool skip_schema = false;
   const auto apply_files = [](const Options& options) {
     LoadedDeclarations loaded = load_declarations(path, agent_metadata);
+    const auto warnings = skip_schema ? std::vector<Finding>() : check_domain_schema(loaded);
     ApplyConfiguration request;
     request.upsert = std::move(loaded.declarations);
-    return review_and_apply(options, std::move(request), loaded, dry_run);
+    request.force_vms = force_vms;
+    return review_and_apply(options, std::move(request), loaded, dry_run, warnings);
   };
   const auto delete_object = [](const Options& options) {
     ApplyConfiguration request;
@@ -119,6 +130,7 @@ Commands apply_commands() {
     if (kind == "node") request.delete_nodes.insert(name);
     if (kind == "fence-device") request.delete_fence_devices.insert(name);
     if (kind == "profile") request.delete_profiles.insert(name);
+    if (kind == "resource") request.delete_resources.insert(name);
     return review_and_apply(options, std::move(request), {}, dry_run);
   };
   const Argument preview{"--dry-run", &dry_run, "Only show the changes and their consequences"};
@@ -128,15 +140,19 @@ Commands apply_commands() {
              .target = &path,
              .help = "YAML file, or directory of YAML files",
              .required = true},
+            {"--skip-schema", &skip_schema, kSkipSchemaHelp},
+            {"--force", &force_vms,
+             "Discard the changes made to this VM while it ran, even if it returns to an outdated "
+             "disk (repeatable)"},
             preview},
            apply_files},
           {"delete",
-           "Remove a VM, node, fence device or profile from the configuration",
+           "Remove a VM, node, fence device, profile or resource from the configuration",
            {{.name = "kind",
              .target = &kind,
              .help = "Kind of object",
              .required = true,
-             .choices = {"vm", "node", "fence-device", "profile"}},
+             .choices = {"vm", "node", "fence-device", "profile", "resource"}},
             {.name = "name", .target = &name, .help = "Name of the object", .required = true},
             preview},
            delete_object}};

@@ -78,8 +78,9 @@ int adopt_vm(const Options& options, const Json& undeclared, const std::string& 
   ControlReply result{findings.empty() ? ReplyCode::done : ReplyCode::rejected,
                       {notice::ctl_adopt_done(name, file)}};
   const auto declared = loaded.declarations.vms.find(name);
-  if (declared != loaded.declarations.vms.end() && !declared->second.domain.disks.empty()) {
-    result.notices.push_back(notice::ctl_adopt_disks(declared->second.domain.disks));
+  if (declared != loaded.declarations.vms.end()) {
+    const auto disks = exclusive_disks(declared->second.domain.devices);
+    if (!disks.empty()) result.notices.push_back(notice::ctl_adopt_disks(disks));
   }
   return finish(options, result, {{"findings", findings}});
 }

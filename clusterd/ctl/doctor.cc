@@ -23,6 +23,7 @@
 #include "clusterd/model/cut_off.h"
 #include "clusterd/model/watchdog_timing.h"
 #include "clusterd/notices/ctl.h"
+#include "clusterd/notices/readiness.h"
 
 namespace clusterd::ctl {
 namespace {
@@ -144,7 +145,7 @@ std::optional<Duration> predicted_downtime(const Json& vm) {
 Notice downtime_phases(const Json& vm) {
   const auto phase = [&](const char* key) { return duration_field(vm.at("downtime_ms"), key); };
   return notice::doctor_downtime_phases(phase("total"), phase("detected"), phase("agreed"),
-                                        phase("fenced"), phase("started"));
+                                        phase("fenced"), phase("started"), phase("locked"));
 }
 
 // Reports every VM that exceeds its rto, and the VM with the longest downtime on each node.
@@ -211,6 +212,39 @@ void examine_node(const Json& node, Checks& checks) {
       !watchdog.at("problem").is_null()) {
     checks.add("cluster", CheckResult::warning,
                notice::doctor_watchdog_unsafe(name, field(watchdog, "problem")));
+  }
+}
+
+// Has all nodes check the resources of the VMs again, which only an administrator may request.
+std::optional<Notice> repeat_resource_checks(Options options) {
+  options.timeout = std::min(options.timeout, 4 * kResourceCheckTimeout);
+  options.terminal = false;  // no progress lines
+  const ControlReply reply = send_request(options, ClusterCommand{ClusterCommandKind::recheck});
+  if (reply.code == ReplyCode::done) return std::nullopt;
+  return notice::doctor_recheck_failed(reply.notices);
+}
+
+// A VM for which no other node is ready also raises an alarm, which counts as a problem.
+void examine_readiness(const Json& vms, const std::optional<Notice>& outdated, Checks& checks) {
+  std::map<std::pair<std::string, std::string>, std::vector<std::string>> affected;
+  std::size_t verified = 0;
+  for (const Json& vm : vms) {
+    const Json& readiness = vm.at("readiness");
+    if (readiness.is_null() || field(vm, "desired") != name_of(DesiredState::running)) continue;
+    if (field(readiness, "best") == yaml_value(Readiness::ready)) ++verified;
+    for (const Json& problem : readiness.at("problems")) {
+      affected[{field(problem, "node"), field(problem, "reason")}].push_back(field(vm, "name"));
+    }
+  }
+  for (const auto& [where, names] : affected) {
+    checks.add("readiness", CheckResult::warning,
+               notice::doctor_node_not_ready(where.first, names, where.second));
+  }
+  if (verified > 0) {
+    checks.add("readiness", CheckResult::ok, notice::doctor_readiness_verified(verified));
+  }
+  if (outdated && (verified > 0 || !affected.empty())) {
+    checks.add("readiness", CheckResult::warning, *outdated);
   }
 }
 
@@ -284,6 +318,7 @@ void examine_configuration(const Options& options, const Json& status,
 }
 
 void examine_cluster(const Options& options, const CorosyncSettings& corosync, Checks& checks) {
+  const auto outdated = repeat_resource_checks(options);
   const ControlReply reply = send_request(options, GetStatus{});
   if (reply.code != ReplyCode::done) {
     return checks.add("cluster", CheckResult::problem,
@@ -294,6 +329,7 @@ void examine_cluster(const Options& options, const CorosyncSettings& corosync, C
   if (!blocker.is_null()) checks.add("cluster", CheckResult::problem, blocker);
   for (const Json& alarm : status.at("alarms")) checks.add("cluster", CheckResult::problem, alarm);
   examine_downtime(status.at("vms"), checks);
+  examine_readiness(status.at("vms"), outdated, checks);
   examine_configuration(options, status, corosync, checks);
   for (const Json& node : status.at("nodes")) examine_node(node, checks);
   const Json& reserve = status.at("cluster").at("reserve");

@@ -7,6 +7,7 @@
 #include "clusterd/codec/validate.h"
 #include "clusterd/ctl/command.h"
 #include "clusterd/ctl/config_errors.h"
+#include "clusterd/ctl/domain_schema.h"
 #include "clusterd/ctl/forecast.h"
 #include "clusterd/engine/balance/rebalance.h"
 #include "clusterd/engine/core/queries.h"
@@ -27,6 +28,7 @@ struct PlanArguments {
   std::string declarations;
   std::string status_file;  // empty: no VM runs yet
   std::set<std::string> down;
+  bool skip_schema = false;
   std::string quorum_device;  // if set, overrides the Corosync votes in the saved status
   bool rebalance = false;
 };
@@ -91,6 +93,9 @@ void print_assumptions(const OfflineState& offline, const PlanArguments& argumen
 int run_plan(const Options& options, const PlanArguments& arguments) {
   LoadedDeclarations loaded = load_declarations(arguments.declarations, {}, Purpose::plan);
   OfflineState offline = load_offline_state(arguments, loaded);
+  if (!arguments.skip_schema) {
+    for (Finding& finding : check_domain_schema(loaded)) offline.findings.push_back(finding);
+  }
   const Json findings = print_findings(findings_json(offline.findings), loaded, "saved status");
   if (contains_error(findings)) {
     return finish(options, {ReplyCode::rejected, {notice::ctl_plan_invalid()}},
@@ -139,6 +144,7 @@ Commands plan_commands() {
              .required = true},
             {"--state", &plan.status_file, "Start from this saved output of `status --json`"},
             {"--down", &plan.down, down_help},
+            {"--skip-schema", &plan.skip_schema, kSkipSchemaHelp},
             {.name = "--quorum-device",
              .target = &plan.quorum_device,
              .help = "Assume a quorum device with this algorithm",

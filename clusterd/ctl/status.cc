@@ -87,6 +87,20 @@ std::string format_vms(const Json& status) {
   return table.empty() ? "No VMs are declared\n" : table.str();
 }
 
+// Returns a table with a leading empty line, or nothing if no resource is declared.
+std::string format_resources(const Json& status) {
+  Table table({"RESOURCE", "AGENT", "STATE"});
+  for (const Json& resource : status.value("resources", Json::array())) {
+    std::string holders;
+    for (const Json& holder : resource.at("holders")) {
+      add_to_list(holders, field(holder, "state") + " on " + field(holder, "node"), ", ");
+    }
+    table.add({field(resource, "name"), field(resource, "agent"),
+               holders.empty() ? "inactive" : holders});
+  }
+  return table.empty() ? "" : "\n" + table.str();
+}
+
 std::string format_explanation(const Json& explanation) {
   const Json& vm = explanation.at("vm");
   const std::string node = field(vm, "node");
@@ -126,6 +140,7 @@ std::string format_status(const Json& status, bool colour) {
   if (!cluster.at("initialized").get<bool>()) return text;
   text += format_reserve("Reserve", cluster.at("reserve"), colour);
   text += "\n" + format_nodes(status, false) + "\n" + format_vms(status);
+  text += format_resources(status);
   if (const Json& undeclared = status.at("undeclared"); !undeclared.empty()) {
     text += fmt::format("\nNot protected: {}. Run `clusterctl discover` for details\n",
                         count_of(undeclared.size(), "undeclared VM"));

@@ -5,6 +5,7 @@
 
 #include "clusterd/base/text.h"
 #include "clusterd/ctl/command.h"
+#include "clusterd/ctl/definition.h"
 #include "clusterd/ctl/format.h"
 #include "clusterd/ctl/new_file.h"
 #include "clusterd/ctl/table.h"
@@ -132,6 +133,11 @@ Commands vm_commands() {
                 "Cancel the live migration of a VM, unless it has already been handed over"),
       vm_action(Scope::vm, "release", Kind::release,
                 "Release a held VM by confirming that no copy runs outside the cluster"),
+      vm_action(Scope::vm, "accept-storage", Kind::accept_storage,
+                "Confirm that the disks of a VM were moved to the storage that a node has now",
+                "--node", "A node that has the current disks"),
+      vm_export_command(),
+      vm_diff_command(),
       diagnostics_command()};
   const Commands group{
       {"list",

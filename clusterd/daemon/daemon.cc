@@ -326,11 +326,13 @@ Status Daemon::make_driver(const NodeIdentity& self) {
     log(LogLevel::error, "The stored state cannot be used: " + render(loaded.value().problem));
   }
   NodeAdapters& node = *adapters_;
-  driver_ = std::make_unique<Driver>(
-      self, std::move(loaded).value(),
-      DriverPorts{group_, node.store(), node.hypervisor(), node.fencer(), *control_, node.prober(),
-                  recorder_.get(), &node.watchdog(), &node.heartbeat()},
-      callbacks(), boottime());
+  DriverPorts ports{
+      group_,        node.store(),    node.hypervisor(), node.fencer(),     *control_,
+      node.prober(), recorder_.get(), &node.watchdog(),  &node.heartbeat(), &node.resources()};
+  ports.disks = &node.disks();
+  ports.checker = &node.checker();
+  driver_ =
+      std::make_unique<Driver>(self, std::move(loaded).value(), ports, callbacks(), boottime());
   host_queries_ =
       std::make_unique<HostQueries>(loop_, node.hypervisor(), driver_->controller(), *control_);
   CorosyncGroup::Options options;

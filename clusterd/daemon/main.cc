@@ -8,6 +8,7 @@
 
 #include "clusterd/config/node_settings.h"
 #include "clusterd/daemon/daemon.h"
+#include "resource-agents/readiness/check_service.h"
 
 namespace {
 
@@ -34,6 +35,10 @@ clusterd::Status check_directories(const clusterd::NodeSettings& node) {
 
 int main(int argc, char** argv) {
   std::signal(SIGPIPE, SIG_IGN);  // a closed log pipe or socket must not end this process
+  if (argc > 2 && std::strcmp(argv[1], clusterd::readiness::kServiceOption) == 0) {
+    clusterd::readiness::run_check_service(
+        argv[2], argc > 3 && std::strcmp(argv[3], clusterd::readiness::kHostMounts) == 0);
+  }
   std::string file = "/etc/clusterd/clusterd.yaml";
   bool check_only = false;
   for (int i = 1; i < argc; ++i) {

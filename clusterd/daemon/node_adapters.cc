@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include <chrono>
+#include <filesystem>
 #include <random>
 
 #include "clusterd/adapters/corosync/cmap_nodelist.h"
@@ -30,6 +31,17 @@ GuestProberOptions prober_options(MetricsExporter& metrics) {
   return options;
 }
 
+DiskWatcherOptions disk_options(const NodeSettings& settings, MetricsExporter& metrics) {
+  DiskWatcherOptions options;
+  options.uri = settings.libvirt_uri;
+  std::error_code error;
+  const auto program = std::filesystem::read_symlink("/proc/self/exe", error);
+  if (!error) options.rbd_program = program.parent_path() / "clusterd-rbd";
+  options.detect_hung_io = settings.detect_hung_io;
+  options.called = [&metrics](const char* function) { metrics.count_libvirt_call(function); };
+  return options;
+}
+
 HeartbeatClientOptions heartbeat_options(MetricsExporter& metrics) {
   HeartbeatClientOptions options;
   options.on_poll = [&metrics](const std::string& storage, double seconds) {
@@ -48,6 +60,7 @@ NodeAdapters::NodeAdapters(Loop& loop, MetricsExporter& metrics, const NodeSetti
       hooks_(std::move(hooks)),
       events_(loop, hooks_.consume),
       store_(make_store()),
+      disks_(disk_options(settings, metrics), events_),
       hypervisor_(libvirt_options(may_sleep), events_),
       fencer_(events_),
       prober_(prober_options(metrics), hypervisor_, events_),
@@ -73,10 +86,17 @@ LibvirtOptions NodeAdapters::libvirt_options(bool may_sleep) {
   options.run_dir = settings_.run_dir;
   options.state_dir = settings_.state_dir;
   options.diagnostics_size = settings_.diagnostics_size;
+  // Without Corosync the daemon does not start, and open_watchdog() reports why.
+  const auto corosync = read_corosync_settings();
+  if (corosync && !corosync.value().key_file.empty()) {
+    options.firmware.key_file = corosync.value().key_file;
+  }
   options.hook = "/etc/libvirt/hooks/qemu.d/clusterd";
   options.log = [this](const std::string& line) {
     loop_.post([this, line] { hooks_.log(LogLevel::info, line); });
   };
+  options.domain_started = [this](VmId vm) { disks_.on_domain_started(vm); };
+  options.io_error = [this](VmId vm, const std::string& alias) { disks_.on_io_error(vm, alias); };
   options.called = [this](const char* function) { metrics_.count_libvirt_call(function); };
   options.returned = [this](const char* function, double seconds, bool failed) {
     metrics_.observe(Timed::libvirt_call, function, seconds);

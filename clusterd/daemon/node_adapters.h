@@ -15,8 +15,11 @@
 #include "fencing/agent/agent_fencer.h"
 #include "fencing/storage/heartbeat_client.h"
 #include "fencing/watchdog/watchdog_client.h"
+#include "resource-agents/disks/disk_watcher.h"
 #include "resource-agents/libvirt/libvirt_hypervisor.h"
+#include "resource-agents/ocf/ocf_agents.h"
 #include "resource-agents/probes/guest_prober.h"
+#include "resource-agents/readiness/checker_process.h"
 
 namespace clusterd {
 
@@ -47,6 +50,9 @@ class NodeAdapters {
   [[nodiscard]] Prober& prober() { return prober_; }
   [[nodiscard]] WatchdogClient& watchdog() { return *watchdog_; }
   [[nodiscard]] Heartbeat& heartbeat() { return heartbeat_; }
+  [[nodiscard]] ResourceChecker& checker() { return checker_; }
+  [[nodiscard]] Disks& disks() { return disks_; }
+  [[nodiscard]] ResourceAgents& resources() { return resources_; }
 
  private:
   [[nodiscard]] std::unique_ptr<FileStore> make_store();
@@ -59,11 +65,15 @@ class NodeAdapters {
   // Each of these may use the earlier ones until it is destroyed.
   EventQueue events_;
   std::unique_ptr<FileStore> store_;
+  DiskWatcher disks_;
   LibvirtHypervisor hypervisor_;
   AgentFencer fencer_;
   GuestProber prober_;
   std::unique_ptr<WatchdogClient> watchdog_;
   HeartbeatClient heartbeat_;
+  OcfAgents resources_{default_ocf_options(settings_.run_dir), events_};
+  CheckerProcess checker_{loop_, events_, settings_.libvirt_uri,
+                          [this](const std::string& line) { hooks_.log(LogLevel::warning, line); }};
 };
 
 }  // namespace clusterd

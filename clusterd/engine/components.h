@@ -8,19 +8,23 @@
 
 #include "clusterd/engine/admin/request_tracker.h"
 #include "clusterd/engine/coordinator.h"
+#include "clusterd/engine/disks/disk_monitor.h"
 #include "clusterd/engine/fencing/fence_executor.h"
 #include "clusterd/engine/fencing/local_cleanup.h"
 #include "clusterd/engine/fencing/power_precheck.h"
+#include "clusterd/engine/firmware/firmware_tracker.h"
 #include "clusterd/engine/health/health_monitor.h"
 #include "clusterd/engine/inventory/domain_cache.h"
 #include "clusterd/engine/inventory/hook_guards.h"
 #include "clusterd/engine/migration/migration_handler.h"
+#include "clusterd/engine/readiness/readiness_monitor.h"
 #include "clusterd/engine/replica/ack_tracker.h"
 #include "clusterd/engine/replica/digest_checker.h"
 #include "clusterd/engine/replica/graceful_exit.h"
 #include "clusterd/engine/replica/replica.h"
 #include "clusterd/engine/replica/snapshot_sender.h"
 #include "clusterd/engine/replica/view_protocol.h"
+#include "clusterd/engine/resources/resource_manager.h"
 #include "clusterd/engine/storage/heartbeat_monitor.h"
 #include "clusterd/engine/vm/vm_executor.h"
 #include "clusterd/engine/vm/vm_reporter.h"
@@ -31,11 +35,14 @@ namespace clusterd {
 struct Components {
   DomainCache domains;
   HookGuards guards;
+  FirmwareTracker firmware;
   HeartbeatMonitor heartbeats;
+  DiskMonitor disks;
+  ReadinessMonitor readiness;
   HealthMonitor health{domains};
   WatchdogLease watchdog;
-  VmExecutor vms{domains, health};
-  VmReporter reporter{domains, health};
+  VmExecutor vms{domains, health, firmware};
+  VmReporter reporter{domains, health, firmware};
   MigrationHandler migrations{vms, domains, health};
   FenceExecutor fences;
   PowerPrecheck precheck;
@@ -49,6 +56,7 @@ struct Components {
   DigestChecker digests;
   GracefulExit shutdown;
   Coordinator coordinator;
+  ResourceManager resources;
   // Since the last reconcile(), only pings have arrived, and Acks that were not the last missing
   // one for any entry. The next round of reconciliation can then be skipped until the deadline.
   bool quiet = false;
@@ -58,7 +66,8 @@ struct Components {
   static void fields(Self& s, F&& f) {
     f(s.domains, s.guards, s.heartbeats, s.health, s.watchdog, s.vms, s.reporter, s.migrations,
       s.fences, s.precheck, s.fenced_nodes, s.cleanup, s.requests, s.replica, s.views, s.snapshots,
-      s.acks, s.digests, s.shutdown, s.coordinator, s.quiet);
+      s.acks, s.digests, s.shutdown, s.coordinator, s.quiet, s.resources, s.firmware, s.readiness,
+      s.disks);
   }
 };
 

@@ -81,7 +81,10 @@ class Controller::Impl final : public StepContext, public Components {
     domains.reconcile(*this);  // before the reporter, which would otherwise query VMs one by one
     const auto has_begun = [this](const OpId& op) { return vms.has_begun(op); };
     if (health.reconcile(*this, reporter.is_dirty(), has_begun)) reporter.mark_dirty();
-    reporter.reconcile(*this);
+    if (readiness.reconcile(*this)) reporter.mark_dirty();
+    disks.reconcile(*this, reporter.is_dirty());
+    reporter.reconcile(*this, readiness.has_first_results());
+    firmware.reconcile(*this);
 
     // Closed operations are dropped before new ones begin: the phases of a migration share one id,
     // and a fence agent must be killed before the next one for the same node starts.
@@ -90,6 +93,7 @@ class Controller::Impl final : public StepContext, public Components {
     fences.report_results(*this);
     vms.resolve_unknown(*this);
     migrations.cancel_without_quorum(*this);
+    resources.reconcile(*this);
     vms.dispatch(*this);
     fences.dispatch(*this);
 
@@ -98,7 +102,8 @@ class Controller::Impl final : public StepContext, public Components {
     requests.reconcile(*this);
 
     // These may emit Exit. They come last, so that results and replies are sent first.
-    shutdown.reconcile(*this, {vms, !fences.is_idle(), watchdog.is_open(), acks.last_awaited()});
+    shutdown.reconcile(*this, {vms, !fences.is_idle(), watchdog.is_open(), acks.last_awaited(),
+                               resources.is_releasing()});
     digests.exit_if_diverged(*this);
   }
 
@@ -109,6 +114,16 @@ class Controller::Impl final : public StepContext, public Components {
   void on(const DomainsListed& event) { domains.on(*this, event); }
   void on(const HypervisorConnection& event) { domains.on(*this, event); }
   void on(const StorageObserved& event) { heartbeats.on(*this, event); }
+  void on(const ReportDisks& event) { disks.on(*this, event); }
+  void on(const LocksReleased& event) { disks.on(*this, event); }
+  void on(const ResourceAgentEnded& event) { resources.on(*this, event); }
+  void on(const FirmwareCaptured& event) { firmware.on(*this, event); }
+  void on(const FirmwareChanged& event) { firmware.on(*this, event); }
+  void on(const FirmwareKeysChanged& event) {
+    domains.request_listing();
+    firmware.on(*this, event);
+  }
+  void on(const ResourcesChecked& event) { readiness.on(*this, event); }
   void on(const GuestChecked& event) { health.on(*this, event); }
   void on(const GuestRepaired& event) { health.on(*this, event); }
   void on(const GuestRebooted& event) { health.on(*this, event); }
@@ -174,6 +189,8 @@ class Controller::Impl final : public StepContext, public Components {
     replica.replace(*this, std::move(event.state), *entries);
     acks.on_state_replaced(*this);
     digests.on_state_replaced();
+    readiness.on_state_replaced();
+    firmware.on_state_replaced();
     coordinator.invalidate_plan();
     domains.request_listing();
     guards.protect_new_vms(*this);  // no VM may be on disk without its hook file (R23)
@@ -234,6 +251,8 @@ class Controller::Impl final : public StepContext, public Components {
     }
     acks.on_applied(*this, body);
     digests.on_applied(*this);
+    readiness.on_applied(*this, entry.sender, body);
+    firmware.on_applied(properties_of(body).only_vm);
     coordinator.invalidate_plan();
     if (const auto* tick = std::get_if<Tick>(&body)) fences.on_applied(*this, *tick);
     if (const auto vm = properties_of(body).only_vm; vm && state().vms.contains(*vm)) {

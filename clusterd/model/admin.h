@@ -72,11 +72,13 @@ struct ChangeConfiguration {
   std::string by;
   std::set<std::string> delete_profiles;
   std::optional<Decision> decision = {};
+  std::set<std::string> delete_resources = {};
+  std::set<std::string> force_vms = {};  // their recorded changes are discarded (R31)
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.base, s.upsert, s.delete_vms, s.delete_nodes, s.delete_fence_devices, s.command, s.by,
-      s.delete_profiles, s.decision);
+      s.delete_profiles, s.decision, s.delete_resources, s.force_vms);
   }
 };
 
@@ -89,9 +91,10 @@ enum class VmCommandKind : std::uint8_t {
   migrate,
   migrate_cancel,
   release,  // ends a hold: the operator confirms that the VM does not run outside the cluster
+  accept_storage,  // the operator confirms that the node `to` has the current disks (R33)
 };
 constexpr VmCommandKind enum_last(VmCommandKind) {
-  return VmCommandKind::release;
+  return VmCommandKind::accept_storage;
 }
 
 struct VmCommandEntry {
@@ -137,9 +140,10 @@ struct NodeCommandEntry {
   }
 };
 
-enum class ClusterCommandKind : std::uint8_t { disarm, arm, shutdown, start };
+// `recheck` has every node check the needs of all VMs again (R33).
+enum class ClusterCommandKind : std::uint8_t { disarm, arm, shutdown, start, recheck };
 constexpr ClusterCommandKind enum_last(ClusterCommandKind) {
-  return ClusterCommandKind::start;
+  return ClusterCommandKind::recheck;
 }
 
 struct ClusterCommandEntry {

@@ -18,9 +18,15 @@ enum class Cause : std::uint8_t {
   failback,          // its previous node is back, and it has `failback: auto`
   io_error,          // stop: its node cannot access its disk
   balance,           // automatic load balancing
+  node_rebooted,     // its node was shut down cleanly and has rejoined with a new boot
 };
 constexpr Cause enum_last(Cause) {
-  return Cause::balance;
+  return Cause::node_rebooted;
+}
+
+// Returns whether the VM is started because the boot on which it ran has ended.
+constexpr bool ended_with_node(Cause cause) {
+  return cause == Cause::node_lost || cause == Cause::node_rebooted;
 }
 
 }  // namespace clusterd

@@ -47,7 +47,8 @@ using Effect =
                  DispatchPower, CancelPower, RunFenceTest, Reply, Exit, LogLine, WatchGuest,
                  UnwatchGuest, RepairGuest, DispatchMigration, CancelMigration, AdmitMigration,
                  FinishMigration, RenewWatchdog, CloseWatchdog, ResumeGuest, ConfigureHeartbeat,
-                 ExcludeFromProbes>;
+                 ExcludeFromProbes, RunResourceAgent, CaptureFirmware, ForgetFirmware,
+                 CheckResources, WatchDisks, UnwatchDisks, ReleaseLocks, KeepDevices>;
 using Effects = std::vector<Effect>;
 
 }  // namespace clusterd

@@ -51,11 +51,13 @@ struct StopRequested {
   }
 };
 
-using Event = std::variant<ViewChanged, QuorumChanged, Delivered, InputsDrained, StoreSynced,
-                           SnapshotArrived, DomainChanged, DomainQueried, DomainsListed,
-                           VmOperationEnded, HypervisorConnection, PowerOperationEnded,
-                           FenceTestEnded, ClientRequest, ClientGone, StopRequested,
-                           MessageRejected, PeersSilent, GuestChecked, GuestRepaired, GuestRebooted,
-                           WatchdogChanged, GuestResumed, StorageObserved, CopyProgress>;
+using Event =
+    std::variant<ViewChanged, QuorumChanged, Delivered, InputsDrained, StoreSynced, SnapshotArrived,
+                 DomainChanged, DomainQueried, DomainsListed, VmOperationEnded,
+                 HypervisorConnection, PowerOperationEnded, FenceTestEnded, ClientRequest,
+                 ClientGone, StopRequested, MessageRejected, PeersSilent, GuestChecked,
+                 GuestRepaired, GuestRebooted, WatchdogChanged, GuestResumed, StorageObserved,
+                 CopyProgress, ResourceAgentEnded, FirmwareCaptured, FirmwareChanged,
+                 FirmwareKeysChanged, ResourcesChecked, ReportDisks, LocksReleased>;
 
 }  // namespace clusterd

@@ -12,6 +12,8 @@
 #include "clusterd/base/digest.h"
 #include "clusterd/base/notice.h"
 #include "clusterd/model/config/declarations.h"
+#include "clusterd/model/definition.h"
+#include "clusterd/model/firmware.h"
 #include "clusterd/model/hold.h"
 #include "clusterd/model/ids.h"
 #include "clusterd/model/outcome.h"
@@ -66,11 +68,16 @@ struct HostFacts {
   // This node lacks quorum. Other members may have it, because a quorum device votes per node.
   bool no_quorum = false;
   VoteStatus votes;
+  // For each VM of the cluster that libvirt could start here by itself, or whose name is taken: the
+  // UUID of the persistent definition. At most kUndeclaredLimit.
+  std::map<VmId, VmId> stray_definitions;
+  std::set<FirmwareKeyId> firmware_keys;  // with which this node can decrypt firmware state
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.total, s.cpu_model, s.problem, s.cpu_vendor, s.cpu_features, s.cpu_models, s.machines,
-      s.virt_type, s.may_sleep, s.undeclared, s.version, s.no_quorum, s.votes);
+      s.virt_type, s.may_sleep, s.undeclared, s.version, s.no_quorum, s.votes, s.stray_definitions,
+      s.firmware_keys);
   }
   friend bool operator==(const HostFacts&, const HostFacts&) = default;
 };
@@ -93,10 +100,11 @@ struct DomainObservation {
   std::optional<OpId> started_by;  // from the domain's metadata
   std::optional<UndeclaredDomain> undeclared;  // only if QueryDomain::describe was set
   ExternalMigration external = ExternalMigration::none;
+  std::optional<ObservedDevices> devices{};  // for an absent domain, only if they were saved
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.vm, s.state, s.agent, s.started_by, s.undeclared, s.external);
+    f(s.vm, s.state, s.agent, s.started_by, s.undeclared, s.external, s.devices);
   }
 };
 
@@ -104,10 +112,11 @@ struct DomainObservation {
 struct DomainChanged {
   VmId vm;
   StopCause cause = StopCause::none;  // set if the event gave the reason for a stop
+  bool definition = false;            // a persistent definition was added, changed or removed
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.vm, s.cause);
+    f(s.vm, s.cause, s.definition);
   }
 };
 
@@ -130,10 +139,11 @@ struct DomainsListed {
   bool ok = false;
   std::vector<DomainObservation> domains;
   HostFacts facts;
+  std::map<std::string, VmId> defined{};  // all persistent definitions, by name
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.query_id, s.ok, s.domains, s.facts);
+    f(s.query_id, s.ok, s.domains, s.facts, s.defined);
   }
 };
 

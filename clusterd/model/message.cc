@@ -33,8 +33,16 @@ MessageProperties properties_of(const Body& body) {
           [&](const Tick&) { return row(awaited, by_type, kAny); },
 
           [&](const InventoryDone&) { return row(logged, by_type, kAny); },
+          [&](const ReportReadiness&) { return row(logged, by_type, kAny); },
           [&](const ReportStorage&) { return row(logged, by_type, kAny); },
+          [&](const ReportResource& b) {
+            return row(logged, {resource_report, digest_of(b.resource).value}, kAny);
+          },
+          [&](const ReportDisks& b) { return row(logged, vm(disk_report, b.vm), b.vm); },
+          [&](const LocksReleased& b) { return row(logged, vm(lock_release, b.vm), b.vm); },
           [&](const ReportVm& b) { return row(logged, vm(vm_report, b.vm), b.vm); },
+          [&](const ReportFirmware& b) { return row(logged, vm(firmware_report, b.vm), b.vm); },
+          [&](const ReportDevices& b) { return row(awaited, vm(device_report, b.vm), kAny); },
           [&](const StartVm& b) { return row(awaited, vm(vm_intent, b.vm), b.vm); },
           [&](const StopVm& b) { return row(awaited, vm(vm_intent, b.vm), kAny); },
           [&](const MigrateVm& b) { return row(awaited, vm(vm_intent, b.vm), kAny); },

@@ -9,10 +9,15 @@
 #include <variant>
 
 #include "clusterd/model/admin.h"
+#include "clusterd/model/definition.h"
+#include "clusterd/model/disks.h"
 #include "clusterd/model/fencing.h"
+#include "clusterd/model/firmware.h"
 #include "clusterd/model/inventory.h"
 #include "clusterd/model/membership.h"
 #include "clusterd/model/migration.h"
+#include "clusterd/model/readiness.h"
+#include "clusterd/model/resource.h"
 #include "clusterd/model/storage.h"
 #include "clusterd/model/vm.h"
 #include "clusterd/model/watchdog.h"
@@ -25,7 +30,9 @@ using Body =
                  ReportVm, InventoryDone, StartVm, StopVm, OperatePower, VmOperationResult,
                  PowerOperationResult, ChangeConfiguration, VmCommandEntry, NodeCommandEntry,
                  AcceptState, CommitView, ClusterCommandEntry, FoundOff, NotifyFenced, MigrateVm,
-                 AdmitVm, Ping, ReportWatchdog, WatchdogExpired, ReportStorage, CopyProgress>;
+                 AdmitVm, Ping, ReportWatchdog, WatchdogExpired, ReportStorage, CopyProgress,
+                 ReportResource, ReportFirmware, ReportReadiness, ReportDisks, LocksReleased,
+                 ReportDevices>;
 
 struct Message {
   Epoch epoch;              // the sender's active epoch; an entry of another epoch is ignored (R4)
@@ -52,6 +59,8 @@ enum class DedupScope : std::uint8_t {
   message_type,  // one message of the type at a time
   vm_intent,
   vm_report,
+  device_report,
+  firmware_report,
   migration_admission,
   operation_result,
   power_intent,
@@ -60,6 +69,9 @@ enum class DedupScope : std::uint8_t {
   watchdog_report,
   watchdog_agreement,
   demotion,
+  resource_report,
+  disk_report,
+  lock_release,
   command,
 };
 constexpr DedupScope enum_last(DedupScope) {
@@ -69,7 +81,7 @@ constexpr DedupScope enum_last(DedupScope) {
 // A daemon does not send a message while another one with an equal key is in flight.
 struct DedupKey {
   DedupScope scope = DedupScope::message_type;
-  std::uint64_t number = 0;  // a node id, a command id or the index in Body
+  std::uint64_t number = 0;  // a node id, a command id, a hash or the index in Body
   VmId vm = {};
   OpId op = {};
 

@@ -9,6 +9,7 @@
 #include "clusterd/base/time.h"
 #include "clusterd/model/cause.h"
 #include "clusterd/model/config/declarations.h"
+#include "clusterd/model/firmware.h"
 #include "clusterd/model/ids.h"
 
 namespace clusterd {
@@ -110,10 +111,11 @@ struct CancelMigration {
 struct AdmitMigration {
   OpId op;
   VmId vm;
+  FirmwareFiles firmware{};  // without content; copies of local files that differ are kept
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.op, s.vm);
+    f(s.op, s.vm, s.firmware);
   }
 };
 

@@ -13,6 +13,7 @@ StartErrorClass class_of(StartError error) {
     case StartError::storage_unavailable:
     case StartError::secret_missing:
     case StartError::device_missing:
+    case StartError::firmware_state:
     case StartError::out_of_memory:
     case StartError::unsupported:
     case StartError::timeout:
@@ -50,6 +51,8 @@ std::string_view name_of(StartError error) {
       return "timeout";
     case StartError::unrecognized:
       return "unrecognized";
+    case StartError::firmware_state:
+      return "firmware_state";
     case StartError::invalid_definition:
       return "invalid_definition";
   }

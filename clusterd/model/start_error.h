@@ -33,6 +33,7 @@ enum class StartError : std::uint8_t {
   unsupported,
   timeout,
   unrecognized,
+  firmware_state,
   // specific to the VM
   invalid_definition,
 };

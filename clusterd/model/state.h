@@ -17,13 +17,18 @@
 #include "clusterd/model/admin.h"
 #include "clusterd/model/cause.h"
 #include "clusterd/model/config/declarations.h"
+#include "clusterd/model/definition.h"
+#include "clusterd/model/disks.h"
 #include "clusterd/model/fencing.h"
+#include "clusterd/model/firmware.h"
 #include "clusterd/model/health.h"
 #include "clusterd/model/history.h"
 #include "clusterd/model/hold.h"
 #include "clusterd/model/inventory.h"
 #include "clusterd/model/membership.h"
 #include "clusterd/model/migration.h"
+#include "clusterd/model/readiness.h"
+#include "clusterd/model/resource.h"
 #include "clusterd/model/storage.h"
 #include "clusterd/model/vm.h"
 #include "clusterd/model/watchdog.h"
@@ -31,7 +36,7 @@
 namespace clusterd {
 
 struct NodeState {
-  std::string name;  // from Corosync's nodelist
+  std::string name;  // from Corosync's nodelist; a declared node keeps it (node_names.h)
   MachineId machine;
   BootId boot;                   // as of the last view that included the node
   std::map<BootId, Death> dead;  // the last 32 boots that were confirmed dead
@@ -53,13 +58,16 @@ struct NodeState {
   std::optional<ClusterTime> daemon_down_since;   // the node is in the ring without its daemon
   bool replaced = false;  // another machine has joined with this node id (see is_replaced)
   FlatMap<NodeId, ClusterTime> devices_polled_at;  // when each member last queried its devices
+  std::map<std::string, HeldResource> resources;   // that may be active on `boot` (R35)
+  std::string listed_name;  // in Corosync's nodelist, if that differs from `name`
+  NodeChecks checks;
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.name, s.machine, s.boot, s.dead, s.facts, s.clean_shutdown, s.loss, s.power, s.power_on_due,
       s.power_on_attempts, s.settle_until, s.device_status, s.maintenance, s.unclean_exits,
       s.fence_requested, s.correlated_failure, s.drained_boot, s.watchdog, s.storages,
-      s.daemon_down_since, s.replaced, s.devices_polled_at);
+      s.daemon_down_since, s.replaced, s.devices_polled_at, s.resources, s.listed_name, s.checks);
   }
   friend bool operator==(const NodeState&, const NodeState&) = default;
 };
@@ -89,20 +97,20 @@ struct VmState {
   ClusterTime next_stop;           // the earliest time of the next attempt to stop it
   MigrationState migration;
   bool parked = false;  // stopped by `cluster shutdown`, until `cluster start`
-  // The disks that the guest may be writing to. No other VM may be declared with them.
-  std::set<std::string> disks;
+  VmDefinition definition;
   // The pending cleanup of a failed migration whose guest stayed on the source. The executor has a
   // paused copy that has never run and never will, so it is not a holder.
   std::optional<VmOperation> stale_target;
-  Resources started_with;    // the size in the domain XML at the last start; zero: unknown
   std::optional<Hold> hold;  // it may run outside the cluster; only `vm release` clears this
+  FirmwareState firmware;
+  VmReadiness readiness;
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.name, s.generation, s.holders, s.awaiting, s.operation, s.commanded, s.declared,
       s.restart_requested, s.guest_off, s.tombstone, s.size, s.next_cause, s.eligible_since,
       s.last_host, s.failover, s.failures, s.stops_failed, s.next_stop, s.migration, s.parked,
-      s.disks, s.stale_target, s.started_with, s.hold);
+      s.definition, s.stale_target, s.hold, s.firmware, s.readiness);
   }
   friend bool operator==(const VmState&, const VmState&) = default;
 };
@@ -130,6 +138,8 @@ struct ClusterState {
   LogIndex durable_floor;  // effects wait until every synced member has this index on disk (R1)
   std::map<std::string, CorrelatedFailure> correlated_failures;  // by `requires` entry or profile
   AdmittedChanges admitted;  // detects stale admission decisions
+  FormerDisks former_disks;
+  std::map<VmId, VmDisks> disks;  // only for VMs that have had a disk with a status
 
   [[nodiscard]] bool is_accepted() const { return !untrusted_after; }
   [[nodiscard]] bool is_armed() const { return !disarm; }
@@ -138,7 +148,7 @@ struct ClusterState {
   static void fields(Self& s, F&& f) {
     f(s.feature_level, s.cluster, s.name, s.position, s.time, s.view, s.untrusted_after,
       s.untrusted_since, s.disarm, s.shut_down, s.config, s.nodes, s.vms, s.next_event, s.history,
-      s.failovers, s.durable_floor, s.correlated_failures, s.admitted);
+      s.failovers, s.durable_floor, s.correlated_failures, s.admitted, s.former_disks, s.disks);
   }
   friend bool operator==(const ClusterState&, const ClusterState&) = default;
 };

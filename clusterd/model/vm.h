@@ -10,6 +10,8 @@
 #include "clusterd/base/notice.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/cause.h"
+#include "clusterd/model/definition.h"
+#include "clusterd/model/firmware.h"
 #include "clusterd/model/hold.h"
 #include "clusterd/model/ids.h"
 #include "clusterd/model/outcome.h"
@@ -172,10 +174,12 @@ struct VmOperationEnded {
   // For a start that is not `done`: the error that libvirt returned, if it returned in time.
   StartError start_error = StartError::timeout;
   ExternalMigration external = ExternalMigration::none;  // valid unless unknown
+  std::optional<ObservedDevices> devices{};  // those that were saved, if the domain is absent
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.op, s.vm, s.outcome, s.state, s.detail, s.diagnostics, s.start_error, s.external);
+    f(s.op, s.vm, s.outcome, s.state, s.detail, s.diagnostics, s.start_error, s.external,
+      s.devices);
   }
 };
 
@@ -197,10 +201,12 @@ struct DispatchStart {
   Generation generation;
   std::string xml;      // as declared; the hypervisor adds metadata and creates a transient domain
   Duration timeout{0};  // after this time the outcome is unknown
+  FirmwareFiles firmware{};  // restored first; the start fails if that is impossible
+  DeviceChanges changes{};   // the hypervisor applies them to `xml`
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.op, s.vm, s.name, s.generation, s.xml, s.timeout);
+    f(s.op, s.vm, s.name, s.generation, s.xml, s.timeout, s.firmware, s.changes);
   }
 };
 

@@ -27,6 +27,12 @@ CLUSTERD_NOTICE(config_cluster_not_initialized, (),
 CLUSTERD_NOTICE(config_cluster_name_fixed, (name),
                 "the cluster was created as {name} and cannot be renamed");
 CLUSTERD_NOTICE(config_xml_digest_mismatch, (), "a domain XML does not match its digest");
+CLUSTERD_NOTICE(config_rename_lost_node, (node),
+                "{node} cannot be renamed while it is lost. Wait until it has rejoined or is "
+                "confirmed dead");
+CLUSTERD_NOTICE(config_rename_changes_plug, (from, to),
+                "the device has no `plug`, so its agent may now request {to} instead of {from}. "
+                "Set `plug` if the device still knows the host as {from}");
 CLUSTERD_NOTICE(config_node_not_in_corosync, (nodes),
                 "this node is not in corosync.conf, which lists {nodes}");
 CLUSTERD_NOTICE(config_uuid_changed, (cause),

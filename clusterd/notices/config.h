@@ -83,6 +83,33 @@ CLUSTERD_NOTICE(config_size_unknown, (), "the size of the VM is unknown. Set `do
 CLUSTERD_NOTICE(config_duplicate_uuid, (uuid, vm), "UUID {uuid} is also used by {vm}");
 CLUSTERD_NOTICE(config_duplicate_mac, (mac, vm), "MAC address {mac} is also used by {vm}");
 CLUSTERD_NOTICE(config_duplicate_disk, (disk, vm), "disk {disk} is also used by {vm}");
+CLUSTERD_NOTICE(config_read_disk_is_written, (disk, vm),
+                "{disk} is a backing file or read-only disk of this VM, but {vm} writes to it");
+CLUSTERD_NOTICE(config_disk_possibly_shared, (disk, vm),
+                "{vm} writes to an image with the same name as {disk}, through other monitors. "
+                "Make sure that they belong to another Ceph cluster");
+CLUSTERD_NOTICE(config_memory_below_domain, (planned, actual),
+                "the VM is scheduled with {planned} of memory, but its domain XML lets it use "
+                "{actual}. A node may run out of memory");
+CLUSTERD_NOTICE(config_host_device_unrestricted, (device),
+                "the VM uses the host device {device}, and another node would pass through "
+                "whatever it has at that address. Name the suitable nodes with placement.allow or "
+                "requires");
+CLUSTERD_NOTICE(config_huge_pages_unrestricted, (amount),
+                "the VM needs {amount} of huge pages, which only the nodes that have reserved them "
+                "can provide. After the apply, `clusterctl doctor` names the nodes that lack them");
+CLUSTERD_NOTICE(config_pinning_unrestricted, (),
+                "the VM is pinned to host CPUs or NUMA nodes (cpuset, nodeset), which another node "
+                "may lack. After the apply, `clusterctl doctor` names such nodes");
+CLUSTERD_NOTICE(config_port_twice, (port, vm),
+                "{vm} also listens on the fixed port {port}, so the two VMs cannot run on one "
+                "node. Use another port, autoport or placement.anti_affinity");
+CLUSTERD_NOTICE(config_host_device_twice, (device, vm),
+                "{vm} also uses the host device {device}, so the two VMs cannot run on one node. "
+                "Keep them apart with placement.anti_affinity");
+CLUSTERD_NOTICE(config_schema_unavailable, (file),
+                "the domain XML was not checked against libvirt's schema, because {file} cannot be "
+                "read. Install the package libvirt0");
 
 // Placement. A list of names is a config_list.
 CLUSTERD_NOTICE(config_list, (items, omitted), "{items}{omitted:? and % more}");

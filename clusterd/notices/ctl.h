@@ -26,6 +26,10 @@ CLUSTERD_NOTICE(ctl_reply_unreadable, (),
 CLUSTERD_NOTICE(ctl_file_invalid, (error), "{error}");
 CLUSTERD_NOTICE(ctl_write_failed, (error), "{error}");
 CLUSTERD_NOTICE(ctl_apply_done, (version), "Applied. The configuration version is now {version}");
+CLUSTERD_NOTICE(ctl_apply_xml_next_start, (vm),
+                "The new XML takes effect at the next start of {vm}, which may be a failover. A "
+                "running guest gets it with `clusterctl vm restart {vm}`");
+CLUSTERD_NOTICE(ctl_apply_xml_layout_only, (), "Only comments or formatting have changed");
 CLUSTERD_NOTICE(ctl_apply_invalid, (), "The configuration has errors. Nothing was applied");
 CLUSTERD_NOTICE(ctl_plan_invalid, (), "The input has errors. No plan was computed");
 CLUSTERD_NOTICE(ctl_what_if_no_node, (), "Specify at least one node with --down or --drain");
@@ -84,9 +88,9 @@ CLUSTERD_NOTICE(doctor_directory_exposed, (path),
 CLUSTERD_NOTICE(doctor_libvirt_socket_exposed, (path),
                 "Every local user can connect to {path}, and can block all VM starts on this node "
                 "by holding connections open. Run `chmod o= {path}`, and see SECURITY.md");
-CLUSTERD_NOTICE(doctor_downtime_phases, (total, detection, membership, fencing, start),
+CLUSTERD_NOTICE(doctor_downtime_phases, (total, detection, membership, fencing, start, locks),
                 "{total} (failure detection {detection}, membership change {membership}, fencing "
-                "{fencing}, VM start {start})");
+                "{fencing}, VM start {start}, disk locks {locks})");
 CLUSTERD_NOTICE(doctor_longest_downtime, (node, vm, downtime),
                 "If {node} loses power, {vm} has the longest predicted downtime: {downtime}");
 CLUSTERD_NOTICE(doctor_rto_at_risk, (vm, rto, downtime),

@@ -46,6 +46,7 @@ CLUSTERD_NOTICE(migration_abort_quorum_lost, (node), "{node} has lost quorum");
 CLUSTERD_NOTICE(migration_abort_vm_not_wanted, (), "the VM is no longer supposed to run");
 CLUSTERD_NOTICE(migration_abort_not_admitted, (node), "{node} did not prepare for the VM in time");
 CLUSTERD_NOTICE(migration_abort_timed_out, (timeout),
-                "the migration did not finish within {timeout} (cluster.migration.timeout)");
+                "the migration did not finish within {timeout} (the VM's migration_timeout, or "
+                "cluster.migration.timeout)");
 
 }  // namespace clusterd::notice

@@ -104,13 +104,14 @@ CLUSTERD_NOTICE(start_error_interrupted, (), "the start was interrupted");
 CLUSTERD_NOTICE(start_error_network_unavailable, (), "a bridge or network is missing or inactive");
 CLUSTERD_NOTICE(start_error_storage_unavailable, (),
                 "a disk or storage pool is missing or inaccessible");
+CLUSTERD_NOTICE(start_error_firmware_state, (),
+                "the UEFI variables or the TPM state cannot be restored");
 CLUSTERD_NOTICE(start_error_secret_missing, (), "a libvirt secret is missing");
 CLUSTERD_NOTICE(start_error_device_missing, (), "a host device is missing");
 CLUSTERD_NOTICE(start_error_out_of_memory, (), "the host is out of memory");
 CLUSTERD_NOTICE(start_error_unsupported, (),
                 "the host does not support the domain's configuration");
-CLUSTERD_NOTICE(start_error_timeout, (),
-                "libvirt did not respond within cluster.timers.start_timeout");
+CLUSTERD_NOTICE(start_error_timeout, (), "libvirt did not respond within the start_timeout");
 CLUSTERD_NOTICE(start_error_unrecognized, (), "libvirt could not start the domain");
 CLUSTERD_NOTICE(start_error_invalid_definition, (), "the domain XML is invalid");
 

@@ -55,6 +55,7 @@ CLUSTERD_NOTICE(cause_restart_in_place, (), "the VM failed on this node");
 CLUSTERD_NOTICE(cause_relocation, (), "the VM failed repeatedly on another node");
 CLUSTERD_NOTICE(cause_node_dead, (), "the VM's node is confirmed dead");
 CLUSTERD_NOTICE(cause_node_lost, (node), "{node} was lost");
+CLUSTERD_NOTICE(cause_node_rebooted, (), "the VM's node was rebooted cleanly");
 CLUSTERD_NOTICE(cause_restart_command, (), "an operator requested a restart");
 CLUSTERD_NOTICE(cause_capacity_returned, (), "capacity is available again");
 CLUSTERD_NOTICE(cause_preempted, (), "preempted by a guaranteed VM");
@@ -141,6 +142,9 @@ CLUSTERD_NOTICE(alarm_node_daemon_down, (node, reason),
 CLUSTERD_NOTICE(alarm_node_lost, (node, reason), "Node {node} is lost: {reason}");
 CLUSTERD_NOTICE(alarm_node_fencing, (node, reason), "Node {node} is being fenced: {reason}");
 CLUSTERD_NOTICE(alarm_node_quarantined, (node, reason), "Node {node} is {reason}");
+CLUSTERD_NOTICE(alarm_node_renamed, (node, name),
+                "Node {node} is called {name} in corosync.conf. The cluster uses the old name "
+                "until you declare the new one with `clusterctl apply`");
 CLUSTERD_NOTICE(alarm_node_degraded, (node),
                 "Node {node} is in degraded mode: its VMs use more memory than "
                 "cluster.overcommit.memory allows");
@@ -163,6 +167,9 @@ CLUSTERD_NOTICE(alarm_device_not_responding, (device, node, error),
 CLUSTERD_NOTICE(alarm_vm_duplicate, (vm, reason), "VM {vm} is {reason}");
 CLUSTERD_NOTICE(alarm_vm_held, (vm, reason), "VM {vm} is held: {reason}");
 CLUSTERD_NOTICE(alarm_vm_stuck, (vm, reason), "VM {vm} is stuck: {reason}");
+CLUSTERD_NOTICE(alarm_vm_shut_down, (vm),
+                "{vm} was shut down from inside the guest. Run `clusterctl vm start {vm}`, or "
+                "`clusterctl vm stop {vm}` if it is meant to be off");
 CLUSTERD_NOTICE(alarm_vm_failed, (vm, reason), "VM {vm} has failed{reason:?: %}");
 CLUSTERD_NOTICE(alarm_vm_paused, (vm, reason), "VM {vm} is paused: {reason}");
 CLUSTERD_NOTICE(alarm_vm_down, (vm, reason), "VM {vm} should be running but is not{reason:?: %}");

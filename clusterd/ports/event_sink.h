@@ -6,10 +6,13 @@
 #include <variant>
 
 #include "clusterd/model/event.h"
+#include "clusterd/ports/disks.h"
 #include "clusterd/ports/fencer.h"
 #include "clusterd/ports/heartbeat.h"
 #include "clusterd/ports/hypervisor.h"
 #include "clusterd/ports/prober.h"
+#include "clusterd/ports/resource_agents.h"
+#include "clusterd/ports/resource_checker.h"
 #include "clusterd/ports/sink.h"
 #include "clusterd/ports/store.h"
 #include "clusterd/ports/watchdog.h"
@@ -17,9 +20,12 @@
 namespace clusterd {
 
 class EventSink : public Sink<FencerEvent>,
+                  public Sink<DisksEvent>,
                   public Sink<HeartbeatEvent>,
                   public Sink<HypervisorEvent>,
                   public Sink<ProberEvent>,
+                  public Sink<ResourceAgentEvent>,
+                  public Sink<ResourceCheckerEvent>,
                   public Sink<StoreEvent>,
                   public Sink<WatchdogEvent> {
  public:
@@ -27,10 +33,13 @@ class EventSink : public Sink<FencerEvent>,
   virtual void post(Event event) = 0;
 
  private:
+  void on_posted(DisksEvent event) final { post_alternative(event); }
   void on_posted(FencerEvent event) final { post_alternative(event); }
   void on_posted(HeartbeatEvent event) final { post_alternative(event); }
   void on_posted(HypervisorEvent event) final { post_alternative(event); }
   void on_posted(ProberEvent event) final { post_alternative(event); }
+  void on_posted(ResourceAgentEvent event) final { post_alternative(event); }
+  void on_posted(ResourceCheckerEvent event) final { post_alternative(event); }
   void on_posted(StoreEvent event) final { post_alternative(event); }
   void on_posted(WatchdogEvent event) final { post_alternative(event); }
 

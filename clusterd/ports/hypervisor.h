@@ -6,6 +6,7 @@
 #include <variant>
 
 #include "clusterd/base/result.h"
+#include "clusterd/model/firmware.h"
 #include "clusterd/model/health.h"
 #include "clusterd/model/inventory.h"
 #include "clusterd/model/migration.h"
@@ -15,7 +16,8 @@ namespace clusterd {
 
 using HypervisorEvent =
     std::variant<VmOperationEnded, DomainQueried, DomainsListed, DomainChanged,
-                 HypervisorConnection, GuestResumed, GuestRebooted, CopyProgress>;
+                 HypervisorConnection, GuestResumed, GuestRebooted, CopyProgress, FirmwareCaptured,
+                 FirmwareChanged, FirmwareKeysChanged>;
 
 // How long a stop waits for the diagnostics of its guest, not counting a memory dump. Diagnostics
 // that take longer are omitted.
@@ -48,6 +50,11 @@ class Hypervisor {
   virtual void revoke_and_query(const RevokeAndQuery& request) = 0;
   virtual void query(const QueryDomain& request) = 0;
   virtual void list(const ListDomains& request) = 0;
+  // Posts exactly one FirmwareCaptured, with a problem if the files cannot be read in time.
+  virtual void capture_firmware(const CaptureFirmware& request) = 0;
+  virtual void forget_firmware(const ForgetFirmware& request) = 0;
+  // Writes to the disk in the background, in the order of the requests. A failure is only logged.
+  virtual void keep_devices(const KeepDevices& request) = 0;
   // Durably registers the VM with the libvirt hook. After an error, the hook cannot protect it.
   [[nodiscard]] virtual Status protect(VmId vm) = 0;
   // Returns the VMs that are registered with this node's hook.

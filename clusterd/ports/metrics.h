@@ -8,6 +8,7 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -38,6 +39,14 @@ struct MetricsSnapshot {
     std::optional<Duration> measured_failover;
     std::optional<StartError> start_blocked{};  // the error that prevents its start
     std::optional<HoldCause> held{};            // may run outside the cluster (model/hold.h)
+    std::set<std::string> disk_io_problems{};   // the codes of their notices
+    std::set<std::string> disk_lock_problems{};
+    std::vector<ReadinessReport::Problem> unready{};
+    std::optional<FirmwareStatus> firmware{};
+    std::vector<std::string> defined_on{};  // nodes with a persistent definition of it
+    bool shut_down_by_guest = false;
+    std::size_t drifted_devices = 0;
+    bool disks_unsafe = false;  // a start is blocked to protect its data (R31)
   };
   struct Device {  // a fence device
     std::string node;
@@ -50,6 +59,11 @@ struct MetricsSnapshot {
     std::string node;
     std::string name;
     bool usable = false;
+  };
+  struct Resource {  // on one node that holds it
+    std::string node;
+    std::string name;
+    bool healthy = false;
   };
   struct Undeclared {  // a running domain that is not in the configuration
     std::string node;
@@ -70,6 +84,7 @@ struct MetricsSnapshot {
   bool recording = false;  // the controller's inputs are being recorded for replay
   std::uint64_t epoch = 0;
   std::size_t alarms = 0;
+  std::size_t renamed_nodes = 0;  // with another name in corosync.conf than in the configuration
   std::map<std::string, std::size_t> unprotected_vms;  // VMs that would not be recovered, by reason
   std::map<std::string, double> coverage;  // the fraction of active VMs, by kind of protection
   std::size_t failovers_in_progress = 0;
@@ -80,6 +95,7 @@ struct MetricsSnapshot {
   std::vector<Device> devices;
   std::vector<Undeclared> undeclared;
   std::vector<Storage> storages;
+  std::vector<Resource> resources;
 };
 
 // Any thread may call these functions.

@@ -318,6 +318,10 @@ void Driver::execute(const SendSnapshot& effect) {
 
 // Unless the libvirt hook guards the VM, a second copy could be started outside the cluster. The
 // daemon therefore exits rather than acknowledge the entry that declares the VM.
+void Driver::execute(const KeepDevices& effect) {
+  ports_.hypervisor.keep_devices(effect);
+}
+
 void Driver::execute(const Protect& effect) {
   if (const Status status = ports_.hypervisor.protect(effect.vm); !status) {
     fail(notice::hook_registration_failed(effect.vm.str(), status.error().message));
@@ -325,6 +329,12 @@ void Driver::execute(const Protect& effect) {
   if (callbacks_.alive) callbacks_.alive();
 }
 
+void Driver::execute(const CaptureFirmware& effect) {
+  ports_.hypervisor.capture_firmware(effect);
+}
+void Driver::execute(const ForgetFirmware& effect) {
+  ports_.hypervisor.forget_firmware(effect);
+}
 void Driver::execute(const DispatchStart& effect) {
   ports_.hypervisor.start(effect);
 }
@@ -391,6 +401,21 @@ void Driver::execute(const CloseWatchdog&) {
 }
 void Driver::execute(const ConfigureHeartbeat& effect) {
   if (ports_.heartbeat != nullptr) ports_.heartbeat->configure(effect);
+}
+void Driver::execute(const RunResourceAgent& effect) {
+  if (ports_.resources != nullptr) ports_.resources->run(effect);
+}
+void Driver::execute(const CheckResources& effect) {
+  if (ports_.checker != nullptr) ports_.checker->check(effect);
+}
+void Driver::execute(const WatchDisks& effect) {
+  if (ports_.disks != nullptr) ports_.disks->watch(effect);
+}
+void Driver::execute(const UnwatchDisks& effect) {
+  if (ports_.disks != nullptr) ports_.disks->unwatch(effect);
+}
+void Driver::execute(const ReleaseLocks& effect) {
+  if (ports_.disks != nullptr) ports_.disks->release(effect);
 }
 void Driver::execute(const LogLine& effect) {
   log(effect.notice);

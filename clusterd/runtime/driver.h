@@ -14,12 +14,15 @@
 
 #include "clusterd/engine/controller.h"
 #include "clusterd/ports/control.h"
+#include "clusterd/ports/disks.h"
 #include "clusterd/ports/event_sink.h"
 #include "clusterd/ports/fencer.h"
 #include "clusterd/ports/group.h"
 #include "clusterd/ports/heartbeat.h"
 #include "clusterd/ports/hypervisor.h"
 #include "clusterd/ports/prober.h"
+#include "clusterd/ports/resource_agents.h"
+#include "clusterd/ports/resource_checker.h"
 #include "clusterd/ports/store.h"
 #include "clusterd/ports/watchdog.h"
 #include "clusterd/runtime/fifo.h"
@@ -37,9 +40,12 @@ struct DriverPorts {
   Fencer& fencer;
   Control& control;
   Prober& prober;
-  Recorder* recorder = nullptr;    // nullptr disables recording
-  Watchdog* watchdog = nullptr;    // nullptr if the node has no watchdog
-  Heartbeat* heartbeat = nullptr;  // nullptr disables storage heartbeats
+  Recorder* recorder = nullptr;         // nullptr disables recording
+  Watchdog* watchdog = nullptr;         // nullptr if the node has no watchdog
+  Heartbeat* heartbeat = nullptr;       // nullptr disables storage heartbeats
+  ResourceAgents* resources = nullptr;  // nullptr: no resource can be used
+  ResourceChecker* checker = nullptr;   // nullptr leaves the readiness of this node unknown
+  Disks* disks = nullptr;               // nullptr: the disks of VMs are not watched
 };
 
 // Each callback is optional. All except `wake` are called on the main loop's thread.
@@ -136,6 +142,9 @@ class Driver final : public GroupListener, public EventSink {
   void execute(const MoveStateAside& effect);
   void execute(const SendSnapshot& effect);
   void execute(const Protect& effect);
+  void execute(const KeepDevices& effect);
+  void execute(const CaptureFirmware& effect);
+  void execute(const ForgetFirmware& effect);
   void execute(const DispatchStart& effect);
   void execute(const DispatchStop& effect);
   void execute(const RevokeAndQuery& effect);
@@ -157,6 +166,11 @@ class Driver final : public GroupListener, public EventSink {
   void execute(const RenewWatchdog& effect);
   void execute(const CloseWatchdog& effect);
   void execute(const ConfigureHeartbeat& effect);
+  void execute(const WatchDisks& effect);
+  void execute(const UnwatchDisks& effect);
+  void execute(const ReleaseLocks& effect);
+  void execute(const CheckResources& effect);
+  void execute(const RunResourceAgent& effect);
   void execute(const Exit& effect);
   void execute(const LogLine& effect);
 

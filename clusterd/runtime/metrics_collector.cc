@@ -5,6 +5,7 @@
 
 #include "clusterd/engine/protection/protection.h"
 #include "clusterd/engine/status/current_status.h"
+#include "clusterd/notices/status.h"
 
 namespace clusterd {
 namespace {
@@ -22,6 +23,10 @@ const char* exposure_label(Exposure exposure) {
       return "no_fencing";
     case Exposure::no_quorum:
       return "no_quorum";
+    case Exposure::not_ready:
+      return "no_ready_node";
+    case Exposure::unverified:
+      return "unverified";
     case Exposure::undeclared:
       return "undeclared";
   }
@@ -48,8 +53,17 @@ MetricsSnapshot::Vm gauges_of(const VmReport& vm) {
   if (vm.start_blocked) blocked = vm.start_blocked->cause.error;
   std::optional<HoldCause> held;
   if (vm.hold && vm.desired != DesiredState::unmanaged) held = vm.hold->cause;
-  return {vm.name, vm.state, vm.health, predicted, vm.node, vm.rto, vm.measured_downtime,
-          blocked, held};
+  MetricsSnapshot::Vm gauges{
+      vm.name, vm.state, vm.health, predicted, vm.node, vm.rto, vm.measured_downtime,
+      blocked, held};
+  if (vm.firmware) gauges.firmware = vm.firmware->state;
+  gauges.defined_on = vm.defined_on;
+  gauges.shut_down_by_guest = is_shut_down_by_guest(vm);
+  gauges.drifted_devices = vm.definition.drift.size();
+  gauges.disks_unsafe = vm.definition.start_blocked_by.has_value();
+  for (const Notice& one : vm.disks.io_problems) gauges.disk_io_problems.emplace(one.code());
+  for (const Notice& one : vm.disks.lock_problems) gauges.disk_lock_problems.emplace(one.code());
+  return gauges;
 }
 
 MetricsSnapshot::Reserve gauges_of(const ReserveReport& reserve) {
@@ -81,6 +95,9 @@ MetricsSnapshot snapshot_of(const ClusterState& state, const LocalView& local, C
   snapshot.armed = report.armed;
   snapshot.epoch = report.epoch;
   snapshot.alarms = report.alarms.size();
+  for (const Notice& alarm : report.alarms) {
+    if (alarm == notice::alarm_node_renamed) ++snapshot.renamed_nodes;
+  }
   for (const auto& [exposure, count] : unprotected_vms(state, local.quorate)) {
     snapshot.unprotected_vms[exposure_label(exposure)] = count;
   }
@@ -102,7 +119,18 @@ MetricsSnapshot snapshot_of(const ClusterState& state, const LocalView& local, C
                                   device.unreachable_from.size()});
     }
   }
-  for (const VmReport& vm : report.vms) snapshot.vms.push_back(gauges_of(vm));
+  for (const ResourceReport& resource : report.resources) {
+    for (const ResourceReport::Holder& holder : resource.holders) {
+      snapshot.resources.push_back(
+          {holder.node, resource.name, !holder.problem && !resource.duplicate});
+    }
+  }
+  for (const VmReport& vm : report.vms) {
+    snapshot.vms.push_back(gauges_of(vm));
+    if (vm.readiness && vm.desired == DesiredState::running) {
+      snapshot.vms.back().unready = vm.readiness->problems;
+    }
+  }
   for (const UndeclaredReport& vm : report.undeclared) {
     snapshot.undeclared.push_back({vm.node, vm.name});
   }

@@ -28,6 +28,16 @@ ControlReply explain_reply(const ExplainVm& request, const ClusterState& state,
   return payload_reply(to_json(*report));
 }
 
+ControlReply domain_reply(const ExportDomain& request, const ClusterState& state) {
+  const auto declared = state.config.vms.find(request.name);
+  if (declared == state.config.vms.end()) {
+    return {ReplyCode::rejected, {notice::unknown_vm(request.name)}};
+  }
+  const DomainFacts& domain = declared->second.domain;
+  return payload_reply(serialized(ExportedDomain{state.config.domain_xml.at(domain.xml),
+                                                 state.vms.at(domain.uuid).definition.changes}));
+}
+
 ControlReply status_reply(const ClusterState& state, const LocalView& local, ClusterTime now,
                           ReserveWatch& reserve) {
   const auto& known = reserve.current(state, now);
@@ -93,6 +103,7 @@ ControlReply serve_query(const ControlRequest& request, const ClusterState& stat
             return payload_reply(review_json(state.config, review(state, change_of(query), now)));
           },
           [&](const WhatIf& query) { return what_if_reply(query, state, local, now, reserve); },
+          [&](const ExportDomain& query) { return domain_reply(query, state); },
           [&](const ExportConfiguration&) { return payload_reply(serialized(state.config)); },
           [](const auto&) {
             return ControlReply{ReplyCode::usage, {notice::query_not_read_only()}};

@@ -46,44 +46,75 @@ void sanitize(HostFacts& facts) {
   sanitize(facts.virt_type);
   sanitize(facts.version);
   sanitize(facts.total);
+  while (facts.firmware_keys.size() > kFirmwareKeyLimit) {
+    facts.firmware_keys.erase(facts.firmware_keys.begin());
+  }
   for (auto& [vm, domain] : facts.undeclared) sanitize(domain);
   while (facts.undeclared.size() > kUndeclaredLimit) {
     facts.undeclared.erase(std::prev(facts.undeclared.end()));
   }
 }
 
+// The names and the credentials come from the live XML, which `virsh` can change.
+void sanitize(DiskStatuses& disks) {
+  DiskStatuses clean;
+  for (auto& [name, disk] : disks) {
+    sanitize(disk.problem);
+    if (disk.client) {
+      disk.client->address = sanitize_line(disk.client->address, limits::kName);
+      sanitize(disk.client->disk.name);
+      for (auto& [key, value] : disk.client->disk.details) sanitize(value);
+    }
+    if (!name.empty()) clean[sanitize_line(name, limits::kName)] = std::move(disk);
+  }
+  disks = std::move(clean);
+}
+
 }  // namespace
 
 void sanitize(Event& event) {
-  std::visit(overloaded{
-                 [](StoreSynced& e) { sanitize(e.problem); },
-                 [](DomainQueried& e) {
-                   if (e.found && e.found->undeclared) sanitize(*e.found->undeclared);
-                 },
-                 [](DomainsListed& e) { sanitize(e.facts); },
-                 [](VmOperationEnded& e) {
-                   sanitize(e.detail);
-                   sanitize(e.diagnostics);
-                 },
-                 [](HypervisorConnection& e) { sanitize(e.problem); },
-                 [](PowerOperationEnded& e) { sanitize(e.detail); },
-                 [](ClientRequest& e) { sanitize(e.user); },
-                 [](GuestChecked& e) {
-                   sanitize(e.check);
-                   sanitize(e.detail);
-                 },
-                 [](GuestRepaired& e) { sanitize(e.detail); },
-                 [](GuestRebooted& e) { sanitize(e.reason); },
-                 [](WatchdogChanged& e) {
-                   sanitize(e.device);
-                   sanitize(e.unsafe);
-                   sanitize(e.problem);
-                   sanitize(e.last_reset);
-                 },
-                 [](StorageObserved& e) { sanitize(e.problem); },
-                 [](auto&) {},
-             },
-             event);
+  std::visit(
+      overloaded{
+          [](StoreSynced& e) { sanitize(e.problem); },
+          [](DomainQueried& e) {
+            if (e.found && e.found->undeclared) sanitize(*e.found->undeclared);
+          },
+          [](DomainsListed& e) { sanitize(e.facts); },
+          [](VmOperationEnded& e) {
+            sanitize(e.detail);
+            sanitize(e.diagnostics);
+          },
+          [](HypervisorConnection& e) { sanitize(e.problem); },
+          [](PowerOperationEnded& e) { sanitize(e.detail); },
+          [](ClientRequest& e) { sanitize(e.user); },
+          [](GuestChecked& e) {
+            sanitize(e.check);
+            sanitize(e.detail);
+          },
+          [](FirmwareCaptured& e) {
+            sanitize(e.problem);
+            for (auto& [kind, file] : e.files) sanitize(file.path);
+          },
+          [](GuestRepaired& e) { sanitize(e.detail); },
+          [](GuestRebooted& e) { sanitize(e.reason); },
+          [](WatchdogChanged& e) {
+            sanitize(e.device);
+            sanitize(e.unsafe);
+            sanitize(e.problem);
+            sanitize(e.last_reset);
+          },
+          [](ResourcesChecked& e) {
+            for (auto& [need, result] : e.results) {
+              result.detail = sanitize_line(result.detail, kNeedDetail);
+            }
+          },
+          [](StorageObserved& e) { sanitize(e.problem); },
+          [](ReportDisks& e) { sanitize(e.disks); },
+          [](LocksReleased& e) { sanitize(e.problem); },
+          [](ResourceAgentEnded& e) { e.detail = sanitize_line(e.detail, kResourceProblemLimit); },
+          [](auto&) {},
+      },
+      event);
 }
 
 }  // namespace clusterd

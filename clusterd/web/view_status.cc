@@ -104,7 +104,8 @@ std::string prose_list(const Names& names) {
 struct Totals {
   Names duplicate_vms;
   Names held_vms;
-  Names lost_nodes;  // not yet confirmed dead
+  Names unverified_vms;  // running, and no other node is verified to have their resources
+  Names lost_nodes;      // not yet confirmed dead
   Names dead_nodes;
   std::size_t online_nodes = 0;
   std::size_t running_vms = 0;
@@ -121,6 +122,11 @@ Totals totals_of(const Json& status) {
       totals.held_vms.push_back(vm.at("name"));
     }
     if (state == VmStatus::running) ++totals.running_vms;
+    const Json& readiness = vm.at("readiness");
+    if (state == VmStatus::running && desired == DesiredState::running && !readiness.is_null() &&
+        text_at(readiness, "best") == yaml_value(Readiness::unknown)) {
+      totals.unverified_vms.push_back(vm.at("name"));
+    }
     const bool active =
         state == VmStatus::running || state == VmStatus::duplicate || state == VmStatus::migrating;
     if (!active && desired == DesiredState::running) ++totals.down_vms;
@@ -187,6 +193,10 @@ Headline cluster_headline(const Json& status, const Totals& totals) {
   if (const Json& reserve = cluster.at("reserve");
       !status.at("vms").empty() && !reserve.is_null() && !reserve.at("ok")) {
     return {warn, "reserve_insufficient", "The failover reserve is insufficient"};
+  }
+  if (!totals.unverified_vms.empty()) {
+    return headline_about(totals.unverified_vms, warn, "readiness_unverified",
+                          "not verified to start on another node");
   }
   return {ok, "healthy", "The cluster is healthy"};
 }

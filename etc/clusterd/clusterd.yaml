@@ -10,6 +10,7 @@
 # run_dir: /run/clusterd
 # boot_id_file: /proc/sys/kernel/random/boot_id
 # machine_id_file: /etc/machine-id
+# detect_hung_io: true             # query QEMU for hung requests, which taints the domain
 # diagnostics_size: 256MiB         # disk space for diagnostics of failed guests; 0MiB disables them
 # recording_size: 64MiB            # disk space for replaying an incident; 0MiB disables recording
 

@@ -127,6 +127,7 @@ vms:
       on_unhealthy: restart
       memory_dump: 1m # time limit of a dump for crash(8); needs a larger diagnostics_size in clusterd.yaml
     on_io_error: relocate # wait: resume in place when the disk is back; alert: only report
+    on_guest_shutdown: restart # stay_off: raise an alarm and wait for `clusterctl vm start`
   web1:
     profile: web
     domain: domains/web1.xml

@@ -166,6 +166,14 @@ groups:
           summary: "Node {{ $labels.node }} failed three times within an hour and is quarantined"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdNodeFlapping.html
 
+      - alert: ClusterdNodeRenamed
+        expr: max by (cluster) (clusterd_renamed_nodes and on (instance) clusterd:authoritative) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "corosync.conf and the cluster configuration have different names for a node"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdNodeRenamed.html
+
       - alert: ClusterdLinkDown
         expr: >
           max by (cluster, instance, node, link) (clusterd_corosync_link_connected) == 0
@@ -228,6 +236,16 @@ groups:
           summary: "Node {{ $labels.node }} cannot access shared storage {{ $labels.storage }}"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdStorageLost.html
 
+      - alert: ClusterdResourceFailed
+        expr: >
+          max by (cluster, node, resource) (clusterd_resource_healthy and on (instance)
+          clusterd:authoritative) == 0
+        for: 5s
+        labels: { severity: critical }
+        annotations:
+          summary: "Resource {{ $labels.resource }} has failed on {{ $labels.node }}"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdResourceFailed.html
+
       - alert: ClusterdStorageSlow
         expr: >
           rate(clusterd_storage_heartbeat_duration_seconds_sum[5m])
@@ -240,13 +258,33 @@ groups:
 
       - alert: ClusterdVmsUnprotected
         expr: >
-          max by (cluster, reason) (clusterd_unprotected_vms{reason!="undeclared"}
+          max by (cluster, reason) (clusterd_unprotected_vms{reason!~"undeclared|unverified"}
           and on (instance) clusterd:authoritative unless on (instance) clusterd_armed == 0) > 0
         for: 5m
         labels: { severity: critical }
         annotations:
           summary: "{{ $value }} VMs would not be recovered after a node failure ({{ $labels.reason }})"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmsUnprotected.html
+
+      - alert: ClusterdVmNodeNotReady
+        expr: >
+          max by (cluster, vm, node, kind, resource, cause)
+          (clusterd_vm_node_not_ready{readiness!="unknown"} and on (instance) clusterd:authoritative)
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "Node {{ $labels.node }} cannot start VM {{ $labels.vm }}: {{ $labels.kind }} {{ $labels.resource }} ({{ $labels.cause }})"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmNodeNotReady.html
+
+      - alert: ClusterdVmReadinessUnknown
+        expr: >
+          max by (cluster, vm, node, kind, resource, cause)
+          (clusterd_vm_node_not_ready{readiness="unknown"} and on (instance) clusterd:authoritative)
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Node {{ $labels.node }} cannot verify {{ $labels.kind }} {{ $labels.resource }} of VM {{ $labels.vm }} ({{ $labels.cause }})"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmReadinessUnknown.html
 
       - alert: ClusterdVmUndeclared
         expr: >
@@ -269,6 +307,24 @@ groups:
           summary: "VM {{ $labels.vm }} may be running on two nodes, which corrupts its disks"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmDuplicate.html
 
+      - alert: ClusterdVmDrift
+        expr: >
+          max by (cluster, vm) (clusterd_vm_drifted_devices > 0
+          and on (instance) clusterd:authoritative)
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "VM {{ $labels.vm }} was changed while it ran, and differs from its declaration"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmDrift.html
+
+      - alert: ClusterdVmDisksUnsafe
+        expr: >
+          max by (cluster, vm) (clusterd_vm_disks_unsafe and on (instance) clusterd:authoritative)
+        labels: { severity: critical }
+        annotations:
+          summary: "VM {{ $labels.vm }} will not be recovered, because a start would endanger its data"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmDisksUnsafe.html
+
       - alert: ClusterdVmHeld
         expr: >
           max by (cluster, vm, cause) (clusterd_vm_held and on (instance) clusterd:authoritative)
@@ -276,6 +332,34 @@ groups:
         annotations:
           summary: "VM {{ $labels.vm }} is held because it may be running outside the cluster ({{ $labels.cause }})"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmHeld.html
+
+      - alert: ClusterdVmShutDown
+        expr: >
+          max by (cluster, vm) (clusterd_vm_shut_down_by_guest and on (instance) clusterd:authoritative)
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "VM {{ $labels.vm }} was shut down from inside the guest and stays off"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmShutDown.html
+
+      - alert: ClusterdFirmwareStateNotReplicated
+        expr: >
+          max by (cluster, vm) (clusterd_vm_firmware_state{state!="replicated"}
+          and on (instance) clusterd:authoritative)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The UEFI variables or TPM state of VM {{ $labels.vm }} are not fully replicated"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdFirmwareStateNotReplicated.html
+
+      - alert: ClusterdStrayDefinition
+        expr: >
+          max by (cluster, vm, node) (clusterd_vm_stray_definition and on (instance) clusterd:authoritative)
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "VM {{ $labels.vm }} cannot start on {{ $labels.node }}, which has a persistent definition of it"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdStrayDefinition.html
 
       - alert: ClusterdVmDown
         expr: >
@@ -306,6 +390,26 @@ groups:
         annotations:
           summary: "VM {{ $labels.vm }} is failing its health checks"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmUnhealthy.html
+
+      - alert: ClusterdVmDiskIo
+        expr: >
+          max by (cluster, vm, code) (clusterd_vm_disk_io_problem
+          and on (instance) clusterd:authoritative)
+        for: 15s
+        labels: { severity: critical }
+        annotations:
+          summary: "A disk of VM {{ $labels.vm }} does not work ({{ $labels.code }})"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmDiskIo.html
+
+      - alert: ClusterdDiskLockProblem
+        expr: >
+          max by (cluster, vm, code) (clusterd_vm_disk_lock_problem
+          and on (instance) clusterd:authoritative)
+        for: 15s
+        labels: { severity: warning }
+        annotations:
+          summary: "A disk lock delays the recovery of VM {{ $labels.vm }} ({{ $labels.code }})"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdDiskLockProblem.html
 
       - alert: ClusterdVmHealthUnknown
         expr: >

@@ -28,10 +28,9 @@ bool contains(const std::string& text, std::string_view part) {
 // Returns this thread's last libvirt error. Call it before freeing a domain, which resets the
 // error.
 AgentFailure last_agent_failure(const std::string& doing) {
-  const int code = last_error_code();
-  Error error = last_error(doing);
-  const auto kind = agent_failure_kind(code, error.message);
-  return {kind, std::move(error.message)};
+  // Only libvirt's own message is classified, because `doing` may mention the agent too.
+  return {agent_failure_kind(last_error_code(), virGetLastErrorMessage()),
+          last_error(doing).message};
 }
 
 // Agents before QEMU 6.0 report a command as "disabled" both if the guest is frozen and if its
@@ -71,7 +70,10 @@ AgentFailure::Kind agent_failure_kind(int code, const std::string& message) {
   if (contains(message, "unable to execute QEMU agent command")) return Kind::rejected;
   if (contains(message, "has been disabled")) return Kind::rejected;
   // libvirt could not parse the guest's reply.
-  const bool garbled = code == VIR_ERR_INTERNAL_ERROR && contains(lower_ascii(message), "agent");
+  const std::string lower = lower_ascii(message);
+  const bool garbled =
+      code == VIR_ERR_INTERNAL_ERROR &&
+      (contains(lower, "agent") || contains(lower, "json") || contains(lower, "return value"));
   return garbled ? Kind::unresponsive : Kind::not_sent;
 }
 

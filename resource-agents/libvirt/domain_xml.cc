@@ -9,6 +9,7 @@
 #include <string_view>
 
 #include "clusterd/base/text.h"
+#include "clusterd/domain/domain.h"
 
 namespace clusterd::libvirt {
 namespace {
@@ -182,9 +183,7 @@ UndeclaredDomain read_undeclared_domain(const std::string& xml) {
   if (!document.load_buffer(xml.data(), xml.size())) return found;
   const auto domain = document.child("domain");
   found.name = domain.child("name").text().get();
-  // libvirt always prints the memory size in KiB.
-  found.size.memory = domain.child("memory").text().as_ullong() * 1024;
-  found.size.vcpus = domain.child("vcpu").text().as_uint(1);
+  found.size = clusterd::domain::read(xml).facts.size;
   const auto is_os = [](const pugi::xml_node& node) {
     return std::string_view(node.name()).ends_with(":os");
   };

@@ -60,6 +60,12 @@ void on_watchdog(virConnectPtr, virDomainPtr domain, int action, void* opaque) {
   handlers_of(opaque).rebooted(id_of(domain), "its watchdog device triggered a reset");
 }
 
+void on_io_error(virConnectPtr, virDomainPtr domain, const char*, const char* alias, int action,
+                 void* opaque) {
+  if (action == VIR_DOMAIN_EVENT_IO_ERROR_PAUSE || alias == nullptr) return;
+  handlers_of(opaque).io_error(id_of(domain), alias);
+}
+
 // libvirt stores all callbacks as one function type, and casts them back by the event ID.
 template <class Function>
 virConnectDomainEventGenericCallback generic(Function* function) {
@@ -184,11 +190,12 @@ void EventConnection::serve(const std::shared_ptr<State>& state, virConnectPtr c
   // callback follows serve(). In-process drivers never call a free callback, so none is passed.
   const bool has_close =
       virConnectRegisterCloseCallback(connection, on_close, state.get(), nullptr) == 0;
-  const std::array<std::pair<int, virConnectDomainEventGenericCallback>, 5> wanted{{
+  const std::array<std::pair<int, virConnectDomainEventGenericCallback>, 6> wanted{{
       {VIR_DOMAIN_EVENT_ID_LIFECYCLE, generic(on_lifecycle)},  // I/O errors show as SUSPENDED
       {VIR_DOMAIN_EVENT_ID_AGENT_LIFECYCLE, generic(on_agent)},
       {VIR_DOMAIN_EVENT_ID_REBOOT, generic(on_reboot)},
       {VIR_DOMAIN_EVENT_ID_WATCHDOG, generic(on_watchdog)},
+      {VIR_DOMAIN_EVENT_ID_IO_ERROR, generic(on_io_error)},
       {VIR_DOMAIN_EVENT_ID_MIGRATION_ITERATION, generic(on_iteration)},
   }};
   std::vector<int> callbacks;

@@ -25,6 +25,8 @@ struct EventHandlers {
   // The guest restarted within the same QEMU process. `reason` is empty unless the guest's watchdog
   // reset it; libvirt then also sends an ordinary reboot event.
   std::function<void(VmId vm, const std::string& reason)> rebooted;
+  // A request to the disk `alias` has failed, and QEMU has not paused the guest.
+  std::function<void(VmId vm, const std::string& alias)> io_error;
 };
 
 // The thread that runs libvirt's default event loop.

@@ -9,6 +9,7 @@
 #include <cerrno>
 #include <charconv>
 #include <cstring>
+#include <fstream>
 #include <memory>
 #include <vector>
 
@@ -77,6 +78,29 @@ Result<std::vector<std::string>> names_in(const std::string& path) {
   return names;
 }
 
+// Returns the VMs whose UUID is the name of a file in the directory, apart from an extension.
+Result<std::set<VmId>> vms_in(const std::string& directory) {
+  const auto names = names_in(directory);
+  if (!names) return names.error();
+  std::set<VmId> vms;
+  for (const auto& name : names.value()) {
+    if (const auto uuid = Uuid::parse(name.substr(0, name.find('.')))) vms.insert(VmId{*uuid});
+  }
+  return vms;
+}
+
+bool is_missing(const std::string& path) {
+  return ::access(path.c_str(), F_OK) != 0 && (errno == ENOENT || errno == ENOTDIR);
+}
+
+// Removes a file durably, if it exists.
+Status remove_file(const std::string& path) {
+  // This is checked first, because unlink fails on a read-only file system.
+  if (is_missing(path)) return ok_status();
+  if (::unlink(path.c_str()) != 0 && errno != ENOENT) return system_error("remove " + path);
+  return sync_directory(path.substr(0, path.rfind('/')));
+}
+
 }  // namespace
 
 Status Grants::clear() {
@@ -142,27 +166,21 @@ std::set<VmId> Protection::all() const {
   return vms_;
 }
 
+bool Protection::contains(VmId vm) const {
+  const std::lock_guard lock(mutex_);
+  return vms_.contains(vm);
+}
+
 Status HookRecords::add_departure(VmId vm) const {
   return add_file(departed_, vm.str());
 }
 
 Status HookRecords::remove_departure(VmId vm) const {
-  const std::string path = departed_ + "/" + vm.str();
-  if (::access(path.c_str(), F_OK) != 0 && (errno == ENOENT || errno == ENOTDIR)) {
-    return ok_status();  // checked first, because unlink fails on a read-only file system
-  }
-  if (::unlink(path.c_str()) != 0 && errno != ENOENT) return system_error("remove " + path);
-  return sync_directory(departed_);
+  return remove_file(departed_ + "/" + vm.str());
 }
 
 Result<std::set<VmId>> HookRecords::departures() const {
-  const auto names = names_in(departed_);
-  if (!names) return names.error();
-  std::set<VmId> vms;
-  for (const auto& name : names.value()) {
-    if (const auto uuid = Uuid::parse(name)) vms.insert(VmId{*uuid});
-  }
-  return vms;
+  return vms_in(departed_);
 }
 
 Status HookRecords::add_qemu_user(uid_t user) const {
@@ -183,6 +201,51 @@ Result<std::set<uid_t>> HookRecords::qemu_users() const {
     }
   }
   return users;
+}
+
+Status SavedDomains::save(VmId vm, SavedBy author, const std::string& xml) const {
+  const std::string path = path_of(vm, author);
+  const std::string draft = path + ".new";
+  Status written = make_directory(directory_);
+  if (written) written = write_whole(draft, xml, true);
+  if (!written) return written;
+  if (::rename(draft.c_str(), path.c_str()) != 0) return system_error("rename " + draft);
+  return sync_directory(directory_);
+}
+
+Status SavedDomains::remove(VmId vm, SavedBy author) const {
+  return remove_file(path_of(vm, author));
+}
+
+bool SavedDomains::has(VmId vm, SavedBy author) const {
+  return !is_missing(path_of(vm, author));
+}
+
+Result<std::string> SavedDomains::read(VmId vm, SavedBy author) const {
+  std::ifstream file(path_of(vm, author));
+  std::string xml;
+  if (!std::getline(file, xml, '\0')) return system_error("read " + path_of(vm, author));
+  return xml;
+}
+
+Result<std::set<VmId>> SavedDomains::all() const {
+  return vms_in(directory_);
+}
+
+std::string SavedDomains::path_of(VmId vm, SavedBy author) const {
+  return directory_ + "/" + vm.str() + (author == SavedBy::hook ? ".stopped.xml" : ".running.xml");
+}
+
+Status RevertPermits::issue(VmId vm) const {
+  return add_file(directory_, vm.str());
+}
+
+Status RevertPermits::revoke(VmId vm) const {
+  return remove_file(directory_ + "/" + vm.str());
+}
+
+Result<std::set<VmId>> RevertPermits::all() const {
+  return vms_in(directory_);
 }
 
 }  // namespace clusterd::libvirt

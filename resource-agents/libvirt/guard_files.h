@@ -54,6 +54,7 @@ class Protection {
   // Creates the file durably, even if the VM is already in the set: the file may have been deleted.
   [[nodiscard]] Status add(VmId vm);
   [[nodiscard]] std::set<VmId> all() const;
+  [[nodiscard]] bool contains(VmId vm) const;
 
  private:
   std::string directory_;
@@ -81,6 +82,46 @@ class HookRecords {
  private:
   std::string departed_;
   std::string users_;
+};
+
+enum class SavedBy {
+  daemon,  // while the domain runs with a change that is not in the log yet
+  hook,    // when the domain stops
+};
+
+// Domain XML in `<state_dir>/devices` whose devices the log may lack (R31). Each author has its own
+// file, so that the daemon never replaces the newer XML of the hook. Changes are atomic and
+// durable. Every call can fail with an I/O error.
+class SavedDomains {
+ public:
+  explicit SavedDomains(const std::string& state_dir) : directory_(state_dir + "/devices") {}
+
+  [[nodiscard]] Status save(VmId vm, SavedBy author, const std::string& xml) const;
+  [[nodiscard]] Status remove(VmId vm, SavedBy author) const;
+  // Also returns true if that cannot be determined, so that read() reports the error.
+  [[nodiscard]] bool has(VmId vm, SavedBy author) const;
+  [[nodiscard]] Result<std::string> read(VmId vm, SavedBy author) const;
+  [[nodiscard]] Result<std::set<VmId>> all() const;
+  [[nodiscard]] std::string path_of(VmId vm, SavedBy author) const;
+
+ private:
+  std::string directory_;
+};
+
+// `<run_dir>/reverts/UUID` lets libvirt start a new QEMU for the guest that it has just stopped for
+// `virsh snapshot-revert`. Only the hook issues such a permit, and it remains while the new QEMU
+// runs. The daemon revokes it, and queries the domain again, before it reports an absence (R23). A
+// permit therefore exists only while the cluster counts this node as a holder of the VM.
+class RevertPermits {
+ public:
+  explicit RevertPermits(const std::string& run_dir) : directory_(run_dir + "/reverts") {}
+
+  [[nodiscard]] Status issue(VmId vm) const;
+  [[nodiscard]] Status revoke(VmId vm) const;
+  [[nodiscard]] Result<std::set<VmId>> all() const;
+
+ private:
+  std::string directory_;
 };
 
 }  // namespace clusterd::libvirt

@@ -7,39 +7,21 @@
 #include <mutex>
 #include <utility>
 
-#include "resource-agents/libvirt/agent_calls.h"
 #include "resource-agents/libvirt/diagnostics.h"
-#include "resource-agents/libvirt/diagnostics_store.h"
 #include "resource-agents/libvirt/domain_xml.h"
-#include "resource-agents/libvirt/event_connection.h"
-#include "resource-agents/libvirt/guard_files.h"
+#include "resource-agents/libvirt/external_migration.h"
+#include "resource-agents/libvirt/hypervisor_core.h"
 #include "resource-agents/libvirt/migration.h"
 #include "resource-agents/libvirt/observe.h"
 #include "resource-agents/libvirt/operations.h"
-#include "resource-agents/libvirt/shared_state.h"
-#include "resource-agents/libvirt/slow_agents.h"
-#include "resource-agents/libvirt/worker_pool.h"
 
 namespace clusterd {
-
-using libvirt::Clock;
-using libvirt::Session;
-using libvirt::Ticket;
-using libvirt::WorkKind;
-
 namespace {
 
-constexpr int kPingTries = 4;
-constexpr std::chrono::milliseconds kFirstPingPause{1000};
-
-// Added to an agent timeout, so that libvirt's own timeout, in whole seconds, expires first.
-constexpr Duration kAgentTimeoutMargin{1500};
-constexpr Duration kOutputTimeout{500};
 // Added to a migration's timeout. The engine cancels the migration at the timeout, and the
 // keepalive between the libvirt daemons then needs 5 probes at 5 s intervals to detect a dead
 // target.
 constexpr Duration kMigrationGrace{60000};
-constexpr const char* kLibvirtTimeout = "libvirt did not respond in time";
 
 std::string cannot_cancel(VmId vm, const std::string& cause) {
   return fmt::format("Cannot cancel the migration of {}: {}", vm.str(), cause);
@@ -47,98 +29,11 @@ std::string cannot_cancel(VmId vm, const std::string& cause) {
 
 }  // namespace
 
-// Shared with the worker threads, because a blocked thread can outlive the hypervisor.
-struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor::Core> {
-  Core(LibvirtOptions options_, Sink<HypervisorEvent>& sink)
-      : options(std::move(options_)),
-        outbox(sink),
-        calls(options.called, options.returned),
-        grants(options.run_dir),
-        protection(options.state_dir),
-        diagnostics(options.state_dir, options.diagnostics_size),
-        pool([this] { return std::make_unique<Session>(options.uri, calls, options.state_dir); },
-             {}) {}
-
-  void connect();
-  void close();
-  void log(const std::string& line) {
-    const std::lock_guard lock(log_mutex);
-    if (options.log && !log_closed) options.log(line);
-  }
-  void on_lifecycle(VmId vm, int event, int detail);
-  // Runs `execute` in the VM's lane (worker_pool.h). At `until`, the operation ends as unknown with
-  // `timeout_detail`. `set_name` names the diagnostics that were saved before it, if any.
-  template <class Request>
-  void perform(WorkKind kind, const Request& request, Clock::time_point until,
-               VmOperationEnded (*execute)(Session&, const libvirt::OperationContext&,
-                                           const Request&, Clock::time_point),
-               const char* timeout_detail, const std::string& set_name = "") {
-    const auto core = shared_from_this();
-    pool.submit(
-        {kind, request.vm, until,
-         [core, request, until, execute, set_name](Session& session, Ticket& ticket) {
-           const libvirt::OperationContext context{core->grants, core->stops, core->agents, ticket};
-           VmOperationEnded ended = execute(session, context, request, until);
-           ended.diagnostics = set_name;
-           core->finish(libvirt::with_departure(session, std::move(ended)), ticket);
-         },
-         [core, op = request.op, vm = request.vm, timeout_detail, set_name] {
-           core->expire_operation(op, vm, timeout_detail, set_name);
-         }});
-  }
-  void finish(VmOperationEnded ended, Ticket& ticket);
-  void expire_operation(OpId op, VmId vm, const std::string& detail, const std::string& set_name);
-  void stop(const DispatchStop& request, const std::string& set_name);
-  void stop_with_diagnostics(const DispatchStop& request);
-  void stop_with_memory(const DispatchStop& request, const std::string& set_name);
-  void resume(Session& session, VmId vm, Clock::time_point deadline);
-  template <class Reply>
-  void read_files(std::function<Reply(libvirt::DiagnosticsStore&)> read, Reply on_timeout,
-                  std::function<void(Reply)> on_reply);
-  // The job to end before a query. `outgoing_migration` also resumes the guest on this node.
-  enum class JobToEnd { nothing, migration, outgoing_migration };
-  void submit_query(const QueryDomain& request, JobToEnd end = JobToEnd::nothing);
-  void run_query(Session& session, Ticket& ticket, const QueryDomain& request, JobToEnd end,
-                 Clock::time_point deadline);
-  void run_listing(Session& session, Ticket& ticket, const ListDomains& request,
-                   Clock::time_point deadline);
-  void ping_if_new(const libvirt::DomainDetails& queried);
-  void submit_ping(VmId vm);
-  void ping(VmId vm, int attempt);
-  template <class T>
-  void submit_agent_work(WorkKind kind, std::optional<VmId> lane, Duration timeout,
-                         std::function<AgentReply<T>(Session&)> call, ReplyHandler<T> on_reply);
-  template <class T, class Call>
-  void call_agent(VmId vm, Duration timeout, Call call, ReplyHandler<T> on_reply) {
-    const auto timed = [self = shared_from_this(), vm, call](Session& session) {
-      const auto begin = Clock::now();
-      AgentReply<T> reply = call(session);
-      self->slow_agents.record(vm, begin, Clock::now());
-      return reply;
-    };
-    submit_agent_work<T>(slow_agents.kind_for(vm, Clock::now()), vm, timeout, timed,
-                         std::move(on_reply));
-  }
-
-  const LibvirtOptions options;
-  std::mutex log_mutex;
-  bool log_closed = false;  // an abandoned thread may outlive the log
-  libvirt::Outbox outbox;
-  libvirt::CallCounter calls;
-  libvirt::Grants grants;
-  libvirt::Protection protection;
-  libvirt::DiagnosticsStore diagnostics;
-  std::atomic<bool> dumping{false};  // a memory dump is in progress
-  libvirt::StopWaiter stops;
-  libvirt::AgentCache agents;
-  libvirt::SlowAgents slow_agents;
-  std::set<VmId> signalled;  // event thread only: QEMU received a signal, and STOPPED will follow
-  libvirt::WorkerPool pool;
-  std::unique_ptr<libvirt::EventLoop> loop;
-  std::unique_ptr<libvirt::EventConnection> event_connection;
-};
-
 void LibvirtHypervisor::Core::connect() {
+  status_files =
+      std::make_unique<libvirt::StatusFileWatcher>(libvirt::kStatusDirectory, [this](VmId vm) {
+        if (protection.contains(vm)) outbox.post(DomainChanged{vm, StopCause::none});
+      });
   loop = std::make_unique<libvirt::EventLoop>();
   libvirt::EventHandlers handlers;
   handlers.up = [this] {
@@ -154,6 +49,9 @@ void LibvirtHypervisor::Core::connect() {
   handlers.rebooted = [this](VmId vm, const std::string& reason) {
     outbox.post(GuestRebooted{vm, reason});
   };
+  handlers.io_error = [this](VmId vm, const std::string& alias) {
+    if (options.io_error) options.io_error(vm, alias);
+  };
   event_connection = std::make_unique<libvirt::EventConnection>(
       options.uri, calls, shared_from_this(), std::move(handlers));
 }
@@ -164,6 +62,7 @@ void LibvirtHypervisor::Core::close() {
     const std::lock_guard lock(log_mutex);
     log_closed = true;
   }
+  status_files.reset();
   calls.close();
   stops.close();
   pool.shut_down();
@@ -173,13 +72,15 @@ void LibvirtHypervisor::Core::close() {
 
 void LibvirtHypervisor::Core::on_lifecycle(VmId vm, int event, int detail) {
   if (event == VIR_DOMAIN_EVENT_STARTED) signalled.erase(vm);
+  if (event == VIR_DOMAIN_EVENT_STARTED && options.domain_started) options.domain_started(vm);
   if (event == VIR_DOMAIN_EVENT_SHUTDOWN && detail == VIR_DOMAIN_EVENT_SHUTDOWN_HOST) {
     signalled.insert(vm);
   }
   const bool stopped = event == VIR_DOMAIN_EVENT_STOPPED;
   const bool by_signal = stopped && signalled.erase(vm) != 0;
   if (stopped || event == VIR_DOMAIN_EVENT_STARTED) agents.forget(vm);
-  outbox.post(DomainChanged{vm, libvirt::stop_cause(event, detail, by_signal)});
+  const bool definition = event == VIR_DOMAIN_EVENT_DEFINED || event == VIR_DOMAIN_EVENT_UNDEFINED;
+  outbox.post(DomainChanged{vm, libvirt::stop_cause(event, detail, by_signal), definition});
   if (stopped) stops.stopped(vm);
 }
 
@@ -341,64 +242,15 @@ void LibvirtHypervisor::Core::run_listing(Session& session, Ticket& ticket,
   }
   listing.reply.facts.may_sleep = options.may_sleep;
   listing.reply.facts.version = options.version;
+  if (const auto keys = firmware.keys()) {
+    listing.reply.facts.firmware_keys = keys.value().ids();
+  } else {
+    log("Cannot read the keys for firmware state: " + keys.error().message);
+  }
   if (!options.hook.empty()) libvirt::check_hook(options.hook, listing.reply.facts);
   if (!ticket.claim()) return;
   outbox.post(std::move(listing.reply));
   for (const auto& queried : listing.details) ping_if_new(queried);
-}
-
-// An agent that connected before this daemon started causes no event, so it must be pinged.
-void LibvirtHypervisor::Core::ping_if_new(const libvirt::DomainDetails& queried) {
-  if (queried.agent_connected && !queried.observation.agent) submit_ping(queried.observation.vm);
-}
-
-void LibvirtHypervisor::Core::submit_ping(VmId vm) {
-  if (agents.begin_ping(vm)) ping(vm, 1);
-}
-
-void LibvirtHypervisor::Core::ping(VmId vm, int attempt) {
-  const Duration timeout = options.agent_timeout;
-  const auto call = [=](Session& session) { return libvirt::ping_agent(session, vm, timeout); };
-  call_agent<int>(vm, timeout, call, [self = shared_from_this(), vm, attempt](const auto& reply) {
-    if (const int* domain_id = std::get_if<int>(&reply)) {
-      self->agents.record_reply(vm, *domain_id);
-      self->outbox.post(DomainChanged{vm, StopCause::none});
-    } else if (attempt < kPingTries) {
-      return self->pool.call_at(Clock::now() + kFirstPingPause * (1 << (attempt - 1)),
-                                [self, vm, attempt] { self->ping(vm, attempt + 1); });
-    }
-    self->agents.end_ping(vm);
-  });
-}
-
-template <class T>
-void LibvirtHypervisor::Core::submit_agent_work(WorkKind kind, std::optional<VmId> lane,
-                                                Duration timeout,
-                                                std::function<AgentReply<T>(Session&)> call,
-                                                ReplyHandler<T> on_reply) {
-  const auto deadline = Clock::now() + timeout + kAgentTimeoutMargin;
-  pool.submit(
-      {kind, lane, deadline,
-       [call = std::move(call), on_reply, deadline, timeout](Session& session, Ticket& ticket) {
-         // Do not blame an agent that would get less than its timeout after the wait for a thread.
-         if (deadline - Clock::now() < timeout) {
-           if (!ticket.claim()) return;
-           on_reply(AgentFailure{AgentFailure::Kind::not_sent,
-                                 "too many guest agents on this node are unresponsive"});
-           return;
-         }
-         const Status connected = session.ensure(deadline);
-         AgentReply<T> reply = AgentFailure{};
-         if (connected) {
-           reply = call(session);
-         } else {
-           std::get<AgentFailure>(reply).detail = connected.error().message;
-         }
-         if (ticket.claim()) on_reply(std::move(reply));
-       },
-       [on_reply] {
-         on_reply(AgentFailure{AgentFailure::Kind::not_sent, kLibvirtTimeout});
-       }});
 }
 
 LibvirtHypervisor::LibvirtHypervisor(LibvirtOptions options, Sink<HypervisorEvent>& sink)
@@ -446,6 +298,7 @@ void LibvirtHypervisor::resume(const ResumeGuest& request) {
 }
 
 Status LibvirtHypervisor::admit(const AdmitMigration& request) {
+  core_->save_displaced_firmware(request);
   return core_->grants.issue(request.vm, request.op);
 }
 
@@ -537,49 +390,25 @@ void LibvirtHypervisor::read_diagnostics(VmId vm, const std::string& set_name,
       Error{"reading the diagnostics from disk timed out"}, std::move(on_reply));
 }
 
+void LibvirtHypervisor::keep_devices(const KeepDevices& request) {
+  const auto core = core_;
+  const auto fail = [core, vm = request.vm](const std::string& cause) {
+    core->log(fmt::format("Cannot update the saved devices of {}: {}", vm.str(), cause));
+  };
+  core->pool.submit({WorkKind::query, request.vm, Clock::now() + core->options.list_timeout,
+                     [core, request, fail](Session&, Ticket& ticket) {
+                       const Status kept = libvirt::keep_devices(core->options.state_dir, request);
+                       if (ticket.claim() && !kept) fail(kept.error().message);
+                     },
+                     [fail] { fail("the write did not finish in time"); }});
+}
+
 Status LibvirtHypervisor::protect(VmId vm) {
   return core_->protection.add(vm);
 }
 
 std::set<VmId> LibvirtHypervisor::protected_vms() const {
   return core_->protection.all();
-}
-
-void LibvirtHypervisor::ping(VmId vm, Duration timeout, ReplyHandler<AgentAlive> on_reply) {
-  core_->call_agent<AgentAlive>(
-      vm, timeout,
-      [vm, timeout](Session& session) -> AgentReply<AgentAlive> {
-        auto reply = libvirt::ping_agent(session, vm, timeout);
-        if (auto* failed = std::get_if<AgentFailure>(&reply)) return std::move(*failed);
-        return AgentAlive{};
-      },
-      std::move(on_reply));
-}
-
-void LibvirtHypervisor::command(VmId vm, std::string json, Duration timeout,
-                                ReplyHandler<std::string> on_reply) {
-  core_->call_agent<std::string>(
-      vm, timeout,
-      [vm, timeout, json = std::move(json)](Session& session) {
-        return libvirt::run_agent_command(session, vm, json, timeout);
-      },
-      std::move(on_reply));
-}
-
-void LibvirtHypervisor::addresses(VmId vm, Duration timeout,
-                                  ReplyHandler<std::vector<std::string>> on_reply) {
-  core_->call_agent<std::vector<std::string>>(
-      vm, timeout,
-      [vm, timeout](Session& session) { return libvirt::read_addresses(session, vm, timeout); },
-      std::move(on_reply));
-}
-
-// This does not use the agent threads, which may all be blocked by hung agents. The timeout is
-// short because a health check waits for the result, and a hung QEMU never provides one.
-void LibvirtHypervisor::output(VmId vm, ReplyHandler<GuestIoCounters> on_reply) {
-  core_->submit_agent_work<GuestIoCounters>(
-      WorkKind::query, std::nullopt, kOutputTimeout,
-      [vm](Session& session) { return libvirt::read_output(session, vm); }, std::move(on_reply));
 }
 
 std::map<std::string, std::uint64_t> LibvirtHypervisor::calls() const {

@@ -20,6 +20,7 @@
 #include "clusterd/model/health.h"
 #include "clusterd/ports/hypervisor.h"
 #include "clusterd/ports/sink.h"
+#include "resource-agents/libvirt/firmware_store.h"
 #include "resource-agents/libvirt/guest_agent.h"
 
 namespace clusterd {
@@ -39,7 +40,11 @@ struct LibvirtOptions {
   std::function<void(const std::string&)> log;
   std::function<void(const char* function)> called;  // before each libvirt call
   std::function<void(const char* function, double seconds, bool failed)> returned;
-  std::uint64_t diagnostics_size = 256ULL << 20;  // bytes; 0 disables diagnostics
+  // These two may be empty. They are called on libvirt's event thread and must not block.
+  std::function<void(VmId vm)> domain_started;
+  std::function<void(VmId vm, const std::string& alias)> io_error;  // see EventHandlers
+  std::uint64_t diagnostics_size = 256ULL << 20;                    // bytes; 0 disables diagnostics
+  libvirt::FirmwareOptions firmware;
   Duration query_timeout{5000};
   Duration list_timeout{20000};
   Duration agent_timeout{3000};  // of the ping that detects a newly connected guest agent
@@ -66,6 +71,9 @@ class LibvirtHypervisor final : public Hypervisor, public GuestAgent {
   void revoke_and_query(const RevokeAndQuery& request) override;
   void query(const QueryDomain& request) override;
   void list(const ListDomains& request) override;
+  void capture_firmware(const CaptureFirmware& request) override;
+  void forget_firmware(const ForgetFirmware& request) override;
+  void keep_devices(const KeepDevices& request) override;
   [[nodiscard]] Status protect(VmId vm) override;
   [[nodiscard]] std::set<VmId> protected_vms() const override;
 

@@ -12,6 +12,7 @@
 #include "resource-agents/libvirt/external_migration.h"
 #include "resource-agents/libvirt/guard_files.h"
 #include "resource-agents/libvirt/host_capabilities.h"
+#include "resource-agents/libvirt/observe_devices.h"
 #include "resource-agents/libvirt/process_scan.h"
 #include "resource-agents/libvirt/qemu_users.h"
 
@@ -57,6 +58,9 @@ Result<std::optional<DomainDetails>> describe_active(Session& session, const Age
     const Status recorded = HookRecords(session.state_dir()).add_qemu_user(*user);
     if (!recorded) return recorded.error();
   }
+  auto devices = active_devices(session, domain);
+  if (!devices) return devices.error();
+  if (!devices.value()) return Reply(std::nullopt);
   const DomainFacts facts = read_domain_facts(xml.get());
   DomainDetails queried;
   // The ID is cached in the handle and may be older than the state. In that case the agent's
@@ -66,6 +70,7 @@ Result<std::optional<DomainDetails>> describe_active(Session& session, const Age
   queried.observation = {
       vm, *known, agents.has_replied(vm, queried.domain_id), facts.started_by, {}};
   if (migrates.value()) queried.observation.external = ExternalMigration::in_progress;
+  queried.observation.devices = std::move(devices).value();
   queried.xml = xml.get();
   return Reply(queried);
 }
@@ -99,29 +104,11 @@ Result<DomainDetails> without_domain(Session& session, VmId vm) {
   const auto departures = HookRecords(session.state_dir()).departures();
   if (!departures) return departures.error();
   if (departures.value().contains(vm)) queried.observation.external = ExternalMigration::departed;
+  if (queried.observation.state != DomainState::absent) return queried;
+  auto saved = saved_devices(session.state_dir(), vm);
+  if (!saved) return saved.error();
+  queried.observation.devices = std::move(saved).value();
   return queried;
-}
-
-// Returns a problem text if the domain has a persistent definition, through which libvirt or an
-// operator could start it without the cluster.
-Result<std::optional<std::string>> persistence_problem(Session& session, virDomainPtr domain) {
-  const std::string uuid = id_of(domain).str();
-  session.count("virDomainIsPersistent");
-  const int persistent = virDomainIsPersistent(domain);
-  if (persistent < 0 && last_error_code() != VIR_ERR_NO_DOMAIN) {
-    return last_error("cannot check whether domain " + uuid + " is persistent");
-  }
-  if (persistent <= 0) return std::optional<std::string>();
-  std::string extras;
-  int autostart = 0;
-  session.count("virDomainGetAutostart");
-  if (virDomainGetAutostart(domain, &autostart) == 0 && autostart != 0) extras = " with autostart";
-  session.count("virDomainHasManagedSaveImage");
-  if (virDomainHasManagedSaveImage(domain, 0) == 1) extras += " and a managed save image";
-  return std::optional(
-      fmt::format("domain {0} ({1}) has a persistent definition{2}; run `virsh undefine "
-                  "--managed-save --keep-nvram --keep-tpm {0}` on this node",
-                  virDomainGetName(domain), uuid, extras));
 }
 
 // Reads the machine types and CPU facts. A failure to list the CPU models only sets `note`, because
@@ -165,10 +152,11 @@ Status read_host(Session& session, const std::string& virt_type, HostFacts& fact
 
 using Domains = std::vector<Domain>;
 
-Result<Domains> all_domains(Session& session) {
+// `flags` are those of virConnectListAllDomains.
+Result<Domains> all_domains(Session& session, unsigned flags = 0) {
   virDomainPtr* raw = nullptr;
   const int count = session.call("virConnectListAllDomains", [&] {
-    return virConnectListAllDomains(session.connection(), &raw, 0);
+    return virConnectListAllDomains(session.connection(), &raw, flags);
   });
   if (count < 0) return last_error("cannot list the domains");
   Domains domains;
@@ -200,6 +188,22 @@ Status add_orphans(Session& session, const AgentCache& agents, const std::set<Vm
   return ok_status();
 }
 
+// Queries the absent VMs for which the hook has left saved devices or a revert permit.
+Status add_ended_runs(Session& session, const AgentCache& agents, const std::set<VmId>& wanted,
+                      std::map<VmId, DomainDetails>& details) {
+  for (const auto& vms :
+       {SavedDomains(session.state_dir()).all(), RevertPermits(session.run_dir()).all()}) {
+    if (!vms) return vms.error();
+    for (const VmId& vm : vms.value()) {
+      if (!wanted.contains(vm) || details.contains(vm)) continue;
+      const auto queried = observe_vm(session, agents, vm);
+      if (!queried) return queried.error();
+      details[vm] = queried.value();
+    }
+  }
+  return ok_status();
+}
+
 // Ignores errors, because an undeclared domain must not make the listing fail.
 void add_undeclared(Session& session, const AgentCache& agents, virDomainPtr domain,
                     HostFacts& facts) {
@@ -221,7 +225,6 @@ Status fill_listing(Session& session, const AgentCache& agents, const ListReques
   const auto domains = all_domains(session);
   if (!domains) return domains.error();
   std::map<VmId, DomainDetails> details;
-  std::map<VmId, std::string> persistent;
   for (const Domain& domain : domains.value()) {
     const VmId vm = id_of(domain.get());
     if (known.count(vm) == 0) add_undeclared(session, agents, domain.get(), facts);
@@ -232,13 +235,16 @@ Status fill_listing(Session& session, const AgentCache& agents, const ListReques
       details[vm] = *queried.value();
       details[vm].xml.clear();  // thousands of domains would need megabytes
     }
-    const auto problem = persistence_problem(session, domain.get());
-    if (!problem) return problem.error();
-    if (problem.value()) persistent[vm] = *problem.value();
   }
-  for (const auto& [vm, problem] : persistent) add_to_list(facts.problem, problem, "; ");
+  const auto persistent = all_domains(session, VIR_CONNECT_LIST_DOMAINS_PERSISTENT);
+  if (!persistent) return persistent.error();
+  for (const Domain& domain : persistent.value()) {
+    listing.reply.defined[virDomainGetName(domain.get())] = id_of(domain.get());
+  }
   Status orphans = add_orphans(session, agents, wanted, details, facts.problem);
   if (!orphans) return orphans;
+  Status ended = add_ended_runs(session, agents, wanted, details);
+  if (!ended) return ended;
   // Read after the domains: the hook writes a record before libvirt removes the domain.
   const auto departures = HookRecords(session.state_dir()).departures();
   if (!departures) return departures.error();
@@ -298,7 +304,13 @@ Result<DomainDetails> observe_vm(Session& session, const AgentCache& agents, VmI
     if (!described) return described.error();
     if (described.value()) return *described.value();
   }
-  return without_domain(session, vm);
+  // A start that has used the permit by now is in libvirt's list, where the next query finds it.
+  const RevertPermits reverts(session.run_dir());
+  const auto permitted = reverts.all();
+  if (!permitted) return permitted.error();
+  if (!permitted.value().contains(vm)) return without_domain(session, vm);
+  const Status revoked = reverts.revoke(vm);
+  return revoked ? observe_vm(session, agents, vm) : revoked.error();
 }
 
 Result<DomainDetails> query_vm(Session& session, const AgentCache& agents, VmId vm) {
@@ -308,15 +320,17 @@ Result<DomainDetails> query_vm(Session& session, const AgentCache& agents, VmId 
                            queried.value().process, vm.str())};
 }
 
-VmOperationEnded with_departure(const Session& session, VmOperationEnded ended) {
+VmOperationEnded with_hook_records(const Session& session, VmOperationEnded ended) {
   if (ended.outcome == Outcome::unknown || ended.state != DomainState::absent) return ended;
   const auto departures = HookRecords(session.state_dir()).departures();
-  if (!departures) {
+  auto saved = saved_devices(session.state_dir(), ended.vm);
+  if (!departures || !saved) {
     ended.outcome = Outcome::unknown;
-    ended.detail = departures.error().message;
-  } else if (departures.value().contains(ended.vm)) {
-    ended.external = ExternalMigration::departed;
+    ended.detail = (departures ? saved.error() : departures.error()).message;
+    return ended;
   }
+  if (departures.value().contains(ended.vm)) ended.external = ExternalMigration::departed;
+  ended.devices = std::move(saved).value();
   return ended;
 }
 

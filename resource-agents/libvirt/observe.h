@@ -32,10 +32,10 @@ struct DomainDetails {
 // Like query_vm, but a process without an active domain is DomainState::unknown, not an error.
 [[nodiscard]] Result<DomainDetails> observe_vm(Session& session, const AgentCache& agents, VmId vm);
 
-// Returns `ended`, marked as `departed` if the VM is absent and the hook recorded that another
-// program was migrating it (HookRecords). The outcome becomes unknown if the records are
-// unreadable.
-[[nodiscard]] VmOperationEnded with_departure(const Session& session, VmOperationEnded ended);
+// Returns `ended`. If the VM is absent, it has the saved devices, and is marked as `departed` if
+// the hook recorded that another program was migrating it (HookRecords). The outcome becomes
+// unknown if the records are unreadable.
+[[nodiscard]] VmOperationEnded with_hook_records(const Session& session, VmOperationEnded ended);
 
 struct Listing {
   DomainsListed reply;

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "clusterd/domain/running_devices.h"
 #include "resource-agents/libvirt/agent_calls.h"
 #include "resource-agents/libvirt/classify_error.h"
 #include "resource-agents/libvirt/domain_xml.h"
@@ -49,6 +50,18 @@ VmOperationEnded resolve_failed_start(Session& session, const OperationContext& 
       break;
   }
   return ended;
+}
+
+// A domain that is already active has its files open, so they must not be replaced.
+Status restore_firmware(Session& session, const OperationContext& context,
+                        const DispatchStart& request, const std::string& xml) {
+  if (request.firmware.empty()) return ok_status();
+  const auto queried = query_vm(session, context.agents, request.vm);
+  if (!queried) return queried.error();
+  if (queried.value().observation.state != DomainState::absent) {
+    return Error{"the domain is already active"};
+  }
+  return context.firmware.restore(request.vm, request.name, xml, request.firmware);
 }
 
 VmOperationEnded stop_ended(const DispatchStop& request, const Result<DomainDetails>& queried,
@@ -138,11 +151,18 @@ VmOperationEnded perform_start(Session& session, const OperationContext& context
             .detail = connected.error().message,
             .start_error = StartError::libvirt_unavailable};
   }
-  const auto xml =
-      prepare_domain_xml(request.xml, {request.op, request.vm, request.name, request.generation});
+  auto xml = domain::apply_changes(request.xml, request.changes);
+  if (xml) {
+    xml =
+        prepare_domain_xml(xml.value(), {request.op, request.vm, request.name, request.generation});
+  }
   if (!xml) {
     return resolve_failed_start(session, context, request, StartError::invalid_definition,
                                 xml.error().message);
+  }
+  if (const Status restored = restore_firmware(session, context, request, xml.value()); !restored) {
+    return resolve_failed_start(session, context, request, StartError::firmware_state,
+                                restored.error().message);
   }
   // If the deadline has passed, the operation has been revoked and this fails.
   const Status granted = cleared ? context.grants.issue(request.vm, request.op) : cleared;

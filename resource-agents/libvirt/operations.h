@@ -2,6 +2,7 @@
 #pragma once
 
 #include "clusterd/model/vm.h"
+#include "resource-agents/libvirt/firmware_store.h"
 #include "resource-agents/libvirt/guard_files.h"
 #include "resource-agents/libvirt/shared_state.h"
 #include "resource-agents/libvirt/worker_pool.h"
@@ -13,10 +14,11 @@ struct OperationContext {
   StopWaiter& stops;
   const AgentCache& agents;
   const Ticket& ticket;  // once it is claimed, the deadline has passed and no new step may begin
+  FirmwareStore& firmware;
 };
 
-// Issues a grant, which lets the start pass the libvirt hook, creates the domain and revokes the
-// grant. After an error, a query of the domain determines the outcome.
+// Restores the firmware state, issues a grant, which lets the start pass the libvirt hook, creates
+// the domain and revokes the grant. After an error, a query of the domain determines the outcome.
 [[nodiscard]] VmOperationEnded perform_start(Session& session, const OperationContext& context,
                                              const DispatchStart& request,
                                              Clock::time_point deadline);

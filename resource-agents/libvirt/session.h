@@ -85,9 +85,13 @@ using Domain = std::unique_ptr<virDomain, FreeDomain>;
 
 class Session {
  public:
-  // `state_dir` is where libvirt's hook keeps its records.
-  Session(std::string uri, CallCounter& calls, std::string state_dir = "/var/lib/clusterd")
-      : uri_(std::move(uri)), calls_(calls), state_dir_(std::move(state_dir)) {}
+  // libvirt's hook keeps its records in `state_dir` and `run_dir`.
+  Session(std::string uri, CallCounter& calls, std::string state_dir = "/var/lib/clusterd",
+          std::string run_dir = "/run/clusterd")
+      : uri_(std::move(uri)),
+        calls_(calls),
+        state_dir_(std::move(state_dir)),
+        run_dir_(std::move(run_dir)) {}
 
   // Reconnects if necessary. Fails if no connection can be opened before `deadline`.
   [[nodiscard]] Status ensure(Clock::time_point deadline);
@@ -105,11 +109,13 @@ class Session {
   // The XML of `virsh capabilities`, read once for each connection. Fails if libvirt does.
   [[nodiscard]] Result<std::string> capabilities_xml();
   [[nodiscard]] const std::string& state_dir() const { return state_dir_; }
+  [[nodiscard]] const std::string& run_dir() const { return run_dir_; }
 
  private:
   std::string uri_;
   CallCounter& calls_;
   std::string state_dir_;
+  std::string run_dir_;
   Connection connection_;
   std::string capabilities_xml_;  // empty: not read yet
   std::optional<HostFacts> capabilities_;

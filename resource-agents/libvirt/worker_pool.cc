@@ -46,6 +46,8 @@ std::optional<WorkerPool::Lane> WorkerPool::lane_of(const Work& work) {
       return Lane{4, *work.vm};
     case WorkKind::dump:
       return Lane{5, *work.vm};
+    case WorkKind::firmware:
+      return Lane{6, *work.vm};
   }
   return std::nullopt;
 }

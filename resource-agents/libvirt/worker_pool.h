@@ -40,8 +40,17 @@ class Ticket {
 // `start` and `stop` share a lane, and so do `agent` and `slow_agent` (slow_agents.h). Every other
 // kind has its own. `faulty_guest` is for calls to a QEMU that may hang, and `dump` is for memory
 // dumps, which take minutes.
-enum class WorkKind : std::size_t { start, stop, query, agent, slow_agent, faulty_guest, dump };
-inline constexpr std::size_t kWorkKinds = 7;
+enum class WorkKind : std::size_t {
+  start,
+  stop,
+  query,
+  agent,
+  slow_agent,
+  faulty_guest,
+  dump,
+  firmware
+};
+inline constexpr std::size_t kWorkKinds = 8;
 
 struct Work {
   WorkKind kind = WorkKind::query;
@@ -54,7 +63,7 @@ struct Work {
 struct WorkerOptions {
   // The thread limit of each WorkKind. A call to a hung agent also occupies one of libvirtd's 20
   // workers (max_workers), so the two agent kinds together leave 8 of them free.
-  std::array<std::size_t, kWorkKinds> threads{24, 64, 32, 6, 6, 4, 1};
+  std::array<std::size_t, kWorkKinds> threads{24, 64, 32, 6, 6, 4, 1, 16};
   std::chrono::milliseconds idle{10000};             // an idle thread exits after this time
   std::chrono::milliseconds shutdown_timeout{2000};  // how long shut_down() waits for running work
 };

@@ -27,6 +27,7 @@ baseline:
   'clusterd_node_state{instance="n1",node="n2",state="fenced_but_alive"}': 0
   'clusterd_node_state{instance="n1",node="n2",state="daemon_down"}': 0
   'clusterd_node_quarantined{instance="n1",node="n2"}': 0
+  'clusterd_renamed_nodes{instance="n1"}': 0
   'clusterd_node_fenceable{instance="n1",node="n2"}': 1
   'clusterd_fence_device_up{instance="n1",node="n2",device="bmc-n2"}': 1
   'clusterd_fence_device_unreachable_nodes{instance="n1",node="n2",device="bmc-n2"}': 0
@@ -125,6 +126,10 @@ cases:
     not: { 'clusterd_node_state{instance="n1",node="n2",state="dead"}': 1 }
     labels: { node: n2 }
     summary: "Node n2 failed three times within an hour and is quarantined"
+  ClusterdNodeRenamed:
+    when: { 'clusterd_renamed_nodes{instance="n1"}': 3 }
+    not: { 'clusterd_renamed_nodes{instance="n1"}': 3x2 0x2000 }  # a rename that is completed
+    summary: "corosync.conf and the cluster configuration have different names for a node"
   ClusterdLinkDown:
     when: { 'clusterd_corosync_link_connected{instance="n1",node="n2",link="0"}': 0 }
     # All links of a failed node are down. ClusterdNodeLost covers that.
@@ -154,6 +159,16 @@ cases:
     not: { 'clusterd_watchdog_armed{instance="n1",node="n2"}': 1 }
     labels: { node: n2 }
     summary: "The watchdog of n2 is not armed"
+  ClusterdVmNodeNotReady:
+    when: { 'clusterd_vm_node_not_ready{instance="n1",vm="web1",node="n2",kind="bridge",resource="br0",cause="missing",readiness="failed"}': 1 }
+    not: { 'clusterd_vm_node_not_ready{instance="n1",vm="web1",node="n2",kind="bridge",resource="br0",cause="timeout",readiness="unknown"}': 1 }
+    labels: { vm: web1, node: n2, kind: bridge, resource: br0, cause: missing }
+    summary: "Node n2 cannot start VM web1: bridge br0 (missing)"
+  ClusterdVmReadinessUnknown:
+    when: { 'clusterd_vm_node_not_ready{instance="n1",vm="web1",node="n2",kind="bridge",resource="br0",cause="timeout",readiness="unknown"}': 1 }
+    not: { 'clusterd_vm_node_not_ready{instance="n1",vm="web1",node="n2",kind="bridge",resource="br0",cause="missing",readiness="failed"}': 1 }
+    labels: { vm: web1, node: n2, kind: bridge, resource: br0, cause: timeout }
+    summary: "Node n2 cannot verify bridge br0 of VM web1 (timeout)"
   ClusterdStorageLost:
     when: { 'clusterd_storage_usable{instance="n1",node="n2",storage="san-a"}': 0 }
     # The values of a daemon that is not synced are outdated.
@@ -161,6 +176,11 @@ cases:
            'clusterd_synced{instance="n1"}': 0 }
     labels: { node: n2, storage: san-a }
     summary: "Node n2 cannot access shared storage san-a"
+  ClusterdResourceFailed:
+    when: { 'clusterd_resource_healthy{instance="n1",node="n2",resource="fs"}': 0 }
+    not: { 'clusterd_resource_healthy{instance="n1",node="n2",resource="fs"}': 1 }
+    labels: { node: n2, resource: fs }
+    summary: "Resource fs has failed on n2"
   ClusterdStorageSlow:
     when: { 'clusterd_storage_heartbeat_duration_seconds_sum{instance="n1",storage="san-a"}': "0+30x99" }
     # 0.1 s per heartbeat is acceptable.
@@ -185,11 +205,46 @@ cases:
     not: { 'clusterd_vm_state{instance="n1",vm="web1",state="migrating"}': 1 }
     labels: { vm: web1 }
     summary: "VM web1 may be running on two nodes, which corrupts its disks"
+  ClusterdVmDiskIo:
+    when: { 'clusterd_vm_disk_io_problem{instance="n1",vm="web1",code="disk_io_hung"}': 1 }
+    not: { 'clusterd_vm_disk_io_problem{instance="n9",vm="web1",code="disk_io_hung"}': 1 }
+    labels: { vm: web1, code: disk_io_hung }
+    summary: "A disk of VM web1 does not work (disk_io_hung)"
+  ClusterdDiskLockProblem:
+    when: { 'clusterd_vm_disk_lock_problem{instance="n1",vm="web1",code="rbd_release_failed"}': 1 }
+    not: { 'clusterd_vm_disk_lock_problem{instance="n9",vm="web1",code="rbd_release_failed"}': 1 }
+    labels: { vm: web1, code: rbd_release_failed }
+    summary: "A disk lock delays the recovery of VM web1 (rbd_release_failed)"
+  ClusterdVmDrift:
+    when: { 'clusterd_vm_drifted_devices{instance="n1",vm="web1"}': 2 }
+    not: { 'clusterd_vm_drifted_devices{instance="n1",vm="web1"}': 0 }
+    labels: { vm: web1 }
+    summary: "VM web1 was changed while it ran, and differs from its declaration"
+  ClusterdVmDisksUnsafe:
+    when: { 'clusterd_vm_disks_unsafe{instance="n1",vm="web1"}': 1 }
+    not: { 'clusterd_vm_disks_unsafe{instance="n9",vm="web1"}': 1 }
+    labels: { vm: web1 }
+    summary: "VM web1 will not be recovered, because a start would endanger its data"
   ClusterdVmHeld:
     when: { 'clusterd_vm_held{instance="n1",vm="web1",cause="migrated"}': 1 }
     not: { 'clusterd_vm_state{instance="n1",vm="web1",state="held"}': 1 }
     labels: { vm: web1, cause: migrated }
     summary: "VM web1 is held because it may be running outside the cluster (migrated)"
+  ClusterdVmShutDown:
+    when: { 'clusterd_vm_shut_down_by_guest{instance="n1",vm="web1"}': 1 }
+    not: { 'clusterd_vm_state{instance="n1",vm="web1",state="stopped"}': 1 }
+    labels: { vm: web1 }
+    summary: "VM web1 was shut down from inside the guest and stays off"
+  ClusterdFirmwareStateNotReplicated:
+    when: { 'clusterd_vm_firmware_state{instance="n1",vm="web1",state="failed"}': 1 }
+    not: { 'clusterd_vm_firmware_state{instance="n1",vm="web1",state="replicated"}': 1 }
+    labels: { vm: web1 }
+    summary: "The UEFI variables or TPM state of VM web1 are not fully replicated"
+  ClusterdStrayDefinition:
+    when: { 'clusterd_vm_stray_definition{instance="n1",vm="web1",node="n2"}': 1 }
+    not: { 'clusterd_vm_stray_definition{instance="n9",vm="web1",node="n2"}': 1 }
+    labels: { vm: web1, node: n2 }
+    summary: "VM web1 cannot start on n2, which has a persistent definition of it"
   ClusterdVmDown:
     when: { 'clusterd_vm_state{instance="n1",vm="web1",state="paused"}': 1 }
     not: { 'clusterd_vm_state{instance="n1",vm="web1",state="stopped"}': 1 }

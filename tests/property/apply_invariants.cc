@@ -214,7 +214,11 @@ void check_operation(const Step& step, const VmId& id, const VmState& was, const
       was.operation && is.operation && was.operation->executor != is.operation->executor;
   const auto executor = executor_of(step, id);
   REQUIRE(opened == executor.has_value());
-  REQUIRE(is.generation.value == was.generation.value + (opened || handed_over ? 1 : 0));
+  // If one entry confirms both nodes of a migration dead, a handover may precede the second death.
+  const bool lost = was.operation && was.operation->migration && !is.operation &&
+                    step.newly_dead(*target_of(*was.operation));
+  const auto increase = is.generation.value - was.generation.value;
+  REQUIRE((increase == (opened || handed_over ? 1 : 0) || (lost && increase == 1)));
   if (is.operation) REQUIRE(is.holders.contains(is.operation->executor));
   if (opened) {
     REQUIRE_FALSE(was.operation);

@@ -83,6 +83,9 @@ struct NoHypervisor final : Hypervisor {
   void revoke_and_query(const RevokeAndQuery&) override {}
   void query(const QueryDomain&) override {}
   void list(const ListDomains&) override {}
+  void capture_firmware(const CaptureFirmware&) override {}
+  void forget_firmware(const ForgetFirmware&) override {}
+  void keep_devices(const KeepDevices&) override {}
   Status protect(VmId) override { return ok_status(); }
   std::set<VmId> protected_vms() const override { return {}; }
 };

@@ -62,6 +62,9 @@ std::string Player::check(Words condition) const {
   if (first == "settled") return cluster().unsettled();
   if (first == "reserve" && word(condition, 1) == "holds") return check_reserve();
   if (first == "tolerates" || first == "reported") return check_current(condition);
+  if (first == "firmware") return check_firmware(condition);
+  if (first == "resource") return check_resource(condition);
+  if (first == "source") return check_source(condition);
   if (first == "reply") return check_reply(condition);
   if (first == "events") return check_events(condition);
   if (first == "alarm") return check_notices(Pattern(condition, 1), status().alarms);

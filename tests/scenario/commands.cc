@@ -230,11 +230,22 @@ void Player::add_world() {
     copy.running = either(word(w, 2), "runs", "stops");
   };
   add_guests();
+  add_device_changes();
   // storage n1 lost|back: guests pause with an I/O error, and can be resumed once it is back.
   commands_["storage"] = [this](const Words& w) {
     node(word(w, 1)).set_storage(either(word(w, 2), "back", "lost"));
   };
+  commands_["need"] = [this](const Words& w) {
+    using enum sim::SimNeedFault;
+    std::optional<sim::SimNeedFault> fault;
+    if (word(w, 3) != "ok")
+      fault = w[3] == "copy" ? copy : either(w[3], "hung", "missing") ? hung : missing;
+    node(w[1]).checker().set_fault(
+        either(w[2], "bridge", "disk") ? NeedKind::bridge : NeedKind::writable_file, fault);
+  };
   add_libvirt();
+  add_firmware();
+  add_resources();
 }
 
 // Faults inside guests, which only their health checks can detect.
@@ -278,19 +289,26 @@ void Player::add_libvirt() {
   commands_["remove-hook-file"] = [this](const Words& w) {
     node(word(w, 1)).hypervisor().remove_hook_file(sim::vm_id(vm_number(word(w, 2))));
   };
-  // define n2 vm1: adds a persistent libvirt definition, which the next domain list reports.
+  // define n2 vm1 [vm9]: adds a persistent libvirt definition, optionally with another UUID.
   commands_["define"] = [this](const Words& w) {
-    const VmId vm = sim::vm_id(vm_number(word(w, 2)));
-    node(word(w, 1)).hypervisor().set_definition(vm, word(w, 2) + " has a persistent definition");
+    node(word(w, 1)).hypervisor().set_definition(word(w, 2), sim::vm_id(vm_number(w.back())));
   };
   commands_["undefine"] = [this](const Words& w) {
-    node(word(w, 1)).hypervisor().set_definition(sim::vm_id(vm_number(word(w, 2))), {});
+    node(word(w, 1)).hypervisor().set_definition(word(w, 2), std::nullopt);
   };
   commands_["libvirt"] = [this](const Words& w) {
     node(word(w, 1)).hypervisor().set_available(either(word(w, 2), "up", "down"));
   };
   commands_["fail-starts"] = [this](const Words& w) {
     node(word(w, 1)).hypervisor().fail_next_starts(static_cast<int>(number(word(w, 2))));
+  };
+  // rbd vm1 permitted|denied ok|failing|hung: puts the disk on RBD, and sets its condition.
+  commands_["rbd"] = [this](const Words& w) {
+    sim::SimImage& image = cluster().env().images[sim::vm_id(vm_number(word(w, 1)))];
+    image.denied = either(word(w, 2), "denied", "permitted");
+    image.io = DiskIo::ok;
+    if (word(w, 3) == "ok") return;
+    image.io = either(word(w, 3), "hung", "failing") ? DiskIo::hung : DiskIo::failing;
   };
   // lock-image vm1 90s: every start of the VM fails for this long, on every node.
   commands_["lock-image"] = [this](const Words& w) {
@@ -361,6 +379,18 @@ void Player::add_operator() {
         std::chrono::duration_cast<Duration>(span(word(words, 2)));
     reply_ = cluster().request(at.id(), apply);
   };
+  // nodelist n1 n1.example.org: renames the node in corosync.conf, and reloads that file.
+  commands_["nodelist"] = [this](const Words& words) {
+    cluster().network().rename(node(word(words, 1)).id(), word(words, 2));
+  };
+  // rename-node n2 n1 n1.example.org: applies the declaration of n1 under another name.
+  commands_["rename-node"] = [this](const Words& words) {
+    sim::SimNode& at = running_node(word(words, 1));
+    ApplyConfiguration apply;
+    apply.base = at.state().config.version;
+    apply.upsert.nodes[word(words, 3)] = at.state().config.nodes.at(word(words, 2));
+    reply_ = cluster().request(at.id(), apply);
+  };
   // rename n1 vm1 web: declares the same domain under another name.
   commands_["rename"] = [this](const Words& words) {
     sim::SimNode& at = running_node(word(words, 1));
@@ -397,6 +427,7 @@ void Player::apply(const Words& words) {
   declare(all, change);
   if (change[0] == "vm") apply.upsert.vms[name] = all.vms.at(name);
   if (change[0] == "node") apply.upsert.nodes[name] = all.nodes.at(name);
+  if (change[0] == "resource") apply.upsert.resources[name] = all.resources.at(name);
   if (change[0] == "device") apply.upsert.fence_devices[name] = all.fence_devices.at(name);
   reply_ = cluster().request(at.id(), apply);
 }
@@ -412,6 +443,7 @@ void Player::ctl(const Words& words) {
       {"unmanage", VmCommandKind::unmanage},
       {"migrate", VmCommandKind::migrate},
       {"migrate-cancel", VmCommandKind::migrate_cancel},
+      {"accept-storage", VmCommandKind::accept_storage},
       {"release", VmCommandKind::release}};
   static const std::map<std::string, NodeCommandKind> kNodeCommands = {
       {"fence", NodeCommandKind::fence},
@@ -454,7 +486,8 @@ void Player::ctl(const Words& words) {
   };
   if (const auto vm_kind = kVmCommands.find(what); vm_kind != kVmCommands.end()) {
     const bool named =
-        (vm_kind->second == VmCommandKind::migrate || vm_kind->second == VmCommandKind::start) &&
+        (vm_kind->second == VmCommandKind::migrate || vm_kind->second == VmCommandKind::start ||
+         vm_kind->second == VmCommandKind::accept_storage) &&
         words.size() > 4 && !words[4].starts_with("--");
     static constexpr std::string_view kGroup = "group:";
     const bool group = subject.starts_with(kGroup);

@@ -1,5 +1,6 @@
 // The scenario commands that declare and bootstrap the cluster.
 #include "tests/scenario/player.h"
+#include "tests/sim/devices.h"
 
 namespace clusterd::scenario {
 namespace {
@@ -42,6 +43,12 @@ const VmSetters& health_setters() {
        [](auto& vm, auto& v) {
          health(vm).memory_dump = std::chrono::duration_cast<Duration>(span(v));
        }},
+      {"on_io_error",
+       [](auto& vm, auto& v) {
+         vm.policy.on_io_error = v == "alert"                    ? OnIoError::alert
+                                 : either(v, "relocate", "wait") ? OnIoError::relocate
+                                                                 : OnIoError::wait;
+       }},
       {"on_unhealthy",
        [](auto& vm, auto& v) {
          health(vm).on_unhealthy = v == "alert"      ? OnUnhealthy::alert
@@ -68,17 +75,18 @@ const VmSetters& vm_setters() {
       {"anti_affinity", [](auto& vm, auto& v) { rules(vm).anti_affinity = name_set(v); }},
       {"affinity", [](auto& vm, auto& v) { rules(vm).affinity = name_set(v); }},
       {"requires", [](auto& vm, auto& v) { vm.policy.requires_ = name_set(v); }},
+      {"resources", [](auto& vm, auto& v) { vm.policy.resources = split(v, ','); }},
+      {"start_timeout",
+       [](auto& vm, auto& v) { vm.policy.start_timeout = std::chrono::ceil<Duration>(span(v)); }},
+      {"migration_timeout",
+       [](auto& vm, auto& v) {
+         vm.policy.migration_timeout = std::chrono::ceil<Duration>(span(v));
+       }},
       {"priority",
        [](auto& vm, auto& v) { vm.policy.priority = static_cast<std::uint32_t>(number(v)); }},
       {"memory", [](auto& vm, auto& v) { vm.policy.memory = gibibytes(v); }},
       {"preemptible", [](auto& vm, auto& v) { vm.policy.preemptible = either(v, "yes", "no"); }},
       {"start_after", [](auto& vm, auto& v) { vm.policy.start_after = name_set(v); }},
-      {"on_io_error",
-       [](auto& vm, auto& v) {
-         vm.policy.on_io_error = v == "alert"                    ? OnIoError::alert
-                                 : either(v, "relocate", "wait") ? OnIoError::relocate
-                                                                 : OnIoError::wait;
-       }},
       {"failback",
        [](auto& vm, auto& v) {
          vm.policy.failback = either(v, "auto", "never") ? Failback::automatic : Failback::never;
@@ -99,8 +107,19 @@ const VmSetters& vm_setters() {
          vm.domain.virt_type = "kvm";
          vm.domain.cpu = {CpuMode::custom, v, "", true};
        }},
+      {"firmware", [](auto& vm, auto& v) { vm.domain.firmware_state = either(v, "yes", "no"); }},
+      {"on_guest_shutdown",
+       [](auto& vm, auto& v) {
+         using enum OnGuestShutdown;
+         vm.policy.on_guest_shutdown = either(v, "restart", "stay_off") ? restart : stay_off;
+       }},
+      {"needs",
+       [](auto& vm, auto& v) {
+         if (name_set(v).contains("bridge")) sim::add_need(vm, NeedKind::bridge);
+         if (name_set(v).contains("disk")) sim::add_need(vm, NeedKind::writable_file);
+       }},
       {"profile", [](auto& vm, auto& v) { vm.profile = v; }},
-      {"disk", [](auto& vm, auto& v) { vm.domain.disks = {v}; }},
+      {"disk", [](auto& vm, auto& v) { vm.domain.devices["disk/vda"] = {v}; }},
       {"group", [](auto& vm, auto& v) { vm.policy.group = v; }},
       {"uuid", [](auto& vm, auto& v) { vm.domain.uuid = sim::vm_id(vm_number(v)); }},
       {"shutdown",
@@ -243,8 +262,11 @@ void Player::add_declaring() {
   const auto keep = [this](const Words& words) { declared_.push_back(words); };
   commands_["vm"] = keep;
   commands_["node"] = keep;
+  // resource fs exclusive|shared [PARAMETER=VALUE]: declares an OCF resource.
+  commands_["resource"] = keep;
   // outlet pdu-a n1: declares one of the PDU outlets that power a node.
   commands_["outlet"] = keep;
+  commands_["image"] = keep;
   commands_["timeline"] = [this](const Words&) {
     if (cluster_) throw Failure("`timeline` must come before `bootstrap` or `boot`");
     keeps_timeline_ = true;
@@ -266,6 +288,13 @@ void Player::declare(Declarations& all, const Words& words) const {
     set_all(vm_setters(), vm->second, words, health_setters());
     set_all(health_setters(), vm->second, words, vm_setters());
     if (!vm->second.profile.empty()) all.profiles[vm->second.profile];
+  } else if (words[0] == "resource") {
+    OcfResource& resource = all.resources[name] = {.agent = "ocf:sim:volume"};
+    resource.exclusive = either(word(words, 2), "exclusive", "shared");
+    if (words.size() > 3) resource.parameters.insert(key_and_value(words[3]));
+  } else if (words[0] == "image") {
+    if (!all.vms.contains(name)) throw Failure("unknown VM '{}'", name);
+    sim::declare_image(all, name, word(words, 2));
   } else if (words[0] == "outlet") {
     all.fence_devices[name].agent = "fence_sim";
   } else if (words[0] == "device") {

@@ -48,7 +48,11 @@ class Player {
   void add_network();
   void add_devices();
   void add_guests();
+  void add_device_changes();
+  void add_firmware();
   void add_libvirt();
+  void add_resources();
+  [[nodiscard]] std::string check_resource(const Words& condition) const;
   void add_world();
   void add_operator();
   void add_time();
@@ -76,6 +80,8 @@ class Player {
   [[nodiscard]] std::string check_node(const Words& condition) const;
   [[nodiscard]] std::string check_current(const Words& condition) const;
   [[nodiscard]] std::string check_reply(const Words& condition) const;
+  [[nodiscard]] std::string check_firmware(const Words& condition) const;
+  [[nodiscard]] std::string check_source(const Words& condition) const;
   [[nodiscard]] std::string check_events(const Words& condition) const;
   [[nodiscard]] std::string check_count(const Words& condition) const;
   [[nodiscard]] std::string check_reserve() const;

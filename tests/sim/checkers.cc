@@ -36,8 +36,9 @@ using std::chrono::seconds;
 std::string Activity::str() const {
   return fmt::format(
       "{} starts, {} stops, {} moves, {} fences, {} power changes, {} VMs appeared, {} vanished, "
-      "{} daemon exits",
-      starts, stops, moves, fences, power_changes, appeared, vanished, exits);
+      "{} daemon exits, {} resource starts, {} resource stops",
+      starts, stops, moves, fences, power_changes, appeared, vanished, exits, resource_starts,
+      resource_stops);
 }
 
 void Checkers::fail(std::string rule, std::string detail) {
@@ -101,6 +102,9 @@ void Checkers::on_start(const SimHost& host, const DispatchStart& request) {
   check_once(host, request.op, "starts " + name_of(request.vm));
   check_armed(host, request.op, "starts " + name_of(request.vm));
   check_constraints(host, request.vm);
+  check_resources(host, request.vm);
+  check_firmware(host, request.vm);
+  check_disks_current(host, request);
   started_.insert(request.vm);
 }
 
@@ -187,8 +191,13 @@ void Checkers::check_cooldown(const SimHost& host, VmId vm) {
 }
 
 void Checkers::on_migrate_finish(const SimHost& host, const FinishMigration& request) {
+  check_resources(host, request.vm);
   check_may_act(host, "finishes the migration of " + name_of(request.vm));
   check_alone(host, request.vm, "is resumed after a migration");
+}
+
+void Checkers::on_live_client_blocklisted(const SimHost& host, VmId vm) {
+  fail("R34", name_of(vm) + " is blocklisted while it runs on " + name_of(host.id));
 }
 
 void Checkers::on_stale_copy(const SimHost& host, VmId vm) {

@@ -35,6 +35,8 @@ struct Activity {
   std::uint64_t appeared = 0;
   std::uint64_t vanished = 0;
   std::uint64_t exits = 0;
+  std::uint64_t resource_starts = 0;
+  std::uint64_t resource_stops = 0;
   friend bool operator==(const Activity&, const Activity&) = default;
   [[nodiscard]] std::string str() const;
 };
@@ -55,6 +57,7 @@ struct HardRules {
   std::uint64_t host_memory = 0;         // bytes for each host; 0 disables the check
   std::uint64_t degraded_memory = 0;     // the limit for restarts of VMs that are not preemptible
   std::set<VmId> preemptible;
+  std::map<VmId, std::vector<std::string>> resources;  // in start order
   std::map<VmId, std::set<VmId>> anti_affinity;
   // The hosts that must never run each VM, with a description for the violation message.
   std::map<VmId, FlatMap<NodeId, std::string>> barred;
@@ -95,6 +98,15 @@ class Checkers final : public WorldObserver, public DispatchObserver {
   void on_migrate_finish(const SimHost& host, const FinishMigration& request) override;
   void on_stale_copy(const SimHost& host, VmId vm) override;
   void on_power_request(const SimHost& host, const DispatchPower& request) override;
+  // R34: only the Ceph client of a QEMU process that has ended is blocklisted.
+  void on_live_client_blocklisted(const SimHost& host, VmId vm) override;
+  // R35: an exclusive resource is active on at most one host, a VM never runs without its
+  // resources, and they stop in reverse order. Defined in resources.cc.
+  void on_resource_request(const SimHost& host, const RunResourceAgent& request) override;
+  void on_resource_change(const SimHost& host, const RunResourceAgent& request) override;
+  // R31: a change of devices is recorded within two seconds, and no start uses an outdated disk.
+  // Defined in devices.cc.
+  void on_devices_changed(const SimHost& host, VmId vm) override;
   // L2: the status of a VM that should run, but does not, gives a reason.
   void on_report(VmId vm, const VmReport& report);
   // S5 and S7. Called after each delivery to a daemon.
@@ -106,6 +118,9 @@ class Checkers final : public WorldObserver, public DispatchObserver {
   void check_once(const SimHost& host, OpId op, const std::string& what);
   void check_may_act(const SimHost& host, const std::string& what);
   void check_constraints(const SimHost& host, VmId vm);
+  void check_resources(const SimHost& host, VmId vm);
+  void check_firmware(const SimHost& host, VmId vm);  // R32, in firmware.cc
+  void check_disks_current(const SimHost& host, const DispatchStart& request);
   void check_cooldown(const SimHost& host, VmId vm);
   void check_had_fault(const SimHost& host, VmId vm);
   void check_armed(const SimHost& host, OpId op, const std::string& what);

@@ -201,6 +201,9 @@ Declarations SimCluster::declarations() const {
 
 // The rules are set once, because the simulated operators never change them.
 void SimCluster::set_hard_rules() {
+  for (const auto& [name, vm] : declarations().vms) {
+    for (const Need& need : vm.domain.needs) env_.needs[vm.domain.uuid].insert(need.kind);
+  }
   HardRules rules;
   const Declarations all = declarations();
   rules.host_memory = options_.node.size.total.memory;
@@ -210,6 +213,7 @@ void SimCluster::set_hard_rules() {
     rules.balance_cooldown = all.cluster->balance.stabilization_window * kCooldownWindows;
   for (const auto& [name, vm] : all.vms) {
     rules.memory[vm.domain.uuid] = vm.domain.size.memory;
+    if (vm.policy.resources) rules.resources[vm.domain.uuid] = *vm.policy.resources;
     for (const auto& [id, node] : nodes_) {
       const auto declared = all.nodes.find(name_of(id));
       if (declared == all.nodes.end()) continue;
@@ -457,6 +461,7 @@ std::string SimCluster::unsettled() const {
     if (vm.hold && !env_.world.outside.contains(id)) {
       return name_of(id) + " is held, but had no external migration";
     }
+    if (!vm.tombstone && !vm.definition.missed.empty()) return name_of(id) + " has a missed disk";
     // After a failed migration, the next attempt may be minutes away.
     const bool leaves = vm.migration.next > state.time &&
                         std::any_of(vm.holders.begin(), vm.holders.end(), [&](const auto& holder) {

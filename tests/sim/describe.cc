@@ -34,21 +34,22 @@ const char* label(StopCause value) {
                     value);
 }
 const char* label(Cause value) {
-  return label_from(std::array{"desired", "restart in place", "relocation", "node lost",
-                               "restart command", "preempted", "unhealthy", "node drained",
-                               "migrate command", "failback", "I/O error", "balancing"},
-                    value);
+  return label_from(
+      std::array{"desired", "restart in place", "relocation", "node lost", "restart command",
+                 "preempted", "unhealthy", "node drained", "migrate command", "failback",
+                 "I/O error", "balancing", "node rebooted"},
+      value);
 }
 const char* label(PowerOpKind value) {
   return label_from(std::array{"fence", "query power of", "power on"}, value);
 }
 const char* label(VmCommandKind value) {
   return label_from(std::array{"start", "stop", "restart", "manage", "unmanage", "migrate",
-                               "migrate-cancel", "release"},
+                               "migrate-cancel", "release", "accept-storage"},
                     value);
 }
 const char* label(ClusterCommandKind value) {
-  return label_from(std::array{"disarm", "arm", "shutdown", "start"}, value);
+  return label_from(std::array{"disarm", "arm", "shutdown", "start", "recheck"}, value);
 }
 const char* label(NodeCommandKind value) {
   return label_from(std::array{"fence", "confirm-dead", "cancel-fence", "drain", "undrain"}, value);
@@ -151,6 +152,40 @@ class Describer {
     return fmt::format("ReportWatchdog: {}{}", b.status.armed ? "armed" : "not armed",
                        because(render(b.status.problem)));
   }
+  std::string operator()(const ReportResource& b) const {
+    return fmt::format("ReportResource: {} is {}{}", b.resource, yaml_value(b.state),
+                       because(b.problem));
+  }
+  std::string operator()(const ReportDisks& b) const {
+    std::string text = "ReportDisks: " + vm(b.vm);
+    for (const auto& [name, disk] : b.disks) {
+      text += ", " + name + (disk.io == DiskIo::ok ? " works" : " does not work");
+      if (disk.client) text += " as " + disk.client->address;
+    }
+    return text;
+  }
+  std::string operator()(const LocksReleased& b) const {
+    return "LocksReleased: " + vm(b.vm) + because(b.problem);
+  }
+  std::string operator()(const ReportFirmware& b) const {
+    return "ReportFirmware: " + vm(b.vm) + (b.delayed ? ", rate-limited" : "") + because(b.problem);
+  }
+  std::string operator()(const ReportReadiness& b) const {
+    std::string text = "ReportReadiness:";
+    for (const auto& [id, one] : b.vms) {
+      const CheckCause cause = one.problems.empty() ? CheckCause::none : one.problems[0].cause;
+      text +=
+          fmt::format(" {}={}{}", name_of(id), yaml_value(cause), one.storage ? "+storage" : "");
+    }
+    return text;
+  }
+  std::string operator()(const ReportDevices& b) const {
+    std::string text = "ReportDevices " + vm(b.vm) + (b.late ? " (late):" : ":");
+    for (const auto& [key, device] : b.changes) {
+      text += " " + key + "=" + (device ? device->signature.source : "detached");
+    }
+    return text;
+  }
   std::string operator()(const ReportStorage& b) const {
     std::string text = "ReportStorage:";
     for (const auto& [name, status] : b.storages) {
@@ -249,6 +284,19 @@ class Describer {
   std::string operator()(const WatchdogChanged& e) const {
     return fmt::format("the watchdog is {}{}", e.open ? "open" : "closed", because(e.problem));
   }
+  std::string operator()(const ResourceAgentEnded& e) const {
+    return "the agent of " + e.resource + " has ended" + because(e.detail);
+  }
+  std::string operator()(const FirmwareCaptured& e) const {
+    return "the firmware state of " + vm(e.vm) + " was read" + because(e.problem);
+  }
+  std::string operator()(const FirmwareChanged& e) const {
+    return "the firmware state of " + vm(e.vm) + " has changed";
+  }
+  std::string operator()(const FirmwareKeysChanged&) const { return "the keys have changed"; }
+  std::string operator()(const ResourcesChecked& e) const {
+    return fmt::format("{} resources were checked", e.results.size());
+  }
   std::string operator()(const StorageObserved& e) const {
     std::string text = "storage " + e.storage + (e.lost ? " is lost" : "") + because(e.problem);
     for (const auto& [id, peer] : e.peers) {
@@ -271,6 +319,9 @@ class Describer {
   std::string operator()(const MoveStateAside&) const { return "moves its state aside"; }
   std::string operator()(const SendSnapshot& e) const {
     return fmt::format("sends the state for snapshot {}", e.mark);
+  }
+  std::string operator()(const KeepDevices& e) const {
+    return (e.devices ? "saves the devices of " : "deletes the saved devices of ") + vm(e.vm);
   }
   std::string operator()(const Protect& e) const { return "protects " + vm(e.vm); }
   std::string operator()(const DispatchStart& e) const {
@@ -327,6 +378,25 @@ class Describer {
     return fmt::format("renews the watchdog lease until {}", e.until.time_since_epoch().count());
   }
   std::string operator()(const CloseWatchdog&) const { return "closes the watchdog"; }
+  std::string operator()(const RunResourceAgent& e) const {
+    return fmt::format("runs the {} of {}", yaml_value(e.action), e.resource);
+  }
+  std::string operator()(const WatchDisks& e) const { return "watches the disks of " + vm(e.vm); }
+  std::string operator()(const UnwatchDisks& e) const {
+    return "stops watching the disks of " + vm(e.vm);
+  }
+  std::string operator()(const ReleaseLocks& e) const {
+    return "removes the RBD locks of the previous run of " + vm(e.vm);
+  }
+  std::string operator()(const CaptureFirmware& e) const {
+    return "reads the firmware state of " + vm(e.vm);
+  }
+  std::string operator()(const ForgetFirmware& e) const {
+    return "removes its copies of the firmware state of " + vm(e.vm);
+  }
+  std::string operator()(const CheckResources& e) const {
+    return fmt::format("checks {} resources", e.check.size());
+  }
   std::string operator()(const ConfigureHeartbeat& e) const {
     std::string text = "writes heartbeats on";
     for (const auto& [name, storage] : e.storages) text += " " + name;
@@ -352,6 +422,7 @@ class Describer {
   std::string request(const ClusterCommand& r) const { return label(r.kind) + because(r.reason); }
   std::string request(const TestFencing& r) const { return "fence-test " + r.node; }
   std::string request(const DescribeDomain& r) const { return "describe domain " + r.name; }
+  std::string request(const ExportDomain& r) const { return "export the XML of " + r.name; }
   std::string request(const ExportConfiguration&) const { return "export the configuration"; }
   std::string request(const GetDiagnostics& r) const { return "diagnostics of " + r.vm; }
   template <class ReadRequest>

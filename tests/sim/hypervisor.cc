@@ -15,6 +15,7 @@ void SimHypervisor::connect(Post post) {
   post_ = std::move(post);
   ++session_;
   completed_.clear();
+  armed_firmware_.clear();
   host_.grants.clear();
   if (!available_) return;
   post_later(env_.between(milliseconds(5), milliseconds(50)), HypervisorConnection{true, ""});
@@ -28,6 +29,7 @@ void SimHypervisor::disconnect() {
 void SimHypervisor::set_available(bool available) {
   if (available_ == available) return;
   available_ = available;
+  host_.libvirt_failed_at = env_.queue.now();
   post_later(milliseconds(20),
              HypervisorConnection{available, available ? "" : "libvirtd does not respond"});
 }
@@ -36,6 +38,7 @@ void SimHypervisor::post(Event event) {
   auto* ended = std::get_if<VmOperationEnded>(&event);
   if (ended != nullptr && ended->state == DomainState::absent) {
     ended->external = external_migration(ended->vm);
+    if (!host_.active(ended->vm)) ended->devices = observe_devices(ended->vm);
   }
   if (post_) post_(std::move(event));
 }
@@ -75,6 +78,7 @@ SimHypervisor::Plan SimHypervisor::draw_plan() {
 }
 
 void SimHypervisor::start(const DispatchStart& request) {
+  restore_firmware(request);
   observer_.on_start(host_, request);
   env_.trace.log([&] {
     return name_of(host_.id) + "      start " + name_of(request.vm) + " op " + request.op.str();
@@ -103,7 +107,7 @@ void SimHypervisor::pass_hook(const DispatchStart& request, const Plan& plan,
   const bool fails = plan.fails || fault;
   const bool starts =
       granted && !fails && !host_.active(request.vm) && host_.incoming.count(request.vm) == 0;
-  if (starts) appear(request.vm, request.op);
+  if (starts) appear(request.vm, request.op, &request);
   env_.on_host(host_, plan.after_hook, [this, request, starts, fault, session] {
     if (session != session_ || !completed_.insert(request.op).second) return;
     if (!available_) {
@@ -134,10 +138,12 @@ void SimHypervisor::end(const DispatchStart& request, Outcome outcome, DomainSta
   post(VmOperationEnded{request.op, request.vm, outcome, state, std::move(detail), {}, error});
 }
 
-void SimHypervisor::appear(VmId vm, OpId op) {
+void SimHypervisor::appear(VmId vm, OpId op, const DispatchStart* request) {
   env_.trace.log([&] { return name_of(host_.id) + "      active " + name_of(vm); });
   host_.departed.erase(vm);
-  env_.world.domain_active(host_, vm, SimDomain{.started_by = op});
+  env_.world.domain_active(host_, vm, with_devices(SimDomain{.started_by = op}, vm, request));
+  host_.domains.at(vm).firmware =
+      host_.firmware.try_emplace(vm, SimFirmwareFile{0, env_.queue.now()}).first->second.version;
   changed(vm, StopCause::none);
   if (host_.storage_lost)
     env_.on_host(host_, seconds(1), [this, vm] { pause_if_storage_lost(vm); });
@@ -285,6 +291,7 @@ DomainObservation SimHypervisor::observe(VmId vm) const {
   DomainObservation seen;
   seen.vm = vm;
   seen.external = external_migration(vm);
+  seen.devices = observe_devices(vm);
   const auto domain = host_.domains.find(vm);
   if (const auto incoming = host_.incoming.find(vm); incoming != host_.incoming.end()) {
     seen.state = incoming->second.complete ? DomainState::paused : DomainState::paused_incoming;
@@ -299,6 +306,7 @@ DomainObservation SimHypervisor::observe(VmId vm) const {
 // The result describes some moment between the query and the reply.
 void SimHypervisor::reply_to_query(VmId vm, std::uint64_t query, bool describe) {
   if (!available_ || env_.prng.chance(env_.faults.query_times_out)) {
+    host_.libvirt_failed_at = env_.queue.now();
     post_later(seconds(5), DomainQueried{vm, query, std::nullopt});
     return;
   }
@@ -328,6 +336,7 @@ void SimHypervisor::query(const QueryDomain& request) {
 
 void SimHypervisor::list(const ListDomains& request) {
   if (!available_ || env_.prng.chance(env_.faults.query_times_out)) {
+    host_.libvirt_failed_at = env_.queue.now();
     post_later(seconds(5), DomainsListed{request.query_id, false, {}, {}});
     return;
   }
@@ -335,6 +344,7 @@ void SimHypervisor::list(const ListDomains& request) {
                [this, request, session = session_] {
                  if (session != session_) return;
                  DomainsListed listed{request.query_id, true, {}, facts_};
+                 listed.defined = defined_;
                  std::set<VmId> wanted = request.known;
                  wanted.insert(host_.hook_files.begin(), host_.hook_files.end());
                  for (const VmId vm : wanted) listed.domains.push_back(observe(vm));

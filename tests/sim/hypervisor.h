@@ -23,11 +23,17 @@ class DispatchObserver {
   virtual void on_start(const SimHost&, const DispatchStart&) {}
   virtual void on_stop(const SimHost&, const DispatchStop&) {}
   virtual void on_resume(const SimHost&, VmId) {}
+  virtual void on_devices_changed(const SimHost&, VmId) {}
   virtual void on_migrate(const SimHost&, const DispatchMigration&) {}
   virtual void on_migrate_finish(const SimHost&, const FinishMigration&) {}
   // A migration copy is resumed although the guest has since written to its disks on the source.
   virtual void on_stale_copy(const SimHost&, VmId) {}
+  // The Ceph client of the QEMU process on this host is about to be blocklisted.
+  virtual void on_live_client_blocklisted(const SimHost&, VmId) {}
   virtual void on_power_request(const SimHost&, const DispatchPower&) {}
+  virtual void on_resource_request(const SimHost&, const RunResourceAgent&) {}
+  // A start or stop is about to take effect.
+  virtual void on_resource_change(const SimHost&, const RunResourceAgent&) {}
 };
 
 struct SimHostSize {
@@ -43,6 +49,7 @@ class SimHypervisor final : public Hypervisor {
     facts_.total = size.total;
     facts_.cpu_model = "EPYC";
     facts_.virt_type = "kvm";
+    facts_.firmware_keys = {kSimFirmwareKey};
     env_.hypervisors[host_.id] = this;
   }
 
@@ -62,6 +69,9 @@ class SimHypervisor final : public Hypervisor {
   void revoke_and_query(const RevokeAndQuery& request) override;
   void query(const QueryDomain& request) override;
   void list(const ListDomains& request) override;
+  void capture_firmware(const CaptureFirmware& request) override;
+  void forget_firmware(const ForgetFirmware& request) override;
+  void keep_devices(const KeepDevices& request) override;
   [[nodiscard]] Status protect(VmId vm) override;
   [[nodiscard]] std::set<VmId> protected_vms() const override { return host_.hook_files; }
 
@@ -83,15 +93,17 @@ class SimHypervisor final : public Hypervisor {
   // Completes or aborts that migration. Has no effect if the domain has stopped since.
   void complete_external_migration(VmId vm);
   void abort_external_migration(VmId vm);
+  // Switches or attaches a device as virsh would, or detaches it if `source` is empty. Returns
+  // false if libvirt would reject that, or if the VM has no simulated devices (devices.h).
+  bool change_device(VmId vm, const std::string& key, const std::string& source);
   // Ends a QEMU process that libvirt does not know (DomainState::unknown). There is no event.
   void end_unknown_process(VmId vm);
   // Removes the file that marks the VM as managed for the hook.
   void remove_hook_file(VmId vm) { host_.hook_files.erase(vm); }
-  // Adds a persistent definition of a managed VM, or removes it if `problem` is empty.
-  void set_definition(VmId vm, std::string problem) {
-    facts_.problem = std::move(problem);
-    changed(vm, StopCause::none);
-  }
+  // Adds the persistent definition `name` with the UUID `domain`, or removes it.
+  void set_definition(const std::string& name, std::optional<VmId> domain);
+  // Precondition: the VM is active here.
+  void write_firmware(VmId vm, std::uint64_t version);
   // Makes the next start on this host take these times before and after its hook.
   void hang_next_start(SimTime before_hook, SimTime after_hook);
   void fail_next_starts(int count) { failing_starts_ = count; }
@@ -122,7 +134,9 @@ class SimHypervisor final : public Hypervisor {
   void report_unavailable(OpId op, VmId vm);
   Plan draw_plan();
   void pass_hook(const DispatchStart& request, const Plan& plan, std::uint64_t session);
-  void appear(VmId vm, OpId op);
+  void appear(VmId vm, OpId op, const DispatchStart* request = nullptr);
+  [[nodiscard]] SimDomain with_devices(SimDomain domain, VmId vm, const DispatchStart* request);
+  [[nodiscard]] std::optional<ObservedDevices> observe_devices(VmId vm) const;
   void pause_if_storage_lost(VmId vm);
   SimTime dump_memory(const DispatchStop& request);
   void vanish(VmId vm, StopCause cause);
@@ -132,6 +146,7 @@ class SimHypervisor final : public Hypervisor {
            StartError error = StartError::timeout);
   void revoke(VmId vm, OpId op);
   void finish_stop(const DispatchStop& request, std::uint64_t session);
+  void restore_firmware(const DispatchStart& request);
   void boot_guest(VmId vm);
   void copy(const DispatchMigration& request, std::uint64_t session);
   void hand_over(const DispatchMigration& request, std::uint64_t session);
@@ -160,6 +175,8 @@ class SimHypervisor final : public Hypervisor {
   std::optional<SimTime> next_copy_;
   // in progress, with the session that started each
   std::map<OpId, std::pair<DispatchMigration, std::uint64_t>> copies_;
+  std::map<std::string, VmId> defined_;
+  std::set<VmId> armed_firmware_;  // their next write causes an event
   std::optional<Plan> next_plan_;
   std::set<OpId> completed_;  // starts that have ended or timed out
 };

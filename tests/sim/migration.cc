@@ -122,6 +122,7 @@ void SimHypervisor::hand_over(const DispatchMigration& request, std::uint64_t se
     return end_copy(request, session, "the target's confirmation was lost");
   }
   host_.outgoing.erase(job);
+  env_.world.firmware_promises.erase(request.vm);  // the only complete state is now in the copy
   vanish(request.vm, StopCause::migrated);
   if (session != session_) return;
   const Outcome outcome = available_ ? Outcome::done : Outcome::unknown;
@@ -185,6 +186,7 @@ void SimHypervisor::resume_incoming(const FinishMigration& request, std::uint64_
       env_.trace.log(
           [&] { return name_of(host_.id) + "      finishes migration of " + name_of(request.vm); });
       env_.world.domain_active(host_, request.vm, arrival.domain);
+      host_.firmware[request.vm] = {arrival.domain.firmware, env_.queue.now()};
       if (!arrival.domain.agent) boot_guest(request.vm);  // it was migrated while booting
       changed(request.vm, StopCause::none);
       pause_if_storage_lost(request.vm);

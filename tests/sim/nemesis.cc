@@ -60,6 +60,13 @@ const std::vector<Nemesis::Kind>& Nemesis::all_kinds() {
       {"external_migration", &Nemesis::external_migration},
       {"stale_locks", &Nemesis::stale_locks},
       {"unstartable_vm", &Nemesis::unstartable_vm},
+      {"resource_faults", &Nemesis::resource_faults},
+      {"disk_faults", &Nemesis::disk_faults},
+      {"nodelist_renamed", &Nemesis::nodelist_renamed},
+      {"firmware_writes", &Nemesis::firmware_writes},
+      {"stray_definition", &Nemesis::stray_definition},
+      {"need_faults", &Nemesis::need_faults},
+      {"device_changes", &Nemesis::device_changes},
   };
   return kinds;
 }
@@ -206,6 +213,12 @@ void Nemesis::other_version(Prng& prng) {
   node.install(prng.chance(800) ? kFeatureLevel : 1);
   node.stop_daemon();
   later(between(prng, seconds(1), seconds(30)), [&node] { node.start_daemon(); });
+}
+
+// The declarations keep the old name, and every recovery must still succeed.
+void Nemesis::nodelist_renamed(Prng& prng) {
+  const NodeId node = any_node(prng).id();
+  cluster_.network().rename(node, name_of(node) + (prng.chance(700) ? ".example.org" : ""));
 }
 
 // The clock is never corrected, because recovery must not depend on that.
@@ -537,52 +550,6 @@ void Nemesis::corrupt_disk(Prng& prng) {
 void Nemesis::lost_writes(Prng& prng) {
   SimNode& node = any_node(prng);
   if (lose_state(prng, node)) node.store().cut_acked_tail(prng.below(20) + 1);
-}
-
-// ---- ending the faults -------------------------------------------------------------------------
-
-// Leaves a single hung guest for the cluster to detect. Several on one host would take too long.
-void Nemesis::unhang_guests(SimNode& node) {
-  std::vector<VmId> hung;
-  for (const auto& [vm, domain] : node.host().domains) {
-    if (domain.hung || domain.app_dead) hung.push_back(vm);
-  }
-  if (hung.size() < 2) return;
-  for (const VmId& vm : hung) {
-    node.prober().set_hung(vm, false);
-    node.prober().set_app_dead(vm, false);
-  }
-}
-
-void Nemesis::quiet() {
-  quiet_ = true;
-  cut_armed_ = false;
-  cluster_.env().trace.log([] { return std::string("faults  end"); });
-  cluster_.env().faults = SimFaults{};
-  cluster_.env().start_errors.clear();
-  for (auto& [vm, until] : cluster_.env().broken_apps) until = std::min(until, cluster_.now());
-  cluster_.heal();
-  cluster_.network().set_qdevice_reachable(true);
-  cluster_.devices().repair();
-  for (std::uint32_t number = 1; number <= cluster_.options().nodes; ++number) {
-    SimNode& node = cluster_.node(number);
-    node.store().set_delay(SimTime(0));
-    node.store().set_full(false);
-    node.heartbeat().set_delay(SimTime(0));
-    cluster_.network().set_flow(node.id(), true);
-    node.hypervisor().set_available(true);
-    node.set_storage(true);
-    node.thaw();
-    node.thaw_daemon();
-    unhang_guests(node);
-    node.set_clock_speed(1000);
-    node.install(kFeatureLevel);
-    if (node.feature_level() != kFeatureLevel) node.kill_daemon();
-    cluster_.power_back(number);
-    node.start_daemon();
-    // A daemon that received SIGTERM while its host was frozen only stops now.
-    cluster_.env().queue.after(seconds(20), [&node] { node.start_daemon(); });
-  }
 }
 
 }  // namespace clusterd::sim

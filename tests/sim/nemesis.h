@@ -51,12 +51,16 @@ class Nemesis {
   void late_watchdog_feed(Prng& prng);  // takes effect when the lease next expires
   void watchdog_server_dies(Prng& prng);
   void storage_slow(Prng& prng);
+  void need_faults(Prng& prng);  // a resource vanishes, its check hangs, or a disk is a copy
   void kill_daemon(Prng& prng);
   void crash_loop(Prng& prng);
   void stop_daemon(Prng& prng);
   void freeze_daemon(Prng& prng);
   void starve_daemon(Prng& prng);
   void other_version(Prng& prng);
+  void firmware_writes(Prng& prng);
+  void stray_definition(Prng& prng);
+  void nodelist_renamed(Prng& prng);
   void wall_clock_steps(Prng& prng);
   void clock_drifts(Prng& prng);  // within the limits of the failure model
   // ---- guests ----
@@ -82,10 +86,13 @@ class Nemesis {
   void guest_shutdown(Prng& prng);
   void manual_destroy(Prng& prng);
   void manual_start(Prng& prng);
+  void device_changes(Prng& prng);  // disk switches and hot-plug
   void start_faults(Prng& prng);
   void stale_locks(Prng& prng);     // a host dies, and the locks on its images outlive it
   void unstartable_vm(Prng& prng);  // one VM cannot start on some nodes, or on any
+  void disk_faults(Prng& prng);     // moves all disks to RBD, and lets one of them fail
   void stop_faults(Prng& prng);
+  void resource_faults(Prng& prng);  // OCF agents fail or hang
   void migration_faults(Prng& prng);
   void external_migration(Prng& prng);  // `virsh migrate` to a host outside the cluster
   void watch_external_migration(VmId vm, std::uint64_t session, BootId boot);

@@ -326,6 +326,11 @@ void SimNetwork::trim(Ring& ring) {
 
 // ---- daemons -----------------------------------------------------------------------------------
 
+void SimNetwork::rename(NodeId node, const std::string& name) {
+  new_names_[node] = name;
+  set_listed(node, !unlisted_.contains(node));
+}
+
 void SimNetwork::set_listed(NodeId node, bool named) {
   unlisted_.erase(node);
   if (!named) unlisted_.insert(node);
@@ -378,7 +383,7 @@ QuorumFacts SimNetwork::facts(const Endpoint& endpoint) const {
   for (const auto& [id, other] : endpoints_) {
     if (unlisted_.contains(id)) continue;
     facts.votes[id] = votes_of(id);
-    facts.names[id] = name_of(id);
+    facts.names[id] = new_names_.contains(id) ? new_names_.at(id) : name_of(id);
   }
   facts.device_votes = device_votes(endpoint);
   facts.device_max_votes = options_.device_votes;

@@ -64,6 +64,9 @@ class SimNetwork {
   [[nodiscard]] SendStatus multicast(NodeId node, std::string_view bytes);
   void set_flow(NodeId node, bool open);
 
+  // Changes the name of a node in the nodelist of all nodes, and reloads it.
+  void rename(NodeId node, const std::string& name);
+
   // ---- for checkers and scenarios ----
   // The quorum state that was last reported to a node's daemon, and the time of its last change.
   struct ReportedQuorum {
@@ -162,6 +165,7 @@ class SimNetwork {
   SimNetworkOptions options_;
   std::map<NodeId, Endpoint> endpoints_;
   FlatSet<NodeId> unlisted_;
+  std::map<NodeId, std::string> new_names_;
   bool qdevice_up_ = true;
 };
 

@@ -40,6 +40,8 @@ SimNode::SimNode(SimEnv& env, SimHost& host, SimNetwork& network, SimDevices& de
                  },
                  [this] { freeze(); }, [this] { thaw(); }}),
       heartbeat_(env, host, [this] { return clock_.monotonic(); }),
+      resources_(env, host, observer),
+      disks_(env, host, observer),
       control_(hooks_.replied),
       group_(network, host.id),
       recording_(host.id.value),
@@ -66,6 +68,7 @@ void SimNode::power_off() {
   store_.power_cut();
   watchdog_.power_cut();
   heartbeat_.power_cut();
+  resources_.power_cut();
   env_.world.power_off(host_);
 }
 
@@ -105,7 +108,7 @@ DriverCallbacks SimNode::callbacks() {
       return fmt::format("{}      exit {}: {}", name_of(id()), code, code_first(reason));
     });
     hooks_.exited();
-    if (code == 0) supervised_ = false;
+    if (code == 0) process_.supervised = false;
   };
   calls.applied = [this](const ClusterState&) {
     if (!flipped_) hooks_.applied(*this);
@@ -119,7 +122,7 @@ void SimNode::post(std::uint32_t process, Event event) {
 
 void SimNode::start_daemon() {
   if (driver_ || !host_.powered || host_.frozen || !network_.is_up(id())) return;
-  supervised_ = true;
+  process_.supervised = true;
   process_.id = ++process_.last_id;
   process_.frozen = false;
   const auto sink = [this, process = process_.id](Event event) { post(process, std::move(event)); };
@@ -144,20 +147,23 @@ void SimNode::start_daemon() {
                        start.state.position.index.value);
   });
   if (options_.record) recorder_ = std::make_unique<Recorder>(recording_, CLUSTERD_VERSION);
-  const DriverPorts ports{group_,
-                          store_,
-                          hypervisor_,
-                          fencer_,
-                          control_,
-                          prober_,
-                          recorder_.get(),
-                          watchdog_.connect(sink),
-                          heartbeat_.connect(sink)};
+  DriverPorts ports{group_,
+                    store_,
+                    hypervisor_,
+                    fencer_,
+                    control_,
+                    prober_,
+                    recorder_.get(),
+                    watchdog_.connect(sink),
+                    heartbeat_.connect(sink),
+                    resources_.connect(sink)};
+  ports.disks = disks_.connect(sink);
+  ports.checker = checker_.connect(sink);
   driver_ = std::make_unique<Driver>(identity, std::move(loaded).value(), ports, callbacks(),
                                      clock_.monotonic());
   hypervisor_.connect(sink);
   if (options_.startup > SimTime(0)) {
-    ready_ = env_.queue.now() + env_.between(SimTime(0), options_.startup);
+    process_.ready = env_.queue.now() + env_.between(SimTime(0), options_.startup);
   }
   network_.attach(id(), process_.id, *driver_, [this] { wake(); });
   wake();
@@ -174,6 +180,8 @@ void SimNode::end_daemon() {
   prober_.disconnect();
   watchdog_.disconnect();
   heartbeat_.disconnect();
+  checker_.disconnect();
+  disks_.disconnect();
   store_.connect([](const Event&) {});
   network_.detach(id());
   timer_.cancel();
@@ -181,14 +189,14 @@ void SimNode::end_daemon() {
 
 void SimNode::restart_later() {
   env_.on_host(host_, options_.restart, [this] {
-    if (supervised_) start_daemon();
+    if (process_.supervised) start_daemon();
   });
 }
 
 void SimNode::kill_daemon(bool stay_down) {
   env_.trace.log([&] { return name_of(id()) + "      daemon is killed"; });
   end_daemon();
-  supervised_ = !stay_down;
+  process_.supervised = !stay_down;
   if (!stay_down) restart_later();
 }
 
@@ -239,8 +247,8 @@ void SimNode::set_clock_speed(std::int64_t thousandths) {
 }
 
 void SimNode::wake() {
-  timer_.fire_by(
-      std::max(ready_, env_.queue.now() + env_.between(microseconds(20), microseconds(300))));
+  timer_.fire_by(std::max(process_.ready,
+                          env_.queue.now() + env_.between(microseconds(20), microseconds(300))));
 }
 
 void SimNode::run() {
@@ -250,7 +258,7 @@ void SimNode::run() {
   driver_->run_pending(now);
   if (driver_->exited()) {
     end_daemon();
-    if (supervised_) restart_later();
+    if (process_.supervised) restart_later();
     return;
   }
   const Duration wait = std::max(driver_->next_deadline() - now, Duration(1));

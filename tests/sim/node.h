@@ -9,12 +9,15 @@
 
 #include "clusterd/runtime/driver.h"
 #include "tests/sim/clock.h"
+#include "tests/sim/disks.h"
 #include "tests/sim/fencer.h"
 #include "tests/sim/heartbeat.h"
 #include "tests/sim/hypervisor.h"
 #include "tests/sim/network.h"
 #include "tests/sim/prober.h"
+#include "tests/sim/readiness.h"
 #include "tests/sim/recording.h"
+#include "tests/sim/resources.h"
 #include "tests/sim/store.h"
 #include "tests/sim/watchdog.h"
 #include "tests/sim/world.h"
@@ -113,6 +116,8 @@ class SimNode {
   SimProber& prober() { return prober_; }
   SimWatchdog& watchdog() { return watchdog_; }
   SimHeartbeat& heartbeat() { return heartbeat_; }
+  SimChecker& checker() { return checker_; }
+  SimResources& resources() { return resources_; }
   // Connects or disconnects the shared storage, for both guest disks and heartbeats.
   void set_storage(bool reached) {
     hypervisor_.set_storage(reached);
@@ -140,6 +145,9 @@ class SimNode {
   SimProber prober_;
   SimWatchdog watchdog_;
   SimHeartbeat heartbeat_;
+  SimChecker checker_{env_, host_};
+  SimResources resources_;
+  SimDisks disks_;
   SimControl control_;
   SimGroup group_;
   SimRecording recording_;
@@ -149,15 +157,15 @@ class SimNode {
     std::uint32_t id = 0;  // 0 while no daemon runs
     std::uint32_t last_id = 100;
     bool frozen = false;
+    bool supervised = true;  // systemd restarts the daemon when it exits
+    SimTime ready{0};        // the daemon handles no event before this time
   };
   DaemonProcess process_;
   SimTime thawed_{0};  // when the host or the daemon last thawed
   bool flipped_ = false;
   std::uint32_t installed_ = kFeatureLevel;
-  bool supervised_ = true;  // systemd restarts the daemon when it exits
   SimClock clock_;
-  SimTime ready_{0};  // the daemon handles no event before this time
-  SimTimer timer_;    // calls run()
+  SimTimer timer_;  // calls run()
 };
 
 }  // namespace clusterd::sim

@@ -7,6 +7,8 @@
 #include "clusterd/model/config/merge.h"
 #include "clusterd/model/watchdog_timing.h"
 #include "tests/sim/cluster.h"
+#include "tests/sim/devices.h"
+#include "tests/sim/firmware.h"
 #include "tests/sim/nemesis.h"
 #include "tests/sim/recovery_bound.h"
 #include "tests/sim/start_faults.h"
@@ -207,6 +209,10 @@ SimOptions draw(const RunOptions& options) {
     sim.network.device_votes = sim.nodes - 1;
     sim.network.wait_for_all = true;
   }
+  draw_resources(sim, options.seed ^ 0x6f6366);
+  draw_firmware(sim, options.seed ^ 0x75656669);
+  draw_needs(sim);
+  draw_devices(sim, options.seed ^ 0x766461);
   sim.trace_lines = options.trace_lines;
   sim.echo = options.echo;
   sim.node.record = options.record;
@@ -232,6 +238,7 @@ bool converges(SimCluster& cluster, Workload& workload, RunResult& result) {
     if (settled) return true;
     cluster.read_reports();
     workload.unblock();
+    accept_shared_storage(cluster);
   }
   return cluster.unsettled().empty();
 }
@@ -293,6 +300,7 @@ void run_phases(SimCluster& cluster, const RunOptions& options, RunResult& resul
       }
     }
     check_start_retries(cluster, seeds);
+    check_readiness(cluster, seeds);
     // Let operations finish that were in progress when the last VM started.
     cluster.run_for(minutes(1));
   }

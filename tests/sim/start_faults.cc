@@ -1,6 +1,7 @@
 #include "tests/sim/start_faults.h"
 
 #include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/resources/holders.h"
 #include "clusterd/engine/scheduler/constraints.h"
 #include "clusterd/engine/scheduler/relocations.h"
 #include "tests/sim/nemesis.h"
@@ -22,6 +23,10 @@ std::vector<NodeId> restart_targets(const SimNode& authority, VmId id) {
   const auto vm = state.vms.find(id);
   if (vm == state.vms.end() || !should_run(vm->second) || !active_on(vm->second)) return {};
   if (!may_start(state) || !resolved(state, vm->second)->start_after.empty()) return {};
+  // An agent that an earlier fault has made hang may still occupy a resource on another node.
+  if (resource_blocker(state, vm->second.definition.resources, active_on(vm->second)->node)) {
+    return {};
+  }
   // A VM that is waiting for capacity would take the capacity that the restart releases.
   for (const auto& [other_id, other] : state.vms) {
     if (other.operation || (should_run(other) && other.holders.empty())) return {};
@@ -37,6 +42,7 @@ std::vector<NodeId> restart_targets(const SimNode& authority, VmId id) {
 }  // namespace
 
 std::optional<StartError> start_fault(const SimEnv& env, VmId vm, NodeId node) {
+  if (const auto missing = need_fault(env, vm, node)) return missing;
   const auto error = env.start_errors.find({vm, node});
   if (error != env.start_errors.end()) return error->second;
   const auto lock = env.locked_images.find(vm);

@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "tests/sim/devices.h"
+
 namespace clusterd::sim {
 
 using std::chrono::seconds;
@@ -180,6 +182,7 @@ void Workload::unblock() {
       cluster_.send(node.id(), ClusterCommand{ClusterCommandKind::start, ""});
     }
     if (node.responsive() && node.local().coordinator) restore_nodes(node);
+    if (node.responsive() && node.local().coordinator) discard_missed_disks(cluster_, node);
     if (node.host().powered) continue;
     // Confirm that the host is off, then power it on. This is needed if its device never reported
     // "on" during that boot, because "off" then confirms nothing (R17).

@@ -12,12 +12,23 @@ SimHost& SimWorld::add(NodeId id, MachineId machine) {
 }
 
 void SimWorld::domain_active(SimHost& host, VmId vm, SimDomain domain) {
+  domain.process = ++last_process_;
+  firmware_promises.erase(vm);
   host.domains[vm] = domain;
+  host.kept_devices.erase(vm);
+  host.final_devices.erase(vm);
+  latest_devices[vm].devices = domain.devices;
+  latest_devices[vm].host = {host.id, host.boot};
   for (WorldObserver* observer : observers_) observer->on_active(host, vm);
 }
 
 void SimWorld::domain_gone(SimHost& host, VmId vm) {
-  if (host.domains.erase(vm) == 0) return;
+  const auto gone = host.domains.extract(vm);
+  if (!gone) return;
+  const SimDomain& domain = gone.mapped();
+  if (host.powered && !domain.devices.empty()) {
+    host.final_devices[vm] = {domain.devices, true, domain.started_by};
+  }
   for (WorldObserver* observer : observers_) observer->on_gone(host, vm);
 }
 
@@ -35,6 +46,7 @@ void SimWorld::power_off(SimHost& host) {
   host.frozen = false;
   host.deferred.clear();
   host.grants.clear();
+  host.resources.clear();
   host.starting.clear();
   host.outgoing.clear();
   host.migrating_out.clear();

@@ -23,8 +23,25 @@ struct SimDomain {
   bool hung = false;
   bool agent_dead = false;
   bool app_dead = false;
-  std::uint64_t boots = 0;  // since QEMU started
-  SimTime last_fault{-1};   // the last fault that may justify a restart; negative if none
+  std::uint64_t boots = 0;     // since QEMU started
+  SimTime last_fault{-1};      // the last fault that may justify a restart; negative if none
+  std::uint64_t process = 0;   // identifies the QEMU process among those of all hosts
+  std::uint64_t firmware = 0;  // the version of its UEFI variables; 0: those of the template
+  RunningDevices devices{};
+};
+
+inline constexpr FirmwareKeyId kSimFirmwareKey{1};
+
+struct SimFirmwareFile {
+  std::uint64_t version = 0;
+  SimTime modified{0};
+};
+
+// A write that the next start must find if `host` has reported the end of the run (R32).
+struct SimFirmwarePromise {
+  std::uint64_t version = 0;
+  NodeBoot host;
+  ClusterTime untrusted_since;  // changes if the cluster may have gone back to an older state
 };
 
 // The target side of a migration. The copy does not run until the target's daemon resumes it.
@@ -48,10 +65,15 @@ struct SimHost {
   std::map<VmId, OpId> starting;  // create calls that have not reached the hook yet
   std::map<VmId, OpId> outgoing;  // outgoing migrations in progress
   std::map<VmId, IncomingMigration> incoming;
-  std::set<VmId> hook_files;     // on disk: the hook rejects starts of these VMs without a grant
-  std::set<VmId> migrating_out;  // by an external migration
-  std::set<VmId> departed;       // on disk: the hook's departure records
-  std::vector<std::function<void()>> deferred;  // actions that run when the host thaws
+  std::set<VmId> hook_files;        // on disk: the hook rejects starts of these VMs without a grant
+  std::set<std::string> resources;  // those that are active
+  std::set<VmId> migrating_out;     // by an external migration
+  std::set<VmId> departed;          // on disk: the hook's departure records
+  std::map<VmId, SimFirmwareFile> firmware;       // on disk
+  std::map<VmId, RunningDevices> kept_devices;    // on disk, by the daemon
+  std::map<VmId, ObservedDevices> final_devices;  // on disk, by the hook
+  SimTime libvirt_failed_at{0};                   // when a query last got no reply
+  std::vector<std::function<void()>> deferred;    // actions that run when the host thaws
 
   [[nodiscard]] bool active(VmId vm) const { return domains.count(vm) != 0; }
 };
@@ -73,11 +95,20 @@ struct SimFaults {
   std::uint32_t query_times_out = 0;  // a libvirt query times out
   std::uint32_t sync_slow = 0;        // a sync takes seconds
   std::uint32_t sync_fails = 0;
+  std::uint32_t resource_fails = 0;  // a resource agent fails; a third as many hang
   std::uint32_t agent_dies = 0;      // a fence agent exits without a result
   std::uint32_t migration_slow = 0;  // a migration takes minutes instead of seconds
   std::uint32_t migration_fails = 0;
   std::uint32_t finish_lost = 0;  // the source misses the target's confirmation and resumes
   std::uint32_t handover_interrupted = 0;  // the source's libvirt dies; both copies stay paused
+};
+
+// The RBD image of a VM (disks.h).
+struct SimImage {
+  std::uint64_t owner = 0;  // the SimDomain::process that has the lock; 0: none
+  OpId owner_started_by;
+  bool denied = false;  // the Ceph user may not blocklist
+  DiskIo io = DiskIo::ok;
 };
 
 // A VM that an external migration has taken to a host outside the cluster.
@@ -86,9 +117,18 @@ struct SimOutsideCopy {
   bool running = true;  // it counts as an active copy (S1)
 };
 
+// The devices with which a VM runs or last ran.
+struct SimLatestDevices {
+  RunningDevices devices;
+  NodeBoot host;
+  std::uint64_t changes = 0;  // made while it ran
+};
+
 class SimWorld {
  public:
+  std::map<VmId, SimLatestDevices> latest_devices;
   std::map<VmId, SimOutsideCopy> outside;  // every VM that an external migration was started for
+  std::map<VmId, SimFirmwarePromise> firmware_promises;  // until the VM next becomes active
 
   SimHost& add(NodeId id, MachineId machine);
   [[nodiscard]] SimHost& host(NodeId id) { return hosts_.at(id); }
@@ -106,6 +146,7 @@ class SimWorld {
  private:
   std::map<NodeId, SimHost> hosts_;
   std::vector<WorldObserver*> observers_;
+  std::uint64_t last_process_ = 0;
 };
 
 class SimHypervisor;
@@ -114,6 +155,9 @@ class SimHypervisor;
 inline SimTime between(Prng& prng, SimTime low, SimTime high) {
   return SimTime(prng.between(low.count(), high.count()));
 }
+
+// What is wrong with a resource of one host. With `copy`, the host has its own copy of the disks.
+enum class SimNeedFault : std::uint8_t { missing, hung, copy };
 
 // The state that all simulated components share.
 struct SimEnv {
@@ -145,11 +189,16 @@ struct SimEnv {
   SimFaults faults;
   // by the path of the shared storage
   std::map<std::string, FlatMap<NodeId, HeartbeatSlot>> heartbeats;
+  std::map<VmId, SimImage> images;        // only of the VMs whose disk is on RBD
   std::map<VmId, SimTime> broken_apps;    // the application fails until then, even after a restart
   std::map<VmId, SimTime> locked_images;  // every start of the VM fails until then
   std::map<std::pair<VmId, NodeId>, StartError> start_errors;  // every start there fails with it
-  std::map<NodeId, SimHypervisor*> hypervisors;                // for migrations
-  std::function<bool(NodeId, NodeId)> connected;               // whether two hosts can communicate
+  std::map<VmId, std::set<NeedKind>> needs;                    // of the initial declarations
+  std::map<std::pair<NodeId, NeedKind>, SimNeedFault> need_faults;
+  std::map<NodeId, std::uint64_t> marker_times;   // by the host of a copy; 0: the shared storage
+  std::map<NodeId, SimHypervisor*> hypervisors;   // for migrations
+  std::function<bool(NodeId, NodeId)> connected;  // whether two hosts can communicate
+  std::uint64_t last_firmware_version = 0;
   SimWorld world;
 };
 

@@ -76,7 +76,7 @@ class RandomValue {
     } else if constexpr (std::is_same_v<T, Uuid>) {
       for (auto& byte : value.bytes) byte = static_cast<std::uint8_t>(prng_.below(256));
     } else if constexpr (is_text<T>) {
-      value = text();
+      value = T(text());
     } else if constexpr (std::is_same_v<T, NoticePart>) {
       fill(value.kind);
       value.number = number(limits::kLatest.ms);

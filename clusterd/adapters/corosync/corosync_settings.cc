@@ -184,6 +184,7 @@ Result<CorosyncSettings> read_corosync_settings() {
   // `secauth: on` only changes the default of crypto_hash from none to sha256: corosync.conf(5).
   const std::string hash = text("totem.crypto_hash");
   settings.authenticated = hash.empty() ? text("totem.secauth") == "on" : hash != "none";
+  settings.key_file = text("totem.keyfile");
   settings.token = span("runtime.config.totem.token");
   settings.consensus = span("runtime.config.totem.consensus");
   settings.ring_change = longest_ring_change(cmap.get());

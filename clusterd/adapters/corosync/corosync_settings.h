@@ -39,6 +39,7 @@ struct CorosyncSettings {
   std::size_t nodes = 0;
   std::size_t links = 0;  // of the node that has the fewest
   bool authenticated = false;
+  std::string key_file;  // totem.keyfile; empty if it is not set
   bool two_node = false;
   bool wait_for_all = false;
   bool last_man_standing = false;

@@ -23,11 +23,23 @@ std::optional<Notice> vms_of(const Configuration& config, const Is& is) {
   return notice::locks_vm_list(names, more > 0 ? std::optional(more) : std::nullopt);
 }
 
+// Returns whether a disk that only this VM may write matches. A block device is tested by its path,
+// because its identity may name the iSCSI LUN or the RBD image behind it.
+template <class Is>
+bool has_disk(const DomainFacts& domain, const Is& is) {
+  return std::any_of(domain.devices.begin(), domain.devices.end(), [&](const auto& entry) {
+    const DeviceFacts& device = entry.second;
+    if (device.writes.empty() || device.shareable || entry.first == kNvramKey) return false;
+    for (const Need& need : device.needs) {
+      if (need.kind == NeedKind::writable_device) return is(need.name);
+    }
+    return is(device.writes);
+  });
+}
+
 template <class Is>
 std::optional<Notice> vms_with_disk(const Configuration& config, const Is& is) {
-  return vms_of(config, [&](const DomainFacts& domain) {
-    return std::any_of(domain.disks.begin(), domain.disks.end(), is);
-  });
+  return vms_of(config, [&](const DomainFacts& domain) { return has_disk(domain, is); });
 }
 
 bool is_device(const std::string& disk) {
@@ -83,8 +95,7 @@ std::vector<LockFinding> evaluate_disk_locks(const DiskLocks& locks, const Confi
     findings.push_back({false, notice::locks_files(*vms, locks.automatic ? locks.manager : "")});
   }
   const auto devices = vms_of(config, [&](const DomainFacts& domain) {
-    return std::any_of(domain.disks.begin(), domain.disks.end(), is_device) &&
-           (locks.automatic || !has(domain, "<lease"));
+    return has_disk(domain, is_device) && (locks.automatic || !has(domain, "<lease"));
   });
   if (devices) {
     findings.push_back(

@@ -31,6 +31,8 @@ const char* label_of(Cause cause) {
       return "relocation";
     case Cause::node_lost:
       return "node_lost";
+    case Cause::node_rebooted:
+      return "node_rebooted";
     case Cause::restart_command:
       return "restart_command";
     case Cause::preempted:

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <set>
 #include <string_view>
+#include <tuple>
 #include <utility>
 
 #include "clusterd/adapters/metrics/families.h"
@@ -90,6 +91,13 @@ void add_nodes(Page& page, const MetricsSnapshot& now) {
     add_gauge(usable, {{"node", storage.node}, {"storage", storage.name}}, storage.usable ? 1 : 0);
   }
   page.push_back(std::move(usable));
+  MetricFamily healthy =
+      gauge("clusterd_resource_healthy",
+            "0 if the resource has failed on this holder, or is wrongly active on several nodes.");
+  for (const auto& one : now.resources) {
+    add_gauge(healthy, {{"node", one.node}, {"resource", one.name}}, one.healthy ? 1 : 0);
+  }
+  page.push_back(std::move(healthy));
 }
 
 void add_vm_states(Page& page, const MetricsSnapshot& now) {
@@ -126,6 +134,46 @@ void add_vm_states(Page& page, const MetricsSnapshot& now) {
     if (vm.held) add_gauge(held, {{"vm", vm.name}, {"cause", code_of(*vm.held)}}, 1);
   }
   page.push_back(std::move(held));
+  MetricFamily drift = gauge("clusterd_vm_drifted_devices",
+                             "Devices that were changed while the VM ran and are not declared so.");
+  MetricFamily unsafe =
+      gauge("clusterd_vm_disks_unsafe", "VM that must not start with its disks; always 1.");
+  for (const auto& vm : now.vms) {
+    add_gauge(drift, {{"vm", vm.name}}, static_cast<double>(vm.drifted_devices));
+    if (vm.disks_unsafe) add_gauge(unsafe, {{"vm", vm.name}}, 1);
+  }
+  for (MetricFamily* each : {&drift, &unsafe}) page.push_back(std::move(*each));
+}
+
+void add_vm_hazards(Page& page, const MetricsSnapshot& now) {
+  MetricFamily firmware = gauge("clusterd_vm_firmware_state",
+                                "Replication of the VM's UEFI variables and TPM state; always 1.");
+  MetricFamily defined = gauge("clusterd_vm_stray_definition",
+                               "Persistent definition of the VM on the node; always 1.");
+  MetricFamily off = gauge("clusterd_vm_shut_down_by_guest",
+                           "VM that stays off after a shutdown from inside the guest; always 1.");
+  for (const auto& vm : now.vms) {
+    if (vm.firmware) add_gauge(firmware, {{"vm", vm.name}, {"state", name_of(*vm.firmware)}}, 1);
+    for (const auto& node : vm.defined_on) add_gauge(defined, {{"vm", vm.name}, {"node", node}}, 1);
+    if (vm.shut_down_by_guest) add_gauge(off, {{"vm", vm.name}}, 1);
+  }
+  for (MetricFamily* each : {&firmware, &defined, &off}) page.push_back(std::move(*each));
+}
+
+void add_disk_problems(Page& page, const MetricsSnapshot& now) {
+  MetricFamily io =
+      gauge("clusterd_vm_disk_io_problem", "I/O of the VM that fails or hangs; always 1.");
+  MetricFamily lock = gauge("clusterd_vm_disk_lock_problem",
+                            "Disk lock that delays or prevents a failover of the VM; always 1.");
+  for (const auto& vm : now.vms) {
+    for (const auto& code : vm.disk_io_problems) {
+      add_gauge(io, {{"vm", vm.name}, {"code", code}}, 1);
+    }
+    for (const auto& code : vm.disk_lock_problems) {
+      add_gauge(lock, {{"vm", vm.name}, {"code", code}}, 1);
+    }
+  }
+  for (MetricFamily* each : {&io, &lock}) page.push_back(std::move(*each));
 }
 
 void add_downtimes(Page& page, const MetricsSnapshot& now) {
@@ -145,6 +193,27 @@ void add_downtimes(Page& page, const MetricsSnapshot& now) {
     }
   }
   for (MetricFamily* each : {&wanted, &predicted, &measured}) page.push_back(std::move(*each));
+}
+
+void add_readiness(Page& page, const MetricsSnapshot& now) {
+  MetricFamily unready = gauge("clusterd_vm_node_not_ready",
+                               "Resource of the VM that is not verified on the node; always 1.");
+  for (const auto& vm : now.vms) {
+    std::set<std::tuple<std::string, std::string, std::string, CheckCause>> distinct;
+    for (const auto& one : vm.unready)
+      distinct.emplace(one.node, one.kind, one.resource, one.cause);
+    for (const auto& [node, kind, resource, cause] : distinct) {
+      add_gauge(unready,
+                {{"vm", vm.name},
+                 {"node", node},
+                 {"kind", kind},
+                 {"resource", resource},
+                 {"cause", yaml_value(cause)},
+                 {"readiness", yaml_value(readiness_of(cause))}},
+                1);
+    }
+  }
+  page.push_back(std::move(unready));
 }
 
 void add_protection(Page& page, const MetricsSnapshot& now) {
@@ -193,6 +262,8 @@ void add_cluster(Page& page, const MetricsSnapshot& now) {
   add("clusterd_recording", "1 if this daemon records its inputs for replay.", now.recording);
   add("clusterd_epoch", "Epoch of the installed membership view.", static_cast<double>(now.epoch));
   add("clusterd_alarms", "Number of active alarms.", static_cast<double>(now.alarms));
+  add("clusterd_renamed_nodes", "Number of nodes that corosync.conf lists under a new name.",
+      static_cast<double>(now.renamed_nodes));
   add("clusterd_failovers_in_progress", "Number of failovers with VMs that are not yet recovered.",
       static_cast<double>(now.failovers_in_progress));
   if (!now.last_failover) return;
@@ -396,10 +467,13 @@ Page MetricsPage::families() const {
   add_gauge(page.back(), {{"version", version_}}, 1);
   add_cluster(page, *snapshot);
   add_protection(page, *snapshot);
+  add_readiness(page, *snapshot);
   add_node_states(page, *snapshot);
   add_nodes(page, *snapshot);
   add_vm_states(page, *snapshot);
+  add_vm_hazards(page, *snapshot);
   add_downtimes(page, *snapshot);
+  add_disk_problems(page, *snapshot);
   lock.lock();
   add_ring(page, ring_);
   page.push_back(gauge("clusterd_queue_length", "Number of items in each queue of this daemon."));

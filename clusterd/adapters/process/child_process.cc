@@ -131,7 +131,8 @@ void stop_tree(pid_t root, std::vector<pid_t>& found) {
 
 std::variant<ChildProcess, NotSpawned> ChildProcess::spawn(const SpawnRequest& request) {
   CLUSTERD_ASSERT(!request.command.empty());
-  if (const auto untrusted = check_command(request.command, ::geteuid())) {
+  const bool is_own = request.command.front() == kOwnProgram;
+  if (const auto untrusted = is_own ? std::nullopt : check_command(request.command, ::geteuid())) {
     return NotSpawned{.problem = untrusted->message(), .untrusted = true};
   }
   Pipe input;
@@ -146,7 +147,8 @@ std::variant<ChildProcess, NotSpawned> ChildProcess::spawn(const SpawnRequest& r
   // pipe2 made both ends non-blocking, but the program expects an ordinary standard input.
   ::fcntl(input.read.get(), F_SETFL, 0);
   ::fcntl(output.read.get(), F_SETFL, O_NONBLOCK);
-  if (!plan.set_up(input.read.get(), output.write.get(), request.discard_stderr)) {
+  const int input_fd = request.input_fd >= 0 ? request.input_fd : input.read.get();
+  if (!plan.set_up(input_fd, output.write.get(), request.discard_stderr)) {
     return NotSpawned{"cannot start the program: out of memory", true};
   }
   std::vector<std::string> command = request.command;
@@ -160,6 +162,7 @@ std::variant<ChildProcess, NotSpawned> ChildProcess::spawn(const SpawnRequest& r
     return not_spawned(command.front(), error);
   }
   process.output_ = std::move(output.read);
+  process.leaves_daemons_ = request.leaves_daemons;
   // glibc 2.36 declares pidfd_open without C linkage, so C++ cannot link it.
   process.pidfd_.reset(static_cast<int>(::syscall(SYS_pidfd_open, process.pid_, 0U)));
   // A program that cannot be watched is killed at once. The caller never sees it exit, so its
@@ -171,7 +174,8 @@ std::variant<ChildProcess, NotSpawned> ChildProcess::spawn(const SpawnRequest& r
 ChildProcess::ChildProcess(ChildProcess&& other) noexcept
     : pid_(std::exchange(other.pid_, -1)),
       pidfd_(std::move(other.pidfd_)),
-      output_(std::move(other.output_)) {}
+      output_(std::move(other.output_)),
+      leaves_daemons_(other.leaves_daemons_) {}
 
 ChildProcess::~ChildProcess() {
   end(kKillTimeout);
@@ -227,7 +231,7 @@ void ChildProcess::end(Duration timeout) {
 ChildProcess::Ended ChildProcess::reap() {
   CLUSTERD_ASSERT(pid_ > 0);
   // Kill before reaping: until then, no other process group can reuse the id.
-  ::kill(-pid_, SIGKILL);
+  if (!leaves_daemons_) ::kill(-pid_, SIGKILL);
   siginfo_t info{};
   ::waitid(P_PID, static_cast<id_t>(pid_), &info, WEXITED);
   pid_ = -1;

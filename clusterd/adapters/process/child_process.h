@@ -20,11 +20,16 @@
 
 namespace clusterd {
 
+// The program of this process, even if its file has been replaced. It is always trusted.
+inline constexpr const char* kOwnProgram = "/proc/self/exe";
+
 struct SpawnRequest {
   std::vector<std::string> command;      // an absolute path and its arguments; no shell is used
   std::vector<std::string> environment;  // NAME=value; nothing is inherited
   std::string_view input;       // must fit into a pipe (64 KiB); needed only during spawn()
   bool discard_stderr = false;  // otherwise it shares a pipe with the standard output
+  bool leaves_daemons = false;  // its process group is not killed if it exits by itself
+  int input_fd = -1;            // if set, this is the standard input instead of `input`
 };
 
 // The program was not started.
@@ -76,6 +81,7 @@ class ChildProcess {
   pid_t pid_ = -1;  // -1 after the program has been reaped
   Descriptor pidfd_;
   Descriptor output_;
+  bool leaves_daemons_ = false;
 };
 
 }  // namespace clusterd

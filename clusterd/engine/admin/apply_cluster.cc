@@ -59,6 +59,9 @@ std::optional<Notice> on(ApplyContext& entry, const ClusterCommandEntry& body) {
       record_command(notice::command_cluster_shutdown(body.reason));
       entry.note = disarm_notice(state);
       break;
+    case ClusterCommandKind::recheck:
+      for (auto& [id, node] : state.nodes) ++node.checks.requested;
+      return std::nullopt;
     case ClusterCommandKind::start:
       if (!state.shut_down) return notice::cluster_start_not_shut_down();
       unpark_vms(state);

@@ -5,6 +5,11 @@
 
 #include "clusterd/engine/admin/apply_admin.h"
 #include "clusterd/engine/admin/validate_change.h"
+#include "clusterd/engine/core/effective_domain.h"
+#include "clusterd/engine/core/node_names.h"
+#include "clusterd/engine/definition/apply_devices.h"
+#include "clusterd/engine/resources/apply_resources.h"
+#include "clusterd/model/config/fence_target.h"
 #include "clusterd/model/config/merge.h"
 #include "clusterd/notices/admin.h"
 
@@ -31,21 +36,27 @@ void apply_declaration(ClusterState& state, const std::string& name,
   const VmId id = declaration.domain.uuid;
   const bool is_new = !state.vms.contains(id);
   VmState& vm = state.vms[id];
-  const ResolvedVm policy = resolve(state.config, declaration);
   vm.name = name;
+  vm.tombstone = false;
+  update_effective_domain(vm, declaration.domain);
+  const DomainFacts& domain = effective_domain(vm, declaration);
+  ResolvedVm policy = resolve(state.config, declaration);
+  policy.size = size_of(state.config, declaration, domain.size);
   // A running guest keeps its size until its next start, so it counts as the larger of the two.
   vm.size = vm.holders.empty() ? policy.size
                                : Resources{std::max(vm.size.memory, policy.size.memory),
                                            std::max(vm.size.vcpus, policy.size.vcpus)};
-  vm.tombstone = false;
+  update_resource_list(state.config, declaration, vm);
   // It also keeps its disks. A start in progress may use either the old or the new XML.
-  const auto& disks = declaration.domain.disks;
-  if ((vm.holders.empty() && !vm.hold) || vm.disks.empty()) vm.disks = disks;
+  const auto disks = exclusive_disks(domain.devices);
+  if ((vm.holders.empty() && !vm.hold) || vm.definition.disks.empty()) vm.definition.disks = disks;
   if (vm.operation && vm.operation->kind == VmOpKind::start) {
-    vm.disks.insert(disks.begin(), disks.end());
+    vm.definition.disks.insert(disks.begin(), disks.end());
   }
   if (is_new) {
-    vm.started_with = declaration.domain.size;  // in case it is already running
+    // If it is already running, its node reports how it differs from these.
+    vm.definition.started_with = domain.size;
+    vm.definition.running = domain.signatures;
     vm.declared = policy.state;
     vm.eligible_since = state.time;
     vm.parked = state.shut_down.has_value();
@@ -58,6 +69,7 @@ void apply_declaration(ClusterState& state, const std::string& name,
     }
     return;
   }
+  if (policy.on_guest_shutdown == OnGuestShutdown::restart) vm.guest_off = false;
   // An operator's command stays in force until the declared state itself changes.
   if (policy.state != vm.declared) {
     vm.declared = policy.state;
@@ -94,13 +106,16 @@ std::map<std::string, FenceDevice> fence_devices_of(const Configuration& config,
 // A changed declaration may address another physical device, which must report "on" before its
 // "off" can be trusted (R17). A status query in progress still uses the old declaration.
 void reset_changed_devices(ClusterState& state, const Configuration& next) {
+  const auto renamed = renamed_nodes(state, next.nodes);
   for (auto& [id, node] : state.nodes) {
-    const auto devices = fence_devices_of(next, node.name);
+    const bool is_renamed = renamed.contains(node.name);
+    const auto devices = fence_devices_of(next, is_renamed ? node.listed_name : node.name);
     for (const auto& [name, before] : fence_devices_of(state.config, node.name)) {
       const auto after = devices.find(name);
       const bool same = after != devices.end() && after->second.agent == before.agent &&
                         after->second.options == before.options &&
-                        after->second.secrets == before.secrets;
+                        after->second.secrets == before.secrets &&
+                        !(is_renamed && may_use_node_name(before));
       if (same) continue;
       node.device_status.erase(name);
       if (node.power && node.power->kind == PowerOpKind::power_status) node.power.reset();
@@ -117,15 +132,23 @@ void install_configuration(ClusterState& state, Configuration config) {
     if (before == nullptr || after == config.vms.end()) continue;
     if (before->domain.xml != after->second.domain.xml) vm.failures.starts = {};
   }
+  for (const auto& [name, after] : config.vms) {
+    const auto vm = state.vms.find(after.domain.uuid);
+    if (vm != state.vms.end()) merge_declaration(state, vm->second, after.domain);
+  }
   state.config = std::move(config);
+  assign_names(state);
   for (const auto& [name, vm] : state.config.vms) apply_declaration(state, name, vm);
   remove_undeclared_vms(state);
+  find_shared_disks(state);
 }
 
 }  // namespace
 
-ClusterState with_configuration(const ClusterState& state, const Configuration& config) {
+ClusterState with_configuration(const ClusterState& state, const Configuration& config,
+                                const std::set<std::string>& forced) {
   ClusterState after = state;
+  for (const std::string& name : forced) discard_changes(after, name, config.vms.at(name).domain);
   install_configuration(after, config);
   for (auto& [id, vm] : after.vms) {
     if (!state.vms.contains(id)) vm.awaiting.clear();
@@ -144,6 +167,10 @@ std::optional<Notice> on(ApplyContext& entry, const ChangeConfiguration& body) {
   }
   if (auto rejection = check_decision(state, body.decision)) return rejection;
   const Notice changes = summarize_changes(state.config, validated.next);
+  probe_changed_resources(state, validated.next);
+  for (const std::string& name : body.force_vms) {
+    discard_changes(state, name, validated.next.vms.at(name).domain);
+  }
   install_configuration(state, std::move(validated.next));
   count_admission(state, body.command);
   record(state, EventKind::configuration, entry.sender, std::nullopt,

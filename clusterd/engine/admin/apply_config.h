@@ -2,13 +2,18 @@
 // in apply_admin.h.
 #pragma once
 
+#include <set>
+#include <string>
+
 #include "clusterd/model/state.h"
 
 namespace clusterd {
 
 // Returns a copy of `state` with the valid configuration `config`. It assumes that every node has
-// already reported that it does not run the new VMs.
+// already reported that it does not run the new VMs. The VMs in `forced` lose their recorded
+// changes, as by ChangeConfiguration::force_vms.
 [[nodiscard]] ClusterState with_configuration(const ClusterState& state,
-                                              const Configuration& config);
+                                              const Configuration& config,
+                                              const std::set<std::string>& forced = {});
 
 }  // namespace clusterd

@@ -5,6 +5,8 @@
 #include "clusterd/engine/admin/apply_admin.h"
 #include "clusterd/engine/core/balance_guard.h"
 #include "clusterd/engine/core/hold.h"
+#include "clusterd/engine/definition/devices.h"
+#include "clusterd/engine/readiness/apply_readiness.h"
 #include "clusterd/engine/scheduler/constraints.h"
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/core.h"
@@ -13,8 +15,9 @@ namespace clusterd {
 namespace {
 
 // The subcommands of `clusterctl vm`, indexed by VmCommandKind.
-constexpr auto kVmCommandNames = std::to_array<std::string_view>(
-    {"start", "stop", "restart", "manage", "unmanage", "migrate", "migrate-cancel", "release"});
+constexpr auto kVmCommandNames =
+    std::to_array<std::string_view>({"start", "stop", "restart", "manage", "unmanage", "migrate",
+                                     "migrate-cancel", "release", "accept-storage"});
 static_assert(kVmCommandNames.size() == static_cast<std::size_t>(enum_last(VmCommandKind{})) + 1);
 
 void set_desired_state(VmState& vm, VmCommandKind kind, ClusterTime now) {
@@ -43,6 +46,7 @@ void set_desired_state(VmState& vm, VmCommandKind kind, ClusterTime now) {
       break;
     case VmCommandKind::migrate:
     case VmCommandKind::migrate_cancel:
+    case VmCommandKind::accept_storage:
       return;
   }
   vm.restart_requested = kind == VmCommandKind::restart && active_on(vm);
@@ -146,8 +150,10 @@ std::optional<Notice> on(ApplyContext& entry, const VmCommandEntry& body) {
   if (auto rejection = hold_blocker(state, vm, body.kind)) return rejection;
   if (body.kind == VmCommandKind::migrate) return request_migration(entry, body);
   if (body.kind == VmCommandKind::migrate_cancel) return cancel_migration(state, body.vm, vm);
+  if (body.kind == VmCommandKind::accept_storage) return accept_storage(state, body.vm, body.to);
   if (body.kind == VmCommandKind::restart) {
     if (auto rejection = check_restart(state, vm)) return rejection;
+    if (auto unsafe = disk_blocker(state, body.vm, vm)) return unsafe;  // it would only stop
   }
   if (new_demand(vm, body.kind, state.time)) {
     if (auto rejection = check_decision(state, body.decision)) return rejection;

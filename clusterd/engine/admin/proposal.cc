@@ -24,10 +24,10 @@ std::optional<AdmissionDenial> check_reserve(const ClusterState& before, Cluster
 // because it has no decision.
 
 std::optional<Finding> reserve_finding(const ClusterState& state, const Configuration& next,
-                                       ClusterTime now) {
+                                       const std::set<std::string>& forced, ClusterTime now) {
   const auto path = find_reserve_change(state.config, next);
   if (!path) return std::nullopt;
-  auto denial = check_reserve(state, with_configuration(state, next), now);
+  auto denial = check_reserve(state, with_configuration(state, next, forced), now);
   if (!denial) return std::nullopt;
   return Finding{*path, std::move(denial->reason),
                  denial->rejects ? Severity::error : Severity::warning};
@@ -40,7 +40,7 @@ std::optional<Decision> decide(const ClusterState& state, const ChangeConfigurat
   Decision decision = decision_for(state);
   if (const Finding* error = first_error(validated.findings)) {
     decision.denial = notice::config_finding(error->path, error->notice);
-  } else if (const auto finding = reserve_finding(state, validated.next, now)) {
+  } else if (const auto finding = reserve_finding(state, validated.next, body.force_vms, now)) {
     (finding->severity == Severity::error ? decision.denial : decision.warning) =
         notice::config_finding(finding->path, finding->notice);
   }
@@ -154,7 +154,7 @@ bool may_need_decision(const Body& body) {
 ValidatedChange evaluate_change(const ClusterState& state, const ChangeConfiguration& change) {
   ValidatedChange validated = validate_change(state, change);
   if (first_error(validated.findings) != nullptr) return validated;
-  if (auto finding = reserve_finding(state, validated.next, state.time)) {
+  if (auto finding = reserve_finding(state, validated.next, change.force_vms, state.time)) {
     validated.findings.push_back(std::move(*finding));
   }
   return validated;

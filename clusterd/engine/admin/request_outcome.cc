@@ -6,10 +6,12 @@
 #include "clusterd/base/overloaded.h"
 #include "clusterd/engine/core/hold.h"
 #include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/resources/holders.h"
 #include "clusterd/engine/scheduler/plan_vms.h"
 #include "clusterd/engine/scheduler/relocations.h"
 #include "clusterd/engine/scheduler/start_retry.h"
 #include "clusterd/notices/core.h"
+#include "clusterd/notices/readiness.h"
 #include "clusterd/notices/requests.h"
 
 namespace clusterd {
@@ -127,6 +129,7 @@ std::optional<ControlReply> vm_reply(const ClusterState& state, const WaitForVm&
       return done_reply(notice::reply_migration_cancelled(vm.name, active_node_name(state, vm)));
     case manage:
     case unmanage:
+    case accept_storage:
       return ControlReply{};
     case release:
       return done_reply(notice::reply_vm_released(vm.name));
@@ -167,12 +170,26 @@ WaitOutcome shutdown_outcome(const ClusterState& state) {
     unmanaged.push_back(
         notice::reply_domain_on_node(found.domain.name, node_name(state, found.node)));
   }
+  const PendingReleases releases = pending_releases(state, std::nullopt);
+  if (stopping.empty() && releases.failure) return failure_reply(*releases.failure);
+  if (stopping.empty()) stopping = releases.stopping;
   if (stopping.empty()) {
     return done_reply(unmanaged.empty() ? notice::reply_shutdown_done()
                                         : notice::reply_shutdown_partial(unmanaged));
   }
   if (auto disarmed = disarm_notice(state)) return failure_reply(std::move(*disarmed));
   return StillWaiting{notice::progress_shutdown(stopping)};
+}
+
+WaitOutcome checks_outcome(const ClusterState& state) {
+  std::vector<std::string> checking;
+  for (const auto& [id, node] : state.nodes) {
+    if (synced_member(state, id) != nullptr && node.checks.completed != node.checks.requested) {
+      checking.push_back(node.name);
+    }
+  }
+  if (checking.empty()) return ControlReply{};
+  return StillWaiting{notice::progress_resource_checks(checking)};
 }
 
 // Returns the VMs that run on the node and are not in `planned`. They would go down with it.
@@ -226,6 +243,10 @@ WaitOutcome drain_outcome(const ClusterState& state, NodeId node, ClusterTime no
     blocked = true;
     remaining.push_back(std::move(vm));
   }
+  const PendingReleases releases = pending_releases(state, node);
+  if (releases.failure) return failure_reply(*releases.failure);
+  // Resources stop when the last VM has left, so they matter only if no VM remains.
+  if (leaving.empty() && remaining.empty()) leaving = releases.stopping;
   if (!leaving.empty()) {
     if (auto disarmed = disarm_notice(state)) return failure_reply(std::move(*disarmed));
     return StillWaiting{notice::progress_drain(name, leaving)};
@@ -248,6 +269,7 @@ WaitOutcome evaluate_wait(const ClusterState& state, const WaitCondition& condit
                    if (!is_first_check(state, checked)) return StillWaiting{};
                    return drain_outcome(state, wait.node, now);
                  },
+                 [&](const WaitForChecks&) { return checks_outcome(state); },
                  [&](const WaitForShutdown&) -> WaitOutcome {
                    if (!is_first_check(state, checked)) return StillWaiting{};
                    return shutdown_outcome(state);

@@ -38,6 +38,14 @@ struct WaitForShutdown {
   }
 };
 
+// Waits until every synced member has repeated its resource checks.
+struct WaitForChecks {
+  template <class Self, class F>
+  static void fields(Self&, F&& f) {
+    f();
+  }
+};
+
 // Waits only until the log entry is durable.
 struct WaitForCommit {
   template <class Self, class F>
@@ -46,7 +54,8 @@ struct WaitForCommit {
   }
 };
 
-using WaitCondition = std::variant<WaitForCommit, WaitForVm, WaitForDrain, WaitForShutdown>;
+using WaitCondition =
+    std::variant<WaitForCommit, WaitForVm, WaitForDrain, WaitForShutdown, WaitForChecks>;
 
 struct StillWaiting {
   std::optional<Notice> progress = {};

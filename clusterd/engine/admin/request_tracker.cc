@@ -91,6 +91,7 @@ void RequestTracker::on(StepContext& context, const ClientRequest& event, const 
             if (request.wait && request.kind == ClusterCommandKind::shutdown) {
               condition = WaitForShutdown{};
             }
+            if (request.kind == ClusterCommandKind::recheck) condition = WaitForChecks{};
             enqueue(context, event, ClusterCommandEntry{request.kind, request.reason}, condition);
           },
           [&](const RecoverCluster& request) {

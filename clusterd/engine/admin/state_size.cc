@@ -4,7 +4,9 @@
 
 #include "clusterd/base/serialize.h"
 #include "clusterd/engine/core/failover_records.h"
+#include "clusterd/engine/firmware/records.h"
 #include "clusterd/model/config/resolve.h"
+#include "clusterd/model/config/resources.h"
 #include "clusterd/model/limits.h"
 #include "clusterd/notices/admin.h"
 
@@ -20,6 +22,7 @@ constexpr std::size_t kClusterAllowance = kMiB;    // the view, and failover rec
 constexpr std::size_t kNodeAllowance = 64 * 1024;  // host facts, undeclared domains, power status
 constexpr std::size_t kVmAllowance = 1280;         // two holders, an operation, a health reason
 constexpr std::size_t kVmAllowancePerNode = 72;    // a failed start, and a time to avoid the node
+constexpr std::size_t kDiskAllowance = 160;  // VmDisks, and a DiskStatus without its credentials
 // A VM is assumed to have a failed start on at most this many nodes at a time.
 constexpr std::size_t kMaxFailedNodes = 32;
 
@@ -28,9 +31,22 @@ std::size_t vm_allowance(const std::string& name, std::size_t nodes) {
          2 * name.size();
 }
 
+// The conclusions of the nodes about one VM, without their details, and its storage reference.
+std::size_t readiness_allowance(const DomainFacts& domain, std::size_t nodes) {
+  std::size_t needs = domain.needs.size();
+  for (const auto& [key, device] : domain.devices) needs += device.needs.size();
+  if (needs == 0) return 0;
+  return nodes * (8 + std::min(needs, kMaxNeedProblems) * encoded_size(NeedProblem{})) +
+         domain.devices.size() * (sizeof(Digest) + encoded_size(StorageIdentity{}));
+}
+
 // The part of a declaration that the run-time state repeats.
 std::size_t repeated_size(const Configuration& config, const VmDeclaration& vm) {
-  std::size_t size = encoded_size(vm.domain.disks);
+  std::size_t size =
+      encoded_size(exclusive_disks(vm.domain.devices)) + encoded_size(vm.domain.signatures);
+  for (const auto& [key, device] : vm.domain.devices) {
+    if (!device.writes.empty()) size += kDiskAllowance + encoded_size(device.needs);
+  }
   if (const auto* needs = effective_value(config, vm, &VmPolicy::requires_)) {
     size += encoded_size(*needs) + needs->size() * encoded_size(CorrelatedFailure{});
   }
@@ -45,20 +61,36 @@ std::size_t repeated_size(const Configuration& config, const VmDeclaration& vm) 
 std::size_t snapshot_budget(const ClusterState& state, const Configuration& config) {
   const std::size_t nodes = std::max(state.nodes.size(), config.nodes.size());
   std::size_t size = kClusterAllowance + kHistoryAllowance + kOldFailoversAllowance +
-                     nodes * kNodeAllowance + encoded_size(config);
+                     kRecordedXmlLimit + kFormerDisksLimit + nodes * kNodeAllowance +
+                     encoded_size(config);
+  size += firmware_budget(state, config);
+  // Every node may hold every resource, and each list of a VM adds to their order.
+  std::set<std::vector<std::string>> lists;
+  for (const auto& [name, vm] : config.vms) {
+    const auto& names = resources_of(config, vm);
+    if (names.empty()) continue;
+    size += encoded_size(names);
+    if (lists.insert(names).second) size += nodes * (names.size() - 1) * encoded_size(names);
+  }
+  for (const auto& [name, resource] : config.resources) {
+    size += nodes * (encoded_size(name) + encoded_size(HeldResource{}) + kResourceProblemLimit);
+  }
   std::map<VmId, const VmDeclaration*> declared;
   for (const auto& [name, vm] : config.vms) {
     declared.emplace(vm.domain.uuid, &vm);
     size += vm_allowance(name, nodes) + repeated_size(config, vm);
+    size += readiness_allowance(vm.domain, nodes);
   }
   // A VM that may be active keeps its old disks, and its record (tombstone) if it is deleted.
   for (const auto& [id, vm] : state.vms) {
+    if (!vm.definition.changes.empty()) size += encoded_size(vm.definition);
     if (vm.holders.empty() && !vm.stale_target && !vm.hold) continue;
     const auto found = declared.find(id);
     if (found == declared.end()) size += vm_allowance(vm.name, nodes);
-    for (const std::string& disk : vm.disks) {
-      const bool counted = found != declared.end() && found->second->domain.disks.contains(disk);
-      if (!counted) size += encoded_size(disk);
+    const auto counted = found == declared.end() ? std::set<std::string>()
+                                                 : exclusive_disks(found->second->domain.devices);
+    for (const std::string& disk : vm.definition.disks) {
+      if (!counted.contains(disk)) size += encoded_size(disk);
     }
   }
   return size;

@@ -6,9 +6,15 @@
 
 #include "clusterd/base/serialize.h"
 #include "clusterd/engine/admin/state_size.h"
+#include "clusterd/engine/core/effective_domain.h"
 #include "clusterd/engine/core/hold.h"
+#include "clusterd/engine/core/node_names.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/core/upgrade.h"
+#include "clusterd/engine/definition/devices.h"
+#include "clusterd/engine/resources/apply_resources.h"
+#include "clusterd/model/config/disk_identity.h"
+#include "clusterd/model/config/fence_target.h"
 #include "clusterd/model/config/merge.h"
 #include "clusterd/model/config/ranges.h"
 #include "clusterd/notices/admin.h"
@@ -49,6 +55,7 @@ Configuration with_deletions(Configuration config, const ChangeConfiguration& ch
   for (const auto& name : change.delete_nodes) config.nodes.erase(name);
   for (const auto& name : change.delete_fence_devices) config.fence_devices.erase(name);
   for (const auto& name : change.delete_profiles) config.profiles.erase(name);
+  for (const auto& name : change.delete_resources) config.resources.erase(name);
   std::set<Digest> used;
   for (const auto& [name, vm] : config.vms) used.insert(vm.domain.xml);
   std::erase_if(config.domain_xml, [&](const auto& xml) { return !used.contains(xml.first); });
@@ -87,6 +94,10 @@ std::vector<Finding> check_against_state(const ClusterState& state,
     if (state.config.profiles.contains(name)) continue;
     add("profiles." + name, notice::delete_not_declared(name));
   }
+  for (const auto& name : change.delete_resources) {
+    if (state.config.resources.contains(name)) continue;
+    add("resources." + name, notice::delete_not_declared(name));
+  }
   for (const auto& [digest, xml] : upsert.domain_xml) {
     if (digest_of(xml) != digest) add("vms", notice::config_xml_digest_mismatch());
   }
@@ -94,10 +105,32 @@ std::vector<Finding> check_against_state(const ClusterState& state,
     add("cluster.name", notice::config_cluster_name_fixed(state.name));
   }
   std::vector<std::string> known_nodes;
-  for (const auto& [id, node] : state.nodes) known_nodes.push_back(node.name);
+  const auto renamed = renamed_nodes(state, upsert.nodes);
+  for (const auto& [id, node] : state.nodes) {
+    known_nodes.push_back(renamed.contains(node.name) ? node.listed_name : node.name);
+  }
   for (const auto& [name, node] : upsert.nodes) {
-    if (node_by_name(state, name)) continue;
+    if (std::ranges::find(known_nodes, name) != known_nodes.end()) continue;
     add("nodes." + name, notice::config_node_not_in_corosync(known_nodes));
+  }
+  return findings;
+}
+
+// A fence agent receives the name of the node, so a new name can change what it switches.
+std::vector<Finding> check_renames(const ClusterState& state, const Configuration& next) {
+  std::vector<Finding> findings;
+  for (const auto& [from, to] : renamed_nodes(state, next.nodes)) {
+    if (state.nodes.at(*node_by_name(state, from)).loss) {
+      findings.push_back({"nodes." + to, notice::config_rename_lost_node(from)});
+    }
+    for (const auto& level : next.nodes.at(to).fencing) {
+      for (const std::string& name : level) {
+        const auto device = next.fence_devices.find(name);
+        if (device == next.fence_devices.end() || !may_use_node_name(device->second)) continue;
+        findings.push_back({"fence_devices." + name, notice::config_rename_changes_plug(from, to),
+                            Severity::warning});
+      }
+    }
   }
   return findings;
 }
@@ -113,17 +146,24 @@ Notice disk_in_use(const ClusterState& state, const std::string& disk, const VmI
 // Rejects a disk that another VM may still be running with, even if that VM no longer declares it
 // or was deleted (R25).
 std::vector<Finding> check_disks(const ClusterState& state, const Configuration& next) {
-  std::map<std::string, VmId> writers;
+  DiskIndex<VmId> writers;
   for (const auto& [id, vm] : state.vms) {
     if (vm.holders.empty() && !vm.hold) continue;
-    for (const std::string& disk : vm.disks) writers.emplace(disk, id);
+    for (const std::string& disk : vm.definition.disks) writers.add(disk, id);
   }
   std::vector<Finding> findings;
   for (const auto& [name, vm] : next.vms) {
-    for (const std::string& disk : vm.domain.disks) {
-      const auto writer = writers.find(disk);
-      if (writer == writers.end() || writer->second == vm.domain.uuid) continue;
-      findings.push_back({"vms." + name + ".domain", disk_in_use(state, disk, writer->second)});
+    const auto is_other = [own = vm.domain.uuid](const VmId& id) { return id != own; };
+    // The disk of an unchanged declaration may have been detached and given to another VM.
+    const auto known = state.vms.find(vm.domain.uuid);
+    const DomainFacts* now =
+        known == state.vms.end() ? nullptr : effective_domain(state, known->second);
+    const bool follows = now != nullptr && now->xml == vm.domain.xml;
+    for (const auto& [key, device] : vm.domain.devices) {
+      if (follows && known->second.definition.changes.contains(key)) continue;
+      const VmId* writer = writers.find(device.writes, is_other);
+      if (writer == nullptr) continue;
+      findings.push_back({"vms." + name + ".domain", disk_in_use(state, device.writes, *writer)});
     }
   }
   return findings;
@@ -133,7 +173,11 @@ std::vector<Finding> check_disks(const ClusterState& state, const Configuration&
 
 ValidatedChange validate_change(const ClusterState& state, const ChangeConfiguration& change,
                                 Purpose purpose) {
-  ValidatedChange result{{}, with_deletions(merge(state.config, change.upsert), change)};
+  const auto renamed = renamed_nodes(state, change.upsert.nodes);
+  Configuration merged = renamed.empty()
+                             ? merge(state.config, change.upsert)
+                             : merge(with_new_names(state.config, renamed), change.upsert);
+  ValidatedChange result{{}, with_deletions(std::move(merged), change)};
   if (state.cluster == ClusterId{}) {
     result.findings = {{"", notice::config_cluster_not_initialized()}};
     return result;
@@ -148,8 +192,11 @@ ValidatedChange validate_change(const ClusterState& state, const ChangeConfigura
     std::ranges::move(more, std::back_inserter(result.findings));
   };
   append(check_against_state(state, change));
+  append(check_renames(state, result.next));
   append(check(result.next, purpose));
   append(check_disks(state, result.next));
+  append(check_outdated_disks(state, change));
+  append(check_resources_in_use(state, result.next));
   append(check_state_limits(state, result.next));
   return result;
 }

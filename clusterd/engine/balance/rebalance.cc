@@ -220,10 +220,12 @@ class Balancer {
     const auto rules = resolved(state_, vm);
     const NodeState& from = state_.nodes.at(migration.from);
     const NodeState& to = state_.nodes.at(migration.to);
-    Need need;
+    Demand need;
     need.add(rules->size);
     return !may_share_pool(from.facts, to.facts) || quarantined_until(to, now_) ||
            avoids(vm, migration.to, now_) ||
+           host_exclusion(migration.vm, vm, migration.to, to, Detail::omit) ||
+           readiness_exclusion(state_, vm, migration.to, Readiness::unknown, Detail::omit) ||
            rule_exclusion(*rules, migration.to, to, node_declaration(state_, migration.to),
                           Detail::omit) ||
            storage_exclusion(state_, *rules, migration.to, Detail::omit) ||

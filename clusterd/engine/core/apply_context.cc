@@ -48,7 +48,10 @@ void release_holder(ClusterState& state, VmId id, const NodeBoot& holder) {
 
 void erase_unused_tombstone(ClusterState& state, VmId id) {
   const VmState& vm = state.vms.at(id);
-  if (vm.tombstone && vm.holders.empty() && !vm.stale_target && !vm.hold) state.vms.erase(id);
+  if (vm.tombstone && vm.holders.empty() && !vm.stale_target && !vm.hold) {
+    state.vms.erase(id);
+    state.disks.erase(id);
+  }
 }
 
 }  // namespace clusterd

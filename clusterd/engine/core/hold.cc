@@ -16,7 +16,7 @@ std::optional<VmId> held_vm_by_name(const ClusterState& state, const std::string
 
 bool was_lost_with(const ClusterState& state, VmId id, const VmState& vm, NodeId node) {
   if (vm.hold) return false;
-  if (vm.next_cause == Cause::node_lost && vm.last_host && vm.last_host->node == node) return true;
+  if (ended_with_node(vm.next_cause) && vm.last_host && vm.last_host->node == node) return true;
   const auto failover = state.failovers.find(vm.failover);
   if (failover == state.failovers.end()) return false;
   const auto recovery = failover->second.vms.find(id);

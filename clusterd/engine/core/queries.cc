@@ -1,4 +1,6 @@
 #include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/core/effective_domain.h"
+#include "clusterd/model/config/resources.h"
 
 #include <algorithm>
 
@@ -99,7 +101,26 @@ const VmDeclaration* vm_declaration(const ClusterState& state, const VmState& vm
 std::optional<ResolvedVm> resolved(const ClusterState& state, const VmState& vm) {
   const VmDeclaration* declaration = vm_declaration(state, vm);
   if (declaration == nullptr) return std::nullopt;
-  return resolve(state.config, *declaration);
+  ResolvedVm rules = resolve(state.config, *declaration);
+  rules.size = size_of(state.config, *declaration, effective_domain(vm, *declaration).size);
+  // The guest may still use an exclusive resource that its declaration no longer lists.
+  if (rules.migration == MigrationPolicy::live &&
+      has_exclusive(state.config, vm.definition.resources)) {
+    rules.migration = MigrationPolicy::restart;
+  }
+  return rules;
+}
+
+Duration start_timeout(const ClusterState& state, const VmState& vm) {
+  const auto rules = resolved(state, vm);
+  return rules && rules->start_timeout ? *rules->start_timeout
+                                       : state.config.cluster.timers.start_timeout;
+}
+
+Duration migration_timeout(const ClusterState& state, const VmState& vm) {
+  const auto rules = resolved(state, vm);
+  return rules && rules->migration_timeout ? *rules->migration_timeout
+                                           : state.config.cluster.migration.timeout;
 }
 
 bool has_checks(const HealthPolicy& policy) {
@@ -437,6 +458,12 @@ std::optional<Notice> missing_report(const ClusterState& state, const VmId& vm_i
 }
 
 bool holds_vms(const ClusterState& state, const NodeBoot& host) {
+  const auto node = state.nodes.find(host.node);
+  if (node != state.nodes.end() && node->second.boot == host.boot) {
+    for (const auto& [name, held] : node->second.resources) {
+      if (has_exclusive(state.config, {name})) return true;
+    }
+  }
   return std::any_of(state.vms.begin(), state.vms.end(),
                      [&](const auto& vm) { return vm.second.holders.contains(host); });
 }

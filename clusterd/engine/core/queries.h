@@ -38,7 +38,7 @@ namespace clusterd {
 // Returns the end of the node's quarantine, or nullopt if it is not quarantined. A quarantined node
 // (see kUncleanExits) receives VMs only if no other node has capacity.
 [[nodiscard]] std::optional<ClusterTime> quarantined_until(const NodeState& node, ClusterTime now);
-// Returns true if a VM may be active on this boot.
+// Returns true if a VM, or a resource that another node may wait for, may be active on this boot.
 [[nodiscard]] bool holds_vms(const ClusterState& state, const NodeBoot& host);
 // Returns true if the node is in maintenance and holds no VM, so that it is expected to be off.
 [[nodiscard]] bool is_fully_drained(const ClusterState& state, NodeId id);
@@ -116,6 +116,10 @@ namespace clusterd {
 // cannot shut down. Precondition: the VM is declared.
 [[nodiscard]] Duration effective_shutdown_timeout(const ClusterState& state, const VmState& vm,
                                                   Cause cause);
+// Return the VM's own timeout, or else that of the cluster.
+[[nodiscard]] Duration start_timeout(const ClusterState& state, const VmState& vm);
+[[nodiscard]] Duration migration_timeout(const ClusterState& state, const VmState& vm);
+
 // Returns true for a domain that runs or is paused, except for an incoming migration.
 [[nodiscard]] bool is_active(DomainState state);
 // Returns a holder that reported the VM as active, or nullopt.

@@ -7,6 +7,7 @@
 #include "clusterd/engine/fencing/daemon_down.h"
 #include "clusterd/engine/fencing/device_monitor.h"
 #include "clusterd/engine/migration/apply_migration.h"
+#include "clusterd/engine/resources/apply_resources.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/fencing.h"
 
@@ -476,7 +477,7 @@ void note_death_in_failover(ClusterState& state, const NodeState& node, NodeId i
 // With `failback: auto`, a recovered VM returns to its node after this time at the earliest.
 constexpr Duration kFailbackDelay{300000};
 
-void release_vms_of(ClusterState& state, const NodeBoot& host) {
+void release_vms_of(ClusterState& state, const NodeBoot& host, Cause next_cause) {
   std::vector<VmId> hosted;
   std::vector<VmId> with_stale_target;
   for (auto& [id, vm] : state.vms) {
@@ -492,7 +493,7 @@ void release_vms_of(ClusterState& state, const NodeBoot& host) {
     if (abort_migration(state, id, vm, host)) continue;
     if (vm.operation && vm.operation->executor == host) vm.operation.reset();
     vm.last_host = host;
-    vm.next_cause = Cause::node_lost;
+    vm.next_cause = next_cause;
     if (!vm.migration.home) vm.migration.home = host.node;
     vm.migration.next = state.time + kFailbackDelay;
     // Start failures on the dead node must not delay the recovery.
@@ -510,6 +511,7 @@ void admit_replacement(ClusterState& state, const NodeBoot& dead) {
   if (!waits) return;
   node.machine = member->machine;
   node.boot = member->boot;
+  probe_after_boot(state, dead.node);
   node.replaced = false;
   node.clean_shutdown.reset();
   if (node.drained_boot) end_maintenance(state, dead.node);
@@ -574,7 +576,10 @@ void record_death(ClusterState& state, const NodeBoot& host, DeathCause cause, N
     node.power_on_due = host.boot;
     node.power_on_attempts = 0;
   }
-  release_vms_of(state, host);
+  const bool orderly = cause == DeathCause::new_boot && node.clean_shutdown &&
+                       node.clean_shutdown->boot == host.boot;
+  release_vms_of(state, host, orderly ? Cause::node_rebooted : Cause::node_lost);
+  if (node.boot == host.boot) node.resources.clear();
   admit_replacement(state, host);
   update_authority(state);
   demand_durable(state);

@@ -4,6 +4,7 @@
 #include <set>
 
 #include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/definition/devices.h"
 #include "clusterd/notices/health.h"
 
 namespace clusterd {
@@ -156,6 +157,8 @@ bool update_correlated_failures(ClusterState& state, const VmId& vm, const NodeB
 }
 
 HealthBlocker HealthBlockers::of(const VmId& vm, const NodeBoot& host) {
+  // A VM is not stopped for a restart if it could not start again (R31).
+  if (auto unsafe = disk_blocker(state_, vm, state_.vms.at(vm))) return {std::move(unsafe)};
   HealthBlocker result;
   if (const auto& failure = state_.nodes.at(host.node).correlated_failure) {
     const auto [guests, first] = nodes_.try_emplace(host);

@@ -5,9 +5,9 @@
 namespace clusterd {
 
 void DomainCache::on(StepContext& context, const DomainChanged& event) {
+  if (event.definition) listing_needed_ = true;
   if (!context.state().vms.contains(event.vm)) return query_undeclared(context, event.vm);
-  // The node's reported problem may be a persistent domain that an operator has just undefined.
-  if (!facts_.problem.empty()) listing_needed_ = true;
+  if (!facts_.problem.empty()) listing_needed_ = true;  // an operator may have corrected it
   if (event.cause != StopCause::none) stop_causes_[event.vm] = event.cause;
   query(context, event.vm);
 }
@@ -31,7 +31,8 @@ void DomainCache::on(StepContext& context, const DomainQueried& event) {
   if (exists && !done.repeat) stop_causes_.erase(event.vm);
   if (listing_) listing_->generations.erase(event.vm);  // the listing may be older than this reply
   if (done.repeat) query(context, event.vm);
-  store(context, event.vm, {found.state, found.agent, cause, done.generation, found.external});
+  store(context, event.vm,
+        {found.state, found.agent, cause, done.generation, found.external, found.devices});
 }
 
 void DomainCache::on(StepContext& context, const DomainsListed& event) {
@@ -55,9 +56,11 @@ void DomainCache::on(StepContext& context, const DomainsListed& event) {
     if (valid == generations.end()) continue;
     const StopCause cause =
         domain.state == DomainState::absent ? domains_[domain.vm].cause : StopCause::none;
-    store(context, domain.vm, {domain.state, domain.agent, cause, valid->second, domain.external});
+    store(context, domain.vm,
+          {domain.state, domain.agent, cause, valid->second, domain.external, domain.devices});
   }
   facts_ = event.facts;
+  defined_ = event.defined;
   has_facts_ = true;
   for (const VmId& vm : std::exchange(changed_during_listing_, {})) query_undeclared(context, vm);
 }
@@ -117,9 +120,28 @@ void DomainCache::prune(const ClusterState& state) {
   domains_.erase(next, domains_.end());
 }
 
+void DomainCache::match_definitions(const ClusterState& state) {
+  facts_.stray_definitions.clear();
+  for (const auto& [name, domain] : defined_) {
+    const auto add = [&, uuid = domain](const VmId& vm) {
+      if (facts_.stray_definitions.size() < kUndeclaredLimit) facts_.stray_definitions[vm] = uuid;
+    };
+    const auto same_uuid = state.vms.find(domain);
+    if (same_uuid != state.vms.end() && !same_uuid->second.tombstone) add(domain);
+    const auto same_name = state.config.vms.find(name);
+    if (same_name != state.config.vms.end()) add(same_name->second.domain.uuid);
+  }
+}
+
 void DomainCache::set_quorum(const QuorumFacts& quorum, NodeId self) {
   facts_.no_quorum = !quorum.quorate;
   facts_.votes = vote_status(quorum, self);
+}
+
+void DomainCache::forget_saved_devices(const VmId& vm) {
+  CachedDomain& domain = domains_.at(vm);
+  if (domain.state == DomainState::absent) domain.devices.reset();
+  if (domain.devices) domain.devices->saved = false;
 }
 
 void DomainCache::clear_migrated_stop_cause(const VmId& vm) {

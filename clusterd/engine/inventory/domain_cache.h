@@ -6,6 +6,7 @@
 #include <map>
 #include <optional>
 #include <set>
+#include <string>
 #include <vector>
 
 #include "clusterd/engine/core/step_context.h"
@@ -18,10 +19,11 @@ struct CachedDomain {
   StopCause cause = StopCause::none;
   Generation generation;  // of the VM when the query began, to detect an outdated absence (R7)
   ExternalMigration external = ExternalMigration::none;
+  std::optional<ObservedDevices> devices{};
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.state, s.agent, s.cause, s.generation, s.external);
+    f(s.state, s.agent, s.cause, s.generation, s.external, s.devices);
   }
 };
 
@@ -59,8 +61,12 @@ class DomainCache {
   void request_listing() { listing_needed_ = true; }
   // Forgets deleted VMs, and stops counting newly declared ones as undeclared.
   void prune(const ClusterState& state);
+  // Enters into facts() the declared VMs whose UUID or name a persistent definition has.
+  void match_definitions(const ClusterState& state);
   // Copies the quorum state of this node into facts().
   void set_quorum(const QuorumFacts& quorum, NodeId self);
+  // Records that the saved devices of a cached VM are being deleted (KeepDevices).
+  void forget_saved_devices(const VmId& vm);
   // Forgets that the previous run of a VM ended by a migration.
   void clear_migrated_stop_cause(const VmId& vm);
 
@@ -79,7 +85,7 @@ class DomainCache {
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.domains_, s.queries_, s.stop_causes_, s.listing_, s.listing_needed_, s.next_listing_,
-      s.connected_, s.facts_, s.has_facts_, s.changed_during_listing_);
+      s.connected_, s.facts_, s.has_facts_, s.changed_during_listing_, s.defined_);
   }
 
  private:
@@ -111,6 +117,7 @@ class DomainCache {
   HostFacts facts_;
   bool has_facts_ = false;
   std::set<VmId> changed_during_listing_;  // undeclared domains
+  std::map<std::string, VmId> defined_;    // persistent definitions, by name
 };
 
 // Returns what the node `self` reports about its votes. A disconnected quorum device counts as

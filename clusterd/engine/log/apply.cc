@@ -10,9 +10,14 @@
 #include "clusterd/engine/admin/apply_admin.h"
 #include "clusterd/engine/core/failover_records.h"
 #include "clusterd/engine/core/node_lifecycle.h"
+#include "clusterd/engine/definition/apply_devices.h"
+#include "clusterd/engine/disks/disk_state.h"
 #include "clusterd/engine/fencing/apply_fencing.h"
+#include "clusterd/engine/firmware/apply_firmware.h"
 #include "clusterd/engine/membership/apply_view.h"
 #include "clusterd/engine/migration/apply_migration.h"
+#include "clusterd/engine/readiness/apply_readiness.h"
+#include "clusterd/engine/resources/apply_resources.h"
 #include "clusterd/engine/storage/apply_storage.h"
 #include "clusterd/engine/vm/apply_vm.h"
 #include "clusterd/notices/admin.h"
@@ -100,6 +105,7 @@ Applied apply(ClusterState& state, const LogEntry& entry) {
   const std::uint64_t first_event = state.next_event;
   std::optional<Notice> rejection = dispatch_entry(context);
   record_author(state, entry, first_event, rejection);
+  expire_readiness(state, entry.message.body);
   settle_failovers(state);
   return {std::move(rejection), std::move(context.note)};
 }

@@ -4,7 +4,9 @@
 
 #include "clusterd/engine/core/failover_records.h"
 #include "clusterd/engine/core/node_lifecycle.h"
+#include "clusterd/engine/core/node_names.h"
 #include "clusterd/engine/fencing/apply_fencing.h"
+#include "clusterd/engine/resources/apply_resources.h"
 #include "clusterd/engine/watchdog/lease.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/fencing.h"
@@ -99,8 +101,10 @@ void admit_member(ClusterState& state, NodeId id, Member& member, const ActiveVi
   if (rebooted && !cold_start) note_unclean_exit(state, id);
   const bool returned = node.loss.has_value() || before.members.count(id) == 0;
   note_return(state, node, member);
+  if (node.machine != member.machine) release_name(state, id);
   node.machine = member.machine;
   node.replaced = false;
+  if (node.boot != member.boot) probe_after_boot(state, id);
   node.boot = member.boot;
   if (node.drained_boot && node.drained_boot != member.boot) end_maintenance(state, id);
   if (node.clean_shutdown && !known) node.clean_shutdown.reset();
@@ -239,7 +243,7 @@ std::optional<Notice> on(ApplyContext& entry, const InstallView& body) {
   state.view = ActiveView{body.members,      body.daemon_down,  body.votes,
                           body.device_votes, body.wait_for_all, Authority::restricted};
   if (body.admits_late_members) keep_phases(state.view, before);
-  for (const auto& [id, name] : body.names) state.nodes[id].name = name;
+  record_names(state, body.names);
   const FlatSet<NodeId> booted = booted_since(state, before, state.view);
   for (auto& [id, member] : state.view.members) {
     admit_member(state, id, member, before, body.cold_start);

@@ -157,14 +157,19 @@ InstallView build_install_view(NodeId self, const ViewChanged& view, const Hello
                                const ClusterState& state, ClusterTime ring) {
   const Hello& own = hellos.at(self).hello;
   InstallView install;
-  FlatSet<std::string_view> configured;
-  for (const auto& [name, node] : state.config.nodes) configured.insert(name);
-  for (const auto& [id, name] : view.quorum.names) configured.insert(name);
+  FlatSet<std::string_view> unlisted;  // declared nodes that the nodelist has under no name
+  for (const auto& [name, node] : state.config.nodes) unlisted.insert(name);
+  for (const auto& [id, name] : view.quorum.names) {
+    unlisted.erase(name);
+    const auto known = state.nodes.find(id);
+    if (known != state.nodes.end()) unlisted.erase(known->second.name);
+  }
+  const std::size_t configured = view.quorum.names.size() + unlisted.size();
   const bool continuously_quorate =
       std::any_of(hellos.begin(), hellos.end(),
                   [](const auto& received) { return received.second.hello.continuously_quorate; });
   install.trusted = all_survivors_present(state, hellos) ||
-                    (is_trusted(hellos, own, configured.size()) &&
+                    (is_trusted(hellos, own, configured) &&
                      (continuously_quorate || !absent_nodes_may_be_ahead(view, hellos)));
   install.cold_start = true;
   install.wait_for_all = true;

@@ -5,9 +5,12 @@
 
 #include "clusterd/engine/core/balance_guard.h"
 #include "clusterd/engine/core/hold.h"
+#include "clusterd/engine/resources/apply_resources.h"
+#include "clusterd/engine/resources/holders.h"
 #include "clusterd/engine/scheduler/relocations.h"
 #include "clusterd/engine/vm/apply_vm.h"
 #include "clusterd/engine/vm/observation.h"
+#include "clusterd/engine/vm/restart_policy.h"
 #include "clusterd/notices/migration.h"
 #include "clusterd/notices/vm.h"
 
@@ -40,18 +43,20 @@ std::optional<Notice> check_migration(const ApplyContext& entry, const MigrateVm
     }
     if (!member->inventory_done) return notice::inventory_incomplete(node_name(state, host.node));
   }
+  if (auto blocker = resource_blocker(state, vm.definition.resources, body.to.node)) return blocker;
   // Check the hard placement constraints again: the state may have changed since the plan (S4).
   const auto violated = check_destination(state, body.vm, body.to.node, state.time);
   return violated ? std::optional(describe(state, *violated)) : std::nullopt;
 }
 
 // Returns the second phase of a migration, which its target executes.
-VmOperation second_phase(const ClusterState& state, VmOperation operation, VmOpKind kind) {
+VmOperation second_phase(const ClusterState& state, const VmState& vm, VmOpKind kind) {
+  VmOperation operation = *vm.operation;
   operation.kind = kind;
   operation.executor = operation.migration->target;
   const Member* member = member_of(state, operation.executor.node);
   operation.executor_incarnation = member == nullptr ? Incarnation{} : member->incarnation;
-  operation.deadline = state.time + state.config.cluster.timers.start_timeout * 2;
+  operation.deadline = state.time + start_timeout(state, vm) * 2;
   operation.unknown = false;
   operation.detail.reset();
   return operation;
@@ -80,7 +85,7 @@ void stay_on_source(ClusterState& state, const VmOperationResult& body, VmState&
   const NodeBoot target = vm.operation->migration->target;
   ignore_departures_from(state, body.vm, vm, target.node);
   if (vm.holders.erase(target) != 0) {
-    vm.stale_target = second_phase(state, *vm.operation, VmOpKind::migrate_cleanup);
+    vm.stale_target = second_phase(state, vm, VmOpKind::migrate_cleanup);
   }
   vm.operation.reset();
 }
@@ -100,7 +105,7 @@ void leave_source(ClusterState& state, VmId id, VmState& vm, const NodeBoot& sou
     copy->second.state = DomainState::absent;
     copy->second.agent = false;
     vm.generation = vm.generation.next();  // invalidates earlier queries (R7)
-    vm.operation = second_phase(state, *vm.operation, next);
+    vm.operation = second_phase(state, vm, next);
   }
   release_holder(state, id, source);
 }
@@ -111,9 +116,7 @@ void close_transfer(ClusterState& state, const VmOperationResult& body, VmState&
   const bool departed = vm.hold && vm.hold->source == source.node;
   const bool copied = body.outcome == Outcome::done && !departed;
   if (!copied && body.cause == StopCause::guest_shutdown) {
-    vm.guest_off = true;
-    record(state, EventKind::vm_guest_off, source.node, body.vm,
-           notice::migration_guest_off(vm.name));
+    on_guest_shutdown(state, body.vm, vm, source.node, notice::migration_guest_off(vm.name));
   } else if (!copied && !vm.hold) {
     record(state, EventKind::migration_failed, source.node, body.vm,
            notice::migration_lost_guest(vm.name, result_reason(body)));
@@ -186,13 +189,14 @@ void close_phase(ClusterState& state, const VmOperationResult& body, VmState& vm
 std::optional<Notice> on(ApplyContext& entry, const MigrateVm& body) {
   if (auto rejection = check_migration(entry, body)) return rejection;
   ClusterState& state = entry.state;
-  const ClusterSettings& settings = state.config.cluster;
   VmState& vm = state.vms.at(body.vm);
   vm.generation = vm.generation.next();
   vm.holders[body.to] = ObservedState{};
+  claim_resources(state, vm, body.to.node);
   ignore_departures_from(state, body.vm, vm, body.to.node);
-  vm.operation = new_operation(entry, VmOpKind::migrate, body.from, body.cause,
-                               settings.migration.timeout + settings.timers.start_timeout);
+  vm.operation = new_operation(
+      entry, VmOpKind::migrate, body.from, body.cause,
+      activation_timeout(state, vm) + migration_timeout(state, vm) + start_timeout(state, vm));
   vm.operation->migration = MigrationOperation{body.to};
   const bool balances = body.cause == Cause::balance;
   if (balances) vm.migration.cooldown_until = cooldown_end(state);

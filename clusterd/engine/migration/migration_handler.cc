@@ -1,7 +1,10 @@
 #include "clusterd/engine/migration/migration_handler.h"
 
 #include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/firmware/records.h"
+#include "clusterd/engine/resources/holders.h"
 #include "clusterd/notices/migration.h"
+#include "clusterd/notices/resources.h"
 
 namespace clusterd {
 namespace {
@@ -24,6 +27,11 @@ std::optional<Notice> copy_blocker(const StepContext& context, const VmState& vm
     return notice::migration_abort_target_not_synced(node_name(state, target));
   }
   if (node.facts.no_quorum) return notice::migration_abort_quorum_lost(node_name(state, target));
+  const Activation activation = activation_of(state, vm, target);
+  if (activation.phase == Activation::Phase::failed) {
+    return notice::resource_not_started(activation.resource, node_name(state, target),
+                                        activation.problem);
+  }
   return std::nullopt;
 }
 
@@ -47,7 +55,7 @@ void supervise_copy(StepContext& context, const VmState& vm, LocalVmOperation& l
   std::optional<Notice> reason =
       local.cancel_reason ? local.cancel_reason : copy_blocker(context, vm);
   if (!reason && context.now() >= local.cancel_at) {
-    reason = notice::migration_abort_timed_out(context.state().config.cluster.migration.timeout);
+    reason = notice::migration_abort_timed_out(migration_timeout(context.state(), vm));
   }
   if (reason) {
     cancel_copy(context, vm.operation->id, local, *reason);
@@ -60,7 +68,8 @@ void supervise_copy(StepContext& context, const VmState& vm, LocalVmOperation& l
 void resume_or_destroy_copy(StepContext& context, const VmId& vm, const VmOperation& operation,
                             VmOpKind kind) {
   if (kind == VmOpKind::migrate_finish && context.cluster_now() <= operation.deadline) {
-    context.emit(FinishMigration{operation.id, vm, context.timers().start_timeout});
+    const ClusterState& state = context.state();
+    context.emit(FinishMigration{operation.id, vm, start_timeout(state, state.vms.at(vm))});
   } else {
     context.emit(DispatchStop{operation.id, vm, Duration(0), context.timers().destroy_timeout});
   }
@@ -139,7 +148,7 @@ void MigrationHandler::begin_copy(StepContext& context, const VmId& id, const Vm
   const NodeId target = operation.migration->target.node;
   std::optional<Notice> blocker = copy_blocker(context, vm);
   if (!blocker && !operation.migration->admitted) {
-    const ClusterTime limit = operation.since + kAdmissionTimeout;
+    const ClusterTime limit = operation.since + kAdmissionTimeout + activation_timeout(state, vm);
     if (context.cluster_now() < limit) return context.wake_at(limit);
     blocker = notice::migration_abort_not_admitted(node_name(state, target));
   }
@@ -148,7 +157,8 @@ void MigrationHandler::begin_copy(StepContext& context, const VmId& id, const Vm
   if (!blocker && context.begin_once(operation.id) && this_daemon) {
     const NodeDeclaration* declaration = node_declaration(state, target);
     const bool has_address = declaration != nullptr && !declaration->address.empty();
-    const MigrationSettings& settings = state.config.cluster.migration;
+    MigrationSettings settings = state.config.cluster.migration;
+    settings.timeout = migration_timeout(state, vm);
     local.cancel_at = context.now() + settings.timeout;
     context.wake_at(local.cancel_at);
     context.emit(DispatchMigration{operation.id, id, target,
@@ -165,9 +175,13 @@ void MigrationHandler::admit(StepContext& context, const VmId& id, const VmOpera
   if (operation.migration->admitted || view_blocker(context.state())) return;
   // A ResumeGuest from the VM's earlier run on this node must not reach the incoming copy.
   if (health_.is_resuming(id)) return;
+  const Activation activation =
+      activation_of(context.state(), context.state().vms.at(id), context.self().node);
+  if (activation.phase != Activation::Phase::done) return;
   if (!executor_.has_begun(operation.id)) {
     executor_.begin(context, id, operation);
-    context.emit(AdmitMigration{operation.id, id});
+    const FirmwareFiles& firmware = context.state().vms.at(id).firmware.files;
+    context.emit(AdmitMigration{operation.id, id, without_content(firmware)});
   }
   context.propose(AdmitVm{operation.id, id});
 }

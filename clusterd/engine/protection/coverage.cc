@@ -3,6 +3,7 @@
 #include <optional>
 
 #include "clusterd/engine/protection/protection.h"
+#include "clusterd/engine/protection/readiness_report.h"
 
 namespace clusterd {
 namespace {
@@ -26,6 +27,7 @@ CoverageReport coverage_of(const ClusterState& state, const Reserve* reserve, bo
     (reason == Exposure::undeclared ? report.active : exposed) += count;
   }
   const auto needed = critical_nodes(reserve);
+  const ReadyNodes ready_nodes(state, state.time);
   for (const auto& [id, vm] : state.vms) {
     const auto host = active_on(vm);
     if (!host) continue;
@@ -35,7 +37,7 @@ CoverageReport coverage_of(const ClusterState& state, const Reserve* reserve, bo
     ++report.recovered;
     if (has_checks(policy->health)) ++report.checked;
     const bool placed = needed && !needed->contains(host->node) && !policy->preemptible;
-    if (placed) ++report.placed;
+    if (placed && ready_nodes.best(vm) == Readiness::ready) ++report.placed;
   }
   report.recovered -= exposed;
   return report;

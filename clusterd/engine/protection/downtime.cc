@@ -3,7 +3,9 @@
 #include <algorithm>
 
 #include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/disks/disk_state.h"
 #include "clusterd/engine/protection/protection.h"
+#include "clusterd/engine/scheduler/start_retry.h"
 #include "clusterd/engine/watchdog/lease.h"
 
 namespace clusterd {
@@ -200,9 +202,14 @@ std::optional<DowntimeReport> Downtime::predicted(const VmState& vm, const VmId&
   const auto host = active_on(vm);
   if (detection_ == Duration(0) || !host || !should_run(vm)) return std::nullopt;
   const auto fenced = fence(host->node);
-  if (!fenced || longest_start_ == Duration(0)) return std::nullopt;
-  return DowntimeReport{detection_, agreement_, *fenced + fence_delay(state_, host->node),
+  const auto lease = lock_lease(state_, id);
+  if (!fenced || !lease || longest_start_ == Duration(0)) return std::nullopt;
+  DowntimeReport report{detection_, agreement_, *fenced + fence_delay(state_, host->node),
                         until_started(id, host->node, 0)};
+  // A lease runs from the failure. The last start that fails begins just before it ends.
+  const Duration left = *lease - (report.detected + report.agreed + report.fenced);
+  if (left > Duration(0)) report.locked = left + std::max(kTransientRetry, start(id));
+  return report;
 }
 
 std::optional<Duration> Downtime::measured(const VmId& id, ClusterTime now) const {

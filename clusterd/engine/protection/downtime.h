@@ -2,8 +2,8 @@
 // downtime. Used only for reports.
 //
 // The prediction is an upper bound for a failover without further faults. It adds Corosync's
-// detection time, the observed duration of fencing, the observed start time of the VM, and the time
-// that it waits for other VMs (start_after, parallel_starts_per_node).
+// detection time, the observed duration of fencing, the observed start time of the VM, the time
+// that it waits for other VMs (start_after, parallel_starts_per_node), and its lock leases.
 #pragma once
 
 #include <map>
@@ -21,8 +21,8 @@ class Downtime {
   // (unknown), every result is nullopt. `state` must outlive this object. Takes O(history).
   Downtime(const ClusterState& state, Duration detection);
 
-  // Returns nullopt if the VM is not active or should not run, if its node cannot be fenced, or if
-  // no start or fence duration has been observed.
+  // Returns nullopt if the VM is not active or should not run, if its node cannot be fenced, if a
+  // lock on its disks would not expire, or if no start or fence duration has been observed.
   [[nodiscard]] std::optional<DowntimeReport> predicted(const VmState& vm, const VmId& id) const;
   // Returns the downtime of the VM's last successful failover in the 24 hours before `now`.
   [[nodiscard]] std::optional<Duration> measured(const VmId& id, ClusterTime now) const;

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "clusterd/engine/protection/failure_model.h"
+#include "clusterd/engine/protection/readiness_report.h"
 #include "clusterd/engine/watchdog/lease.h"
 
 namespace clusterd {
@@ -58,6 +59,8 @@ std::map<Exposure, std::size_t> unprotected_vms(const ClusterState& state, bool 
                                          {Exposure::unfenceable, 0},
                                          {Exposure::no_quorum, 0},
                                          {Exposure::undeclared, undeclared_domains(state).size()}};
+  counts[Exposure::not_ready] = counts[Exposure::unverified] = 0;
+  const ReadyNodes ready_nodes(state, state.time);
   for (const auto& [id, vm] : state.vms) {
     const auto host = active_on(vm);
     if (!host || !should_run(vm)) continue;
@@ -68,6 +71,8 @@ std::map<Exposure, std::size_t> unprotected_vms(const ClusterState& state, bool 
       ++counts[Exposure::alone];
     } else if (const auto found = exposed.find(host->node); found != exposed.end()) {
       ++counts[found->second];
+    } else if (const Readiness best = ready_nodes.best(vm); best != Readiness::ready) {
+      ++counts[best == Readiness::unknown ? Exposure::unverified : Exposure::not_ready];
     }
   }
   return counts;

@@ -32,9 +32,11 @@ enum class Exposure : std::uint8_t {
   unfenceable,  // the death of its node could not be confirmed
   no_quorum,    // the other nodes could not act without its node
   undeclared,   // it runs, but is not in the configuration
+  not_ready,    // every other node lacks one of its resources (R33)
+  unverified,   // no other node is verified to have its resources
 };
 constexpr Exposure enum_last(Exposure) {
-  return Exposure::undeclared;
+  return Exposure::unverified;
 }
 
 // Counts the active VMs that would not be recovered, each under the first reason that applies. A

@@ -21,7 +21,8 @@ void GracefulExit::reconcile(StepContext& context, const Obligations& obligation
   // other nodes must first have its disarming on disk (R20).
   const Instant limit = *requested_at_ + Duration(obligations.watchdog_open ? 12000 : 5000);
   const bool logged = state.nodes.contains(self) && state.nodes.at(self).clean_shutdown;
-  const bool done = logged && operations.empty() && context.stable(obligations.last_awaited);
+  const bool done = logged && operations.empty() && !obligations.releasing &&
+                    context.stable(obligations.last_awaited);
   // A view that is still being installed is worth waiting for. Without the Leave entry, a node that
   // reboots now would count as lost.
   const bool cannot_log = state.cluster == ClusterId{} || !context.quorate();

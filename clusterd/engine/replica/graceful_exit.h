@@ -18,7 +18,8 @@ class GracefulExit {
     const VmExecutor& vms;
     bool fencing = false;  // a power operation is open on this node
     bool watchdog_open = false;
-    LogIndex last_awaited;  // see AckTracker
+    LogIndex last_awaited;   // see AckTracker
+    bool releasing = false;  // a resource is being stopped, for which other nodes may wait
   };
 
   void on(StepContext& context, const StopRequested& event);

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "clusterd/base/serialize.h"
+#include "clusterd/engine/core/node_names.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/replica/snapshot_sender.h"
 #include "clusterd/notices/replica.h"
@@ -319,7 +320,8 @@ void ViewProtocol::propose_in_turn(StepContext& context) const {
 }
 
 // A further InstallView admits members whose Hello arrived after the view was installed. It also
-// raises the feature level when the last old daemon is removed from corosync.conf.
+// raises the feature level when the last old daemon is removed from corosync.conf, and records the
+// names that a reload of that file has changed.
 void ViewProtocol::admit_late_members(StepContext& context) const {
   if (!context.is_coordinator()) return;
   const ClusterState& state = context.state();
@@ -329,7 +331,8 @@ void ViewProtocol::admit_late_members(StepContext& context) const {
   const bool level_rises = state.feature_level < context.self().feature_level &&
                            common_level(*view_, hellos_, state.feature_level) > state.feature_level;
   const auto& members = state.view.members;
-  if (!level_rises && std::none_of(members.begin(), members.end(), is_late)) return;
+  const bool renamed = view_->quorum.quorate && has_new_names(state, view_->quorum.names);
+  if (!level_rises && !renamed && std::none_of(members.begin(), members.end(), is_late)) return;
   InstallView install = build(context);
   install.epoch = next_epoch(hellos_, context.self().node, epoch_);
   install.members = members;

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/definition/devices.h"
 #include "clusterd/engine/reserve/reserve.h"
 #include "clusterd/engine/scheduler/constraints.h"
 #include "clusterd/notices/reserve.h"
@@ -50,8 +51,7 @@ VmPolicy relevant(VmPolicy policy) {
 VmDeclaration relevant(VmDeclaration vm) {
   vm.policy = relevant(vm.policy);
   vm.domain.xml = Digest{};
-  vm.domain.macs.clear();
-  vm.domain.disks.clear();
+  vm.domain.devices.clear();
   return vm;
 }
 
@@ -113,6 +113,17 @@ Reserve reserve_with(ClusterState state, std::uint32_t required, ClusterTime now
   return reserve_of(state, now, effort);
 }
 
+// Returns whether the change lets a VM start again that should run, but whose disks were unsafe.
+bool repairs_disks(const ClusterState& before, const ClusterState& after) {
+  return std::ranges::any_of(before.vms, [&](const auto& entry) {
+    const auto& [id, vm] = entry;
+    if (!should_run(vm) || !disk_blocker(before, id, vm)) return false;
+    const auto repaired = after.vms.find(id);
+    return repaired != after.vms.end() && should_run(repaired->second) &&
+           !disk_blocker(after, id, repaired->second);
+  });
+}
+
 }  // namespace
 
 std::optional<std::string> find_reserve_change(const Configuration& before,
@@ -143,7 +154,8 @@ std::optional<AdmissionDenial> check_admission(const ClusterState& before,
   const Reserve kept =
       promised == wanted ? reserve : reserve_with(after, promised, now, effort(1'000'000));
   if (!kept.ok && reserve_with(before, promised, now, effort(0)).ok) {
-    const bool rejects = after.config.cluster.admission == Admission::enforce;
+    const bool rejects =
+        after.config.cluster.admission == Admission::enforce && !repairs_disks(before, after);
     const auto& type = rejects ? notice::admission_denied : notice::admission_reserve_broken;
     return AdmissionDenial{describe_broken(type, after, kept), rejects};
   }

@@ -42,7 +42,7 @@ NodeCapacity offer_of(const ClusterState& state, const NodeState& node) {
   return {offer.memory, offer.vcpus, 0, 0, offered(total, reserved, factor).memory};
 }
 
-void Need::add(const Resources& size) {
+void Demand::add(const Resources& size) {
   memory = saturating_add(memory, size.memory);
   vcpus = saturating_add(vcpus, size.vcpus);
   ++vms;

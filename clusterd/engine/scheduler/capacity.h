@@ -19,7 +19,7 @@ namespace clusterd {
 }
 
 // The combined resources of one or more VMs. Sums saturate instead of wrapping.
-struct Need {
+struct Demand {
   std::uint64_t memory = 0;  // bytes
   std::uint64_t vcpus = 0;
   std::size_t vms = 0;

@@ -8,7 +8,12 @@
 
 #include "clusterd/base/assert.h"
 #include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/firmware/records.h"
+#include "clusterd/engine/readiness/needs.h"
 #include "clusterd/engine/storage/heartbeats.h"
+#include "clusterd/model/config/resources.h"
+#include "clusterd/notices/firmware.h"
+#include "clusterd/notices/readiness.h"
 #include "clusterd/notices/scheduler.h"
 
 namespace clusterd {
@@ -230,8 +235,8 @@ std::optional<Exclusion> rule_exclusion(const ResolvedVm& vm, NodeId node, const
   return host_exclusion(vm, node, state.facts, detail);
 }
 
-std::optional<Exclusion> room_exclusion(NodeId node, const NodeCapacity& capacity, const Need& need,
-                                        Detail detail, Mode mode) {
+std::optional<Exclusion> room_exclusion(NodeId node, const NodeCapacity& capacity,
+                                        const Demand& need, Detail detail, Mode mode) {
   const std::uint64_t memory_free = capacity.memory_free(mode);
   const auto group_size = [&] { return need.vms > 1 ? std::optional(need.vms) : std::nullopt; };
   if (need.memory > memory_free) {
@@ -278,8 +283,12 @@ void merge_affinity_groups(std::map<VmId, VmRelations>& relations) {
 // Returns the names of this VM and of the rest of its affinity group.
 std::set<std::string> affinity_closure(const Configuration& config, const std::string& vm) {
   std::set<std::string> names{vm};
+  const auto partners = resource_partners(config);
   for (std::size_t before = 0; before != names.size();) {
     before = names.size();
+    for (const auto& [one, other] : partners) {
+      if (names.contains(one) || names.contains(other)) names.insert({one, other});
+    }
     for (const auto& [name, other] : config.vms) {
       const PlacementRules* const rules = effective_value(config, other, &VmPolicy::placement);
       if (rules == nullptr || rules->affinity.empty()) continue;
@@ -328,6 +337,13 @@ void Relations::read(const Configuration& config, const std::set<std::string>* o
     relate(rules.affinity, &VmRelations::group);
     relate(rules.prefer.anti_affinity, &VmRelations::prefer_anti_affinity);
     relate(rules.prefer.affinity, &VmRelations::prefer_affinity);
+  }
+  for (const auto& [one, other] : resource_partners(config)) {
+    if (only != nullptr && !only->contains(one)) continue;
+    const VmId a = config.vms.at(one).domain.uuid;
+    const VmId b = config.vms.at(other).domain.uuid;
+    relations_[a].group.push_back(b);
+    relations_[b].group.push_back(a);
   }
   merge_affinity_groups(relations_);
   for (auto& entry : relations_) {
@@ -441,6 +457,25 @@ bool avoids(const VmState& vm, NodeId node, ClusterTime now) {
   return until != vm.failures.avoid_until.end() && until->second > now;
 }
 
+std::optional<Exclusion> readiness_exclusion(const ClusterState& state, const VmState& vm,
+                                             NodeId node, Readiness tolerated, Detail detail) {
+  if (readiness_on(vm, node) <= tolerated) return std::nullopt;
+  return exclude(node, ExclusionKind::not_ready, detail,
+                 [&] { return notice::excluded_not_ready(describe_problems(state, vm, node)); });
+}
+
+std::optional<Exclusion> host_exclusion(const VmId& id, const VmState& vm, NodeId node,
+                                        const NodeState& state, Detail detail) {
+  const auto& strays = state.facts.stray_definitions;
+  if (const auto stray = strays.find(id); stray != strays.end()) {
+    return exclude(node, ExclusionKind::not_ready, detail,
+                   [&] { return notice::excluded_stray_definition(stray->second.str()); });
+  }
+  if (!lacks_firmware_key(vm, node, state.facts)) return std::nullopt;
+  return exclude(node, ExclusionKind::not_ready, detail,
+                 [] { return notice::excluded_firmware_key(); });
+}
+
 std::optional<Exclusion> stale_target_exclusion(const VmState& vm, NodeId node) {
   if (!vm.stale_target || vm.stale_target->executor.node != node) return std::nullopt;
   return Exclusion{node, ExclusionKind::migration, notice::excluded_stale_target()};
@@ -453,11 +488,17 @@ std::optional<Exclusion> check_constraints(const ClusterState& state, const VmId
   const auto rules = known == state.vms.end() ? std::nullopt : resolved(state, known->second);
   if (!rules) return Exclusion{node, ExclusionKind::undeclared, notice::placement_vm_undeclared()};
   if (auto no = stale_target_exclusion(known->second, node)) return no;
+  if (auto no = host_exclusion(vm, known->second, node, state.nodes.at(node), Detail::full)) {
+    return no;
+  }
   const NodeDeclaration* declaration = node_declaration(state, node);
   if (auto no = rule_exclusion(*rules, node, state.nodes.at(node), declaration, Detail::full)) {
     return no;
   }
   if (auto no = storage_exclusion(state, *rules, node, Detail::full)) return no;
+  if (auto no = readiness_exclusion(state, known->second, node, Readiness::failed, Detail::full)) {
+    return no;
+  }
   const Relations relations(state.config, known->second.name);
   const Assignments assignments(state);
   if (auto no = relation_exclusion(state, relations.of(vm), assignments, vm, node, Detail::full)) {
@@ -465,7 +506,7 @@ std::optional<Exclusion> check_constraints(const ClusterState& state, const VmId
   }
   NodeCapacity capacity = capacity_of(state, node);
   if (may_be_active_on(state, known->second, node)) capacity.give_back(known->second.size);
-  Need need;
+  Demand need;
   need.add(rules->size);
   return room_exclusion(node, capacity, need, Detail::full, mode_of(state, relations, vm));
 }

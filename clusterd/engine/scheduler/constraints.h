@@ -41,6 +41,7 @@ enum class ExclusionKind : std::uint8_t {
   affinity,
   memory,
   vcpus,
+  not_ready,     // lacks a resource of the VM, or has other storage than the VM last ran on (R33)
   start_failed,  // a start failed, and its retry is not due yet (start_retry.h)
   migration,     // the source of a relocation, not its target, or has a stale copy of the VM
 };
@@ -81,6 +82,18 @@ struct Exclusion {
                                                          const ResolvedVm& vm, NodeId node,
                                                          Detail detail);
 
+// Checks whether the node's readiness for the VM is worse than `tolerated` (R33).
+[[nodiscard]] std::optional<Exclusion> readiness_exclusion(const ClusterState& state,
+                                                           const VmState& vm, NodeId node,
+                                                           Readiness tolerated, Detail detail);
+
+// Checks whether the node has a persistent definition with the VM's UUID or name, or cannot decrypt
+// its firmware state. Unlike a readiness check, neither can be a false alarm, so the node is never
+// tried as a last resort.
+[[nodiscard]] std::optional<Exclusion> host_exclusion(const VmId& id, const VmState& vm,
+                                                      NodeId node, const NodeState& state,
+                                                      Detail detail);
+
 // Checks whether a failed migration left a copy of the VM on the node that is not yet destroyed.
 [[nodiscard]] std::optional<Exclusion> stale_target_exclusion(const VmState& vm, NodeId node);
 
@@ -99,7 +112,7 @@ class RuleKey {
 
 // Checks whether the node has enough free memory and vCPUs.
 [[nodiscard]] std::optional<Exclusion> room_exclusion(NodeId node, const NodeCapacity& capacity,
-                                                      const Need& need, Detail detail,
+                                                      const Demand& need, Detail detail,
                                                       Mode mode = Mode::normal);
 
 // The relations of one VM. They are symmetric, regardless of which VM declared them. All lists are

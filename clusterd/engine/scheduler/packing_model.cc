@@ -6,6 +6,8 @@
 
 #include "clusterd/base/assert.h"
 #include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/definition/devices.h"
+#include "clusterd/engine/readiness/needs.h"
 #include "clusterd/engine/scheduler/constraints.h"
 
 namespace clusterd {
@@ -143,17 +145,35 @@ void PackingModel::read_kinds(const ClusterState& state, const PackingRules& rul
   kinds_.push_back({{}, std::vector<std::uint8_t>(nodes_.size(), 0)});
 }
 
+Index PackingModel::kind_without(Index kind, const FlatSet<NodeId>& barred, NarrowedKinds& known) {
+  if (barred.empty()) return kind;
+  const auto [entry, is_new] =
+      known.try_emplace({kind, {barred.begin(), barred.end()}}, static_cast<Index>(kinds_.size()));
+  if (!is_new) return entry->second;
+  Kind narrower = kinds_[kind];
+  std::erase_if(narrower.nodes, [&](Index n) { return barred.contains(nodes_[n].id); });
+  for (const NodeId id : barred) {
+    if (const auto n = node(id)) narrower.allows[*n] = 0;
+  }
+  kinds_.push_back(std::move(narrower));
+  return entry->second;
+}
+
 void PackingModel::read_vms(const ClusterState& state, ClusterTime now, ModelUse use,
                             const PackingRules& rules, const std::map<VmId, NodeId>& planned) {
   std::vector<Index> vm_of(rules.vms.size(), kNone);
   Index next = 0;  // both lists are sorted by id, so they are merged in one pass
   auto plan = planned.begin();
   vms_.reserve(state.vms.size());
+  const auto undeclared = static_cast<Index>(kinds_.size() - 1);
+  NarrowedKinds narrowed;
+  const bool any_strays = std::ranges::any_of(
+      state.nodes, [](const auto& host) { return !host.second.facts.stray_definitions.empty(); });
   for (const auto& [id, vm] : state.vms) {
     ModelVm& one = vms_.emplace_back();
     one.id = id;
     one.counted = one.need = packing_size(vm.size);
-    one.kind = static_cast<Index>(kinds_.size() - 1);
+    one.kind = undeclared;
     while (plan != planned.end() && plan->first < id) ++plan;
     const bool is_planned = plan != planned.end() && plan->first == id;
     read_places(state, vm, is_planned ? node(plan->second) : std::nullopt, one);
@@ -163,9 +183,19 @@ void PackingModel::read_vms(const ClusterState& state, ClusterTime now, ModelUse
     if (!declared) continue;
     const PackingRules::Vm& rule = rules.vms[next];
     vm_of[next] = static_cast<Index>(vms_.size() - 1);
-    one.need = rule.need;
+    one.need = vm.definition.effective ? packing_size(resolved(state, vm)->size) : rule.need;
     one.priority = rule.priority;
-    one.kind = rule.kind;
+    FlatSet<NodeId> barred;
+    for (const auto& [other, problems] : vm.readiness.unready) {
+      if (readiness_on(vm, other) > Readiness::unknown) barred.insert(other);
+    }
+    if (any_strays || !vm.firmware.files.empty()) {
+      for (const auto& [other, host] : state.nodes) {
+        if (host_exclusion(id, vm, other, host, Detail::omit)) barred.insert(other);
+      }
+    }
+    // No node may start a VM whose disks are unsafe (R31).
+    if (!disk_blocker(state, id, vm)) one.kind = kind_without(rule.kind, barred, narrowed);
     // A VM that is already active on the node keeps its old size there until it stops.
     if (is_planned && !may_be_active_on(state, vm, plan->second)) one.counted = one.need;
     if (!should_run(vm)) continue;

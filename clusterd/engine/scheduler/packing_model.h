@@ -148,6 +148,9 @@ class PackingModel {
 
   void read_nodes(const ClusterState& state, ClusterTime now, ModelUse use);
   void read_kinds(const ClusterState& state, const PackingRules& rules);
+  // Returns a kind that allows the nodes of `kind`, except those that cannot start one VM.
+  using NarrowedKinds = std::map<std::pair<Index, std::vector<NodeId>>, Index>;
+  [[nodiscard]] Index kind_without(Index kind, const FlatSet<NodeId>& barred, NarrowedKinds& known);
   void read_vms(const ClusterState& state, ClusterTime now, ModelUse use, const PackingRules& rules,
                 const std::map<VmId, NodeId>& planned);
   void read_places(const ClusterState& state, const VmState& vm, std::optional<Index> planned,

@@ -11,6 +11,7 @@
 #include "clusterd/base/assert.h"
 #include "clusterd/base/overloaded.h"
 #include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/resources/holders.h"
 #include "clusterd/engine/scheduler/placement_detail.h"
 #include "clusterd/engine/scheduler/start_retry.h"
 #include "clusterd/notices/scheduler.h"
@@ -31,7 +32,7 @@ std::optional<PlacementRequest> make_request(const PlacementInput& input,
   if (declaration == nullptr) return std::nullopt;
   return PlacementRequest{.demand = demand,
                           .state = &known->second,
-                          .rules = resolve(input.state.config, *declaration),
+                          .rules = *resolved(input.state, known->second),
                           .relations = &input.relations.of(demand.vm),
                           .guaranteed = !is_preemptible(input.state, input.relations, demand.vm)};
 }
@@ -131,7 +132,12 @@ std::optional<Exclusion> group_exclusion(const PlacementInput& input, const Plac
       return no;
     }
     if (auto no = storage_exclusion(input.state, member.rules, node.id, detail)) return no;
+    if (auto no = readiness_exclusion(input.state, *member.state, node.id, input.tolerated, detail))
+      return no;
     if (auto no = stale_target_exclusion(*member.state, node.id)) return no;
+    if (auto no = host_exclusion(member.demand.vm, *member.state, node.id, *node.state, detail)) {
+      return no;
+    }
     if (auto no = relation_exclusion(input.state, *member.relations, input.assignments,
                                      member.demand.vm, node.id, detail)) {
       return no;
@@ -162,14 +168,20 @@ bool is_last_resort(const PlacementInput& input, const PlacementGroup& group,
                      });
 }
 
-// Compared lexicographically; smaller is better. The retry order, is_last_resort() and `stay_on`
-// come first. Then a failover prefers the backup node, the `prefer` rules and the most free memory.
+// Compared lexicographically; smaller is better. The retry order, readiness, is_last_resort() and
+// `stay_on` come first.
+// Then a failover prefers the backup node, the `prefer` rules and the most free memory.
 // Any other start prefers `prefer.nodes`, then worker nodes, then its previous node.
-using Score = std::array<std::uint64_t, 8>;
+using Score = std::array<std::uint64_t, 9>;
 
 Score score(const PlacementInput& input, const PlacementGroup& group, const PlacementNode& node,
             Mode mode) {
   const PlacementRequest& leader = group.members.front();
+  // On any other node, the VM would wait for a resource that is not released (R35).
+  if (leader.demand.stay_on == node.id &&
+      node_keeping_resources(input.state, *leader.state) == node.id) {
+    return {};
+  }
   const std::uint64_t rank = prefer_rank(leader.rules.placement, node.state->name);
   const bool backup = node.declaration && node.declaration->role == NodeRole::backup;
   const NodeCapacity room = room_for(input, group, node.id, input.capacity.of(node.id));
@@ -179,14 +191,15 @@ Score score(const PlacementInput& input, const PlacementGroup& group, const Plac
   const std::uint64_t broken = count_violations(input, group, node.id);
   const std::uint64_t last_resort = is_last_resort(input, group, node) ? 1 : 0;
   const std::uint64_t retry = retry_rank(input, group, node.id);
-  if (leader.demand.cause == Cause::node_lost) {
-    return {retry, last_resort, moved, backup ? 0U : 1U, rank, broken, ~left, 0};
+  const std::uint64_t doubt = readiness_rank(group, node.id);
+  if (ended_with_node(leader.demand.cause)) {
+    return {retry, doubt, last_resort, moved, backup ? 0U : 1U, rank, broken, ~left, 0};
   }
   // The share of free memory in millionths, computed in MiB so that the product fits in 64 bits.
   const std::uint64_t whole = std::max<std::uint64_t>(room.memory >> 20, 1);
   const std::uint64_t share = (left >> 20) * 1000000 / whole;
   const bool last = leader.state->last_host && leader.state->last_host->node == node.id;
-  return {retry, last_resort, moved, rank, backup ? 1U : 0U, broken, last ? 0U : 1U, ~share};
+  return {retry, doubt, last_resort, moved, rank, backup ? 1U : 0U, broken, last ? 0U : 1U, ~share};
 }
 
 std::variant<Chosen, NoCandidate> choose(const PlacementInput& input, const PlacementGroup& group,
@@ -268,6 +281,7 @@ class Plan {
     if (has_unplaced(guaranteed)) place_degraded(guaranteed);
     place(guaranteed);
     place(preemptible);
+    place_doubtful();
     for (const std::size_t i : start_order(groups_)) record_result(groups_[i], choices_[i]);
     return std::move(result_);
   }
@@ -360,6 +374,23 @@ class Plan {
     }
   }
 
+  // A check may be wrong or outdated, and an attempt costs less than a VM that stays down.
+  void place_doubtful() {
+    input_.tolerated = Readiness::failed;
+    for (std::size_t i = 0; i < groups_.size(); ++i) {
+      const auto has_findings = [](auto& one) { return !one.state->readiness.unready.empty(); };
+      if (choices_[i].node() || std::ranges::none_of(groups_[i].members, has_findings)) continue;
+      const Mode mode =
+          groups_[i].guaranteed() && groups_[i].ran_before() ? Mode::degraded : Mode::normal;
+      const auto second = choose(input_, groups_[i], mode, Detail::omit);
+      if (!std::holds_alternative<Chosen>(second)) continue;
+      for (const PlacementRequest& member : groups_[i].members) {
+        doubtful_[member.demand.vm] = std::get<NoCandidate>(choices_[i].result);
+      }
+      take(i, std::get<Chosen>(second).node, mode);
+    }
+  }
+
   [[nodiscard]] bool has_unplaced(const std::vector<std::size_t>& groups) const {
     return std::any_of(groups.begin(), groups.end(),
                        [&](std::size_t i) { return !choices_[i].node(); });
@@ -370,7 +401,7 @@ class Plan {
   // full.
   [[nodiscard]] bool may_benefit_from_search(const std::vector<std::size_t>& chosen,
                                              Mode mode) const {
-    Need room;
+    Demand room;
     for (const PlacementNode& node : input_.nodes) {
       if (!node.excluded) room.add({input_.capacity.of(node.id).memory_free(mode), 0});
     }
@@ -482,6 +513,8 @@ class Plan {
       const auto victims = preempted_.find(node);
       wait(member, node, WaitKind::preemption, notice::start_waits_for_preemption(),
            victims == preempted_.end() ? std::vector<VmId>{} : victims->second);
+    } else if (auto held = resource_blocker(state_, member.rules.resources, node)) {
+      wait(member, node, WaitKind::delayed, std::move(*held));
     } else {
       start_or_queue(member, node);
     }
@@ -492,7 +525,7 @@ class Plan {
     const Assignments now(state_);
     const VmId& vm = member.demand.vm;
     if (relation_exclusion(state_, *member.relations, now, vm, node, Detail::omit)) return false;
-    Need need;
+    Demand need;
     need.add(counted_size(member, node));
     if (room_exclusion(node, present_.of(node), need, Detail::omit, mode)) return false;
     present_.reserve(counted_size(member, node), node);
@@ -519,6 +552,8 @@ class Plan {
   void add_result(const PlacementRequest& member, std::variant<Chosen, Waits, NoCandidate> result) {
     if (member.companion) return;
     result_.push_back({member.demand.vm, member.demand.cause, std::move(result)});
+    if (auto reasons = doubtful_.extract(member.demand.vm))
+      result_.back().doubtful = reasons.mapped();
   }
 
   const ClusterState& state_;
@@ -528,6 +563,7 @@ class Plan {
   FlatMap<NodeId, std::uint32_t> starting_;
   std::map<VmId, PlacementRequest> requests_;
   std::map<VmId, Placement> undeclared_;
+  std::map<VmId, NoCandidate> doubtful_;
   std::vector<PlacementGroup> groups_;
   std::vector<Choice> choices_;  // by group
   bool searched_ = false;        // the exact search was used, so starts may need preemptions
@@ -536,37 +572,6 @@ class Plan {
 };
 
 }  // namespace
-
-PlacementInput::PlacementInput(const ClusterState& cluster, ClusterTime time)
-    : state(cluster),
-      now(time),
-      capacity(cluster),
-      relations(cluster.config),
-      assignments(cluster) {
-  for (const auto& [id, node] : cluster.nodes) {
-    nodes.push_back({id, &node, node_declaration(cluster, id), node_exclusion(cluster, id, time)});
-  }
-}
-
-void PlacementInput::take(const VmId& vm, const Resources& size, NodeId node) {
-  capacity.reserve(size, node);
-  assignments.put(vm, node);
-}
-
-void PlacementInput::give_back(const VmId& vm, const Resources& size, NodeId node) {
-  capacity.release(size, node);
-  assignments.forget(vm);
-}
-
-Notice describe(const ClusterState& state, const NoCandidate& none) {
-  if (none.reason) return *none.reason;
-  if (none.excluded.empty()) return notice::placement_no_node(std::nullopt);
-  std::vector<Notice> reasons;
-  for (const Exclusion& one : none.excluded) {
-    reasons.push_back(notice::node_exclusion_reason(node_name(state, one.node), describe(one)));
-  }
-  return notice::placement_no_node(notice::node_exclusion_list(reasons));
-}
 
 std::variant<Chosen, NoCandidate> place(const PlacementInput& input, const StartDemand& demand) {
   const auto group = group_for(input, demand);

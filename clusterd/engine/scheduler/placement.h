@@ -58,6 +58,8 @@ struct Placement {
   VmId vm;
   Cause cause = Cause::desired;
   std::variant<Chosen, Waits, NoCandidate> result;
+  // Set if the VM is tried on a node whose checks have failed: why no other node can take it.
+  std::optional<NoCandidate> doubtful{};
   friend bool operator==(const Placement&, const Placement&) = default;
 };
 
@@ -80,6 +82,7 @@ struct Placement {
 // If they still do not all fit, they are taken in the above order, and a VM is skipped if it does
 // not fit together with the earlier ones. Recoveries and restarts that remain unplaced may then use
 // degraded mode (capacity.h).
+// VMs that are still unplaced are finally tried on nodes whose checks have failed (R33).
 //
 // Returns the undeclared VMs first, then the others in the above order, except that retries of
 // failed starts come last (start_retry.h). With Detail::omit, a NoCandidate lists no nodes. The
@@ -116,7 +119,8 @@ struct PlacementInput {
   Capacity capacity;
   Relations relations;
   Assignments assignments;
-  std::vector<PlacementNode> nodes;  // sorted by id
+  std::vector<PlacementNode> nodes;          // sorted by id
+  Readiness tolerated = Readiness::unknown;  // a node that is less ready is excluded
 };
 
 // Chooses a node for a single VM, without reserving capacity and ignoring `wait_reason`.

@@ -3,8 +3,10 @@
 #include <algorithm>
 
 #include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/readiness/needs.h"
 #include "clusterd/engine/scheduler/packing_model.h"
 #include "clusterd/engine/scheduler/start_retry.h"
+#include "clusterd/notices/scheduler.h"
 
 namespace clusterd {
 namespace {
@@ -143,6 +145,37 @@ class Search {
 
 }  // namespace
 
+PlacementInput::PlacementInput(const ClusterState& cluster, ClusterTime time)
+    : state(cluster),
+      now(time),
+      capacity(cluster),
+      relations(cluster.config),
+      assignments(cluster) {
+  for (const auto& [id, node] : cluster.nodes) {
+    nodes.push_back({id, &node, node_declaration(cluster, id), node_exclusion(cluster, id, time)});
+  }
+}
+
+void PlacementInput::take(const VmId& vm, const Resources& size, NodeId node) {
+  capacity.reserve(size, node);
+  assignments.put(vm, node);
+}
+
+void PlacementInput::give_back(const VmId& vm, const Resources& size, NodeId node) {
+  capacity.release(size, node);
+  assignments.forget(vm);
+}
+
+Notice describe(const ClusterState& state, const NoCandidate& none) {
+  if (none.reason) return *none.reason;
+  if (none.excluded.empty()) return notice::placement_no_node(std::nullopt);
+  std::vector<Notice> reasons;
+  for (const Exclusion& one : none.excluded) {
+    reasons.push_back(notice::node_exclusion_reason(node_name(state, one.node), describe(one)));
+  }
+  return notice::placement_no_node(notice::node_exclusion_list(reasons));
+}
+
 std::optional<SearchResult> search_placement(const PlacementInput& input,
                                              const std::vector<const PlacementGroup*>& groups,
                                              Mode mode, std::uint64_t steps,
@@ -152,8 +185,19 @@ std::optional<SearchResult> search_placement(const PlacementInput& input,
 
 bool PlacementGroup::ran_before() const {
   return std::ranges::all_of(members, [](const PlacementRequest& member) {
-    return member.demand.cause == Cause::node_lost || clusterd::ran_before(*member.state);
+    return ended_with_node(member.demand.cause) || clusterd::ran_before(*member.state);
   });
+}
+
+std::uint64_t readiness_rank(const PlacementGroup& group, NodeId node) {
+  Readiness worst = Readiness::ready;
+  for (const PlacementRequest& member : group.members) {
+    const Readiness here = readiness_on(*member.state, node);
+    // An unknown result does not overrule the target that an operator has chosen.
+    const bool chosen = member.state->migration.requested && member.demand.stay_on == node;
+    if (!chosen || here != Readiness::unknown) worst = std::max(worst, here);
+  }
+  return static_cast<std::uint64_t>(worst);
 }
 
 // ---- failed starts -----------------------------------------------------------------------------

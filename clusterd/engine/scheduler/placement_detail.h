@@ -25,13 +25,16 @@ struct PlacementRequest {
 // important member comes first, and its preferences apply to the whole group.
 struct PlacementGroup {
   std::vector<PlacementRequest> members;
-  Need need;
+  Demand need;
   std::optional<Notice> impossible;  // set if the rules contradict each other
 
   [[nodiscard]] bool guaranteed() const { return members.front().guaranteed; }
   // Returns whether all members ran before, which allows degraded mode.
   [[nodiscard]] bool ran_before() const;
 };
+
+// Returns the worst Readiness of the node for a member of the group, as a number.
+[[nodiscard]] std::uint64_t readiness_rank(const PlacementGroup& group, NodeId node);
 
 // These apply the functions of start_retry.h to a group. A node is excluded only if it is excluded
 // for all requested members, so that one broken VM does not keep the others down.

@@ -4,8 +4,12 @@
 #include <set>
 
 #include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/definition/devices.h"
 #include "clusterd/engine/health/correlated_failures.h"
+#include "clusterd/engine/readiness/needs.h"
+#include "clusterd/engine/resources/holders.h"
 #include "clusterd/engine/scheduler/start_retry.h"
+#include "clusterd/notices/readiness.h"
 #include "clusterd/notices/scheduler.h"
 
 namespace clusterd {
@@ -94,7 +98,7 @@ bool is_joining(const ClusterState& state, NodeId id, const Member& member) {
 // Returns the VM's previous node if that node has rebooted and rejoined. The VM then returns there.
 // Otherwise, all VMs would start on the backup node after a cluster-wide power failure.
 std::optional<NodeId> rebooted_last_node(const ClusterState& state, const VmState& vm) {
-  if (vm.next_cause != Cause::node_lost || !vm.last_host) return std::nullopt;
+  if (!ended_with_node(vm.next_cause) || !vm.last_host) return std::nullopt;
   const NodeId home = vm.last_host->node;
   const Member* member = member_of(state, home);
   if (member == nullptr || member->boot == vm.last_host->boot) return std::nullopt;
@@ -108,6 +112,20 @@ std::optional<NodeId> awaited_node(const ClusterState& state, const StartDemand&
     const bool home = wanted.stay_on == id;
     if (home && is_joining(state, id, member)) return id;
     if ((home || wanted.cause == Cause::desired) && is_taking_inventory(member)) return id;
+  }
+  return std::nullopt;
+}
+
+// The first start of a VM waits for the checks, or the fastest node would receive every new VM. A
+// recovery never waits.
+std::optional<Notice> check_delay(const ClusterState& state, const VmState& vm, ClusterTime now,
+                                  std::optional<ClusterTime>& next) {
+  const ClusterTime end = vm.eligible_since + kResourceCheckTimeout;
+  if (vm.next_cause != Cause::desired || end <= now) return std::nullopt;
+  for (const auto& [id, member] : state.view.members) {
+    if (member.phase != MemberPhase::synced || !is_check_pending(vm, id)) continue;
+    keep_earliest(next, end);
+    return notice::start_waits_for_checks(node_name(state, id));
   }
   return std::nullopt;
 }
@@ -127,6 +145,7 @@ std::optional<Notice> start_delay(const ClusterState& state, const StartDemand& 
     keep_earliest(next, vm.eligible_since + state.config.cluster.timers.start_after_timeout);
     return dependency;
   }
+  if (auto checks = check_delay(state, vm, now, next)) return checks;
   if (vm.eligible_since + kInventoryGrace <= now) return std::nullopt;
   const auto awaited = awaited_node(state, wanted);
   if (!awaited) return std::nullopt;
@@ -138,10 +157,13 @@ std::optional<StartDemand> start_demand(const ClusterState& state, const VmId& i
                                         const VmState& vm, ClusterTime now,
                                         std::optional<ClusterTime>& next) {
   if (!should_run(vm) || !vm.holders.empty() || missing_report(state, id, vm)) return std::nullopt;
+  if (disk_blocker(state, id, vm)) return std::nullopt;
   StartDemand wanted;
   wanted.vm = id;
   wanted.cause = vm.next_cause;
-  if (vm.migration.requested && vm.migration.requested->to) {
+  if (const auto holder = node_keeping_resources(state, vm)) {
+    wanted.stay_on = holder;
+  } else if (vm.migration.requested && vm.migration.requested->to) {
     wanted.stay_on = vm.migration.requested->to;
   } else if (vm.next_cause == Cause::restart_in_place && vm.last_host) {
     wanted.stay_on = vm.last_host->node;
@@ -158,6 +180,10 @@ void add_relocations(const ClusterState& state, ClusterTime now, VmPlan& plan) {
   if (relocations.next) keep_earliest(plan.next, *relocations.next);
   plan.relocations = std::move(relocations.relocations);
   if (!may_start(state)) return;
+  // The relocations were planned without these starts, which may take their targets. A migration is
+  // then rejected, but a stop would leave its VM without a node. It waits for the next plan.
+  const bool starts = std::ranges::any_of(
+      plan.intents, [](const auto& intent) { return std::holds_alternative<StartVm>(intent); });
   for (const Relocation& relocation : plan.relocations) {
     const auto* chosen = std::get_if<Chosen>(&relocation.result);
     if (chosen == nullptr) continue;
@@ -166,7 +192,7 @@ void add_relocations(const ClusterState& state, ClusterTime now, VmPlan& plan) {
       const NodeBoot to{chosen->node, state.view.members.at(chosen->node).boot};
       plan.intents.push_back(
           MigrateVm{relocation.vm, generation, relocation.from, to, relocation.cause});
-    } else {
+    } else if (!starts) {
       const bool io_error = relocation.cause == Cause::io_error;
       plan.intents.push_back(StopVm{relocation.vm, generation, relocation.from,
                                     io_error ? Cause::io_error : Cause::maintenance});

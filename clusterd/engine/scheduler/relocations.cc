@@ -6,6 +6,7 @@
 
 #include "clusterd/engine/core/hold.h"
 #include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/definition/devices.h"
 #include "clusterd/engine/health/io_errors.h"
 #include "clusterd/engine/scheduler/cpu_pools.h"
 #include "clusterd/notices/scheduler.h"
@@ -159,7 +160,14 @@ std::optional<RelocationRequest> relocation_request(const ClusterState& state, c
 }
 
 // Returns why the VM cannot relocate, regardless of the target.
-std::optional<Notice> relocation_blocker(const VmState& vm, const RelocationRequest& request) {
+std::optional<Notice> relocation_blocker(const ClusterState& cluster, const VmId& id,
+                                         const RelocationRequest& request) {
+  const VmState& vm = cluster.vms.at(id);
+  // A VM is not stopped for a move if it could not start again (R31).
+  if (request.relocation.cause == Cause::io_error ||
+      request.rules.migration == MigrationPolicy::restart) {
+    if (auto unsafe = disk_blocker(cluster, id, vm)) return unsafe;
+  }
   if (request.relocation.cause == Cause::io_error)
     return std::nullopt;  // a paused VM can still be stopped
   if (request.rules.migration == MigrationPolicy::never) return notice::relocation_forbidden();
@@ -196,8 +204,7 @@ class RelocationPlanner {
                 return relocation_key(a) < relocation_key(b);
               });
     for (const RelocationRequest& one : requests_) {
-      if (!relocation_blocker(state_.vms.at(one.relocation.vm), one))
-        leaving_.insert(one.relocation.vm);
+      if (!relocation_blocker(state_, one.relocation.vm, one)) leaving_.insert(one.relocation.vm);
     }
     PlacementInput input(state_, now_);
     for (RelocationRequest& one : requests_) {
@@ -227,7 +234,7 @@ class RelocationPlanner {
 
   void decide(PlacementInput& input, RelocationRequest& one) {
     const VmState& vm = state_.vms.at(one.relocation.vm);
-    if (auto reason = relocation_blocker(vm, one)) {
+    if (auto reason = relocation_blocker(state_, one.relocation.vm, one)) {
       one.relocation.result = NoCandidate{std::move(reason), {}};
       return;
     }
@@ -272,8 +279,8 @@ std::set<VmId> movable_group_members(const PlacementInput& input, const Relocati
     const VmState& vm = known->second;
     auto rules = resolved(input.state, vm);
     if (!rules || !should_run(vm) || vm.holders.size() != 1) continue;
-    if (!relocation_blocker(vm, RelocationRequest{first.relocation, std::move(*rules), {}}))
-      all.insert(id);
+    const RelocationRequest member{first.relocation, std::move(*rules), {}};
+    if (!relocation_blocker(input.state, id, member)) all.insert(id);
   }
   return all;
 }
@@ -288,7 +295,7 @@ std::variant<RelocationRequest, NoCandidate> command_request(const ClusterState&
   const bool live = rules->migration != MigrationPolicy::restart;
   RelocationRequest one{
       {vm, *active_on(known), Cause::migrate_command, live, {}}, std::move(*rules), to};
-  if (auto reason = relocation_blocker(known, one)) return NoCandidate{std::move(reason), {}};
+  if (auto reason = relocation_blocker(state, vm, one)) return NoCandidate{std::move(reason), {}};
   return one;
 }
 

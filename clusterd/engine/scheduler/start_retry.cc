@@ -101,6 +101,8 @@ Notice meaning_of(StartError error) {
       return notice::start_error_network_unavailable();
     case StartError::storage_unavailable:
       return notice::start_error_storage_unavailable();
+    case StartError::firmware_state:
+      return notice::start_error_firmware_state();
     case StartError::secret_missing:
       return notice::start_error_secret_missing();
     case StartError::device_missing:

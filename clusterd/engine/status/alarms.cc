@@ -3,6 +3,11 @@
 #include <map>
 
 #include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/definition/definition_status.h"
+#include "clusterd/engine/disks/disk_state.h"
+#include "clusterd/engine/protection/readiness_report.h"
+#include "clusterd/engine/resources/resource_status.h"
+#include "clusterd/engine/status/firmware_status.h"
 #include "clusterd/engine/status/node_status.h"
 #include "clusterd/engine/storage/storage_status.h"
 #include "clusterd/notices/status.h"
@@ -42,6 +47,8 @@ void add_node_alarms(const ClusterState& state, const NodeReport& node, ClusterT
   if (const auto quarantine = quarantine_notice(state.nodes.at(node.id), now)) {
     alarms.push_back(notice::alarm_node_quarantined(node.name, quarantine));
   }
+  const std::string& listed = state.nodes.at(node.id).listed_name;
+  if (!listed.empty()) alarms.push_back(notice::alarm_node_renamed(node.name, listed));
   if (node.degraded) alarms.push_back(notice::alarm_node_degraded(node.name));
   const auto& watchdog = node.watchdog;
   if (watchdog && !watchdog->armed) {
@@ -56,6 +63,8 @@ void add_vm_alarms(const VmReport& vm, bool overdue, Alarms& alarms) {
   if (vm.state == VmStatus::stuck) alarms.push_back(notice::alarm_vm_stuck(vm.name, vm.reason));
   if (vm.state == VmStatus::failed) alarms.push_back(notice::alarm_vm_failed(vm.name, vm.reason));
   if (vm.state == VmStatus::paused) alarms.push_back(notice::alarm_vm_paused(vm.name, vm.reason));
+  if (auto alarm = readiness_alarm(vm)) alarms.push_back(std::move(*alarm));
+  if (is_shut_down_by_guest(vm)) alarms.push_back(notice::alarm_vm_shut_down(vm.name));
   if (overdue) alarms.push_back(notice::alarm_vm_down(vm.name, vm.reason));
   if (vm.state == VmStatus::running && vm.health == Health::unhealthy) {
     alarms.push_back(notice::alarm_vm_unhealthy(vm.name, vm.reason));
@@ -105,6 +114,9 @@ void report_alarms(const ClusterState& state, const std::set<std::string>& overd
   if (auto shut_down = shutdown_notice(state)) alarms.push_back(std::move(*shut_down));
   for (const NodeReport& node : report.nodes) add_node_alarms(state, node, now, alarms);
   report_storage_alarms(state, report);
+  report_definition_alarms(report);
+  report_disk_alarms(report);
+  report_resources(state, report);
   for (const VmReport& vm : report.vms) add_vm_alarms(vm, overdue.contains(vm.name), alarms);
   for (const auto& [id, vm] : state.vms) {
     for (const auto& [host, observed] : vm.holders) {
@@ -113,6 +125,7 @@ void report_alarms(const ClusterState& state, const std::set<std::string>& overd
           notice::alarm_vm_unknown_process(vm.name, node_name(state, host.node), id.str()));
     }
   }
+  report_firmware_alarms(state, report);
   add_reboot_alarms(state, now, alarms);
   if (!state.config.cluster.name.empty() && state.config.nodes.empty()) return;
   for (const auto& [id, node] : state.nodes) {

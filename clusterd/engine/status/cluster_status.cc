@@ -6,6 +6,8 @@
 #include "clusterd/engine/balance/balance.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/protection/downtime.h"
+#include "clusterd/engine/protection/readiness_report.h"
+#include "clusterd/engine/readiness/needs.h"
 #include "clusterd/engine/scheduler/cpu_pools.h"
 #include "clusterd/engine/scheduler/eligible_nodes.h"
 #include "clusterd/engine/scheduler/start_retry.h"
@@ -13,6 +15,8 @@
 #include "clusterd/engine/status/current_status.h"
 #include "clusterd/engine/status/node_status.h"
 #include "clusterd/engine/status/vm_status.h"
+#include "clusterd/notices/firmware.h"
+#include "clusterd/notices/readiness.h"
 #include "clusterd/notices/status.h"
 
 namespace clusterd {
@@ -36,11 +40,13 @@ std::set<std::string> report_vms(const ClusterState& state, const LocalView& loc
                                  StatusReport& report) {
   VmOutlook outlook(state, now);
   const Downtime downtime(state, local.detection);
+  const ReadyNodes ready_nodes(state, now);
   std::set<std::string> overdue;
   for (const auto& [id, vm] : state.vms) {
     VmReport& added = report.vms.emplace_back(report_vm(state, local, id, outlook, now));
     if (const auto policy = resolved(state, vm)) added.rto = policy->rto;
     added.downtime = downtime.predicted(vm, id);
+    added.readiness = ready_nodes.report(vm);
     added.measured_downtime = downtime.measured(id, now);
     if (added.state == VmStatus::pending && is_start_overdue(state, id, outlook, now)) {
       overdue.insert(vm.name);
@@ -105,6 +111,10 @@ ExplainReport::Candidate explain_node(const ClusterState& state, const VmId& id,
   } else if (const auto exclusion = check_constraints(state, id, node, now)) {
     candidate.fits = false;
     candidate.reason = describe(*exclusion);
+  } else if (const Readiness readiness = readiness_on(vm, node); readiness != Readiness::ready) {
+    candidate.fits = readiness == Readiness::unknown;
+    const auto& type = candidate.fits ? notice::explain_not_verified : notice::excluded_not_ready;
+    candidate.reason = type(describe_problems(state, vm, node));
   }
   candidate.start_error = report_start_error(state, vm, node, now);
   if (const auto& failed = candidate.start_error) {
@@ -162,12 +172,17 @@ std::optional<ExplainReport> explain_vm(const ClusterState& state, const LocalVi
   VmOutlook outlook(state, now);
   ExplainReport report;
   report.vm = report_vm(state, local, id, outlook, now);
+  report.vm.readiness = ReadyNodes(state, now).report(vm);
   mark_if_stale(local, report.vm);
   std::vector<Notice>& reasons = report.reasons;
   if (!local.active) reasons.push_back(notice::explain_not_synced(local.waiting));
   if (report.vm.reason) reasons.push_back(*report.vm.reason);
   if (vm.failures.reason && !report.vm.start_blocked) {
     reasons.push_back(notice::explain_last_failure(vm.failures.reason));
+  }
+  if (auto alarm = readiness_alarm(report.vm)) reasons.push_back(std::move(*alarm));
+  if (const auto& firmware = report.vm.firmware; firmware && firmware->reason) {
+    reasons.push_back(notice::explain_firmware(firmware->reason));
   }
   if (auto few = too_few_nodes(state, Relations(state.config), id)) reasons.push_back(*few);
   if (active_on(vm) && state.config.cluster.balance.mode == BalanceMode::automatic) {

@@ -3,11 +3,18 @@
 #include <algorithm>
 
 #include "clusterd/base/overloaded.h"
+#include "clusterd/engine/core/effective_domain.h"
 #include "clusterd/engine/core/hold.h"
 #include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/definition/definition_status.h"
+#include "clusterd/engine/definition/devices.h"
+#include "clusterd/engine/disks/disk_state.h"
 #include "clusterd/engine/fencing/plan_fencing.h"
 #include "clusterd/engine/migration/copy_progress.h"
+#include "clusterd/engine/resources/holders.h"
 #include "clusterd/engine/scheduler/start_retry.h"
+#include "clusterd/engine/status/firmware_status.h"
+#include "clusterd/notices/resources.h"
 #include "clusterd/notices/status.h"
 
 namespace clusterd {
@@ -28,6 +35,8 @@ Notice cause_notice(Cause cause, VmOpKind kind) {
       return notice::cause_relocation();
     case Cause::node_lost:
       return notice::cause_node_dead();
+    case Cause::node_rebooted:
+      return notice::cause_node_rebooted();
     case Cause::restart_command:
       return notice::cause_restart_command();
     case Cause::preempted:
@@ -155,8 +164,12 @@ VmCondition operation_condition(const ClusterState& state, const VmState& vm, Cl
   }
   const Notice cause = operation_cause(state, vm, operation);
   switch (operation.kind) {
-    case VmOpKind::start:
-      return {VmStatus::starting, cause};
+    case VmOpKind::start: {
+      const Activation activation = activation_of(state, vm, operation.executor.node);
+      if (activation.phase != Activation::Phase::pending) return {VmStatus::starting, cause};
+      return {VmStatus::starting,
+              join_reasons(cause, notice::resource_starting(activation.resource))};
+    }
     case VmOpKind::stop:
       return {VmStatus::stopping, cause};
     case VmOpKind::migrate:
@@ -239,6 +252,7 @@ VmCondition vm_condition(const ClusterState& state, const VmId& id, const VmStat
   if (vm.guest_off) return {VmStatus::stopped, notice::vm_shut_down_by_guest(vm.name)};
   if (auto blocker = start_blocker(state)) return {VmStatus::pending, blocker};
   if (auto missing = missing_report(state, id, vm)) return {VmStatus::pending, missing};
+  if (auto unsafe = disk_blocker(state, id, vm)) return {VmStatus::failed, unsafe};
   const auto reason = placement_reason(state, placement_of(outlook.plan, id));
   if (vm.failures.given_up) return {VmStatus::failed, reason};
   return {vm.next_cause == Cause::preempted ? VmStatus::preempted : VmStatus::pending, reason};
@@ -318,9 +332,9 @@ Notice operation_cause(const ClusterState& state, const VmState& vm, const VmOpe
 
 std::optional<Notice> pending_resize(const ClusterState& state, const VmState& vm) {
   const VmDeclaration* declaration = vm_declaration(state, vm);
-  const Resources& current = vm.started_with;
+  const Resources& current = vm.definition.started_with;
   if (declaration == nullptr || current == Resources{} || !active_on(vm)) return std::nullopt;
-  const Resources& next = declaration->domain.size;
+  const Resources& next = effective_domain(vm, *declaration).size;
   if (current == next) return std::nullopt;
   return notice::vm_resize_pending(notice::vm_size(Bytes{current.memory}, current.vcpus),
                                    notice::vm_size(Bytes{next.memory}, next.vcpus));
@@ -361,6 +375,9 @@ VmReport report_vm(const ClusterState& state, const LocalView& local, const VmId
     report.node = node_name(state, vm.holders.begin()->first.node);
   }
   report_progress(local, id, vm, report);
+  report.definition = report_definition(state, id);
+  report_firmware(state, id, report);
+  report_disks(state, id, now, report);
   return report;
 }
 

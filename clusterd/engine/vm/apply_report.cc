@@ -65,8 +65,7 @@ std::optional<Notice> apply_absence(ClusterState& state, const NodeBoot& host, c
     if (!should_run(vm)) {
       record(state, EventKind::vm_stopped, host.node, body.vm, notice::vm_stopped(vm.name));
     } else if (body.cause == StopCause::guest_shutdown) {
-      vm.guest_off = true;
-      record(state, EventKind::vm_guest_off, host.node, body.vm, notice::vm_guest_off(vm.name));
+      on_guest_shutdown(state, body.vm, vm, host.node, notice::vm_guest_off(vm.name));
     } else {
       count_failure(state, body.vm, vm, host.node, failure_reason(body.cause));
     }

@@ -2,6 +2,7 @@
 #include <utility>
 
 #include "clusterd/engine/core/hold.h"
+#include "clusterd/engine/firmware/apply_firmware.h"
 #include "clusterd/engine/health/correlated_failures.h"
 #include "clusterd/engine/health/io_errors.h"
 #include "clusterd/engine/scheduler/start_retry.h"
@@ -18,6 +19,7 @@ void close_start(ClusterState& state, const VmOperationResult& body, VmState& vm
   const NodeBoot& host = operation.executor;
   if (body.state != DomainState::absent) {
     record_start_success(vm, host.node);
+    record_outdated_firmware(state, body.vm, vm, host.node);
     observe_domain_state(state, body.vm, vm, host, body.state);
     VmRecovery* recovery = recovery_of(state, body.vm, vm);
     if (recovery != nullptr && !recovery->create_returned) recovery->create_returned = state.time;

@@ -1,11 +1,16 @@
 // Applies the intents to start and stop VMs.
 #include "clusterd/engine/vm/apply_vm.h"
 
+#include "clusterd/engine/definition/apply_devices.h"
+#include "clusterd/engine/definition/devices.h"
 #include "clusterd/engine/health/correlated_failures.h"
 #include "clusterd/engine/health/io_errors.h"
+#include "clusterd/engine/resources/apply_resources.h"
+#include "clusterd/engine/resources/holders.h"
 #include "clusterd/engine/scheduler/constraints.h"
 #include "clusterd/engine/scheduler/start_retry.h"
 #include "clusterd/engine/vm/observation.h"
+#include "clusterd/model/config/resources.h"
 #include "clusterd/notices/vm.h"
 
 namespace clusterd {
@@ -30,6 +35,9 @@ std::optional<Notice> check_start(const ApplyContext& entry, const StartVm& body
     if (host != body.on) return notice::vm_may_run_elsewhere(vm.name, node_name(state, host.node));
   }
   if (active_on(vm)) return notice::vm_already_active(vm.name);
+  if (auto blocker = disk_blocker(state, body.vm, vm)) return blocker;
+  const auto& resources = resources_of(state.config, *vm_declaration(state, vm));
+  if (auto blocker = resource_blocker(state, resources, body.on.node)) return blocker;
   // Check the hard placement constraints again: the state may have changed since the plan (S4).
   if (const auto violated = check_constraints(state, body.vm, body.on.node, state.time)) {
     return notice::start_violates_constraint(vm.name, node_name(state, body.on.node),
@@ -134,13 +142,14 @@ std::optional<Notice> on(ApplyContext& entry, const StartVm& body) {
   if (first_attempt) record_start_after_timeout(state, body.vm, vm);
   vm.generation = vm.generation.next();
   vm.holders[body.on] = ObservedState{};
-  vm.awaiting.clear();  // from now on, `holders` is complete
+  vm.awaiting.clear();                      // from now on, `holders` is complete
+  vm.readiness.storage.recorder.boot = {};  // the node records the storage of the new run (R33)
   const VmDeclaration& declaration = *vm_declaration(state, vm);
-  vm.disks = declaration.domain.disks;
-  vm.started_with = declaration.domain.size;
-  vm.size = size_of(state.config, declaration);
+  begin_run(state, body.vm, vm);
+  vm.definition.resources = resources_of(state.config, declaration);
+  claim_resources(state, vm, body.on.node);
   vm.operation = new_operation(entry, VmOpKind::start, body.on, body.cause,
-                               state.config.cluster.timers.start_timeout * 2);
+                               activation_timeout(state, vm) + start_timeout(state, vm) * 2);
   // Pending restart and migration requests referred to the VM's previous run.
   vm.restart_requested = false;
   vm.migration.requested.reset();

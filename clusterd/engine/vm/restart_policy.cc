@@ -1,11 +1,22 @@
 #include "clusterd/engine/vm/restart_policy.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "clusterd/engine/core/apply_context.h"
 #include "clusterd/notices/vm.h"
 
 namespace clusterd {
+
+void on_guest_shutdown(ClusterState& state, VmId id, VmState& vm, NodeId node, Notice stays_off) {
+  const auto policy = resolved(state, vm);
+  if (policy && policy->on_guest_shutdown == OnGuestShutdown::restart) {
+    count_failure(state, id, vm, node, notice::failure_guest_shutdown());
+    return;
+  }
+  vm.guest_off = true;
+  record(state, EventKind::vm_guest_off, node, id, std::move(stays_off));
+}
 
 HistoryEvent& count_failure(ClusterState& state, VmId id, VmState& vm, NodeId node,
                             const Notice& reason, RestartInPlace in_place) {

@@ -12,4 +12,8 @@ enum class RestartInPlace : bool { skip, allow };
 HistoryEvent& count_failure(ClusterState& state, VmId id, VmState& vm, NodeId node,
                             const Notice& reason, RestartInPlace in_place = RestartInPlace::allow);
 
+// Applies `on_guest_shutdown` to a guest that has powered itself off on `node`. A restart counts as
+// a failure, so that the restart policy ends a loop. Otherwise the event `stays_off` is recorded.
+void on_guest_shutdown(ClusterState& state, VmId id, VmState& vm, NodeId node, Notice stays_off);
+
 }  // namespace clusterd

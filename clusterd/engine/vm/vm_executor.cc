@@ -4,6 +4,9 @@
 #include <utility>
 
 #include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/definition/device_tracker.h"
+#include "clusterd/engine/definition/devices.h"
+#include "clusterd/engine/resources/holders.h"
 #include "clusterd/notices/vm.h"
 
 namespace clusterd {
@@ -12,6 +15,17 @@ namespace {
 void double_query_delay(LocalVmOperation& local) {
   constexpr Duration kMaxQueryDelay{30000};
   local.query_delay = std::min(local.query_delay * 2, kMaxQueryDelay);
+}
+
+// Returns the progress of the resources for which a start waits (R35). Other operations, and starts
+// that will not call libvirt, wait for nothing.
+Activation awaited_activation(const StepContext& context, const VmState& vm) {
+  const VmOperation& operation = *vm.operation;
+  if (operation.kind != VmOpKind::start ||
+      operation.executor_incarnation != context.self().incarnation) {
+    return {};
+  }
+  return activation_of(context.state(), vm, operation.executor.node);
 }
 
 Outcome start_or_stop_outcome(VmOpKind kind, DomainState found) {
@@ -38,6 +52,7 @@ void VmExecutor::on(StepContext& context, const VmOperationEnded& event) {
   local.result.diagnostics = event.diagnostics;
   local.result.start_error = event.start_error;
   local.result.external = event.external;
+  local.final_devices = event.devices;
   local.result.reason = local.cancel_reason;
   if (local.kind == VmOpKind::migrate) local.result.cause = domains_.stop_cause(event.vm);
   if (event.outcome == Outcome::unknown) {
@@ -88,6 +103,7 @@ void VmExecutor::resolve(StepContext& context, const OpId& op, LocalVmOperation&
   result.outcome = *outcome;
   result.state = found->state;
   result.external = found->external;
+  local.final_devices = found->state == DomainState::absent ? found->devices : std::nullopt;
   result.detail = local.result.detail;
   result.reason = local.result.reason;
   if (result.detail.empty() && !result.reason) result.reason = notice::operation_begun_earlier();
@@ -105,7 +121,12 @@ void VmExecutor::report_results(StepContext& context) {
     return open == nullptr || open->kind != entry.second.kind;
   });
   for (const auto& [op, local] : operations_) {
-    if (local.phase == LocalPhase::finished) context.propose(local.result);
+    if (local.phase != LocalPhase::finished) continue;
+    if (!log_final_devices(context, local.vm, local.final_devices)) continue;
+    // A completed migration has transferred the firmware state, and its guest is paused.
+    const bool migrated = local.kind == VmOpKind::migrate && local.result.outcome == Outcome::done;
+    const bool ended = local.result.state == DomainState::absent && !migrated;
+    if (!ended || firmware_.flush(context, local.vm)) context.propose(local.result);
   }
 }
 
@@ -149,6 +170,22 @@ void VmExecutor::start_or_stop(StepContext& context, const VmId& id, const VmSta
   // Start only in a committed view: otherwise a majority that has never seen this start could form
   // (R8). Disarming does not block a start that was logged before it (R28).
   if (operation.kind == VmOpKind::start && view_blocker(state)) return;
+  const Activation activation = awaited_activation(context, vm);
+  const auto conflict = operation.kind == VmOpKind::start
+                            ? resource_blocker(state, vm.definition.resources, self.node)
+                            : std::nullopt;
+  if (activation.phase != Activation::Phase::done || conflict) {
+    const bool failed = activation.phase == Activation::Phase::failed;
+    if (!failed && !conflict && !context.stopping() && should_run(vm)) return;
+    LocalVmOperation& local = begin(context, id, operation);
+    local.result.reason = conflict;
+    if (failed) {
+      local.result.start_error = StartError::storage_unavailable;
+      local.result.detail = "resource " + activation.resource + ": " + activation.problem;
+    }
+    std::ignore = context.begin_once(operation.id);
+    return revoke_and_query(context, operation.id, local);
+  }
   const bool conditional =
       operation.cause == Cause::unhealthy || operation.cause == Cause::io_error;
   if (conditional && domains_.find(id) == nullptr) return;  // a new daemon has not queried it yet
@@ -176,16 +213,24 @@ void VmExecutor::start_or_stop(StepContext& context, const VmId& id, const VmSta
   const bool this_daemon = operation.executor_incarnation == context.self().incarnation;
   const bool sole_holder = std::all_of(vm.holders.begin(), vm.holders.end(),
                                        [&](const auto& holder) { return holder.first == self; });
-  if (!first || !this_daemon || !sole_holder || vm.hold || declaration == nullptr) {
+  const std::optional<Notice> unsafe = disk_blocker(state, id, vm);
+  if (!first || !this_daemon || !sole_holder || vm.hold || unsafe || declaration == nullptr) {
     // The operation may have begun earlier, or the start is no longer safe (R4, R5, R23).
+    if (unsafe) local.result.reason = unsafe;
     if (!sole_holder) local.result.reason = notice::start_found_other_holder();
     if (vm.hold) local.result.reason = notice::start_prevented_by_hold();
     revoke_and_query(context, operation.id, local);
     return;
   }
-  context.emit(DispatchStart{operation.id, id, vm.name, vm.generation,
-                             state.config.domain_xml.at(declaration->domain.xml),
-                             context.timers().start_timeout});
+  DispatchStart start{operation.id,
+                      id,
+                      vm.name,
+                      vm.generation,
+                      state.config.domain_xml.at(declaration->domain.xml),
+                      start_timeout(state, vm)};
+  start.firmware = vm.firmware.files;
+  start.changes = vm.definition.changes;
+  context.emit(std::move(start));
 }
 
 void VmExecutor::return_unstarted(StepContext& context) {

@@ -11,6 +11,7 @@
 #include <optional>
 
 #include "clusterd/engine/core/step_context.h"
+#include "clusterd/engine/firmware/firmware_tracker.h"
 #include "clusterd/engine/health/health_monitor.h"
 #include "clusterd/engine/inventory/domain_cache.h"
 
@@ -36,11 +37,12 @@ struct LocalVmOperation {
   Duration query_delay{kQueryRetryDelay};
   Instant cancel_at;                    // when the handler next requests a cancellation
   std::optional<Notice> cancel_reason;  // set by the handler; becomes the reason of the result
+  std::optional<ObservedDevices> final_devices;  // set if the result is that the domain is absent
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.vm, s.kind, s.phase, s.result, s.query, s.next_query, s.query_delay, s.cancel_at,
-      s.cancel_reason);
+      s.cancel_reason, s.final_devices);
   }
 };
 
@@ -66,7 +68,8 @@ class VmOperationHandler {
 
 class VmExecutor {
  public:
-  VmExecutor(DomainCache& domains, HealthMonitor& health) : domains_(domains), health_(health) {}
+  VmExecutor(DomainCache& domains, HealthMonitor& health, FirmwareTracker& firmware)
+      : domains_(domains), health_(health), firmware_(firmware) {}
 
   // The handler must live as long as the executor is used.
   void set_handler(VmOpKind kind, VmOperationHandler& handler) { handlers_[kind] = &handler; }
@@ -113,6 +116,7 @@ class VmExecutor {
 
   DomainCache& domains_;
   HealthMonitor& health_;
+  FirmwareTracker& firmware_;
   std::map<VmOpKind, VmOperationHandler*> handlers_;  // not part of a checkpoint
   std::map<OpId, LocalVmOperation> operations_;
 };

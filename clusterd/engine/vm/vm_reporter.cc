@@ -36,7 +36,8 @@ void VmReporter::on_vm_changed(StepContext& context, const VmId& id) {
            vm.holders.contains(context.self_boot()) || vm.awaiting.contains(context.self().node);
 }
 
-void VmReporter::reconcile(StepContext& context) {
+void VmReporter::reconcile(StepContext& context, bool may_accept_vms) {
+  devices_.reconcile(context, dirty_);
   if (!context.synced()) return;
   if (!dirty_ && (!resend_at_ || context.now() < *resend_at_)) {
     if (resend_at_) context.wake_at(*resend_at_);
@@ -46,6 +47,7 @@ void VmReporter::reconcile(StepContext& context) {
   resend_at_.reset();
   domains_.set_quorum(context.view()->quorum, context.self().node);
   domains_.prune(context.state());
+  domains_.match_definitions(context.state());
   bool complete = !domains_.is_listing_outstanding();
   std::vector<VmId> unqueried;
   auto cached = domains_.domains().begin();  // a subset of the index, in the same order
@@ -58,12 +60,15 @@ void VmReporter::reconcile(StepContext& context) {
     }
   }
   domains_.query_new(context, unqueried);
-  report_facts(context, complete);
+  report_facts(context, complete && may_accept_vms);
 }
 
 bool VmReporter::report_vm(StepContext& context, const ReplicaIndex::Vm& vm,
                            const CachedDomain& domain) {
   const bool absent = domain.state == DomainState::absent;
+  if (!absent) firmware_.on_active(vm.id);
+  // The absence would let the VM start again, so its last changes must be logged first (R31).
+  if (absent && devices_.has_unlogged_changes(vm.id)) return false;
   const bool left_before_boot =
       domain.external == ExternalMigration::departed &&
       was_lost_with(context.state(), vm.id, *vm.state, context.self().node);
@@ -78,6 +83,7 @@ bool VmReporter::report_vm(StepContext& context, const ReplicaIndex::Vm& vm,
     if (domains_.is_connected()) domains_.query(context, vm.id);
     return false;
   }
+  if (absent && !firmware_.flush(context, vm.id)) return false;
   context.propose(std::move(report));
   resend_at_ = context.now() + kProposalTimeout;
   return true;

@@ -6,10 +6,12 @@
 #include "clusterd/base/text.h"
 #include "clusterd/engine/core/node_lifecycle.h"
 #include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/definition/devices.h"
 #include "clusterd/engine/fencing/apply_fencing.h"
 #include "clusterd/engine/log/apply.h"
 #include "clusterd/engine/protection/protection.h"
 #include "clusterd/engine/protection/tolerance.h"
+#include "clusterd/engine/resources/holders.h"
 #include "clusterd/engine/scheduler/plan_vms.h"
 #include "clusterd/notices/whatif.h"
 
@@ -72,6 +74,11 @@ class Projection {
     const std::size_t max_rounds = 2 * state_.vms.size() + 2;
     for (std::size_t round = 0; round < max_rounds; ++round) {
       plan_ = plan_vms(state_, now_);
+      // A start on a node that lacks a resource would be tried, but is not expected to succeed.
+      for (Placement& one : plan_.placements) {
+        if (one.doubtful) one.result = *one.doubtful;
+        if (auto held = endless_wait(one)) one.result = NoCandidate{std::move(held), {}};
+      }
       // The planner keeps room for the VMs of a lost node, but they start only after its fence.
       std::erase_if(plan_.placements, [&](const Placement& one) { return is_stranded(one.vm); });
       if (!carry_out() && !pass_time()) return;
@@ -106,6 +113,16 @@ class Projection {
     if (!vm.holders.empty()) return vm.holders.begin()->first.node;
     if (vm.next_cause != Cause::desired && vm.last_host) return vm.last_host->node;
     return std::nullopt;
+  }
+
+  // Returns the reason if the start waits for a resource that its holder is not going to release.
+  [[nodiscard]] std::optional<Notice> endless_wait(const Placement& placement) const {
+    const auto* waits = std::get_if<Waits>(&placement.result);
+    if (waits == nullptr) return std::nullopt;
+    const VmState& vm = state_.vms.at(placement.vm);
+    const auto holder = node_keeping_resources(state_, vm);
+    if (!holder || *holder == waits->node) return std::nullopt;
+    return resource_blocker(state_, vm.definition.resources, waits->node);
   }
 
   [[nodiscard]] bool is_stranded(const VmId& id) const {
@@ -235,6 +252,15 @@ class Projection {
       const bool guaranteed = !is_preemptible(state_, relations, placement.vm);
       if (guaranteed) result.feasible = false;
       result.unplaced.push_back({placement.vm, guaranteed, std::move(*none)});
+    }
+    // The planner omits a VM whose disks block its start (R31).
+    for (const auto& [id, vm] : state_.vms) {
+      if (!should_run(vm) || !vm.holders.empty()) continue;
+      auto unsafe = disk_blocker(state_, id, vm);
+      if (!unsafe) continue;
+      const bool guaranteed = !is_preemptible(state_, relations, id);
+      if (guaranteed) result.feasible = false;
+      result.unplaced.push_back({id, guaranteed, NoCandidate{std::move(unsafe), {}}});
     }
   }
 

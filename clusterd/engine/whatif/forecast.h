@@ -39,7 +39,7 @@ struct Unplaced {
 struct Forecast {
   bool feasible = true;                  // every guaranteed VM has a node
   std::vector<PlannedAction> actions;    // in the order of the planner's decisions
-  std::vector<Unplaced> unplaced;        // the most important first
+  std::vector<Unplaced> unplaced;        // the most important first, then those with unsafe disks
   std::vector<Relocation> staying;       // VMs that would remain on a drained node
   std::optional<Notice> drain_rejected;  // the result of drain_blocker()
   std::vector<NodeId> degraded;          // nodes that would run on degraded_memory

@@ -282,6 +282,8 @@ class Offline {
     if (!redeclared && saved.desired != policy.state) vm.commanded = saved.desired;
     vm.guest_off = saved.state == VmStatus::stopped && saved.desired == DesiredState::running;
     if (saved.state == VmStatus::held) vm.hold = Hold{};
+    if (saved.readiness) add_readiness(*saved.readiness, vm.readiness);
+    if (const auto& blocker = saved.definition.start_blocked_by) bar_nodes(*blocker, vm.readiness);
     if (saved.node.empty()) return;
     const auto node = ids_.find(saved.node);
     if (node == ids_.end()) {
@@ -293,6 +295,28 @@ class Offline {
         saved.state == VmStatus::paused ? DomainState::paused : DomainState::running;
     vm.holders[host] = ObservedState{domain, saved.health == Health::healthy, {}};
     vm.last_host = host;
+  }
+
+  // Nodes without a saved problem count as ready. read_status() returns each reason as one text.
+  void add_readiness(const ReadinessReport& saved, VmReadiness& known) const {
+    known.needs = Digest(1);
+    for (const auto& [name, id] : ids_) known.ready.insert(id);
+    for (const ReadinessReport::Problem& problem : saved.problems) {
+      const auto node = ids_.find(problem.node);
+      if (node == ids_.end()) continue;
+      known.ready.erase(node->second);
+      known.unready[node->second].push_back({{}, problem.cause, problem.reason.parts.back().text});
+    }
+  }
+
+  // A saved status lacks the records behind disk_blocker(), so its result bars every node instead.
+  void bar_nodes(const Notice& reason, VmReadiness& known) const {
+    known.needs = Digest(1);
+    known.ready.clear();
+    const std::string& text = reason.parts.back().text;
+    for (const auto& [name, id] : ids_) {
+      known.unready[id] = {NeedProblem{{}, CheckCause::different_storage, text}};
+    }
   }
 
   const StatusReport* saved_;

@@ -126,7 +126,7 @@ ConfigurationReview review(const ClusterState& state, const ChangeConfiguration&
   result.through_profile = changed_by_profile(state.config, result.validated.next);
   std::vector<Finding>& findings = result.validated.findings;
   if (first_error(findings) != nullptr) return result;
-  ClusterState copy = with_configuration(state, result.validated.next);
+  ClusterState copy = with_configuration(state, result.validated.next, change.force_vms);
   for (Finding& warning : too_few_nodes_findings(copy)) findings.push_back(std::move(warning));
   std::stable_sort(findings.begin(), findings.end(),
                    [](const Finding& a, const Finding& b) { return a.path < b.path; });

@@ -77,10 +77,13 @@ struct ApplyConfiguration {
   std::set<std::string> delete_fence_devices;
   bool dry_run = false;
   std::set<std::string> delete_profiles;
+  std::set<std::string> delete_resources = {};
+  std::set<std::string> force_vms = {};
+
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.base, s.upsert, s.delete_vms, s.delete_nodes, s.delete_fence_devices, s.dry_run,
-      s.delete_profiles);
+      s.delete_profiles, s.delete_resources, s.force_vms);
   }
 };
 struct VmCommand {
@@ -167,10 +170,19 @@ struct ExportConfiguration {
   }
 };
 
+// Returns the encoding of an ExportedDomain (model/definition.h). It is restricted like the above.
+struct ExportDomain {
+  std::string name;
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.name);
+  }
+};
+
 using ControlRequest =
     std::variant<GetStatus, GetConfiguration, ExplainVm, GetHistory, GetFailovers, InitCluster,
                  ApplyConfiguration, VmCommand, NodeCommand, RecoverCluster, TestFencing, WhatIf,
-                 ClusterCommand, DescribeDomain, GetDiagnostics, ExportConfiguration>;
+                 ClusterCommand, DescribeDomain, GetDiagnostics, ExportConfiguration, ExportDomain>;
 
 // Returns the log entry for a request, without its Decision (see engine/admin/proposal.h).
 [[nodiscard]] inline ChangeConfiguration change_of(const ApplyConfiguration& apply) {
@@ -181,6 +193,8 @@ using ControlRequest =
   change.delete_nodes = apply.delete_nodes;
   change.delete_fence_devices = apply.delete_fence_devices;
   change.delete_profiles = apply.delete_profiles;
+  change.force_vms = apply.force_vms;
+  change.delete_resources = apply.delete_resources;
   return change;
 }
 

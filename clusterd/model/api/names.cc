@@ -44,6 +44,10 @@ std::string_view name_of(RebalanceReason reason) {
   return select_name(reason, {"preference", "backup", "load"});
 }
 
+std::string_view name_of(FirmwareStatus status) {
+  return select_name(status, {"replicated", "pending", "failed"});
+}
+
 std::string_view name_of(Proof proof) {
   return select_name(proof, {"exact", "unknown"});
 }

@@ -19,9 +19,13 @@ namespace clusterd {
 [[nodiscard]] std::string_view name_of(ActionKind kind);
 [[nodiscard]] std::string_view name_of(RebalanceReason reason);
 [[nodiscard]] std::string_view name_of(Proof proof);
+[[nodiscard]] std::string_view name_of(FirmwareStatus status);
 [[nodiscard]] std::string_view name_of(EventKind kind);
 [[nodiscard]] std::string_view name_of(DesiredState state);
 [[nodiscard]] std::string_view name_of(NodeRole role);
+[[nodiscard]] inline std::string_view name_of(CheckCause cause) {
+  return yaml_value(cause);
+}
 
 // Returns all enumerators of an enum that has enum_last(), in the order of their declaration.
 template <class Enum>

@@ -18,6 +18,7 @@ RequestClass classify(const ControlRequest& request) {
           [](const GetFailovers&) { return kPublic; },
           [](const WhatIf&) { return kPublic; },
           [](const ExportConfiguration&) { return kSecret; },
+          [](const ExportDomain&) { return kSecret; },
           // A dry run reports whether a value equals the stored one, so it can confirm a guessed
           // secret.
           [](const ApplyConfiguration& apply) { return apply.dry_run ? kSecret : kChange; },

@@ -15,6 +15,8 @@
 #include "clusterd/model/hold.h"
 #include "clusterd/model/inventory.h"
 #include "clusterd/model/outcome.h"
+#include "clusterd/model/readiness.h"
+#include "clusterd/model/resource.h"
 #include "clusterd/model/start_error.h"
 
 namespace clusterd {
@@ -129,8 +131,9 @@ struct DowntimeReport {
   Duration agreed{0};    // until the survivors install the new view
   Duration fenced{0};    // until the node is confirmed dead
   Duration started{0};   // until the VM is active on another node
+  Duration locked{0};    // in addition, until the locks of the failed host on its disks expire
 
-  [[nodiscard]] Duration total() const { return detected + agreed + fenced + started; }
+  [[nodiscard]] Duration total() const { return detected + agreed + fenced + started + locked; }
   friend bool operator==(const DowntimeReport&, const DowntimeReport&) = default;
 };
 
@@ -175,6 +178,50 @@ constexpr VmStatus enum_last(VmStatus) {
   return VmStatus::held;
 }
 
+// Whether other nodes have the resources of a VM (R33). It covers the nodes that accept VMs and
+// that the VM's placement rules allow.
+struct ReadinessReport {
+  Readiness best = Readiness::failed;  // among the nodes on which the VM is not active
+  std::vector<std::string> ready;
+  struct Problem {
+    std::string node;
+    CheckCause cause = CheckCause::undetermined;
+    std::string kind;  // a NeedKind; empty if the node has not reported yet
+    std::string resource;
+    Notice reason;
+  };
+  std::vector<Problem> problems;
+};
+
+enum class FirmwareStatus : std::uint8_t {
+  replicated,
+  pending,  // the newest changes will be replicated without intervention
+  failed,   // at least one node could not start the VM with its newest state
+};
+constexpr FirmwareStatus enum_last(FirmwareStatus) {
+  return FirmwareStatus::failed;
+}
+
+// The replication of a VM's UEFI variables and TPM state.
+struct FirmwareReport {
+  FirmwareStatus state = FirmwareStatus::pending;
+  std::uint64_t size = 0;                // bytes in the cluster state
+  std::optional<Notice> reason;          // set unless it is replicated
+  std::optional<ClusterTime> changed{};  // the last change to its files that the cluster knows
+};
+
+// How a VM differs from its declaration (model/definition.h).
+struct DefinitionReport {
+  struct Difference {
+    std::string device;                   // its key, such as disk/vda
+    std::optional<std::string> declared;  // the source; nullopt if there is no such device
+    std::optional<std::string> running;
+  };
+  std::vector<Difference> drift;    // changed while the VM ran; every start repeats the change
+  std::vector<Difference> pending;  // changed in the declaration; takes effect at the next start
+  std::optional<Notice> start_blocked_by;
+};
+
 struct VmReport {
   std::string name;
   std::string uuid;
@@ -198,7 +245,23 @@ struct VmReport {
   std::optional<MigrationProgress> migration_progress;
   std::optional<StartBlockedReport> start_blocked{};
   std::optional<HoldReport> hold{};
+  DefinitionReport definition{};
+  struct Disks {
+    // From a failure of the VM's host until its locks expire; nullopt if they would not expire.
+    std::optional<Duration> lock_lease = Duration(0);
+    std::vector<Notice> io_problems;
+    std::vector<Notice> lock_problems;
+  };
+  Disks disks{};
+  std::optional<ReadinessReport> readiness{};  // nullopt if the VM needs nothing that is checked
+  std::optional<FirmwareReport> firmware{};    // nullopt if the VM has neither UEFI nor a TPM
+  std::vector<std::string> defined_on{};       // nodes that a persistent definition excludes
 };
+
+// Returns whether the VM should run, but stays off because its guest has powered itself off.
+[[nodiscard]] inline bool is_shut_down_by_guest(const VmReport& vm) {
+  return vm.state == VmStatus::stopped && vm.desired == DesiredState::running;
+}
 
 // A running domain that is not in the configuration.
 struct UndeclaredReport {
@@ -242,6 +305,19 @@ struct OperationReport {
   Notice cause;
 };
 
+struct ResourceReport {
+  std::string name;
+  std::string agent;
+  bool exclusive = true;
+  bool duplicate = false;  // it is exclusive, but active on several nodes
+  struct Holder {
+    std::string node;
+    ResourceState state = ResourceState::probing;
+    std::optional<Notice> problem = {};
+  };
+  std::vector<Holder> holders = {};
+};
+
 struct StatusReport {
   std::string name;
   std::string uuid;
@@ -264,6 +340,7 @@ struct StatusReport {
   ClusterTime time;
   std::vector<UndeclaredReport> undeclared;
   CoverageReport coverage;
+  std::vector<ResourceReport> resources;
 };
 
 enum class ActionKind : std::uint8_t {

@@ -2,10 +2,12 @@
 
 #include <algorithm>
 
+#include "clusterd/model/config/check_domains.h"
 #include "clusterd/model/config/check_placement.h"
 #include "clusterd/model/config/fence_option.h"
 #include "clusterd/model/config/fence_target.h"
 #include "clusterd/model/config/resolve.h"
+#include "clusterd/model/config/resources.h"
 #include "clusterd/model/watchdog_timing.h"
 #include "clusterd/notices/config.h"
 
@@ -18,9 +20,13 @@ class Checker {
  public:
   Checker(const Configuration& config, Purpose purpose) : config_(config), purpose_(purpose) {
     for (const auto& [name, vm] : config.vms) resolved_.emplace(name, resolve(config, vm));
+    for (const auto& [vm, partner] : resource_partners(config)) {
+      resolved_.at(vm).placement.affinity.insert(partner);
+    }
   }
 
   std::vector<Finding> run() {
+    findings_ = check_resources(config_);
     check_watchdog();
     check_heartbeats();
     check_reserve_and_timers();
@@ -34,6 +40,9 @@ class Checker {
       check_profile_and_domain(name, vm);
     }
     check_unique_identities();
+    for (Finding& finding : check_domains(config_, resolved_)) {
+      findings_.push_back(std::move(finding));
+    }
     Names finished;
     for (const auto& [name, vm] : resolved_) find_start_cycles(name, finished);
     for (Finding& finding : check_placement(config_, resolved_, purpose_)) {
@@ -201,11 +210,10 @@ class Checker {
     }
   }
 
-  // libvirt treats two VMs with the same UUID as one VM. Two VMs that write to a disk corrupt it.
+  // libvirt treats two VMs with the same UUID as one VM.
   void check_unique_identities() {
     std::map<std::string, std::string> uuids;
     std::map<std::string, std::string> macs;
-    std::map<std::string, std::string> disks;
     for (const auto& [name, vm] : config_.vms) {
       const auto claim = [&, &name = name](auto& owners, const std::string& id, auto duplicate) {
         const auto [owner, is_first] = owners.emplace(id, name);
@@ -213,8 +221,9 @@ class Checker {
       };
       const DomainFacts& domain = vm.domain;
       if (domain.uuid != VmId{}) claim(uuids, domain.uuid.str(), notice::config_duplicate_uuid);
-      for (const auto& mac : domain.macs) claim(macs, mac, notice::config_duplicate_mac);
-      for (const auto& disk : domain.disks) claim(disks, disk, notice::config_duplicate_disk);
+      for (const auto& mac : macs_of(domain.devices)) {
+        claim(macs, mac, notice::config_duplicate_mac);
+      }
     }
   }
 

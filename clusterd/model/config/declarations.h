@@ -13,6 +13,8 @@
 
 #include "clusterd/base/digest.h"
 #include "clusterd/base/time.h"
+#include "clusterd/model/config/device_signature.h"
+#include "clusterd/model/config/devices.h"
 #include "clusterd/model/config/keys.h"
 #include "clusterd/model/ids.h"
 
@@ -70,6 +72,12 @@ constexpr auto yaml_values(OnUnhealthy) {
 enum class OnIoError : std::uint8_t { wait, relocate, alert };
 constexpr auto yaml_values(OnIoError) {
   return schema::values_up_to<OnIoError::alert>("wait", "relocate", "alert");
+}
+
+// What follows when a guest that should run powers itself off.
+enum class OnGuestShutdown : std::uint8_t { stay_off, restart };
+constexpr auto yaml_values(OnGuestShutdown) {
+  return schema::values_up_to<OnGuestShutdown::restart>("stay_off", "restart");
 }
 // `exec` runs in the guest through the guest agent, and `script` runs on the host. A `heartbeat`
 // probe succeeds if the data on the guest's port has changed since the previous probe.
@@ -236,6 +244,27 @@ struct FenceDevice {
   friend bool operator==(const FenceDevice&, const FenceDevice&) = default;
 };
 
+// Storage that an OCF resource agent activates on a VM's node (protocol rule R35).
+struct OcfResource {
+  std::string agent;                              // such as ocf:heartbeat:Filesystem
+  std::map<std::string, std::string> parameters;  // must not contain credentials
+  std::map<std::string, std::string> secrets;     // maps a parameter to a file on each node
+  bool exclusive = true;                          // false: it may be active on several nodes
+  Duration start_timeout{60000};
+  Duration stop_timeout{60000};
+  Duration monitor_timeout{30000};
+  Duration monitor_interval{300000};
+
+  CLUSTERD_KEYS(Key("agent", s.agent, as::text(limits::kName).required()),
+                Key("parameters", s.parameters, as::text(limits::kDetail).confidential()),
+                Key("secrets", s.secrets, as::kPath), Key("exclusive", s.exclusive),
+                Key("start_timeout", s.start_timeout, as::kTimeout),
+                Key("stop_timeout", s.stop_timeout, as::kTimeout),
+                Key("monitor_timeout", s.monitor_timeout, as::kTimeout),
+                Key("monitor_interval", s.monitor_interval, as::duration(Duration(1000))));
+  friend bool operator==(const OcfResource&, const OcfResource&) = default;
+};
+
 struct NodeDeclaration {
   NodeRole role = NodeRole::worker;
   std::set<std::string> provides;  // the storage and the networks that the node can reach
@@ -389,6 +418,10 @@ struct VmSettings {
   std::optional<std::uint32_t> vcpus;   // overrides the domain XML for scheduling
   Setting<OnIoError> on_io_error = by_default(kDefaultOnIoError);
   std::optional<std::string> group;  // one command starts or stops all VMs of a group
+  Setting<OnGuestShutdown> on_guest_shutdown = by_default(OnGuestShutdown::stay_off);
+  Setting<std::vector<std::string>> resources;  // in the order in which they are started
+  std::optional<Duration> start_timeout;        // overrides Timers::start_timeout
+  std::optional<Duration> migration_timeout;    // overrides MigrationSettings::timeout
 
   CLUSTERD_KEYS(Key("priority", s.priority, as::count(0, 1'000'000)),
                 Key("requires", s.requires_, as::kName), Key("state", s.state),
@@ -399,7 +432,11 @@ struct VmSettings {
                 Key("rto", s.rto, as::kTimeout), Key("preemptible", s.preemptible),
                 Key("memory", s.memory, as::size(1ULL << 20, limits::kMemory)),
                 Key("vcpus", s.vcpus, as::count(1, limits::kVcpus)),
-                Key("on_io_error", s.on_io_error), Key("group", s.group, as::kName));
+                Key("on_io_error", s.on_io_error), Key("group", s.group, as::kName),
+                Key("resources", s.resources, as::kName.items(16)),
+                Key("start_timeout", s.start_timeout, as::kTimeout),
+                Key("migration_timeout", s.migration_timeout, as::kTimeout),
+                Key("on_guest_shutdown", s.on_guest_shutdown));
   friend bool operator==(const VmSettings&, const VmSettings&) = default;
 };
 
@@ -426,15 +463,18 @@ struct DomainFacts {
   VmId uuid;
   Digest xml;  // the key of the XML text in Configuration::domain_xml
   Resources size;
-  std::string machine;          // such as pc-i440fx-7.2
-  std::set<std::string> macs;   // in lower case
-  std::set<std::string> disks;  // the sources of writable disks that are not <shareable/>
-  std::string virt_type;        // kvm or qemu
+  std::string machine;  // such as pc-i440fx-7.2
+  Devices devices;
+  std::set<Need> needs;   // those that belong to no device: firmware, huge pages, pinned CPUs
+  std::string virt_type;  // kvm or qemu
   DomainCpu cpu;
+  Signatures signatures{};
+  bool firmware_state = false;  // it has UEFI variables or an emulated TPM (model/firmware.h)
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.uuid, s.xml, s.size, s.machine, s.macs, s.disks, s.virt_type, s.cpu);
+    f(s.uuid, s.xml, s.size, s.machine, s.devices, s.needs, s.virt_type, s.cpu, s.signatures,
+      s.firmware_state);
   }
   friend bool operator==(const DomainFacts&, const DomainFacts&) = default;
 };
@@ -457,10 +497,11 @@ struct Declarations {
   std::map<std::string, VmPolicy> profiles;
   std::map<std::string, VmDeclaration> vms;
   std::map<Digest, std::string> domain_xml;
+  std::map<std::string, OcfResource> resources;
 
   CLUSTERD_KEYS(Key("cluster", s.cluster), Key("fence_devices", s.fence_devices),
                 Key("nodes", s.nodes), Key("profiles", s.profiles), Key("vms", s.vms),
-                NoKey(s.domain_xml));
+                NoKey(s.domain_xml), Key("resources", s.resources));
   friend bool operator==(const Declarations&, const Declarations&) = default;
 };
 
@@ -472,10 +513,11 @@ struct Configuration {
   std::map<std::string, VmPolicy> profiles;
   std::map<std::string, VmDeclaration> vms;
   std::map<Digest, std::string> domain_xml;
+  std::map<std::string, OcfResource> resources;
 
   CLUSTERD_KEYS(NoKey(s.version), Key("cluster", s.cluster), Key("fence_devices", s.fence_devices),
                 Key("nodes", s.nodes), Key("profiles", s.profiles), Key("vms", s.vms),
-                NoKey(s.domain_xml));
+                NoKey(s.domain_xml), Key("resources", s.resources));
   friend bool operator==(const Configuration&, const Configuration&) = default;
 };
 

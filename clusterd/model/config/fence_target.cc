@@ -260,6 +260,12 @@ std::string fence_host(const FenceDevice& device) {
   return host_of(effective_options(device));
 }
 
+bool may_use_node_name(const FenceDevice& device) {
+  const Options options = effective_options(device);
+  const bool is_one_host = is_in(kBmcAgents, short_name(device)) || options.contains("port_as_ip");
+  return !options.contains(is_one_host ? "ip" : "plug");
+}
+
 std::vector<SharedTarget> shared_power_targets(const Configuration& config,
                                                const ResolvedHosts& resolved) {
   std::vector<SharedTarget> shared;

@@ -20,6 +20,10 @@ using ResolvedHosts = std::map<std::string, std::set<std::string>>;
 // empty string if the options name none.
 [[nodiscard]] std::string fence_host(const FenceDevice& device);
 
+// Returns whether the agent may take the name of the node as its plug or address, which the agents
+// do if the options name none.
+[[nodiscard]] bool may_use_node_name(const FenceDevice& device);
+
 struct FenceUse {
   std::string node;
   std::size_t level = 0;

@@ -37,6 +37,7 @@ Configuration merge(const Configuration& stored, const Declarations& declared) {
   if (declared.cluster) merged.cluster = *declared.cluster;
   overlay(merged.fence_devices, declared.fence_devices);
   overlay(merged.nodes, declared.nodes);
+  overlay(merged.resources, declared.resources);
   overlay(merged.profiles, declared.profiles);
   overlay(merged.vms, declared.vms);
   overlay(merged.domain_xml, declared.domain_xml);
@@ -48,6 +49,7 @@ Notice summarize_changes(const Configuration& before, const Configuration& after
   if (before.cluster != after.cluster) changes.push_back(notice::config_settings_changed());
   add_changes(changes, "fence_devices", before.fence_devices, after.fence_devices);
   add_changes(changes, "nodes", before.nodes, after.nodes);
+  add_changes(changes, "resources", before.resources, after.resources);
   add_changes(changes, "profiles", before.profiles, after.profiles);
   add_changes(changes, "vms", before.vms, after.vms);
   return changes.empty() ? notice::config_unchanged() : abbreviated_list(std::move(changes));

@@ -1,4 +1,5 @@
 #include "clusterd/model/config/resolve.h"
+#include "clusterd/model/config/resources.h"
 
 #include <algorithm>
 #include <limits>
@@ -32,11 +33,17 @@ ResolvedVm resolve(const Configuration& config, const VmDeclaration& vm) {
   resolved.cpu = vm.domain.cpu;
   if (const VmPolicy* profile = profile_of(config, vm)) override_with(resolved, *profile);
   override_with(resolved, vm.policy);
+  if (resolved.migration == MigrationPolicy::live && has_exclusive(config, resolved.resources)) {
+    resolved.migration = MigrationPolicy::restart;
+  }
   return resolved;
 }
 
 Resources size_of(const Configuration& config, const VmDeclaration& vm) {
-  Resources size = vm.domain.size;
+  return size_of(config, vm, vm.domain.size);
+}
+
+Resources size_of(const Configuration& config, const VmDeclaration& vm, Resources size) {
   if (const auto* memory = effective_value(config, vm, &VmPolicy::memory)) size.memory = *memory;
   if (const auto* vcpus = effective_value(config, vm, &VmPolicy::vcpus)) size.vcpus = *vcpus;
   return size;

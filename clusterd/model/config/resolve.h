@@ -17,6 +17,9 @@ struct ResolvedVm : VmSettings<true> {
 
 // Returns ResolvedVm::size without resolving the other settings.
 [[nodiscard]] Resources size_of(const Configuration& config, const VmDeclaration& vm);
+// Like the above, for a domain that has `size` instead of the declared size.
+[[nodiscard]] Resources size_of(const Configuration& config, const VmDeclaration& vm,
+                                Resources size);
 
 // Returns the VM's profile, or nullptr if it has none or the profile does not exist.
 [[nodiscard]] const VmPolicy* profile_of(const Configuration& config, const VmDeclaration& vm);

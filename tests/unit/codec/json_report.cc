@@ -100,6 +100,8 @@ TEST_CASE("json: a status has the documented shape") {
   report.vms[0].migration_progress = VmReport::MigrationProgress{};
   report.vms[0].start_blocked.emplace();
   report.vms[0].hold.emplace();
+  report.vms[0].firmware.emplace();
+  report.vms[0].definition.drift.emplace_back();
   report.undeclared.resize(1);
   report.operations.resize(1);
   const Json json = Json::parse(to_json(report));

@@ -47,9 +47,16 @@ std::vector<Event> sample_events() {
       GuestRepaired{vm, 3, true, "exit code 0"},
       GuestRebooted{vm, "its watchdog reset it"},
       WatchdogChanged{true, Instant(Duration(7000)), Duration(5000), Duration(3000), "iTCO_wdt"},
+      FirmwareCaptured{vm, 10, {{FirmwareKind::uefi, {"/vars"}}}, "no key"},
+      FirmwareChanged{vm},
+      FirmwareKeysChanged{},
       GuestResumed{vm},
+      ResourcesChecked{{{Digest(7), {CheckCause::missing, "no value", StorageIdentity{}, 4096}}}},
       StorageObserved{"san-a", false, "", {{NodeId(1), {{BootId{}, Presence::dead}, true}}}},
-      CopyProgress{op, vm, 1ULL << 30, 1ULL << 29}};
+      CopyProgress{op, vm, 1ULL << 30, 1ULL << 29},
+      ResourceAgentEnded{"fs", AgentResult::failed, "timeout"},
+      ReportDisks{vm, Generation(6), {{"vda", {DiskIo::hung, DiskLock::denied}}}},
+      LocksReleased{vm, op, {"192.0.2.1:0/7"}, "Permission denied"}};
   for (const Message& message : sample_messages()) {
     events.push_back(Delivered{n2, message, Digest(6)});
   }

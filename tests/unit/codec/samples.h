@@ -49,8 +49,8 @@ inline Declarations sample_declarations() {
   vm.domain.uuid = VmId{numbered_uuid(3, 1)};
   vm.domain.xml = digest_of("<domain/>");
   vm.domain.size = {4ULL << 30, 2};
-  vm.domain.macs = {"52:54:00:00:00:01"};
-  vm.domain.disks = {"/srv/web1.qcow2"};
+  vm.domain.devices["interface/52:54:00:00:00:01"] = {};
+  vm.domain.devices["disk/vda"] = {"/srv/web1.qcow2"};
   vm.domain.virt_type = "kvm";
   vm.domain.cpu = {CpuMode::custom, "EPYC-Milan", "AMD", true};
   all.vms["web1"] = vm;
@@ -118,12 +118,30 @@ inline std::vector<Message> sample_messages() {
       sample_of(Ping{host.boot, 12345, {{NodeId(3), {host.boot, 12001}}}}),
       sample_of(ReportWatchdog{{host.boot, true, Duration(5000), Duration(3000), 4, "iTCO_wdt"}}),
       sample_of(WatchdogExpired{host, true}),
+      sample_of(ReportResource{"fs", {Epoch(2), LogIndex(7)}, ResourceState::failed, "timeout"}),
+      sample_of(ReportReadiness{
+          {{VmId{},
+            {3,
+             {{Digest(7), CheckCause::missing, "it has no value"}},
+             StorageReference{host, {{Digest(8), {IdentityScheme::wwid, Digest(9)}}}}}}},
+          2}),
+      sample_of(
+          ReportDevices{{},
+                        Generation(3),
+                        {{"disk/vda", RunningDevice{{"/san/a"}, {}, "<disk/>"}}, {"rng/0", {}}}}),
       sample_of(ReportStorage{{{"san-a",
                                 {true,
                                  "it has not answered for 10.0 s",
                                  {{host.node, {host.boot, Presence::absent}}},
                                  {NodeId(3)}}}}}),
-      sample_of(CopyProgress{op, vm, 1ULL << 30, 1ULL << 29})};
+      sample_of(ReportFirmware{
+          vm,
+          {{FirmwareKind::tpm2, {"/tpm", FirmwareLocation(3), 4, FirmwareKeyId(5), "\x01\xff"}}},
+          "too large",
+          true}),
+      sample_of(CopyProgress{op, vm, 1ULL << 30, 1ULL << 29}),
+      sample_of(ReportDisks{vm, Generation(6), {{"vda", {DiskIo::hung, DiskLock::denied}}}}),
+      sample_of(LocksReleased{vm, op, {"192.0.2.1:0/7"}, "Permission denied"})};
 }
 
 }  // namespace clusterd::test

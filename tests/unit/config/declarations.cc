@@ -192,8 +192,8 @@ vms:
   CHECK(d.nodes.at("n1").capacity == Resources{64ULL << 30, 32});
   const VmDeclaration& vm = d.vms.at("web1");
   CHECK(vm.domain.size == Resources{512ULL << 20, 2});
-  CHECK(vm.domain.macs == std::set<std::string>{"52:54:00:aa:bb:01"});
-  CHECK(vm.domain.disks == std::set<std::string>{"/san/a.raw"});
+  CHECK(macs_of(vm.domain.devices) == std::set<std::string>{"52:54:00:aa:bb:01"});
+  CHECK(exclusive_disks(vm.domain.devices) == std::set<std::string>{"/san/a.raw"});
   CHECK(vm.policy.health->probes.at(1).command == std::vector<std::string>{"/usr/bin/true"});
   CHECK(vm.policy.health->guest_agent);
   CHECK(d.domain_xml.at(vm.domain.xml).find("<name>web1</name>") != std::string::npos);

@@ -40,7 +40,7 @@ TEST_CASE("domain cpu: every CPU mode of libvirt is recognized") {
   CHECK(cpu("<cpu mode='host-model'/>").mode == CpuMode::host_model);
   CHECK(cpu("<cpu mode='host-passthrough' check='none'/>").mode == CpuMode::host_passthrough);
   CHECK(cpu("<cpu mode='maximum'/>").mode == CpuMode::maximum);
-  CHECK(cpu("<cpu><topology sockets='1' cores='2' threads='1'/></cpu>").mode == CpuMode::none);
+  CHECK(cpu("<cpu><topology sockets='1' cores='1' threads='1'/></cpu>").mode == CpuMode::none);
   // The model is kept only for a custom CPU.
   CHECK(cpu("<cpu mode='host-model'><model>EPYC</model></cpu>").model.empty());
   CHECK_FALSE(read("<cpu mode='host-modle'/>"));

@@ -117,6 +117,9 @@ class Loadable {
   void rules(FenceDevice& d) {
     for (auto& [name, path] : d.secrets) path = "/" + path;
   }
+  void rules(OcfResource& r) {
+    for (auto& [name, path] : r.secrets) path = "/" + path;
+  }
   void rules(NodeDeclaration& n) { std::erase(n.fencing, std::vector<std::string>{}); }
   void rules(Probe& p) {
     const Probe defaults;

@@ -69,6 +69,9 @@ struct BenchHypervisor final : Hypervisor {
     sink->post(DomainQueried{request.vm, request.query_id, std::nullopt});
   }
   void list(const ListDomains&) override {}
+  void capture_firmware(const CaptureFirmware&) override {}
+  void forget_firmware(const ForgetFirmware&) override {}
+  void keep_devices(const KeepDevices&) override {}
   Status protect(VmId vm) override {
     if (broken) return Error{"read-only file system"};
     guarded.insert(vm);

@@ -273,6 +273,8 @@ TEST_CASE("metrics collector: a snapshot contains nodes, VMs and unprotected VM 
                                                                        {"no_fencing", 2},
                                                                        {"no_other_node", 0},
                                                                        {"no_quorum", 0},
+                                                                       {"no_ready_node", 0},
+                                                                       {"unverified", 0},
                                                                        {"undeclared", 0}});
   REQUIRE(snapshot.nodes.size() == 3);
   CHECK(snapshot.nodes[0].state == NodeStatus::online);

@@ -4,6 +4,7 @@
 #include <catch2/catch.hpp>
 
 #include "tests/sim/cluster.h"
+#include "tests/sim/disks.h"
 #include "tests/sim/run.h"
 
 namespace checkers_test {
@@ -67,6 +68,34 @@ TEST_CASE("checkers: S1 counts a frozen host's VM, but not a dead host's") {
   bench.env.freeze(bench.host(2));
   bench.env.world.domain_active(bench.host(3), vm_id(2), {});
   CHECK(bench.rule() == "S1");
+}
+
+TEST_CASE("checkers: R31 catches an unrecorded disk switch, and a start from the old disk") {
+  Bench bench;
+  SimHost& host = bench.host(1);
+  bench.view.local.hypervisor_up = true;
+  bench.state.vms[vm_id(1)].holders[{host.id, host.boot}];
+  host.libvirt_failed_at = -std::chrono::minutes(1);
+  bench.env.world.domain_active(host, vm_id(1), {.devices = {{"disk/vda", {{"/san/overlay"}}}}});
+  bench.checkers.on_devices_changed(host, vm_id(1));
+  CHECK(bench.rule().empty());
+  if (GENERATE(false, true)) {
+    REQUIRE(bench.env.queue.step(std::chrono::seconds(2)));
+    CHECK(bench.rule() == "R31");
+  } else {
+    bench.env.world.domain_gone(host, vm_id(1));
+    CHECK(bench.start_on(2, 1) == "R31");
+  }
+}
+
+TEST_CASE("checkers: R34 catches the blocklisting of a running QEMU") {
+  Bench bench;
+  SimDisks disks(bench.env, bench.host(2), bench.checkers);
+  bench.env.world.domain_active(bench.host(1), vm_id(1), {});
+  disks.release({vm_id(1), {}, {{{}, "192.0.2.1:0/2"}}});
+  CHECK(bench.rule().empty());
+  disks.release({vm_id(1), {}, {{{}, "192.0.2.1:0/1"}}});
+  CHECK(bench.rule() == "R34");
 }
 
 TEST_CASE("checkers: S2 catches a start while another host may still start the VM") {
@@ -349,6 +378,18 @@ TEST_CASE("checkers: L3 counts no activity in an idle cluster, and counts a rest
   cluster.node(cluster.active_on(1).front()).hypervisor().crash(vm_id(1));
   cluster.run_for(std::chrono::minutes(2));
   CHECK_FALSE(cluster.checkers().activity() == before);
+}
+
+TEST_CASE("checkers: R32 catches a start without the last write of a reported run") {
+  Bench bench;
+  const NodeBoot previous{NodeId(2), bench.host(2).boot};
+  bench.state.nodes[previous.node].boot = previous.boot;
+  bench.state.vms[vm_id(1)].last_host = previous;
+  bench.env.world.firmware_promises[vm_id(1)] = {2, previous, {}};
+  bench.host(1).firmware[vm_id(1)].version = 2;
+  CHECK(bench.start_on(1, 1).empty());
+  bench.host(1).firmware[vm_id(1)].version = 1;
+  CHECK(bench.start_on(1, 2) == "R32");
 }
 
 TEST_CASE("checkers: R28 catches only the operations that were decided after a disarm") {

@@ -168,23 +168,15 @@ TEST_CASE("control: every request type is accepted from exactly the roles in thi
     bool root, administrator, user;
   };
   const std::vector<Row> table = {
-      {GetStatus{}, true, true, true},
-      {GetConfiguration{}, true, true, true},
-      {ExplainVm{}, true, true, true},
-      {GetHistory{}, true, true, true},
-      {GetFailovers{}, true, true, true},
-      {WhatIf{}, true, true, true},
-      {dry_run(), true, true, false},
-      {ExportConfiguration{}, true, true, false},
-      {DescribeDomain{}, true, true, false},
-      {GetDiagnostics{}, true, true, false},
-      {TestFencing{}, true, true, false},
-      {InitCluster{}, true, true, false},
-      {ApplyConfiguration{}, true, true, false},
-      {VmCommand{}, true, true, false},
-      {NodeCommand{}, true, true, false},
-      {ClusterCommand{}, true, true, false},
-      {RecoverCluster{}, true, true, false},
+      {GetStatus{}, true, true, true},       {GetConfiguration{}, true, true, true},
+      {ExplainVm{}, true, true, true},       {GetHistory{}, true, true, true},
+      {GetFailovers{}, true, true, true},    {WhatIf{}, true, true, true},
+      {dry_run(), true, true, false},        {ExportConfiguration{}, true, true, false},
+      {ExportDomain{}, true, true, false},   {DescribeDomain{}, true, true, false},
+      {GetDiagnostics{}, true, true, false}, {TestFencing{}, true, true, false},
+      {InitCluster{}, true, true, false},    {ApplyConfiguration{}, true, true, false},
+      {VmCommand{}, true, true, false},      {NodeCommand{}, true, true, false},
+      {ClusterCommand{}, true, true, false}, {RecoverCluster{}, true, true, false},
   };
   Service service;
   std::set<std::size_t> types;

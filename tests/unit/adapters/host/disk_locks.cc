@@ -22,7 +22,7 @@ struct Etc : test::TemporaryFolder {
 
 Configuration with_disk(const std::string& disk) {
   Configuration config;
-  config.vms["web1"].domain.disks = {disk};
+  config.vms["web1"].domain.devices["disk/vda"] = {disk};
   return config;
 }
 
@@ -101,7 +101,8 @@ TEST_CASE("disk locks: a shareable disk is a gap") {
 TEST_CASE("disk locks: a finding names at most five VMs") {
   Configuration config;
   for (char last = 'a'; last <= 'h'; ++last) {
-    config.vms[std::string("vm") + last].domain.disks = {std::string("/dev/san/") + last};
+    config.vms[std::string("vm") + last].domain.devices["disk/vda"] = {std::string("/dev/san/") +
+                                                                       last};
   }
   const std::vector<std::string> named{"vma", "vmb", "vmc", "vmd", "vme"};
   CHECK(gaps({}, config) == Notices{notice::locks_devices_local(notice::locks_vm_list(named, 3))});

@@ -115,6 +115,14 @@ MetricsSnapshot snapshot() {
   now.storages = {{"n1", "san-a", true}, {"n2", "san-a", false}};
   now.vms.at(1).start_blocked = StartError::image_locked;
   now.vms.at(1).held = HoldCause::migrated;
+  now.vms.at(1).disks_unsafe = true;
+  now.vms.at(0).unready = {{"n2", CheckCause::missing, "bridge", "br0", {}}};
+  now.vms.at(0).disk_io_problems = {"disk_io_hung"};
+  now.vms.at(0).disk_lock_problems = {"rbd_blocklist_denied"};
+  now.vms.at(0).firmware = FirmwareStatus::replicated;
+  now.vms.at(0).defined_on = {"n2"};
+  now.vms.at(1).shut_down_by_guest = true;
+  now.resources = {{"n1", "volume", true}};
   now.unprotected_vms = {{"no_fencing", 3}};
   now.coverage = {{"recovery", 0.75}};
   now.last_failover = ClusterTime{1767225600500};

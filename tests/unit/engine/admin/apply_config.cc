@@ -63,6 +63,32 @@ TEST_CASE("configuration: an untrusted state cannot rule out that a node has joi
   CHECK(lab.deliver(change).rejection.value().contains(notice::delete_node_not_dead));
 }
 
+TEST_CASE("configuration: a rename resets only the devices that may use the node name") {
+  LoggedCluster lab;
+  const bool has_plug = GENERATE(true, false);
+  FenceDevice& device = lab.state().config.fence_devices.at("bmc-n1");
+  device.agent = "fence_virsh";
+  device.options = {{"ip", "192.0.2.99"}};
+  if (has_plug) device.options["plug"] = "n1";
+  NodeState& node = lab.node_state("n1");
+  node.listed_name = "n1.example.org";
+  REQUIRE(node.device_status.contains("bmc-n1"));
+  ChangeConfiguration change = lab.change();
+  change.upsert.nodes["n1.example.org"] = lab.state().config.nodes.at("n1");
+  lab.must(change);
+  CHECK(node.name == "n1.example.org");
+  CHECK(node.device_status.contains("bmc-n1") == has_plug);
+}
+
+TEST_CASE("configuration: a lost node cannot be renamed") {
+  LoggedCluster lab;
+  lab.lose("n1");
+  lab.node_state("n1").listed_name = "n1.example.org";
+  ChangeConfiguration change = lab.change();
+  change.upsert.nodes["n1.example.org"] = lab.state().config.nodes.at("n1");
+  CHECK(lab.deliver(change).rejection.value().contains(notice::config_rename_lost_node));
+}
+
 TEST_CASE("configuration: a changed fence device must report \"on\" again") {
   LoggedCluster lab;
   ChangeConfiguration change = lab.change();

@@ -100,17 +100,18 @@ TEST_CASE("hold: only a release ends it, and the old record does not place it ag
 
 TEST_CASE("hold: the disks of a held VM stay reserved until it is released") {
   Departures lab;
-  lab.state().config.vms.at("web").domain.disks = lab.vm_state("web").disks = {"/san/web"};
+  lab.state().config.vms.at("web").domain.devices["disk/vda"] = {"/san/web"};
+  lab.vm_state("web").definition.disks = {"/san/web"};
   lab.depart();
   ChangeConfiguration moved = lab.change();
   moved.upsert.vms["web"] = lab.state().config.vms.at("web");
-  moved.upsert.vms["web"].domain.disks = {"/san/other"};
+  moved.upsert.vms["web"].domain.devices["disk/vda"] = {"/san/other"};
   lab.must(moved);
   const auto clone = [&] {
     ChangeConfiguration change = lab.change();
     VmDeclaration& declaration = change.upsert.vms["clone"] = moved.upsert.vms["web"];
     declaration.domain.uuid = VmId{numbered_uuid(3, 99)};
-    declaration.domain.disks = {"/san/web"};
+    declaration.domain.devices["disk/vda"] = {"/san/web"};
     change.upsert.domain_xml[digest_of("<domain/>")] = "<domain/>";
     declaration.domain.xml = digest_of("<domain/>");
     return lab.deliver(change).rejection;

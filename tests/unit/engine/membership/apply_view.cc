@@ -67,6 +67,19 @@ TEST_CASE("view: a drained node that stopped cleanly is lost only if it left VMs
   CHECK(lab.node_state(name).loss.has_value() == (name == "n1"));
 }
 
+TEST_CASE("view: only a reboot without a clean shutdown counts as the loss of the node's VMs") {
+  LoggedCluster lab;
+  const bool clean = GENERATE(true, false);
+  if (clean) lab.must(Leave{lab.host("n1").boot}, n1);
+  lab.leaves_ring(n1);
+  lab.joins(n1, another_boot(), lab.node_state("n1").machine);
+  const VmState& vm = lab.vm_state("web");
+  CHECK(vm.holders.empty());
+  CHECK(vm.next_cause == (clean ? Cause::node_rebooted : Cause::node_lost));
+  CHECK(vm.failures.recent.empty());
+  CHECK_FALSE(vm.guest_off);
+}
+
 TEST_CASE("view: the rejoin timeout also expires while no member is synced") {
   LoggedCluster lab;
   lab.must(Leave{lab.host("n1").boot}, n1);

@@ -14,7 +14,8 @@ namespace {
 struct HandlerBench : ComponentBench {
   DomainCache domains;
   HealthMonitor health{domains};
-  VmExecutor executor{domains, health};
+  FirmwareTracker firmware;
+  VmExecutor executor{domains, health, firmware};
   MigrationHandler handler{executor, domains, health};
 
   void open_phase(VmOpKind kind, const std::string& target, bool admitted = true) {

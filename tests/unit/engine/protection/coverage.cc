@@ -64,6 +64,20 @@ TEST_CASE("coverage: a VM on a node that cannot be fenced does not count as reco
   CHECK(coverage_of(lab.state(), nullptr).recovered == 1);
 }
 
+TEST_CASE("coverage: a VM that no other node may start does not count as recovered") {
+  Lab lab;
+  SECTION("it has a missed disk") {
+    lab.vm_state("a").definition.missed["disk/vda"] = {lab.node_id("n2"), "/san/overlay"};
+  }
+  SECTION("the other node has a stray definition") {
+    lab.node_state("n2").facts.stray_definitions[lab.vm_id("a")] = lab.vm_id("a");
+  }
+  const Reserve reserve = reserve_with({});
+  const CoverageReport found = coverage_of(lab.state(), &reserve);
+  CHECK(found.recovered == 1);
+  CHECK(found.placed == 0);
+}
+
 TEST_CASE("coverage: an incomplete list of blocking nodes guarantees nothing for the others") {
   using test::gib;
   ClusterBuilder cluster;

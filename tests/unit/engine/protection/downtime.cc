@@ -37,6 +37,20 @@ struct Lab : ClusterBuilder {
 
 }  // namespace
 
+TEST_CASE("downtime: the prediction includes the part of a lock lease that remains") {
+  Lab lab;
+  lab.happened(EventKind::vm_starting, 1000, "web", "n1");
+  lab.happened(EventKind::vm_running, 1700, "web", "n1");
+  VmDisks& disks = lab.state().disks[lab.vm_id("web")];
+  disks = {lab.host("n1"), lab.vm_state("web").generation};
+  disks.disks["vda"] = {DiskIo::ok, DiskLock::leased, Duration(1000)};
+  CHECK(lab.predicted("web")->locked == Duration(0));
+  disks.disks["vdb"] = {DiskIo::ok, DiskLock::leased, Duration(90'000)};
+  CHECK(lab.predicted("web")->total() == Duration(90'000 + 2000 + 700));  // a retry and the start
+  disks.disks["vdc"] = {DiskIo::ok, DiskLock::permanent};
+  CHECK_FALSE(lab.predicted("web"));
+}
+
 TEST_CASE("downtime: the prediction adds the observed fencing and start times") {
   Lab lab;
   lab.happened(EventKind::vm_starting, 1000, "web", "n1");

@@ -16,7 +16,8 @@ namespace {
 struct ExitBench : ComponentBench {
   DomainCache domains;
   HealthMonitor health{domains};
-  VmExecutor executor{domains, health};
+  FirmwareTracker firmware;
+  VmExecutor executor{domains, health, firmware};
   GracefulExit::Obligations obligations{executor};
   GracefulExit graceful;
 

@@ -7,6 +7,7 @@
 #include "clusterd/engine/admin/proposal.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/log/apply.h"
+#include "clusterd/engine/reserve/reserve.h"
 #include "clusterd/engine/scheduler/plan_vms.h"
 #include "clusterd/engine/whatif/review.h"
 #include "clusterd/notices/admin.h"
@@ -418,6 +419,19 @@ TEST_CASE("admission: a reserve that is too hard to prove counts as broken") {
   const AdmissionDenial denial = check_admission(before, cluster.state(), before.time).value();
   CHECK(denial.rejects);
   CHECK(denial.reason.contains(notice::reserve_undecided));
+}
+
+TEST_CASE("admission: the repair of a VM with unsafe disks is never rejected") {
+  ClusterBuilder cluster = three_nodes();
+  cluster.state().config.cluster.reserve_host_failures = 1;
+  cluster.state().config.cluster.admission = Admission::enforce;
+  cluster.vm("db", {.memory = gib(4)});
+  cluster.vm("mail", {.on = "n1", .memory = gib(4)});
+  const ClusterState after = cluster.build();
+  REQUIRE_FALSE(reserve_of(after, after.time).ok);
+  cluster.vm_state("db").definition.missed["disk/vda"] = {n1, "/san/overlay"};
+  const auto denial = check_admission(cluster.build(), after, after.time);
+  CHECK_FALSE(denial.value().rejects);
 }
 
 }  // namespace admission_test

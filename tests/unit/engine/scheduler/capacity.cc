@@ -79,7 +79,7 @@ TEST_CASE("capacity: a reservation counts immediately, and unknown nodes offer n
 }
 
 TEST_CASE("capacity: a sum saturates instead of wrapping") {
-  Need need;
+  Demand need;
   need.add({1ULL << 63, 1});
   need.add({1ULL << 63, 1});
   CHECK(need.memory == UINT64_MAX);

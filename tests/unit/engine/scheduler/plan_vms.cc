@@ -45,4 +45,17 @@ TEST_CASE("planner: a VM waits for its rebooted node, but not for a boot that is
   CHECK(std::get<StartVm>(vm_intents(lab).at(0)).on.node != n1);
 }
 
+TEST_CASE("planner: a VM is not stopped for a move whose target a start is about to take") {
+  LoggedCluster lab;
+  lab.declaration("web").policy.migration = MigrationPolicy::restart;
+  lab.declaration("web").policy.placement = PlacementRules{.allow = {"n1", "n2"}};
+  lab.node_state("n1").maintenance = true;
+  REQUIRE(std::get<StopVm>(vm_intents(lab).at(0)).cause == Cause::maintenance);
+  lab.vm("big", {.memory = gib(62), .placement = {.allow = {"n2"}}});
+  const std::vector<Body> intents = vm_intents(lab);
+  REQUIRE(intents.size() == 1);
+  lab.must(std::get<StartVm>(intents.front()));
+  CHECK(vm_intents(lab).empty());
+}
+
 }  // namespace plan_vms_test

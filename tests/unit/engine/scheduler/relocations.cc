@@ -279,6 +279,17 @@ TEST_CASE("relocations: automatic failback does not happen in some cases") {
   CHECK(plan_relocations(builder.state(), now).relocations.empty());
 }
 
+TEST_CASE("relocations: a VM that could not start again moves only by live migration") {
+  ClusterBuilder builder = three_and_a_backup();
+  builder.vm("web", {.on = "n1"});
+  builder.node_state("n1").maintenance = true;
+  builder.vm_state("web").definition.missed["disk/vda"] = {n2, "/san/overlay"};
+  const ClusterState& state = builder.state();
+  CHECK(goes_to(plan_relocations(state, state.time), builder.vm_id("web")));
+  builder.declaration("web").policy.migration = MigrationPolicy::restart;
+  CHECK(stays_because(state, plan_relocations(state, state.time), builder.vm_id("web")));
+}
+
 TEST_CASE("relocations: a VM on a drained node goes to the requested target unless that is lost") {
   ClusterBuilder builder = three_and_a_backup();
   const VmId web = builder.vm("web", {.on = "n1"}).vm_id("web");

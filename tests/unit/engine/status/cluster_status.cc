@@ -290,7 +290,7 @@ TEST_CASE_METHOD(StatusBench, "status: a running VM shows what affects it or is 
     CHECK(status().vms.at(0).group == "shop");
   }
   SECTION("deleted, but still running") {
-    web.started_with = {gib(1), 1};
+    web.definition.started_with = {gib(1), 1};
     web.tombstone = true;
     CHECK(vm() == Vm{running, nullopt});
   }
@@ -322,11 +322,11 @@ TEST_CASE_METHOD(StatusBench, "status: a running VM shows what affects it or is 
     CHECK(status().alarms.at(0) == alarm_vm_duplicate("web", vm().reason));
   }
   SECTION("declared with another size") {
-    web.started_with = {gib(1), 1};
+    web.definition.started_with = {gib(1), 1};
     cluster.declaration("web").domain.size = {gib(2), 2};
     CHECK(vm() ==
           Vm{running, vm_resize_pending(vm_size(Bytes{gib(1)}, 1), vm_size(Bytes{gib(2)}, 2))});
-    web.started_with = {gib(2), 2};
+    web.definition.started_with = {gib(2), 2};
     CHECK(vm() == Vm{running, nullopt});
   }
 }
@@ -337,6 +337,7 @@ TEST_CASE_METHOD(StatusBench, "status: an operation shows its cause, or why it i
                                        {Cause::restart_in_place, cause_restart_in_place()},
                                        {Cause::relocation, cause_relocation()},
                                        {Cause::node_lost, cause_node_lost("n1")},
+                                       {Cause::node_rebooted, cause_node_rebooted()},
                                        {Cause::restart_command, cause_restart_command()}};
   open(VmOpKind::start, Cause::preempted);
   CHECK(vm() == Vm{starting, cause_capacity_returned()});

@@ -15,7 +15,8 @@ namespace {
 struct StartBench : ComponentBench {
   DomainCache domains;
   HealthMonitor health{domains};
-  VmExecutor executor{domains, health};
+  FirmwareTracker firmware;
+  VmExecutor executor{domains, health, firmware};
 
   StartBench() { open_operation(VmOpKind::start); }
   VmOperationResult reported() {

@@ -13,7 +13,8 @@ namespace {
 struct ReporterBench : ComponentBench {
   DomainCache domains;
   HealthMonitor health{domains};
-  VmReporter reporter{domains, health};
+  FirmwareTracker firmware;
+  VmReporter reporter{domains, health, firmware};
 };
 
 }  // namespace
@@ -53,6 +54,21 @@ TEST_CASE_METHOD(ReporterBench,
   reporter.reconcile(*this);
   CHECK(only<ReportVm>().state == DomainState::absent);
   CHECK(std::holds_alternative<InventoryDone>(std::get<Multicast>(effects().back()).message.body));
+}
+
+TEST_CASE_METHOD(ReporterBench, "device tracker: an absence waits for the last change (R31)") {
+  domains.query(*this, web);
+  DomainQueried reply = reply_to<QueryDomain>(DomainState::absent);
+  reply.found->devices = {{{"disk/vda", {{.source = "/san/overlay"}}}}, true};
+  domains.on(*this, reply);
+  reporter.reconcile(*this);
+  CHECK(none<ReportVm>());
+  cluster.must(only<ReportDevices>(), n1);
+  next_step();
+  reporter.mark_dirty();
+  reporter.reconcile(*this);
+  CHECK(only<ReportVm>().state == DomainState::absent);
+  CHECK(only<KeepDevices>().stopped);
 }
 
 }  // namespace vm_reporter_test

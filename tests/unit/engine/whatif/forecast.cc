@@ -72,6 +72,14 @@ TEST_CASE("forecast: the VMs of a failed node start on the backup node") {
   CHECK(forecast.degraded.empty());
 }
 
+TEST_CASE("forecast: a VM whose disks block its start is unplaced") {
+  WhatIfBench bench = three_plus_one();
+  bench.cluster.vm_state("vm2").definition.missed["disk/vda"] = {NodeId{2}, "/san/overlay"};
+  const Forecast forecast = bench.down({"n1"});
+  CHECK_FALSE(forecast.feasible);
+  CHECK(unplaced_in(bench.cluster.build(), forecast) == Lines{"vm2"});
+}
+
 TEST_CASE("forecast: one backup node can take the VMs of three nodes") {
   const WhatIfBench bench = three_plus_one();
   CHECK(bench.down({"n1", "n2"}).feasible);

@@ -92,7 +92,7 @@ TEST_CASE_METHOD(Applying, "review: it explains why a new VM will not start") {
 
 TEST_CASE_METHOD(Applying, "review: it omits the consequences of earlier changes") {
   SECTION("a new size") {
-    vm_state("web").started_with = {gib(1), 1};
+    vm_state("web").definition.started_with = {gib(1), 1};
   }
   SECTION("an adopted VM that its node still lists as undeclared") {
     node_state("n1").facts.undeclared[vm_id("web")].name = "web";
@@ -126,7 +126,7 @@ TEST_CASE("review: a running VM gets its new size at its next start") {
   for (const char* name : {"web", "db"}) {
     const DomainFacts& domain = cluster.declaration(name).domain;
     cluster.state().config.domain_xml[domain.xml] = "<domain/>";
-    cluster.vm_state(name).started_with = domain.size;
+    cluster.vm_state(name).definition.started_with = domain.size;
   }
   ChangeConfiguration change;
   change.upsert.vms["web"] = cluster.declaration("web");

@@ -38,6 +38,10 @@ TEST_CASE("agent calls: an agent is unresponsive only if the guest is at fault")
   CHECK(agent_failure_kind(VIR_ERR_OPERATION_TIMEOUT,
                            "Timed out during operation: cannot acquire state change lock") ==
         Kind::not_sent);
+  CHECK(agent_failure_kind(VIR_ERR_INTERNAL_ERROR, "internal error: cannot parse json x") ==
+        Kind::unresponsive);
+  CHECK(agent_failure_kind(VIR_ERR_INTERNAL_ERROR, "internal error: client socket is closed") ==
+        Kind::not_sent);
   CHECK(agent_failure_kind(VIR_ERR_NO_DOMAIN, "Domain not found") == Kind::not_sent);
   CHECK(agent_failure_kind(VIR_ERR_RPC, "connection closed due to keepalive timeout") ==
         Kind::not_sent);

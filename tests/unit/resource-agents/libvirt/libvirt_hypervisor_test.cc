@@ -254,7 +254,7 @@ TEST_CASE("libvirt: describe returns the XML of a running domain") {
   CHECK_FALSE(call("missing").ok());
 }
 
-TEST_CASE("libvirt: a persistent definition of a cluster VM is reported as a node problem") {
+TEST_CASE("libvirt: a persistent definition is listed, and is not a problem of the node") {
   Node node;
   const std::unique_ptr<virConnect, int (*)(virConnectPtr)> connection(
       virConnectOpen("test:///default"), virConnectClose);
@@ -268,8 +268,8 @@ TEST_CASE("libvirt: a persistent definition of a cluster VM is reported as a nod
   REQUIRE(listed);
   CHECK(listed->ok);
   CHECK(listed->domains.empty());
-  CHECK(listed->facts.problem.find(vm(9).str()) != std::string::npos);
-  CHECK(listed->facts.problem.find("autostart") != std::string::npos);
+  CHECK(listed->facts.problem.empty());
+  CHECK(listed->defined.at("old") == vm(9));
   const auto seen = node.query(vm(9));
   REQUIRE((seen && seen->found));
   CHECK(seen->found->state == DomainState::absent);

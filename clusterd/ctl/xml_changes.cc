@@ -1,0 +1,47 @@
+#include "clusterd/ctl/xml_changes.h"
+
+#include <fmt/core.h>
+
+#include <map>
+#include <sstream>
+
+#include "clusterd/ctl/format.h"
+#include "clusterd/domain/xml_diff.h"
+#include "clusterd/notices/ctl.h"
+#include "clusterd/notices/render.h"
+
+namespace clusterd::ctl {
+
+void add_xml_diffs(const Options& options, const Declarations& applied, Json& changes) {
+  constexpr std::string_view kPrefix = "vms.";
+  constexpr std::string_view kSuffix = ".domain.xml";
+  std::map<std::string, Json*> changed;
+  for (Json& change : changes) {
+    const std::string path = field(change, "path");
+    if (field(change, "op") != "replace" || !path.starts_with(kPrefix)) continue;
+    const std::string rest = path.substr(kPrefix.size());
+    if (rest.ends_with(kSuffix)) changed[rest.substr(0, rest.size() - kSuffix.size())] = &change;
+  }
+  if (changed.empty()) return;
+  const auto fetched = fetch_configuration(options);
+  const auto* stored = std::get_if<Configuration>(&fetched);
+  if (stored == nullptr) return;
+  for (const auto& [name, change] : changed) {
+    if (!stored->vms.contains(name) || !applied.vms.contains(name)) continue;
+    (*change)["vm"] = name;
+    (*change)["diff"] = domain::xml_diff(stored->domain_xml.at(stored->vms.at(name).domain.xml),
+                                         applied.domain_xml.at(applied.vms.at(name).domain.xml));
+  }
+}
+
+std::string format_xml_change(const Json& change) {
+  const std::string diff = change.at("diff");
+  std::string text = fmt::format("~ {}:\n", field(change, "path"));
+  std::istringstream lines(diff);
+  for (std::string line; std::getline(lines, line);) text += "    " + line + "\n";
+  const Notice effect = diff.empty() ? notice::ctl_apply_xml_layout_only()
+                                     : notice::ctl_apply_xml_next_start(field(change, "vm"));
+  return text + "  " + render(effect) + "\n";
+}
+
+}  // namespace clusterd::ctl
