@@ -27,12 +27,12 @@ constexpr std::uint64_t kSearchSteps = 300'000;
 std::optional<PlacementRequest> make_request(const PlacementInput& input,
                                              const StartDemand& demand) {
   const auto known = input.state.vms.find(demand.vm);
-  if (known == input.state.vms.end()) return std::nullopt;
-  const VmDeclaration* declaration = vm_declaration(input.state, known->second);
-  if (declaration == nullptr) return std::nullopt;
+  auto rules = known == input.state.vms.end() ? std::nullopt : resolved(input.state, known->second);
+  if (!rules) return std::nullopt;
+  rules->size = size_on_target(known->second, *rules, demand.cause);
   return PlacementRequest{.demand = demand,
                           .state = &known->second,
-                          .rules = *resolved(input.state, known->second),
+                          .rules = std::move(*rules),
                           .relations = &input.relations.of(demand.vm),
                           .guaranteed = !is_preemptible(input.state, input.relations, demand.vm)};
 }

@@ -254,4 +254,11 @@ bool starts_exhausted(const ClusterState& state, const VmState& vm, const Placem
   return waits == nullptr || is_retry(state, vm, waits->node, now);
 }
 
+Resources size_on_target(const VmState& vm, const ResolvedVm& rules, Cause cause) {
+  const bool restarts = ended_with_node(cause) || cause == Cause::io_error ||
+                        rules.migration == MigrationPolicy::restart;
+  if (restarts || !active_on(vm)) return rules.size;
+  return {std::max(rules.size.memory, vm.size.memory), std::max(rules.size.vcpus, vm.size.vcpus)};
+}
+
 }  // namespace clusterd

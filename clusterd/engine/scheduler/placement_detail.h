@@ -62,4 +62,8 @@ struct SearchResult {
     const PlacementInput& input, const std::vector<const PlacementGroup*>& groups, Mode mode,
     std::uint64_t steps, const std::map<VmId, NodeId>& taken);
 
+// Returns the capacity that the VM needs on the node on which it is placed for `cause`. A guest
+// that migrates live keeps its size, even if its declaration has become smaller. Cannot fail.
+[[nodiscard]] Resources size_on_target(const VmState& vm, const ResolvedVm& rules, Cause cause);
+
 }  // namespace clusterd

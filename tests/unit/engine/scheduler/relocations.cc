@@ -279,6 +279,17 @@ TEST_CASE("relocations: automatic failback does not happen in some cases") {
   CHECK(plan_relocations(builder.state(), now).relocations.empty());
 }
 
+TEST_CASE("relocations: a live migration needs room for the size with which the guest runs") {
+  ClusterBuilder builder;
+  builder.node("n1").node("n2", {.memory = gib(8)});
+  const VmId web = builder.vm("web", {.on = "n1", .memory = gib(16)}).vm_id("web");
+  builder.declaration("web").policy.memory = gib(4);
+  const ClusterState& state = builder.state();
+  CHECK(check_destination(state, web, n2, state.time));
+  builder.declaration("web").policy.migration = MigrationPolicy::restart;
+  CHECK_FALSE(check_destination(state, web, n2, state.time));
+}
+
 TEST_CASE("relocations: a VM that could not start again moves only by live migration") {
   ClusterBuilder builder = three_and_a_backup();
   builder.vm("web", {.on = "n1"});
