@@ -18,7 +18,8 @@ hook::GuardFiles guards(std::optional<OpId> grant) {
   const auto protection = [](const Uuid& vm) {
     return vm == kProtected ? FilePresence::present : FilePresence::absent;
   };
-  return {protection, [grant](const Uuid&) { return grant; }, [] { return FilePresence::present; }};
+  return {protection, [grant](const Uuid&) { return grant; }, [] { return FilePresence::present; },
+          [](const Uuid&) { return FilePresence::absent; }};
 }
 
 hook::Decision decision_for(const std::string& xml, const char* operation, const char* suboperation,

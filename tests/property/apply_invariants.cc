@@ -215,10 +215,10 @@ void check_operation(const Step& step, const VmId& id, const VmState& was, const
   const auto executor = executor_of(step, id);
   REQUIRE(opened == executor.has_value());
   // If one entry confirms both nodes of a migration dead, a handover may precede the second death.
-  const bool lost = was.operation && was.operation->migration && !is.operation &&
-                    step.newly_dead(*target_of(*was.operation));
+  const auto target = was.operation ? target_of(*was.operation) : std::nullopt;
   const auto increase = is.generation.value - was.generation.value;
-  REQUIRE((increase == (opened || handed_over ? 1 : 0) || (lost && increase == 1)));
+  REQUIRE((increase == (opened || handed_over) ||
+           (increase == 1 && target && step.newly_dead(*target))));
   if (is.operation) REQUIRE(is.holders.contains(is.operation->executor));
   if (opened) {
     REQUIRE_FALSE(was.operation);
@@ -410,7 +410,8 @@ void check_power(const Step& step, NodeId id, const NodeState& was, const NodeSt
     if (is.power) REQUIRE(is.power == was.power);
     return;
   }
-  REQUIRE_FALSE(was.power);
+  // An expiring clean shutdown first cancels any operation but a fence.
+  REQUIRE((!was.power || (was.clean_shutdown && was.power->kind != PowerOpKind::fence)));
   REQUIRE(step.before.accepted);
   REQUIRE(step.synced(step.entry.sender));
   REQUIRE(step.synced(operate->executor));
@@ -583,8 +584,7 @@ TEST_CASE("apply property: the invariants hold after every entry of a random log
   }
   for (std::size_t kind = 3; kind < std::variant_size_v<Body>; ++kind) {
     CAPTURE(kind);
-    const bool no_entry = kind == Body(Ping{}).index() || kind == Body(CopyProgress{}).index();
-    if (no_entry) continue;
+    if (kind == Body(Ping{}).index() || kind == Body(CopyProgress{}).index()) continue;
     CHECK(tally.accepted[kind] >= 10);
   }
   for (const DeathCause cause : {DeathCause::fenced, DeathCause::found_off, DeathCause::new_boot,

@@ -6,6 +6,7 @@
 
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/readiness/needs.h"
+#include "clusterd/engine/scheduler/relocations.h"
 #include "tests/sim/nemesis.h"
 
 namespace clusterd::sim {
@@ -179,8 +180,8 @@ void check_readiness(SimCluster& cluster, Prng& prng) {
   const VmState vm = authority->state().vms.at(id);
   const auto host = active_on(vm);
   if (!host || !should_run(vm) || vm.operation) return;
-  // After a restart, a VM that had to stay on a drained node would have no node at all.
-  if (authority->state().nodes.at(host->node).maintenance) return;
+  // If a drain is waiting for capacity, the restarted VM could be left without a node.
+  if (!plan_relocations(authority->state(), authority->cluster_time()).relocations.empty()) return;
   const Needs needs = needs_of(authority->state(), vm);
   const bool has_disk =
       std::ranges::any_of(needs, [](const auto& need) { return needs_same_storage(need.second); });

@@ -5,6 +5,7 @@
 
 #include "clusterd/codec/record.h"
 #include "clusterd/engine/admin/proposal.h"
+#include "clusterd/engine/core/queries.h"
 #include "tests/support/cluster_builder.h"
 #include "tests/support/random_cluster_util.h"
 #include "tests/support/random_value.h"
@@ -39,6 +40,34 @@ VmDeclaration declaration_of(Prng& prng, std::uint64_t number, std::uint64_t nod
   return vm;
 }
 
+// Returns a report from `node` on the devices, firmware, needs, locks or resources of a VM.
+Body data_report(Prng& prng, const ClusterState& state, const VmId& id, NodeId node) {
+  const VmState& vm = state.vms.at(id);
+  const bool bad = prng.chance(300);
+  const std::string problem = bad ? "timeout" : "";
+  // A release of locks is accepted only after a report on the disks.
+  const std::uint64_t kind = state.disks.contains(id) && prng.chance(500) ? 4 : prng.below(6);
+  if (kind == 0) {
+    RunningDevice disk{.xml = "<disk/>"};
+    disk.signature.source = "/san/" + vm.name + (bad ? "-overlay" : "-copy");
+    disk.signature.written = true;
+    return ReportDevices{id, vm.generation, {{"disk/vdb", disk}}};
+  }
+  if (kind == 1) return ReportFirmware{id, {}, problem};
+  if (kind == 2) {
+    ReportReadiness report;
+    report.vms[id].version = vm.readiness.version;
+    return report;
+  }
+  if (kind == 3)
+    return ReportDisks{id, vm.generation, {{"vda", {bad ? DiskIo::hung : DiskIo::ok}}}};
+  if (kind == 4)
+    return LocksReleased{id, {state.position.epoch, state.position.index}, {}, problem};
+  const auto& held = state.nodes.at(node).resources;
+  return ReportResource{"lun", held.contains("lun") ? held.at("lun").claim : OpId{},
+                        bad ? ResourceState::inactive : ResourceState::active, ""};
+}
+
 }  // namespace
 
 RandomCluster::RandomCluster(std::uint64_t seed) : prng_(seed) {
@@ -57,6 +86,7 @@ void RandomCluster::build() {
     machine.miswired = prng_.chance(80);
     cluster.node_state(node_of(n)).facts.may_sleep = prng_.chance(200);
   }
+  cluster.state().config.resources["lun"] = {.agent = "ocf:test:lun", .exclusive = false};
   cluster.state().view.wait_for_all = prng_.chance(700);
   cluster.state().config.domain_xml[digest_of(kXml)] = kXml;
   for (std::uint64_t v = 1; v <= kVms / 2; ++v) {
@@ -83,6 +113,11 @@ LogEntry RandomCluster::next() {
   if (kind >= 74 && kind < 78) submission = command_entry();
   if (kind >= 78 && kind < 81) submission = configure();
   if (kind >= 81 && kind < 84) submission = arbitrary_entry();
+  if (kind >= 84 && kind < 87) {
+    const std::optional<VmId> vm = any_vm();
+    const auto host = vm ? active_on(state_.vms.at(*vm)) : std::nullopt;
+    if (host) submission = submit(host->node, data_report(prng_, state_, *vm, host->node));
+  }
   if (!submission) submission = plan_entry();
   const std::string bytes = encode(submission->message);
   return LogEntry{submission->sender, submission->message,
