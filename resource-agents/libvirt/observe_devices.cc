@@ -1,6 +1,8 @@
 #include "resource-agents/libvirt/observe_devices.h"
 
+#include <fstream>
 #include <pugixml.hpp>
+#include <sstream>
 #include <utility>
 
 #include "clusterd/domain/running_devices.h"
@@ -84,8 +86,20 @@ void StatusFileWatcher::on_change(const std::filesystem::path& directory,
     }
   }
   for (const std::string& name : rewritten) {
+    if (!name.ends_with(".xml")) continue;
+    std::ifstream file(directory / name);
+    if (!file) {
+      contents_.erase(name);
+      continue;
+    }
+    std::ostringstream content;
+    content << file.rdbuf();
+    const std::string text = content.str();
+    // libvirt also rewrites the file whenever the guest opens or closes a virtio channel.
+    const Digest digest = digest_of(text);
+    if (std::exchange(contents_[name], digest) == digest) continue;
     pugi::xml_document status;
-    if (!name.ends_with(".xml") || !status.load_file((directory / name).c_str())) continue;
+    if (!status.load_buffer(text.data(), text.size())) continue;
     const auto uuid = Uuid::parse(status.child("domstatus").child("domain").child_value("uuid"));
     if (uuid) changed_(VmId{*uuid});
   }

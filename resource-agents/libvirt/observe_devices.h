@@ -39,6 +39,7 @@ class StatusFileWatcher {
 
   std::function<void(VmId)> changed_;
   std::map<std::string, std::filesystem::file_time_type> written_;  // at the last full scan
+  std::map<std::string, Digest> contents_;
   DirectoryWatcher watcher_;
 };
 
