@@ -44,9 +44,9 @@ class DomainReader {
       read_memory(root);
       read_vcpus(root);
       facts_.virt_type = sanitize_text(root.attribute("type").value(), limits::kName);
-      facts_.firmware_state = static_cast<bool>(
-          root.select_node("os[@firmware='efi' or nvram or loader/@type='pflash'] | "
-                           "devices/tpm/backend[@type='emulator']"));
+      facts_.firmware_state =
+          root.select_node("os[@firmware='efi' or nvram or loader/@type='pflash']") ||
+          emulated_tpm(root);
       read_machine(root);
       read_cpu(root.child("cpu"));
       read_boot_needs(root.child("os"));

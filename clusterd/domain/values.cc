@@ -17,6 +17,10 @@ std::string text_of(const pugi::xml_node& element) {
   return sanitize_text(trimmed(element.text().get()), limits::kDetail);
 }
 
+pugi::xml_node emulated_tpm(const pugi::xml_node& root) {
+  return root.select_node("devices/tpm/backend[@type='emulator']").node();
+}
+
 std::optional<std::uint64_t> parse_whole(std::string_view text, bool prefixes) {
   const std::string bare = trimmed(text);
   std::string_view digits = bare;

@@ -15,6 +15,9 @@ namespace clusterd::domain {
 [[nodiscard]] std::string attribute_of(const pugi::xml_node& element, const char* name);
 [[nodiscard]] std::string text_of(const pugi::xml_node& element);
 
+// Returns the <backend> of the emulated TPM of the <domain> `root`; an empty node if it has none.
+[[nodiscard]] pugi::xml_node emulated_tpm(const pugi::xml_node& root);
+
 // Returns the value of a decimal number. With `prefixes`, 0x and 0 select bases 16 and 8, as in
 // device addresses.
 [[nodiscard]] std::optional<std::uint64_t> parse_whole(std::string_view text,

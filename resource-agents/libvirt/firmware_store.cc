@@ -10,6 +10,7 @@
 #include <string_view>
 
 #include "clusterd/base/text.h"
+#include "clusterd/domain/values.h"
 #include "resource-agents/libvirt/tpm_state.h"
 
 namespace clusterd::libvirt {
@@ -76,7 +77,7 @@ FirmwarePaths FirmwareStore::paths(VmId vm, const std::string& name, const std::
     const std::string path = explicit_nvram(os.child("nvram"));
     paths[FirmwareKind::uefi] = path.empty() ? options_.nvram_dir + "/" + name + "_VARS.fd" : path;
   }
-  const auto backend = document.select_node("/domain/devices/tpm/backend[@type='emulator']").node();
+  const auto backend = domain::emulated_tpm(document.child("domain"));
   if (!backend) return paths;
   const bool old = std::string_view(backend.attribute("version").value()) == "1.2";
   const std::string file = old ? "/tpm-00.permall" : "/tpm2-00.permall";

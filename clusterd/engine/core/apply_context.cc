@@ -3,12 +3,22 @@
 #include <algorithm>
 #include <utility>
 
+#include "clusterd/notices/core.h"
+
 namespace clusterd {
 
 std::optional<NodeBoot> sending_member(const ApplyContext& entry) {
   const Member* member = member_of(entry.state, entry.sender);
   if (member == nullptr || member->incarnation != entry.message.incarnation) return std::nullopt;
   return NodeBoot{entry.sender, member->boot};
+}
+
+std::variant<NodeBoot, Notice> reporting_host(const ApplyContext& entry, VmId id) {
+  const auto host = sending_member(entry);
+  if (!host) return notice::sender_not_member();
+  if (is_dead(entry.state, *host)) return notice::sender_confirmed_dead();
+  if (!entry.state.vms.contains(id)) return notice::unknown_vm(id.str());
+  return *host;
 }
 
 HistoryEvent& record(ClusterState& state, EventKind kind, std::optional<NodeId> node,

@@ -7,6 +7,7 @@
 
 #include <cstdint>
 #include <optional>
+#include <variant>
 
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/model/message.h"
@@ -25,6 +26,10 @@ struct ApplyContext {
 // Returns the sender's boot, or nullopt if the daemon that sent the entry is not a member of the
 // active view.
 [[nodiscard]] std::optional<NodeBoot> sending_member(const ApplyContext& entry);
+
+// Returns the boot that sent a report about the VM `id`, or the reason to reject the report: the
+// sender is not a member, the sender is confirmed dead, or the VM is not in ClusterState::vms.
+[[nodiscard]] std::variant<NodeBoot, Notice> reporting_host(const ApplyContext& entry, VmId id);
 
 // Appends an event to the history, and drops the oldest one beyond kHistoryLimit. The returned
 // reference is valid until the next call.

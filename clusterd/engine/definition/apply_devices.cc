@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <utility>
+#include <variant>
 
 #include "clusterd/base/serialize.h"
 #include "clusterd/engine/core/effective_domain.h"
@@ -171,21 +172,19 @@ void record_missed(ClusterState& state, NodeId node, const ReportDevices& report
 
 std::optional<Notice> on(ApplyContext& entry, const ReportDevices& body) {
   ClusterState& state = entry.state;
-  const auto host = sending_member(entry);
-  if (!host) return notice::sender_not_member();
-  if (is_dead(state, *host)) return notice::sender_confirmed_dead();
-  const auto found = state.vms.find(body.vm);
-  if (found == state.vms.end()) return notice::unknown_vm(body.vm.str());
-  VmState& vm = found->second;
+  const auto sender = reporting_host(entry, body.vm);
+  if (const auto* rejection = std::get_if<Notice>(&sender)) return *rejection;
+  const NodeBoot& host = std::get<NodeBoot>(sender);
+  VmState& vm = state.vms.at(body.vm);
   // A report about an earlier run must not replace the devices of a later one.
   if (body.generation != vm.generation) return notice::stale_generation(vm.name);
-  if (!body.late && !may_report_devices(vm, *host)) {
-    return notice::node_not_holder(vm.name, node_name(state, host->node));
+  if (!body.late && !may_report_devices(vm, host)) {
+    return notice::node_not_holder(vm.name, node_name(state, host.node));
   }
-  if (!body.late || last_ran_on_lost_boot(vm, host->node)) {
-    record_changes(state, host->node, body, vm);
+  if (!body.late || last_ran_on_lost_boot(vm, host.node)) {
+    record_changes(state, host.node, body, vm);
   } else {
-    record_missed(state, host->node, body, vm);
+    record_missed(state, host.node, body, vm);
   }
   demand_durable(state);
   return std::nullopt;

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <utility>
+#include <variant>
 
 #include "clusterd/engine/firmware/records.h"
 #include "clusterd/notices/firmware.h"
@@ -40,17 +41,15 @@ FirmwareFiles merged(const FirmwareState& firmware, const FirmwareFiles& reporte
 
 std::optional<Notice> on(ApplyContext& entry, const ReportFirmware& body) {
   ClusterState& state = entry.state;
-  const auto host = sending_member(entry);
-  if (!host) return notice::sender_not_member();
-  if (is_dead(state, *host)) return notice::sender_confirmed_dead();
-  const auto found = state.vms.find(body.vm);
-  if (found == state.vms.end()) return notice::unknown_vm(body.vm.str());
-  VmState& vm = found->second;
-  const FirmwareRole role = firmware_role(vm, *host);
+  const auto sender = reporting_host(entry, body.vm);
+  if (const auto* rejection = std::get_if<Notice>(&sender)) return *rejection;
+  const NodeBoot& host = std::get<NodeBoot>(sender);
+  VmState& vm = state.vms.at(body.vm);
+  const FirmwareRole role = firmware_role(vm, host);
   if (role == FirmwareRole::none) return notice::firmware_report_unexpected(vm.name);
 
   FirmwareState& firmware = vm.firmware;
-  firmware.node = host->node;
+  firmware.node = host.node;
   FirmwareFiles files = merged(firmware, body.files, role);
   firmware.no_room = !has_room(state, firmware.files, files);
   if (firmware.no_room) files = merged(firmware, without_content(body.files), role);

@@ -1,5 +1,6 @@
 // Applies what nodes report about their VMs and about themselves.
 #include <utility>
+#include <variant>
 
 #include "clusterd/engine/core/hold.h"
 #include "clusterd/engine/vm/apply_vm.h"
@@ -78,26 +79,24 @@ std::optional<Notice> apply_absence(ClusterState& state, const NodeBoot& host, c
 
 std::optional<Notice> on(ApplyContext& entry, const ReportVm& body) {
   ClusterState& state = entry.state;
-  const auto host = sending_member(entry);
-  if (!host) return notice::sender_not_member();
-  if (is_dead(state, *host)) return notice::sender_confirmed_dead();
-  const auto found = state.vms.find(body.vm);
-  if (found == state.vms.end()) return notice::unknown_vm(body.vm.str());
-  VmState& vm = found->second;
-  vm.awaiting.erase(host->node);
-  if (body.state == DomainState::absent) return apply_absence(state, *host, body, vm);
+  const auto sender = reporting_host(entry, body.vm);
+  if (const auto* rejection = std::get_if<Notice>(&sender)) return *rejection;
+  const NodeBoot& host = std::get<NodeBoot>(sender);
+  VmState& vm = state.vms.at(body.vm);
+  vm.awaiting.erase(host.node);
+  if (body.state == DomainState::absent) return apply_absence(state, host, body, vm);
   // Both nodes of a migration have a domain. Only its result determines where the VM runs.
-  if (vm.operation && is_migration(vm.operation->kind) && takes_part(*vm.operation, *host)) {
+  if (vm.operation && is_migration(vm.operation->kind) && takes_part(*vm.operation, host)) {
     return notice::report_during_migration(vm.name);
   }
-  if (vm.stale_target && vm.stale_target->executor == *host) {
+  if (vm.stale_target && vm.stale_target->executor == host) {
     return notice::report_of_stale_target(vm.name);
   }
-  const auto known = vm.holders.find(*host);
+  const auto known = vm.holders.find(host);
   const bool expected =
       known != vm.holders.end() && (vm.operation || known->second.state != DomainState::absent);
   if (!expected) {
-    record_unexpected(state, body.vm, vm, *host, body.state);
+    record_unexpected(state, body.vm, vm, host, body.state);
     demand_durable(state);
   }
   if (is_active(body.state)) vm.awaiting.clear();
@@ -107,7 +106,7 @@ std::optional<Notice> on(ApplyContext& entry, const ReportVm& body) {
       is_migrating_out(body, known != vm.holders.end() && known->second.migrating_out);
   // If this node dies, the flag places a hold (R30), so it must survive a cluster-wide power loss.
   if (observed.migrating_out) demand_durable(state);
-  observe_vm(state, body.vm, vm, *host, std::move(observed));
+  observe_vm(state, body.vm, vm, host, std::move(observed));
   return std::nullopt;
 }
 
