@@ -99,7 +99,8 @@ clusterd_layer(agent_disks resource-agents/disks
   DEPENDS ${edge} domain adapters_process agent_libvirt
   LIBS PkgConfig::libvirt PkgConfig::libvirt-qemu PkgConfig::pugixml PkgConfig::gnutls
        nlohmann_json::nlohmann_json Threads::Threads)
-clusterd_layer(agent_readiness resource-agents/readiness DEPENDS ${edge} domain adapters_process
+clusterd_layer(agent_readiness resource-agents/readiness
+  DEPENDS ${edge} domain adapters_process agent_libvirt agent_disks
   LIBS PkgConfig::libvirt PkgConfig::pugixml Threads::Threads)
 clusterd_layer(fencing_agent fencing/agent DEPENDS ${edge} adapters_process LIBS Threads::Threads)
 clusterd_layer(fencing_watchdog fencing/watchdog DEPENDS ${edge} adapters_process

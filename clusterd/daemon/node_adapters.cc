@@ -3,7 +3,6 @@
 #include <unistd.h>
 
 #include <chrono>
-#include <filesystem>
 #include <random>
 
 #include "clusterd/adapters/corosync/cmap_nodelist.h"
@@ -34,9 +33,6 @@ GuestProberOptions prober_options(MetricsExporter& metrics) {
 DiskWatcherOptions disk_options(const NodeSettings& settings, MetricsExporter& metrics) {
   DiskWatcherOptions options;
   options.uri = settings.libvirt_uri;
-  std::error_code error;
-  const auto program = std::filesystem::read_symlink("/proc/self/exe", error);
-  if (!error) options.rbd_program = program.parent_path() / "clusterd-rbd";
   options.detect_hung_io = settings.detect_hung_io;
   options.called = [&metrics](const char* function) { metrics.count_libvirt_call(function); };
   return options;

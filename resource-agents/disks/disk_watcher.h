@@ -2,18 +2,27 @@
 // hung QEMU or Ceph cluster delays no start, stop or query.
 #pragma once
 
+#include <filesystem>
 #include <functional>
 #include <memory>
 #include <string>
+#include <system_error>
 
 #include "clusterd/ports/disks.h"
 #include "clusterd/ports/sink.h"
 
 namespace clusterd {
 
+// Returns the path of clusterd-rbd, which is installed beside the program of this process.
+[[nodiscard]] inline std::string installed_rbd_program() {
+  std::error_code error;
+  const auto program = std::filesystem::read_symlink("/proc/self/exe", error);
+  return error ? "/usr/sbin/clusterd-rbd" : (program.parent_path() / "clusterd-rbd").string();
+}
+
 struct DiskWatcherOptions {
   std::string uri = "qemu:///system";
-  std::string rbd_program = "/usr/sbin/clusterd-rbd";
+  std::string rbd_program = installed_rbd_program();
   std::string secrets = "/etc/libvirt/secrets";
   bool detect_hung_io = true;
   std::function<void(const char* function)> called;  // before each libvirt call, on any thread

@@ -76,6 +76,15 @@ DiskStatus identify_client(const Need& disk, const RbdInspection& found, const D
   return status;
 }
 
+ResourceResult parse_open_result(const std::string& line) {
+  if (line == "opened") return {};
+  if (line == "rejected") return {CheckCause::no_access, "Ceph rejects the user or the key"};
+  if (line == "denied") return {CheckCause::no_access, "the Ceph user lacks the permission"};
+  if (line == "missing") return {CheckCause::missing, "Ceph has no such pool, image or snapshot"};
+  if (!line.starts_with(kErrorPrefix)) return {CheckCause::undetermined, "unexpected output"};
+  return {CheckCause::undetermined, line.substr(kErrorPrefix.size())};
+}
+
 // Returns the key in Ceph's format, or an empty string if the disk has no libvirt secret.
 Result<std::string> RbdTool::key_of(libvirt::Session& session, const Need& disk) const {
   const std::string uuid = disk.detail(need_detail::kSecretUuid);
@@ -151,6 +160,28 @@ std::vector<Result<RbdInspection>> RbdTool::inspect(libvirt::Session& session,
     } else {
       const std::vector<std::string>& text = lines.value();
       results.push_back(parse_inspection(i < text.size() ? text[i] : "", text[0] == "permitted"));
+    }
+  }
+  return results;
+}
+
+std::vector<ResourceResult> RbdTool::open(libvirt::Session& session,
+                                          const std::vector<Need>& disks) const {
+  std::vector<std::string> images;
+  for (const Need& disk : disks) {
+    const std::string snapshot = disk.detail(need_detail::kSnapshot);
+    images.push_back(disk.detail(need_detail::kImage) + (snapshot.empty() ? "" : "@" + snapshot));
+  }
+  const auto lines = run(session, "open", disks.front(), images);
+  std::vector<ResourceResult> results;
+  for (std::size_t i = 0; i < disks.size(); ++i) {
+    if (!lines) {
+      results.push_back({CheckCause::undetermined, lines.error().message});
+    } else {
+      // A rejected login prints one line for all images.
+      const std::vector<std::string>& text = lines.value();
+      const std::size_t at = text[0] == "rejected" ? 0 : i;
+      results.push_back(parse_open_result(at < text.size() ? text[at] : ""));
     }
   }
   return results;

@@ -7,6 +7,7 @@
 
 #include "clusterd/base/result.h"
 #include "clusterd/model/disks.h"
+#include "clusterd/model/readiness.h"
 #include "resource-agents/libvirt/session.h"
 
 namespace clusterd::disks {
@@ -25,6 +26,9 @@ struct RbdInspection {
 [[nodiscard]] DiskStatus identify_client(const Need& disk, const RbdInspection& found,
                                          const DiskStatus& before);
 
+// Returns the meaning of a line that `clusterd-rbd open` has printed. Any other text is unknown.
+[[nodiscard]] ResourceResult parse_open_result(const std::string& line);
+
 class RbdTool {
  public:
   // `secrets` is the directory in which libvirt stores the values of its secrets.
@@ -34,6 +38,10 @@ class RbdTool {
   // Returns one result for each disk. There is at least one, and all have the same credentials.
   [[nodiscard]] std::vector<Result<RbdInspection>> inspect(libvirt::Session& session,
                                                            const std::vector<Need>& disks) const;
+  // Logs in and opens each image read-only. Has the same contract as inspect(). A result is a
+  // definite failure only if Ceph has rejected the key, denied the access or lacks the image.
+  [[nodiscard]] std::vector<ResourceResult> open(libvirt::Session& session,
+                                                 const std::vector<Need>& disks) const;
   // Returns true if the client had the lock, which is now removed, and false if it had none.
   [[nodiscard]] Result<bool> release(libvirt::Session& session, const RbdClient& client) const;
 

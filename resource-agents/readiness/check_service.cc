@@ -25,9 +25,12 @@
 
 #include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/adapters/process/packet_socket.h"
+#include "resource-agents/disks/disk_watcher.h"
+#include "resource-agents/disks/rbd_tool.h"
 #include "resource-agents/readiness/check_queue.h"
 #include "resource-agents/readiness/host_checks.h"
 #include "resource-agents/readiness/libvirt_checks.h"
+#include "resource-agents/readiness/rbd_checks.h"
 
 namespace clusterd::readiness {
 namespace {
@@ -44,6 +47,7 @@ Source source_of(const Need& need) {
   if (is(writable_file, writable_device, readable_path, directory, program)) return Source::mounts;
   if (is(bridge, host_interface)) return Source::links;
   if (is(pool_volume, network, nwfilter, secret, firmware)) return Source::libvirt;
+  if (is_rbd_disk(need)) return Source::libvirt;  // its key is a libvirt secret
   return Source::other;
 }
 
@@ -74,14 +78,22 @@ Descriptor watch_links() {
   return socket;
 }
 
+RbdChecks::Open open_with_rbd_tool(const std::string& libvirt_uri) {
+  const DiskWatcherOptions defaults;
+  const disks::RbdTool tool(defaults.rbd_program, defaults.secrets);
+  return [tool, libvirt_uri](const std::vector<Need>& images) {
+    libvirt::CallCounter calls;
+    libvirt::Session session(libvirt_uri, calls);
+    return tool.open(session, images);
+  };
+}
+
 // The main thread only schedules. Each check has a thread of its own.
 class Service {
  public:
   explicit Service(const std::string& libvirt_uri)
-      : libvirt_(libvirt_uri, [this] {
-          libvirt_changed_ = true;
-          ::eventfd_write(wakeup_.get(), 1);
-        }) {}
+      : libvirt_(libvirt_uri, [this] { announce(libvirt_changed_); }),
+        rbd_(open_with_rbd_tool(libvirt_uri)) {}
 
   [[noreturn]] void run() {
     Instant periodic = monotonic_now();
@@ -100,6 +112,12 @@ class Service {
   }
 
  private:
+  // Any thread may call this.
+  void announce(std::atomic<bool>& change) {
+    change = true;
+    ::eventfd_write(wakeup_.get(), 1);
+  }
+
   void wait(Duration timeout) {
     std::array<pollfd, 4> fds{{{STDIN_FILENO, POLLIN, 0},
                                {wakeup_.get(), POLLIN, 0},
@@ -114,7 +132,7 @@ class Service {
       for (const auto& [key, result] : finished) queue_.finish(key, result);
     }
     if (libvirt_changed_.exchange(false)) note_change(Source::libvirt);
-    if (fds[2].revents != 0) note_change(Source::mounts);
+    if (user_changed_.exchange(false) || fds[2].revents != 0) note_change(Source::mounts);
     if (fds[3].revents != 0) {
       ::recv(links_.get(), packet_.data(), packet_.size(), 0);  // only the event itself matters
       note_change(Source::links);
@@ -128,6 +146,7 @@ class Service {
     CheckResources request;
     reader.read(request);
     if (!reader.complete()) ::_exit(1);
+    rbd_.request(request);
     queue_.request(request);
   }
 
@@ -139,6 +158,10 @@ class Service {
   void repeat_changed() {
     const bool mounts = changed_.contains(Source::mounts);
     if (mounts) mount_points_ = read_mount_points();
+    if (changed_.contains(Source::libvirt)) {
+      find_qemu_user();
+      rbd_.discard(is_rbd_disk);
+    }
     queue_.repeat([&](const Need& need) {
       return changed_.contains(source_of(need)) || (mounts && need.kind == NeedKind::pool_volume);
     });
@@ -176,11 +199,11 @@ class Service {
   // A hung libvirtd must not hold up the checks of files, so they wait only briefly for this.
   void find_qemu_user() {
     const std::lock_guard lock(mutex_);
-    if (user_ || std::exchange(finding_user_, true)) return;
+    if (std::exchange(finding_user_, true)) return;
     std::thread([this] {
-      auto user = libvirt_.qemu_user();
+      const auto user = libvirt_.qemu_user();
       const std::lock_guard found(mutex_);
-      user_ = std::move(user);
+      if (std::exchange(user_, user) != user) announce(user_changed_);
       finding_user_ = false;
       user_found_.notify_all();
     }).detach();
@@ -195,6 +218,18 @@ class Service {
     return paths_.check(request);
   }
 
+  // The cheap connection to a monitor reveals a lost network between two logins.
+  ResourceResult check_rbd_disk(const Need& need) {
+    if (!need.detail(need_detail::kHosts).empty()) {
+      ResourceResult reached = check_network_disk(need);
+      if (reached.cause != CheckCause::none) {
+        rbd_.discard([&](const Need& other) { return other == need; });
+        return reached;
+      }
+    }
+    return rbd_.check(need, monotonic_now());
+  }
+
   ResourceResult check(const Need& need) {
     switch (need.kind) {
       case NeedKind::writable_file:
@@ -204,7 +239,7 @@ class Service {
       case NeedKind::directory:
         return check_exists(need.name + "/");
       case NeedKind::network_disk:
-        return check_network_disk(need);
+        return is_rbd_disk(need) ? check_rbd_disk(need) : check_network_disk(need);
       case NeedKind::bridge:
       case NeedKind::host_interface:
         return check_interface(need);
@@ -248,7 +283,9 @@ class Service {
   const Descriptor mounts_{::open("/proc/self/mounts", O_RDONLY | O_CLOEXEC)};
   const Descriptor links_ = watch_links();
   std::atomic<bool> libvirt_changed_ = false;
+  std::atomic<bool> user_changed_ = false;
   LibvirtChecks libvirt_;
+  RbdChecks rbd_;
   PathChecks paths_;
 
   // Only for the main thread.

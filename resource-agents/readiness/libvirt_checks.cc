@@ -173,22 +173,51 @@ Generic generic_callback(Function* function) {
   return reinterpret_cast<Generic>(reinterpret_cast<void (*)()>(function));
 }
 
+// Takes ownership of the connection. Each callback holds a reference to it, so it is freed only if
+// they are deregistered. libvirt does that locally even if libvirtd has ended.
 // If a driver has no events, its objects are still checked at intervals.
-void subscribe(virConnect* libvirt, std::function<void()>* changed) {
-  virConnectNetworkEventRegisterAny(
+std::shared_ptr<virConnect> subscribe(virConnect* libvirt, std::function<void()>* changed) {
+  const int network = virConnectNetworkEventRegisterAny(
       libvirt, nullptr, VIR_NETWORK_EVENT_ID_LIFECYCLE,
       generic_callback<virConnectNetworkEventGenericCallback>(&on_lifecycle<virNetwork>), changed,
       nullptr);
-  virConnectStoragePoolEventRegisterAny(
+  const int pool = virConnectStoragePoolEventRegisterAny(
       libvirt, nullptr, VIR_STORAGE_POOL_EVENT_ID_LIFECYCLE,
       generic_callback<virConnectStoragePoolEventGenericCallback>(&on_lifecycle<virStoragePool>),
       changed, nullptr);
-  virConnectSecretEventRegisterAny(
+  const int secret = virConnectSecretEventRegisterAny(
       libvirt, nullptr, VIR_SECRET_EVENT_ID_LIFECYCLE,
       generic_callback<virConnectSecretEventGenericCallback>(&on_lifecycle<virSecret>), changed,
       nullptr);
-  virConnectSecretEventRegisterAny(libvirt, nullptr, VIR_SECRET_EVENT_ID_VALUE_CHANGED,
-                                   on_secret_value, changed, nullptr);
+  const int value = virConnectSecretEventRegisterAny(
+      libvirt, nullptr, VIR_SECRET_EVENT_ID_VALUE_CHANGED, on_secret_value, changed, nullptr);
+  const auto release = [network, pool, secret, value](virConnect* connection) {
+    if (network >= 0) virConnectNetworkEventDeregisterAny(connection, network);
+    if (pool >= 0) virConnectStoragePoolEventDeregisterAny(connection, pool);
+    if (secret >= 0) virConnectSecretEventDeregisterAny(connection, secret);
+    if (value >= 0) virConnectSecretEventDeregisterAny(connection, value);
+    virConnectClose(connection);
+  };
+  return {libvirt, release};
+}
+
+std::optional<QemuUser> user_in(const pugi::xml_document& capabilities) {
+  const auto label = capabilities.select_node("/*/host/secmodel[model='dac']/baselabel").node();
+  QemuUser user{.dynamic_ownership = has_dynamic_ownership()};
+  if (std::sscanf(label.child_value(), "+%10u:+%10u", &user.uid, &user.gid) != 2)
+    return std::nullopt;
+  passwd entry{};
+  passwd* found = nullptr;
+  std::array<char, 16384> buffer{};
+  ::getpwuid_r(user.uid, &entry, buffer.data(), buffer.size(), &found);
+  int count = 1024;
+  user.groups.resize(static_cast<std::size_t>(count));
+  if (found == nullptr ||
+      ::getgrouplist(entry.pw_name, entry.pw_gid, user.groups.data(), &count) < 0) {
+    count = 0;
+  }
+  user.groups.resize(static_cast<std::size_t>(count));
+  return user;
 }
 
 }  // namespace
@@ -207,10 +236,11 @@ std::shared_ptr<virConnect> LibvirtChecks::connection() {
   const std::lock_guard lock(mutex_);
   if (connection_ && virConnectIsAlive(connection_.get()) == 1) return connection_;
   connection_.reset();
+  const bool is_retry = std::exchange(has_tried_, true);
   virConnect* opened = virConnectOpen(uri_.c_str());
   if (opened == nullptr) return nullptr;
-  connection_.reset(opened, virConnectClose);
-  subscribe(opened, &changed_);
+  connection_ = subscribe(opened, &changed_);
+  if (is_retry) changed_();
   return connection_;
 }
 
@@ -230,27 +260,14 @@ ResourceResult LibvirtChecks::check(const Need& need, std::string& volume_path) 
 
 std::optional<QemuUser> LibvirtChecks::qemu_user() {
   const auto libvirt = connection();
+  if (!libvirt || libvirt == user_connection_.lock()) return user_;
+  user_.reset();
   pugi::xml_document document;
-  if (!libvirt ||
-      !document.load_string(take_text(virConnectGetCapabilities(libvirt.get())).c_str())) {
-    return std::nullopt;
+  if (document.load_string(take_text(virConnectGetCapabilities(libvirt.get())).c_str())) {
+    user_ = user_in(document);
+    user_connection_ = libvirt;
   }
-  const auto label = document.select_node("/*/host/secmodel[model='dac']/baselabel").node();
-  QemuUser user{.dynamic_ownership = has_dynamic_ownership()};
-  if (std::sscanf(label.child_value(), "+%10u:+%10u", &user.uid, &user.gid) != 2)
-    return std::nullopt;
-  passwd entry{};
-  passwd* found = nullptr;
-  std::array<char, 16384> buffer{};
-  ::getpwuid_r(user.uid, &entry, buffer.data(), buffer.size(), &found);
-  int count = 1024;
-  user.groups.resize(static_cast<std::size_t>(count));
-  if (found == nullptr ||
-      ::getgrouplist(entry.pw_name, entry.pw_gid, user.groups.data(), &count) < 0) {
-    count = 0;
-  }
-  user.groups.resize(static_cast<std::size_t>(count));
-  return user;
+  return user_;
 }
 
 }  // namespace clusterd::readiness

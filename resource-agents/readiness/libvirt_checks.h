@@ -18,12 +18,15 @@ namespace clusterd::readiness {
 // such object, which it never destroys, because libvirt's event thread refers to it.
 class LibvirtChecks {
  public:
-  // `changed` is called on another thread after a network, a secret or a pool has changed.
+  // `changed` is called on another thread after a network, a secret or a pool has changed, and
+  // after a reconnection, because events may have been lost.
   LibvirtChecks(std::string uri, std::function<void()> changed);
 
   // For a volume that is a file or a device, this also stores its path in `volume_path`.
   [[nodiscard]] ResourceResult check(const Need& need, std::string& volume_path);
   // Returns the user that QEMU runs as by default, or nullopt if libvirt does not report it.
+  // The user is read once for each connection, and stays valid while libvirtd is down. Calls of
+  // this function must not overlap.
   [[nodiscard]] std::optional<QemuUser> qemu_user();
 
  private:
@@ -34,6 +37,11 @@ class LibvirtChecks {
   std::function<void()> changed_;
   std::mutex mutex_;
   std::shared_ptr<virConnect> connection_;
+  bool has_tried_ = false;  // to connect
+
+  // Only for qemu_user().
+  std::weak_ptr<virConnect> user_connection_;
+  std::optional<QemuUser> user_;
 };
 
 }  // namespace clusterd::readiness

@@ -157,7 +157,8 @@ ResourceResult check_access(const PathRequest& request, std::string& real, struc
   const bool root_may = may(wanted);
   if (!root_may && errno != EACCES) return path_failure(errno);
   const auto& user = request.user;
-  if (!user || call_as(*user, [&] { return may(wanted); })) return {};
+  if (!user) return {CheckCause::undetermined, "libvirt has not reported QEMU's user"};
+  if (call_as(*user, [&] { return may(wanted); })) return {};
   if (!call_as(*user, [&] { return may(F_OK); })) {
     return {CheckCause::no_access, fmt::format("user {} may not enter its directory", user->uid)};
   }

@@ -23,13 +23,15 @@ struct QemuUser {
   gid_t gid = 0;
   std::vector<gid_t> groups{};
   bool dynamic_ownership = true;  // libvirt gives the files of a starting VM to this user
+
+  friend bool operator==(const QemuUser&, const QemuUser&) = default;
 };
 
 struct PathRequest {
   std::string path;
   bool writable = false;
   bool qcow2 = false;              // its header names its backing file
-  std::optional<QemuUser> user{};  // nullopt: QEMU's permissions are not checked
+  std::optional<QemuUser> user{};  // nullopt: not known, so a regular file is undetermined
 };
 
 // Any thread may call check(), also concurrently.

@@ -23,6 +23,10 @@ Error failure(const std::string& doing, std::int64_t result) {
   return Error{"cannot " + doing + ": " + std::strerror(static_cast<int>(-result))};
 }
 
+bool is_denial(int result) {
+  return result == -EACCES || result == -EPERM;
+}
+
 // Returns IP:PORT/NONCE without the protocol version, which only some calls of librados prefix.
 std::string plain_address(std::string_view address) {
   for (const std::string_view prefix : {"v1:", "v2:", "any:"}) {
@@ -64,15 +68,18 @@ class Image {
     const std::size_t first = spec.find('/');
     const std::size_t last = spec.rfind('/');
     if (first == spec.npos) return Error{"the image name " + spec + " has no pool"};
-    int result = rados_ioctx_create(cluster, spec.substr(0, first).c_str(), &pool_);
-    if (result < 0) return failure("open the pool of " + spec, result);
+    open_result_ = rados_ioctx_create(cluster, spec.substr(0, first).c_str(), &pool_);
+    if (open_result_ < 0) return failure("open the pool of " + spec, open_result_);
     if (last != first) {
       rados_ioctx_set_namespace(pool_, spec.substr(first + 1, last - first - 1).c_str());
     }
-    result = rbd_open_read_only(pool_, spec.substr(last + 1).c_str(), &image_, nullptr);
-    if (result < 0) return failure("open " + spec, result);
+    const std::string name = spec.substr(last + 1);
+    const std::size_t at = name.find('@');
+    const char* const snapshot = at == name.npos ? nullptr : name.c_str() + at + 1;
+    open_result_ = rbd_open_read_only(pool_, name.substr(0, at).c_str(), &image_, snapshot);
+    if (open_result_ < 0) return failure("open " + spec, open_result_);
     std::uint64_t features = 0;
-    result = rbd_get_features(image_, &features);
+    int result = rbd_get_features(image_, &features);
     if (result < 0) return failure("read the features of " + spec, result);
     if ((features & RBD_FEATURE_EXCLUSIVE_LOCK) == 0) return ok_status();
     Buffer id{};
@@ -82,6 +89,8 @@ class Image {
     return ok_status();
   }
 
+  // Returns the negative error number if the pool or the image could not be opened.
+  [[nodiscard]] int open_result() const { return open_result_; }
   [[nodiscard]] bool uses_lock() const { return !header_.empty(); }
 
   // Returns the address of each watcher, by its client id.
@@ -146,6 +155,7 @@ class Image {
  private:
   rados_ioctx_t pool_ = nullptr;
   rbd_image_t image_ = nullptr;
+  int open_result_ = 0;
   std::string header_;  // the object that has the lock; empty if the image does not use it
 };
 
@@ -175,8 +185,18 @@ Status CephClient::connect(const Credentials& credentials) {
     if (result < 0) return failure("set the Ceph option " + name, result);
   }
   result = rados_connect(cluster_);
+  rejected_ = is_denial(result);
   if (result < 0) return failure("connect to Ceph", result);
   return ok_status();
+}
+
+Result<Access> CephClient::try_open(const std::string& image) {
+  Image opened;
+  const Status status = opened.open(cluster_, image);
+  if (status) return Access::opened;
+  if (opened.open_result() == -ENOENT) return Access::missing;
+  if (is_denial(opened.open_result())) return Access::denied;
+  return status.error();
 }
 
 // A monitor checks the permission before it parses the address. This address has the form that
@@ -185,7 +205,7 @@ Result<bool> CephClient::may_blocklist() {
   const char* command = R"({"prefix":"osd blocklist","blocklistop":"add","addr":"invalid/1"})";
   const int result =
       rados_mon_command(cluster_, &command, 1, "", 0, nullptr, nullptr, nullptr, nullptr);
-  if (result == -EACCES || result == -EPERM) return false;
+  if (is_denial(result)) return false;
   if (result < 0 && result != -EINVAL) return failure("check the permission to blocklist", result);
   return true;
 }

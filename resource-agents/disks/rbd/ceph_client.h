@@ -20,6 +20,8 @@ struct Credentials {
   std::string key;
 };
 
+enum class Access { opened, missing, denied };
+
 class CephClient {
  public:
   CephClient() = default;
@@ -29,6 +31,10 @@ class CephClient {
 
   // Must succeed before any other call.
   [[nodiscard]] Status connect(const Credentials& credentials);
+  // Returns whether connect() has failed because the monitors rejected the user or the key.
+  [[nodiscard]] bool was_rejected() const { return rejected_; }
+  // Opens and closes an image, or its snapshot. Fails if Ceph gives no definite answer.
+  [[nodiscard]] Result<Access> try_open(const std::string& image);
   // Returns whether the monitors permit this user to blocklist a client. Changes nothing.
   [[nodiscard]] Result<bool> may_blocklist();
   // Returns the clients that have the image open for writing and that Ceph sees at the IP address
@@ -41,6 +47,7 @@ class CephClient {
 
  private:
   rados_t cluster_ = nullptr;
+  bool rejected_ = false;
 };
 
 }  // namespace clusterd::rbd

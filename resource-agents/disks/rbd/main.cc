@@ -1,6 +1,7 @@
 // clusterd-rbd: identifies the Ceph client of a QEMU, and removes its lock after that QEMU has
-// ended (protocol rule R34). It is a separate program so that the daemon does not need Ceph's
-// libraries, and so that a call to a Ceph cluster that does not respond can be killed.
+// ended (protocol rule R34). It also checks that a node can open an image (R33). It is a separate
+// program so that the daemon does not need Ceph's libraries, and so that a call to a Ceph cluster
+// that does not respond can be killed.
 #include <iostream>
 #include <iterator>
 #include <string>
@@ -13,14 +14,19 @@ namespace {
 using namespace clusterd;
 
 constexpr const char* kUsage = R"(Usage: clusterd-rbd inspect USER MONITORS CONFIG IMAGE...
+       clusterd-rbd open USER MONITORS CONFIG IMAGE...
        clusterd-rbd release USER MONITORS CONFIG IMAGE CLIENT
 
 Reads the key of the Ceph user from the standard input. An empty key, USER, MONITORS or CONFIG
-selects Ceph's default. IMAGE is POOL/[NAMESPACE/]NAME, and CLIENT is ADDRESS:PORT/NONCE.
+selects Ceph's default. IMAGE is POOL/[NAMESPACE/]NAME[@SNAPSHOT], and CLIENT is
+ADDRESS:PORT/NONCE.
 
 inspect  Prints "permitted" or "denied", for the permission to blocklist. Then prints one line for
          each image: "clients" followed by its clients at the address of this host, "unlocked" if
          it does not use the exclusive lock, or "error" and a message. Changes nothing.
+open     Prints "rejected" if Ceph rejects the user or the key. Otherwise opens each image
+         read-only, and prints one line for it: "opened", "missing", "denied", or "error" and a
+         message. Changes nothing.
 release  If CLIENT has the lock of the image and does not respond, blocklists CLIENT, removes its
          lock and prints "released". Prints "absent" if CLIENT does not have the lock.
 )";
@@ -44,6 +50,23 @@ Status inspect(rbd::CephClient& ceph, const std::vector<std::string>& images) {
   return ok_status();
 }
 
+const char* word_for(rbd::Access access) {
+  if (access == rbd::Access::opened) return "opened";
+  return access == rbd::Access::missing ? "missing" : "denied";
+}
+
+Status open_images(rbd::CephClient& ceph, const std::vector<std::string>& images) {
+  for (const std::string& image : images) {
+    const auto access = ceph.try_open(image);
+    if (access) {
+      std::cout << word_for(access.value()) << std::endl;
+    } else {
+      std::cout << "error " << access.error().message << std::endl;
+    }
+  }
+  return ok_status();
+}
+
 Status release(rbd::CephClient& ceph, const std::string& image, const std::string& client) {
   const auto released = ceph.release_lock(image, client);
   if (!released) return released.error();
@@ -56,7 +79,8 @@ Status release(rbd::CephClient& ceph, const std::string& image, const std::strin
 int main(int argc, char** argv) {
   const std::vector<std::string> words(argv + 1, argv + argc);
   const bool inspects = words.size() >= 5 && words[0] == "inspect";
-  if (!inspects && !(words.size() == 6 && words[0] == "release")) {
+  const bool opens = words.size() >= 5 && words[0] == "open";
+  if (!inspects && !opens && !(words.size() == 6 && words[0] == "release")) {
     const bool asked = words == std::vector<std::string>{"--help"};
     (asked ? std::cout : std::cerr) << kUsage;
     return asked ? 0 : 2;
@@ -64,7 +88,13 @@ int main(int argc, char** argv) {
   const std::string key(std::istreambuf_iterator<char>(std::cin), {});
   rbd::CephClient ceph;
   Status done = ceph.connect({words[1], words[2], words[3], key});
-  if (done) {
+  if (opens && ceph.was_rejected()) {
+    std::cout << "rejected" << std::endl;
+    return 0;
+  }
+  if (done && opens) {
+    done = open_images(ceph, {words.begin() + 4, words.end()});
+  } else if (done) {
     done = inspects ? inspect(ceph, {words.begin() + 4, words.end()})
                     : release(ceph, words[4], words[5]);
   }

@@ -89,8 +89,12 @@ class Ceph:
                f"<usage type='ceph'><name>{name}</name></usage></secret>")
         for node in self._cluster.nodes.values():
             node.run(["virsh", "secret-define", "/dev/stdin"], stdin_text=xml)
-            write_file(self._path("key"), self._keys[name], mode=0o600)
-            node.run(["virsh", "secret-set-value", self._secret(name), "--file", self._path("key")])
+            self.set_secret(node, name, self._keys[name])
+
+    def set_secret(self, node, user, key):
+        """Stores `key` in the user's libvirt secret on one node."""
+        write_file(self._path("key"), key, mode=0o600)
+        node.run(["virsh", "secret-set-value", self._secret(user), "--file", self._path("key")])
 
     def key(self, user):
         return self._keys[user]

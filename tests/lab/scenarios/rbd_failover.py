@@ -3,7 +3,8 @@
 """VMs on Ceph RBD and on iSCSI fail over, and the first write on RBD does not wait for the lock.
 
 Only the Ceph client of the ended QEMU is blocklisted. Other clients at the same address survive,
-even if one of them has the lock of the VM's image. The libvirt secret is private.
+even if one of them has the lock of the VM's image. The libvirt secret is private. A node with a
+wrong key is not ready.
 """
 
 import os
@@ -21,7 +22,7 @@ from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.storage_servers import (  # noqa: E402
     ADDRESS, CEPH_PROGRAMS, ISCSI_PROGRAMS, Ceph, Iscsi, wait_client_known,
 )
-from clusterlab.view import events, initialize_and_wait, status  # noqa: E402
+from clusterlab.view import events, initialize_and_wait, status, vms  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
 RBD_DELAY_LIMIT = 3.0  # after the first write on iSCSI
@@ -59,6 +60,7 @@ def body(scenario):
         for vm in hardware:
             witness.records.wait_write(vm)
         tool_spares_live_clients(scenario, ceph)
+        wrong_key_excludes_a_node(scenario, ceph)
         bystander = Bystander(cluster, ceph, "n1", "other")
         recover(scenario, ceph, witness.records, "n1 loses power", cluster.node("n1").power_cut)
         cluster.node("n1").boot()
@@ -85,6 +87,30 @@ def tool_spares_live_clients(scenario, ceph):
             stdin_text=ceph.key("libvirt"))
         expect(result.returncode == 1, f"{client} is rejected: {result}")
     expect(ceph.blocklist() == set() and ceph.lock_owner("vm1") == owner, "nothing has changed")
+
+
+def wrong_key_excludes_a_node(scenario, ceph):
+    cluster = scenario.cluster
+
+    def wait_problems(*expected):
+        def found():
+            problems = vms(cluster, "n2")["vm1"]["readiness"]["problems"]
+            return {(one["node"], one["kind"], one["cause"]) for one in problems}
+        wait_until(lambda: found() == set(expected), DEADLINE, f"vm1 has the problems {expected}")
+
+    scenario.step("n3 is not ready while it has a wrong key")
+    wait_problems()
+    wrong = ceph.command("auth", "get-or-create-key", "client.stranger").strip()
+    ceph.set_secret(cluster.node("n3"), "libvirt", wrong)
+    wait_problems(("n3", "network_disk", "no_access"))
+    ceph.set_secret(cluster.node("n3"), "libvirt", ceph.key("libvirt"))
+    wait_problems()
+
+    scenario.step("clusterd-rbd reports a missing image and a missing pool")
+    result = cluster.node("n3").run(
+        ["clusterd-rbd", "open", "libvirt", ADDRESS, "", "rbd/absent", "absent/vm1", "rbd/vm1"],
+        stdin_text=ceph.key("libvirt"))
+    expect(result.stdout.split() == ["missing", "missing", "opened"], f"the results are {result}")
 
 
 def recover(scenario, ceph, records, what, fault):

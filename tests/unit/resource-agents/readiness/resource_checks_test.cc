@@ -2,6 +2,7 @@
 #include <netinet/in.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include <catch2/catch.hpp>
 #include <filesystem>
@@ -24,6 +25,7 @@ struct Storage {
   test::TemporaryFolder folder;
   const std::string shared = folder.path + "/shared";
   const std::string marker = shared + "/" + kStorageMarker;
+  const QemuUser qemu{::geteuid(), ::getegid()};
   PathChecks node;
 
   Storage() {
@@ -31,7 +33,7 @@ struct Storage {
     std::ofstream(shared + "/disk") << "data";
   }
   ResourceResult check(const std::string& directory) {
-    return node.check({directory + "/disk", true});
+    return node.check({directory + "/disk", true, false, qemu});
   }
   CheckCause compare_with(const std::string& directory) {
     const StorageIdentity other = check(directory).identity.value();
@@ -81,10 +83,10 @@ TEST_CASE_METHOD(Storage, "path checks: a marker that is a link or a pipe proves
 TEST_CASE_METHOD(Storage, "path checks: only the header of a qcow2 image is followed") {
   write_overlay(shared + "/disk", "middle");
   write_overlay(shared + "/middle", "base");
-  CHECK(node.check({shared + "/disk", true, true}).cause == CheckCause::missing);
-  CHECK(node.check({shared + "/disk", true, false}).cause == CheckCause::none);
+  CHECK(node.check({shared + "/disk", true, true, qemu}).cause == CheckCause::missing);
+  CHECK(node.check({shared + "/disk", true, false, qemu}).cause == CheckCause::none);
   write_overlay(shared + "/base", "disk");  // a loop
-  CHECK(node.check({shared + "/disk", true, true}).cause == CheckCause::none);
+  CHECK(node.check({shared + "/disk", true, true, qemu}).cause == CheckCause::none);
 }
 
 TEST_CASE_METHOD(Storage, "path checks: QEMU's user must be able to enter the directory") {
@@ -94,6 +96,13 @@ TEST_CASE_METHOD(Storage, "path checks: QEMU's user must be able to enter the di
   fs::permissions(shared, fs::perms::none);
   CHECK(node.check(request).cause == CheckCause::no_access);
   fs::permissions(shared, fs::perms::owner_all);
+}
+
+TEST_CASE_METHOD(Storage, "path checks: a file is unknown while QEMU's user is unknown") {
+  const ResourceResult result = node.check({shared + "/disk", true});
+  CHECK(result.cause == CheckCause::undetermined);
+  CHECK(result.identity);
+  CHECK(node.check({shared + "/absent", true}).cause == CheckCause::missing);
 }
 
 TEST_CASE("host checks: a listener occupies a port and makes a network disk reachable") {
