@@ -13,6 +13,19 @@ void Player::add_device_changes() {
       throw Failure("libvirt rejects the change");
     }
   };
+  commands_["virsh-snapshot"] = [this](const Words& w) {
+    sim::SimHypervisor& libvirt = node_of_vm(word(w, 1)).hypervisor();
+    if (!libvirt.take_snapshot(sim::vm_id(vm_number(w[1])))) {
+      throw Failure("libvirt rejects the snapshot");
+    }
+  };
+  // virsh-revert vm1 5s [fails]: the new QEMU reaches the hook after this time.
+  commands_["virsh-revert"] = [this](const Words& w) {
+    sim::SimHypervisor& libvirt = node_of_vm(word(w, 1)).hypervisor();
+    if (!libvirt.revert(sim::vm_id(vm_number(w[1])), span(word(w, 2)), w.back() == "fails")) {
+      throw Failure("libvirt rejects the revert");
+    }
+  };
   // apply-image n1 vm1 /san/base [--force]: declares the VM with this disk vda.
   commands_["apply-image"] = [this](const Words& w) {
     sim::SimNode& at = running_node(word(w, 1));

@@ -56,6 +56,9 @@ void Checkers::check_alone(const SimHost& host, VmId vm, const char* when, const
     if (id == host.id || !other.powered) continue;
     const std::string subject = name_of(vm) + " on " + name_of(host.id) + " " + when;
     if (other.active(vm)) fail(rule, subject + " while it is active on " + name_of(id));
+    if (other.revert_permits.contains(vm)) {
+      fail("S2", subject + " while a permitted revert is in progress on " + name_of(id));
+    }
     const auto starting = other.starting.find(vm);
     const auto grant = other.grants.find(vm);
     if (starting != other.starting.end() && grant != other.grants.end() &&

@@ -273,6 +273,7 @@ void SimHypervisor::finish_stop(const DispatchStop& request, std::uint64_t sessi
 }
 
 void SimHypervisor::vanish(VmId vm, StopCause cause) {
+  host_.revert_permits.erase(vm);
   if (!host_.active(vm)) return;
   env_.trace.log([&] { return name_of(host_.id) + "      gone " + name_of(vm); });
   if (host_.migrating_out.erase(vm) != 0) host_.departed.insert(vm);  // by the hook
@@ -288,6 +289,7 @@ void SimHypervisor::changed(VmId vm, StopCause cause) {
 // ---- queries -----------------------------------------------------------------------------------
 
 DomainObservation SimHypervisor::observe(VmId vm) const {
+  if (!host_.active(vm)) host_.revert_permits.erase(vm);
   DomainObservation seen;
   seen.vm = vm;
   seen.external = external_migration(vm);

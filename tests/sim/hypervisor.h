@@ -96,6 +96,12 @@ class SimHypervisor final : public Hypervisor {
   // Switches or attaches a device as virsh would, or detaches it if `source` is empty. Returns
   // false if libvirt would reject that, or if the VM has no simulated devices (devices.h).
   bool change_device(VmId vm, const std::string& key, const std::string& source);
+  // Takes an internal snapshot of a booted guest. Returns false if libvirt would reject that.
+  bool take_snapshot(VmId vm);
+  // Stops QEMU, and after `gap` starts a new one from the snapshot if the hook still permits it.
+  // With `fails`, that start fails after the hook. Returns false, without effect, unless the VM is
+  // protected, has a snapshot, and runs here without a migration.
+  bool revert(VmId vm, SimTime gap, bool fails);
   // Ends a QEMU process that libvirt does not know (DomainState::unknown). There is no event.
   void end_unknown_process(VmId vm);
   // Removes the file that marks the VM as managed for the hook.
@@ -137,6 +143,8 @@ class SimHypervisor final : public Hypervisor {
   void appear(VmId vm, OpId op, const DispatchStart* request = nullptr);
   [[nodiscard]] SimDomain with_devices(SimDomain domain, VmId vm, const DispatchStart* request);
   [[nodiscard]] std::optional<ObservedDevices> observe_devices(VmId vm) const;
+  [[nodiscard]] bool accepts_snapshot_job(VmId vm) const;
+  void finish_revert(VmId vm, const SimDomain& next, bool fails);
   void pause_if_storage_lost(VmId vm);
   SimTime dump_memory(const DispatchStop& request);
   void vanish(VmId vm, StopCause cause);
@@ -154,6 +162,7 @@ class SimHypervisor final : public Hypervisor {
   void watch_incoming(VmId vm, OpId op, NodeId from);
   void resume_incoming(const FinishMigration& request, std::uint64_t session);
   void resume_source(VmId vm);
+  // Like the real adapter, this revokes the revert permit of an absent domain (R23).
   [[nodiscard]] DomainObservation observe(VmId vm) const;
   [[nodiscard]] ExternalMigration external_migration(VmId vm) const;
   // Returns the description of a domain that is not declared in the cluster.

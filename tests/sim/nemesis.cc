@@ -67,6 +67,7 @@ const std::vector<Nemesis::Kind>& Nemesis::all_kinds() {
       {"stray_definition", &Nemesis::stray_definition},
       {"need_faults", &Nemesis::need_faults},
       {"device_changes", &Nemesis::device_changes},
+      {"snapshot_revert", &Nemesis::snapshot_revert},
   };
   return kinds;
 }

@@ -86,6 +86,7 @@ class Nemesis {
   void guest_shutdown(Prng& prng);
   void manual_destroy(Prng& prng);
   void manual_start(Prng& prng);
+  void snapshot_revert(Prng& prng);
   void device_changes(Prng& prng);  // disk switches and hot-plug
   void start_faults(Prng& prng);
   void stale_locks(Prng& prng);     // a host dies, and the locks on its images outlive it

@@ -46,6 +46,7 @@ void SimWorld::power_off(SimHost& host) {
   host.frozen = false;
   host.deferred.clear();
   host.grants.clear();
+  host.revert_permits.clear();
   host.resources.clear();
   host.starting.clear();
   host.outgoing.clear();

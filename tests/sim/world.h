@@ -69,6 +69,7 @@ struct SimHost {
   std::set<std::string> resources;  // those that are active
   std::set<VmId> migrating_out;     // by an external migration
   std::set<VmId> departed;          // on disk: the hook's departure records
+  std::set<VmId> revert_permits;    // on tmpfs, by the hook
   std::map<VmId, SimFirmwareFile> firmware;       // on disk
   std::map<VmId, RunningDevices> kept_devices;    // on disk, by the daemon
   std::map<VmId, ObservedDevices> final_devices;  // on disk, by the hook
@@ -127,6 +128,7 @@ struct SimLatestDevices {
 class SimWorld {
  public:
   std::map<VmId, SimLatestDevices> latest_devices;
+  std::map<VmId, SimDomain> snapshots;     // the newest internal snapshot of each VM
   std::map<VmId, SimOutsideCopy> outside;  // every VM that an external migration was started for
   std::map<VmId, SimFirmwarePromise> firmware_promises;  // until the VM next becomes active
 

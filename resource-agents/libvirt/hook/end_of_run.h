@@ -21,13 +21,18 @@ namespace clusterd::hook {
                                               const libvirt::RevertPermits& reverts,
                                               const std::string& status_directory) {
   using libvirt::SavedBy;
-  if (call.operation != "prepare" && call.operation != "stopped") return ok_status();
+  const bool prepares = call.operation == "prepare";
+  const bool started = call.operation == "started";
+  if (!prepares && !started && call.operation != "stopped") return ok_status();
   const auto uuid = uuid_of_domain(call.xml);
   if (!uuid || files.protection(*uuid) == FilePresence::absent) return ok_status();
   const VmId vm{*uuid};
-  if (call.operation == "prepare") {
+  if (started) return saved.remove(vm, SavedBy::hook);
+  if (prepares) {
     const Status removed = saved.remove(vm, SavedBy::daemon);
-    return removed ? saved.remove(vm, SavedBy::hook) : removed;
+    // A revert can still fail, and the log may lack the devices of the guest that it has stopped.
+    if (!removed || files.revert_permit(*uuid) == FilePresence::present) return removed;
+    return saved.remove(vm, SavedBy::hook);
   }
   pugi::xml_document document;
   document.load_file((status_directory + "/" + std::string(call.guest) + ".xml").c_str());

@@ -62,13 +62,21 @@ TEST_CASE_METHOD(StoppingHost, "end of a run: the hook's devices replace those o
   CHECK_FALSE(devices());
 }
 
-TEST_CASE_METHOD(StoppingHost, "end of a run: a rejected or failed start leaves nothing") {
-  call("stopped", kReverting);
+TEST_CASE_METHOD(StoppingHost, "end of a run: a failed start saves and permits nothing") {
+  const bool reverts = GENERATE(false, true);
+  call("stopped", reverts ? kReverting : kRunning);
   call("prepare", "");
   call("stopped",
        GENERATE("", "<domstatus state='paused' reason='starting up'><job async='start'/>"));
-  CHECK_FALSE(devices());
+  CHECK(devices().has_value() == reverts);  // those of the guest that the revert has stopped
   CHECK_FALSE(allows("prepare"));
+}
+
+TEST_CASE_METHOD(StoppingHost, "end of a run: a completed revert discards the earlier devices") {
+  call("stopped", kReverting);
+  call("prepare", "");
+  call("started", "");
+  CHECK_FALSE(devices());
 }
 
 TEST_CASE_METHOD(StoppingHost, "end of a run: a damaged file is an error and not an absence") {

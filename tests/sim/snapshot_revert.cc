@@ -1,0 +1,86 @@
+// Simulates `virsh snapshot-revert` on the node that runs the VM (R23, R31), in libvirt and as a
+// fault.
+#include <chrono>
+#include <utility>
+
+#include "tests/sim/hypervisor.h"
+#include "tests/sim/nemesis.h"
+
+namespace clusterd::sim {
+
+bool SimHypervisor::accepts_snapshot_job(VmId vm) const {
+  if (!available_ || host_.frozen || host_.storage_lost || !host_.active(vm)) return false;
+  const bool migrating = host_.outgoing.contains(vm) || host_.migrating_out.contains(vm);
+  return !migrating && host_.domains.at(vm).state == DomainState::running;
+}
+
+bool SimHypervisor::take_snapshot(VmId vm) {
+  if (!accepts_snapshot_job(vm) || !host_.domains.at(vm).agent) return false;
+  const SimDomain& guest = host_.domains.at(vm);
+  env_.world.snapshots[vm] = {
+      .started_by = guest.started_by, .agent = true, .devices = guest.devices};
+  return true;
+}
+
+bool SimHypervisor::revert(VmId vm, SimTime gap, bool fails) {
+  if (!accepts_snapshot_job(vm) || !host_.hook_files.contains(vm)) return false;
+  if (!env_.world.snapshots.contains(vm)) return false;
+  env_.trace.log([&] { return name_of(host_.id) + "      virsh reverts " + name_of(vm); });
+  const SimDomain old = host_.domains.at(vm);
+  SimDomain next = env_.world.snapshots.at(vm);
+  next.firmware = old.firmware;
+  next.last_fault = old.last_fault;
+  const auto image = env_.images.find(vm);
+  if (image != env_.images.end() && image->second.owner == old.process) image->second.owner = 0;
+  vanish(vm, StopCause::none);
+  host_.revert_permits.insert(vm);
+  if (gap == SimTime(0)) {
+    finish_revert(vm, next, fails);
+  } else {
+    env_.on_host(host_, gap, [this, vm, next, fails] { finish_revert(vm, next, fails); });
+  }
+  return true;
+}
+
+void SimHypervisor::finish_revert(VmId vm, const SimDomain& next, bool fails) {
+  const bool permitted = host_.revert_permits.erase(vm) != 0;
+  if (!permitted || !available_ || host_.active(vm) || host_.incoming.contains(vm)) {
+    env_.trace.log([&] { return name_of(host_.id) + "      revert refused " + name_of(vm); });
+    return;
+  }
+  if (fails) {
+    env_.trace.log([&] { return name_of(host_.id) + "      revert failed " + name_of(vm); });
+    host_.kept_devices.erase(vm);  // the hook keeps its own file, which is newer
+    return;
+  }
+  env_.trace.log([&] { return name_of(host_.id) + "      active " + name_of(vm); });
+  const bool same_devices = env_.world.latest_devices[vm].devices == next.devices;
+  // The run continues, so the guest's earlier firmware writes must still survive its end (R32).
+  auto promise = env_.world.firmware_promises.extract(vm);
+  env_.world.domain_active(host_, vm, next);
+  if (promise) env_.world.firmware_promises.insert(std::move(promise));
+  // The adapter reports a QEMU that is still loading its memory as `paused_incoming`.
+  host_.domains.at(vm).state = DomainState::paused_incoming;
+  const std::uint64_t process = host_.domains.at(vm).process;
+  env_.on_host(host_, std::chrono::milliseconds(300), [this, vm, process, same_devices] {
+    if (!host_.active(vm) || host_.domains.at(vm).process != process) return;
+    set_domain_state(vm, DomainState::running);
+    if (!same_devices) observer_.on_devices_changed(host_, vm);
+    pause_if_storage_lost(vm);
+  });
+}
+
+// A snapshot outlives its run, so a later revert may restore other devices and older metadata.
+void Nemesis::snapshot_revert(Prng& prng) {
+  const auto guest = any_guest(prng);
+  if (!guest) return;
+  SimHypervisor& libvirt = guest->first->hypervisor();
+  const VmId vm = guest->second;
+  if (!cluster_.env().world.snapshots.contains(vm) || prng.chance(300)) libvirt.take_snapshot(vm);
+  SimTime gap{0};
+  if (prng.chance(400)) gap = between(prng, SimTime(1), std::chrono::milliseconds(40));
+  if (prng.chance(100)) gap = between(prng, std::chrono::seconds(1), std::chrono::seconds(10));
+  libvirt.revert(vm, gap, prng.chance(150));
+}
+
+}  // namespace clusterd::sim
