@@ -15,6 +15,7 @@ from .guest_exec import in_guest
 from .notices import has
 from .system import LabError, ProcessId, write_file
 from .topology import LINKS
+from .view import status
 
 SERVICES = ("clusterd", "corosync", "libvirtd")
 # kind -> weight. Injector has a method for each kind, or for the part before its colon.
@@ -111,9 +112,8 @@ class Injector:
         unrecorded = {window.vm for window in self._disks.windows if window.host_died}
         blocked = [vm["name"] for vm in report["vms"] if vm["name"] in unrecorded
                    and has(vm["definition"]["start_blocked_by"], "disk_missed")]
-        for vm in report["vms"] if blocked else ():
-            exported = self._cluster.ctl(via, "vm", "export", vm["name"], "--json", timeout=TIMEOUT)
-            write_file(self._xml(vm["name"]), exported["xml"])
+        if blocked:
+            self._export(via, report)
         for name in blocked:
             self._cluster.ctl(via, "apply", "-f", os.path.join(self._folder, "lab.yaml"), "--force",
                               name, timeout=TIMEOUT)
@@ -192,8 +192,13 @@ class Injector:
         self._ctl(target, "vm", "restart", target.vm, "--no-wait")
 
     def _apply(self, target):
-        """Applies the files, which may name an outdated disk. Every second variant edits
-        the XML, and the edit is kept only if the cluster accepts it."""
+        """Exports the XML of all VMs and applies it. Every second variant edits the XML first.
+        Every third variant omits the export, so that the files may name an outdated disk.
+
+        All VMs are exported because one outdated file rejects the whole change, and because an
+        earlier command that timed out may still have changed the stored XML."""
+        if target.variant % 3:
+            self._export(target.node.name, status(self._cluster, target.node.name, timeout=TIMEOUT))
         with open(self._xml(target.vm), encoding="utf-8") as file:
             original = file.read()
         if target.variant % 2:
@@ -266,6 +271,12 @@ class Injector:
 
     def _ctl(self, target, *words):
         self._cluster.ctl(target.node.name, *words, timeout=TIMEOUT)
+
+    def _export(self, via, report):
+        """Replaces the XML file of each VM in the status `report` with its current definition."""
+        for vm in report["vms"]:
+            exported = self._cluster.ctl(via, "vm", "export", vm["name"], "--json", timeout=TIMEOUT)
+            write_file(self._xml(vm["name"]), exported["xml"])
 
     def _xml(self, vm):
         return os.path.join(self._folder, "domains", f"{vm}.xml")
