@@ -83,7 +83,7 @@ write_record() {
   if dd if=/run/block of="/dev/$1" bs=64 seek=$((1024 + number)) conv=notrunc,fsync 2>/dev/null &&
     [ -b "/dev/$1" ]
   then
-    echo "ack $1 $number $boot" > "$acks"
+    echo "ack $1 $number $boot" >&9
     eval "next_$sequence=$((number + 1))"
   else
     unset "next_$sequence"
@@ -91,10 +91,12 @@ write_record() {
   fi
 }
 
+# The port stays open, as a guest agent's does. libvirt rewrites its status file at every open.
 write_records() {
   for entry in /sys/class/virtio-ports/*/name; do
     [ -z "$acks" ] && [ -e "$entry" ] && read -r name < "$entry" &&
-      [ "$name" = clusterlab.acks ] && entry=${entry%/name} && acks=/dev/${entry##*/}
+      [ "$name" = clusterlab.acks ] && entry=${entry%/name} && acks=/dev/${entry##*/} &&
+      { command exec 9> "$acks" || acks=; }
   done
   [ -n "$acks" ] || return
   for disk in vda vdb vdc vdd; do
