@@ -43,7 +43,7 @@ from clusterlab.storage_servers import Ceph, Iscsi, wait_client_known  # noqa: E
 from clusterlab.system import all_pids, complete_path, read_stat  # noqa: E402
 from clusterlab.topology import DEFAULT_BIN  # noqa: E402
 from clusterlab.view import vms, wait_agents, wait_online  # noqa: E402
-from clusterlab.wait import wait_until  # noqa: E402
+from clusterlab.wait import WaitTimeout, wait_until  # noqa: E402
 from clusterlab.witness_process import WitnessProcess  # noqa: E402
 from failover import wait_fence_monitor  # noqa: E402
 from peers import pacemaker_lab  # noqa: E402
@@ -111,7 +111,11 @@ def clusterd_lab(options, count, token_ms=TOKEN_MS, disks=None, **declaration):
         cluster.initialize(workers=[HOME], backup="n3", vms_per_node=count,
                            hardware=disks and disks(cluster), **declaration)
         wait_online(cluster)
-        yield cluster
+        try:
+            yield cluster
+        except WaitTimeout:
+            print(cluster.ctl_result("n3", "history").stdout, file=sys.stderr)
+            raise
     finally:
         down(name)
 
