@@ -5,6 +5,7 @@
 #include <nlohmann/json.hpp>
 #include <tuple>
 
+#include "clusterd/codec/json_backups.h"
 #include "clusterd/codec/json_notice.h"
 #include "clusterd/model/api/failover_phases.h"
 #include "clusterd/model/api/names.h"
@@ -373,11 +374,14 @@ std::string to_json(const StatusReport& report) {
                {"operations", operations},
                {"undeclared", undeclared},
                {"resources", json_of(report.resources)},
+               {"backups", backups_json(report.backups)},
                {"coverage",
                 {{"active", report.coverage.active},
                  {"recovered", report.coverage.recovered},
                  {"checked", report.coverage.checked},
-                 {"placed", report.coverage.placed}}}});
+                 {"placed", report.coverage.placed},
+                 {"backed_up", report.coverage.backed_up},
+                 {"without_backup", report.coverage.without_backup}}}});
 }
 
 std::string to_json(const ExplainReport& report) {

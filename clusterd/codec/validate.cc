@@ -200,6 +200,26 @@ class Validator {
     name(r.resource);
     text(r.problem, kResourceProblemLimit);
   }
+  void rules(const BackupTask& t) {
+    for (const auto* part : {&t.repository, &t.copy_to, &t.point, &t.point_name}) {
+      text(*part, limits::kName);
+    }
+  }
+  void rules(const BackupResult& r) {
+    text(r.detail, kBackupDetailLimit);
+    text(r.point, kPointNameLimit);
+    at_most(r.checks.size(), kTestCheckLimit, "checks");
+  }
+  void rules(const TestedCheck& c) {
+    text(c.name, limits::kName);
+    text(c.detail, kTestDetailLimit);
+  }
+  void rules(const StartBackupJob& s) { node(s.on.node); }
+  void rules(const BackupCommand& c) {
+    for (const auto* part : {&c.vm, &c.repository, &c.point, &c.point_name}) {
+      text(*part, limits::kName);
+    }
+  }
   void rules(const NeedProblem& p) { text(p.detail, kNeedDetail); }
   void rules(const ReportReadiness::Vm& r) {
     at_most(r.problems.size(), kMaxNeedProblems, "problems");
@@ -223,6 +243,17 @@ class Validator {
     text(o.reason, limits::kDetail);
   }
   void rules(const AcceptState& a) { node(a.node); }
+  void rules(const RestoreOrder& o) {
+    name(o.repository);
+    name(o.point);
+    not_empty(o.disks.empty(), "disks");
+    at_most(o.disks.size(), kRestoreDiskLimit, "disks");
+  }
+  void rules(const RestoreDestination& d) {
+    not_empty(d.source.empty(), "source");
+    text(d.source, limits::kDetail);
+  }
+  void rules(const RestoreRequest& r) { name(r.vm); }
   void rules(const ClusterCommandEntry& o) { text(o.reason, limits::kDetail); }
 
   static constexpr std::size_t kMaxLevelDevices = 16;

@@ -50,11 +50,20 @@ class Loader {
     return std::move(out_);
   }
 
+  LoadedDeclarations parse(const std::string& origin, const std::string& text) {
+    reads_domains_ = false;
+    read_text(origin, text);
+    return std::move(out_);
+  }
+
  private:
   void read_file(const std::string& file) {
     const auto text = read_text_file(file, kMaxDeclarationBytes, out_.errors);
-    if (!text) return;
-    const auto root = YamlValue::root(file, *text, out_.errors, out_.places);
+    if (text) read_text(file, *text);
+  }
+
+  void read_text(const std::string& file, const std::string& text) {
+    const auto root = YamlValue::root(file, text, out_.errors, out_.places);
     if (!root) return;
     auto& d = out_.declarations;
     root->keys({{"cluster",
@@ -72,6 +81,11 @@ class Loader {
                    OcfResource resource;
                    read_section(v, resource);
                    add(d.resources, name, v, std::move(resource));
+                 })},
+                {"repositories", section([&](const std::string& name, const YamlValue& v) {
+                   Repository repository;
+                   read_section(v, repository);
+                   add(d.repositories, name, v, std::move(repository));
                  })},
                 {"nodes", section([&](const std::string& name, const YamlValue& v) {
                    NodeDeclaration node;
@@ -107,7 +121,7 @@ class Loader {
     VmDeclaration vm;
     const auto domain = [&](const YamlValue& v) {
       const auto file = v.text(schema::formats::text(limits::kDetail));
-      if (file) read_domain_file(name, *file, v, vm);
+      if (file && reads_domains_) read_domain_file(name, *file, v, vm);
     };
     const bool is_map = read_section(value, vm, {{"domain", domain}});
     if (is_map && purpose_ == Purpose::apply && !value.has("domain")) {
@@ -151,6 +165,7 @@ class Loader {
 
   const AgentMetadata& metadata_;
   const Purpose purpose_;
+  bool reads_domains_ = true;
   std::map<std::string, Result<std::string>> metadata_cache_;
   LoadedDeclarations out_;
 };
@@ -160,6 +175,11 @@ class Loader {
 LoadedDeclarations load_declarations(const std::string& path, const AgentMetadata& metadata,
                                      Purpose purpose) {
   return Loader(metadata, purpose).load(path);
+}
+
+LoadedDeclarations parse_declarations(const std::string& origin, const std::string& text) {
+  const AgentMetadata none;
+  return Loader(none, Purpose::plan).parse(origin, text);
 }
 
 std::optional<Place> find_place(const Places& places, std::string path) {

@@ -32,6 +32,11 @@ struct LoadedDeclarations {
                                                    const AgentMetadata& metadata,
                                                    Purpose purpose = Purpose::apply);
 
+// Reads the declarations in `text`, for which errors name `origin`. It opens no file, so the VMs
+// have no domain.
+[[nodiscard]] LoadedDeclarations parse_declarations(const std::string& origin,
+                                                    const std::string& text);
+
 // Returns the position of a Finding's path, or else of the nearest enclosing object. Returns
 // nullopt if no file declares either.
 [[nodiscard]] std::optional<Place> find_place(const Places& places, std::string path);

@@ -27,6 +27,8 @@ struct NodeSettings {
   std::string web_listen = "127.0.0.1:9466";      // "none" disables the web page
   std::set<std::string> web_names;                // additional host names of the web page
   bool detect_hung_io = true;                     // this makes libvirt mark domains as tainted
+  std::string scratch_dir = "/var/lib/clusterd-scratch";  // for backup jobs; on a local disk
+  std::uint64_t scratch_reserve = 2ULL << 30;             // bytes for each captured disk
   // The keys of these two members have custom readers in node_settings.cc.
   std::string virt_type = "kvm";  // or qemu
   WebAccess web_access;           // from the file `web_config`; by default, access is unrestricted
@@ -43,6 +45,8 @@ struct NodeSettings {
                     as::size(8ULL << 20, 16ULL << 30).or_zero()),
                 Key("diagnostics_size", s.diagnostics_size,
                     as::size(64ULL << 20, 1ULL << 40).or_zero()),
+                Key("scratch_dir", s.scratch_dir, as::kPath),
+                Key("scratch_reserve", s.scratch_reserve, as::size(1ULL << 20, 1ULL << 50)),
                 Key("detect_hung_io", s.detect_hung_io),
                 Key("web_listen", s.web_listen, as::text(limits::kDetail)),
                 Key("web_names", s.web_names, as::kName));

@@ -188,6 +188,7 @@ template bool read_section(const YamlValue&, ClusterSettings&, YamlValue::Keys);
 template bool read_section(const YamlValue&, FenceDevice&, YamlValue::Keys);
 template bool read_section(const YamlValue&, NodeDeclaration&, YamlValue::Keys);
 template bool read_section(const YamlValue&, OcfResource&, YamlValue::Keys);
+template bool read_section(const YamlValue&, Repository&, YamlValue::Keys);
 template bool read_section(const YamlValue&, VmPolicy&, YamlValue::Keys);
 template bool read_section(const YamlValue&, VmDeclaration&, YamlValue::Keys);
 template bool read_section(const YamlValue&, NodeSettings&, YamlValue::Keys);

@@ -71,6 +71,12 @@ std::string emit_yaml(const YAML::Node& root, YAML::EMITTER_MANIP strings) {
   return std::string(out.c_str()) + "\n";
 }
 
+std::string yaml_text(const YAML::Node& root) {
+  const std::string text = emit_yaml(root, YAML::Auto);
+  // yaml-cpp 0.7 escapes a carriage return only in double quotes, and would not read it otherwise.
+  return text.find('\r') == std::string::npos ? text : emit_yaml(root, YAML::DoubleQuoted);
+}
+
 }  // namespace
 
 std::map<std::string, std::string> write_declarations(const Configuration& config) {
@@ -91,12 +97,23 @@ std::map<std::string, std::string> write_declarations(const Configuration& confi
   root["fence_devices"] = to_yaml(config.fence_devices);
   root["nodes"] = to_yaml(config.nodes);
   if (!config.resources.empty()) root["resources"] = to_yaml(config.resources);
+  if (!config.repositories.empty()) root["repositories"] = to_yaml(config.repositories);
   root["profiles"] = to_yaml(config.profiles);
   root["vms"] = to_yaml(vms);
-  std::string& text = files["cluster.yaml"] = emit_yaml(root, YAML::Auto);
-  // yaml-cpp 0.7 escapes a carriage return only in double quotes, and would not read it otherwise.
-  if (text.find('\r') != std::string::npos) text = emit_yaml(root, YAML::DoubleQuoted);
+  files["cluster.yaml"] = yaml_text(root);
   return files;
+}
+
+std::string write_vm_declaration(const Declarations& declarations) {
+  YAML::Node root;
+  root["repositories"] = to_yaml(declarations.repositories);
+  root["resources"] = to_yaml(declarations.resources);
+  root["profiles"] = to_yaml(declarations.profiles);
+  for (const auto& [name, vm] : declarations.vms) {
+    root["vms"][name]["domain"] = "domain.xml";
+    put_changed_keys(root["vms"][name], vm);
+  }
+  return yaml_text(root);
 }
 
 }  // namespace clusterd

@@ -17,4 +17,8 @@ namespace clusterd {
 // because they are part of the paths.
 [[nodiscard]] std::map<std::string, std::string> write_declarations(const Configuration& config);
 
+// Returns the YAML that a restore point stores: the VMs with their profiles, resources and
+// repositories. Each VM refers to the file domain.xml.
+[[nodiscard]] std::string write_vm_declaration(const Declarations& declarations);
+
 }  // namespace clusterd

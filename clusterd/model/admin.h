@@ -74,11 +74,12 @@ struct ChangeConfiguration {
   std::optional<Decision> decision = {};
   std::set<std::string> delete_resources = {};
   std::set<std::string> force_vms = {};  // their recorded changes are discarded (R31)
+  std::set<std::string> delete_repositories = {};
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.base, s.upsert, s.delete_vms, s.delete_nodes, s.delete_fence_devices, s.command, s.by,
-      s.delete_profiles, s.decision, s.delete_resources, s.force_vms);
+      s.delete_profiles, s.decision, s.delete_resources, s.force_vms, s.delete_repositories);
   }
 };
 

@@ -48,7 +48,8 @@ using Effect =
                  UnwatchGuest, RepairGuest, DispatchMigration, CancelMigration, AdmitMigration,
                  FinishMigration, RenewWatchdog, CloseWatchdog, ResumeGuest, ConfigureHeartbeat,
                  ExcludeFromProbes, RunResourceAgent, CaptureFirmware, ForgetFirmware,
-                 CheckResources, WatchDisks, UnwatchDisks, ReleaseLocks, KeepDevices>;
+                 CheckResources, WatchDisks, UnwatchDisks, ReleaseLocks, KeepDevices, RunBackupJob,
+                 CancelBackupJob, SealPoint, ThawGuest, CleanUpBackups>;
 using Effects = std::vector<Effect>;
 
 }  // namespace clusterd

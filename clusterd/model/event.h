@@ -58,6 +58,7 @@ using Event =
                  ClientGone, StopRequested, MessageRejected, PeersSilent, GuestChecked,
                  GuestRepaired, GuestRebooted, WatchdogChanged, GuestResumed, StorageObserved,
                  CopyProgress, ResourceAgentEnded, FirmwareCaptured, FirmwareChanged,
-                 FirmwareKeysChanged, ResourcesChecked, ReportDisks, LocksReleased>;
+                 FirmwareKeysChanged, ResourcesChecked, ReportDisks, LocksReleased,
+                 BackupJobProgressed, DisksRead, GuestThawed, BackupJobEnded, BackupsCleanedUp>;
 
 }  // namespace clusterd

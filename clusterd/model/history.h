@@ -49,9 +49,13 @@ enum class EventKind : std::uint8_t {
   vm_diagnostics,
   storage,
   vm_held,
+  backup,
+  backup_failed,
+  restore_completed,
+  restore_failed,
 };
 constexpr EventKind enum_last(EventKind) {
-  return EventKind::vm_held;
+  return EventKind::restore_failed;
 }
 
 struct HistoryEvent {

@@ -23,19 +23,21 @@ constexpr ExternalMigration enum_last(ExternalMigration) {
 enum class HoldCause : std::uint8_t {
   migrated,     // the node reported that the domain left
   source_lost,  // the node was confirmed dead during the migration, which may have completed
+  restored,     // it was restored from a repository, and the original may still run
 };
 constexpr HoldCause enum_last(HoldCause) {
-  return HoldCause::source_lost;
+  return HoldCause::restored;
 }
 
 // Returns the stable code of `cause` in JSON and in metrics (docs/reference/api.md).
 [[nodiscard]] constexpr const char* code_of(HoldCause cause) {
+  if (cause == HoldCause::restored) return "restored";
   return cause == HoldCause::migrated ? "migrated" : "source_lost";
 }
 
 struct Hold {
   HoldCause cause = HoldCause::migrated;
-  NodeId source;  // the node that the VM left
+  NodeId source;  // the node that the VM left, or that received the restore request
   ClusterTime since;
 
   template <class Self, class F>

@@ -16,6 +16,7 @@ MessageProperties properties_of(const Body& body) {
     return MessageProperties{logging, key, only_vm};
   };
   constexpr auto kAny = std::nullopt;  // `only_vm` is unset: the entry may change any VM
+  const auto by_operator = [&](std::uint64_t id) { return row(awaited, {command, id}, kAny); };
   return std::visit(
       overloaded{
           [&](const Hello&) { return row(not_logged, by_type, kAny); },
@@ -49,6 +50,17 @@ MessageProperties properties_of(const Body& body) {
           [&](const AdmitVm& b) { return row(awaited, op(migration_admission, b.op), kAny); },
           [&](const VmOperationResult& b) { return row(logged, op(operation_result, b.op), b.vm); },
 
+          [&](const StartBackupJob& b) {
+            const BackupTask& task = b.task;
+            const auto number = digest_of(task.repository).value + static_cast<unsigned>(task.kind);
+            return row(awaited, {backup_intent, number, task.vm.value_or(VmId{})}, kAny);
+          },
+          [&](const ReportBackupJob& b) {
+            return row(b.disks_read ? awaited : logged, op(backup_report, b.job), kAny);
+          },
+          [&](const EndBackupJob& b) { return row(logged, op(backup_result, b.job), kAny); },
+          [&](const ReportThawed& b) { return row(logged, vm(thaw_report, b.vm), b.vm); },
+
           [&](const OperatePower& b) {
             return row(awaited, node(power_intent, b.target.node), kAny);
           },
@@ -67,21 +79,13 @@ MessageProperties properties_of(const Body& body) {
             return row(awaited, node(scope, b.host.node), kAny);
           },
 
-          [&](const ChangeConfiguration& b) {
-            return row(awaited, {command, b.command}, kAny);
-          },
-          [&](const VmCommandEntry& b) {
-            return row(awaited, {command, b.command}, kAny);
-          },
-          [&](const NodeCommandEntry& b) {
-            return row(awaited, {command, b.command}, kAny);
-          },
-          [&](const ClusterCommandEntry& b) {
-            return row(awaited, {command, b.command}, kAny);
-          },
-          [&](const AcceptState& b) {
-            return row(awaited, {command, b.command}, kAny);
-          },
+          [&](const ChangeConfiguration& b) { return by_operator(b.command); },
+          [&](const VmCommandEntry& b) { return by_operator(b.command); },
+          [&](const NodeCommandEntry& b) { return by_operator(b.command); },
+          [&](const ClusterCommandEntry& b) { return by_operator(b.command); },
+          [&](const RestoreCommandEntry& b) { return by_operator(b.command); },
+          [&](const AcceptState& b) { return by_operator(b.command); },
+          [&](const BackupCommandEntry& b) { return by_operator(b.command); },
       },
       body);
 }

@@ -9,6 +9,7 @@
 #include <variant>
 
 #include "clusterd/model/admin.h"
+#include "clusterd/model/backup_state.h"
 #include "clusterd/model/definition.h"
 #include "clusterd/model/disks.h"
 #include "clusterd/model/fencing.h"
@@ -18,6 +19,7 @@
 #include "clusterd/model/migration.h"
 #include "clusterd/model/readiness.h"
 #include "clusterd/model/resource.h"
+#include "clusterd/model/restore.h"
 #include "clusterd/model/storage.h"
 #include "clusterd/model/vm.h"
 #include "clusterd/model/watchdog.h"
@@ -32,7 +34,8 @@ using Body =
                  AcceptState, CommitView, ClusterCommandEntry, FoundOff, NotifyFenced, MigrateVm,
                  AdmitVm, Ping, ReportWatchdog, WatchdogExpired, ReportStorage, CopyProgress,
                  ReportResource, ReportFirmware, ReportReadiness, ReportDisks, LocksReleased,
-                 ReportDevices>;
+                 ReportDevices, RestoreCommandEntry, BackupCommandEntry, StartBackupJob,
+                 ReportBackupJob, EndBackupJob, ReportThawed>;
 
 struct Message {
   Epoch epoch;              // the sender's active epoch; an entry of another epoch is ignored (R4)
@@ -72,6 +75,10 @@ enum class DedupScope : std::uint8_t {
   resource_report,
   disk_report,
   lock_release,
+  backup_intent,
+  backup_report,
+  backup_result,
+  thaw_report,
   command,
 };
 constexpr DedupScope enum_last(DedupScope) {

@@ -15,6 +15,7 @@
 
 #include "clusterd/base/journal.h"
 #include "clusterd/model/admin.h"
+#include "clusterd/model/backup_state.h"
 #include "clusterd/model/cause.h"
 #include "clusterd/model/config/declarations.h"
 #include "clusterd/model/definition.h"
@@ -29,6 +30,7 @@
 #include "clusterd/model/migration.h"
 #include "clusterd/model/readiness.h"
 #include "clusterd/model/resource.h"
+#include "clusterd/model/restore.h"
 #include "clusterd/model/storage.h"
 #include "clusterd/model/vm.h"
 #include "clusterd/model/watchdog.h"
@@ -140,6 +142,8 @@ struct ClusterState {
   AdmittedChanges admitted;  // detects stale admission decisions
   FormerDisks former_disks;
   std::map<VmId, VmDisks> disks;  // only for VMs that have had a disk with a status
+  std::map<VmId, VmRestore> restores;
+  BackupState backups;
 
   [[nodiscard]] bool is_accepted() const { return !untrusted_after; }
   [[nodiscard]] bool is_armed() const { return !disarm; }
@@ -148,7 +152,8 @@ struct ClusterState {
   static void fields(Self& s, F&& f) {
     f(s.feature_level, s.cluster, s.name, s.position, s.time, s.view, s.untrusted_after,
       s.untrusted_since, s.disarm, s.shut_down, s.config, s.nodes, s.vms, s.next_event, s.history,
-      s.failovers, s.durable_floor, s.correlated_failures, s.admitted, s.former_disks, s.disks);
+      s.failovers, s.durable_floor, s.correlated_failures, s.admitted, s.former_disks, s.disks,
+      s.restores, s.backups);
   }
   friend bool operator==(const ClusterState&, const ClusterState&) = default;
 };

@@ -22,9 +22,25 @@ namespace clusterd {
 // A live migration is one operation with two phases (R24, docs/decisions/0015). In `migrate`, the
 // source copies the guest. The target then resumes its copy if the transfer is complete
 // (`migrate_finish`), and destroys it otherwise (`migrate_cleanup`).
-enum class VmOpKind : std::uint8_t { start, stop, migrate, migrate_finish, migrate_cleanup };
+//
+// In `restore`, a job writes the disks (model/restore.h). Afterwards, the executor reports the
+// state of the domain (`restore_cleanup`), and also new firmware files (`restore_finish`).
+enum class VmOpKind : std::uint8_t {
+  start,
+  stop,
+  migrate,
+  migrate_finish,
+  migrate_cleanup,
+  restore,
+  restore_finish,
+  restore_cleanup,
+};
 constexpr VmOpKind enum_last(VmOpKind) {
-  return VmOpKind::migrate_cleanup;
+  return VmOpKind::restore_cleanup;
+}
+[[nodiscard]] constexpr bool is_restore(VmOpKind kind) {
+  return kind == VmOpKind::restore || kind == VmOpKind::restore_finish ||
+         kind == VmOpKind::restore_cleanup;
 }
 
 // The part of an operation that only a migration has.
@@ -203,10 +219,11 @@ struct DispatchStart {
   Duration timeout{0};  // after this time the outcome is unknown
   FirmwareFiles firmware{};  // restored first; the start fails if that is impossible
   DeviceChanges changes{};   // the hypervisor applies them to `xml`
+  bool instant = false;      // the guest boots from the overlays of an instant restore
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.op, s.vm, s.name, s.generation, s.xml, s.timeout, s.firmware, s.changes);
+    f(s.op, s.vm, s.name, s.generation, s.xml, s.timeout, s.firmware, s.changes, s.instant);
   }
 };
 

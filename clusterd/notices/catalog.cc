@@ -19,6 +19,9 @@ struct Registration {
   const Registration registration_of_##code(#code, #parameters, text)
 
 #include "clusterd/notices/admin.h"
+#include "clusterd/notices/backup.h"
+#include "clusterd/notices/backup_files.h"
+#include "clusterd/notices/backup_status.h"
 #include "clusterd/notices/codec.h"
 #include "clusterd/notices/config.h"
 #include "clusterd/notices/core.h"
@@ -39,6 +42,7 @@ struct Registration {
 #include "clusterd/notices/requests.h"
 #include "clusterd/notices/reserve.h"
 #include "clusterd/notices/resources.h"
+#include "clusterd/notices/restore.h"
 #include "clusterd/notices/runtime.h"
 #include "clusterd/notices/scheduler.h"
 #include "clusterd/notices/status.h"

@@ -6,6 +6,7 @@
 #include <variant>
 
 #include "clusterd/model/event.h"
+#include "clusterd/ports/backups.h"
 #include "clusterd/ports/disks.h"
 #include "clusterd/ports/fencer.h"
 #include "clusterd/ports/heartbeat.h"
@@ -20,6 +21,7 @@
 namespace clusterd {
 
 class EventSink : public Sink<FencerEvent>,
+                  public Sink<BackupEvent>,
                   public Sink<DisksEvent>,
                   public Sink<HeartbeatEvent>,
                   public Sink<HypervisorEvent>,
@@ -33,6 +35,7 @@ class EventSink : public Sink<FencerEvent>,
   virtual void post(Event event) = 0;
 
  private:
+  void on_posted(BackupEvent event) final { post_alternative(event); }
   void on_posted(DisksEvent event) final { post_alternative(event); }
   void on_posted(FencerEvent event) final { post_alternative(event); }
   void on_posted(HeartbeatEvent event) final { post_alternative(event); }

@@ -96,6 +96,7 @@ struct MetricsSnapshot {
   std::vector<Undeclared> undeclared;
   std::vector<Storage> storages;
   std::vector<Resource> resources;
+  BackupReport backups;
 };
 
 // Any thread may call these functions.

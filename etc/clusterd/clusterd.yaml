@@ -13,6 +13,8 @@
 # detect_hung_io: true             # query QEMU for hung requests, which taints the domain
 # diagnostics_size: 256MiB         # disk space for diagnostics of failed guests; 0MiB disables them
 # recording_size: 64MiB            # disk space for replaying an incident; 0MiB disables recording
+# scratch_dir: /var/lib/clusterd-scratch  # for backup jobs; local, and reachable by QEMU
+# scratch_reserve: 2GiB            # space that a backup keeps allocated ahead of the writes to each disk
 
 # These keys are not set by default.
 # web_names: [ha.example.org]      # host names of the web page, besides the node name and addresses

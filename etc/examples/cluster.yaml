@@ -98,8 +98,22 @@ nodes:
     exclusive: false # true: accept only VMs that list this node in placement.allow
     address: 192.0.2.101 # for migrations to this node; the default is the node name
 
+repositories: # create each one once, with `clusterctl backup init NAME`
+  vault:
+    location: /mnt/backup/vault # the same shared directory on every node
+    secrets: { password: /etc/clusterd/secrets/vault }
+    parallel_jobs: 2
+    bandwidth: 200 # MiB/s
+  offsite:
+    location: sftp:backup@192.0.2.50:/srv/vms
+    secrets: { password: /etc/clusterd/secrets/offsite }
+
 profiles:
-  web: { priority: 600, requires: [san-a, vlan-12], health: { guest_agent: {} } }
+  web:
+    priority: 600
+    requires: [san-a, vlan-12]
+    health: { guest_agent: {} }
+    backup: { repository: vault, every: 24h, window: "22:00-06:00 UTC", keep: { daily: 14 } }
 
 vms:
   db1:
@@ -128,6 +142,13 @@ vms:
       memory_dump: 1m # time limit of a dump for crash(8); needs a larger diagnostics_size in clusterd.yaml
     on_io_error: relocate # wait: resume in place when the disk is back; alert: only report
     on_guest_shutdown: restart # stay_off: raise an alarm and wait for `clusterctl vm start`
+    backup:
+      repository: vault
+      every: 4h
+      keep: { last: 6, daily: 14, weekly: 8 }
+      quiesce: require # try: accept a crash-consistent point; never: do not freeze the guest
+      copy_to: offsite
+      test_every: 168h # boot the newest point in isolation, and run the health checks
   web1:
     profile: web
     domain: domains/web1.xml

@@ -13,6 +13,8 @@
 
 #include "clusterd/base/notice.h"
 #include "clusterd/model/admin.h"
+#include "clusterd/model/backup.h"
+#include "clusterd/model/restore.h"
 
 namespace clusterd {
 
@@ -79,11 +81,12 @@ struct ApplyConfiguration {
   std::set<std::string> delete_profiles;
   std::set<std::string> delete_resources = {};
   std::set<std::string> force_vms = {};
+  std::set<std::string> delete_repositories = {};
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.base, s.upsert, s.delete_vms, s.delete_nodes, s.delete_fence_devices, s.dry_run,
-      s.delete_profiles, s.delete_resources, s.force_vms);
+      s.delete_profiles, s.delete_resources, s.force_vms, s.delete_repositories);
   }
 };
 struct VmCommand {
@@ -179,10 +182,35 @@ struct ExportDomain {
   }
 };
 
+// Queues a job, and replies when that is durable or, with `wait`, when the job has ended. The
+// payload of the reply is the job's id.
+struct BackupCommand {
+  BackupJobKind kind = BackupJobKind::backup;  // a restore has its own request
+  std::string vm;                              // its name; empty for a prune and a check
+  std::string repository;                      // empty: that of the VM's policy
+  std::string point;       // test, delete: its id or name; empty: the newest one
+  std::string point_name;  // backup: the name of the new point; may be empty
+  bool wait = false;
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.kind, s.vm, s.repository, s.point, s.point_name, s.wait);
+  }
+};
+// Cancels a waiting or running job, and replies when that request is durable.
+struct CancelBackup {
+  OpId job;
+  std::string vm;  // if set, all jobs of this VM are cancelled instead
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.job, s.vm);
+  }
+};
+
 using ControlRequest =
     std::variant<GetStatus, GetConfiguration, ExplainVm, GetHistory, GetFailovers, InitCluster,
                  ApplyConfiguration, VmCommand, NodeCommand, RecoverCluster, TestFencing, WhatIf,
-                 ClusterCommand, DescribeDomain, GetDiagnostics, ExportConfiguration, ExportDomain>;
+                 ClusterCommand, DescribeDomain, GetDiagnostics, ExportConfiguration, ExportDomain,
+                 RestoreRequest, BackupCommand, CancelBackup>;
 
 // Returns the log entry for a request, without its Decision (see engine/admin/proposal.h).
 [[nodiscard]] inline ChangeConfiguration change_of(const ApplyConfiguration& apply) {
@@ -195,6 +223,7 @@ using ControlRequest =
   change.delete_profiles = apply.delete_profiles;
   change.force_vms = apply.force_vms;
   change.delete_resources = apply.delete_resources;
+  change.delete_repositories = apply.delete_repositories;
   return change;
 }
 

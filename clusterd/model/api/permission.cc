@@ -33,7 +33,10 @@ RequestClass classify(const ControlRequest& request) {
           [](const VmCommand&) { return kChange; },
           [](const NodeCommand&) { return kChange; },
           [](const ClusterCommand&) { return kChange; },
+          [](const BackupCommand&) { return kChange; },
+          [](const CancelBackup&) { return kChange; },
           [](const RecoverCluster&) { return kChange; },
+          [](const RestoreRequest&) { return kChange; },
       },
       request);
 }

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "clusterd/base/notice.h"
+#include "clusterd/model/api/backup_report.h"
 #include "clusterd/model/api/recovery_limit.h"
 #include "clusterd/model/config/declarations.h"
 #include "clusterd/model/history.h"
@@ -278,6 +279,8 @@ struct CoverageReport {
   std::size_t recovered = 0;  // would be restarted on another node
   std::size_t checked = 0;    // have guest health checks
   std::size_t placed = 0;     // are proven to fit after the failure of any one node
+  std::size_t backed_up = 0;  // see is_backed_up()
+  std::vector<std::string> without_backup = {};  // the other declared VMs, active or not
 };
 
 enum class OperationKind : std::uint8_t {
@@ -341,6 +344,7 @@ struct StatusReport {
   std::vector<UndeclaredReport> undeclared;
   CoverageReport coverage;
   std::vector<ResourceReport> resources;
+  BackupReport backups;
 };
 
 enum class ActionKind : std::uint8_t {

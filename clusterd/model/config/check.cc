@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "clusterd/model/config/check_backups.h"
 #include "clusterd/model/config/check_domains.h"
 #include "clusterd/model/config/check_placement.h"
 #include "clusterd/model/config/fence_option.h"
@@ -27,6 +28,7 @@ class Checker {
 
   std::vector<Finding> run() {
     findings_ = check_resources(config_);
+    for (Finding& finding : check_backups(config_)) findings_.push_back(std::move(finding));
     check_watchdog();
     check_heartbeats();
     check_reserve_and_timers();

@@ -13,6 +13,7 @@
 
 #include "clusterd/base/digest.h"
 #include "clusterd/base/time.h"
+#include "clusterd/model/config/backup.h"
 #include "clusterd/model/config/device_signature.h"
 #include "clusterd/model/config/devices.h"
 #include "clusterd/model/config/keys.h"
@@ -209,6 +210,7 @@ struct ClusterSettings {
   // Maps a shared storage, by its name in `provides`, to the device or file for its heartbeats.
   std::map<std::string, std::string> storage_heartbeats;
   BalanceSettings balance;
+  std::uint32_t parallel_backups_per_node = 1;  // jobs of all kinds (model/backup.h)
 
   CLUSTERD_KEYS(Key("name", s.name, as::kName),
                 Key("reserve.host_failures", s.reserve_host_failures, as::count(0, limits::kNodes)),
@@ -224,7 +226,9 @@ struct ClusterSettings {
                 Key("fencing.priority_delay", s.priority_delay, as::kDelay),
                 Key("migration", s.migration), Inline("fencing", s.watchdog),
                 Key("storage_heartbeats", s.storage_heartbeats, as::kPath),
-                Key("balance", s.balance));
+                Key("balance", s.balance),
+                Key("limits.parallel_backups_per_node", s.parallel_backups_per_node,
+                    as::count(1, limits::kTries)));
   friend bool operator==(const ClusterSettings&, const ClusterSettings&) = default;
 };
 
@@ -422,6 +426,7 @@ struct VmSettings {
   Setting<std::vector<std::string>> resources;  // in the order in which they are started
   std::optional<Duration> start_timeout;        // overrides Timers::start_timeout
   std::optional<Duration> migration_timeout;    // overrides MigrationSettings::timeout
+  Setting<BackupPolicy> backup;
 
   CLUSTERD_KEYS(Key("priority", s.priority, as::count(0, 1'000'000)),
                 Key("requires", s.requires_, as::kName), Key("state", s.state),
@@ -436,7 +441,7 @@ struct VmSettings {
                 Key("resources", s.resources, as::kName.items(16)),
                 Key("start_timeout", s.start_timeout, as::kTimeout),
                 Key("migration_timeout", s.migration_timeout, as::kTimeout),
-                Key("on_guest_shutdown", s.on_guest_shutdown));
+                Key("on_guest_shutdown", s.on_guest_shutdown), Key("backup", s.backup));
   friend bool operator==(const VmSettings&, const VmSettings&) = default;
 };
 
@@ -498,10 +503,12 @@ struct Declarations {
   std::map<std::string, VmDeclaration> vms;
   std::map<Digest, std::string> domain_xml;
   std::map<std::string, OcfResource> resources;
+  std::map<std::string, Repository> repositories;
 
   CLUSTERD_KEYS(Key("cluster", s.cluster), Key("fence_devices", s.fence_devices),
                 Key("nodes", s.nodes), Key("profiles", s.profiles), Key("vms", s.vms),
-                NoKey(s.domain_xml), Key("resources", s.resources));
+                NoKey(s.domain_xml), Key("resources", s.resources),
+                Key("repositories", s.repositories));
   friend bool operator==(const Declarations&, const Declarations&) = default;
 };
 
@@ -514,10 +521,12 @@ struct Configuration {
   std::map<std::string, VmDeclaration> vms;
   std::map<Digest, std::string> domain_xml;
   std::map<std::string, OcfResource> resources;
+  std::map<std::string, Repository> repositories;
 
   CLUSTERD_KEYS(NoKey(s.version), Key("cluster", s.cluster), Key("fence_devices", s.fence_devices),
                 Key("nodes", s.nodes), Key("profiles", s.profiles), Key("vms", s.vms),
-                NoKey(s.domain_xml), Key("resources", s.resources));
+                NoKey(s.domain_xml), Key("resources", s.resources),
+                Key("repositories", s.repositories));
   friend bool operator==(const Configuration&, const Configuration&) = default;
 };
 

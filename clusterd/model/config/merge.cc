@@ -38,6 +38,7 @@ Configuration merge(const Configuration& stored, const Declarations& declared) {
   overlay(merged.fence_devices, declared.fence_devices);
   overlay(merged.nodes, declared.nodes);
   overlay(merged.resources, declared.resources);
+  overlay(merged.repositories, declared.repositories);
   overlay(merged.profiles, declared.profiles);
   overlay(merged.vms, declared.vms);
   overlay(merged.domain_xml, declared.domain_xml);
@@ -50,6 +51,7 @@ Notice summarize_changes(const Configuration& before, const Configuration& after
   add_changes(changes, "fence_devices", before.fence_devices, after.fence_devices);
   add_changes(changes, "nodes", before.nodes, after.nodes);
   add_changes(changes, "resources", before.resources, after.resources);
+  add_changes(changes, "repositories", before.repositories, after.repositories);
   add_changes(changes, "profiles", before.profiles, after.profiles);
   add_changes(changes, "vms", before.vms, after.vms);
   return changes.empty() ? notice::config_unchanged() : abbreviated_list(std::move(changes));

@@ -1,0 +1,100 @@
+// The part of the status that describes backups. docs/reference/states.md explains the names.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "clusterd/base/notice.h"
+#include "clusterd/model/backup_state.h"
+
+namespace clusterd {
+
+enum class BackupJobStatus : std::uint8_t {
+  queued,
+  running,
+  cancelling,
+  succeeded,
+  incomplete,  // a restore test in which no check has failed, but some were not run
+  failed,
+  cancelled,
+};
+constexpr auto yaml_values(BackupJobStatus) {
+  return schema::values_up_to<BackupJobStatus::cancelled>(
+      "queued", "running", "cancelling", "succeeded", "incomplete", "failed", "cancelled");
+}
+
+struct BackupJobReport {
+  std::string id;
+  BackupJobKind kind = BackupJobKind::backup;
+  std::string vm;  // empty for a job of a whole repository; the UUID if the VM was deleted
+  std::string repository;
+  std::string copy_to;
+  BackupJobStatus state = BackupJobStatus::queued;
+  std::string node;  // empty if the job has not begun
+  ClusterTime since;
+  std::optional<ClusterTime> ended;
+  std::optional<Notice> reason;  // why it waits, or why it has not succeeded
+  BackupProgress progress;
+  std::optional<BackupResult> result;
+};
+
+// The condition of one kind of recurring job, from the worst to the best.
+enum class BackupStatus : std::uint8_t {
+  overdue,     // no job has succeeded in time, whether or not one has failed
+  failing,     // the latest job has failed
+  incomplete,  // see BackupJobStatus
+  unknown,     // the reporting node is not synced
+  no_policy,   // neither the VM nor its profile has the key `backup`
+  pending,     // a job is expected, and is not late yet
+  off,         // the job is deliberately not scheduled
+  ok,
+};
+constexpr auto yaml_values(BackupStatus) {
+  return schema::values_up_to<BackupStatus::ok>("overdue", "failing", "incomplete", "unknown",
+                                                "no_policy", "pending", "off", "ok");
+}
+
+struct BackupSeriesReport {
+  BackupStatus state = BackupStatus::off;
+  std::optional<Notice> reason;         // set for overdue, failing and incomplete
+  std::optional<ClusterTime> deadline;  // when the state becomes overdue without a new success
+  std::uint32_t failures = 0;           // consecutive
+  std::optional<BackupJobReport> success;
+  std::optional<BackupJobReport> failure;  // the latest one since that success
+};
+
+struct VmBackupReport {
+  std::string name;
+  std::string repository;  // empty without a policy
+  std::string copy_to;
+  BackupSeriesReport backup;
+  BackupSeriesReport test;
+  BackupSeriesReport copy;
+  std::optional<ClusterTime> next;          // when the next backup is due
+  std::optional<ClusterTime> frozen_since;  // set if a freeze may have lasted abnormally long
+  BackupTotals totals;
+};
+
+// Returns whether the VM has scheduled backups and a restore point that is as recent as they imply.
+[[nodiscard]] inline bool is_backed_up(const VmBackupReport& vm) {
+  const BackupSeriesReport& backup = vm.backup;
+  return backup.success && backup.deadline &&
+         (backup.state == BackupStatus::ok || backup.state == BackupStatus::failing);
+}
+
+struct RepositoryReport {
+  std::string name;
+  BackupSeriesReport prune;
+  BackupSeriesReport check;
+};
+
+struct BackupReport {
+  std::vector<VmBackupReport> vms;  // all declared VMs, by name; empty if no repository is declared
+  std::vector<RepositoryReport> repositories;
+  std::vector<BackupJobReport> jobs;      // waiting or running
+  std::vector<BackupJobReport> finished;  // the latest ones, oldest first
+};
+
+}  // namespace clusterd

@@ -1,0 +1,72 @@
+// The alarms about backups, and the notices of `clusterctl backup`.
+#pragma once
+
+#include "clusterd/base/notice.h"
+
+namespace clusterd::notice {
+
+// Alarms. `subject` is a VM or, for a prune and a check, a repository.
+CLUSTERD_NOTICE(backup_never_succeeded, (vm, age, cause),
+                "{vm} has no backup: none has succeeded in {age}{cause:?. %}");
+CLUSTERD_NOTICE(backup_overdue, (vm, age, every, cause),
+                "The newest backup of {vm} is {age} old, but one is due every {every}{cause:?. %}");
+CLUSTERD_NOTICE(backup_job_overdue, (kind, subject, age, cause),
+                "No {kind} of {subject} has succeeded in {age}{cause:?. %}");
+CLUSTERD_NOTICE(backup_failing, (cause, failures, advice),
+                "{cause}{failures:? (% times in a row)}{advice:?. %}");
+CLUSTERD_NOTICE(backup_guest_frozen, (vm, age),
+                "A backup may have left the file systems of {vm} frozen for {age}. If the guest "
+                "cannot write, run `virsh domfsthaw {vm}` on its node");
+
+// Why a job is late although none has failed.
+CLUSTERD_NOTICE(backup_still_running, (job, node, age),
+                "Job {job} has been running on {node} for {age}");
+CLUSTERD_NOTICE(backup_not_started, (reason), "No job is running{reason:?: %}");
+
+// The next step after a failure.
+CLUSTERD_NOTICE(backup_advice_unreachable, (node),
+                "Check the repository's server, and the network and credentials of {node}");
+CLUSTERD_NOTICE(backup_advice_full, (repository),
+                "Enlarge the repository, or reduce `keep` and run `clusterctl backup prune "
+                "{repository}`");
+CLUSTERD_NOTICE(backup_advice_damaged, (repository),
+                "Restore points in {repository} may be unusable. Follow the runbook "
+                "ClusterdBackupRepositoryDamaged");
+CLUSTERD_NOTICE(backup_advice_secret, (node), "Check the repository's secret files on {node}");
+CLUSTERD_NOTICE(backup_advice_freeze, (),
+                "Repair the guest agent, or accept crash-consistent points with `quiesce: try`");
+CLUSTERD_NOTICE(backup_advice_scratch, (node), "Free or enlarge `scratch_dir` on {node}");
+
+// clusterctl.
+CLUSTERD_NOTICE(ctl_repository_failed, (repository, error, detail),
+                "Cannot use the repository {repository} ({error}): {detail}");
+CLUSTERD_NOTICE(ctl_repository_none, (),
+                "No repository is declared. Declare one under `repositories`, or pass --repository "
+                "LOCATION and --password-file FILE");
+CLUSTERD_NOTICE(ctl_repository_unknown, (repository, declared),
+                "The repository {repository} is not declared{declared:? (declared: %)}. A location "
+                "needs --password-file");
+CLUSTERD_NOTICE(ctl_repository_ambiguous, (repositories),
+                "Choose one of the repositories {repositories} with --repository");
+CLUSTERD_NOTICE(ctl_repository_secret_invalid, (),
+                "Invalid value of --secret: expected VARIABLE=FILE");
+CLUSTERD_NOTICE(ctl_repository_created, (repository),
+                "Created the repository {repository}. Keep a copy of its password outside the "
+                "cluster: nothing can be restored without it");
+CLUSTERD_NOTICE(ctl_repository_exists, (repository),
+                "The repository {repository} already exists, and its password is correct");
+CLUSTERD_NOTICE(ctl_delete_point_not_confirmed, (vm, point),
+                "The restore point {point} was not deleted. Confirm with --confirm {vm}");
+CLUSTERD_NOTICE(ctl_backup_job_detached, (job),
+                "Job {job} may continue. Follow it with `clusterctl backup status`");
+CLUSTERD_NOTICE(doctor_repository_ok, (repository, points),
+                "This node can read the repository {repository}, which has {points:% restore "
+                "point|% restore points}");
+CLUSTERD_NOTICE(doctor_repositories_unchecked, (),
+                "The repositories were not checked, because only root can read their passwords");
+CLUSTERD_NOTICE(doctor_point_missing, (vm, point, repository),
+                "The newest restore point of {vm}, {point}, is not in the repository {repository} "
+                "as this node sees it. Check that all nodes use the same storage");
+CLUSTERD_NOTICE(doctor_no_backup_policy, (vms), "No backup policy is declared for {vms}");
+
+}  // namespace clusterd::notice

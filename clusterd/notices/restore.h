@@ -1,0 +1,131 @@
+// Notices about restores (engine/restore, and `clusterctl backup restore`).
+#pragma once
+
+#include "clusterd/base/notice.h"
+
+namespace clusterd::notice {
+
+// ---- History, and the replies to a restore request ----
+
+CLUSTERD_NOTICE(restore_requested, (vm, point, repository),
+                "{vm} will be restored from the point {point} in {repository}");
+CLUSTERD_NOTICE(restore_completed, (vm, point), "{vm} was restored from the point {point}");
+CLUSTERD_NOTICE(restore_failed, (vm, reason),
+                "The restore of {vm} failed before it changed any disk: {reason}");
+CLUSTERD_NOTICE(restore_failed_partly, (vm, reason),
+                "The restore of {vm} failed, and its disks may be partly written: {reason}. The VM "
+                "does not start until a restore has succeeded");
+CLUSTERD_NOTICE(restore_merge_failed, (vm, reason, delay),
+                "The instant restore of {vm} was interrupted: {reason}. The guest's writes are "
+                "kept, and the copy continues in {delay}");
+CLUSTERD_NOTICE(restore_boot_skipped, (vm, reason),
+                "{vm} cannot boot from the repository, and is restored first: {reason}");
+CLUSTERD_NOTICE(restore_guest_survived, (vm),
+                "The guest of {vm} is still running, so the failed restore has changed no disk");
+CLUSTERD_NOTICE(restore_disks_accepted, (vm),
+                "An operator confirmed that the partly restored disks of {vm} are usable");
+
+// ---- Why a restore is rejected or fails ----
+
+CLUSTERD_NOTICE(restore_in_progress, (vm),
+                "{vm} is being restored. Wait for the result, or run `clusterctl backup cancel "
+                "{vm}`");
+CLUSTERD_NOTICE(restore_vm_unmanaged, (vm),
+                "{vm} is unmanaged, so the cluster cannot keep it stopped during a restore. Run "
+                "`clusterctl vm manage {vm}` first");
+CLUSTERD_NOTICE(restore_repository_unknown, (repository),
+                "the repository {repository} is not declared");
+CLUSTERD_NOTICE(restore_disk_changed, (vm, target, source),
+                "{source} is not the writable disk {target} of {vm}. Repeat the command to restore "
+                "the current disks");
+CLUSTERD_NOTICE(restore_disk_of_other_vm, (disk, other),
+                "{other} also uses {disk}, and a restore never writes to the disk of another VM. "
+                "Omit the disk with --skip, or restore a copy with --as");
+CLUSTERD_NOTICE(restore_needs_overwrite, (vm),
+                "{vm} is running, and the request does not allow its disks to be overwritten");
+CLUSTERD_NOTICE(restore_would_lose_writes, (vm),
+                "the instant restore of {vm} is unfinished, and its overlays hold everything that "
+                "the guest has written since. To give that up, add --discard-writes");
+CLUSTERD_NOTICE(restore_instant_while_held, (vm),
+                "an instant restore starts {vm}, but the original may still be running. When it is "
+                "off, add --original-is-off, or release the VM if it is held");
+CLUSTERD_NOTICE(
+    restore_stop_first, (vm),
+    "{vm} runs from its unfinished instant restore. Run `clusterctl vm stop {vm}` first");
+CLUSTERD_NOTICE(restore_guest_appeared, (), "the guest was started outside the cluster's control");
+CLUSTERD_NOTICE(restore_no_room, (),
+                "the cluster state has no room for another unfinished restore. Wait until others "
+                "have finished");
+CLUSTERD_NOTICE(restore_nothing_to_accept, (vm), "{vm} has no partly restored disk");
+CLUSTERD_NOTICE(restore_not_requested, (vm), "no restore of {vm} is waiting");
+CLUSTERD_NOTICE(restore_guest_not_settled, (vm),
+                "{vm} is starting, stopping or migrating, or its state is unknown");
+CLUSTERD_NOTICE(restore_resource_failed, (resource, problem),
+                "the resource {resource} did not start: {problem}");
+CLUSTERD_NOTICE(restore_node_died, (node), "{node} failed");
+CLUSTERD_NOTICE(restore_withdrawn, (), "it was cancelled before it began");
+CLUSTERD_NOTICE(restore_node_excluded, (node, reason), "{node}: {reason}");
+CLUSTERD_NOTICE(restore_has_no_node, (reasons), "no node can restore it ({reasons})");
+
+// ---- Status ----
+
+CLUSTERD_NOTICE(progress_restore, (vm, state), "{vm}: {state}");
+CLUSTERD_NOTICE(restore_waiting, (point), "its restore from the point {point} is about to begin");
+CLUSTERD_NOTICE(restore_blocked, (point, reason),
+                "its restore from the point {point} cannot begin: {reason}");
+CLUSTERD_NOTICE(restore_writing, (point), "its disks are being restored from the point {point}");
+CLUSTERD_NOTICE(restore_runs_from_repository, (point),
+                "its instant restore from the point {point} is unfinished, so it can neither move "
+                "nor be restarted before the copy has ended");
+CLUSTERD_NOTICE(restore_last_attempt, (state, reason),
+                "{state}; its last attempt failed: {reason}");
+CLUSTERD_NOTICE(disk_partly_restored, (disk, vm),
+                "the disk {disk} is only partly restored. Repeat the restore of {vm}");
+CLUSTERD_NOTICE(hold_cause_restored, (), "the VM was declared from a restore point");
+
+// ---- clusterctl ----
+
+CLUSTERD_NOTICE(ctl_restore_not_confirmed, (vm),
+                "Nothing was restored. A restore of {vm} in place needs a confirmation: enter the "
+                "name of the VM, or add --overwrite");
+CLUSTERD_NOTICE(ctl_restore_name_taken, (vm),
+                "A VM named {vm} exists already. Choose another name with --as, or delete that "
+                "VM first");
+CLUSTERD_NOTICE(ctl_restore_other_uuid, (vm, uuid),
+                "The point belongs to another VM named {vm} (UUID {uuid}). Restore it with --as");
+CLUSTERD_NOTICE(ctl_restore_uuid_taken, (vm),
+                "The point belongs to the VM that is now named {vm}. Restore that VM, or a copy "
+                "with --as");
+CLUSTERD_NOTICE(ctl_restore_disk_missing, (vm, target),
+                "The point has the disk {target}, but {vm} has no such writable disk. Declare the "
+                "disk, or add --skip {target}");
+CLUSTERD_NOTICE(ctl_restore_unknown_target, (target), "The point has no disk {target}");
+CLUSTERD_NOTICE(ctl_restore_no_disk, (), "No disk is left to restore");
+CLUSTERD_NOTICE(ctl_restore_invalid_disk, (value),
+                "Invalid --disk \"{value}\": expected a target and a source, such as "
+                "vda=/srv/web.qcow2");
+CLUSTERD_NOTICE(ctl_restore_declared, (vm),
+                "{vm} is declared, so its declaration determines the disks. Change it with "
+                "`clusterctl apply`, or restore a copy with --as");
+CLUSTERD_NOTICE(ctl_restore_invalid_domain, (vm, error),
+                "Cannot declare {vm} from the restore point: {error}");
+CLUSTERD_NOTICE(ctl_restore_needs_repository, (),
+                "The nodes read only declared repositories. Declare this one under `repositories`, "
+                "and pass its name to --repository");
+CLUSTERD_NOTICE(ctl_restore_device_omitted, (device),
+                "The new VM is declared without the device {device} of the original");
+CLUSTERD_NOTICE(ctl_restore_name_omitted, (key, name),
+                "The new VM is declared without {name} in `{key}`, because this cluster does not "
+                "declare {name}");
+CLUSTERD_NOTICE(ctl_restore_invalid_name, (name), "\"{name}\" cannot identify a VM");
+CLUSTERD_NOTICE(ctl_restore_redeclared, (vm),
+                "Another command has changed the declaration of {vm} meanwhile");
+CLUSTERD_NOTICE(ctl_restore_copy_stopped, (vm),
+                "{vm} is stopped. Its guest has the host name and the static addresses of the "
+                "original. Start it with `clusterctl vm start {vm}`");
+CLUSTERD_NOTICE(ctl_restore_held, (vm),
+                "{vm} has the UUID and the MAC addresses of the original. When the original is "
+                "off, start the VM with `clusterctl vm release {vm}`");
+CLUSTERD_NOTICE(ctl_restore_left_declared, (vm), "{vm} stays declared with `state: stopped`");
+
+}  // namespace clusterd::notice
