@@ -7,6 +7,7 @@
 #include <string_view>
 
 #include "clusterd/engine/admin/request_tracker.h"
+#include "clusterd/engine/backup/backup_executor.h"
 #include "clusterd/engine/coordinator.h"
 #include "clusterd/engine/disks/disk_monitor.h"
 #include "clusterd/engine/fencing/fence_executor.h"
@@ -46,7 +47,6 @@ struct Components {
   MigrationHandler migrations{vms, domains, health};
   FenceExecutor fences;
   PowerPrecheck precheck;
-  FencedNodeNotifier fenced_nodes;
   LocalCleanup cleanup{guards};
   RequestTracker requests;
   Replica replica;
@@ -57,6 +57,7 @@ struct Components {
   GracefulExit shutdown;
   Coordinator coordinator;
   ResourceManager resources;
+  BackupExecutor backups;
   // Since the last reconcile(), only pings have arrived, and Acks that were not the last missing
   // one for any entry. The next round of reconciliation can then be skipped until the deadline.
   bool quiet = false;
@@ -65,9 +66,9 @@ struct Components {
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.domains, s.guards, s.heartbeats, s.health, s.watchdog, s.vms, s.reporter, s.migrations,
-      s.fences, s.precheck, s.fenced_nodes, s.cleanup, s.requests, s.replica, s.views, s.snapshots,
-      s.acks, s.digests, s.shutdown, s.coordinator, s.quiet, s.resources, s.firmware, s.readiness,
-      s.disks);
+      s.fences, s.precheck, s.cleanup, s.requests, s.replica, s.views, s.snapshots, s.acks,
+      s.digests, s.shutdown, s.coordinator, s.quiet, s.resources, s.firmware, s.readiness, s.disks,
+      s.backups);
   }
 };
 

@@ -27,7 +27,10 @@ class Controller::Impl final : public StepContext, public Components {
     if (auto* delivered = std::get_if<Delivered>(&event)) return on(std::move(*delivered));
     if (const auto* drained = std::get_if<InputsDrained>(&event)) return on(*drained);
     quiet = false;
-    if (!std::holds_alternative<StoreSynced>(event)) reporter.mark_dirty();
+    if (!std::holds_alternative<StoreSynced>(event) &&
+        !std::holds_alternative<BackupJobProgressed>(event)) {
+      reporter.mark_dirty();
+    }
     std::visit([this](auto& alternative) { on(std::move(alternative)); }, event);
   }
 
@@ -66,7 +69,7 @@ class Controller::Impl final : public StepContext, public Components {
   void reconcile() {
     views.reconcile(*this, replica.condition(), requests.bootstrap_name());
     cleanup.reconcile(*this);
-    fenced_nodes.reconcile(*this);
+    coordinator.notify_fenced_nodes(*this);
     snapshots.reconcile(*this);
     replica.sync_lazily(*this);  // before the Ack, which a requested fsync triggers
     const Ack progress{state().position.index, replica.durable(), {}, {}};
@@ -94,7 +97,9 @@ class Controller::Impl final : public StepContext, public Components {
     vms.resolve_unknown(*this);
     migrations.cancel_without_quorum(*this);
     resources.reconcile(*this);
-    vms.dispatch(*this);
+    backups.reconcile(*this, cleanup.is_active());  // ends captures before their VMs move (D7)
+    vms.dispatch(*this,
+                 [this](const VmId& vm, VmOpKind op) { return backups.delays(*this, vm, op); });
     fences.dispatch(*this);
 
     coordinator.plan(*this);
@@ -103,7 +108,7 @@ class Controller::Impl final : public StepContext, public Components {
 
     // These may emit Exit. They come last, so that results and replies are sent first.
     shutdown.reconcile(*this, {vms, !fences.is_idle(), watchdog.is_open(), acks.last_awaited(),
-                               resources.is_releasing()});
+                               resources.is_releasing() || backups.is_releasing()});
     digests.exit_if_diverged(*this);
   }
 
@@ -117,6 +122,11 @@ class Controller::Impl final : public StepContext, public Components {
   void on(const ReportDisks& event) { disks.on(*this, event); }
   void on(const LocksReleased& event) { disks.on(*this, event); }
   void on(const ResourceAgentEnded& event) { resources.on(*this, event); }
+  void on(const BackupJobProgressed& event) { backups.on(*this, event); }
+  void on(const DisksRead& event) { backups.on(*this, event); }
+  void on(const GuestThawed& event) { backups.on(*this, event); }
+  void on(const BackupJobEnded& event) { backups.on(*this, event); }
+  void on(const BackupsCleanedUp& event) { backups.on(*this, event); }
   void on(const FirmwareCaptured& event) { firmware.on(*this, event); }
   void on(const FirmwareChanged& event) { firmware.on(*this, event); }
   void on(const FirmwareKeysChanged& event) {

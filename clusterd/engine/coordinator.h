@@ -5,6 +5,7 @@
 #include <optional>
 
 #include "clusterd/engine/core/step_context.h"
+#include "clusterd/engine/fencing/local_cleanup.h"
 
 namespace clusterd {
 
@@ -13,6 +14,8 @@ class Coordinator {
   // Makes the next plan() run the planners. Call it whenever the state or the membership changes.
   void invalidate_plan() { plan_outdated_ = true; }
 
+  // Notifies the members whose boot is confirmed dead (R21).
+  void notify_fenced_nodes(StepContext& context) { fenced_nodes_.reconcile(context); }
   // Proposes CommitView once every synced member has the view on disk (R8).
   static void commit_view(StepContext& context);
   // Proposes the VM operations, power operations and balancing migrations that are due.
@@ -22,7 +25,7 @@ class Coordinator {
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.plan_outdated_, s.next_plan_, s.next_balance_);
+    f(s.plan_outdated_, s.next_plan_, s.next_balance_, s.fenced_nodes_);
   }
 
  private:
@@ -32,6 +35,7 @@ class Coordinator {
   bool plan_outdated_ = true;
   Instant next_plan_;
   ClusterTime next_balance_;
+  FencedNodeNotifier fenced_nodes_;
 };
 
 }  // namespace clusterd

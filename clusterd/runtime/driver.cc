@@ -405,6 +405,21 @@ void Driver::execute(const ConfigureHeartbeat& effect) {
 void Driver::execute(const RunResourceAgent& effect) {
   if (ports_.resources != nullptr) ports_.resources->run(effect);
 }
+void Driver::execute(const RunBackupJob& effect) {
+  if (ports_.backups != nullptr) ports_.backups->run(effect);
+}
+void Driver::execute(const CancelBackupJob& effect) {
+  if (ports_.backups != nullptr) ports_.backups->cancel(effect);
+}
+void Driver::execute(const SealPoint& effect) {
+  if (ports_.backups != nullptr) ports_.backups->seal(effect);
+}
+void Driver::execute(const ThawGuest& effect) {
+  if (ports_.backups != nullptr) ports_.backups->thaw(effect);
+}
+void Driver::execute(const CleanUpBackups& effect) {
+  if (ports_.backups != nullptr) ports_.backups->clean_up(effect);
+}
 void Driver::execute(const CheckResources& effect) {
   if (ports_.checker != nullptr) ports_.checker->check(effect);
 }

@@ -13,6 +13,7 @@
 #include <variant>
 
 #include "clusterd/engine/controller.h"
+#include "clusterd/ports/backups.h"
 #include "clusterd/ports/control.h"
 #include "clusterd/ports/disks.h"
 #include "clusterd/ports/event_sink.h"
@@ -46,6 +47,7 @@ struct DriverPorts {
   ResourceAgents* resources = nullptr;  // nullptr: no resource can be used
   ResourceChecker* checker = nullptr;   // nullptr leaves the readiness of this node unknown
   Disks* disks = nullptr;               // nullptr: the disks of VMs are not watched
+  Backups* backups = nullptr;           // nullptr: every backup job times out
 };
 
 // Each callback is optional. All except `wake` are called on the main loop's thread.
@@ -171,6 +173,11 @@ class Driver final : public GroupListener, public EventSink {
   void execute(const ReleaseLocks& effect);
   void execute(const CheckResources& effect);
   void execute(const RunResourceAgent& effect);
+  void execute(const RunBackupJob& effect);
+  void execute(const CancelBackupJob& effect);
+  void execute(const SealPoint& effect);
+  void execute(const ThawGuest& effect);
+  void execute(const CleanUpBackups& effect);
   void execute(const Exit& effect);
   void execute(const LogLine& effect);
 

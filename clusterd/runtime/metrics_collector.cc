@@ -80,15 +80,15 @@ std::map<std::string, double> coverage_ratios(const CoverageReport& coverage) {
   };
   return {{"recovery", share(coverage.recovered)},
           {"health_checks", share(coverage.checked)},
-          {"reserve", share(coverage.placed)}};
+          {"reserve", share(coverage.placed)},
+          {"backup", share(coverage.backed_up)}};
 }
 
 }  // namespace
 
 MetricsSnapshot snapshot_of(const ClusterState& state, const LocalView& local, ClusterTime now,
                             const std::optional<Reserve>& reserve) {
-  const StatusReport report =
-      report_current_status(state, local, now, reserve ? &*reserve : nullptr);
+  StatusReport report = report_current_status(state, local, now, reserve ? &*reserve : nullptr);
   MetricsSnapshot snapshot;
   snapshot.quorate = report.quorate;
   snapshot.synced = report.synced;
@@ -134,6 +134,7 @@ MetricsSnapshot snapshot_of(const ClusterState& state, const LocalView& local, C
   for (const UndeclaredReport& vm : report.undeclared) {
     snapshot.undeclared.push_back({vm.node, vm.name});
   }
+  snapshot.backups = std::move(report.backups);
   return snapshot;
 }
 

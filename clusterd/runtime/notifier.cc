@@ -31,6 +31,9 @@ bool is_notifiable(EventKind kind) {
     case EventKind::failover_done:
     case EventKind::migration_failed:
     case EventKind::storage:
+    case EventKind::backup_failed:
+    case EventKind::restore_completed:
+    case EventKind::restore_failed:
       return true;
     case EventKind::cluster_created:
     case EventKind::view_installed:
@@ -50,6 +53,7 @@ bool is_notifiable(EventKind kind) {
     case EventKind::migration_completed:
     case EventKind::watchdog:
     case EventKind::vm_diagnostics:
+    case EventKind::backup:
       return false;
   }
   return false;

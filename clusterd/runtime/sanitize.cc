@@ -70,6 +70,20 @@ void sanitize(DiskStatuses& disks) {
   disks = std::move(clean);
 }
 
+// The details of a test can come from the guest.
+void sanitize(BackupResult& result) {
+  result.detail = sanitize_line(result.detail, kBackupDetailLimit);
+  result.point = sanitize_line(result.point, kPointNameLimit);
+  const auto clamp = [](Duration& d) { d = std::clamp(d, Duration(0), limits::kDuration); };
+  clamp(result.frozen_for);
+  if (result.healthy_after) clamp(*result.healthy_after);
+  if (result.checks.size() > kTestCheckLimit) result.checks.resize(kTestCheckLimit);
+  for (TestedCheck& check : result.checks) {
+    check.name = sanitize_line(check.name, limits::kName);
+    check.detail = sanitize_line(check.detail, kTestDetailLimit);
+  }
+}
+
 }  // namespace
 
 void sanitize(Event& event) {
@@ -112,6 +126,8 @@ void sanitize(Event& event) {
           [](ReportDisks& e) { sanitize(e.disks); },
           [](LocksReleased& e) { sanitize(e.problem); },
           [](ResourceAgentEnded& e) { e.detail = sanitize_line(e.detail, kResourceProblemLimit); },
+          [](BackupJobEnded& e) { sanitize(e.result); },
+          [](GuestThawed& e) { sanitize(e.detail); },
           [](auto&) {},
       },
       event);

@@ -5,6 +5,7 @@
 
 #include "clusterd/engine/admin/apply_admin.h"
 #include "clusterd/engine/admin/validate_change.h"
+#include "clusterd/engine/backup/outcomes.h"
 #include "clusterd/engine/core/effective_domain.h"
 #include "clusterd/engine/core/node_names.h"
 #include "clusterd/engine/definition/apply_devices.h"
@@ -141,6 +142,7 @@ void install_configuration(ClusterState& state, Configuration config) {
   for (const auto& [name, vm] : state.config.vms) apply_declaration(state, name, vm);
   remove_undeclared_vms(state);
   find_shared_disks(state);
+  update_backup_records(state);
 }
 
 }  // namespace

@@ -3,8 +3,10 @@
 #include <utility>
 
 #include "clusterd/engine/admin/apply_admin.h"
+#include "clusterd/engine/backup/apply_backups.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/reserve/admission.h"
+#include "clusterd/engine/restore/apply_restore.h"
 #include "clusterd/engine/scheduler/relocations.h"
 #include "clusterd/notices/admin.h"
 
@@ -125,7 +127,7 @@ void project_command(ClusterState& copy, NodeId sender, const Body& body) {
   ApplyContext context{copy, sender, header, {}};
   std::visit(
       [&](const auto& entry) {
-        if constexpr (requires { entry.by; }) on(context, entry);
+        if constexpr (requires { entry.by; }) std::ignore = on(context, entry);
       },
       body);
 }

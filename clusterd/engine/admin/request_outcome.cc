@@ -4,15 +4,20 @@
 #include <utility>
 
 #include "clusterd/base/overloaded.h"
+#include "clusterd/engine/backup/job_commands.h"
 #include "clusterd/engine/core/hold.h"
 #include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/definition/partial_disks.h"
 #include "clusterd/engine/resources/holders.h"
+#include "clusterd/engine/restore/restore_status.h"
 #include "clusterd/engine/scheduler/plan_vms.h"
 #include "clusterd/engine/scheduler/relocations.h"
 #include "clusterd/engine/scheduler/start_retry.h"
+#include "clusterd/notices/backup.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/requests.h"
+#include "clusterd/notices/restore.h"
 
 namespace clusterd {
 namespace {
@@ -66,6 +71,11 @@ std::optional<ControlReply> start_reply(const ClusterState& state, const VmId& i
   }
   if (auto failed = failed_start_reply(state, id, now, checked)) return failed;
   if (!should_run(vm)) return failure_reply(notice::reply_start_superseded(vm.name));
+  if (!vm.operation && !is_restore_active(state, id)) {
+    if (const auto partial = restore_blocker(state, id, vm)) {
+      return failure_reply(notice::reply_start_failed(vm.name, *partial));
+    }
+  }
   return disarmed_reply(state, vm);
 }
 
@@ -255,6 +265,17 @@ WaitOutcome drain_outcome(const ClusterState& state, NodeId node, ClusterTime no
   return (blocked ? failure_reply : done_reply)(notice::reply_drain_partial(name, remaining));
 }
 
+WaitOutcome restore_outcome(const ClusterState& state, const VmId& id, ClusterTime now) {
+  if (auto reply = restore_reply(state, id)) return std::move(*reply);
+  const VmState& vm = state.vms.at(id);
+  const auto& jobs = state.backups.jobs;
+  const auto job = vm.operation ? jobs.find(vm.operation->id) : jobs.end();
+  if (job == jobs.end() || !job->second.run || job->second.run->progress.total == 0) {
+    return StillWaiting{notice::progress_restore(vm.name, restore_progress(state, id, now))};
+  }
+  return StillWaiting{job_progress(state, job->first)};
+}
+
 }  // namespace
 
 WaitOutcome evaluate_wait(const ClusterState& state, const WaitCondition& condition,
@@ -268,6 +289,15 @@ WaitOutcome evaluate_wait(const ClusterState& state, const WaitCondition& condit
                  [&](const WaitForDrain& wait) -> WaitOutcome {
                    if (!is_first_check(state, checked)) return StillWaiting{};
                    return drain_outcome(state, wait.node, now);
+                 },
+                 [&](const WaitForRestore& wait) -> WaitOutcome {
+                   if (!is_first_check(state, checked)) return StillWaiting{};
+                   return restore_outcome(state, wait.vm, now);
+                 },
+                 [&](const WaitForJob& wait) -> WaitOutcome {
+                   if (!is_first_check(state, checked)) return StillWaiting{};
+                   if (auto reply = job_reply(state, wait.job, wait.until_end)) return *reply;
+                   return StillWaiting{job_progress(state, wait.job)};
                  },
                  [&](const WaitForChecks&) { return checks_outcome(state); },
                  [&](const WaitForShutdown&) -> WaitOutcome {

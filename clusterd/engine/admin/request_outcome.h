@@ -46,6 +46,27 @@ struct WaitForChecks {
   }
 };
 
+// Waits until the restore of the VM has succeeded or failed.
+struct WaitForRestore {
+  VmId vm;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.vm);
+  }
+};
+
+// Waits until a backup job is queued or, with `until_end`, until it has ended.
+struct WaitForJob {
+  bool until_end = false;
+  OpId job = {};  // set when the command is applied
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.until_end, s.job);
+  }
+};
+
 // Waits only until the log entry is durable.
 struct WaitForCommit {
   template <class Self, class F>
@@ -54,8 +75,8 @@ struct WaitForCommit {
   }
 };
 
-using WaitCondition =
-    std::variant<WaitForCommit, WaitForVm, WaitForDrain, WaitForShutdown, WaitForChecks>;
+using WaitCondition = std::variant<WaitForCommit, WaitForVm, WaitForDrain, WaitForShutdown,
+                                   WaitForChecks, WaitForRestore, WaitForJob>;
 
 struct StillWaiting {
   std::optional<Notice> progress = {};

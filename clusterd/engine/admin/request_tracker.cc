@@ -8,6 +8,7 @@
 #include "clusterd/base/overloaded.h"
 #include "clusterd/base/serialize.h"
 #include "clusterd/engine/admin/proposal.h"
+#include "clusterd/engine/backup/job_commands.h"
 #include "clusterd/engine/core/hold.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/core/upgrade.h"
@@ -23,6 +24,7 @@ namespace {
 // A decision may take a few tenths of a second, and a daemon that acknowledges log entries too late
 // must exit and rejoin (R13).
 constexpr int kDecisionsPerStep = 4;
+constexpr Duration kProgressRepeat{10000};
 
 void send_reply(StepContext& context, ClientId client, ReplyCode code, Notice what) {
   context.emit(Reply{client, ControlReply{code, {std::move(what)}}});
@@ -39,6 +41,7 @@ void reject_request(StepContext& context, ClientId client, Notice reason) {
 void merge_reply(ControlReply& reply, const ControlReply& other) {
   reply.notices.insert(reply.notices.end(), other.notices.begin(), other.notices.end());
   reply.code = std::max(reply.code, other.code);
+  reply.payload += other.payload;
 }
 
 void request_fence_test(StepContext& context, ClientId client, const TestFencing& request) {
@@ -100,6 +103,18 @@ void RequestTracker::on(StepContext& context, const ClientRequest& event, const 
               return reject_request(context, client, unknown_node_notice(state, request.node));
             }
             enqueue(context, event, AcceptState{*node});
+          },
+          [&](const RestoreRequest& request) {
+            const auto vm = vm_by_name(state, request.vm);
+            WaitCondition condition;
+            if (vm && request.order) condition = WaitForRestore{*vm};
+            enqueue(context, event, RestoreCommandEntry{request}, condition);
+          },
+          [&](const BackupCommand& request) {
+            request_job(context, event, entry_for(state, request), WaitForJob{request.wait});
+          },
+          [&](const CancelBackup& request) {
+            request_job(context, event, entry_for(state, request), {});
           },
           // The runtime serves all queries.
           [&](const auto&) {
@@ -213,6 +228,15 @@ void RequestTracker::request_node(StepContext& context, const ClientRequest& eve
       condition);
 }
 
+void RequestTracker::request_job(StepContext& context, const ClientRequest& event,
+                                 std::variant<BackupCommandEntry, Notice> entry,
+                                 WaitCondition condition) {
+  if (auto* reason = std::get_if<Notice>(&entry)) {
+    return reject_request(context, event.client, std::move(*reason));
+  }
+  enqueue(context, event, std::get<BackupCommandEntry>(std::move(entry)), condition);
+}
+
 RequestTracker::Command* RequestTracker::enqueue(StepContext& context, const ClientRequest& event,
                                                  Body body, WaitCondition condition) {
   if (!context.may_act()) {
@@ -244,6 +268,9 @@ void RequestTracker::on_applied(StepContext& context, const Body& body,
   const std::uint32_t stale_count = proposing->stale_count + 1;
   if (!rejection) {
     phase = Accepted{context.state().position.index, note};
+    if (auto* wait = std::get_if<WaitForJob>(&found->second.condition)) {
+      wait->job = job_of_command(context.state(), *id);
+    }
   } else if (*rejection != notice::proposal_stale) {
     phase = Rejected{*rejection};
   } else if (stale_count < kMaxStaleProposals) {
@@ -326,9 +353,14 @@ std::optional<ControlReply> RequestTracker::poll(StepContext& context, Command& 
   WaitOutcome outcome =
       evaluate_wait(state, command.condition, context.cluster_now(), accepted.checked);
   if (const auto* waiting = std::get_if<StillWaiting>(&outcome)) {
-    if (waiting->progress && waiting->progress != accepted.progress) {
-      accepted.progress = waiting->progress;
-      send_progress(context, command.client, *waiting->progress);
+    // A job may wait or run for hours, and its client must know that it is still being served.
+    const bool repeats = std::holds_alternative<WaitForJob>(command.condition) &&
+                         context.now() - accepted.progress_at >= kProgressRepeat;
+    const bool changed = waiting->progress && waiting->progress != accepted.progress;
+    if (changed) accepted.progress = waiting->progress;
+    if (accepted.progress && (changed || repeats)) {
+      accepted.progress_at = context.now();
+      send_progress(context, command.client, *accepted.progress);
     }
     return std::nullopt;
   }

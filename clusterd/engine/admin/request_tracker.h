@@ -48,10 +48,11 @@ struct Accepted {
   bool durable = false;                 // on every synced member
   LogIndex checked = {};                // see evaluate_wait()
   std::optional<Notice> progress = {};  // the last one that the client received
+  Instant progress_at = {};
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.index, s.note, s.durable, s.checked, s.progress);
+    f(s.index, s.note, s.durable, s.checked, s.progress, s.progress_at);
   }
 };
 
@@ -118,6 +119,8 @@ class RequestTracker {
                          const Hellos& hellos);
   void request_vms(StepContext& context, const ClientRequest& event, const VmCommand& request);
   void request_node(StepContext& context, const ClientRequest& event, const NodeCommand& request);
+  void request_job(StepContext& context, const ClientRequest& event,
+                   std::variant<BackupCommandEntry, Notice> entry, WaitCondition condition);
   // Returns nullptr, after replying, if this node cannot accept commands now.
   Command* enqueue(StepContext& context, const ClientRequest& event, Body body,
                    WaitCondition condition = {});

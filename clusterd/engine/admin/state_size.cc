@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "clusterd/base/serialize.h"
+#include "clusterd/engine/backup/policy.h"
 #include "clusterd/engine/core/failover_records.h"
 #include "clusterd/engine/firmware/records.h"
 #include "clusterd/model/config/resolve.h"
@@ -22,7 +23,8 @@ constexpr std::size_t kClusterAllowance = kMiB;    // the view, and failover rec
 constexpr std::size_t kNodeAllowance = 64 * 1024;  // host facts, undeclared domains, power status
 constexpr std::size_t kVmAllowance = 1280;         // two holders, an operation, a health reason
 constexpr std::size_t kVmAllowancePerNode = 72;    // a failed start, and a time to avoid the node
-constexpr std::size_t kDiskAllowance = 160;  // VmDisks, and a DiskStatus without its credentials
+constexpr std::size_t kDiskAllowance = 160;     // VmDisks, and a DiskStatus without its credentials
+constexpr std::size_t kOutcomeAllowance = 384;  // of a backup job, without repository names
 // A VM is assumed to have a failed start on at most this many nodes at a time.
 constexpr std::size_t kMaxFailedNodes = 32;
 
@@ -56,14 +58,36 @@ std::size_t repeated_size(const Configuration& config, const VmDeclaration& vm) 
   return size;
 }
 
+// The outcomes of each VM and repository, the open jobs and the finished ones.
+std::size_t backup_allowance(const Configuration& config) {
+  if (config.repositories.empty()) return 0;
+  std::size_t longest = 0;
+  for (const auto& [name, repository] : config.repositories) {
+    longest = std::max(longest, name.size());
+  }
+  const std::size_t outcome = kOutcomeAllowance + 2 * longest;
+  std::size_t size = (kQueuedJobLimit + kFinishedJobLimit) * outcome +
+                     encoded_size(config.repositories) + config.repositories.size() * 5 * outcome;
+  std::size_t most_names = 0;
+  for (const auto& [name, vm] : config.vms) {
+    std::size_t names = 64;  // the checks of the boot and of the guest agent
+    if (const auto* health = effective_value(config, vm, &VmPolicy::health)) {
+      for (const Probe& probe : health->probes) names += probe.name.size() + 16;
+    }
+    most_names = std::max(most_names, names);
+    if (backup_policy(config, vm) != nullptr) size += 6 * outcome + 2 * names;
+  }
+  return size + kFinishedJobLimit * most_names;
+}
+
 }  // namespace
 
 std::size_t snapshot_budget(const ClusterState& state, const Configuration& config) {
   const std::size_t nodes = std::max(state.nodes.size(), config.nodes.size());
   std::size_t size = kClusterAllowance + kHistoryAllowance + kOldFailoversAllowance +
-                     kRecordedXmlLimit + kFormerDisksLimit + nodes * kNodeAllowance +
-                     encoded_size(config);
-  size += firmware_budget(state, config);
+                     kRecordedXmlLimit + kFormerDisksLimit + kRestoresLimit +
+                     nodes * kNodeAllowance + encoded_size(config);
+  size += firmware_budget(state, config) + backup_allowance(config);
   // Every node may hold every resource, and each list of a VM adds to their order.
   std::set<std::vector<std::string>> lists;
   for (const auto& [name, vm] : config.vms) {
@@ -106,6 +130,7 @@ std::vector<Finding> check_state_limits(const ClusterState& state, const Configu
   // The size limit is reached long before there are too many VMs.
   count("nodes", &Configuration::nodes, limits::kNodes);
   count("fence_devices", &Configuration::fence_devices, limits::kElements);
+  count("repositories", &Configuration::repositories, limits::kElements);
   count("profiles", &Configuration::profiles, limits::kElements);
   const std::size_t needed = snapshot_budget(state, next);
   if (needed > limits::kSnapshot && needed > snapshot_budget(state, state.config)) {

@@ -6,6 +6,7 @@
 
 #include "clusterd/base/serialize.h"
 #include "clusterd/engine/admin/state_size.h"
+#include "clusterd/engine/backup/apply_backups.h"
 #include "clusterd/engine/core/effective_domain.h"
 #include "clusterd/engine/core/hold.h"
 #include "clusterd/engine/core/node_names.h"
@@ -56,6 +57,7 @@ Configuration with_deletions(Configuration config, const ChangeConfiguration& ch
   for (const auto& name : change.delete_fence_devices) config.fence_devices.erase(name);
   for (const auto& name : change.delete_profiles) config.profiles.erase(name);
   for (const auto& name : change.delete_resources) config.resources.erase(name);
+  for (const auto& name : change.delete_repositories) config.repositories.erase(name);
   std::set<Digest> used;
   for (const auto& [name, vm] : config.vms) used.insert(vm.domain.xml);
   std::erase_if(config.domain_xml, [&](const auto& xml) { return !used.contains(xml.first); });
@@ -97,6 +99,10 @@ std::vector<Finding> check_against_state(const ClusterState& state,
   for (const auto& name : change.delete_resources) {
     if (state.config.resources.contains(name)) continue;
     add("resources." + name, notice::delete_not_declared(name));
+  }
+  for (const auto& name : change.delete_repositories) {
+    if (state.config.repositories.contains(name)) continue;
+    add("repositories." + name, notice::delete_not_declared(name));
   }
   for (const auto& [digest, xml] : upsert.domain_xml) {
     if (digest_of(xml) != digest) add("vms", notice::config_xml_digest_mismatch());
@@ -197,6 +203,7 @@ ValidatedChange validate_change(const ClusterState& state, const ChangeConfigura
   append(check_disks(state, result.next));
   append(check_outdated_disks(state, change));
   append(check_resources_in_use(state, result.next));
+  append(check_repositories_in_use(state, result.next));
   append(check_state_limits(state, result.next));
   return result;
 }

@@ -11,6 +11,7 @@
 #include <utility>
 
 #include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/definition/partial_disks.h"
 #include "clusterd/engine/scheduler/cpu_pools.h"
 #include "clusterd/engine/scheduler/placement.h"
 #include "clusterd/notices/reserve.h"
@@ -162,7 +163,7 @@ class Balancer {
   std::optional<MigratableVm> as_migratable(const PlacementInput& input, const VmId& id,
                                             const VmState& vm) const {
     if (migrated_.contains(id) || vm.holders.size() != 1 || vm.operation || !should_run(vm) ||
-        vm.restart_requested || missing_report(state_, id, vm)) {
+        vm.restart_requested || missing_report(state_, id, vm) || overlay_blocker(state_, id)) {
       return std::nullopt;
     }
     const auto& [host, observed] = *vm.holders.begin();

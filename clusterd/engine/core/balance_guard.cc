@@ -53,6 +53,8 @@ bool restarts_window(const HistoryEvent& event) {
     case EventKind::vm_diagnostics:
     case EventKind::fence_device:
     case EventKind::watchdog:
+    case EventKind::backup:
+    case EventKind::backup_failed:
       return false;
     case EventKind::cluster_created:
     case EventKind::view_installed:
@@ -80,6 +82,8 @@ bool restarts_window(const HistoryEvent& event) {
     case EventKind::vm_unhealthy:
     case EventKind::migration_failed:
     case EventKind::storage:
+    case EventKind::restore_completed:
+    case EventKind::restore_failed:
       return true;
   }
   return true;

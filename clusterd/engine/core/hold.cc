@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "clusterd/engine/core/apply_context.h"
+#include "clusterd/notices/restore.h"
 
 namespace clusterd {
 
@@ -36,9 +37,9 @@ bool is_migrating_out(const VmState& vm) {
 
 Notice hold_reason(const ClusterState& state, const VmState& vm) {
   const std::string source = node_name(state, vm.hold->source);
-  const Notice cause = vm.hold->cause == HoldCause::migrated
-                           ? notice::hold_cause_migrated(source)
-                           : notice::hold_cause_source_lost(source);
+  Notice cause = notice::hold_cause_migrated(source);
+  if (vm.hold->cause == HoldCause::source_lost) cause = notice::hold_cause_source_lost(source);
+  if (vm.hold->cause == HoldCause::restored) cause = notice::hold_cause_restored();
   return vm.tombstone ? notice::hold_reserves_disks(cause, vm.name)
                       : notice::hold_may_run_outside(cause, vm.name);
 }

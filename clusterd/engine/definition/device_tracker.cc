@@ -73,6 +73,8 @@ bool log_final_devices(StepContext& context, const VmId& id,
   if (!saved || !vm.operation || !may_report_devices(vm, context.self_boot())) return true;
   // If a start failed before the hook ran, the devices are those of an earlier run.
   if (vm.operation->kind == VmOpKind::start && saved->started_by != vm.operation->id) return true;
+  // So are those that a restore finds, unless the guest was running when the restore began.
+  if (is_restore(vm.operation->kind) && !active_on(vm)) return true;
   DeviceChanges changes = changes_between(vm.definition.running, saved->devices);
   if (changes.empty()) return true;
   context.propose(ReportDevices{id, vm.generation, std::move(changes)});

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "clusterd/engine/core/effective_domain.h"
+#include "clusterd/engine/definition/partial_disks.h"
 #include "clusterd/model/config/disk_identity.h"
 #include "clusterd/notices/definition.h"
 
@@ -77,6 +78,7 @@ bool writes_disk(const Signatures& devices, const std::string& disk) {
 DeviceChanges changes_between(const Signatures& known, const RunningDevices& found) {
   DeviceChanges changes;
   for (const auto& [key, device] : found) {
+    if (is_restore_overlay(device.signature.source)) continue;
     const DeviceSignature* before = find_device(known, key);
     const bool omitted = before != nullptr && before->optional && device.signature.source.empty();
     if (!omitted && !is_same_device(before, &device.signature)) changes[key] = device;
@@ -107,6 +109,7 @@ DeviceChanges late_changes(const ClusterState& state, const VmId& id, NodeId nod
   const ClusterTime lost = lost_with_vm_at(state, id, node);
   for (const auto& [key, device] : saved) {
     const DeviceSignature& disk = device.signature;
+    if (is_restore_overlay(disk.source)) continue;
     if (disk.written && !has_record_of(state, id, disk.source, lost)) unknown[key] = device;
   }
   return unknown;
@@ -119,6 +122,7 @@ const FormerDisk* find_outdated(const ClusterState& state, const VmId& id,
 }
 
 std::optional<Notice> disk_blocker(const ClusterState& state, const VmId& id, const VmState& vm) {
+  if (auto unfinished = restore_blocker(state, id, vm)) return unfinished;
   const VmDefinition& definition = vm.definition;
   if (!definition.missed.empty()) {
     const MissedDisk& missed = definition.missed.begin()->second;

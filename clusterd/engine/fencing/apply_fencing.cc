@@ -8,6 +8,7 @@
 #include "clusterd/engine/fencing/device_monitor.h"
 #include "clusterd/engine/migration/apply_migration.h"
 #include "clusterd/engine/resources/apply_resources.h"
+#include "clusterd/engine/restore/apply_restore.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/fencing.h"
 
@@ -490,7 +491,7 @@ void release_vms_of(ClusterState& state, const NodeBoot& host, Cause next_cause)
     if (vm.holders.at(host).migrating_out) {
       place_hold(state, id, vm, host.node, HoldCause::source_lost);
     }
-    if (abort_migration(state, id, vm, host)) continue;
+    if (abort_restore(state, id, host) || abort_migration(state, id, vm, host)) continue;
     if (vm.operation && vm.operation->executor == host) vm.operation.reset();
     vm.last_host = host;
     vm.next_cause = next_cause;

@@ -46,6 +46,7 @@ class LocalCleanup {
   [[nodiscard]] bool on(StepContext& context, const DomainQueried& event);
   [[nodiscard]] bool on(StepContext& context, const VmOperationEnded& event);
   void reconcile(StepContext& context);
+  [[nodiscard]] bool is_active() const { return phase_ != Phase::inactive; }
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {

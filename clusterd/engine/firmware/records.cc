@@ -25,7 +25,10 @@ FirmwareRole firmware_role(const VmState& vm, const NodeBoot& host) {
     if (holder != host) return FirmwareRole::none;
     here = true;
   }
-  if (here) return FirmwareRole::owns;
+  // A restore has just written the files on its executor.
+  const bool restored = vm.operation && vm.operation->kind == VmOpKind::restore_finish &&
+                        vm.operation->executor == host;
+  if (here || restored) return FirmwareRole::owns;
   return vm.awaiting.contains(host.node) ? FirmwareRole::offers : FirmwareRole::none;
 }
 

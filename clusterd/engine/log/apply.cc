@@ -8,6 +8,7 @@
 #include "clusterd/base/overloaded.h"
 #include "clusterd/base/serialize.h"
 #include "clusterd/engine/admin/apply_admin.h"
+#include "clusterd/engine/backup/apply_backups.h"
 #include "clusterd/engine/core/failover_records.h"
 #include "clusterd/engine/core/node_lifecycle.h"
 #include "clusterd/engine/definition/apply_devices.h"
@@ -18,6 +19,7 @@
 #include "clusterd/engine/migration/apply_migration.h"
 #include "clusterd/engine/readiness/apply_readiness.h"
 #include "clusterd/engine/resources/apply_resources.h"
+#include "clusterd/engine/restore/apply_restore.h"
 #include "clusterd/engine/storage/apply_storage.h"
 #include "clusterd/engine/vm/apply_vm.h"
 #include "clusterd/notices/admin.h"
@@ -55,6 +57,7 @@ std::optional<Notice> dispatch_entry(ApplyContext& context) {
         } else if constexpr (OneOf<T, SnapshotBarrier, Tick>) {
           return std::nullopt;  // they only mark a position and advance the time
         } else if constexpr (std::same_as<T, VmOperationResult>) {
+          if (is_restore_result(context.state, body)) return on_restore_result(context, body);
           return is_migration_result(context.state, body) ? on_migration_result(context, body)
                                                           : on_start_or_stop_result(context, body);
         } else {
@@ -107,6 +110,8 @@ Applied apply(ClusterState& state, const LogEntry& entry) {
   record_author(state, entry, first_event, rejection);
   expire_readiness(state, entry.message.body);
   settle_failovers(state);
+  withdraw_impossible_restores(state);
+  settle_backups(state);
   return {std::move(rejection), std::move(context.note)};
 }
 

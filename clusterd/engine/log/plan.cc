@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "clusterd/engine/backup/plan_backups.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/fencing/plan_fencing.h"
 #include "clusterd/engine/scheduler/plan_vms.h"
@@ -14,6 +15,9 @@ ClusterPlan plan(const ClusterState& state, ClusterTime now) {
   ClusterPlan all{std::move(vms.intents), vms.next};
   all.intents.insert(all.intents.end(), power.intents.begin(), power.intents.end());
   if (power.next) keep_earliest(all.next, *power.next);
+  const BackupPlan backups = plan_backups(state, now);
+  all.intents.insert(all.intents.end(), backups.intents.begin(), backups.intents.end());
+  if (backups.next) keep_earliest(all.next, *backups.next);
   return all;
 }
 

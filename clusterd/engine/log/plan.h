@@ -14,7 +14,8 @@ struct ClusterPlan {
   std::optional<ClusterTime> next;  // when the plan changes even if the state does not
 };
 
-// Returns the VM operations and then the power operations that are due at `now`. Cannot fail.
+// Returns the VM operations, the power operations and the backup jobs that are due at `now`, in
+// this order. Cannot fail.
 [[nodiscard]] ClusterPlan plan(const ClusterState& state, ClusterTime now);
 
 }  // namespace clusterd

@@ -5,6 +5,7 @@
 
 #include "clusterd/engine/core/balance_guard.h"
 #include "clusterd/engine/core/hold.h"
+#include "clusterd/engine/definition/partial_disks.h"
 #include "clusterd/engine/resources/apply_resources.h"
 #include "clusterd/engine/resources/holders.h"
 #include "clusterd/engine/scheduler/relocations.h"
@@ -29,6 +30,7 @@ std::optional<Notice> check_migration(const ApplyContext& entry, const MigrateVm
     return notice::migration_guest_not_running(vm.name);
   }
   if (is_migrating_out(vm)) return notice::migration_external_in_progress(vm.name);
+  if (auto pinned = overlay_blocker(state, body.vm)) return pinned;
   if (vm.stale_target) {
     return notice::migration_cleanup_pending(vm.name,
                                              node_name(state, vm.stale_target->executor.node));
@@ -248,6 +250,9 @@ bool abort_migration(ClusterState& state, VmId id, VmState& vm, const NodeBoot& 
   switch (vm.operation->kind) {
     case VmOpKind::start:
     case VmOpKind::stop:
+    case VmOpKind::restore:
+    case VmOpKind::restore_finish:
+    case VmOpKind::restore_cleanup:
     case VmOpKind::migrate_finish:  // the guest may already have been running on the dead target
       return false;
     case VmOpKind::migrate:

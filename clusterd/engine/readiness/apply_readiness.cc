@@ -112,14 +112,8 @@ std::optional<Notice> on(ApplyContext& entry, const ReportReadiness& body) {
   return std::nullopt;
 }
 
-std::optional<Notice> accept_storage(ClusterState& state, const VmId& id,
-                                     std::optional<NodeId> node) {
+void adopt_storage(ClusterState& state, const VmId& id, NodeId node) {
   VmState& vm = state.vms.at(id);
-  if (!node || !state.nodes.contains(*node)) return notice::accept_storage_needs_node(vm.name);
-  for (const auto& [host, observed] : vm.holders) {
-    if (host.node == *node) continue;
-    return notice::accept_storage_vm_active(vm.name, node_name(state, host.node));
-  }
   // The other nodes are barred until they have compared their storage with the new reference.
   NeedProblems barred;
   for (const auto& [key, need] : needs_of(state, vm)) {
@@ -128,10 +122,21 @@ std::optional<Notice> accept_storage(ClusterState& state, const VmId& id,
     }
   }
   VmReadiness& known = vm.readiness;
-  known = {known.needs, known.version + 1, {{*node, BootId{}}, {}}, !barred.empty(), {}, {}};
+  known = {known.needs, known.version + 1, {{node, BootId{}}, {}}, !barred.empty(), {}, {}};
   for (const auto& [other, unused] : state.nodes) {
-    if (other != *node && known.accepted) known.unready[other] = barred;
+    if (other != node && known.accepted) known.unready[other] = barred;
   }
+}
+
+std::optional<Notice> accept_storage(ClusterState& state, const VmId& id,
+                                     std::optional<NodeId> node) {
+  VmState& vm = state.vms.at(id);
+  if (!node || !state.nodes.contains(*node)) return notice::accept_storage_needs_node(vm.name);
+  for (const auto& [host, observed] : vm.holders) {
+    if (host.node == *node) continue;
+    return notice::accept_storage_vm_active(vm.name, node_name(state, host.node));
+  }
+  adopt_storage(state, id, *node);
   record(state, EventKind::command, node, id,
          notice::command_accept_storage(vm.name, node_name(state, *node)));
   demand_durable(state);

@@ -23,4 +23,7 @@ std::optional<Notice> on(ApplyContext& entry, const ReportReadiness& body);
 // a VM or the boot of a node. A finding of different storage stays until its node withdraws it.
 void expire_readiness(ClusterState& state, const Body& body);
 
+// Makes the storage of `node` the reference of the VM, which must not be active on another node.
+void adopt_storage(ClusterState& state, const VmId& id, NodeId node);
+
 }  // namespace clusterd

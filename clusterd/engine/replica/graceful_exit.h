@@ -19,7 +19,7 @@ class GracefulExit {
     bool fencing = false;  // a power operation is open on this node
     bool watchdog_open = false;
     LogIndex last_awaited;   // see AckTracker
-    bool releasing = false;  // a resource is being stopped, for which other nodes may wait
+    bool releasing = false;  // a resource is being stopped, or a backup is being ended
   };
 
   void on(StepContext& context, const StopRequested& event);

@@ -69,8 +69,9 @@ class ResourceManager::Round {
   void note_operation(const VmState& vm) {
     if (!vm.operation || vm.definition.resources.empty()) return;
     const VmOperation& operation = *vm.operation;
-    const bool starts = operation.kind == VmOpKind::start &&
-                        operation.executor_incarnation == context_.self().incarnation;
+    const bool starts =
+        (operation.kind == VmOpKind::start || operation.kind == VmOpKind::restore) &&
+        operation.executor_incarnation == context_.self().incarnation;
     const bool arrives =
         operation.kind == VmOpKind::migrate && migrates_to(operation, context_.self_boot());
     if (!starts && !arrives) return;

@@ -7,6 +7,7 @@
 #include "clusterd/engine/core/hold.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/definition/devices.h"
+#include "clusterd/engine/definition/partial_disks.h"
 #include "clusterd/engine/health/io_errors.h"
 #include "clusterd/engine/scheduler/cpu_pools.h"
 #include "clusterd/notices/scheduler.h"
@@ -163,6 +164,7 @@ std::optional<RelocationRequest> relocation_request(const ClusterState& state, c
 std::optional<Notice> relocation_blocker(const ClusterState& cluster, const VmId& id,
                                          const RelocationRequest& request) {
   const VmState& vm = cluster.vms.at(id);
+  if (auto pinned = overlay_blocker(cluster, id)) return pinned;
   // A VM is not stopped for a move if it could not start again (R31).
   if (request.relocation.cause == Cause::io_error ||
       request.rules.migration == MigrationPolicy::restart) {

@@ -12,6 +12,7 @@
 #include "clusterd/engine/scheduler/eligible_nodes.h"
 #include "clusterd/engine/scheduler/start_retry.h"
 #include "clusterd/engine/status/alarms.h"
+#include "clusterd/engine/status/backup_status.h"
 #include "clusterd/engine/status/current_status.h"
 #include "clusterd/engine/status/node_status.h"
 #include "clusterd/engine/status/vm_status.h"
@@ -72,12 +73,13 @@ Notice power_cause(const ClusterState& state, NodeId id) {
   return notice::cause_node_lost(name);
 }
 
-// OperationKind lists the enumerators of VmOpKind, followed by those of PowerOpKind.
+// OperationKind lists the enumerators of VmOpKind, followed by those of PowerOpKind. It omits
+// restores, which the report lists as backup jobs.
 constexpr OperationKind operation_kind(VmOpKind kind) {
   return static_cast<OperationKind>(kind);
 }
 constexpr OperationKind operation_kind(PowerOpKind kind) {
-  return static_cast<OperationKind>(static_cast<int>(enum_last(VmOpKind{})) + 1 +
+  return static_cast<OperationKind>(static_cast<int>(VmOpKind::migrate_cleanup) + 1 +
                                     static_cast<int>(kind));
 }
 static_assert(operation_kind(PowerOpKind::fence) == OperationKind::fence);
@@ -86,7 +88,7 @@ static_assert(operation_kind(enum_last(PowerOpKind{})) == enum_last(OperationKin
 void report_operations(const ClusterState& state, StatusReport& report) {
   for (const auto& [id, vm] : state.vms) {
     for (const auto* open : {&vm.operation, &vm.stale_target}) {
-      if (!*open) continue;
+      if (!*open || is_restore((*open)->kind)) continue;
       const VmOperation& operation = **open;
       const std::string executor = node_name(state, operation.executor.node);
       report.operations.push_back({operation.id.str(), operation_kind(operation.kind), vm.name,
@@ -152,6 +154,8 @@ StatusReport report_status(const ClusterState& state, const LocalView& local, Cl
   const std::set<std::string> overdue = report_vms(state, local, now, report);
   report_operations(state, report);
   report_alarms(state, overdue, now, report);
+  report.backups = report_backups(state, local.active, now);
+  report_backup_alarms(report);
   report.alarms.insert(report.alarms.end(), local.alarms.begin(), local.alarms.end());
   for (Undeclared& found : undeclared_domains(state)) {
     report.undeclared.push_back({std::move(found.domain.name), found.vm.str(),

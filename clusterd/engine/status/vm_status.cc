@@ -8,10 +8,12 @@
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/definition/definition_status.h"
 #include "clusterd/engine/definition/devices.h"
+#include "clusterd/engine/definition/partial_disks.h"
 #include "clusterd/engine/disks/disk_state.h"
 #include "clusterd/engine/fencing/plan_fencing.h"
 #include "clusterd/engine/migration/copy_progress.h"
 #include "clusterd/engine/resources/holders.h"
+#include "clusterd/engine/restore/restore_status.h"
 #include "clusterd/engine/scheduler/start_retry.h"
 #include "clusterd/engine/status/firmware_status.h"
 #include "clusterd/notices/resources.h"
@@ -159,7 +161,7 @@ VmCondition operation_condition(const ClusterState& state, const VmState& vm, Cl
   if (state.nodes.at(operation.executor.node).facts.no_quorum) {
     return {VmStatus::stuck, notice::vm_operation_needs_quorum(op, executor)};
   }
-  if (operation.unknown || now > operation.deadline) {
+  if (operation.unknown || (now > operation.deadline && !is_restore(operation.kind))) {
     return {VmStatus::stuck, notice::vm_operation_stuck(op, executor, operation.detail)};
   }
   const Notice cause = operation_cause(state, vm, operation);
@@ -176,6 +178,12 @@ VmCondition operation_condition(const ClusterState& state, const VmState& vm, Cl
     case VmOpKind::migrate_finish:
       return {VmStatus::migrating,
               notice::vm_migrating_to(node_name(state, operation.migration->target.node), cause)};
+    case VmOpKind::restore:
+    case VmOpKind::restore_finish:
+      return {should_run(vm) ? VmStatus::pending : VmStatus::stopped, std::nullopt};
+    case VmOpKind::restore_cleanup:
+      return {should_run(vm) ? VmStatus::pending : VmStatus::stopped,
+              notice::vm_not_reported_yet()};
     case VmOpKind::migrate_cleanup:
       break;
   }
@@ -243,7 +251,10 @@ VmCondition vm_condition(const ClusterState& state, const VmId& id, const VmStat
     return {VmStatus::stuck,
             notice::vm_cannot_be_stopped(node_name(state, host->node), vm.failures.reason)};
   }
-  if (vm.operation) return operation_condition(state, vm, now);
+  // A guest that boots from the repository runs while its disks are restored.
+  const bool merging = host && overlay_blocker(state, id) && vm.operation &&
+                       is_restore(vm.operation->kind) && synced_member(state, host->node);
+  if (vm.operation && !merging) return operation_condition(state, vm, now);
   if (host) return active_condition(state, id, *host, outlook);
   if (!vm.holders.empty()) return {VmStatus::unknown, notice::vm_not_reported_yet()};
   if (desired(vm) != DesiredState::running) {
@@ -252,6 +263,7 @@ VmCondition vm_condition(const ClusterState& state, const VmId& id, const VmStat
   if (vm.guest_off) return {VmStatus::stopped, notice::vm_shut_down_by_guest(vm.name)};
   if (auto blocker = start_blocker(state)) return {VmStatus::pending, blocker};
   if (auto missing = missing_report(state, id, vm)) return {VmStatus::pending, missing};
+  if (is_restore_active(state, id)) return {VmStatus::pending, std::nullopt};
   if (auto unsafe = disk_blocker(state, id, vm)) return {VmStatus::failed, unsafe};
   const auto reason = placement_reason(state, placement_of(outlook.plan, id));
   if (vm.failures.given_up) return {VmStatus::failed, reason};
@@ -376,6 +388,11 @@ VmReport report_vm(const ClusterState& state, const LocalView& local, const VmId
   }
   report_progress(local, id, vm, report);
   report.definition = report_definition(state, id);
+  if (const auto restore = restore_progress(state, id, now)) {
+    report.reason = join_reasons(*restore, report.reason);
+    // A restore that takes its course is no reason for an alarm.
+    if (!state.restores.at(id).failure) report.definition.start_blocked_by.reset();
+  }
   report_firmware(state, id, report);
   report_disks(state, id, now, report);
   return report;

@@ -6,6 +6,7 @@
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/definition/device_tracker.h"
 #include "clusterd/engine/definition/devices.h"
+#include "clusterd/engine/definition/partial_disks.h"
 #include "clusterd/engine/resources/holders.h"
 #include "clusterd/notices/vm.h"
 
@@ -141,10 +142,17 @@ void VmExecutor::resolve_unknown(StepContext& context) {
   }
 }
 
-void VmExecutor::dispatch(StepContext& context) {
+void VmExecutor::dispatch(StepContext& context, const DelayTest& is_delayed) {
+  const auto waits = [&](const VmId& vm, const VmOperation& operation) {
+    using enum VmOpKind;
+    const VmOpKind kind = operation.kind;
+    return (kind == start || kind == stop || kind == migrate) && is_delayed &&
+           !has_begun(operation.id) && is_delayed(vm, kind);
+  };
   if (context.may_execute()) {
     for (const ReplicaIndex::Vm& vm : context.index().busy) {
-      if (vm.state->operation) dispatch(context, vm, *vm.state->operation);
+      const auto& operation = vm.state->operation;
+      if (operation && !waits(vm.id, *operation)) dispatch(context, vm, *operation);
       if (vm.state->stale_target) dispatch(context, vm, *vm.state->stale_target);
     }
   } else if (context.must_decline_operations()) {
@@ -156,6 +164,11 @@ void VmExecutor::dispatch(StepContext& context, const ReplicaIndex::Vm& vm,
                           const VmOperation& operation) {
   if (operation.kind == VmOpKind::start || operation.kind == VmOpKind::stop) {
     start_or_stop(context, vm.id, *vm.state);
+  } else if (is_restore(operation.kind)) {
+    // When the job has ended, the state of the domain closes the operation.
+    if (operation.kind == VmOpKind::restore || operation.executor != context.self_boot()) return;
+    if (has_begun(operation.id)) return;
+    revoke_and_query(context, operation.id, begin(context, vm.id, operation));
   } else {
     handlers_.at(operation.kind)->dispatch(context, vm.id, *vm.state, operation);
   }
@@ -230,6 +243,8 @@ void VmExecutor::start_or_stop(StepContext& context, const VmId& id, const VmSta
                       start_timeout(state, vm)};
   start.firmware = vm.firmware.files;
   start.changes = vm.definition.changes;
+  const VmRestore* restore = find_restore(state, id);
+  start.instant = restore != nullptr && restore->boot == operation.id;
   context.emit(std::move(start));
 }
 

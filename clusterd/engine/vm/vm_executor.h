@@ -7,6 +7,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <optional>
 
@@ -85,8 +86,9 @@ class VmExecutor {
   void resolve_unknown(StepContext& context);
   // Begins the operations for which StepContext::may_begin() holds. If must_return_operations()
   // holds instead, it ends the starts that have not begun, so that the coordinator plans them
-  // again.
-  void dispatch(StepContext& context);
+  // again. A start, a stop or a migration does not begin while `is_delayed` holds for it.
+  using DelayTest = std::function<bool(const VmId&, VmOpKind)>;
+  void dispatch(StepContext& context, const DelayTest& is_delayed = {});
 
   [[nodiscard]] const std::map<OpId, LocalVmOperation>& operations() const { return operations_; }
   [[nodiscard]] bool has_begun(const OpId& op) const { return operations_.contains(op); }

@@ -1,0 +1,12 @@
+// Builds the request to the Backups port from the replicated state.
+#pragma once
+
+#include "clusterd/model/state.h"
+
+namespace clusterd {
+
+// Returns the request for the running job `id`, without RunBackupJob::restore. Precondition: the
+// job has no task_problem().
+[[nodiscard]] RunBackupJob job_request(const ClusterState& state, const OpId& id);
+
+}  // namespace clusterd

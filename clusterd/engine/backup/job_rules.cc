@@ -1,0 +1,119 @@
+#include "clusterd/engine/backup/job_rules.h"
+
+#include "clusterd/engine/backup/policy.h"
+#include "clusterd/engine/core/hold.h"
+#include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/definition/devices.h"
+#include "clusterd/engine/definition/partial_disks.h"
+#include "clusterd/model/config/resources.h"
+#include "clusterd/notices/backup.h"
+
+namespace clusterd {
+namespace {
+
+// Returns whether the VM has exactly one copy, which is active and stays where it is.
+bool runs_steadily(const VmState& vm) {
+  if (vm.holders.size() != 1) return false;
+  const ObservedState& observed = vm.holders.begin()->second;
+  return !observed.migrating_out &&
+         (observed.state == DomainState::running || observed.state == DomainState::paused);
+}
+
+std::optional<Notice> capture_blocker(const ClusterState& state, const VmId& id) {
+  const VmState& vm = state.vms.at(id);
+  if (restore_blocker(state, id, vm)) return notice::backup_vm_restoring(vm.name);
+  if (vm.operation) return notice::backup_vm_busy(vm.name);
+  if (vm.holders.empty()) {
+    if (vm.hold) return notice::vm_held(vm.name, hold_reason(state, vm));
+    // A reader would keep the resources from stopping, and so delay a start on another node (D7).
+    if (!resources_of(state.config, *vm_declaration(state, vm)).empty()) {
+      return notice::backup_resources_inactive(vm.name);
+    }
+    if (auto blocker = disk_blocker(state, id, vm)) return blocker;
+    return missing_report(state, id, vm);
+  }
+  if (!runs_steadily(vm)) return notice::backup_vm_busy(vm.name);
+  const BackupPolicy* policy = backup_policy(state, id);
+  if (policy != nullptr && policy->quiesce == Quiesce::require &&
+      state.backups.freezes.contains(id)) {
+    return notice::backup_vm_maybe_frozen(vm.name);
+  }
+  return std::nullopt;
+}
+
+}  // namespace
+
+const VmRestore* restore_waiting_for(const ClusterState& state, const std::string& repository) {
+  for (const auto& [vm, restore] : state.restores) {
+    if (restore.order.repository != repository || !state.vms.contains(vm)) continue;
+    if (restore.waiting || restore.overlay_node) return &restore;
+  }
+  return nullptr;
+}
+
+std::optional<Notice> task_problem(const ClusterState& state, const BackupTask& task) {
+  using enum BackupJobKind;
+  const bool needs_vm = task.kind != prune && task.kind != check;
+  if (task.vm.has_value() != needs_vm || (task.kind == copy) == task.copy_to.empty() ||
+      task.copy_to == task.repository || (task.kind == delete_point && task.point.empty())) {
+    return notice::backup_task_invalid(yaml_value(task.kind));
+  }
+  const auto& repositories = state.config.repositories;
+  if (!repositories.contains(task.repository)) return notice::repository_unknown(task.repository);
+  if (task.kind == copy && !repositories.contains(task.copy_to)) {
+    return notice::repository_unknown(task.copy_to);
+  }
+  // The points of a deleted VM stay until an operator deletes them.
+  if (!task.vm || task.kind == delete_point) return std::nullopt;
+  const auto vm = state.vms.find(*task.vm);
+  if (vm == state.vms.end() || vm->second.tombstone) {
+    return notice::unknown_vm(subject_of(state, task));
+  }
+  return std::nullopt;
+}
+
+std::optional<Notice> task_blocker(const ClusterState& state, const BackupTask& task) {
+  using enum BackupJobKind;
+  if (auto blocker = view_blocker(state)) return blocker;
+  for (const auto& [id, job] : state.backups.jobs) {
+    if (!job.run || !task.vm || job.task.vm != task.vm) continue;
+    if (job.task.kind == task.kind || (job.task.kind == backup && task.kind == restore)) {
+      return notice::backup_vm_has_job(subject_of(state, task), id.str());
+    }
+  }
+  if (task.kind == backup) return capture_blocker(state, *task.vm);
+  if (!is_exclusive(task.kind)) return std::nullopt;
+  if (const VmRestore* waiting = restore_waiting_for(state, task.repository)) {
+    return notice::backup_vm_restoring(waiting->name);
+  }
+  // A failed restore may be repeated, so the points of its origin stay (D8).
+  for (const auto& [vm, unfinished] : state.restores) {
+    if (unfinished.order.origin == task.vm && unfinished.order.repository == task.repository) {
+      return notice::backup_vm_restoring(unfinished.name);
+    }
+  }
+  return std::nullopt;
+}
+
+bool can_take_jobs(const ClusterState& state, const NodeBoot& host) {
+  const Member* member = synced_member(state, host.node);
+  return member != nullptr && member->boot == host.boot && member->inventory_done &&
+         !is_dead(state, host) && !state.nodes.at(host.node).clean_shutdown &&
+         !node_problem(state, host.node);
+}
+
+bool must_yield(const ClusterState& state, const BackupJob& job) {
+  const BackupTask& task = job.task;
+  if (task.kind == BackupJobKind::restore || task.kind == BackupJobKind::delete_point) return false;
+  if (is_exclusive(task.kind)) return restore_waiting_for(state, task.repository) != nullptr;
+  if (task_problem(state, task)) return true;
+  if (task.kind != BackupJobKind::backup || job.run->may_seal) return false;
+  const VmState& vm = state.vms.at(*task.vm);
+  if (vm.generation != job.run->generation || restore_blocker(state, *task.vm, vm)) return true;
+  // A start with virsh adds a holder, but leaves the generation unchanged.
+  if (!job.run->active) return !vm.holders.empty() || capture_blocker(state, *task.vm);
+  // A guest that shuts down, or has lost its storage, must not be kept waiting by its capture.
+  return !runs_steadily(vm) || !vm.holders.contains(job.run->executor);
+}
+
+}  // namespace clusterd

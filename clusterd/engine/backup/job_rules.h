@@ -1,0 +1,29 @@
+// The conditions under which a job may begin and continue, apart from its slots. The planner and
+// `apply` use the same checks.
+#pragma once
+
+#include <optional>
+#include <string>
+
+#include "clusterd/model/state.h"
+
+namespace clusterd {
+
+// Returns why the task can never run with the current configuration, or nullopt.
+[[nodiscard]] std::optional<Notice> task_problem(const ClusterState& state, const BackupTask& task);
+
+// Returns why a valid task cannot begin now on any node, or nullopt.
+[[nodiscard]] std::optional<Notice> task_blocker(const ClusterState& state, const BackupTask& task);
+
+// Returns a restore that waits for its job or whose guest runs from the repository, or nullptr.
+[[nodiscard]] const VmRestore* restore_waiting_for(const ClusterState& state,
+                                                   const std::string& repository);
+
+// Returns whether a daemon on this boot can take a job.
+[[nodiscard]] bool can_take_jobs(const ClusterState& state, const NodeBoot& host);
+
+// Returns whether a running job has to make way (D7). The point of such a backup is not sealed,
+// unless it was complete before.
+[[nodiscard]] bool must_yield(const ClusterState& state, const BackupJob& job);
+
+}  // namespace clusterd

@@ -1,0 +1,51 @@
+// The limits on concurrent jobs (J1). The planner and `apply` use the same checks.
+//
+// A job takes a slot on its node, and one in each of its repositories. A restore is urgent, so only
+// other restores count against it, and an instant restore takes no slot at all.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+#include <utility>
+
+#include "clusterd/model/state.h"
+
+namespace clusterd {
+
+class Slots {
+ public:
+  // Counts the running jobs. The state must outlive this object.
+  explicit Slots(const ClusterState& state);
+
+  // Returns why the task's repositories cannot take it now, or nullopt.
+  [[nodiscard]] std::optional<Notice> repository_blocker(const BackupTask& task) const;
+  [[nodiscard]] bool has_room(const BackupTask& task, NodeId node) const;
+  // Counts a job that begins.
+  void take(const BackupTask& task, NodeId node);
+
+  // These keep room for a job that has to wait, so that later jobs cannot starve it.
+  // Admits no further job to the repository, except for restores.
+  void drain(const std::string& repository);
+  // Keeps a slot of the repository for the next job on a busy node, unless a job on that node is
+  // going to free one.
+  void keep_for(NodeId node, const std::string& repository);
+
+ private:
+  struct Use {
+    std::uint32_t jobs = 0;
+    std::uint32_t restores = 0;
+    bool exclusive = false;
+    bool draining = false;
+  };
+  [[nodiscard]] bool has_room(const Use& use, const BackupTask& task, std::uint32_t limit) const;
+
+  const ClusterState& state_;
+  std::map<NodeId, Use> nodes_;
+  std::map<std::string, Use> repositories_;
+  std::set<std::pair<NodeId, std::string>> pairs_;  // that have a job or a kept slot
+};
+
+}  // namespace clusterd

@@ -1,0 +1,26 @@
+// The changes to ClusterState::restores when a restore ends. Each function records the outcome in
+// the history, and may erase the VM's record.
+#pragma once
+
+#include <set>
+#include <string>
+
+#include "clusterd/engine/core/apply_context.h"
+
+namespace clusterd {
+
+// Marks the disks as whole, in the records of all VMs, and erases the records that become obsolete.
+void forget_partial_disks(ClusterState& state, const std::set<std::string>& disks);
+
+// Records that `node` has written all destinations, so that the VM may start again.
+void complete_restore(ClusterState& state, const VmId& id, NodeId node);
+
+// Records a failure. The disks stay partial unless they are `untouched`. The second part of an
+// instant restore waits for another attempt instead.
+void fail_restore(ClusterState& state, const VmId& id, const Notice& reason, bool untouched);
+
+// Is called if the guest runs after a restore job has ended. A job writes only after it has ended
+// the guest, so a guest that was running before the job proves that the disks are untouched.
+void note_surviving_guest(ClusterState& state, const VmId& id);
+
+}  // namespace clusterd
