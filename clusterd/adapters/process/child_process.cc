@@ -58,7 +58,8 @@ class SpawnPlan {
 
   // A new session is also a new process group and has no terminal. The program inherits neither the
   // signal mask of the calling thread nor the signals that the daemon ignores.
-  bool set_up(int input, int output, bool discard_stderr) {
+  bool set_up(int input, int output, const SpawnRequest& request) {
+    const int errors = request.error_fd >= 0 ? request.error_fd : output;
     sigset_t none;
     sigset_t caught;
     sigemptyset(&none);
@@ -71,15 +72,28 @@ class SpawnPlan {
            ::posix_spawnattr_setsigdefault(&attributes, &caught) == 0 &&
            ::posix_spawn_file_actions_adddup2(&actions, input, 0) == 0 &&
            ::posix_spawn_file_actions_adddup2(&actions, output, 1) == 0 &&
-           (discard_stderr
+           (request.discard_stderr
                 ? ::posix_spawn_file_actions_addopen(&actions, 2, "/dev/null", O_WRONLY, 0)
-                : ::posix_spawn_file_actions_adddup2(&actions, output, 2)) == 0 &&
-           ::posix_spawn_file_actions_addclosefrom_np(&actions, 3) == 0 &&
-           ::posix_spawn_file_actions_addchdir_np(&actions, "/") == 0;
+                : ::posix_spawn_file_actions_adddup2(&actions, errors, 2)) == 0 &&
+           pass_only(request.pass_fds) &&
+           ::posix_spawn_file_actions_addchdir_np(&actions, request.directory.c_str()) == 0;
+  }
+
+  // Renumbers `passed` from 3 upwards, and closes all other descriptors above 2.
+  bool pass_only(const std::vector<int>& passed) {
+    const int end = 3 + static_cast<int>(passed.size());
+    int next = 3;
+    for (const int fd : passed) {
+      // The copy is above the new numbers, so that no step overwrites the source of a later one.
+      const Descriptor& copy = copies.emplace_back(::fcntl(fd, F_DUPFD_CLOEXEC, end));
+      if (::posix_spawn_file_actions_adddup2(&actions, copy.get(), next++) != 0) return false;
+    }
+    return ::posix_spawn_file_actions_addclosefrom_np(&actions, end) == 0;
   }
 
   posix_spawnattr_t attributes;
   posix_spawn_file_actions_t actions;
+  std::vector<Descriptor> copies;
 };
 
 std::vector<pid_t> children_of(pid_t pid) {
@@ -148,8 +162,8 @@ std::variant<ChildProcess, NotSpawned> ChildProcess::spawn(const SpawnRequest& r
   ::fcntl(input.read.get(), F_SETFL, 0);
   ::fcntl(output.read.get(), F_SETFL, O_NONBLOCK);
   const int input_fd = request.input_fd >= 0 ? request.input_fd : input.read.get();
-  if (!plan.set_up(input_fd, output.write.get(), request.discard_stderr)) {
-    return NotSpawned{"cannot start the program: out of memory", true};
+  if (!plan.set_up(input_fd, output.write.get(), request)) {
+    return NotSpawned{"cannot start the program: out of memory or descriptors", true};
   }
   std::vector<std::string> command = request.command;
   std::vector<std::string> environment = request.environment;
@@ -209,6 +223,10 @@ std::optional<ChildProcess::Ended> ChildProcess::wait(Duration timeout,
     if (fds[0].revents != 0) return reap();
   }
   return std::nullopt;
+}
+
+void ChildProcess::send_signal(int number) const {
+  if (pid_ > 0) ::kill(pid_, number);
 }
 
 void ChildProcess::kill_all() {

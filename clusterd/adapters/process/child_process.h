@@ -30,6 +30,9 @@ struct SpawnRequest {
   bool discard_stderr = false;  // otherwise it shares a pipe with the standard output
   bool leaves_daemons = false;  // its process group is not killed if it exits by itself
   int input_fd = -1;            // if set, this is the standard input instead of `input`
+  std::vector<int> pass_fds{};  // the program gets these as its descriptors 3, 4 and so on
+  int error_fd = -1;            // if set, this is the standard error
+  std::string directory = "/";  // the working directory
 };
 
 // The program was not started.
@@ -59,6 +62,8 @@ class ChildProcess {
   // Returns a descriptor that is readable once the program has exited. Returns -1 if the program
   // could not be watched, in which case it has been killed.
   [[nodiscard]] int exit_fd() const { return pidfd_.get(); }
+  // Returns the process id, or -1 after the program has been reaped.
+  [[nodiscard]] pid_t pid() const { return pid_; }
   // Returns a descriptor that is readable when there is output, or -1 after the end of the output.
   [[nodiscard]] int output_fd() const { return output_.get(); }
   // Passes on up to 64 KiB of output without blocking. Wipes its buffer, which may contain secrets.
@@ -67,6 +72,8 @@ class ChildProcess {
   // exited within `timeout`, or at once if it cannot be watched.
   [[nodiscard]] std::optional<Ended> wait(Duration timeout, const OutputHandler& on_output);
 
+  // Sends a signal to the program alone. Has no effect after it has been reaped.
+  void send_signal(int number) const;
   // Sends SIGKILL to the process group and to descendants that have left it, such as an ssh that an
   // agent runs on a pseudo-terminal. A descendant whose parent has already exited is not found.
   void kill_all();

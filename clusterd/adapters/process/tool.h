@@ -1,4 +1,4 @@
-// Runs another program to completion. This blocks, so it is for clusterctl and not for the daemon.
+// Runs another program to completion. This blocks, so the daemon's main loop must not call it.
 #pragma once
 
 #include <string>

@@ -1,0 +1,180 @@
+// Stores a capture in the repository, and seals it (D2).
+#include <fmt/core.h>
+
+#include <chrono>
+#include <nlohmann/json.hpp>
+#include <random>
+#include <set>
+
+#include "clusterd/base/uuid.h"
+#include "resource-agents/backup/mover/catalog.h"
+#include "resource-agents/backup/mover/context.h"
+#include "resource-agents/backup/mover/jobs.h"
+#include "resource-agents/backup/mover/nbd_source.h"
+#include "resource-agents/backup/mover/parent_point.h"
+#include "resource-agents/backup/mover/segment_files.h"
+
+namespace clusterd::mover {
+namespace {
+
+// Returns the current second with random nanoseconds, so that a clock that was set back does not
+// repeat the stamp of another backup.
+Stamp new_stamp() {
+  using namespace std::chrono;
+  const auto now = duration_cast<seconds>(system_clock::now().time_since_epoch());
+  std::random_device random;
+  return now.count() * 1'000'000'000 + random() % 999'999'999 + 1;
+}
+
+bool is_valid_point(const Point& point) {
+  return is_safe_name(point.id) && Uuid::parse(point.vm) && point.time_ms >= 0;
+}
+
+// One attempt to store a capture with a given parent.
+class BackupRun {
+ public:
+  BackupRun(const Restic& restic, const Backup& request, std::vector<NbdSource>& sources,
+            std::atomic<bool>& stop)
+      : restic_(restic), request_(request), sources_(sources), stop_(stop) {}
+
+  // Returns the point, which is not sealed yet.
+  Outcome<BackedUp> store(const std::optional<ParentPoint>& parent) {
+    manifest_ = {request_.point.id, request_.point.vm, request_.point.vm_name, {}, request_.files};
+    reply_ = {request_.point, parent ? parent->manifest.point : "", {}};
+    reply_.point.size = 0;
+    to_read_ = 0;
+    stop_ = false;
+    for (std::size_t i = 0; i < sources_.size(); ++i) {
+      if (auto failure = add_disk(request_.disks[i], sources_[i], parent)) return *failure;
+    }
+    if (auto failure = run_restic(parent)) return *failure;
+    return reply_;
+  }
+
+  const Manifest& manifest() const { return manifest_; }
+
+ private:
+  // Adds the disk to the manifest, with the parent's stamps for the segments that are unchanged.
+  std::optional<Failure> add_disk(const SourceDisk& disk, NbdSource& source,
+                                  const std::optional<ParentPoint>& parent) {
+    ManifestDisk& now = manifest_.disks.emplace_back(
+        ManifestDisk{disk.target, source.size(), segment_size_for(source.size()), {}});
+    now.stamps.resize(segment_count(now.size, now.segment_size));
+    reply_.point.size += now.size;
+    const ManifestDisk* before = parent ? parent->manifest.find_disk(disk.target) : nullptr;
+    const auto bitmap = parent ? disk.bitmaps.find(parent->manifest.point) : disk.bitmaps.end();
+    Outcome<std::vector<bool>> dirty = std::vector<bool>(now.stamps.size(), true);
+    if (!disk.bitmaps.empty() && before == nullptr) {
+      reply_.full_reads[disk.target] = FullRead::no_parent;
+    } else if (bitmap == disk.bitmaps.end() || !source.has_bitmap(bitmap->second)) {
+      reply_.full_reads[disk.target] = FullRead::no_bitmap;
+    } else if (before->size != now.size) {
+      reply_.full_reads[disk.target] = FullRead::resized;
+    } else {
+      now.stamps = before->stamps;
+      dirty = source.dirty_segments(bitmap->second, now.segment_size);
+    }
+    if (const auto* failed = std::get_if<Failure>(&dirty)) return *failed;
+    const auto zero = source.zero_segments(std::get<0>(dirty), now.segment_size);
+    if (const auto* failed = std::get_if<Failure>(&zero)) return *failed;
+    for (std::size_t i = 0; i < now.stamps.size(); ++i) {
+      if (!std::get<0>(dirty)[i]) continue;
+      now.stamps[i] = std::get<0>(zero)[i] ? kZeroSegment : stamp_;
+      if (now.stamps[i] != kZeroSegment) to_read_ += now.segment_length(i);
+    }
+    return std::nullopt;
+  }
+
+  std::optional<Failure> run_restic(const std::optional<ParentPoint>& parent) {
+    SegmentFiles files(manifest_, stamp_, sources_, stop_);
+    ResticCall call{.arguments = data_labels(request_.point),
+                    .directory = fmt::format("{}/point", kPrivateDirectory)};
+    if (auto failure = files.mount(call.directory)) return failure;
+    call.arguments.insert(call.arguments.begin(),
+                          {"backup", "--json", "--quiet", "--ignore-inode", "--ignore-ctime",
+                           parent ? "--parent=" + parent->snapshot : "--force", "."});
+    nlohmann::json summary = nlohmann::json::object();
+    call.on_line = [&](std::string_view line) {
+      auto message = nlohmann::json::parse(line, nullptr, false);
+      if (message.is_object() && message["message_type"] == "summary") summary = std::move(message);
+    };
+    call.supervise = [&] {
+      const std::uint64_t done = files.bytes_read();
+      send_progress({done, std::max(done, to_read_)});
+      return files.failure();
+    };
+    const auto outcome = restic_.run(call);
+    if (auto failure = call.supervise()) return failure;
+    if (const auto* failed = std::get_if<Failure>(&outcome)) return *failed;
+    if (summary["total_files_processed"] != files.file_count() ||
+        summary["total_bytes_processed"] != files.total_size() || files.bytes_read() < to_read_ ||
+        !summary["snapshot_id"].is_string() || !summary["data_added"].is_number_unsigned()) {
+      return Failure{FailureCode::internal,
+                     "restic has not stored all files of the restore point: " + summary.dump()};
+    }
+    reply_.point.snapshot = summary["snapshot_id"].get<std::string>();
+    reply_.point.bytes_added = summary["data_added"].get<std::uint64_t>();
+    reply_.point.bytes_read = files.bytes_read();
+    return std::nullopt;
+  }
+
+  const Restic& restic_;
+  const Backup& request_;
+  std::vector<NbdSource>& sources_;
+  std::atomic<bool>& stop_;
+  const Stamp stamp_ = new_stamp();
+  Manifest manifest_;
+  BackedUp reply_;
+  std::uint64_t to_read_ = 0;  // bytes
+};
+
+}  // namespace
+
+Reply perform(const Restic& restic, const Backup& request) {
+  if (!is_valid_point(request.point)) return Failure{FailureCode::internal, "invalid point"};
+  std::atomic<bool> stop{false};
+  std::vector<NbdSource> sources;
+  std::set<std::string> targets;
+  // The source times out first, so that a hung disk is not reported as a stalled repository.
+  const Duration timeout = Duration(restic.repository().stall_timeout_ms) * 3 / 4;
+  for (const SourceDisk& disk : request.disks) {
+    if (!is_safe_name(disk.target) || !targets.insert(disk.target).second) {
+      return Failure{FailureCode::internal, "a disk has an invalid or repeated target"};
+    }
+    auto source = NbdSource::connect(disk, timeout, stop);
+    if (const auto* failed = std::get_if<Failure>(&source)) return *failed;
+    sources.push_back(std::move(std::get<NbdSource>(source)));
+  }
+
+  BackupRun run(restic, request, sources, stop);
+  Outcome<BackedUp> stored = Failure{FailureCode::point_missing, ""};
+  if (const auto parent = cached_parent(restic.repository(), request)) stored = run.store(parent);
+  if (const auto* failed = std::get_if<Failure>(&stored);
+      failed != nullptr && failed->code == FailureCode::point_missing) {
+    const auto parent = stored_parent(restic, request);
+    if (const auto* no_parent = std::get_if<Failure>(&parent)) return *no_parent;
+    stored = run.store(std::get<0>(parent));
+  }
+  if (const auto* failed = std::get_if<Failure>(&stored)) return *failed;
+  const BackedUp& reply = std::get<BackedUp>(stored);
+  if (!request.seal) return reply;
+  const Reply sealed = perform(restic, Seal{reply.point});
+  if (std::holds_alternative<Failure>(sealed)) return sealed;
+  cache_parent(restic.repository(), {reply.point.snapshot, run.manifest()});
+  return reply;
+}
+
+Reply perform(const Restic& restic, const Seal& request) {
+  if (!is_valid_point(request.point) || !is_safe_name(request.point.snapshot)) {
+    return Failure{FailureCode::internal, "invalid point"};
+  }
+  ResticCall call{.arguments = seal_labels(request.point), .input = request.point.snapshot + "\n"};
+  // --force avoids the search for a parent snapshot.
+  call.arguments.insert(call.arguments.begin(),
+                        {"backup", "--quiet", "--force", "--stdin", "--stdin-filename=seal"});
+  const auto outcome = restic.run(call);
+  if (const auto* failed = std::get_if<Failure>(&outcome)) return *failed;
+  return Done{};
+}
+
+}  // namespace clusterd::mover

@@ -1,0 +1,197 @@
+#include "resource-agents/backup/mover/catalog.h"
+
+#include <fmt/chrono.h>
+#include <fmt/core.h>
+
+#include <algorithm>
+#include <charconv>
+#include <map>
+#include <nlohmann/json.hpp>
+#include <tuple>
+
+#include "clusterd/base/text.h"
+#include "clusterd/base/uuid.h"
+
+namespace clusterd::mover {
+namespace {
+
+constexpr const char* kDataTag = "clusterd-data";
+constexpr const char* kSealTag = "clusterd-seal";
+constexpr std::size_t kShortSnapshotId = 8;  // `restic backup` prints this many digits
+constexpr std::size_t kMaxLabel = 256;
+
+// restic splits tags at commas and trims spaces, so these are written as in a URL.
+std::string tag_argument(std::string_view key, std::string_view value) {
+  std::string argument = fmt::format("--tag={}=", key);
+  for (const char c : value) {
+    const auto byte = static_cast<unsigned char>(c);
+    const bool is_plain = byte > ' ' && byte < 127 && c != ',' && c != '%';
+    argument += is_plain ? std::string(1, c) : fmt::format("%{:02X}", byte);
+  }
+  return argument;
+}
+
+struct ListedSnapshot {
+  std::string id;
+  std::string original;  // its id in the repository in which it was made
+  std::string host;
+  std::map<std::string, std::string> tags;
+
+  std::string text(const std::string& key) const {
+    const auto found = tags.find(key);
+    const std::string_view escaped = found == tags.end() ? std::string_view() : found->second;
+    std::string value;
+    for (std::size_t i = 0; i < escaped.size(); ++i) {
+      auto byte = static_cast<unsigned char>(escaped[i]);
+      if (byte == '%' && i + 2 < escaped.size()) {
+        std::from_chars(escaped.data() + i + 1, escaped.data() + i + 3, byte, 16);
+        i += 2;
+      }
+      value += static_cast<char>(byte);
+    }
+    return sanitize_line(value, kMaxLabel);
+  }
+
+  std::uint64_t number(const std::string& key) const {
+    const std::string digits = text(key);
+    std::uint64_t value = 0;
+    std::from_chars(digits.data(), digits.data() + digits.size(), value);
+    return std::min<std::uint64_t>(value, INT64_MAX);
+  }
+};
+
+// Returns our snapshots. Throws if the text is not a list of snapshots.
+std::vector<ListedSnapshot> listed_snapshots(std::string_view text) {
+  std::vector<ListedSnapshot> snapshots;
+  for (const nlohmann::json& entry : nlohmann::json::parse(text)) {
+    ListedSnapshot snapshot{entry.at("id").get<std::string>(), "", entry.value("hostname", ""), {}};
+    snapshot.original = entry.value("original", snapshot.id);
+    for (const std::string& tag : entry.value("tags", std::vector<std::string>{})) {
+      const std::size_t equals = tag.find('=');
+      snapshot.tags[tag.substr(0, equals)] = equals == tag.npos ? "" : tag.substr(equals + 1);
+    }
+    if (snapshot.tags.contains(kDataTag) != snapshot.tags.contains(kSealTag) &&
+        is_safe_name(snapshot.id) && is_safe_name(snapshot.text("point")) &&
+        Uuid::parse(snapshot.host)) {
+      snapshots.push_back(std::move(snapshot));
+    }
+  }
+  return snapshots;
+}
+
+std::vector<std::string> common_labels(const Point& point, const char* kind) {
+  return {"--host=" + point.vm,
+          fmt::format("--time={:%Y-%m-%d %H:%M:%S}", fmt::gmtime(point.time_ms / 1000)),
+          fmt::format("--tag={}", kind), tag_argument("point", point.id),
+          tag_argument("vm", point.vm_name)};
+}
+
+}  // namespace
+
+std::vector<std::string> data_labels(const Point& point) {
+  return common_labels(point, kDataTag);
+}
+
+std::vector<std::string> seal_labels(const Point& point) {
+  std::vector<std::string> labels = common_labels(point, kSealTag);
+  labels.insert(labels.end(),
+                {tag_argument("data", point.snapshot), tag_argument("name", point.name),
+                 tag_argument("consistency", point.consistency),
+                 tag_argument("time", std::to_string(point.time_ms)),
+                 tag_argument("size", std::to_string(point.size)),
+                 tag_argument("read", std::to_string(point.bytes_read)),
+                 tag_argument("added", std::to_string(point.bytes_added))});
+  return labels;
+}
+
+Outcome<Catalog> parse_catalog(std::string_view text) {
+  std::vector<ListedSnapshot> listed;
+  try {
+    listed = listed_snapshots(text);
+  } catch (const nlohmann::json::exception& error) {
+    return Failure{FailureCode::internal,
+                   "invalid list of snapshots from restic: " + sanitize_line(error.what(), 200)};
+  }
+  using PointKey = std::pair<std::string, std::string>;  // the VM and the point
+  std::multimap<PointKey, std::size_t> data;
+  Catalog catalog;
+  for (const ListedSnapshot& snapshot : listed) {
+    const Snapshot& entry = catalog.snapshots.emplace_back(Snapshot{
+        snapshot.id, snapshot.host, snapshot.text("point"), snapshot.tags.contains(kSealTag)});
+    if (!entry.is_seal) data.emplace(PointKey{entry.vm, entry.point}, catalog.snapshots.size() - 1);
+  }
+  std::map<PointKey, Point> points;
+  for (std::size_t i = 0; i < listed.size(); ++i) {
+    const ListedSnapshot& seal = listed[i];
+    const std::string named = seal.text("data");
+    if (!catalog.snapshots[i].is_seal || named.size() < kShortSnapshotId) continue;
+    const PointKey key{seal.host, seal.text("point")};
+    for (auto [at, end] = data.equal_range(key); at != end; ++at) {
+      // `restic copy` gives a snapshot a new id, and records the first one as `original`.
+      if (!listed[at->second].original.starts_with(named)) continue;
+      catalog.snapshots[i].sealed = catalog.snapshots[at->second].sealed = true;
+      points[key] = {.id = key.second,
+                     .vm = key.first,
+                     .vm_name = seal.text("vm"),
+                     .name = seal.text("name"),
+                     .time_ms = static_cast<std::int64_t>(seal.number("time")),
+                     .consistency = seal.text("consistency"),
+                     .size = seal.number("size"),
+                     .bytes_read = seal.number("read"),
+                     .bytes_added = seal.number("added"),
+                     .snapshot = listed[at->second].id};
+    }
+  }
+  for (auto& entry : points) catalog.points.push_back(std::move(entry.second));
+  std::stable_sort(catalog.points.begin(), catalog.points.end(),
+                   [](const Point& a, const Point& b) { return a.time_ms < b.time_ms; });
+  return catalog;
+}
+
+Outcome<Catalog> read_catalog(const Restic& restic) {
+  std::string warnings;
+  const auto text =
+      restic.run({.arguments = {"snapshots", "--json", "--no-lock"}, .warnings = &warnings});
+  if (const auto* failed = std::get_if<Failure>(&text)) return *failed;
+  auto outcome = parse_catalog(std::get<std::string>(text));
+  // restic exits with 0 after it has skipped a snapshot, and even after it could list none.
+  const bool skipped = warnings.find("could not load snapshot") != std::string::npos ||
+                       warnings.find("Ignoring") != std::string::npos;
+  if (auto* catalog = std::get_if<Catalog>(&outcome); catalog != nullptr && skipped) {
+    catalog->unreadable = restic.failure_from(warnings);
+    if (catalog->points.empty()) return *catalog->unreadable;
+  }
+  return outcome;
+}
+
+Outcome<Manifest> parse_manifest(std::string_view text, const Point& point) {
+  auto manifest = decode_manifest(text);
+  if (manifest && manifest.value().point == point.id && manifest.value().vm == point.vm) {
+    return std::move(manifest).value();
+  }
+  return Failure{
+      FailureCode::repository_damaged,
+      fmt::format("restore point {}: {}", point.id,
+                  manifest ? "its manifest belongs to another point" : manifest.error().message)};
+}
+
+Outcome<Manifest> read_manifest(const Restic& restic, const Point& point) {
+  const auto text =
+      restic.run({{"dump", "--no-lock", point.snapshot, fmt::format("/{}", kManifestFile)}});
+  if (const auto* failed = std::get_if<Failure>(&text)) return *failed;
+  return parse_manifest(std::get<std::string>(text), point);
+}
+
+Outcome<PointContent> read_point(const Restic& restic, const ReadPoint& request) {
+  const auto outcome = read_catalog(restic);
+  if (const auto* failed = std::get_if<Failure>(&outcome)) return *failed;
+  const Catalog& catalog = std::get<Catalog>(outcome);
+  const auto point = select_point(catalog.points, request.vm, request.point);
+  if (const auto* failed = std::get_if<Failure>(&point))
+    return catalog.unreadable.value_or(*failed);
+  auto manifest = read_manifest(restic, std::get<Point>(point));
+  if (const auto* failed = std::get_if<Failure>(&manifest)) return *failed;
+  return PointContent{std::get<Point>(point), std::move(std::get<Manifest>(manifest))};
+}
+
+}  // namespace clusterd::mover

@@ -1,0 +1,47 @@
+// The restore points in a repository.
+//
+// A point consists of two snapshots: its data, and a seal that is written after restic has stored
+// all data without an error (D2). The seal's tags name the data snapshot and describe the point.
+#pragma once
+
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "resource-agents/backup/mover/restic.h"
+#include "resource-agents/backup/protocol/protocol.h"
+
+namespace clusterd::mover {
+
+// One of our snapshots. Snapshots that other programs have made are ignored everywhere.
+struct Snapshot {
+  std::string id;
+  std::string vm;
+  std::string point;
+  bool is_seal = false;
+  bool sealed = false;  // it belongs to an entry of Catalog::points
+};
+
+struct Catalog {
+  std::vector<Point> points;  // oldest first
+  std::vector<Snapshot> snapshots;
+  std::optional<Failure> unreadable;  // restic has skipped a snapshot that it cannot read
+};
+
+// Return the arguments of `restic backup` that mark the two snapshots of a point.
+[[nodiscard]] std::vector<std::string> data_labels(const Point& point);
+[[nodiscard]] std::vector<std::string> seal_labels(const Point& point);
+
+// Interprets the output of `restic snapshots --json`. Accepts any input.
+[[nodiscard]] Outcome<Catalog> parse_catalog(std::string_view text);
+
+// These take no lock. Each runs restic once, and read_point() twice.
+[[nodiscard]] Outcome<Catalog> read_catalog(const Restic& restic);
+[[nodiscard]] Outcome<Manifest> read_manifest(const Restic& restic, const Point& point);
+[[nodiscard]] Outcome<PointContent> read_point(const Restic& restic, const ReadPoint& request);
+
+// Returns the manifest in `text` if it is valid and belongs to `point`.
+[[nodiscard]] Outcome<Manifest> parse_manifest(std::string_view text, const Point& point);
+
+}  // namespace clusterd::mover

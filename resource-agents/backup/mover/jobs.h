@@ -1,0 +1,25 @@
+// The jobs of clusterd-mover, one for each request. protocol.h describes what they do.
+#pragma once
+
+#include "resource-agents/backup/mover/restic.h"
+#include "resource-agents/backup/protocol/protocol.h"
+
+namespace clusterd::mover {
+
+[[nodiscard]] Reply perform(const Restic& restic, const Backup& request);
+[[nodiscard]] Reply perform(const Restic& restic, const Seal& request);
+
+[[nodiscard]] Reply perform(const Restic& restic, const Initialize& request);
+[[nodiscard]] Reply perform(const Restic& restic, const List& request);
+[[nodiscard]] Reply perform(const Restic& restic, const ReadPoint& request);
+[[nodiscard]] Reply perform(const Restic& restic, const Delete& request);
+[[nodiscard]] Reply perform(const Restic& restic, const Prune& request);
+[[nodiscard]] Reply perform(const Restic& restic, const Check& request);
+[[nodiscard]] Reply perform(const Restic& restic, const Copy& request);
+[[nodiscard]] Reply perform(const Restic& restic, const Unlock& request);
+
+[[nodiscard]] Reply perform(const Restic& restic, const Serve& request);
+[[nodiscard]] Reply perform(const Restic& restic, const ReadChanges& request);
+[[nodiscard]] Reply perform(const Restic& restic, const Restore& request);
+
+}  // namespace clusterd::mover

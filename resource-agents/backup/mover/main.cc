@@ -1,0 +1,56 @@
+// clusterd-mover: moves the data of one backup job. docs/reference/man/clusterd-mover.8.md
+// describes it.
+#include <sys/resource.h>
+#include <sys/stat.h>
+
+#include <fstream>
+#include <iostream>
+#include <sstream>
+
+#include "resource-agents/backup/mover/context.h"
+#include "resource-agents/backup/mover/jobs.h"
+
+namespace clusterd::mover {
+namespace {
+
+constexpr const char* kUsage = R"(Usage: clusterd-mover < REQUEST
+
+Reads one request as JSON, and prints its progress and its result as lines of JSON.
+clusterd and clusterctl run this program.
+)";
+
+// The daemon is favored by the scheduler and protected from the OOM killer. restic must be neither.
+void drop_priority() {
+  if (::getpriority(PRIO_PROCESS, 0) < 0) ::setpriority(PRIO_PROCESS, 0, 0);
+  std::ofstream("/proc/self/oom_score_adj") << "500\n";
+}
+
+Reply handle(const std::string& input) {
+  const auto request = decode_request(input);
+  if (!request) return Failure{FailureCode::internal, request.error().message};
+  if (auto failure = enter_private_namespace()) return *failure;
+  const auto restic = Restic::open(request.value().repository);
+  if (const auto* failed = std::get_if<Failure>(&restic)) return *failed;
+  return std::visit([&](const auto& action) { return perform(std::get<Restic>(restic), action); },
+                    request.value().action);
+}
+
+}  // namespace
+}  // namespace clusterd::mover
+
+int main(int argc, char** argv) {
+  using namespace clusterd::mover;
+  if (argc > 1) {
+    const bool asked = std::string_view(argv[1]) == "--help";
+    (asked ? std::cout : std::cerr) << kUsage;
+    return asked ? 0 : 2;
+  }
+  ::umask(077);
+  drop_priority();
+  std::ostringstream input;
+  input << std::cin.rdbuf();
+  watch_caller();
+  const Reply reply = handle(input.str());
+  send_reply(reply);
+  return std::holds_alternative<Failure>(reply) ? 1 : 0;
+}

@@ -1,0 +1,217 @@
+// The jobs that read or maintain a repository without touching a disk.
+#include <fmt/core.h>
+#include <mntent.h>
+
+#include <algorithm>
+#include <filesystem>
+#include <set>
+
+#include "resource-agents/backup/mover/catalog.h"
+#include "resource-agents/backup/mover/context.h"
+#include "resource-agents/backup/mover/jobs.h"
+#include "resource-agents/backup/mover/retention.h"
+
+namespace clusterd::mover {
+namespace {
+
+constexpr std::size_t kSnapshotsPerCall = 2000;
+
+using PointSet = std::set<std::pair<std::string, std::string>>;  // of a VM and a point id
+
+// Runs `restic COMMAND ID...`, in several calls if one command line would be too long.
+std::optional<Failure> run_on_snapshots(const Restic& restic, const std::string& command,
+                                        const std::vector<std::string>& ids) {
+  for (std::size_t first = 0; first < ids.size(); first += kSnapshotsPerCall) {
+    ResticCall call{.arguments = {command}, .on_line = [](std::string_view) {}};
+    const std::size_t end = std::min(ids.size(), first + kSnapshotsPerCall);
+    for (std::size_t i = first; i < end; ++i) call.arguments.push_back(ids[i]);
+    const auto outcome = restic.run(call);
+    if (const auto* failed = std::get_if<Failure>(&outcome)) return *failed;
+  }
+  return std::nullopt;
+}
+
+// Fails unless every snapshot was readable. Otherwise a sealed point could appear to be unsealed.
+Outcome<Catalog> read_whole_catalog(const Restic& restic) {
+  auto outcome = read_catalog(restic);
+  const auto* catalog = std::get_if<Catalog>(&outcome);
+  if (catalog != nullptr && catalog->unreadable) return *catalog->unreadable;
+  return outcome;
+}
+
+Reply run_to_done(const Restic& restic, std::vector<std::string> arguments) {
+  const auto outcome =
+      restic.run({.arguments = std::move(arguments), .on_line = [](std::string_view) {}});
+  if (const auto* failed = std::get_if<Failure>(&outcome)) return *failed;
+  return Done{};
+}
+
+std::set<std::string> mount_points_in(const char* table) {
+  std::set<std::string> paths;
+  if (FILE* file = ::setmntent(table, "re")) {
+    while (const mntent* entry = ::getmntent(file)) paths.insert(entry->mnt_dir);
+    ::endmntent(file);
+  }
+  return paths;
+}
+
+// Returns why a new repository in this directory would probably be a mistake.
+std::optional<std::string> unfit_directory(const std::filesystem::path& location) {
+  std::error_code error;
+  const std::string path = std::filesystem::weakly_canonical(location, error).string() + "/";
+  const std::set<std::string> mounted = mount_points_in("/proc/self/mounts");
+  for (std::string wanted : mount_points_in("/etc/fstab")) {
+    while (wanted.ends_with('/')) wanted.pop_back();
+    if (!wanted.empty() && path.starts_with(wanted + "/") && !mounted.contains(wanted)) {
+      return fmt::format("{} is in /etc/fstab but is not mounted", wanted);
+    }
+  }
+  for (const auto& entry : std::filesystem::directory_iterator(location, error)) {
+    // An interrupted `restic init` leaves empty folders, and a file system may have lost+found.
+    const std::string name = entry.path().filename();
+    const bool is_unused = name == "data" || std::filesystem::is_empty(entry, error);
+    if (!entry.is_directory(error) || !(is_unused || name.starts_with('.'))) {
+      return fmt::format("{} is not empty", location.string());
+    }
+  }
+  return std::nullopt;
+}
+
+template <class T>
+Reply reply_of(Outcome<T> outcome) {
+  return std::visit([](auto& value) { return Reply(std::move(value)); }, outcome);
+}
+
+}  // namespace
+
+Reply perform(const Restic& restic, const Initialize&) {
+  const Reply opened = run_to_done(restic, {"cat", "config", "--no-lock"});
+  const auto* failed = std::get_if<Failure>(&opened);
+  if (failed == nullptr) return Initialized{false};
+  if (failed->code != FailureCode::repository_missing) return *failed;
+  const std::string& location = restic.repository().location;
+  if (const auto problem = location.starts_with('/') ? unfit_directory(location) : std::nullopt) {
+    return Failure{FailureCode::repository_missing, "no repository was created: " + *problem};
+  }
+  const Reply created = run_to_done(restic, {"init", "--repository-version=2"});
+  return std::holds_alternative<Failure>(created) ? created : Initialized{true};
+}
+
+Reply perform(const Restic& restic, const List& request) {
+  auto catalog = read_catalog(restic);
+  if (const auto* failed = std::get_if<Failure>(&catalog)) return *failed;
+  Points reply{std::move(std::get<Catalog>(catalog).points)};
+  std::erase_if(reply.points, [&](const Point& point) {
+    return !request.vm.empty() && point.vm != request.vm && point.vm_name != request.vm;
+  });
+  return reply;
+}
+
+Reply perform(const Restic& restic, const ReadPoint& request) {
+  return reply_of(read_point(restic, request));
+}
+
+Reply perform(const Restic& restic, const Delete& request) {
+  if (request.point.empty()) return Failure{FailureCode::point_missing, "no point was named"};
+  const auto outcome = read_catalog(restic);
+  if (const auto* failed = std::get_if<Failure>(&outcome)) return *failed;
+  const Catalog& catalog = std::get<Catalog>(outcome);
+  const auto selected = select_point(catalog.points, request.vm, request.point);
+  if (const auto* failed = std::get_if<Failure>(&selected)) return *failed;
+  const Point& point = std::get<Point>(selected);
+  std::vector<std::string> ids;
+  for (const Snapshot& snapshot : catalog.snapshots) {
+    if (snapshot.vm == point.vm && snapshot.point == point.id) ids.push_back(snapshot.id);
+  }
+  if (auto failure = run_on_snapshots(restic, "forget", ids)) return *failure;
+  return Removed{{point.id}};
+}
+
+Reply perform(const Restic& restic, const Prune& request) {
+  const auto outcome = read_whole_catalog(restic);
+  if (const auto* failed = std::get_if<Failure>(&outcome)) return *failed;
+  const Catalog& catalog = std::get<Catalog>(outcome);
+  Removed reply;
+  PointSet expired;
+  for (const Point& point : expired_points(catalog.points, request.keep)) {
+    expired.emplace(point.vm, point.id);
+    reply.points.push_back(point.id);
+  }
+  std::vector<std::string> ids;
+  for (const Snapshot& snapshot : catalog.snapshots) {
+    // The unsealed snapshot of another VM may belong to a running backup of another cluster.
+    if (snapshot.sealed ? expired.contains({snapshot.vm, snapshot.point})
+                        : request.keep.contains(snapshot.vm)) {
+      ids.push_back(snapshot.id);
+    }
+  }
+  if (auto failure = run_on_snapshots(restic, "forget", ids)) return *failure;
+  const Reply pruned = run_to_done(restic, {"prune", "--cleanup-cache"});
+  return std::holds_alternative<Failure>(pruned) ? pruned : reply;
+}
+
+Reply perform(const Restic& restic, const Check& request) {
+  std::vector<std::string> arguments = {"check"};
+  if (request.parts > 0) {
+    arguments.push_back(
+        fmt::format("--read-data-subset={}/{}", request.part % request.parts + 1, request.parts));
+  }
+  return run_to_done(restic, std::move(arguments));
+}
+
+Reply perform(const Restic& restic, const Copy& request) {
+  const auto in_target = [](Failure failure) {
+    failure.message = "target of the copy: " + failure.message;
+    return failure;
+  };
+  const auto target = Restic::open(request.to);
+  if (const auto* failed = std::get_if<Failure>(&target)) return in_target(*failed);
+  const auto copier = Restic::open(request.to, &restic.repository());
+  if (const auto* failed = std::get_if<Failure>(&copier)) return *failed;
+  const auto source = read_catalog(restic);
+  if (const auto* failed = std::get_if<Failure>(&source)) return *failed;
+  PointSet missing;
+  for (const Point& point : std::get<Catalog>(source).points) {
+    if (request.vms.empty() || std::count(request.vms.begin(), request.vms.end(), point.vm) > 0) {
+      missing.emplace(point.vm, point.id);
+    }
+  }
+  const auto subtract_target = [&]() -> std::optional<Failure> {
+    const auto catalog = read_catalog(std::get<Restic>(target));
+    if (const auto* failed = std::get_if<Failure>(&catalog)) return in_target(*failed);
+    for (const Point& point : std::get<Catalog>(catalog).points)
+      missing.erase({point.vm, point.id});
+    return std::nullopt;
+  };
+  if (auto failure = subtract_target()) return *failure;
+  Copied reply;
+  for (const auto& point : missing) reply.points.push_back(point.second);
+  if (missing.empty()) return reply;
+
+  // The order does not matter: a point exists only when the target has both of its snapshots.
+  std::vector<std::string> ids;
+  for (const Snapshot& snapshot : std::get<Catalog>(source).snapshots) {
+    if (snapshot.sealed && missing.contains({snapshot.vm, snapshot.point})) {
+      ids.push_back(snapshot.id);
+    }
+  }
+  auto failure = run_on_snapshots(std::get<Restic>(copier), "copy", ids);
+  if (failure && failure->code == FailureCode::repository_locked) {
+    // The copier has removed only the stale locks of the target.
+    failure = restic.remove_stale_locks();
+    if (!failure) failure = run_on_snapshots(std::get<Restic>(copier), "copy", ids);
+  }
+  if (!failure) failure = subtract_target();
+  if (failure) return *failure;
+  if (missing.empty()) return reply;
+  return Failure{
+      FailureCode::repository_damaged,
+      fmt::format("restic has skipped restore point {} while copying", missing.begin()->second)};
+}
+
+Reply perform(const Restic& restic, const Unlock&) {
+  if (auto failure = restic.remove_stale_locks()) return *failure;
+  return Done{};
+}
+
+}  // namespace clusterd::mover

@@ -1,0 +1,346 @@
+#include "resource-agents/backup/mover/restic.h"
+
+#include <fmt/core.h>
+#include <signal.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <chrono>
+#include <fstream>
+#include <regex>
+#include <sstream>
+
+#include "clusterd/adapters/process/trusted_path.h"
+#include "clusterd/base/text.h"
+#include "clusterd/base/units.h"
+#include "fencing/agent/agent_call.h"
+#include "resource-agents/backup/mover/context.h"
+
+namespace clusterd::mover {
+namespace {
+
+constexpr const char* kSystemPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+constexpr Duration kResticPoll{100};
+constexpr Duration kInterruptTimeout{3000};
+constexpr std::size_t kMaxResticOutput = 512U << 20;
+constexpr std::size_t kMaxResticMessages = 64U << 10;
+constexpr std::size_t kMaxFailureDetail = 340;
+
+struct ErrorPattern {
+  std::string_view text;  // in lower case
+  FailureCode code;
+};
+// The first match decides, because restic adds general advice to a specific cause. For example, it
+// asks whether there is a repository after it has failed to connect.
+constexpr ErrorPattern kErrorPatterns[] = {
+    {"wrong password", FailureCode::wrong_password},
+    {"no space left", FailureCode::repository_full},
+    {"quota exceeded", FailureCode::repository_full},
+    {"quotaexceeded", FailureCode::repository_full},
+    {"insufficient storage", FailureCode::repository_full},
+    {"already locked", FailureCode::repository_locked},
+    {"invalid id", FailureCode::point_missing},
+    {"unable to start the sftp session", FailureCode::repository_unreachable},
+    {"ssh command exited", FailureCode::repository_unreachable},
+    {"connection lost", FailureCode::repository_unreachable},
+    {"connection re", FailureCode::repository_unreachable},  // refused, reset
+    {"dial tcp", FailureCode::repository_unreachable},
+    {"i/o timeout", FailureCode::repository_unreachable},
+    {"x509:", FailureCode::repository_unreachable},
+    {"access denied", FailureCode::repository_unreachable},
+    {"accessdenied", FailureCode::repository_unreachable},
+    {"invalidaccesskeyid", FailureCode::repository_unreachable},
+    {"signaturedoesnotmatch", FailureCode::repository_unreachable},
+    {"access key id", FailureCode::repository_unreachable},
+    {"request signature", FailureCode::repository_unreachable},
+    {"unexpected http response", FailureCode::repository_unreachable},
+    {"permission denied", FailureCode::repository_unreachable},
+    {"read-only file system", FailureCode::repository_unreachable},
+    {"file handle", FailureCode::repository_unreachable},  // stale, on NFS
+    {"input/output error", FailureCode::repository_unreachable},
+    {"is there a repository", FailureCode::repository_missing},
+    {"contains errors", FailureCode::repository_damaged},
+    {"verification failed", FailureCode::repository_damaged},
+    {"invalid data returned", FailureCode::repository_damaged},
+    {"does not match", FailureCode::repository_damaged},
+    {"not found in", FailureCode::repository_damaged},  // the index, the repository
+    {"damaged", FailureCode::repository_damaged},
+    {"is not complete", FailureCode::repository_damaged},
+    {"packs from index missing", FailureCode::repository_damaged},
+    {"load(<", FailureCode::repository_damaged},
+};
+
+const ErrorPattern* first_pattern(std::string_view messages) {
+  const std::string text = lower_ascii(messages);
+  for (const ErrorPattern& pattern : kErrorPatterns) {
+    if (text.find(pattern.text) != std::string::npos) return &pattern;
+  }
+  return nullptr;
+}
+
+std::string_view summary_of(FailureCode code) {
+  static const std::map<FailureCode, std::string_view> kSummaries = {
+      {FailureCode::wrong_password, "the password does not open the repository"},
+      {FailureCode::repository_missing,
+       "the location has no repository; mount its file system, or create a new repository with "
+       "\"clusterctl backup init\""},
+      {FailureCode::repository_unreachable, "the repository cannot be accessed"},
+      {FailureCode::repository_full, "the repository has no space left"},
+      {FailureCode::repository_locked,
+       "another restic has locked the repository; if it has died, its lock expires in 30 minutes"},
+      {FailureCode::repository_damaged, "the repository is damaged"},
+      {FailureCode::repository_stalled, "the repository does not respond"}};
+  const auto found = kSummaries.find(code);
+  return found == kSummaries.end() ? "restic has failed" : found->second;
+}
+
+std::string system_program(const std::string& name) {
+  if (name.find('/') != std::string::npos) return name;
+  std::istringstream directories(kSystemPath);
+  for (std::string directory; std::getline(directories, directory, ':');) {
+    if (::access((directory + "/" + name).c_str(), X_OK) == 0) return directory + "/" + name;
+  }
+  return "";
+}
+
+std::string end_of_file(const Descriptor& file) {
+  struct stat info {};
+  if (::fstat(file.get(), &info) != 0) return "";
+  std::string text(std::min(static_cast<std::size_t>(info.st_size), kMaxResticMessages), '\0');
+  const ssize_t got =
+      ::pread(file.get(), text.data(), text.size(), info.st_size - static_cast<off_t>(text.size()));
+  text.resize(got > 0 ? static_cast<std::size_t>(got) : 0);
+  return text;
+}
+
+// Detects a restic that waits for its repository. Most commands report no progress, so this uses
+// the kernel's counters. An idle restic still prints its status and renews its lock.
+class StallDetector {
+ public:
+  StallDetector(pid_t pid, Duration timeout) : pid_(pid), timeout_(timeout) {}
+
+  // `printed` is the size of restic's output so far.
+  bool has_stalled(std::uint64_t printed) {
+    const auto now = std::chrono::steady_clock::now();
+    const std::int64_t bytes = transferred() - static_cast<std::int64_t>(printed);
+    const Duration work = processor_time();
+    if (bytes - bytes_ >= kActiveBytes || work - work_ >= std::max(timeout_ / 20, Duration(100))) {
+      since_ = now;
+      bytes_ = bytes;
+      work_ = work;
+    }
+    return now - since_ > timeout_;
+  }
+
+ private:
+  static constexpr std::int64_t kActiveBytes = 32 * 1024;
+
+  std::int64_t transferred() const {
+    std::ifstream counters(fmt::format("/proc/{}/io", pid_));
+    std::string label;
+    std::int64_t read = 0;
+    std::int64_t written = 0;
+    counters >> label >> read >> label >> written;
+    return read + written;
+  }
+
+  Duration processor_time() const {
+    clockid_t clock{};
+    timespec used{};
+    if (::clock_getcpuclockid(pid_, &clock) != 0 || ::clock_gettime(clock, &used) != 0)
+      return work_;
+    return Duration(used.tv_sec * 1000 + used.tv_nsec / 1'000'000);
+  }
+
+  const pid_t pid_;
+  const Duration timeout_;
+  std::chrono::steady_clock::time_point since_ = std::chrono::steady_clock::now();
+  std::int64_t bytes_ = 0;
+  Duration work_{0};
+};
+
+}  // namespace
+
+Outcome<ChildProcess> spawn_bound(SpawnRequest request) {
+  const std::string name = request.command.at(0);
+  request.command.front() = system_program(name);
+  if (request.command.front().empty()) {
+    return Failure{FailureCode::internal, name + " is not installed on this host"};
+  }
+  // ChildProcess examines only setpriv.
+  if (const auto untrusted = check_command(request.command, ::geteuid())) {
+    return Failure{FailureCode::internal, untrusted->message()};
+  }
+  request.command.insert(request.command.begin(), {"/usr/bin/setpriv", "--pdeathsig=KILL", "--"});
+  auto spawned = ChildProcess::spawn(request);
+  if (const auto* failed = std::get_if<NotSpawned>(&spawned)) {
+    return Failure{FailureCode::internal, fmt::format("cannot run {}: {}", name, failed->problem)};
+  }
+  return std::move(std::get<ChildProcess>(spawned));
+}
+
+Outcome<Restic> Restic::open(const Repository& repository, const Repository* source) {
+  Restic restic;
+  restic.repository_ = repository;
+  // A location may contain a password, so it is not an argument.
+  restic.environment_ = {std::string("PATH=") + kSystemPath,
+                         "HOME=/root",
+                         "LC_ALL=C",
+                         "TZ=UTC",
+                         "RESTIC_PROGRESS_FPS=1",
+                         "RESTIC_REPOSITORY=" + repository.location,
+                         "RESTIC_PASSWORD_FILE=" + repository.password_file};
+  restic.flags_ = {"--cache-dir=" + repository.cache_dir + "/restic"};
+  std::uint64_t bandwidth = repository.bandwidth;
+  if (auto failure = restic.add_access(repository)) return *failure;
+  if (source != nullptr) {
+    if (auto failure = restic.add_access(*source)) return *failure;
+    restic.environment_.push_back("RESTIC_FROM_REPOSITORY=" + source->location);
+    restic.environment_.push_back("RESTIC_FROM_PASSWORD_FILE=" + source->password_file);
+    if (bandwidth == 0 || (source->bandwidth != 0 && source->bandwidth < bandwidth)) {
+      bandwidth = source->bandwidth;
+    }
+  }
+  if (bandwidth != 0) {
+    const std::uint64_t kibibytes = std::max<std::uint64_t>(1, bandwidth / 1024);
+    restic.flags_.push_back(fmt::format("--limit-upload={}", kibibytes));
+    restic.flags_.push_back(fmt::format("--limit-download={}", kibibytes));
+  }
+  return restic;
+}
+
+std::optional<Failure> Restic::add_access(const Repository& repository) {
+  // restic has only one environment and one set of options for both repositories of a copy.
+  const auto add = [](std::vector<std::string>& list, const std::string& key,
+                      std::string_view value) -> std::optional<Failure> {
+    const std::string entry = fmt::format("{}={}", key, value);
+    for (const std::string& other : list) {
+      if (other == entry) return std::nullopt;
+      if (!other.starts_with(key + "=")) continue;
+      return Failure{FailureCode::internal,
+                     fmt::format("restic cannot use two different values of {}", key)};
+    }
+    list.push_back(entry);
+    return std::nullopt;
+  };
+  if (const auto password = read_secret(repository.password_file); !password) {
+    return Failure{FailureCode::secret_unreadable, password.error().message};
+  }
+  for (const auto& [variable, path] : repository.secret_files) {
+    const auto secret = read_secret(path);
+    if (!secret) return Failure{FailureCode::secret_unreadable, secret.error().message};
+    secrets_.emplace_back(secret.value().view());
+    if (auto failure = add(environment_, variable, secret.value().view())) return failure;
+  }
+  for (const auto& [key, value] : repository.options) {
+    if (auto failure = add(flags_, "--option=" + key, value)) return failure;
+  }
+  if (!repository.ca_file.empty()) flags_.push_back("--cacert=" + repository.ca_file);
+  return std::nullopt;
+}
+
+SpawnRequest Restic::command(const std::vector<std::string>& arguments) const {
+  SpawnRequest request{.command = {"restic"}, .environment = environment_};
+  request.command.insert(request.command.end(), flags_.begin(), flags_.end());
+  request.command.insert(request.command.end(), arguments.begin(), arguments.end());
+  return request;
+}
+
+Outcome<ChildProcess> Restic::start(const std::vector<std::string>& arguments) const {
+  return spawn_bound(command(arguments));
+}
+
+Outcome<std::string> Restic::run(const ResticCall& call) const {
+  Outcome<std::string> outcome = run_once(call);
+  const auto* failed = std::get_if<Failure>(&outcome);
+  if (failed == nullptr || failed->code != FailureCode::repository_locked) return outcome;
+  if (auto failure = remove_stale_locks()) return *failure;
+  return run_once(call);
+}
+
+Outcome<std::string> Restic::run_once(const ResticCall& call) const {
+  const Failure cancellation{FailureCode::cancelled, "the job was cancelled"};
+  if (cancelled()) return cancellation;
+  const Descriptor errors{::memfd_create("restic-errors", MFD_CLOEXEC)};
+  if (!errors) return Failure{FailureCode::internal, "cannot run restic: out of memory"};
+  SpawnRequest request = command(call.arguments);
+  request.input = call.input;
+  request.error_fd = errors.get();
+  request.directory = call.directory;
+  auto spawned = spawn_bound(std::move(request));
+  if (auto* failed = std::get_if<Failure>(&spawned)) return *failed;
+  ChildProcess& process = std::get<ChildProcess>(spawned);
+  if (process.exit_fd() < 0) return Failure{FailureCode::internal, "cannot watch restic"};
+
+  std::string output;
+  std::uint64_t printed = 0;
+  const auto take = [&](std::string_view bytes) {
+    printed += bytes.size();
+    output.append(bytes.substr(0, kMaxResticOutput - output.size()));
+    for (std::size_t end = 0; call.on_line && (end = output.find('\n')) != std::string::npos;) {
+      call.on_line(std::string_view(output).substr(0, end));
+      output.erase(0, end + 1);
+    }
+  };
+  const Duration timeout(repository_.stall_timeout_ms);
+  StallDetector detector(process.pid(), timeout);
+  std::optional<ChildProcess::Ended> ended;
+  while (!(ended = process.wait(kResticPoll, take))) {
+    std::optional<Failure> stop;
+    if (cancelled()) stop = cancellation;
+    if (!stop && call.supervise) stop = call.supervise();
+    if (!stop && detector.has_stalled(printed)) {
+      // restic retries failed requests with long pauses, and has then printed the cause.
+      const std::string messages = end_of_file(errors);
+      stop = first_pattern(messages) != nullptr
+                 ? failure_from(messages)
+                 : failure(FailureCode::repository_stalled,
+                           "restic has made no progress for " + format_duration(timeout));
+    }
+    if (!stop) continue;
+    // After SIGINT restic removes its lock. The destructor kills it if that takes too long.
+    process.send_signal(SIGINT);
+    (void)process.wait(kInterruptTimeout, take);
+    return *stop;
+  }
+  process.read_output(take);
+  if (ended->by_signal) {
+    return Failure{FailureCode::died, fmt::format("restic was ended by signal {}", ended->code)};
+  }
+  if (ended->code != 0) return failure_from(end_of_file(errors));
+  if (call.warnings != nullptr) *call.warnings = end_of_file(errors);
+  return output;
+}
+
+Failure Restic::failure_from(std::string_view messages) const {
+  const ErrorPattern* pattern = first_pattern(messages);
+  std::string first;  // the first line is often the cause, as in the output of `check`
+  std::string matching;
+  std::istringstream lines{std::string(messages)};
+  for (std::string line; matching.empty() && std::getline(lines, line);) {
+    if (first.empty()) first = line;
+    if (pattern != nullptr && first_pattern(line) == pattern) matching = line;
+  }
+  if (pattern == nullptr) return failure(FailureCode::internal, messages);
+  const bool is_general = pattern->code == FailureCode::repository_missing ||
+                          pattern->code == FailureCode::repository_damaged ||
+                          pattern->code == FailureCode::repository_unreachable;
+  return failure(pattern->code,
+                 is_general && first != matching ? first + " / " + matching : matching);
+}
+
+Failure Restic::failure(FailureCode code, std::string_view detail) const {
+  std::string text(detail.substr(0, 8192));
+  for (const std::string& secret : secrets_) {
+    for (std::size_t at = 0; (at = text.find(secret, at)) != std::string::npos; at += 3) {
+      text.replace(at, secret.size(), "***");
+    }
+  }
+  static const std::regex kUserInfo("://[^/@ ]{1,1000}@");
+  text = sanitize_line(std::regex_replace(text, kUserInfo, "://***@"), kMaxFailureDetail);
+  return {code, fmt::format("{} ({})", summary_of(code), text)};
+}
+
+}  // namespace clusterd::mover

@@ -1,0 +1,40 @@
+#include "resource-agents/backup/protocol/manifest.h"
+
+#include <fmt/core.h>
+
+#include <algorithm>
+
+namespace clusterd::mover {
+
+std::uint64_t ManifestDisk::segment_length(std::uint64_t index) const {
+  return std::min(segment_size, size - index * segment_size);
+}
+
+const ManifestDisk* Manifest::find_disk(std::string_view target) const {
+  for (const ManifestDisk& disk : disks) {
+    if (disk.target == target) return &disk;
+  }
+  return nullptr;
+}
+
+std::uint64_t segment_size_for(std::uint64_t disk_size) {
+  std::uint64_t size = 1U << 20;
+  while (segment_count(disk_size, size) > kMaxSegments) size *= 2;
+  return size;
+}
+
+std::uint64_t segment_count(std::uint64_t disk_size, std::uint64_t segment_size) {
+  return disk_size / segment_size + (disk_size % segment_size == 0 ? 0 : 1);
+}
+
+bool is_safe_name(std::string_view text) {
+  const auto is_alphanumeric = [](char c) {
+    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9');
+  };
+  return !text.empty() && text.size() <= 128 && is_alphanumeric(text.front()) &&
+         std::all_of(text.begin(), text.end(), [&](char c) {
+           return is_alphanumeric(c) || c == '.' || c == '_' || c == '-';
+         });
+}
+
+}  // namespace clusterd::mover

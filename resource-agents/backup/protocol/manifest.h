@@ -1,0 +1,72 @@
+// The content of a restore point. Its restic snapshot has these files:
+//
+//   manifest.json            the Manifest below
+//   files/NAME               the entries of Manifest::files again, for a restore with restic alone
+//   disks/TARGET/FFFF/NNNNNN segment number N of a disk, in folder N / 256; both are decimal
+//
+// A segment is either an empty file, which stands for zeros, or has its full length.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "clusterd/base/result.h"
+#include "resource-agents/backup/protocol/segment_path.h"
+
+namespace clusterd::mover {
+
+inline constexpr const char* kManifestFile = "manifest.json";
+// Of one disk. restic spends about 85 microseconds on each unchanged segment.
+inline constexpr std::uint64_t kMaxSegments = 262'144;
+
+// Keys of Manifest::files. Only the domain XML is always present.
+inline constexpr const char* kDomainFile = "domain.xml";
+inline constexpr const char* kDeclarationFile = "declaration";
+inline constexpr const char* kNvramFile = "nvram";
+inline constexpr const char* kTpmFile = "tpm";
+
+// Identifies the backup that last read a segment, and is the segment's modification time in
+// nanoseconds. Segments at the same position with equal stamps have equal content.
+using Stamp = std::int64_t;
+inline constexpr Stamp kZeroSegment = 0;  // the segment is an empty file
+
+struct ManifestDisk {
+  std::string target;              // such as "vda"
+  std::uint64_t size = 0;          // bytes, as the guest sees the disk
+  std::uint64_t segment_size = 0;  // bytes; the last segment may be shorter
+  std::vector<Stamp> stamps;       // one for each segment
+
+  // Precondition: index < stamps.size().
+  [[nodiscard]] std::uint64_t segment_length(std::uint64_t index) const;
+  friend bool operator==(const ManifestDisk&, const ManifestDisk&) = default;
+};
+
+struct Manifest {
+  std::string point;
+  std::string vm;  // UUID
+  std::string vm_name;
+  std::vector<ManifestDisk> disks;
+  std::map<std::string, std::string> files;  // name to bytes
+
+  // Returns nullptr if the point does not contain the disk.
+  [[nodiscard]] const ManifestDisk* find_disk(std::string_view target) const;
+  friend bool operator==(const Manifest&, const Manifest&) = default;
+};
+
+// Returns 1 MiB for a disk of up to 256 GiB, and doubles that whenever the disk's size doubles.
+[[nodiscard]] std::uint64_t segment_size_for(std::uint64_t disk_size);
+// Precondition: segment_size > 0.
+[[nodiscard]] std::uint64_t segment_count(std::uint64_t disk_size, std::uint64_t segment_size);
+
+// Returns whether `text` may be a point id, a disk target or a key of Manifest::files: 1 to 128
+// letters, digits, '.', '_' or '-', beginning with a letter or digit.
+[[nodiscard]] bool is_safe_name(std::string_view text);
+
+[[nodiscard]] std::string encode_manifest(const Manifest& manifest);
+// Accepts any input. Fails unless all names are safe and the stamps cover each disk exactly.
+[[nodiscard]] Result<Manifest> decode_manifest(std::string_view text);
+
+}  // namespace clusterd::mover

@@ -1,0 +1,286 @@
+// The messages between clusterd-mover and its callers, which are the daemon and clusterctl.
+//
+// The mover reads one Request as JSON from its standard input. It writes one line of JSON for each
+// Progress, and then one for its Reply. docs/reference/man/clusterd-mover.8.md has examples.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <variant>
+#include <vector>
+
+#include "clusterd/base/result.h"
+#include "resource-agents/backup/protocol/manifest.h"
+
+namespace clusterd::mover {
+
+struct Repository {
+  std::string location;  // an absolute path, or any other location that restic accepts
+  std::string password_file;
+  // Maps an environment variable of restic, such as AWS_ACCESS_KEY_ID, to the file with its value.
+  std::map<std::string, std::string> secret_files;
+  std::map<std::string, std::string> options;  // restic's --option, such as sftp.command
+  std::string ca_file;
+  std::uint64_t bandwidth = 0;  // bytes per second in each direction; 0 is unlimited
+  // A job fails if restic moves no data and does no work for this long.
+  std::uint64_t stall_timeout_ms = 120'000;
+  // Host names of machines that are known to be off. Their locks in the repository are stale.
+  std::vector<std::string> off_hosts;
+  std::string cache_dir = "/var/cache/clusterd";  // local; it may be deleted at any time
+};
+
+enum class FailureCode : std::uint8_t {
+  internal,  // an invalid request, a missing program, or an unknown error of restic
+  cancelled,
+  died,  // the mover or restic has crashed or was killed
+  secret_unreadable,
+  wrong_password,
+  repository_missing,      // the location has no repository, for example because it is not mounted
+  repository_unreachable,  // includes a server that rejects the credentials
+  repository_stalled,
+  repository_full,
+  repository_locked,
+  repository_damaged,
+  point_missing,
+  source_failed,  // a disk of the capture could not be read
+  target_failed,  // a disk could not be written
+};
+
+struct Failure {
+  static constexpr const char* kKind = "failure";
+  FailureCode code = FailureCode::internal;
+  std::string message;  // one printable line without secrets
+};
+template <class T>
+using Outcome = std::variant<T, Failure>;
+
+// The Point::consistency of a running guest that was not frozen.
+inline constexpr const char* kCrashConsistent = "crash-consistent";
+
+// A sealed restore point. Its seal contains all of this, so listing needs no manifest.
+struct Point {
+  std::string id;
+  std::string vm;  // UUID
+  std::string vm_name;
+  std::string name;          // empty unless an operator has named the point
+  std::int64_t time_ms = 0;  // of the capture, since 1970
+  std::string consistency;   // the caller's word for the state of the guest, such as "quiesced"
+  std::uint64_t size = 0;    // of all disks
+  std::uint64_t bytes_read = 0;
+  std::uint64_t bytes_added = 0;  // to the repository, before compression
+  std::string snapshot;           // restic's id of the snapshot with the data
+};
+
+// --- Requests. Each names its reply, which is a Failure otherwise. -------------------------------
+
+struct Done {
+  static constexpr const char* kKind = "done";
+};
+
+// Creates a repository. No other request does. If one exists, this only verifies the password.
+struct Initialized {
+  static constexpr const char* kKind = "initialized";
+  bool created = false;
+};
+struct Initialize {
+  static constexpr const char* kKind = "initialize";
+  using Reply = Initialized;
+};
+
+struct SourceDisk {
+  std::string target;
+  std::string export_name;
+  // Inherited sockets that are connected to an NBD server, before the handshake. The mover never
+  // shuts them down, and has at most one request of 128 KiB in flight on each.
+  std::vector<int> sockets;
+  // Maps a point id to the exported dirty bitmap that has all changes since that point.
+  std::map<std::string, std::string> bitmaps;
+};
+enum class FullRead : std::uint8_t { no_bitmap, no_parent, resized };
+struct BackedUp {
+  static constexpr const char* kKind = "backed_up";
+  Point point;
+  std::string parent;                          // empty if there was none
+  std::map<std::string, FullRead> full_reads;  // by target
+};
+struct Backup {
+  static constexpr const char* kKind = "backup";
+  using Reply = BackedUp;
+  Point point;  // the members up to `consistency`; the id must be new
+  std::vector<SourceDisk> disks;
+  std::map<std::string, std::string> files;  // see Manifest
+  bool seal = true;                          // otherwise the point does not exist before Seal
+};
+struct Seal {
+  static constexpr const char* kKind = "seal";
+  using Reply = Done;
+  Point point;  // from BackedUp
+};
+
+struct Points {
+  static constexpr const char* kKind = "points";
+  std::vector<Point> points;  // oldest first
+};
+struct List {
+  static constexpr const char* kKind = "list";
+  using Reply = Points;
+  std::string vm;  // a UUID or a name; empty for all VMs
+};
+
+struct PointContent {
+  static constexpr const char* kKind = "point_content";
+  Point point;
+  Manifest manifest;
+};
+struct ReadPoint {
+  static constexpr const char* kKind = "read_point";
+  using Reply = PointContent;
+  std::string vm;     // a UUID or a name
+  std::string point;  // see select_point()
+};
+
+struct Removed {
+  static constexpr const char* kKind = "removed";
+  std::vector<std::string> points;  // ids
+};
+// Removes one point. The next Prune frees its space. Needs the repository exclusively.
+struct Delete {
+  static constexpr const char* kKind = "delete";
+  using Reply = Removed;
+  std::string vm;
+  std::string point;  // an id or a name
+};
+
+// Each rule keeps the newest point of that many periods that have a point. Periods are in UTC.
+struct Keep {
+  std::uint32_t last = 0;
+  std::uint32_t hourly = 0;
+  std::uint32_t daily = 0;
+  std::uint32_t weekly = 0;
+  std::uint32_t monthly = 0;
+  std::uint32_t yearly = 0;
+};
+// Applies retention, removes unsealed snapshots and frees space. Named points, the newest point of
+// each VM and the points of other VMs stay. Needs the repository exclusively.
+struct Prune {
+  static constexpr const char* kKind = "prune";
+  using Reply = Removed;
+  std::map<std::string, Keep> keep;  // by UUID; a Keep without any rule keeps all points
+};
+
+// Verifies the repository's structure and part of its data. Needs the repository exclusively.
+struct Check {
+  static constexpr const char* kKind = "check";
+  using Reply = Done;
+  // Reads part number `part % parts` of the data. With 0 parts, it reads no data.
+  std::uint32_t part = 0;
+  std::uint32_t parts = 1;
+};
+
+struct Copied {
+  static constexpr const char* kKind = "copied";
+  std::vector<std::string> points;  // ids
+};
+// Copies the sealed points that `to` lacks.
+struct Copy {
+  static constexpr const char* kKind = "copy";
+  using Reply = Copied;
+  Repository to;
+  std::vector<std::string> vms;  // UUIDs; empty for all VMs
+};
+
+// Removes stale locks, such as those that a killed mover has left on this host.
+struct Unlock {
+  static constexpr const char* kKind = "unlock";
+  using Reply = Done;
+};
+
+// Serves each disk of a point read-only over NBD, at served_socket(). The mover replies when all
+// sockets accept connections, and then keeps running. Damaged data gives an I/O error, never zeros.
+struct Serve {
+  static constexpr const char* kKind = "serve";
+  using Reply = PointContent;
+  std::string vm;  // these two are as in ReadPoint
+  std::string point;
+  std::string directory;    // it exists, and only root can write to it
+  std::uint32_t owner = 0;  // the user id that can connect, apart from root
+  // If this is set, the mover keeps this file locked with flock(2), and exits when it is removed.
+  std::string lease_file;
+};
+[[nodiscard]] inline std::string served_socket(const std::string& directory,
+                                               const std::string& target) {
+  return directory + "/" + target + ".sock";
+}
+
+// Maps a point id to the parts of a disk that were written since, each from its begin to its end.
+using DiskChanges = std::map<std::string, std::vector<std::pair<std::uint64_t, std::uint64_t>>>;
+struct Changes {
+  static constexpr const char* kKind = "changes";
+  std::map<std::string, DiskChanges> disks;  // by target
+};
+// Reads the dirty bitmaps of a capture. Does not access the repository.
+struct ReadChanges {
+  static constexpr const char* kKind = "read_changes";
+  using Reply = Changes;
+  std::vector<SourceDisk> disks;
+};
+
+struct TargetDisk {
+  std::string target;
+  // Inherited sockets that are connected to a writable default export, before the handshake. Each
+  // gets a thread.
+  std::vector<int> sockets;
+  bool compare = false;  // each block is read first, and written only if it differs
+  // If one of these points is in the repository, the segments that cannot differ are skipped.
+  DiskChanges changes;
+};
+struct Restored {
+  static constexpr const char* kKind = "restored";
+  std::uint64_t bytes_read = 0;  // of the point
+  std::uint64_t bytes_written = 0;
+};
+// Writes the disks of a point and flushes them.
+struct Restore {
+  static constexpr const char* kKind = "restore";
+  using Reply = Restored;
+  std::string vm;  // these two are as in ReadPoint
+  std::string point;
+  std::vector<TargetDisk> disks;
+};
+
+using Action = std::variant<Initialize, Backup, Seal, List, ReadPoint, Delete, Prune, Check, Copy,
+                            Unlock, Serve, ReadChanges, Restore>;
+using Reply = std::variant<Failure, Done, Initialized, BackedUp, Points, PointContent, Removed,
+                           Copied, Changes, Restored>;
+
+struct Request {
+  Repository repository;
+  Action action;
+};
+
+struct Progress {
+  std::uint64_t done = 0;  // bytes
+  std::uint64_t total = 0;
+};
+
+// Returns the point of `vm` (a UUID or a name) that has `selector` as its id or name, or the newest
+// one if `selector` is empty. A VM name that several VMs have used means the one with the newest
+// point. `points` must be sorted as in Points. Fails with point_missing.
+[[nodiscard]] Outcome<Point> select_point(const std::vector<Point>& points, std::string_view vm,
+                                          std::string_view selector);
+
+// Returns the name of the enumerator, as it appears in JSON.
+[[nodiscard]] std::string code_name(FailureCode code);
+
+// Each encoding is one line without a line break. The decoders accept any input.
+[[nodiscard]] std::string encode_request(const Request& request);
+[[nodiscard]] Result<Request> decode_request(std::string_view text);
+[[nodiscard]] std::string encode_progress(const Progress& progress);
+[[nodiscard]] std::string encode_reply(const Reply& reply);
+[[nodiscard]] Result<std::variant<Progress, Reply>> decode_output(std::string_view line);
+
+}  // namespace clusterd::mover

@@ -1,0 +1,317 @@
+#!/usr/bin/python3
+"""Tests clusterd-mover with the real restic, qemu-nbd and an SFTP server. Needs root.
+
+  mover.py BIN_DIRECTORY [TEST...]
+"""
+
+import contextlib
+import glob
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+
+sys.dont_write_bytecode = True
+ROOT = os.path.realpath(os.path.join(os.path.dirname(__file__), "..", ".."))
+sys.path.insert(0, os.path.join(ROOT, "tests", "lab"))
+
+from clusterlab.mover import VM, Image, Store  # noqa: E402
+from clusterlab.scenario import expect  # noqa: E402
+from clusterlab.system import run, write_file  # noqa: E402
+from clusterlab.wait import wait_until  # noqa: E402
+
+MIB = 1 << 20
+SLOW = {"bandwidth": 128 * 1024}
+SFTP_SERVER = "/usr/lib/openssh/sftp-server"
+
+
+def expect_failure(reply, code):
+    expect(reply.get("code") == code, f"expected {code}: {reply}")
+    print(f"    {code}: {reply['message']}")
+
+
+def restic(store, *words):
+    return run(["restic", "--no-cache", "--no-lock", "-r", store.location, "-p",
+                store.password_file, *words], timeout=120.0).stdout
+
+
+def restored_by_hand(store, point, folder):
+    """Follows the guide for restic alone. Returns the directory with its results."""
+    with open(os.path.join(ROOT, "docs/how-to/restore-with-restic.md"), encoding="utf-8") as file:
+        script = re.search(r"```sh\n(set -e.*?)```", file.read(), re.DOTALL)[1]
+    target = tempfile.mkdtemp(dir=folder)
+    restic(store, "restore", "latest", "--tag", f"clusterd-data,point={point}", "--target",
+           os.path.join(target, "point"))
+    subprocess.run(["sh", "-c", script], cwd=target, check=True)
+    return target
+
+
+def read(*parts):
+    with open(os.path.join(*parts), "rb") as file:
+        return file.read()
+
+
+def locks(store):
+    return glob.glob(os.path.join(store.location, "locks", "?" * 64))
+
+
+def random_image(folder, mebibytes):
+    image = Image.create(folder, "vda", mebibytes * MIB)
+    image.write(0, os.urandom(mebibytes * MIB))
+    return image
+
+
+def test_points(binaries, folder):
+    """Incremental points restore bit for bit, also after a prune and from a copy."""
+    store = Store(binaries, folder, "vault")
+    store.require("initialize")
+    disk = Image.create(folder, "vda", 300 * MIB + 512)
+    other = Image.create(folder, "vdb", MIB)
+    disk.write(0, os.urandom(3 * MIB))
+    disk.write(300 * MIB, b"end" * 100)
+    first = store.back_up("p1", [disk, other])
+    expect(first["full_reads"] == {"vda": "no_bitmap", "vdb": "no_bitmap"}, first)
+    expect(first["point"]["bytes_read"] == 3 * MIB + 512, f"holes were read: {first}")
+
+    disk.write(257 * MIB - 4, b"across two folders"[:8])
+    disk.io(f"write -z -u {MIB} {MIB}")
+    second = store.back_up("p2", [disk, other], name="before patch, 100 %",
+                           files={"nvram": "00ff0a"})
+    expect(second["parent"] == "p1" and not second["full_reads"], second)
+    expect(second["point"]["bytes_read"] == 2 * MIB, second)
+    named = disk.content()
+
+    # Another host has no cache, and finds the parent in the repository.
+    disk.write(0, b"third")
+    run(["qemu-img", "resize", other.path, "2M"])
+    third = store.back_up("p3", [disk, other], {"cache_dir": os.path.join(folder, "other")})
+    expect(third["full_reads"] == {"vdb": "resized"} and third["point"]["bytes_read"] == MIB, third)
+
+    expect(store.try_backup("torn", [disk], seal=False)["kind"] == "backed_up", "no backup")
+    expect(store.require("prune", keep={VM: {"last": 1}})["points"] == ["p1"], "wrong retention")
+    expect(len(os.listdir(os.path.join(store.location, "snapshots"))) == 4, "a snapshot remains")
+
+    copy = Store(binaries, folder, "copy")
+    expect_failure(store.run("copy", to=copy.settings), "repository_missing")
+    copy.require("initialize")
+    expect(store.require("copy", to=copy.settings)["points"] == ["p2", "p3"], "wrong copy")
+    expect(store.require("copy", to=copy.settings)["points"] == [], "points were copied twice")
+    content = copy.require("read_point", vm="web", point="before patch, 100 %")
+    expect(content["manifest"]["files"] == {"nvram": "00ff0a"}, content)
+    result = restored_by_hand(copy, "p2", folder)
+    expect(read(result, "vda.raw") == named, "p2 differs")
+    expect(read(result, "point/files/nvram") == b"\0\xff\n", "the firmware differs")
+    expect(read(restored_by_hand(store, "p3", folder), "vda.raw") == disk.content(), "p3 differs")
+
+    # The cached parent has been deleted, so the backup reads everything.
+    store.require("delete", vm=VM, point="p3")
+    fourth = store.back_up("p4", [disk], {"cache_dir": os.path.join(folder, "other")})
+    expect(fourth["full_reads"] == {"vda": "no_parent"}, fourth)
+    expect(store.ids() == ["p2", "p4"], "wrong points")
+
+
+def damage_data(store):
+    with open(max(glob.glob(store.location + "/data/*/*"), key=os.path.getsize), "r+b") as pack:
+        pack.write(bytes(os.fstat(pack.fileno()).st_size - 1024))
+
+
+def test_restore(binaries, folder):
+    """A restore is exact on any previous content, and a rollback writes only changed blocks."""
+    store = Store(binaries, folder, "vault")
+    store.require("initialize")
+    disk = Image.create(folder, "vda", 8 * MIB + 512)
+    disk.write(0, os.urandom(4 * MIB))
+    disk.write(8 * MIB, b"end" * 100)
+    first = disk.content()
+    store.back_up("p1", [disk])
+    disk.write(2 * MIB, b"before p2")
+    store.back_up("p2", [disk])
+    disk.write(6 * MIB, b"after p2")
+
+    reply = store.restore("p1", disk, compare=True, changes={"p2": [[6 * MIB, 7 * MIB]]})
+    expect(disk.content() == first, f"the rollback differs: {reply}")
+    # The first block is always written.
+    expect((reply["bytes_read"], reply["bytes_written"]) == (3 * MIB, 3 * 65536), reply)
+    disk.write(3 * MIB, b"unknown")
+    reply = store.restore("p1", disk, compare=True, changes={"pruned": []})
+    expect(disk.content() == first and reply["bytes_written"] == 2 * 65536, reply)
+
+    other = Image(os.path.join(folder, "other"), "vda", "raw")
+    for size, kind in ((len(first) - 512, "failure"), (len(first), "restored")):
+        noise = os.urandom(size)
+        with open(other.path, "wb") as file:
+            file.write(noise)
+        expect(store.restore("p1", other)["kind"] == kind, f"{size} bytes do not give {kind}")
+        expect(read(other.path) == (first if kind == "restored" else noise), "wrong content")
+
+    damage_data(store)
+    expect_failure(store.restore("p1", other), "repository_damaged")
+    expect(read(other.path)[:4096] == bytes(4096), "the partly restored disk has a boot sector")
+
+
+def test_serve(binaries, folder):
+    """A served point equals its disk, damage gives an error, and the server ends with its lease."""
+    store = Store(binaries, folder, "vault")
+    store.require("initialize")
+    disk = Image.create(folder, "vda", 4 * MIB + 512)
+    disk.write(MIB - 512, os.urandom(2 * MIB))
+    disk.write(4 * MIB, b"end")
+    store.back_up("p1", [disk])
+    lease, copy = os.path.join(folder, "lease"), os.path.join(folder, "copy")
+
+    def copy_served():
+        write_file(lease, "")
+        job = store.start("serve", vm=VM, point="p1", directory=folder, owner=1, lease_file=lease)
+        try:
+            reply = json.loads(job.process.stdout.readline())
+            expect(reply["kind"] == "point_content", reply)
+            status = os.stat(f"{folder}/vda.sock")
+            expect((status.st_uid, status.st_mode & 0o777) == (1, 0o600), "others can connect")
+            return run(["nbdcopy", "--request-size=2097152",
+                        f"nbd+unix:///?socket={folder}/vda.sock", copy],
+                       check=False, timeout=120.0).returncode == 0
+        finally:
+            os.unlink(lease)
+            job.process.wait(30.0)
+
+    expect(copy_served() and read(copy) == disk.content(), "the served disk differs")
+    damage_data(store)
+    expect(not copy_served(), "damaged data was served")
+
+
+def test_access(binaries, folder):
+    """Only `initialize` creates a repository, and each way of being locked out has its code."""
+    store = Store(binaries, folder, "vault")
+    disk = random_image(folder, 1)
+    os.mkdir(store.location)
+    expect_failure(store.try_backup("p1", [disk]), "repository_missing")
+    expect(not os.listdir(store.location), "a backup has created a repository")
+    expect_failure(store.run("initialize", {"location": folder}), "repository_missing")
+    write_file(os.path.join(folder, "fstab"), f"server:/vault {store.location} nfs defaults 0 0\n")
+    unmounted = Store(binaries, folder, "vault", prefix=[
+        "unshare", "--mount", "sh", "-c", f'mount --bind {folder}/fstab /etc/fstab && exec "$0"'])
+    expect_failure(unmounted.run("initialize"), "repository_missing")
+    expect(store.require("initialize")["created"], "not created")
+    expect(not store.require("initialize")["created"], "created twice")
+
+    wrong = os.path.join(folder, "wrong")
+    write_file(wrong, "guess\n", mode=0o600)
+    expect_failure(store.run("initialize", {"password_file": wrong}), "wrong_password")
+    expect_failure(store.try_backup("p1", [disk], {"password_file": wrong}), "wrong_password")
+    os.chmod(wrong, 0o644)
+    expect_failure(store.run("list", {"password_file": wrong}), "secret_unreadable")
+    reply = store.run("list", {"location": "rest:http://user:hunter2@127.0.0.1:1/"})
+    expect_failure(reply, "repository_unreachable")
+    expect("hunter2" not in reply["message"], "the message contains a password")
+
+
+def test_damage(binaries, folder):
+    """A full or damaged repository gives its code, and loses no earlier point."""
+    store = Store(binaries, folder, "vault", stall_timeout_ms=4000)
+    os.mkdir(store.location)
+    run(["mount", "-t", "tmpfs", "-o", "size=4m", "tmpfs", store.location])
+    try:
+        store.require("initialize")
+        disk = random_image(folder, 2)
+        store.back_up("p1", [disk])
+        disk.write(0, os.urandom(2 * MIB))
+        expect_failure(store.try_backup("p2", [disk]), "repository_full")
+        expect(store.ids() == ["p1"], "wrong points")
+        store.require("check")
+        pack = max(glob.glob(store.location + "/data/*/*"), key=os.path.getsize)
+        with open(pack, "r+b") as file:
+            file.write(b"damaged")
+        expect_failure(store.run("check"), "repository_damaged")
+
+        # If a seal cannot be read, its data must not count as unsealed.
+        snapshots = sorted(glob.glob(store.location + "/snapshots/*"), key=os.path.getmtime)
+        with open(snapshots[-1], "r+b") as file:
+            file.write(b"damaged")
+        shutil.rmtree(store.settings["cache_dir"])
+        expect_failure(store.run("prune", keep={VM: {"last": 1}}), "repository_damaged")
+        expect(os.path.exists(snapshots[0]), "the data was forgotten")
+    finally:
+        run(["umount", "--lazy", store.location])
+
+
+def test_deaths(binaries, folder):
+    """An interrupted backup leaves no point, no process and no lasting lock."""
+    store = Store(binaries, folder, "vault")
+    store.require("initialize")
+    disk = random_image(folder, 128)
+    with store.backing_up("cancelled", [disk], SLOW) as job:
+        job.wait_reading()
+        job.process.terminate()
+        expect_failure(job.reply(), "cancelled")
+    with store.backing_up("source-dies", [disk], {"bandwidth": 32 * MIB}) as job:
+        job.wait_reading()
+        disk.server.kill()
+        expect_failure(job.reply(), "source_failed")
+    with store.backing_up("source-hangs", [disk], {"stall_timeout_ms": 3000}) as job:
+        job.wait_reading()
+        disk.server.send_signal(signal.SIGSTOP)
+        expect_failure(job.reply(), "source_failed")
+    with store.backing_up("caller-dies", [disk], SLOW) as job:
+        job.wait_reading()
+        job.process.stdout.close()
+        job.process.wait(30.0)
+
+    def kill_backup(source):
+        with source.backing_up("killed", [disk], SLOW) as killed:
+            killed.wait_reading()
+            (child,) = killed.children()
+            killed.process.kill()
+        wait_until(lambda: not os.path.exists(f"/proc/{child}/fd/1"), 30.0, "restic has ended")
+        expect(locks(store), "the killed restic has left no lock")
+
+    kill_backup(store)
+    store.require("prune", keep={VM: {}})
+    expect(not locks(store) and not os.listdir(store.location + "/snapshots"), "files remain")
+    kill_backup(Store(binaries, folder, "vault", prefix=[
+        "unshare", "--uts", "sh", "-c", 'hostname n9 && exec "$0"']))
+    expect_failure(store.run("check", {"off_hosts": ["n8"]}), "repository_locked")
+    store.require("check", {"off_hosts": ["n9"]})
+    expect(store.ids() == [], "a partial point is listed")
+
+
+def test_sftp(binaries, folder):
+    """SFTP works within the bandwidth, and a server that hangs or is absent gives its code."""
+    store = Store(binaries, folder, "vault", location=f"sftp:server:{folder}/remote",
+                  options={"sftp.command": SFTP_SERVER})
+    expect_failure(store.run("list"), "repository_missing")
+    store.require("initialize")
+    disk = random_image(folder, 4)
+    begin = time.monotonic()
+    # The upload takes longer than the timeout, but is no stall.
+    store.back_up("p1", [disk], {"bandwidth": MIB // 2, "stall_timeout_ms": 4000})
+    expect(time.monotonic() - begin > 7.0, "the bandwidth was exceeded")
+    disk.write(0, os.urandom(MIB))
+    with store.backing_up("p2", [disk], {**SLOW, "stall_timeout_ms": 3000}) as job:
+        job.wait_reading()
+        server = int(run(["pgrep", "--parent", str(job.children()[0])]).stdout)
+        os.kill(server, signal.SIGSTOP)
+        expect_failure(job.reply(), "repository_stalled")
+    wait_until(lambda: not os.path.exists(f"/proc/{server}/fd/1"), 30.0, "the server has ended")
+    expect(store.ids() == ["p1"], "wrong points")
+    expect_failure(store.run("list", {"options": {"sftp.command": "/bin/false"}}),
+                   "repository_unreachable")
+
+
+TESTS = {name[5:]: test for name, test in globals().items() if name.startswith("test_")}
+
+
+def main(binaries, *names):
+    for name in names or TESTS:
+        print(f"{name}: {TESTS[name].__doc__}", flush=True)
+        with contextlib.ExitStack() as stack:
+            TESTS[name](binaries, stack.enter_context(tempfile.TemporaryDirectory()))
+    print("passed")
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
