@@ -39,6 +39,9 @@ pkg_check_modules(sqlite3 REQUIRED IMPORTED_TARGET sqlite3)
 pkg_check_modules(gnutls REQUIRED IMPORTED_TARGET gnutls)
 pkg_check_modules(crypt REQUIRED IMPORTED_TARGET libcrypt)
 pkg_check_modules(systemd REQUIRED IMPORTED_TARGET libsystemd)
+pkg_check_modules(nbd REQUIRED IMPORTED_TARGET libnbd)
+pkg_check_modules(nbdkit REQUIRED nbdkit)
+pkg_check_modules(fuse3 REQUIRED IMPORTED_TARGET fuse3)
 find_package(CURL REQUIRED)
 find_package(PNG REQUIRED)
 find_package(ZLIB REQUIRED)
@@ -61,7 +64,7 @@ clusterd_layer(notices clusterd/notices DEPENDS base)
 # A module may use only the modules that are listed before it.
 clusterd_engine(core resources packing inventory definition firmware storage disks
   health watchdog readiness
-  scheduler reserve balance vm
+  scheduler reserve balance vm restore backup
   migration fencing membership protection admin status log replica whatif)
 clusterd_layer(codec clusterd/codec HOT DEPENDS base model notices
   LIBS nlohmann_json::nlohmann_json)
@@ -113,18 +116,34 @@ clusterd_layer(fencing_storage fencing/storage DEPENDS ${edge} adapters_process
 clusterd_layer(agent_ocf resource-agents/ocf
   DEPENDS ${edge} adapters_process fencing_agent LIBS Threads::Threads)
 
+# The daemon and clusterctl use only the protocol, and so link neither libnbd nor libfuse.
+clusterd_layer(backup_protocol resource-agents/backup/protocol DEPENDS base model adapters_process
+  LIBS nlohmann_json::nlohmann_json)
+clusterd_layer(backup_files resource-agents/backup/files
+  DEPENDS base adapters_process backup_protocol)
+# This layer uses the secret files of fencing/agent.
+clusterd_layer(backup_mover resource-agents/backup/mover
+  DEPENDS base adapters_process backup_protocol fencing_agent
+  LIBS PkgConfig::nbd PkgConfig::fuse3 nlohmann_json::nlohmann_json Threads::Threads
+  EXCLUDE main.cc)
+clusterd_layer(agent_backup resource-agents/backup
+  DEPENDS ${edge} domain config adapters_process agent_libvirt agent_probes backup_protocol
+  LIBS PkgConfig::libvirt PkgConfig::libvirt-qemu PkgConfig::pugixml nlohmann_json::nlohmann_json
+       Threads::Threads)
+
 # --- Programs ------------------------------------------------------------------------------------
 
 clusterd_program(clusterd clusterd/daemon/main.cc
   DEPENDS base model engine codec config ports runtime web
           adapters_qb adapters_control adapters_corosync adapters_history adapters_host
           adapters_http adapters_metrics adapters_process adapters_store agent_libvirt agent_ocf
+          agent_backup
           agent_probes agent_disks agent_readiness fencing_agent fencing_watchdog fencing_storage
   LIBS PkgConfig::systemd Threads::Threads)
 target_compile_definitions(clusterd PRIVATE CLUSTERD_VERSION="${PROJECT_VERSION}")
 # clusterctl without main(), so that the unit tests can link it.
 clusterd_layer(ctl clusterd/ctl
-  DEPENDS ${edge} codec config engine fencing_agent
+  DEPENDS ${edge} codec config engine fencing_agent backup_files backup_protocol
           adapters_control adapters_corosync adapters_host adapters_process
   LIBS nlohmann_json::nlohmann_json yaml-cpp CLI11::CLI11 PkgConfig::xml2 EXCLUDE main.cc)
 clusterd_program(clusterctl clusterd/ctl/main.cc ALONE
@@ -138,6 +157,13 @@ clusterd_program(clusterd-heartbeat fencing/storage/writer/main.cc
 clusterd_program(clusterd-ocf resource-agents/ocf/runner/main.cc
   DEPENDS base model adapters_process agent_ocf LIBS Threads::Threads)
 clusterd_program(clusterd-rbd resource-agents/disks/rbd/main.cc DEPENDS base LIBS ${RBD} ${RADOS})
+clusterd_program(clusterd-mover resource-agents/backup/mover/main.cc ALONE DEPENDS backup_mover)
+# The mover finds its nbdkit plugin beside itself.
+add_library(nbdkit-clusterd-plugin MODULE resource-agents/backup/plugin/plugin.cc)
+target_link_libraries(nbdkit-clusterd-plugin PRIVATE clusterd_options)
+set_target_properties(nbdkit-clusterd-plugin PROPERTIES
+  PREFIX "" LIBRARY_OUTPUT_DIRECTORY ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
+add_dependencies(clusterd-mover nbdkit-clusterd-plugin)
 clusterd_program(clusterd-qemu-hook resource-agents/libvirt/hook/main.cc
   DEPENDS base model domain LIBS PkgConfig::pugixml)
 target_sources(clusterd-qemu-hook PRIVATE
@@ -147,7 +173,7 @@ target_sources(clusterd-qemu-hook PRIVATE
 # The programs that run on a cluster node. The demo builds only these.
 add_custom_target(node_programs
   DEPENDS clusterd clusterctl clusterd-watchdog clusterd-heartbeat clusterd-ocf clusterd-qemu-hook
-          clusterd-rbd)
+          clusterd-mover clusterd-rbd)
 
 # The simulator without main(), so that the unit tests can link it.
 clusterd_layer(simlib tests/sim HOT DEPENDS ${edge} engine codec runtime EXCLUDE main.cc)

@@ -14,11 +14,14 @@ set(documents ${CMAKE_BINARY_DIR}/documents)
 # --- The daemon -----------------------------------------------------------------------------------
 
 foreach(program clusterd clusterd-watchdog clusterd-heartbeat clusterd-ocf clusterd-qemu-hook
-                clusterd-rbd)
+                clusterd-mover clusterd-rbd)
   if(TARGET ${program})
     install(TARGETS ${program} RUNTIME DESTINATION ${CMAKE_INSTALL_SBINDIR})
   endif()
 endforeach()
+if(TARGET nbdkit-clusterd-plugin)
+  install(TARGETS nbdkit-clusterd-plugin LIBRARY DESTINATION lib/clusterd)
+endif()
 # The hook is a symbolic link: programs do not belong in /etc, and libvirt's AppArmor profile allows
 # it to run programs in /usr/sbin.
 install(CODE [[
@@ -129,16 +132,18 @@ clusterd_package(clusterd admin "HA cluster manager for virtual machines"
 node fails, clusterd fences it and restarts its virtual machines on the other
 nodes. To protect their disks, it waits until the node is confirmed dead."
   # fence-agents recommends the programs that its PDU agents need, but not ipmitool.
-  DEPENDS "corosync, libvirt-daemon-system, systemd, fence-agents, ipmitool"
-  RECOMMENDS "clusterctl, qemu-system-x86"
-  SUGGESTS "corosync-qdevice, qemu-block-extra, resource-agents, clusterd-sim, prometheus")
+  DEPENDS "corosync, libvirt-daemon-system, systemd, fence-agents, ipmitool, restic (>= 0.14), \
+fuse3, iproute2, nbdkit, qemu-utils"
+  RECOMMENDS "clusterctl, qemu-system-x86, dnsmasq-base"
+  SUGGESTS "corosync-qdevice, openssh-client, \
+qemu-block-extra, resource-agents, clusterd-sim, prometheus")
 clusterd_package(clusterctl admin "command-line client for the clusterd HA cluster manager"
 "clusterctl shows the status and history of a cluster, applies configuration,
 predicts the effect of node failures, and checks nodes for problems that would
 prevent a failover."
   # libvirt0 has the schema for domain XML.
-  RECOMMENDS "bash-completion, libvirt0"
-  SUGGESTS "clusterd")
+  RECOMMENDS "bash-completion, libvirt0, libnbd-bin, sleuthkit"
+  SUGGESTS "clusterd, guestfish")
 clusterd_package(clusterd-sim admin "simulator and replay tool for clusterd"
 "clusterd-sim replays the recording of a clusterd daemon and explains each
 decision. It also simulates whole clusters with injected faults in virtual

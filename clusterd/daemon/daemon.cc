@@ -331,6 +331,8 @@ Status Daemon::make_driver(const NodeIdentity& self) {
       node.prober(), recorder_.get(), &node.watchdog(),  &node.heartbeat(), &node.resources()};
   ports.disks = &node.disks();
   ports.checker = &node.checker();
+  ports.backups = &node.backups();
+  if (Status started = node.backups().start(); !started) return started;
   driver_ =
       std::make_unique<Driver>(self, std::move(loaded).value(), ports, callbacks(), boottime());
   host_queries_ =

@@ -10,6 +10,7 @@
 #include "clusterd/adapters/host/virtual_machine.h"
 #include "clusterd/adapters/store/replay_guard.h"
 #include "clusterd/daemon/stopwatch.h"
+#include "resource-agents/backup/protocol/mover_process.h"
 
 namespace clusterd {
 namespace {
@@ -43,6 +44,14 @@ HeartbeatClientOptions heartbeat_options(MetricsExporter& metrics) {
   options.on_poll = [&metrics](const std::string& storage, double seconds) {
     metrics.observe(Timed::heartbeat, storage, seconds);
   };
+  return options;
+}
+
+libvirt::FirmwareOptions firmware_options() {
+  libvirt::FirmwareOptions options;
+  // Without Corosync the daemon does not start, and open_watchdog() reports why.
+  const auto corosync = read_corosync_settings();
+  if (corosync && !corosync.value().key_file.empty()) options.key_file = corosync.value().key_file;
   return options;
 }
 
@@ -82,11 +91,7 @@ LibvirtOptions NodeAdapters::libvirt_options(bool may_sleep) {
   options.run_dir = settings_.run_dir;
   options.state_dir = settings_.state_dir;
   options.diagnostics_size = settings_.diagnostics_size;
-  // Without Corosync the daemon does not start, and open_watchdog() reports why.
-  const auto corosync = read_corosync_settings();
-  if (corosync && !corosync.value().key_file.empty()) {
-    options.firmware.key_file = corosync.value().key_file;
-  }
+  options.firmware = firmware_options();
   options.hook = "/etc/libvirt/hooks/qemu.d/clusterd";
   options.log = [this](const std::string& line) {
     loop_.post([this, line] { hooks_.log(LogLevel::info, line); });
@@ -97,6 +102,22 @@ LibvirtOptions NodeAdapters::libvirt_options(bool may_sleep) {
   options.returned = [this](const char* function, double seconds, bool failed) {
     metrics_.observe(Timed::libvirt_call, function, seconds);
     if (failed) metrics_.count_libvirt_error(function);
+  };
+  return options;
+}
+
+backup::BackupOptions NodeAdapters::backup_options() {
+  backup::BackupOptions options;
+  options.uri = settings_.libvirt_uri;
+  options.mover = mover::mover_program();
+  options.scratch_dir = settings_.scratch_dir;
+  options.scratch_reserve = settings_.scratch_reserve;
+  options.state_dir = settings_.state_dir;
+  options.run_dir = settings_.run_dir;
+  options.virt_type = settings_.virt_type;
+  options.firmware = firmware_options();
+  options.log = [this](const std::string& line) {
+    loop_.post([this, line] { hooks_.log(LogLevel::warning, line); });
   };
   return options;
 }

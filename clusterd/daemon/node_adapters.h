@@ -15,6 +15,7 @@
 #include "fencing/agent/agent_fencer.h"
 #include "fencing/storage/heartbeat_client.h"
 #include "fencing/watchdog/watchdog_client.h"
+#include "resource-agents/backup/backup_adapter.h"
 #include "resource-agents/disks/disk_watcher.h"
 #include "resource-agents/libvirt/libvirt_hypervisor.h"
 #include "resource-agents/ocf/ocf_agents.h"
@@ -53,10 +54,12 @@ class NodeAdapters {
   [[nodiscard]] ResourceChecker& checker() { return checker_; }
   [[nodiscard]] Disks& disks() { return disks_; }
   [[nodiscard]] ResourceAgents& resources() { return resources_; }
+  [[nodiscard]] backup::BackupAdapter& backups() { return backups_; }
 
  private:
   [[nodiscard]] std::unique_ptr<FileStore> make_store();
   [[nodiscard]] LibvirtOptions libvirt_options(bool may_sleep);
+  [[nodiscard]] backup::BackupOptions backup_options();
 
   Loop& loop_;
   MetricsExporter& metrics_;
@@ -74,6 +77,7 @@ class NodeAdapters {
   OcfAgents resources_{default_ocf_options(settings_.run_dir), events_};
   CheckerProcess checker_{loop_, events_, settings_.libvirt_uri,
                           [this](const std::string& line) { hooks_.log(LogLevel::warning, line); }};
+  backup::BackupAdapter backups_{backup_options(), hypervisor_, events_};
 };
 
 }  // namespace clusterd

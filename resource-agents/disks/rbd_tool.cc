@@ -1,17 +1,14 @@
 #include "resource-agents/disks/rbd_tool.h"
 
 #include <fmt/core.h>
-#include <gnutls/gnutls.h>
 
-#include <array>
 #include <cstring>
-#include <fstream>
 #include <iterator>
-#include <memory>
 #include <sstream>
 
 #include "clusterd/adapters/process/child_process.h"
 #include "clusterd/base/text.h"
+#include "resource-agents/libvirt/secrets.h"
 
 namespace clusterd::disks {
 namespace {
@@ -21,20 +18,6 @@ constexpr Duration kSecretTimeout{5000};
 constexpr std::size_t kMaxRbdOutput = 1024 * 1024;
 constexpr std::string_view kErrorPrefix = "error ";
 constexpr int kLibraryMissing = 127;  // the exit status of the dynamic linker
-
-struct FreeSecret {
-  void operator()(virSecretPtr secret) const { virSecretFree(secret); }
-};
-
-Result<std::string> base64_of(unsigned char* bytes, std::size_t size) {
-  const gnutls_datum_t input{bytes, static_cast<unsigned>(size)};
-  gnutls_datum_t output{};
-  if (gnutls_base64_encode2(&input, &output) < 0) return Error{"cannot encode the Ceph key"};
-  std::string text(output.data, output.data + output.size);
-  ::explicit_bzero(output.data, output.size);
-  gnutls_free(output.data);
-  return text;
-}
 
 Result<RbdInspection> parse_inspection(const std::string& line, bool may_blocklist) {
   if (line.starts_with(kErrorPrefix)) return Error{line.substr(kErrorPrefix.size())};
@@ -92,27 +75,7 @@ Result<std::string> RbdTool::key_of(libvirt::Session& session, const Need& disk)
   if (uuid.empty() && usage.empty()) return std::string();
   const Status connected = session.ensure(libvirt::Clock::now() + kSecretTimeout);
   if (!connected) return connected.error();
-  const std::unique_ptr<virSecret, FreeSecret> secret(session.call("virSecretLookup", [&] {
-    return uuid.empty() ? virSecretLookupByUsage(session.connection(), VIR_SECRET_USAGE_TYPE_CEPH,
-                                                 usage.c_str())
-                        : virSecretLookupByUUIDString(session.connection(), uuid.c_str());
-  }));
-  if (!secret) return libvirt::last_error("cannot find the secret " + uuid + usage);
-  std::size_t size = 0;
-  session.count("virSecretGetValue");
-  if (unsigned char* value = virSecretGetValue(secret.get(), &size, 0)) {
-    Result<std::string> key = base64_of(value, size);
-    ::explicit_bzero(value, size);
-    std::free(value);  // NOLINT: libvirt allocates with malloc
-    return key;
-  }
-  // libvirt does not return a private secret, even to root.
-  const Error refused = libvirt::last_error("cannot read the secret " + uuid + usage);
-  std::array<char, VIR_UUID_STRING_BUFLEN> name{};
-  virSecretGetUUIDString(secret.get(), name.data());
-  std::string key;
-  if (std::ifstream(fmt::format("{}/{}.base64", secrets_, name.data())) >> key) return key;
-  return refused;
+  return libvirt::read_secret(session, uuid, VIR_SECRET_USAGE_TYPE_CEPH, usage, secrets_);
 }
 
 // Returns the lines of the output. Ceph's own messages are discarded, because they can quote a key.

@@ -10,6 +10,7 @@
 #include "resource-agents/libvirt/diagnostics.h"
 #include "resource-agents/libvirt/domain_xml.h"
 #include "resource-agents/libvirt/external_migration.h"
+#include "resource-agents/libvirt/helper_domains.h"
 #include "resource-agents/libvirt/hypervisor_core.h"
 #include "resource-agents/libvirt/migration.h"
 #include "resource-agents/libvirt/observe.h"
@@ -223,6 +224,7 @@ void LibvirtHypervisor::Core::run_query(Session& session, Ticket& ticket,
   DomainObservation found = result.value().observation;
   if (describe && !result.value().xml.empty()) {
     found.undeclared = libvirt::read_undeclared_domain(result.value().xml);
+    if (libvirt::is_helper_domain(vm, found.undeclared->name)) found.undeclared.reset();
   }
   outbox.post(DomainQueried{vm, query_id, std::move(found)});
   ping_if_new(result.value());

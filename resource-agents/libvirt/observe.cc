@@ -11,6 +11,7 @@
 #include "resource-agents/libvirt/domain_xml.h"
 #include "resource-agents/libvirt/external_migration.h"
 #include "resource-agents/libvirt/guard_files.h"
+#include "resource-agents/libvirt/helper_domains.h"
 #include "resource-agents/libvirt/host_capabilities.h"
 #include "resource-agents/libvirt/observe_devices.h"
 #include "resource-agents/libvirt/process_scan.h"
@@ -150,21 +151,6 @@ Status read_host(Session& session, const std::string& virt_type, HostFacts& fact
   return ok_status();
 }
 
-using Domains = std::vector<Domain>;
-
-// `flags` are those of virConnectListAllDomains.
-Result<Domains> all_domains(Session& session, unsigned flags = 0) {
-  virDomainPtr* raw = nullptr;
-  const int count = session.call("virConnectListAllDomains", [&] {
-    return virConnectListAllDomains(session.connection(), &raw, flags);
-  });
-  if (count < 0) return last_error("cannot list the domains");
-  Domains domains;
-  for (int i = 0; i < count; ++i) domains.emplace_back(raw[i]);
-  std::free(raw);  // NOLINT: libvirt allocates by malloc
-  return Result<Domains>(std::move(domains));
-}
-
 // Adds the VMs that have a QEMU process but no libvirt domain. Such a VM may be running, so it must
 // not be reported as absent. Only an operator can end the process.
 Status add_orphans(Session& session, const AgentCache& agents, const std::set<VmId>& wanted,
@@ -208,6 +194,7 @@ Status add_ended_runs(Session& session, const AgentCache& agents, const std::set
 void add_undeclared(Session& session, const AgentCache& agents, virDomainPtr domain,
                     HostFacts& facts) {
   if (facts.undeclared.size() >= kUndeclaredLimit) return;
+  if (is_helper_domain(id_of(domain), virDomainGetName(domain))) return;
   const auto queried = describe_active(session, agents, domain);
   if (queried && queried.value()) {
     facts.undeclared[id_of(domain)] = read_undeclared_domain(queried.value()->xml);

@@ -8,6 +8,7 @@
 #include "resource-agents/libvirt/agent_calls.h"
 #include "resource-agents/libvirt/classify_error.h"
 #include "resource-agents/libvirt/domain_xml.h"
+#include "resource-agents/libvirt/instant_disks.h"
 #include "resource-agents/libvirt/observe.h"
 
 namespace clusterd::libvirt {
@@ -152,6 +153,7 @@ VmOperationEnded perform_start(Session& session, const OperationContext& context
             .start_error = StartError::libvirt_unavailable};
   }
   auto xml = domain::apply_changes(request.xml, request.changes);
+  if (xml && request.instant) xml = with_instant_disks(session.run_dir(), request.vm, xml.value());
   if (xml) {
     xml =
         prepare_domain_xml(xml.value(), {request.op, request.vm, request.name, request.generation});

@@ -104,6 +104,18 @@ Domain find_domain(Session& session, VmId vm) {
   }));
 }
 
+Result<std::vector<Domain>> all_domains(Session& session, unsigned flags) {
+  virDomainPtr* raw = nullptr;
+  const int count = session.call("virConnectListAllDomains", [&] {
+    return virConnectListAllDomains(session.connection(), &raw, flags);
+  });
+  if (count < 0) return last_error("cannot list the domains");
+  std::vector<Domain> domains;
+  for (int i = 0; i < count; ++i) domains.emplace_back(raw[i]);
+  std::free(raw);  // NOLINT: libvirt allocates by malloc
+  return Result<std::vector<Domain>>(std::move(domains));
+}
+
 bool monitor_hangs(Session& session, virDomainPtr domain) {
   static constexpr unsigned long long kHungAfter = 2000;  // ms
   virDomainControlInfo info{};

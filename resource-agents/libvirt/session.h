@@ -19,6 +19,7 @@
 #include <string>
 #include <type_traits>
 #include <utility>
+#include <vector>
 
 #include "clusterd/base/result.h"
 #include "clusterd/model/ids.h"
@@ -128,6 +129,8 @@ class Session {
 // Returns null if the domain does not exist or libvirt fails. A handle belongs to its connection,
 // so find the domain again after Session::ensure().
 [[nodiscard]] Domain find_domain(Session& session, VmId vm);
+// Lists the domains. `flags` are those of virConnectListAllDomains. Fails if libvirt does.
+[[nodiscard]] Result<std::vector<Domain>> all_domains(Session& session, unsigned flags = 0);
 // Returns true if QEMU's monitor has failed, or has been busy with one call for two seconds.
 [[nodiscard]] bool monitor_hangs(Session& session, virDomainPtr domain);
 

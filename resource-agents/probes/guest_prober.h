@@ -40,6 +40,8 @@ struct GuestProberOptions {
   Duration resolve_interval{30000};
   // Accepts an address in 127.0.0.0/8 from a guest agent. For tests, whose servers listen there.
   bool allow_loopback = false;
+  // If false, a heartbeat probe passes only once its value has changed.
+  bool first_heartbeat_passes = true;
 };
 
 class GuestProber final : public Prober {

@@ -68,7 +68,8 @@ ProbeScheduler::ProbeScheduler(const GuestProberOptions& options, Reactor& react
       scripts_(reactor, options.scripts),
       exec_(reactor, agent, {.first = options.first_pause, .longest = options.longest_pause}),
       counted_(options.counted),
-      timed_(options.timed) {}
+      timed_(options.timed),
+      first_heartbeat_passes_(options.first_heartbeat_passes) {}
 
 ProbeScheduler::~ProbeScheduler() = default;
 
@@ -306,6 +307,8 @@ void ProbeScheduler::on_network(AttemptId id, NetReply reply) {
     const auto before = std::exchange(found->check.heartbeat, std::move(reply.read));
     if (before == found->check.heartbeat) {
       reply.result = {ProbeResult::Kind::failed, "the heartbeat is stuck at \"" + *before + "\""};
+    } else if (!before && !first_heartbeat_passes_) {
+      reply.result.kind = ProbeResult::Kind::inconclusive;
     }
   }
   conclude(id, std::move(reply.result));

@@ -119,6 +119,7 @@ class ProbeScheduler {
   GuestExec exec_;
   std::function<void(const char*)> counted_;
   std::function<void(const char*, double)> timed_;
+  const bool first_heartbeat_passes_;
   AttemptId next_attempt_ = 1;
   std::map<AttemptId, CheckIndex> attempts_;
   std::map<VmId, Watch> watches_;

@@ -1,0 +1,300 @@
+#include "resource-agents/backup/backup_job.h"
+
+#include <algorithm>
+#include <optional>
+#include <thread>
+
+#include "clusterd/base/text.h"
+#include "clusterd/config/write_declarations.h"
+#include "clusterd/domain/running_devices.h"
+#include "resource-agents/backup/capture.h"
+#include "resource-agents/backup/capture_record.h"
+#include "resource-agents/backup/disk_image.h"
+#include "resource-agents/backup/freeze.h"
+#include "resource-agents/backup/mover_job.h"
+#include "resource-agents/backup/protocol/from_model.h"
+
+namespace clusterd::backup {
+namespace {
+
+constexpr Duration kSupervisionInterval{100};
+constexpr Duration kMoverExitTimeout{1500};  // a stop or a migration waits for this (D7)
+constexpr Duration kLibvirtConnectTimeout{3000};
+
+// A step returns the job's result if the job ends with it.
+using EarlyEnd = std::optional<BackupResult>;
+
+EarlyEnd end_unless(const Status& done, BackupError error) {
+  return done ? EarlyEnd() : failed_job(error, done.error().message);
+}
+
+FullRead full_read_of(mover::FullRead cause) {
+  switch (cause) {
+    case mover::FullRead::no_bitmap:
+    case mover::FullRead::no_parent:
+      return FullRead::bitmap_lost;
+    case mover::FullRead::resized:
+      return FullRead::disk_changed;
+  }
+  return FullRead::bitmap_lost;
+}
+
+class BackupRun {
+ public:
+  BackupRun(JobContext& context, const RunBackupJob& job)
+      : context_(context),
+        job_(job),
+        firmware_(context.options.firmware, context.options.state_dir, context.log),
+        options_(mover_options(context)) {
+    if (job.quiesce == Quiesce::never) return;
+    freeze_.emplace(context.session, context.options.uri, job.vm.id, [&context, vm = job.vm.id] {
+      context.post(GuestThawed{vm, true, ""});
+    });
+  }
+
+  BackupResult run() {
+    if (EarlyEnd end = end_unless(describe_vm(), BackupError::capture_failed)) return *end;
+    if (EarlyEnd end = job_.active ? capture_guest() : open_images()) return *end;
+    if (EarlyEnd end = end_unless(add_firmware(), BackupError::capture_failed)) return *end;
+    request_.point.consistency = !job_.active       ? "stopped"
+                                 : result_.quiesced ? "quiesced"
+                                                    : mover::kCrashConsistent;
+    if (EarlyEnd end = store()) return *end;
+    if (!capture_) return seal().value_or(result_);
+    // Without the confirmation the older bitmaps stay, which are just as correct.
+    if (const Status kept = capture_->confirm(); !kept) context_.log(kept.error().message);
+    return result_;
+  }
+
+ private:
+  // Fills in everything that does not depend on the instant.
+  Status describe_vm() {
+    libvirt::Session& session = context_.session;
+    if (Status up = session.ensure(libvirt::Clock::now() + kLibvirtConnectTimeout); !up) return up;
+    const auto declared = domain::apply_changes(job_.vm.xml, job_.vm.changes);
+    if (!declared) return declared.error();
+    xml_ = declared.value();
+    const libvirt::Domain found = libvirt::find_domain(session, job_.vm.id);
+    if (!found && libvirt::last_error_code() != VIR_ERR_NO_DOMAIN) {
+      return libvirt::last_error("cannot find the domain");
+    }
+    if ((found && virDomainIsActive(found.get()) != 0) != job_.active) {
+      return Error{job_.active ? "the VM has stopped" : "the VM has started"};
+    }
+    if (job_.active) {
+      const libvirt::Text live(virDomainGetXMLDesc(found.get(), 0));
+      if (!live) return libvirt::last_error("cannot read the domain's XML");
+      xml_ = live.get();
+    }
+    for (const WritableDisk& disk : writable_disks(xml_)) {
+      if (job_.exclude_disks.contains(disk.target)) continue;
+      if (disk.passthrough) {
+        return Error{"QEMU does not see the writes to the disk " + disk.target +
+                     "; add it to exclude_disks"};
+      }
+      targets_.insert(disk.target);
+      if (disk.shared) shared_.insert(disk.target);
+    }
+    if (targets_.empty()) return Error{"the VM has no writable disk that is not excluded"};
+    request_.point.id = result_.point = job_.point;
+    request_.point.vm = job_.vm.id.str();
+    request_.point.vm_name = job_.vm.name;
+    request_.point.name = job_.point_name;
+    request_.point.time_ms = job_.time.ms;
+    request_.files[mover::kDomainFile] = declared.value();
+    request_.files[mover::kDeclarationFile] = write_vm_declaration(job_.vm.declarations);
+    request_.seal = job_.active;
+    return ok_status();
+  }
+
+  EarlyEnd capture_guest() {
+    while (agent_is_starting(context_.session, job_.vm.id)) {
+      if (context_.cancelled()) return failed_job(BackupError::cancelled, "");
+      std::this_thread::sleep_for(kSupervisionInterval * 5);
+    }
+    Capture& capture = capture_.emplace(
+        context_.session,
+        CaptureRequest{job_.vm.id, context_.directory, kBackupBitmapPrefix, job_.point, targets_,
+                       shared_, context_.options.scratch_reserve});
+    if (EarlyEnd end = end_unless(capture.inspect(), BackupError::capture_failed)) return end;
+    if (EarlyEnd end = end_unless(capture.reserve(), BackupError::scratch_full)) return end;
+    if (EarlyEnd end = end_unless(capture.track(), BackupError::capture_failed)) return end;
+    if (context_.cancelled()) return failed_job(BackupError::cancelled, "");
+    if (EarlyEnd end = fix_instant()) return end;
+    auto disks = capture.connect();
+    if (!disks) return failed_job(BackupError::capture_failed, disks.error().message);
+    for (CapturedDisk& disk : std::vector(std::move(disks).value())) add_source(std::move(disk));
+    return std::nullopt;
+  }
+
+  EarlyEnd fix_instant() {
+    if (!freeze_) return end_unless(capture_->begin(), BackupError::capture_failed);
+    const bool required = job_.quiesce == Quiesce::require;
+    const auto asked = libvirt::Clock::now();
+    Status quiesced = freeze_->freeze();
+    const Status begun = quiesced || !required ? capture_->begin() : ok_status();
+    const Status held = freeze_->thaw();
+    if (!begun) return end_unless(begun, BackupError::capture_failed);
+    if (quiesced) {
+      result_.frozen_for = std::chrono::ceil<Duration>(libvirt::Clock::now() - asked);
+      quiesced = held;
+    }
+    result_.quiesced = quiesced.ok();
+    if (!quiesced) result_.detail = sanitize_line(quiesced.error().message, kBackupDetailLimit);
+    return required ? end_unless(quiesced, BackupError::freeze_failed) : std::nullopt;
+  }
+
+  EarlyEnd open_images() {
+    freeze_.reset();
+    result_.quiesced = true;
+    for (const std::string& target : targets_) {
+      if (EarlyEnd end = end_unless(open_image(target), BackupError::disk_failed)) return end;
+    }
+    return std::nullopt;
+  }
+
+  // Takes no lock and writes nothing, because another node may start the VM at any time (D7).
+  Status open_image(const std::string& target) {
+    auto found = find_disk_image(context_.session, xml_, target);
+    if (!found) return found.error();
+    DiskImage image = std::move(found).value();
+    image.options["force-share"] = true;
+    const auto node = inspect_image(context_, image);
+    if (!node) return node.error();
+    CapturedDisk disk{target, node.value().size, "", {}, {}};
+    if (!shared_.contains(target)) {
+      disk.bases = usable_bitmaps(node.value().bitmaps, kBackupBitmapPrefix, target);
+    }
+    std::vector<std::string> arguments{"--read-only"};
+    for (const auto& [point, bitmap] : disk.bases) arguments.push_back("--bitmap=" + bitmap);
+    auto server = DiskServer::start(context_, image, arguments);
+    if (!server) return server.error();
+    servers_.push_back(std::move(server).value());
+    images_.push_back(std::move(disk));
+    return ok_status();
+  }
+
+  // Connects only now, because qemu-nbd drops a client that has not made its handshake in 10 s.
+  Status connect_images() {
+    for (std::size_t i = 0; i < images_.size(); ++i) {
+      while (images_[i].connections.size() < kConnectionsPerDisk) {
+        auto connection = connect_socket(servers_[i].socket());
+        if (!connection) return connection.error();
+        images_[i].connections.push_back(std::move(connection).value());
+      }
+      add_source(std::move(images_[i]));
+    }
+    return ok_status();
+  }
+
+  void add_source(CapturedDisk disk) {
+    mover::SourceDisk& source = request_.disks.emplace_back();
+    source.target = disk.target;
+    source.export_name = disk.export_name;
+    source.bitmaps = disk.bases;
+    for (Descriptor& connection : disk.connections) {
+      source.sockets.push_back(3 + static_cast<int>(options_.descriptors.size()));
+      options_.descriptors.push_back(connection.get());
+      connections_.push_back(std::move(connection));
+    }
+  }
+
+  // The cluster has the newest firmware files of a stopped VM, which may have run elsewhere (R32).
+  Status add_firmware() {
+    for (const auto& [kind, path] : firmware_.paths(job_.vm.id, job_.vm.name, xml_)) {
+      const char* name = kind == FirmwareKind::uefi ? mover::kNvramFile : mover::kTpmFile;
+      const auto replicated = job_.vm.firmware.find(kind);
+      if (!job_.active && replicated != job_.vm.firmware.end() &&
+          !replicated->second.content.empty()) {
+        const auto keys = firmware_.keys();
+        if (!keys) return keys.error();
+        const auto bytes = keys.value().open(job_.vm.id, kind, replicated->second);
+        if (!bytes) return bytes.error();
+        request_.files[name] = bytes.value();
+        continue;
+      }
+      const auto local = libvirt::firmware::read_stable(path);
+      if (!local) return local.error();
+      if (local.value()) {
+        request_.files[name] = local.value()->bytes;
+      } else if (job_.active || replicated != job_.vm.firmware.end()) {
+        return Error{"the firmware file " + path + " is missing on this node"};
+      }
+    }
+    return ok_status();
+  }
+
+  EarlyEnd store() {
+    if (EarlyEnd end = end_unless(connect_images(), BackupError::disk_failed)) return end;
+    mover::MoverProcess process({mover::repository_of(job_.repository), request_}, options_);
+    connections_.clear();
+    std::optional<mover::Reply> reply;
+    EarlyEnd abandoned;
+    while (!abandoned && !(reply = process.wait(kSupervisionInterval))) {
+      if (capture_) abandoned = end_unless(capture_->renew_reserve(), BackupError::scratch_full);
+      if (context_.cancelled()) abandoned = failed_job(BackupError::cancelled, "");
+    }
+    if (abandoned) {
+      process.cancel();
+      // A guest that fills the scratch space must not wait for the mover. The caller repeats this
+      // until it succeeds.
+      if (abandoned->error == BackupError::scratch_full) {
+        (void)end_capture(context_.session, context_.directory);
+      }
+      reply = process.wait(kMoverExitTimeout);
+      if (!reply || !std::holds_alternative<mover::BackedUp>(*reply)) return abandoned;
+    }
+    const auto outcome = mover::expect<mover::BackedUp>(*reply);
+    if (const auto* failure = std::get_if<mover::Failure>(&outcome)) return failed_job(*failure);
+    record(std::get<mover::BackedUp>(outcome));
+    return std::nullopt;
+  }
+
+  void record(const mover::BackedUp& stored) {
+    request_.point = stored.point;
+    result_.bytes_read = stored.point.bytes_read;
+    result_.bytes_written = stored.point.bytes_added;
+    for (const auto& [target, cause] : stored.full_reads) {
+      // The earlier causes in the enumeration are the more important ones.
+      const FullRead read = shared_.contains(target) ? FullRead::shared_disk : full_read_of(cause);
+      result_.full_read = std::min(read, result_.full_read.value_or(read));
+    }
+  }
+
+  EarlyEnd seal() {
+    servers_.clear();
+    context_.post(DisksRead{job_.job});
+    while (!context_.may_seal()) {
+      if (context_.cancelled()) return failed_job(BackupError::cancelled, "");
+      std::this_thread::sleep_for(kSupervisionInterval / 10);
+    }
+    const auto sealed =
+        mover::run_mover(mover::repository_of(job_.repository), mover::Seal{request_.point},
+                         mover_options(context_), context_.cancelled);
+    const auto* failure = std::get_if<mover::Failure>(&sealed);
+    return failure != nullptr ? failed_job(*failure) : EarlyEnd();
+  }
+
+  JobContext& context_;
+  const RunBackupJob& job_;
+  libvirt::FirmwareStore firmware_;
+  std::optional<GuestFreeze> freeze_;
+  std::string xml_;  // of the running domain, or else the declared one
+  std::set<std::string> targets_;
+  std::set<std::string> shared_;
+  std::optional<Capture> capture_;   // of an active VM
+  std::vector<DiskServer> servers_;  // of a stopped VM, one for each of `images_`
+  std::vector<CapturedDisk> images_;
+  std::vector<Descriptor> connections_;
+  mover::MoverOptions options_;
+  mover::Backup request_;
+  BackupResult result_;
+};
+
+}  // namespace
+
+BackupResult run_backup(JobContext& context, const RunBackupJob& request) {
+  return BackupRun(context, request).run();
+}
+
+}  // namespace clusterd::backup

@@ -1,0 +1,99 @@
+// Capture: the disks of an active domain at one instant, as NBD exports, together with the blocks
+// that have changed since earlier captures (D4, D5 and decision 0046).
+//
+// QEMU 7.2 aborts when a client of an export in an I/O thread disconnects, and its main loop can
+// hang while a reply does not fit into a client's socket. The capture therefore opens all
+// connections itself and leaves a duplicate of each client end in QEMU, so that the death of a
+// reader or of the daemon disconnects nothing. A reader has these obligations:
+// - It never sends NBD_CMD_DISC or an invalid request, and never calls shutdown(2).
+// - It has one command in flight on each connection, whose reply has at most 128 KiB.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "clusterd/adapters/process/descriptor.h"
+#include "clusterd/base/result.h"
+#include "resource-agents/backup/qmp.h"
+#include "resource-agents/backup/scratch_file.h"
+#include "resource-agents/libvirt/session.h"
+
+namespace clusterd::backup {
+
+struct CaptureRequest {
+  VmId domain;
+  std::string directory;  // for scratch files and the record; it exists, and QEMU can search it
+  std::string prefix;     // of the consumer's bitmaps; no others are read or removed
+  std::string point;      // a name that was never used before; empty if no bitmap shall be added
+  std::set<std::string> targets;  // the disks to capture
+  std::set<std::string> shared;   // those of them with other writers, which get no bitmap
+  std::uint64_t reserve = 0;      // see ScratchFile
+};
+
+struct CapturedDisk {
+  std::string target;
+  std::uint64_t size = 0;
+  std::string export_name;
+  // Maps an earlier point to NAME. The context qemu:dirty-bitmap:NAME has the changes since then.
+  std::map<std::string, std::string> bases;
+  std::vector<Descriptor> connections;  // before the handshake, which must follow within 10 s
+};
+
+// Call the steps in the order of their declaration, and stop at the first failure. Afterwards, call
+// end_capture() in every case.
+class Capture {
+ public:
+  Capture(libvirt::Session& session, CaptureRequest request)
+      : session_(session), request_(std::move(request)) {}
+
+  // Finds the disks. Fails if one is missing, or if libvirt runs another job for the domain.
+  [[nodiscard]] Status inspect();
+  // Creates the scratch files. Fails if there is not enough space.
+  [[nodiscard]] Status reserve();
+  // Adds the bitmaps of the new point, and removes those that cannot be trusted.
+  [[nodiscard]] Status track();
+  // Fixes the instant. This is the only step for which a guest needs to be frozen.
+  [[nodiscard]] Status begin();
+  [[nodiscard]] Result<std::vector<CapturedDisk>> connect();
+  // Call this about every 100 ms while the disks are read. Makes no call to libvirt. Fails when the
+  // scratch space runs short, and the capture must then be ended at once.
+  [[nodiscard]] Status renew_reserve();
+  // Call this once the consumer has stored the point. end_capture() then keeps the new bitmaps and
+  // removes the older ones, instead of the reverse.
+  [[nodiscard]] Status confirm();
+
+  // The live XML of the domain, after inspect().
+  [[nodiscard]] const std::string& xml() const { return xml_; }
+
+ private:
+  struct Disk {
+    std::string target;
+    BlockNode node;
+    std::map<std::string, std::string> bases;
+    std::optional<ScratchFile> scratch;
+  };
+
+  [[nodiscard]] Monitor monitor() const { return {session_, domain_.get()}; }
+  [[nodiscard]] Status track_disk(Disk& disk);
+  [[nodiscard]] Status add_export(const Disk& disk, const std::string& scratch_node);
+  [[nodiscard]] Status write_record(bool confirmed) const;
+
+  libvirt::Session& session_;
+  const CaptureRequest request_;
+  libvirt::Domain domain_;
+  std::string xml_;
+  std::string socket_;
+  std::vector<Disk> disks_;
+};
+
+// Undoes whatever a capture with this directory has left in libvirt and QEMU, at whichever step it
+// stopped, and also in a later process. Leaves the files. Does nothing if there was no capture.
+// It takes 10 s longer if a connection that has not completed its handshake is still open.
+// Fails if libvirt cannot be reached or the job has not ended yet; the caller must then try again.
+[[nodiscard]] Status end_capture(libvirt::Session& session, const std::string& directory);
+
+}  // namespace clusterd::backup

@@ -1,0 +1,36 @@
+#include "resource-agents/backup/capture_record.h"
+
+#include <fmt/core.h>
+
+#include "clusterd/base/digest.h"
+#include "clusterd/base/serialize.h"
+#include "resource-agents/libvirt/firmware_file.h"
+
+namespace clusterd::backup {
+
+Status write_capture_record(const std::string& directory, const CaptureRecord& record) {
+  StringSink sink;
+  write(sink, record);
+  return libvirt::firmware::replace_file(directory + "/capture", std::move(sink).take());
+}
+
+Result<std::optional<CaptureRecord>> read_capture_record(const std::string& directory) {
+  const auto content = libvirt::firmware::read_stable(directory + "/capture");
+  if (!content) return content.error();
+  if (!content.value()) return std::optional<CaptureRecord>();
+  CaptureRecord record;
+  Reader reader(content.value()->bytes);
+  reader.read(record);
+  if (!reader.complete()) return Error{directory + "/capture is damaged"};
+  return std::optional(record);
+}
+
+std::string export_name(const std::string& directory, const std::string& target) {
+  return fmt::format("clusterd-{:016x}-{}", digest_of(directory).value, target);
+}
+
+std::string parked_name(const std::string& directory, const std::string& target, int connection) {
+  return fmt::format("{}-{}", export_name(directory, target), connection);
+}
+
+}  // namespace clusterd::backup

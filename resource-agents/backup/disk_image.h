@@ -1,0 +1,76 @@
+// Opens the disks of a domain that is not running, with QEMU's tools. Every call can block.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <nlohmann/json.hpp>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "clusterd/adapters/process/child_process.h"
+#include "clusterd/base/result.h"
+#include "resource-agents/backup/job_context.h"
+#include "resource-agents/backup/qmp.h"
+
+namespace clusterd::backup {
+
+struct WritableDisk {
+  std::string target;
+  bool shared = false;       // other VMs may write to it
+  bool passthrough = false;  // the guest's commands bypass QEMU's block layer
+};
+
+// Returns the disks of a domain's XML that the guest can write to; none if the XML is invalid.
+[[nodiscard]] std::vector<WritableDisk> writable_disks(const std::string& xml);
+
+struct DiskImage {
+  std::string target;
+  std::string format;      // as libvirt names it
+  std::string path;        // of the file or block device; empty for a network disk
+  nlohmann::json options;  // QEMU's block options; those of the storage are below "file"
+  std::map<std::string, std::string> secrets;  // values in base64, by their id in `options`
+
+  // Returns the name under which QEMU's tools open the image.
+  [[nodiscard]] std::string name() const { return "json:" + options.dump(); }
+};
+
+// Describes a file, a block device, a volume with a path, or an RBD or NBD disk, with its backing
+// chain and its LUKS secret. Fails for any other kind, and if libvirt lacks a volume or a secret.
+[[nodiscard]] Result<DiskImage> find_disk_image(libvirt::Session& session, const std::string& xml,
+                                                const std::string& target);
+
+// Runs `qemu-img COMMAND ARGUMENTS` with the image's secrets, and returns its output. Fails if the
+// program does, or if the job is cancelled.
+[[nodiscard]] Result<std::string> run_qemu_img(const JobContext& context, const DiskImage& image,
+                                               const std::string& command,
+                                               const std::vector<std::string>& arguments);
+
+// Returns the size and the persistent bitmaps of an image. Takes no lock.
+[[nodiscard]] Result<BlockNode> inspect_image(const JobContext& context, const DiskImage& image);
+
+// Connects to a Unix socket. Fails if its server does not accept the connection within 10 s.
+[[nodiscard]] Result<Descriptor> connect_socket(const std::string& path);
+
+// A qemu-nbd that serves one image as its default export, to any number of clients. It is killed
+// by the destructor, and when the thread that has started it ends.
+class DiskServer {
+ public:
+  // Returns when the socket accepts connections. `arguments` are options of qemu-nbd, such as
+  // --read-only. Only root can reach the socket.
+  [[nodiscard]] static Result<DiskServer> start(const JobContext& context, const DiskImage& image,
+                                                const std::vector<std::string>& arguments);
+
+  [[nodiscard]] const std::string& socket() const { return socket_; }
+  // Lets qemu-nbd close the image, which a writer must do. Fails unless it exits cleanly.
+  [[nodiscard]] Status stop();
+
+ private:
+  DiskServer(ChildProcess process, std::string socket)
+      : process_(std::move(process)), socket_(std::move(socket)) {}
+
+  ChildProcess process_;
+  std::string socket_;
+};
+
+}  // namespace clusterd::backup

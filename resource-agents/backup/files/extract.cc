@@ -1,0 +1,139 @@
+#include "resource-agents/backup/files/extract.h"
+
+#include <fcntl.h>
+#include <fmt/core.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <array>
+#include <cerrno>
+#include <system_error>
+
+#include "clusterd/base/text.h"
+
+namespace clusterd::files {
+namespace {
+
+// A damaged file system can contain a directory within itself.
+constexpr int kMaxDepth = 128;
+
+Error local_error() {
+  return Error{std::generic_category().message(errno)};
+}
+
+Status set_attributes(int fd, const GuestFile& file) {
+  const timespec time{static_cast<time_t>(file.modified), 0};
+  const std::array<timespec, 2> times{time, time};
+  if (::fchmod(fd, file.mode & 0755) != 0 || ::futimens(fd, times.data()) != 0)
+    return local_error();
+  return ok_status();
+}
+
+// Leaves a hole instead of writing zeros.
+Status write_sparse(int fd, std::string_view bytes, std::uint64_t offset) {
+  if (bytes.find_first_not_of('\0') == std::string_view::npos) return ok_status();
+  while (!bytes.empty()) {
+    const ssize_t written = ::pwrite(fd, bytes.data(), bytes.size(), static_cast<off_t>(offset));
+    if (written < 0) return local_error();
+    bytes.remove_prefix(static_cast<std::size_t>(written));
+    offset += static_cast<std::uint64_t>(written);
+  }
+  return ok_status();
+}
+
+struct Extraction {
+  GuestFilesystem& filesystem;
+  const std::function<void(const Extracted&)>& on_progress;
+  Extracted done{};
+  std::string path{};  // of the file that is being created, for messages
+
+  Status add(int parent, const GuestFile& file, int depth) {
+    const std::size_t parent_length = path.size();
+    path += "/" + file.name;
+    if (file.name.empty() || file.name == "." || file.name == ".." ||
+        file.name.find_first_of(std::string_view("/\0", 2)) != std::string::npos) {
+      return Error{"the file system contains an invalid name"};
+    }
+    if (depth > kMaxDepth) return Error{"the directories are nested too deeply"};
+    if (Status created = create(parent, file, depth); !created) return created;
+    ++(file.kind == GuestFile::Kind::other ? done.skipped : done.files);
+    path.resize(parent_length);
+    return ok_status();
+  }
+
+  Status create(int parent, const GuestFile& file, int depth) {
+    switch (file.kind) {
+      case GuestFile::Kind::file:
+        return create_file(parent, file);
+      case GuestFile::Kind::directory:
+        return create_directory(parent, file, depth);
+      case GuestFile::Kind::link:
+        if (::symlinkat(file.link_target.c_str(), parent, file.name.c_str()) == 0) break;
+        return local_error();
+      case GuestFile::Kind::other:
+        break;
+    }
+    return ok_status();
+  }
+
+  Status create_directory(int parent, const GuestFile& file, int depth) {
+    if (::mkdirat(parent, file.name.c_str(), 0700) != 0) return local_error();
+    const Descriptor directory(
+        ::openat(parent, file.name.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
+    if (!directory) return local_error();
+    const auto entries = filesystem.list(file);
+    if (!entries) return entries.error();
+    for (const GuestFile& entry : entries.value()) {
+      if (Status added = add(directory.get(), entry, depth + 1); !added) return added;
+    }
+    return set_attributes(directory.get(), file);
+  }
+
+  Status create_file(int parent, const GuestFile& file) {
+    const Descriptor output(
+        ::openat(parent, file.name.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
+    if (!output) return local_error();
+    Status filled = fill(output.get(), file);
+    if (!filled) ::unlinkat(parent, file.name.c_str(), 0);
+    return filled;
+  }
+
+  Status fill(int fd, const GuestFile& file) {
+    // A parser's last message may follow the data, and is more helpful than a wrong size.
+    constexpr std::uint64_t kMessageBytes = 4096;
+    std::uint64_t offset = 0;
+    const auto wrong_size = [&] {
+      return Error{fmt::format("{} bytes were read instead of {}", offset, file.size)};
+    };
+    const ByteSink sink = [&](std::string_view bytes) -> Status {
+      if (offset > file.size && offset - file.size > kMessageBytes) return wrong_size();
+      Status written = write_sparse(fd, bytes, offset);
+      offset += bytes.size();
+      done.bytes += bytes.size();
+      on_progress(done);
+      return written;
+    };
+    if (file.size > 0) {
+      if (Status read = filesystem.read(file, sink); !read) return read;
+    }
+    if (offset != file.size) return wrong_size();
+    if (::ftruncate(fd, static_cast<off_t>(offset)) != 0) return local_error();
+    return set_attributes(fd, file);
+  }
+};
+
+}  // namespace
+
+Result<Extracted> extract(GuestFilesystem& filesystem, const GuestFile& file,
+                          const std::string& directory,
+                          const std::function<void(const Extracted&)>& on_progress) {
+  const Descriptor parent(::open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  if (!parent) return local_error().in("cannot open " + directory);
+  Extraction extraction{filesystem, on_progress, {}, directory};
+  if (Status added = extraction.add(parent.get(), file, 0); !added) {
+    return added.error().in("cannot create " + sanitize_line(extraction.path, 1024));
+  }
+  return extraction.done;
+}
+
+}  // namespace clusterd::files

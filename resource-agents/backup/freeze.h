@@ -1,0 +1,52 @@
+// Freezes and thaws the file systems of a guest through its agent (D3). Every call blocks.
+#pragma once
+
+#include <functional>
+#include <string>
+#include <thread>
+#include <utility>
+
+#include "clusterd/base/result.h"
+#include "clusterd/model/ids.h"
+#include "resource-agents/libvirt/session.h"
+
+namespace clusterd::backup {
+
+// Succeeds only if the agent reports `thawed`, or if the domain has no channel for an agent. The
+// agent answers in order, so an earlier freeze cannot take effect after that report.
+[[nodiscard]] Status thaw_guest(libvirt::Session& session, VmId vm);
+
+// Returns true if the domain has started in the last three minutes, and its agent has not connected
+// yet. A capture should then wait: during a backup job, libvirt 9.0 discards the event of that
+// connection, and the agent stays unreachable.
+[[nodiscard]] bool agent_is_starting(libvirt::Session& session, VmId vm);
+
+// The freeze of one capture.
+class GuestFreeze {
+ public:
+  // Calls `on_thawed` at most once, on any thread: when the guest is known not to be frozen by this
+  // object, and will not be. `uri` is that of `session`.
+  GuestFreeze(libvirt::Session& session, std::string uri, VmId vm, std::function<void()> on_thawed)
+      : session_(session), uri_(std::move(uri)), vm_(vm), on_thawed_(std::move(on_thawed)) {}
+  // Waits for the current attempt to thaw the guest, and makes no further one.
+  ~GuestFreeze();
+  GuestFreeze(const GuestFreeze&) = delete;
+  GuestFreeze& operator=(const GuestFreeze&) = delete;
+
+  // Fails if the guest has not confirmed the freeze. It may still freeze later.
+  [[nodiscard]] Status freeze();
+  // Fails unless the guest was frozen until this call. If the agent does not report `thawed`, a
+  // thread keeps trying.
+  Status thaw();
+
+ private:
+  libvirt::Session& session_;
+  const std::string uri_;
+  const VmId vm_;
+  const std::function<void()> on_thawed_;
+  bool may_be_frozen_ = false;
+  bool released_ = false;  // thaw() was called
+  std::jthread retries_;
+};
+
+}  // namespace clusterd::backup

@@ -1,0 +1,60 @@
+#include "resource-agents/backup/overlay.h"
+
+#include <fcntl.h>
+
+#include <filesystem>
+#include <system_error>
+
+#include "resource-agents/backup/scratch_file.h"
+#include "resource-agents/libvirt/qemu_users.h"
+
+namespace clusterd::backup {
+
+Status create_overlay(const std::string& path, std::uint64_t size) {
+  const auto file = create_qcow2(path, size);
+  if (!file) return file.error();
+  if (::fsync(file.value().get()) != 0) {
+    return Error{std::generic_category().message(errno)}.in("cannot write " + path);
+  }
+  return sync_directory_of(path);
+}
+
+void attach_overlay(pugi::xml_node disk, const std::string& overlay, const std::string& socket) {
+  const auto set = [](pugi::xml_node element, const char* name, const char* value) {
+    element.remove_attribute(name);
+    element.append_attribute(name) = value;
+  };
+  for (const char* name : {"source", "backingStore", "auth", "encryption", "mirror"}) {
+    disk.remove_child(name);
+  }
+  set(disk, "type", "file");
+  if (!disk.child("driver")) set(disk.prepend_child("driver"), "name", "qemu");
+  set(disk.child("driver"), "type", "qcow2");
+  set(disk.append_child("source"), "file", overlay.c_str());
+  pugi::xml_node backing = disk.append_child("backingStore");
+  set(backing, "type", "network");
+  set(backing.append_child("format"), "type", "raw");
+  pugi::xml_node source = backing.append_child("source");
+  set(source, "protocol", "nbd");
+  set(source.append_child("host"), "transport", "unix");
+  set(source.child("host"), "socket", socket.c_str());
+  backing.append_child("backingStore");
+}
+
+Result<uid_t> qemu_uid(libvirt::Session& session, const std::string& xml) {
+  if (const auto user = libvirt::qemu_user_of(xml)) return *user;
+  const auto capabilities = session.capabilities_xml();
+  if (!capabilities) return capabilities.error();
+  // libvirt reports no DAC label if it runs QEMU as its own user.
+  const auto users = libvirt::default_qemu_users(capabilities.value());
+  return users && !users->empty() ? *users->begin() : ::geteuid();
+}
+
+Status sync_directory_of(const std::string& path) {
+  const std::string name = std::filesystem::path(path).parent_path();
+  const Descriptor directory(::open(name.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  if (directory && ::fsync(directory.get()) == 0) return ok_status();
+  return Error{std::generic_category().message(errno)}.in("cannot sync " + name);
+}
+
+}  // namespace clusterd::backup

@@ -1,0 +1,49 @@
+// Sends commands to QEMU's monitor through libvirt, which then marks the domain as tainted.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <nlohmann/json.hpp>
+#include <string>
+#include <vector>
+
+#include "clusterd/base/result.h"
+#include "clusterd/model/capture_plan.h"
+#include "resource-agents/libvirt/session.h"
+
+namespace clusterd::backup {
+
+struct BlockNode {
+  std::string name;
+  std::uint64_t size = 0;  // bytes that the guest sees
+  bool stores_bitmaps = false;
+  std::vector<DirtyBitmap> bitmaps;
+};
+using BlockNodes = std::map<std::string, BlockNode>;  // by name
+
+// Returns the node of the source that has this `index` in libvirt's XML, or null.
+[[nodiscard]] const BlockNode* node_of_source(const BlockNodes& nodes, const std::string& index);
+
+class Monitor {
+ public:
+  // Both must outlive the monitor.
+  Monitor(libvirt::Session& session, virDomainPtr domain) : session_(session), domain_(domain) {}
+
+  // Returns the command's value, and fails if libvirt or QEMU does. QEMU receives a duplicate of
+  // `fd` with the command, unless it is negative.
+  [[nodiscard]] Result<nlohmann::json> run(const std::string& command,
+                                           const nlohmann::json& arguments, int fd = -1) const;
+  // Like run(), but returns false if QEMU rejects the command, and true if it succeeds.
+  [[nodiscard]] Result<bool> attempt(const std::string& command,
+                                     const nlohmann::json& arguments) const;
+  [[nodiscard]] Result<BlockNodes> block_nodes() const;
+
+ private:
+  [[nodiscard]] Result<nlohmann::json> exchange(const std::string& command,
+                                                const nlohmann::json& arguments, int fd) const;
+
+  libvirt::Session& session_;
+  virDomainPtr domain_;
+};
+
+}  // namespace clusterd::backup

@@ -1,0 +1,224 @@
+#include "resource-agents/backup/restore_destination.h"
+
+#include <fcntl.h>
+#include <fmt/core.h>
+#include <sys/stat.h>
+
+#include <filesystem>
+#include <pugixml.hpp>
+#include <sstream>
+#include <system_error>
+
+#include "clusterd/domain/device.h"
+#include "clusterd/domain/running_devices.h"
+#include "resource-agents/backup/mover_job.h"
+#include "resource-agents/backup/overlay.h"
+
+namespace clusterd::backup {
+namespace {
+
+constexpr int kRestoreConnections = 4;
+
+bool is_block_device(const DiskImage& image) {
+  return image.options.at("file").at("driver") == "host_device";
+}
+
+// libvirt's block copy does not accept a volume.
+std::string element_with_path(pugi::xml_node disk, const DiskImage& image) {
+  if (std::string_view(disk.attribute("type").value()) == "volume") {
+    disk.attribute("type") = is_block_device(image) ? "block" : "file";
+    disk.child("source").remove_attributes();
+    disk.child("source").append_attribute(is_block_device(image) ? "dev" : "file") =
+        image.path.c_str();
+  }
+  std::ostringstream text;
+  disk.print(text, "", pugi::format_raw);
+  return text.str();
+}
+
+std::string rbd_escaped(const nlohmann::json& value) {
+  std::string text;
+  for (const char letter : value.get<std::string>()) {
+    if (std::string_view(":=@/;\\").find(letter) != std::string_view::npos) text += '\\';
+    text += letter;
+  }
+  return text;
+}
+
+// `qemu-img create` accepts no block options, only this older syntax.
+std::string rbd_file_name(const nlohmann::json& rbd) {
+  std::string name = "rbd:" + rbd_escaped(rbd.at("pool")) + "/";
+  if (rbd.contains("namespace")) name += rbd_escaped(rbd.at("namespace")) + "/";
+  name += rbd_escaped(rbd.at("image"));
+  if (rbd.contains("user")) name += ":id=" + rbd_escaped(rbd.at("user"));
+  if (rbd.contains("conf")) name += ":conf=" + rbd_escaped(rbd.at("conf"));
+  const char* separator = ":mon_host=";
+  for (const nlohmann::json& server : rbd.value("server", nlohmann::json::array())) {
+    const std::string host = server.at("host");
+    const std::string port = server.at("port");
+    const bool is_ipv6 = host.find(':') != std::string::npos;
+    name += std::exchange(separator, "\\;");
+    name += rbd_escaped((is_ipv6 ? "[" + host + "]" : host) + (port == "0" ? "" : ":" + port));
+  }
+  return name;
+}
+
+// Fails if an RBD image exists. A file or a device is overwritten, unless it is locked.
+Status create_image(const JobContext& context, const Destination& disk, std::uint64_t size) {
+  const nlohmann::json& options = disk.image.options;
+  const nlohmann::json& storage = options.at("file");
+  std::vector<std::string> arguments = {"-q", "-f", options.at("driver")};
+  const auto add_secret = [&](const char* option, const nlohmann::json& owner) {
+    if (!owner.contains("key-secret")) return;
+    arguments.insert(arguments.end(), {"-o", option + owner.at("key-secret").get<std::string>()});
+  };
+  add_secret("key-secret=", options);
+  add_secret("encrypt.format=luks,encrypt.key-secret=", options.value("encrypt", nlohmann::json()));
+  add_secret("password-secret=", storage);
+  if (disk.image.path.empty() && storage.at("driver") != "rbd") {
+    return Error{"the disk " + disk.image.target + " is missing and cannot be created"};
+  }
+  if (disk.is_file()) {
+    // qemu-img would make a new file readable by all users, and would not refuse an existing one.
+    const int flags = O_WRONLY | O_CREAT | O_CLOEXEC | O_NONBLOCK | (disk.overwrite ? 0 : O_EXCL);
+    if (!Descriptor(::open(disk.image.path.c_str(), flags, 0600))) {
+      return Error{std::generic_category().message(errno)}.in("cannot create " + disk.image.path);
+    }
+    if (Status synced = sync_directory_of(disk.image.path); !synced) return synced;
+  }
+  arguments.push_back(disk.image.path.empty() ? rbd_file_name(storage) : disk.image.path);
+  arguments.push_back(std::to_string(size));
+  const auto created = run_qemu_img(context, disk.image, "create", arguments);
+  return created ? ok_status() : created.error();
+}
+
+// Fails if the image is missing, damaged or locked.
+Result<PreparedDisk> reuse_image(const JobContext& context, const DiskImage& image,
+                                 std::uint64_t size) {
+  const auto found = inspect_image(context, image);
+  if (!found) return found.error();
+  Result<std::string> done = std::string();
+  if (image.format == "qcow2") {
+    done = run_qemu_img(context, image, "check", {"-q", "-r", "leaks", image.name()});
+  }
+  const bool is_fixed = image.format == "raw" &&
+                        (is_block_device(image) || image.options.at("file").at("driver") == "nbd");
+  if (!done) return done.error();
+  if (found.value().size == size || is_fixed) return PreparedDisk::kept;
+  // If the disk grew back, a bitmap would show its discarded end as unchanged (D5).
+  for (const DirtyBitmap& bitmap : found.value().bitmaps) {
+    if (!bitmap.name.starts_with(kBackupBitmapPrefix)) continue;
+    done = run_qemu_img(context, image, "bitmap", {"--remove", image.name(), bitmap.name});
+    if (!done) return done.error();
+  }
+  done = run_qemu_img(context, image, "resize",
+                      {"-q", "--shrink", image.name(), std::to_string(size)});
+  if (!done) return done.error();
+  return PreparedDisk::resized;
+}
+
+}  // namespace
+
+Result<std::vector<Destination>> find_destinations(libvirt::Session& session,
+                                                   const std::string& xml,
+                                                   const RestoreOrder& order) {
+  pugi::xml_document document;
+  document.load_buffer(xml.data(), xml.size());
+  const pugi::xml_node root = document.child("domain");
+  auto signatures = domain::read_signatures(root);
+  std::vector<Destination> found;
+  for (const WritableDisk& disk : writable_disks(xml)) {
+    const auto ordered = order.disks.find(disk.target);
+    if (ordered == order.disks.end()) continue;
+    const pugi::xml_node element = root.child("devices").find_child([&](pugi::xml_node node) {
+      return std::string_view(node.name()) == "disk" &&
+             node.child("target").attribute("dev").value() == disk.target;
+    });
+    const auto device = domain::read_device(element);
+    if (!device || signatures[device->key].source != ordered->second.source) {
+      return Error{fmt::format("the disk {} is no longer {}", disk.target, ordered->second.source)};
+    }
+    auto image = find_disk_image(session, xml, disk.target);
+    if (!image) return image.error();
+    const bool encrypted =
+        element.child("encryption") || element.child("source").child("encryption");
+    found.push_back({image.value(), element_with_path(element, image.value()),
+                     ordered->second.overwrite, !disk.shared && !disk.passthrough && !encrypted});
+  }
+  if (found.size() != order.disks.size()) return Error{"the VM no longer has all disks to restore"};
+  return found;
+}
+
+bool destination_exists(const JobContext& context, const Destination& disk) {
+  struct stat status {};
+  if (!disk.image.path.empty()) return ::lstat(disk.image.path.c_str(), &status) == 0;
+  return inspect_image(context, disk.image).ok();
+}
+
+Status check_writable(const std::string& path) {
+  if (::faccessat(AT_FDCWD, path.c_str(), W_OK, AT_EACCESS) == 0) return ok_status();
+  const std::string parent = std::filesystem::path(path).parent_path();
+  if (errno == ENOENT && !parent.empty()) return check_writable(parent);
+  return Error{std::generic_category().message(errno)}.in("cannot write to " + path);
+}
+
+Result<std::uint64_t> check_destination(const Destination& disk, std::uint64_t size) {
+  const std::string& path = disk.image.path;
+  if (path.empty()) return size;
+  const std::string needed =
+      disk.is_file() ? std::filesystem::path(path).parent_path().string() : path;
+  const Descriptor opened(::open(needed.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
+  if (!opened) return Error{std::generic_category().message(errno)}.in("cannot open " + needed);
+  for (const std::string& written : {needed, path}) {
+    if (const Status writable = check_writable(written); !writable) return writable.error();
+  }
+  if (disk.is_file() || disk.image.format != "raw") return size;
+  const off_t capacity = ::lseek(opened.get(), 0, SEEK_END);
+  if (capacity >= static_cast<off_t>(size)) return static_cast<std::uint64_t>(capacity);
+  return Error{
+      fmt::format("{} has {} bytes, but the restore point needs {}", path, capacity, size)};
+}
+
+Result<PreparedDisk> prepare_destination(const JobContext& context, const Destination& disk,
+                                         std::uint64_t size) {
+  auto reused = disk.overwrite ? reuse_image(context, disk.image, size) : PreparedDisk::created;
+  if (disk.overwrite && reused) return reused;
+  if (context.cancelled()) return Error{"the job was cancelled"};
+  const Status created = create_image(context, disk, size);
+  if (created) return PreparedDisk::created;
+  return reused ? created.error() : created.error().in(reused.error().message);
+}
+
+mover::Outcome<mover::Restored> write_point(const JobContext& context,
+                                            const mover::Repository& repository,
+                                            const std::vector<Destination>& disks,
+                                            mover::Restore request) {
+  const auto failed = [](const Error& error) {
+    return mover::Failure{mover::FailureCode::target_failed, error.message};
+  };
+  std::vector<DiskServer> servers;
+  for (const Destination& disk : disks) {
+    auto server = DiskServer::start(context, disk.image, {"--discard=unmap"});
+    if (!server) return failed(server.error());
+    servers.push_back(std::move(server).value());
+  }
+  mover::MoverOptions options = mover_options(context);
+  std::vector<Descriptor> connections;
+  for (std::size_t disk = 0; disk < disks.size(); ++disk) {
+    for (int count = 0; count < kRestoreConnections; ++count) {
+      auto connection = connect_socket(servers[disk].socket());
+      if (!connection) return failed(connection.error());
+      request.disks[disk].sockets.push_back(3 + static_cast<int>(options.descriptors.size()));
+      options.descriptors.push_back(connections.emplace_back(std::move(connection).value()).get());
+    }
+  }
+  auto outcome = mover::run_mover(repository, std::move(request), options, context.cancelled);
+  if (std::holds_alternative<mover::Failure>(outcome)) return outcome;
+  connections.clear();
+  for (DiskServer& server : servers) {
+    if (const Status closed = server.stop(); !closed) return failed(closed.error());
+  }
+  return outcome;
+}
+
+}  // namespace clusterd::backup

@@ -1,0 +1,52 @@
+// The disks that a restore writes. Every call can block on their storage.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <vector>
+
+#include "clusterd/base/result.h"
+#include "clusterd/model/restore.h"
+#include "resource-agents/backup/disk_image.h"
+#include "resource-agents/backup/job_context.h"
+#include "resource-agents/backup/protocol/protocol.h"
+
+namespace clusterd::backup {
+
+struct Destination {
+  DiskImage image;
+  std::string xml;  // the <disk> element; a volume is replaced by its path
+  bool overwrite = false;
+  bool takes_overlay = false;  // it is neither shared, nor passed through, nor encrypted
+
+  [[nodiscard]] bool is_file() const { return image.options.at("file").at("driver") == "file"; }
+};
+
+// Returns the disks of the domain `xml` that `order` names. Fails if one of them is not the disk
+// that the operator saw, or cannot be written by QEMU's tools.
+[[nodiscard]] Result<std::vector<Destination>> find_destinations(libvirt::Session& session,
+                                                                 const std::string& xml,
+                                                                 const RestoreOrder& order);
+
+[[nodiscard]] bool destination_exists(const JobContext& context, const Destination& disk);
+// Fails if the daemon may not write to `path` or, if that is missing, to its nearest ancestor.
+[[nodiscard]] Status check_writable(const std::string& path);
+// Returns the size that the disk will have after the restore of `size` bytes, which is more for a
+// larger raw device. Fails if the disk is not writable or too small. Writes nothing.
+[[nodiscard]] Result<std::uint64_t> check_destination(const Destination& disk, std::uint64_t size);
+
+enum class PreparedDisk : std::uint8_t { kept, resized, created };
+
+// Makes the disk a sound image of `size` bytes; a raw block device may be larger. A missing or
+// damaged image is created. Never changes an image that another program has locked.
+[[nodiscard]] Result<PreparedDisk> prepare_destination(const JobContext& context,
+                                                       const Destination& disk, std::uint64_t size);
+
+// Writes the point to the disks, and closes them. `request.disks` has an entry without sockets for
+// each of `disks`, in the same order.
+[[nodiscard]] mover::Outcome<mover::Restored> write_point(const JobContext& context,
+                                                          const mover::Repository& repository,
+                                                          const std::vector<Destination>& disks,
+                                                          mover::Restore request);
+
+}  // namespace clusterd::backup

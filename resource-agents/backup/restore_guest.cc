@@ -1,0 +1,117 @@
+#include "resource-agents/backup/restore_guest.h"
+
+#include <vector>
+
+#include "resource-agents/backup/capture.h"
+#include "resource-agents/backup/mover_job.h"
+#include "resource-agents/libvirt/external_migration.h"
+#include "resource-agents/libvirt/guard_files.h"
+
+namespace clusterd::backup {
+namespace {
+
+constexpr Duration kRestoreConnectTimeout{10'000};
+
+// The bitmaps of raw disks end with QEMU, so they are read through a capture of the paused guest.
+Result<mover::Changes> read_changes(JobContext& context, const mover::Repository& repository,
+                                    VmId vm, const std::set<std::string>& targets) {
+  Capture capture(context.session, {.domain = vm,
+                                    .directory = context.directory,
+                                    .prefix = kBackupBitmapPrefix,
+                                    .targets = targets,
+                                    .reserve = context.options.scratch_reserve});
+  for (const auto step : {&Capture::inspect, &Capture::reserve, &Capture::track, &Capture::begin}) {
+    if (const Status done = (capture.*step)(); !done) return done.error();
+  }
+  const auto disks = capture.connect();
+  if (!disks) return disks.error();
+  mover::ReadChanges request;
+  mover::MoverOptions options = mover_options(context);
+  for (const CapturedDisk& disk : disks.value()) {
+    mover::SourceDisk& source = request.disks.emplace_back();
+    source.target = disk.target;
+    source.export_name = disk.export_name;
+    source.bitmaps = disk.bases;
+    for (const Descriptor& connection : disk.connections) {
+      source.sockets.push_back(3 + static_cast<int>(options.descriptors.size()));
+      options.descriptors.push_back(connection.get());
+    }
+  }
+  auto changes = mover::run_mover(repository, request, options, context.cancelled);
+  if (const auto* failure = std::get_if<mover::Failure>(&changes)) return Error{failure->message};
+  return std::move(std::get<mover::Changes>(changes));
+}
+
+// The engine may not know yet that virsh has moved the guest out of the cluster (R30).
+Status check_not_departed(const libvirt::Session& session, VmId vm) {
+  const auto departures = libvirt::HookRecords(session.state_dir()).departures();
+  if (!departures) return departures.error();
+  if (!departures.value().contains(vm)) return ok_status();
+  return Error{"the guest was migrated away by another program. When it is certainly off, remove " +
+               session.state_dir() + "/departed/" + vm.str() + " and repeat the restore"};
+}
+
+}  // namespace
+
+Result<libvirt::Domain> find_active_domain(libvirt::Session& session, VmId vm) {
+  const Status connected = session.ensure(libvirt::Clock::now() + kRestoreConnectTimeout);
+  if (!connected) return connected.error();
+  libvirt::Domain domain = libvirt::find_domain(session, vm);
+  const int active = domain ? virDomainIsActive(domain.get()) : -1;
+  if (active < 0 && libvirt::last_error_code() != VIR_ERR_NO_DOMAIN) {
+    return libvirt::last_error("cannot query the domain");
+  }
+  if (active != 1) domain.reset();
+  return Result<libvirt::Domain>(std::move(domain));
+}
+
+bool is_guest_running(virDomainPtr domain) {
+  int state = VIR_DOMAIN_NOSTATE;
+  return virDomainGetState(domain, &state, nullptr, 0) == 0 && state == VIR_DOMAIN_RUNNING;
+}
+
+Result<mover::Changes> end_guest(JobContext& context, const mover::Repository& repository, VmId vm,
+                                 const std::set<std::string>& tracked) {
+  libvirt::Session& session = context.session;
+  const auto found = find_active_domain(session, vm);
+  if (!found) return found.error();
+  virDomainPtr domain = found.value().get();
+  mover::Changes changes;
+  const auto gone = [&]() -> Result<mover::Changes> {
+    if (const Status stayed = check_not_departed(session, vm); !stayed) return stayed.error();
+    return changes;
+  };
+  if (domain == nullptr) return gone();
+  const auto migrates = libvirt::migrates_externally(virDomainGetName(domain));
+  if (!migrates) return migrates.error();
+  if (migrates.value()) return Error{"another program is migrating the guest"};
+  // A guest that is already paused may have lost its storage, so its bitmaps are not trusted.
+  const bool paused =
+      !tracked.empty() && is_guest_running(domain) &&
+      session.call("virDomainSuspend", [&] { return virDomainSuspend(domain); }) == 0;
+  if (paused) {
+    auto read = read_changes(context, repository, vm, tracked);
+    // The adapter repeats this after the job if it fails.
+    const Status ended = end_capture(session, context.directory);
+    if (!read || !ended) {
+      context.log("The rollback compares all blocks: " +
+                  (read ? ended.error() : read.error()).message);
+    } else if (!is_guest_running(domain)) {
+      changes = std::move(read).value();
+    }
+  }
+  Error problem{"the job was cancelled"};
+  if (!context.cancelled() &&
+      session.call("virDomainDestroy", [&] { return virDomainDestroy(domain); }) < 0) {
+    problem = libvirt::last_error("cannot destroy the domain");
+  }
+  const auto remaining = find_active_domain(session, vm);
+  if (!remaining) return remaining.error();
+  if (!remaining.value()) return gone();
+  if (paused && virDomainResume(remaining.value().get()) < 0) {
+    return libvirt::last_error("cannot resume the guest").in(problem.message);
+  }
+  return problem;
+}
+
+}  // namespace clusterd::backup

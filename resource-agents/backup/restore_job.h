@@ -1,0 +1,14 @@
+// The restore job: a whole restore, a rollback, or one of the two steps of an instant restore
+// (model/restore.h and decision 0049).
+#pragma once
+
+#include "clusterd/model/backup.h"
+#include "resource-agents/backup/job_context.h"
+
+namespace clusterd::backup {
+
+// Blocks until the job has ended. It destroys a guest that is active on this node, except in the
+// second step of an instant restore. Precondition: `request.restore` is set.
+[[nodiscard]] BackupResult run_restore(JobContext& context, const RunBackupJob& request);
+
+}  // namespace clusterd::backup

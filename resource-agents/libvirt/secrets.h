@@ -1,0 +1,19 @@
+// Reads the values of libvirt's secrets.
+#pragma once
+
+#include <string>
+
+#include "clusterd/base/result.h"
+#include "resource-agents/libvirt/session.h"
+
+namespace clusterd::libvirt {
+
+inline constexpr const char* kSecretsDirectory = "/etc/libvirt/secrets";
+
+// Returns the value in base64 of the secret with this `uuid`, or else with this `type` and `usage`.
+// `directory` is where libvirt stores private secrets. Precondition: `session` is connected.
+[[nodiscard]] Result<std::string> read_secret(Session& session, const std::string& uuid,
+                                              virSecretUsageType type, const std::string& usage,
+                                              const std::string& directory = kSecretsDirectory);
+
+}  // namespace clusterd::libvirt
