@@ -131,6 +131,7 @@ Commands apply_commands() {
     if (kind == "fence-device") request.delete_fence_devices.insert(name);
     if (kind == "profile") request.delete_profiles.insert(name);
     if (kind == "resource") request.delete_resources.insert(name);
+    if (kind == "repository") request.delete_repositories.insert(name);
     return review_and_apply(options, std::move(request), {}, dry_run);
   };
   const Argument preview{"--dry-run", &dry_run, "Only show the changes and their consequences"};
@@ -147,12 +148,12 @@ Commands apply_commands() {
             preview},
            apply_files},
           {"delete",
-           "Remove a VM, node, fence device, profile or resource from the configuration",
+           "Remove a VM, node, or other object from the configuration",
            {{.name = "kind",
              .target = &kind,
              .help = "Kind of object",
              .required = true,
-             .choices = {"vm", "node", "fence-device", "profile", "resource"}},
+             .choices = {"vm", "node", "fence-device", "profile", "resource", "repository"}},
             {.name = "name", .target = &name, .help = "Name of the object", .required = true},
             preview},
            delete_object}};

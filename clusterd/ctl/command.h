@@ -24,10 +24,10 @@ struct Argument {
   Target target;  // receives the value, so it must have static storage duration
   std::string help;
   bool required = false;
-  std::vector<std::string> choices = {};  // the valid values; empty: any
-  std::uint64_t max = 0;                  // if not 0, a number must be from 1 to this
-  std::string needs = {};                 // an earlier argument that must also be given
-  std::string excludes = {};              // an earlier argument that must not be given
+  std::vector<std::string> choices = {};   // the valid values; empty: any
+  std::uint64_t max = 0;                   // if not 0, a number must be from 1 to this
+  std::string needs = {};                  // an earlier argument that must also be given
+  std::vector<std::string> excludes = {};  // earlier arguments that must not be given
 };
 
 // A command has either `run`, which returns the exit code, or subcommands.
@@ -51,6 +51,7 @@ using Commands = std::vector<Command>;
 [[nodiscard]] Commands history_commands();     // history
 [[nodiscard]] Commands failover_commands();    // failover
 [[nodiscard]] Commands vm_commands();          // vm, group
+[[nodiscard]] Commands backup_commands();      // backup
 [[nodiscard]] Commands node_commands();        // node
 [[nodiscard]] Commands cluster_commands();     // init, recover, disarm, arm, cluster
 [[nodiscard]] Commands fence_test_commands();  // fence-test

@@ -40,7 +40,10 @@ std::string format_discovery(const Json& status) {
                         "run `clusterctl discover --adopt NAME` on its node.\n";
   const Json& coverage = status.at("coverage");
   const auto active = coverage.at("active").get<std::size_t>();
-  if (active == 0) return text;
+  const std::string without = join_names(coverage.at("without_backup"));
+  const std::string backups =
+      without.empty() ? "" : "\nWithout a current backup: " + without + "\n";
+  if (active == 0) return text + backups;
   Table table({"PROTECTION", "RUNNING VMS", "SHARE"});
   const auto add = [&](const char* key, const char* label) {
     const auto count = coverage.at(key).get<std::size_t>();
@@ -50,7 +53,8 @@ std::string format_discovery(const Json& status) {
   add("recovered", "restarted after a host failure");
   add("checked", "monitored by health checks");
   add("placed", "capacity reserved for any single host failure");
-  return text + "\n" + table.str();
+  add("backed_up", "backed up on schedule");
+  return text + "\n" + table.str() + backups;
 }
 
 // Writes DIRECTORY/NAME.yaml and DIRECTORY/domains/NAME.xml. Changes nothing in the cluster.

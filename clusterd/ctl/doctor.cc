@@ -15,6 +15,7 @@
 #include "clusterd/adapters/host/sleep.h"
 #include "clusterd/codec/json_notice.h"
 #include "clusterd/config/node_settings.h"
+#include "clusterd/ctl/backup.h"
 #include "clusterd/ctl/command.h"
 #include "clusterd/ctl/config_audit.h"
 #include "clusterd/ctl/format.h"
@@ -22,8 +23,11 @@
 #include "clusterd/model/config/resolve.h"
 #include "clusterd/model/cut_off.h"
 #include "clusterd/model/watchdog_timing.h"
+#include "clusterd/notices/backup_status.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/readiness.h"
+#include "resource-agents/backup/protocol/from_model.h"
+#include "resource-agents/backup/protocol/mover_process.h"
 
 namespace clusterd::ctl {
 namespace {
@@ -298,6 +302,44 @@ void examine_programs(const Configuration& config, Checks& checks) {
   }
 }
 
+// A directory that is not shared works on every node, but lacks the points that other nodes stored.
+void examine_repository(const SelectedRepository& repository, const Json& vms, Checks& checks) {
+  const auto listed = mover::run_mover(repository.access, mover::List{});
+  if (const auto* failure = std::get_if<mover::Failure>(&listed)) {
+    return checks.add("backup", CheckResult::problem, describe_failure(repository, *failure));
+  }
+  std::set<std::string> ids;
+  for (const mover::Point& point : std::get<mover::Points>(listed).points) ids.insert(point.id);
+  checks.add("backup", CheckResult::ok, notice::doctor_repository_ok(repository.name, ids.size()));
+  for (const Json& vm : vms) {
+    const Json& newest = vm.at("backup").at("success");
+    if (newest.is_null() || newest.at("repository") != repository.name) continue;
+    const std::string point = field(newest.at("result"), "point");
+    if (ids.contains(point)) continue;
+    checks.add("backup", CheckResult::problem,
+               notice::doctor_point_missing(field(vm, "name"), point, repository.name));
+  }
+}
+
+// Late and failed backups raise alarms, which count as problems.
+void examine_backups(const Json& vms, const Configuration& config, Checks& checks) {
+  if (config.repositories.empty()) return;
+  std::vector<std::string> without;
+  for (const Json& vm : vms) {
+    if (vm.at("backup").at("state") != yaml_value(BackupStatus::no_policy)) continue;
+    without.push_back(field(vm, "name"));
+  }
+  if (!without.empty()) {
+    checks.add("backup", CheckResult::warning, notice::doctor_no_backup_policy(without));
+  }
+  if (::geteuid() != 0) {
+    return checks.add("backup", CheckResult::warning, notice::doctor_repositories_unchecked());
+  }
+  for (const auto& [name, declaration] : config.repositories) {
+    examine_repository({name, mover::repository_of(declaration), ""}, vms, checks);
+  }
+}
+
 void examine_configuration(const Options& options, const Json& status,
                            const CorosyncSettings& corosync, Checks& checks) {
   const auto stored = fetch_configuration(options);
@@ -315,6 +357,7 @@ void examine_configuration(const Options& options, const Json& status,
     checks.add("fencing", CheckResult::problem, finding_of(shared).notice);
   }
   examine_programs(config, checks);
+  examine_backups(status.at("backups").at("vms"), config, checks);
 }
 
 void examine_cluster(const Options& options, const CorosyncSettings& corosync, Checks& checks) {

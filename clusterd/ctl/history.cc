@@ -44,7 +44,7 @@ Commands history_commands() {
          .target = &newest,
          .help = "Show only this many of the newest events",
          .max = GetHistory::kMaxEvents,
-         .excludes = "--after"},
+         .excludes = {"--after"}},
         {"--since", &query.since, "Show events from this time on, such as 2026-12-17T03:00:00Z"},
         {"--until", &query.until, "Show events up to this time"},
         {"--vm", &query.vm, "Show only the events of this VM"},

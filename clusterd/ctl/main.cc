@@ -17,7 +17,7 @@ Commands all_commands() {
   for (const auto define :
        {status_commands, apply_commands, export_commands, plan_commands, rebalance_commands,
         doctor_commands, discover_commands, history_commands, failover_commands, vm_commands,
-        node_commands, cluster_commands, fence_test_commands}) {
+        backup_commands, node_commands, cluster_commands, fence_test_commands}) {
     for (Command& command : define()) all.push_back(std::move(command));
   }
   return all;
@@ -47,7 +47,7 @@ void add_argument(CLI::App& app, const Argument& argument) {
   if (!argument.choices.empty()) option->check(CLI::IsMember(argument.choices));
   if (argument.max != 0) option->check(CLI::Range(std::uint64_t{1}, argument.max));
   if (!argument.needs.empty()) option->needs(argument.needs);
-  if (!argument.excludes.empty()) option->excludes(argument.excludes);
+  for (const std::string& other : argument.excludes) option->excludes(other);
 }
 
 // Parsing sets `selected` to the command that the user has named.

@@ -152,7 +152,7 @@ Commands plan_commands() {
             {.name = "--rebalance",
              .target = &plan.rebalance,
              .help = "Show the recommended migrations instead",
-             .excludes = "--down"}},
+             .excludes = {"--down"}}},
            [](const Options& options) { return run_plan(options, plan); }},
           {"what-if",
            "Predict what the cluster would do if nodes failed or were drained now",

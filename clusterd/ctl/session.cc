@@ -60,7 +60,8 @@ void print_error(std::string_view line) {
   std::cerr << line << '\n';
 }
 
-ControlReply send_request(const Options& options, const ControlRequest& request) {
+ControlReply send_request(const Options& options, const ControlRequest& request,
+                          const std::function<void(const ControlReply&)>& on_progress) {
   const bool is_change = classify(request).kind == RequestKind::change;
   const auto unavailable = [](const Error& error) {
     return ControlReply{ReplyCode::unavailable, {notice::ctl_connection_failed(error.message)}};
@@ -76,7 +77,7 @@ ControlReply send_request(const Options& options, const ControlRequest& request)
     return disconnected(sent.error());
   }
   using Clock = std::chrono::steady_clock;
-  const auto deadline = Clock::now() + options.timeout;
+  auto deadline = Clock::now() + options.timeout;
   while (true) {
     const auto remaining = std::chrono::duration_cast<Duration>(deadline - Clock::now());
     if (remaining.count() <= 0) break;
@@ -85,7 +86,10 @@ ControlReply send_request(const Options& options, const ControlRequest& request)
     const auto& reply = received.value();
     if (!reply) break;
     if (!reply->more) return *reply;
-    print_progress(options, *reply);
+    if (options.json || !on_progress) print_progress(options, *reply);
+    if (!on_progress) continue;
+    on_progress(*reply);
+    deadline = Clock::now() + options.timeout;
   }
   if (is_change) return {ReplyCode::unknown, {notice::ctl_command_timed_out(options.timeout)}};
   return {ReplyCode::unavailable, {notice::ctl_query_timed_out()}};

@@ -35,8 +35,11 @@ void print_error(std::string_view line);
 
 // Sends the request, prints progress replies and returns the final reply. A connection error or a
 // timeout becomes ReplyCode::unknown if the request may have changed something, and
-// ReplyCode::unavailable otherwise.
-[[nodiscard]] ControlReply send_request(const Options& options, const ControlRequest& request);
+// ReplyCode::unavailable otherwise. If `on_progress` is set, it shows the progress replies in place
+// of their text, and each of them restarts the timeout.
+[[nodiscard]] ControlReply send_request(
+    const Options& options, const ControlRequest& request,
+    const std::function<void(const ControlReply&)>& on_progress = {});
 
 // Prints the reply's notices and returns its exit code. A failure is printed to standard error.
 // With --json, standard output receives {"result", "notices"}, followed by the keys of `details`.

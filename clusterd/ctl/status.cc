@@ -4,6 +4,7 @@
 
 #include "clusterd/base/text.h"
 #include "clusterd/base/units.h"
+#include "clusterd/ctl/backup_status.h"
 #include "clusterd/ctl/command.h"
 #include "clusterd/ctl/format.h"
 #include "clusterd/ctl/table.h"
@@ -139,6 +140,7 @@ std::string format_status(const Json& status, bool colour) {
   }
   if (!cluster.at("initialized").get<bool>()) return text;
   text += format_reserve("Reserve", cluster.at("reserve"), colour);
+  text += format_backup_summary(status, colour);
   text += "\n" + format_nodes(status, false) + "\n" + format_vms(status);
   text += format_resources(status);
   if (const Json& undeclared = status.at("undeclared"); !undeclared.empty()) {

@@ -203,6 +203,7 @@ HttpResponse Page::get(const HttpRequest& request, const Query& query) {
   view["nodes"] = nodes_view(status);
   view["unassigned"] = unassigned_view(status);
   view["has_unassigned"] = !view["unassigned"].empty();
+  view["backups"] = backups_view(status);
   view["choices"] = node_choices(status, selection);
   view["spans"] = span_choices(selection);
   view["history_vm"] = selection.history_vm;
@@ -223,6 +224,7 @@ HttpResponse Page::get(const HttpRequest& request, const Query& query) {
   view["close_query"] = kept.empty() ? "" : kept.substr(1);
   data root = data_of(view);
   root.set("group_partial", data{std::string(asset("group.html"))});
+  root.set("backups_partial", data{std::string(asset("backups.html"))});
   root.set("names_partial", data{std::string(asset("names.html"))});
   return {200, "text/html; charset=utf-8", template_->page.render(root)};
 }

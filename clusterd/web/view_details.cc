@@ -108,7 +108,8 @@ std::pair<const char*, std::string> forecast_headline(const Json& forecast, bool
 bool is_severe(EventKind kind) {
   using enum EventKind;
   return kind == node_lost || kind == fence_failed || kind == vm_failed || kind == vm_duplicate ||
-         kind == alarm || kind == vm_unhealthy || kind == vm_held;
+         kind == alarm || kind == vm_unhealthy || kind == vm_held || kind == backup_failed ||
+         kind == restore_failed;
 }
 
 }  // namespace

@@ -177,7 +177,7 @@ Headline cluster_headline(const Json& status, const Totals& totals) {
   if (!totals.lost_nodes.empty())
     return headline_about(totals.lost_nodes, bad, "node_lost", "lost");
   if (!totals.held_vms.empty()) {
-    return headline_about(totals.held_vms, bad, "vm_held", "held after an external migration");
+    return headline_about(totals.held_vms, bad, "vm_held", "held, and must be released");
   }
   if (totals.down_vms > 0) {
     const std::string vms = count_text(totals.down_vms, "VM is", "VMs are");

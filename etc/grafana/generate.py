@@ -24,6 +24,8 @@ NODE_STATES = {"online": GOOD, "joining": INFO, "maintenance": INFO, "offline": 
 VM_STATES = {"running": GOOD, "starting": INFO, "stopping": INFO, "migrating": INFO,
              "stopped": "gray", "preempted": WARN, "pending": BAD, "paused": WARN,
              "stuck": WARN, "failed": BAD, "unknown": BAD, "duplicate": SEVERE, "held": BAD}
+BACKUP_STATES = {"ok": GOOD, "pending": INFO, "off": "gray", "unknown": "gray", "no_policy": WARN,
+                 "incomplete": WARN, "failing": BAD, "overdue": SEVERE}
 HEALTHS = {"healthy": GOOD, "booting": INFO, "none": "gray", "unknown": "gray",
            "degraded": WARN, "suspect": WARN, "unhealthy": BAD}
 
@@ -299,9 +301,61 @@ def capacity():
     ])
 
 
+def backups():
+    state = "clusterd_backup_state"
+    backup, test = 'kind="backup"', 'kind="test"'
+
+    def count(title, description, colour, *selectors):
+        # The second term gives 0 only while a daemon reports, so that no data never shows green.
+        query = (f"count({reported('kind, vm, repository', state, *selectors)})"
+                 f" or 0 * count({reported('cluster', state)})")
+        return panel("stat", title, description, (query, ""), width=6, height=4,
+                     limits=[(None, GOOD), (1, colour)])
+
+    def age(kind):
+        return "time() - " + reported("vm", "clusterd_backup_last_success_timestamp_seconds", kind)
+
+    def hourly(metric, by="vm"):
+        return f"max by ({by}) (increase({metric}{{{CLUSTER}}}[1h]))"
+
+    return dashboard("clusterd-backups", "clusterd: backups", [
+        count("Overdue backups", "VMs with no backup, or with one that is too old.", BAD,
+              backup, 'state="overdue"'),
+        count("Failing jobs", "Backups, tests, copies, prunes and checks whose last run failed.",
+              BAD, 'state="failing"'),
+        count("Unproven restores", "VMs whose restore test is incomplete, overdue or failing.",
+              WARN, test, 'state=~"incomplete|overdue|failing"'),
+        count("VMs without a policy", "VMs that do not have the key `backup`.", WARN,
+              'state="no_policy"'),
+        panel("state-timeline", "Backups", "State of each VM's backups over time.",
+              (as_number(state, "vm", "state", BACKUP_STATES, backup), "{{vm}}"),
+              states=BACKUP_STATES),
+        panel("state-timeline", "Restore tests", "State of each VM's restore tests over time.",
+              (as_number(state, "vm", "state", BACKUP_STATES, test), "{{vm}}"),
+              states=BACKUP_STATES),
+        panel("timeseries", "Age of the newest restore point",
+              "A VM that has never had a backup is absent here, and overdue above.",
+              (age(backup), "{{vm}}"), unit="s", minimum=0),
+        panel("timeseries", "Age of the last passed restore test",
+              "A VM whose last test was incomplete is absent.",
+              (age(test), "{{vm}}"), unit="s", minimum=0),
+        panel("timeseries", "Failed backups", "Failed backups within an hour.",
+              (hourly("clusterd_backup_failures_total") + " > 0", "{{vm}}"), minimum=0),
+        panel("timeseries", "Full reads", "Backups within an hour that read a disk in full.",
+              (hourly("clusterd_backup_full_reads_total") + " > 0", "{{vm}}"), minimum=0),
+        panel("timeseries", "Data per hour", "Data read from disks, and added to repositories.",
+              (f"sum({hourly('clusterd_backup_read_bytes_total', 'cluster, vm')})", "read"),
+              (f"sum({hourly('clusterd_backup_added_bytes_total', 'cluster, vm')})", "added"),
+              unit="bytes", minimum=0),
+        panel("timeseries", "Open jobs", "Running and queued jobs of each repository.",
+              (reported("repository, state", "clusterd_backup_jobs"), "{{repository}} {{state}}"),
+              minimum=0),
+    ])
+
+
 def main():
     stale = []
-    for make in (overview, node, vm, failovers, capacity):
+    for make in (overview, node, vm, failovers, capacity, backups):
         path = os.path.join(HERE, f"{make.__name__}.json")
         text = json.dumps(make(), indent=1, ensure_ascii=False) + "\n"
         if "--check" not in sys.argv:

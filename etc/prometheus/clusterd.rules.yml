@@ -432,6 +432,117 @@ groups:
           summary: "VM {{ $labels.vm }} was restarted more than twice within an hour"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmFlapping.html
 
+      # --- backups ----------------------------------------------------------------------------
+
+      - alert: ClusterdBackupOverdue
+        expr: >
+          max by (cluster, vm)
+          (clusterd_backup_state{kind="backup",state="overdue"}
+          and on (instance) clusterd:authoritative)
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "VM {{ $labels.vm }} has no recent backup"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdBackupOverdue.html
+
+      - alert: ClusterdBackupFailing
+        expr: >
+          max by (cluster, kind, vm, repository, error)
+          ((clusterd_backup_consecutive_failures{kind=~"backup|copy|prune|check",error!="interrupted"}
+          or clusterd_backup_consecutive_failures{kind=~"backup|copy|prune|check"} > 1)
+          and on (instance) clusterd:authoritative)
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The {{ $labels.kind }} of {{ or $labels.vm $labels.repository }} fails ({{ $labels.error }})"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdBackupFailing.html
+
+      - alert: ClusterdBackupRepositoryDamaged
+        expr: >
+          max by (cluster, repository)
+          (clusterd_backup_consecutive_failures{error="repository_damaged"}
+          and on (instance) clusterd:authoritative)
+        labels: { severity: critical }
+        annotations:
+          summary: "The backup repository {{ $labels.repository }} is damaged"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdBackupRepositoryDamaged.html
+
+      - alert: ClusterdBackupJobOverdue
+        expr: >
+          max by (cluster, kind, vm, repository)
+          (clusterd_backup_state{kind!="backup",state="overdue"}
+          and on (instance) clusterd:authoritative)
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The {{ $labels.kind }} of {{ or $labels.vm $labels.repository }} is overdue"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdBackupJobOverdue.html
+
+      - alert: ClusterdBackupGuestFrozen
+        expr: >
+          max by (cluster, vm)
+          (clusterd_backup_guest_frozen
+          and on (instance) clusterd:authoritative)
+        for: 15s
+        labels: { severity: critical }
+        annotations:
+          summary: "A backup may have left VM {{ $labels.vm }} frozen"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdBackupGuestFrozen.html
+
+      - alert: ClusterdBackupNotQuiesced
+        expr: >
+          max by (cluster, vm)
+          (clusterd_backup_quiesce_failed == 1
+          and on (instance) clusterd:authoritative)
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "VM {{ $labels.vm }} could not be frozen for its newest backup"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdBackupNotQuiesced.html
+
+      - alert: ClusterdBackupFullReads
+        expr: >
+          max by (cluster, vm) (increase(clusterd_backup_full_reads_total[3d]) > 2.5
+          and on (instance, vm) clusterd_backup_full_read{reason="bitmap_lost"}
+          and on (instance) clusterd:authoritative)
+        labels: { severity: warning }
+        annotations:
+          summary: "The backups of VM {{ $labels.vm }} keep reading its disks in full"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdBackupFullReads.html
+
+      - alert: ClusterdRestoreTestFailed
+        expr: >
+          max by (cluster, vm)
+          (clusterd_backup_consecutive_failures{kind="test"}
+          and on (instance) clusterd:authoritative)
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The restore test of VM {{ $labels.vm }} has failed"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdRestoreTestFailed.html
+
+      - alert: ClusterdRestoreTestIncomplete
+        expr: >
+          max by (cluster, vm)
+          (clusterd_backup_state{kind="test",state="incomplete"}
+          and on (instance) clusterd:authoritative)
+        for: 1m
+        labels: { severity: info }
+        annotations:
+          summary: "The restore test of VM {{ $labels.vm }} did not run all checks"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdRestoreTestIncomplete.html
+
+      - alert: ClusterdVmWithoutBackup
+        expr: >
+          max by (cluster, vm)
+          (clusterd_backup_state{state="no_policy"}
+          and on (instance) clusterd:authoritative)
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "VM {{ $labels.vm }} has no backup policy"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmWithoutBackup.html
+
       # --- hosts ------------------------------------------------------------------------------
 
       - alert: ClusterdLibvirtUnresponsive

@@ -40,6 +40,7 @@ baseline:
   'clusterd_vm_state{instance="n1",vm="web1",state="running"}': 1
   'clusterd_vm_health{instance="n1",vm="web1",health="healthy"}': 1
   'clusterd_vm_restarts_total{instance="n1",vm="web1",cause="restart_in_place"}': 1
+  'clusterd_backup_state{instance="n1",kind="backup",vm="web1",repository="vault",state="ok"}': 1
   'clusterd_rto_seconds{instance="n1",vm="web1"}': 60
   'clusterd_rto_predicted_seconds{instance="n1",vm="web1"}': 9
   'clusterd_queue_length{instance="n1",queue="stuck_libvirt_calls"}': 0
@@ -274,6 +275,80 @@ cases:
     not: { 'clusterd_vm_restarts_total{instance="n1",vm="web1",cause="node_lost"}': 0+1x2000 }
     labels: { vm: web1 }
     summary: "VM web1 was restarted more than twice within an hour"
+  ClusterdBackupOverdue:
+    when:
+      'clusterd_backup_state{instance="n1",kind="backup",vm="web1",repository="vault",state="overdue"}': 1
+    not:
+      'clusterd_backup_state{instance="n1",kind="backup",vm="web1",repository="vault",state="pending"}': 1
+      'clusterd_backup_state{instance="n1",kind="test",vm="web1",repository="vault",state="overdue"}': 1
+    labels: { vm: web1 }
+    summary: "VM web1 has no recent backup"
+  ClusterdBackupFailing:
+    when:
+      'clusterd_backup_consecutive_failures{instance="n1",kind="backup",vm="web1",repository="vault",error="repository_full"}': 1
+    not:
+      'clusterd_backup_consecutive_failures{instance="n1",kind="backup",vm="web1",repository="vault",error="interrupted"}': 1
+    labels: { kind: backup, vm: web1, repository: vault, error: repository_full }
+    summary: "The backup of web1 fails (repository_full)"
+  ClusterdBackupRepositoryDamaged:
+    when:
+      'clusterd_backup_consecutive_failures{instance="n1",kind="test",vm="web1",repository="vault",error="repository_damaged"}': 1
+    not:
+      'clusterd_backup_consecutive_failures{instance="n1",kind="backup",vm="web1",repository="vault",error="repository_full"}': 1
+    labels: { repository: vault }
+    summary: "The backup repository vault is damaged"
+  ClusterdBackupJobOverdue:
+    when:
+      'clusterd_backup_state{instance="n1",kind="check",repository="vault",state="overdue"}': 1
+    not:
+      'clusterd_backup_state{instance="n1",kind="backup",vm="web1",repository="vault",state="overdue"}': 1
+    labels: { kind: check, repository: vault }
+    summary: "The check of vault is overdue"
+  ClusterdBackupGuestFrozen:
+    when:
+      'clusterd_backup_guest_frozen{instance="n1",vm="web1"}': 1
+    not:
+      'clusterd_backup_guest_frozen{instance="n1",vm="web1"}': 1
+      'clusterd_synced{instance="n1"}': 0
+    labels: { vm: web1 }
+    summary: "A backup may have left VM web1 frozen"
+  ClusterdBackupNotQuiesced:
+    when:
+      'clusterd_backup_quiesce_failed{instance="n1",vm="web1"}': 1
+    not:
+      'clusterd_backup_quiesce_failed{instance="n1",vm="web1"}': 0
+    labels: { vm: web1 }
+    summary: "VM web1 could not be frozen for its newest backup"
+  ClusterdBackupFullReads:
+    when:
+      'clusterd_backup_full_reads_total{instance="n1",vm="web1"}': 0+1x2000
+      'clusterd_backup_full_read{instance="n1",vm="web1",reason="bitmap_lost"}': 1
+    not:
+      'clusterd_backup_full_reads_total{instance="n1",vm="web1"}': 0 1x2000
+      'clusterd_backup_full_read{instance="n1",vm="web1",reason="bitmap_lost"}': 1
+    labels: { vm: web1 }
+    summary: "The backups of VM web1 keep reading its disks in full"
+  ClusterdRestoreTestFailed:
+    when:
+      'clusterd_backup_consecutive_failures{instance="n1",kind="test",vm="web1",repository="vault",error="test_failed"}': 1
+    not:
+      'clusterd_backup_consecutive_failures{instance="n1",kind="backup",vm="web1",repository="vault",error="other"}': 1
+    labels: { vm: web1 }
+    summary: "The restore test of VM web1 has failed"
+  ClusterdRestoreTestIncomplete:
+    when:
+      'clusterd_backup_state{instance="n1",kind="test",vm="web1",repository="vault",state="incomplete"}': 1
+    not:
+      'clusterd_backup_state{instance="n1",kind="test",vm="web1",repository="vault",state="ok"}': 1
+    labels: { vm: web1 }
+    summary: "The restore test of VM web1 did not run all checks"
+  ClusterdVmWithoutBackup:
+    when:
+      'clusterd_backup_state{instance="n1",kind="backup",vm="web1",repository="vault",state="no_policy"}': 1
+    not:
+      'clusterd_backup_state{instance="n1",kind="backup",vm="web1",repository="vault",state="off"}': 1
+    labels: { vm: web1 }
+    summary: "VM web1 has no backup policy"
   ClusterdLibvirtUnresponsive:
     when: { 'clusterd_queue_length{instance="n1",queue="stuck_libvirt_calls"}': 2 }
     not: { 'clusterd_queue_length{instance="n1",queue="libvirt_calls"}': 9 }

@@ -182,7 +182,9 @@ def check_colours(where, panel, metrics):
              for option in mapping["options"].values()}
     for target in panel["targets"]:
         for metric in set(re.findall(r"clusterd_\w+_(?:state|health)\b", target["expr"])):
-            states = set(re.findall(r"`(\w+)`", metrics[metric][1])) if metric in metrics else set()
+            # A description may first list the values of other labels.
+            listed = metrics[metric][1].split("value 1:")[-1] if metric in metrics else ""
+            states = set(re.findall(r"`(\w+)`", listed))
             for state in sorted(states - drawn):
                 yield f"{where}: the state {state} of {metric} has no colour"
 

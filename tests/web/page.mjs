@@ -109,6 +109,25 @@ async function withoutQuorum(browser) {
   });
 }
 
+async function backups(browser) {
+  await serving("backups", async (origin) => {
+    const page = await openPage(browser, origin, "/#backups");
+    const cell = (vm, kind) => page.locator(`#backup-${vm} [data-kind=${kind}]`);
+    const rows = await page.locator("[id^=backup-]").evaluateAll((all) => all.map(({ id }) => id));
+    assert.deepEqual(rows.slice(0, 2), ["backup-db1", "backup-web2"], "worst first");
+    assert.equal(await page.locator("#backup-db1 [data-code=backup_never_succeeded]").count(), 1);
+    assert.equal(await cell("web2", "backup").getAttribute("data-state"), "overdue");
+    assert.equal(await cell("web1", "test").getAttribute("class"), "ok");
+    assert.equal(await cell("app2", "backup").getAttribute("class"), "warn");
+    assert.equal(await cell("app1", "test").getAttribute("class"), "warn");
+    assert.equal(await page.locator("#backups [data-code=no_policy] a").count(), 3);
+    assert.equal(await page.locator("#backups [data-job] rect[width='37%']").count(), 1);
+    await picture(page, "web-backups");
+    await page.finish();
+    console.log("backups: late backups come first, and an incomplete test is not a pass");
+  });
+}
+
 async function quorumLimit(browser) {
   await serving("healthy", async (origin) => {
     const page = await openPage(browser, origin, "/?down=n1&down=n4");
@@ -160,6 +179,8 @@ try {
   await checkAllDisplays(browser, "healthy", "healthy", "", null);
   await checkAllDisplays(browser, "lost", "node_lost", "n1", "alarm_node_fencing");
   await checkAllDisplays(browser, "duplicate", "vm_duplicate", "db2", "alarm_vm_duplicate");
+  await checkAllDisplays(browser, "backups", "alarms", "", "backup_never_succeeded");
+  await backups(browser);
   await byKeyboard(browser);
   await withoutScripts(browser);
   await withoutQuorum(browser);

@@ -17,6 +17,7 @@
 #include "clusterd/notices/vm.h"
 #include "clusterd/runtime/state_cache.h"
 #include "clusterd/web/site.h"
+#include "tests/support/backup_records.h"
 #include "tests/support/cluster_builder.h"
 
 namespace {
@@ -99,6 +100,12 @@ ClusterState duplicate() {
   return cluster.build();
 }
 
+ClusterState backups() {
+  ClusterBuilder cluster = cluster_of(3, 3);
+  add_mixed_backups(cluster);
+  return cluster.build();
+}
+
 // 6,000 VMs. Those of n1 have just been recovered, and some of them are unhealthy.
 ClusterState large() {
   ClusterBuilder cluster = cluster_of(15, 400);
@@ -160,14 +167,12 @@ int serve(ClusterState state, bool alone, const std::string& port) {
 }  // namespace
 
 int main(int count, char** arguments) {
-  const std::map<std::string, std::function<ClusterState()>> states = {{"healthy", healthy},
-                                                                       {"lost", lost},
-                                                                       {"duplicate", duplicate},
-                                                                       {"large", large},
-                                                                       {"alone", healthy}};
+  const std::map<std::string, std::function<ClusterState()>> states = {
+      {"healthy", healthy}, {"lost", lost},   {"duplicate", duplicate},
+      {"backups", backups}, {"large", large}, {"alone", healthy}};
   const auto wanted = states.find(count > 1 ? arguments[1] : "");
   if (wanted == states.end()) {
-    std::fputs("usage: web-states healthy|lost|duplicate|large|alone [PORT]\n", stderr);
+    std::fputs("usage: web-states healthy|lost|duplicate|backups|large|alone [PORT]\n", stderr);
     return 2;
   }
   return serve(wanted->second(), wanted->first == "alone", count > 2 ? arguments[2] : "0");

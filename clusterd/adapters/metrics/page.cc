@@ -6,6 +6,7 @@
 #include <tuple>
 #include <utility>
 
+#include "clusterd/adapters/metrics/backup_families.h"
 #include "clusterd/adapters/metrics/families.h"
 #include "clusterd/model/api/names.h"
 
@@ -474,6 +475,7 @@ Page MetricsPage::families() const {
   add_vm_hazards(page, *snapshot);
   add_downtimes(page, *snapshot);
   add_disk_problems(page, *snapshot);
+  add_backup_families(page, snapshot->backups);
   lock.lock();
   add_ring(page, ring_);
   page.push_back(gauge("clusterd_queue_length", "Number of items in each queue of this daemon."));

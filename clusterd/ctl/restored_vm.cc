@@ -1,0 +1,150 @@
+#include "clusterd/ctl/restored_vm.h"
+
+#include "clusterd/config/declarations_file.h"
+#include "clusterd/domain/domain.h"
+#include "clusterd/notices/restore.h"
+
+namespace clusterd::ctl {
+namespace {
+
+// Returns the declaration in the point. The settings of its profile become its own, unless it
+// replaces the original and this cluster has a profile of that name.
+Result<VmDeclaration> saved_declaration(const mover::Manifest& manifest,
+                                        const Configuration& config, bool is_copy) {
+  const auto file = manifest.files.find(mover::kDeclarationFile);
+  if (file == manifest.files.end()) return VmDeclaration{};
+  const LoadedDeclarations loaded = parse_declarations("the point's declaration", file->second);
+  if (!loaded.errors.empty()) return Error{loaded.errors.front().message};
+  const auto found = loaded.declarations.vms.find(manifest.vm_name);
+  if (found == loaded.declarations.vms.end()) return Error{"its declaration lacks the VM"};
+  VmDeclaration vm = found->second;
+  if (!is_copy && config.profiles.contains(vm.profile)) return vm;
+  const auto profile = loaded.declarations.profiles.find(vm.profile);
+  if (profile != loaded.declarations.profiles.end()) {
+    schema::for_each_key(vm.policy, profile->second, [](const auto& key, const auto& inherited) {
+      if (!key.value) key.value = inherited;
+    });
+  }
+  vm.profile.clear();
+  return vm;
+}
+
+// A copy does not take part in the original's service, and its checks must not reach the original.
+void detach_from_original(VmPolicy& policy) {
+  policy.state = DesiredState::stopped;
+  policy.group.reset();
+  policy.start_after.reset();
+  if (policy.health) policy.health->address.clear();
+  if (!policy.placement) return;
+  PlacementRules& rules = *policy.placement;
+  for (auto* vms : {&rules.affinity, &rules.anti_affinity, &rules.prefer.affinity,
+                    &rules.prefer.anti_affinity}) {
+    vms->clear();
+  }
+}
+
+void omit_unknown_names(const Configuration& config, VmPolicy& policy,
+                        std::vector<Notice>& omissions) {
+  const auto keep_known = [&](const char* key, auto& names, const auto& declared) {
+    std::erase_if(names, [&](const std::string& name) {
+      if (declared.contains(name)) return false;
+      omissions.push_back(notice::ctl_restore_name_omitted(key, name));
+      return true;
+    });
+  };
+  if (policy.start_after) keep_known("start_after", *policy.start_after, config.vms);
+  if (policy.placement) {
+    PlacementRules& rules = *policy.placement;
+    keep_known("placement.allow", rules.allow, config.nodes);
+    keep_known("placement.avoid", rules.avoid, config.nodes);
+    keep_known("placement.affinity", rules.affinity, config.vms);
+    keep_known("placement.anti_affinity", rules.anti_affinity, config.vms);
+    keep_known("placement.prefer.nodes", rules.prefer.nodes, config.nodes);
+    keep_known("placement.prefer.affinity", rules.prefer.affinity, config.vms);
+    keep_known("placement.prefer.anti_affinity", rules.prefer.anti_affinity, config.vms);
+  }
+  if (!policy.backup) return;
+  const auto is_unknown = [&](const char* key, const std::string& name) {
+    if (name.empty() || config.repositories.contains(name)) return false;
+    omissions.push_back(notice::ctl_restore_name_omitted(key, name));
+    return true;
+  };
+  if (is_unknown("backup.copy_to", policy.backup->copy_to)) policy.backup->copy_to.clear();
+  if (is_unknown("backup.repository", policy.backup->repository)) policy.backup.reset();
+}
+
+Status adapt_saved_domain(const mover::Manifest& manifest, const NewVmOptions& options, NewVm& vm) {
+  const auto saved = manifest.files.find(mover::kDomainFile);
+  if (saved == manifest.files.end()) return Error{"it has no domain XML"};
+  domain::DomainAdaptation adaptation{{}, options.sources, options.copy};
+  for (const mover::ManifestDisk& disk : manifest.disks) {
+    if (!options.skip.contains(disk.target)) adaptation.restored.insert(disk.target);
+  }
+  const auto adapted = domain::adapt_domain(saved->second, adaptation);
+  if (!adapted) return adapted.error();
+  vm.xml = adapted.value().xml;
+  for (const std::string& device : adapted.value().omitted) {
+    vm.omissions.push_back(notice::ctl_restore_device_omitted(device));
+  }
+  domain::Reading reading = domain::read(vm.xml, vm.name);
+  if (!reading.problems.empty()) return Error{reading.problems.front().message};
+  vm.declaration.domain = std::move(reading.facts);
+  return ok_status();
+}
+
+}  // namespace
+
+std::variant<RestoreDestinations, Notice> find_destinations(const mover::Manifest& manifest,
+                                                            const std::set<std::string>& skip,
+                                                            const std::string& vm,
+                                                            const DomainFacts& domain) {
+  for (const std::string& target : skip) {
+    if (manifest.find_disk(target) == nullptr) return notice::ctl_restore_unknown_target(target);
+  }
+  RestoreDestinations disks;
+  for (const mover::ManifestDisk& disk : manifest.disks) {
+    if (skip.contains(disk.target)) continue;
+    const auto device = domain.devices.find(std::string(kDiskKey) + disk.target);
+    if (device == domain.devices.end() || device->second.writes.empty()) {
+      return notice::ctl_restore_disk_missing(vm, disk.target);
+    }
+    disks[disk.target].source = device->second.writes;
+  }
+  if (disks.empty()) return notice::ctl_restore_no_disk();
+  return disks;
+}
+
+std::variant<NewVm, Notice> plan_new_vm(const mover::Manifest& manifest,
+                                        const Configuration& config, const NewVmOptions& options) {
+  NewVm vm;
+  vm.name = options.copy ? options.copy->name : manifest.vm_name;
+  if (!is_name(vm.name)) return notice::ctl_restore_invalid_name(vm.name);
+  if (config.vms.contains(vm.name)) return notice::ctl_restore_name_taken(vm.name);
+  const auto invalid = [&](const Error& error) {
+    return notice::ctl_restore_invalid_domain(vm.name, error.message);
+  };
+  auto saved = saved_declaration(manifest, config, options.copy.has_value());
+  if (!saved) return invalid(saved.error());
+  vm.declaration = std::move(saved).value();
+  if (const Status adapted = adapt_saved_domain(manifest, options, vm); !adapted) {
+    return invalid(adapted.error());
+  }
+  const DomainFacts& domain = vm.declaration.domain;
+  for (const auto& [name, other] : config.vms) {
+    if (other.domain.uuid == domain.uuid) return notice::ctl_restore_uuid_taken(name);
+  }
+  if (options.copy) detach_from_original(vm.declaration.policy);
+  omit_unknown_names(config, vm.declaration.policy, vm.omissions);
+
+  auto disks = find_destinations(manifest, options.skip, vm.name, domain);
+  if (const auto* problem = std::get_if<Notice>(&disks)) return *problem;
+  vm.disks = std::get<RestoreDestinations>(std::move(disks));
+  for (auto& [target, disk] : vm.disks) {
+    disk.overwrite = options.overwrite && options.sources.contains(target);
+  }
+  // libvirt names its default firmware files after the domain, so they belong to no other VM.
+  vm.overwrite_firmware = options.overwrite && !domain.devices.contains(std::string(kNvramKey));
+  return vm;
+}
+
+}  // namespace clusterd::ctl

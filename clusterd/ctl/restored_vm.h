@@ -1,0 +1,52 @@
+// Derives the declaration of a VM, and the disks to restore, from a restore point.
+//
+// The point was written by another cluster, so it never changes an object that this one declares,
+// and a path that it contains is never overwritten.
+#pragma once
+
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+#include <variant>
+#include <vector>
+
+#include "clusterd/domain/restored_domain.h"
+#include "clusterd/model/config/declarations.h"
+#include "clusterd/model/restore.h"
+#include "resource-agents/backup/protocol/manifest.h"
+
+namespace clusterd::ctl {
+
+using RestoreDestinations = std::map<std::string, RestoreDestination>;
+
+// Returns the disks of the domain that receive the point's disks, except the targets in `skip`.
+// None of them may be overwritten yet. Fails if the domain lacks one, or if no disk remains.
+[[nodiscard]] std::variant<RestoreDestinations, Notice> find_destinations(
+    const mover::Manifest& manifest, const std::set<std::string>& skip, const std::string& vm,
+    const DomainFacts& domain);
+
+struct NewVmOptions {
+  std::optional<domain::CopyIdentity> copy;    // unset: the VM keeps its identity
+  std::map<std::string, std::string> sources;  // see DomainAdaptation
+  std::set<std::string> skip;
+  bool overwrite = false;  // applies only to `sources`, and to libvirt's default firmware files
+};
+
+struct NewVm {
+  std::string name;
+  VmDeclaration declaration;
+  std::string xml;
+  RestoreDestinations disks;
+  bool overwrite_firmware = false;
+  std::vector<Notice> omissions;  // the devices and settings of the original that it lacks
+};
+
+// Returns the VM to add to `config`. It omits references to nodes, VMs and repositories that
+// `config` lacks. The settings of an unknown profile become its own. Fails if the name or the UUID
+// is in use, or if the point's files are invalid.
+[[nodiscard]] std::variant<NewVm, Notice> plan_new_vm(const mover::Manifest& manifest,
+                                                      const Configuration& config,
+                                                      const NewVmOptions& options);
+
+}  // namespace clusterd::ctl

@@ -1,0 +1,144 @@
+#include <fmt/core.h>
+
+#include <algorithm>
+#include <map>
+#include <tuple>
+
+#include "clusterd/base/rfc3339.h"
+#include "clusterd/web/format.h"
+#include "clusterd/web/view.h"
+
+namespace clusterd::web {
+namespace {
+
+constexpr std::size_t kMaxBackupRows = 30;  // further VMs are listed only by name
+constexpr std::size_t kMaxBackupJobs = 20;
+
+// A successful backup has a detail only if the guest should have been frozen, but was not.
+bool has_failed_freeze(const Json& job) {
+  return job.at("kind") == yaml_value(BackupJobKind::backup) &&
+         !job.at("result").at("detail").is_null();
+}
+
+Tone backup_tone(const Json& series) {
+  const auto is = [&](BackupStatus state) { return series.at("state") == yaml_value(state); };
+  using enum BackupStatus;
+  if (is(overdue) || is(failing)) return Tone::bad;
+  if (is(ok)) return has_failed_freeze(series.at("success")) ? Tone::warn : Tone::ok;
+  if (is(pending)) return Tone::busy;
+  return is(off) ? Tone::off : Tone::warn;
+}
+
+std::string age_text(const Json& job, ClusterTime now) {
+  const Duration age = now - parse_time(text_at(job, "since")).value_or(now);
+  return format_duration(std::chrono::floor<std::chrono::seconds>(age)) + " ago";
+}
+
+// Returns one cell of a table.
+Json series_view(const Json& owner, const char* kind, ClusterTime now) {
+  const Json& series = owner.at(kind);
+  const Json& success = series.at("success");
+  std::string label = series.at("state");
+  std::replace(label.begin(), label.end(), '_', ' ');
+  std::string when;
+  if (success.is_null()) {
+    if (backup_tone(series) == Tone::bad) when = "never succeeded";
+  } else if (backup_tone(series) == Tone::bad) {
+    when = "last success " + age_text(success, now);
+  } else {
+    when = age_text(success, now);
+  }
+  if (!success.is_null() && kind == std::string_view("backup") &&
+      !success.at("result").at("quiesced")) {
+    when += ", not quiesced";
+  }
+  return {{"kind", kind},
+          {"state", series.at("state")},
+          {"tone", css_class(backup_tone(series))},
+          {"label", label},
+          {"when", when}};
+}
+
+Json backup_row(const Json& owner, std::initializer_list<const char*> kinds, ClusterTime now) {
+  Json row{{"name", owner.at("name")}, {"cells", Json::array()}, {"reasons", Json::array()}};
+  for (const char* kind : kinds) {
+    row["cells"].push_back(series_view(owner, kind, now));
+    const Json& reason = owner.at(kind).at("reason");
+    if (!reason.is_null()) row["reasons"].push_back(reason);
+  }
+  return row;
+}
+
+Json backup_job_view(const Json& job) {
+  const double done = job.at("progress").at("done");
+  const std::uint64_t total = job.at("progress").at("total");
+  Json view = job;
+  view["subject"] = job.at(job.at("vm").is_null() ? "repository" : "vm");
+  view["clock"] = clock_of(text_at(job, "since"));
+  view["total"] = total == 0 ? "" : format_size(total);
+  view["percent"] =
+      total == 0 ? 0 : static_cast<int>(std::min(100.0, 100 * done / static_cast<double>(total)));
+  return view;
+}
+
+}  // namespace
+
+Json backups_view(const Json& status) {
+  const Json& backups = status.at("backups");
+  if (backups.at("repositories").empty()) return nullptr;
+  const ClusterTime now = parse_time(text_at(status.at("cluster"), "time")).value_or(ClusterTime{});
+  std::vector<std::tuple<Tone, Tone, std::string, const Json*>> sorted;  // the worst VM first
+  Json::array_t no_policy;
+  for (const Json& vm : backups.at("vms")) {
+    if (vm.at("backup").at("state") == yaml_value(BackupStatus::no_policy)) {
+      no_policy.push_back(vm.at("name"));
+      continue;
+    }
+    const Tone own = backup_tone(vm.at("backup"));
+    const Tone other = std::min(backup_tone(vm.at("test")), backup_tone(vm.at("copy")));
+    sorted.emplace_back(other <= Tone::warn ? std::min(own, other) : own, own, vm.at("name"), &vm);
+  }
+  std::sort(sorted.begin(), sorted.end());
+  Json rows = Json::array();
+  std::map<Tone, Json::array_t> further;
+  for (const auto& [tone, own, name, vm] : sorted) {
+    if (rows.size() < kMaxBackupRows) {
+      rows.push_back(backup_row(*vm, {"backup", "test", "copy"}, now));
+    } else {
+      further[tone <= Tone::warn ? Tone::warn : Tone::off].push_back(name);
+    }
+  }
+  Json groups = Json::array();
+  const auto add_group = [&](const char* code, Tone tone, const char* label, Json::array_t names) {
+    if (names.empty()) return;
+    groups.push_back(vm_group(label, std::move(names)));
+    groups.back().update({{"code", code}, {"tone", css_class(tone)}});
+  };
+  add_group("more_problems", Tone::warn, "Further VMs that need attention", further[Tone::warn]);
+  add_group("no_policy", Tone::warn, "No backup policy", no_policy);
+  add_group("more", Tone::off, "Further VMs", further[Tone::off]);
+  Json repositories = Json::array();
+  for (const Json& repository : backups.at("repositories")) {
+    repositories.push_back(backup_row(repository, {"check", "prune"}, now));
+  }
+  Json jobs = Json::array();
+  for (const bool queued : {false, true}) {
+    for (const Json& job : backups.at("jobs")) {
+      if ((job.at("state") == yaml_value(BackupJobStatus::queued)) != queued) continue;
+      if (jobs.size() < kMaxBackupJobs) jobs.push_back(backup_job_view(job));
+    }
+  }
+  const std::size_t omitted = backups.at("jobs").size() - jobs.size();
+  const std::size_t all = status.at("vms").size();
+  return {{"text", fmt::format("{} of {} backed up on schedule.",
+                               all - status.at("coverage").at("without_backup").size(),
+                               count_text(all, "VM is", "VMs are"))},
+          {"has_rows", !rows.empty()},
+          {"rows", rows},
+          {"groups", groups},
+          {"repositories", repositories},
+          {"jobs", jobs},
+          {"omitted_jobs", omitted == 0 ? "" : count_text(omitted, "more job", "more jobs")}};
+}
+
+}  // namespace clusterd::web
