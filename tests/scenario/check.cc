@@ -64,6 +64,7 @@ std::string Player::check(Words condition) const {
   if (first == "tolerates" || first == "reported") return check_current(condition);
   if (first == "firmware") return check_firmware(condition);
   if (first == "resource") return check_resource(condition);
+  if (first == "backup") return check_backup(condition);
   if (first == "source") return check_source(condition);
   if (first == "reply") return check_reply(condition);
   if (first == "events") return check_events(condition);

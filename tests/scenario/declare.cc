@@ -267,6 +267,8 @@ void Player::add_declaring() {
   // outlet pdu-a n1: declares one of the PDU outlets that power a node.
   commands_["outlet"] = keep;
   commands_["image"] = keep;
+  commands_["repository"] = keep;
+  commands_["policy"] = keep;
   commands_["timeline"] = [this](const Words&) {
     if (cluster_) throw Failure("`timeline` must come before `bootstrap` or `boot`");
     keeps_timeline_ = true;
@@ -292,6 +294,8 @@ void Player::declare(Declarations& all, const Words& words) const {
     OcfResource& resource = all.resources[name] = {.agent = "ocf:sim:volume"};
     resource.exclusive = either(word(words, 2), "exclusive", "shared");
     if (words.size() > 3) resource.parameters.insert(key_and_value(words[3]));
+  } else if (words[0] == "repository" || words[0] == "policy") {
+    declare_backups(all, words);
   } else if (words[0] == "image") {
     if (!all.vms.contains(name)) throw Failure("unknown VM '{}'", name);
     sim::declare_image(all, name, word(words, 2));

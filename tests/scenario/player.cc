@@ -24,6 +24,7 @@ Player::Player(Mode mode, std::uint64_t seed) : mode_(mode) {
   add_faults();
   add_world();
   add_operator();
+  add_backups();
   add_time();
 }
 
@@ -143,6 +144,7 @@ void Player::when(const Words& words) {
       {"ReportWatchdog", body_index<ReportWatchdog>()},
       {"Snapshot", body_index<Snapshot>()},
       {"SnapshotBarrier", body_index<SnapshotBarrier>()},
+      {"StartBackupJob", body_index<StartBackupJob>()},
       {"StartVm", body_index<StartVm>()},
       {"StopVm", body_index<StopVm>()},
       {"Synced", body_index<Synced>()},

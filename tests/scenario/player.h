@@ -53,6 +53,10 @@ class Player {
   void add_libvirt();
   void add_resources();
   [[nodiscard]] std::string check_resource(const Words& condition) const;
+  void add_backups();
+  void declare_backups(Declarations& all, const Words& words) const;
+  void backup(const Words& words);
+  [[nodiscard]] std::string check_backup(const Words& condition) const;
   void add_world();
   void add_operator();
   void add_time();

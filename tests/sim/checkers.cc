@@ -71,6 +71,7 @@ void Checkers::check_alone(const SimHost& host, VmId vm, const char* when, const
 void Checkers::on_active(const SimHost& host, VmId vm) {
   ++activity_.appeared;
   check_alone(host, vm, "becomes active", "S1");
+  check_disk_whole(host, vm);
 }
 
 void Checkers::on_gone(const SimHost&, VmId) {
@@ -150,6 +151,7 @@ void Checkers::on_stop(const SimHost& host, const DispatchStop& request) {
   ++activity_.stops;
   if (request.op.epoch == kCleanupEpoch) return;  // the local cleanup of a fenced node (R21)
   check_may_act(host, "stops " + name_of(request.vm));
+  check_capture_cancelled(host, request.vm, "stops");
   check_armed(host, request.op, "stops " + name_of(request.vm));
   const bool for_health = request.cause == Cause::unhealthy || request.cause == Cause::io_error;
   if (for_health) check_had_fault(host, request.vm);
@@ -171,6 +173,7 @@ void Checkers::on_migrate(const SimHost& host, const DispatchMigration& request)
   check_armed(host, request.op, what);
   check_constraints(env_.world.host(request.target), request.vm);
   check_cooldown(host, request.vm);
+  check_capture_cancelled(host, request.vm, "migrates");
 }
 
 // Uses this node's own history, because migrations in a discarded history are forgotten. A new

@@ -65,6 +65,7 @@ struct HardRules {
   std::uint32_t min_healthy_percent = 0;
   // the minimum time between two balancing migrations of a VM; 0 disables the check
   Duration balance_cooldown{0};
+  std::uint32_t jobs_per_node = 0;  // backup jobs; 0 disables the check
 };
 
 class Checkers final : public WorldObserver, public DispatchObserver {
@@ -107,6 +108,15 @@ class Checkers final : public WorldObserver, public DispatchObserver {
   // R31: a change of devices is recorded within two seconds, and no start uses an outdated disk.
   // Defined in devices.cc.
   void on_devices_changed(const SimHost& host, VmId vm) override;
+  // D2 to D8, and J1: jobs respect their limits. Defined in backup_checkers.cc.
+  void on_backup_job(const SimHost& host, const RunBackupJob& request) override;
+  void on_freeze(const SimHost& host, VmId vm) override;
+  void on_capture_orphaned(const SimHost& host, VmId vm) override;
+  void on_point_sealed(const SimJob& job) override;
+  void on_point_removed(const SimHost& host, const RunBackupJob& request, VmId vm,
+                        const std::string& point) override;
+  void on_restore_begins(const SimHost& host, const SimJob& job) override;
+  void on_restore_write(const SimHost& host, const SimJob& job) override;
   // L2: the status of a VM that should run, but does not, gives a reason.
   void on_report(VmId vm, const VmReport& report);
   // S5 and S7. Called after each delivery to a daemon.
@@ -121,6 +131,18 @@ class Checkers final : public WorldObserver, public DispatchObserver {
   void check_resources(const SimHost& host, VmId vm);
   void check_firmware(const SimHost& host, VmId vm);  // R32, in firmware.cc
   void check_disks_current(const SimHost& host, const DispatchStart& request);
+  void check_job_limits(const SimHost& host, const RunBackupJob& request,
+                        const RepositoryAccess& repository);
+  void check_capture_cancelled(const SimHost& host, VmId vm, const char* action);
+  void check_disk_whole(const SimHost& host, VmId vm);
+  // A defect that the daemon on `node` must repair, unless that is `impossible` at the moment.
+  struct Defect {
+    NodeId node;
+    bool impossible = false;
+  };
+  // Fails if the defect lasts too long while that daemon works. nullopt ends the watch.
+  void watch_repair(const char* rule, std::string problem,
+                    std::function<std::optional<Defect>()> pending, SimTime waited = {});
   void check_cooldown(const SimHost& host, VmId vm);
   void check_had_fault(const SimHost& host, VmId vm);
   void check_armed(const SimHost& host, OpId op, const std::string& what);

@@ -209,6 +209,7 @@ void SimCluster::set_hard_rules() {
   rules.host_memory = options_.node.size.total.memory;
   rules.degraded_memory = rules.host_memory * all.cluster->overcommit.degraded_memory / 1000;
   rules.min_healthy_percent = all.cluster->min_healthy_percent;
+  rules.jobs_per_node = all.cluster->parallel_backups_per_node;
   if (options_.balance)
     rules.balance_cooldown = all.cluster->balance.stabilization_window * kCooldownWindows;
   for (const auto& [name, vm] : all.vms) {
@@ -456,6 +457,11 @@ std::string SimCluster::unsettled() const {
   if (state.feature_level < oldest->second->feature_level())
     return "the feature level has not been raised";
   if (!state.is_accepted()) return "an operator must accept the state";
+  for (const auto& [id, restore] : state.restores) {
+    if (!restore.waiting || !state.config.vms.contains(restore.name)) continue;
+    if (state.vms.at(id).hold) continue;
+    return restore.name + " is not restored";
+  }
   for (const auto& [id, vm] : state.vms) {
     if (vm.operation || vm.stale_target) return name_of(id) + " has an open operation";
     if (vm.hold && !env_.world.outside.contains(id)) {

@@ -199,6 +199,22 @@ class Describer {
     return "WatchdogExpired for " + node(b.host.node) + (b.agreed ? ", agreed" : "");
   }
   std::string operator()(const FoundOff& b) const { return "FoundOff " + node(b.target.node); }
+  std::string operator()(const RestoreCommandEntry& b) const {
+    return "command: " + request(b.request);
+  }
+  std::string operator()(const BackupCommandEntry& b) const {
+    return "command: " + (b.cancel ? "cancel job " + b.cancel->str() : task(b.task));
+  }
+  std::string operator()(const StartBackupJob& b) const {
+    return task(b.task) + " on " + node(b.on.node);
+  }
+  std::string operator()(const ReportBackupJob& b) const {
+    return "ReportBackupJob " + b.job.str() + (b.disks_read ? ": the disks were read" : "");
+  }
+  std::string operator()(const EndBackupJob& b) const {
+    return "result of job " + b.job.str() + ": " + outcome(b.result);
+  }
+  std::string operator()(const ReportThawed& b) const { return "ReportThawed " + vm(b.vm); }
 
   // ---- events ----------------------------------------------------------------------------------
   std::string operator()(const ViewChanged& e) const {
@@ -304,6 +320,19 @@ class Describer {
     }
     return text;
   }
+  std::string operator()(const BackupJobProgressed& e) const {
+    return fmt::format("job {}: {} of {} bytes", e.job.str(), e.progress.done, e.progress.total);
+  }
+  std::string operator()(const DisksRead& e) const {
+    return "job " + e.job.str() + " has read the disks";
+  }
+  std::string operator()(const GuestThawed& e) const {
+    return vm(e.vm) + (e.thawed ? " is thawed" : " was not thawed") + because(e.detail);
+  }
+  std::string operator()(const BackupJobEnded& e) const {
+    return "job " + e.job.str() + " ended: " + outcome(e.result);
+  }
+  std::string operator()(const BackupsCleanedUp&) const { return "no earlier job is left"; }
 
   // ---- effects ---------------------------------------------------------------------------------
   std::string operator()(const Multicast& e) const {
@@ -402,8 +431,22 @@ class Describer {
     for (const auto& [name, storage] : e.storages) text += " " + name;
     return e.storages.empty() ? "writes no heartbeats" : text;
   }
+  std::string operator()(const RunBackupJob& e) const {
+    return fmt::format("RUNS job {} ({} of {})", e.job.str(), yaml_value(e.kind),
+                       e.vm.name.empty() ? e.repository.name : e.vm.name);
+  }
+  std::string operator()(const CancelBackupJob& e) const { return "cancels job " + e.job.str(); }
+  std::string operator()(const SealPoint& e) const { return "seals job " + e.job.str(); }
+  std::string operator()(const ThawGuest& e) const { return "thaws " + vm(e.vm); }
+  std::string operator()(const CleanUpBackups&) const { return "ends earlier backup jobs"; }
 
  private:
+  std::string task(const BackupTask& t) const {
+    return fmt::format("{} of {}", yaml_value(t.kind), t.vm ? vm(*t.vm) : t.repository);
+  }
+  static std::string outcome(const BackupResult& result) {
+    return result.error ? std::string(yaml_value(*result.error)) + because(result.detail) : "done";
+  }
   std::string node(NodeId id) const { return node_name(state_, id); }
   std::string vm(const VmId& id) const {
     const auto found = state_.vms.find(id);
@@ -425,6 +468,11 @@ class Describer {
   std::string request(const ExportDomain& r) const { return "export the XML of " + r.name; }
   std::string request(const ExportConfiguration&) const { return "export the configuration"; }
   std::string request(const GetDiagnostics& r) const { return "diagnostics of " + r.vm; }
+  std::string request(const RestoreRequest& r) const { return "restore " + r.vm; }
+  std::string request(const BackupCommand& r) const {
+    return fmt::format("{} of {}", yaml_value(r.kind), r.vm.empty() ? r.repository : r.vm);
+  }
+  std::string request(const CancelBackup&) const { return "cancel backup jobs"; }
   template <class ReadRequest>
   std::string request(const ReadRequest&) const {
     return "read";

@@ -19,20 +19,7 @@ RunningDevice simulated_device(const std::string& key, const std::string& source
 }
 
 RunningDevices devices_at_start(const DispatchStart& request) {
-  RunningDevices devices;
-  if (const auto mark = request.xml.find(kImageMark); mark != std::string::npos) {
-    const std::string rest = request.xml.substr(mark + kImageMark.size());
-    devices[kBootDisk] = simulated_device(kBootDisk, rest.substr(0, rest.find("-->")));
-  }
-  for (const auto& [key, device] : request.changes) {
-    devices.erase(key);
-    if (device) devices[key] = *device;
-  }
-  return devices;
-}
-
-std::string boot_disk_of(const RunningDevices& devices) {
-  return devices.contains(kBootDisk) ? devices.at(kBootDisk).signature.source : "";
+  return devices_of(request.xml, request.changes);
 }
 
 // Returns the last event that changed the VM's boot disk or left its choice to an operator.
@@ -49,6 +36,23 @@ const Notice* last_disk_event(const ClusterState& state, VmId vm) {
 }
 
 }  // namespace
+
+RunningDevices devices_of(const std::string& xml, const DeviceChanges& changes) {
+  RunningDevices devices;
+  if (const auto mark = xml.find(kImageMark); mark != std::string::npos) {
+    const std::string rest = xml.substr(mark + kImageMark.size());
+    devices[kBootDisk] = simulated_device(kBootDisk, rest.substr(0, rest.find("-->")));
+  }
+  for (const auto& [key, device] : changes) {
+    devices.erase(key);
+    if (device) devices[key] = *device;
+  }
+  return devices;
+}
+
+std::string boot_disk_of(const RunningDevices& devices) {
+  return devices.contains(kBootDisk) ? devices.at(kBootDisk).signature.source : "";
+}
 
 // ---- Declarations and the operator -------------------------------------------------------------
 
@@ -90,12 +94,17 @@ bool SimHypervisor::change_device(VmId vm, const std::string& key, const std::st
   RunningDevices& devices = domain->second.devices;
   const bool migrating = host_.outgoing.contains(vm) || host_.migrating_out.contains(vm);
   if (devices.empty() || migrating || domain->second.state != DomainState::running) return false;
+  if (domain->second.on_overlay || env_.world.backups.captures.contains(vm)) return false;
   env_.trace.log([&] {
     return name_of(host_.id) + "      virsh sets " + key + " of " + name_of(vm) + " to " +
            (source.empty() ? "nothing" : source);
   });
   devices.erase(key);
   if (!source.empty()) devices[key] = simulated_device(key, source);
+  // A restore needs the facts of the disk, which only the VMs of runs with backups declare.
+  if (key == kBootDisk && !source.empty() && !env_.world.backups.repositories.empty()) {
+    devices[key].facts.emplace().writes = source;
+  }
   env_.world.latest_devices[vm].devices = devices;
   observer_.on_devices_changed(host_, vm);
   if (post_) post_later(std::chrono::milliseconds(50), DomainChanged{vm, StopCause::none});
@@ -112,6 +121,7 @@ SimDomain SimHypervisor::with_devices(SimDomain domain, VmId vm, const DispatchS
   // An administrator who starts a VM by hand uses its current disks.
   domain.devices =
       request != nullptr ? devices_at_start(*request) : env_.world.latest_devices[vm].devices;
+  domain.on_overlay = request != nullptr && request->instant;
   return domain;
 }
 
@@ -120,7 +130,9 @@ std::optional<ObservedDevices> SimHypervisor::observe_devices(VmId vm) const {
   if (const auto domain = host_.domains.find(vm); domain != host_.domains.end()) {
     const SimDomain& guest = domain->second;
     if (guest.devices.empty() || guest.state == DomainState::unknown) return std::nullopt;
-    return ObservedDevices{guest.devices, kept};
+    ObservedDevices seen{guest.devices, kept};
+    if (guest.on_overlay) seen.devices.at(kBootDisk).signature.source += kOverlaySuffix;
+    return seen;
   }
   if (host_.incoming.contains(vm)) return std::nullopt;
   if (host_.final_devices.contains(vm)) return host_.final_devices.at(vm);

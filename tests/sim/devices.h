@@ -9,6 +9,11 @@
 
 namespace clusterd::sim {
 
+// Returns the simulated devices of a domain that is defined by `xml` with `changes`.
+[[nodiscard]] RunningDevices devices_of(const std::string& xml, const DeviceChanges& changes);
+// Returns the source of the disk vda, or "" if there is none.
+[[nodiscard]] std::string boot_disk_of(const RunningDevices& devices);
+
 // Declares `source` as the disk vda of the VM `name`, which must be in `all`.
 void declare_image(Declarations& all, const std::string& name, const std::string& source);
 // Gives the VMs of some runs a disk.

@@ -15,6 +15,8 @@ ExternalMigration SimHypervisor::external_migration(VmId vm) const {
 
 bool SimHypervisor::begin_external_migration(VmId vm) {
   if (observe(vm).state != DomainState::running || host_.outgoing.contains(vm)) return false;
+  if (!host_.active(vm) || host_.domains.at(vm).on_overlay) return false;
+  if (env_.world.backups.captures.contains(vm)) return false;
   if (!host_.migrating_out.insert(vm).second) return false;
   env_.trace.log([&] { return name_of(host_.id) + "      virsh migrates " + name_of(vm); });
   env_.world.outside[vm] = {host_.id, false};

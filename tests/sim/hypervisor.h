@@ -34,6 +34,14 @@ class DispatchObserver {
   virtual void on_resource_request(const SimHost&, const RunResourceAgent&) {}
   // A start or stop is about to take effect.
   virtual void on_resource_change(const SimHost&, const RunResourceAgent&) {}
+  virtual void on_backup_job(const SimHost&, const RunBackupJob&) {}
+  virtual void on_freeze(const SimHost&, VmId) {}
+  virtual void on_capture_orphaned(const SimHost&, VmId) {}
+  virtual void on_point_sealed(const SimJob&) {}
+  virtual void on_point_removed(const SimHost&, const RunBackupJob&, VmId, const std::string&) {}
+  // A restore is about to discard the content of a disk, or to write one block.
+  virtual void on_restore_begins(const SimHost&, const SimJob&) {}
+  virtual void on_restore_write(const SimHost&, const SimJob&) {}
 };
 
 struct SimHostSize {
@@ -58,6 +66,7 @@ class SimHypervisor final : public Hypervisor {
   void disconnect();
   // Stops or starts libvirtd. While it is down, every operation ends as `unknown`.
   void set_available(bool available);
+  [[nodiscard]] bool available() const { return available_; }
 
   void start(const DispatchStart& request) override;
   void stop(const DispatchStop& request) override;

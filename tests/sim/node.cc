@@ -42,6 +42,7 @@ SimNode::SimNode(SimEnv& env, SimHost& host, SimNetwork& network, SimDevices& de
       heartbeat_(env, host, [this] { return clock_.monotonic(); }),
       resources_(env, host, observer),
       disks_(env, host, observer),
+      backups_(env, host, hypervisor_, observer),
       control_(hooks_.replied),
       group_(network, host.id),
       recording_(host.id.value),
@@ -69,6 +70,7 @@ void SimNode::power_off() {
   watchdog_.power_cut();
   heartbeat_.power_cut();
   resources_.power_cut();
+  backups_.power_cut();
   env_.world.power_off(host_);
 }
 
@@ -97,7 +99,7 @@ DriverCallbacks SimNode::callbacks() {
     env_.trace.log([&] { return name_of(id()) + "      log: " + code_first(line); });
   };
   calls.rejected = [this](NodeId, std::string_view reason) {
-    if (reason == "own" && !flipped_) hooks_.sent_invalid(*this);
+    if (reason == "own" && !process_.flipped) hooks_.sent_invalid(*this);
   };
   calls.renew_boot = [this] {
     host_.boot = BootId{env_.uuid()};
@@ -111,7 +113,7 @@ DriverCallbacks SimNode::callbacks() {
     if (code == 0) process_.supervised = false;
   };
   calls.applied = [this](const ClusterState&) {
-    if (!flipped_) hooks_.applied(*this);
+    if (!process_.flipped) hooks_.applied(*this);
   };
   return calls;
 }
@@ -158,6 +160,7 @@ void SimNode::start_daemon() {
                     heartbeat_.connect(sink),
                     resources_.connect(sink)};
   ports.disks = disks_.connect(sink);
+  ports.backups = backups_.connect(sink);
   ports.checker = checker_.connect(sink);
   driver_ = std::make_unique<Driver>(identity, std::move(loaded).value(), ports, callbacks(),
                                      clock_.monotonic());
@@ -174,7 +177,7 @@ void SimNode::end_daemon() {
   driver_.reset();
   process_.id = 0;
   process_.frozen = false;
-  flipped_ = false;
+  process_.flipped = false;
   hypervisor_.disconnect();
   fencer_.disconnect();
   prober_.disconnect();
@@ -182,6 +185,7 @@ void SimNode::end_daemon() {
   heartbeat_.disconnect();
   checker_.disconnect();
   disks_.disconnect();
+  backups_.disconnect();
   store_.connect([](const Event&) {});
   network_.detach(id());
   timer_.cancel();
@@ -228,7 +232,7 @@ void SimNode::flip_bit() {
   if (!driver_ || state().vms.empty()) return;
   auto& replica = const_cast<ClusterState&>(state());
   replica.vms.begin()->second.failures.reason = NoticeType<0>{{"corrupted"}}();
-  flipped_ = true;
+  process_.flipped = true;
 }
 
 void SimNode::request(ClientId client, ControlRequest what) {

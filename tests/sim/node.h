@@ -8,6 +8,7 @@
 #include <string>
 
 #include "clusterd/runtime/driver.h"
+#include "tests/sim/backups.h"
 #include "tests/sim/clock.h"
 #include "tests/sim/disks.h"
 #include "tests/sim/fencer.h"
@@ -87,7 +88,7 @@ class SimNode {
   void set_clock_speed(std::int64_t thousandths);
   // Runs `systemctl stop corosync` while the daemon and the VMs keep running.
   void stop_corosync();
-  [[nodiscard]] bool flipped() const { return flipped_; }
+  [[nodiscard]] bool flipped() const { return process_.flipped; }
   void request(ClientId client, ControlRequest what);
 
   // Identifies the daemon's process. Returns 0 if none runs.
@@ -148,6 +149,7 @@ class SimNode {
   SimChecker checker_{env_, host_};
   SimResources resources_;
   SimDisks disks_;
+  SimBackups backups_;
   SimControl control_;
   SimGroup group_;
   SimRecording recording_;
@@ -157,12 +159,12 @@ class SimNode {
     std::uint32_t id = 0;  // 0 while no daemon runs
     std::uint32_t last_id = 100;
     bool frozen = false;
+    bool flipped = false;
     bool supervised = true;  // systemd restarts the daemon when it exits
     SimTime ready{0};        // the daemon handles no event before this time
   };
   DaemonProcess process_;
   SimTime thawed_{0};  // when the host or the daemon last thawed
-  bool flipped_ = false;
   std::uint32_t installed_ = kFeatureLevel;
   SimClock clock_;
   SimTimer timer_;  // calls run()

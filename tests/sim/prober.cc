@@ -150,6 +150,7 @@ void SimProber::reboot(VmId vm, const std::string& reason) {
   const OpId start = domain->started_by;
   const std::uint64_t boot = ++domain->boots;
   domain->agent = domain->hung = domain->agent_dead = domain->app_dead = false;
+  domain->frozen_from.reset();
   domain->last_fault = env_.queue.now();
   if (post_) post_(GuestRebooted{vm, reason});
   env_.on_host(host_, env_.between(seconds(5), seconds(20)), [this, vm, start, boot] {

@@ -6,6 +6,7 @@
 #include "clusterd/base/serialize.h"
 #include "clusterd/model/config/merge.h"
 #include "clusterd/model/watchdog_timing.h"
+#include "tests/sim/backup_workload.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/devices.h"
 #include "tests/sim/firmware.h"
@@ -213,6 +214,7 @@ SimOptions draw(const RunOptions& options) {
   draw_firmware(sim, options.seed ^ 0x75656669);
   draw_needs(sim);
   draw_devices(sim, options.seed ^ 0x766461);
+  draw_backups(sim, options.seed ^ 0x7661756c74);
   sim.trace_lines = options.trace_lines;
   sim.echo = options.echo;
   sim.node.record = options.record;
@@ -228,7 +230,8 @@ void run_with_faults(SimCluster& cluster, SimTime span) {
   }
 }
 
-bool converges(SimCluster& cluster, Workload& workload, RunResult& result) {
+bool converges(SimCluster& cluster, Workload& workload, BackupWorkload& backups,
+               RunResult& result) {
   const SimTime begin = cluster.now();
   const Duration bound = recovery_bound(merge(Configuration{}, cluster.declarations()));
   result.bound = SimTime(bound) + kRecoveryAllowance;
@@ -238,6 +241,7 @@ bool converges(SimCluster& cluster, Workload& workload, RunResult& result) {
     if (settled) return true;
     cluster.read_reports();
     workload.unblock();
+    backups.unblock();
     accept_shared_storage(cluster);
   }
   return cluster.unsettled().empty();
@@ -276,6 +280,7 @@ void run_phases(SimCluster& cluster, const RunOptions& options, RunResult& resul
   Prng seeds(options.seed ^ 0x5eedULL);
   Nemesis nemesis(cluster, seeds.next(), options.faults == Faults::every);
   Workload workload(cluster, seeds.next());
+  BackupWorkload backups(cluster, options.seed ^ 0x726573746963);
   Schedule schedule;
   const SimTime begin = cluster.now();
   const SimTime end = begin + options.duration;
@@ -283,6 +288,7 @@ void run_phases(SimCluster& cluster, const RunOptions& options, RunResult& resul
     result.faults = nemesis.kinds();
     nemesis.plan(schedule, begin, end);
     workload.plan(schedule, begin, end);
+    backups.plan(schedule, begin, end);
     schedule.start(cluster.env(), options.only);
   }
   run_with_faults(cluster, options.duration);
@@ -290,17 +296,19 @@ void run_phases(SimCluster& cluster, const RunOptions& options, RunResult& resul
   if (options.faults != Faults::none) {
     nemesis.quiet();
     workload.quiet();
+    backups.quiet();
     // Converge twice. The second round follows a single daemon crash, so that no later view change
     // can hide the effects of that crash.
     for (const bool again : {false, true}) {
       if (again) nemesis.crash_daemons(seeds);
-      if (!converges(cluster, workload, result)) {
+      if (!converges(cluster, workload, backups, result)) {
         if (!cluster.violated()) cluster.checkers().fail("L1", cluster.unsettled());
         return;
       }
     }
     check_start_retries(cluster, seeds);
     check_readiness(cluster, seeds);
+    backups.check_backups();
     // Let operations finish that were in progress when the last VM started.
     cluster.run_for(minutes(1));
   }

@@ -77,6 +77,10 @@ void check_start_retries(SimCluster& cluster, Prng& prng) {
   if (authority == nullptr || cluster.violated()) return;
   const std::vector<NodeId> targets = restart_targets(*authority, id);
   if (targets.empty()) return;
+  // An external migration may continue after the faults, and then ends with a hold.
+  for (const auto& [node, host] : env.world.hosts()) {
+    if (host.migrating_out.contains(id)) return;
+  }
 
   const bool locked = prng.chance(500);
   const NodeId only = targets[prng.below(targets.size())];

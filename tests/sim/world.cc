@@ -20,12 +20,14 @@ void SimWorld::domain_active(SimHost& host, VmId vm, SimDomain domain) {
   latest_devices[vm].devices = domain.devices;
   latest_devices[vm].host = {host.id, host.boot};
   for (WorldObserver* observer : observers_) observer->on_active(host, vm);
+  backups.write(domain);
 }
 
 void SimWorld::domain_gone(SimHost& host, VmId vm) {
   const auto gone = host.domains.extract(vm);
   if (!gone) return;
   const SimDomain& domain = gone.mapped();
+  backups.qemu_ended(vm, domain, host.powered);
   if (host.powered && !domain.devices.empty()) {
     host.final_devices[vm] = {domain.devices, true, domain.started_by};
   }

@@ -4,6 +4,7 @@
 
 #include <functional>
 #include <map>
+#include <optional>
 #include <set>
 #include <string>
 #include <vector>
@@ -11,6 +12,7 @@
 #include "clusterd/base/prng.h"
 #include "clusterd/model/effect.h"
 #include "clusterd/model/heartbeat_tracker.h"
+#include "tests/sim/backup_world.h"
 #include "tests/sim/queue.h"
 #include "tests/sim/trace.h"
 
@@ -28,6 +30,12 @@ struct SimDomain {
   std::uint64_t process = 0;   // identifies the QEMU process among those of all hosts
   std::uint64_t firmware = 0;  // the version of its UEFI variables; 0: those of the template
   RunningDevices devices{};
+  std::optional<SimTime> frozen_from{};  // its file systems; a freeze may take effect late
+  bool on_overlay = false;               // of an instant restore
+
+  [[nodiscard]] bool agent_responds() const {
+    return agent && !hung && !agent_dead && state == DomainState::running;
+  }
 };
 
 inline constexpr FirmwareKeyId kSimFirmwareKey{1};
@@ -131,6 +139,7 @@ class SimWorld {
   std::map<VmId, SimDomain> snapshots;     // the newest internal snapshot of each VM
   std::map<VmId, SimOutsideCopy> outside;  // every VM that an external migration was started for
   std::map<VmId, SimFirmwarePromise> firmware_promises;  // until the VM next becomes active
+  SimBackupWorld backups;
 
   SimHost& add(NodeId id, MachineId machine);
   [[nodiscard]] SimHost& host(NodeId id) { return hosts_.at(id); }
@@ -163,7 +172,9 @@ enum class SimNeedFault : std::uint8_t { missing, hung, copy };
 
 // The state that all simulated components share.
 struct SimEnv {
-  explicit SimEnv(std::uint64_t seed) : prng(seed), trace(queue) {}
+  explicit SimEnv(std::uint64_t seed) : prng(seed), trace(queue) {
+    world.backups.prng = Prng(seed ^ 0x6a6f6273);
+  }
   SimEnv(const SimEnv&) = delete;
   SimEnv& operator=(const SimEnv&) = delete;
 

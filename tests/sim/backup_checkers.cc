@@ -1,0 +1,191 @@
+// The checkers for backups and restores: D2 to D8, and the limits of jobs (J1).
+#include <fmt/core.h>
+
+#include <algorithm>
+#include <chrono>
+
+#include "tests/sim/checkers.h"
+#include "tests/sim/devices.h"
+
+namespace clusterd::sim {
+namespace {
+
+constexpr SimTime kWatchInterval = std::chrono::seconds(5);
+// A daemon that works has this long to thaw a guest, or to end a capture of its predecessor.
+constexpr SimTime kRepairLimit = std::chrono::seconds(90);
+
+// After an operator has accepted an untrusted state, the cluster may have forgotten anything (R10).
+bool may_have_forgotten(const DaemonView& view) {
+  return view.known && view.state->untrusted_since != ClusterTime{};
+}
+
+bool uses(const RunBackupJob& job, const std::string& repository) {
+  return job.repository.name == repository || (job.copy_to && job.copy_to->name == repository);
+}
+
+}  // namespace
+
+void Checkers::on_backup_job(const SimHost& host, const RunBackupJob& request) {
+  const std::string what =
+      fmt::format("runs the {} job {}", yaml_value(request.kind), request.job.str());
+  check_may_act(host, what);
+  check_once(host, request.job, what);
+  check_job_limits(host, request, request.repository);
+  if (request.copy_to) check_job_limits(host, request, *request.copy_to);
+  if (request.kind != BackupJobKind::backup) return;
+  if (!env_.world.backups.point_ids.insert(request.point).second) {
+    fail("D5", name_of(host.id) + " uses the point id " + request.point + " again");
+  }
+  const DaemonView view = view_of_(host.id);
+  if (request.quiesce == Quiesce::never || !view.known) return;
+  if (!view.state->backups.freezes.contains(request.vm.id)) {
+    fail("D3", name_of(host.id) + " may freeze " + request.vm.name + " without a logged intent");
+  }
+}
+
+// Counts only the jobs that the cluster can know and has not cancelled: those on hosts whose daemon
+// has been responsive in this host's group since the job began. Restores need no other job's slot.
+void Checkers::check_job_limits(const SimHost& host, const RunBackupJob& request,
+                                const RepositoryAccess& repository) {
+  std::uint32_t on_host = 1;
+  std::uint32_t in_repository = 1;
+  const std::string subject = fmt::format("{} runs job {}", name_of(host.id), request.job.str());
+  for (const auto& [serial, job] : env_.world.backups.jobs) {
+    const SimTime steady =
+        std::min(together_(host.id, job.host), view_of_(job.host).responsive_for);
+    const bool known = steady >= env_.queue.now() - job.began;
+    if (!known || job.cancelled || job.orphaned) continue;
+    const bool shares = uses(job.request, repository.name);
+    if (shares && (is_exclusive(request.kind) || is_exclusive(job.request.kind))) {
+      fail("J1", subject + " beside job " + job.request.job.str() + ", but one is exclusive");
+    }
+    if (request.restore || job.request.restore) continue;
+    if (job.host == host.id) ++on_host;
+    if (shares) ++in_repository;
+  }
+  if (rules_.jobs_per_node != 0 && on_host > rules_.jobs_per_node) {
+    fail("J1", fmt::format("{} as one of {} on that node", subject, on_host));
+  }
+  if (in_repository > repository.declaration.parallel_jobs) {
+    fail("J1", fmt::format("{} as one of {} in {}", subject, in_repository, repository.name));
+  }
+}
+
+void Checkers::on_point_sealed(const SimJob& job) {
+  const std::string subject = "the point " + job.point.id + " of " + job.request.vm.name;
+  if (job.instant_partial && !may_have_forgotten(view_of_(job.host))) {
+    fail("D6", subject + " is taken from a partly restored disk");
+  }
+  for (std::size_t block = 0; block < kSimBlocks; ++block) {
+    if (job.point.content.at(block) == job.instant.at(block)) continue;
+    if (job.to_read.test(block)) fail("D2", subject + " mixes the data of different instants");
+    fail("D5", subject + " lacks a change since its parent");
+  }
+}
+
+void Checkers::watch_repair(const char* rule, std::string problem,
+                            std::function<std::optional<Defect>()> pending, SimTime waited) {
+  env_.queue.after(kWatchInterval, [=, this] {
+    const std::optional<Defect> defect = pending();
+    if (!defect) return;
+    const NodeId node = defect->node;
+    const DaemonView view = view_of_(node);
+    const SimTime steady = std::min({view.responsive_for, together_(node, node),
+                                     env_.queue.now() - env_.world.host(node).libvirt_failed_at});
+    const bool works = view.known && view.local.active && view.local.hypervisor_up &&
+                       steady >= kWatchInterval && !defect->impossible;
+    if (works && waited >= kRepairLimit) return fail(rule, problem + " on " + name_of(node));
+    watch_repair(rule, problem, pending, works ? waited + kWatchInterval : SimTime(0));
+  });
+}
+
+// The watch follows the guest through migrations.
+void Checkers::on_freeze(const SimHost& host, VmId vm) {
+  const std::optional<SimTime> from = host.domains.at(vm).frozen_from;
+  watch_repair("D3", name_of(vm) + " stays frozen", [this, vm, from]() -> std::optional<Defect> {
+    for (const auto& [id, other] : env_.world.hosts()) {
+      const auto copy = other.incoming.find(vm);
+      if (copy != other.incoming.end() && copy->second.domain.frozen_from == from) {
+        return Defect{id, true};
+      }
+      const auto guest = other.domains.find(vm);
+      if (guest == other.domains.end() || guest->second.frozen_from != from) continue;
+      const bool fails = env_.world.backups.faults.thaw_fails != 0;
+      return Defect{id,
+                    fails || !guest->second.agent_responds() || may_have_forgotten(view_of_(id))};
+    }
+    return std::nullopt;
+  });
+}
+
+// The scratch file of such a capture grows until it stalls the guest.
+void Checkers::on_capture_orphaned(const SimHost& host, VmId vm) {
+  const std::string point = env_.world.backups.captures.at(vm).point;
+  watch_repair("D4", "a capture of " + name_of(vm) + " stays open without its mover",
+               [this, vm, point, id = host.id]() -> std::optional<Defect> {
+                 const auto& captures = env_.world.backups.captures;
+                 const bool open = captures.contains(vm) && captures.at(vm).point == point;
+                 return open ? std::optional(Defect{id}) : std::nullopt;
+               });
+}
+
+void Checkers::check_capture_cancelled(const SimHost& host, VmId vm, const char* action) {
+  for (const auto& [serial, job] : env_.world.backups.jobs) {
+    const bool captures = job.request.kind == BackupJobKind::backup && job.request.vm.id == vm;
+    if (!captures || job.host != host.id || job.cancelled || job.orphaned) continue;
+    fail("D7",
+         fmt::format("{} {} {} without ending its backup", name_of(host.id), action, name_of(vm)));
+  }
+}
+
+void Checkers::on_restore_begins(const SimHost& host, const SimJob& job) {
+  on_restore_write(host, job);
+  SimBackupWorld& backups = env_.world.backups;
+  const SimDisk& disk = backups.disks[job.disk];
+  const bool has_data = !disk.partial && disk.content != disk.restored;
+  if (!has_data && !disk.overlay) return;
+  if (--backups.restores_asked[job.request.vm.id] >= 0) return;
+  if (may_have_forgotten(view_of_(host.id))) return;
+  fail("D8", name_of(host.id) + " overwrites the disk of " + job.request.vm.name + " unasked");
+}
+
+void Checkers::on_restore_write(const SimHost& host, const SimJob& job) {
+  const VmId vm = job.request.vm.id;
+  check_alone(host, vm, "is being restored", "D6");
+  const std::string subject = name_of(host.id) + " writes the disk of " + name_of(vm);
+  const auto guest = host.domains.find(vm);
+  if (guest != host.domains.end() && !guest->second.on_overlay) {
+    fail("D6", subject + " while its guest uses it");
+  }
+  for (const auto& [serial, other] : env_.world.backups.jobs) {
+    const bool writes = other.request.restore && !other.result.untouched;
+    if (&other == &job || !writes || other.disk != job.disk) continue;
+    fail("D6", subject + " while a mover on " + name_of(other.host) + " may write it");
+  }
+}
+
+// A start by hand is not the cluster's decision.
+void Checkers::check_disk_whole(const SimHost& host, VmId vm) {
+  const SimDomain& guest = host.domains.at(vm);
+  const auto& disks = env_.world.backups.disks;
+  const auto disk = disks.find(boot_disk_of(guest.devices));
+  if (disk == disks.end() || guest.started_by == OpId{}) return;
+  const bool whole = guest.on_overlay ? disk->second.overlay.has_value() : !disk->second.partial;
+  if (whole || may_have_forgotten(view_of_(host.id))) return;
+  fail("D6", name_of(vm) + " runs on " + name_of(host.id) + " from a partly restored disk");
+}
+
+void Checkers::on_point_removed(const SimHost& host, const RunBackupJob& request, VmId vm,
+                                const std::string& point) {
+  const DaemonView view = view_of_(host.id);
+  if (!view.known || !view.local.active) return;
+  for (const auto& [id, restore] : view.state->restores) {
+    const RestoreOrder& order = restore.order;
+    if (!restore.overlay_node || order.repository != request.repository.name) continue;
+    if (order.origin != vm || order.point != point) continue;
+    fail("D8",
+         fmt::format("{} removes the point from which {} runs", name_of(host.id), name_of(id)));
+  }
+}
+
+}  // namespace clusterd::sim

@@ -1,0 +1,295 @@
+#include "tests/sim/backup_workload.h"
+
+#include <algorithm>
+#include <iterator>
+#include <utility>
+
+#include "clusterd/engine/backup/job_rules.h"
+#include "clusterd/engine/backup/policy.h"
+#include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/definition/partial_disks.h"
+#include "clusterd/engine/restore/restore_checks.h"
+#include "tests/sim/devices.h"
+
+namespace clusterd::sim {
+namespace {
+
+using std::chrono::minutes;
+using std::chrono::seconds;
+
+constexpr const char* kVault = "vault";
+constexpr const char* kOffsite = "offsite";
+// Covers the longest interval, the back-off after failures, and all VMs in a single slot.
+constexpr SimTime kBackupRound = minutes(45);
+
+Repository draw_repository(const std::string& name, Prng& prng) {
+  Repository repository = simulated_repository(name);
+  repository.parallel_jobs = static_cast<std::uint32_t>(prng.between(1, 4));
+  repository.prune_every = seconds(prng.between(120, 900));
+  repository.check_every = seconds(prng.between(200, 1800));
+  repository.stall_timeout = seconds(prng.between(20, 200));
+  if (prng.chance(300)) repository.job_timeout = seconds(90);
+  return repository;
+}
+
+BackupPolicy draw_policy(Prng& prng) {
+  BackupPolicy policy{.repository = kVault};
+  policy.every = seconds(prng.between(30, 400));
+  policy.keep.last = static_cast<std::uint32_t>(prng.below(4));
+  policy.quiesce = static_cast<Quiesce>(prng.below(3));
+  if (prng.chance(200)) policy.copy_to = kOffsite;
+  if (prng.chance(200)) policy.test_every = seconds(prng.between(100, 600));
+  return policy;
+}
+
+}  // namespace
+
+Repository simulated_repository(const std::string& name) {
+  return {.location = "/backup/" + name, .secrets = {{kPasswordSecret, "/secret"}}};
+}
+
+void declare_restorable_image(Declarations& all, const std::string& name) {
+  declare_image(all, name, "/san/" + name);
+  all.vms.at(name).domain.devices["disk/vda"].writes = "/san/" + name;
+}
+
+void draw_backups(SimOptions& sim, std::uint64_t seed) {
+  if (!Prng(seed).chance(300)) return;
+  sim.adjust = [before = std::move(sim.adjust), seed](Declarations& all) {
+    if (before) before(all);
+    Prng prng(seed + 1);
+    all.cluster->parallel_backups_per_node = static_cast<std::uint32_t>(prng.between(1, 2));
+    for (const char* name : {kVault, kOffsite})
+      all.repositories[name] = draw_repository(name, prng);
+    for (auto& [name, vm] : all.vms) {
+      declare_restorable_image(all, name);
+      if (prng.chance(800)) vm.policy.backup = draw_policy(prng);
+    }
+  };
+}
+
+RestoreRequest restore_in_place(SimCluster& cluster, const SimNode& node, VmId vm,
+                                const std::string& repository, const std::string& point,
+                                bool instant) {
+  const VmState& known = node.state().vms.at(vm);
+  const auto& effective = known.definition.effective;
+  const DomainFacts& domain =
+      effective ? *effective : node.state().config.vms.at(known.name).domain;
+  RestoreOrder order{repository, vm, point, {}, true, instant};
+  order.disks["vda"] = {domain.signatures.at("disk/vda").source, true};
+  ++cluster.env().world.backups.restores_asked[vm];
+  return {known.name, std::move(order)};
+}
+
+BackupWorkload::BackupWorkload(SimCluster& cluster, std::uint64_t seed)
+    : cluster_(cluster),
+      world_(cluster.env().world.backups),
+      prng_(seed),
+      declared_(!cluster.declarations().repositories.empty()) {
+  for (std::uint32_t number = 1; number <= cluster.options().vms; ++number) {
+    if (prng_.chance(300)) world_.raw.insert(vm_id(number));
+  }
+}
+
+void BackupWorkload::plan(Schedule& schedule, SimTime begin, SimTime end) {
+  using Act = void (BackupWorkload::*)(Prng&);
+  static constexpr std::pair<const char*, Act> kKinds[] = {
+      {"repository_fault", &BackupWorkload::repository_fault},
+      {"job_faults", &BackupWorkload::job_faults},
+      {"interrupt_job", &BackupWorkload::interrupt_job},
+      {"command_job", &BackupWorkload::command_job},
+      {"command_vm_with_job", &BackupWorkload::command_vm_with_job},
+      {"command_restore", &BackupWorkload::command_restore}};
+  for (const auto& kind : kKinds) {
+    Prng prng(prng_.next());
+    if (!declared_ || prng.chance(300)) continue;
+    const SimTime mean = seconds(8 << prng.below(5));
+    for (SimTime at = begin; (at += between(prng, SimTime(0), 2 * mean)) < end;) {
+      schedule.add(at, kind.first, prng.next(), [this, act = kind.second](Prng& own) {
+        if (!quiet_) (this->*act)(own);
+      });
+    }
+  }
+}
+
+SimNode& BackupWorkload::any_node(Prng& prng) {
+  return cluster_.node(static_cast<std::uint32_t>(prng.below(cluster_.options().nodes) + 1));
+}
+
+VmId BackupWorkload::any_vm(Prng& prng) const {
+  return vm_id(static_cast<std::uint32_t>(prng.below(cluster_.options().vms) + 1));
+}
+
+const SimJob* BackupWorkload::any_job(Prng& prng) const {
+  if (world_.jobs.empty()) return nullptr;
+  const auto index = static_cast<std::ptrdiff_t>(prng.below(world_.jobs.size()));
+  return &std::next(world_.jobs.begin(), index)->second;
+}
+
+// ---- faults ------------------------------------------------------------------------------------
+
+void BackupWorkload::repository_fault(Prng& prng) {
+  using enum BackupError;
+  static constexpr BackupError kFaults[] = {timed_out,       timed_out,      repository_unreachable,
+                                            repository_full, wrong_password, repository_damaged};
+  SimRepository& repository = world_.repositories[prng.chance(700) ? kVault : kOffsite];
+  repository.fault = kFaults[prng.below(std::size(kFaults))];
+  cluster_.env().queue.after(between(prng, seconds(1), seconds(90)),
+                             [&repository] { repository.fault.reset(); });
+}
+
+void BackupWorkload::job_faults(Prng& prng) {
+  const auto share = static_cast<std::uint32_t>(prng.between(50, 900));
+  world_.faults = {share, share, share / 20, share, share / 40};
+  cluster_.env().queue.after(between(prng, seconds(5), seconds(60)),
+                             [this] { world_.faults = {}; });
+}
+
+// Random faults of hosts rarely hit a job, so these aim at one.
+void BackupWorkload::interrupt_job(Prng& prng) {
+  const SimJob* job = any_job(prng);
+  if (job == nullptr) return;
+  SimNode& node = cluster_.node(job->host);
+  const std::uint64_t kind = prng.below(5);
+  if (kind < 2 && node.running()) node.kill_daemon();
+  if (kind == 2) node.power_off();
+  if (kind == 3) node.freeze();
+  if (kind == 4) cluster_.partition({{node.id().value}});
+  cluster_.env().queue.after(between(prng, seconds(1), seconds(60)), [this, &node, kind] {
+    if (quiet_) return;
+    if (kind == 2) cluster_.power_back(node.id().value);
+    if (kind == 3) node.thaw();
+    if (kind == 4) cluster_.heal();
+  });
+}
+
+// ---- the operator ------------------------------------------------------------------------------
+
+void BackupWorkload::command_job(Prng& prng) {
+  using enum BackupJobKind;
+  static constexpr BackupJobKind kKinds[] = {backup, backup, backup, test,
+                                             prune,  check,  copy,   delete_point};
+  const NodeId via = any_node(prng).id();
+  if (const SimJob* job = prng.chance(250) ? any_job(prng) : nullptr) {
+    cluster_.send(via, CancelBackup{job->request.job});
+    return;
+  }
+  BackupCommand command{.kind = kKinds[prng.below(std::size(kKinds))], .repository = kVault};
+  const VmId vm = any_vm(prng);
+  if (command.kind != prune && command.kind != check) command.vm = name_of(vm);
+  if (command.kind == backup && prng.chance(200)) command.point_name = std::to_string(prng.next());
+  if (command.kind == delete_point) {
+    // The last point stays, so that a failed restore can be repeated.
+    const auto& points = world_.repositories[kVault].points[vm];
+    if (points.size() < 2) return;
+    command.point = points[prng.below(points.size() - 1)].id;
+  }
+  cluster_.send(via, std::move(command));
+}
+
+void BackupWorkload::command_vm_with_job(Prng& prng) {
+  using enum VmCommandKind;
+  static constexpr VmCommandKind kKinds[] = {start, stop, restart, migrate, migrate};
+  const SimJob* job = any_job(prng);
+  if (job == nullptr || job->request.vm.name.empty()) return;
+  const NodeId via = any_node(prng).id();
+  cluster_.send(via, VmCommand{job->request.vm.name, kKinds[prng.below(std::size(kKinds))], false});
+}
+
+void BackupWorkload::restore(const SimNode& via, VmId vm, Prng& prng) {
+  const auto& points = world_.repositories[kVault].points[vm];
+  if (points.empty() || !via.running() || !via.state().config.vms.contains(name_of(vm))) return;
+  const SimPoint& point = quiet_ ? points.back() : points[prng.below(points.size())];
+  const bool instant = !quiet_ && prng.chance(400);
+  RestoreRequest request = restore_in_place(cluster_, via, vm, kVault, point.id, instant);
+  request.discard_writes = quiet_ || prng.chance(300);
+  cluster_.send(via.id(), std::move(request));
+}
+
+void BackupWorkload::command_restore(Prng& prng) {
+  const SimNode& via = any_node(prng);
+  const VmId vm = any_vm(prng);
+  restore(via, vm, prng);
+}
+
+void BackupWorkload::quiet() {
+  quiet_ = true;
+  world_.faults = {};
+  world_.job_time = seconds(2);
+  for (auto& [name, repository] : world_.repositories) repository.fault.reset();
+}
+
+void BackupWorkload::unblock() {
+  const SimNode* best = cluster_.authority();
+  if (best == nullptr) return;
+  const ClusterState& state = best->state();
+  for (const auto& [vm, unfinished] : state.restores) {
+    const auto known = state.vms.find(vm);
+    if (known == state.vms.end() || known->second.tombstone || known->second.operation) continue;
+    if (desired(known->second) == DesiredState::unmanaged) {
+      cluster_.send(best->id(), VmCommand{name_of(vm), VmCommandKind::manage, false});
+    } else if (unfinished.waiting ? check_order(state, vm, unfinished.order)
+                                  : restore_blocker(state, vm, known->second)) {
+      restore(*best, vm, prng_);
+    }
+  }
+}
+
+// ---- the final check ---------------------------------------------------------------------------
+
+std::string BackupWorkload::missing_backup(SimTime since) const {
+  const SimNode* best = cluster_.authority();
+  if (best == nullptr) return "no node is active in a committed view";
+  const ClusterState& state = best->state();
+  for (const auto& [name, declared] : state.config.vms) {
+    const VmId vm = declared.domain.uuid;
+    if (backup_policy(state.config, declared) == nullptr || state.vms.at(vm).hold) continue;
+    // The disks of a stopped VM cannot be read without its resources.
+    const VmState& known = state.vms.at(vm);
+    if (known.holders.empty() && !known.definition.resources.empty()) continue;
+    // The cluster does not resume an unmanaged guest after an I/O error.
+    const auto host = active_on(known);
+    if (host && known.holders.at(*host).state == DomainState::paused_io_error) continue;
+    const SimPoint* point = world_.repositories[kVault].find(vm, "");
+    if (point == nullptr || point->taken < since) return name + " has no new restore point";
+  }
+  for (const auto& [id, job] : state.backups.jobs) {
+    // A test may wait for memory, and other jobs for a VM that is held or stopped.
+    if (!job.run && (job.task.kind == BackupJobKind::test || task_blocker(state, job.task))) {
+      continue;
+    }
+    if (SimTime(best->cluster_time() - job.created) > cluster_.now() - since) {
+      return "the job " + id.str() + " is still open";
+    }
+  }
+  for (const auto& [id, host] : cluster_.env().world.hosts()) {
+    for (const auto& [vm, guest] : host.domains) {
+      if (!state.config.vms.contains(name_of(vm)) || state.untrusted_since != ClusterTime{})
+        continue;
+      if (guest.frozen_from && *guest.frozen_from < since) return name_of(vm) + " is still frozen";
+    }
+  }
+  return "";
+}
+
+void BackupWorkload::check_backups() {
+  if (!declared_ || cluster_.violated()) return;
+  // A guest with `quiesce: require` has no backup while its agent does not respond.
+  for (std::uint32_t number = 1; number <= cluster_.options().nodes; ++number) {
+    SimNode& node = cluster_.node(number);
+    for (const auto& [vm, guest] : node.host().domains) {
+      if (guest.hung) node.prober().set_hung(vm, false);
+      if (guest.agent_dead) node.prober().set_agent_dead(vm, false);
+    }
+  }
+  const SimTime since = cluster_.now();
+  while (!cluster_.violated() && !missing_backup(since).empty()) {
+    if (cluster_.now() > since + kBackupRound) {
+      return cluster_.checkers().fail("L1", missing_backup(since));
+    }
+    unblock();
+    cluster_.run_for(seconds(10));
+  }
+}
+
+}  // namespace clusterd::sim

@@ -1,0 +1,59 @@
+// Backups in random runs: their declarations, their faults, the operator's commands, and the final
+// check. They have their own generator, so a run without backups does not depend on this file.
+#pragma once
+
+#include <cstdint>
+#include <string>
+
+#include "tests/sim/cluster.h"
+#include "tests/sim/schedule.h"
+
+namespace clusterd::sim {
+
+[[nodiscard]] Repository simulated_repository(const std::string& name);
+// Gives the VM `name`, which must be in `all`, the writable disk /san/NAME.
+void declare_restorable_image(Declarations& all, const std::string& name);
+// Gives some runs two repositories, and most of their VMs a backup policy.
+void draw_backups(SimOptions& sim, std::uint64_t seed);
+
+// Returns the request to restore the VM's disk in place, as the node knows that disk. The request
+// counts as the operator's confirmation (D8).
+[[nodiscard]] RestoreRequest restore_in_place(SimCluster& cluster, const SimNode& node, VmId vm,
+                                              const std::string& repository,
+                                              const std::string& point, bool instant);
+
+class BackupWorkload {
+ public:
+  BackupWorkload(SimCluster& cluster, std::uint64_t seed);
+
+  // Schedules faults and commands between `begin` and `end`, if a repository is declared.
+  void plan(Schedule& schedule, SimTime begin, SimTime end);
+  // Ends all faults, and disables the remaining scheduled ones.
+  void quiet();
+  // Repeats the restores that have failed, as the runbook advises.
+  void unblock();
+  // Requires a new point of every VM with a schedule, and then nothing left over (L1).
+  void check_backups();
+
+ private:
+  [[nodiscard]] SimNode& any_node(Prng& prng);
+  [[nodiscard]] VmId any_vm(Prng& prng) const;
+  [[nodiscard]] const SimJob* any_job(Prng& prng) const;
+  void restore(const SimNode& via, VmId vm, Prng& prng);
+  [[nodiscard]] std::string missing_backup(SimTime since) const;
+
+  void repository_fault(Prng& prng);
+  void job_faults(Prng& prng);
+  void interrupt_job(Prng& prng);
+  void command_job(Prng& prng);
+  void command_vm_with_job(Prng& prng);
+  void command_restore(Prng& prng);
+
+  SimCluster& cluster_;
+  SimBackupWorld& world_;
+  Prng prng_;
+  bool declared_;
+  bool quiet_ = false;
+};
+
+}  // namespace clusterd::sim

@@ -1,0 +1,127 @@
+// The ground truth about backups: the content of disks, their bitmaps, restore points and jobs.
+#pragma once
+
+#include <array>
+#include <bitset>
+#include <cstddef>
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "clusterd/base/prng.h"
+#include "clusterd/model/backup.h"
+#include "clusterd/model/capture_plan.h"
+#include "tests/sim/queue.h"
+
+namespace clusterd::sim {
+
+struct SimDomain;
+
+inline constexpr std::size_t kSimBlocks = 8;
+// Each write stores a number that no other write has used.
+using SimContent = std::array<std::uint64_t, kSimBlocks>;
+using SimDirty = std::bitset<kSimBlocks>;
+
+struct SimBitmap {
+  SimDirty dirty;
+  bool inconsistent = false;  // it no longer records writes
+};
+
+// The disk vda of a VM.
+struct SimDisk {
+  SimContent content{};
+  std::map<std::string, SimBitmap> bitmaps;
+  bool partial = false;  // a restore has begun to write it, and has not finished
+  // What the guest of an instant restore sees: the point with its own writes.
+  std::optional<SimContent> overlay;
+  NodeId overlay_host;
+  std::optional<SimContent> restored;  // the content after the last complete restore
+
+  [[nodiscard]] std::vector<DirtyBitmap> list_bitmaps() const;
+};
+
+// A sealed restore point.
+struct SimPoint {
+  std::string id;
+  std::string name;
+  SimContent content{};
+  std::uint64_t firmware = 0;
+  SimTime taken{0};
+};
+
+struct SimRepository {
+  std::map<VmId, std::vector<SimPoint>> points;  // oldest first
+  // Every job fails with it. With `timed_out`, jobs first wait for the repository's stall_timeout.
+  std::optional<BackupError> fault;
+
+  // Returns the point with this id or name, or the newest one for "". Returns nullptr if none is.
+  [[nodiscard]] const SimPoint* find(VmId vm, const std::string& point) const;
+};
+
+// A job whose mover exists.
+struct SimJob {
+  NodeId host;
+  RunBackupJob request;
+  std::string disk;  // its source; empty if the job uses no disk
+  SimTime began{0};
+  SimTime block_time{0};
+  bool cancelled = false;
+  bool orphaned = false;  // its daemon has ended
+  BackupResult result;
+  bool owes_thaw = false;  // GuestThawed has not been posted yet
+  bool sent_freeze = false;
+  std::uint64_t process = 0;  // the QEMU whose disk it captures
+  SimContent instant{};       // the disk when the capture began, or the point to restore
+  bool instant_partial = false;
+  std::map<std::string, std::string> bases;  // the usable bitmaps, by point
+  std::map<std::string, SimDirty> dirty;     // their content at that instant
+  SimDirty to_read;
+  SimPoint point;  // being stored or restored
+  std::size_t next_block = 0;
+  SimTime progressed{0};
+};
+
+// libvirt's backup job. It outlives its mover and its daemon, but not its QEMU.
+struct SimCapture {
+  NodeId host;
+  std::string disk;
+  std::string point;
+};
+
+// Probabilities in thousandths.
+struct SimBackupFaults {
+  std::uint32_t freeze_late = 0;  // a freeze times out, and takes effect seconds later
+  std::uint32_t thaw_fails = 0;
+  std::uint32_t mover_dies = 0;  // at each block
+  std::uint32_t mover_lingers =
+      0;  // a killed mover takes half a minute to end, and may still write
+  std::uint32_t scratch_fills = 0;  // at each block
+};
+
+struct SimBackupWorld {
+  // All draws for backups use this generator, so that they do not change a run without backups.
+  Prng prng{0};
+  SimBackupFaults faults;
+  std::optional<SimTime> job_time;       // nullopt: random
+  std::map<std::string, SimDisk> disks;  // by source; only those that a job has used
+  // The disks of these VMs lose their bitmaps with QEMU, and have their overlays on one host.
+  std::set<VmId> raw;
+  std::map<std::string, SimRepository> repositories;
+  std::map<std::uint64_t, SimJob> jobs;
+  std::uint64_t last_job = 0;
+  std::size_t peak_jobs = 0;
+  std::map<VmId, SimCapture> captures;
+  std::set<std::string> point_ids;              // every id that a backup was given
+  std::map<VmId, std::int64_t> restores_asked;  // requests that have not destroyed data yet
+  std::uint64_t last_write = 0;
+
+  // Lets a guest write one block. A guest has no timer; it writes whenever that could matter.
+  void write(const SimDomain& guest);
+  // Applies the end of a QEMU process to its capture and its bitmaps.
+  void qemu_ended(VmId vm, const SimDomain& guest, bool cleanly);
+};
+
+}  // namespace clusterd::sim
