@@ -5,6 +5,7 @@
 
 #include "clusterd/codec/record.h"
 #include "clusterd/engine/admin/proposal.h"
+#include "clusterd/engine/backup/outcomes.h"
 #include "clusterd/engine/core/queries.h"
 #include "tests/support/cluster_builder.h"
 #include "tests/support/random_cluster_util.h"
@@ -29,6 +30,8 @@ VmDeclaration declaration_of(Prng& prng, std::uint64_t number, std::uint64_t nod
   vm.domain.uuid = VmId{numbered_uuid(3, number)};
   vm.domain.xml = digest_of(kXml);
   vm.domain.size = {gib(1 + prng.below(8)), 1};
+  vm.domain.devices["disk/vda"] = {"/san/" + vm_of(number)};
+  vm.policy.backup = {.repository = "vault", .every = Duration(10000), .quiesce = Quiesce::require};
   if (prng.chance(100)) vm.policy.state = DesiredState::stopped;
   if (prng.chance(50)) vm.policy.state = DesiredState::unmanaged;
   if (prng.chance(300))
@@ -87,6 +90,7 @@ void RandomCluster::build() {
     cluster.node_state(node_of(n)).facts.may_sleep = prng_.chance(200);
   }
   cluster.state().config.resources["lun"] = {.agent = "ocf:test:lun", .exclusive = false};
+  cluster.state().config.repositories["vault"] = {"/vault", {{kPasswordSecret, "/password"}}};
   cluster.state().view.wait_for_all = prng_.chance(700);
   cluster.state().config.domain_xml[digest_of(kXml)] = kXml;
   for (std::uint64_t v = 1; v <= kVms / 2; ++v) {
@@ -98,6 +102,7 @@ void RandomCluster::build() {
     machines_.at(NodeId(static_cast<std::uint32_t>(n))).running.insert(cluster.vm_id(vm_of(v)));
   }
   state_ = cluster.build();
+  update_backup_records(state_);
 }
 
 LogEntry RandomCluster::next() {
@@ -118,6 +123,7 @@ LogEntry RandomCluster::next() {
     const auto host = vm ? active_on(state_.vms.at(*vm)) : std::nullopt;
     if (host) submission = submit(host->node, data_report(prng_, state_, *vm, host->node));
   }
+  if (!submission && prng_.chance(100)) submission = backup_entry();
   if (!submission) submission = plan_entry();
   const std::string bytes = encode(submission->message);
   return LogEntry{submission->sender, submission->message,

@@ -94,6 +94,7 @@ class RandomCluster {
   [[nodiscard]] Submission plan_entry();
   [[nodiscard]] Submission migration_entry(NodeId sender, const VmId& vm);
   [[nodiscard]] Submission command_entry();
+  [[nodiscard]] Submission backup_entry();
   [[nodiscard]] Submission configure();
   [[nodiscard]] std::optional<Submission> new_view();
   [[nodiscard]] Submission membership();

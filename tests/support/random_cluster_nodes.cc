@@ -95,6 +95,10 @@ void RandomCluster::act(Machine& machine, OpId op, VmTask& task) {
     case VmOpKind::migrate_cleanup:
       machine.copies.erase(task.vm);
       return;
+    case VmOpKind::restore:
+    case VmOpKind::restore_finish:
+    case VmOpKind::restore_cleanup:
+      return;
   }
 }
 

@@ -110,6 +110,10 @@ class RandomValue {
           if (!prng_.chance(odd_)) this->fit(key.value, key.format);
         });
       }
+      // A restore order needs a disk.
+      if constexpr (requires { value.overwrite_firmware; }) {
+        if (value.disks.empty()) fill(value.disks["vda"]);
+      }
     }
   }
 

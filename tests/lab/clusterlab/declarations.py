@@ -27,7 +27,7 @@ def plan_guests(topology, workers, vms_per_node, migratable=False):
 def write(topology, directory, *, workers, backup=None, vms_per_node=3, after_fence="stay_off",
           fence_timeout="20s", preemptible=(), vm_capacity=None, health=None, timers="{}",
           migration=None, watchdog=None, hardware=None, keys=None, settings="", storage=None,
-          pdus=False, fence_options="", min_healthy="50%"):
+          pdus=False, fence_options="", min_healthy="50%", sections=""):
     """Writes lab.yaml, the domain XML and empty disks. Returns the path of lab.yaml.
 
     Declares every node of the lab, and `vms_per_node` VMs for each of `workers`. Every YAML
@@ -47,6 +47,7 @@ def write(topology, directory, *, workers, backup=None, vms_per_node=3, after_fe
     timers         The YAML of cluster.timers.
     migration      The YAML of cluster.migration. It also gives the VMs migratable disks.
     settings       Additional YAML for the cluster section.
+    sections       Additional top-level YAML, such as `repositories`. It may have several lines.
     storage        {name: path} of heartbeat storage that all nodes provide and all VMs require.
     """
     placed = [(node, dataclasses.replace(guest, **(hardware or {}).get(guest.name, {})))
@@ -62,7 +63,7 @@ def write(topology, directory, *, workers, backup=None, vms_per_node=3, after_fe
     write_file(path,
                _yaml(topology, placed, backup, after_fence, fence_timeout, memory, preemptible,
                      health or {}, keys or {}, settings, timers, migration, watchdog,
-                     storage or {}, pdus, fence_options, min_healthy))
+                     storage or {}, pdus, fence_options, min_healthy) + sections)
     return path
 
 

@@ -41,6 +41,7 @@ class Guest:
     devices: str = ""  # XML of additional devices
     disk_xml: str = ""  # replaces the disk vda; see disk_element
     shareable: bool = False  # turn off QEMU's image lock, so that the VM can run twice
+    io_threads: int = 0  # for disks whose driver has the attribute `iothread`
 
     @property
     def uuid(self):
@@ -86,7 +87,7 @@ class Guest:
   <name>{self.name}</name>
   <uuid>{self.uuid}</uuid>
   <memory unit='MiB'>{MEMORY_MIB}</memory>
-  <vcpu>1</vcpu>
+  <vcpu>1</vcpu>{f"<iothreads>{self.io_threads}</iothreads>" if self.io_threads else ""}
   <os>
     <type arch='x86_64' machine='pc'>hvm</type>
     <kernel>{image.kernel}</kernel>

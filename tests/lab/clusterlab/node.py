@@ -24,6 +24,7 @@ from .wait import wait_until
 OWN_FOLDERS = (
     "/etc/corosync", "/etc/libvirt", "/etc/clusterd", "/etc/pki", "/var/lib/corosync",
     "/var/lib/libvirt", "/var/lib/clusterd", "/var/cache/libvirt", "/var/log",
+    "/var/lib/clusterd-scratch", "/var/cache/clusterd",
 )
 OWN_FILES = ("/etc/machine-id", "/etc/hosts")
 BOOT_TIMEOUT = 10.0

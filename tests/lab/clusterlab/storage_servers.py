@@ -27,6 +27,7 @@ POOL = "rbd"
 IMAGE_MIB = 16
 TARGET = "iqn.2026-01.example:lab"
 TIMEOUT = 90.0
+S3_URL = "http://127.0.0.1:7480"  # in the namespace of the switch
 
 CEPH_CONF = """[global]
 fsid = {fsid}
@@ -42,6 +43,7 @@ osd data = {directory}/osd
 osd objectstore = memstore
 memstore device bytes = 536870912
 osd pool default size = 1
+osd pool default pg num = 1
 osd pool default pg autoscale mode = off
 osd crush chooseleaf type = 0
 mon allow pool size one = true
@@ -107,6 +109,9 @@ class Ceph:
         <auth username='{user}'><secret type='ceph' uuid='{self._secret(user)}'/></auth>
       </source>""")
 
+    def remove_image(self, name):
+        self._run("rbd", "rm", name)
+
     def url(self, image):
         """Returns the name with which QEMU's tools open an image as the administrator."""
         return f"rbd:{POOL}/{image}:conf={self._conf}"
@@ -119,6 +124,19 @@ class Ceph:
         """Returns the address of the client that has the image's lock, or None."""
         locks = json.loads(self._run("rbd", "lock", "ls", "--format=json", image))
         return locks[0]["address"] if locks else None
+
+    def start_s3(self, access_key, secret_key):
+        """Starts radosgw at S3_URL with one user, and returns its process."""
+        self._run("radosgw-admin", "user", "create", "--uid=lab", "--display-name=lab",
+                  f"--access-key={access_key}", f"--secret-key={secret_key}")
+        server = spawn_detached(
+            [*self._switch, "radosgw", "-c", self._conf, "-f", "--rgw-thread-pool-size=8",
+             f"--rgw-data={self._directory}",
+             "--rgw-frontends=beast endpoint=" + S3_URL.removeprefix("http://")],
+            log=self._path("radosgw.out"))
+        wait_until(lambda: ":7480" in run([*self._switch, "ss", "-Htln"]).stdout, TIMEOUT,
+                   "radosgw listens", 0.5)
+        return server
 
     def _start_monitor(self, fsid):
         keyring, monmap = self._path("keyring"), self._path("monmap")

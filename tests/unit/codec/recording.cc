@@ -54,6 +54,11 @@ std::vector<Event> sample_events() {
       ResourcesChecked{{{Digest(7), {CheckCause::missing, "no value", StorageIdentity{}, 4096}}}},
       StorageObserved{"san-a", false, "", {{NodeId(1), {{BootId{}, Presence::dead}, true}}}},
       CopyProgress{op, vm, 1ULL << 30, 1ULL << 29},
+      BackupJobProgressed{op, {1ULL << 29, 1ULL << 30}},
+      DisksRead{op},
+      GuestThawed{vm, false, "timeout"},
+      BackupJobEnded{op, {BackupError::repository_full, "no space left on device"}},
+      BackupsCleanedUp{},
       ResourceAgentEnded{"fs", AgentResult::failed, "timeout"},
       ReportDisks{vm, Generation(6), {{"vda", {DiskIo::hung, DiskLock::denied}}}},
       LocksReleased{vm, op, {"192.0.2.1:0/7"}, "Permission denied"}};

@@ -58,6 +58,26 @@ inline Declarations sample_declarations() {
   return all;
 }
 
+inline ChangeConfiguration sample_change() {
+  ChangeConfiguration change;
+  change.upsert = sample_declarations();
+  change.delete_vms = {"old"};
+  change.command = 3;
+  change.by = "alice";
+  return change;
+}
+
+inline HostFacts sample_facts() {
+  HostFacts facts{{64ULL << 30, 32}, "EPYC", ""};
+  facts.cpu_vendor = "AMD";
+  facts.cpu_features = digest_of("features");
+  facts.cpu_models = {"EPYC", "qemu64"};
+  facts.machines = {"pc-i440fx-7.2", "pc-q35-7.2"};
+  facts.virt_type = "kvm";
+  facts.undeclared[VmId{numbered_uuid(3, 9)}] = {"stranger", {1ULL << 30, 1}, "debian 12"};
+  return facts;
+}
+
 inline std::vector<Message> sample_messages() {
   const VmId vm{numbered_uuid(3, 1)};
   const NodeBoot host{NodeId(2), BootId{numbered_uuid(2, 2)}};
@@ -74,18 +94,7 @@ inline std::vector<Message> sample_messages() {
   view.daemon_down = {NodeId(4)};
   view.votes = {{NodeId(2), 1}, {NodeId(3), 1}, {NodeId(4), 1}};
   view.bootstrap = Bootstrap{hello.cluster, "prod"};
-  HostFacts facts{{64ULL << 30, 32}, "EPYC", ""};
-  facts.cpu_vendor = "AMD";
-  facts.cpu_features = digest_of("features");
-  facts.cpu_models = {"EPYC", "qemu64"};
-  facts.machines = {"pc-i440fx-7.2", "pc-q35-7.2"};
-  facts.virt_type = "kvm";
-  facts.undeclared[VmId{numbered_uuid(3, 9)}] = {"stranger", {1ULL << 30, 1}, "debian 12"};
-  ChangeConfiguration change;
-  change.upsert = sample_declarations();
-  change.delete_vms = {"old"};
-  change.command = 3;
-  change.by = "alice";
+  const HostFacts facts = sample_facts();
   return {
       sample_of(hello),
       sample_of(Ack{LogIndex(9), LogIndex(8), LogIndex(0), Digest(1)}),
@@ -105,10 +114,17 @@ inline std::vector<Message> sample_messages() {
           VmOperationResult{op, vm, Outcome::unknown, DomainState::absent, "libvirt is silent"}),
       sample_of(PowerOperationResult{
           op, NodeId(2), Outcome::done, {{"bmc-n2", Power::off}}, {"bmc-n2"}, ""}),
-      sample_of(change),
+      sample_of(sample_change()),
       sample_of(VmCommandEntry{vm, VmCommandKind::restart, 4, NodeId(3), "root (alice)"}),
       sample_of(NodeCommandEntry{host, NodeCommandKind::confirm_dead, true, 5}),
       sample_of(AcceptState{NodeId(2), 6}),
+      sample_of(RestoreCommandEntry{
+          {"web", RestoreOrder{"vault", vm, "0123abcd", {{"vda", {"/san/web", true}}}}}, 8}),
+      sample_of(BackupCommandEntry{{BackupJobKind::backup, vm, "vault", "", "", "patch"}, {}, 9}),
+      sample_of(StartBackupJob{op, {BackupJobKind::copy, vm, "vault", "far"}, host, Generation(6)}),
+      sample_of(ReportBackupJob{op, {1ULL << 29, 1ULL << 30}, true}),
+      sample_of(EndBackupJob{op, {BackupError::repository_full, "no space left on device"}}),
+      sample_of(ReportThawed{vm, op}),
       sample_of(CommitView{}),
       sample_of(ClusterCommandEntry{ClusterCommandKind::disarm, "the switch is replaced", 7}),
       sample_of(FoundOff{host, {"bmc-n2", "pdu-a"}}),

@@ -530,6 +530,7 @@ TEST_CASE("declarations: the example has no findings, and all its keys are docum
     const bool own_name = loaded.declarations.vms.contains(key) ||
                           loaded.declarations.nodes.contains(key) ||
                           loaded.declarations.profiles.contains(key) ||
+                          loaded.declarations.repositories.contains(key) ||
                           loaded.declarations.fence_devices.contains(key);
     const bool agents = path.find(".options.") != path.npos || path.find(".secrets.") != path.npos;
     if (own_name || agents) continue;

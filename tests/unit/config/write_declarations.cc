@@ -120,6 +120,10 @@ class Loadable {
   void rules(OcfResource& r) {
     for (auto& [name, path] : r.secrets) path = "/" + path;
   }
+  void rules(Repository& r) {
+    for (auto& [name, path] : r.secrets) path = "/" + path;
+    r.ca_file = "/" + r.ca_file;
+  }
   void rules(NodeDeclaration& n) { std::erase(n.fencing, std::vector<std::string>{}); }
   void rules(Probe& p) {
     const Probe defaults;

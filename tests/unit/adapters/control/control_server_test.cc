@@ -177,6 +177,8 @@ TEST_CASE("control: every request type is accepted from exactly the roles in thi
       {InitCluster{}, true, true, false},    {ApplyConfiguration{}, true, true, false},
       {VmCommand{}, true, true, false},      {NodeCommand{}, true, true, false},
       {ClusterCommand{}, true, true, false}, {RecoverCluster{}, true, true, false},
+      {BackupCommand{}, true, true, false},  {CancelBackup{}, true, true, false},
+      {RestoreRequest{}, true, true, false},
   };
   Service service;
   std::set<std::size_t> types;

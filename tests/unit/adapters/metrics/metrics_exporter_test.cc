@@ -99,6 +99,21 @@ std::string promtool(const std::string& page) {
   return errors;
 }
 
+// web1 has a restore point, failures since then, and a restore test that skipped a check.
+BackupReport backups() {
+  BackupJobReport done{.state = BackupJobStatus::succeeded,
+                       .since = ClusterTime{5000},
+                       .ended = ClusterTime{7000},
+                       .result = BackupResult{.detail = "no agent"}};
+  done.result->full_read = FullRead::bitmap_lost;
+  VmBackupReport vm{.name = "web1", .repository = "vault", .frozen_since = ClusterTime{}};
+  vm.backup = {.state = BackupStatus::overdue, .failures = 3, .success = done, .failure = done};
+  vm.backup.failure->result->error = BackupError::repository_full;
+  vm.test = {.state = BackupStatus::incomplete, .success = done};
+  vm.test.success->state = BackupJobStatus::incomplete;
+  return {.vms = {vm}, .repositories = {{"vault"}}};
+}
+
 MetricsSnapshot snapshot() {
   MetricsSnapshot now;
   now.quorate = true;
@@ -123,6 +138,7 @@ MetricsSnapshot snapshot() {
   now.vms.at(0).defined_on = {"n2"};
   now.vms.at(1).shut_down_by_guest = true;
   now.resources = {{"n1", "volume", true}};
+  now.backups = backups();
   now.unprotected_vms = {{"no_fencing", 3}};
   now.coverage = {{"recovery", 0.75}};
   now.last_failover = ClusterTime{1767225600500};
@@ -182,6 +198,18 @@ TEST_CASE("metrics: the reference lists exactly the exported metrics and their t
   const auto exported = families(full_page(metrics));
   CHECK(exported.size() > 15);
   CHECK(documented() == exported);
+}
+
+TEST_CASE("metrics: an incomplete restore test has no time of a last success") {
+  const Served metrics;
+  const std::string page = full_page(metrics);
+  const std::string backup = R"({kind="backup",vm="web1",repository="vault")";
+  const std::string test = R"({kind="test",vm="web1",repository="vault")";
+  CHECK(has(page, "clusterd_backup_last_success_timestamp_seconds" + backup + "} 5"));
+  CHECK(has(page, "clusterd_backup_state" + backup + R"(,state="overdue"} 1)"));
+  CHECK(has(page, "clusterd_backup_state" + test + R"(,state="incomplete"} 1)"));
+  CHECK(page.find("clusterd_backup_last_success_timestamp_seconds" + test) == page.npos);
+  CHECK(has(page, R"(clusterd_backup_quiesce_failed{vm="web1"} 1)"));
 }
 
 TEST_CASE("metrics: a scrape with every metric passes promtool") {
@@ -262,6 +290,7 @@ TEST_CASE("metrics: removed or changed objects leave no stale series") {
   later.devices.pop_back();
   later.storages.pop_back();
   later.undeclared.clear();
+  later.backups.vms.clear();
   later.nodes.pop_back();
   later.reserve.reset();
   metrics->publish(later);

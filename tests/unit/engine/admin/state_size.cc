@@ -69,10 +69,10 @@ TEST_CASE_METHOD(LoggedCluster, "state size: a change that leaves no room to gro
 
 TEST_CASE_METHOD(LoggedCluster, "state size: the largest accepted state loads after it has grown") {
   ChangeConfiguration body = change();
-  body.upsert = large_vms(194);
+  body.upsert = large_vms(192);
   must(body);
   ChangeConfiguration more = change();
-  more.upsert = large_vms(195);
+  more.upsert = large_vms(193);
   REQUIRE(exceeds(validate_change(state(), more).findings));
 
   std::string text;
@@ -82,7 +82,7 @@ TEST_CASE_METHOD(LoggedCluster, "state size: the largest accepted state loads af
     state().history[i] = {.notice = notice::external_message(text),
                           .by = std::string(32, 'u') + " on " + std::string(63, 'n')};
   }
-  for (std::uint64_t i = 1; i <= kFailoverLimit; ++i) state().failovers[i] = failover_of(195);
+  for (std::uint64_t i = 1; i <= kFailoverLimit; ++i) state().failovers[i] = failover_of(193);
   trim_failovers(state());
   const auto loaded = decode_state(encode_state(state()));
   REQUIRE(std::holds_alternative<ClusterState>(loaded));

@@ -203,6 +203,15 @@ TEST_CASE("probes: a heartbeat passes as long as it changes") {
   CHECK(eventually([&] { return server.live == 0; }));  // no connection is left open
 }
 
+TEST_CASE("probes: if the first heartbeat does not pass, a stuck one never does") {
+  Server stuck([](int fd) { send_text(fd, "beat\n"); });
+  Bench bench;
+  auto options = quick();
+  options.first_heartbeat_passes = false;
+  bench.start(options);
+  CHECK(bench.first_of(probe(ProbeKind::heartbeat, stuck.port)).outcome == kFailed);
+}
+
 TEST_CASE("probes: a heartbeat ends with its line, its connection or 256 bytes") {
   Server endless([](int fd) {
     while (send_text(fd, std::string(1000, '\xff'))) {

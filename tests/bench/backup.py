@@ -1,0 +1,209 @@
+#!/usr/bin/python3
+"""Measures backups and restores of a 2 GiB disk that holds 1.25 GiB of programs and headers.
+
+  sudo tests/bench/backup.py [--bin DIR] [--no-lab]
+
+Prints each measurement, and then the ratios beside their targets. The freeze time, virtnbdbackup
+and the instant restore need a lab, which --no-lab omits. Takes 5 minutes. Installs the packages in
+tests/bench/packages.
+"""
+
+import argparse
+import contextlib
+import dataclasses
+import os
+import random
+import resource
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+
+sys.dont_write_bytecode = True
+HERE = os.path.dirname(os.path.abspath(__file__))
+sys.path[:0] = [HERE, os.path.join(HERE, "..", "lab")]
+
+from backup_restore import measure_instant, measure_restore  # noqa: E402
+from clusterlab import backups  # noqa: E402
+from clusterlab.cluster import Cluster  # noqa: E402
+from clusterlab.guests import disk_element  # noqa: E402
+from clusterlab.mover import TIMEOUT, Image, Store, succeeded  # noqa: E402
+from clusterlab.system import complete_path, run  # noqa: E402
+from clusterlab.topology import DEFAULT_BIN  # noqa: E402
+from peers.measure import install_peers  # noqa: E402
+
+MIB = 1 << 20
+DISK = 2048 * MIB
+CONTENT = 1280 * MIB
+CLONE = "22222222-2222-2222-2222-222222222222"
+
+
+@dataclasses.dataclass
+class Cost:
+    seconds: float = 0.0
+    size: int = 0  # bytes that were added to the destination
+
+
+def size_of(path):
+    return int(run(["du", "--bytes", "--summarize", path]).stdout.split()[0])
+
+
+def processor_seconds():
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
+
+
+@contextlib.contextmanager
+def measured(what, destination, children=True):
+    """Yields a Cost, which it fills in and prints at the end of the block. The processor time is
+    known only if `children` of this process do all the work."""
+    cost = Cost(size=-size_of(destination))
+    begin, processor = time.monotonic(), processor_seconds()
+    yield cost
+    cost.seconds, processor = time.monotonic() - begin, processor_seconds() - processor
+    cost.size += size_of(destination)
+    print(f"{what:<44}{cost.seconds:7.2f} s {cost.size / MIB:7.1f} MiB"
+          + (f" {processor:7.2f} s of processor time" if children else ""), flush=True)
+
+
+def make_image(folder):
+    raw = os.path.join(folder, "content.raw")
+    subprocess.run(f"tar --sort=name -C /usr -c include bin lib | head -c {CONTENT} > {raw}",
+                   shell=True, check=True)
+    if os.path.getsize(raw) != CONTENT:
+        sys.exit("/usr has too little content for the disk")
+    os.truncate(raw, DISK)
+    image = Image(os.path.join(folder, "disk.qcow2"))
+    run(["qemu-img", "convert", "-f", "raw", "-O", "qcow2", raw, image.path], timeout=TIMEOUT)
+    os.remove(raw)
+    os.sync()
+    return image
+
+
+def change(image, length):
+    """Overwrites 1 % of the disk in runs of `length` bytes, with new data that compresses by half.
+    The runs are aligned to 4 KiB, like the writes of a file system."""
+    draw = random.Random(length)
+    with open(image.path + ".data", "w+b") as data:
+        data.write(draw.randbytes(DISK // 200).hex().encode())
+        data.seek(0)
+        with image.exported() as socket, tempfile.TemporaryDirectory() as folder:
+            disk = os.path.join(folder, "disk")
+            open(disk, "wb").close()
+            with subprocess.Popen(["nbdfuse", disk, "--unix", socket]):
+                while os.path.getsize(disk) == 0:
+                    time.sleep(0.01)
+                with open(disk, "r+b") as file:
+                    while piece := data.read(length):
+                        os.pwrite(file.fileno(), piece, draw.randrange(0, CONTENT, 4096))
+                run(["umount", disk])
+
+
+def peak_memory(pid):
+    with contextlib.suppress(OSError), open(f"/proc/{pid}/status", encoding="ascii") as file:
+        return next((int(line.split()[1]) << 10 for line in file if line.startswith("VmHWM")), 0)
+    return 0
+
+
+def back_up(store, what, point, image, **members):
+    mover = restic = 0
+    with measured(what, store.location) as cost, store.backing_up(point, [image], **members) as job:
+        while job.process.poll() is None:
+            mover = max(mover, peak_memory(job.process.pid))
+            restic = max([restic, *map(peak_memory, job.children())])
+            time.sleep(0.02)
+        read = succeeded(job.reply())["point"]["bytes_read"]
+    print(f"    read {read / MIB:.0f} MiB; peak memory: mover {mover / MIB:.0f} MiB,"
+          f" restic {restic / MIB:.0f} MiB")
+    return cost
+
+
+def measure_repository(binaries, folder, image):
+    """Returns {name: (ratio, target)}."""
+    store = Store(binaries, folder, "vault")
+    store.require("initialize")
+    peer_folder = tempfile.mkdtemp(dir=folder)
+    with measured("qemu-img convert -c with zstd", peer_folder) as peer:
+        run(["qemu-img", "convert", "-c", "-t", "writeback", "-O", "qcow2", "-o",
+             "compression_type=zstd", image.path, os.path.join(peer_folder, "compressed.qcow2")],
+            timeout=TIMEOUT)
+    full = back_up(store, "full backup", "full", image)
+    image.track("full")
+    change(image, MIB)
+    # The clone comes first, or the incremental point would already have stored its changes.
+    clone = back_up(store, "clone with 1 % changed", "clone", Image(image.path), vm=CLONE)
+    store.require("delete", vm=CLONE, point="clone")
+    run(["restic", "--no-cache", "-r", store.location, "-p", store.password_file, "prune",
+         "--max-unused=0"], timeout=TIMEOUT)
+    runs = back_up(store, "1 % changed in runs of 1 MiB", "runs", image)
+    image.track("runs")
+    restore, nbdcopy = measure_restore(store, "runs", image, folder)
+    print(f"{'restore':<44}{restore:7.2f} s\n{'nbdcopy':<44}{nbdcopy:7.2f} s")
+    change(image, 4096)
+    scattered = back_up(store, "1 % changed in scattered writes of 4 KiB", "scattered", image)
+    return {"full backup to qemu-img, time": (full.seconds / peer.seconds, 2.0),
+            "full backup to qemu-img, size": (full.size / peer.size, 1.0),
+            "incremental to full, time": (runs.seconds / full.seconds, 0.1),
+            "scattered writes to full, time": (scattered.seconds / full.seconds, None),
+            "clone to the first VM, size": (clone.size / full.size, 0.05),
+            "restore to nbdcopy, time": (restore / nbdcopy, 2.0)}
+
+
+def measure_running_guest(binaries, image):
+    """Prints the cost of a full backup with clusterctl and with virtnbdbackup, and the freeze."""
+    cluster = Cluster.up("b-backup", 1, bin_directory=binaries)
+    try:
+        cluster.wait_formed()
+        disk = os.path.join(cluster.topology.shared_directory, "data.qcow2")
+        # virtnbdbackup omits raw disks.
+        run(["qemu-img", "convert", "-O", "qcow2", image.path, disk], timeout=TIMEOUT)
+        element = disk_element(disk, "vdb", image_format="qcow2")
+        vault = backups.Repository(cluster)
+        backups.initialize(cluster, {"vm1": "n1"}, [vault], workers=["n1"], vms_per_node=1,
+                           keys={"vm1": vault.policy(quiesce="require")},
+                           hardware={"vm1": {"devices": element}})
+
+        def frozen_seconds():
+            job = backups.require(cluster, "n1", "now", "vm1").final["job"]
+            return job["result"]["frozen_ms"] / 1000
+        with measured("running guest: clusterctl backup now", vault.location, children=False):
+            freezes = [frozen_seconds()]
+        freezes += [frozen_seconds(), frozen_seconds()]
+        print(f"{'freeze, median of 3':<44}{statistics.median(freezes):7.2f} s")
+        output = tempfile.mkdtemp(dir=cluster.topology.directory)
+        with measured("running guest: virtnbdbackup --compress", output, children=False):
+            cluster.node("n1").run(["virtnbdbackup", "--domain=vm1", "--level=copy",
+                                    "--compress", "--noprogress", "--output", output],
+                                   timeout=TIMEOUT)
+    finally:
+        cluster.down()
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__,
+                                     formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--bin", default=DEFAULT_BIN, metavar="DIR", help="directory of clusterd")
+    parser.add_argument("--no-lab", action="store_true", help="measure only the mover")
+    options = parser.parse_args()
+    complete_path()
+    install_peers()
+    with tempfile.TemporaryDirectory(dir="/var/tmp") as folder:
+        image = make_image(folder)
+        ratios = measure_repository(options.bin, folder, image)
+        try:
+            if not options.no_lab:
+                measure_running_guest(options.bin, image)
+                instant, local = measure_instant(options.bin, image)
+                print(f"{'instant restore':<44}{instant:7.2f} s\n{'local boot':<44}{local:7.2f} s")
+                ratios["instant restore to local boot, time"] = (instant / local, 1.5)
+        finally:
+            print()
+            for name, (ratio, target) in ratios.items():
+                result = "" if target is None else (
+                    f"  target {target}: {'met' if ratio <= target else 'MISSED'}")
+                print(f"{name:<44}{ratio:7.3f}{result}")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,186 @@
+"""Repositories, backup commands and checks of restore points.
+
+    vault = Repository(cluster)
+    backups.initialize(cluster, {"vm1": "n1"}, [vault], workers=["n1"], vms_per_node=1,
+                       keys={"vm1": vault.policy(quiesce="never")})
+    with Records.of(cluster) as records:
+        records.wait_write("vm1")
+        acks = records.acks("vm1")
+        point = vault.back_up("vm1")
+        backups.require_records(vault.read_disks(point), acks)
+    backups.wait_clean(cluster)
+
+`via` is the node on which clusterctl runs.
+"""
+
+import glob
+import json
+import os
+import secrets
+import tempfile
+
+from . import view
+from .guest_exec import in_guest, virsh_of
+from .records import CHUNK, RECORD_BYTES, require_none
+from .system import LabError, run, write_file
+from .wait import WaitTimeout, wait_until
+
+JOB_TIMEOUT = 180.0
+SCRATCH = "/var/lib/clusterd-scratch"
+BITMAP_PREFIX = "clusterd-backup-"
+HELPER_PREFIX = "clusterd-"  # of the names of domains that jobs create
+PAYLOAD_MIB = 1  # the guests do not write beyond this offset
+
+
+class Repository:
+    """A restic repository in the lab's directory, which every node reaches at the same path.
+    `settings` are further YAML keys. Scheduled prunes and checks are off unless they are given."""
+
+    def __init__(self, cluster, name="vault", location=None, **settings):
+        self.cluster = cluster
+        self.name = name
+        folder = os.path.join(cluster.topology.directory, "repositories")
+        self.location = location or os.path.join(folder, name)
+        self.password_file = os.path.join(folder, f"{name}.password")
+        self.settings = {"prune_every": "0s", "check_every": "0s", **settings}
+        if not os.path.exists(self.password_file):
+            write_file(self.password_file, secrets.token_hex(16) + "\n", mode=0o600)
+
+    def declaration(self):
+        """Returns the value of this repository in the section `repositories`."""
+        return {"location": self.location, "secrets": {"password": self.password_file},
+                **self.settings}
+
+    def policy(self, **keys):
+        """Returns the line `backup: ...` of a VM. Backups run on request unless `every` is set."""
+        return "backup: " + json.dumps({"repository": self.name, "every": "0s", **keys})
+
+    @property
+    def arguments(self):
+        """The options with which clusterctl reads the repository without a declaration."""
+        return ["--repository", self.location, "--password-file", self.password_file]
+
+    def create(self, via="n1"):
+        """Creates the repository unless it exists. This needs no cluster."""
+        self.cluster.ctl(via, "backup", "init", self.location,
+                         "--password-file", self.password_file, timeout=JOB_TIMEOUT)
+
+    def restic(self, *words):
+        """Runs restic outside the nodes, and returns its output."""
+        return run(["restic", "--no-cache", "--repo", self.location, "--password-file",
+                    self.password_file, *words], timeout=JOB_TIMEOUT).stdout
+
+    def points(self, vm, via="n1"):
+        """Returns the points of `backup list --json`, oldest first."""
+        return self.cluster.ctl(via, "backup", "list", vm, *self.arguments, "--json",
+                                timeout=JOB_TIMEOUT)["points"]
+
+    def back_up(self, vm, *words, via="n1"):
+        """Runs `backup now` with further arguments, and returns the new entry of points()."""
+        require(self.cluster, via, "now", vm, *words)
+        return self.points(vm, via)[-1]
+
+    def read_disks(self, point):
+        """Restores an entry of points() with restic alone. Returns {target: bytes}."""
+        with tempfile.TemporaryDirectory(dir=self.cluster.topology.directory) as folder:
+            self.restic("--no-lock", "restore", point["snapshot"], "--target", folder)
+            with open(os.path.join(folder, "manifest.json"), encoding="utf-8") as file:
+                disks = json.load(file)["disks"]
+            return {disk["target"]: _join_segments(folder, disk) for disk in disks}
+
+
+def _join_segments(folder, disk):
+    content = bytearray()
+    for path in sorted(glob.glob(os.path.join(folder, "disks", disk["target"], "*", "*"))):
+        with open(path, "rb") as file:
+            content += file.read() or bytes(min(disk["segment_size"], disk["size"] - len(content)))
+    if len(content) != disk["size"]:
+        raise LabError(f"{disk['target']} has {len(content)} bytes instead of {disk['size']}")
+    return bytes(content)
+
+
+def section(repositories):
+    """Returns the argument `sections` of declarations.write that declares these repositories."""
+    return "repositories: " + json.dumps({each.name: each.declaration() for each in repositories})
+
+
+def initialize(cluster, homes, repositories, **declaration):
+    """Creates and declares the repositories; otherwise like view.initialize_and_wait."""
+    for repository in repositories:
+        repository.create()
+    view.initialize_and_wait(cluster, homes, sections=section(repositories), **declaration)
+
+
+def command(cluster, via, *words):
+    """Runs `clusterctl backup WORDS` to its end, and returns the Reply, whatever its exit code."""
+    return cluster.ctl_json(via, "backup", *words, timeout=JOB_TIMEOUT)
+
+
+def require(cluster, via, *words):
+    """Like command(), but raises LabError unless the command succeeds."""
+    reply = command(cluster, via, *words)
+    if reply.returncode != 0:
+        raise LabError(f"`clusterctl backup {' '.join(words)}` failed: {reply}")
+    return reply
+
+
+def write_payload(cluster, vm, kibibytes=256, *, disk="vda", offset_mib=PAYLOAD_MIB):
+    """Makes the guest write random data behind its records. Returns the data."""
+    blocks = f"bs=4096 count={kibibytes // 4}"
+    return bytes.fromhex(in_guest(
+        cluster, vm, f"dd if=/dev/urandom of=/run/payload {blocks} && dd if=/run/payload"
+        f" of=/dev/{disk} {blocks} seek={offset_mib * 256} conv=notrunc,fsync &&"
+        " xxd -p /run/payload"))
+
+
+def payload_of(content, length, offset_mib=PAYLOAD_MIB):
+    """Returns the part of a disk's bytes to which write_payload has written."""
+    return content[offset_mib << 20:][:length]
+
+
+def require_records(disks, acks):
+    """Raises DataLoss unless {target: bytes} has the record of each of these Acks."""
+    require_none([ack for ack in acks if not disks.get(ack.disk, b"").startswith(
+        ack.record, CHUNK + ack.number * RECORD_BYTES)])
+
+
+def is_frozen(cluster, vm):
+    """Returns whether the guest agent reports frozen file systems."""
+    reply = virsh_of(cluster)(vm, "qemu-agent-command", vm, '{"execute":"guest-fsfreeze-status"}')
+    return json.loads(reply)["return"] == "frozen"
+
+
+def bitmaps(cluster, vm):
+    """Returns the sorted names of the backup bitmaps of a running VM, once for each disk."""
+    reply = virsh_of(cluster)(vm, "qemu-monitor-command", vm,
+                              '{"execute":"query-named-block-nodes","arguments":{"flat":true}}')
+    return sorted(bitmap["name"] for node in json.loads(reply)["return"]
+                  for bitmap in node.get("dirty-bitmaps", ())
+                  if bitmap.get("name", "").startswith(BITMAP_PREFIX))
+
+
+def remaining_objects(cluster):
+    """Returns a description of everything that jobs have left on the nodes that are powered on."""
+    found = [f"{process.node}: domain {process.name}" for process in cluster.qemu_processes()
+             if process.name.startswith(HELPER_PREFIX)]
+    for name, node in cluster.nodes.items():
+        if not node.powered:
+            continue
+        programs = node.run(["pgrep", "--list-name", "--runstates", "R,S,D,T", "--exact",
+                             "clusterd-mover|restic|nbdkit|nbdfuse|qemu-nbd|dnsmasq"], check=False)
+        found += [f"{name}: process {line}" for line in programs.stdout.splitlines()]
+        found += [f"{name}: {path}" for path in glob.glob(node.live_path(SCRATCH) + "/job-*")]
+    return found
+
+
+def wait_clean(cluster, deadline=30.0):
+    """Waits until remaining_objects() is empty. Raises WaitTimeout with the remaining ones."""
+    found = []
+
+    def clean():
+        found[:] = remaining_objects(cluster)
+        return not found
+    try:
+        wait_until(clean, deadline, "the backup jobs have left nothing behind", 0.5)
+    except WaitTimeout as error:
+        raise WaitTimeout(f"{error}: {found}") from None

@@ -1,0 +1,45 @@
+// The log entries of backup jobs: those of the planner, and arbitrary ones.
+#include "clusterd/engine/backup/plan_backups.h"
+#include "tests/support/random_cluster.h"
+#include "tests/support/random_cluster_util.h"
+#include "tests/support/random_value.h"
+
+namespace clusterd::test {
+
+RandomCluster::Submission RandomCluster::backup_entry() {
+  const BackupState& backups = state_.backups;
+  const NodeId sender = any_synced();
+  // The simulated hosts do not execute restores, so each one is withdrawn before its job begins.
+  if (!state_.restores.empty()) {
+    return submit(sender, BackupCommandEntry{{.vm = state_.restores.begin()->first}, OpId{}});
+  }
+  if (const auto vm = prng_.chance(10) ? any_vm() : std::nullopt) {
+    const std::string& name = state_.vms.at(*vm).name;
+    const RestoreOrder order{"vault", *vm, "point", {{"vda", {"/san/" + name, true}}}};
+    return submit(sender, RestoreCommandEntry{{name, order}});
+  }
+  if (!backups.freezes.empty() && prng_.chance(200)) {
+    const auto intent = any_of(prng_, backups.freezes);
+    return submit(sender, ReportThawed{intent->first, intent->second.job});
+  }
+  if (!backups.jobs.empty() && prng_.chance(400)) {
+    const auto job = any_of(prng_, backups.jobs);
+    const auto& run = job->second.run;
+    if (!run || prng_.chance(100)) return submit(sender, BackupCommandEntry{{}, job->first});
+    const NodeId from = prng_.chance(900) ? run->executor.node : sender;
+    if (prng_.chance(400)) return submit(from, ReportBackupJob{job->first, {}, true});
+    EndBackupJob end{job->first};
+    if (prng_.chance(300)) end.result.error = RandomValue(prng_, 0).make<BackupError>();
+    return submit(from, end);
+  }
+  BackupTask task{RandomValue(prng_, 0).make<BackupJobKind>(), std::nullopt, "vault"};
+  if (prng_.chance(700)) task.vm = any_vm();
+  if (prng_.chance(250)) return submit(sender, BackupCommandEntry{task, {}, prng_.below(1000)});
+  const std::vector<StartBackupJob> planned = plan_backups(state_, state_.time).intents;
+  StartBackupJob intent{std::nullopt, task, any_host()};
+  if (!planned.empty() && prng_.chance(800)) intent = planned[prng_.below(planned.size())];
+  if (prng_.chance(200)) intent.on = any_host();
+  return submit(sender, intent);
+}
+
+}  // namespace clusterd::test

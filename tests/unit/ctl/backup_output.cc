@@ -1,0 +1,63 @@
+#include <catch2/catch.hpp>
+
+#include "clusterd/codec/json_report.h"
+#include "clusterd/ctl/backup.h"
+#include "clusterd/ctl/backup_status.h"
+#include "clusterd/ctl/progress_bar.h"
+#include "clusterd/engine/status/current_status.h"
+#include "clusterd/notices/backup_status.h"
+#include "tests/support/backup_records.h"
+
+namespace backup_output_test {
+
+using namespace clusterd;
+using namespace clusterd::ctl;
+
+TEST_CASE("backup output: every problem precedes the table, and every VM has a row") {
+  test::ClusterBuilder cluster = test::ClusterBuilder().node("n1").node("n2");
+  cluster.state().time = ClusterTime{1'797'477'120'000};
+  for (const char* vm : {"web1", "app1", "db1", "web2", "app2", "db2", "bare"}) {
+    cluster.vm(vm, {.on = "n2"});
+  }
+  test::add_mixed_backups(cluster);
+  const ClusterState& state = cluster.state();
+  const LocalView local{.quorate = true, .active = true};
+  const Json backups =
+      Json::parse(to_json(report_current_status(state, local, state.time, nullptr))).at("backups");
+  const std::string text = format_backups(backups, state.time, false);
+  INFO(text);
+  std::size_t problems = 0;
+  for (const Json& vm : backups.at("vms")) {
+    CHECK(text.find("\n" + vm.at("name").get<std::string>() + " ") != text.npos);
+    for (const char* kind : {"backup", "test"}) {
+      const Json& reason = vm.at(kind).at("reason");
+      if (reason.is_null()) continue;
+      ++problems;
+      CHECK(text.find(reason.at("message").get<std::string>()) < text.find("\n\n"));
+    }
+  }
+  CHECK(problems == 3);
+  CHECK(format_test_checks(backups.at("finished").back()).find("not_run") != text.npos);
+}
+
+TEST_CASE("backup output: a progress bar is full only at the end, and fits its line") {
+  constexpr std::uint64_t kHuge = std::uint64_t{1} << 60;
+  CHECK(format_progress("x", 1, 2, 80) == "[##########----------]  50% x");
+  CHECK(format_progress("x", kHuge - 1, kHuge, 80) == "[###################-]  99% x");
+  CHECK(format_progress("x", 3, 2, 80) == "[####################] 100% x");
+  CHECK(format_progress("a\n\033b", 5, 0, 80) == "a ?b");
+  CHECK(format_progress(std::string(200, 'x'), 1, 2, 40).size() == 40);
+}
+
+TEST_CASE("backup output: a location selects a repository without a daemon") {
+  const Options options{.run_dir = "/nonexistent"};
+  RepositoryArguments arguments{"s3:https://host/bucket", "/key", {"AWS_ACCESS_KEY_ID=/id"}};
+  const auto found = std::get<SelectedRepository>(find_repository(options, arguments, "db"));
+  CHECK(found.access.location == arguments.repository);
+  CHECK(found.access.secret_files.at("AWS_ACCESS_KEY_ID") == "/id");
+  arguments.secrets = {"value"};
+  CHECK(std::get<ControlReply>(find_repository(options, arguments, "db")).notices.at(0) ==
+        notice::ctl_repository_secret_invalid);
+}
+
+}  // namespace backup_output_test

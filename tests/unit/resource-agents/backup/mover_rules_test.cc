@@ -1,0 +1,176 @@
+// The mover's decisions that need no repository. tests/integration/mover.py runs the real program.
+#include <catch2/catch.hpp>
+#include <nlohmann/json.hpp>
+#include <string>
+#include <vector>
+
+#include "clusterd/base/rfc3339.h"
+#include "resource-agents/backup/mover/catalog.h"
+#include "resource-agents/backup/mover/locks.h"
+#include "resource-agents/backup/mover/retention.h"
+#include "resource-agents/backup/protocol/from_model.h"
+
+namespace clusterd::mover::mover_rules_test {
+
+using Ids = std::vector<std::string>;
+using nlohmann::json;
+
+const std::string kVm = "11111111-1111-1111-1111-111111111111";
+const std::string kOtherVm = "22222222-2222-2222-2222-222222222222";
+
+Point point_at(const std::string& id, const std::string& time, const std::string& name = "") {
+  return {.id = id,
+          .vm = kVm,
+          .vm_name = "web",
+          .name = name,
+          .time_ms = parse_time(time + ":00:00Z").value().ms,
+          .snapshot = "abcdef01"};
+}
+
+Ids ids_of(const std::vector<Point>& points) {
+  Ids ids;
+  for (const Point& point : points) ids.push_back(point.id);
+  return ids;
+}
+
+// Returns the entry of `restic snapshots --json` that these arguments of `restic backup` cause.
+json listed(const std::string& id, const std::vector<std::string>& labels) {
+  json entry = {{"id", id}};
+  for (const std::string& label : labels) {
+    if (label.starts_with("--host=")) entry["hostname"] = label.substr(7);
+    if (label.starts_with("--tag=")) entry["tags"].push_back(label.substr(6));
+  }
+  return entry;
+}
+
+std::vector<Point> points_in(const std::vector<json>& snapshots) {
+  return std::get<Catalog>(parse_catalog(json(snapshots).dump())).points;
+}
+
+TEST_CASE("A point exists only if its seal names its data") {
+  const Point point = point_at("p1", "2026-03-01T10", "before patch, 100 % sure");
+  json data = listed("abcdef0123", data_labels(point));
+  const json seal = listed("5ea1", seal_labels(point));
+  CHECK(points_in({data}).empty());
+  CHECK(points_in({seal}).empty());
+  CHECK(points_in({listed("0123456789", data_labels(point)), seal}).empty());
+  const std::vector<Point> points = points_in({seal, data});
+  REQUIRE(points.size() == 1);
+  CHECK(points[0].name == point.name);
+  CHECK(points[0].time_ms == point.time_ms);
+  CHECK(points[0].snapshot == "abcdef0123");
+
+  data["original"] = std::exchange(data["id"], "c0b1ed");
+  CHECK(points_in({seal, data}).at(0).snapshot == "c0b1ed");
+}
+
+TEST_CASE("The snapshots of other programs are ignored, and a malformed list is an error") {
+  const auto catalog = parse_catalog(R"([{"id":"ab","hostname":"laptop","tags":["point=x"]}])");
+  CHECK(std::get<Catalog>(catalog).snapshots.empty());
+  CHECK(std::holds_alternative<Failure>(parse_catalog(R"([{"id":1}])")));
+  CHECK(std::holds_alternative<Failure>(parse_catalog("")));
+}
+
+TEST_CASE("Retention keeps the newest point of each period, named points and other VMs") {
+  const std::vector<Point> points = {
+      point_at("year", "2025-12-31T23"),   point_at("named", "2026-02-01T10", "patch"),
+      point_at("month", "2026-02-28T10"),  point_at("sunday", "2026-03-01T23"),
+      point_at("monday", "2026-03-02T00"), point_at("early", "2026-03-03T09"),
+      point_at("newest", "2026-03-03T10")};
+  const auto expired = [&](Keep keep) { return ids_of(expired_points(points, {{kVm, keep}})); };
+  CHECK(expired({.last = 1}) == Ids{"early", "monday", "sunday", "month", "year"});
+  CHECK(expired({.hourly = 2}) == Ids{"monday", "sunday", "month", "year"});
+  CHECK(expired({.daily = 2}) == Ids{"early", "sunday", "month", "year"});
+  CHECK(expired({.weekly = 2}) == Ids{"early", "monday", "month", "year"});
+  CHECK(expired({.monthly = 2}) == Ids{"early", "monday", "sunday", "year"});
+  CHECK(expired({.last = 2, .yearly = 9}) == Ids{"monday", "sunday", "month"});
+  CHECK(expired({}).empty());
+  CHECK(expired_points(points, {{kOtherVm, {.last = 1}}}).empty());
+}
+
+TEST_CASE("A point is selected by id, by name or as the newest one of the newest VM of a name") {
+  std::vector<Point> points = {point_at("a", "2026-03-01T10", "patch"),
+                               point_at("b", "2026-03-01T11", "patch"),
+                               point_at("c", "2026-03-01T12")};
+  points[0].vm = kOtherVm;
+  const auto selected = [&](const std::string& vm, const std::string& selector) {
+    const auto point = select_point(points, vm, selector);
+    return point.index() == 0 ? std::get<0>(point).id : code_name(std::get<1>(point).code);
+  };
+  CHECK(selected("web", "") == "c");
+  CHECK(selected("web", "patch") == "b");
+  CHECK(selected("web", "a") == "a");
+  CHECK(selected(kOtherVm, "") == "a");
+  CHECK(selected(kVm, "a") == "point_missing");
+  CHECK(selected("db", "") == "point_missing");
+}
+
+TEST_CASE("Unlocking removes no live lock, and signals no other program") {
+  const Duration young = std::chrono::minutes(1);
+  const RepositoryLock remote{"n2", young};
+  const RepositoryLock of_dead_host{"n3", young};
+  const RepositoryLock expired{"n2", std::chrono::minutes(31)};
+  const RepositoryLock ended{"n1", young, true, LockProcess::absent};
+  const RepositoryLock running{"n1", young, true, LockProcess::restic};
+  const RepositoryLock reused{"n1", young, true, LockProcess::other};
+  const Ids off = {"n3"};
+  CHECK(plan_unlocking({remote, running}, off) == Unlocking::none);
+  CHECK(plan_unlocking({remote, ended}, off) == Unlocking::stale);
+  CHECK(plan_unlocking({running, expired}, off) == Unlocking::stale);
+  CHECK(plan_unlocking({of_dead_host, ended}, off) == Unlocking::all);
+  CHECK(plan_unlocking({of_dead_host, remote}, off) == Unlocking::none);
+  CHECK(plan_unlocking({of_dead_host, running}, off) == Unlocking::none);
+  CHECK(plan_unlocking({reused}, off) == Unlocking::all);
+  CHECK(plan_unlocking({reused, ended, remote}, off) == Unlocking::none);
+}
+
+TEST_CASE("A manifest survives encoding, and one that does not cover its disks is rejected") {
+  const Manifest manifest{"p1",
+                          kVm,
+                          "web",
+                          {{"vda", (2U << 20) + 512, 1U << 20, {7, 7, 0}}},
+                          {{"nvram", std::string("\0\xff\n", 3)}}};
+  const std::string text = encode_manifest(manifest);
+  CHECK(decode_manifest(text).value() == manifest);
+  const auto accepts = [&](const char* pointer, const json& value) {
+    json changed = json::parse(text);
+    changed[json::json_pointer(pointer)] = value;
+    return decode_manifest(changed.dump()).ok();
+  };
+  CHECK(accepts("/later", 1));
+  CHECK_FALSE(accepts("/format", 2));
+  CHECK_FALSE(accepts("/disks/0/target", "../vda"));
+  CHECK_FALSE(accepts("/disks/0/segment_size", 0));
+  CHECK_FALSE(accepts("/disks/0/stamps/0/0", 1));
+  CHECK_FALSE(accepts("/disks/0/stamps/0/0", UINT64_MAX));
+  CHECK_FALSE(accepts("/files/..", "00"));
+  CHECK_FALSE(accepts("/files/nvram", "0g"));
+}
+
+TEST_CASE("Segments double in size above 256 GiB") {
+  CHECK(segment_size_for(0) == 1U << 20);
+  CHECK(segment_size_for(256ULL << 30) == 1U << 20);
+  CHECK(segment_size_for((256ULL << 30) + 1) == 2U << 20);
+  CHECK(segment_size_for(UINT64_MAX) == 1ULL << 46);
+}
+
+TEST_CASE("A mover that cannot start, or that ends without a reply, gives a failure") {
+  const auto code = [](const char* program) {
+    return std::get<Failure>(run_mover({}, List{}, {.program = program})).code;
+  };
+  CHECK(code("/usr/bin/absent-mover") == FailureCode::internal);
+  CHECK(code("/usr/bin/true") == FailureCode::died);
+}
+
+TEST_CASE("A job's repository has the job's share of the bandwidth") {
+  RepositoryAccess access{.bandwidth = 512, .dead_nodes = {"n3"}};
+  access.declaration.bandwidth = 2;
+  access.declaration.secrets = {{"password", "/p"}, {"AWS_ACCESS_KEY_ID", "/k"}};
+  const Repository repository = repository_of(access);
+  CHECK(repository.bandwidth == 512 * 1024);
+  CHECK(repository.password_file == "/p");
+  CHECK(repository.secret_files.size() == 1);
+  CHECK(repository.off_hosts == Ids{"n3"});
+}
+
+}  // namespace clusterd::mover::mover_rules_test

@@ -1,0 +1,148 @@
+#include <catch2/catch.hpp>
+#include <fstream>
+#include <pugixml.hpp>
+#include <sstream>
+
+#include "resource-agents/backup/instant_overlays.h"
+#include "resource-agents/backup/mover/segment_file.h"
+#include "resource-agents/backup/overlay.h"
+#include "resource-agents/libvirt/instant_disks.h"
+#include "tests/support/temporary_folder.h"
+
+namespace clusterd::reading_points_test {
+namespace {
+
+using backup::InstantOverlays;
+using backup::PreparedDisk;
+
+// A job with real files and QEMU's tools. File disks need no connection to libvirt.
+struct Bench {
+  Bench() { options.scratch_dir = options.state_dir = options.run_dir = folder.path; }
+
+  [[nodiscard]] std::string disk_path() const { return folder.path + "/disk"; }
+  [[nodiscard]] std::string domain(const std::string& format) const {
+    return "<domain><devices><disk type='file' device='disk'><driver name='qemu' type='" + format +
+           "' cache='none'/><source file='" + disk_path() +
+           "'/><target dev='vda' bus='virtio'/></disk></devices></domain>";
+  }
+  [[nodiscard]] backup::Destination destination(const std::string& format, bool overwrite) {
+    const auto found = backup::find_destinations(session, domain(format),
+                                                 {.disks = {{"vda", {disk_path(), overwrite}}}});
+    REQUIRE(found);
+    return found.value().front();
+  }
+  [[nodiscard]] std::optional<PreparedDisk> prepare(const std::string& format, bool overwrite,
+                                                    std::uint64_t size) {
+    const auto done = backup::prepare_destination(context, destination(format, overwrite), size);
+    return done ? std::optional(done.value()) : std::nullopt;
+  }
+
+  test::TemporaryFolder folder;
+  backup::BackupOptions options;
+  libvirt::CallCounter calls;
+  libvirt::Session session{"test:///default", calls};
+  backup::JobContext context{
+      .options = options, .session = session, .directory = folder.path, .cancelled = [] {
+        return false;
+      }};
+  VmId vm{*Uuid::parse("11111111-2222-4333-8444-555555555555")};
+};
+
+constexpr std::uint64_t kSize = 1U << 20;
+
+TEST_CASE("Only an empty segment file stands for zeros") {
+  const test::TemporaryFolder folder;
+  const std::string path = folder.path + "/segment";
+  std::string buffer = "??";
+  CHECK(mover::read_segment(path, 4, 0, buffer) == ENOENT);
+  std::ofstream(path) << "abc";
+  CHECK(mover::read_segment(path, 4, 0, buffer) == EIO);
+  std::ofstream(path) << "abcd";
+  CHECK(mover::read_segment(path, 4, 1, buffer) == 0);
+  CHECK(buffer == "bc");
+  std::ofstream(path) << "";
+  CHECK(mover::read_segment(path, 4, 1, buffer) == 0);
+  CHECK(buffer == std::string(2, '\0'));
+}
+
+TEST_CASE_METHOD(Bench, "A restore refuses a disk that the operator has not seen") {
+  CHECK(!backup::find_destinations(session, domain("raw"), {.disks = {{"vda", {"/other", true}}}}));
+  CHECK(!backup::find_destinations(session, domain("raw"), {.disks = {{"vdb", {"/other", true}}}}));
+}
+
+TEST_CASE_METHOD(Bench, "A new disk is private, and is never created over an existing file") {
+  CHECK(prepare("raw", false, kSize) == PreparedDisk::created);
+  using std::filesystem::perms;
+  CHECK(std::filesystem::status(disk_path()).permissions() ==
+        (perms::owner_read | perms::owner_write));
+  CHECK(!prepare("raw", false, 2 * kSize));
+  CHECK(std::filesystem::file_size(disk_path()) == kSize);
+}
+
+TEST_CASE_METHOD(Bench, "An image that may be overwritten is kept, resized or replaced") {
+  std::ofstream(disk_path()) << "not a qcow2 image";
+  CHECK(prepare("qcow2", true, 2 * kSize) == PreparedDisk::created);
+  CHECK(prepare("qcow2", true, 2 * kSize) == PreparedDisk::kept);
+  const backup::DiskImage image = destination("qcow2", true).image;
+  REQUIRE(backup::run_qemu_img(context, image, "bitmap",
+                               {"--add", image.name(), std::string(kBackupBitmapPrefix) + "old"}));
+  CHECK(prepare("qcow2", true, kSize) == PreparedDisk::resized);
+  CHECK(backup::inspect_image(context, image).value().bitmaps.empty());
+}
+
+TEST_CASE_METHOD(Bench, "An image that another program has locked is not replaced") {
+  REQUIRE(prepare("qcow2", true, kSize));
+  const backup::DiskImage image = destination("qcow2", true).image;
+  const auto user = backup::DiskServer::start(context, image, {});
+  REQUIRE(user);
+  CHECK(!prepare("qcow2", true, 2 * kSize));
+  CHECK(backup::inspect_image(context, image).value().size == kSize);
+}
+
+TEST_CASE_METHOD(Bench, "An overlay counts as merged only for its own restore and node") {
+  REQUIRE(prepare("raw", true, kSize));
+  const backup::Destination disk = destination("raw", true);
+  const InstantOverlays overlays(context, vm, ClusterTime{1});
+  const InstantOverlays later(context, vm, ClusterTime{2});
+  CHECK(overlays.state(disk).value() == InstantOverlays::State::missing);
+  REQUIRE(backup::create_overlay(overlays.path(disk), kSize));
+  CHECK(overlays.state(disk).value() == InstantOverlays::State::pending);
+  CHECK(later.state(disk).value() == InstantOverlays::State::missing);
+
+  REQUIRE(overlays.merge({disk}));
+  CHECK(overlays.state(disk).value() == InstantOverlays::State::merged);
+  CHECK(later.state(disk).value() == InstantOverlays::State::missing);
+  options.state_dir += "/other-node";
+  CHECK(InstantOverlays(context, vm, ClusterTime{1}).state(disk).value() ==
+        InstantOverlays::State::missing);
+}
+
+TEST_CASE_METHOD(Bench, "A new restore discards the overlays of its own disks only") {
+  const backup::Destination disk = destination("raw", true);
+  const std::string own = InstantOverlays(context, vm, ClusterTime{1}).path(disk);
+  const std::string other = disk_path() + ".2.1" + std::string(kOverlaySuffix);
+  for (const std::string& path : {own, other}) std::ofstream(path) << "writes";
+  REQUIRE(InstantOverlays(context, vm, ClusterTime{2}).discard({disk}));
+  CHECK(!std::filesystem::exists(own));
+  CHECK(std::filesystem::exists(other));
+}
+
+TEST_CASE_METHOD(Bench, "An instant start uses the recorded overlays, and fails without them") {
+  CHECK(!libvirt::with_instant_disks(folder.path, vm, domain("raw")));
+  pugi::xml_document document;
+  document.load_string(destination("raw", true).xml.c_str());
+  backup::attach_overlay(document.first_child(), "/overlay", "/socket");
+  std::ostringstream element;
+  document.print(element);
+  REQUIRE(libvirt::record_instant_disks(folder.path, vm, element.str()));
+
+  const auto xml = libvirt::with_instant_disks(folder.path, vm, domain("raw"));
+  REQUIRE(xml);
+  document.load_string(xml.value().c_str());
+  CHECK(
+      document.select_node("//disk[driver[@type='qcow2' and @cache='none']]"
+                           "[source/@file='/overlay']/backingStore//host[@socket='/socket']"));
+}
+
+}  // namespace
+}  // namespace clusterd::reading_points_test

@@ -1,0 +1,187 @@
+// Negative controls: each checker for backups detects the violation that it exists for.
+#include <catch2/catch.hpp>
+#include <chrono>
+#include <string>
+
+#include "tests/sim/checkers.h"
+
+namespace backup_rules_test {
+
+using namespace clusterd;
+using namespace clusterd::sim;
+using std::chrono::hours;
+using std::chrono::minutes;
+
+namespace {
+
+constexpr const char* kDisk = "/san/vm1";
+
+struct Bench {
+  SimEnv env{1};
+  SimBackupWorld& backups = env.world.backups;
+  ClusterState state;
+  DaemonView view{true, hours(1), LocalView{}, &state, true, SimTime(0)};
+  Checkers checkers{env, [this](NodeId) { return view; }, [](NodeId, NodeId) { return hours(1); }};
+
+  Bench() {
+    view.local.quorate = view.local.active = view.local.hypervisor_up = true;
+    env.world.observe(checkers);
+    checkers.set_rules({.jobs_per_node = 1});
+    for (std::uint32_t n = 1; n <= 3; ++n) {
+      env.world.power_on(env.world.add(NodeId(n), {}), BootId{env.uuid()});
+    }
+  }
+  SimHost& host(std::uint32_t n) { return env.world.host(NodeId(n)); }
+  SimDomain& boot(std::uint32_t n) {
+    SimDomain guest{.started_by = OpId{Epoch(1), LogIndex(1)}, .agent = true};
+    guest.devices["disk/vda"].signature.source = kDisk;
+    env.world.domain_active(host(n), vm_id(1), guest);
+    return host(n).domains.at(vm_id(1));
+  }
+  // Runs a job for vm1 in a repository with two slots.
+  SimJob& run(std::uint32_t n, BackupJobKind kind, Quiesce quiesce = Quiesce::never) {
+    RunBackupJob request;
+    request.job = OpId{Epoch(1), LogIndex(++backups.last_job)};
+    request.kind = kind;
+    request.repository.name = "vault";
+    request.vm.id = vm_id(1);
+    request.point = std::to_string(backups.last_job);
+    request.quiesce = quiesce;
+    if (kind == BackupJobKind::restore) request.restore.emplace();
+    checkers.on_backup_job(host(n), request);
+    return backups.jobs[backups.last_job] = {.host = NodeId(n), .request = request, .disk = kDisk};
+  }
+  void wait(SimTime span) {
+    const SimTime end = env.queue.now() + span;
+    while (env.queue.step(end)) {
+    }
+  }
+  [[nodiscard]] std::string rule() const {
+    return checkers.violation() ? checkers.violation()->rule : "";
+  }
+};
+
+}  // namespace
+
+TEST_CASE("backup checkers: J1 catches a job beyond a limit, or beside an exclusive one") {
+  Bench bench;
+  bench.run(1, BackupJobKind::backup);
+  CHECK(bench.rule().empty());
+  SECTION("on one node") {
+    bench.run(1, BackupJobKind::test);
+  }
+  SECTION("in one repository") {
+    bench.run(2, BackupJobKind::backup);
+    CHECK(bench.rule().empty());
+    bench.run(3, BackupJobKind::backup);
+  }
+  SECTION("a prune") {
+    bench.run(2, BackupJobKind::prune);
+  }
+  CHECK(bench.rule() == "J1");
+}
+
+TEST_CASE("backup checkers: D2 and D5 catch a point that differs from its instant") {
+  Bench bench;
+  SimJob& job = bench.run(1, BackupJobKind::backup);
+  bench.checkers.on_point_sealed(job);
+  CHECK(bench.rule().empty());
+  const bool was_read = GENERATE(true, false);
+  job.instant[3] = 7;
+  job.to_read[3] = was_read;
+  bench.checkers.on_point_sealed(job);
+  CHECK(bench.rule() == (was_read ? "D2" : "D5"));
+}
+
+TEST_CASE("backup checkers: D5 catches a point id that is used again") {
+  Bench bench;
+  bench.backups.point_ids.insert("1");
+  bench.run(1, BackupJobKind::backup);
+  CHECK(bench.rule() == "D5");
+}
+
+TEST_CASE("backup checkers: D3 catches a freeze without an intent") {
+  Bench bench;
+  bench.run(1, BackupJobKind::backup, Quiesce::attempt);
+  CHECK(bench.rule() == "D3");
+}
+
+TEST_CASE("backup checkers: D3 catches a guest that stays frozen while it could be thawed") {
+  Bench bench;
+  SimDomain& guest = bench.boot(1);
+  guest.frozen_from = SimTime(0);
+  guest.agent_dead = true;
+  bench.checkers.on_freeze(bench.host(1), vm_id(1));
+  bench.wait(minutes(5));
+  CHECK(bench.rule().empty());
+  guest.agent_dead = false;
+  bench.wait(minutes(2));
+  CHECK(bench.rule() == "D3");
+}
+
+TEST_CASE("backup checkers: D4 catches a capture that stays open without its mover") {
+  Bench bench;
+  bench.backups.captures[vm_id(1)] = {NodeId(1), kDisk, "1"};
+  bench.checkers.on_capture_orphaned(bench.host(1), vm_id(1));
+  bench.wait(minutes(2));
+  CHECK(bench.rule() == "D4");
+}
+
+TEST_CASE("backup checkers: D6 catches a second user of a disk that is being restored") {
+  Bench bench;
+  const SimJob& job = bench.run(1, BackupJobKind::restore);
+  bench.checkers.on_restore_write(bench.host(1), job);
+  CHECK(bench.rule().empty());
+  SECTION("a guest on any node") {
+    bench.boot(GENERATE(1U, 2U));
+  }
+  SECTION("another mover") {
+    bench.run(2, BackupJobKind::restore);
+  }
+  bench.checkers.on_restore_write(bench.host(1), job);
+  CHECK(bench.rule() == "D6");
+}
+
+TEST_CASE("backup checkers: D6 catches a partly restored disk that boots or is backed up") {
+  Bench bench;
+  bench.backups.disks[kDisk].partial = true;
+  SECTION("a boot") {
+    bench.boot(1);
+  }
+  SECTION("a backup") {
+    bench.checkers.on_point_sealed({.host = NodeId(1), .instant_partial = true});
+  }
+  CHECK(bench.rule() == "D6");
+}
+
+TEST_CASE("backup checkers: D7 catches a stop that does not end the backup") {
+  Bench bench;
+  const bool cancelled = GENERATE(true, false);
+  bench.run(1, BackupJobKind::backup).cancelled = cancelled;
+  bench.checkers.on_stop(bench.host(1), {OpId{Epoch(1), LogIndex(9)}, vm_id(1)});
+  CHECK(bench.rule() == (cancelled ? "" : "D7"));
+}
+
+TEST_CASE("backup checkers: D8 catches a restore that discards data without a request") {
+  Bench bench;
+  bench.backups.restores_asked[vm_id(1)] = 1;
+  const SimJob& job = bench.run(1, BackupJobKind::restore);
+  bench.checkers.on_restore_begins(bench.host(1), job);
+  CHECK(bench.rule().empty());
+  bench.checkers.on_restore_begins(bench.host(1), job);
+  CHECK(bench.rule() == "D8");
+}
+
+TEST_CASE("backup checkers: D8 catches the removal of the point from which a guest runs") {
+  Bench bench;
+  VmRestore& restore = bench.state.restores[vm_id(1)];
+  restore.order = {"vault", vm_id(1), "1"};
+  restore.overlay_node = NodeId(2);
+  const RunBackupJob prune = bench.run(1, BackupJobKind::prune).request;
+  bench.checkers.on_point_removed(bench.host(1), prune, vm_id(1), "2");
+  CHECK(bench.rule().empty());
+  bench.checkers.on_point_removed(bench.host(1), prune, vm_id(1), "1");
+  CHECK(bench.rule() == "D8");
+}
+
+}  // namespace backup_rules_test
