@@ -266,6 +266,7 @@ std::string BackupWorkload::missing_backup(SimTime since) const {
     for (const auto& [vm, guest] : host.domains) {
       if (!state.config.vms.contains(name_of(vm)) || state.untrusted_since != ClusterTime{})
         continue;
+      if (guest.state != DomainState::running) continue;  // a paused guest cannot be thawed
       if (guest.frozen_from && *guest.frozen_from < since) return name_of(vm) + " is still frozen";
     }
   }
