@@ -126,8 +126,11 @@ def kill_restore(cluster, records, saved, pattern, victim):
     later = backups.write_payload(cluster, "vm1", PAYLOAD_KIB)
     restore = ["restore", "vm1", "saved", "--overwrite"]
     before = view.last_event(cluster, VIA)
+    original = cluster.qemu_pids()
     kill_during(cluster, restore, pattern, victim)
-    if has(view.events(cluster, VIA, before), "restore_failed_partly"):
+    # A job ends the guest before it writes, so the disks of a surviving guest are unchanged.
+    survived = cluster.qemu_pids() == original
+    if not survived and has(view.events(cluster, VIA, before), "restore_failed_partly"):
         print("    the restore has failed after it began to write")
         cluster.ctl_result(VIA, "vm", "start", "vm1", "--no-wait")
         holds_for(lambda: not cluster.qemu_processes(), 2.0, "the partial disks do not boot", 0.2)
