@@ -262,10 +262,7 @@ def down(prefix):
         for bmc in cluster.bmcs.values():
             bmc.stop()
     _end_strays(prefix)
-    for loop in run(["losetup", "-l", "-n", "-O", "NAME,BACK-FILE"]).stdout.splitlines():
-        device, _, backing = loop.partition(" ")
-        if backing.strip().startswith(directory + "/"):
-            run(["losetup", "-d", device])
+    _detach_loop_devices(directory)
     network.remove(prefix)
     freezer.remove_groups(prefix)
     shutil.rmtree(directory, ignore_errors=True)
@@ -285,6 +282,25 @@ def remaining_resources(prefix):
     with open("/proc/self/mountinfo", encoding="utf-8") as file:
         found += [f"mount {line.split()[4]}" for line in file if f" {directory}/" in line]
     return found
+
+
+def _loop_devices(directory):
+    """Returns the loop devices with a file in `directory` that will not detach by themselves."""
+    listing = run(["losetup", "--list", "--noheadings", "--output=NAME,AUTOCLEAR,BACK-FILE"]).stdout
+    rows = (line.split(None, 2) for line in listing.splitlines())
+    return [row[0] for row in rows
+            if len(row) == 3 and row[1] == "0" and row[2].startswith(directory + "/")]
+
+
+def _detach_loop_devices(directory):
+    # The kernel unmounts the file systems of a killed node in the background. A device that a test
+    # has already detached can therefore disappear at any moment.
+    for device in _loop_devices(directory):
+        try:
+            run(["losetup", "--detach", device])
+        except CommandFailed:
+            if device in _loop_devices(directory):
+                raise
 
 
 def _end_strays(prefix):
