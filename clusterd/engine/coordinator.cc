@@ -53,9 +53,11 @@ std::optional<ClusterTime> Coordinator::balance(StepContext& context, ClusterTim
   return next_balance_;
 }
 
+// A Tick needs no quorum. Without it, the cluster time would lose a pause that ends in the same
+// view, because one entry advances it by at most a minute (R15).
 void Coordinator::advance_time(StepContext& context, Instant last_advanced) {
   constexpr Duration kTickInterval{30000};
-  if (!context.is_coordinator()) return;
+  if (!context.synced() || !context.index().coordinates) return;
   if (context.now() - last_advanced >= kTickInterval) context.propose(Tick{});
   context.wake_at(last_advanced + kTickInterval);
 }

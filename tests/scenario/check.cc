@@ -59,6 +59,12 @@ std::string Player::check(Words condition) const {
   if (first == "all" && word(condition, 1) == "run") {
     return cluster().all_run() ? "" : "they do not:\n" + cluster().describe();
   }
+  if (first == "clock-error") {
+    const Duration error = node(word(condition, 1)).clock_error();
+    return std::chrono::abs(error) <= span(word(condition, 2))
+               ? ""
+               : fmt::format("it is {} ms", error.count());
+  }
   if (first == "settled") return cluster().unsettled();
   if (first == "reserve" && word(condition, 1) == "holds") return check_reserve();
   if (first == "tolerates" || first == "reported") return check_current(condition);

@@ -19,6 +19,7 @@ Replica::Replica(ClusterState state, StoreCondition condition, ClusterTime wall,
 Applied Replica::apply_entry(StepContext& context, const LogEntry& entry) {
   const Body& body = entry.message.body;
   const ClusterTime time_before = state_.time;
+  const ClusterTime estimate = cluster_time(context.now());
   const bool creates_cluster = state_.cluster == ClusterId{};
   Applied applied = apply(state_, entry);
 
@@ -26,7 +27,14 @@ Applied Replica::apply_entry(StepContext& context, const LogEntry& entry) {
   index_valid_ = index_valid_ && only_vm && state_.vms.contains(*only_vm);
   if (index_valid_)
     index_.update(state_, context.self_boot(), context.self().incarnation, *only_vm);
-  if (state_.time != time_before || wall_at_start_) time_advanced_at_ = context.now();
+  if (state_.time != time_before || wall_at_start_) {
+    // Falling back to each stamp would lose the time that its entry took to arrive. The limit keeps
+    // a fast clock from running away from the log.
+    constexpr Duration kMaxLead{100};
+    lead_ =
+        wall_at_start_ ? Duration(0) : std::clamp(estimate - state_.time, Duration(0), kMaxLead);
+    time_advanced_at_ = context.now();
+  }
   wall_at_start_.reset();
 
   if (applied.rejection) {
@@ -111,7 +119,7 @@ const ReplicaIndex& Replica::index(const NodeIdentity& self) const {
 ClusterTime Replica::cluster_time(Instant now) const {
   // The time on disk did not advance while the daemon was down, but the wall clock did.
   const ClusterTime base = std::max(state_.time, wall_at_start_.value_or(state_.time));
-  return base + (now - time_advanced_at_);
+  return base + lead_ + (now - time_advanced_at_);
 }
 
 }  // namespace clusterd

@@ -41,7 +41,7 @@ class Replica {
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.state_, s.condition_, s.wall_at_start_, s.time_advanced_at_, s.sync_requested_, s.durable_,
-      s.installing_, s.unsynced_since_);
+      s.installing_, s.unsynced_since_, s.lead_);
   }
 
  private:
@@ -51,6 +51,7 @@ class Replica {
   StoreCondition condition_ = StoreCondition::blank;
   std::optional<ClusterTime> wall_at_start_;  // empty once the cluster has supplied the time
   Instant time_advanced_at_;
+  Duration lead_{0};  // of this node's estimate over the state's time, at time_advanced_at_
   LogIndex sync_requested_;
   LogIndex durable_;
   std::optional<LogIndex> installing_;     // the position of a snapshot that is being saved
