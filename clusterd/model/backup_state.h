@@ -88,10 +88,12 @@ struct BackupSeries {
   std::optional<BackupOutcome> failure;
   std::uint32_t failures = 0;  // consecutive
   ClusterTime retry_at;        // no scheduled job begins before this time
+  // Since when such jobs are scheduled and possible; nullopt while the declarations schedule none.
+  std::optional<ClusterTime> scheduled_since = {};
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.success, s.failure, s.failures, s.retry_at);
+    f(s.success, s.failure, s.failures, s.retry_at, s.scheduled_since);
   }
   friend bool operator==(const BackupSeries&, const BackupSeries&) = default;
 };

@@ -15,6 +15,7 @@
 
 #include "clusterd/base/notice.h"
 #include "clusterd/base/time.h"
+#include "clusterd/model/admin.h"
 #include "clusterd/model/firmware.h"
 #include "clusterd/model/ids.h"
 
@@ -69,11 +70,14 @@ struct VmRestore {
   std::optional<OpId> boot;    // the only start that may use the overlays
   std::uint32_t attempts = 0;  // failed jobs to merge them
   ClusterTime next_try;
+  // Admission control has let this instant restore start a VM that was not meant to run. It is
+  // cleared by that start, by a failure and by `vm stop`.
+  bool starts_vm = false;
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.name, s.order, s.since, s.waiting, s.partial, s.partial_before, s.failure, s.overlay_node,
-      s.boot, s.attempts, s.next_try, s.found_guest);
+      s.boot, s.attempts, s.next_try, s.found_guest, s.starts_vm);
   }
   friend bool operator==(const VmRestore&, const VmRestore&) = default;
 };
@@ -97,10 +101,11 @@ struct RestoreCommandEntry {
   RestoreRequest request;
   std::uint64_t command = 0;
   std::string by;
+  std::optional<Decision> decision = {};  // if an instant restore starts a stopped VM
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.request, s.command, s.by);
+    f(s.request, s.command, s.by, s.decision);
   }
 };
 

@@ -48,7 +48,9 @@ CLUSTERD_NOTICE(backup_vm_busy, (vm),
 CLUSTERD_NOTICE(backup_vm_has_job, (vm, job), "job {job} of {vm} is running");
 CLUSTERD_NOTICE(backup_vm_maybe_frozen, (vm), "{vm} may still be frozen by an earlier backup");
 CLUSTERD_NOTICE(backup_resources_inactive, (vm),
-                "{vm} is stopped, so the resources that provide its disks are not active");
+                "{vm} is stopped, so the resources that provide its disks are not active and it "
+                "cannot be backed up. Run `clusterctl vm start {vm}`, or set `every: 0s` in its "
+                "backup policy while it stays stopped");
 CLUSTERD_NOTICE(backup_no_node, (), "no node can run the job");
 CLUSTERD_NOTICE(backup_node_busy, (node), "{node} runs as many backup jobs as it may");
 CLUSTERD_NOTICE(backup_repository_busy, (repository),

@@ -32,6 +32,7 @@ CLUSTERD_NOTICE(backup_advice_full, (repository),
 CLUSTERD_NOTICE(backup_advice_damaged, (repository),
                 "Restore points in {repository} may be unusable. Follow the runbook "
                 "ClusterdBackupRepositoryDamaged");
+CLUSTERD_NOTICE(backup_advice_mount, (node), "Check that the repository is mounted on {node}");
 CLUSTERD_NOTICE(backup_advice_secret, (node), "Check the repository's secret files on {node}");
 CLUSTERD_NOTICE(backup_advice_freeze, (),
                 "Repair the guest agent, or accept crash-consistent points with `quiesce: try`");
@@ -55,6 +56,10 @@ CLUSTERD_NOTICE(ctl_repository_created, (repository),
                 "cluster: nothing can be restored without it");
 CLUSTERD_NOTICE(ctl_repository_exists, (repository),
                 "The repository {repository} already exists, and its password is correct");
+CLUSTERD_NOTICE(ctl_repository_has_points, (repository),
+                "No repository was created: the cluster has stored restore points in {repository}, "
+                "but this node does not find it. Mount its file system. If the repository is lost "
+                "for good, pass --force");
 CLUSTERD_NOTICE(ctl_delete_point_not_confirmed, (vm, point),
                 "The restore point {point} was not deleted. Confirm with --confirm {vm}");
 CLUSTERD_NOTICE(ctl_backup_job_detached, (job),
@@ -67,6 +72,10 @@ CLUSTERD_NOTICE(doctor_repositories_unchecked, (),
 CLUSTERD_NOTICE(doctor_point_missing, (vm, point, repository),
                 "The newest restore point of {vm}, {point}, is not in the repository {repository} "
                 "as this node sees it. Check that all nodes use the same storage");
+CLUSTERD_NOTICE(doctor_copy_missing, (vm, point, repository),
+                "The copy of the newest restore point of {vm}, {point}, is not in the repository "
+                "{repository} as this node sees it. Check that all nodes use the same storage, and "
+                "run `clusterctl backup copy {vm}`");
 CLUSTERD_NOTICE(doctor_no_backup_policy, (vms), "No backup policy is declared for {vms}");
 
 }  // namespace clusterd::notice

@@ -20,8 +20,9 @@ CLUSTERD_NOTICE(restore_merge_failed, (vm, reason, delay),
                 "kept, and the copy continues in {delay}");
 CLUSTERD_NOTICE(restore_boot_skipped, (vm, reason),
                 "{vm} cannot boot from the repository, and is restored first: {reason}");
-CLUSTERD_NOTICE(restore_guest_survived, (vm),
-                "The guest of {vm} is still running, so the failed restore has changed no disk");
+CLUSTERD_NOTICE(restore_guest_survived, (vm, reason),
+                "The restore of {vm} has changed no disk, and its guest is still running. It "
+                "failed for this reason: {reason}");
 CLUSTERD_NOTICE(restore_disks_accepted, (vm),
                 "An operator confirmed that the partly restored disks of {vm} are usable");
 

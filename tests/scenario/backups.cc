@@ -143,6 +143,7 @@ std::string Player::check_backup(const Words& condition) const {
   const std::string& what = word(condition, 1);
   if (what == "jobs") return compare_count(backups.jobs.size(), word(condition, 2));
   if (what == "peak") return compare_count(backups.peak_jobs, word(condition, 2));
+  if (what == "replied") return cluster().unanswered();
   if (what == "protected") {
     std::set<VmId> vms;
     for (const auto& [name, repository] : backups.repositories) {

@@ -5,10 +5,13 @@
 #include <utility>
 
 #include "clusterd/engine/backup/job_rules.h"
+#include "clusterd/engine/backup/plan_backups.h"
 #include "clusterd/engine/backup/policy.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/definition/partial_disks.h"
+#include "clusterd/engine/resources/holders.h"
 #include "clusterd/engine/restore/restore_checks.h"
+#include "clusterd/notices/backup.h"
 #include "tests/sim/devices.h"
 
 namespace clusterd::sim {
@@ -40,6 +43,36 @@ BackupPolicy draw_policy(Prng& prng) {
   if (prng.chance(200)) policy.copy_to = kOffsite;
   if (prng.chance(200)) policy.test_every = seconds(prng.between(100, 600));
   return policy;
+}
+
+// A drained node takes only the backups of its own guests. The operator therefore undrains the
+// nodes when another job has no node. A test may also lack memory, and is not required to run.
+void undrain_for_jobs(SimCluster& cluster) {
+  const SimNode* best = cluster.authority();
+  if (best == nullptr) return;
+  const ClusterState& state = best->state();
+  const BackupPlan plan = plan_backups(state, best->cluster_time());
+  auto waiting = plan.delayed;
+  for (const auto& [id, reason] : plan.waiting) {
+    waiting.emplace_back(state.backups.jobs.at(id).task, reason);
+  }
+  const bool lacks_node = std::ranges::any_of(waiting, [](const auto& job) {
+    return job.first.kind != BackupJobKind::test && job.second == notice::backup_no_node;
+  });
+  for (const auto& [id, node] : state.nodes) {
+    if (!lacks_node || !node.maintenance) continue;
+    cluster.send(best->id(), NodeCommand{name_of(id), NodeCommandKind::undrain, false});
+  }
+}
+
+// Admission control rejects `vm manage` for a VM that the reserve cannot cover, and advises this.
+void relax_admission(SimCluster& cluster, const SimNode& via) {
+  const Configuration& config = via.state().config;
+  if (config.cluster.admission != Admission::enforce) return;
+  ApplyConfiguration change{.base = config.version};
+  change.upsert.cluster = config.cluster;
+  change.upsert.cluster->admission = Admission::warn;
+  cluster.send(via.id(), std::move(change));
 }
 
 }  // namespace
@@ -226,10 +259,15 @@ void BackupWorkload::unblock() {
   for (const auto& [vm, unfinished] : state.restores) {
     const auto known = state.vms.find(vm);
     if (known == state.vms.end() || known->second.tombstone || known->second.operation) continue;
+    // A local overlay cannot be merged while another VM keeps its volume on another node.
+    const bool stranded =
+        unfinished.overlay_node && world_.raw.contains(vm) &&
+        resource_blocker(state, known->second.definition.resources, *unfinished.overlay_node);
     if (desired(known->second) == DesiredState::unmanaged) {
+      relax_admission(cluster_, *best);
       cluster_.send(best->id(), VmCommand{name_of(vm), VmCommandKind::manage, false});
-    } else if (unfinished.waiting ? check_order(state, vm, unfinished.order)
-                                  : restore_blocker(state, vm, known->second)) {
+    } else if (stranded || (unfinished.waiting ? check_order(state, vm, unfinished.order)
+                                               : restore_blocker(state, vm, known->second))) {
       restore(*best, vm, prng_);
     }
   }
@@ -289,6 +327,7 @@ void BackupWorkload::check_backups() {
       return cluster_.checkers().fail("L1", missing_backup(since));
     }
     unblock();
+    undrain_for_jobs(cluster_);
     cluster_.run_for(seconds(10));
   }
 }

@@ -84,7 +84,7 @@ struct SimJob {
   SimTime progressed{0};
 };
 
-// libvirt's backup job. It outlives its mover and its daemon, but not its QEMU.
+// QEMU's backup job. It outlives its mover and its daemon, but not its QEMU.
 struct SimCapture {
   NodeId host;
   std::string disk;

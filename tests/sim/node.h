@@ -110,6 +110,10 @@ class SimNode {
   [[nodiscard]] ClusterTime cluster_time() const {
     return driver_->controller().cluster_time(clock_.monotonic());
   }
+  // Returns how far this daemon's cluster time is ahead of the node's wall clock.
+  [[nodiscard]] Duration clock_error() const {
+    return driver_->controller().cluster_time(clock_.monotonic()) - clock_.wall();
+  }
   [[nodiscard]] const DriverCounters& counters() const { return driver_->counters(); }
 
   SimStore& store() { return store_; }

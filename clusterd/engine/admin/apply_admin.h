@@ -7,6 +7,7 @@
 #include <optional>
 
 #include "clusterd/engine/core/apply_context.h"
+#include "clusterd/engine/reserve/decision.h"
 
 namespace clusterd {
 
@@ -15,17 +16,6 @@ std::optional<Notice> on(ApplyContext& entry, const VmCommandEntry& body);
 std::optional<Notice> on(ApplyContext& entry, const NodeCommandEntry& body);
 std::optional<Notice> on(ApplyContext& entry, const ClusterCommandEntry& body);
 std::optional<Notice> on(ApplyContext& entry, const AcceptState& body);
-
-// Returns a decision that admits a command and is current for `state`.
-[[nodiscard]] Decision decision_for(const ClusterState& state);
-
-// Returns notice::proposal_stale if `decision` is missing or was made for another state, otherwise
-// its denial, or nullopt if it admits the command.
-[[nodiscard]] std::optional<Notice> check_decision(const ClusterState& state,
-                                                   const std::optional<Decision>& decision);
-
-// Counts `command` as admitted, which makes all concurrent decisions stale.
-void count_admission(ClusterState& state, std::uint64_t command);
 
 // Returns why the VM cannot be migrated, regardless of capacity, or nullopt. Precondition:
 // `state` contains the VM.

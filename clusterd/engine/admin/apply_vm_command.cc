@@ -161,6 +161,9 @@ std::optional<Notice> on(ApplyContext& entry, const VmCommandEntry& body) {
     entry.note = body.decision->warning;
   }
   set_desired_state(vm, body.kind, state.time);
+  if (body.kind == VmCommandKind::stop && state.restores.contains(body.vm)) {
+    state.restores.at(body.vm).starts_vm = false;
+  }
   if (body.kind == VmCommandKind::start && body.to) vm.awaiting.erase(*body.to);
   record(state, EventKind::command, std::nullopt, body.vm,
          notice::command_vm(kVmCommandNames.at(static_cast<std::size_t>(body.kind)), vm.name));

@@ -13,12 +13,26 @@
 namespace clusterd {
 namespace {
 
+// Changes a copy of the state as if the admitted instant restores had started their VMs.
+void project_instant_restores(ClusterState& copy) {
+  std::erase_if(copy.restores, [&](const auto& restore) {
+    const auto vm = copy.vms.find(restore.first);
+    if (!restore.second.starts_vm || vm == copy.vms.end()) return false;
+    start_restored_vm(copy.vms.at(restore.first));
+    return true;
+  });
+}
+
 // A new VM cannot start until every node has reported that it does not run there. It counts against
 // the reserve already, or the next command would be admitted to the same capacity.
 std::optional<AdmissionDenial> check_reserve(const ClusterState& before, ClusterState after,
                                              ClusterTime now) {
   for (auto& [id, vm] : after.vms) vm.awaiting.clear();
-  return check_admission(before, after, now);
+  project_instant_restores(after);
+  if (before.restores.empty()) return check_admission(before, after, now);
+  ClusterState admitted = before;
+  project_instant_restores(admitted);
+  return check_admission(admitted, after, now);
 }
 
 // Each decide() returns nullopt if the command needs no decision, or if `apply` will reject it for
@@ -94,6 +108,17 @@ std::optional<Decision> decide(const ClusterState& state, const VmCommandEntry& 
   return decision;
 }
 
+std::optional<Decision> decide(const ClusterState& state, const RestoreCommandEntry& body,
+                               ClusterTime now) {
+  const auto id = vm_by_name(state, body.request.vm);
+  if (!id || !restore_adds_demand(state.vms.at(*id), body.request)) return std::nullopt;
+  ClusterState after = state;
+  after.restores[*id].starts_vm = true;
+  Decision decision = decision_for(state);
+  admit_vm_change(decision, state, std::move(after), *id, now);
+  return decision;
+}
+
 // The reserve exists to make maintenance possible, so a drain only ever causes a warning.
 std::optional<Decision> decide(const ClusterState& state, const NodeCommandEntry& body,
                                ClusterTime now) {
@@ -147,6 +172,9 @@ bool may_need_decision(const Body& body) {
   if (const auto* vm = std::get_if<VmCommandEntry>(&body)) {
     return vm->kind != VmCommandKind::stop && vm->kind != VmCommandKind::unmanage &&
            vm->kind != VmCommandKind::migrate_cancel;
+  }
+  if (const auto* restore = std::get_if<RestoreCommandEntry>(&body)) {
+    return restore->request.order && restore->request.order->instant;
   }
   const auto* node = std::get_if<NodeCommandEntry>(&body);
   return node != nullptr ? node->kind == NodeCommandKind::drain

@@ -151,7 +151,9 @@ bool has_lost_executor(const ClusterState& state, const BackupJob& job) {
     return vm == state.vms.end() || !vm->second.operation || vm->second.operation->id != run.intent;
   }
   const Member* member = member_of(state, run.executor.node);
-  return member == nullptr || member->incarnation != run.incarnation;
+  if (member == nullptr) return true;
+  // A member whose Hello is late may be the same daemon, which then still runs the job (J1).
+  return member->boot != BootId{} && member->incarnation != run.incarnation;
 }
 
 }  // namespace

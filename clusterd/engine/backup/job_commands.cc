@@ -1,10 +1,10 @@
 #include "clusterd/engine/backup/job_commands.h"
 
+#include "clusterd/engine/backup/job_rules.h"
 #include "clusterd/engine/backup/outcomes.h"
 #include "clusterd/engine/backup/plan_backups.h"
 #include "clusterd/engine/backup/policy.h"
 #include "clusterd/engine/core/queries.h"
-#include "clusterd/model/config/resources.h"
 #include "clusterd/notices/backup.h"
 
 namespace clusterd {
@@ -30,12 +30,7 @@ std::variant<BackupCommandEntry, Notice> entry_for(const ClusterState& state,
   }
   if (task.kind == BackupJobKind::backup) {
     // This job would wait until the VM is started.
-    const VmState& vm = state.vms.at(*task.vm);
-    const VmDeclaration* declaration = vm_declaration(state, vm);
-    if (declaration != nullptr && vm.holders.empty() && !should_run(vm) &&
-        !resources_of(state.config, *declaration).empty()) {
-      return notice::backup_resources_inactive(vm.name);
-    }
+    if (auto problem = stopped_vm_problem(state, state.vms.at(*task.vm))) return *problem;
   }
   return BackupCommandEntry{task};
 }

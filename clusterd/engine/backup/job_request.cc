@@ -58,6 +58,10 @@ std::map<VmId, Retention> retention_in(const ClusterState& state, const std::str
       rules[vm.domain.uuid] = policy->keep;
     }
   }
+  // While a restored VM is held, the cluster of its original may still own its points (D8).
+  for (const auto& [id, vm] : state.vms) {
+    if (vm.hold && vm.hold->cause == HoldCause::restored) rules.erase(id);
+  }
   // The point of an unfinished restore may be the only copy of the VM's data (D8).
   for (const auto& [vm, restore] : state.restores) rules.erase(restore.order.origin);
   return rules;

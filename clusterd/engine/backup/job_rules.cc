@@ -43,6 +43,15 @@ std::optional<Notice> capture_blocker(const ClusterState& state, const VmId& id)
 
 }  // namespace
 
+std::optional<Notice> stopped_vm_problem(const ClusterState& state, const VmState& vm) {
+  const VmDeclaration* declaration = vm_declaration(state, vm);
+  if (declaration == nullptr || !vm.holders.empty() || should_run(vm) ||
+      resources_of(state.config, *declaration).empty()) {
+    return std::nullopt;
+  }
+  return notice::backup_resources_inactive(vm.name);
+}
+
 const VmRestore* restore_waiting_for(const ClusterState& state, const std::string& repository) {
   for (const auto& [vm, restore] : state.restores) {
     if (restore.order.repository != repository || !state.vms.contains(vm)) continue;

@@ -15,6 +15,10 @@ namespace clusterd {
 // Returns why a valid task cannot begin now on any node, or nullopt.
 [[nodiscard]] std::optional<Notice> task_blocker(const ClusterState& state, const BackupTask& task);
 
+// Returns why a VM that is meant to stay stopped cannot be backed up, or nullopt.
+[[nodiscard]] std::optional<Notice> stopped_vm_problem(const ClusterState& state,
+                                                       const VmState& vm);
+
 // Returns a restore that waits for its job or whose guest runs from the repository, or nullptr.
 [[nodiscard]] const VmRestore* restore_waiting_for(const ClusterState& state,
                                                    const std::string& repository);

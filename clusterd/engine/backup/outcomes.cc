@@ -51,7 +51,14 @@ void update_series(ClusterState& state, const BackupOutcome& outcome) {
   if (series == nullptr || tests_other_point(state, outcome)) return;
   const BackupResult& result = outcome.result;
   if (!result.error) {
-    *series = BackupSeries{outcome};
+    if (outcome.task.kind == BackupJobKind::backup && !series->success) {
+      // Tests and copies become possible only with the first point.
+      VmBackups& record = state.backups.vms.at(*outcome.task.vm);
+      for (BackupSeries* later : {&record.test, &record.copy}) {
+        if (later->scheduled_since) later->scheduled_since = state.time;
+      }
+    }
+    *series = BackupSeries{.success = outcome, .scheduled_since = series->scheduled_since};
     return;
   }
   if (is_job_failure(result)) {
@@ -85,6 +92,26 @@ void update_repository_records(ClusterState& state, const BackupOutcome& outcome
     if (!uses_repository(outcome.task, name)) continue;
     if (!record.used_since) record.used_since = state.time;
     if (outcome.task.kind == BackupJobKind::check) ++record.checks_passed;
+  }
+}
+
+void update_scheduled_since(ClusterState& state) {
+  const auto update = [&](BackupSeries& series, bool scheduled) {
+    if (scheduled == series.scheduled_since.has_value()) return;
+    series.scheduled_since = scheduled ? std::optional(state.time) : std::nullopt;
+  };
+  for (const auto& [name, declaration] : state.config.vms) {
+    const BackupPolicy* policy = backup_policy(state.config, declaration);
+    if (policy == nullptr) continue;
+    VmBackups& record = state.backups.vms.at(declaration.domain.uuid);
+    update(record.backup, policy->every != Duration(0));
+    update(record.test, policy->test_every != Duration(0));
+    update(record.copy, !copy_target(state.config, *policy).empty());
+  }
+  for (const auto& [name, repository] : state.config.repositories) {
+    RepositoryState& record = state.backups.repositories.at(name);
+    update(record.prune, repository.prune_every != Duration(0));
+    update(record.check, repository.check_every != Duration(0));
   }
 }
 
@@ -194,6 +221,7 @@ void update_backup_records(ClusterState& state) {
   for (const auto& [name, repository] : config.repositories) {
     backups.repositories[name].location = repository.location;
   }
+  update_scheduled_since(state);
 }
 
 }  // namespace clusterd

@@ -25,6 +25,8 @@ std::optional<ScheduledJob> periodic_job(BackupTask task, const BackupSeries& se
     if (daily) last = daily->last_opening(last);
     due = last + interval;
   }
+  // A job that was declared only now must not overtake those that have been waiting.
+  due = std::max(due, series.scheduled_since.value_or(due));
   return ScheduledJob{std::move(task), std::max(due, series.retry_at), interval, window};
 }
 
@@ -48,7 +50,8 @@ std::optional<ScheduledJob> next_vm_job(const Configuration& config, BackupJobKi
     return std::nullopt;
   }
   // A new point must not move a waiting copy to the end of the queue.
-  const ClusterTime due = copied ? copied->ended : record.since;
+  const ClusterTime due =
+      copied ? copied->ended : record.copy.scheduled_since.value_or(record.since);
   return ScheduledJob{std::move(task), std::max(due, record.copy.retry_at), Duration(0), {}};
 }
 

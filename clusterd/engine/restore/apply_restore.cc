@@ -9,6 +9,7 @@
 #include "clusterd/engine/core/hold.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/definition/partial_disks.h"
+#include "clusterd/engine/reserve/decision.h"
 #include "clusterd/engine/restore/restore_job.h"
 #include "clusterd/engine/restore/restore_records.h"
 #include "clusterd/engine/vm/apply_vm.h"
@@ -98,6 +99,15 @@ bool boot_from_overlays(ApplyContext& entry, const VmId& id, const NodeBoot& hos
 
 }  // namespace
 
+bool restore_adds_demand(const VmState& vm, const RestoreRequest& request) {
+  return request.order && request.order->instant && !should_run(vm);
+}
+
+void start_restored_vm(VmState& vm) {
+  if (desired(vm) == DesiredState::stopped) vm.commanded = DesiredState::running;
+  vm.guest_off = false;
+}
+
 std::optional<Notice> on(ApplyContext& entry, const RestoreCommandEntry& body) {
   ClusterState& state = entry.state;
   const RestoreRequest& request = body.request;
@@ -112,15 +122,23 @@ std::optional<Notice> on(ApplyContext& entry, const RestoreCommandEntry& body) {
     return notice::restore_instant_while_held(vm.name);
   }
   if (!has_room_for(state, order)) return notice::restore_no_room();
+  const bool starts_vm = restore_adds_demand(vm, request);
+  if (starts_vm) {
+    if (auto rejection = check_decision(state, body.decision)) return rejection;
+    count_admission(state, body.command);
+    entry.note = body.decision->warning;
+  }
 
   VmRestore& restore = state.restores[*id];
   restore = {.name = vm.name,
              .order = order,
              .since = state.time,
              .waiting = true,
-             .partial = restore.partial};
+             .partial = restore.partial,
+             .starts_vm = starts_vm};
   record(state, EventKind::command, std::nullopt, *id,
          notice::restore_requested(vm.name, order.point, order.repository));
+  if (entry.note) record(state, EventKind::alarm, std::nullopt, *id, *entry.note);
   if (request.hold && !vm.hold) place_hold(state, *id, vm, entry.sender, HoldCause::restored);
   demand_durable(state);
   return std::nullopt;
@@ -157,7 +175,7 @@ std::optional<Notice> on_restore_result(ApplyContext& entry, const VmOperationRe
   vm.holders.at(host) = ObservedState{};
   if (written && state.restores.at(body.vm).order.instant) {
     // Only now, so that a restore that fails early leaves a stopped VM stopped.
-    if (desired(vm) == DesiredState::stopped) vm.commanded = DesiredState::running;
+    if (std::exchange(state.restores.at(body.vm).starts_vm, false)) start_restored_vm(vm);
     vm.guest_off = false;
     if (boot_from_overlays(entry, body.vm, host)) return std::nullopt;
   } else if (written) {

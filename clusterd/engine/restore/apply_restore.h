@@ -9,6 +9,13 @@ namespace clusterd {
 
 [[nodiscard]] std::optional<Notice> on(ApplyContext& entry, const RestoreCommandEntry& body);
 
+// Returns whether the request would start a VM that is not meant to run now, and so needs a
+// Decision of admission control (R27).
+[[nodiscard]] bool restore_adds_demand(const VmState& vm, const RestoreRequest& request);
+
+// Makes the VM of an instant restore one that should run.
+void start_restored_vm(VmState& vm);
+
 // Returns whether the result refers to the open operation of a restore.
 [[nodiscard]] bool is_restore_result(const ClusterState& state, const VmOperationResult& result);
 

@@ -55,6 +55,12 @@ bool lacks_only_room(const Exclusion& exclusion) {
   return exclusion.kind == ExclusionKind::memory || exclusion.kind == ExclusionKind::vcpus;
 }
 
+// These rules keep guests together or apart. They are checked just before the room.
+bool is_rule_between_guests(const Exclusion& exclusion) {
+  return exclusion.kind == ExclusionKind::anti_affinity ||
+         exclusion.kind == ExclusionKind::affinity;
+}
+
 std::optional<Notice> check_restore_node(const ClusterState& state, const VmId& id,
                                          const NodeBoot& executor, ClusterTime now) {
   const VmState& vm = state.vms.at(id);
@@ -70,8 +76,11 @@ std::optional<Notice> check_restore_node(const ClusterState& state, const VmId& 
   }
   if (!vm.holders.empty()) return std::nullopt;
   const auto violated = check_constraints(state, id, executor.node, now);
-  if (violated && !lacks_only_room(*violated)) return describe(*violated);
-  return std::nullopt;
+  if (!violated || lacks_only_room(*violated)) return std::nullopt;
+  // No other node may have the overlays, and their merge starts no guest.
+  const bool has_overlays = state.restores.at(id).overlay_node == executor.node;
+  if (has_overlays && is_rule_between_guests(*violated)) return std::nullopt;
+  return describe(*violated);
 }
 
 }  // namespace

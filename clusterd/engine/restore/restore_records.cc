@@ -55,6 +55,7 @@ void complete_restore(ClusterState& state, const VmId& id, NodeId node) {
 void fail_restore(ClusterState& state, const VmId& id, const Notice& reason, bool untouched) {
   VmRestore& restore = state.restores.at(id);
   restore.failure = reason;
+  restore.starts_vm = false;
   restore.waiting = restore.overlay_node.has_value();
   if (restore.waiting) {
     const Duration delay = backoff(kFirstMergeRetry, kLastMergeRetry, ++restore.attempts);
@@ -77,7 +78,8 @@ void note_surviving_guest(ClusterState& state, const VmId& id) {
   VmRestore& restore = found->second;
   if (restore.partial == restore.partial_before) return;
   restore.partial = restore.partial_before;
-  record(state, EventKind::backup, std::nullopt, id, notice::restore_guest_survived(restore.name));
+  record(state, EventKind::backup, std::nullopt, id,
+         notice::restore_guest_survived(restore.name, restore.failure));
   erase_obsolete_restores(state);
 }
 

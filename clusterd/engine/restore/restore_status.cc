@@ -35,7 +35,17 @@ std::optional<Notice> restore_progress(const ClusterState& state, const VmId& id
 }
 
 std::optional<ControlReply> restore_reply(const ClusterState& state, const VmId& id) {
-  if (is_restore_active(state, id) && !state.restores.at(id).failure) return std::nullopt;
+  if (is_restore_active(state, id)) {
+    const VmRestore& restore = state.restores.at(id);
+    // A restore with overlays is never withdrawn, even if only an operator can let it continue.
+    if (restore.waiting && restore.overlay_node) {
+      if (const auto problem = check_order(state, id, restore.order)) {
+        const Notice blocked = notice::restore_blocked(restore.order.point, *problem);
+        return ControlReply{ReplyCode::rejected, {notice::progress_restore(restore.name, blocked)}};
+      }
+    }
+    if (!restore.failure) return std::nullopt;
+  }
   // The client's next command would be rejected while the operation is being closed.
   const auto vm = state.vms.find(id);
   if (vm != state.vms.end() && vm->second.operation && is_restore(vm->second.operation->kind) &&
@@ -48,7 +58,7 @@ std::optional<ControlReply> restore_reply(const ClusterState& state, const VmId&
     if (event.kind == EventKind::restore_completed) {
       return ControlReply{ReplyCode::done, {event.notice}};
     }
-    if (event.kind == EventKind::restore_failed) {
+    if (event.kind == EventKind::restore_failed || event.notice == notice::restore_guest_survived) {
       return ControlReply{ReplyCode::rejected, {event.notice}};
     }
   }

@@ -16,7 +16,7 @@ namespace clusterd {
                                                      ClusterTime now);
 
 // Returns the final reply to the latest restore request for the VM, or nullopt if it has neither
-// succeeded nor failed yet.
+// succeeded nor failed yet. An instant restore that only an operator can unblock counts as failed.
 [[nodiscard]] std::optional<ControlReply> restore_reply(const ClusterState& state, const VmId& id);
 
 }  // namespace clusterd

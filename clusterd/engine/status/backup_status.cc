@@ -4,6 +4,7 @@
 #include <map>
 #include <set>
 
+#include "clusterd/engine/backup/job_rules.h"
 #include "clusterd/engine/backup/outcomes.h"
 #include "clusterd/engine/backup/plan_backups.h"
 #include "clusterd/engine/backup/policy.h"
@@ -59,6 +60,18 @@ std::optional<ClusterTime> copy_deadline(const VmBackups& record, const BackupPo
   return std::min(point->ended, *next_point) + backup_grace(policy.every, record.copy);
 }
 
+// Returns the time until which a newly scheduled job may take for its first success, if it is still
+// expected. A restore point that is too old gets no such allowance.
+std::optional<ClusterTime> first_run_deadline(const BackupSeries& series, BackupJobKind kind,
+                                              Duration every, const std::string& window) {
+  const auto& since = series.scheduled_since;
+  if (!since) return std::nullopt;
+  if (series.success && (kind == BackupJobKind::backup || series.success->ended >= *since)) {
+    return std::nullopt;
+  }
+  return next_in_window(window, *since) + backup_grace(every, series);
+}
+
 std::optional<Notice> advice_for(const BackupJobReport& failed) {
   using enum BackupError;
   const auto error = failed.result->error;
@@ -67,7 +80,10 @@ std::optional<Notice> advice_for(const BackupJobReport& failed) {
     return notice::backup_advice_full(failed.repository);
   }
   if (error == repository_damaged) return notice::backup_advice_damaged(failed.repository);
-  if (error == wrong_password) return notice::backup_advice_secret(failed.node);
+  if (error == repository_missing) return notice::backup_advice_mount(failed.node);
+  if (error == wrong_password || error == secret_unreadable) {
+    return notice::backup_advice_secret(failed.node);
+  }
   if (error == freeze_failed) return notice::backup_advice_freeze();
   if (error == scratch_full) return notice::backup_advice_scratch(failed.node);
   return std::nullopt;
@@ -136,10 +152,20 @@ class BackupReporter {
     report.copy_to = copy_target(state_.config, *policy);
     report.next = next_backup(state_, id);
     const auto expect = [&](BackupJobKind kind, Duration every, std::optional<ClusterTime> by) {
-      return Expectation{{kind, id, policy->repository}, name, record.since, every, by};
+      const BackupTask task{kind, id, policy->repository};
+      const Duration pace =
+          kind == BackupJobKind::copy && policy->every != Duration(0) ? policy->every : every;
+      const BackupSeries& past = kind == BackupJobKind::backup ? record.backup
+                                 : kind == BackupJobKind::test ? record.test
+                                                               : record.copy;
+      return Expectation{task,  name, record.since,
+                         every, by,   first_run_deadline(past, kind, pace, policy->window)};
     };
     report.backup = series(record.backup, expect(BackupJobKind::backup, policy->every,
                                                  backup_deadline(record, *policy)));
+    if (!report.backup.reason && policy->every != Duration(0) && state_.vms.contains(id)) {
+      report.backup.reason = stopped_vm_problem(state_, state_.vms.at(id));
+    }
     // Without a restore point there is nothing to test, and the backup has its own alarm.
     const auto test_by = record.backup.success ? repeat_deadline(record.test, record.since,
                                                                  policy->test_every, policy->window)
@@ -165,7 +191,12 @@ class BackupReporter {
       const ClusterTime since = record.used_since.value_or(now_);
       const auto by = record.used_since ? repeat_deadline(past, since, every, declaration.window)
                                         : std::nullopt;
-      return series(past, {{kind, std::nullopt, name}, name, since, every, by});
+      return series(past, {{kind, std::nullopt, name},
+                           name,
+                           since,
+                           every,
+                           by,
+                           first_run_deadline(past, kind, every, declaration.window)});
     };
     return {name, upkeep(BackupJobKind::prune, record.prune, declaration.prune_every),
             upkeep(BackupJobKind::check, record.check, declaration.check_every)};
@@ -178,6 +209,7 @@ class BackupReporter {
     ClusterTime since;  // from when a success is expected
     Duration every;     // 0: the job is not scheduled
     std::optional<ClusterTime> deadline;
+    std::optional<ClusterTime> first_run_by;  // extends the deadline of a newly scheduled job
   };
 
   [[nodiscard]] BackupJobReport describe(OpId id, const BackupTask& task) const {
@@ -195,6 +227,10 @@ class BackupReporter {
       if (open.task.repository != task.repository) continue;
       return notice::backup_still_running(id.str(), node_name(state_, open.run->executor.node),
                                           now_ - open.run->since);
+    }
+    if (task.kind == BackupJobKind::backup && state_.vms.contains(*task.vm)) {
+      const auto problem = stopped_vm_problem(state_, state_.vms.at(*task.vm));
+      if (problem) return notice::backup_not_started(*problem);
     }
     const auto delay = delays_.find({task.kind, subject_of(state_, task)});
     if (delay != delays_.end()) return notice::backup_not_started(delay->second);
@@ -216,6 +252,7 @@ class BackupReporter {
   [[nodiscard]] BackupSeriesReport series(const BackupSeries& past,
                                           const Expectation& expected) const {
     BackupSeriesReport report{.deadline = expected.deadline, .failures = past.failures};
+    if (report.deadline) report.deadline = std::max(report.deadline, expected.first_run_by);
     if (past.success) report.success = job(*past.success);
     if (past.failure) {
       report.failure = job(*past.failure);
@@ -224,7 +261,7 @@ class BackupReporter {
           notice::backup_failing(report.failure->reason, repeated, advice_for(*report.failure));
     }
     // A missing backup is worse than a failed attempt, but a failed test is worse than a late one.
-    const bool late = expected.deadline && now_ > *expected.deadline;
+    const bool late = report.deadline && now_ > *report.deadline;
     if (late && (!past.failure || expected.task.kind == BackupJobKind::backup)) {
       report.state = BackupStatus::overdue;
       report.reason = overdue_reason(past, expected, report.reason);
@@ -238,7 +275,8 @@ class BackupReporter {
     } else if (!synced_) {
       report.state = BackupStatus::unknown;
     } else {
-      report.state = past.success ? BackupStatus::ok : BackupStatus::pending;
+      const bool stale = expected.deadline && now_ > *expected.deadline;
+      report.state = past.success && !stale ? BackupStatus::ok : BackupStatus::pending;
     }
     return report;
   }

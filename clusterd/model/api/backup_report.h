@@ -58,7 +58,7 @@ constexpr auto yaml_values(BackupStatus) {
 
 struct BackupSeriesReport {
   BackupStatus state = BackupStatus::off;
-  std::optional<Notice> reason;         // set for overdue, failing and incomplete
+  std::optional<Notice> reason;         // why it is overdue, failing, incomplete or blocked
   std::optional<ClusterTime> deadline;  // when the state becomes overdue without a new success
   std::uint32_t failures = 0;           // consecutive
   std::optional<BackupJobReport> success;

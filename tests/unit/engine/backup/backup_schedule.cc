@@ -154,6 +154,17 @@ TEST_CASE("Each new point is copied, and the policy's target overrides the repos
   CHECK(job_request(bench.state(), bench.begin_job()).retention.at(bench.web).last == 3);
 }
 
+TEST_CASE("A prune keeps the points of a restored VM whose original may still run") {
+  BackupBench bench;
+  bench.policy().keep.last = 3;
+  bench.end_job(bench.begin_job());
+  bench.request({prune, std::nullopt, "vault"});
+  const OpId job = bench.begin_job();
+  CHECK(job_request(bench.state(), job).retention.size() == 1);
+  bench.web_state().hold = Hold{.cause = HoldCause::restored};
+  CHECK(job_request(bench.state(), job).retention.empty());
+}
+
 TEST_CASE("A VM whose newest point is out of reach counts as not backed up") {
   BackupBench bench;
   bench.end_job(bench.begin_job());

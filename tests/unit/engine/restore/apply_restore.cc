@@ -85,6 +85,15 @@ const VmId kOther{numbered_uuid(3, 99)};
 
 }  // namespace
 
+TEST_CASE_METHOD(RestoreCluster, "restore: the reply reports a guest that has survived the job") {
+  begin();
+  end_job({BackupError::interrupted});
+  REQUIRE_FALSE(report(DomainState::running));
+  const ControlReply reply = restore_reply(state(), web).value();
+  CHECK(reply.code == ReplyCode::rejected);
+  CHECK(reply.notices.at(0) == notice::restore_guest_survived);
+}
+
 TEST_CASE_METHOD(RestoreCluster, "restore: the VM starts only after the last step (D6)") {
   guest_ends();
   REQUIRE_FALSE(request({"web", order}));

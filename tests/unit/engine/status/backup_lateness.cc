@@ -1,6 +1,7 @@
 #include <algorithm>
 #include <catch2/catch.hpp>
 
+#include "clusterd/engine/backup/outcomes.h"
 #include "clusterd/engine/status/backup_status.h"
 #include "clusterd/engine/status/current_status.h"
 #include "clusterd/notices/backup.h"
@@ -92,6 +93,15 @@ TEST_CASE("backup status: a failure raises an alarm at once, and later explains 
   CHECK(site.alarms(8h, notice::backup_job_failed));
 }
 
+TEST_CASE("backup status: the alarm points to the node that lacks a secret or a mount") {
+  Site site;
+  auto& failure = site.record().backup.failure;
+  failure = site.outcome(Kind::backup, 1h, BackupError::secret_unreadable);
+  CHECK(site.alarms(2h, notice::backup_advice_secret));
+  failure = site.outcome(Kind::backup, 1h, BackupError::repository_missing);
+  CHECK(site.alarms(2h, notice::backup_advice_mount));
+}
+
 TEST_CASE("backup status: a restore test with a check that was not run is not a pass") {
   Site site;
   site.policy().test_every = 24h;
@@ -119,6 +129,40 @@ TEST_CASE("backup status: new points do not hide a copy that never runs") {
   site.record().backup.success = site.outcome(Kind::backup, 13h);
   CHECK(site.db(14h).backup.state == BackupStatus::ok);
   CHECK(site.db(14h).copy.state == BackupStatus::overdue);
+}
+
+TEST_CASE("backup status: a newly declared test, copy or check has time for its first run") {
+  Site site;
+  auto& repositories = site.state().config.repositories;
+  repositories["offsite"].location = "/srv/offsite";
+  repositories.at("vault").check_every = 0h;
+  update_backup_records(site.state());
+  site.state().backups.repositories.at("vault").used_since = ClusterTime{};
+  site.record().backup.success = site.outcome(Kind::backup, 990h);
+  site.policy().test_every = repositories.at("vault").check_every = 4h;
+  site.policy().copy_to = "offsite";
+  for (const Duration applied : {1000h, 1003h}) {
+    site.state().time = ClusterTime{} + applied;
+    update_backup_records(site.state());
+  }
+  for (const auto& [at, state] :
+       {std::pair(1004h, BackupStatus::pending), {1005h, BackupStatus::overdue}}) {
+    CHECK(site.db(at).test.state == state);
+    CHECK(site.db(at).copy.state == state);
+    CHECK(site.status(at).backups.repositories.at(1).check.state == state);
+    CHECK(site.db(at).backup.state == BackupStatus::overdue);
+  }
+}
+
+TEST_CASE("backup status: a stopped VM with resources has a reason before it is overdue") {
+  Site site;
+  site.state().config.resources["fs"] = {};
+  site.declaration("db").policy.resources = std::vector<std::string>{"fs"};
+  CHECK_FALSE(site.db(1h).backup.reason);
+  site.vm_state("db").holders.clear();
+  site.command("db", DesiredState::stopped);
+  CHECK(site.db(1h).backup.reason == notice::backup_resources_inactive);
+  CHECK(site.alarms(5h, notice::backup_resources_inactive));
 }
 
 TEST_CASE("backup status: a repository that is in use must be checked") {

@@ -1,6 +1,5 @@
-// The node that proposes a command runs admission control and scheduling, and attaches the result
-// as a Decision. This file checks that the result is still current (docs/decisions/0034).
-#include "clusterd/engine/admin/apply_admin.h"
+#include "clusterd/engine/reserve/decision.h"
+
 #include "clusterd/notices/admin.h"
 
 namespace clusterd {
