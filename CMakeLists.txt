@@ -165,7 +165,8 @@ set_target_properties(nbdkit-clusterd-plugin PROPERTIES
   PREFIX "" LIBRARY_OUTPUT_DIRECTORY ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
 add_dependencies(clusterd-mover nbdkit-clusterd-plugin)
 clusterd_program(clusterd-qemu-hook resource-agents/libvirt/hook/main.cc
-  DEPENDS base model domain LIBS PkgConfig::pugixml)
+  DEPENDS base model domain adapters_process
+  LIBS PkgConfig::pugixml nlohmann_json::nlohmann_json)
 target_sources(clusterd-qemu-hook PRIVATE
   resource-agents/libvirt/external_migration.cc resource-agents/libvirt/guard_files.cc
   resource-agents/libvirt/qemu_users.cc resource-agents/libvirt/domain_xml.cc

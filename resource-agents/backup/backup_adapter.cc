@@ -26,11 +26,6 @@ constexpr Duration kShutdownWait{4000};  // well below the unit's WatchdogSec
 constexpr Duration kProgressInterval{500};
 constexpr Duration kLongestRetryPause{1000};
 
-struct JobSignals {
-  std::atomic<bool> cancelled{false};
-  std::atomic<bool> may_seal{false};
-};
-
 BackupResult perform_job(JobContext& context, const RunBackupJob& request) {
   try {
     if (request.kind == BackupJobKind::backup) return run_backup(context, request);
@@ -50,6 +45,11 @@ BackupResult unstarted_job(BackupError error, const std::string& detail) {
 }
 
 }  // namespace
+
+struct JobSignals {
+  std::atomic<bool> cancelled{false};
+  std::atomic<bool> may_seal{false};
+};
 
 // The state that the threads share. It lives until the last of them has ended.
 class BackupAdapter::Shared : public std::enable_shared_from_this<Shared> {

@@ -108,7 +108,7 @@ class BackupRun {
   }
 
   EarlyEnd capture_guest() {
-    while (agent_is_starting(context_.session, job_.vm.id)) {
+    while (freeze_ && agent_is_starting(context_.session, job_.vm.id)) {
       if (context_.cancelled()) return failed_job(BackupError::cancelled, "");
       std::this_thread::sleep_for(kSupervisionInterval * 5);
     }

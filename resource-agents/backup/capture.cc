@@ -9,11 +9,10 @@
 #include <fstream>
 #include <map>
 #include <pugixml.hpp>
-#include <sstream>
 #include <system_error>
 #include <thread>
+#include <utility>
 
-#include "resource-agents/backup/capture_record.h"
 #include "resource-agents/backup/disk_image.h"
 
 namespace clusterd::backup {
@@ -21,6 +20,9 @@ namespace {
 
 constexpr const char* kQemuStateDirectory = "/var/lib/libvirt/qemu";
 constexpr int kBitmapGranularity = 64 * 1024;
+// libvirt numbers its descriptor sets from zero. Every capture uses the same numbers, because QEMU
+// closes the descriptors of a set only while the guest runs, and else at the next use of the set.
+constexpr std::size_t kFirstDescriptorSet = 1U << 30;
 constexpr Duration kHandshakeEnded{15'000};  // QEMU drops a handshake after 10 s
 constexpr Duration kJobEndTimeout{5000};
 constexpr Duration kJobPollInterval{20};
@@ -70,31 +72,42 @@ Status check_socket_buffer() {
                            kNeededSocketBuffer, size)};
 }
 
-// Returns libvirt's description of the domain's backup job, or an empty text if there is none.
-Result<std::string> backup_job_xml(libvirt::Session& session, virDomainPtr domain) {
-  session.count("virDomainBackupGetXMLDesc");
-  const libvirt::Text xml(virDomainBackupGetXMLDesc(domain, 0));
-  if (xml) return std::string(xml.get());
-  if (libvirt::last_error_code() == VIR_ERR_NO_DOMAIN_BACKUP) return std::string();
-  return libvirt::last_error("cannot query the domain's backup job");
+std::string scratch_path(const std::string& directory, const std::string& target) {
+  return fmt::format("{}/{}.qcow2", directory, target);
 }
 
-// Returns the path of the NBD socket if the capture in `directory` has a job, and else an empty
-// text.
-Result<std::string> socket_of_job(libvirt::Session& session, virDomainPtr domain,
-                                  const std::string& directory) {
-  const auto xml = backup_job_xml(session, domain);
-  if (!xml) return xml.error();
+Result<std::string> live_xml(libvirt::Session& session, virDomainPtr domain) {
+  const libvirt::Text xml(
+      session.call("virDomainGetXMLDesc", [&] { return virDomainGetXMLDesc(domain, 0); }));
+  if (!xml) return libvirt::last_error("cannot read the domain's XML");
+  return std::string(xml.get());
+}
+
+// Returns libvirt's indexes of the images of each disk, from the top of its backing chain.
+std::map<std::string, std::vector<std::string>> image_indexes(const std::string& xml) {
   pugi::xml_document document;
-  document.load_string(xml.value().c_str());
-  const pugi::xml_node job = document.child("domainbackup");
-  for (const pugi::xml_node& disk : job.child("disks").children()) {
-    const std::string_view file = disk.child("scratch").attribute("file").value();
-    if (file.starts_with(directory + "/")) {
-      return std::string(job.child("server").attribute("socket").value());
+  document.load_string(xml.c_str());
+  std::map<std::string, std::vector<std::string>> indexes;
+  for (const pugi::xml_node& disk : document.child("domain").child("devices").children("disk")) {
+    std::vector<std::string>& chain = indexes[disk.child("target").attribute("dev").value()];
+    chain.emplace_back(disk.child("source").attribute("index").value());
+    for (auto below = disk.child("backingStore"); below.attribute("index");
+         below = below.child("backingStore")) {
+      chain.emplace_back(below.attribute("index").value());
     }
   }
-  return std::string();
+  return indexes;
+}
+
+Status check_no_other_job(libvirt::Session& session, virDomainPtr domain) {
+  virDomainJobInfo job{};
+  if (session.call("virDomainGetJobInfo", [&] { return virDomainGetJobInfo(domain, &job); }) < 0) {
+    return libvirt::last_error("cannot query the domain's job");
+  }
+  const auto block_jobs = Monitor(session, domain).run("query-jobs", {});
+  if (!block_jobs) return block_jobs.error();
+  if (job.type == VIR_DOMAIN_JOB_NONE && block_jobs.value().empty()) return ok_status();
+  return Error{"the domain has another job; see `virsh domjobinfo` and `virsh blockjob`"};
 }
 
 // The kernel lists the listening socket and the server end of each connection under the same path.
@@ -122,30 +135,83 @@ Status disconnect_readers(const Monitor& monitor, const std::string& directory,
   return ok_status();
 }
 
-Status end_job(libvirt::Session& session, virDomainPtr domain, const std::string& directory) {
-  auto socket = socket_of_job(session, domain, directory);
-  if (!socket) return socket.error();
-  if (socket.value().empty()) return ok_status();
-  // QEMU's main loop hangs for good if the server is stopped during a handshake. Such a connection
-  // ends when its reader has exited, or else at QEMU's timeout.
+// QEMU's main loop hangs for good if the server is stopped during a handshake. Such a connection
+// ends when its reader has exited, or else at QEMU's timeout.
+Status stop_server(const Monitor& monitor, const std::string& socket) {
   const auto timed_out = libvirt::Clock::now() + kHandshakeEnded;
-  while (has_connections(socket.value()) && libvirt::Clock::now() < timed_out) {
+  while (has_connections(socket) && libvirt::Clock::now() < timed_out) {
     std::this_thread::sleep_for(kJobPollInterval);
   }
-  // Another program may have replaced the job meanwhile.
-  socket = socket_of_job(session, domain, directory);
-  if (socket && !socket.value().empty() &&
-      session.call("virDomainAbortJob", [&] { return virDomainAbortJob(domain); }) < 0) {
-    return libvirt::last_error("cannot end the backup job");
-  }
-  // libvirt removes the job when it has processed QEMU's events.
+  const auto stopped = monitor.attempt("nbd-server-stop", {});
+  return stopped ? ok_status() : stopped.error();
+}
+
+// QEMU rejects the deletion until the node's job and its export have ended.
+Status delete_scratch_node(const Monitor& monitor, const std::string& node) {
   const auto deadline = libvirt::Clock::now() + kJobEndTimeout;
-  while (socket && !socket.value().empty()) {
-    if (libvirt::Clock::now() > deadline) return Error{"libvirt has not ended the backup job yet"};
+  while (libvirt::Clock::now() < deadline) {
+    const auto deleted = monitor.attempt("blockdev-del", {{"node-name", node}});
+    if (!deleted) return deleted.error();
+    if (deleted.value()) return ok_status();
     std::this_thread::sleep_for(kJobPollInterval);
-    socket = socket_of_job(session, domain, directory);
   }
-  return socket ? ok_status() : socket.error();
+  return Error{"QEMU has not ended the backup job yet"};
+}
+
+// The scratch nodes are the first objects that a capture creates, and the last that it deletes.
+// Without them, an NBD server belongs to another program.
+Status end_jobs(const Monitor& monitor, const std::string& directory, const CaptureRecord& record) {
+  const auto nodes = monitor.block_nodes();
+  if (!nodes) return nodes.error();
+  std::vector<std::string> attached;
+  for (std::size_t i = 0; i < record.targets.size(); ++i) {
+    const std::string node = scratch_name(directory, i);
+    if (!nodes.value().contains(node)) continue;
+    attached.push_back(node);
+    const auto cancelled = monitor.attempt("job-cancel", {{"id", node}});
+    if (!cancelled) return cancelled.error();
+  }
+  if (!attached.empty() && !record.socket.empty()) {
+    if (Status stopped = stop_server(monitor, record.socket); !stopped) return stopped;
+  }
+  for (const std::string& node : attached) {
+    if (Status deleted = delete_scratch_node(monitor, node); !deleted) return deleted;
+  }
+  return ok_status();
+}
+
+// The QEMU of a paused guest keeps the files open, so they are emptied to free their space.
+Status release_scratch_files(const Monitor& monitor, const std::string& directory,
+                             const CaptureRecord& record) {
+  std::size_t set = kFirstDescriptorSet;
+  for (const std::string& target : record.targets) {
+    const auto removed = monitor.attempt("remove-fd", {{"fdset-id", set++}});
+    if (!removed) return removed.error();
+    const std::string path = scratch_path(directory, target);
+    std::error_code error;
+    std::filesystem::resize_file(path, 0, error);
+    if (error && error != std::errc::no_such_file_or_directory) {
+      return Error{error.message()}.in("cannot empty " + path);
+    }
+  }
+  return ok_status();
+}
+
+// libvirt cannot close a disk that is detached during a capture, and does not try again. QEMU would
+// keep its images open, and write their bitmaps when it exits. QEMU rejects this for a node in use.
+Status close_detached_images(const Monitor& monitor, const std::string& xml,
+                             const CaptureRecord& record) {
+  std::set<std::string> in_use;
+  for (const auto& [target, chain] : image_indexes(xml)) in_use.insert(chain.begin(), chain.end());
+  for (const std::string& index : record.images) {
+    if (in_use.contains(index)) continue;
+    for (const char* layer : {"-format", "-slice-sto", "-storage"}) {
+      const auto closed =
+          monitor.attempt("blockdev-del", {{"node-name", "libvirt-" + index + layer}});
+      if (!closed) return closed.error();
+    }
+  }
+  return ok_status();
 }
 
 Status settle_bitmaps(const Monitor& monitor, const CaptureRecord& record) {
@@ -171,49 +237,68 @@ Status Capture::inspect() {
   if (Status fits = check_socket_buffer(); !fits) return fits;
   domain_ = libvirt::find_domain(session_, request_.domain);
   if (!domain_) return libvirt::last_error("cannot find the domain");
-  const auto job = backup_job_xml(session_, domain_.get());
-  if (!job) return job.error();
-  if (!job.value().empty()) return Error{"another program is running a backup job for the domain"};
-  const libvirt::Text xml(
-      session_.call("virDomainGetXMLDesc", [&] { return virDomainGetXMLDesc(domain_.get(), 0); }));
-  if (!xml) return libvirt::last_error("cannot read the domain's XML");
-  xml_ = xml.get();
-  const auto directory = private_directory(domain_.get());
-  if (!directory) return directory.error();
-  socket_ = directory.value() + "/capture.sock";
+  if (Status idle = check_no_other_job(session_, domain_.get()); !idle) return idle;
+  const auto xml = live_xml(session_, domain_.get());
+  if (!xml) return xml.error();
+  xml_ = xml.value();
   const auto nodes = monitor().block_nodes();
   if (!nodes) return nodes.error();
-  pugi::xml_document document;
-  document.load_string(xml.get());
-  std::map<std::string, std::string> indexes;
-  for (const pugi::xml_node& disk : document.child("domain").child("devices").children("disk")) {
-    indexes[disk.child("target").attribute("dev").value()] =
-        disk.child("source").attribute("index").value();
-  }
+  const auto indexes = image_indexes(xml_);
+  record_ = {request_.domain, request_.prefix, request_.point, request_.targets};
   for (const std::string& target : request_.targets) {
-    const BlockNode* node = node_of_source(nodes.value(), indexes[target]);
+    const auto chain = indexes.find(target);
+    const BlockNode* node =
+        chain == indexes.end() ? nullptr : node_of_source(nodes.value(), chain->second.front());
     if (node == nullptr) return Error{"QEMU has no block node for the disk " + target};
-    disks_.push_back({target, *node, {}, std::nullopt});
+    record_.images.insert(record_.images.end(), chain->second.begin(), chain->second.end());
+    disks_.push_back(
+        {target, *node, scratch_name(request_.directory, disks_.size()), {}, std::nullopt});
   }
   return ok_status();
 }
 
 Status Capture::reserve() {
   for (Disk& disk : disks_) {
-    auto file = ScratchFile::create(fmt::format("{}/{}.qcow2", request_.directory, disk.target),
-                                    disk.node.size, request_.reserve);
+    auto file = ScratchFile::create(scratch_path(request_.directory, disk.target), disk.node.size,
+                                    request_.reserve);
     if (!file) return file.error();
     disk.scratch.emplace(std::move(file).value());
   }
-  return write_record(false);
+  return write_capture_record(request_.directory, record_);
 }
 
 Status Capture::track() {
+  std::size_t set = kFirstDescriptorSet;
+  for (const Disk& disk : disks_) {
+    if (Status attached = attach_scratch(disk, set++); !attached) return attached;
+  }
+  // From now on, QEMU rejects snapshots and copies of the disks. Until now it did not.
+  if (Status idle = check_no_other_job(session_, domain_.get()); !idle) return idle;
+  const auto xml = live_xml(session_, domain_.get());
+  if (!xml) return xml.error();
+  if (image_indexes(xml.value()) != image_indexes(xml_)) {
+    return Error{"the domain's disks have changed while the capture was prepared"};
+  }
   for (Disk& disk : disks_) {
     if (request_.shared.contains(disk.target)) continue;
     if (Status tracked = track_disk(disk); !tracked) return tracked;
   }
   return ok_status();
+}
+
+// QEMU receives an open file, which needs neither an owner nor an AppArmor rule for it.
+Status Capture::attach_scratch(const Disk& disk, std::size_t descriptor_set) {
+  const auto passed =
+      monitor().run("add-fd", {{"fdset-id", descriptor_set}}, disk.scratch->descriptor());
+  if (!passed) return passed.error();
+  const nlohmann::json file = {{"driver", "file"},
+                               {"filename", fmt::format("/dev/fdset/{}", descriptor_set)},
+                               {"locking", "off"}};
+  const auto added = monitor().run("blockdev-add", {{"driver", "qcow2"},
+                                                    {"node-name", disk.scratch_node},
+                                                    {"file", file},
+                                                    {"backing", disk.node.name}});
+  return added ? ok_status() : added.error();
 }
 
 Status Capture::track_disk(Disk& disk) {
@@ -235,32 +320,41 @@ Status Capture::track_disk(Disk& disk) {
 }
 
 Status Capture::begin() {
-  pugi::xml_document document;
-  pugi::xml_node backup = document.append_child("domainbackup");
-  backup.append_attribute("mode") = "pull";
-  pugi::xml_node server = backup.append_child("server");
-  server.append_attribute("transport") = "unix";
-  server.append_attribute("socket") = socket_.c_str();
-  pugi::xml_node list = backup.append_child("disks");
+  nlohmann::json actions = nlohmann::json::array();
   for (const Disk& disk : disks_) {
-    pugi::xml_node element = list.append_child("disk");
-    element.append_attribute("name") = disk.target.c_str();
-    element.append_attribute("backup") = "yes";
-    element.append_attribute("type") = "file";
-    element.append_child("scratch").append_attribute("file") = disk.scratch->path().c_str();
+    const nlohmann::json job = {{"job-id", disk.scratch_node},
+                                {"device", disk.node.name},
+                                {"target", disk.scratch_node},
+                                {"sync", "none"}};
+    actions.push_back({{"type", "blockdev-backup"}, {"data", job}});
   }
-  std::ostringstream xml;
-  document.save(xml);
-  const int begun = session_.call("virDomainBackupBegin", [&] {
-    return virDomainBackupBegin(domain_.get(), xml.str().c_str(), nullptr,
-                                VIR_DOMAIN_BACKUP_BEGIN_REUSE_EXTERNAL);
-  });
-  return begun < 0 ? libvirt::last_error("cannot begin the backup job") : ok_status();
+  const auto begun = monitor().run("transaction", {{"actions", actions}});
+  return begun ? ok_status() : begun.error();
+}
+
+Result<Descriptor> Capture::start_server() {
+  const auto directory = private_directory(domain_.get());
+  if (!directory) return directory.error();
+  record_.socket = directory.value() + "/capture.sock";
+  const Status recorded = write_capture_record(request_.directory, record_);
+  if (!recorded) return recorded.error();
+  const nlohmann::json address = {{"type", "unix"}, {"data", {{"path", record_.socket}}}};
+  // QEMU's default of 100 connections would limit a VM to 25 disks.
+  const std::size_t connections = disks_.size() * kConnectionsPerDisk;
+  const auto started =
+      monitor().attempt("nbd-server-start", {{"addr", address}, {"max-connections", connections}});
+  if (!started) return started.error();
+  if (started.value()) return take_socket(record_.socket);
+  const Error rejected{"QEMU cannot start an NBD server at " + std::exchange(record_.socket, "") +
+                       "; another program may be running a backup"};
+  const Status noted = write_capture_record(request_.directory, record_);
+  return noted ? rejected : noted.error();
 }
 
 // The export has frozen copies of the bitmaps. They are made after the instant, so they mark too
 // many blocks, and never too few.
-Status Capture::add_export(const Disk& disk, const std::string& scratch_node) {
+Status Capture::add_export(const Disk& disk) {
+  const std::string& scratch_node = disk.scratch_node;
   nlohmann::json copies = nlohmann::json::array();
   for (const auto& [point, copy] : disk.bases) {
     const nlohmann::json source = {{"node", disk.node.name}, {"name", copy}};
@@ -285,21 +379,11 @@ Status Capture::add_export(const Disk& disk, const std::string& scratch_node) {
 }
 
 Result<std::vector<CapturedDisk>> Capture::connect() {
-  const auto socket_file = take_socket(socket_);
+  const auto socket_file = start_server();
   if (!socket_file) return socket_file.error();
-  const auto job = backup_job_xml(session_, domain_.get());
-  if (!job) return job.error();
-  const auto nodes = monitor().block_nodes();
-  if (!nodes) return nodes.error();
-  pugi::xml_document document;
-  document.load_string(job.value().c_str());
-  const pugi::xml_node listed = document.child("domainbackup").child("disks");
   std::vector<CapturedDisk> captured;
   for (const Disk& disk : disks_) {
-    const auto element = listed.find_child_by_attribute("disk", "name", disk.target.c_str());
-    const BlockNode* scratch = node_of_source(nodes.value(), element.attribute("index").value());
-    if (scratch == nullptr) return Error{"the backup job does not have the disk " + disk.target};
-    if (const Status added = add_export(disk, scratch->name); !added) return added.error();
+    if (const Status added = add_export(disk); !added) return added.error();
     captured.push_back({disk.target,
                         disk.node.size,
                         export_name(request_.directory, disk.target),
@@ -329,12 +413,8 @@ Status Capture::renew_reserve() {
 }
 
 Status Capture::confirm() {
-  return write_record(true);
-}
-
-Status Capture::write_record(bool confirmed) const {
-  return write_capture_record(request_.directory, {request_.domain, request_.prefix, request_.point,
-                                                   request_.targets, confirmed});
+  record_.confirmed = true;
+  return write_capture_record(request_.directory, record_);
 }
 
 Status end_capture(libvirt::Session& session, const std::string& directory) {
@@ -351,8 +431,11 @@ Status end_capture(libvirt::Session& session, const std::string& directory) {
   if (virDomainIsActive(domain.get()) == 0) return ok_status();
   const Monitor monitor(session, domain.get());
   if (Status closed = disconnect_readers(monitor, directory, record); !closed) return closed;
-  if (Status ended = end_job(session, domain.get(), directory); !ended) return ended;
-  return settle_bitmaps(monitor, record);
+  if (Status ended = end_jobs(monitor, directory, record); !ended) return ended;
+  if (Status freed = release_scratch_files(monitor, directory, record); !freed) return freed;
+  if (Status settled = settle_bitmaps(monitor, record); !settled) return settled;
+  const auto xml = live_xml(session, domain.get());
+  return xml ? close_detached_images(monitor, xml.value(), record) : xml.error();
 }
 
 }  // namespace clusterd::backup

@@ -1,6 +1,9 @@
 // Capture: the disks of an active domain at one instant, as NBD exports, together with the blocks
 // that have changed since earlier captures (D4, D5 and decision 0046).
 //
+// The capture drives QEMU's block jobs itself. During a backup job of libvirt 9.0, libvirt would
+// lose the event of a guest agent that connects, and would delay all other events by 30 s.
+//
 // QEMU 7.2 aborts when a client of an export in an I/O thread disconnects, and its main loop can
 // hang while a reply does not fit into a client's socket. The capture therefore opens all
 // connections itself and leaves a duplicate of each client end in QEMU, so that the death of a
@@ -18,6 +21,7 @@
 
 #include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/result.h"
+#include "resource-agents/backup/capture_record.h"
 #include "resource-agents/backup/qmp.h"
 #include "resource-agents/backup/scratch_file.h"
 #include "resource-agents/libvirt/session.h"
@@ -26,7 +30,7 @@ namespace clusterd::backup {
 
 struct CaptureRequest {
   VmId domain;
-  std::string directory;  // for scratch files and the record; it exists, and QEMU can search it
+  std::string directory;  // for scratch files and the record; it exists
   std::string prefix;     // of the consumer's bitmaps; no others are read or removed
   std::string point;      // a name that was never used before; empty if no bitmap shall be added
   std::set<std::string> targets;  // the disks to capture
@@ -50,11 +54,12 @@ class Capture {
   Capture(libvirt::Session& session, CaptureRequest request)
       : session_(session), request_(std::move(request)) {}
 
-  // Finds the disks. Fails if one is missing, or if libvirt runs another job for the domain.
+  // Finds the disks. Fails if one is missing, or if the domain has another job.
   [[nodiscard]] Status inspect();
   // Creates the scratch files. Fails if there is not enough space.
   [[nodiscard]] Status reserve();
-  // Adds the bitmaps of the new point, and removes those that cannot be trusted.
+  // Gives the scratch files to QEMU, adds the bitmaps of the new point, and removes those that
+  // cannot be trusted.
   [[nodiscard]] Status track();
   // Fixes the instant. This is the only step for which a guest needs to be frozen.
   [[nodiscard]] Status begin();
@@ -73,25 +78,27 @@ class Capture {
   struct Disk {
     std::string target;
     BlockNode node;
+    std::string scratch_node;  // also the id of its job
     std::map<std::string, std::string> bases;
     std::optional<ScratchFile> scratch;
   };
 
   [[nodiscard]] Monitor monitor() const { return {session_, domain_.get()}; }
   [[nodiscard]] Status track_disk(Disk& disk);
-  [[nodiscard]] Status add_export(const Disk& disk, const std::string& scratch_node);
-  [[nodiscard]] Status write_record(bool confirmed) const;
+  [[nodiscard]] Status attach_scratch(const Disk& disk, std::size_t descriptor_set);
+  [[nodiscard]] Result<Descriptor> start_server();  // returns the socket's file
+  [[nodiscard]] Status add_export(const Disk& disk);
 
   libvirt::Session& session_;
   const CaptureRequest request_;
   libvirt::Domain domain_;
   std::string xml_;
-  std::string socket_;
+  CaptureRecord record_;
   std::vector<Disk> disks_;
 };
 
-// Undoes whatever a capture with this directory has left in libvirt and QEMU, at whichever step it
-// stopped, and also in a later process. Leaves the files. Does nothing if there was no capture.
+// Undoes whatever a capture with this directory has left in QEMU, at whichever step it stopped, and
+// also in a later process. Leaves the files. Does nothing if there was no capture.
 // It takes 10 s longer if a connection that has not completed its handshake is still open.
 // Fails if libvirt cannot be reached or the job has not ended yet; the caller must then try again.
 [[nodiscard]] Status end_capture(libvirt::Session& session, const std::string& directory);

@@ -25,6 +25,11 @@ Result<std::optional<CaptureRecord>> read_capture_record(const std::string& dire
   return std::optional(record);
 }
 
+// The name of a node has at most 31 characters, so it has a number in place of the target.
+std::string scratch_name(const std::string& directory, std::size_t disk) {
+  return export_name(directory, std::to_string(disk));
+}
+
 std::string export_name(const std::string& directory, const std::string& target) {
   return fmt::format("clusterd-{:016x}-{}", digest_of(directory).value, target);
 }

@@ -5,6 +5,7 @@
 #include <optional>
 #include <set>
 #include <string>
+#include <vector>
 
 #include "clusterd/base/result.h"
 #include "clusterd/model/ids.h"
@@ -18,11 +19,13 @@ struct CaptureRecord {
   std::string prefix;  // these three are as in CaptureRequest
   std::string point;
   std::set<std::string> targets;
+  std::vector<std::string> images;  // libvirt's indexes; each precedes its backing file
+  std::string socket;               // of the NBD server, once the capture may have started it
   bool confirmed = false;
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.domain, s.prefix, s.point, s.targets, s.confirmed);
+    f(s.domain, s.prefix, s.point, s.targets, s.images, s.socket, s.confirmed);
   }
 };
 
@@ -34,6 +37,7 @@ struct CaptureRecord {
     const std::string& directory);
 
 // These return names in QEMU. They are derived from the directory, which belongs to one capture.
+[[nodiscard]] std::string scratch_name(const std::string& directory, std::size_t disk);
 [[nodiscard]] std::string export_name(const std::string& directory, const std::string& target);
 [[nodiscard]] std::string parked_name(const std::string& directory, const std::string& target,
                                       int connection);

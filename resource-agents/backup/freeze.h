@@ -17,8 +17,7 @@ namespace clusterd::backup {
 [[nodiscard]] Status thaw_guest(libvirt::Session& session, VmId vm);
 
 // Returns true if the domain has started in the last three minutes, and its agent has not connected
-// yet. A capture should then wait: during a backup job, libvirt 9.0 discards the event of that
-// connection, and the agent stays unreachable.
+// yet. A capture that is to be quiesced should then wait.
 [[nodiscard]] bool agent_is_starting(libvirt::Session& session, VmId vm);
 
 // The freeze of one capture.

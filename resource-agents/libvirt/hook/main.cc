@@ -20,6 +20,7 @@
 #include "resource-agents/libvirt/hook/decision.h"
 #include "resource-agents/libvirt/hook/end_of_run.h"
 #include "resource-agents/libvirt/hook/records.h"
+#include "resource-agents/libvirt/hook/revert.h"
 #include "resource-agents/libvirt/tpm_state.h"
 
 #ifndef CLUSTERD_STATE_DIR
@@ -122,6 +123,10 @@ int main(int argc, char** argv) {
       std::fprintf(stderr, "clusterd: %s\n", recorded.error().message.c_str());
       // Fail only `stopped`, which libvirt just logs. Failing another call would end the domain.
       if (call.operation == "stopped") return 1;
+    }
+    // The start continues: the image may have no bitmap, and otherwise QEMU rejects the snapshot.
+    if (const auto prepared = clusterd::hook::prepare_revert(call, files); !prepared) {
+      std::fprintf(stderr, "clusterd: %s\n", prepared.error().message.c_str());
     }
     // A start must fail if the TPM state cannot be restored: libvirt would create an empty TPM.
     if (const auto preserved = preserve_tpm(call, files); !preserved) {

@@ -1,0 +1,65 @@
+// Prepares the disks for `virsh snapshot-revert`. QEMU loads no internal snapshot into an image
+// that has a dirty bitmap, and libvirt has already ended the guest when it finds that out. A bitmap
+// would not record the revert, so the next backup has to read the disks in full (D5).
+#pragma once
+
+#include <nlohmann/json.hpp>
+#include <pugixml.hpp>
+#include <string>
+
+#include "clusterd/adapters/process/tool.h"
+#include "clusterd/model/capture_plan.h"
+#include "resource-agents/libvirt/hook/decision.h"
+
+namespace clusterd::hook {
+
+// Removes the bitmaps of backups from the image with these block options. Fails if qemu-img does,
+// as it does for an image that a running QEMU has locked.
+[[nodiscard]] inline Status remove_backup_bitmaps(const nlohmann::json& options) {
+  constexpr Duration kTimeout{60'000};
+  const std::string image = "json:" + options.dump();
+  const auto info = run_tool({"/usr/bin/qemu-img", "info", "--output=json", image}, kTimeout,
+                             ToolStderr::captured);
+  if (!info) return info.error();
+  const auto described = nlohmann::json::parse(info.value().output, nullptr, false);
+  if (!described.is_object()) return Error{info.value().output};
+  const auto data = described.value(nlohmann::json::json_pointer("/format-specific/data"),
+                                    nlohmann::json::object());
+  // Such an image has no snapshots, and root must not open the file that its header names.
+  if (data.contains("data-file")) return ok_status();
+  for (const auto& bitmap : data.value("bitmaps", nlohmann::json::array())) {
+    const std::string name = bitmap.value("name", "");
+    if (!name.starts_with(kBackupBitmapPrefix)) continue;
+    const auto removed = run_tool({"/usr/bin/qemu-img", "bitmap", "--remove", image, name},
+                                  kTimeout, ToolStderr::captured);
+    if (!removed) return removed.error();
+    if (!removed.value().succeeded) return Error{removed.value().output};
+  }
+  return ok_status();
+}
+
+// Does nothing unless the allowed `call` prepares the start of a revert. Tries every writable qcow2
+// file and block device, and returns the last failure.
+[[nodiscard]] inline Status prepare_revert(const Call& call, const GuardFiles& files) {
+  if (call.operation != "prepare") return ok_status();
+  const auto uuid = uuid_of_domain(call.xml);
+  if (!uuid || files.revert_permit(*uuid) != FilePresence::present) return ok_status();
+  pugi::xml_document document;
+  document.load_buffer(call.xml.data(), call.xml.size());
+  Status outcome = ok_status();
+  for (const pugi::xml_node& disk : document.child("domain").child("devices").children("disk")) {
+    const std::string_view format = disk.child("driver").attribute("type").value();
+    const auto device = disk.child("source").attribute("dev");
+    const std::string path = (device ? device : disk.child("source").attribute("file")).value();
+    if (format != "qcow2" || disk.child("readonly") || path.empty()) continue;
+    // This host's cache of a shared block device may lack what other hosts have written.
+    const nlohmann::json storage = {{"driver", device ? "host_device" : "file"},
+                                    {"filename", path},
+                                    {"cache", {{"direct", !device.empty()}}}};
+    const Status removed = remove_backup_bitmaps({{"driver", "qcow2"}, {"file", storage}});
+    if (!removed) outcome = removed.error().in("cannot remove the backup bitmaps of " + path);
+  }
+  return outcome;
+}
+
+}  // namespace clusterd::hook

@@ -1,0 +1,68 @@
+#include "resource-agents/libvirt/hook/revert.h"
+
+#include <catch2/catch.hpp>
+
+#include "tests/support/temporary_folder.h"
+
+namespace revert_test {
+
+using namespace clusterd;
+using namespace clusterd::hook;
+
+namespace {
+
+// A qcow2 image with the snapshot `monday` and the bitmap of a backup.
+struct BackedUpImage {
+  test::TemporaryFolder folder;
+  std::string path = folder.path + "/a.qcow2";
+  std::string bitmap = disk_bitmap_name(kBackupBitmapPrefix, "point", "vda");
+
+  BackedUpImage() {
+    REQUIRE(qemu_img({"create", "-f", "qcow2", path, "1M"}));
+    REQUIRE(qemu_img({"snapshot", "-c", "monday", path}));
+    REQUIRE(qemu_img({"bitmap", "--add", path, bitmap}));
+  }
+
+  static bool qemu_img(std::vector<std::string> words) {
+    words.insert(words.begin(), "qemu-img");
+    return run_tool(words, Duration(60'000), ToolStderr::captured).value().succeeded;
+  }
+  bool has(const std::string& name) const { return qemu_img({"bitmap", "--enable", path, name}); }
+
+  // The domain's first disk has the image `first`, if that is given.
+  Status call(const char* operation, FilePresence permit, const std::string& first = "") const {
+    std::string xml = "<domain><uuid>11111111-2222-3333-4444-555555555555</uuid><devices>";
+    for (const std::string& file : {first, path}) {
+      xml += "<disk><driver type='qcow2'/><source file='" + file + "'/></disk>";
+    }
+    xml += "</devices></domain>";
+    return prepare_revert({"g", operation, "begin", xml},
+                          {{}, {}, {}, [permit](const Uuid&) { return permit; }});
+  }
+};
+
+TEST_CASE("an image is reverted only after it has lost the bitmaps of backups") {
+  const BackedUpImage image;
+  CHECK_FALSE(image.qemu_img({"snapshot", "-a", "monday", image.path}));
+  CHECK(image.call("prepare", FilePresence::present));
+  CHECK_FALSE(image.has(image.bitmap));
+  CHECK(image.qemu_img({"snapshot", "-a", "monday", image.path}));
+}
+
+TEST_CASE("an ordinary start keeps the bitmaps of backups") {
+  const BackedUpImage image;
+  CHECK(image.call("prepare", FilePresence::absent));
+  CHECK(image.call("stopped", FilePresence::present));
+  CHECK(image.has(image.bitmap));
+}
+
+TEST_CASE("a revert keeps the bitmaps of other programs, and continues after a missing image") {
+  const BackedUpImage image;
+  REQUIRE(image.qemu_img({"bitmap", "--add", image.path, "foreign"}));
+  CHECK_FALSE(image.call("prepare", FilePresence::present, image.folder.path + "/missing"));
+  CHECK(image.has("foreign"));
+  CHECK_FALSE(image.has(image.bitmap));
+}
+
+}  // namespace
+}  // namespace revert_test
