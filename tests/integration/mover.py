@@ -179,6 +179,20 @@ def test_serve(binaries, folder):
             os.unlink(lease)
             job.process.wait(30.0)
 
+    write_file(lease, "")
+    job = store.start("serve", vm=VM, point="p1", directory=folder, lease_file=lease,
+                      exclusive=True)
+    job.process.stdout.readline()
+    uri = f"nbd+unix:///?socket={folder}/vda.sock"
+    # qemu-io prompts when it is connected, and stays so until its input ends.
+    with subprocess.Popen(["qemu-io", "-r", "-f", "raw", uri], text=True, stdin=subprocess.PIPE,
+                          stdout=subprocess.PIPE) as first:
+        expect(first.stdout.read(1), "the first client was refused")
+        second = run(["nbdinfo", "--size", uri], check=False)
+    os.unlink(lease)
+    job.process.wait(30.0)
+    expect(second.returncode != 0, "an exclusive socket has admitted a second client")
+
     expect(copy_served() and read(copy) == disk.content(), "the served disk differs")
     damage_data(store)
     expect(not copy_served(), "damaged data was served")
@@ -239,6 +253,43 @@ def test_damage(binaries, folder):
         run(["umount", "--lazy", store.location])
 
 
+def test_lost_parent(binaries, folder):
+    """After the packs of its parent were removed, a backup reads everything and is complete."""
+    store = Store(binaries, folder, "vault")
+    store.require("initialize")
+    disk = random_image(folder, 2)
+    store.back_up("p1", [disk])
+    for pack in glob.glob(store.location + "/data/*/*"):
+        os.unlink(pack)
+    restic(store, "rebuild-index")
+    reply = store.back_up("p2", [disk])
+    expect(reply["full_reads"] == {"vda": "no_parent"}, reply)
+    expect(read(restored_by_hand(store, "p2", folder), "vda.raw") == disk.content(), "p2 differs")
+
+
+def test_newest(binaries, folder):
+    """Neither a wrong clock nor an unreadable seal makes an older point pass for the newest one."""
+    store, copy = Store(binaries, folder, "vault"), Store(binaries, folder, "copy")
+    store.require("initialize")
+    copy.require("initialize")
+    disk = random_image(folder, 1)
+    first = store.back_up("p1", [disk])["point"]
+    store.back_up("p2", [disk])
+    seal = max(glob.glob(store.location + "/snapshots/*"), key=os.path.getmtime)
+    pruned = store.require("prune", keep={VM: {"last": 1}}, now_ms=first["time_ms"])
+    expect(pruned["points"] == [], "a point from the future has displaced the newest one")
+
+    with open(seal, "r+b") as file:
+        file.write(b"damaged")
+    shutil.rmtree(store.settings["cache_dir"])
+    expect(store.require("list")["unreadable"], "the list appears to be complete")
+    expect_failure(store.run("read_point", vm=VM), "repository_damaged")
+    expect_failure(store.restore("", disk), "repository_damaged")
+    store.require("read_point", vm=VM, point="p1")
+    expect_failure(store.run("copy", to=copy.settings), "repository_damaged")
+    expect(copy.ids() == ["p1"], "the readable point was not copied")
+
+
 def test_deaths(binaries, folder):
     """An interrupted backup leaves no point, no process and no lasting lock."""
     store = Store(binaries, folder, "vault")
@@ -277,6 +328,11 @@ def test_deaths(binaries, folder):
     expect_failure(store.run("check", {"off_hosts": ["n8"]}), "repository_locked")
     store.require("check", {"off_hosts": ["n9"]})
     expect(store.ids() == [], "a partial point is listed")
+    # A lock that is listed but cannot be opened is like one that its owner has just removed.
+    os.symlink("absent", os.path.join(store.location, "locks", "a" * 64))
+    begin = time.monotonic()
+    store.require("unlock")
+    expect(time.monotonic() - begin < 20.0, "the mover has waited for a lock that is gone")
 
 
 def test_sftp(binaries, folder):

@@ -50,11 +50,15 @@ std::optional<GuestFile> parse_body_line(std::string_view line) {
   }
   if (mode[2] == 'r') file.kind = GuestFile::Kind::file;
   if (mode[2] == 'd') file.kind = GuestFile::Kind::directory;
-  if (const std::size_t arrow = file.name.find(" -> "); mode[2] == 'l' && arrow != file.name.npos) {
-    file.kind = GuestFile::Kind::link;
-    file.link_target = file.name.substr(arrow + 4);
-    file.name.resize(arrow);
-  }
+  if (mode[2] != 'l') return file;
+  // fls appends the target, whose length is the size, only if it is stored in the inode.
+  file.kind = GuestFile::Kind::link;
+  constexpr std::string_view kArrow = " -> ";
+  if (file.size >= file.name.size()) return file;
+  const std::string_view head = std::string_view(file.name).substr(0, file.name.size() - file.size);
+  if (!head.ends_with(kArrow)) return file;
+  file.link_target = file.name.substr(head.size());
+  file.name.resize(head.size() - kArrow.size());
   return file;
 }
 
@@ -72,7 +76,11 @@ class SleuthkitFilesystem final : public GuestFilesystem {
     for (const std::string& line : split_at(output, "\n")) {
       auto file = parse_body_line(line);
       if (!file) return Error{"unexpected output of fls: " + sanitize_line(line, 200)};
-      if (!is_metadata(*file, directory)) entries.push_back(std::move(*file));
+      if (is_metadata(*file, directory)) continue;
+      if (file->kind == GuestFile::Kind::link && file->link_target.empty()) {
+        if (Status got = read(*file, collect_into(file->link_target)); !got) return got.error();
+      }
+      entries.push_back(std::move(*file));
     }
     return entries;
   }

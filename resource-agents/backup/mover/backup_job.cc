@@ -52,6 +52,7 @@ class BackupRun {
   }
 
   const Manifest& manifest() const { return manifest_; }
+  bool had_parent() const { return !reply_.parent.empty(); }
 
  private:
   // Adds the disk to the manifest, with the parent's stamps for the segments that are unchanged.
@@ -154,6 +155,11 @@ Reply perform(const Restic& restic, const Backup& request) {
     const auto parent = stored_parent(restic, request);
     if (const auto* no_parent = std::get_if<Failure>(&parent)) return *no_parent;
     stored = run.store(std::get<0>(parent));
+  }
+  // A damaged parent would otherwise fail every later backup, because its bitmap stays.
+  if (const auto* failed = std::get_if<Failure>(&stored);
+      failed != nullptr && failed->code == FailureCode::repository_damaged && run.had_parent()) {
+    stored = run.store(std::nullopt);
   }
   if (const auto* failed = std::get_if<Failure>(&stored)) return *failed;
   const BackedUp& reply = std::get<BackedUp>(stored);

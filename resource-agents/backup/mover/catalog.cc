@@ -148,6 +148,15 @@ Outcome<Catalog> parse_catalog(std::string_view text) {
   return catalog;
 }
 
+Outcome<Point> Catalog::select(std::string_view vm, std::string_view selector) const {
+  Outcome<Point> selected = select_point(points, vm, selector);
+  const auto* point = std::get_if<Point>(&selected);
+  if (!unreadable || (point != nullptr && point->id == selector)) return selected;
+  return Failure{unreadable->code,
+                 "a snapshot is unreadable, so only the id of a listed point selects it: " +
+                     unreadable->message};
+}
+
 Outcome<Catalog> read_catalog(const Restic& restic) {
   std::string warnings;
   const auto text =
@@ -180,18 +189,6 @@ Outcome<Manifest> read_manifest(const Restic& restic, const Point& point) {
       restic.run({{"dump", "--no-lock", point.snapshot, fmt::format("/{}", kManifestFile)}});
   if (const auto* failed = std::get_if<Failure>(&text)) return *failed;
   return parse_manifest(std::get<std::string>(text), point);
-}
-
-Outcome<PointContent> read_point(const Restic& restic, const ReadPoint& request) {
-  const auto outcome = read_catalog(restic);
-  if (const auto* failed = std::get_if<Failure>(&outcome)) return *failed;
-  const Catalog& catalog = std::get<Catalog>(outcome);
-  const auto point = select_point(catalog.points, request.vm, request.point);
-  if (const auto* failed = std::get_if<Failure>(&point))
-    return catalog.unreadable.value_or(*failed);
-  auto manifest = read_manifest(restic, std::get<Point>(point));
-  if (const auto* failed = std::get_if<Failure>(&manifest)) return *failed;
-  return PointContent{std::get<Point>(point), std::move(std::get<Manifest>(manifest))};
 }
 
 }  // namespace clusterd::mover

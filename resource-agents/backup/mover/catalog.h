@@ -27,6 +27,10 @@ struct Catalog {
   std::vector<Point> points;  // oldest first
   std::vector<Snapshot> snapshots;
   std::optional<Failure> unreadable;  // restic has skipped a snapshot that it cannot read
+
+  // Like select_point(). While a snapshot is unreadable, only an id selects a point, because the
+  // newest point, or the newest one of a name, may be the one that is missing.
+  [[nodiscard]] Outcome<Point> select(std::string_view vm, std::string_view selector) const;
 };
 
 // Return the arguments of `restic backup` that mark the two snapshots of a point.
@@ -36,10 +40,9 @@ struct Catalog {
 // Interprets the output of `restic snapshots --json`. Accepts any input.
 [[nodiscard]] Outcome<Catalog> parse_catalog(std::string_view text);
 
-// These take no lock. Each runs restic once, and read_point() twice.
+// These take no lock. Each runs restic once.
 [[nodiscard]] Outcome<Catalog> read_catalog(const Restic& restic);
 [[nodiscard]] Outcome<Manifest> read_manifest(const Restic& restic, const Point& point);
-[[nodiscard]] Outcome<PointContent> read_point(const Restic& restic, const ReadPoint& request);
 
 // Returns the manifest in `text` if it is valid and belongs to `point`.
 [[nodiscard]] Outcome<Manifest> parse_manifest(std::string_view text, const Point& point);

@@ -83,7 +83,7 @@ std::optional<Failure> Restic::remove_stale_locks() const {
   std::vector<RepositoryLock> locks;
   std::istringstream ids(std::get<std::string>(listed));
   for (std::string id; ids >> id;) {
-    const auto text = run_once({{"cat", "lock", id, "--no-lock"}});
+    const auto text = run_once({.arguments = {"cat", "lock", id, "--no-lock"}, .may_retry = false});
     if (const auto* failed = std::get_if<Failure>(&text)) {
       // The owner of a lock may have renewed or removed it meanwhile.
       if (failed->code == FailureCode::cancelled ||

@@ -59,9 +59,9 @@ Outcome<MountedPoint> MountedPoint::open(const Restic& restic, const std::string
   MountedPoint mounted(restic, std::move(std::get<ChildProcess>(started)));
   auto catalog = read_catalog(restic);
   if (auto* failure = std::get_if<Failure>(&catalog)) return std::move(*failure);
-  mounted.points_ = std::move(std::get<Catalog>(catalog).points);
-  auto point = select_point(mounted.points_, vm, selector);
+  auto point = std::get<Catalog>(catalog).select(vm, selector);
   if (auto* failure = std::get_if<Failure>(&point)) return std::move(*failure);
+  mounted.points_ = std::move(std::get<Catalog>(catalog).points);
   PointContent& content = mounted.content_;
   content.point = std::move(std::get<Point>(point));
   if (auto failure = mounted.await_mount()) return std::move(*failure);

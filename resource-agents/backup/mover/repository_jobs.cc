@@ -9,6 +9,7 @@
 #include "resource-agents/backup/mover/catalog.h"
 #include "resource-agents/backup/mover/context.h"
 #include "resource-agents/backup/mover/jobs.h"
+#include "resource-agents/backup/mover/mounted_point.h"
 #include "resource-agents/backup/mover/retention.h"
 
 namespace clusterd::mover {
@@ -77,11 +78,6 @@ std::optional<std::string> unfit_directory(const std::filesystem::path& location
   return std::nullopt;
 }
 
-template <class T>
-Reply reply_of(Outcome<T> outcome) {
-  return std::visit([](auto& value) { return Reply(std::move(value)); }, outcome);
-}
-
 }  // namespace
 
 Reply perform(const Restic& restic, const Initialize&) {
@@ -100,7 +96,8 @@ Reply perform(const Restic& restic, const Initialize&) {
 Reply perform(const Restic& restic, const List& request) {
   auto catalog = read_catalog(restic);
   if (const auto* failed = std::get_if<Failure>(&catalog)) return *failed;
-  Points reply{std::move(std::get<Catalog>(catalog).points)};
+  Points reply{std::move(std::get<Catalog>(catalog).points),
+               std::get<Catalog>(catalog).unreadable.value_or(Failure{}).message};
   std::erase_if(reply.points, [&](const Point& point) {
     return !request.vm.empty() && point.vm != request.vm && point.vm_name != request.vm;
   });
@@ -108,7 +105,9 @@ Reply perform(const Restic& restic, const List& request) {
 }
 
 Reply perform(const Restic& restic, const ReadPoint& request) {
-  return reply_of(read_point(restic, request));
+  const auto opened = MountedPoint::open(restic, request.vm, request.point);
+  if (const auto* failed = std::get_if<Failure>(&opened)) return *failed;
+  return std::get<MountedPoint>(opened).content();
 }
 
 Reply perform(const Restic& restic, const Delete& request) {
@@ -116,7 +115,7 @@ Reply perform(const Restic& restic, const Delete& request) {
   const auto outcome = read_catalog(restic);
   if (const auto* failed = std::get_if<Failure>(&outcome)) return *failed;
   const Catalog& catalog = std::get<Catalog>(outcome);
-  const auto selected = select_point(catalog.points, request.vm, request.point);
+  const auto selected = catalog.select(request.vm, request.point);
   if (const auto* failed = std::get_if<Failure>(&selected)) return *failed;
   const Point& point = std::get<Point>(selected);
   std::vector<std::string> ids;
@@ -133,7 +132,9 @@ Reply perform(const Restic& restic, const Prune& request) {
   const Catalog& catalog = std::get<Catalog>(outcome);
   Removed reply;
   PointSet expired;
-  for (const Point& point : expired_points(catalog.points, request.keep)) {
+  std::vector<Point> past = catalog.points;
+  std::erase_if(past, [&](const Point& point) { return point.time_ms > request.now_ms; });
+  for (const Point& point : expired_points(past, request.keep)) {
     expired.emplace(point.vm, point.id);
     reply.points.push_back(point.id);
   }
@@ -186,7 +187,10 @@ Reply perform(const Restic& restic, const Copy& request) {
   if (auto failure = subtract_target()) return *failure;
   Copied reply;
   for (const auto& point : missing) reply.points.push_back(point.second);
-  if (missing.empty()) return reply;
+  // The readable points are copied in any case, but the copy cannot be called complete.
+  const auto& unreadable = std::get<Catalog>(source).unreadable;
+  const Reply result = unreadable ? Reply(*unreadable) : Reply(reply);
+  if (missing.empty()) return result;
 
   // The order does not matter: a point exists only when the target has both of its snapshots.
   std::vector<std::string> ids;
@@ -203,7 +207,7 @@ Reply perform(const Restic& restic, const Copy& request) {
   }
   if (!failure) failure = subtract_target();
   if (failure) return *failure;
-  if (missing.empty()) return reply;
+  if (missing.empty()) return result;
   return Failure{
       FailureCode::repository_damaged,
       fmt::format("restic has skipped restore point {} while copying", missing.begin()->second)};

@@ -70,6 +70,9 @@ constexpr ErrorPattern kErrorPatterns[] = {
     {"is not complete", FailureCode::repository_damaged},
     {"packs from index missing", FailureCode::repository_damaged},
     {"load(<", FailureCode::repository_damaged},
+    // With --json, restic reports no more about an unreadable folder of the parent snapshot. A
+    // failed read of a disk is detected before its messages are examined.
+    {"source file could not be read", FailureCode::repository_damaged},
 };
 
 const ErrorPattern* first_pattern(std::string_view messages) {
@@ -291,6 +294,9 @@ Outcome<std::string> Restic::run_once(const ResticCall& call) const {
     std::optional<Failure> stop;
     if (cancelled()) stop = cancellation;
     if (!stop && call.supervise) stop = call.supervise();
+    if (!stop && !call.may_retry && end_of_file(errors).find("retrying") != std::string::npos) {
+      stop = failure_from(end_of_file(errors));
+    }
     if (!stop && detector.has_stalled(printed)) {
       // restic retries failed requests with long pauses, and has then printed the cause.
       const std::string messages = end_of_file(errors);

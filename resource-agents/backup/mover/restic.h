@@ -27,6 +27,8 @@ struct ResticCall {
   std::string* warnings = nullptr;  // receives the standard error of a successful run
   // Called ten times a second. A failure interrupts restic and becomes the result.
   std::function<std::optional<Failure>()> supervise;
+  // restic repeats a failed request for about 45 s, even if the file does not exist.
+  bool may_retry = true;
 };
 
 class Restic {

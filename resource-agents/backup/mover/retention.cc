@@ -9,8 +9,8 @@ namespace {
 
 constexpr std::size_t kRetentionRules = 6;
 
-// Returns the numbers of the point's periods, in the order of the members of Keep. Weeks begin on
-// Monday.
+// Returns the numbers of the point's periods, in the order of the members of Retention. Weeks
+// begin on Monday.
 std::array<std::int64_t, kRetentionRules> periods_of(const Point& point, std::size_t position) {
   const std::int64_t hour = point.time_ms / 3'600'000;
   const std::int64_t day = hour / 24;
@@ -32,14 +32,14 @@ struct RetentionCount {
 }  // namespace
 
 std::vector<Point> expired_points(const std::vector<Point>& points,
-                                  const std::map<std::string, Keep>& keep) {
+                                  const std::map<std::string, Retention>& keep) {
   std::map<std::string, RetentionCount> counts;
   std::vector<Point> expired;
   for (std::size_t position = points.size(); position-- > 0;) {
     const Point& point = points[position];
     const auto rules = keep.find(point.vm);
     if (rules == keep.end() || !point.name.empty()) continue;
-    const Keep& k = rules->second;
+    const Retention& k = rules->second;
     const RetentionCount initial{{k.last, k.hourly, k.daily, k.weekly, k.monthly, k.yearly}};
     if (initial.left == RetentionCount{}.left) continue;
     // Every rule keeps the first point that it sees, which is the newest one.

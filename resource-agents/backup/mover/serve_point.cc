@@ -56,7 +56,8 @@ Outcome<ServedDisk> start_nbdkit(const MountedPoint& point, const ManifestDisk& 
   ::unlink(socket.c_str());  // a killed server has left it
   auto started =
       spawn_bound({.command = {"nbdkit", "--foreground", "--readonly", "--unix", socket,
-                               "--pidfile", pid_file, plugin_path(), "root=" + point.root(),
+                               "--pidfile", pid_file, "--filter=limit", plugin_path(),
+                               request.exclusive ? "limit=1" : "limit=0", "root=" + point.root(),
                                "target=" + disk.target, "size=" + std::to_string(disk.size),
                                "segment-size=" + std::to_string(disk.segment_size)}});
   if (auto* failure = std::get_if<Failure>(&started)) return std::move(*failure);

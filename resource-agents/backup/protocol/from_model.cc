@@ -9,10 +9,8 @@ Action repository_action(const RunBackupJob& job) {
   if (job.kind == BackupJobKind::delete_point) return Delete{job.vm.id.str(), job.point};
   if (job.kind == BackupJobKind::prune) {
     Prune prune;
-    for (const auto& [vm, keep] : job.retention) {
-      prune.keep[vm.str()] = {keep.last,   keep.hourly,  keep.daily,
-                              keep.weekly, keep.monthly, keep.yearly};
-    }
+    for (const auto& [vm, keep] : job.retention) prune.keep[vm.str()] = keep;
+    prune.now_ms = job.time.ms;
     return prune;
   }
   if (job.kind == BackupJobKind::check) {

@@ -10,6 +10,12 @@
 
 #include "clusterd/base/text.h"
 
+// The JSON library finds these functions only in the namespace of their type.
+namespace clusterd {
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Retention, last, hourly, daily, weekly, monthly,
+                                                yearly)
+}  // namespace clusterd
+
 namespace clusterd::mover {
 namespace {
 
@@ -189,18 +195,17 @@ CLUSTERD_JSON(SourceDisk, target, export_name, sockets, bitmaps)
 CLUSTERD_JSON(BackedUp, point, parent, full_reads)
 CLUSTERD_JSON(Seal, point)
 CLUSTERD_JSON(List, vm)
-CLUSTERD_JSON(Points, points)
+CLUSTERD_JSON(Points, points, unreadable)
 CLUSTERD_JSON(ReadPoint, vm, point)
 CLUSTERD_JSON(PointContent, point, manifest)
 CLUSTERD_JSON(Delete, vm, point)
 CLUSTERD_JSON(Removed, points)
-CLUSTERD_JSON(Keep, last, hourly, daily, weekly, monthly, yearly)
-CLUSTERD_JSON(Prune, keep)
+CLUSTERD_JSON(Prune, keep, now_ms)
 CLUSTERD_JSON(Check, part, parts)
 CLUSTERD_JSON(Copy, to, vms)
 CLUSTERD_JSON(Copied, points)
 CLUSTERD_JSON_EMPTY(Unlock)
-CLUSTERD_JSON(Serve, vm, point, directory, owner, lease_file)
+CLUSTERD_JSON(Serve, vm, point, directory, owner, lease_file, exclusive)
 CLUSTERD_JSON(ReadChanges, disks)
 CLUSTERD_JSON(Changes, disks)
 CLUSTERD_JSON(TargetDisk, target, sockets, compare, changes)

@@ -14,6 +14,7 @@
 #include <vector>
 
 #include "clusterd/base/result.h"
+#include "clusterd/model/config/backup.h"
 #include "resource-agents/backup/protocol/manifest.h"
 
 namespace clusterd::mover {
@@ -124,6 +125,7 @@ struct Seal {
 struct Points {
   static constexpr const char* kKind = "points";
   std::vector<Point> points;  // oldest first
+  std::string unreadable;     // if this is set, it reports why points may be missing
 };
 struct List {
   static constexpr const char* kKind = "list";
@@ -155,21 +157,15 @@ struct Delete {
   std::string point;  // an id or a name
 };
 
-// Each rule keeps the newest point of that many periods that have a point. Periods are in UTC.
-struct Keep {
-  std::uint32_t last = 0;
-  std::uint32_t hourly = 0;
-  std::uint32_t daily = 0;
-  std::uint32_t weekly = 0;
-  std::uint32_t monthly = 0;
-  std::uint32_t yearly = 0;
-};
 // Applies retention, removes unsealed snapshots and frees space. Named points, the newest point of
 // each VM and the points of other VMs stay. Needs the repository exclusively.
 struct Prune {
   static constexpr const char* kKind = "prune";
   using Reply = Removed;
-  std::map<std::string, Keep> keep;  // by UUID; a Keep without any rule keeps all points
+  std::map<std::string, Retention> keep;  // by UUID; a Retention without any rule keeps all points
+  // A point with a later time comes from a wrong clock. It stays, and counts for no rule, because
+  // it would otherwise displace the points that are really the newest.
+  std::int64_t now_ms = INT64_MAX;
 };
 
 // Verifies the repository's structure and part of its data. Needs the repository exclusively.
@@ -210,6 +206,9 @@ struct Serve {
   std::uint32_t owner = 0;  // the user id that can connect, apart from root
   // If this is set, the mover keeps this file locked with flock(2), and exits when it is removed.
   std::string lease_file;
+  // Each socket admits only one client at a time. All QEMUs usually run as `owner`, and AppArmor on
+  // Debian 12 does not restrict their connections, so this keeps the others from the point.
+  bool exclusive = false;
 };
 [[nodiscard]] inline std::string served_socket(const std::string& directory,
                                                const std::string& target) {

@@ -18,6 +18,7 @@ from clusterlab.wait import wait_until  # noqa: E402
 PARSER_ID = "65530"
 TREE = {"plain": b"text\n", "empty": b"", "sub/random": os.urandom(300_000),
         'sub/a|"c"\\$é': b"odd name", "sparse": bytes(2 << 20) + b"end"}
+ODD_LINKS = {"long": "/outside/the/inode" * 10, "a -> b": "c -> d"}
 
 
 def make_disks(folder):
@@ -27,6 +28,8 @@ def make_disks(folder):
         with open(f"{folder}/tree/data/{name}", "wb") as file:
             file.write(content)
     os.symlink("/etc/shadow", f"{folder}/tree/data/link")
+    for name, target in ODD_LINKS.items():
+        os.symlink(target, f"{folder}/tree/data/{name}")
     os.mkfifo(f"{folder}/tree/data/pipe")
     lines = {name: f"{os.path.basename(name)} ---644 0 0 tree/data/{name}" for name in TREE}
     system.write_file(f"{folder}/prototype", "\n".join([
@@ -82,6 +85,8 @@ def body(scenario):
     words = ["/data", "--filesystem", "vda1", "--to", f"{shared}/out"]
     expect((reply := files(*words)).returncode == 0, f"{reply}")
     expect_tree(f"{shared}/out/data")
+    for name, target in ODD_LINKS.items():
+        expect(os.readlink(f"{shared}/out/data/{name}") == target, f"the link {name} differs")
     expect((reply := files(*words)).rejected("ctl_files_failed"), f"{reply}")
     expect((reply := files("/none", *words[1:])).rejected("ctl_files_not_found"), f"{reply}")
 

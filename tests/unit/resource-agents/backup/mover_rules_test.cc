@@ -77,7 +77,9 @@ TEST_CASE("Retention keeps the newest point of each period, named points and oth
       point_at("month", "2026-02-28T10"),  point_at("sunday", "2026-03-01T23"),
       point_at("monday", "2026-03-02T00"), point_at("early", "2026-03-03T09"),
       point_at("newest", "2026-03-03T10")};
-  const auto expired = [&](Keep keep) { return ids_of(expired_points(points, {{kVm, keep}})); };
+  const auto expired = [&](clusterd::Retention keep) {
+    return ids_of(expired_points(points, {{kVm, keep}}));
+  };
   CHECK(expired({.last = 1}) == Ids{"early", "monday", "sunday", "month", "year"});
   CHECK(expired({.hourly = 2}) == Ids{"monday", "sunday", "month", "year"});
   CHECK(expired({.daily = 2}) == Ids{"early", "sunday", "month", "year"});
