@@ -112,9 +112,14 @@ bool renew_device(pugi::xml_node device, const Uuid& uuid) {
   if (kExclusive.contains(name)) return false;
   if (name == "memory") return !device.child("source").child("path");
   if (name == "input") return !device.child("source");
-  if (name == "tpm") return attribute_of(device.child("backend"), "type") == "emulator";
+  if (name == "tpm") {
+    remove_all(device.child("backend"), "source");  // libvirt then names the state after the UUID
+    return attribute_of(device.child("backend"), "type") == "emulator";
+  }
   if (name == "interface") {
     if (kExclusiveInterfaces.contains(attribute_of(device, "type"))) return false;
+    // In this mode, the guest takes over the host's adapter.
+    if (attribute_of(device.child("source"), "mode") == "passthrough") return false;
     renew_interface(device, uuid);
   } else if (name == "graphics") {
     for (const char* fixed : {"port", "tlsPort", "websocket", "socket"}) {
@@ -150,13 +155,33 @@ void renew_identity(pugi::xml_node root, const CopyIdentity& copy) {
 
 }  // namespace
 
+Status check_shared_loader(const pugi::xml_node& root) {
+  const auto loader = root.child("os").child("loader");
+  if (attribute_of(loader, "type") != "pflash" || loader.text().empty() ||
+      attribute_of(loader, "readonly") == "yes") {
+    return ok_status();
+  }
+  return Error{
+      "the firmware image is writable, so the copy would share it with the VM; set "
+      "readonly='yes' on <loader>"};
+}
+
 Result<AdaptedDomain> adapt_domain(const std::string& xml, const DomainAdaptation& adaptation) {
   pugi::xml_document document;
   const bool parsed = document.load_buffer(xml.data(), xml.size());
   auto root = document.child("domain");
   if (!parsed || !root) return Error{"the domain XML is malformed"};
-  if (adaptation.copy) renew_identity(root, *adaptation.copy);
   AdaptedDomain adapted;
+  if (adaptation.copy) {
+    if (const Status shareable = check_shared_loader(root); !shareable) return shareable.error();
+    renew_identity(root, *adaptation.copy);
+    // QEMU's own arguments can name any disk or socket of the original.
+    const auto arguments = root.find_child([](const pugi::xml_node& child) {
+      return std::string_view(child.name()).ends_with(":commandline");
+    });
+    if (arguments) adapted.omitted.emplace_back(arguments.name());
+    root.remove_child(arguments);
+  }
   std::set<std::string> unknown;
   for (const auto& [target, source] : adaptation.sources) unknown.insert(target);
   auto devices = root.child("devices");

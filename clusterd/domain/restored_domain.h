@@ -3,6 +3,7 @@
 
 #include <map>
 #include <optional>
+#include <pugixml.hpp>
 #include <set>
 #include <string>
 #include <vector>
@@ -29,12 +30,16 @@ struct AdaptedDomain {
   std::vector<std::string> omitted;  // the devices that were removed, such as "disk/vdb"
 };
 
+// Fails if a copy of the <domain> `root` could write to its firmware image.
+[[nodiscard]] Status check_shared_loader(const pugi::xml_node& root);
+
 // Returns the domain with the new sources. Restored disks lose their backing chains. A writable
 // disk that is neither restored nor given a source is removed.
 //
 // A copy shares nothing writable with the original. It gets its own MAC addresses, firmware files,
-// ports and sockets, and no host devices. A disk without a new source is placed beside the
-// original's, and named after the copy. Fails if that is impossible, as it is for a block device.
+// ports and sockets, and no host devices or QEMU arguments. A disk without a new source is placed
+// beside the original's, and named after the copy. Fails if that is impossible, as it is for a
+// block device, or if the firmware image is writable.
 [[nodiscard]] Result<AdaptedDomain> adapt_domain(const std::string& xml,
                                                  const DomainAdaptation& adaptation);
 

@@ -14,6 +14,7 @@
 #include <system_error>
 
 #include "clusterd/base/text.h"
+#include "resource-agents/backup/overlay.h"
 #include "resource-agents/libvirt/secrets.h"
 
 namespace clusterd::backup {
@@ -158,7 +159,7 @@ class ImageReader {
 Result<ChildProcess> spawn_qemu_tool(const JobContext& context, const DiskImage& image,
                                      const std::vector<std::string>& head,
                                      const std::vector<std::string>& tail) {
-  SpawnRequest request{.command = {"/usr/bin/setpriv", "--pdeathsig", "KILL"}};
+  SpawnRequest request{.command = command_prefix(image.user)};
   request.command.insert(request.command.end(), head.begin(), head.end());
   std::vector<Descriptor> files;
   for (const auto& [id, value] : image.secrets) {
@@ -176,6 +177,13 @@ Result<ChildProcess> spawn_qemu_tool(const JobContext& context, const DiskImage&
   auto spawned = ChildProcess::spawn(request);
   if (const auto* failed = std::get_if<NotSpawned>(&spawned)) return Error{failed->problem};
   return Result<ChildProcess>(std::get<ChildProcess>(std::move(spawned)));
+}
+
+// Takes the directory back from QEMU's user, who could lead root to another server with a link.
+bool reclaim_socket(const std::string& directory, const std::string& socket) {
+  struct stat status {};
+  return ::chown(directory.c_str(), 0, 0) == 0 && ::chmod(directory.c_str(), 0700) == 0 &&
+         ::lstat(socket.c_str(), &status) == 0 && S_ISSOCK(status.st_mode);
 }
 
 ChildProcess::OutputHandler append_to(std::string& output) {
@@ -212,6 +220,13 @@ Result<DiskImage> find_disk_image(libvirt::Session& session, const std::string& 
     if (!options) return options.error().in("cannot open the disk " + target);
     image.options = options.value();
     image.path = image.options.at("file").value("filename", "");
+    if (image.options.at("file").at("driver") != "file" || !needs_qemu_user(image.path)) {
+      return image;
+    }
+    const auto uid = qemu_uid(session, xml);
+    const auto account = uid ? find_account(uid.value()) : uid.error();
+    if (!account) return account.error().in("cannot open the disk " + target);
+    image.user = account.value();
     return image;
   }
   return Error{"the domain has no disk " + target};
@@ -272,7 +287,8 @@ Result<Descriptor> connect_socket(const std::string& path) {
 Result<DiskServer> DiskServer::start(const JobContext& context, const DiskImage& image,
                                      const std::vector<std::string>& arguments) {
   std::string directory = context.directory + "/nbd-XXXXXX";
-  if (::mkdtemp(directory.data()) == nullptr) {
+  if (::mkdtemp(directory.data()) == nullptr ||
+      (image.user && ::chown(directory.c_str(), image.user->uid, image.user->gid) != 0)) {
     return Error{std::generic_category().message(errno)}.in("cannot create " + directory);
   }
   // qemu-nbd writes this file after it has begun to listen.
@@ -291,6 +307,7 @@ Result<DiskServer> DiskServer::start(const JobContext& context, const DiskImage&
       return Error{fmt::format("cannot open the disk {}: {}", image.target, trimmed(output))};
     }
     if (::access(ready.c_str(), F_OK) == 0 && ::access(socket.c_str(), F_OK) == 0) {
+      if (image.user && !reclaim_socket(directory, socket)) return Error{"cannot secure " + socket};
       return Result<DiskServer>(std::move(server));
     }
   }

@@ -12,6 +12,7 @@
 #include "clusterd/base/result.h"
 #include "resource-agents/backup/job_context.h"
 #include "resource-agents/backup/qmp.h"
+#include "resource-agents/backup/storage_user.h"
 
 namespace clusterd::backup {
 
@@ -30,6 +31,7 @@ struct DiskImage {
   std::string path;        // of the file or block device; empty for a network disk
   nlohmann::json options;  // QEMU's block options; those of the storage are below "file"
   std::map<std::string, std::string> secrets;  // values in base64, by their id in `options`
+  StorageUser user{};                          // accesses the file and its directory
 
   // Returns the name under which QEMU's tools open the image.
   [[nodiscard]] std::string name() const { return "json:" + options.dump(); }
@@ -57,7 +59,7 @@ struct DiskImage {
 class DiskServer {
  public:
   // Returns when the socket accepts connections. `arguments` are options of qemu-nbd, such as
-  // --read-only. Only root can reach the socket.
+  // --read-only. Only root can reach the socket afterwards.
   [[nodiscard]] static Result<DiskServer> start(const JobContext& context, const DiskImage& image,
                                                 const std::vector<std::string>& arguments);
 

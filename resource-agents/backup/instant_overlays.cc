@@ -92,7 +92,9 @@ Status InstantOverlays::record(const std::string& fact) const {
 
 Result<InstantOverlays::State> InstantOverlays::state(const Destination& disk) const {
   std::error_code error;
-  if (std::filesystem::exists(path(disk), error)) return State::pending;
+  if (const ActingAs acting(disk.image.user); std::filesystem::exists(path(disk), error)) {
+    return State::pending;
+  }
   if (error) return Error{error.message()}.in("cannot find " + path(disk));
   return is_recorded("merged-" + disk.image.target) ? State::merged : State::missing;
 }
@@ -101,6 +103,7 @@ Status InstantOverlays::discard(const std::vector<Destination>& disks) const {
   std::error_code error;
   std::filesystem::remove_all(records_, error);
   for (auto disk = disks.begin(); !error && disk != disks.end(); ++disk) {
+    const ActingAs acting(disk->image.user);
     const std::filesystem::path base = stem(*disk);
     for (std::filesystem::directory_iterator next(base.parent_path(), error), end;
          !error && next != end;) {
@@ -115,6 +118,7 @@ Status InstantOverlays::discard(const std::vector<Destination>& disks) const {
 
 Status InstantOverlays::retire(const Destination& disk) const {
   if (Status recorded = record("merged-" + disk.image.target); !recorded) return recorded;
+  const ActingAs acting(disk.image.user);
   std::error_code error;
   std::filesystem::remove(path(disk), error);
   if (error) return Error{error.message()}.in("cannot remove " + path(disk));

@@ -19,7 +19,7 @@ class InstantServer {
 
   [[nodiscard]] bool alive() const;
   // Starts the server unless it is alive, and returns when its sockets accept connections. `serve`
-  // needs only the point and the owner.
+  // needs no directory and no lease file.
   [[nodiscard]] mover::Outcome<mover::PointContent> ensure(const JobContext& context,
                                                            const mover::Repository& repository,
                                                            mover::Serve serve) const;

@@ -10,9 +10,10 @@
 
 namespace clusterd::backup {
 
-Status create_overlay(const std::string& path, std::uint64_t size) {
-  const auto file = create_qcow2(path, size);
+Status create_overlay(const std::string& path, std::uint64_t size, const StorageUser& user) {
+  const auto file = create_qcow2(path, size, user);
   if (!file) return file.error();
+  const ActingAs acting(user);
   if (::fsync(file.value().get()) != 0) {
     return Error{std::generic_category().message(errno)}.in("cannot write " + path);
   }

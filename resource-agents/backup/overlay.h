@@ -8,12 +8,14 @@
 #include <string>
 
 #include "clusterd/base/result.h"
+#include "resource-agents/backup/storage_user.h"
 #include "resource-agents/libvirt/session.h"
 
 namespace clusterd::backup {
 
 // Creates an empty qcow2 image durably. Fails if the file exists.
-[[nodiscard]] Status create_overlay(const std::string& path, std::uint64_t size);
+[[nodiscard]] Status create_overlay(const std::string& path, std::uint64_t size,
+                                    const StorageUser& user = {});
 
 // Makes the <disk> element use `overlay`, with the NBD server at `socket` as its backing store.
 void attach_overlay(pugi::xml_node disk, const std::string& overlay, const std::string& socket);

@@ -79,6 +79,7 @@ Status create_image(const JobContext& context, const Destination& disk, std::uin
     return Error{"the disk " + disk.image.target + " is missing and cannot be created"};
   }
   if (disk.is_file()) {
+    const ActingAs acting(disk.image.user);
     // qemu-img would make a new file readable by all users, and would not refuse an existing one.
     const int flags = O_WRONLY | O_CREAT | O_CLOEXEC | O_NONBLOCK | (disk.overwrite ? 0 : O_EXCL);
     if (!Descriptor(::open(disk.image.path.c_str(), flags, 0600))) {
@@ -151,8 +152,9 @@ Result<std::vector<Destination>> find_destinations(libvirt::Session& session,
 
 bool destination_exists(const JobContext& context, const Destination& disk) {
   struct stat status {};
-  if (!disk.image.path.empty()) return ::lstat(disk.image.path.c_str(), &status) == 0;
-  return inspect_image(context, disk.image).ok();
+  if (disk.image.path.empty()) return inspect_image(context, disk.image).ok();
+  const ActingAs acting(disk.image.user);
+  return ::lstat(disk.image.path.c_str(), &status) == 0;
 }
 
 Status check_writable(const std::string& path) {
@@ -165,6 +167,7 @@ Status check_writable(const std::string& path) {
 Result<std::uint64_t> check_destination(const Destination& disk, std::uint64_t size) {
   const std::string& path = disk.image.path;
   if (path.empty()) return size;
+  const ActingAs acting(disk.image.user);
   const std::string needed =
       disk.is_file() ? std::filesystem::path(path).parent_path().string() : path;
   const Descriptor opened(::open(needed.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));

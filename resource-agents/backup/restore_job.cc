@@ -5,9 +5,11 @@
 #include <optional>
 #include <pugixml.hpp>
 #include <sstream>
+#include <thread>
 #include <vector>
 
 #include "clusterd/domain/running_devices.h"
+#include "resource-agents/backup/freeze.h"
 #include "resource-agents/backup/instant_overlays.h"
 #include "resource-agents/backup/instant_server.h"
 #include "resource-agents/backup/mover_job.h"
@@ -21,6 +23,11 @@
 
 namespace clusterd::backup {
 namespace {
+
+// How long the copy of an instant restore waits for the guest's agent. The VM cannot move until the
+// copy has ended, so a guest without a working agent must not delay it for long.
+constexpr Duration kBootPrecedence{60'000};
+constexpr Duration kBootPoll{100};
 
 // Each step returns the job's result if it has failed, and otherwise nullopt.
 class RestoreJob {
@@ -65,11 +72,14 @@ class RestoreJob {
     return check(disks);
   }
 
-  // Reads the manifest. With `served`, it comes from the server, which saves two runs of restic.
+  // Reads the manifest. With `served`, it comes from the server, which saves a second mount.
   Failed open_point(bool served) {
     const auto owner = qemu_uid(context_.session, xml_);
     if (!owner) return check(owner, BackupError::other);
-    serve_ = {.vm = task_.order.origin.str(), .point = task_.order.point, .owner = owner.value()};
+    serve_ = {.vm = task_.order.origin.str(),
+              .point = task_.order.point,
+              .owner = owner.value(),
+              .exclusive = true};
     auto read = served ? server_.ensure(context_, repository_, serve_)
                        : mover::run_mover(repository_, mover::ReadPoint{serve_.vm, serve_.point},
                                           mover_options(context_), context_.cancelled);
@@ -183,7 +193,9 @@ class RestoreJob {
       // QEMU merges an overlay only into a disk of the same size.
       const auto size = check_destination(disk, size_of(disk));
       if (!failed) failed = check(size);
-      if (!failed) failed = check(create_overlay(overlays_.path(disk), size.value()));
+      if (!failed) {
+        failed = check(create_overlay(overlays_.path(disk), size.value(), disk.image.user));
+      }
       if (failed) return failed;
       pugi::xml_document element;
       element.load_string(disk.xml.c_str());
@@ -217,12 +229,22 @@ class RestoreJob {
       JobContext serving = context_;
       if (guest_active_) serving.cancelled = [this] { return keep_serving(); };
       Failed failed = open_point(guest_active_);
+      if (!failed && guest_active_) await_boot(serving);
       if (!failed) failed = write_disks(serving, unwritten);
       if (!failed) failed = check(InstantOverlays(serving, vm_.id, task_.since).merge(pending));
       if (failed) return failed;
     }
     release_point();
     return std::nullopt;
+  }
+
+  // The copy would take the repository's bandwidth and the host's processors from the boot.
+  void await_boot(const JobContext& context) {
+    const auto deadline = libvirt::Clock::now() + kBootPrecedence;
+    while (libvirt::Clock::now() < deadline && !context.cancelled() &&
+           agent_is_starting(context.session, vm_.id)) {
+      std::this_thread::sleep_for(kBootPoll);
+    }
   }
 
   // Restarts the server if it has died, because the guest's reads fail meanwhile. Returns whether

@@ -203,10 +203,13 @@ BackupResult run_restore_test(JobContext& context, const RunBackupJob& request) 
   // The copy has no security label of its own, so it runs as libvirt's default user.
   const auto user = connected ? qemu_uid(context.session, "<domain/>") : connected.error();
   if (!user) return failed_job(BackupError::other, user.error().message);
-  auto started = mover::PointServer::start(
-      mover::repository_of(request.repository),
-      {request.vm.id.str(), request.point, context.directory, user.value()}, mover_options(context),
-      context.cancelled);
+  auto started = mover::PointServer::start(mover::repository_of(request.repository),
+                                           {.vm = request.vm.id.str(),
+                                            .point = request.point,
+                                            .directory = context.directory,
+                                            .owner = user.value(),
+                                            .exclusive = true},
+                                           mover_options(context), context.cancelled);
   if (const auto* failure = std::get_if<mover::Failure>(&started)) {
     return mover::failed_result(*failure);
   }

@@ -9,11 +9,13 @@
 
 #include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/result.h"
+#include "resource-agents/backup/storage_user.h"
 
 namespace clusterd::backup {
 
 // Creates an empty qcow2 image with the mode 0600. Fails if the file exists.
-[[nodiscard]] Result<Descriptor> create_qcow2(const std::string& path, std::uint64_t size);
+[[nodiscard]] Result<Descriptor> create_qcow2(const std::string& path, std::uint64_t size,
+                                              const StorageUser& user = {});
 
 class ScratchFile {
  public:
@@ -27,6 +29,7 @@ class ScratchFile {
   // least three quarters of the reserve remain, less what the guest wrote since the previous call.
   [[nodiscard]] Status renew();
   [[nodiscard]] const std::string& path() const { return path_; }
+  [[nodiscard]] int descriptor() const { return file_.get(); }
 
  private:
   ScratchFile(std::string path, Descriptor file) : path_(std::move(path)), file_(std::move(file)) {}

@@ -6,6 +6,7 @@
 #include <sstream>
 #include <string_view>
 
+#include "clusterd/domain/restored_domain.h"
 #include "resource-agents/backup/overlay.h"
 
 namespace clusterd::backup {
@@ -41,10 +42,8 @@ Status append_os(pugi::xml_node domain, const pugi::xml_node& from, const pugi::
                  const std::string& nvram) {
   const auto loader = declared.child("loader");
   const bool flash = has_value(loader, "type", "pflash");
-  if (flash && !loader.text().empty() && !has_value(loader, "readonly", "yes")) {
-    return Error{
-        "the firmware image is writable, so the copy would share it with the VM; set "
-        "readonly='yes' on <loader>"};
+  if (Status shareable = clusterd::domain::check_shared_loader(declared.parent()); !shareable) {
+    return shareable;
   }
   auto os = append_allowed(domain, declared, {"firmware"},
                            {"firmware", "loader", "kernel", "initrd", "cmdline", "dtb", "acpi"});

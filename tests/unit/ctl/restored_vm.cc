@@ -104,6 +104,22 @@ TEST_CASE_METHOD(SavedVm, "restored VM: a copy shares nothing writable with the 
   CHECK(vm.declaration.policy.health->address.empty());
 }
 
+TEST_CASE("restored VM: a copy gets no adapter, TPM state or firmware image of the original") {
+  const domain::DomainAdaptation copy{.copy = domain::CopyIdentity{"twin", numbered_uuid(5, 1)}};
+  const auto adapted = domain::adapt_domain(R"(<domain xmlns:qemu='urn:qemu'>
+    <qemu:commandline><qemu:arg value='file=/PROD'/></qemu:commandline><devices>
+      <interface type='direct'><source dev='PROD' mode='passthrough'/></interface>
+      <interface type='direct'><source dev='shared' mode='bridge'/></interface>
+      <tpm><backend type='emulator'><source type='dir' path='/PROD'/></backend></tpm>
+    </devices></domain>)",
+                                            copy);
+  CHECK_THAT(adapted.value().xml, !Catch::Contains("PROD") && Catch::Contains("shared"));
+  CHECK(adapted.value().omitted.size() == 2);
+  const char* writable = "<domain><os><loader type='pflash'>/both.fd</loader></os></domain>";
+  CHECK_FALSE(domain::adapt_domain(writable, copy).ok());
+  CHECK(domain::adapt_domain(writable, {}).ok());
+}
+
 TEST_CASE_METHOD(SavedVm, "restored VM: it never replaces a declared VM") {
   config.vms["db"].domain.uuid = original.uuid;
   CHECK(refused() == notice::ctl_restore_uuid_taken("db"));
