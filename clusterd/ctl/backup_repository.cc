@@ -83,6 +83,11 @@ int list_points(const Options& options, const RepositoryArguments& arguments,
       reply.notices.push_back(describe_failure(repository, *failure));
       continue;
     }
+    if (const std::string& cause = std::get<mover::Points>(listed).unreadable; !cause.empty()) {
+      reply.code = ReplyCode::rejected;
+      reply.notices.push_back(
+          describe_failure(repository, {mover::FailureCode::repository_damaged, cause}));
+    }
     // The name also finds the points of a VM that was deleted and declared with another UUID.
     for (const mover::Point& point : std::get<mover::Points>(listed).points) {
       if (!vm.empty() && point.vm != repository.vm && point.vm_name != vm) continue;
@@ -95,10 +100,42 @@ int list_points(const Options& options, const RepositoryArguments& arguments,
   return finish(options, reply, {{"points", points}});
 }
 
-int initialize_repository(const Options& options, const RepositoryArguments& arguments) {
+// Returns whether the status has a successful backup or copy into the repository.
+bool has_stored_points(const Json& status, const std::string& repository) {
+  for (const Json& vm : status.at("backups").at("vms")) {
+    for (const auto& [series, target] : {std::pair{"backup", "repository"}, {"copy", "copy_to"}}) {
+      const Json& job = vm.at(series).at("success");
+      if (!job.is_null() && job.at(target) == repository) return true;
+    }
+  }
+  return false;
+}
+
+// Fails if the cluster has used a declared repository that this node does not find. A new one in
+// the empty mount point would receive this node's backups, and they would count as successful.
+std::optional<ControlReply> check_not_hidden(const Options& options,
+                                             const SelectedRepository& repository) {
+  if (repository.name.empty()) return std::nullopt;
+  const ControlReply status = send_request(options, GetStatus{});
+  if (status.code != ReplyCode::done) return status;
+  if (!has_stored_points(Json::parse(status.payload), repository.name)) return std::nullopt;
+  const auto listed = mover::run_mover(repository.access, mover::List{});
+  const auto* failure = std::get_if<mover::Failure>(&listed);
+  if (failure == nullptr) return std::nullopt;
+  return ControlReply{ReplyCode::rejected,
+                      {failure->code == mover::FailureCode::repository_missing
+                           ? notice::ctl_repository_has_points(repository.name)
+                           : describe_failure(repository, *failure)}};
+}
+
+int initialize_repository(const Options& options, const RepositoryArguments& arguments,
+                          bool force) {
   const auto found = find_repository(options, arguments, "");
   if (const auto* failed = std::get_if<ControlReply>(&found)) return finish(options, *failed);
   const auto& repository = std::get<SelectedRepository>(found);
+  if (const auto hidden = force ? std::nullopt : check_not_hidden(options, repository)) {
+    return finish(options, *hidden);
+  }
   const auto outcome = mover::run_mover(repository.access, mover::Initialize{});
   if (const auto* failure = std::get_if<mover::Failure>(&outcome)) {
     return reject(options, describe_failure(repository, *failure));
@@ -106,6 +143,13 @@ int initialize_repository(const Options& options, const RepositoryArguments& arg
   const bool created = std::get<mover::Initialized>(outcome).created;
   const auto& result = created ? notice::ctl_repository_created : notice::ctl_repository_exists;
   return finish(options, {ReplyCode::done, {result(label_of(repository))}});
+}
+
+Argument secret_argument(RepositoryArguments& target) {
+  return {.name = "--secret",
+          .target = &target.secrets,
+          .help = "VARIABLE=FILE: a credential for that location, such as AWS_ACCESS_KEY_ID",
+          .needs = "--password-file"};
 }
 
 }  // namespace
@@ -119,10 +163,7 @@ void add_repository_arguments(Command& command, RepositoryArguments& target) {
         .target = &target.password_file,
         .help = "File with the password of the repository at that location",
         .needs = "--repository"},
-       {.name = "--secret",
-        .target = &target.secrets,
-        .help = "VARIABLE=FILE: a credential for that location, such as AWS_ACCESS_KEY_ID",
-        .needs = "--password-file"}});
+       secret_argument(target)});
 }
 
 std::variant<Selections, ControlReply> find_repositories(const Options& options,
@@ -182,12 +223,15 @@ Command backup_list_command() {
 
 Command backup_init_command() {
   static RepositoryArguments repository;
+  static bool force = false;
   return {"init",
           "Create a repository, unless it exists",
           {{"repository", &repository.repository, "A declared repository, or a location", true},
            {"--password-file", &repository.password_file,
-            "File with the password for the repository at that location"}},
-          [](const Options& options) { return initialize_repository(options, repository); }};
+            "File with the password for the repository at that location"},
+           secret_argument(repository),
+           {"--force", &force, "Create it even if the cluster has stored restore points there"}},
+          [](const Options& options) { return initialize_repository(options, repository, force); }};
 }
 
 }  // namespace clusterd::ctl

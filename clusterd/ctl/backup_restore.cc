@@ -176,7 +176,8 @@ ControlReply restore_new_vm(const Options& options, const RestoreArguments& argu
   if (reply.code != ReplyCode::done) {
     const bool may_have_written = reply.code != ReplyCode::rejected || reply.notices.empty() ||
                                   reply.notices.front() == notice::restore_failed_partly ||
-                                  reply.notices.front() == notice::restore_merge_failed;
+                                  reply.notices.front() == notice::restore_merge_failed ||
+                                  reply.notices.front() == notice::progress_restore;
     if (may_have_written) {
       reply.notices.push_back(notice::ctl_restore_left_declared(vm.name));
     } else {

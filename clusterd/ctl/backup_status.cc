@@ -51,7 +51,9 @@ std::string format_backup_problems(const Json& backups, ClusterTime now, bool co
   };
   const auto add_series = [&](const Json& series) {
     if (series.at("reason").is_null()) return;
-    add(series.at("state") != yaml_value(BackupStatus::incomplete), field(series, "reason"));
+    const Json& state = series.at("state");
+    add(state == yaml_value(BackupStatus::overdue) || state == yaml_value(BackupStatus::failing),
+        field(series, "reason"));
   };
   for (const Json& vm : backups.at("vms")) {
     const std::string name = field(vm, "name");

@@ -308,16 +308,24 @@ void examine_repository(const SelectedRepository& repository, const Json& vms, C
   if (const auto* failure = std::get_if<mover::Failure>(&listed)) {
     return checks.add("backup", CheckResult::problem, describe_failure(repository, *failure));
   }
+  if (const std::string& cause = std::get<mover::Points>(listed).unreadable; !cause.empty()) {
+    const mover::Failure damage{mover::FailureCode::repository_damaged, cause};
+    return checks.add("backup", CheckResult::problem, describe_failure(repository, damage));
+  }
   std::set<std::string> ids;
   for (const mover::Point& point : std::get<mover::Points>(listed).points) ids.insert(point.id);
   checks.add("backup", CheckResult::ok, notice::doctor_repository_ok(repository.name, ids.size()));
   for (const Json& vm : vms) {
     const Json& newest = vm.at("backup").at("success");
-    if (newest.is_null() || newest.at("repository") != repository.name) continue;
+    if (newest.is_null()) continue;
+    const bool is_original = newest.at("repository") == repository.name;
+    // In the other states, the copy of the newest point is either not due yet or raises an alarm.
+    const bool is_copy = vm.at("copy_to") == repository.name &&
+                         vm.at("copy").at("state") == yaml_value(BackupStatus::ok);
     const std::string point = field(newest.at("result"), "point");
-    if (ids.contains(point)) continue;
-    checks.add("backup", CheckResult::problem,
-               notice::doctor_point_missing(field(vm, "name"), point, repository.name));
+    if ((!is_original && !is_copy) || ids.contains(point)) continue;
+    const auto& missing = is_original ? notice::doctor_point_missing : notice::doctor_copy_missing;
+    checks.add("backup", CheckResult::problem, missing(field(vm, "name"), point, repository.name));
   }
 }
 

@@ -18,6 +18,21 @@ HOMES = {"vm1": "n1"}
 HEALTH = "{ probes: [ { name: web, http: { port: 80, path: /healthz, body: ok } } ] }"
 
 
+def doctor_finds_lost_copy(cluster, vault, declaration):
+    offsite = backups.Repository(cluster, "offsite")
+    offsite.create()
+    cluster.declare(**declaration, sections=backups.section([vault, offsite]),
+                    keys={"vm1": vault.policy(copy_to="offsite")})
+    wait_until(lambda: view.status(cluster, "n2")["backups"]["vms"][0]["copy"]["state"] == "ok",
+               backups.JOB_TIMEOUT, "the points of vm1 are copied", 0.5)
+    expect(not has(view.doctor(cluster, "n2")[1], "doctor_copy_missing"), "the copy is missing")
+    point = offsite.points("vm1")[-1]
+    offsite.restic("forget", point["snapshot"])
+    code, checks = view.doctor(cluster, "n2")
+    expect(code == 1 and has(checks, "doctor_copy_missing", vm="vm1", point=point["id"],
+                             repository="offsite"), f"doctor reports the lost copy: {checks}")
+
+
 def body(scenario):
     cluster = scenario.cluster
     vault = backups.Repository(cluster)
@@ -58,6 +73,9 @@ def body(scenario):
         records.wait_write("vm1", new_boot=True)
         found = in_guest(cluster, "vm1", "dd if=/dev/vda bs=65536 skip=16 count=1 | xxd -p")
         expect(bytes.fromhex(found) == payload, "the guest does not have the point's payload")
+
+    scenario.step("`doctor` detects a copy that was removed outside clusterd")
+    doctor_finds_lost_copy(cluster, vault, declaration)
     backups.wait_clean(cluster)
 
 

@@ -10,8 +10,8 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab import network  # noqa: E402
-from clusterlab.mover import VM, Image, Store, succeeded  # noqa: E402
+from clusterlab import network, system  # noqa: E402
+from clusterlab.mover import TIMEOUT, VM, Image, Store, succeeded  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.storage_servers import CEPH_PROGRAMS, S3_URL, Ceph  # noqa: E402
 from clusterlab.system import write_file  # noqa: E402
@@ -40,7 +40,9 @@ def body(scenario):
 
     scenario.step("a copied point is the parent of a backup, which restores after a prune")
     expect_failure(scenario, s3.run("list"), "repository_missing")
-    s3.require("initialize")
+    credentials = [f"--secret={name}={path}" for name, path in files.items()]
+    system.run([*switch, os.path.join(topology.bin_directory, "clusterctl"), "backup", "init",
+                s3.location, "--password-file", s3.password_file, *credentials], timeout=TIMEOUT)
     local.require("initialize")
     disk = Image.create(folder, "vda", 4 * MIB)
     disk.write(0, os.urandom(3 * MIB))
