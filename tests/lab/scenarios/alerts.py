@@ -1,14 +1,16 @@
 #!/usr/bin/python3
-# ctest: full
+# ctest: full timeout=600
 """A real Prometheus fires each alert when its condition holds, and at no other time.
 
 No alert fires in a healthy cluster. The test then causes a broken fence device, an undeclared VM,
-and a power loss with its failover and the loss of the reserve. Each alert must end with its cause,
-and the downtime must not exceed the prediction.
+and a power loss with its failover and the loss of the reserve. The VM's new node lacks the password
+and the mount of the backup repository. Each alert must end with its cause, the downtime must not
+exceed the prediction, and the panels of all dashboards must have data.
 """
 
 import json
 import os
+import shutil
 import subprocess
 import sys
 import time
@@ -16,13 +18,14 @@ import time
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab import capabilities, dashboards  # noqa: E402
+from clusterlab import backups, capabilities, dashboards  # noqa: E402
 from clusterlab.guests import Guest  # noqa: E402
 from clusterlab.monitoring import Monitoring  # noqa: E402
+from clusterlab.notices import find, has  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.system import write_file  # noqa: E402
 from clusterlab.topology import REPOSITORY  # noqa: E402
-from clusterlab.view import status, vms, wait_online, wait_vms  # noqa: E402
+from clusterlab.view import doctor, status, vms, wait_agents, wait_online, wait_vms  # noqa: E402
 from clusterlab.wait import holds_for, wait_until  # noqa: E402
 
 HOMES = {"vm1": "n1", "vm2": "n2", "vm3": "n3"}
@@ -34,25 +37,65 @@ DEADLINE = 40.0
 MAY_BE_EMPTY = {"libvirt errors", "Corosync link failures"}
 FAILOVER_ALERT_SECONDS = 60.0  # the minimum duration of the failover alert
 DEVICE_RETRY_SECONDS = 60.0  # until an unresponsive fence device is queried again
+BACKUP_ALERT_SECONDS = 60.0  # until a failed backup fires its alert
+VARIABLES = {"cluster": "lab", "node": "n2", "vm": "vm1"}
+
+
+class UnpreparedNode:
+    """Gives a node its own folder in place of the one with the repository and its password. That
+    folder has only an empty mount point."""
+
+    def __init__(self, node, vault):
+        self._node = node
+        self._vault = vault
+        self._hidden = os.path.dirname(vault.location)
+        self._own = os.path.join(node.directory, "repositories")
+        self._password = os.path.join(self._own, os.path.basename(vault.password_file))
+        self.mount_point = os.path.join(self._own, vault.name)
+        os.makedirs(self.mount_point)
+        node.run(["mount", "--bind", self._own, self._hidden])
+
+    def add_password(self):
+        shutil.copy(self._vault.password_file, self._password)
+
+    def remove_password(self):
+        os.unlink(self._password)
+
+    def repair(self):
+        self._node.run(["umount", self._hidden])
 
 
 def body(scenario):
     cluster = scenario.cluster
+    vault = backups.Repository(cluster)
+    vault.create()
     cluster.initialize(workers=["n1", "n2", "n3"], backup="n4", vms_per_node=1,
-                       vm_capacity=VM_CAPACITY,
+                       vm_capacity=VM_CAPACITY, sections=backups.section([vault]),
+                       keys={"vm1": vault.policy(every="24h")},
                        fence_timeout="8s", timers="{ fence_monitor_interval: 10s }")
     wait_online(cluster)
     wait_vms(cluster, "n1", HOMES)
     begin = time.time()
     with Monitoring(cluster) as monitoring:
+        backup_is_tested(scenario, cluster)
         no_alert_fires(scenario, monitoring)
+        unprepared = UnpreparedNode(cluster.node("n4"), vault)
+        doctor_finds_unprepared_node(scenario, cluster, unprepared)
         fence_device_breaks(scenario, cluster, monitoring)
         undeclared_vm_runs(scenario, cluster, monitoring)
         forecast = vms(cluster, "n2")["vm1"]["downtime_ms"]
         node_dies(scenario, cluster, monitoring)
         downtime_was_predicted(scenario, cluster, forecast)
-        alerts_end(scenario, cluster, monitoring)
+        backup_fails(scenario, cluster, monitoring, unprepared)
+        alerts_end(scenario, cluster, monitoring, unprepared)
         dashboards_have_data(scenario, cluster, monitoring, begin)
+
+
+def backup_is_tested(scenario, cluster):
+    scenario.step("vm1 is backed up, and passes a restore test")
+    wait_until(lambda: status(cluster, "n1")["backups"]["vms"][0]["backup"]["success"],
+               backups.JOB_TIMEOUT, "vm1 has a restore point", 0.5)
+    backups.require(cluster, "n1", "test", "vm1")
 
 
 def no_alert_fires(scenario, monitoring):
@@ -64,8 +107,8 @@ def no_alert_fires(scenario, monitoring):
     holds_for(quiet, QUIET_SECONDS, "Alertmanager has no alert", 0.5)
 
 
-def fires(scenario, monitoring, name, subject=""):
-    took = wait_until(lambda: (name, subject) in monitoring.alerts(), DEADLINE,
+def fires(scenario, monitoring, name, subject="", deadline=DEADLINE):
+    took = wait_until(lambda: (name, subject) in monitoring.alerts(), deadline,
                       f"{name} {subject}", 0.2)
     scenario.step(f"    {name} {subject} after {took:.1f} s")
 
@@ -74,6 +117,23 @@ def ends(scenario, monitoring, name, subject="", deadline=DEADLINE):
     took = wait_until(lambda: (name, subject) not in monitoring.alerts(), deadline,
                       f"the end of {name} {subject}", 0.2)
     scenario.step(f"    {name} {subject} ended after {took:.1f} s")
+
+
+def doctor_finds_unprepared_node(scenario, cluster, unprepared):
+    scenario.step("n4 lacks the repository's password and mount, and `doctor` reports each")
+
+    def reports(error):
+        code, checks = doctor(cluster, "n4")
+        problems = [notice for result, _, notice in checks if result == "problem"]
+        expect(code == 1 and has(problems, "ctl_repository_failed", error=error),
+               f"doctor reports {error}: {checks}")
+    reports("secret_unreadable")
+    unprepared.add_password()
+    reports("repository_missing")
+    reply = backups.command(cluster, "n4", "init", "vault")
+    expect(reply.rejected("ctl_repository_has_points"), f"no second repository is made: {reply}")
+    expect(backups.require(cluster, "n3", "init", "vault").has("ctl_repository_exists"),
+           "a node with the mount finds the repository")
 
 
 def fence_device_breaks(scenario, cluster, monitoring):
@@ -128,24 +188,52 @@ def downtime_was_predicted(scenario, cluster, forecast):
     expect(took <= forecast["total"], "the downtime is within the prediction")
 
 
-def alerts_end(scenario, cluster, monitoring):
-    scenario.step("n1 returns: every alert ends")
+def backup_fails(scenario, cluster, monitoring, unprepared):
+    scenario.step("the backups of vm1 fail on n4, and write nothing into the empty mount point")
+    wait_agents(cluster, {"vm1": "n4"})
+
+    def fails(error, advice):
+        reply = backups.command(cluster, "n2", "now", "vm1")
+        expect(reply.rejected("backup_job_failed", error=error), f"the error is {error}: {reply}")
+        alarms = status(cluster, "n2")["alarms"]
+        expect(has(alarms, advice, node="n4"), f"an alarm names the node: {alarms}")
+        scenario.step(f"    {find(alarms, 'backup_failing')[0]['message']}")
+    unprepared.remove_password()
+    fails("secret_unreadable", "backup_advice_secret")
+    unprepared.add_password()
+    fails("repository_missing", "backup_advice_mount")
+    fires(scenario, monitoring, "ClusterdBackupFailing", "vm1", BACKUP_ALERT_SECONDS + DEADLINE)
+    expect(os.listdir(unprepared.mount_point) == [], "the mount point is still empty")
+
+    now = time.time()
+    shown = {panel["title"]: [series["points"][-1][1] for series in panel["series"]]
+             for dashboard in dashboards.filled(monitoring, now, now, VARIABLES)
+             if dashboard["name"] == "backups"
+             for panel in dashboard["panels"] if panel["type"] == "stat"}
+    expect(shown == {"Overdue backups": [0], "Failing jobs": [1], "Unproven restores": [0],
+                     "VMs without a policy": [3]}, f"the dashboard counts each VM once: {shown}")
+
+
+def alerts_end(scenario, cluster, monitoring, unprepared):
+    scenario.step("n4 gets the repository, and n1 returns: every alert ends")
+    unprepared.repair()
+    backups.require(cluster, "n2", "now", "vm1")
+    ends(scenario, monitoring, "ClusterdBackupFailing", "vm1")
     cluster.node("n1").boot()
     ends(scenario, monitoring, "ClusterdNodeLost", "n1")
     ends(scenario, monitoring, "ClusterdFenceDeviceBroken", "n2", DEVICE_RETRY_SECONDS + DEADLINE)
     ends(scenario, monitoring, "ClusterdReserveLost")
     ends(scenario, monitoring, "ClusterdFailover", "", FAILOVER_ALERT_SECONDS + DEADLINE)
     expected = {"ClusterdFenceDeviceBroken", "ClusterdVmUndeclared", "ClusterdNodeLost",
-                "ClusterdFailover", "ClusterdReserveLost"}
+                "ClusterdFailover", "ClusterdReserveLost", "ClusterdBackupFailing"}
     expect(monitoring.fired() == expected, f"no other alert fired: {monitoring.fired()}")
 
 
 def dashboards_have_data(scenario, cluster, monitoring, begin):
     """Set CLUSTERD_PICTURES=FOLDER to also draw the dashboards for the documentation."""
-    filled = dashboards.filled(monitoring, begin, time.time(),
-                               {"cluster": "lab", "node": "n2", "vm": "vm1"})
+    filled = dashboards.filled(monitoring, begin, time.time(), VARIABLES)
     empty = {panel["title"] for dashboard in filled for panel in dashboard["panels"]
-             if not panel["series"] and dashboard["name"] != "backups"}  # no repository is declared
+             if not panel["series"]}
     count = sum(len(dashboard["panels"]) for dashboard in filled)
     scenario.step(f"{count} panels of {len(filled)} dashboards; empty: {sorted(empty)}")
     expect(empty <= MAY_BE_EMPTY, f"every panel has data: {sorted(empty - MAY_BE_EMPTY)}")
@@ -156,4 +244,4 @@ def dashboards_have_data(scenario, cluster, monitoring, begin):
 
 
 if __name__ == "__main__":
-    run(body, programs=capabilities.ALERTS_PROGRAMS)
+    run(body, programs=capabilities.ALERTS_PROGRAMS | {"restic": "restic", "nbdkit": "nbdkit"})
