@@ -4,7 +4,7 @@
   sudo tests/bench/backup.py [--bin DIR] [--no-lab]
 
 Prints each measurement, and then the ratios beside their targets. The freeze time, virtnbdbackup
-and the instant restore need a lab, which --no-lab omits. Takes 5 minutes. Installs the packages in
+and the instant restore need a lab, which --no-lab omits. Takes 7 minutes. Installs the packages in
 tests/bench/packages.
 """
 
@@ -36,6 +36,7 @@ from peers.measure import install_peers  # noqa: E402
 MIB = 1 << 20
 DISK = 2048 * MIB
 CONTENT = 1280 * MIB
+ROUNDS = 3  # of each comparison of times with a peer; the medians count
 CLONE = "22222222-2222-2222-2222-222222222222"
 
 
@@ -119,16 +120,28 @@ def back_up(store, what, point, image, **members):
     return cost
 
 
+def compress(image, folder):
+    with tempfile.TemporaryDirectory(dir=folder) as output, measured(
+            "qemu-img convert -c with zstd", output) as cost:
+        run(["qemu-img", "convert", "-c", "-t", "writeback", "-O", "qcow2", "-o",
+             "compression_type=zstd", image.path, os.path.join(output, "compressed.qcow2")],
+            timeout=TIMEOUT)
+    return cost
+
+
+def median_cost(costs):
+    return sorted(costs, key=lambda cost: cost.seconds)[len(costs) // 2]
+
+
 def measure_repository(binaries, folder, image):
     """Returns {name: (ratio, target)}."""
-    store = Store(binaries, folder, "vault")
-    store.require("initialize")
-    peer_folder = tempfile.mkdtemp(dir=folder)
-    with measured("qemu-img convert -c with zstd", peer_folder) as peer:
-        run(["qemu-img", "convert", "-c", "-t", "writeback", "-O", "qcow2", "-o",
-             "compression_type=zstd", image.path, os.path.join(peer_folder, "compressed.qcow2")],
-            timeout=TIMEOUT)
-    full = back_up(store, "full backup", "full", image)
+    peers, fulls = [], []
+    for number in range(ROUNDS):
+        store = Store(binaries, folder, f"vault{number}")
+        store.require("initialize")
+        peers.append(compress(image, folder))
+        fulls.append(back_up(store, "full backup", "full", image))
+    peer, full = median_cost(peers), median_cost(fulls)
     image.track("full")
     change(image, MIB)
     # The clone comes first, or the incremental point would already have stored its changes.
@@ -138,8 +151,10 @@ def measure_repository(binaries, folder, image):
          "--max-unused=0"], timeout=TIMEOUT)
     runs = back_up(store, "1 % changed in runs of 1 MiB", "runs", image)
     image.track("runs")
-    restore, nbdcopy = measure_restore(store, "runs", image, folder)
-    print(f"{'restore':<44}{restore:7.2f} s\n{'nbdcopy':<44}{nbdcopy:7.2f} s")
+    restores = [measure_restore(store, "runs", image, folder) for _ in range(ROUNDS)]
+    for restore, nbdcopy in restores:
+        print(f"{'restore':<44}{restore:7.2f} s\n{'nbdcopy':<44}{nbdcopy:7.2f} s")
+    restore, nbdcopy = map(statistics.median, zip(*restores))
     change(image, 4096)
     scattered = back_up(store, "1 % changed in scattered writes of 4 KiB", "scattered", image)
     return {"full backup to qemu-img, time": (full.seconds / peer.seconds, 2.0),
@@ -194,7 +209,7 @@ def main():
         try:
             if not options.no_lab:
                 measure_running_guest(options.bin, image)
-                instant, local = measure_instant(options.bin, image)
+                instant, local = measure_instant(options.bin, image, ROUNDS)
                 print(f"{'instant restore':<44}{instant:7.2f} s\n{'local boot':<44}{local:7.2f} s")
                 ratios["instant restore to local boot, time"] = (instant / local, 1.5)
         finally:

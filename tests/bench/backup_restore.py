@@ -43,7 +43,7 @@ def measure_restore(store, point, image, folder):
     return ours, peer
 
 
-def measure_instant(bin_directory, image, rounds=3):
+def measure_instant(bin_directory, image, rounds):
     """Measures from `clusterctl backup restore --instant` until the guest agent responds, in a lab
     of one node. The peer is `clusterctl vm start`. Returns the medians.
 
