@@ -53,7 +53,8 @@ std::map<VmId, Retention> retention_in(const ClusterState& state, const std::str
   std::map<VmId, Retention> rules;
   for (const auto& [name, vm] : state.config.vms) {
     const BackupPolicy* policy = backup_policy(state.config, vm);
-    if (policy == nullptr || policy->keep.keeps_all()) continue;
+    // A VM without rules is included, so that the data of its interrupted backups is removed.
+    if (policy == nullptr) continue;
     if (policy->repository == repository || copy_target(state.config, *policy) == repository) {
       rules[vm.domain.uuid] = policy->keep;
     }

@@ -38,10 +38,9 @@ std::vector<Point> expired_points(const std::vector<Point>& points,
   for (std::size_t position = points.size(); position-- > 0;) {
     const Point& point = points[position];
     const auto rules = keep.find(point.vm);
-    if (rules == keep.end() || !point.name.empty()) continue;
+    if (rules == keep.end() || rules->second.keeps_all() || !point.name.empty()) continue;
     const Retention& k = rules->second;
     const RetentionCount initial{{k.last, k.hourly, k.daily, k.weekly, k.monthly, k.yearly}};
-    if (initial.left == RetentionCount{}.left) continue;
     // Every rule keeps the first point that it sees, which is the newest one.
     RetentionCount& count = counts.try_emplace(point.vm, initial).first->second;
     const auto periods = periods_of(point, position);

@@ -18,7 +18,7 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab import backups, view  # noqa: E402
+from clusterlab import backups, declarations, guests, view  # noqa: E402
 from clusterlab.guest_exec import in_guest  # noqa: E402
 from clusterlab.notices import has  # noqa: E402
 from clusterlab.records import Records  # noqa: E402
@@ -29,10 +29,13 @@ VIA = "n3"  # runs no VM, and is never killed
 VICTIMS = ("mover", "clusterd", "libvirtd", "host")
 DEADLINE = 120.0
 PAYLOAD_KIB = 8
+MIB = 1 << 20
+BULK_MIB = 32  # of vdb, which a restore writes after vda, and for long enough to be interrupted
 # Each moment is the appearance of a process whose command line matches.
 BACKUP_MOMENTS = {"start": "clusterd-mover", "data": "restic.* backup .*clusterd-data",
                   "seal": "restic.* backup .*clusterd-seal"}
-RESTORE_MOMENTS = {"start": "clusterd-mover", "write": "restic.* mount "}
+# At the moment "write", the restore has also changed vda already.
+RESTORE_MOMENTS = {"start": "clusterd-mover", "read": "restic.* mount ", "write": "qemu-nbd"}
 
 
 def descendants(pid):
@@ -53,9 +56,9 @@ def send(pids, number):
             os.kill(pid, number)
 
 
-def kill_during(cluster, words, pattern, victim):
-    """Runs `clusterctl backup WORDS`, and kills the victim when a matching process appears. Returns
-    when no job is open and all nodes are back."""
+def kill_during(cluster, words, pattern, victim, ready=lambda: True):
+    """Runs `clusterctl backup WORDS`, and kills the victim when a matching process exists and
+    `ready` returns true. Returns when no job is open and all nodes are back."""
     daemons = {name: cluster.node(name).service_pid("clusterd") for name in ("n1", "n2")}
     hit = []
 
@@ -68,7 +71,7 @@ def kill_during(cluster, words, pattern, victim):
         return hit
     with cluster.node(VIA).popen(["clusterctl", "backup", *words],
                                  stdout=subprocess.DEVNULL) as command:
-        wait_until(appeared, DEADLINE, f"a process matches {pattern}", 0.03)
+        wait_until(lambda: ready() and appeared(), DEADLINE, f"a process matches {pattern}", 0.01)
         node, movers = hit
         # The job must not end before the victim has.
         send(movers, signal.SIGSTOP)
@@ -104,9 +107,9 @@ def kill_backup(cluster, vault, records, pattern, victim):
     acks = records.acks("vm1")
     kill_during(cluster, ["now", "vm1"], pattern, victim)
     wait_guest(cluster, records)
-    expect(len(backups.bitmaps(cluster, "vm1")) <= 1, "a bitmap has leaked")
+    expect(len(backups.bitmaps(cluster, "vm1")) <= 2, "a bitmap has leaked")
     backups.require(cluster, VIA, "now", "vm1")
-    expect(len(backups.bitmaps(cluster, "vm1")) == 1, "the disk must have one bitmap")
+    expect(len(backups.bitmaps(cluster, "vm1")) == 2, "each disk must have one bitmap")
     # The interrupted backup may have been sealed. Its point must be complete then.
     points = [point for point in vault.points("vm1", VIA) if point["id"] not in known]
     expect(len(points) in (1, 2), f"new points: {points}")
@@ -122,12 +125,26 @@ def guest_payload(cluster):
                                   f"{PAYLOAD_KIB // 4} skip={backups.PAYLOAD_MIB * 256} | xxd -p"))
 
 
-def kill_restore(cluster, records, saved, pattern, victim):
+def stored_payload(path, length):
+    with open(path, "rb") as file:
+        return backups.payload_of(file.read(), length)
+
+
+def bulk_path(cluster):
+    return os.path.join(cluster.topology.shared_directory, "bulk.raw")
+
+
+def kill_restore(cluster, records, saved, bulk, pattern, victim):
     later = backups.write_payload(cluster, "vm1", PAYLOAD_KIB)
+    in_guest(cluster, "vm1", f"dd if=/dev/zero of=/dev/vdb bs=1M seek={backups.PAYLOAD_MIB}"
+             f" count={BULK_MIB} oflag=direct")
+    vda = declarations.plan_guests(cluster.topology, ["n1"], 1)[0][1].disk
+    writing = pattern == RESTORE_MOMENTS["write"]
     restore = ["restore", "vm1", "saved", "--overwrite"]
     before = view.last_event(cluster, VIA)
     original = cluster.qemu_pids()
-    kill_during(cluster, restore, pattern, victim)
+    kill_during(cluster, restore, pattern, victim,
+                lambda: not writing or stored_payload(vda, len(saved)) == saved)
     # A job ends the guest before it writes, so the disks of a surviving guest are unchanged.
     survived = cluster.qemu_pids() == original
     if not survived and has(view.events(cluster, VIA, before), "restore_failed_partly"):
@@ -135,11 +152,16 @@ def kill_restore(cluster, records, saved, pattern, victim):
         cluster.ctl_result(VIA, "vm", "start", "vm1", "--no-wait")
         holds_for(lambda: not cluster.qemu_processes(), 2.0, "the partial disks do not boot", 0.2)
     else:
+        # The mover does not need libvirtd, so it completes the restore without it.
+        expect(not writing or victim == "libvirtd", "the partly written disks are reported")
         wait_guest(cluster, records)
-        expect(guest_payload(cluster) in (saved, later), "the disk is neither old nor restored")
+        found = guest_payload(cluster), stored_payload(bulk_path(cluster), len(bulk))
+        expect(found in ((saved, bulk), (later, bytes(len(bulk)))),
+               "the disks are neither old nor restored")
     backups.require(cluster, VIA, *restore)
     wait_guest(cluster, records)
     expect(guest_payload(cluster) == saved, "the guest does not have the point's payload")
+    expect(stored_payload(bulk_path(cluster), len(bulk)) == bulk, "vdb differs from the point")
 
 
 def cases(scenario, job, moments):
@@ -153,8 +175,13 @@ def cases(scenario, job, moments):
 def body(scenario):
     cluster = scenario.cluster
     vault = backups.Repository(cluster)
+    bulk = os.urandom(BULK_MIB * MIB)
+    with open(bulk_path(cluster), "wb") as file:
+        file.write(bytes(backups.PAYLOAD_MIB * MIB) + bulk)
     backups.initialize(cluster, {"vm1": "n1"}, [vault], workers=["n1"], backup="n2", vms_per_node=1,
                        vm_capacity={"n1": 2, "n2": 2, VIA: 0},
+                       hardware={"vm1": {
+                           "devices": guests.disk_element(bulk_path(cluster), "vdb")}},
                        keys={"vm1": vault.policy(quiesce="require")})
     with Records.of(cluster) as records:
         records.wait_write("vm1")
@@ -163,7 +190,7 @@ def body(scenario):
         for pattern, victim in cases(scenario, "backup", BACKUP_MOMENTS):
             kill_backup(cluster, vault, records, pattern, victim)
         for pattern, victim in cases(scenario, "restore", RESTORE_MOMENTS):
-            kill_restore(cluster, records, saved, pattern, victim)
+            kill_restore(cluster, records, saved, bulk, pattern, victim)
 
     scenario.step("no lock remains, a prune removes the unsealed snapshots, and the data is sound")
     backups.require(cluster, VIA, "prune", vault.name)
