@@ -53,10 +53,15 @@ std::map<VmId, Retention> retention_in(const ClusterState& state, const std::str
   std::map<VmId, Retention> rules;
   for (const auto& [name, vm] : state.config.vms) {
     const BackupPolicy* policy = backup_policy(state.config, vm);
-    if (policy == nullptr || policy->keep.keeps_all()) continue;
+    // A VM without rules is included, so that the data of its interrupted backups is removed.
+    if (policy == nullptr) continue;
     if (policy->repository == repository || copy_target(state.config, *policy) == repository) {
       rules[vm.domain.uuid] = policy->keep;
     }
+  }
+  // While a restored VM is held, the cluster of its original may still own its points (D8).
+  for (const auto& [id, vm] : state.vms) {
+    if (vm.hold && vm.hold->cause == HoldCause::restored) rules.erase(id);
   }
   // The point of an unfinished restore may be the only copy of the VM's data (D8).
   for (const auto& [vm, restore] : state.restores) rules.erase(restore.order.origin);
