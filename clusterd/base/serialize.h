@@ -433,6 +433,24 @@ class StringSink {
   }
 };
 
+// Returns the plain encoding of a value. Cannot fail.
+template <class T>
+[[nodiscard]] std::string to_bytes(const T& value) {
+  StringSink sink;
+  write(sink, value);
+  return std::move(sink).take();
+}
+
+// Returns nullopt unless `bytes` is exactly the encoding of one T.
+template <class T>
+[[nodiscard]] std::optional<T> from_bytes(std::string_view bytes, Layout layout = Layout::plain) {
+  Reader reader(bytes, layout);
+  std::optional<T> value(std::in_place);
+  reader.read(*value);
+  if (!reader.complete()) value.reset();
+  return value;
+}
+
 // Forwards only the members that exist at one feature level.
 template <class Sink>
 class LevelSink {

@@ -69,6 +69,15 @@ bool is_utf8(std::string_view text) {
   return utf8_prefix(text) == text.size();
 }
 
+bool is_name(std::string_view text) {
+  const auto plain = [](char c) {
+    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9');
+  };
+  return !text.empty() && text.size() <= 63 && plain(text.front()) &&
+         std::all_of(text.begin(), text.end(),
+                     [&](char c) { return plain(c) || c == '.' || c == '_' || c == '-'; });
+}
+
 bool has_control(std::string_view text) {
   for (const char c : text) {
     if (is_control(c)) return true;

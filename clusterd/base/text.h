@@ -19,6 +19,10 @@ namespace clusterd {
 // Returns whether the text has a control character other than tab, newline and carriage return.
 [[nodiscard]] bool has_control(std::string_view text);
 
+// Returns whether the text is a valid object name: at most 63 letters, digits, '.', '_' and '-',
+// starting with a letter or a digit.
+[[nodiscard]] bool is_name(std::string_view text);
+
 // Sanitizes untrusted text. Invalid UTF-8, C0 and C1 control characters, bidirectional formatting
 // characters and the Unicode line and paragraph separators become '?'. Tab, newline and carriage
 // return are kept. The result is cut after a whole character, to at most `limit` bytes.

@@ -4,24 +4,12 @@
 
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/codec/json_notice.h"
+#include "clusterd/codec/json_nullable.h"
 
 namespace clusterd {
 namespace {
 
 using nlohmann::ordered_json;
-
-ordered_json nullable(std::string_view text) {
-  return text.empty() ? ordered_json() : ordered_json(text);
-}
-
-ordered_json nullable(const std::optional<ClusterTime>& time) {
-  return time ? ordered_json(format_time(*time)) : ordered_json();
-}
-
-template <schema::NamedEnum Enum>
-ordered_json nullable(const std::optional<Enum>& value) {
-  return value ? ordered_json(yaml_value(*value)) : ordered_json();
-}
 
 ordered_json backup_result_json(const BackupResult& result) {
   ordered_json checks = ordered_json::array();
@@ -30,7 +18,6 @@ ordered_json backup_result_json(const BackupResult& result) {
                       {"result", yaml_value(check.outcome)},
                       {"detail", nullable(check.detail)}});
   }
-  const auto& healthy = result.healthy_after;
   return {{"error", nullable(result.error)},
           {"detail", nullable(result.detail)},
           {"point", nullable(result.point)},
@@ -40,7 +27,7 @@ ordered_json backup_result_json(const BackupResult& result) {
           {"frozen_ms", result.frozen_for.count()},
           {"full_read", nullable(result.full_read)},
           {"points_removed", result.points_removed},
-          {"healthy_after_ms", healthy ? ordered_json(healthy->count()) : ordered_json()},
+          {"healthy_after_ms", nullable(result.healthy_after)},
           {"checks", std::move(checks)}};
 }
 

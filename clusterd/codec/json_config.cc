@@ -85,6 +85,7 @@ SortedJson config_json(const T& value) {
     schema::for_each_key(value, [&](const auto& key) {
       put_key(json, key.path(), key.format, config_json(key.value));
     });
+    if constexpr (std::is_same_v<T, RecoveryPlan>) json["received"] = value.received;
     if constexpr (std::is_same_v<T, FenceDevice>) {
       for (const auto& [name, option] : value.options) {
         if (is_confidential_option(name, option)) json["options"][name] = confidential(option);

@@ -7,6 +7,7 @@
 
 #include "clusterd/codec/json_backups.h"
 #include "clusterd/codec/json_notice.h"
+#include "clusterd/codec/json_sites.h"
 #include "clusterd/model/api/failover_phases.h"
 #include "clusterd/model/api/names.h"
 #include "clusterd/model/node_name.h"
@@ -375,12 +376,14 @@ std::string to_json(const StatusReport& report) {
                {"undeclared", undeclared},
                {"resources", json_of(report.resources)},
                {"backups", backups_json(report.backups)},
+               {"disaster_recovery", disaster_recovery_json(report.disaster_recovery)},
                {"coverage",
                 {{"active", report.coverage.active},
                  {"recovered", report.coverage.recovered},
                  {"checked", report.coverage.checked},
                  {"placed", report.coverage.placed},
                  {"backed_up", report.coverage.backed_up},
+                 {"replicated", report.coverage.replicated},
                  {"without_backup", report.coverage.without_backup}}}});
 }
 

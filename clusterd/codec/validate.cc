@@ -4,6 +4,7 @@
 
 #include "clusterd/base/serialize.h"
 #include "clusterd/base/text.h"
+#include "clusterd/codec/site_message.h"
 #include "clusterd/model/config/ranges.h"
 #include "clusterd/model/state.h"
 #include "clusterd/notices/codec.h"
@@ -214,11 +215,45 @@ class Validator {
     text(c.name, limits::kName);
     text(c.detail, kTestDetailLimit);
   }
+  void rules(const SiteTestRequest& r) { text(r.plan, limits::kName); }
+  void rules(const StartSiteTest& s) { name(s.plan); }
+  void rules(const ReportSiteTest& r) { name(r.plan); }
+  void rules(const SiteTestResult& r) {
+    text(r.detail, kSiteDetailLimit);
+    text(r.network, limits::kName);
+  }
+  void rules(const TestedVm& vm) {
+    name(vm.name);
+    text(vm.copy, limits::kName + kCopyPrefixLimit);
+    text(vm.detail, kSiteDetailLimit);
+  }
   void rules(const StartBackupJob& s) { node(s.on.node); }
   void rules(const BackupCommand& c) {
     for (const auto* part : {&c.vm, &c.repository, &c.point, &c.point_name}) {
       text(*part, limits::kName);
     }
+  }
+  void rules(const SiteView& v) {
+    at_most(v.plans.size(), 2 * kMaxRecoveryPlans, "plans");
+    std::size_t members = 0;
+    for (const auto& [plan, view] : v.plans) members += view.vms.size();
+    at_most(members, kMaxSiteViewVms, "vms");
+  }
+  // The other site must not be able to make the generation wrap around.
+  void rules(const PlanView& v) { at_most(v.generation.value, 1ULL << 48, "generation"); }
+  void rules(const ReportSiteContact& r) { name(r.site); }
+  void rules(const ReportSiteSilent& r) {
+    name(r.site);
+    text(r.error, kSiteDetailLimit);
+  }
+  void rules(const ReportSiteTask& r) {
+    name(r.plan);
+    if (r.error) text(*r.error, kSiteDetailLimit);
+  }
+  void rules(const VmReplication& r) { text(r.error, kSiteDetailLimit); }
+  void rules(const SiteCommand& c) {
+    name(c.plan);
+    text(c.confirm_down, limits::kName);
   }
   void rules(const NeedProblem& p) { text(p.detail, kNeedDetail); }
   void rules(const ReportReadiness::Vm& r) {
@@ -252,6 +287,27 @@ class Validator {
   void rules(const RestoreDestination& d) {
     not_empty(d.source.empty(), "source");
     text(d.source, limits::kDetail);
+  }
+  void offer_notices(const std::vector<Notice>& problems, const std::vector<Notice>& omissions) {
+    at_most(std::max(encoded_size(problems), encoded_size(omissions)), kOfferNoticesSize,
+            "notices");
+  }
+  void rules(const ReportOfferStatus& r) {
+    name(r.plan);
+    offer_notices(r.status.problems, r.status.omissions);
+  }
+  void rules(const ApplyOffer& a) {
+    name(a.site);
+    name(a.offer.name);
+    offer_notices(a.offer.problems, a.offer.omissions);
+  }
+  void rules(const ReportAfterStart& r) {
+    if (r.error) text(*r.error, kSiteDetailLimit);
+  }
+  void rules(const PairSite& p) { name(p.site); }
+  void rules(const SiteCredentials& c) {
+    at_most(std::max({c.authority.size(), c.certificate.size(), c.key.size()}), kMaxPemBytes,
+            "credentials");
   }
   void rules(const RestoreRequest& r) { name(r.vm); }
   void rules(const ClusterCommandEntry& o) { text(o.reason, limits::kDetail); }
@@ -316,6 +372,16 @@ std::optional<Notice> validate(const Message& message) {
 }
 std::optional<Notice> validate(const ControlRequest& request) {
   return problem_of(request);
+}
+std::optional<Notice> validate(const SiteMessage& message) {
+  Validator validator;
+  constexpr std::size_t kMaxStatuses = kMaxRecoveryPlans + kMaxRefusedOffers;
+  if (message.offers.statuses.size() > kMaxStatuses) {
+    return notice::invalid_field_size("statuses", kMaxStatuses);
+  }
+  validator.check(message.view);
+  validator.check(message.offers.statuses);
+  return std::move(validator).take();
 }
 std::optional<Notice> validate(const ClusterState& state) {
   return problem_of(state);

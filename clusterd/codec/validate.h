@@ -14,10 +14,12 @@
 namespace clusterd {
 
 struct ClusterState;
+struct SiteMessage;
 
 // Each returns the first violation, or nullopt if the value is valid.
 [[nodiscard]] std::optional<Notice> validate(const Message& message);
 [[nodiscard]] std::optional<Notice> validate(const ControlRequest& request);
+[[nodiscard]] std::optional<Notice> validate(const SiteMessage& message);  // without its offer
 [[nodiscard]] std::optional<Notice> validate(const ClusterState& state);
 
 }  // namespace clusterd

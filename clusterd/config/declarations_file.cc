@@ -87,6 +87,16 @@ class Loader {
                    read_section(v, repository);
                    add(d.repositories, name, v, std::move(repository));
                  })},
+                {"sites", section([&](const std::string& name, const YamlValue& v) {
+                   Site site;
+                   read_section(v, site);
+                   add(d.sites, name, v, std::move(site));
+                 })},
+                {"recovery_plans", section([&](const std::string& name, const YamlValue& v) {
+                   RecoveryPlan plan;
+                   read_section(v, plan);
+                   add(d.recovery_plans, name, v, std::move(plan));
+                 })},
                 {"nodes", section([&](const std::string& name, const YamlValue& v) {
                    NodeDeclaration node;
                    if (!v.is_null()) read_section(v, node);

@@ -29,6 +29,7 @@ struct NodeSettings {
   bool detect_hung_io = true;                     // this makes libvirt mark domains as tainted
   std::string scratch_dir = "/var/lib/clusterd-scratch";  // for backup jobs; on a local disk
   std::uint64_t scratch_reserve = 2ULL << 30;             // bytes for each captured disk
+  std::string site_listen;  // for other sites; empty: the default port on all addresses
   // The keys of these two members have custom readers in node_settings.cc.
   std::string virt_type = "kvm";  // or qemu
   WebAccess web_access;           // from the file `web_config`; by default, access is unrestricted
@@ -48,6 +49,7 @@ struct NodeSettings {
                 Key("scratch_dir", s.scratch_dir, as::kPath),
                 Key("scratch_reserve", s.scratch_reserve, as::size(1ULL << 20, 1ULL << 50)),
                 Key("detect_hung_io", s.detect_hung_io),
+                Key("site_listen", s.site_listen, as::text(limits::kDetail)),
                 Key("web_listen", s.web_listen, as::text(limits::kDetail)),
                 Key("web_names", s.web_names, as::kName));
 };

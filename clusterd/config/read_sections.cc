@@ -64,10 +64,11 @@ class SectionReader {
       if (!read(value, into.emplace(), format)) into.reset();
       return into.has_value();
     } else if constexpr (is_map<T>::value) {
-      return value.entries([&](const std::string& name, const YamlValue& v) {
+      const auto add = [&](const std::string& name, const YamlValue& v) {
         typename T::mapped_type element;
         if (read(v, element, format)) into.emplace(name, std::move(element));
-      });
+      };
+      return value.entries(add, format.has_text_keys);
     } else if constexpr (is_container<T>) {
       return read_list(value, into, format);
     } else {
@@ -189,6 +190,8 @@ template bool read_section(const YamlValue&, FenceDevice&, YamlValue::Keys);
 template bool read_section(const YamlValue&, NodeDeclaration&, YamlValue::Keys);
 template bool read_section(const YamlValue&, OcfResource&, YamlValue::Keys);
 template bool read_section(const YamlValue&, Repository&, YamlValue::Keys);
+template bool read_section(const YamlValue&, Site&, YamlValue::Keys);
+template bool read_section(const YamlValue&, RecoveryPlan&, YamlValue::Keys);
 template bool read_section(const YamlValue&, VmPolicy&, YamlValue::Keys);
 template bool read_section(const YamlValue&, VmDeclaration&, YamlValue::Keys);
 template bool read_section(const YamlValue&, NodeSettings&, YamlValue::Keys);

@@ -82,7 +82,15 @@ std::string yaml_text(const YAML::Node& root) {
 std::map<std::string, std::string> write_declarations(const Configuration& config) {
   std::map<std::string, std::string> files;
   std::map<std::string, YAML::Node> vms;
+  // A received plan and its VMs are declared at the other site.
+  std::map<std::string, RecoveryPlan> plans;
+  std::set<std::string> received;
+  for (const auto& [name, plan] : config.recovery_plans) {
+    if (plan.received) received.insert(plan.vms.begin(), plan.vms.end());
+    if (!plan.received) plans.emplace(name, plan);
+  }
   for (const auto& [name, vm] : config.vms) {
+    if (received.contains(name)) continue;
     YAML::Node node(YAML::NodeType::Map);
     if (const auto xml = config.domain_xml.find(vm.domain.xml); xml != config.domain_xml.end()) {
       const std::string file = "domains/" + name + ".xml";
@@ -100,6 +108,8 @@ std::map<std::string, std::string> write_declarations(const Configuration& confi
   if (!config.repositories.empty()) root["repositories"] = to_yaml(config.repositories);
   root["profiles"] = to_yaml(config.profiles);
   root["vms"] = to_yaml(vms);
+  if (!config.sites.empty()) root["sites"] = to_yaml(config.sites);
+  if (!plans.empty()) root["recovery_plans"] = to_yaml(plans);
   files["cluster.yaml"] = yaml_text(root);
   return files;
 }

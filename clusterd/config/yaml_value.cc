@@ -167,15 +167,6 @@ bool has_syntax(const std::string& input, schema::Kind kind) {
 
 }  // namespace
 
-bool is_name(std::string_view text) {
-  const auto plain = [](char c) {
-    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9');
-  };
-  return !text.empty() && text.size() <= 63 && plain(text.front()) &&
-         std::all_of(text.begin(), text.end(),
-                     [&](char c) { return plain(c) || c == '.' || c == '_' || c == '-'; });
-}
-
 YamlValue::YamlValue(std::shared_ptr<const YamlNode> node, std::string file, std::string path,
                      ConfigErrors& errors, Places& places)
     : node_(std::move(node)),
@@ -273,8 +264,8 @@ bool YamlValue::keys(const Keys& known) const {
   return true;
 }
 
-bool YamlValue::entries(
-    const std::function<void(const std::string&, const YamlValue&)>& visit) const {
+bool YamlValue::entries(const std::function<void(const std::string&, const YamlValue&)>& visit,
+                        bool text_keys) const {
   if (!is_map()) {
     error("expected a mapping with names as keys");
     return false;
@@ -284,7 +275,8 @@ bool YamlValue::entries(
     const YamlValue key = child(node_->children[i], path_);
     const YamlNode& value = node_->children[i + 1];
     const std::string& name = node_->children[i].text;
-    if (!is_name(name)) {
+    if (text_keys && !key.text(schema::formats::text(limits::kName))) continue;
+    if (!text_keys && !is_name(name)) {
       key.error(syntax_error(name, schema::Kind::name));
     } else if (!seen.insert(name).second) {
       key.error("duplicate key " + in_quotes(name));

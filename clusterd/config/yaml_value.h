@@ -17,6 +17,7 @@
 #include <string>
 #include <string_view>
 
+#include "clusterd/base/text.h"
 #include "clusterd/config/config_error.h"
 #include "clusterd/model/config/keys.h"
 
@@ -53,8 +54,9 @@ class YamlValue {
   // The next three functions return false, and record an error, if the value has another type.
   // Reads a mapping with fixed keys, which may be dotted. Unknown and repeated keys are errors.
   bool keys(const Keys& known) const;
-  // Reads a mapping whose keys are names (is_name).
-  bool entries(const std::function<void(const std::string&, const YamlValue&)>& visit) const;
+  // Reads a mapping whose keys are names (is_name), or any short text if `text_keys` is set.
+  bool entries(const std::function<void(const std::string&, const YamlValue&)>& visit,
+               bool text_keys = false) const;
   // Reads a list.
   bool items(const Visit& visit) const;
 
@@ -83,9 +85,5 @@ class YamlValue {
   ConfigErrors* errors_;
   Places* places_;
 };
-
-// Returns whether the text is a valid object name: at most 63 letters, digits, '.', '_' and '-',
-// starting with a letter or a digit.
-[[nodiscard]] bool is_name(std::string_view text);
 
 }  // namespace clusterd

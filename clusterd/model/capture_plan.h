@@ -11,11 +11,18 @@
 namespace clusterd {
 
 inline constexpr const char* kBackupBitmapPrefix = "clusterd-backup-";
+inline constexpr const char* kReplicationBitmapPrefix = "clusterd-replica-";
 
 struct DirtyBitmap {
   std::string name;
   bool usable = false;  // it is consistent, and has recorded every write since its creation
+  bool empty = false;   // it is known to mark no block
 };
+
+// Returns whether a bitmap belongs to backups or to replication.
+[[nodiscard]] inline bool is_own_bitmap(const std::string& name) {
+  return name.starts_with(kBackupBitmapPrefix) || name.starts_with(kReplicationBitmapPrefix);
+}
 
 // Returns the name of the bitmap in QEMU that records the changes of a disk since `point`. It
 // includes the target, so that an image that is attached in another place has no bitmap there.

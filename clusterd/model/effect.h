@@ -49,7 +49,9 @@ using Effect =
                  FinishMigration, RenewWatchdog, CloseWatchdog, ResumeGuest, ConfigureHeartbeat,
                  ExcludeFromProbes, RunResourceAgent, CaptureFirmware, ForgetFirmware,
                  CheckResources, WatchDisks, UnwatchDisks, ReleaseLocks, KeepDevices, RunBackupJob,
-                 CancelBackupJob, SealPoint, ThawGuest, CleanUpBackups>;
+                 CancelBackupJob, SealPoint, ThawGuest, CleanUpBackups, ConfigureSiteLink,
+                 PublishSiteView, ConfigureReplication, RunReplicationTask, RunInGuest, RunSiteTest,
+                 EndSiteTest>;
 using Effects = std::vector<Effect>;
 
 }  // namespace clusterd

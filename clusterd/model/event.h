@@ -59,6 +59,8 @@ using Event =
                  GuestRepaired, GuestRebooted, WatchdogChanged, GuestResumed, StorageObserved,
                  CopyProgress, ResourceAgentEnded, FirmwareCaptured, FirmwareChanged,
                  FirmwareKeysChanged, ResourcesChecked, ReportDisks, LocksReleased,
-                 BackupJobProgressed, DisksRead, GuestThawed, BackupJobEnded, BackupsCleanedUp>;
+                 BackupJobProgressed, DisksRead, GuestThawed, BackupJobEnded, BackupsCleanedUp,
+                 SiteContacted, SiteUnreachable, ReplicationConfigured, ReplicationObserved,
+                 ReplicationTaskEnded, OffersReceived, GuestCommandEnded, SiteTestProgressed>;
 
 }  // namespace clusterd

@@ -126,6 +126,30 @@ struct RepairGuest {
   }
 };
 
+// Runs a command in a guest through its agent, whether or not the guest is watched. The reply is
+// GuestCommandEnded, which must arrive before the next request for the same VM.
+struct RunInGuest {
+  VmId vm;
+  std::vector<std::string> command;
+  Duration timeout{0};
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.vm, s.command, s.timeout);
+  }
+};
+
+struct GuestCommandEnded {
+  VmId vm;
+  bool ok = false;
+  std::string detail;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.vm, s.ok, s.detail);
+  }
+};
+
 // The diagnostics that a node saved before it stopped an unhealthy guest.
 struct SavedDiagnostics {
   std::string name;    // the time in UTC, such as 20261217T093807Z

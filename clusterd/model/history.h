@@ -53,9 +53,10 @@ enum class EventKind : std::uint8_t {
   backup_failed,
   restore_completed,
   restore_failed,
+  site,
 };
 constexpr EventKind enum_last(EventKind) {
-  return EventKind::restore_failed;
+  return EventKind::site;
 }
 
 struct HistoryEvent {

@@ -3,91 +3,158 @@
 #include "clusterd/base/overloaded.h"
 
 namespace clusterd {
+namespace {
+namespace message_rows {
+
+using enum Logging;
+using enum DedupScope;
+
+constexpr auto kAny = std::nullopt;  // `only_vm` is unset: the entry may change any VM
+
+DedupKey of_vm(DedupScope scope, const VmId& id) {
+  return {scope, 0, id};
+}
+
+DedupKey of_operation(DedupScope scope, const OpId& id) {
+  return {scope, 0, {}, id};
+}
+
+DedupKey of_node(DedupScope scope, NodeId id) {
+  return {scope, id.value};
+}
+
+// A function instead of aggregate initialization, so that omitting a property does not compile.
+MessageProperties row(Logging logging, const DedupKey& key, std::optional<VmId> only_vm) {
+  return {logging, key, only_vm};
+}
+
+MessageProperties by_operator(std::uint64_t id) {
+  return row(awaited, {command, id}, kAny);
+}
+
+MessageProperties named(DedupScope scope, const std::string& name) {
+  return row(awaited, {scope, digest_of(name).value}, kAny);
+}
+
+auto group(const DedupKey& by_type) {
+  return overloaded{
+      [by_type](const Hello&) { return row(not_logged, by_type, kAny); },
+      [by_type](const Ack&) { return row(not_logged, by_type, kAny); },
+      [by_type](const Snapshot&) { return row(not_logged, by_type, kAny); },
+      [by_type](const Ping&) { return row(not_logged, by_type, kAny); },
+      [by_type](const CopyProgress&) { return row(not_logged, by_type, kAny); },
+
+      [by_type](const InstallView&) { return row(awaited, by_type, kAny); },
+      [by_type](const CommitView&) { return row(awaited, by_type, kAny); },
+      [by_type](const Leave&) { return row(awaited, by_type, kAny); },
+      [by_type](const SnapshotBarrier&) { return row(awaited, by_type, kAny); },
+      [by_type](const Synced&) { return row(awaited, by_type, kAny); },
+      [](const Demote& b) { return row(awaited, of_node(demotion, b.node), kAny); },
+      [by_type](const Tick&) { return row(awaited, by_type, kAny); },
+  };
+}
+
+auto vms(const DedupKey& by_type) {
+  return overloaded{
+      [by_type](const InventoryDone&) { return row(logged, by_type, kAny); },
+      [by_type](const ReportReadiness&) { return row(logged, by_type, kAny); },
+      [by_type](const ReportStorage&) { return row(logged, by_type, kAny); },
+      [](const ReportResource& b) {
+        return row(logged, {resource_report, digest_of(b.resource).value}, kAny);
+      },
+      [](const ReportDisks& b) { return row(logged, of_vm(disk_report, b.vm), b.vm); },
+      [](const LocksReleased& b) { return row(logged, of_vm(lock_release, b.vm), b.vm); },
+      [](const ReportVm& b) { return row(logged, of_vm(vm_report, b.vm), b.vm); },
+      [](const ReportFirmware& b) { return row(logged, of_vm(firmware_report, b.vm), b.vm); },
+      [](const ReportDevices& b) { return row(awaited, of_vm(device_report, b.vm), kAny); },
+      [](const StartVm& b) { return row(awaited, of_vm(vm_intent, b.vm), b.vm); },
+      [](const StopVm& b) { return row(awaited, of_vm(vm_intent, b.vm), kAny); },
+      [](const MigrateVm& b) { return row(awaited, of_vm(vm_intent, b.vm), kAny); },
+      [](const AdmitVm& b) { return row(awaited, of_operation(migration_admission, b.op), kAny); },
+      [](const VmOperationResult& b) {
+        return row(logged, of_operation(operation_result, b.op), b.vm);
+      },
+  };
+}
+
+auto backups() {
+  return overloaded{
+      [](const StartBackupJob& b) {
+        const BackupTask& task = b.task;
+        const auto number = digest_of(task.repository).value + static_cast<unsigned>(task.kind);
+        return row(awaited, {backup_intent, number, task.vm.value_or(VmId{})}, kAny);
+      },
+      [](const ReportBackupJob& b) {
+        return row(b.disks_read ? awaited : logged, of_operation(backup_report, b.job), kAny);
+      },
+      [](const EndBackupJob& b) { return row(logged, of_operation(backup_result, b.job), kAny); },
+      [](const ReportThawed& b) { return row(logged, of_vm(thaw_report, b.vm), b.vm); },
+  };
+}
+
+auto sites(const DedupKey& by_type) {
+  return overloaded{
+      [by_type](const ShareReplication&) { return row(not_logged, by_type, kAny); },
+      [](const ReportSiteContact& b) { return named(site_contact, b.site); },
+      [](const ReportSiteSilent& b) { return named(site_contact, b.site); },
+      [](const ChangeReceivingNode& b) { return named(plan_receiving_node, b.plan); },
+      [](const ReportPoints& b) { return named(plan_points, b.plan); },
+      [](const ApplyOffer& b) { return named(plan_offer, b.site); },
+      [](const ReportOfferStatus& b) { return named(plan_status, b.plan); },
+      [](const ReportAfterStart& b) { return row(logged, of_vm(after_start_report, b.vm), b.vm); },
+      [](const AdvancePlan& b) { return named(plan_step, b.plan); },
+      [](const ReportSiteTask& b) { return row(awaited, of_vm(plan_task, b.vm), kAny); },
+      [](const PairSiteEntry& b) { return by_operator(b.command); },
+      [](const StartSiteTest& b) { return named(site_test_start, b.plan); },
+      [](const ReportSiteTest& b) { return named(site_test_report, b.plan); },
+      [](const SiteTestCommand& b) { return by_operator(b.command); },
+      [](const SiteCommandEntry& b) { return by_operator(b.command); },
+  };
+}
+
+auto fencing(const DedupKey& by_type) {
+  return overloaded{
+      [](const OperatePower& b) {
+        return row(awaited, of_node(power_intent, b.target.node), kAny);
+      },
+      [](const PowerOperationResult& b) {
+        return row(logged, of_operation(operation_result, b.op), kAny);
+      },
+      [](const FoundOff& b) {
+        return row(awaited, of_node(power_off_report, b.target.node), kAny);
+      },
+      [](const NotifyFenced& b) {
+        return row(awaited, of_node(fenced_notification, b.host.node), kAny);
+      },
+      [by_type](const ReportWatchdog&) { return row(awaited, by_type, kAny); },
+      [](const WatchdogExpired& b) {
+        const DedupScope scope = b.agreed ? watchdog_agreement : watchdog_report;
+        return row(awaited, of_node(scope, b.host.node), kAny);
+      },
+  };
+}
+
+auto commands() {
+  return overloaded{
+      [](const ChangeConfiguration& b) { return by_operator(b.command); },
+      [](const VmCommandEntry& b) { return by_operator(b.command); },
+      [](const NodeCommandEntry& b) { return by_operator(b.command); },
+      [](const ClusterCommandEntry& b) { return by_operator(b.command); },
+      [](const RestoreCommandEntry& b) { return by_operator(b.command); },
+      [](const AcceptState& b) { return by_operator(b.command); },
+      [](const BackupCommandEntry& b) { return by_operator(b.command); },
+  };
+}
+
+}  // namespace message_rows
+}  // namespace
 
 MessageProperties properties_of(const Body& body) {
-  using enum Logging;
-  using enum DedupScope;
-  const DedupKey by_type{message_type, body.index()};
-  const auto vm = [](DedupScope scope, const VmId& id) { return DedupKey{scope, 0, id}; };
-  const auto op = [](DedupScope scope, const OpId& id) { return DedupKey{scope, 0, {}, id}; };
-  const auto node = [](DedupScope scope, NodeId id) { return DedupKey{scope, id.value}; };
-  // A function instead of aggregate initialization, so that omitting a property does not compile.
-  const auto row = [](Logging logging, const DedupKey& key, std::optional<VmId> only_vm) {
-    return MessageProperties{logging, key, only_vm};
-  };
-  constexpr auto kAny = std::nullopt;  // `only_vm` is unset: the entry may change any VM
-  const auto by_operator = [&](std::uint64_t id) { return row(awaited, {command, id}, kAny); };
-  return std::visit(
-      overloaded{
-          [&](const Hello&) { return row(not_logged, by_type, kAny); },
-          [&](const Ack&) { return row(not_logged, by_type, kAny); },
-          [&](const Snapshot&) { return row(not_logged, by_type, kAny); },
-          [&](const Ping&) { return row(not_logged, by_type, kAny); },
-          [&](const CopyProgress&) { return row(not_logged, by_type, kAny); },
-
-          [&](const InstallView&) { return row(awaited, by_type, kAny); },
-          [&](const CommitView&) { return row(awaited, by_type, kAny); },
-          [&](const Leave&) { return row(awaited, by_type, kAny); },
-          [&](const SnapshotBarrier&) { return row(awaited, by_type, kAny); },
-          [&](const Synced&) { return row(awaited, by_type, kAny); },
-          [&](const Demote& b) { return row(awaited, node(demotion, b.node), kAny); },
-          [&](const Tick&) { return row(awaited, by_type, kAny); },
-
-          [&](const InventoryDone&) { return row(logged, by_type, kAny); },
-          [&](const ReportReadiness&) { return row(logged, by_type, kAny); },
-          [&](const ReportStorage&) { return row(logged, by_type, kAny); },
-          [&](const ReportResource& b) {
-            return row(logged, {resource_report, digest_of(b.resource).value}, kAny);
-          },
-          [&](const ReportDisks& b) { return row(logged, vm(disk_report, b.vm), b.vm); },
-          [&](const LocksReleased& b) { return row(logged, vm(lock_release, b.vm), b.vm); },
-          [&](const ReportVm& b) { return row(logged, vm(vm_report, b.vm), b.vm); },
-          [&](const ReportFirmware& b) { return row(logged, vm(firmware_report, b.vm), b.vm); },
-          [&](const ReportDevices& b) { return row(awaited, vm(device_report, b.vm), kAny); },
-          [&](const StartVm& b) { return row(awaited, vm(vm_intent, b.vm), b.vm); },
-          [&](const StopVm& b) { return row(awaited, vm(vm_intent, b.vm), kAny); },
-          [&](const MigrateVm& b) { return row(awaited, vm(vm_intent, b.vm), kAny); },
-          [&](const AdmitVm& b) { return row(awaited, op(migration_admission, b.op), kAny); },
-          [&](const VmOperationResult& b) { return row(logged, op(operation_result, b.op), b.vm); },
-
-          [&](const StartBackupJob& b) {
-            const BackupTask& task = b.task;
-            const auto number = digest_of(task.repository).value + static_cast<unsigned>(task.kind);
-            return row(awaited, {backup_intent, number, task.vm.value_or(VmId{})}, kAny);
-          },
-          [&](const ReportBackupJob& b) {
-            return row(b.disks_read ? awaited : logged, op(backup_report, b.job), kAny);
-          },
-          [&](const EndBackupJob& b) { return row(logged, op(backup_result, b.job), kAny); },
-          [&](const ReportThawed& b) { return row(logged, vm(thaw_report, b.vm), b.vm); },
-
-          [&](const OperatePower& b) {
-            return row(awaited, node(power_intent, b.target.node), kAny);
-          },
-          [&](const PowerOperationResult& b) {
-            return row(logged, op(operation_result, b.op), kAny);
-          },
-          [&](const FoundOff& b) {
-            return row(awaited, node(power_off_report, b.target.node), kAny);
-          },
-          [&](const NotifyFenced& b) {
-            return row(awaited, node(fenced_notification, b.host.node), kAny);
-          },
-          [&](const ReportWatchdog&) { return row(awaited, by_type, kAny); },
-          [&](const WatchdogExpired& b) {
-            const DedupScope scope = b.agreed ? watchdog_agreement : watchdog_report;
-            return row(awaited, node(scope, b.host.node), kAny);
-          },
-
-          [&](const ChangeConfiguration& b) { return by_operator(b.command); },
-          [&](const VmCommandEntry& b) { return by_operator(b.command); },
-          [&](const NodeCommandEntry& b) { return by_operator(b.command); },
-          [&](const ClusterCommandEntry& b) { return by_operator(b.command); },
-          [&](const RestoreCommandEntry& b) { return by_operator(b.command); },
-          [&](const AcceptState& b) { return by_operator(b.command); },
-          [&](const BackupCommandEntry& b) { return by_operator(b.command); },
-      },
-      body);
+  using namespace message_rows;
+  const DedupKey by_type{DedupScope::message_type, body.index()};
+  return std::visit(overloaded{group(by_type), vms(by_type), backups(), sites(by_type),
+                               fencing(by_type), commands()},
+                    body);
 }
 
 }  // namespace clusterd

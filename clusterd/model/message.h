@@ -20,6 +20,7 @@
 #include "clusterd/model/readiness.h"
 #include "clusterd/model/resource.h"
 #include "clusterd/model/restore.h"
+#include "clusterd/model/site_state.h"
 #include "clusterd/model/storage.h"
 #include "clusterd/model/vm.h"
 #include "clusterd/model/watchdog.h"
@@ -35,7 +36,10 @@ using Body =
                  AdmitVm, Ping, ReportWatchdog, WatchdogExpired, ReportStorage, CopyProgress,
                  ReportResource, ReportFirmware, ReportReadiness, ReportDisks, LocksReleased,
                  ReportDevices, RestoreCommandEntry, BackupCommandEntry, StartBackupJob,
-                 ReportBackupJob, EndBackupJob, ReportThawed>;
+                 ReportBackupJob, EndBackupJob, ReportThawed, ShareReplication, ReportSiteContact,
+                 ReportSiteSilent, ChangeReceivingNode, ReportPoints, ReportSiteTask, AdvancePlan,
+                 SiteCommandEntry, ApplyOffer, ReportOfferStatus, ReportAfterStart, PairSiteEntry,
+                 SiteTestCommand, StartSiteTest, ReportSiteTest>;
 
 struct Message {
   Epoch epoch;              // the sender's active epoch; an entry of another epoch is ignored (R4)
@@ -79,6 +83,16 @@ enum class DedupScope : std::uint8_t {
   backup_report,
   backup_result,
   thaw_report,
+  site_contact,
+  plan_receiving_node,
+  plan_points,
+  plan_task,
+  plan_step,
+  site_test_start,
+  site_test_report,
+  plan_offer,
+  plan_status,
+  after_start_report,
   command,
 };
 constexpr DedupScope enum_last(DedupScope) {

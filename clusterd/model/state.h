@@ -31,6 +31,7 @@
 #include "clusterd/model/readiness.h"
 #include "clusterd/model/resource.h"
 #include "clusterd/model/restore.h"
+#include "clusterd/model/site_state.h"
 #include "clusterd/model/storage.h"
 #include "clusterd/model/vm.h"
 #include "clusterd/model/watchdog.h"
@@ -74,6 +75,18 @@ struct NodeState {
   friend bool operator==(const NodeState&, const NodeState&) = default;
 };
 
+// What keeps a VM from running, whatever its declaration and the operator's commands require.
+struct Restraints {
+  bool parked = false;  // stopped by `cluster shutdown`, until `cluster start`
+  PlanGate plan = PlanGate::open;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.parked, s.plan);
+  }
+  friend bool operator==(const Restraints&, const Restraints&) = default;
+};
+
 struct VmState {
   std::string name;  // only a label: the UUID identifies the VM
   Generation generation;
@@ -98,7 +111,7 @@ struct VmState {
   std::uint32_t stops_failed = 0;  // consecutive
   ClusterTime next_stop;           // the earliest time of the next attempt to stop it
   MigrationState migration;
-  bool parked = false;  // stopped by `cluster shutdown`, until `cluster start`
+  Restraints restraints;
   VmDefinition definition;
   // The pending cleanup of a failed migration whose guest stayed on the source. The executor has a
   // paused copy that has never run and never will, so it is not a holder.
@@ -111,7 +124,7 @@ struct VmState {
   static void fields(Self& s, F&& f) {
     f(s.name, s.generation, s.holders, s.awaiting, s.operation, s.commanded, s.declared,
       s.restart_requested, s.guest_off, s.tombstone, s.size, s.next_cause, s.eligible_since,
-      s.last_host, s.failover, s.failures, s.stops_failed, s.next_stop, s.migration, s.parked,
+      s.last_host, s.failover, s.failures, s.stops_failed, s.next_stop, s.migration, s.restraints,
       s.definition, s.stale_target, s.hold, s.firmware, s.readiness);
   }
   friend bool operator==(const VmState&, const VmState&) = default;
@@ -144,6 +157,7 @@ struct ClusterState {
   std::map<VmId, VmDisks> disks;  // only for VMs that have had a disk with a status
   std::map<VmId, VmRestore> restores;
   BackupState backups;
+  SiteState sites;
 
   [[nodiscard]] bool is_accepted() const { return !untrusted_after; }
   [[nodiscard]] bool is_armed() const { return !disarm; }
@@ -153,7 +167,7 @@ struct ClusterState {
     f(s.feature_level, s.cluster, s.name, s.position, s.time, s.view, s.untrusted_after,
       s.untrusted_since, s.disarm, s.shut_down, s.config, s.nodes, s.vms, s.next_event, s.history,
       s.failovers, s.durable_floor, s.correlated_failures, s.admitted, s.former_disks, s.disks,
-      s.restores, s.backups);
+      s.restores, s.backups, s.sites);
   }
   friend bool operator==(const ClusterState&, const ClusterState&) = default;
 };

@@ -32,7 +32,8 @@ CLUSTERD_NOTICE(ctl_apply_xml_next_start, (vm),
 CLUSTERD_NOTICE(ctl_apply_xml_layout_only, (), "Only comments or formatting have changed");
 CLUSTERD_NOTICE(ctl_apply_invalid, (), "The configuration has errors. Nothing was applied");
 CLUSTERD_NOTICE(ctl_plan_invalid, (), "The input has errors. No plan was computed");
-CLUSTERD_NOTICE(ctl_what_if_no_node, (), "Specify at least one node with --down or --drain");
+CLUSTERD_NOTICE(ctl_what_if_no_node, (),
+                "Specify at least one node with --down or --drain, or a site with --site");
 CLUSTERD_NOTICE(ctl_export_done, (file, vms),
                 "Wrote {file} and the domain XML of {vms:% VM|% VMs}. To restore this "
                 "configuration, run:\n\n  clusterctl apply -f {file}");

@@ -12,9 +12,11 @@
 #include "clusterd/ports/heartbeat.h"
 #include "clusterd/ports/hypervisor.h"
 #include "clusterd/ports/prober.h"
+#include "clusterd/ports/replication.h"
 #include "clusterd/ports/resource_agents.h"
 #include "clusterd/ports/resource_checker.h"
 #include "clusterd/ports/sink.h"
+#include "clusterd/ports/site_link.h"
 #include "clusterd/ports/store.h"
 #include "clusterd/ports/watchdog.h"
 
@@ -28,6 +30,8 @@ class EventSink : public Sink<FencerEvent>,
                   public Sink<ProberEvent>,
                   public Sink<ResourceAgentEvent>,
                   public Sink<ResourceCheckerEvent>,
+                  public Sink<ReplicationEvent>,
+                  public Sink<SiteLinkEvent>,
                   public Sink<StoreEvent>,
                   public Sink<WatchdogEvent> {
  public:
@@ -43,6 +47,8 @@ class EventSink : public Sink<FencerEvent>,
   void on_posted(ProberEvent event) final { post_alternative(event); }
   void on_posted(ResourceAgentEvent event) final { post_alternative(event); }
   void on_posted(ResourceCheckerEvent event) final { post_alternative(event); }
+  void on_posted(ReplicationEvent event) final { post_alternative(event); }
+  void on_posted(SiteLinkEvent event) final { post_alternative(event); }
   void on_posted(StoreEvent event) final { post_alternative(event); }
   void on_posted(WatchdogEvent event) final { post_alternative(event); }
 

@@ -97,6 +97,7 @@ struct MetricsSnapshot {
   std::vector<Storage> storages;
   std::vector<Resource> resources;
   BackupReport backups;
+  DisasterRecoveryReport disaster_recovery;
 };
 
 // Any thread may call these functions.
@@ -106,6 +107,8 @@ class Metrics {
 
   // Replaces all gauges, and deletes the counters of nodes and VMs that are not in the snapshot.
   virtual void publish(MetricsSnapshot snapshot) = 0;
+  // Replaces the series of the replicas, which change without a log entry.
+  virtual void publish_replicas(std::vector<ReplicaReport> replicas) = 0;
 
   virtual void count_fence(const std::string& node, const std::string& device, Outcome outcome) = 0;
   virtual void count_restart(const std::string& vm, Cause cause) = 0;

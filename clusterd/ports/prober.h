@@ -8,7 +8,7 @@
 
 namespace clusterd {
 
-using ProberEvent = std::variant<GuestChecked, GuestRepaired>;
+using ProberEvent = std::variant<GuestChecked, GuestRepaired, GuestCommandEnded>;
 
 class Prober {
  public:
@@ -21,6 +21,8 @@ class Prober {
   virtual void unwatch(const UnwatchGuest& request) = 0;
   // Posts GuestRepaired once, within the policy's repair_timeout, unless the watch has ended.
   virtual void repair(const RepairGuest& request) = 0;
+  // Posts GuestCommandEnded once.
+  virtual void run(const RunInGuest& request) = 0;
   // Replaces the hosts whose addresses are rejected when a guest agent reports them. Applies to
   // every probe that begins after the call. Cannot fail.
   virtual void exclude(const ExcludeFromProbes& hosts) = 0;

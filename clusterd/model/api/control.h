@@ -15,6 +15,7 @@
 #include "clusterd/model/admin.h"
 #include "clusterd/model/backup.h"
 #include "clusterd/model/restore.h"
+#include "clusterd/model/site_state.h"
 
 namespace clusterd {
 
@@ -82,11 +83,14 @@ struct ApplyConfiguration {
   std::set<std::string> delete_resources = {};
   std::set<std::string> force_vms = {};
   std::set<std::string> delete_repositories = {};
+  std::set<std::string> delete_sites = {};
+  std::set<std::string> delete_recovery_plans = {};
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.base, s.upsert, s.delete_vms, s.delete_nodes, s.delete_fence_devices, s.dry_run,
-      s.delete_profiles, s.delete_resources, s.force_vms, s.delete_repositories);
+      s.delete_profiles, s.delete_resources, s.force_vms, s.delete_repositories, s.delete_sites,
+      s.delete_recovery_plans);
   }
 };
 struct VmCommand {
@@ -139,9 +143,20 @@ struct TestFencing {
 struct WhatIf {
   std::set<std::string> down;
   std::set<std::string> drain;
+  // Also assumes that this other site is lost, and that its plans are failed over. For the name of
+  // this site, the reply is that of CheckPlan for all plans that it owns.
+  std::string site{};
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.down, s.drain);
+    f(s.down, s.drain, s.site);
+  }
+};
+// Checks whether a failover of a recovery plan would work. The reply has only notices.
+struct CheckPlan {
+  std::string plan;
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.plan);
   }
 };
 // Returns the XML of a domain on this host. It is restricted because the XML may contain passwords.
@@ -210,7 +225,8 @@ using ControlRequest =
     std::variant<GetStatus, GetConfiguration, ExplainVm, GetHistory, GetFailovers, InitCluster,
                  ApplyConfiguration, VmCommand, NodeCommand, RecoverCluster, TestFencing, WhatIf,
                  ClusterCommand, DescribeDomain, GetDiagnostics, ExportConfiguration, ExportDomain,
-                 RestoreRequest, BackupCommand, CancelBackup>;
+                 RestoreRequest, BackupCommand, CancelBackup, SiteCommand, CheckPlan, PairSite,
+                 SiteTestRequest>;
 
 // Returns the log entry for a request, without its Decision (see engine/admin/proposal.h).
 [[nodiscard]] inline ChangeConfiguration change_of(const ApplyConfiguration& apply) {
@@ -224,6 +240,8 @@ using ControlRequest =
   change.force_vms = apply.force_vms;
   change.delete_resources = apply.delete_resources;
   change.delete_repositories = apply.delete_repositories;
+  change.delete_sites = apply.delete_sites;
+  change.delete_recovery_plans = apply.delete_recovery_plans;
   return change;
 }
 

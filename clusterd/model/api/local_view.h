@@ -10,6 +10,7 @@
 #include "clusterd/base/time.h"
 #include "clusterd/model/ids.h"
 #include "clusterd/model/migration.h"
+#include "clusterd/model/replication.h"
 
 namespace clusterd {
 
@@ -24,6 +25,9 @@ struct LocalView {
   Duration detection{0};       // the time that Corosync needs to detect a dead node; 0 if unknown
   std::vector<Notice> alarms;  // about this daemon only, such as a port that it cannot bind
   FlatSet<NodeId> group = {};  // the nodes whose daemon is in the Corosync process group
+  // The latest reports of the senders and receiving nodes of this site. A VM without one is
+  // unknown.
+  std::map<VmId, VmReplication> replication = {};
 };
 
 }  // namespace clusterd

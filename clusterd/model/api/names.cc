@@ -53,19 +53,26 @@ std::string_view name_of(Proof proof) {
 }
 
 std::string_view name_of(EventKind kind) {
-  return select_name(kind, {"cluster_created",  "view_installed",    "node_joined",
-                            "node_lost",        "node_left",         "node_daemon_down",
-                            "node_demoted",     "fence_started",     "fence_failed",
-                            "node_dead",        "power_on",          "vm_starting",
-                            "vm_running",       "vm_stopping",       "vm_stopped",
-                            "vm_failed",        "vm_guest_off",      "vm_unexpected",
-                            "vm_duplicate",     "guest_agent_up",    "configuration",
-                            "command",          "fence_device",      "alarm",
-                            "failover_done",    "vm_unhealthy",      "vm_healthy",
-                            "vm_rebooted",      "migration_started", "migration_completed",
-                            "migration_failed", "watchdog",          "vm_diagnostics",
-                            "storage",          "vm_held",           "backup",
-                            "backup_failed",    "restore_completed", "restore_failed"});
+  return select_name(kind, {"cluster_created",   "view_installed",
+                            "node_joined",       "node_lost",
+                            "node_left",         "node_daemon_down",
+                            "node_demoted",      "fence_started",
+                            "fence_failed",      "node_dead",
+                            "power_on",          "vm_starting",
+                            "vm_running",        "vm_stopping",
+                            "vm_stopped",        "vm_failed",
+                            "vm_guest_off",      "vm_unexpected",
+                            "vm_duplicate",      "guest_agent_up",
+                            "configuration",     "command",
+                            "fence_device",      "alarm",
+                            "failover_done",     "vm_unhealthy",
+                            "vm_healthy",        "vm_rebooted",
+                            "migration_started", "migration_completed",
+                            "migration_failed",  "watchdog",
+                            "vm_diagnostics",    "storage",
+                            "vm_held",           "backup",
+                            "backup_failed",     "restore_completed",
+                            "restore_failed",    "site"});
 }
 
 std::string_view name_of(DesiredState state) {

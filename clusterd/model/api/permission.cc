@@ -17,6 +17,7 @@ RequestClass classify(const ControlRequest& request) {
           [](const GetHistory&) { return kPublic; },
           [](const GetFailovers&) { return kPublic; },
           [](const WhatIf&) { return kPublic; },
+          [](const CheckPlan&) { return kPublic; },
           [](const ExportConfiguration&) { return kSecret; },
           [](const ExportDomain&) { return kSecret; },
           // A dry run reports whether a value equals the stored one, so it can confirm a guessed
@@ -34,6 +35,9 @@ RequestClass classify(const ControlRequest& request) {
           [](const NodeCommand&) { return kChange; },
           [](const ClusterCommand&) { return kChange; },
           [](const BackupCommand&) { return kChange; },
+          [](const PairSite&) { return kChange; },
+          [](const SiteTestRequest&) { return kChange; },
+          [](const SiteCommand&) { return kChange; },
           [](const CancelBackup&) { return kChange; },
           [](const RecoverCluster&) { return kChange; },
           [](const RestoreRequest&) { return kChange; },

@@ -11,6 +11,7 @@
 #include "clusterd/base/notice.h"
 #include "clusterd/model/api/backup_report.h"
 #include "clusterd/model/api/recovery_limit.h"
+#include "clusterd/model/api/site_report.h"
 #include "clusterd/model/config/declarations.h"
 #include "clusterd/model/history.h"
 #include "clusterd/model/hold.h"
@@ -281,6 +282,7 @@ struct CoverageReport {
   std::size_t placed = 0;     // are proven to fit after the failure of any one node
   std::size_t backed_up = 0;  // see is_backed_up()
   std::vector<std::string> without_backup = {};  // the other declared VMs, active or not
+  std::size_t replicated = 0;  // have a recovery point within the RPO at another site
 };
 
 enum class OperationKind : std::uint8_t {
@@ -345,6 +347,7 @@ struct StatusReport {
   CoverageReport coverage;
   std::vector<ResourceReport> resources;
   BackupReport backups;
+  DisasterRecoveryReport disaster_recovery;
 };
 
 enum class ActionKind : std::uint8_t {

@@ -5,6 +5,7 @@
 #include "clusterd/model/config/check_backups.h"
 #include "clusterd/model/config/check_domains.h"
 #include "clusterd/model/config/check_placement.h"
+#include "clusterd/model/config/check_sites.h"
 #include "clusterd/model/config/fence_option.h"
 #include "clusterd/model/config/fence_target.h"
 #include "clusterd/model/config/resolve.h"
@@ -29,6 +30,7 @@ class Checker {
   std::vector<Finding> run() {
     findings_ = check_resources(config_);
     for (Finding& finding : check_backups(config_)) findings_.push_back(std::move(finding));
+    for (Finding& finding : check_sites(config_)) findings_.push_back(std::move(finding));
     check_watchdog();
     check_heartbeats();
     check_reserve_and_timers();

@@ -17,6 +17,7 @@
 #include "clusterd/model/config/device_signature.h"
 #include "clusterd/model/config/devices.h"
 #include "clusterd/model/config/keys.h"
+#include "clusterd/model/config/sites.h"
 #include "clusterd/model/ids.h"
 
 namespace clusterd {
@@ -504,11 +505,14 @@ struct Declarations {
   std::map<Digest, std::string> domain_xml;
   std::map<std::string, OcfResource> resources;
   std::map<std::string, Repository> repositories;
+  std::map<std::string, Site> sites;
+  std::map<std::string, RecoveryPlan> recovery_plans;
 
   CLUSTERD_KEYS(Key("cluster", s.cluster), Key("fence_devices", s.fence_devices),
                 Key("nodes", s.nodes), Key("profiles", s.profiles), Key("vms", s.vms),
                 NoKey(s.domain_xml), Key("resources", s.resources),
-                Key("repositories", s.repositories));
+                Key("repositories", s.repositories), Key("sites", s.sites),
+                Key("recovery_plans", s.recovery_plans));
   friend bool operator==(const Declarations&, const Declarations&) = default;
 };
 
@@ -522,11 +526,14 @@ struct Configuration {
   std::map<Digest, std::string> domain_xml;
   std::map<std::string, OcfResource> resources;
   std::map<std::string, Repository> repositories;
+  std::map<std::string, Site> sites;
+  std::map<std::string, RecoveryPlan> recovery_plans;
 
   CLUSTERD_KEYS(NoKey(s.version), Key("cluster", s.cluster), Key("fence_devices", s.fence_devices),
                 Key("nodes", s.nodes), Key("profiles", s.profiles), Key("vms", s.vms),
                 NoKey(s.domain_xml), Key("resources", s.resources),
-                Key("repositories", s.repositories));
+                Key("repositories", s.repositories), Key("sites", s.sites),
+                Key("recovery_plans", s.recovery_plans));
   friend bool operator==(const Configuration&, const Configuration&) = default;
 };
 

@@ -55,6 +55,7 @@ struct Format {
   bool is_nullable = false;
   bool is_confidential = false;
   bool allows_zero = false;
+  bool has_text_keys = false;
 
   template <class T>
   constexpr Format with(T Format::*member, T value) const {
@@ -70,6 +71,8 @@ struct Format {
   constexpr Format or_zero() const { return with(&Format::allows_zero, true); }
   // JSON hides the value, because every local user can read the JSON.
   constexpr Format confidential() const { return with(&Format::is_confidential, true); }
+  // The keys of the mapping are any text, such as paths, and not only names.
+  constexpr Format text_keys() const { return with(&Format::has_text_keys, true); }
   constexpr Format items(std::size_t limit) const { return with(&Format::max_items, limit); }
   // The key exists only if the section's member `kind` is one of `kinds`. It is nested under the
   // name of that kind, as in `http.port`.

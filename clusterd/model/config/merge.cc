@@ -39,6 +39,8 @@ Configuration merge(const Configuration& stored, const Declarations& declared) {
   overlay(merged.nodes, declared.nodes);
   overlay(merged.resources, declared.resources);
   overlay(merged.repositories, declared.repositories);
+  overlay(merged.sites, declared.sites);
+  overlay(merged.recovery_plans, declared.recovery_plans);
   overlay(merged.profiles, declared.profiles);
   overlay(merged.vms, declared.vms);
   overlay(merged.domain_xml, declared.domain_xml);
@@ -52,6 +54,8 @@ Notice summarize_changes(const Configuration& before, const Configuration& after
   add_changes(changes, "nodes", before.nodes, after.nodes);
   add_changes(changes, "resources", before.resources, after.resources);
   add_changes(changes, "repositories", before.repositories, after.repositories);
+  add_changes(changes, "sites", before.sites, after.sites);
+  add_changes(changes, "recovery_plans", before.recovery_plans, after.recovery_plans);
   add_changes(changes, "profiles", before.profiles, after.profiles);
   add_changes(changes, "vms", before.vms, after.vms);
   return changes.empty() ? notice::config_unchanged() : abbreviated_list(std::move(changes));

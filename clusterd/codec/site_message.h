@@ -1,0 +1,30 @@
+// Encodes and decodes the message that sites exchange (ports/site_link.h).
+#pragma once
+
+#include <optional>
+#include <string>
+#include <string_view>
+
+#include "clusterd/base/result.h"
+#include "clusterd/model/site.h"
+
+namespace clusterd {
+
+struct SiteMessage {
+  std::optional<SiteView> view{};
+  OfferExchange offers{};
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.view, s.offers);
+  }
+};
+
+// Cannot fail.
+[[nodiscard]] std::string encode(const SiteMessage& message);
+
+// Accepts any input. Validates everything but the content of an offer, which is for
+// domain::receive_offers() to examine.
+[[nodiscard]] Result<SiteMessage> decode_site_message(std::string_view bytes);
+
+}  // namespace clusterd

@@ -1,0 +1,97 @@
+// The part of the status that describes disaster recovery. docs/reference/states.md explains the
+// names.
+#pragma once
+
+#include <algorithm>
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "clusterd/base/notice.h"
+#include "clusterd/model/api/backup_report.h"
+#include "clusterd/model/site_state.h"
+
+namespace clusterd {
+
+// The condition of a VM's replica at the standby site, from the worst to the best.
+enum class ReplicaCondition : std::uint8_t {
+  diverged,   // the standby's disks are no replica until `site reprotect`
+  missing,    // there is no recovery point, and no transfer makes progress
+  late,       // the newest recovery point is older than the RPO
+  unknown,    // this node has no current report
+  copying,    // the first recovery point is being transferred
+  switching,  // the plan is moving to the other site
+  ok,
+};
+constexpr auto yaml_values(ReplicaCondition) {
+  return schema::values_up_to<ReplicaCondition::ok>("diverged", "missing", "late", "unknown",
+                                                    "copying", "switching", "ok");
+}
+
+struct ReplicaReport {
+  std::string plan;
+  std::string vm;
+  ReplicaCondition state = ReplicaCondition::unknown;
+  std::optional<Notice> reason{};       // why the last cycle has failed, or none can run
+  std::optional<ClusterTime> newest{};  // recovery point
+  std::optional<ClusterTime> oldest{};  // known at the standby only
+  std::optional<Duration> age{};        // of `newest`
+  std::uint64_t bytes = 0;              // on the link; restarts when another node takes over
+  BackupProgress transfer{};            // of a large delta
+};
+
+struct SiteOperationReport {
+  std::string id;
+  SiteOpKind kind = SiteOpKind::switchover;
+  SitePhase phase = SitePhase::stopping;
+  ClusterTime since{};
+  std::vector<Notice> errors{};  // of tasks that are being retried
+};
+
+struct RecoveryPlanReport {
+  std::string name;
+  std::string peer;
+  bool home = false;
+  bool owner = false;
+  std::uint64_t generation = 0;
+  bool cleared = false;
+  bool peer_reachable = false;
+  std::optional<Notice> blocked_by{};  // why the owner does not start the VMs (P1)
+  Duration rpo{0};
+  ReplicaCondition state = ReplicaCondition::unknown;  // the worst of `vms`
+  std::optional<Notice> reason{};                      // the alarm for that state
+  std::string receiving_node{};                        // empty if this site has none
+  std::optional<SiteOperationReport> operation{};
+  std::optional<EndedSiteOperation> last_operation{};
+  std::vector<Notice> problems{};            // why a failover would not work
+  std::vector<Notice> after_start_errors{};  // commands that are being retried
+  std::optional<BackupStatus> test_state{};  // nullopt at the owner, which knows no tests
+  std::optional<Notice> test_reason{};       // why the test is overdue, failing or incomplete
+  std::optional<ClusterTime> test_since{};   // set while the copies of a test may exist
+  std::optional<FinishedSiteTest> last_test{};
+  std::vector<ReplicaReport> vms{};  // by name
+};
+
+// Returns the age of a VM's data at the start of a test. A later point has the age 0.
+[[nodiscard]] inline std::optional<Duration> data_age(const FinishedSiteTest& test,
+                                                      const TestedVm& vm) {
+  if (!vm.point) return std::nullopt;
+  return std::max(Duration(0), test.started - *vm.point);
+}
+
+struct PeerSiteReport {
+  std::string name;
+  bool reachable = false;
+  std::optional<ClusterTime> last_contact{};         // set only while it is unreachable
+  std::optional<ClusterTime> certificate_expires{};  // nullopt: the sites are not paired
+  std::optional<Notice> reason{};                    // why it is unreachable
+  std::vector<Notice> refused_plans{};               // new plans that it has offered
+};
+
+struct DisasterRecoveryReport {
+  std::vector<PeerSiteReport> sites;
+  std::vector<RecoveryPlanReport> plans;
+};
+
+}  // namespace clusterd

@@ -1,0 +1,102 @@
+// The configuration of disaster recovery: the other sites, and the recovery plans.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "clusterd/base/time.h"
+#include "clusterd/model/config/keys.h"
+
+namespace clusterd {
+
+inline constexpr std::uint16_t kDefaultSitePort = 7443;
+inline constexpr std::size_t kMaxSites = 16;
+inline constexpr std::size_t kMaxRecoveryPlans = 256;
+
+// Another cluster. Its key in `sites` is that cluster's name.
+struct Site {
+  std::vector<std::string> addresses;      // of its nodes; see parse_site_address()
+  std::optional<std::uint32_t> bandwidth;  // MiB/s towards it, from all nodes; nullopt: unlimited
+  std::string journal_dir;                 // on shared storage; empty: it cannot send deltas here
+  std::uint32_t journal_size = 10240;      // MiB
+  // All that the plans of that site may write or use here.
+  std::set<std::string> allow_paths;  // prefixes of files, of devices, or of the form rbd:POOL/
+  std::set<std::string> allow_bridges;
+  std::set<std::string> allow_adapters;
+  std::set<std::string> allow_repositories;  // for `seed_from`
+  // How the VMs of that site open RBD images here. Empty values select Ceph's defaults.
+  std::string ceph_config;
+  std::string ceph_user;
+  std::string ceph_secret;  // the UUID of a libvirt secret
+
+  CLUSTERD_KEYS(
+      Key("addresses", s.addresses, as::text(limits::kName).items(limits::kNodes).required()),
+      Key("bandwidth", s.bandwidth, as::kLimit), Key("journal_dir", s.journal_dir, as::kPath),
+      Key("journal_size", s.journal_size, as::count(1, 1U << 30)),
+      Key("allow_paths", s.allow_paths, as::text(limits::kDetail).items(64)),
+      Key("allow_bridges", s.allow_bridges, as::kName.items(256)),
+      Key("allow_adapters", s.allow_adapters, as::kName.items(16)),
+      Key("allow_repositories", s.allow_repositories, as::kName.items(16)),
+      Key("ceph.config", s.ceph_config, as::kPath), Key("ceph.user", s.ceph_user, as::kName),
+      Key("ceph.secret", s.ceph_secret, as::kName));
+  friend bool operator==(const Site&, const Site&) = default;
+};
+
+// VMs that run at one of two sites. The home site declares the plan. The recovery site stores a
+// copy with `received` set, and the standby declarations of its VMs under the same names and UUIDs.
+struct RecoveryPlan {
+  std::string site;  // the other site: the recovery site, or the home site if `received`
+  std::set<std::string> vms;
+  Duration rpo{15000};
+  Duration history = std::chrono::minutes(10);  // how far back a failover can go
+  // Both map from the home site to the recovery site, also in a received plan. The declarations of
+  // each site's VMs already name that site's disks and bridges.
+  std::map<std::string, std::string> disks;  // prefixes
+  std::map<std::string, std::string> bridges;
+  // By VM: a command that its guest agent runs after each change of site.
+  std::map<std::string, std::vector<std::string>> after_start;
+  Duration test_every{0};                            // 0: only on request
+  Duration test_timeout = std::chrono::minutes(10);  // for all VMs to boot and pass their checks
+  std::string seed_from;                             // a repository of the recovery site
+  std::string storage_adapter;                       // empty: clusterd replicates the disks
+  bool received = false;
+  // If `received`: the kernels, logs and other files of its VMs that are not disks.
+  std::set<std::string> files;
+
+  CLUSTERD_KEYS(Key("site", s.site, as::kName.required()), Key("vms", s.vms, as::kName.required()),
+                Key("rpo", s.rpo, as::duration(Duration(1000))),
+                Key("history", s.history, as::kDelay),
+                Key("disks", s.disks, as::text(limits::kDetail).text_keys()),
+                Key("bridges", s.bridges, as::kName),
+                Key("after_start", s.after_start, as::kCommand),
+                Key("test_every", s.test_every, as::duration(Duration(1000)).or_zero()),
+                Key("test_timeout", s.test_timeout, as::duration(Duration(1000))),
+                Key("seed_from", s.seed_from, as::kName),
+                Key("storage_adapter", s.storage_adapter, as::kName), NoKey(s.received),
+                NoKey(s.files));
+  friend bool operator==(const RecoveryPlan&, const RecoveryPlan&) = default;
+};
+
+struct SiteAddress {
+  std::string host;  // a name or an IP address, without brackets
+  std::uint16_t port = kDefaultSitePort;
+};
+
+// Parses HOST, HOST:PORT, an IPv6 address or [IPV6]:PORT. Returns nullopt for anything else.
+[[nodiscard]] std::optional<SiteAddress> parse_site_address(std::string_view text);
+
+// Returns whether a location (an absolute path, or rbd:POOL/IMAGE) begins with one of the site's
+// `allow_paths`, continues without a component that is empty or starts with a dot, and is outside
+// of its `journal_dir`. The test is lexical: the caller must not follow symbolic links.
+[[nodiscard]] bool allows_path(const Site& site, std::string_view location);
+
+// Returns the location at the recovery site, by the longest matching prefix in `disks`. It is the
+// same if no prefix matches.
+[[nodiscard]] std::string map_location(const RecoveryPlan& plan, std::string_view location);
+
+}  // namespace clusterd
