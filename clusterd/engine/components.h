@@ -18,6 +18,8 @@
 #include "clusterd/engine/inventory/domain_cache.h"
 #include "clusterd/engine/inventory/hook_guards.h"
 #include "clusterd/engine/migration/migration_handler.h"
+#include "clusterd/engine/plans/after_start.h"
+#include "clusterd/engine/plans/offer_receiver.h"
 #include "clusterd/engine/readiness/readiness_monitor.h"
 #include "clusterd/engine/replica/ack_tracker.h"
 #include "clusterd/engine/replica/digest_checker.h"
@@ -26,14 +28,29 @@
 #include "clusterd/engine/replica/snapshot_sender.h"
 #include "clusterd/engine/replica/view_protocol.h"
 #include "clusterd/engine/resources/resource_manager.h"
+#include "clusterd/engine/site_test/site_test_executor.h"
+#include "clusterd/engine/sites/replication_executor.h"
+#include "clusterd/engine/sites/site_messenger.h"
 #include "clusterd/engine/storage/heartbeat_monitor.h"
 #include "clusterd/engine/vm/vm_executor.h"
 #include "clusterd/engine/vm/vm_reporter.h"
 #include "clusterd/engine/watchdog/watchdog_lease.h"
+#include "clusterd/engine/whatif/site_forecast.h"
 
 namespace clusterd {
 
-struct Components {
+// The components of backups and of disaster recovery.
+struct DataComponents {
+  BackupExecutor backups;
+  SiteMessenger messenger;
+  ReplicationExecutor replication;
+  SiteTestExecutor site_tests;
+  OfferReceiver offers;
+  AfterStartRunner after_start;
+  PlanAuditor auditor;
+};
+
+struct Components : DataComponents {
   DomainCache domains;
   HookGuards guards;
   FirmwareTracker firmware;
@@ -57,7 +74,6 @@ struct Components {
   GracefulExit shutdown;
   Coordinator coordinator;
   ResourceManager resources;
-  BackupExecutor backups;
   // Since the last reconcile(), only pings have arrived, and Acks that were not the last missing
   // one for any entry. The next round of reconciliation can then be skipped until the deadline.
   bool quiet = false;
@@ -68,7 +84,7 @@ struct Components {
     f(s.domains, s.guards, s.heartbeats, s.health, s.watchdog, s.vms, s.reporter, s.migrations,
       s.fences, s.precheck, s.cleanup, s.requests, s.replica, s.views, s.snapshots, s.acks,
       s.digests, s.shutdown, s.coordinator, s.quiet, s.resources, s.firmware, s.readiness, s.disks,
-      s.backups);
+      s.backups, s.messenger, s.replication, s.site_tests, s.offers, s.after_start, s.auditor);
   }
 };
 

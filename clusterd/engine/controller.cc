@@ -11,6 +11,19 @@
 #include "clusterd/notices/replica.h"
 
 namespace clusterd {
+namespace {
+
+// Returns false for the frequent events that cannot change what this node reports about its VMs.
+bool concerns_domains(const Event& event) {
+  return !std::holds_alternative<StoreSynced>(event) &&
+         !std::holds_alternative<BackupJobProgressed>(event) &&
+         !std::holds_alternative<ReplicationObserved>(event) &&
+         !std::holds_alternative<SiteContacted>(event) &&
+         !std::holds_alternative<SiteUnreachable>(event) &&
+         !std::holds_alternative<OffersReceived>(event);
+}
+
+}  // namespace
 
 class Controller::Impl final : public StepContext, public Components {
  public:
@@ -27,10 +40,7 @@ class Controller::Impl final : public StepContext, public Components {
     if (auto* delivered = std::get_if<Delivered>(&event)) return on(std::move(*delivered));
     if (const auto* drained = std::get_if<InputsDrained>(&event)) return on(*drained);
     quiet = false;
-    if (!std::holds_alternative<StoreSynced>(event) &&
-        !std::holds_alternative<BackupJobProgressed>(event)) {
-      reporter.mark_dirty();
-    }
+    if (concerns_domains(event)) reporter.mark_dirty();
     std::visit([this](auto& alternative) { on(std::move(alternative)); }, event);
   }
 
@@ -98,17 +108,25 @@ class Controller::Impl final : public StepContext, public Components {
     migrations.cancel_without_quorum(*this);
     resources.reconcile(*this);
     backups.reconcile(*this, cleanup.is_active());  // ends captures before their VMs move (D7)
-    vms.dispatch(*this,
-                 [this](const VmId& vm, VmOpKind op) { return backups.delays(*this, vm, op); });
+    replication.reconcile(*this, cleanup.is_active());
+    site_tests.reconcile(*this);  // a test needs the replicas that were just configured
+    vms.dispatch(*this, [this](const VmId& vm, VmOpKind op) {
+      return backups.delays(*this, vm, op) || replication.delays(*this, vm, op);
+    });
     fences.dispatch(*this);
 
     coordinator.plan(*this);
     Coordinator::advance_time(*this, replica.time_advanced_at());
+    offers.reconcile(*this);
+    after_start.reconcile(*this);
+    auditor.reconcile(*this);
+    messenger.reconcile(*this);  // before the requests: a contact voids a confirmation (P5)
     requests.reconcile(*this);
 
     // These may emit Exit. They come last, so that results and replies are sent first.
-    shutdown.reconcile(*this, {vms, !fences.is_idle(), watchdog.is_open(), acks.last_awaited(),
-                               resources.is_releasing() || backups.is_releasing()});
+    shutdown.reconcile(
+        *this, {vms, !fences.is_idle(), watchdog.is_open(), acks.last_awaited(),
+                resources.is_releasing() || backups.is_releasing() || replication.is_releasing()});
     digests.exit_if_diverged(*this);
   }
 
@@ -127,6 +145,17 @@ class Controller::Impl final : public StepContext, public Components {
   void on(const GuestThawed& event) { backups.on(*this, event); }
   void on(const BackupJobEnded& event) { backups.on(*this, event); }
   void on(const BackupsCleanedUp& event) { backups.on(*this, event); }
+  void on(const SiteTestProgressed& event) { site_tests.on(*this, event); }
+  void on(const ReplicationConfigured& event) { replication.on(*this, event); }
+  void on(const ReplicationObserved& event) { replication.on(*this, event); }
+  void on(const ReplicationTaskEnded& event) { replication.on(*this, event); }
+  void on(const OffersReceived& event) { offers.on(*this, event); }
+  void on(const GuestCommandEnded& event) { after_start.on(*this, event); }
+  void on(const SiteUnreachable& event) { messenger.on(*this, event); }
+  void on(const SiteContacted& event) {
+    messenger.on(*this, event);
+    requests.on(*this, event);
+  }
   void on(const FirmwareCaptured& event) { firmware.on(*this, event); }
   void on(const FirmwareChanged& event) { firmware.on(*this, event); }
   void on(const FirmwareKeysChanged& event) {
@@ -185,6 +214,8 @@ class Controller::Impl final : public StepContext, public Components {
       if (views.on(*this, sender, received, replica.condition())) on_view_opened();
     } else if (const auto* progress = std::get_if<CopyProgress>(&body)) {
       if (migrations.on(*this, sender, *progress)) requests.on(*this, sender, *progress);
+    } else if (const auto* shared = std::get_if<ShareReplication>(&body)) {
+      replication.on(*this, *shared);
     } else if (std::holds_alternative<InstallView>(body)) {
       on_install_view({sender, std::move(event.message), event.digest});
     } else if (is_log_entry(body)) {
@@ -258,6 +289,8 @@ class Controller::Impl final : public StepContext, public Components {
     const Applied applied = replica.apply_entry(*this, entry);
     if (entry.message.incarnation == self().incarnation) {
       requests.on_applied(*this, body, applied.rejection, applied.note);
+      messenger.on_applied(body);
+      replication.on_applied(*this, body);
     }
     acks.on_applied(*this, body);
     digests.on_applied(*this);
@@ -311,6 +344,7 @@ LocalView Controller::local_view() const {
   local.coordinator = impl_->is_coordinator();
   local.hypervisor_up = impl_->domains.is_connected();
   local.waiting = impl_->waiting();
+  local.replication = impl_->replication.observed();
   local.copies = impl_->migrations.progress();
   if (const ViewChanged* view = impl_->view()) {
     local.in_view = true;

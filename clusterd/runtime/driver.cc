@@ -387,6 +387,15 @@ void Driver::execute(const WatchGuest& effect) {
 void Driver::execute(const UnwatchGuest& effect) {
   ports_.prober.unwatch(effect);
 }
+void Driver::execute(const RunSiteTest& effect) {
+  ports_.replication->run_test(effect);
+}
+void Driver::execute(const EndSiteTest& effect) {
+  ports_.replication->end_test(effect);
+}
+void Driver::execute(const RunInGuest& effect) {
+  ports_.prober.run(effect);
+}
 void Driver::execute(const RepairGuest& effect) {
   ports_.prober.repair(effect);
 }
@@ -404,6 +413,18 @@ void Driver::execute(const ConfigureHeartbeat& effect) {
 }
 void Driver::execute(const RunResourceAgent& effect) {
   if (ports_.resources != nullptr) ports_.resources->run(effect);
+}
+void Driver::execute(const ConfigureSiteLink& effect) {
+  if (ports_.site_link != nullptr) ports_.site_link->configure(effect);
+}
+void Driver::execute(const PublishSiteView& effect) {
+  if (ports_.site_link != nullptr) ports_.site_link->publish(effect);
+}
+void Driver::execute(const ConfigureReplication& effect) {
+  if (ports_.replication != nullptr) ports_.replication->configure(effect);
+}
+void Driver::execute(const RunReplicationTask& effect) {
+  if (ports_.replication != nullptr) ports_.replication->run(effect);
 }
 void Driver::execute(const RunBackupJob& effect) {
   if (ports_.backups != nullptr) ports_.backups->run(effect);

@@ -22,8 +22,10 @@
 #include "clusterd/ports/heartbeat.h"
 #include "clusterd/ports/hypervisor.h"
 #include "clusterd/ports/prober.h"
+#include "clusterd/ports/replication.h"
 #include "clusterd/ports/resource_agents.h"
 #include "clusterd/ports/resource_checker.h"
+#include "clusterd/ports/site_link.h"
 #include "clusterd/ports/store.h"
 #include "clusterd/ports/watchdog.h"
 #include "clusterd/runtime/fifo.h"
@@ -48,6 +50,8 @@ struct DriverPorts {
   ResourceChecker* checker = nullptr;   // nullptr leaves the readiness of this node unknown
   Disks* disks = nullptr;               // nullptr: the disks of VMs are not watched
   Backups* backups = nullptr;           // nullptr: every backup job times out
+  SiteLink* site_link = nullptr;        // nullptr: no other site is reachable
+  Replication* replication = nullptr;   // nullptr: no disk is replicated
 };
 
 // Each callback is optional. All except `wake` are called on the main loop's thread.
@@ -159,6 +163,9 @@ class Driver final : public GroupListener, public EventSink {
   void execute(const WatchGuest& effect);
   void execute(const UnwatchGuest& effect);
   void execute(const RepairGuest& effect);
+  void execute(const RunInGuest& effect);
+  void execute(const RunSiteTest& effect);
+  void execute(const EndSiteTest& effect);
   void execute(const ExcludeFromProbes& effect);
   void execute(const ResumeGuest& effect);
   void execute(const DispatchMigration& effect);
@@ -178,6 +185,10 @@ class Driver final : public GroupListener, public EventSink {
   void execute(const SealPoint& effect);
   void execute(const ThawGuest& effect);
   void execute(const CleanUpBackups& effect);
+  void execute(const ConfigureSiteLink& effect);
+  void execute(const PublishSiteView& effect);
+  void execute(const ConfigureReplication& effect);
+  void execute(const RunReplicationTask& effect);
   void execute(const Exit& effect);
   void execute(const LogLine& effect);
 

@@ -81,7 +81,8 @@ std::map<std::string, double> coverage_ratios(const CoverageReport& coverage) {
   return {{"recovery", share(coverage.recovered)},
           {"health_checks", share(coverage.checked)},
           {"reserve", share(coverage.placed)},
-          {"backup", share(coverage.backed_up)}};
+          {"backup", share(coverage.backed_up)},
+          {"replication", share(coverage.replicated)}};
 }
 
 }  // namespace
@@ -135,6 +136,7 @@ MetricsSnapshot snapshot_of(const ClusterState& state, const LocalView& local, C
     snapshot.undeclared.push_back({vm.node, vm.name});
   }
   snapshot.backups = std::move(report.backups);
+  snapshot.disaster_recovery = std::move(report.disaster_recovery);
   return snapshot;
 }
 
@@ -190,11 +192,27 @@ void HistoryCounter::observe(const ClusterState& state, const FailoverRecord& re
   watched.closed = over || watched.observed.all();
 }
 
-MetricsCollector::MetricsCollector(Loop& loop, Metrics& metrics, Take take)
-    : loop_(loop), metrics_(metrics), take_(std::move(take)), history_(metrics) {}
+MetricsCollector::MetricsCollector(Loop& loop, Metrics& metrics, Take take,
+                                   TakeReplicas take_replicas)
+    : loop_(loop),
+      metrics_(metrics),
+      take_(std::move(take)),
+      take_replicas_(std::move(take_replicas)),
+      history_(metrics) {}
 
 MetricsCollector::~MetricsCollector() {
   loop_.cancel_timer(timer_);
+  loop_.cancel_timer(replica_timer_);
+}
+
+void MetricsCollector::schedule_replicas() {
+  if (replica_timer_ != Loop::kNoTimer) return;
+  replica_timer_ = loop_.add_timer(kPublishDelay, [this] {
+    replica_timer_ = Loop::kNoTimer;
+    std::vector<ReplicaReport> replicas = take_replicas_();
+    if (!replicas.empty()) schedule_replicas();
+    metrics_.publish_replicas(std::move(replicas));
+  });
 }
 
 bool MetricsCollector::update(const ClusterState& state, const LocalView& local) {
@@ -203,6 +221,7 @@ bool MetricsCollector::update(const ClusterState& state, const LocalView& local)
   if (last_inputs_ == inputs) return false;
   last_inputs_ = inputs;
   history_.update(state, local.active);
+  if (!state.sites.plans.empty()) schedule_replicas();
   if (timer_ != Loop::kNoTimer) return true;
   // The delay keeps this work out of the first moments of a failover.
   timer_ = loop_.add_timer(kPublishDelay, [this] {

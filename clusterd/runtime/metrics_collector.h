@@ -1,7 +1,8 @@
 // MetricsCollector derives the gauges and the event counters from the local replica.
 //
 // It builds a snapshot on its own timer, at most once a second and only after a change, so it
-// delays no failover and costs nothing while the daemon is idle.
+// delays no failover and costs nothing while the daemon is idle. Only the replicas of recovery
+// plans, which age without a change, are published every second.
 #pragma once
 
 #include <bitset>
@@ -53,10 +54,11 @@ class HistoryCounter {
 class MetricsCollector {
  public:
   using Take = std::function<MetricsSnapshot()>;
+  using TakeReplicas = std::function<std::vector<ReplicaReport>()>;
   static constexpr Duration kPublishDelay{1000};  // the maximum age of a scraped value
 
-  // `take` builds the current snapshot. It is called on the loop.
-  MetricsCollector(Loop& loop, Metrics& metrics, Take take);
+  // `take` and `take_replicas` return the current values. They are called on the loop.
+  MetricsCollector(Loop& loop, Metrics& metrics, Take take, TakeReplicas take_replicas);
   ~MetricsCollector();
   MetricsCollector(const MetricsCollector&) = delete;
   MetricsCollector& operator=(const MetricsCollector&) = delete;
@@ -78,12 +80,17 @@ class MetricsCollector {
     friend bool operator==(const Inputs&, const Inputs&) = default;
   };
 
+  // Publishes the replicas after kPublishDelay, and repeats that while there are any.
+  void schedule_replicas();
+
   Loop& loop_;
   Metrics& metrics_;
   const Take take_;
+  const TakeReplicas take_replicas_;
   HistoryCounter history_;
   std::optional<Inputs> last_inputs_;
   Loop::TimerId timer_ = Loop::kNoTimer;
+  Loop::TimerId replica_timer_ = Loop::kNoTimer;
 };
 
 }  // namespace clusterd

@@ -34,6 +34,7 @@ bool is_notifiable(EventKind kind) {
     case EventKind::backup_failed:
     case EventKind::restore_completed:
     case EventKind::restore_failed:
+    case EventKind::site:
       return true;
     case EventKind::cluster_created:
     case EventKind::view_installed:

@@ -4,14 +4,17 @@
 #include "clusterd/codec/json_config.h"
 #include "clusterd/codec/json_report.h"
 #include "clusterd/codec/validate.h"
+#include "clusterd/engine/core/plan_queries.h"
 #include "clusterd/engine/protection/tolerance.h"
 #include "clusterd/engine/status/cluster_status.h"
 #include "clusterd/engine/status/current_status.h"
 #include "clusterd/engine/whatif/forecast.h"
 #include "clusterd/engine/whatif/review.h"
+#include "clusterd/engine/whatif/site_forecast.h"
 #include "clusterd/model/serialization.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/daemon.h"
+#include "clusterd/notices/plans.h"
 #include "clusterd/notices/runtime.h"
 
 namespace clusterd {
@@ -45,15 +48,41 @@ ControlReply status_reply(const ClusterState& state, const LocalView& local, Clu
   return payload_reply(to_json(report));
 }
 
+ControlReply plan_check_reply(const ClusterState& state, const std::vector<std::string>& plans,
+                              ClusterTime now) {
+  if (plans.empty()) return {ReplyCode::done, {notice::plan_none_owned()}};
+  ControlReply reply;
+  for (const std::string& plan : plans) {
+    const PlanCheck check = check_plan(state, plan, now);
+    if (!check.passed) reply.code = ReplyCode::rejected;
+    reply.notices.insert(reply.notices.end(), check.findings.begin(), check.findings.end());
+  }
+  return reply;
+}
+
 ControlReply what_if_reply(const WhatIf& request, const ClusterState& state, const LocalView& local,
                            ClusterTime now, ReserveWatch& reserve) {
+  const std::string& site = request.site;
+  if (!site.empty() && site == state.name) {
+    std::vector<std::string> owned;
+    for (const auto& [name, plan] : state.config.recovery_plans) {
+      if (owns_plan(state, name)) owned.push_back(name);
+    }
+    return plan_check_reply(state, owned, now);
+  }
+  if (!site.empty() && !state.config.sites.contains(site)) {
+    return {ReplyCode::rejected, {notice::plan_site_not_declared(site)}};
+  }
   const auto down = nodes_named(state, request.down);
   const auto drained = nodes_named(state, request.drain);
   for (const auto* nodes : {&down, &drained}) {
     if (const auto* problem = std::get_if<Notice>(nodes)) return {ReplyCode::rejected, {*problem}};
   }
-  const Forecast forecast = forecast_failure(state, std::get<FlatSet<NodeId>>(down), now,
-                                             std::get<FlatSet<NodeId>>(drained), local.quorate);
+  const auto& lost = std::get<FlatSet<NodeId>>(down);
+  const auto& emptied = std::get<FlatSet<NodeId>>(drained);
+  const Forecast forecast =
+      site.empty() ? forecast_failure(state, lost, now, emptied, local.quorate)
+                   : forecast_site_loss(state, site, lost, now, emptied, local.quorate);
   ForecastReport report = report_forecast(state, forecast);
   if (const auto& known = reserve.current(state, now)) {
     report.reserve_before = report_reserve(state, *known, now, local.quorate);
@@ -103,6 +132,7 @@ ControlReply serve_query(const ControlRequest& request, const ClusterState& stat
             return payload_reply(review_json(state.config, review(state, change_of(query), now)));
           },
           [&](const WhatIf& query) { return what_if_reply(query, state, local, now, reserve); },
+          [&](const CheckPlan& query) { return plan_check_reply(state, {query.plan}, now); },
           [&](const ExportDomain& query) { return domain_reply(query, state); },
           [&](const ExportConfiguration&) { return payload_reply(serialized(state.config)); },
           [](const auto&) {

@@ -6,6 +6,8 @@
 #include "clusterd/base/overloaded.h"
 #include "clusterd/base/text.h"
 #include "clusterd/codec/validate.h"
+#include "clusterd/engine/plans/offers.h"
+#include "clusterd/notices/plans.h"
 
 namespace clusterd {
 namespace {
@@ -70,6 +72,15 @@ void sanitize(DiskStatuses& disks) {
   disks = std::move(clean);
 }
 
+// The details can come from the guests, and the times from the other site.
+void sanitize(SiteTestResult& result) {
+  result.detail = sanitize_line(result.detail, kSiteDetailLimit);
+  for (TestedVm& vm : result.vms) {
+    vm.detail = sanitize_line(vm.detail, kSiteDetailLimit);
+    if (vm.point) vm.point = std::clamp(*vm.point, ClusterTime{}, limits::kLatest);
+  }
+}
+
 // The details of a test can come from the guest.
 void sanitize(BackupResult& result) {
   result.detail = sanitize_line(result.detail, kBackupDetailLimit);
@@ -82,6 +93,50 @@ void sanitize(BackupResult& result) {
     check.name = sanitize_line(check.name, limits::kName);
     check.detail = sanitize_line(check.detail, kTestDetailLimit);
   }
+}
+
+// Whatever the other site has sent, the log entries that result from it must be valid.
+void sanitize(OffersReceived& event) {
+  const auto problem_of = [](Body body) {
+    return validate(Message{{}, Incarnation(1), {}, std::move(body)});
+  };
+  for (auto& [plan, status] : event.statuses) {
+    limit_notices(status.problems);
+    limit_notices(status.omissions);
+    if (auto problem = problem_of(ReportOfferStatus{"plan", status})) {
+      status = {status.offer, false, {notice::offer_malformed(*problem)}};
+    }
+  }
+  if (!event.offer) return;
+  StandbyPlan& offer = *event.offer;
+  limit_notices(offer.problems);
+  limit_notices(offer.omissions);
+  if (!problem_of(ApplyOffer{event.site, offer})) return;
+  offer = {offer.name, offer.digest, offer.replaces};
+  offer.problems = {notice::offer_malformed("invalid value")};
+}
+
+// An invalid view still proves that the site is not down.
+void sanitize(SiteContacted& event) {
+  const Message report{{}, Incarnation(1), {}, ReportSiteContact{event.site, event.view}};
+  if (validate(report)) event.view.reset();
+}
+
+// The times of recovery points come from the other site.
+void sanitize(std::optional<ClusterTime>& time) {
+  if (time) time = std::clamp(*time, ClusterTime{}, limits::kLatest);
+}
+
+void sanitize(VmReplication& replication) {
+  sanitize(replication.newest);
+  sanitize(replication.oldest);
+  replication.error = sanitize_line(replication.error, kSiteDetailLimit);
+}
+
+void sanitize(ReplicationTaskEnded& event) {
+  if (event.error) event.error = sanitize_line(*event.error, kSiteDetailLimit);
+  sanitize(event.point);
+  for (auto& [kind, file] : event.firmware) sanitize(file.path);
 }
 
 }  // namespace
@@ -110,6 +165,8 @@ void sanitize(Event& event) {
             for (auto& [kind, file] : e.files) sanitize(file.path);
           },
           [](GuestRepaired& e) { sanitize(e.detail); },
+          [](GuestCommandEnded& e) { e.detail = sanitize_line(e.detail, kSiteDetailLimit); },
+          [](OffersReceived& e) { sanitize(e); },
           [](GuestRebooted& e) { sanitize(e.reason); },
           [](WatchdogChanged& e) {
             sanitize(e.device);
@@ -127,6 +184,13 @@ void sanitize(Event& event) {
           [](LocksReleased& e) { sanitize(e.problem); },
           [](ResourceAgentEnded& e) { e.detail = sanitize_line(e.detail, kResourceProblemLimit); },
           [](BackupJobEnded& e) { sanitize(e.result); },
+          [](SiteTestProgressed& e) {
+            if (e.progress.result) sanitize(*e.progress.result);
+          },
+          [](SiteUnreachable& e) { e.error = sanitize_line(e.error, kSiteDetailLimit); },
+          [](SiteContacted& e) { sanitize(e); },
+          [](ReplicationObserved& e) { sanitize(e.replication); },
+          [](ReplicationTaskEnded& e) { sanitize(e); },
           [](GuestThawed& e) { sanitize(e.detail); },
           [](auto&) {},
       },

@@ -12,9 +12,11 @@
 namespace clusterd {
 
 std::optional<Notice> on(ApplyContext& entry, const ChangeConfiguration& body);
+std::optional<Notice> on(ApplyContext& entry, const ApplyOffer& body);
 std::optional<Notice> on(ApplyContext& entry, const VmCommandEntry& body);
 std::optional<Notice> on(ApplyContext& entry, const NodeCommandEntry& body);
 std::optional<Notice> on(ApplyContext& entry, const ClusterCommandEntry& body);
+std::optional<Notice> on(ApplyContext& entry, const PairSiteEntry& body);
 std::optional<Notice> on(ApplyContext& entry, const AcceptState& body);
 
 // Returns why the VM cannot be migrated, regardless of capacity, or nullopt. Precondition:

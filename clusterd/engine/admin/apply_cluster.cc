@@ -14,7 +14,7 @@ namespace {
 void park_vms(ClusterState& state) {
   state.shut_down = state.time;
   for (auto& [id, vm] : state.vms) {
-    vm.parked = true;
+    vm.restraints.parked = true;
     vm.eligible_since = state.time;
   }
 }
@@ -23,8 +23,8 @@ void unpark_vms(ClusterState& state) {
   state.shut_down.reset();
   restart_startup_wait(state);  // absent hosts are probably booting
   for (auto& [id, vm] : state.vms) {
-    if (!vm.parked) continue;
-    vm.parked = false;
+    if (!vm.restraints.parked) continue;
+    vm.restraints.parked = false;
     vm.failures.starts = {};
     vm.eligible_since = state.time;
   }

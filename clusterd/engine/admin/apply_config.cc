@@ -9,10 +9,16 @@
 #include "clusterd/engine/core/effective_domain.h"
 #include "clusterd/engine/core/node_names.h"
 #include "clusterd/engine/definition/apply_devices.h"
+#include "clusterd/engine/plans/offers.h"
 #include "clusterd/engine/resources/apply_resources.h"
+#include "clusterd/engine/sites/ownership.h"
+#include "clusterd/engine/sites/plan_members.h"
 #include "clusterd/model/config/fence_target.h"
 #include "clusterd/model/config/merge.h"
 #include "clusterd/notices/admin.h"
+#include "clusterd/notices/config.h"
+#include "clusterd/notices/plans.h"
+#include "clusterd/notices/site_operations.h"
 
 namespace clusterd {
 namespace {
@@ -60,7 +66,7 @@ void apply_declaration(ClusterState& state, const std::string& name,
     vm.definition.running = domain.signatures;
     vm.declared = policy.state;
     vm.eligible_since = state.time;
-    vm.parked = state.shut_down.has_value();
+    vm.restraints.parked = state.shut_down.has_value();
     add_initial_holders(state, id, vm);
     for (const auto& [node_id, node] : state.nodes) {
       // A dead node that had the domain may start it at boot (libvirt autostart).
@@ -137,15 +143,80 @@ void install_configuration(ClusterState& state, Configuration config) {
     const auto vm = state.vms.find(after.domain.uuid);
     if (vm != state.vms.end()) merge_declaration(state, vm->second, after.domain);
   }
+  update_plan_records(state, config);
   state.config = std::move(config);
   assign_names(state);
   for (const auto& [name, vm] : state.config.vms) apply_declaration(state, name, vm);
   remove_undeclared_vms(state);
   find_shared_disks(state);
   update_backup_records(state);
+  update_plans(state);
+}
+
+// Installs the plan and its VMs, and deletes the VMs that have left it. Returns why it cannot.
+std::optional<Notice> declare_standby(ApplyContext& entry, const ApplyOffer& body) {
+  ClusterState& state = entry.state;
+  const StandbyPlan& offer = body.offer;
+  if (auto conflict = offer_conflict(state, body.site, offer)) return conflict;
+  ChangeConfiguration change{state.config.version, offer.declarations};
+  const auto stored = state.config.recovery_plans.find(offer.name);
+  if (stored != state.config.recovery_plans.end()) change.delete_vms = stored->second.vms;
+  std::erase_if(change.delete_vms, [&](const auto& vm) { return change.upsert.vms.contains(vm); });
+  ValidatedChange validated = validate_change(state, change, Purpose::offer);
+  if (const Finding* error = first_error(validated.findings)) {
+    return notice::config_finding(error->path, error->notice);
+  }
+  const Notice changes = summarize_changes(state.config, validated.next);
+  // An offer that is repeated must not make other offers due again.
+  if (changes == notice::config_unchanged) return std::nullopt;
+  install_configuration(state, std::move(validated.next));
+  record(state, EventKind::configuration, entry.sender, std::nullopt,
+         notice::offer_accepted(offer.name, body.site, changes));
+  demand_durable(state);
+  return std::nullopt;
 }
 
 }  // namespace
+
+std::optional<Notice> on(ApplyContext& entry, const ApplyOffer& body) {
+  ClusterState& state = entry.state;
+  const StandbyPlan& offer = body.offer;
+  if (!sending_member(entry)) return notice::sender_not_member();
+  if (!is_offer_expected(state, body.site, offer)) return notice::offer_outdated(offer.name);
+  OfferStatus status{offer.digest, false, offer.problems};
+  if (status.problems.empty()) {
+    const auto refusal = declare_standby(entry, body);
+    status = {offer.digest, !refusal, {refusal.value_or(notice::plan_not_checked())}};
+    if (!refusal) status.omissions = offer.omissions;
+  }
+  if (!status.accepted) {
+    record(state, EventKind::alarm, entry.sender, std::nullopt,
+           notice::offer_refused(offer.name, body.site, status.problems.front()));
+  }
+  state.sites.records.offers[offer.name] = {body.site, std::move(status)};
+  return std::nullopt;
+}
+
+void delete_withdrawn_plans(ClusterState& state) {
+  ChangeConfiguration change{state.config.version};
+  for (const auto& [name, plan] : state.sites.plans) {
+    if (!is_withdrawn(state, name)) continue;
+    change.delete_recovery_plans.insert(name);
+    const auto& vms = state.config.recovery_plans.at(name).vms;
+    change.delete_vms.insert(vms.begin(), vms.end());
+  }
+  if (change.delete_recovery_plans.empty()) return;
+  ValidatedChange validated = validate_change(state, change, Purpose::offer);
+  if (const Finding* error = first_error(validated.findings)) {
+    record(state, EventKind::alarm, std::nullopt, std::nullopt,
+           notice::plan_withdrawal_failed(notice::config_finding(error->path, error->notice)));
+    return;
+  }
+  const Notice changes = summarize_changes(state.config, validated.next);
+  install_configuration(state, std::move(validated.next));
+  record(state, EventKind::configuration, std::nullopt, std::nullopt,
+         notice::plan_withdrawn(changes));
+}
 
 ClusterState with_configuration(const ClusterState& state, const Configuration& config,
                                 const std::set<std::string>& forced) {

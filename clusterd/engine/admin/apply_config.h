@@ -16,4 +16,7 @@ namespace clusterd {
                                               const Configuration& config,
                                               const std::set<std::string>& forced = {});
 
+// Deletes the received plans that their home sites have deleted, with their VMs. The disks stay.
+void delete_withdrawn_plans(ClusterState& state);
+
 }  // namespace clusterd

@@ -3,8 +3,9 @@
 #include <string_view>
 
 #include "clusterd/engine/admin/apply_admin.h"
-#include "clusterd/engine/core/balance_guard.h"
+#include "clusterd/engine/balance/balance_guard.h"
 #include "clusterd/engine/core/hold.h"
+#include "clusterd/engine/core/plan_queries.h"
 #include "clusterd/engine/definition/devices.h"
 #include "clusterd/engine/readiness/apply_readiness.h"
 #include "clusterd/engine/scheduler/constraints.h"
@@ -25,7 +26,7 @@ void set_desired_state(VmState& vm, VmCommandKind kind, ClusterTime now) {
   switch (kind) {
     case VmCommandKind::start:
       vm.commanded = DesiredState::running;
-      vm.parked = false;
+      vm.restraints.parked = false;
       break;
     case VmCommandKind::stop:
       vm.commanded = DesiredState::stopped;
@@ -148,6 +149,8 @@ std::optional<Notice> on(ApplyContext& entry, const VmCommandEntry& body) {
   VmState& vm = found->second;
   if (vm.tombstone) return release_deleted(state, body, vm);
   if (auto rejection = hold_blocker(state, vm, body.kind)) return rejection;
+  const bool runs = body.kind == VmCommandKind::start || body.kind == VmCommandKind::restart;
+  if (runs && vm.restraints.plan >= PlanGate::closed) return plan_blocker(state, body.vm);
   if (body.kind == VmCommandKind::migrate) return request_migration(entry, body);
   if (body.kind == VmCommandKind::migrate_cancel) return cancel_migration(state, body.vm, vm);
   if (body.kind == VmCommandKind::accept_storage) return accept_storage(state, body.vm, body.to);

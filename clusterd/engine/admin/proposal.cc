@@ -8,6 +8,8 @@
 #include "clusterd/engine/reserve/admission.h"
 #include "clusterd/engine/restore/apply_restore.h"
 #include "clusterd/engine/scheduler/relocations.h"
+#include "clusterd/engine/site_test/apply_site_tests.h"
+#include "clusterd/engine/sites/site_commands.h"
 #include "clusterd/notices/admin.h"
 
 namespace clusterd {

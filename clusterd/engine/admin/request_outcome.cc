@@ -13,6 +13,9 @@
 #include "clusterd/engine/scheduler/plan_vms.h"
 #include "clusterd/engine/scheduler/relocations.h"
 #include "clusterd/engine/scheduler/start_retry.h"
+#include "clusterd/engine/site_test/site_tests.h"
+#include "clusterd/engine/sites/operations.h"
+#include "clusterd/engine/sites/site_commands.h"
 #include "clusterd/notices/backup.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/readiness.h"
@@ -298,6 +301,19 @@ WaitOutcome evaluate_wait(const ClusterState& state, const WaitCondition& condit
                    if (!is_first_check(state, checked)) return StillWaiting{};
                    if (auto reply = job_reply(state, wait.job, wait.until_end)) return *reply;
                    return StillWaiting{job_progress(state, wait.job)};
+                 },
+                 [&](const WaitForSiteTest& wait) -> WaitOutcome {
+                   if (!is_first_check(state, checked)) return StillWaiting{};
+                   auto reply = site_test_reply(state, wait.plan, wait.test, wait.end);
+                   if (auto* last = std::get_if<ControlReply>(&reply)) return std::move(*last);
+                   return StillWaiting{std::get<Notice>(std::move(reply))};
+                 },
+                 [&](const WaitForPlan& wait) -> WaitOutcome {
+                   if (!wait.until_end || !wait.operation) return ControlReply{};
+                   if (!is_first_check(state, checked)) return StillWaiting{};
+                   if (auto reply = operation_reply(state, wait.plan, *wait.operation))
+                     return *reply;
+                   return StillWaiting{operation_progress(state, wait.plan)};
                  },
                  [&](const WaitForChecks&) { return checks_outcome(state); },
                  [&](const WaitForShutdown&) -> WaitOutcome {

@@ -67,6 +67,31 @@ struct WaitForJob {
   }
 };
 
+// Waits for the result of the test of a plan or, with `end`, for the removal of its copies.
+struct WaitForSiteTest {
+  std::string plan;
+  bool end = false;
+  OpId test = {};  // set when the command is applied
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.plan, s.end, s.test);
+  }
+};
+
+// Waits until an operation on a recovery plan has begun or, with `until_end`, until it has ended.
+struct WaitForPlan {
+  std::string plan;
+  bool until_end = false;
+  std::optional<OpId> operation = {};  // set when the command is applied, unless it is complete
+  Instant next_reminder = {};          // while the command is held back
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.plan, s.until_end, s.operation, s.next_reminder);
+  }
+};
+
 // Waits only until the log entry is durable.
 struct WaitForCommit {
   template <class Self, class F>
@@ -75,8 +100,9 @@ struct WaitForCommit {
   }
 };
 
-using WaitCondition = std::variant<WaitForCommit, WaitForVm, WaitForDrain, WaitForShutdown,
-                                   WaitForChecks, WaitForRestore, WaitForJob>;
+using WaitCondition =
+    std::variant<WaitForCommit, WaitForVm, WaitForDrain, WaitForShutdown, WaitForChecks,
+                 WaitForRestore, WaitForJob, WaitForSiteTest, WaitForPlan>;
 
 struct StillWaiting {
   std::optional<Notice> progress = {};

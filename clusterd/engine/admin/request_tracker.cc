@@ -10,13 +10,17 @@
 #include "clusterd/engine/admin/proposal.h"
 #include "clusterd/engine/backup/job_commands.h"
 #include "clusterd/engine/core/hold.h"
+#include "clusterd/engine/core/plan_queries.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/core/upgrade.h"
 #include "clusterd/engine/fencing/fence_levels.h"
 #include "clusterd/engine/migration/copy_progress.h"
+#include "clusterd/engine/site_test/site_tests.h"
+#include "clusterd/engine/sites/site_commands.h"
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/requests.h"
+#include "clusterd/notices/site_operations.h"
 
 namespace clusterd {
 namespace {
@@ -113,9 +117,18 @@ void RequestTracker::on(StepContext& context, const ClientRequest& event, const 
           [&](const BackupCommand& request) {
             request_job(context, event, entry_for(state, request), WaitForJob{request.wait});
           },
+          [&](const PairSite& request) { enqueue(context, event, PairSiteEntry{request}); },
           [&](const CancelBackup& request) {
             request_job(context, event, entry_for(state, request), {});
           },
+          [&](const SiteTestRequest& request) {
+            if (request.dry_run && context.may_act()) {
+              return context.emit(Reply{client, preview_site_test(state, request)});
+            }
+            enqueue(context, event, SiteTestCommand{request},
+                    WaitForSiteTest{request.plan, request.end});
+          },
+          [&](const SiteCommand& request) { request_plan(context, event, request); },
           // The runtime serves all queries.
           [&](const auto&) {
             send_reply(context, client, ReplyCode::usage, notice::request_misrouted());
@@ -237,6 +250,47 @@ void RequestTracker::request_job(StepContext& context, const ClientRequest& even
   enqueue(context, event, std::get<BackupCommandEntry>(std::move(entry)), condition);
 }
 
+void RequestTracker::request_plan(StepContext& context, const ClientRequest& event,
+                                  const SiteCommand& request) {
+  const ClusterState& state = context.state();
+  if (!request.dry_run || !context.may_act()) {
+    enqueue(context, event, order_of(state, request, context.cluster_now()),
+            WaitForPlan{request.plan, request.wait});
+  } else if (auto blocker = site_command_blocker(state, request)) {
+    reject_request(context, event.client, std::move(*blocker));
+  } else {
+    send_reply(context, event.client, ReplyCode::done,
+               notice::plan_operation_possible(operation_name(request.kind), request.plan));
+  }
+}
+
+// The log would reject the order too (P5), but only after the client has waited for the silence.
+void RequestTracker::on(StepContext& context, const SiteContacted& event) {
+  for (auto& [id, command] : commands_) {
+    const auto* order = std::get_if<SiteCommandEntry>(&command.body);
+    const auto* proposing = std::get_if<Proposing>(&command.phase);
+    if (order == nullptr || proposing == nullptr || proposing->sent) continue;
+    const std::string* site = site_confirmed_down(context.state(), order->request);
+    if (site == nullptr || *site != event.site) continue;
+    command.phase = Rejected{notice::site_confirmation_void(*site)};
+  }
+}
+
+bool RequestTracker::holds_back(StepContext& context, Command& command) {
+  const auto* order = std::get_if<SiteCommandEntry>(&command.body);
+  if (order == nullptr || std::get<Proposing>(command.phase).sent) return false;
+  OrderDelay delay = order_delay(context.state(), *order);
+  if (context.cluster_now() >= delay.until) return false;
+  Instant& reminder = std::get<WaitForPlan>(command.condition).next_reminder;
+  if (context.now() >= reminder) {
+    send_progress(context, command.client, std::move(*delay.reason));
+    reminder = context.now() + kProgressRepeat;
+  }
+  context.wake_at(reminder);
+  context.wake_at(delay.until);
+  return true;
+}
+
 RequestTracker::Command* RequestTracker::enqueue(StepContext& context, const ClientRequest& event,
                                                  Body body, WaitCondition condition) {
   if (!context.may_act()) {
@@ -268,8 +322,14 @@ void RequestTracker::on_applied(StepContext& context, const Body& body,
   const std::uint32_t stale_count = proposing->stale_count + 1;
   if (!rejection) {
     phase = Accepted{context.state().position.index, note};
+    if (auto* wait = std::get_if<WaitForPlan>(&found->second.condition)) {
+      wait->operation = operation_of(context.state(), std::get<SiteCommandEntry>(body).request);
+    }
     if (auto* wait = std::get_if<WaitForJob>(&found->second.condition)) {
       wait->job = job_of_command(context.state(), *id);
+    }
+    if (auto* wait = std::get_if<WaitForSiteTest>(&found->second.condition)) {
+      if (const auto* open = open_site_test(context.state(), wait->plan)) wait->test = open->id;
     }
   } else if (*rejection != notice::proposal_stale) {
     phase = Rejected{*rejection};
@@ -354,7 +414,9 @@ std::optional<ControlReply> RequestTracker::poll(StepContext& context, Command& 
       evaluate_wait(state, command.condition, context.cluster_now(), accepted.checked);
   if (const auto* waiting = std::get_if<StillWaiting>(&outcome)) {
     // A job may wait or run for hours, and its client must know that it is still being served.
-    const bool repeats = std::holds_alternative<WaitForJob>(command.condition) &&
+    const bool repeats = (std::holds_alternative<WaitForSiteTest>(command.condition) ||
+                          std::holds_alternative<WaitForPlan>(command.condition) ||
+                          std::holds_alternative<WaitForJob>(command.condition)) &&
                          context.now() - accepted.progress_at >= kProgressRepeat;
     const bool changed = waiting->progress && waiting->progress != accepted.progress;
     if (changed) accepted.progress = waiting->progress;
@@ -393,6 +455,7 @@ void RequestTracker::reconcile(StepContext& context) {
       if (auto blocker = upgrade_blocker(context.state(), level_of(command.body))) {
         finish(context, id, {ReplyCode::rejected, {std::move(*blocker)}});
       } else if (id < first_waiting || proposing.sent || is_urgent(command.body)) {
+        if (holds_back(context, command)) continue;
         proposing.sent = true;
         context.propose(command.body);
       }

@@ -64,6 +64,7 @@ class RequestTracker {
   void on(StepContext& context, const ClientRequest& event, const Hellos& hellos);
   void on(StepContext& context, const ClientGone& event);
   void on(StepContext& context, const FenceTestEnded& event);
+  void on(StepContext& context, const SiteContacted& event);
   // Forwards the progress of a migration in the state to the clients that wait for its VM or for
   // the drain of `source`.
   void on(StepContext& context, NodeId source, const CopyProgress& progress);
@@ -121,6 +122,9 @@ class RequestTracker {
   void request_node(StepContext& context, const ClientRequest& event, const NodeCommand& request);
   void request_job(StepContext& context, const ClientRequest& event,
                    std::variant<BackupCommandEntry, Notice> entry, WaitCondition condition);
+  void request_plan(StepContext& context, const ClientRequest& event, const SiteCommand& request);
+  // Returns whether a command that has not been applied must not be proposed yet (order_delay).
+  [[nodiscard]] static bool holds_back(StepContext& context, Command& command);
   // Returns nullptr, after replying, if this node cannot accept commands now.
   Command* enqueue(StepContext& context, const ClientRequest& event, Body body,
                    WaitCondition condition = {});

@@ -80,6 +80,19 @@ std::size_t backup_allowance(const Configuration& config) {
   return size + kFinishedJobLimit * most_names;
 }
 
+// The view of each site, which that site can make as large as validation allows, and the plans.
+std::size_t ownership_allowance(const Configuration& config) {
+  constexpr std::size_t kViewAllowance =
+      2 * kMaxRecoveryPlans * (limits::kName + 64) + kMaxSiteViewVms * 18 + 2 * kSiteDetailLimit;
+  constexpr std::size_t kPlanAllowance = 4096;   // with two notices that name VMs
+  constexpr std::size_t kMemberAllowance = 128;  // with an error, which is display text
+  std::size_t size = config.sites.size() * kViewAllowance;
+  for (const auto& [name, plan] : config.recovery_plans) {
+    size += kPlanAllowance + plan.vms.size() * kMemberAllowance;
+  }
+  return size;
+}
+
 }  // namespace
 
 std::size_t snapshot_budget(const ClusterState& state, const Configuration& config) {
@@ -87,7 +100,15 @@ std::size_t snapshot_budget(const ClusterState& state, const Configuration& conf
   std::size_t size = kClusterAllowance + kHistoryAllowance + kOldFailoversAllowance +
                      kRecordedXmlLimit + kFormerDisksLimit + kRestoresLimit +
                      nodes * kNodeAllowance + encoded_size(config);
-  size += firmware_budget(state, config) + backup_allowance(config);
+  size += config.sites.size() * (3 * kMaxPemBytes + limits::kName + 64);  // their credentials
+  size += firmware_budget(state, config) + backup_allowance(config) + ownership_allowance(config);
+  size += (config.recovery_plans.size() + config.sites.size() * kMaxRefusedOffers) * 2 *
+          kOfferNoticesSize;
+  for (const auto& [name, plan] : config.recovery_plans) {
+    size += plan.after_start.size() * (kSiteDetailLimit + 64);
+    // Two results of tests, each with the names of the VMs and of their copies.
+    size += 2 * (kOutcomeAllowance + 2 * encoded_size(plan.vms) + plan.vms.size() * 128);
+  }
   // Every node may hold every resource, and each list of a VM adds to their order.
   std::set<std::vector<std::string>> lists;
   for (const auto& [name, vm] : config.vms) {
@@ -131,6 +152,8 @@ std::vector<Finding> check_state_limits(const ClusterState& state, const Configu
   count("nodes", &Configuration::nodes, limits::kNodes);
   count("fence_devices", &Configuration::fence_devices, limits::kElements);
   count("repositories", &Configuration::repositories, limits::kElements);
+  count("sites", &Configuration::sites, kMaxSites);
+  count("recovery_plans", &Configuration::recovery_plans, kMaxRecoveryPlans);
   count("profiles", &Configuration::profiles, limits::kElements);
   const std::size_t needed = snapshot_budget(state, next);
   if (needed > limits::kSnapshot && needed > snapshot_budget(state, state.config)) {

@@ -13,7 +13,9 @@
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/core/upgrade.h"
 #include "clusterd/engine/definition/devices.h"
+#include "clusterd/engine/plans/offers.h"
 #include "clusterd/engine/resources/apply_resources.h"
+#include "clusterd/engine/sites/plan_members.h"
 #include "clusterd/model/config/disk_identity.h"
 #include "clusterd/model/config/fence_target.h"
 #include "clusterd/model/config/merge.h"
@@ -58,6 +60,8 @@ Configuration with_deletions(Configuration config, const ChangeConfiguration& ch
   for (const auto& name : change.delete_profiles) config.profiles.erase(name);
   for (const auto& name : change.delete_resources) config.resources.erase(name);
   for (const auto& name : change.delete_repositories) config.repositories.erase(name);
+  for (const auto& name : change.delete_sites) config.sites.erase(name);
+  for (const auto& name : change.delete_recovery_plans) config.recovery_plans.erase(name);
   std::set<Digest> used;
   for (const auto& [name, vm] : config.vms) used.insert(vm.domain.xml);
   std::erase_if(config.domain_xml, [&](const auto& xml) { return !used.contains(xml.first); });
@@ -103,6 +107,13 @@ std::vector<Finding> check_against_state(const ClusterState& state,
   for (const auto& name : change.delete_repositories) {
     if (state.config.repositories.contains(name)) continue;
     add("repositories." + name, notice::delete_not_declared(name));
+  }
+  for (const auto& name : change.delete_sites) {
+    if (!state.config.sites.contains(name)) add("sites." + name, notice::delete_not_declared(name));
+  }
+  for (const auto& name : change.delete_recovery_plans) {
+    if (state.config.recovery_plans.contains(name)) continue;
+    add("recovery_plans." + name, notice::delete_not_declared(name));
   }
   for (const auto& [digest, xml] : upsert.domain_xml) {
     if (digest_of(xml) != digest) add("vms", notice::config_xml_digest_mismatch());
@@ -198,12 +209,14 @@ ValidatedChange validate_change(const ClusterState& state, const ChangeConfigura
     std::ranges::move(more, std::back_inserter(result.findings));
   };
   append(check_against_state(state, change));
+  if (purpose != Purpose::offer) append(check_received_plans(state, change));
   append(check_renames(state, result.next));
-  append(check(result.next, purpose));
+  append(check(result.next, purpose == Purpose::offer ? Purpose::replica : purpose));
   append(check_disks(state, result.next));
   append(check_outdated_disks(state, change));
   append(check_resources_in_use(state, result.next));
   append(check_repositories_in_use(state, result.next));
+  append(check_plan_changes(state, result.next));
   append(check_state_limits(state, result.next));
   return result;
 }

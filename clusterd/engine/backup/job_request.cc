@@ -7,7 +7,6 @@
 #include "clusterd/model/config/resources.h"
 
 namespace clusterd {
-namespace {
 
 RepositoryAccess access_to(const ClusterState& state, const std::string& name, BackupJobKind kind) {
   RepositoryAccess access{name, state.config.repositories.at(name)};
@@ -23,6 +22,8 @@ RepositoryAccess access_to(const ClusterState& state, const std::string& name, B
   }
   return access;
 }
+
+namespace {
 
 BackupSubject backup_subject(const ClusterState& state, const VmId& id) {
   const Configuration& config = state.config;

@@ -2,6 +2,7 @@
 
 #include "clusterd/engine/backup/policy.h"
 #include "clusterd/engine/core/hold.h"
+#include "clusterd/engine/core/plan_queries.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/definition/devices.h"
 #include "clusterd/engine/definition/partial_disks.h"
@@ -19,8 +20,11 @@ bool runs_steadily(const VmState& vm) {
          (observed.state == DomainState::running || observed.state == DomainState::paused);
 }
 
-std::optional<Notice> capture_blocker(const ClusterState& state, const VmId& id) {
+}  // namespace
+
+std::optional<Notice> read_blocker(const ClusterState& state, const VmId& id) {
   const VmState& vm = state.vms.at(id);
+  if (vm.restraints.plan == PlanGate::evicted) return plan_blocker(state, id);
   if (restore_blocker(state, id, vm)) return notice::backup_vm_restoring(vm.name);
   if (vm.operation) return notice::backup_vm_busy(vm.name);
   if (vm.holders.empty()) {
@@ -33,8 +37,16 @@ std::optional<Notice> capture_blocker(const ClusterState& state, const VmId& id)
     return missing_report(state, id, vm);
   }
   if (!runs_steadily(vm)) return notice::backup_vm_busy(vm.name);
+  return std::nullopt;
+}
+
+namespace {
+
+std::optional<Notice> capture_blocker(const ClusterState& state, const VmId& id) {
+  if (auto blocker = read_blocker(state, id)) return blocker;
+  const VmState& vm = state.vms.at(id);
   const BackupPolicy* policy = backup_policy(state, id);
-  if (policy != nullptr && policy->quiesce == Quiesce::require &&
+  if (!vm.holders.empty() && policy != nullptr && policy->quiesce == Quiesce::require &&
       state.backups.freezes.contains(id)) {
     return notice::backup_vm_maybe_frozen(vm.name);
   }

@@ -12,6 +12,9 @@ namespace clusterd {
 // Returns why the task can never run with the current configuration, or nullopt.
 [[nodiscard]] std::optional<Notice> task_problem(const ClusterState& state, const BackupTask& task);
 
+// Returns why the disks of a declared VM cannot be read now, or nullopt.
+[[nodiscard]] std::optional<Notice> read_blocker(const ClusterState& state, const VmId& id);
+
 // Returns why a valid task cannot begin now on any node, or nullopt.
 [[nodiscard]] std::optional<Notice> task_blocker(const ClusterState& state, const BackupTask& task);
 

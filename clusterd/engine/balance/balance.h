@@ -2,13 +2,13 @@
 // migration (rebalance.h) without an operator.
 //
 // One VM migrates at a time, and only after nodes, VMs and the configuration have been unchanged
-// for a while (core/balance_guard.h). Balancing migrations do not count as such changes. Balancing
-// does not migrate a VM again until its cooldown has ended.
+// for a while (balance/balance_guard.h). Balancing migrations do not count as such changes.
+// Balancing does not migrate a VM again until its cooldown has ended.
 #pragma once
 
 #include <optional>
 
-#include "clusterd/engine/core/balance_guard.h"
+#include "clusterd/engine/balance/balance_guard.h"
 #include "clusterd/model/message.h"
 #include "clusterd/model/state.h"
 

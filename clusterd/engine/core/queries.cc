@@ -136,8 +136,9 @@ const HealthPolicy* health_policy(const ClusterState& state, const VmState& vm) 
 
 DesiredState desired(const VmState& vm) {
   if (vm.tombstone) return DesiredState::unmanaged;
+  if (vm.restraints.plan >= PlanGate::closed) return DesiredState::stopped;
   const DesiredState wanted = vm.commanded.value_or(vm.declared);
-  return vm.parked && wanted == DesiredState::running ? DesiredState::stopped : wanted;
+  return vm.restraints.parked && wanted == DesiredState::running ? DesiredState::stopped : wanted;
 }
 
 bool should_run(const VmState& vm) {
@@ -153,7 +154,7 @@ Duration effective_shutdown_timeout(const ClusterState& state, const VmState& vm
   const Timers& timers = state.config.cluster.timers;
   if (cause == Cause::preempted) return std::min(declared, timers.preempt_timeout);
   if (cause == Cause::unhealthy) return std::min(declared, timers.unhealthy_timeout);
-  if (cause == Cause::io_error) return Duration(0);
+  if (cause == Cause::io_error || vm.restraints.plan == PlanGate::evicted) return Duration(0);
   return declared;
 }
 
@@ -463,6 +464,9 @@ bool holds_vms(const ClusterState& state, const NodeBoot& host) {
     for (const auto& [name, held] : node->second.resources) {
       if (has_exclusive(state.config, {name})) return true;
     }
+  }
+  for (const auto& [name, plan] : state.sites.plans) {
+    if (plan.receiving_node == host) return true;
   }
   return std::any_of(state.vms.begin(), state.vms.end(),
                      [&](const auto& vm) { return vm.second.holders.contains(host); });

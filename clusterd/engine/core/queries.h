@@ -38,7 +38,8 @@ namespace clusterd {
 // Returns the end of the node's quarantine, or nullopt if it is not quarantined. A quarantined node
 // (see kUncleanExits) receives VMs only if no other node has capacity.
 [[nodiscard]] std::optional<ClusterTime> quarantined_until(const NodeState& node, ClusterTime now);
-// Returns true if a VM, or a resource that another node may wait for, may be active on this boot.
+// Returns true if a VM, or a resource that another node may wait for, may be active on this boot,
+// or if it may write replica disks (D6).
 [[nodiscard]] bool holds_vms(const ClusterState& state, const NodeBoot& host);
 // Returns true if the node is in maintenance and holds no VM, so that it is expected to be off.
 [[nodiscard]] bool is_fully_drained(const ClusterState& state, NodeId id);
@@ -104,7 +105,8 @@ namespace clusterd {
 [[nodiscard]] const HealthPolicy* health_policy(const ClusterState& state, const VmState& vm);
 
 // Returns the state that an operator commanded, or else the declared state. A tombstone is
-// unmanaged. While the cluster is shut down, `running` becomes `stopped`.
+// unmanaged. While the cluster is shut down, `running` becomes `stopped`. So does every state while
+// the VM's recovery plan does not allow it to run at this site.
 [[nodiscard]] DesiredState desired(const VmState& vm);
 // Returns true if the desired state is `running`, the guest has not shut itself down, and the VM is
 // not held after an external migration (hold.h).
@@ -113,7 +115,7 @@ namespace clusterd {
 [[nodiscard]] bool ran_before(const VmState& vm);
 // Returns how long the guest may take to shut down before it is destroyed. The declared timeout is
 // capped for preempted and unhealthy VMs. It is zero after an I/O error, because a paused guest
-// cannot shut down. Precondition: the VM is declared.
+// cannot shut down, and if another site owns the VM (P3). Precondition: the VM is declared.
 [[nodiscard]] Duration effective_shutdown_timeout(const ClusterState& state, const VmState& vm,
                                                   Cause cause);
 // Return the VM's own timeout, or else that of the cluster.

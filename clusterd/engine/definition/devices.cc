@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "clusterd/engine/core/effective_domain.h"
+#include "clusterd/engine/core/plan_queries.h"
 #include "clusterd/engine/definition/partial_disks.h"
 #include "clusterd/model/config/disk_identity.h"
 #include "clusterd/notices/definition.h"
@@ -122,6 +123,7 @@ const FormerDisk* find_outdated(const ClusterState& state, const VmId& id,
 }
 
 std::optional<Notice> disk_blocker(const ClusterState& state, const VmId& id, const VmState& vm) {
+  if (vm.restraints.plan == PlanGate::waiting) return plan_blocker(state, id);
   if (auto unfinished = restore_blocker(state, id, vm)) return unfinished;
   const VmDefinition& definition = vm.definition;
   if (!definition.missed.empty()) {

@@ -9,6 +9,7 @@
 #include "clusterd/engine/migration/apply_migration.h"
 #include "clusterd/engine/resources/apply_resources.h"
 #include "clusterd/engine/restore/apply_restore.h"
+#include "clusterd/engine/sites/receiving_node.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/fencing.h"
 
@@ -581,6 +582,7 @@ void record_death(ClusterState& state, const NodeBoot& host, DeathCause cause, N
                        node.clean_shutdown->boot == host.boot;
   release_vms_of(state, host, orderly ? Cause::node_rebooted : Cause::node_lost);
   if (node.boot == host.boot) node.resources.clear();
+  release_plans_of(state, host);
   admit_replacement(state, host);
   update_authority(state);
   demand_durable(state);

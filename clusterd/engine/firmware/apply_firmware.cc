@@ -60,6 +60,16 @@ std::optional<Notice> on(ApplyContext& entry, const ReportFirmware& body) {
   return std::nullopt;
 }
 
+void replace_firmware(ClusterState& state, VmState& vm, NodeId node, const FirmwareFiles& files) {
+  FirmwareState& firmware = vm.firmware;
+  const bool fits = has_room(state, firmware.files, files);
+  firmware = {};
+  if (files.empty()) return;
+  firmware.files = fits ? files : without_content(files);
+  firmware.node = node;
+  firmware.no_room = !fits;
+}
+
 void record_outdated_firmware(ClusterState& state, const VmId& id, const VmState& vm, NodeId node) {
   const FirmwareState& firmware = vm.firmware;
   if (firmware.node == node || (!firmware.no_room && firmware.problem.empty())) return;

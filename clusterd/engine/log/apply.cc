@@ -8,6 +8,7 @@
 #include "clusterd/base/overloaded.h"
 #include "clusterd/base/serialize.h"
 #include "clusterd/engine/admin/apply_admin.h"
+#include "clusterd/engine/admin/apply_config.h"
 #include "clusterd/engine/backup/apply_backups.h"
 #include "clusterd/engine/core/failover_records.h"
 #include "clusterd/engine/core/node_lifecycle.h"
@@ -17,9 +18,16 @@
 #include "clusterd/engine/firmware/apply_firmware.h"
 #include "clusterd/engine/membership/apply_view.h"
 #include "clusterd/engine/migration/apply_migration.h"
+#include "clusterd/engine/plans/after_start.h"
+#include "clusterd/engine/plans/offers.h"
 #include "clusterd/engine/readiness/apply_readiness.h"
 #include "clusterd/engine/resources/apply_resources.h"
 #include "clusterd/engine/restore/apply_restore.h"
+#include "clusterd/engine/site_test/apply_site_tests.h"
+#include "clusterd/engine/sites/operations.h"
+#include "clusterd/engine/sites/ownership.h"
+#include "clusterd/engine/sites/receiving_node.h"
+#include "clusterd/engine/sites/site_commands.h"
 #include "clusterd/engine/storage/apply_storage.h"
 #include "clusterd/engine/vm/apply_vm.h"
 #include "clusterd/notices/admin.h"
@@ -52,7 +60,7 @@ concept OneOf = (std::same_as<T, Types> || ...);
 std::optional<Notice> dispatch_entry(ApplyContext& context) {
   return std::visit(
       [&]<class T>(const T& body) -> std::optional<Notice> {
-        if constexpr (OneOf<T, Hello, Ack, Snapshot, Ping, CopyProgress>) {
+        if constexpr (OneOf<T, Hello, Ack, Snapshot, Ping, CopyProgress, ShareReplication>) {
           return std::nullopt;  // not log entries: apply() asserts that they never arrive here
         } else if constexpr (OneOf<T, SnapshotBarrier, Tick>) {
           return std::nullopt;  // they only mark a position and advance the time
@@ -60,6 +68,10 @@ std::optional<Notice> dispatch_entry(ApplyContext& context) {
           if (is_restore_result(context.state, body)) return on_restore_result(context, body);
           return is_migration_result(context.state, body) ? on_migration_result(context, body)
                                                           : on_start_or_stop_result(context, body);
+        } else if constexpr (std::same_as<T, ReportSiteContact>) {
+          std::optional<Notice> rejection = on(context, body);
+          if (!rejection) delete_withdrawn_plans(context.state);
+          return rejection;
         } else {
           return on(context, body);
         }
@@ -112,6 +124,7 @@ Applied apply(ClusterState& state, const LogEntry& entry) {
   settle_failovers(state);
   withdraw_impossible_restores(state);
   settle_backups(state);
+  settle_site_tests(state);
   return {std::move(rejection), std::move(context.note)};
 }
 

@@ -6,6 +6,7 @@
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/fencing/plan_fencing.h"
 #include "clusterd/engine/scheduler/plan_vms.h"
+#include "clusterd/engine/sites/operations.h"
 
 namespace clusterd {
 
@@ -15,6 +16,9 @@ ClusterPlan plan(const ClusterState& state, ClusterTime now) {
   ClusterPlan all{std::move(vms.intents), vms.next};
   all.intents.insert(all.intents.end(), power.intents.begin(), power.intents.end());
   if (power.next) keep_earliest(all.next, *power.next);
+  const SitePlan sites = plan_sites(state, now);
+  all.intents.insert(all.intents.end(), sites.intents.begin(), sites.intents.end());
+  if (sites.next) keep_earliest(all.next, *sites.next);
   const BackupPlan backups = plan_backups(state, now);
   all.intents.insert(all.intents.end(), backups.intents.begin(), backups.intents.end());
   if (backups.next) keep_earliest(all.next, *backups.next);

@@ -7,6 +7,7 @@
 #include "clusterd/engine/core/node_names.h"
 #include "clusterd/engine/fencing/apply_fencing.h"
 #include "clusterd/engine/resources/apply_resources.h"
+#include "clusterd/engine/sites/ownership.h"
 #include "clusterd/engine/watchdog/lease.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/fencing.h"
@@ -249,6 +250,7 @@ std::optional<Notice> on(ApplyContext& entry, const InstallView& body) {
     admit_member(state, id, member, before, body.cold_start);
   }
   await_reports_from(state, booted);
+  update_sites_for_view(state, !body.admits_late_members && (body.cold_start || !body.trusted));
   clear_watchdog_expiries(state);
   // After a power outage, nodes that were already lost may be booting like the others.
   if (body.cold_start && !booted.empty()) restart_startup_wait(state);

@@ -3,7 +3,7 @@
 #include <tuple>
 #include <utility>
 
-#include "clusterd/engine/core/balance_guard.h"
+#include "clusterd/engine/balance/balance_guard.h"
 #include "clusterd/engine/core/hold.h"
 #include "clusterd/engine/definition/partial_disks.h"
 #include "clusterd/engine/resources/apply_resources.h"

@@ -158,7 +158,8 @@ std::optional<VmId> vm_named_by(const Body& body) {
 void expire_readiness(ClusterState& state, const Body& body) {
   if (std::holds_alternative<InstallView>(body)) {
     follow_boots(state);
-  } else if (std::holds_alternative<ChangeConfiguration>(body)) {
+  } else if (std::holds_alternative<ChangeConfiguration>(body) ||
+             std::holds_alternative<ApplyOffer>(body)) {
     for (auto& [id, vm] : state.vms) follow_needs(state, vm);
   } else if (const auto id = vm_named_by(body)) {
     if (const auto vm = state.vms.find(*id); vm != state.vms.end()) follow_needs(state, vm->second);

@@ -146,7 +146,13 @@ bool ReadinessMonitor::follow_vm(StepContext& context, const VmId& id, bool chec
     now.needs.insert(key);
     now.huge_pages = now.huge_pages || need.kind == NeedKind::huge_pages;
     const bool is_new = users_[key].insert(id).second;
-    if (is_new || everything || (storage && needs_same_storage(need))) request.check.insert(need);
+    // Replication or a restore may just have created a network disk, which has no reference.
+    const auto result = results_.find(key);
+    const bool created = now.version != before.version && need.kind == NeedKind::network_disk &&
+                         result != results_.end() && result->second.cause == CheckCause::missing;
+    if (is_new || everything || created || (storage && needs_same_storage(need))) {
+      request.check.insert(need);
+    }
   }
   unreported_.insert(id);
   return moved && now.huge_pages;

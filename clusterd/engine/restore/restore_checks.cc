@@ -6,6 +6,7 @@
 
 #include "clusterd/engine/core/effective_domain.h"
 #include "clusterd/engine/core/hold.h"
+#include "clusterd/engine/core/plan_queries.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/definition/partial_disks.h"
 #include "clusterd/engine/readiness/needs.h"
@@ -93,6 +94,7 @@ std::optional<Notice> check_order_fits_vm(const ClusterState& state, const VmId&
     return notice::restore_repository_unknown(order.repository);
   }
   if (desired(vm) == DesiredState::unmanaged) return notice::restore_vm_unmanaged(vm.name);
+  if (vm.restraints.plan >= PlanGate::closed) return plan_blocker(state, id);
   // The guest may be writing to these disks from a host outside the cluster.
   if (vm.hold && vm.hold->cause != HoldCause::restored) {
     return notice::vm_held(vm.name, hold_reason(state, vm));

@@ -9,10 +9,12 @@
 #include "clusterd/base/assert.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/firmware/records.h"
+#include "clusterd/engine/plans/after_start.h"
 #include "clusterd/engine/readiness/needs.h"
 #include "clusterd/engine/storage/heartbeats.h"
 #include "clusterd/model/config/resources.h"
 #include "clusterd/notices/firmware.h"
+#include "clusterd/notices/plans.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/scheduler.h"
 
@@ -550,6 +552,7 @@ std::optional<Notice> start_after_blocker(const ClusterState& state, const VmId&
     if (other == state.vms.end() || !should_run(other->second)) continue;
     if (!is_running(state, other->second)) return notice::start_after_not_running(name);
     if (!is_up(state, other->second)) return notice::start_after_not_healthy(name);
+    if (after_start_pending(state, other->first)) return notice::start_after_command_pending(name);
   }
   return std::nullopt;
 }

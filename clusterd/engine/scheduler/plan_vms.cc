@@ -29,6 +29,7 @@ std::optional<NodeBoot> stopping_holder(const ClusterState& state, const VmState
 void sequence_stops(const ClusterState& state, VmPlan& plan, ClusterTime now) {
   for (const auto& [id, vm] : state.vms) {
     if (vm.holders.empty() || desired(vm) != DesiredState::stopped) continue;
+    if (vm.restraints.plan == PlanGate::evicted) continue;  // it may already run elsewhere (P3)
     const ClusterTime end = vm.eligible_since + state.config.cluster.timers.start_after_timeout;
     const VmDeclaration* declaration = vm_declaration(state, vm);
     if (declaration == nullptr || now >= end) continue;

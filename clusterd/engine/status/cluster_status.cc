@@ -15,6 +15,7 @@
 #include "clusterd/engine/status/backup_status.h"
 #include "clusterd/engine/status/current_status.h"
 #include "clusterd/engine/status/node_status.h"
+#include "clusterd/engine/status/site_status.h"
 #include "clusterd/engine/status/vm_status.h"
 #include "clusterd/notices/firmware.h"
 #include "clusterd/notices/readiness.h"
@@ -154,6 +155,8 @@ StatusReport report_status(const ClusterState& state, const LocalView& local, Cl
   const std::set<std::string> overdue = report_vms(state, local, now, report);
   report_operations(state, report);
   report_alarms(state, overdue, now, report);
+  report.disaster_recovery = report_disaster_recovery(state, local, now);
+  report_site_alarms(report);
   report.backups = report_backups(state, local.active, now);
   report_backup_alarms(report);
   report.alarms.insert(report.alarms.end(), local.alarms.begin(), local.alarms.end());

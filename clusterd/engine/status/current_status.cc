@@ -5,6 +5,7 @@
 #include "clusterd/engine/protection/coverage.h"
 #include "clusterd/engine/protection/tolerance.h"
 #include "clusterd/engine/status/backup_status.h"
+#include "clusterd/engine/status/site_status.h"
 #include "clusterd/model/api/names.h"
 #include "clusterd/notices/status.h"
 
@@ -40,6 +41,7 @@ StatusReport report_current_status(const ClusterState& state, const LocalView& l
   StatusReport report = report_status(state, local, now);
   report.coverage = coverage_of(state, capacity, local.quorate);
   report_backup_coverage(report);
+  report_replica_coverage(report);
   if (capacity != nullptr) report.reserve = report_reserve(state, *capacity, now, local.quorate);
   const FailureModel model(state, now, local.quorate);
   std::set<std::string> unrecovered;  // a predicted downtime would promise a recovery

@@ -5,6 +5,7 @@
 #include "clusterd/base/overloaded.h"
 #include "clusterd/engine/core/effective_domain.h"
 #include "clusterd/engine/core/hold.h"
+#include "clusterd/engine/core/plan_queries.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/definition/definition_status.h"
 #include "clusterd/engine/definition/devices.h"
@@ -257,12 +258,14 @@ VmCondition vm_condition(const ClusterState& state, const VmId& id, const VmStat
   if (vm.operation && !merging) return operation_condition(state, vm, now);
   if (host) return active_condition(state, id, *host, outlook);
   if (!vm.holders.empty()) return {VmStatus::unknown, notice::vm_not_reported_yet()};
+  if (vm.restraints.plan >= PlanGate::closed) return {VmStatus::stopped, plan_blocker(state, id)};
   if (desired(vm) != DesiredState::running) {
-    return {VmStatus::stopped, vm.parked ? shutdown_notice(state) : std::nullopt};
+    return {VmStatus::stopped, vm.restraints.parked ? shutdown_notice(state) : std::nullopt};
   }
   if (vm.guest_off) return {VmStatus::stopped, notice::vm_shut_down_by_guest(vm.name)};
   if (auto blocker = start_blocker(state)) return {VmStatus::pending, blocker};
   if (auto missing = missing_report(state, id, vm)) return {VmStatus::pending, missing};
+  if (auto blocker = plan_blocker(state, id)) return {VmStatus::pending, blocker};
   if (is_restore_active(state, id)) return {VmStatus::pending, std::nullopt};
   if (auto unsafe = disk_blocker(state, id, vm)) return {VmStatus::failed, unsafe};
   const auto reason = placement_reason(state, placement_of(outlook.plan, id));

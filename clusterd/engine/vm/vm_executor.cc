@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "clusterd/engine/core/plan_queries.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/definition/device_tracker.h"
 #include "clusterd/engine/definition/devices.h"
@@ -226,7 +227,8 @@ void VmExecutor::start_or_stop(StepContext& context, const VmId& id, const VmSta
   const bool this_daemon = operation.executor_incarnation == context.self().incarnation;
   const bool sole_holder = std::all_of(vm.holders.begin(), vm.holders.end(),
                                        [&](const auto& holder) { return holder.first == self; });
-  const std::optional<Notice> unsafe = disk_blocker(state, id, vm);
+  std::optional<Notice> unsafe = plan_blocker(state, id);
+  if (!unsafe) unsafe = disk_blocker(state, id, vm);
   if (!first || !this_daemon || !sole_holder || vm.hold || unsafe || declaration == nullptr) {
     // The operation may have begun earlier, or the start is no longer safe (R4, R5, R23).
     if (unsafe) local.result.reason = unsafe;

@@ -1,4 +1,4 @@
-#include "clusterd/engine/core/balance_guard.h"
+#include "clusterd/engine/balance/balance_guard.h"
 
 #include <utility>
 
@@ -84,6 +84,7 @@ bool restarts_window(const HistoryEvent& event) {
     case EventKind::storage:
     case EventKind::restore_completed:
     case EventKind::restore_failed:
+    case EventKind::site:
       return true;
   }
   return true;

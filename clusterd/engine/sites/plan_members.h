@@ -1,0 +1,26 @@
+// Which plans and members the state has. Both outlive their declarations until the other site can
+// no longer start them: otherwise a failover there would be unknown here.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "clusterd/model/config/check.h"
+#include "clusterd/model/state.h"
+
+namespace clusterd {
+
+// Adds the declared plans and members that the state lacks.
+void add_declared_members(ClusterState& state);
+// Removes what is neither declared nor known to the other site, possibly the whole plan. `answered`
+// means that the other site's view has been sent since the last cold start of both sites.
+void remove_undeclared_members(ClusterState& state, const std::string& name, bool answered);
+
+// Returns the errors of a configuration change that follow from the ownership of plans.
+[[nodiscard]] std::vector<Finding> check_plan_changes(const ClusterState& state,
+                                                      const Configuration& next);
+
+// Returns whether the home site has deleted this received plan, so that it should be deleted here.
+[[nodiscard]] bool is_withdrawn(const ClusterState& state, const std::string& name);
+
+}  // namespace clusterd

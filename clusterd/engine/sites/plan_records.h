@@ -1,0 +1,55 @@
+// The changes of a PlanState that the protocol and the operations share.
+#pragma once
+
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "clusterd/model/state.h"
+
+namespace clusterd {
+
+// Returns the name of a member, or its UUID if it is no longer declared.
+[[nodiscard]] std::string member_name(const ClusterState& state, const VmId& id);
+
+// Returns the names of the members for which `matches(id, member)` holds.
+template <class Predicate>
+[[nodiscard]] std::vector<std::string> members_where(const ClusterState& state,
+                                                     const PlanState& plan, Predicate matches) {
+  std::vector<std::string> names;
+  for (const auto& [id, member] : plan.vms) {
+    if (matches(id, member)) names.push_back(member_name(state, id));
+  }
+  return names;
+}
+
+// Returns what the other site's view contains for a VM, or nullptr. `view` may be nullptr.
+[[nodiscard]] const PlanVm* peer_member(const PlanView* view, const VmId& id);
+// Returns whether that view lists the VM's disks as the current ones.
+[[nodiscard]] bool is_live_at(const PlanView* view, const VmId& id);
+// Returns whether the other site's last view answers this site's current question (P2).
+[[nodiscard]] bool is_answered(const PeerState& peer);
+
+// Returns the lowest generation above `other` and the plan's own that belongs to this site.
+[[nodiscard]] PlanGeneration next_own_generation(const PlanState& plan, PlanGeneration other);
+
+// Records that this site becomes the owner now. `view` may be nullptr.
+void note_acquisition(const ClusterState& state, PlanState& plan, const PlanView* view);
+// Begins a new replica of a member that this site has owned but not recovered. Its disks may be
+// partly written, or count as activated. Call it when the plan has its new generation.
+void restart_replica(const ClusterState& state, const PlanState& plan, PlanMember& member);
+
+// Appends an event about disaster recovery to the history.
+void record_site_event(ClusterState& state, Notice what, std::optional<VmId> vm = std::nullopt);
+
+// Opens an operation that is named by the current log entry. An open one ends as superseded.
+SiteOperation& open_operation(ClusterState& state, const std::string& name, SiteOpKind kind,
+                              SitePhase phase);
+// Precondition for both: the plan has an open operation.
+void enter_phase(ClusterState& state, PlanState& plan, SitePhase phase);
+void end_operation(ClusterState& state, const std::string& name, std::optional<Notice> failure);
+
+// Marks the disks of a member as current, and forgets how its last run at this site has ended.
+void make_live(ClusterState& state, PlanState& plan, const VmId& id);
+
+}  // namespace clusterd
