@@ -1,13 +1,8 @@
 #include "resource-agents/backup/backup_adapter.h"
 
-#include <algorithm>
 #include <atomic>
-#include <condition_variable>
 #include <map>
-#include <mutex>
-#include <system_error>
 
-#include "clusterd/adapters/process/start_thread.h"
 #include "clusterd/base/text.h"
 #include "resource-agents/backup/backup_job.h"
 #include "resource-agents/backup/freeze.h"
@@ -22,9 +17,8 @@
 namespace clusterd::backup {
 namespace {
 
-constexpr Duration kShutdownWait{4000};  // well below the unit's WatchdogSec
 constexpr Duration kProgressInterval{500};
-constexpr Duration kLongestRetryPause{1000};
+constexpr Duration kCleanupConnectTimeout{1000};
 
 BackupResult perform_job(JobContext& context, const RunBackupJob& request) {
   try {
@@ -54,68 +48,39 @@ struct JobSignals {
 // The state that the threads share. It lives until the last of them has ended.
 class BackupAdapter::Shared : public std::enable_shared_from_this<Shared> {
  public:
-  Shared(BackupOptions options, GuestAgent& agent, Sink<BackupEvent>& sink)
-      : options_(std::move(options)), agent_(agent), sink_(sink) {
-    // An abandoned thread must not reach the daemon's log.
-    options_.log = [this, target = options_.log](const std::string& line) {
-      const std::lock_guard lock(mutex_);
-      if (!closed_) target(sanitize_line(line));
-    };
-  }
+  Shared(std::shared_ptr<JobRunner> runner, Sink<BackupEvent>& sink)
+      : runner_(std::move(runner)), options_(runner_->options()), sink_(sink) {}
 
   void post(BackupEvent event) {
-    const std::lock_guard lock(mutex_);
-    if (!closed_) sink_.post(std::move(event));
+    runner_->unless_closed([&] { sink_.post(std::move(event)); });
   }
 
   // Runs `body` on a new thread. Fails if there are no resources for one.
   Status start(std::function<void(libvirt::Session&)> body) {
-    const std::lock_guard lock(mutex_);
-    try {
-      start_thread_without_signals([self = shared_from_this(), body = std::move(body)] {
-        libvirt::CallCounter calls;
-        libvirt::Session session(self->options_.uri, calls, self->options_.state_dir,
-                                 self->options_.run_dir);
-        body(session);
-        const std::lock_guard ending(self->mutex_);
-        --self->threads_;
-        self->changed_.notify_all();
-      }).detach();
-    } catch (const std::system_error& error) {
-      return Error{error.what()}.in("cannot start a thread");
-    }
-    ++threads_;
-    return ok_status();
-  }
-
-  void close() {
-    std::unique_lock lock(mutex_);
-    stopping_ = true;
-    changed_.notify_all();
-    changed_.wait_for(lock, kShutdownWait, [&] { return threads_ == 0; });
-    const std::lock_guard agent_lock(agent_mutex_);
-    closed_ = true;
+    return runner_->start([self = shared_from_this(),
+                           body = std::move(body)](libvirt::Session& session) { body(session); });
   }
 
   void run_job(libvirt::Session& session, const RunBackupJob& request, const JobSignals& signals) {
     std::vector<mover::Repository> repositories{mover::repository_of(request.repository)};
     if (request.copy_to) repositories.push_back(mover::repository_of(*request.copy_to));
-    auto created = create_job_directory(options_.scratch_dir, repositories);
-    if (!created) {
+    BackupResult result;
+    const auto perform = [&](JobContext& context) {
+      connect_to_engine(context, request.job, signals);
+      result = perform_job(context, request);
+      if (result.error && context.cancelled()) result.error = BackupError::cancelled;
+    };
+    const Status begun = runner_->run_job(
+        session, [&signals] { return signals.cancelled.load(); }, perform, repositories);
+    if (!begun) {
       if (request.quiesce != Quiesce::never && request.kind == BackupJobKind::backup) {
         post(GuestThawed{request.vm.id, true, ""});
       }
-      return post(BackupJobEnded{
-          request.job, unstarted_job(BackupError::scratch_full, created.error().message)});
+      return post(BackupJobEnded{request.job,
+                                 unstarted_job(BackupError::scratch_full, begun.error().message)});
     }
-    JobDirectory directory = std::move(created).value();
-    JobContext context = make_context(session, request.job, directory, signals);
-    BackupResult result = perform_job(context, request);
-    if (result.error && context.cancelled()) result.error = BackupError::cancelled;
-    directory.lock.reset();
-    if (!persist([&] { return remove_job_directory(session, directory.path); })) return;
     // A stopping daemon posts no result. Its successor reports the job as interrupted.
-    if (stopping_ && result.error) return;
+    if (runner_->stopping() && result.error) return;
     post(BackupJobEnded{request.job, result});
     if (result.error == BackupError::cancelled || result.error == BackupError::interrupted ||
         result.error == BackupError::scratch_full || result.error == BackupError::other) {
@@ -130,7 +95,7 @@ class BackupAdapter::Shared : public std::enable_shared_from_this<Shared> {
       const auto directories = list_job_directories(options_.scratch_dir);
       if (!directories) return directories.error();
       if (directories.value().empty()) return ok_status();
-      Status outcome = session.ensure(libvirt::Clock::now() + kLongestRetryPause);
+      Status outcome = session.ensure(libvirt::Clock::now() + kCleanupConnectTimeout);
       if (outcome) outcome = libvirt::remove_helper_domains(session, options_.firmware.swtpm_dir);
       if (!outcome) return outcome;
       for (const std::string& directory : directories.value()) {
@@ -141,30 +106,23 @@ class BackupAdapter::Shared : public std::enable_shared_from_this<Shared> {
       }
       return outcome;
     };
-    if (!persist(remove_all)) return;
-    {
-      const std::lock_guard lock(mutex_);
-      cleaned_up_ = true;
-    }
+    if (!runner_->persist(remove_all)) return;
+    runner_->set_cleaned_up();
+    cleaned_up_ = true;
     report_cleanup();
     remove_stale_locks(repositories);
   }
 
   // Posts BackupsCleanedUp once the engine has asked for it and the cleanup is complete.
   void report_cleanup(bool requested = false) {
-    const std::lock_guard lock(mutex_);
-    cleanup_requested_ = cleanup_requested_ || requested;
-    if (closed_ || !cleaned_up_ || !std::exchange(cleanup_requested_, false)) return;
-    sink_.post(BackupsCleanedUp{});
+    if (requested) cleanup_requested_ = true;
+    if (cleaned_up_ && cleanup_requested_.exchange(false)) post(BackupsCleanedUp{});
   }
 
   std::map<OpId, std::weak_ptr<JobSignals>> jobs;  // main loop only
 
  private:
-  JobContext make_context(libvirt::Session& session, OpId job, const JobDirectory& directory,
-                          const JobSignals& signals) {
-    JobContext context{options_, session, directory.path, directory.lock.get()};
-    context.cancelled = [this, &signals] { return stopping_ || signals.cancelled; };
+  void connect_to_engine(JobContext& context, OpId job, const JobSignals& signals) {
     context.may_seal = [&signals] { return signals.may_seal.load(); };
     context.progress = [this, job, next = libvirt::Clock::now()](std::uint64_t done,
                                                                  std::uint64_t total) mutable {
@@ -173,57 +131,30 @@ class BackupAdapter::Shared : public std::enable_shared_from_this<Shared> {
       post(BackupJobProgressed{job, {done, total}});
     };
     context.post = [this](BackupEvent event) { post(std::move(event)); };
-    context.with_agent = [this](const std::function<void(GuestAgent&)>& use) {
-      const std::lock_guard lock(agent_mutex_);
-      if (!closed_) use(agent_);
-    };
-    context.log = options_.log;
-    return context;
-  }
-
-  // Repeats `step` until it succeeds, and logs why it does not. Returns false if the daemon stops
-  // first; its successor then continues.
-  bool persist(const std::function<Status()>& step) {
-    std::string logged;
-    for (Duration pause{20};; pause = std::min(pause * 2, kLongestRetryPause)) {
-      const Status done = step();
-      if (done) return true;
-      if (pause == kLongestRetryPause && logged != done.error().message) {
-        logged = done.error().message;
-        options_.log("The cleanup after a backup job is delayed: " + logged);
-      }
-      std::unique_lock lock(mutex_);
-      if (changed_.wait_for(lock, pause, [&] { return closed_.load(); })) return false;
-    }
   }
 
   // Only this host can prove at once that the lock of a killed restic is stale.
   void remove_stale_locks(const std::vector<mover::Repository>& repositories) {
     for (const mover::Repository& repository : repositories) {
-      if (stopping_) return;
+      if (runner_->stopping()) return;
       const auto outcome = mover::run_mover(repository, mover::Unlock{}, {options_.mover},
-                                            [this] { return stopping_.load(); });
+                                            [this] { return runner_->stopping(); });
       if (const auto* failure = std::get_if<mover::Failure>(&outcome)) {
         options_.log("A stale lock may remain in a backup repository: " + failure->message);
       }
     }
   }
 
-  BackupOptions options_;
-  GuestAgent& agent_;
+  const std::shared_ptr<JobRunner> runner_;
+  const BackupOptions& options_;
   Sink<BackupEvent>& sink_;
-  std::mutex mutex_;
-  std::mutex agent_mutex_;  // taken after mutex_
-  std::condition_variable changed_;
-  std::atomic<bool> stopping_{false};
-  std::atomic<bool> closed_{false};  // written under both mutexes
-  int threads_ = 0;                  // guarded by mutex_, as are the next two
-  bool cleaned_up_ = false;
-  bool cleanup_requested_ = false;
+  std::atomic<bool> cleaned_up_{false};
+  std::atomic<bool> cleanup_requested_{false};
 };
 
 BackupAdapter::BackupAdapter(BackupOptions options, GuestAgent& agent, Sink<BackupEvent>& sink)
-    : shared_(std::make_shared<Shared>(std::move(options), agent, sink)) {}
+    : runner_(std::make_shared<JobRunner>(std::move(options), agent)),
+      shared_(std::make_shared<Shared>(runner_, sink)) {}
 
 Status BackupAdapter::start() {
   return shared_->start(
@@ -231,7 +162,7 @@ Status BackupAdapter::start() {
 }
 
 BackupAdapter::~BackupAdapter() {
-  shared_->close();
+  runner_->close();
 }
 
 void BackupAdapter::run(const RunBackupJob& request) {

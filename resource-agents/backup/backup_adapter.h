@@ -6,7 +6,7 @@
 
 #include "clusterd/ports/backups.h"
 #include "clusterd/ports/sink.h"
-#include "resource-agents/backup/job_context.h"
+#include "resource-agents/backup/job_runner.h"
 
 namespace clusterd::backup {
 
@@ -31,8 +31,12 @@ class BackupAdapter final : public Backups {
   void thaw(const ThawGuest& request) override;
   void clean_up(const CleanUpBackups& request) override;
 
+  // Replication runs its jobs here too, so that one cleanup covers both.
+  [[nodiscard]] const std::shared_ptr<JobRunner>& runner() const { return runner_; }
+
  private:
   class Shared;
+  std::shared_ptr<JobRunner> runner_;
   std::shared_ptr<Shared> shared_;
 };
 

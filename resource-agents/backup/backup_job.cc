@@ -12,6 +12,7 @@
 #include "resource-agents/backup/disk_image.h"
 #include "resource-agents/backup/freeze.h"
 #include "resource-agents/backup/mover_job.h"
+#include "resource-agents/backup/point_firmware.h"
 #include "resource-agents/backup/protocol/from_model.h"
 
 namespace clusterd::backup {
@@ -112,6 +113,7 @@ class BackupRun {
       if (context_.cancelled()) return failed_job(BackupError::cancelled, "");
       std::this_thread::sleep_for(kSupervisionInterval * 5);
     }
+    if (!context_.await_capture(job_.vm.id, {})) return failed_job(BackupError::cancelled, "");
     Capture& capture = capture_.emplace(
         context_.session,
         CaptureRequest{job_.vm.id, context_.directory, kBackupBitmapPrefix, job_.point, targets_,
@@ -121,10 +123,7 @@ class BackupRun {
     if (EarlyEnd end = end_unless(capture.track(), BackupError::capture_failed)) return end;
     if (context_.cancelled()) return failed_job(BackupError::cancelled, "");
     if (EarlyEnd end = fix_instant()) return end;
-    auto disks = capture.connect();
-    if (!disks) return failed_job(BackupError::capture_failed, disks.error().message);
-    for (CapturedDisk& disk : std::vector(std::move(disks).value())) add_source(std::move(disk));
-    return std::nullopt;
+    return end_unless(add_sources(capture.connect()), BackupError::capture_failed);
   }
 
   EarlyEnd fix_instant() {
@@ -153,81 +152,43 @@ class BackupRun {
     return std::nullopt;
   }
 
-  // Takes no lock and writes nothing, because another node may start the VM at any time (D7).
   Status open_image(const std::string& target) {
-    auto found = find_disk_image(context_.session, xml_, target);
-    if (!found) return found.error();
-    DiskImage image = std::move(found).value();
-    image.options["force-share"] = true;
-    const auto node = inspect_image(context_, image);
+    const auto image = find_disk_image(context_.session, xml_, target);
+    const auto node = image ? inspect_image(context_, image.value()) : image.error();
     if (!node) return node.error();
-    CapturedDisk disk{target, node.value().size, "", {}, {}};
+    std::map<std::string, std::string> bases;
     if (!shared_.contains(target)) {
-      disk.bases = usable_bitmaps(node.value().bitmaps, kBackupBitmapPrefix, target);
+      bases = usable_bitmaps(node.value().bitmaps, kBackupBitmapPrefix, target);
     }
-    std::vector<std::string> arguments{"--read-only"};
-    for (const auto& [point, bitmap] : disk.bases) arguments.push_back("--bitmap=" + bitmap);
-    auto server = DiskServer::start(context_, image, arguments);
-    if (!server) return server.error();
-    servers_.push_back(std::move(server).value());
-    images_.push_back(std::move(disk));
-    return ok_status();
+    return images_.add(context_, image.value(), bases);
   }
 
-  // Connects only now, because qemu-nbd drops a client that has not made its handshake in 10 s.
-  Status connect_images() {
-    for (std::size_t i = 0; i < images_.size(); ++i) {
-      while (images_[i].connections.size() < kConnectionsPerDisk) {
-        auto connection = connect_socket(servers_[i].socket());
-        if (!connection) return connection.error();
-        images_[i].connections.push_back(std::move(connection).value());
-      }
-      add_source(std::move(images_[i]));
+  Status add_sources(Result<std::vector<CapturedDisk>> connected) {
+    if (!connected) return connected.error();
+    for (CapturedDisk& disk : std::vector(std::move(connected).value())) {
+      request_.disks.push_back(pass_disk(disk, options_.descriptors));
+      sources_.push_back(std::move(disk));
     }
     return ok_status();
   }
 
-  void add_source(CapturedDisk disk) {
-    mover::SourceDisk& source = request_.disks.emplace_back();
-    source.target = disk.target;
-    source.export_name = disk.export_name;
-    source.bitmaps = disk.bases;
-    for (Descriptor& connection : disk.connections) {
-      source.sockets.push_back(3 + static_cast<int>(options_.descriptors.size()));
-      options_.descriptors.push_back(connection.get());
-      connections_.push_back(std::move(connection));
-    }
-  }
-
-  // The cluster has the newest firmware files of a stopped VM, which may have run elsewhere (R32).
   Status add_firmware() {
-    for (const auto& [kind, path] : firmware_.paths(job_.vm.id, job_.vm.name, xml_)) {
-      const char* name = kind == FirmwareKind::uefi ? mover::kNvramFile : mover::kTpmFile;
-      const auto replicated = job_.vm.firmware.find(kind);
-      if (!job_.active && replicated != job_.vm.firmware.end() &&
-          !replicated->second.content.empty()) {
-        const auto keys = firmware_.keys();
-        if (!keys) return keys.error();
-        const auto bytes = keys.value().open(job_.vm.id, kind, replicated->second);
-        if (!bytes) return bytes.error();
-        request_.files[name] = bytes.value();
-        continue;
-      }
-      const auto local = libvirt::firmware::read_stable(path);
-      if (!local) return local.error();
-      if (local.value()) {
-        request_.files[name] = local.value()->bytes;
-      } else if (job_.active || replicated != job_.vm.firmware.end()) {
-        return Error{"the firmware file " + path + " is missing on this node"};
-      }
+    const auto files =
+        read_firmware(firmware_, job_.vm.id, firmware_.paths(job_.vm.id, job_.vm.name, xml_),
+                      job_.vm.firmware, job_.active);
+    if (!files) return files.error();
+    for (const auto& [kind, bytes] : files.value()) {
+      request_.files[kind == FirmwareKind::uefi ? mover::kNvramFile : mover::kTpmFile] = bytes;
     }
     return ok_status();
   }
 
   EarlyEnd store() {
-    if (EarlyEnd end = end_unless(connect_images(), BackupError::disk_failed)) return end;
+    // qemu-nbd drops a client that has not made its handshake in 10 s, so this comes last.
+    const Status connected = add_sources(images_.connect(kConnectionsPerDisk));
+    if (EarlyEnd end = end_unless(connected, BackupError::disk_failed)) return end;
     mover::MoverProcess process({mover::repository_of(job_.repository), request_}, options_);
-    connections_.clear();
+    sources_.clear();
     std::optional<mover::Reply> reply;
     EarlyEnd abandoned;
     while (!abandoned && !(reply = process.wait(kSupervisionInterval))) {
@@ -262,7 +223,7 @@ class BackupRun {
   }
 
   EarlyEnd seal() {
-    servers_.clear();
+    images_ = {};
     context_.post(DisksRead{job_.job});
     while (!context_.may_seal()) {
       if (context_.cancelled()) return failed_job(BackupError::cancelled, "");
@@ -282,10 +243,9 @@ class BackupRun {
   std::string xml_;  // of the running domain, or else the declared one
   std::set<std::string> targets_;
   std::set<std::string> shared_;
-  std::optional<Capture> capture_;   // of an active VM
-  std::vector<DiskServer> servers_;  // of a stopped VM, one for each of `images_`
-  std::vector<CapturedDisk> images_;
-  std::vector<Descriptor> connections_;
+  std::optional<Capture> capture_;  // of an active VM
+  ServedImages images_;             // of a stopped VM
+  std::vector<CapturedDisk> sources_;
   mover::MoverOptions options_;
   mover::Backup request_;
   BackupResult result_;

@@ -5,6 +5,7 @@
 #include <sys/socket.h>
 #include <sys/stat.h>
 
+#include <algorithm>
 #include <filesystem>
 #include <fstream>
 #include <map>
@@ -126,7 +127,7 @@ Status disconnect_readers(const Monitor& monitor, const std::string& directory,
     const auto deleted = monitor.attempt(
         "block-export-del", {{"id", export_name(directory, target)}, {"mode", "hard"}});
     if (!deleted) return deleted.error();
-    for (int i = 0; i < kConnectionsPerDisk; ++i) {
+    for (int i = 0; i < record.connections; ++i) {
       const auto closed =
           monitor.attempt("closefd", {{"fdname", parked_name(directory, target, i)}});
       if (!closed) return closed.error();
@@ -216,11 +217,20 @@ Status close_detached_images(const Monitor& monitor, const std::string& xml,
 
 Status settle_bitmaps(const Monitor& monitor, const CaptureRecord& record) {
   if (record.point.empty()) return ok_status();
+  return remove_bitmaps(monitor, [&](const std::string& name) {
+    return is_obsolete_bitmap(name, record.prefix, record.point, record.confirmed);
+  });
+}
+
+}  // namespace
+
+Status remove_bitmaps(const Monitor& monitor,
+                      const std::function<bool(const std::string&)>& is_obsolete) {
   const auto nodes = monitor.block_nodes();
   if (!nodes) return nodes.error();
   for (const auto& [name, node] : nodes.value()) {
     for (const DirtyBitmap& bitmap : node.bitmaps) {
-      if (!is_obsolete_bitmap(bitmap.name, record.prefix, record.point, record.confirmed)) continue;
+      if (!is_obsolete(bitmap.name)) continue;
       // QEMU rejects this for a read-only backing file. Its bitmap stays correct, and is removed
       // after the file has become the top of its chain again.
       const auto removed =
@@ -231,28 +241,41 @@ Status settle_bitmaps(const Monitor& monitor, const CaptureRecord& record) {
   return ok_status();
 }
 
-}  // namespace
+Result<LiveDisks> inspect_disks(libvirt::Session& session, virDomainPtr domain) {
+  const auto xml = live_xml(session, domain);
+  if (!xml) return xml.error();
+  const auto nodes = Monitor(session, domain).block_nodes();
+  if (!nodes) return nodes.error();
+  LiveDisks disks{xml.value(), {}};
+  for (const auto& [target, chain] : image_indexes(disks.xml)) {
+    if (const BlockNode* node = node_of_source(nodes.value(), chain.front())) {
+      disks.nodes[target] = *node;
+    }
+  }
+  return disks;
+}
 
 Status Capture::inspect() {
   if (Status fits = check_socket_buffer(); !fits) return fits;
   domain_ = libvirt::find_domain(session_, request_.domain);
   if (!domain_) return libvirt::last_error("cannot find the domain");
   if (Status idle = check_no_other_job(session_, domain_.get()); !idle) return idle;
-  const auto xml = live_xml(session_, domain_.get());
-  if (!xml) return xml.error();
-  xml_ = xml.value();
-  const auto nodes = monitor().block_nodes();
-  if (!nodes) return nodes.error();
+  const auto live = inspect_disks(session_, domain_.get());
+  if (!live) return live.error();
+  xml_ = live.value().xml;
   const auto indexes = image_indexes(xml_);
-  record_ = {request_.domain, request_.prefix, request_.point, request_.targets};
+  record_ = {request_.domain, request_.prefix, request_.kept_points ? "" : request_.point,
+             request_.targets};
+  record_.connections = request_.connections;
   for (const std::string& target : request_.targets) {
-    const auto chain = indexes.find(target);
-    const BlockNode* node =
-        chain == indexes.end() ? nullptr : node_of_source(nodes.value(), chain->second.front());
-    if (node == nullptr) return Error{"QEMU has no block node for the disk " + target};
-    record_.images.insert(record_.images.end(), chain->second.begin(), chain->second.end());
+    const auto node = live.value().nodes.find(target);
+    if (node == live.value().nodes.end()) {
+      return Error{"QEMU has no block node for the disk " + target};
+    }
+    const std::vector<std::string>& chain = indexes.at(target);
+    record_.images.insert(record_.images.end(), chain.begin(), chain.end());
     disks_.push_back(
-        {target, *node, scratch_name(request_.directory, disks_.size()), {}, std::nullopt});
+        {target, node->second, scratch_name(request_.directory, disks_.size()), {}, std::nullopt});
   }
   return ok_status();
 }
@@ -304,8 +327,15 @@ Status Capture::attach_scratch(const Disk& disk, std::size_t descriptor_set) {
 Status Capture::track_disk(Disk& disk) {
   disk.bases = usable_bitmaps(disk.node.bitmaps, request_.prefix, disk.target);
   if (request_.point.empty()) return ok_status();
+  std::erase_if(disk.bases, [this](const auto& base) {
+    return request_.kept_points && !request_.kept_points->contains(base.first);
+  });
   for (const DirtyBitmap& bitmap : disk.node.bitmaps) {
-    if (bitmap.usable || !bitmap.name.starts_with(request_.prefix)) continue;
+    const auto is_base = [&](const auto& base) { return base.second == bitmap.name; };
+    if (!bitmap.name.starts_with(request_.prefix) ||
+        std::any_of(disk.bases.begin(), disk.bases.end(), is_base)) {
+      continue;
+    }
     const auto removed = monitor().run("block-dirty-bitmap-remove",
                                        {{"node", disk.node.name}, {"name", bitmap.name}});
     if (!removed) return removed.error();
@@ -340,7 +370,7 @@ Result<Descriptor> Capture::start_server() {
   if (!recorded) return recorded.error();
   const nlohmann::json address = {{"type", "unix"}, {"data", {{"path", record_.socket}}}};
   // QEMU's default of 100 connections would limit a VM to 25 disks.
-  const std::size_t connections = disks_.size() * kConnectionsPerDisk;
+  const std::size_t connections = disks_.size() * request_.connections;
   const auto started =
       monitor().attempt("nbd-server-start", {{"addr", address}, {"max-connections", connections}});
   if (!started) return started.error();
@@ -384,14 +414,10 @@ Result<std::vector<CapturedDisk>> Capture::connect() {
   std::vector<CapturedDisk> captured;
   for (const Disk& disk : disks_) {
     if (const Status added = add_export(disk); !added) return added.error();
-    captured.push_back({disk.target,
-                        disk.node.size,
-                        export_name(request_.directory, disk.target),
-                        disk.bases,
-                        {}});
+    captured.push_back({disk.target, export_name(request_.directory, disk.target), disk.bases, {}});
   }
   for (CapturedDisk& disk : captured) {
-    for (int i = 0; i < kConnectionsPerDisk; ++i) {
+    for (int i = 0; i < request_.connections; ++i) {
       auto connection = connect_socket(fmt::format("/proc/self/fd/{}", socket_file.value().get()));
       if (!connection) return connection.error();
       // Before the handshake, a connection is in QEMU's main thread, and may be closed safely.

@@ -13,6 +13,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <optional>
 #include <set>
@@ -22,6 +23,7 @@
 #include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/result.h"
 #include "resource-agents/backup/capture_record.h"
+#include "resource-agents/backup/captured_disk.h"
 #include "resource-agents/backup/qmp.h"
 #include "resource-agents/backup/scratch_file.h"
 #include "resource-agents/libvirt/session.h"
@@ -36,15 +38,10 @@ struct CaptureRequest {
   std::set<std::string> targets;  // the disks to capture
   std::set<std::string> shared;   // those of them with other writers, which get no bitmap
   std::uint64_t reserve = 0;      // see ScratchFile
-};
-
-struct CapturedDisk {
-  std::string target;
-  std::uint64_t size = 0;
-  std::string export_name;
-  // Maps an earlier point to NAME. The context qemu:dirty-bitmap:NAME has the changes since then.
-  std::map<std::string, std::string> bases;
-  std::vector<Descriptor> connections;  // before the handshake, which must follow within 10 s
+  int connections = kConnectionsPerDisk;
+  // Set by a consumer that stores the point only after the capture has ended. The bitmaps of all
+  // other points are then removed when the new one is added, and end_capture() removes none.
+  std::optional<std::set<std::string>> kept_points{};
 };
 
 // Call the steps in the order of their declaration, and stop at the first failure. Afterwards, call
@@ -96,6 +93,17 @@ class Capture {
   CaptureRecord record_;
   std::vector<Disk> disks_;
 };
+
+struct LiveDisks {
+  std::string xml;
+  BlockNodes nodes;  // by target; a drive without a medium has none
+};
+// Describes the disks of an active domain, and changes nothing.
+[[nodiscard]] Result<LiveDisks> inspect_disks(libvirt::Session& session, virDomainPtr domain);
+
+// Removes the bitmaps whose names `is_obsolete` selects, as far as QEMU permits it.
+[[nodiscard]] Status remove_bitmaps(const Monitor& monitor,
+                                    const std::function<bool(const std::string&)>& is_obsolete);
 
 // Undoes whatever a capture with this directory has left in QEMU, at whichever step it stopped, and
 // also in a later process. Leaves the files. Does nothing if there was no capture.

@@ -22,10 +22,11 @@ struct CaptureRecord {
   std::vector<std::string> images;  // libvirt's indexes; each precedes its backing file
   std::string socket;               // of the NBD server, once the capture may have started it
   bool confirmed = false;
+  int connections = kConnectionsPerDisk;
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.domain, s.prefix, s.point, s.targets, s.images, s.socket, s.confirmed);
+    f(s.domain, s.prefix, s.point, s.targets, s.images, s.socket, s.confirmed, s.connections);
   }
 };
 

@@ -3,7 +3,9 @@
 
 #include <cstdint>
 #include <functional>
+#include <optional>
 #include <string>
+#include <vector>
 
 #include "clusterd/ports/backups.h"
 #include "resource-agents/libvirt/firmware_store.h"
@@ -22,6 +24,8 @@ struct BackupOptions {
   std::string virt_type;  // as in clusterd.yaml
   libvirt::FirmwareOptions firmware;
   std::function<void(const std::string&)> log;  // called on any thread
+  std::vector<std::string> storage_adapter_dirs = {"/etc/clusterd/storage-adapters",
+                                                   "/usr/lib/clusterd/storage-adapters"};
 };
 
 struct JobContext {
@@ -43,6 +47,9 @@ struct JobContext {
   // Calls the function with the daemon's guest agent, unless the daemon is stopping.
   std::function<void(const std::function<void(GuestAgent&)>&)> with_agent;
   std::function<void(const std::string&)> log;
+  // Waits until no other job may capture the VM, because QEMU has only one NBD server. From then on
+  // the others wait for this job. Returns false after the timeout, or if the job is cancelled.
+  std::function<bool(VmId, std::optional<Duration> timeout)> await_capture;
 };
 
 }  // namespace clusterd::backup

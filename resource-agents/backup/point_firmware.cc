@@ -6,6 +6,31 @@
 
 namespace clusterd::backup {
 
+Result<std::map<FirmwareKind, std::string>> read_firmware(libvirt::FirmwareStore& store, VmId vm,
+                                                          const FirmwarePaths& paths,
+                                                          const FirmwareFiles& replicated,
+                                                          bool active) {
+  std::map<FirmwareKind, std::string> files;
+  for (const auto& [kind, path] : paths) {
+    const auto known = replicated.find(kind);
+    if (!active && known != replicated.end() && !known->second.content.empty()) {
+      const auto keys = store.keys();
+      const auto bytes = keys ? keys.value().open(vm, kind, known->second) : keys.error();
+      if (!bytes) return bytes.error();
+      files[kind] = bytes.value();
+      continue;
+    }
+    const auto local = libvirt::firmware::read_stable(path);
+    if (!local) return local.error();
+    if (local.value()) {
+      files[kind] = local.value()->bytes;
+    } else if (active || known != replicated.end()) {
+      return Error{"the firmware file " + path + " is missing on this node"};
+    }
+  }
+  return files;
+}
+
 const std::string* firmware_in(const mover::Manifest& manifest, FirmwareKind kind) {
   const auto found =
       manifest.files.find(kind == FirmwareKind::uefi ? mover::kNvramFile : mover::kTpmFile);

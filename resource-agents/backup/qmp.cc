@@ -14,8 +14,9 @@ BlockNode read_block_node(const nlohmann::json& described) {
   node.stores_bitmaps = described.at("drv") == "qcow2" &&
                         image.value(Pointer("/format-specific/data/compat"), "") == "1.1";
   for (const nlohmann::json& bitmap : described.value("dirty-bitmaps", nlohmann::json::array())) {
-    node.bitmaps.push_back({bitmap.value("name", ""), bitmap.value("recording", false) &&
-                                                          !bitmap.value("inconsistent", false)});
+    const bool usable = bitmap.value("recording", false) && !bitmap.value("inconsistent", false);
+    node.bitmaps.push_back(
+        {bitmap.value("name", ""), usable, bitmap.value("count", std::int64_t{1}) == 0});
   }
   return node;
 }

@@ -63,7 +63,8 @@ std::string rbd_file_name(const nlohmann::json& rbd) {
   return name;
 }
 
-// Fails if an RBD image exists. A file or a device is overwritten, unless it is locked.
+}  // namespace
+
 Status create_image(const JobContext& context, const Destination& disk, std::uint64_t size) {
   const nlohmann::json& options = disk.image.options;
   const nlohmann::json& storage = options.at("file");
@@ -93,7 +94,6 @@ Status create_image(const JobContext& context, const Destination& disk, std::uin
   return created ? ok_status() : created.error();
 }
 
-// Fails if the image is missing, damaged or locked.
 Result<PreparedDisk> reuse_image(const JobContext& context, const DiskImage& image,
                                  std::uint64_t size) {
   const auto found = inspect_image(context, image);
@@ -108,7 +108,7 @@ Result<PreparedDisk> reuse_image(const JobContext& context, const DiskImage& ima
   if (found.value().size == size || is_fixed) return PreparedDisk::kept;
   // If the disk grew back, a bitmap would show its discarded end as unchanged (D5).
   for (const DirtyBitmap& bitmap : found.value().bitmaps) {
-    if (!bitmap.name.starts_with(kBackupBitmapPrefix)) continue;
+    if (!is_own_bitmap(bitmap.name)) continue;
     done = run_qemu_img(context, image, "bitmap", {"--remove", image.name(), bitmap.name});
     if (!done) return done.error();
   }
@@ -117,8 +117,6 @@ Result<PreparedDisk> reuse_image(const JobContext& context, const DiskImage& ima
   if (!done) return done.error();
   return PreparedDisk::resized;
 }
-
-}  // namespace
 
 Result<std::vector<Destination>> find_destinations(libvirt::Session& session,
                                                    const std::string& xml,

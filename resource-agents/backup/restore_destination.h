@@ -37,6 +37,15 @@ struct Destination {
 
 enum class PreparedDisk : std::uint8_t { kept, resized, created };
 
+// Creates an empty image. Fails if an RBD image exists. A device, or a file with `overwrite`, is
+// overwritten unless it is locked.
+[[nodiscard]] Status create_image(const JobContext& context, const Destination& disk,
+                                  std::uint64_t size);
+// Gives an existing image the size `size`, unless it is a raw device. Fails if the image is
+// missing, damaged or locked.
+[[nodiscard]] Result<PreparedDisk> reuse_image(const JobContext& context, const DiskImage& image,
+                                               std::uint64_t size);
+
 // Makes the disk a sound image of `size` bytes; a raw block device may be larger. A missing or
 // damaged image is created. Never changes an image that another program has locked.
 [[nodiscard]] Result<PreparedDisk> prepare_destination(const JobContext& context,

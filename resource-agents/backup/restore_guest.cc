@@ -15,6 +15,7 @@ constexpr Duration kRestoreConnectTimeout{10'000};
 // The bitmaps of raw disks end with QEMU, so they are read through a capture of the paused guest.
 Result<mover::Changes> read_changes(JobContext& context, const mover::Repository& repository,
                                     VmId vm, const std::set<std::string>& targets) {
+  if (!context.await_capture(vm, {})) return Error{"the job was cancelled"};
   Capture capture(context.session, {.domain = vm,
                                     .directory = context.directory,
                                     .prefix = kBackupBitmapPrefix,
@@ -28,14 +29,7 @@ Result<mover::Changes> read_changes(JobContext& context, const mover::Repository
   mover::ReadChanges request;
   mover::MoverOptions options = mover_options(context);
   for (const CapturedDisk& disk : disks.value()) {
-    mover::SourceDisk& source = request.disks.emplace_back();
-    source.target = disk.target;
-    source.export_name = disk.export_name;
-    source.bitmaps = disk.bases;
-    for (const Descriptor& connection : disk.connections) {
-      source.sockets.push_back(3 + static_cast<int>(options.descriptors.size()));
-      options.descriptors.push_back(connection.get());
-    }
+    request.disks.push_back(pass_disk(disk, options.descriptors));
   }
   auto changes = mover::run_mover(repository, request, options, context.cancelled);
   if (const auto* failure = std::get_if<mover::Failure>(&changes)) return Error{failure->message};

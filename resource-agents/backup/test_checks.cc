@@ -75,6 +75,7 @@ class CopyChecker final : GuestAgent, Sink<ProberEvent> {
     }
     loop_.run();
     prober_.reset();
+    if (status_ && address_) status_ = network_.reach(copy_.uuid, std::nullopt);
     if (!status_) return status_.error();
     if (!address_) explain_missing_address();
     return results_;
@@ -139,7 +140,7 @@ class CopyChecker final : GuestAgent, Sink<ProberEvent> {
     const auto address = address_of_copy(copy_.health, reported);
     if (!address || address == address_) return;
     address_ = address;
-    status_ = network_.reach(*address);
+    status_ = network_.reach(copy_.uuid, address);
     status_ ? watch() : stop();
   }
 

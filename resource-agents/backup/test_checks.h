@@ -1,4 +1,4 @@
-// Runs the health checks of a VM against its copy in a restore test.
+// Runs the health checks of a VM against its copy in a test.
 #pragma once
 
 #include <functional>

@@ -8,6 +8,7 @@
 #include <array>
 #include <filesystem>
 #include <memory>
+#include <mutex>
 #include <type_traits>
 
 #include "resource-agents/libvirt/firmware_file.h"
@@ -50,9 +51,13 @@ std::string key_path(const std::string& directory, FirmwareKeyId id) {
   return fmt::format("{}/{:016x}", directory, id.value);
 }
 
+std::string owner_of(VmId vm, FirmwareKind kind) {
+  return fmt::format("{} {}", vm.str(), static_cast<int>(kind));
+}
+
 // Runs gnutls_aead_cipher_encrypt or gnutls_aead_cipher_decrypt.
 Result<std::string> run_cipher(decltype(&gnutls_aead_cipher_encrypt) cipher, std::string key,
-                               VmId vm, FirmwareKind kind, std::string_view input) {
+                               std::string_view owner, std::string_view input) {
   const gnutls_datum_t datum{reinterpret_cast<unsigned char*>(key.data()),
                              static_cast<unsigned>(key.size())};
   gnutls_aead_cipher_hd_t raw = nullptr;
@@ -61,7 +66,6 @@ Result<std::string> run_cipher(decltype(&gnutls_aead_cipher_encrypt) cipher, std
   const std::unique_ptr<std::remove_pointer_t<gnutls_aead_cipher_hd_t>,
                         decltype(&gnutls_aead_cipher_deinit)>
       handle(raw, gnutls_aead_cipher_deinit);
-  const std::string owner = fmt::format("{} {}", vm.str(), static_cast<int>(kind));
   std::string output(input.size() + kTagSize, '\0');
   std::size_t size = output.size();
   code = cipher(raw, kNonce.data(), kNonce.size(), owner.data(), owner.size(), kTagSize,
@@ -74,6 +78,8 @@ Result<std::string> run_cipher(decltype(&gnutls_aead_cipher_encrypt) cipher, std
 }  // namespace
 
 Result<KeyRing> KeyRing::load(const std::string& key_file, const std::string& directory) {
+  static std::mutex writing;  // several adapters use the same directory
+  const std::lock_guard lock(writing);
   KeyRing ring;
   ring.key_file_ = key_file;
   ring.directory_ = directory;
@@ -110,6 +116,10 @@ std::set<FirmwareKeyId> KeyRing::ids() const {
 }
 
 Status KeyRing::seal(VmId vm, FirmwareKind kind, std::string_view bytes, FirmwareFile& file) const {
+  return seal(owner_of(vm, kind), bytes, file);
+}
+
+Status KeyRing::seal(std::string_view owner, std::string_view bytes, FirmwareFile& file) const {
   if (!current_) {
     return Error{"there is no key to encrypt it with. Run corosync-keygen, and copy " + key_file_ +
                  " to all nodes"};
@@ -127,7 +137,7 @@ Status KeyRing::seal(VmId vm, FirmwareKind kind, std::string_view bytes, Firmwar
   }
   if (code != Z_OK) return Error{std::string("zlib: ") + ::zError(code)};
   packed.resize(kLengthSize + size);
-  auto sealed = run_cipher(gnutls_aead_cipher_encrypt, keys_.at(*current_), vm, kind, packed);
+  auto sealed = run_cipher(gnutls_aead_cipher_encrypt, keys_.at(*current_), owner, packed);
   if (!sealed) return sealed.error();
   file.key = *current_;
   file.content = Ciphertext(std::move(sealed).value());
@@ -135,12 +145,16 @@ Status KeyRing::seal(VmId vm, FirmwareKind kind, std::string_view bytes, Firmwar
 }
 
 Result<std::string> KeyRing::open(VmId vm, FirmwareKind kind, const FirmwareFile& file) const {
+  return open(owner_of(vm, kind), file);
+}
+
+Result<std::string> KeyRing::open(std::string_view owner, const FirmwareFile& file) const {
   const auto key = keys_.find(file.key);
   if (key == keys_.end()) {
     return Error{"the key is missing; copy " + key_path(directory_, file.key) +
                  " from another node"};
   }
-  const auto packed = run_cipher(gnutls_aead_cipher_decrypt, key->second, vm, kind, file.content);
+  const auto packed = run_cipher(gnutls_aead_cipher_decrypt, key->second, owner, file.content);
   if (!packed) return packed.error();
   const std::string_view stream = packed.value();
   uLongf size = big_endian(stream.substr(0, kLengthSize));

@@ -17,7 +17,7 @@ namespace clusterd::libvirt::firmware {
 class KeyRing {
  public:
   // Reads the keys in `directory`, and adds the one that `key_file` gives. A missing `key_file` is
-  // not an error. Fails on an I/O error. Calls must not overlap.
+  // not an error. Fails on an I/O error. Any thread may call it.
   [[nodiscard]] static Result<KeyRing> load(const std::string& key_file,
                                             const std::string& directory);
 
@@ -31,6 +31,10 @@ class KeyRing {
   // Reverses seal(). Fails if the key is unknown or the content is not authentic.
   [[nodiscard]] Result<std::string> open(VmId vm, FirmwareKind kind,
                                          const FirmwareFile& file) const;
+  // The same for other secrets. `owner` names what the content is valid for.
+  [[nodiscard]] Status seal(std::string_view owner, std::string_view bytes,
+                            FirmwareFile& file) const;
+  [[nodiscard]] Result<std::string> open(std::string_view owner, const FirmwareFile& file) const;
 
   friend bool operator==(const KeyRing&, const KeyRing&) = default;
 

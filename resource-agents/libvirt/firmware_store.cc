@@ -252,7 +252,6 @@ Status FirmwareStore::forget(VmId vm, const FirmwareFiles& files) {
 }
 
 Result<firmware::KeyRing> FirmwareStore::keys() {
-  const std::lock_guard lock(keys_mutex_);
   return firmware::KeyRing::load(options_.key_file, key_directory());
 }
 

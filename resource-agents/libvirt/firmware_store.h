@@ -4,7 +4,6 @@
 #pragma once
 
 #include <functional>
-#include <mutex>
 #include <optional>
 #include <string>
 #include <utility>
@@ -67,7 +66,6 @@ class FirmwareStore {
   const FirmwareOptions options_;
   const std::string directory_;
   const Log log_;
-  std::mutex keys_mutex_;
 };
 
 }  // namespace clusterd::libvirt

@@ -47,6 +47,10 @@ void GuestProber::repair(const RepairGuest& request) {
   shared_->reactor.inbox()->post([checks = &shared_->checks, request] { checks->repair(request); });
 }
 
+void GuestProber::run(const RunInGuest& request) {
+  shared_->reactor.inbox()->post([checks = &shared_->checks, request] { checks->run(request); });
+}
+
 void GuestProber::exclude(const ExcludeFromProbes& hosts) {
   shared_->resolver.set(hosts);
 }

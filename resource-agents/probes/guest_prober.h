@@ -56,6 +56,7 @@ class GuestProber final : public Prober {
   void watch(const WatchGuest& request) override;
   void unwatch(const UnwatchGuest& request) override;
   void repair(const RepairGuest& request) override;
+  void run(const RunInGuest& request) override;
   void exclude(const ExcludeFromProbes& hosts) override;
 
  private:

@@ -459,6 +459,14 @@ void ProbeScheduler::repair(const RepairGuest& request) {
   exec_.run({request.vm, kRepairKey}, policy.repair, policy.repair_timeout, end);
 }
 
+void ProbeScheduler::run(const RunInGuest& request) {
+  const GuestExec::Key key{request.vm, "after start"};  // not a valid probe name
+  exec_.run(key, request.command, request.timeout, [this, vm = request.vm](ProbeResult result) {
+    const bool ok = result.kind == ProbeResult::Kind::passed;
+    gate_.post(GuestCommandEnded{vm, ok, std::move(result.detail)});
+  });
+}
+
 void ProbeScheduler::end_repair(VmId vm, ResultGate::Serial serial, const ProbeResult& result) {
   Watch* const watch = find(vm, serial);
   if (watch == nullptr || !std::exchange(watch->repairing, false)) return;

@@ -33,6 +33,7 @@ class ProbeScheduler {
   void watch(const WatchGuest& request, ResultGate::Serial serial);
   void unwatch(VmId vm);
   void repair(const RepairGuest& request);
+  void run(const RunInGuest& request);
 
  private:
   using AttemptId = std::uint64_t;

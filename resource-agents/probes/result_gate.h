@@ -36,6 +36,11 @@ class ResultGate {
     const auto found = watched_.find(vm);
     if (found != watched_.end() && found->second == serial) sink_.post(std::move(event));
   }
+  // Posts an event that belongs to no check.
+  void post(ProberEvent event) {
+    const std::lock_guard lock(mutex_);
+    sink_.post(std::move(event));
+  }
 
  private:
   Sink<ProberEvent>& sink_;

@@ -5,6 +5,7 @@
 #include <sched.h>
 #include <signal.h>
 #include <sys/mount.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -12,6 +13,7 @@
 #include <cerrno>
 #include <chrono>
 #include <cstdio>
+#include <fstream>
 #include <mutex>
 #include <system_error>
 
@@ -33,6 +35,11 @@ void write_to_caller(std::string line) {
 }
 
 }  // namespace
+
+void drop_priority() {
+  if (::getpriority(PRIO_PROCESS, 0) < 0) ::setpriority(PRIO_PROCESS, 0, 0);
+  std::ofstream("/proc/self/oom_score_adj") << "500\n";
+}
 
 void watch_caller() {
   struct sigaction action {};

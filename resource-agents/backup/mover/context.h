@@ -8,6 +8,10 @@
 
 namespace clusterd::mover {
 
+// Gives up what the process has inherited from the daemon, which is favored by the scheduler and
+// protected from the OOM killer.
+void drop_priority();
+
 // Makes SIGTERM, SIGINT, SIGHUP and a closed standard output cancel the job, and keeps inherited
 // descriptors from the programs that the mover starts. Call it once, before any thread is started.
 void watch_caller();

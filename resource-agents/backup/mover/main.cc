@@ -1,9 +1,7 @@
 // clusterd-mover: moves the data of one backup job. docs/reference/man/clusterd-mover.8.md
 // describes it.
-#include <sys/resource.h>
 #include <sys/stat.h>
 
-#include <fstream>
 #include <iostream>
 #include <sstream>
 
@@ -18,12 +16,6 @@ constexpr const char* kUsage = R"(Usage: clusterd-mover < REQUEST
 Reads one request as JSON, and prints its progress and its result as lines of JSON.
 clusterd and clusterctl run this program.
 )";
-
-// The daemon is favored by the scheduler and protected from the OOM killer. restic must be neither.
-void drop_priority() {
-  if (::getpriority(PRIO_PROCESS, 0) < 0) ::setpriority(PRIO_PROCESS, 0, 0);
-  std::ofstream("/proc/self/oom_score_adj") << "500\n";
-}
 
 Reply handle(const std::string& input) {
   const auto request = decode_request(input);

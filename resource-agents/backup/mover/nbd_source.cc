@@ -43,6 +43,7 @@ Outcome<NbdSource> NbdSource::connect(const SourceDisk& disk, Duration timeout,
   source.target_ = disk.target;
   source.timeout_ = timeout;
   source.stop_ = &stop;
+  source.one_bitmap_ = disk.bitmaps.size() == 1 && disk.sockets.size() > 1;
   if (disk.sockets.empty()) return source.failure("the request has no socket");
   for (std::size_t i = 0; i < disk.sockets.size(); ++i) {
     nbd_handle* handle = source.connections_.emplace_back(nbd_create()).get();
@@ -73,20 +74,22 @@ bool NbdSource::has_bitmap(const std::string& name) const {
 }
 
 Outcome<std::vector<bool>> NbdSource::dirty_segments(const std::string& bitmap,
-                                                     std::uint64_t segment_size) {
-  std::vector<bool> dirty(segment_count(size_, segment_size), false);
+                                                     std::uint64_t segment_size,
+                                                     std::uint64_t begin, std::uint64_t end) {
+  std::vector<bool> dirty(segment_count(std::min(end, size_) - begin, segment_size), false);
   const auto mark = [&](std::uint64_t first, std::uint64_t last, std::uint32_t flags) {
     for (std::uint64_t i = first; (flags & kDirtyFlag) != 0 && i <= last; ++i) dirty[i] = true;
   };
   if (auto failed = scan(connections_.front().get(), bitmap_context(bitmap),
-                         std::vector<bool>(dirty.size(), true), segment_size, mark)) {
+                         std::vector<bool>(dirty.size(), true), segment_size, begin, mark)) {
     return *failed;
   }
   return dirty;
 }
 
 Outcome<std::vector<bool>> NbdSource::zero_segments(std::vector<bool> wanted,
-                                                    std::uint64_t segment_size) {
+                                                    std::uint64_t segment_size,
+                                                    std::uint64_t begin) {
   nbd_handle* handle = connections_.back().get();
   if (nbd_can_meta_context(handle, LIBNBD_CONTEXT_BASE_ALLOCATION) != 1) {
     return std::vector<bool>(wanted.size(), false);
@@ -99,7 +102,8 @@ Outcome<std::vector<bool>> NbdSource::zero_segments(std::vector<bool> wanted,
   // QEMU asks the scratch file and then the disk. If the guest discards a block between the two,
   // the answer is wrong. The old data is in the scratch file by then, so a second answer is right.
   for (int pass = 0; pass < 2; ++pass) {
-    if (auto failed = scan(handle, LIBNBD_CONTEXT_BASE_ALLOCATION, wanted, segment_size, mark)) {
+    if (auto failed =
+            scan(handle, LIBNBD_CONTEXT_BASE_ALLOCATION, wanted, segment_size, begin, mark)) {
       return *failed;
     }
   }
@@ -108,22 +112,26 @@ Outcome<std::vector<bool>> NbdSource::zero_segments(std::vector<bool> wanted,
 
 std::optional<Failure> NbdSource::scan(nbd_handle* handle, const std::string& context,
                                        const std::vector<bool>& wanted, std::uint64_t segment_size,
-                                       const ExtentHandler& on_extent) {
-  for (std::uint64_t offset = 0; offset < size_;) {
-    if (!wanted[offset / segment_size]) {
-      offset = (offset / segment_size + 1) * segment_size;
+                                       std::uint64_t begin, const ExtentHandler& on_extent) {
+  const std::uint64_t limit = std::min(size_, begin + wanted.size() * segment_size);
+  const std::uint64_t window =
+      one_bitmap_ && handle == connections_.front().get() ? kBitmapWindow : kMaxNbdStatus;
+  const auto segment_of = [&](std::uint64_t offset) { return (offset - begin) / segment_size; };
+  for (std::uint64_t offset = begin; offset < limit;) {
+    if (!wanted[segment_of(offset)]) {
+      offset = begin + (segment_of(offset) + 1) * segment_size;
       continue;
     }
     ExtentReply reply{context, {}};
     const std::int64_t cookie =
-        nbd_aio_block_status(handle, std::min(kMaxNbdStatus, size_ - offset), offset,
+        nbd_aio_block_status(handle, std::min(window, limit - offset), offset,
                              {ExtentReply::receive, &reply, nullptr}, {}, 0);
     if (auto failed = await_command(handle, cookie)) return failed;
     const std::uint64_t before = offset;
-    for (std::size_t i = 0; i + 1 < reply.entries.size() && offset < size_; i += 2) {
-      const std::uint64_t end = std::min(size_, offset + reply.entries[i]);
+    for (std::size_t i = 0; i + 1 < reply.entries.size() && offset < limit; i += 2) {
+      const std::uint64_t end = std::min(limit, offset + reply.entries[i]);
       if (end == offset) continue;
-      on_extent(offset / segment_size, (end - 1) / segment_size, reply.entries[i + 1]);
+      on_extent(segment_of(offset), segment_of(end - 1), reply.entries[i + 1]);
       offset = end;
     }
     if (offset == before) return failure("the server has sent no block status");

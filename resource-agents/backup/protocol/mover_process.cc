@@ -2,12 +2,12 @@
 
 #include <fmt/core.h>
 #include <signal.h>
-#include <sys/mman.h>
 #include <unistd.h>
 
 #include <chrono>
 #include <filesystem>
 
+#include "clusterd/adapters/process/memory_file.h"
 #include "clusterd/base/text.h"
 
 namespace clusterd::mover {
@@ -18,22 +18,13 @@ constexpr std::size_t kMaxStrayOutput = 4096;
 constexpr Duration kMoverPoll{100};
 constexpr Duration kMoverCancelTimeout{8000};
 
-// A request may be larger than a pipe, and must not reach a disk because it contains TPM state.
-Descriptor file_in_memory(std::string_view bytes) {
-  Descriptor file{::memfd_create("request", MFD_CLOEXEC)};
-  const auto size = static_cast<ssize_t>(bytes.size());
-  if (file && ::pwrite(file.get(), bytes.data(), bytes.size(), 0) != size) file.reset();
-  return file;
-}
-
 }  // namespace
 
-std::string mover_program() {
+std::string sibling_program(const std::string& name) {
   std::error_code error;
   const std::filesystem::path beside =
-      std::filesystem::read_symlink(kOwnProgram, error).parent_path() / "clusterd-mover";
-  return !error && ::access(beside.c_str(), X_OK) == 0 ? beside.string()
-                                                       : "/usr/sbin/clusterd-mover";
+      std::filesystem::read_symlink(kOwnProgram, error).parent_path() / name;
+  return !error && ::access(beside.c_str(), X_OK) == 0 ? beside.string() : "/usr/sbin/" + name;
 }
 
 MoverProcess::MoverProcess(const Request& request, MoverOptions options)

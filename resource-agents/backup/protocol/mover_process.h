@@ -16,9 +16,11 @@
 
 namespace clusterd::mover {
 
-// Returns the path of clusterd-mover, which is installed beside the program of this process or in
-// /usr/sbin.
-[[nodiscard]] std::string mover_program();
+// Returns the path of a program that is installed beside that of this process or in /usr/sbin.
+[[nodiscard]] std::string sibling_program(const std::string& name);
+[[nodiscard]] inline std::string mover_program() {
+  return sibling_program("clusterd-mover");
+}
 
 struct MoverOptions {
   std::string program = mover_program();

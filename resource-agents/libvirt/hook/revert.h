@@ -1,6 +1,6 @@
 // Prepares the disks for `virsh snapshot-revert`. QEMU loads no internal snapshot into an image
 // that has a dirty bitmap, and libvirt has already ended the guest when it finds that out. A bitmap
-// would not record the revert, so the next backup has to read the disks in full (D5).
+// would not record the revert, so the next backup or delta has to read the disks in full (D5).
 #pragma once
 
 #include <nlohmann/json.hpp>
@@ -13,8 +13,8 @@
 
 namespace clusterd::hook {
 
-// Removes the bitmaps of backups from the image with these block options. Fails if qemu-img does,
-// as it does for an image that a running QEMU has locked.
+// Removes clusterd's bitmaps from the image with these block options. Fails if qemu-img does, as it
+// does for an image that a running QEMU has locked.
 [[nodiscard]] inline Status remove_backup_bitmaps(const nlohmann::json& options) {
   constexpr Duration kTimeout{60'000};
   const std::string image = "json:" + options.dump();
@@ -29,7 +29,7 @@ namespace clusterd::hook {
   if (data.contains("data-file")) return ok_status();
   for (const auto& bitmap : data.value("bitmaps", nlohmann::json::array())) {
     const std::string name = bitmap.value("name", "");
-    if (!name.starts_with(kBackupBitmapPrefix)) continue;
+    if (!is_own_bitmap(name)) continue;
     const auto removed = run_tool({"/usr/bin/qemu-img", "bitmap", "--remove", image, name},
                                   kTimeout, ToolStderr::captured);
     if (!removed) return removed.error();
