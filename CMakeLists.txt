@@ -42,6 +42,7 @@ pkg_check_modules(systemd REQUIRED IMPORTED_TARGET libsystemd)
 pkg_check_modules(nbd REQUIRED IMPORTED_TARGET libnbd)
 pkg_check_modules(nbdkit REQUIRED nbdkit)
 pkg_check_modules(fuse3 REQUIRED IMPORTED_TARGET fuse3)
+pkg_check_modules(zstd REQUIRED IMPORTED_TARGET libzstd)
 find_package(CURL REQUIRED)
 find_package(PNG REQUIRED)
 find_package(ZLIB REQUIRED)
@@ -62,13 +63,14 @@ target_link_libraries(clusterd_base PUBLIC fmt::fmt)
 clusterd_layer(model clusterd/model RECURSIVE HOT DEPENDS base)
 clusterd_layer(notices clusterd/notices DEPENDS base)
 # A module may use only the modules that are listed before it.
-clusterd_engine(core resources packing inventory definition firmware storage disks
+clusterd_engine(core plans resources packing inventory definition firmware storage disks
   health watchdog readiness
-  scheduler reserve balance vm restore backup
+  scheduler reserve balance vm restore backup sites
+  site_test
   migration fencing membership protection admin status log replica whatif)
 clusterd_layer(codec clusterd/codec HOT DEPENDS base model notices
   LIBS nlohmann_json::nlohmann_json)
-clusterd_layer(domain clusterd/domain DEPENDS base model LIBS PkgConfig::pugixml)
+clusterd_layer(domain clusterd/domain DEPENDS base model notices LIBS PkgConfig::pugixml)
 clusterd_layer(config clusterd/config DEPENDS base model notices domain
   LIBS yaml-cpp PkgConfig::pugixml PkgConfig::gnutls)
 clusterd_layer(ports clusterd/ports DEPENDS base model)
@@ -131,24 +133,64 @@ clusterd_layer(agent_backup resource-agents/backup
   LIBS PkgConfig::libvirt PkgConfig::libvirt-qemu PkgConfig::pugixml nlohmann_json::nlohmann_json
        Threads::Threads)
 
+clusterd_layer(site_pairing resource-agents/site/pairing DEPENDS base model LIBS PkgConfig::gnutls)
+clusterd_layer(site_https resource-agents/site/https DEPENDS base model site_pairing
+  LIBS CURL::libcurl PkgConfig::microhttpd PkgConfig::gnutls Threads::Threads)
+clusterd_layer(site_channel resource-agents/site/channel DEPENDS base model)
+clusterd_layer(site_delta resource-agents/site/delta DEPENDS base model adapters_process
+  LIBS PkgConfig::zstd PkgConfig::gnutls nlohmann_json::nlohmann_json)
+clusterd_layer(site_receiver resource-agents/site/receiver
+  DEPENDS base model site_https site_channel site_delta
+  LIBS nlohmann_json::nlohmann_json Threads::Threads EXCLUDE main.cc)
+clusterd_layer(site_replicator resource-agents/site/replicator
+  DEPENDS base model adapters_process backup_protocol backup_mover site_delta
+  LIBS PkgConfig::nbd PkgConfig::zstd PkgConfig::gnutls nlohmann_json::nlohmann_json
+       Threads::Threads
+  EXCLUDE main.cc)
+clusterd_layer(site_link resource-agents/site/link
+  DEPENDS ${edge} codec domain adapters_http adapters_process agent_site site_channel site_https
+  LIBS Threads::Threads)
+clusterd_layer(site_sender resource-agents/site/sender
+  DEPENDS ${edge} domain adapters_process agent_libvirt agent_backup backup_protocol site_delta
+  LIBS PkgConfig::libvirt nlohmann_json::nlohmann_json Threads::Threads)
+clusterd_layer(site_storage resource-agents/site/storage
+  DEPENDS ${edge} domain adapters_process agent_libvirt agent_backup
+  LIBS PkgConfig::libvirt PkgConfig::pugixml nlohmann_json::nlohmann_json Threads::Threads)
+clusterd_layer(site_plan_test resource-agents/site/plan_test
+  DEPENDS ${edge} agent_libvirt agent_probes agent_backup backup_protocol site_journal site_storage
+  LIBS PkgConfig::libvirt PkgConfig::pugixml nlohmann_json::nlohmann_json Threads::Threads)
+# clusterctl reads journals too.
+clusterd_layer(site_journal_files resource-agents/site/journal/files
+  DEPENDS base model adapters_process adapters_store)
+clusterd_layer(site_journal resource-agents/site/journal
+  DEPENDS ${edge} domain adapters_process agent_libvirt agent_backup backup_protocol site_delta
+          site_journal_files
+  LIBS PkgConfig::libvirt nlohmann_json::nlohmann_json Threads::Threads)
+clusterd_layer(agent_site resource-agents/site
+  DEPENDS site_plan_test site_storage
+          ${edge} domain config adapters_process agent_libvirt agent_probes agent_backup
+          backup_protocol site_https site_channel site_delta site_sender site_journal
+  LIBS PkgConfig::libvirt PkgConfig::libvirt-qemu PkgConfig::pugixml PkgConfig::gnutls
+       nlohmann_json::nlohmann_json Threads::Threads)
+
 # --- Programs ------------------------------------------------------------------------------------
 
 clusterd_program(clusterd clusterd/daemon/main.cc
   DEPENDS base model engine codec config ports runtime web
           adapters_qb adapters_control adapters_corosync adapters_history adapters_host
           adapters_http adapters_metrics adapters_process adapters_store agent_libvirt agent_ocf
-          agent_backup
+          agent_backup agent_site site_link
           agent_probes agent_disks agent_readiness fencing_agent fencing_watchdog fencing_storage
   LIBS PkgConfig::systemd Threads::Threads)
 target_compile_definitions(clusterd PRIVATE CLUSTERD_VERSION="${PROJECT_VERSION}")
 # clusterctl without main(), so that the unit tests can link it.
 clusterd_layer(ctl clusterd/ctl
-  DEPENDS ${edge} codec config engine fencing_agent backup_files backup_protocol
-          adapters_control adapters_corosync adapters_host adapters_process
+  DEPENDS ${edge} codec config engine fencing_agent backup_files backup_protocol site_pairing
+          adapters_control adapters_corosync adapters_host adapters_process site_journal_files
   LIBS nlohmann_json::nlohmann_json yaml-cpp CLI11::CLI11 PkgConfig::xml2 EXCLUDE main.cc)
 clusterd_program(clusterctl clusterd/ctl/main.cc ALONE
   DEPENDS ctl LIBS CLI11::CLI11 nlohmann_json::nlohmann_json)
-# clusterctl does not use web_config.cc, so its package need not depend on GnuTLS.
+# The package of clusterctl depends only on the libraries that the program uses.
 target_link_options(clusterctl PRIVATE -Wl,--as-needed)
 clusterd_program(clusterd-watchdog fencing/watchdog/server/main.cc
   DEPENDS base fencing_watchdog LIBS Threads::Threads)
@@ -158,6 +200,10 @@ clusterd_program(clusterd-ocf resource-agents/ocf/runner/main.cc
   DEPENDS base model adapters_process agent_ocf LIBS Threads::Threads)
 clusterd_program(clusterd-rbd resource-agents/disks/rbd/main.cc DEPENDS base LIBS ${RBD} ${RADOS})
 clusterd_program(clusterd-mover resource-agents/backup/mover/main.cc ALONE DEPENDS backup_mover)
+clusterd_program(clusterd-receiver resource-agents/site/receiver/main.cc ALONE
+  DEPENDS site_receiver)
+clusterd_program(clusterd-replicator resource-agents/site/replicator/main.cc ALONE
+  DEPENDS site_replicator)
 # The mover finds its nbdkit plugin beside itself.
 add_library(nbdkit-clusterd-plugin MODULE resource-agents/backup/plugin/plugin.cc)
 target_link_libraries(nbdkit-clusterd-plugin PRIVATE clusterd_options)
@@ -174,7 +220,7 @@ target_sources(clusterd-qemu-hook PRIVATE
 # The programs that run on a cluster node. The demo builds only these.
 add_custom_target(node_programs
   DEPENDS clusterd clusterctl clusterd-watchdog clusterd-heartbeat clusterd-ocf clusterd-qemu-hook
-          clusterd-mover clusterd-rbd)
+          clusterd-mover clusterd-rbd clusterd-receiver clusterd-replicator)
 
 # The simulator without main(), so that the unit tests can link it.
 clusterd_layer(simlib tests/sim HOT DEPENDS ${edge} engine codec runtime EXCLUDE main.cc)

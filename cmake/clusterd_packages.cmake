@@ -14,7 +14,7 @@ set(documents ${CMAKE_BINARY_DIR}/documents)
 # --- The daemon -----------------------------------------------------------------------------------
 
 foreach(program clusterd clusterd-watchdog clusterd-heartbeat clusterd-ocf clusterd-qemu-hook
-                clusterd-mover clusterd-rbd)
+                clusterd-mover clusterd-rbd clusterd-receiver clusterd-replicator)
   if(TARGET ${program})
     install(TARGETS ${program} RUNTIME DESTINATION ${CMAKE_INSTALL_SBINDIR})
   endif()
@@ -22,6 +22,8 @@ endforeach()
 if(TARGET nbdkit-clusterd-plugin)
   install(TARGETS nbdkit-clusterd-plugin LIBRARY DESTINATION lib/clusterd)
 endif()
+install(DIRECTORY resource-agents/site/storage-adapters DESTINATION lib/clusterd
+  USE_SOURCE_PERMISSIONS)
 # The hook is a symbolic link: programs do not belong in /etc, and libvirt's AppArmor profile allows
 # it to run programs in /usr/sbin.
 install(CODE [[
@@ -136,7 +138,7 @@ nodes. To protect their disks, it waits until the node is confirmed dead."
 fuse3, iproute2, nbdkit, qemu-utils"
   RECOMMENDS "clusterctl, qemu-system-x86, dnsmasq-base"
   SUGGESTS "corosync-qdevice, openssh-client, \
-qemu-block-extra, resource-agents, clusterd-sim, prometheus")
+python3-rbd, qemu-block-extra, resource-agents, clusterd-sim, prometheus")
 clusterd_package(clusterctl admin "command-line client for the clusterd HA cluster manager"
 "clusterctl shows the status and history of a cluster, applies configuration,
 predicts the effect of node failures, and checks nodes for problems that would

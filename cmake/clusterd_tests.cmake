@@ -38,8 +38,23 @@ function(clusterd_unit_tests)
   target_precompile_headers(unit_tests PRIVATE <catch2/catch.hpp> <nlohmann/json.hpp>
     <deque> <filesystem> <fstream> <mutex> <thread>)
   add_dependencies(unit_tests clusterd-ocf) # ocf_agents_test runs it
+  add_dependencies(unit_tests clusterd-replicator) # the tests of replication run it
   clusterd_test_entries(unit)
   clusterd_test_entries(property)
+  # This test runs clusterd-receiver, whose sandbox needs root.
+  target_sources(unit_tests PRIVATE ${CMAKE_SOURCE_DIR}/tests/integration/site_link.cc)
+  add_dependencies(unit_tests clusterd-receiver)
+  if("lab" IN_LIST CLUSTERD_TESTS)
+    add_test(NAME integration.site_link
+      COMMAND unit_tests --filenames-as-tags --warn NoTests "[#site_link]")
+    set_tests_properties(integration.site_link PROPERTIES LABELS lab TIMEOUT 300)
+  endif()
+  # This test needs root, restic, FUSE and a loop device.
+  target_sources(unit_tests PRIVATE ${CMAKE_SOURCE_DIR}/tests/integration/replica_storage.cc)
+  add_dependencies(unit_tests clusterd-mover)
+  add_test(NAME integration.replica_storage
+    COMMAND unit_tests --filenames-as-tags --warn NoTests "[#replica_storage]")
+  set_tests_properties(integration.replica_storage PROPERTIES LABELS full TIMEOUT 300)
   # This test needs ipmi_sim and the fence agents from tests/lab/packages.
   target_sources(unit_tests PRIVATE ${CMAKE_SOURCE_DIR}/tests/integration/fence_ipmi.cc)
   add_test(NAME integration.fence_ipmi

@@ -29,8 +29,10 @@
 #include "clusterd/daemon/node_adapters.h"
 #include "clusterd/daemon/stopwatch.h"
 #include "clusterd/daemon/web_frontend.h"
+#include "clusterd/engine/status/site_status.h"
 #include "clusterd/model/node_name.h"
 #include "clusterd/notices/daemon.h"
+#include "clusterd/notices/pairing.h"
 #include "clusterd/notices/render.h"
 #include "clusterd/runtime/driver.h"
 #include "clusterd/runtime/log_limiter.h"
@@ -62,6 +64,7 @@ class Daemon {
   using LogFunction = std::function<void(const std::string&)>;
 
   void consume(Event event);
+  void seal_and_post(ClientRequest request);
   void log(LogLevel level, const std::string& line);
   [[nodiscard]] LogFunction warn_from_any_thread();
   [[nodiscard]] LogFunction on_listener_change();
@@ -125,9 +128,26 @@ void Daemon::consume(Event event) {
       return control_->reply(request->client,
                              {ReplyCode::unavailable, {notice::control_outbox_full()}});
     }
+    const auto* pairing = std::get_if<PairSite>(&request->request);
+    if (pairing != nullptr && pairing->credentials) return seal_and_post(*request);
   }
   driver_->post(std::move(event));
   wake();
+}
+
+// Encrypts the key of a pairing before the driver records the request.
+void Daemon::seal_and_post(ClientRequest request) {
+  const auto post = [this, request](Result<SiteCredentials> sealed) {
+    const std::string& site = std::get<PairSite>(request.request).site;
+    if (!sealed) {
+      const Notice cause = notice::pair_credentials_unusable(site, sealed.error().message);
+      return control_->reply(request.client, {ReplyCode::rejected, {cause}});
+    }
+    driver_->post(ClientRequest{request.client, PairSite{site, sealed.value()}, request.user});
+    wake();
+  };
+  adapters_->site_link().seal(*std::get<PairSite>(request.request).credentials,
+                              driver_->controller().state().name, post);
 }
 
 void Daemon::log(LogLevel level, const std::string& line) {
@@ -154,6 +174,7 @@ LocalView Daemon::local_view() const {
   for (const HttpListener* listener : {metrics_server_.get(), web_ ? &web_->listener() : nullptr}) {
     if (listener != nullptr && listener->problem()) local.alarms.push_back(*listener->problem());
   }
+  if (const auto& problem = adapters_->site_link().problem()) local.alarms.push_back(*problem);
   return local;
 }
 
@@ -242,8 +263,12 @@ void Daemon::make_metrics() {
   options.any_name = true;               // Prometheus uses the host name of its own configuration
   metrics_server_ = std::make_unique<HttpListener>(loop_, *metrics_, std::move(options),
                                                    "metrics_listen", on_listener_change());
-  collector_ =
-      std::make_unique<MetricsCollector>(loop_, *metrics_, [this] { return take_metrics(); });
+  const auto take_replicas = [this] {
+    const Controller& controller = driver_->controller();
+    return report_replicas(controller.state(), local_view(), controller.cluster_time(boottime()));
+  };
+  collector_ = std::make_unique<MetricsCollector>(
+      loop_, *metrics_, [this] { return take_metrics(); }, take_replicas);
 }
 
 MetricsSnapshot Daemon::take_metrics() {
@@ -261,6 +286,7 @@ void Daemon::make_ports() {
   NodeAdapters::Hooks hooks;
   hooks.consume = [this](Event event) { consume(std::move(event)); };
   hooks.log = [this](LogLevel level, const std::string& line) { log(level, line); };
+  hooks.on_listener_change = on_listener_change();
   adapters_ = std::make_unique<NodeAdapters>(loop_, *metrics_, settings_, may_sleep_, hooks);
   make_recorder();
   history_ = std::make_unique<HistoryWriter>(
@@ -332,6 +358,8 @@ Status Daemon::make_driver(const NodeIdentity& self) {
   ports.disks = &node.disks();
   ports.checker = &node.checker();
   ports.backups = &node.backups();
+  ports.site_link = &node.site_link();
+  ports.replication = &node.replication();
   if (Status started = node.backups().start(); !started) return started;
   driver_ =
       std::make_unique<Driver>(self, std::move(loaded).value(), ports, callbacks(), boottime());

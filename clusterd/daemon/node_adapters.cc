@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include <chrono>
+#include <filesystem>
 #include <random>
 
 #include "clusterd/adapters/corosync/cmap_nodelist.h"
@@ -119,6 +120,20 @@ backup::BackupOptions NodeAdapters::backup_options() {
   options.log = [this](const std::string& line) {
     loop_.post([this, line] { hooks_.log(LogLevel::warning, line); });
   };
+  return options;
+}
+
+site::LinkOptions NodeAdapters::link_options() {
+  site::LinkOptions options;
+  options.receiver.program =
+      std::filesystem::path(mover::mover_program()).replace_filename("clusterd-receiver");
+  options.receiver.listen = settings_.site_listen;
+  options.receiver.run_dir = settings_.run_dir;
+  options.receiver.keys = {firmware_options().key_file, settings_.state_dir};
+  options.receiver.on_data = [this](const std::string& peer, std::string_view body) {
+    return replication_.serve(peer, body);
+  };
+  options.on_change = hooks_.on_listener_change;
   return options;
 }
 

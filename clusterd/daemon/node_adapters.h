@@ -21,15 +21,18 @@
 #include "resource-agents/ocf/ocf_agents.h"
 #include "resource-agents/probes/guest_prober.h"
 #include "resource-agents/readiness/checker_process.h"
+#include "resource-agents/site/link/link_adapter.h"
+#include "resource-agents/site/replication_adapter.h"
 
 namespace clusterd {
 
 class NodeAdapters {
  public:
-  // Both are called on the main loop.
+  // All are called on the main loop.
   struct Hooks {
     std::function<void(Event)> consume;
     std::function<void(LogLevel, const std::string&)> log;
+    std::function<void(const std::string& line)> on_listener_change;
   };
 
   // `loop`, `metrics` and `settings` outlive the adapters, and the loop does not run after their
@@ -55,11 +58,14 @@ class NodeAdapters {
   [[nodiscard]] Disks& disks() { return disks_; }
   [[nodiscard]] ResourceAgents& resources() { return resources_; }
   [[nodiscard]] backup::BackupAdapter& backups() { return backups_; }
+  [[nodiscard]] Replication& replication() { return replication_; }
+  [[nodiscard]] site::LinkAdapter& site_link() { return site_link_; }
 
  private:
   [[nodiscard]] std::unique_ptr<FileStore> make_store();
   [[nodiscard]] LibvirtOptions libvirt_options(bool may_sleep);
   [[nodiscard]] backup::BackupOptions backup_options();
+  [[nodiscard]] site::LinkOptions link_options();
 
   Loop& loop_;
   MetricsExporter& metrics_;
@@ -78,6 +84,8 @@ class NodeAdapters {
   CheckerProcess checker_{loop_, events_, settings_.libvirt_uri,
                           [this](const std::string& line) { hooks_.log(LogLevel::warning, line); }};
   backup::BackupAdapter backups_{backup_options(), hypervisor_, events_};
+  site::ReplicationAdapter replication_{backups_.runner(), events_};
+  site::LinkAdapter site_link_{loop_, link_options(), events_};
 };
 
 }  // namespace clusterd

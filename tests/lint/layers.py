@@ -28,6 +28,7 @@ PURE = ["clusterd/base", "clusterd/model", "clusterd/notices"]
 EDGE = PURE + ["clusterd/ports"]
 # These need no library, so every adapter may include them.
 HEADER_ONLY = ["clusterd/adapters/process/descriptor.h", "clusterd/adapters/process/start_thread.h"]
+SITE_SHARED = ["resource-agents/site/" + name for name in ("channel", "delta", "https")]
 CORE = PURE + ["clusterd/engine", "clusterd/codec", "clusterd/ports", "clusterd/runtime"]
 
 # The state machine works with codes and arguments, and must not produce text.
@@ -97,6 +98,9 @@ LAYERS = {
                            "clusterd/adapters/process/trusted_path.h",
                            "resource-agents/backup/protocol",
                            "resource-agents/backup/files",
+                           "resource-agents/site/channel/channel.h",
+                           "resource-agents/site/journal/files",
+                           "resource-agents/site/pairing",
                            "fencing/agent/agent_call.h",
                            "fencing/agent/agent_metadata.h"],
                           ["CLI/", "libxml/", "nlohmann/"], system=True),
@@ -137,6 +141,38 @@ LAYERS = {
     "resource-agents/backup/plugin": Layer(["resource-agents/backup/mover/segment_file.h",
                                             "resource-agents/backup/protocol/segment_path.h"],
                                            ["nbdkit-plugin.h"], system=True),
+    "resource-agents/site": Layer(EDGE + ["clusterd/adapters/process", "clusterd/domain",
+                                          "resource-agents/backup", "resource-agents/libvirt",
+                                          "resource-agents/probes"],
+                                  ["gnutls/", "libvirt/", "nlohmann/", "pugixml.hpp"], system=True),
+    "resource-agents/site/journal": Layer(EDGE + ["clusterd/adapters/process", "clusterd/domain",
+                                                  "resource-agents/backup",
+                                                  "resource-agents/libvirt",
+                                                  "resource-agents/site/delta"], system=True),
+    "resource-agents/site/journal/files": Layer(PURE + ["clusterd/adapters/process",
+                                                        "clusterd/adapters/store/file.h",
+                                                        "resource-agents/site/delta/delta.h"],
+                                                system=True),
+    "resource-agents/site/pairing": Layer(PURE, ["gnutls/"], system=True),
+    "resource-agents/site/https": Layer(PURE + HEADER_ONLY + ["resource-agents/site/pairing"],
+                                        ["curl/", "gnutls/", "microhttpd.h"], system=True),
+    "resource-agents/site/channel": Layer(PURE + HEADER_ONLY, system=True),
+    "resource-agents/site/delta": Layer(PURE + ["clusterd/adapters/process"],
+                                        ["gnutls/", "nlohmann/", "zstd.h"], system=True),
+    "resource-agents/site/receiver": Layer(PURE + HEADER_ONLY + SITE_SHARED, ["nlohmann/"],
+                                           system=True),
+    "resource-agents/site/replicator": Layer(PURE + SITE_SHARED +
+                                             ["clusterd/adapters/process",
+                                              "resource-agents/backup/mover",
+                                              "resource-agents/backup/protocol"],
+                                             ["gnutls/", "libnbd.h", "nlohmann/", "zstd.h"],
+                                             system=True),
+    "resource-agents/site/link": Layer(EDGE + SITE_SHARED +
+                                       ["clusterd/adapters/http/listen_socket.h",
+                                        "clusterd/adapters/process", "clusterd/codec",
+                                        "clusterd/domain/standby.h", "resource-agents/site/pairing",
+                                        "resource-agents/site/sealed_credentials.h"],
+                                       system=True),
     "fencing/agent": Layer(EDGE + ["clusterd/adapters/process"], system=True),
     "fencing/watchdog": Layer(EDGE + ["clusterd/adapters/process"], system=True),
     "fencing/storage": Layer(EDGE + ["clusterd/adapters/process", "fencing/watchdog/boottime.h"],
@@ -149,7 +185,7 @@ ROOTS = ("clusterd", "resource-agents", "fencing", "tests")
 LIBRARIES = ("CLI/", "catch2/", "corosync/", "curl/", "gnutls/", "kainjow/", "libvirt/",
              "microhttpd.h", "nlohmann/", "png.h", "prometheus/", "pugixml.hpp", "qb/",
              "rados/", "rbd/", "fuse.h", "libnbd.h", "nbdkit-plugin.h",
-             "sqlite3.h", "xxh", "yaml-cpp/", "zlib.h", "dtl/", "libxml/")
+             "sqlite3.h", "xxh", "yaml-cpp/", "zlib.h", "zstd.h", "dtl/", "libxml/")
 
 # Names that would make the pure layers nondeterministic.
 IMPURE = re.compile(r"\b(unordered_\w+|random_device|\w+_distribution|mt19937\w*|"

@@ -74,6 +74,9 @@ std::string MetricsExporter::events_after(std::uint64_t&) {
 void MetricsExporter::publish(MetricsSnapshot snapshot) {
   page_->publish(std::move(snapshot));
 }
+void MetricsExporter::publish_replicas(std::vector<ReplicaReport> replicas) {
+  page_->publish(std::move(replicas));
+}
 void MetricsExporter::publish(RingSnapshot ring) {
   page_->publish(std::move(ring));
 }

@@ -42,6 +42,7 @@ class MetricsExporter final : public Metrics, public Website {
   [[nodiscard]] std::string events_after(std::uint64_t& seen) override;
 
   void publish(MetricsSnapshot snapshot) override;
+  void publish_replicas(std::vector<ReplicaReport> replicas) override;
   void count_fence(const std::string& node, const std::string& device, Outcome outcome) override;
   void count_restart(const std::string& vm, Cause cause) override;
   void count_rejected(const std::string& source, const std::string& reason) override;

@@ -8,6 +8,7 @@
 
 #include "clusterd/adapters/metrics/backup_families.h"
 #include "clusterd/adapters/metrics/families.h"
+#include "clusterd/adapters/metrics/site_families.h"
 #include "clusterd/model/api/names.h"
 
 namespace clusterd {
@@ -346,6 +347,11 @@ void MetricsPage::publish(MetricsSnapshot snapshot) {
                 [&](const auto& one) { return !vms.contains(one.first[0]); });
 }
 
+void MetricsPage::publish(std::vector<ReplicaReport> replicas) {
+  const std::lock_guard<std::mutex> lock(mutex_);
+  replicas_ = std::make_shared<std::vector<ReplicaReport>>(std::move(replicas));
+}
+
 void MetricsPage::publish(RingSnapshot ring) {
   const std::lock_guard<std::mutex> lock(mutex_);
   ring_ = std::move(ring);
@@ -462,6 +468,7 @@ Page MetricsPage::families() const {
   // series of the nodes and VMs are built without it.
   std::unique_lock<std::mutex> lock(mutex_);
   const auto snapshot = snapshot_;
+  const auto replicas = replicas_;
   lock.unlock();
   Page page;
   page.push_back(gauge("clusterd_build_info", "Version of the running daemon; always 1."));
@@ -476,6 +483,7 @@ Page MetricsPage::families() const {
   add_downtimes(page, *snapshot);
   add_disk_problems(page, *snapshot);
   add_backup_families(page, snapshot->backups);
+  add_site_families(page, snapshot->disaster_recovery, *replicas);
   lock.lock();
   add_ring(page, ring_);
   page.push_back(gauge("clusterd_queue_length", "Number of items in each queue of this daemon."));

@@ -42,6 +42,7 @@ class MetricsPage {
   explicit MetricsPage(std::string version) : version_(std::move(version)) {}
 
   void publish(MetricsSnapshot snapshot);
+  void publish(std::vector<ReplicaReport> replicas);
   void publish(RingSnapshot ring);
   void publish(std::map<std::string, std::size_t> queues);
   void count(Count what, std::vector<std::string> labels);
@@ -80,6 +81,8 @@ class MetricsPage {
   const std::string version_;
   mutable std::mutex mutex_;  // guards all below
   std::shared_ptr<const MetricsSnapshot> snapshot_ = std::make_shared<MetricsSnapshot>();
+  std::shared_ptr<const std::vector<ReplicaReport>> replicas_ =
+      std::make_shared<std::vector<ReplicaReport>>();
   RingSnapshot ring_;
   std::map<std::string, std::size_t> queues_;
   std::map<Count, Counter> counters_;

@@ -1,0 +1,42 @@
+#include "resource-agents/site/channel/channel.h"
+
+#include <sys/socket.h>
+
+#include <cerrno>
+#include <cstdint>
+
+namespace clusterd::site {
+namespace {
+
+// Repeats send() or recv() until all bytes have been transferred.
+template <class Call, class Byte>
+bool transfer_all(Call call, int socket, Byte* bytes, std::size_t size) {
+  while (size > 0) {
+    const ssize_t done = call(socket, bytes, size, MSG_NOSIGNAL);
+    if (done < 0 && errno == EINTR) continue;
+    if (done <= 0) return false;
+    bytes += done;
+    size -= static_cast<std::size_t>(done);
+  }
+  return true;
+}
+
+}  // namespace
+
+bool send_frame(int socket, std::string_view bytes) {
+  const std::uint64_t size = bytes.size();
+  return transfer_all(::send, socket, reinterpret_cast<const char*>(&size), sizeof size) &&
+         transfer_all(::send, socket, bytes.data(), bytes.size());
+}
+
+std::optional<std::string> receive_frame(int socket, std::size_t limit) {
+  std::uint64_t size = 0;
+  if (!transfer_all(::recv, socket, reinterpret_cast<char*>(&size), sizeof size) || size > limit) {
+    return std::nullopt;
+  }
+  std::string bytes(size, '\0');
+  if (!transfer_all(::recv, socket, bytes.data(), bytes.size())) return std::nullopt;
+  return bytes;
+}
+
+}  // namespace clusterd::site

@@ -1,0 +1,40 @@
+// What the daemon and its child clusterd-receiver exchange.
+//
+// The receiver reads a ReceiverSetup from its standard input. Its descriptor 3 is the listening
+// socket. The following ones are channels: for each peer in order, one for the ownership protocol
+// and kDataChannels for deltas. On a channel it sends a request as a frame, and reads the reply.
+#pragma once
+
+#include <cstddef>
+#include <map>
+#include <optional>
+#include <string>
+#include <string_view>
+
+#include "clusterd/model/site_pairing.h"
+
+namespace clusterd::site {
+
+inline constexpr const char* kLinkPath = "/v1/link";
+inline constexpr std::size_t kMaxLinkMessage = 10U << 20;  // bytes; an offer takes most of them
+inline constexpr std::size_t kDataChannels = 16;
+inline constexpr int kListenDescriptor = 3;
+// The receiver prints this when it has given up its privileges and accepts connections.
+inline constexpr std::string_view kReceiverReady = "ready\n";
+inline constexpr const char* kReceiverUser = "clusterd-site";
+
+struct ReceiverSetup {
+  std::string site;                              // the name of this site
+  std::map<std::string, SiteCredentials> peers;  // with plain keys
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.site, s.peers);
+  }
+};
+
+// Both block on a stream socket, and fail if it is closed. A frame above `limit` is also a failure.
+[[nodiscard]] bool send_frame(int socket, std::string_view bytes);
+[[nodiscard]] std::optional<std::string> receive_frame(int socket, std::size_t limit);
+
+}  // namespace clusterd::site

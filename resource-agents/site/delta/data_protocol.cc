@@ -1,0 +1,78 @@
+#include "resource-agents/site/delta/data_protocol.h"
+
+#include <utility>
+
+#include "clusterd/base/serialize.h"
+
+namespace clusterd::site {
+namespace {
+
+constexpr Duration kMaxCaptureAge = std::chrono::hours(24 * 365);
+
+Status check_put(const PutPart& put) {
+  if (Status valid = check_manifest(put.manifest); !valid) return valid;
+  if (const auto size = check_extents(put.part, put.manifest.disks); !size) return size.error();
+  if (put.age < Duration(0) || put.age > kMaxCaptureAge) return Error{"the age is invalid"};
+  if (put.resume.size() > kMaxResumeNote) return Error{"the sender's note is too long"};
+  for (const auto& file : put.firmware) {
+    if (file.second.size() > kMaxPackedFirmware) return Error{"a firmware file is too large"};
+  }
+  return ok_status();
+}
+
+Status check_packed_data(std::string_view bytes) {
+  const auto request = decode_data_request(bytes);
+  if (!request) return request.error();
+  const auto* put = std::get_if<PutPart>(&request.value().action);
+  if (put == nullptr) return ok_status();
+  if (const auto data = unpack_part(put->part, put->manifest.disks); !data) return data.error();
+  for (const auto& file : put->firmware) {
+    if (const auto content = unpack_firmware(file.second); !content) return content.error();
+  }
+  return ok_status();
+}
+
+}  // namespace
+
+std::string encode_data_request(const DataRequest& request) {
+  return to_bytes(request);
+}
+
+Result<DataRequest> decode_data_request(std::string_view bytes) {
+  auto request = bytes.size() <= kMaxDataMessage ? from_bytes<DataRequest>(bytes) : std::nullopt;
+  if (!request) return Error{"the request is malformed"};
+  if (const auto* put = std::get_if<PutPart>(&request->action)) {
+    if (const Status valid = check_put(*put); !valid) return valid.error();
+  }
+  if (const auto* query = std::get_if<QueryHashes>(&request->action)) {
+    if (!is_point_name(query->target) ||
+        query->page > block_count(kMaxDeltaDiskSize) / kHashesPerPage) {
+      return Error{"the request names an invalid disk or page"};
+    }
+  }
+  return std::move(*request);
+}
+
+std::string encode_data_reply(const DataReply& reply) {
+  return to_bytes(reply);
+}
+
+Result<DataReply> decode_data_reply(std::string_view bytes) {
+  auto reply = bytes.size() <= kMaxDataMessage ? from_bytes<DataReply>(bytes) : std::nullopt;
+  if (!reply || reply->hashes.size() > kHashesPerPage ||
+      reply->status.disks.size() > kMaxDeltaDisks || reply->status.resume.size() > kMaxResumeNote) {
+    return Error{"the reply is malformed"};
+  }
+  for (const std::string& name : {reply->status.base, reply->status.upload}) {
+    if (!name.empty() && !is_point_name(name)) return Error{"the reply names an invalid point"};
+  }
+  return std::move(*reply);
+}
+
+std::optional<std::string> screen_data_request(std::string_view bytes) {
+  const Status sound = check_packed_data(bytes);
+  if (sound) return std::nullopt;
+  return encode_data_reply({DataCode::corrupt, sound.error().message});
+}
+
+}  // namespace clusterd::site

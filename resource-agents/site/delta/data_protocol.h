@@ -1,0 +1,127 @@
+// The messages with which the owner of a recovery plan sends deltas to the plan's receiving node.
+//
+// Each is the body of a POST to kDataPath, or of its response, in the encoding of base/serialize.h.
+// Any request may be repeated.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <variant>
+#include <vector>
+
+#include "clusterd/base/result.h"
+#include "clusterd/model/ids.h"
+#include "resource-agents/site/delta/delta.h"
+
+namespace clusterd::site {
+
+inline constexpr const char* kDataPath = "/v1/data";
+inline constexpr std::size_t kMaxDataMessage = 10U << 20;  // bytes of a request or a reply
+inline constexpr std::size_t kMaxResumeNote = 256;
+inline constexpr std::uint64_t kHashesPerPage = 65'536;
+
+// Asks only for the ReplicaStatus that every reply has.
+struct QueryReplica {
+  template <class Self, class F>
+  static void fields(Self&, F&& f) {
+    f();
+  }
+};
+
+// Asks for the hashes of the blocks of a disk at ReplicaStatus::base, from the block with the
+// number `page * kHashesPerPage`. The reply is `busy` until the whole replica has been read.
+struct QueryHashes {
+  std::string target;
+  std::uint64_t page = 0;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.target, s.page);
+  }
+};
+
+// Parts are applied in order, so one may overwrite another. Part 0 abandons an unfinished delta.
+struct PutPart {
+  DeltaManifest manifest;  // only `time` and `is_final` may differ between the parts of a delta
+  std::uint32_t index = 0;
+  DeltaPart part;
+  // The next three describe the end of the delta. The reply `ok` to it confirms a durable point.
+  bool last = false;
+  Duration age{0};          // of the capture, by a monotonic clock, when this request is sent
+  PackedFirmware firmware;  // a file that is absent has not changed since the base
+  std::string resume;       // the sender's own note, which ReplicaStatus returns
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.manifest, s.index, s.part, s.last, s.age, s.firmware, s.resume);
+  }
+};
+
+struct DataRequest {
+  std::string plan;
+  std::uint64_t generation = 0;
+  VmId vm;
+  std::variant<QueryReplica, QueryHashes, PutPart> action;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.plan, s.generation, s.vm, s.action);
+  }
+};
+
+enum class DataCode : std::uint8_t {
+  ok,
+  busy,           // the node is hashing, seeding or making room; repeat the request
+  not_receiving,  // this is not the plan's receiving node; try the site's next address
+  refused,        // the node accepts nothing for this generation, VM or disk at present
+  wrong_base,     // begin again from ReplicaStatus::base
+  wrong_part,     // continue with ReplicaStatus::next_part, or begin again if `upload` differs
+  corrupt,        // the request is damaged or invalid
+  journal_full,   // the unfinished delta was discarded
+  failed,         // the storage has failed
+};
+constexpr DataCode enum_last(DataCode) {
+  return DataCode::failed;
+}
+
+struct ReplicaStatus {
+  // Names the replica's newest content. It is the newest confirmed point, or else a name that no
+  // sender has used, in which case the sender compares hashes. It stays the same during an upload.
+  std::string base;
+  DiskSizes disks;     // at `base`; other disks, and blocks beyond these sizes, are zeros
+  std::string upload;  // the point of the unfinished delta; empty if there is none
+  std::uint32_t next_part = 0;
+  std::string resume;  // of the last part of `upload` that has arrived
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.base, s.disks, s.upload, s.next_part, s.resume);
+  }
+};
+
+struct DataReply {
+  DataCode code = DataCode::ok;
+  std::string message{};  // the cause, for people; the receiver of a reply must sanitize it
+  ReplicaStatus status{};
+  std::vector<BlockHash> hashes{};  // of a page; those that are missing at its end are zeros
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.code, s.message, s.status, s.hashes);
+  }
+};
+
+[[nodiscard]] std::string encode_data_request(const DataRequest& request);
+// Validates everything but the compressed data.
+[[nodiscard]] Result<DataRequest> decode_data_request(std::string_view bytes);
+[[nodiscard]] std::string encode_data_reply(const DataReply& reply);
+[[nodiscard]] Result<DataReply> decode_data_reply(std::string_view bytes);
+
+// Decodes a request and also unpacks its data, which clusterd-receiver does so that the daemon gets
+// only sound deltas. Returns the reply `corrupt`, or nullopt if the request is to be passed on.
+[[nodiscard]] std::optional<std::string> screen_data_request(std::string_view bytes);
+
+}  // namespace clusterd::site

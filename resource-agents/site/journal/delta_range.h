@@ -1,0 +1,57 @@
+// DeltaRange: consecutive deltas of a journal, on which clusterd-replicator works. Its calls block
+// until the program has ended, and fail if the job is cancelled.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <string>
+
+#include "clusterd/adapters/process/descriptor.h"
+#include "clusterd/base/result.h"
+#include "resource-agents/backup/job_context.h"
+#include "resource-agents/site/delta/apply_request.h"
+#include "resource-agents/site/journal/files/delta_log.h"
+
+namespace clusterd::site {
+
+// The Unix socket of an NBD server for each disk, by target. Other disks are skipped.
+using DiskSockets = std::map<std::string, std::string>;
+// A file with the BlockHash of each block, by target. Hashes beyond its end are zeros.
+using HashFiles = std::map<std::string, Descriptor>;
+
+class DeltaRange {
+ public:
+  DeltaRange() = default;
+  // Selects the deltas that lead from the replica disks to the point `last`.
+  DeltaRange(std::string replicator, const DeltaLog& log, std::uint64_t last);
+
+  [[nodiscard]] bool changes_disks() const { return !request_.deltas.empty(); }
+  // Returns whether the disk has another size after one of the deltas than before them.
+  [[nodiscard]] bool resizes(const std::string& target) const;
+
+  // Returns the number of the first damaged delta, or nullopt if all are sound.
+  [[nodiscard]] Result<std::optional<std::uint64_t>> find_damage(
+      const backup::JobContext& context) const;
+  // Writes the deltas, and flushes the disks.
+  [[nodiscard]] Status apply(const backup::JobContext& context, const DiskSockets& disks) const;
+  // Returns the hashes that the disks would have after apply(), and only reads them.
+  [[nodiscard]] Result<HashFiles> hash(const backup::JobContext& context,
+                                       const DiskSockets& disks) const;
+
+ private:
+  struct Ended {
+    int status = 0;
+    std::string output;
+  };
+  [[nodiscard]] Result<Ended> run(const backup::JobContext& context, const DiskSockets& disks,
+                                  const HashFiles& hashes) const;
+  [[nodiscard]] static Status succeeded(const Result<Ended>& ended);
+
+  std::string replicator_;
+  std::string directory_;
+  ApplyRequest request_;
+};
+
+}  // namespace clusterd::site

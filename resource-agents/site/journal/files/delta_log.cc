@@ -1,0 +1,289 @@
+#include "resource-agents/site/journal/files/delta_log.h"
+
+#include <fcntl.h>
+#include <linux/magic.h>
+#include <sys/stat.h>
+#include <sys/vfs.h>
+
+#include <algorithm>
+#include <charconv>
+#include <filesystem>
+#include <set>
+#include <utility>
+
+#include "clusterd/adapters/process/trusted_path.h"
+#include "clusterd/base/frames.h"
+#include "clusterd/base/serialize.h"
+
+namespace clusterd::site {
+namespace {
+
+constexpr std::uint64_t kFileOverhead = 4096;  // bytes that each delta counts beyond its parts
+constexpr std::uint32_t kMaxTrailer = 4 * kMaxPackedFirmware;
+constexpr uid_t kSquashedRoot = 65534;
+
+using Trailer = std::pair<PointRecord, PackedFirmware>;
+
+// The checksum covers `number`, so a file is valid only under its own name.
+template <class T>
+std::string frame_of(const T& value, std::uint64_t number) {
+  SizedSink sink;
+  write(sink, value);
+  std::string frame;
+  FrameEnd end{0, Digest(number)};
+  append_frame(frame, end, std::move(sink).take());
+  return frame;
+}
+
+template <class T>
+std::optional<T> value_of_frame(std::string_view frame, std::uint64_t number) {
+  FrameEnd end{0, Digest(number)};
+  const auto payload = next_frame(frame, end);
+  return payload ? from_bytes<T>(*payload, Layout::sized) : std::nullopt;
+}
+
+std::string delta_path(const std::string& journal, std::uint64_t number) {
+  return journal + "/deltas/" + std::to_string(number);
+}
+
+std::uint64_t space_of(const PointRecord& delta) {
+  return delta.length + (delta.has_firmware ? kMaxTrailer : kFileOverhead);
+}
+
+// Returns nullopt if the file is missing or damaged.
+Result<std::optional<Trailer>> read_trailer(const std::string& journal, std::uint64_t number) {
+  const std::string path = delta_path(journal, number);
+  const Descriptor file(::open(path.c_str(), O_RDONLY | O_NOFOLLOW | O_CLOEXEC));
+  if (!file && errno == ENOENT) return std::optional<Trailer>();
+  off_t position = file ? ::lseek(file.get(), 0, SEEK_END) : -1;
+  if (position < 0) return system_error("cannot read " + path, errno);
+  int error = 0;
+  const auto read_back = [&](std::uint32_t size) {
+    std::string bytes(size > kMaxTrailer || size > position ? 0 : size, '\0');
+    position -= static_cast<off_t>(bytes.size());
+    if (::pread(file.get(), bytes.data(), bytes.size(), position) < 0) error = errno;
+    return bytes;
+  };
+  const auto size = from_bytes<std::uint32_t>(read_back(sizeof(std::uint32_t)));
+  auto trailer = value_of_frame<Trailer>(read_back(size.value_or(0)), number);
+  if (error != 0) return system_error("cannot read " + path, error);
+  if (trailer && trailer->first.length != static_cast<std::uint64_t>(position)) trailer.reset();
+  return trailer;
+}
+
+Result<std::set<std::uint64_t>> list_deltas(const std::string& journal) {
+  std::set<std::uint64_t> numbers;
+  std::error_code error;
+  for (std::filesystem::directory_iterator entry(journal + "/deltas", error), end;
+       !error && entry != end; entry.increment(error)) {
+    const std::string name = entry->path().filename();
+    std::uint64_t number = 0;
+    std::from_chars(name.data(), name.data() + name.size(), number);
+    if (name == std::to_string(number)) numbers.insert(number);
+  }
+  if (error) return Error{error.message()}.in("cannot list the deltas in " + journal);
+  return numbers;
+}
+
+Status remove_journal_file(const std::string& path) {
+  if (::unlink(path.c_str()) == 0 || errno == ENOENT) return ok_status();
+  return system_error("cannot remove " + path, errno);
+}
+
+Status rename_durably(const std::string& from, const std::string& to) {
+  if (::rename(from.c_str(), to.c_str()) != 0) return system_error("cannot create " + to, errno);
+  return sync_folder(std::filesystem::path(to).parent_path());
+}
+
+Status make_journal_directory(const std::string& path, mode_t mode) {
+  if (::mkdir(path.c_str(), mode) != 0) {
+    return errno == EEXIST ? ok_status() : system_error("cannot create " + path, errno);
+  }
+  if (::chmod(path.c_str(), mode) != 0) return system_error("cannot create " + path, errno);
+  return sync_folder(std::filesystem::path(path).parent_path());
+}
+
+// The record determines which files root overwrites, so no other user may be able to replace it.
+Status check_journal_trusted(const std::string& path) {
+  struct statfs system {};
+  const bool is_nfs = ::statfs(path.c_str(), &system) == 0 && system.f_type == NFS_SUPER_MAGIC;
+  const auto untrusted = check_path(path, is_nfs ? kSquashedRoot : ::geteuid());
+  return untrusted ? Status(Error{untrusted->message()}) : ok_status();
+}
+
+}  // namespace
+
+std::optional<std::uint64_t> JournalContent::select(std::optional<ClusterTime> time) const {
+  for (std::uint64_t end = last() + 1; end > record.touched; --end) {
+    const auto& found = at(end - 1).time;
+    if (found && (!time || *found <= *time)) return end - 1;
+  }
+  return std::nullopt;
+}
+
+std::optional<ClusterTime> JournalContent::oldest_time() const {
+  for (std::uint64_t number = record.touched; number <= last(); ++number) {
+    if (at(number).time) return at(number).time;
+  }
+  return std::nullopt;
+}
+
+std::string journal_path(const std::string& journal_dir, const VmId& vm) {
+  return std::filesystem::path(journal_dir) / vm.str();
+}
+
+Result<StoredJournal> read_journal(const std::string& path) {
+  const auto bytes = read_file(path + "/replica");
+  if (!bytes) return bytes.error();
+  if (!bytes.value()) return StoredJournal{};
+  auto record = value_of_frame<ReplicaRecord>(*bytes.value(), 0);
+  if (!record) {
+    return Error{path + "/replica is damaged. Remove its directory and the VM's replica disks"};
+  }
+  const auto numbers = list_deltas(path);
+  if (!numbers) return numbers.error();
+  const std::uint64_t last =
+      std::max(record->touched, numbers.value().empty() ? 0 : *numbers.value().rbegin());
+  JournalContent content{std::move(*record), {}};
+  while (content.last() < last) {
+    const auto trailer = read_trailer(path, content.last() + 1);
+    if (!trailer) return trailer.error();
+    if (!trailer.value()) return StoredJournal{std::move(content), true};
+    content.deltas.push_back(trailer.value()->first);
+  }
+  return StoredJournal{std::move(content), false};
+}
+
+Result<DeltaLog> DeltaLog::open(const std::string& path) {
+  DeltaLog log(path);
+  const std::string parent = std::filesystem::path(path).parent_path();
+  Status done = make_journal_directory(parent, 0700);
+  if (done) done = check_journal_trusted(parent);
+  if (done) done = make_journal_directory(path, 0700);
+  // The applier has no privileges, and gets a descriptor of this directory.
+  if (done) done = make_journal_directory(log.delta_directory(), 0755);
+  if (done) done = check_journal_trusted(log.delta_directory());
+  const auto stored = done ? read_journal(path) : done.error();
+  if (!stored) return stored.error();
+  log.is_new_ = !stored.value().content;
+  log.content_ = stored.value().content.value_or(JournalContent{});
+  for (const PointRecord& delta : log.content_.deltas) log.delta_space_ += space_of(delta);
+  done = stored.value().cut ? log.cut(log.content_.last() + 1) : log.remove_stale_files();
+  const auto firmware = done ? log.firmware_at(log.content_.last()) : done.error();
+  if (!firmware) return firmware.error();
+  log.firmware_ = firmware.value();
+  return Result<DeltaLog>(std::move(log));
+}
+
+Status DeltaLog::save(ReplicaRecord record) {
+  Status done = write_file(path_ + "/replica.new", frame_of(record, 0), ::fdatasync);
+  if (done) done = rename_durably(path_ + "/replica.new", path_ + "/replica");
+  if (!done) return done;
+  const std::uint64_t first = std::exchange(content_.record, record).applied + 1;
+  is_new_ = false;
+  for (std::uint64_t number = first; number <= record.applied; ++number) {
+    delta_space_ -= space_of(content_.deltas.at(0));
+    content_.deltas.pop_front();
+    if (done) done = remove_journal_file(delta_path(path_, number));
+  }
+  if (content_.deltas.empty()) firmware_ = std::move(record.firmware);
+  return done;
+}
+
+Status DeltaLog::cut(std::uint64_t number) {
+  for (; content_.last() >= number; content_.deltas.pop_back()) {
+    delta_space_ -= space_of(content_.deltas.back());
+  }
+  ReplicaRecord record = content_.record;
+  record.damaged = true;
+  if (record.touched >= number) {
+    // The disks may have a part of the lost deltas, so only a comparison of hashes repairs them.
+    // Without a name, the record makes the replica begin again.
+    record.applied = record.touched = content_.last();
+    record.base = {};
+    record.firmware.clear();
+  }
+  Status done = save(std::move(record));
+  if (done) done = remove_stale_files();
+  const auto firmware = done ? firmware_at(content_.last()) : done.error();
+  if (!firmware) return firmware.error();
+  firmware_ = firmware.value();
+  return ok_status();
+}
+
+Status DeltaLog::remove_stale_files() {
+  const auto numbers = list_deltas(path_);
+  if (!numbers) return numbers.error();
+  for (const std::uint64_t number : numbers.value()) {
+    if (number > content_.record.applied && number <= content_.last()) continue;
+    if (Status removed = remove_journal_file(delta_path(path_, number)); !removed) return removed;
+  }
+  const Status discarded = discard_upload();
+  return discarded ? sync_folder(delta_directory()) : discarded;
+}
+
+Result<PackedFirmware> DeltaLog::firmware_at(std::uint64_t number) const {
+  for (; number > content_.record.applied; --number) {
+    if (!content_.at(number).has_firmware) continue;
+    const auto trailer = read_trailer(path_, number);
+    if (!trailer) return trailer.error();
+    if (!trailer.value()) return Error{delta_path(path_, number) + " is damaged"};
+    return trailer.value()->second;
+  }
+  return content_.record.firmware;
+}
+
+Status DeltaLog::open_upload() {
+  if (upload_.is_open()) return ok_status();
+  const std::string path = delta_directory() + "/upload";
+  auto opened = File::open(path, O_WRONLY | O_CREAT | O_EXCL);
+  if (!opened) return opened.error();
+  upload_ = std::move(opened).value();
+  if (::chmod(path.c_str(), 0644) != 0) return system_error("cannot create " + path, errno);
+  return ok_status();
+}
+
+Status DeltaLog::append(const DeltaPart& part) {
+  if (part.extents.empty()) return ok_status();
+  const std::string bytes = to_bytes(to_bytes(part));  // the outer encoding adds the length
+  Status done = open_upload();
+  if (done) done = upload_.write_at(upload_length_, bytes);
+  upload_length_ += bytes.size();
+  return done;
+}
+
+Status DeltaLog::commit(PointRecord point, PackedFirmware firmware) {
+  firmware.insert(firmware_.begin(), firmware_.end());
+  const PointRecord& previous = content_.newest();
+  point.length = upload_length_;
+  point.has_firmware = firmware != firmware_;
+  point.unchanged = point.length == 0 && !point.has_firmware && point.disks == previous.disks;
+  point.is_final = point.is_final || (point.unchanged && previous.is_final);
+  const bool replaces = point.unchanged && previous.unchanged && !content_.deltas.empty();
+  const std::uint64_t number = content_.last() + (replaces ? 0 : 1);
+  std::string trailer =
+      frame_of(Trailer(point, point.has_firmware ? firmware : PackedFirmware()), number);
+  trailer += to_bytes(static_cast<std::uint32_t>(trailer.size()));
+  Status done = open_upload();
+  if (done) done = upload_.write_at(upload_length_, trailer);
+  if (done) done = upload_.sync(::fdatasync);
+  if (done) done = rename_durably(delta_directory() + "/upload", delta_path(path_, number));
+  if (!done) return done;
+  upload_ = File();
+  upload_length_ = 0;
+  firmware_ = std::move(firmware);
+  if (!replaces) delta_space_ += space_of(point);
+  (replaces ? content_.deltas.back() : content_.deltas.emplace_back()) = point;
+  if (!content_.record.damaged || !point.time) return ok_status();
+  ReplicaRecord record = content_.record;
+  record.damaged = false;
+  return save(std::move(record));
+}
+
+Status DeltaLog::discard_upload() {
+  upload_ = File();
+  upload_length_ = 0;
+  return remove_journal_file(delta_directory() + "/upload");
+}
+
+}  // namespace clusterd::site

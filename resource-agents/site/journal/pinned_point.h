@@ -1,0 +1,27 @@
+// PinnedPoint: a recovery point that a test reads. While a copy of it exists, no delta is applied
+// to the VM's replica disks, except by an activation, which waits only briefly.
+#pragma once
+
+#include <map>
+#include <memory>
+#include <string>
+
+#include "clusterd/base/result.h"
+#include "clusterd/base/time.h"
+#include "clusterd/model/firmware.h"
+#include "resource-agents/backup/disk_image.h"
+#include "resource-agents/site/journal/delta_range.h"
+
+namespace clusterd::site {
+
+struct PinnedPoint {
+  ClusterTime time;
+  PackedFirmware firmware;                          // unpacked, it can be far larger
+  std::map<std::string, backup::DiskImage> images;  // the replica disks, by target; read only
+  DiskSizes sizes;  // of each of `images` at the point; the image may be smaller or larger
+  // DeltaRange::apply() turns overlays of `images`, with these sizes, into the point.
+  DeltaRange deltas;
+  std::shared_ptr<void> pin;
+};
+
+}  // namespace clusterd::site

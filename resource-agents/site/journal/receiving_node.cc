@@ -1,0 +1,116 @@
+#include "resource-agents/site/journal/receiving_node.h"
+
+#include <fmt/core.h>
+
+#include <algorithm>
+#include <filesystem>
+#include <utility>
+
+#include "resource-agents/site/delta/data_protocol.h"
+#include "resource-agents/site/journal/vm_replica.h"
+
+namespace clusterd::site {
+namespace {
+
+Error not_received_here(const VmId& vm) {
+  return Error{fmt::format("this node does not have the replica of the VM {}", vm.str())};
+}
+
+std::string replicator_beside(const std::string& mover) {
+  return std::filesystem::path(mover).replace_filename("clusterd-replicator");
+}
+
+}  // namespace
+
+ReceivingNode::ReceivingNode(std::shared_ptr<backup::JobRunner> runner,
+                             std::function<void(ReplicationEvent)> post, std::string replicator)
+    : runner_(std::move(runner)),
+      post_(std::move(post)),
+      replicator_(replicator.empty() ? replicator_beside(runner_->options().mover)
+                                     : std::move(replicator)) {}
+
+ReceivingNode::~ReceivingNode() {
+  for (const auto& replica : replicas_) replica.second->retire(nullptr);
+}
+
+void ReceivingNode::configure(const ConfigureReplication& request,
+                              const std::shared_ptr<void>& hold) {
+  const std::lock_guard lock(mutex_);
+  auto previous = std::exchange(replicas_, {});
+  peers_.clear();
+  for (const auto& [name, plan] : request.kept) {
+    if (!plan.declaration.storage_adapter.empty()) continue;
+    peers_[name] = plan.declaration.site;
+    const auto shared = std::make_shared<ReceivedPlan>(ReceivedPlan{name, plan, {}});
+    for (const auto& [vm, kept] : plan.vms) {
+      std::shared_ptr<VmReplica>& replica = replicas_[vm];
+      if (const auto found = previous.find(vm);
+          found != previous.end() && found->second->continues_in(*shared)) {
+        replica = std::move(previous.extract(found).mapped());
+      } else {
+        replica = std::make_shared<VmReplica>(ReplicaServices{runner_, post_, replicator_}, vm,
+                                              writers_[vm].object);
+        const std::string& directory = plan.site.journal_dir;
+        writers_[vm] = {replica, directory.empty() ? "" : journal_path(directory, vm)};
+      }
+      shared->replicas.push_back(replica);
+    }
+    for (const auto& vm : plan.vms) replicas_.at(vm.first)->update(shared);
+  }
+  for (const auto& replica : previous) replica.second->retire(hold);
+  if (request.members) remove_journals(*request.members, hold);
+}
+
+// The replica disks stay, like the disks of any deleted VM.
+void ReceivingNode::remove_journals(const std::map<VmId, std::string>& members,
+                                    const std::shared_ptr<void>& hold) {
+  std::erase_if(writers_, [](const auto& writer) {
+    return writer.second.journal.empty() && writer.second.object.expired();
+  });
+  for (auto& [vm, writer] : writers_) {
+    if (writer.journal.empty() || members.contains(vm) || replicas_.contains(vm)) continue;
+    const auto last = std::make_shared<const Writer>(writer);
+    const Status started = runner_->start([runner = runner_, last, hold](libvirt::Session&) {
+      if (!await_end(last->object, *runner)) return;
+      std::error_code error;
+      std::filesystem::remove_all(last->journal, error);
+      if (error) runner->options().log("Cannot remove " + last->journal + ": " + error.message());
+    });
+    if (started) writer = {std::const_pointer_cast<Writer>(last), ""};
+    if (!started) runner_->options().log(started.error().message);
+  }
+}
+
+std::shared_ptr<VmReplica> ReceivingNode::find(const VmId& vm) {
+  const std::lock_guard lock(mutex_);
+  const auto found = replicas_.find(vm);
+  return found == replicas_.end() ? nullptr : found->second;
+}
+
+void ReceivingNode::run(const RunReplicationTask& request) {
+  if (const auto replica = find(request.vm)) return replica->activate(request);
+  post_(ReplicationTaskEnded{request.task, not_received_here(request.vm).message, std::nullopt});
+}
+
+std::string ReceivingNode::serve(const std::string& peer, std::string_view body) {
+  const auto request = decode_data_request(body);
+  if (!request) return encode_data_reply({DataCode::corrupt, request.error().message});
+  {
+    const std::lock_guard lock(mutex_);
+    const auto plan = peers_.find(request.value().plan);
+    if (plan == peers_.end() || plan->second != peer) {
+      return encode_data_reply({DataCode::not_receiving, "this node does not receive the plan"});
+    }
+  }
+  const auto replica = find(request.value().vm);
+  return encode_data_reply(replica ? replica->serve(request.value(), body.size())
+                                   : unknown_replica());
+}
+
+Result<PinnedPoint> ReceivingNode::pin(const VmId& vm, std::optional<ClusterTime> time,
+                                       const std::function<bool()>& cancelled) {
+  const auto replica = find(vm);
+  return replica ? replica->pin(time, cancelled) : not_received_here(vm);
+}
+
+}  // namespace clusterd::site

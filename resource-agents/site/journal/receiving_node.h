@@ -1,0 +1,69 @@
+// ReceivingNode: the half of the Replication adapter that receives the deltas of standby VMs, and
+// owns their journals and their replica disks (D6).
+#pragma once
+
+#include <functional>
+#include <map>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <string>
+#include <string_view>
+
+#include "clusterd/base/result.h"
+#include "clusterd/ports/replication.h"
+#include "resource-agents/backup/job_runner.h"
+#include "resource-agents/site/journal/pinned_point.h"
+
+namespace clusterd::site {
+
+class VmReplica;
+
+// Thread-safe. Only serve() and pin() block.
+class ReceivingNode {
+ public:
+  // `post` is called on any thread, also after the destructor. `replicator` is the path of
+  // clusterd-replicator, which is by default beside the mover.
+  ReceivingNode(std::shared_ptr<backup::JobRunner> runner,
+                std::function<void(ReplicationEvent)> post, std::string replicator = {});
+  // Cancels all work without waiting for it.
+  ~ReceivingNode();
+  ReceivingNode(const ReceivingNode&) = delete;
+  ReceivingNode& operator=(const ReceivingNode&) = delete;
+
+  // Takes `kept` and `members`, and ignores plans with a storage adapter. Keeps a copy of `hold`
+  // until nothing is written any more for the VMs that this call removes.
+  void configure(const ConfigureReplication& request, const std::shared_ptr<void>& hold);
+  // Activates a replica, and posts exactly one ReplicationTaskEnded.
+  void run(const RunReplicationTask& request);
+
+  // Returns the encoded DataReply to a request of the authenticated site `peer`. Accepts any input.
+  // Blocks on the storage, and briefly on other work.
+  [[nodiscard]] std::string serve(const std::string& peer, std::string_view body);
+
+  // Pins the newest recovery point of a VM that is not later than `time`. Waits until no delta is
+  // being applied. Fails if there is no such point, or if `cancelled` returns true.
+  [[nodiscard]] Result<PinnedPoint> pin(const VmId& vm, std::optional<ClusterTime> time,
+                                        const std::function<bool()>& cancelled);
+
+ private:
+  // The last object that this daemon has allowed to write a VM's journal.
+  struct Writer {
+    std::weak_ptr<void> object;
+    std::string journal;  // empty: it is being removed
+  };
+
+  [[nodiscard]] std::shared_ptr<VmReplica> find(const VmId& vm);
+  void remove_journals(const std::map<VmId, std::string>& members,
+                       const std::shared_ptr<void>& hold);
+
+  const std::shared_ptr<backup::JobRunner> runner_;
+  const std::function<void(ReplicationEvent)> post_;
+  const std::string replicator_;
+  std::mutex mutex_;                          // never held during I/O
+  std::map<std::string, std::string> peers_;  // by plan
+  std::map<VmId, std::shared_ptr<VmReplica>> replicas_;
+  std::map<VmId, Writer> writers_;
+};
+
+}  // namespace clusterd::site

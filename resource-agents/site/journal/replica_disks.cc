@@ -1,0 +1,145 @@
+#include "resource-agents/site/journal/replica_disks.h"
+
+#include <fcntl.h>
+#include <fmt/core.h>
+#include <sys/stat.h>
+
+#include <algorithm>
+#include <filesystem>
+#include <utility>
+#include <vector>
+
+#include "clusterd/adapters/process/trusted_path.h"
+#include "clusterd/domain/running_devices.h"
+
+namespace clusterd::site {
+namespace {
+
+constexpr Duration kReplicaConnectTimeout{2000};
+constexpr std::size_t kBlankDeviceStart = 1U << 20;
+
+std::string location_of(const backup::DiskImage& image) {
+  const nlohmann::json& storage = image.options.at("file");
+  if (!image.path.empty()) return image.path;
+  if (storage.at("driver") != "rbd") return storage.dump();
+  const std::string space = storage.value("namespace", "");
+  return fmt::format("rbd:{}/{}{}", storage.value("pool", ""), space.empty() ? "" : space + "/",
+                     storage.value("image", ""));
+}
+
+Error foreign_disk(const std::string& location) {
+  return Error{location + " exists and is not part of the replica. Move it away, or remove it"};
+}
+
+Status check_blank_device(const std::string& path) {
+  // O_EXCL fails for a device that is mounted.
+  const Descriptor device(::open(path.c_str(), O_RDONLY | O_EXCL | O_CLOEXEC));
+  if (!device) return system_error("cannot open " + path, errno);
+  ::posix_fadvise(device.get(), 0, kBlankDeviceStart, POSIX_FADV_DONTNEED);
+  std::string start(kBlankDeviceStart, '\0');
+  if (::read(device.get(), start.data(), start.size()) < 0) {
+    return system_error("cannot read " + path, errno);
+  }
+  if (start.find_first_not_of('\0') == start.npos) return ok_status();
+  return Error{path + " has data and is not part of the replica. If that data is not needed, " +
+               "overwrite the first MiB of the device with zeros"};
+}
+
+Status check_file_missing(const backup::DiskImage& image) {
+  const backup::ActingAs acting(image.user);
+  struct stat status {};
+  if (::lstat(image.path.c_str(), &status) == 0) return foreign_disk(image.path);
+  return errno == ENOENT ? ok_status() : system_error("cannot examine " + image.path, errno);
+}
+
+}  // namespace
+
+Status check_allowed(const Site& site, const std::string& path, bool create) {
+  if (!allows_path(site, path)) return Error{path + " is outside of the site's allow_paths"};
+  if (!path.starts_with('/')) return ok_status();
+  // The directories of the prefix are the operator's own, and may be symbolic links.
+  std::size_t trusted = 0;
+  for (const std::string& prefix : site.allow_paths) {
+    if (path.starts_with(prefix)) trusted = std::max(trusted, prefix.rfind('/'));
+  }
+  for (std::size_t end = trusted; end != path.npos;) {
+    end = path.find('/', end + 1);
+    const std::string part = path.substr(0, end);
+    struct stat status {};
+    if (::lstat(part.c_str(), &status) == 0) {
+      if (!S_ISLNK(status.st_mode)) continue;
+      const bool is_device = ::stat(part.c_str(), &status) == 0 && S_ISBLK(status.st_mode);
+      // Such links are common, as in /dev/VG, but no other user may be able to replace one.
+      const std::string beside = std::filesystem::path(part).replace_filename("-");
+      if (is_device && !check_path(beside, ::geteuid())) return ok_status();
+      return Error{part + " is a symbolic link, which a replica must not follow"};
+    }
+    // Other errors, such as those of root_squash, are for the user who opens the disk.
+    if (errno != ENOENT || !create || end == path.npos) return ok_status();
+    if (::mkdir(part.c_str(), 0711) != 0 || ::chmod(part.c_str(), 0711) != 0) {
+      return system_error("cannot create " + part, errno);
+    }
+    Status synced = sync_folder(std::filesystem::path(part).parent_path());
+    if (!synced) return synced;
+  }
+  return ok_status();
+}
+
+Result<ReplicaDisks> find_replica_disks(libvirt::Session& session, const KeptPlan& plan,
+                                        const KeptVm& vm) {
+  const auto xml = domain::apply_changes(vm.vm.xml, vm.vm.changes);
+  if (!xml) return xml.error();
+  // Only secrets and volumes need libvirt.
+  const Status connected = session.ensure(libvirt::Clock::now() + kReplicaConnectTimeout);
+  ReplicaDisks disks;
+  for (const backup::WritableDisk& disk : backup::writable_disks(xml.value())) {
+    const auto image = backup::find_disk_image(session, xml.value(), disk.target);
+    if (!image) return connected ? image.error() : connected.error();
+    const std::string location = location_of(image.value());
+    const Status allowed =
+        plan.declaration.received ? check_allowed(plan.site, location, false) : ok_status();
+    if (!allowed) return allowed.error();
+    // The standby VM declares any other path as a file, and so could not start.
+    if (plan.declaration.received && !location.starts_with("/dev/") &&
+        image.value().options.at("file").at("driver") == "host_device") {
+      return Error{location + " is a block device. Map the disk to its path below /dev"};
+    }
+    disks[disk.target] = {image.value(), {location, image.value().options.at("driver")}};
+  }
+  return disks;
+}
+
+Status create_replica_disk(const backup::JobContext& context, const ReplicaDisk& disk,
+                           std::uint64_t size, const std::function<Status()>& claim) {
+  const backup::Destination destination = disk.destination(false);
+  if (disk.image.path.empty()) {
+    // Only the creation itself proves that an RBD image did not exist.
+    const Status created = backup::create_image(context, destination, size);
+    if (created) return claim();
+    return backup::destination_exists(context, destination) ? foreign_disk(disk.identity.location)
+                                                            : created.error();
+  }
+  Status done =
+      destination.is_file() ? check_file_missing(disk.image) : check_blank_device(disk.image.path);
+  if (done) done = claim();
+  return done ? backup::create_image(context, destination, size) : done;
+}
+
+Status with_served_disks(const backup::JobContext& context, const ReplicaDisks& disks,
+                         DiskAccess access, const std::function<Status(const DiskSockets&)>& use) {
+  std::vector<backup::DiskServer> servers;
+  DiskSockets sockets;
+  for (const auto& [target, disk] : disks) {
+    auto server = backup::DiskServer::start(
+        context, disk.image, {access == DiskAccess::write ? "--discard=unmap" : "--read-only"});
+    if (!server) return server.error();
+    sockets[target] = servers.emplace_back(std::move(server).value()).socket();
+  }
+  Status done = use(sockets);
+  for (backup::DiskServer& server : servers) {
+    if (done && access == DiskAccess::write) done = server.stop();
+  }
+  return done;
+}
+
+}  // namespace clusterd::site

@@ -1,0 +1,48 @@
+// The replica disks of a standby VM. Every call can block on their storage.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <string>
+
+#include "clusterd/base/result.h"
+#include "clusterd/model/replication.h"
+#include "resource-agents/backup/restore_destination.h"
+#include "resource-agents/site/journal/delta_range.h"
+#include "resource-agents/site/journal/files/delta_log.h"
+
+namespace clusterd::site {
+
+struct ReplicaDisk {
+  backup::DiskImage image;
+  DiskClaim identity;
+
+  [[nodiscard]] backup::Destination destination(bool overwrite) const {
+    return {image, "", overwrite};
+  }
+};
+using ReplicaDisks = std::map<std::string, ReplicaDisk>;  // by target
+
+// Returns the writable disks that the VM declares. If the other site has declared it, this fails
+// for a disk outside of `allow_paths`, and for a symbolic link below them except to a device.
+[[nodiscard]] Result<ReplicaDisks> find_replica_disks(libvirt::Session& session,
+                                                      const KeptPlan& plan, const KeptVm& vm);
+
+// Fails unless the other site may write the file or device `path`, as find_replica_disks() does.
+// With `create`, this also creates the missing directories below the allowed path.
+[[nodiscard]] Status check_allowed(const Site& site, const std::string& path, bool create);
+
+// Creates a disk that is not part of the replica yet, and calls `claim` to record that it is.
+// Fails if it exists, unless it is a block device that begins with 1 MiB of zeros.
+[[nodiscard]] Status create_replica_disk(const backup::JobContext& context, const ReplicaDisk& disk,
+                                         std::uint64_t size, const std::function<Status()>& claim);
+
+enum class DiskAccess : std::uint8_t { read, write };
+
+// Calls `use` while qemu-nbd serves each of the disks, and then closes them.
+[[nodiscard]] Status with_served_disks(const backup::JobContext& context, const ReplicaDisks& disks,
+                                       DiskAccess access,
+                                       const std::function<Status(const DiskSockets&)>& use);
+
+}  // namespace clusterd::site

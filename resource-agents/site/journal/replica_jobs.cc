@@ -1,0 +1,536 @@
+// The work of a VmReplica on its disks. It runs on one thread, and holds the replica's mutex only
+// for changes of the journal, so that deltas keep arriving meanwhile.
+#include <fmt/core.h>
+
+#include <algorithm>
+#include <thread>
+#include <utility>
+
+#include "clusterd/base/rfc3339.h"
+#include "clusterd/domain/running_devices.h"
+#include "resource-agents/backup/mover_job.h"
+#include "resource-agents/backup/point_firmware.h"
+#include "resource-agents/backup/protocol/from_model.h"
+#include "resource-agents/libvirt/tpm_state.h"
+#include "resource-agents/site/journal/vm_replica.h"
+
+namespace clusterd::site {
+namespace {
+
+constexpr Duration kReplicaRetryPause{3000};
+constexpr Duration kReplicaJobPoll{20};
+constexpr Duration kLongestPinWait{2000};
+constexpr std::uint64_t kPlaceholderDiskSize = 1U << 20;
+
+// Returns whether the disk has content in the journal's base or after one of its deltas.
+bool has_content(const JournalContent& content, const std::string& target) {
+  const auto has_disk = [&](const PointRecord& point) { return point.disks.contains(target); };
+  return has_disk(content.record.base) || std::ranges::any_of(content.deltas, has_disk);
+}
+
+const DiskClaim* find_claim(const ReplicaRecord& record, const ReplicaDisk& disk) {
+  for (const auto& claim : record.claims) {
+    if (claim.second.location == disk.identity.location) return &claim.second;
+  }
+  return nullptr;
+}
+
+bool is_claimed_as(const ReplicaRecord& record, const std::string& target,
+                   const ReplicaDisk& disk) {
+  return record.claims.contains(target) && record.claims.at(target) == disk.identity;
+}
+
+}  // namespace
+
+class VmReplica::Jobs {
+ public:
+  Jobs(VmReplica& replica, const Orders& orders, backup::JobContext& context)
+      : replica_(replica),
+        orders_(orders),
+        plan_(orders.plan->kept),
+        vm_(plan_.vms.at(replica.vm_)),
+        context_(context) {}
+
+  // Makes the journal usable for the VM's current declaration.
+  [[nodiscard]] Status prepare() {
+    if (Status opened = open_journal(); !opened) return opened;
+    auto found = find_replica_disks(context_.session, plan_, vm_);
+    if (!found) return found.error();
+    disks_ = std::move(found).value();
+    if (Status renewed = renew_journal(); !renewed) return renewed;
+    if (Status present = check_disks_exist(); !present) return present;
+    if (record().awaits_seed && plan_.seed && orders_.tasks.empty()) {
+      if (const Status seeded = seed(); !seeded)
+        return seeded.error().in("cannot seed the replica");
+    }
+    if (record().awaits_seed) {
+      Status saved = change_record([](ReplicaRecord& next) { next.awaits_seed = false; });
+      if (!saved) return saved;
+    }
+    const std::lock_guard lock(replica_.mutex_);
+    replica_.disks_ = disks_;
+    if (replica_.prepared_ == 0 && !was_opened_) return Error{"the journal has failed"};
+    replica_.prepared_ = orders_.definition;
+    return ok_status();
+  }
+
+  // Provides what serve() waits for, and applies the deltas that are due.
+  [[nodiscard]] Status maintain() {
+    std::unique_lock lock(replica_.mutex_);
+    const auto sizes = replica_.needs_.disks;
+    const auto due = replica_.due_delta(*orders_.plan);
+    replica_.applying_ = due.has_value();
+    lock.unlock();
+    if (due) {
+      const auto applied = apply_up_to(*due);
+      replica_.must_shrink_ = false;
+      if (!applied) return applied.error().in("cannot apply the journal");
+      if (!applied.value()) return ok_status();
+    }
+    if (Status admitted = sizes ? admit(*sizes) : ok_status(); !admitted) return admitted;
+    return hash();
+  }
+
+  [[nodiscard]] Result<ReplicationTaskEnded> activate(const RunReplicationTask& task) {
+    if (!record().activated) {
+      if (const Status written = write_point(task); !written) return written.error();
+    }
+    if (task.point && record().base.time > task.point) {
+      return Error{"the disks already have a later recovery point than " +
+                   format_time(*task.point)};
+    }
+    const auto firmware = install_firmware();
+    if (!firmware) return firmware.error().in("cannot install the firmware state");
+    return ReplicationTaskEnded{task.task, std::nullopt, record().base.time, firmware.value()};
+  }
+
+ private:
+  template <class Read>
+  auto read_content(const Read& read) {
+    const std::lock_guard lock(replica_.mutex_);
+    return read(replica_.log_->content());
+  }
+  ReplicaRecord record() {
+    return read_content([](const JournalContent& content) { return content.record; });
+  }
+  bool is_used(const std::string& target) {
+    return read_content(
+        [&](const JournalContent& content) { return has_content(content, target); });
+  }
+  Status change_record(const std::function<void(ReplicaRecord&)>& change) {
+    const std::lock_guard lock(replica_.mutex_);
+    ReplicaRecord next = replica_.log_->content().record;
+    change(next);
+    return replica_.stored(replica_.log_->save(std::move(next)));
+  }
+  // Returns the declared disks among `sizes`.
+  ReplicaDisks disks_of(const DiskSizes& sizes) const {
+    ReplicaDisks disks = disks_;
+    std::erase_if(disks, [&](const auto& disk) { return !sizes.contains(disk.first); });
+    return disks;
+  }
+
+  Status open_journal() {
+    const std::lock_guard lock(replica_.mutex_);
+    if (replica_.prepared_ != 0) return ok_status();
+    replica_.log_.reset();
+    replica_.upload_.reset();
+    replica_.forget_content();
+    if (plan_.site.journal_dir.empty()) {
+      return Error{"the site " + plan_.declaration.site + " is declared without a journal_dir"};
+    }
+    auto opened = DeltaLog::open(journal_path(plan_.site.journal_dir, replica_.vm_));
+    if (!opened) return opened.error();
+    const ReplicaRecord& found = opened.value().content().record;
+    const bool is_obsolete = found.term < vm_.term.value || found.since < vm_.since;
+    if (!opened.value().is_new() && !is_obsolete && !is_journal_of(found, vm_)) {
+      return Error{journal_path(plan_.site.journal_dir, replica_.vm_) +
+                   " is the journal of another plan or generation. Remove it"};
+    }
+    replica_.log_.emplace(std::move(opened).value());
+    was_opened_ = true;
+    return ok_status();
+  }
+
+  // Begins the journal again in a new term, and if the disks no longer fit its deltas.
+  Status renew_journal() {
+    std::unique_lock lock(replica_.mutex_);
+    const JournalContent& content = replica_.log_->content();
+    const bool is_new_term = replica_.log_->is_new() || !is_journal_of(content.record, vm_);
+    const auto has_moved = [&](const auto& disk) {
+      return !is_claimed_as(content.record, disk.first, disk.second) &&
+             has_content(content, disk.first);
+    };
+    if (!is_new_term && (content.record.activated || (!content.record.base.name.empty() &&
+                                                      std::ranges::none_of(disks_, has_moved)))) {
+      return replica_.prepared_ == orders_.definition ? ok_status() : forget_moved_disks();
+    }
+    const ReplicaRecord old = content.record;
+    ReplicaRecord next{.term = vm_.term.value,
+                       .since = vm_.since,
+                       .applied = content.last(),
+                       .touched = content.last()};
+    next.base.name = replica_.new_base_name();
+    next.awaits_seed = replica_.log_->is_new() && vm_.origin == ReplicaOrigin::created;
+    replica_.prepared_ = 0;
+    was_opened_ = true;
+    replica_.upload_.reset();
+    replica_.forget_content();
+    if (Status discarded = replica_.log_->discard_upload(); !discarded) return discarded;
+    lock.unlock();
+    if (Status adopted = adopt_disks(old, is_new_term, next); !adopted) return adopted;
+    return change_record([&](ReplicaRecord& changed) { changed = next; });
+  }
+
+  // The journal stays if a disk is missing, because its storage may only be unmounted.
+  Status check_disks_exist() {
+    const auto missing = std::ranges::find_if(disks_, [&](const auto& disk) {
+      return !disk.second.image.path.empty() && is_used(disk.first) &&
+             !backup::destination_exists(context_, disk.second.destination(true));
+    });
+    const std::lock_guard lock(replica_.mutex_);
+    replica_.report_.checked = Clock::now();
+    replica_.report_.lacks_disk = missing != disks_.end();
+    if (missing == disks_.end()) return ok_status();
+    return replica_.stored(Error{fmt::format(
+        "the replica disk {} is missing. If it is lost, remove {} and the VM's "
+        "other replica disks",
+        missing->second.image.path, journal_path(plan_.site.journal_dir, replica_.vm_))});
+  }
+
+  // A disk that no point has yet may have moved too. The caller holds the mutex.
+  Status forget_moved_disks() {
+    replica_.forget_content();
+    if (!replica_.upload_) return ok_status();
+    for (const auto& [target, disk] : disks_of(replica_.upload_->manifest.disks)) {
+      if (is_claimed_as(replica_.log_->content().record, target, disk)) continue;
+      replica_.upload_.reset();
+      return replica_.stored(replica_.log_->discard_upload());
+    }
+    return ok_status();
+  }
+
+  // Takes the disks as they are, so that only their differences are transferred.
+  Status adopt_disks(const ReplicaRecord& old, bool is_new_term, ReplicaRecord& next) {
+    const bool were_live = is_new_term && vm_.origin != ReplicaOrigin::created;
+    if (old.activated && !were_live) return ok_status();  // overwriting them needs consent (D8)
+    bool is_point = is_new_term && vm_.origin == ReplicaOrigin::handed_over;
+    for (const auto& [target, disk] : disks_) {
+      // The other site must not acquire a disk by naming it, nor have a raw one opened as qcow2.
+      const DiskClaim* claim =
+          were_live && !plan_.declaration.received ? &disk.identity : find_claim(old, disk);
+      if (claim != nullptr) next.claims[target] = *claim;
+      if (claim == nullptr || *claim != disk.identity) {
+        is_point = false;
+        continue;
+      }
+      // A missing or damaged disk is created again when a delta has it.
+      const auto image = backup::inspect_image(context_, disk.image);
+      if (!image && (is_point || context_.cancelled())) return image.error();
+      if (image && image.value().size != 0) next.base.disks[target] = image.value().size;
+    }
+    if (is_point) next.base.time = vm_.since;
+    return ok_status();
+  }
+
+  // Creates a disk whose content is not needed. Deltas zero it before they write to it.
+  Status provide_disk(const std::string& target, std::uint64_t size) {
+    const ReplicaDisk& disk = disks_.at(target);
+    if (plan_.declaration.received) {
+      if (Status made = check_allowed(plan_.site, disk.identity.location, true); !made) return made;
+    }
+    if (const auto fits = backup::check_destination(disk.destination(true), size); !fits) {
+      return fits.error();
+    }
+    const auto claim = [&] {
+      return change_record([&](ReplicaRecord& next) { next.claims[target] = disk.identity; });
+    };
+    const ReplicaRecord current = record();
+    for (const auto& [other, claimed] : current.claims) {
+      if (other == target || claimed.location != disk.identity.location || !is_used(other))
+        continue;
+      return Error{fmt::format("{} still is the replica of the disk {}", claimed.location, other)};
+    }
+    const DiskClaim* claimed = find_claim(current, disk);
+    if (claimed == nullptr) return create_replica_disk(context_, disk, size, claim);
+    if (*claimed != disk.identity) {
+      const Status created = backup::create_image(context_, disk.destination(true), size);
+      return created ? claim() : created;
+    }
+    const auto prepared = backup::prepare_destination(context_, disk.destination(true), size);
+    return prepared ? claim() : prepared.error();
+  }
+
+  // Makes sure that a delta with these disks can be applied later.
+  Status admit(const DiskSizes& sizes) {
+    for (const auto& [target, disk] : disks_of(sizes)) {
+      if (!is_used(target)) {
+        if (Status provided = provide_disk(target, sizes.at(target)); !provided) return provided;
+      } else if (auto fits = backup::check_destination(disk.destination(true), sizes.at(target));
+                 !fits) {
+        return fits.error();
+      }
+    }
+    const std::lock_guard lock(replica_.mutex_);
+    replica_.needs_.admitted = sizes;
+    if (replica_.needs_.disks == sizes) replica_.needs_.disks.reset();
+    return ok_status();
+  }
+
+  // Writes the VM's newest backup to the disks. It only saves traffic, and is no recovery point.
+  Status seed() {
+    const mover::Repository repository = mover::repository_of(*plan_.seed);
+    const auto read = mover::run_mover(repository, mover::ReadPoint{replica_.vm_.str(), ""},
+                                       backup::mover_options(context_), context_.cancelled);
+    if (const auto* failure = std::get_if<mover::Failure>(&read)) {
+      if (failure->code != mover::FailureCode::point_missing) return Error{failure->message};
+      context_.log(vm_.vm.name + " has no backup to seed from, so its whole disks are transferred");
+      return ok_status();
+    }
+    const auto& point = std::get<mover::PointContent>(read);
+    mover::Restore request{replica_.vm_.str(), point.point.id, {}};
+    std::vector<backup::Destination> destinations;
+    DiskSizes sizes;
+    for (const mover::ManifestDisk& disk : point.manifest.disks) {
+      if (!disks_.contains(disk.target) || disk.size == 0) continue;
+      if (Status provided = provide_disk(disk.target, disk.size); !provided) return provided;
+      destinations.push_back(disks_.at(disk.target).destination(true));
+      request.disks.push_back({disk.target, {}, true, {}});
+      sizes[disk.target] = disk.size;
+    }
+    if (sizes.empty()) return ok_status();
+    const auto written = backup::write_point(context_, repository, destinations, request);
+    if (const auto* failure = std::get_if<mover::Failure>(&written)) return Error{failure->message};
+    return change_record([&](ReplicaRecord& next) {
+      next.base.disks = sizes;
+      next.awaits_seed = false;
+    });
+  }
+
+  DeltaRange range_up_to(std::uint64_t number) {
+    const std::lock_guard lock(replica_.mutex_);
+    return {replica_.services_.replicator, *replica_.log_, number};
+  }
+
+  // Returns false if a delta is damaged, after it has removed that delta and the later ones.
+  Result<bool> verify(const DeltaRange& range) {
+    const auto damage = range.find_damage(context_);
+    if (!damage) return damage.error();
+    if (!damage.value()) return true;
+    const std::lock_guard lock(replica_.mutex_);
+    replica_.upload_.reset();
+    replica_.forget_content();
+    replica_.rejection_ = fmt::format("{}/{} was damaged, so the later recovery points are lost",
+                                      replica_.log_->delta_directory(), *damage.value());
+    context_.log(vm_.vm.name + ": " + replica_.rejection_);
+    if (const Status cut = replica_.stored(replica_.log_->cut(*damage.value())); !cut) {
+      return cut.error();
+    }
+    if (replica_.log_->content().record.base.name.empty()) replica_.prepared_ = 0;
+    return false;
+  }
+
+  // Makes the point `number` the base. Returns false as verify() does, without having written.
+  Result<bool> apply_up_to(std::uint64_t number) {
+    const DeltaRange range = range_up_to(number);
+    if (auto sound = verify(range); !sound || !sound.value()) return sound;
+    if (const Status written = write_deltas(range, number); !written) return written.error();
+    const std::lock_guard lock(replica_.mutex_);
+    const JournalContent& content = replica_.log_->content();
+    const auto firmware = replica_.log_->firmware_at(number);
+    if (!firmware) return replica_.stored(firmware.error()).error();
+    ReplicaRecord next = content.record;
+    next.applied = next.touched = number;
+    next.base = content.at(number);
+    next.firmware = firmware.value();
+    std::erase_if(next.claims, [&](const auto& claim) {
+      return !disks_.contains(claim.first) && !has_content(content, claim.first);
+    });
+    const Status saved = replica_.stored(replica_.log_->save(std::move(next)));
+    return saved ? Result<bool>(true) : saved.error();
+  }
+
+  Status write_deltas(const DeltaRange& range, std::uint64_t number) {
+    if (!range.changes_disks()) return ok_status();
+    const DiskSizes sizes =
+        read_content([&](const JournalContent& content) { return content.at(number).disks; });
+    const ReplicaDisks disks = disks_of(sizes);
+    Status done = change_record([&](ReplicaRecord& next) {
+      next.touched = number;
+      for (const auto& disk : sizes) {
+        if (!disks.contains(disk.first)) next.claims[disk.first] = {};
+      }
+    });
+    if (!done) return done;
+    for (const auto& [target, disk] : disks) {
+      if (!range.resizes(target)) continue;
+      const auto resized = backup::reuse_image(context_, disk.image, sizes.at(target));
+      if (!resized) return resized.error();
+    }
+    return with_served_disks(context_, disks, DiskAccess::write, [&](const DiskSockets& sockets) {
+      return range.apply(context_, sockets);
+    });
+  }
+
+  Status hash() {
+    std::unique_lock lock(replica_.mutex_);
+    replica_.applying_ = false;
+    if (!replica_.needs_.hashes || replica_.needs_.hashed) return ok_status();
+    const JournalContent& content = replica_.log_->content();
+    const std::uint64_t last = content.last();
+    const ReplicaDisks disks = disks_of(content.newest().disks);
+    lock.unlock();
+    const DeltaRange range = range_up_to(last);
+    if (const auto sound = verify(range); !sound || !sound.value()) {
+      return sound ? ok_status() : sound.error();
+    }
+    return with_served_disks(context_, disks, DiskAccess::read, [&](const auto& sockets) -> Status {
+      auto files = range.hash(context_, sockets);
+      if (!files) return files.error().in("cannot hash the replica");
+      const std::lock_guard storing(replica_.mutex_);
+      if (content.last() == last) replica_.needs_.hashed = std::move(files).value();
+      return ok_status();
+    });
+  }
+
+  static Result<std::uint64_t> select_point(const JournalContent& content,
+                                            const RunReplicationTask& task) {
+    const auto number = content.select(task.point);
+    if (!number) {
+      return Error{"the VM has no recovery point" +
+                   (task.point ? " at or before " + format_time(*task.point) : "")};
+    }
+    if (task.planned && (content.record.damaged || !content.at(*number).is_final)) {
+      return Error{"the journal lacks the final delta, so the VM would lose writes"};
+    }
+    return *number;
+  }
+
+  Status write_point(const RunReplicationTask& task) {
+    const auto deadline = Clock::now() + kLongestPinWait;
+    {
+      std::unique_lock lock(replica_.mutex_);
+      replica_.applying_ = true;
+      while (replica_.is_pinned() && Clock::now() < deadline) {
+        replica_.changed_.wait_for(lock, kReplicaJobPoll);
+      }
+      replica_.upload_.reset();
+      replica_.forget_content();
+      if (Status done = replica_.stored(replica_.log_->discard_upload()); !done) return done;
+    }
+    // Each round that fails has removed a damaged delta.
+    for (bool is_applied = false; !is_applied;) {
+      const auto number =
+          read_content([&](const JournalContent& content) { return select_point(content, task); });
+      const auto applied = number ? apply_up_to(number.value()) : number.error();
+      if (!applied) return applied.error();
+      is_applied = applied.value();
+    }
+    for (const auto& disk : disks_) {
+      if (record().base.disks.contains(disk.first)) continue;
+      if (Status made = provide_placeholder(disk.first); !made) return made;
+    }
+    return change_record([](ReplicaRecord& next) { next.activated = true; });
+  }
+
+  // The VM could not start without a declared disk that the point lacks. The image may have the
+  // data of an earlier point, which the guest must not see.
+  Status provide_placeholder(const std::string& target) {
+    if (Status made = provide_disk(target, kPlaceholderDiskSize); !made) return made;
+    const ReplicaDisk& disk = disks_.at(target);
+    const nlohmann::json zeros = {
+        {"driver", "null-co"}, {"size", kPlaceholderDiskSize}, {"read-zeroes", true}};
+    const auto erased = backup::run_qemu_img(context_, disk.image, "convert",
+                                             {"-n", "-t", "writeback", "-O", disk.identity.format,
+                                              "json:" + zeros.dump(), disk.image.name()});
+    return erased ? ok_status() : erased.error();
+  }
+
+  Result<FirmwareFiles> install_firmware() {
+    const PackedFirmware packed = record().firmware;
+    if (packed.empty()) return FirmwareFiles();
+    const auto xml = domain::apply_changes(vm_.vm.xml, vm_.vm.changes);
+    if (!xml) return xml.error();
+    const backup::BackupOptions& options = context_.options;
+    libvirt::FirmwareStore store(options.firmware, options.state_dir, context_.log);
+    CaptureFirmware installed{.vm = replica_.vm_};
+    mover::Manifest files;
+    for (const auto& [kind, path] : store.paths(replica_.vm_, vm_.vm.name, xml.value())) {
+      if (!packed.contains(kind)) continue;
+      const auto content = unpack_firmware(packed.at(kind));
+      if (!content) return content.error();
+      if (plan_.declaration.received && allows_path(plan_.site, path)) {
+        if (const Status made = check_allowed(plan_.site, path, true); !made) return made.error();
+      }
+      files.files[kind == FirmwareKind::uefi ? mover::kNvramFile : mover::kTpmFile] =
+          content.value();
+      installed.paths[kind] = path;
+    }
+    Status done = libvirt::restore_tpm_state(options.firmware.swtpm_dir, replica_.vm_.uuid);
+    if (done) done = backup::install_firmware(files, installed.paths);
+    if (!done) return done.error();
+    // Another node may start the VM, and then needs the files from the cluster state.
+    const FirmwareCaptured captured = store.capture(installed);
+    if (!captured.problem.empty()) return Error{captured.problem};
+    return captured.files;
+  }
+
+  VmReplica& replica_;
+  const Orders& orders_;
+  const KeptPlan& plan_;
+  const KeptVm& vm_;
+  backup::JobContext& context_;
+  ReplicaDisks disks_;
+  bool was_opened_ = false;  // serve() has not used the journal since this job has read it
+};
+
+void VmReplica::work(libvirt::Session& session) {
+  const auto has_tasks = [this] {
+    const std::lock_guard lock(control_);
+    return !orders_.tasks.empty();
+  };
+  const auto next_orders = [this]() -> std::optional<Orders> {
+    const std::lock_guard lock(control_);
+    thread_ = thread_ == Thread::woken ? Thread::running : Thread::none;
+    return thread_ == Thread::running ? std::optional(orders_) : std::nullopt;
+  };
+  if (!await_end(predecessor_, *services_.runner)) return;
+  while (const auto now = next_orders()) {
+    // An activation interrupts all other work.
+    const auto cancelled = [&] { return ended() || (now->tasks.empty() && has_tasks()); };
+    std::optional<Result<ReplicationTaskEnded>> activated;
+    Status done = Error{"this node no longer has the replica"};
+    const auto run = [&](backup::JobContext& context) {
+      Jobs jobs(*this, *now, context);
+      done = jobs.prepare();
+      if (done && now->tasks.empty()) done = jobs.maintain();
+      if (done && !now->tasks.empty()) activated = jobs.activate(now->tasks.front());
+    };
+    if (!ended()) {
+      if (const Status ran = services_.runner->run_job(session, cancelled, run); !ran) done = ran;
+    }
+    const bool has_failed = !done && !cancelled();
+    std::unique_lock lock(mutex_);
+    applying_ = false;
+    failure_ = has_failed ? done.error().message : "";
+    retry_at_ = has_failed ? Clock::now() + kReplicaRetryPause : Clock::time_point();
+    if (ended()) {
+      prepared_ = 0;
+      log_.reset();
+      forget_content();
+    }
+    const bool must_repeat = prepared_ != now->definition && !ended();
+    publish();
+    changed_.notify_all();
+    lock.unlock();
+    if (!now->tasks.empty()) end_task(activated ? *activated : done.error());
+    if (!must_repeat) continue;
+    while (Clock::now() < retry_at_.load() && !ended() && !has_tasks() &&
+           orders().definition == now->definition) {
+      std::this_thread::sleep_for(5 * kReplicaJobPoll);
+    }
+    wake();
+  }
+}
+
+}  // namespace clusterd::site

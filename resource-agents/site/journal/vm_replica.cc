@@ -1,0 +1,393 @@
+#include "resource-agents/site/journal/vm_replica.h"
+
+#include <fmt/core.h>
+
+#include <algorithm>
+#include <thread>
+#include <utility>
+
+#include "clusterd/base/text.h"
+
+namespace clusterd::site {
+namespace {
+
+constexpr Duration kReplicaPoll{20};
+constexpr Duration kLongestServeWait{400};
+// Deltas are applied in batches, because each batch starts several programs.
+constexpr Duration kShortestBatch{10'000};
+constexpr Duration kDiskCheckInterval{60'000};
+constexpr std::size_t kMaxJournalDeltas = 16'384;  // of one VM
+constexpr std::uint64_t kLargestFirstCopyDelta = 256U << 20;
+
+ClusterTime replica_wall_time() {
+  const auto now = std::chrono::system_clock::now().time_since_epoch();
+  return {std::chrono::duration_cast<Duration>(now).count()};
+}
+
+std::uint64_t journal_limit(const KeptPlan& plan) {
+  return (std::uint64_t{plan.site.journal_size} << 20) / std::max(plan.sharing, 1U);
+}
+
+}  // namespace
+
+bool is_journal_of(const ReplicaRecord& record, const KeptVm& vm) {
+  return record.term == vm.term.value && record.since == vm.since;
+}
+
+bool await_end(const std::weak_ptr<void>& object, const backup::JobRunner& runner) {
+  while (!object.expired() && !runner.stopping()) std::this_thread::sleep_for(kReplicaPoll);
+  return object.expired();
+}
+
+DataReply unknown_replica() {
+  return {DataCode::refused, "the plan has no replica of this VM here"};
+}
+
+VmReplica::Orders VmReplica::orders() {
+  const std::lock_guard lock(control_);
+  return orders_;
+}
+
+bool VmReplica::continues_in(const ReceivedPlan& plan) {
+  const auto current = orders().plan;
+  return current->name == plan.name &&
+         current->kept.declaration.site == plan.kept.declaration.site &&
+         current->kept.site.journal_dir == plan.kept.site.journal_dir &&
+         current->kept.vms.at(vm_).term == plan.kept.vms.at(vm_).term &&
+         current->kept.vms.at(vm_).since == plan.kept.vms.at(vm_).since;
+}
+
+void VmReplica::update(std::shared_ptr<const ReceivedPlan> plan) {
+  {
+    const std::lock_guard lock(control_);
+    const auto before = std::exchange(orders_.plan, plan);
+    const ReplicatedVm& vm = plan->kept.vms.at(vm_).vm;
+    if (!before || before->kept.vms.at(vm_).vm.xml != vm.xml ||
+        before->kept.vms.at(vm_).vm.changes != vm.changes ||
+        before->kept.site.allow_paths != plan->kept.site.allow_paths ||
+        before->kept.declaration.seed_from != plan->kept.declaration.seed_from) {
+      ++orders_.definition;
+    } else if (before->kept.generation == plan->kept.generation) {
+      return;
+    }
+  }
+  wake();
+}
+
+void VmReplica::activate(const RunReplicationTask& task) {
+  {
+    const std::lock_guard lock(control_);
+    orders_.tasks.push_back(task);
+  }
+  wake();
+}
+
+void VmReplica::retire(std::shared_ptr<void> hold) {
+  {
+    const std::lock_guard lock(control_);
+    hold_ = std::move(hold);
+    retired_ = true;
+  }
+  if (!services_.runner->stopping()) wake();  // the thread closes the files, which can block
+}
+
+void VmReplica::wake() {
+  {
+    const std::lock_guard lock(control_);
+    if (std::exchange(thread_, Thread::woken) != Thread::none) return;
+  }
+  const Status started = services_.runner->start(
+      [self = shared_from_this()](libvirt::Session& session) { self->work(session); });
+  if (started) return;
+  services_.runner->options().log(started.error().message);
+  while (!orders().tasks.empty()) end_task(started.error());
+  const std::lock_guard lock(control_);
+  thread_ = Thread::none;  // the next request tries again
+}
+
+void VmReplica::end_task(const Result<ReplicationTaskEnded>& result) {
+  std::unique_lock lock(control_);
+  const std::uint64_t task = orders_.tasks.front().task;
+  orders_.tasks.erase(orders_.tasks.begin());
+  if (!orders_.tasks.empty()) thread_ = Thread::woken;
+  lock.unlock();
+  if (result) return services_.post(result.value());
+  services_.post(ReplicationTaskEnded{
+      task, sanitize_line(result.error().message, kBackupDetailLimit), std::nullopt});
+}
+
+DataReply VmReplica::serve(const DataRequest& request, std::size_t size) {
+  if (request.plan != orders().plan->name) return unknown_replica();
+  const auto deadline = Clock::now() + kLongestServeWait;
+  std::unique_lock lock(mutex_);
+  DataReply reply = handle(request);
+  while (reply.code == DataCode::busy && Clock::now() < deadline) {
+    changed_.wait_until(lock, deadline);
+    reply = handle(request);
+  }
+  if (std::holds_alternative<PutPart>(request.action)) report_.bytes += size;
+  if (prepared_ != 0) {
+    reply.status = {log_->content().newest().name, log_->content().newest().disks, "", 0, ""};
+    if (upload_) {
+      reply.status.base = upload_->manifest.base;
+      reply.status.disks = upload_->base_disks;
+      reply.status.upload = upload_->manifest.point;
+      reply.status.next_part = upload_->next_part;
+      reply.status.resume = upload_->resume;
+    }
+  }
+  publish();
+  return reply;
+}
+
+DataReply VmReplica::handle(const DataRequest& request) {
+  const Orders now = orders();
+  if (ended()) return {DataCode::not_receiving, "this node no longer receives the VM"};
+  if (request.generation != now.plan->kept.generation.value) {
+    return {DataCode::refused, fmt::format("the plan has the generation {} at the other site",
+                                           now.plan->kept.generation.value)};
+  }
+  const bool is_usable = prepared_ == now.definition;
+  if (!now.plan->kept.vms.at(vm_).receives || !now.tasks.empty() ||
+      (is_usable && log_->content().record.activated)) {
+    return {DataCode::refused, "the other site is taking the VM over"};
+  }
+  if (!is_usable) return await_jobs();
+  if (const auto* query = std::get_if<QueryHashes>(&request.action)) return read_hashes(*query);
+  if (const auto* part = std::get_if<PutPart>(&request.action)) return put(*now.plan, *part);
+  return {};
+}
+
+DataReply VmReplica::await_jobs() {
+  if (Clock::now() < retry_at_.load()) return {DataCode::failed, failure_};
+  wake();
+  return {DataCode::busy};
+}
+
+DataReply VmReplica::reject(DataCode code, std::string message) {
+  rejection_ = message;
+  return {code, std::move(message)};
+}
+
+Status VmReplica::stored(Status result) {
+  if (!result) prepared_ = 0;
+  return result;
+}
+
+DataReply VmReplica::read_hashes(const QueryHashes& query) {
+  if (!log_->content().newest().disks.contains(query.target)) return {};
+  // An upload asks only for blocks that it has not sent, so its own parts outdate no hash.
+  const std::string& base = upload_ ? upload_->manifest.base : log_->content().newest().name;
+  if (std::exchange(needs_.hashed_base, base) != base) needs_.hashed.reset();
+  if (!needs_.hashed) {
+    needs_.hashes = true;
+    return await_jobs();
+  }
+  const auto file = needs_.hashed->find(query.target);
+  if (file == needs_.hashed->end()) {
+    return {DataCode::refused, "the standby VM has no disk " + query.target};
+  }
+  DataReply reply;
+  reply.hashes.resize(kHashesPerPage);
+  constexpr std::size_t kPage = kHashesPerPage * sizeof(BlockHash);
+  if (::pread(file->second.get(), reply.hashes.data(), kPage,
+              static_cast<off_t>(query.page * kPage)) < 0) {
+    const Error error = system_error("cannot read the hashes", errno);
+    needs_.hashed.reset();
+    return reject(DataCode::failed, error.message);
+  }
+  while (!reply.hashes.empty() && reply.hashes.back() == BlockHash{}) reply.hashes.pop_back();
+  return reply;
+}
+
+DataReply VmReplica::put(const ReceivedPlan& plan, const PutPart& part) {
+  const DeltaManifest& manifest = part.manifest;
+  // Two captures can end the same delta of several parts, and only one of them is the point.
+  if (part.last && part.index == 0 && manifest.point != manifest.base &&
+      manifest.point == log_->content().newest().name) {
+    return {};  // the confirmation was lost
+  }
+  if (part.index == 0) {
+    if (auto refusal = begin_upload(manifest)) return std::move(*refusal);
+  } else if (!upload_ || upload_->manifest.point != manifest.point ||
+             upload_->manifest.base != manifest.base || upload_->manifest.disks != manifest.disks ||
+             upload_->next_part != part.index) {
+    return {DataCode::wrong_part, "the part does not continue the unfinished delta"};
+  }
+  if (auto refusal = make_room(plan, part)) return std::move(*refusal);
+  Status done = log_->append(part.part);
+  upload_ = Upload{manifest, part.index + 1, part.resume,
+                   upload_ ? upload_->base_disks : log_->content().newest().disks};
+  // A first copy may be larger than the journal. It has no point to protect, so it goes on to the
+  // disks while it arrives.
+  const std::uint64_t share = journal_limit(plan.kept) / (2 * plan.replicas.size());
+  if (done && part.last) {
+    done = commit(part);
+  } else if (done && !log_->content().newest().time &&
+             log_->upload_space() >= std::min(share, kLargestFirstCopyDelta)) {
+    done = commit_unfinished();
+  }
+  if (!stored(done)) {
+    must_shrink_ = true;  // the file system may be full
+    wake();
+    return reject(DataCode::failed, done.error().message);
+  }
+  const bool has_work =
+      due_delta(plan) || !failure_.empty() || Clock::now() >= report_.checked + kDiskCheckInterval;
+  if (has_work && Clock::now() >= retry_at_.load()) wake();
+  return {};
+}
+
+std::optional<DataReply> VmReplica::begin_upload(const DeltaManifest& manifest) {
+  const PointRecord& newest = log_->content().newest();
+  // This comes first, because an upload hides the base to which its committed parts have led.
+  if (upload_ && upload_->manifest.base == manifest.base) {
+    upload_.reset();
+    const Status discarded = stored(log_->discard_upload());
+    if (!discarded) return reject(DataCode::failed, discarded.error().message);
+  }
+  if (upload_ || manifest.base != newest.name) {
+    return DataReply{DataCode::wrong_base, "the delta does not fit on the replica"};
+  }
+  for (const auto& disk : manifest.disks) {
+    if (disks_.contains(disk.first)) continue;
+    return reject(DataCode::refused, "the standby VM has no disk " + disk.first +
+                                         ". Declare the disk at the VM's home site");
+  }
+  if (manifest.disks != newest.disks && manifest.disks != needs_.admitted) {
+    needs_.disks = manifest.disks;
+    return await_jobs();
+  }
+  return std::nullopt;
+}
+
+// The history gives way to new points, but the newest point never does.
+std::optional<DataReply> VmReplica::make_room(const ReceivedPlan& plan, const PutPart& part) {
+  const JournalContent& content = log_->content();
+  const bool is_idle = part.part.extents.empty() && part.firmware.empty() &&
+                       part.manifest.disks == content.newest().disks;
+  const bool is_too_long = content.deltas.size() >= kMaxJournalDeltas;
+  if (is_idle && !is_too_long) return std::nullopt;
+  space_ = log_->delta_space() + log_->upload_space();
+  std::uint64_t needed = part.part.packed.size() + part.part.extents.size() * sizeof(DeltaExtent);
+  std::vector<std::shared_ptr<VmReplica>> shrinkable;
+  for (const auto& member : plan.replicas) {
+    const auto replica = member.lock();
+    if (!replica || (is_too_long && replica.get() != this)) continue;
+    needed += replica->space_;
+    if (replica->has_deltas_ && !replica->is_pinned() &&
+        Clock::now() >= replica->retry_at_.load()) {
+      shrinkable.push_back(replica);
+    }
+  }
+  if (needed <= journal_limit(plan.kept) && !is_too_long) return std::nullopt;
+  for (const auto& replica : shrinkable) {
+    replica->must_shrink_ = true;
+    replica->wake();
+  }
+  if (!shrinkable.empty()) return DataReply{DataCode::busy};
+  if (!content.newest().time && content.deltas.empty() && log_->upload_space() != 0) {
+    const Status committed = stored(commit_unfinished());
+    return committed ? await_jobs() : reject(DataCode::failed, committed.error().message);
+  }
+  upload_.reset();
+  const Status discarded = stored(log_->discard_upload());
+  if (!discarded) return reject(DataCode::failed, discarded.error().message);
+  const std::string remedy = !failure_.empty() ? failure_
+                             : is_pinned()     ? "a test prevents the application of older ones"
+                                               : "increase the site's journal_size";
+  return reject(DataCode::journal_full,
+                fmt::format("the plan's journal of {} MiB has no room for the delta: {}",
+                            journal_limit(plan.kept) >> 20, remedy));
+}
+
+Status VmReplica::commit(const PutPart& part) {
+  // A clock at the other site that runs ahead must not make the replica seem fresh.
+  const ClusterTime now = replica_wall_time();
+  const ClusterTime before = std::min(now, log_->content().newest().time.value_or(ClusterTime{}));
+  const ClusterTime time = std::max(before, std::min(part.manifest.time, now + -part.age));
+  upload_.reset();
+  rejection_.clear();
+  forget_content();
+  return log_->commit({part.manifest.point, time, part.manifest.disks, part.manifest.is_final},
+                      part.firmware);
+}
+
+Status VmReplica::commit_unfinished() {
+  return log_->commit({new_base_name(), std::nullopt, upload_->manifest.disks}, {});
+}
+
+void VmReplica::forget_content() {
+  needs_ = {};
+}
+
+std::string VmReplica::new_base_name() const {
+  return fmt::format("replica-{}-{}", replica_wall_time().ms, log_->content().last());
+}
+
+std::optional<std::uint64_t> VmReplica::due_delta(const ReceivedPlan& plan) const {
+  const JournalContent& content = log_->content();
+  if (content.deltas.empty() || content.record.activated || is_pinned()) return std::nullopt;
+  // A failover may have chosen any of the points.
+  if (!plan.kept.vms.at(vm_).receives) return std::nullopt;
+  std::uint64_t due = content.record.touched;
+  if (must_shrink_) due = std::max(due, content.record.applied + (content.deltas.size() + 1) / 2);
+  // Nothing precedes the first point, so applying it costs no history.
+  while (due < content.last() && !content.at(due).time) ++due;
+  const Duration history = plan.kept.declaration.history;
+  // The history ends at the newest point, so it does not run out after the other site is lost.
+  const ClusterTime now = replica_wall_time();
+  const ClusterTime horizon = std::min(now, content.newest().time.value_or(now)) + -history;
+  if (content.deltas.front().time < horizon + -std::max(history / 4, kShortestBatch)) {
+    while (due < content.last() && content.at(due + 1).time <= horizon) ++due;
+  }
+  return due > content.record.applied ? std::optional(due) : std::nullopt;
+}
+
+void VmReplica::publish() {
+  if (ended() || (!log_ && failure_.empty())) return;
+  const auto plan = orders().plan;
+  VmReplication report{plan->kept.generation, std::nullopt, std::nullopt, report_.bytes};
+  report.error =
+      DisplayText(sanitize_line(failure_.empty() ? rejection_ : failure_, kBackupDetailLimit));
+  if (log_) {
+    const JournalContent& content = log_->content();
+    space_ = log_->delta_space() + log_->upload_space();
+    has_deltas_ = prepared_ != 0 && !content.deltas.empty() && !content.record.activated;
+    if (is_journal_of(content.record, plan->kept.vms.at(vm_)) && !report_.lacks_disk) {
+      report.newest = content.newest().time;
+      report.oldest = content.oldest_time();
+    }
+    report.transfer.done = log_->upload_space();
+  }
+  if (std::exchange(report_.posted, report) != report) {
+    services_.post(ReplicationObserved{vm_, report});
+  }
+}
+
+Result<PinnedPoint> VmReplica::pin(std::optional<ClusterTime> time,
+                                   const std::function<bool()>& cancelled) {
+  std::unique_lock lock(mutex_);
+  PinnedPoint point{.pin = pins_};
+  while (applying_ || prepared_ != orders().definition) {
+    if (!applying_ && !failure_.empty()) return Error{failure_};
+    if (cancelled() || ended()) return Error{"the test was cancelled"};
+    changed_.wait_for(lock, kReplicaPoll);
+  }
+  const JournalContent& content = log_->content();
+  const auto number = content.select(time);
+  if (!number || content.record.activated) return Error{"the VM has no such recovery point"};
+  const auto firmware = log_->firmware_at(*number);
+  if (!firmware) return firmware.error();
+  point.firmware = firmware.value();
+  point.time = *content.at(*number).time;
+  for (const auto& [target, size] : content.at(*number).disks) {
+    if (!disks_.contains(target)) continue;
+    point.images[target] = disks_.at(target).image;
+    point.sizes[target] = size;
+  }
+  point.deltas = DeltaRange(services_.replicator, *log_, *number);
+  return point;
+}
+
+}  // namespace clusterd::site

@@ -1,0 +1,151 @@
+// VmReplica: the journal and the replica disks of one standby VM during one term. Thread-safe.
+//
+// The threads that call serve() append to the journal (vm_replica.cc). All work on the disks is
+// done by one more thread, which exists only while there is such work (replica_jobs.cc). Nothing is
+// written any more once the object has been destroyed.
+#pragma once
+
+#include <atomic>
+#include <condition_variable>
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "clusterd/ports/replication.h"
+#include "resource-agents/backup/job_runner.h"
+#include "resource-agents/site/delta/data_protocol.h"
+#include "resource-agents/site/journal/pinned_point.h"
+#include "resource-agents/site/journal/replica_disks.h"
+
+namespace clusterd::site {
+
+class VmReplica;
+
+struct ReceivedPlan {
+  std::string name;
+  KeptPlan kept;
+  std::vector<std::weak_ptr<VmReplica>> replicas;  // they share the plan's part of the journal
+};
+
+struct ReplicaServices {
+  std::shared_ptr<backup::JobRunner> runner;
+  std::function<void(ReplicationEvent)> post;
+  std::string replicator;
+};
+
+// Returns whether the journal was begun when the disks of `vm` last became a replica. The term
+// alone does not show that, because the generations begin again when a deleted plan is declared
+// again.
+[[nodiscard]] bool is_journal_of(const ReplicaRecord& record, const KeptVm& vm);
+// Waits until `object` has been destroyed. Returns false if the daemon stops first.
+[[nodiscard]] bool await_end(const std::weak_ptr<void>& object, const backup::JobRunner& runner);
+// The reply for a VM that is not in the plan of the request.
+[[nodiscard]] DataReply unknown_replica();
+
+class VmReplica : public std::enable_shared_from_this<VmReplica> {
+ public:
+  // The work begins with update(), but not before `predecessor` has been destroyed.
+  VmReplica(ReplicaServices services, const VmId& vm, std::weak_ptr<void> predecessor)
+      : services_(std::move(services)), vm_(vm), predecessor_(std::move(predecessor)) {}
+
+  // These four do not block. The VM must be in `plan`.
+  [[nodiscard]] bool continues_in(const ReceivedPlan& plan);
+  void update(std::shared_ptr<const ReceivedPlan> plan);
+  void activate(const RunReplicationTask& task);
+  // Cancels all work. The destructor releases `hold`.
+  void retire(std::shared_ptr<void> hold);
+
+  // As in ReceivingNode. `size` is that of the request on the link.
+  [[nodiscard]] DataReply serve(const DataRequest& request, std::size_t size);
+  [[nodiscard]] Result<PinnedPoint> pin(std::optional<ClusterTime> time,
+                                        const std::function<bool()>& cancelled);
+
+ private:
+  class Jobs;
+  using Clock = libvirt::Clock;
+
+  // What the main loop sets, under `control_`.
+  struct Orders {
+    std::shared_ptr<const ReceivedPlan> plan;
+    std::uint64_t definition = 0;  // counts the changes of the VM's declaration
+    std::vector<RunReplicationTask> tasks;
+  };
+  struct Upload {
+    DeltaManifest manifest;
+    std::uint32_t next_part = 0;
+    std::string resume;
+    DiskSizes base_disks;
+  };
+  // What serve() needs from the thread for the disks.
+  struct Needs {
+    std::optional<DiskSizes> disks;
+    DiskSizes admitted;  // the last `disks` that were provided
+    bool hashes = false;
+    std::optional<HashFiles> hashed;  // at the newest point
+    std::string hashed_base;          // the ReplicaStatus::base for which `hashed` is valid
+  };
+
+  [[nodiscard]] Orders orders();
+  void wake();
+  void work(libvirt::Session& session);
+  void end_task(const Result<ReplicationTaskEnded>& result);  // the oldest one
+  [[nodiscard]] bool ended() const { return retired_ || services_.runner->stopping(); }
+  [[nodiscard]] bool is_pinned() const { return pins_.use_count() > 1; }
+
+  // The caller of the remaining functions holds `mutex_`.
+  [[nodiscard]] DataReply handle(const DataRequest& request);
+  [[nodiscard]] DataReply read_hashes(const QueryHashes& query);
+  [[nodiscard]] DataReply put(const ReceivedPlan& plan, const PutPart& part);
+  [[nodiscard]] std::optional<DataReply> begin_upload(const DeltaManifest& manifest);
+  [[nodiscard]] std::optional<DataReply> make_room(const ReceivedPlan& plan, const PutPart& part);
+  [[nodiscard]] Status commit(const PutPart& part);
+  [[nodiscard]] Status commit_unfinished();
+  [[nodiscard]] DataReply await_jobs();
+  [[nodiscard]] DataReply reject(DataCode code, std::string message);
+  // Passes on the result of a change of the journal, which is opened again after a failure.
+  [[nodiscard]] Status stored(Status result);
+  void forget_content();
+  // Returns the last delta that should be applied to the disks now, if any.
+  [[nodiscard]] std::optional<std::uint64_t> due_delta(const ReceivedPlan& plan) const;
+  [[nodiscard]] std::string new_base_name() const;
+  void publish();
+
+  const ReplicaServices services_;
+  const VmId vm_;
+  const std::weak_ptr<void> predecessor_;
+  const std::shared_ptr<void> pins_ = std::make_shared<char>();
+
+  std::mutex control_;  // taken after mutex_, and never held during I/O
+  Orders orders_;
+  enum class Thread : std::uint8_t { none, running, woken } thread_ = Thread::none;
+  std::shared_ptr<void> hold_;
+  std::atomic<bool> retired_{false};
+  // The other replicas of the plan use these four to make room.
+  std::atomic<std::uint64_t> space_{0};
+  std::atomic<bool> has_deltas_{false};
+  std::atomic<bool> must_shrink_{false};
+  std::atomic<Clock::time_point> retry_at_{};  // after `failure_`
+
+  std::mutex mutex_;  // guards the rest
+  std::condition_variable changed_;
+  std::optional<DeltaLog> log_;
+  std::uint64_t prepared_ = 0;  // the definition for which the journal is usable; 0: none
+  ReplicaDisks disks_;
+  std::optional<Upload> upload_;
+  Needs needs_;
+  bool applying_ = false;
+  std::string failure_;    // of the last work on the disks
+  std::string rejection_;  // of a part since the last point
+  struct Report {
+    std::uint64_t bytes = 0;
+    std::optional<VmReplication> posted;
+    Clock::time_point checked;  // when the disks were last searched for
+    bool lacks_disk = false;    // the recovery points are then useless
+  } report_;
+};
+
+}  // namespace clusterd::site

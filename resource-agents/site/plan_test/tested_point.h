@@ -1,0 +1,51 @@
+// TestedPoint provides a recovery point of one VM as overlays, from which its copy boots. The
+// replica disks are opened only for reading. Every call can block.
+#pragma once
+
+#include <functional>
+#include <map>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "clusterd/model/site_test.h"
+#include "resource-agents/backup/disk_image.h"
+#include "resource-agents/backup/protocol/manifest.h"
+#include "resource-agents/backup/test_copy.h"
+#include "resource-agents/site/journal/pinned_point.h"
+#include "resource-agents/site/storage/storage_adapter.h"
+
+namespace clusterd::site {
+
+// See ReceivingNode::pin().
+using PinPoint = std::function<Result<PinnedPoint>(const VmId&, std::optional<ClusterTime>,
+                                                   const std::function<bool()>& cancelled)>;
+
+class TestedPoint {
+ public:
+  explicit TestedPoint(const backup::JobContext& context) : context_(context) {}
+
+  // Pins the point that `request` selects. release() must follow even if this fails.
+  [[nodiscard]] Status pin(const RunSiteTest& request, const VmToTest& vm, const PinPoint& journal);
+  // Creates the overlays, and starts the servers of their backing disks. Each server admits one
+  // client, which must run as `user`.
+  [[nodiscard]] Result<std::map<std::string, backup::TestDisk>> serve(uid_t user);
+  // Ends the servers and the pin.
+  [[nodiscard]] Status release();
+
+  [[nodiscard]] ClusterTime time() const { return point_.time; }
+  // Returns the domain XML and the firmware files, which are too large to be kept for all VMs.
+  [[nodiscard]] Result<mover::Manifest> files() const;
+
+ private:
+  [[nodiscard]] Status pin_in_storage(const RunSiteTest& request, const VmToTest& vm);
+  [[nodiscard]] Status apply_deltas(const std::map<std::string, backup::TestDisk>& disks) const;
+
+  const backup::JobContext& context_;
+  std::optional<StorageAdapter> adapter_;
+  PinnedPoint point_;
+  mover::Manifest files_;
+  std::vector<backup::DiskServer> servers_;
+};
+
+}  // namespace clusterd::site

@@ -1,0 +1,298 @@
+#include "resource-agents/site/sender/delta_sender.h"
+
+#include <fmt/core.h>
+
+#include <algorithm>
+#include <random>
+
+#include "clusterd/base/digest.h"
+#include "clusterd/base/serialize.h"
+
+namespace clusterd::site {
+namespace {
+
+using SteadyClock = std::chrono::steady_clock;
+
+// A stopped VM gets no bitmap. Its point is named BITMAP.sRANDOM after one that it already has.
+constexpr const char* kStoppedMark = ".s";
+constexpr std::size_t kHashPagesPerRound = 4;  // 16 GiB of disk
+constexpr Duration kFirstBusyPause{25};
+constexpr Duration kLongestBusyPause{1000};
+// Within this time, the engine takes a VM away that another node has begun to start.
+constexpr Duration kStartNoticed{1000};
+
+std::string random_name() {
+  std::random_device random;
+  const std::uint64_t high = random();
+  return fmt::format("{:016x}", (high << 32) | random());
+}
+
+std::string bitmap_of_point(const std::string& point) {
+  return point.substr(0, point.find(kStoppedMark));
+}
+
+bool all_disks_have(const SourceState& state, const std::string& bitmap) {
+  return std::all_of(state.bitmaps.begin(), state.bitmaps.end(),
+                     [&](const auto& disk) { return disk.second.contains(bitmap); });
+}
+
+DiskPosition end_of(const DiskSizes& sizes) {
+  return {static_cast<std::uint32_t>(sizes.size()), 0};
+}
+
+bool is_inside(const DiskSizes& sizes, const DiskPosition& position) {
+  if (position.disk >= sizes.size()) return position == end_of(sizes);
+  return position.offset % kDeltaBlock == 0 &&
+         position.offset <= std::next(sizes.begin(), position.disk)->second;
+}
+
+BackupProgress progress_at(const DiskSizes& sizes, const DiskPosition& position) {
+  BackupProgress progress{position.offset, 0};
+  std::uint32_t number = 0;
+  for (const auto& disk : sizes) {
+    if (number++ < position.disk) progress.done += disk.second;
+    progress.total += disk.second;
+  }
+  return progress;
+}
+
+Error rejection(const DataReply& reply) {
+  return Error{reply.message.empty() ? "it has rejected the request" : reply.message}.in(
+      "the other site reports");
+}
+
+}  // namespace
+
+Result<ClusterTime> DeltaSender::send() {
+  has_read_ = false;
+  for (;;) {
+    Round round;
+    const auto ended = run_round(round);
+    if (!ended) {
+      replica_.reset();
+      return ended.error();
+    }
+    if (ended.value()) return round.put.manifest.time;
+  }
+}
+
+void DeltaSender::require_final() {
+  final_ = true;
+  confirmed_.reset();
+  reading_ = {};
+}
+
+Result<bool> DeltaSender::run_round(Round& round) {
+  if (!replica_) {
+    const auto reply = request([] { return QueryReplica{}; });
+    if (!reply) return reply.error();
+    replica_ = reply.value().status;
+  }
+  const auto set_time = [&round] {
+    round.begun = SteadyClock::now();
+    const auto now = std::chrono::system_clock::now().time_since_epoch();
+    round.put.manifest.time = {std::chrono::duration_cast<Duration>(now).count()};
+  };
+  set_time();
+  const auto inspected = source_.inspect();
+  if (!inspected) return inspected.error();
+  const SourceState& state = inspected.value();
+  DeltaManifest& manifest = round.put.manifest;
+  manifest.base = replica_->base;
+  manifest.disks = state.sizes;
+  manifest.is_final = final_;
+  round.stamp = state.stamp;
+  if (is_current(state)) {
+    manifest.point = manifest.base;
+    round.put.part = PartBuilder().take();
+    round.put.last = true;
+    if (const Status sent = put(round); !sent) return sent.error();
+    return true;
+  }
+  place_round(round, state);
+  const auto order = plan_read(round, state);
+  if (!order) return order.error();
+  set_time();
+  auto spool = source_.read(order.value());
+  if (!spool) return spool.error();
+  has_read_ = true;
+  return upload(round, std::move(spool).value());
+}
+
+bool DeltaSender::is_current(const SourceState& state) const {
+  return confirmed_ && confirmed_->point == replica_->base && confirmed_->stamp == state.stamp &&
+         state.sizes == replica_->disks &&
+         (!source_.active() || state.sizes.empty() ||
+          state.unchanged_since.contains(confirmed_->bitmap));
+}
+
+std::string DeltaSender::base_bitmap() const {
+  return confirmed_ && confirmed_->point == replica_->base ? confirmed_->bitmap
+                                                           : bitmap_of_point(replica_->base);
+}
+
+std::optional<DeltaSender::Bookmark> DeltaSender::usable_bookmark(const SourceState& state) const {
+  auto found = replica_->upload.empty() ? std::nullopt : from_bytes<Bookmark>(replica_->resume);
+  if (!found || found->sizes != digest_of(to_bytes(state.sizes)).value ||
+      !is_inside(state.sizes, found->next)) {
+    return std::nullopt;
+  }
+  const bool usable = source_.active()
+                          ? all_disks_have(state, found->pass) &&
+                                (found->previous.empty() || found->next == end_of(state.sizes) ||
+                                 all_disks_have(state, found->previous))
+                          : found->previous.empty() && found->pass == reading_.first;
+  return usable ? found : std::nullopt;
+}
+
+// Continues the unfinished delta if that is possible, and else begins a new one.
+void DeltaSender::place_round(Round& round, const SourceState& state) {
+  if (reading_.first.empty() || reading_.second != state.stamp) {
+    reading_ = {random_name(), state.stamp};
+  }
+  std::string& point = round.put.manifest.point;
+  Bookmark& bookmark = round.bookmark;
+  if (const auto found = usable_bookmark(state)) {
+    point = replica_->upload;
+    round.put.index = replica_->next_part;
+    round.begins_pass = source_.active() && found->next == end_of(state.sizes);
+    bookmark =
+        round.begins_pass ? Bookmark{found->pass, random_name(), {}, found->sizes, ""} : *found;
+  } else {
+    point = random_name();
+    round.begins_pass = true;
+    bookmark.pass = source_.active() ? point : reading_.first;
+    bookmark.sizes = digest_of(to_bytes(state.sizes)).value;
+    // A rollback of the storage can make a stopped VM's bitmap forget writes. The bitmap therefore
+    // stands only for the first point after the stop, and a later change costs a comparison.
+    const std::string bitmap = base_bitmap();
+    const bool is_held =
+        std::any_of(state.bitmaps.begin(), state.bitmaps.end(),
+                    [&](const auto& disk) { return disk.second.contains(bitmap); });
+    if (!source_.active() && is_held && bitmap == replica_->base && !final_) {
+      point = bitmap + kStoppedMark + point;
+    }
+  }
+  bookmark.round = random_name();
+}
+
+Result<ReadOrder> DeltaSender::plan_read(const Round& round, const SourceState& state) {
+  const Bookmark& bookmark = round.bookmark;
+  const std::string base = base_bitmap();
+  ReadOrder order;
+  order.pack = {{}, bookmark.next, end_of(state.sizes), round_limit_};
+  if (round.begins_pass && source_.active()) order.new_bitmap = bookmark.pass;
+  // The bitmap that is named after a point is the one that a new sender finds.
+  order.kept_bitmaps = {base, bitmap_of_point(replica_->base), round.put.manifest.point,
+                        bookmark.previous, bookmark.pass};
+  order.with_firmware =
+      !confirmed_ || confirmed_->point != replica_->base || confirmed_->stamp != state.stamp;
+  for (const auto& [target, size] : state.sizes) {
+    PackedDisk& disk = order.pack.disks.emplace_back(PackedDisk{target, size});
+    const auto known = replica_->disks.find(target);
+    // The new end of a grown device need not be zeros, and no bitmap has recorded its content.
+    const bool tracked = known != replica_->disks.end() && known->second == size &&
+                         state.bitmaps.at(target).contains(base);
+    disk.bitmap = !bookmark.previous.empty() ? bookmark.previous : tracked ? base : "";
+  }
+  if (const Status added = add_hashes(order.pack); !added) return added.error();
+  return order;
+}
+
+// Gives the disks without a bitmap the replica's hashes, and ends the round where those end.
+Status DeltaSender::add_hashes(PackRequest& pack) {
+  auto cached = std::exchange(hash_pages_, {});
+  if (std::exchange(hashed_base_, replica_->base) != replica_->base) cached.clear();
+  for (std::uint32_t number = pack.begin.disk; number < pack.disks.size(); ++number) {
+    PackedDisk& disk = pack.disks[number];
+    const auto known = replica_->disks.find(disk.target);
+    if (!disk.bitmap.empty() || known == replica_->disks.end()) continue;
+    const std::uint64_t blocks = block_count(std::min(disk.size, known->second));
+    const std::uint64_t offset = number == pack.begin.disk ? pack.begin.offset : 0;
+    std::uint64_t page = offset / kDeltaBlock / kHashesPerPage;
+    disk.first_hash = page * kHashesPerPage;
+    for (std::uint64_t pages = 0; page * kHashesPerPage < blocks; ++page, ++pages) {
+      if (pages == kHashPagesPerRound) {
+        pack.end = {number, page * kHashesPerPage * kDeltaBlock};
+        return ok_status();
+      }
+      const std::pair key{disk.target, page};
+      if (!cached.contains(key)) {
+        auto reply = request([&] { return QueryHashes{disk.target, page}; });
+        if (!reply) return reply.error();
+        if (reply.value().status.base != replica_->base) return Error{"the replica has changed"};
+        cached[key] = std::move(reply).value().hashes;
+      }
+      const std::vector<BlockHash>& hashes = hash_pages_[key] = std::move(cached[key]);
+      disk.hashes.resize(pages * kHashesPerPage);
+      disk.hashes.insert(disk.hashes.end(), hashes.begin(), hashes.end());
+    }
+  }
+  return ok_status();
+}
+
+Result<bool> DeltaSender::upload(Round& round, Spool spool) {
+  PutPart& part = round.put;
+  const bool one_instant = round.begins_pass || !source_.active();
+  for (; !part.last; ++part.index) {
+    auto next = spool.next();
+    if (!next) return next.error();
+    if (!next.value()) return false;
+    round.bookmark.next = next.value()->next;
+    part.part = std::move(std::move(next).value()->part);
+    part.resume = to_bytes(round.bookmark);
+    part.last = one_instant && round.bookmark.next == end_of(part.manifest.disks);
+    if (part.last) {
+      if (const Status stopped = check_still_stopped(round); !stopped) return stopped.error();
+      part.firmware = std::move(spool.firmware);
+    }
+    if (const Status sent = put(round); !sent) return sent.error();
+    if (!part.last) hooks_.progress(progress_at(part.manifest.disks, round.bookmark.next));
+  }
+  const std::string& point = part.manifest.point;
+  confirmed_ = {point, source_.active() ? round.bookmark.pass : bitmap_of_point(point),
+                round.stamp};
+  hash_pages_.clear();
+  return true;
+}
+
+// A stopped VM is read without a lock. No node may start a VM whose final delta is due.
+Status DeltaSender::check_still_stopped(const Round& round) {
+  if (source_.active()) return ok_status();
+  const bool is_due = final_ && !confirmed_;
+  if (!hooks_.pause(is_due ? Duration(0) : kStartNoticed)) return Error{"the cycle was cancelled"};
+  const auto state = source_.inspect();
+  if (!state) return state.error();
+  if (state.value().stamp == round.stamp) return ok_status();
+  return Error{"a disk of the stopped VM was written while it was read"};
+}
+
+Status DeltaSender::put(Round& round) {
+  PutPart& part = round.put;
+  const auto reply = request([&] {
+    part.age = std::chrono::ceil<Duration>(SteadyClock::now() - round.begun);
+    return part;
+  });
+  if (!reply) return reply.error();
+  replica_ = reply.value().status;
+  // A late request of an earlier sender may have taken the place of this part.
+  const bool stored =
+      part.last ? replica_->base == part.manifest.point
+                : replica_->resume == part.resume && replica_->next_part == part.index + 1;
+  return stored ? ok_status()
+                : Error{"the other site has stored another part in place of this one"};
+}
+
+Result<DataReply> DeltaSender::request(const std::function<DataAction()>& make) {
+  for (Duration pause = kFirstBusyPause;; pause = std::min(pause * 3 / 2, kLongestBusyPause)) {
+    auto reply = hooks_.exchange(make());
+    if (!reply || reply.value().code == DataCode::ok) return reply;
+    if (reply.value().code != DataCode::busy) return rejection(reply.value());
+    if (pause == kLongestBusyPause) {
+      hooks_.waiting("the other site is preparing the replica, hashing it or making room");
+    }
+    if (!hooks_.pause(pause)) return Error{"the cycle was cancelled"};
+  }
+}
+
+}  // namespace clusterd::site

@@ -1,0 +1,108 @@
+// DeltaSender brings the replica of one VM up to date (D2, D4, D5 and decision 0054).
+//
+// The link is never used while a capture is open. A *round* captures the VM, packs a bounded amount
+// of data, ends the capture, and uploads the parts. A *pass* is the rounds that cover all disks
+// once. Usually one round is a pass and a delta. If a pass of an active VM needs several rounds,
+// its blocks have no common instant. Further passes then send what has changed since the previous
+// pass began, until one fits into a single round.
+//
+// The other site stores where a transfer stands, so any node can continue it.
+#pragma once
+
+#include <chrono>
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <optional>
+#include <string>
+#include <utility>
+#include <variant>
+#include <vector>
+
+#include "clusterd/base/result.h"
+#include "resource-agents/site/delta/data_protocol.h"
+#include "resource-agents/site/sender/vm_source.h"
+
+namespace clusterd::site {
+
+using DataAction = decltype(DataRequest::action);
+
+// The sender's surroundings. The functions block.
+struct SenderHooks {
+  // Sends one request to the receiving node, and returns its reply, whatever its code.
+  std::function<Result<DataReply>(const DataAction&)> exchange;
+  std::function<bool(Duration)> pause;              // returns false if the cycle is to be abandoned
+  std::function<void(BackupProgress)> progress;     // of a delta that has several parts
+  std::function<void(const std::string&)> waiting;  // the receiving node has long been busy
+};
+
+class DeltaSender {
+ public:
+  // A round packs about `round_limit` bytes. `source` must outlive the sender.
+  DeltaSender(VmSource& source, SenderHooks hooks, std::uint64_t round_limit)
+      : source_(source), hooks_(std::move(hooks)), round_limit_(round_limit) {}
+
+  // Sends one delta, and returns the time of the point that the other site has confirmed. After a
+  // failure, the next call continues where that site stands.
+  [[nodiscard]] Result<ClusterTime> send();
+  // Makes the next delta a final one, for which a stopped VM is read again.
+  void require_final();
+  // Returns whether the last call of send() has read the disks.
+  [[nodiscard]] bool has_read() const { return has_read_; }
+
+ private:
+  // Where a transfer stands after a part. It is stored as PutPart::resume.
+  struct Bookmark {
+    std::string previous;  // the bitmap whose blocks this pass sends; empty in the first pass
+    std::string pass;      // the bitmap that began with this pass, or the reading of a stopped VM
+    DiskPosition next;
+    std::uint64_t sizes = 0;  // the digest of the disks' sizes
+    std::string round;        // is random
+
+    template <class Self, class F>
+    static void fields(Self& s, F&& f) {
+      f(s.previous, s.pass, s.next, s.sizes, s.round);
+    }
+  };
+  struct Round {
+    PutPart put;  // the first part, without its data
+    Bookmark bookmark;
+    bool begins_pass = false;
+    std::string stamp;
+    std::chrono::steady_clock::time_point begun;
+  };
+  struct Confirmed {
+    std::string point;
+    std::string bitmap;  // has at least the changes since the point
+    std::string stamp;
+  };
+
+  // These return whether the round has ended with a point.
+  [[nodiscard]] Result<bool> run_round(Round& round);
+  [[nodiscard]] Result<bool> upload(Round& round, Spool spool);
+
+  [[nodiscard]] bool is_current(const SourceState& state) const;
+  [[nodiscard]] std::string base_bitmap() const;
+  [[nodiscard]] std::optional<Bookmark> usable_bookmark(const SourceState& state) const;
+  void place_round(Round& round, const SourceState& state);
+  [[nodiscard]] Result<ReadOrder> plan_read(const Round& round, const SourceState& state);
+  [[nodiscard]] Status add_hashes(PackRequest& request);
+  [[nodiscard]] Status check_still_stopped(const Round& round);
+  [[nodiscard]] Status put(Round& round);
+  // Repeats the request while the receiving node is busy, and fails unless the reply is `ok`.
+  [[nodiscard]] Result<DataReply> request(const std::function<DataAction()>& make);
+
+  VmSource& source_;
+  const SenderHooks hooks_;
+  const std::uint64_t round_limit_;
+  std::optional<ReplicaStatus> replica_;  // from the last reply; nullopt after a failure
+  std::optional<Confirmed> confirmed_;
+  // Names the reading of a stopped VM whose files had the stamp `second`.
+  std::pair<std::string, std::string> reading_;
+  std::string hashed_base_;
+  std::map<std::pair<std::string, std::uint64_t>, std::vector<BlockHash>> hash_pages_;
+  bool final_ = false;
+  bool has_read_ = false;
+};
+
+}  // namespace clusterd::site

@@ -1,0 +1,342 @@
+#include "resource-agents/site/sender/domain_source.h"
+
+#include <fcntl.h>
+#include <fmt/core.h>
+#include <sys/stat.h>
+
+#include <algorithm>
+#include <chrono>
+#include <system_error>
+#include <vector>
+
+#include "clusterd/adapters/process/memory_file.h"
+#include "clusterd/base/serialize.h"
+#include "clusterd/base/text.h"
+#include "clusterd/domain/running_devices.h"
+#include "resource-agents/backup/capture.h"
+#include "resource-agents/backup/disk_image.h"
+#include "resource-agents/backup/point_firmware.h"
+#include "resource-agents/backup/restore_guest.h"
+
+namespace clusterd::site {
+namespace {
+
+using backup::CapturedDisk;
+using backup::JobContext;
+
+constexpr int kSourceConnections = 2;  // one for the bitmap, and one for the allocation
+constexpr Duration kPackerPoll{50};
+constexpr Duration kCaptureWait{5000};
+constexpr std::size_t kMaxPackerOutput = 4096;
+// A file that is written twice within this time may keep its time of modification.
+constexpr Duration kFileTimeResolution{100};
+
+// Returns a text that changes when the regular file does. A new time is marked if `mark_new` is
+// set.
+std::string file_stamp(const std::string& path, bool mark_new) {
+  struct stat status {};
+  if (::stat(path.c_str(), &status) != 0 || !S_ISREG(status.st_mode)) return "-;";
+  const auto modified = std::chrono::seconds(status.st_mtim.tv_sec) +
+                        std::chrono::nanoseconds(status.st_mtim.tv_nsec);
+  const auto age = std::chrono::system_clock::now().time_since_epoch() - modified;
+  return fmt::format("{} {} {} {};", status.st_ino, status.st_size, modified.count(),
+                     mark_new && std::chrono::abs(age) < kFileTimeResolution);
+}
+
+Result<std::set<std::string>> replicated_targets(const std::string& xml) {
+  std::set<std::string> targets;
+  for (const backup::WritableDisk& disk : backup::writable_disks(xml)) {
+    if (disk.passthrough || disk.shared) {
+      return Error{"the disk " + disk.target +
+                   " cannot be replicated, because QEMU does not see all writes to it"};
+    }
+    targets.insert(disk.target);
+  }
+  if (targets.size() > kMaxDeltaDisks) return Error{"the VM has too many disks for replication"};
+  return targets;
+}
+
+void add_disk(SourceState& state, const std::string& target, const backup::BlockNode& node) {
+  state.sizes[target] = node.size;
+  std::set<std::string>& points = state.bitmaps[target];
+  std::set<std::string> unchanged;
+  for (const DirtyBitmap& bitmap : node.bitmaps) {
+    for (const auto& usable : usable_bitmaps({bitmap}, kReplicationBitmapPrefix, target)) {
+      points.insert(usable.first);
+      if (bitmap.empty &&
+          (state.sizes.size() == 1 || state.unchanged_since.contains(usable.first))) {
+        unchanged.insert(usable.first);
+      }
+    }
+  }
+  state.unchanged_since = std::move(unchanged);
+}
+
+// The part of reading that does not depend on whether the VM is active.
+class DomainSource : public VmSource {
+ public:
+  DomainSource(SourceContext context, VmId id, const SentVm& sent)
+      : context_(std::move(context)),
+        id_(id),
+        sent_(sent),
+        firmware_(context_.runner.options().firmware, context_.runner.options().state_dir,
+                  context_.runner.options().log) {}
+
+  [[nodiscard]] bool active() const final { return sent_.active; }
+
+  Result<Spool> read(const ReadOrder& order) final {
+    Result<Spool> spool = Error{"the VM was not read"};
+    if (Status ran = run_job([&](JobContext& job) { spool = read_in(job, order); }); !ran) {
+      return ran.error();
+    }
+    return spool;
+  }
+
+ protected:
+  [[nodiscard]] virtual Result<Spool> read_in(JobContext& job, const ReadOrder& order) = 0;
+
+  Status run_job(const std::function<void(JobContext&)>& body) {
+    Status outcome = ok_status();
+    const Status ran =
+        context_.runner.run_job(context_.session, context_.cancelled, [&](JobContext& job) {
+          try {
+            body(job);
+          } catch (const std::exception& error) {  // such as a path that JSON cannot represent
+            outcome = Error{error.what()};
+          }
+        });
+    return ran ? outcome : ran;
+  }
+
+  // Returns null for a stopped VM. Fails if libvirt disagrees with the engine.
+  Result<libvirt::Domain> find_domain() {
+    auto found = backup::find_active_domain(context_.session, id_);
+    if (found && (found.value() != nullptr) != active()) {
+      return Error{active() ? "the VM has stopped" : "the VM has started"};
+    }
+    return found;
+  }
+
+  Result<PackedFirmware> read_firmware(const ReadOrder& order) {
+    PackedFirmware packed;
+    if (!order.with_firmware) return packed;
+    const auto files =
+        backup::read_firmware(firmware_, id_, firmware_paths(), sent_.vm.firmware, active());
+    if (!files) return files.error();
+    for (const auto& [kind, bytes] : files.value()) {
+      auto file = pack_firmware(bytes);
+      if (!file) return file.error();
+      packed[kind] = std::move(file).value();
+    }
+    return packed;
+  }
+
+  [[nodiscard]] FirmwarePaths firmware_paths() const {
+    return firmware_.paths(id_, sent_.vm.name, xml_);
+  }
+
+  // Runs the packer on `disks`, and calls `supervise` while it works.
+  Result<Spool> pack(const JobContext& job, PackRequest request, std::vector<CapturedDisk> disks,
+                     const std::function<Status()>& supervise) {
+    const std::string path = job.directory + "/parts";
+    Descriptor file(::open(path.c_str(), O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
+    if (!file) return Error{std::generic_category().message(errno)}.in("cannot create " + path);
+    SpawnRequest spawn{.command = {context_.program, "pack"},
+                       .pass_fds = {file.get(), job.lock_fd}};
+    request.file = 3;
+    for (std::size_t i = 0; i < disks.size(); ++i) {
+      PackedDisk& disk = request.disks.at(i);
+      const mover::SourceDisk source = backup::pass_disk(disks[i], spawn.pass_fds);
+      disk.export_name = source.export_name;
+      disk.sockets = source.sockets;
+      if (disk.bitmap.empty()) continue;
+      const auto bitmap = source.bitmaps.find(disk.bitmap);
+      if (bitmap == source.bitmaps.end()) return Error{disk.target + " has lost its bitmap"};
+      disk.bitmap = bitmap->second;
+    }
+    const Descriptor input = file_in_memory(to_bytes(request));
+    if (!input) return Error{"cannot start clusterd-replicator: out of memory"};
+    spawn.input_fd = input.get();
+    auto spawned = ChildProcess::spawn(spawn);
+    if (const auto* failed = std::get_if<NotSpawned>(&spawned)) return Error{failed->problem};
+    ChildProcess& process = std::get<ChildProcess>(spawned);
+    std::string output;
+    const auto collect = [&](std::string_view more) {
+      output.append(more.substr(0, kMaxPackerOutput - output.size()));
+    };
+    while (!job.cancelled() && process.exit_fd() >= 0) {
+      if (const auto ended = process.wait(kPackerPoll, collect)) {
+        if (!ended->by_signal && ended->code == 0) return Result<Spool>(Spool(std::move(file)));
+        return Error{fmt::format("clusterd-replicator has failed: {}", trimmed(output))};
+      }
+      if (const Status sound = supervise(); !sound) return sound.error();
+    }
+    return Error{"clusterd-replicator was interrupted"};
+  }
+
+  const SourceContext context_;
+  const VmId id_;
+  const SentVm sent_;
+  libvirt::FirmwareStore firmware_;
+  std::string xml_;  // of the last inspection
+};
+
+Result<Spool> with_firmware(Result<Spool> packed, PackedFirmware firmware) {
+  if (!packed) return packed;
+  Spool spool = std::move(packed).value();
+  spool.firmware = std::move(firmware);
+  return Result<Spool>(std::move(spool));
+}
+
+class ActiveSource final : public DomainSource {
+ public:
+  using DomainSource::DomainSource;
+
+  Result<SourceState> inspect() override {
+    const auto domain = find_domain();
+    if (!domain) return domain.error();
+    const auto live = backup::inspect_disks(context_.session, domain.value().get());
+    if (!live) return live.error();
+    xml_ = live.value().xml;
+    const auto targets = replicated_targets(xml_);
+    if (!targets) return targets.error();
+    SourceState state;
+    for (const std::string& target : targets.value()) {
+      const auto node = live.value().nodes.find(target);
+      if (node == live.value().nodes.end()) return Error{"QEMU has no block node for " + target};
+      add_disk(state, target, node->second);
+    }
+    // After a migration, QEMU loads an image's tables and bitmaps only when the guest is resumed.
+    const bool tracked = std::any_of(state.bitmaps.begin(), state.bitmaps.end(),
+                                     [](const auto& disk) { return !disk.second.empty(); });
+    if (!tracked && !backup::is_guest_running(domain.value().get())) {
+      return Error{"the guest is paused; its replication begins when it is resumed"};
+    }
+    for (const auto& file : firmware_paths()) state.stamp += file_stamp(file.second, true);
+    return state;
+  }
+
+ private:
+  Result<Spool> read_in(JobContext& job, const ReadOrder& order) override {
+    if (!job.await_capture(id_, kCaptureWait)) {
+      return Error{"a backup is reading the VM; replication continues after it"};
+    }
+    backup::CaptureRequest request{.domain = id_,
+                                   .directory = job.directory,
+                                   .prefix = kReplicationBitmapPrefix,
+                                   .point = order.new_bitmap,
+                                   .reserve = job.options.scratch_reserve,
+                                   .connections = kSourceConnections,
+                                   .kept_points = order.kept_bitmaps};
+    for (const PackedDisk& disk : order.pack.disks) request.targets.insert(disk.target);
+    if (request.targets.empty()) return read_without_disks(job, order);
+    backup::Capture capture(job.session, request);
+    if (const Status found = capture.inspect(); !found) return found.error();
+    const auto targets = replicated_targets(capture.xml());
+    if (!targets || targets.value() != request.targets) return Error{"the VM's disks have changed"};
+    using backup::Capture;
+    for (const auto step : {&Capture::reserve, &Capture::track, &Capture::begin}) {
+      if (job.cancelled()) return Error{"the capture was cancelled"};
+      if (const Status done = (capture.*step)(); !done) return done.error();
+    }
+    auto firmware = read_firmware(order);
+    if (!firmware) return firmware.error();
+    auto disks = capture.connect();
+    if (!disks) return disks.error();
+    return with_firmware(
+        pack(job, order.pack, std::move(disks).value(), [&] { return capture.renew_reserve(); }),
+        std::move(firmware).value());
+  }
+
+  Result<Spool> read_without_disks(const JobContext& job, const ReadOrder& order) {
+    auto firmware = read_firmware(order);
+    if (!firmware) return firmware.error();
+    return with_firmware(pack(job, order.pack, {}, ok_status), std::move(firmware).value());
+  }
+};
+
+class StoppedSource final : public DomainSource {
+ public:
+  using DomainSource::DomainSource;
+
+  Result<SourceState> inspect() override {
+    if (const auto domain = find_domain(); !domain) return domain.error();
+    if (const Status found = xml_.empty() ? find_images() : ok_status(); !found)
+      return found.error();
+    SourceState state;
+    state.stamp = "stopped;";
+    for (const backup::DiskImage& image : images_) {
+      const backup::ActingAs acting(image.user);
+      state.stamp += file_stamp(image.path, false);
+    }
+    if (state.stamp == state_.stamp) return state_;
+    Status inspected = ok_status();
+    const Status ran = run_job([&](JobContext& job) {
+      for (const backup::DiskImage& image : images_) {
+        const auto node = backup::inspect_image(job, image);
+        if (!node) return void(inspected = node.error());
+        add_disk(state, image.target, node.value());
+      }
+    });
+    if (!ran || !inspected) return ran ? inspected.error() : ran.error();
+    return state_ = state;
+  }
+
+ private:
+  Status find_images() {
+    const auto xml = domain::apply_changes(sent_.vm.xml, sent_.vm.changes);
+    const auto targets = xml ? replicated_targets(xml.value()) : xml.error();
+    if (!targets) return targets.error();
+    images_.clear();
+    for (const std::string& target : targets.value()) {
+      auto image = backup::find_disk_image(context_.session, xml.value(), target);
+      if (!image) return image.error();
+      images_.push_back(std::move(image).value());
+    }
+    xml_ = xml.value();
+    return ok_status();
+  }
+
+  Result<Spool> read_in(JobContext& job, const ReadOrder& order) override {
+    // After a failure, inspect() must not trust what it knows of a disk that has no stamp.
+    const std::string stamp = std::exchange(state_.stamp, "");
+    auto firmware = read_firmware(order);
+    if (!firmware) return firmware.error();
+    backup::ServedImages served;
+    for (std::size_t i = 0; i < images_.size(); ++i) {
+      const PackedDisk& disk = order.pack.disks.at(i);
+      std::map<std::string, std::string> bases;
+      if (!disk.bitmap.empty()) {
+        bases[disk.bitmap] = disk_bitmap_name(kReplicationBitmapPrefix, disk.bitmap, disk.target);
+      }
+      if (const Status added = served.add(job, images_[i], bases); !added) return added.error();
+    }
+    auto disks = served.connect(kSourceConnections);
+    if (!disks) return disks.error();
+    auto packed = pack(job, order.pack, std::move(disks).value(), ok_status);
+    if (packed) state_.stamp = stamp;
+    return with_firmware(std::move(packed), std::move(firmware).value());
+  }
+
+  std::vector<backup::DiskImage> images_;  // in the order of their targets
+  SourceState state_;
+};
+
+}  // namespace
+
+std::unique_ptr<VmSource> make_vm_source(SourceContext context, VmId id, const SentVm& sent) {
+  if (sent.active) return std::make_unique<ActiveSource>(std::move(context), id, sent);
+  return std::make_unique<StoppedSource>(std::move(context), id, sent);
+}
+
+Status remove_replication_bitmaps(JobContext& context, VmId vm) {
+  if (!context.await_capture(vm, {})) return Error{"the job was cancelled"};
+  const auto domain = backup::find_active_domain(context.session, vm);
+  if (!domain) return domain.error();
+  if (!domain.value()) return ok_status();
+  return backup::remove_bitmaps(
+      {context.session, domain.value().get()},
+      [](const std::string& name) { return name.starts_with(kReplicationBitmapPrefix); });
+}
+
+}  // namespace clusterd::site

@@ -1,0 +1,276 @@
+#include "resource-agents/site/sending_node.h"
+
+#include <sys/resource.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <atomic>
+#include <condition_variable>
+#include <mutex>
+#include <optional>
+#include <utility>
+
+#include "clusterd/base/text.h"
+#include "resource-agents/backup/protocol/mover_process.h"
+#include "resource-agents/site/replica_client.h"
+#include "resource-agents/site/sender/delta_sender.h"
+#include "resource-agents/site/sender/domain_source.h"
+
+namespace clusterd::site {
+namespace {
+
+constexpr int kCyclesPerRpo = 3;
+constexpr std::uint64_t kMaxRoundBytes = 256U << 20;
+constexpr Duration kFirstRetryPause{250};
+constexpr Duration kLongestRetryPause{5000};
+constexpr Duration kLongestRereadPause{30'000};  // when deltas are packed, but not accepted
+constexpr Duration kStoppedVmDelay{500};  // a switchover asks for its final delta within this time
+constexpr Duration kStopPoll{1000};
+
+// A thread is replaced when any of this changes.
+struct SendingWork {
+  std::string plan;
+  PlanGeneration generation;
+  std::string site;
+  PeerSite peer;
+  Duration period{0};
+  SentVm sent;
+
+  friend bool operator==(const SendingWork&, const SendingWork&) = default;
+};
+
+SendingWork work_of(const std::string& name, const SentPlan& plan, const PeerSite& peer,
+                    SentVm sent) {
+  // libvirt and the local files describe an active VM, so a new declaration disturbs nothing.
+  if (sent.active) sent.vm = {sent.vm.name, "", {}, {}};
+  PeerSite reached{{}, peer.credentials};
+  reached.declaration.addresses = peer.declaration.addresses;
+  return {
+      name, plan.generation, plan.declaration.site, reached, plan.declaration.rpo / kCyclesPerRpo,
+      sent};
+}
+
+}  // namespace
+
+// The cycles of one VM. The main loop calls the public functions, except for run().
+class SendingThread {
+ public:
+  SendingThread(VmId vm, SendingWork work, std::shared_ptr<backup::JobRunner> runner,
+                std::function<void(ReplicationEvent)> post, const SendingThread* previous)
+      : vm_(vm),
+        work_(std::move(work)),
+        runner_(std::move(runner)),
+        post_(std::move(post)),
+        bytes_(previous != nullptr ? previous->bytes_.load() : 0) {
+    report_.generation = work_.generation;
+  }
+
+  [[nodiscard]] const SendingWork& work() const { return work_; }
+
+  // Ends the cycles. Keeps `hold` while the disks are read, but not while the link is used.
+  void retire(const std::shared_ptr<void>& hold) {
+    const std::lock_guard lock(mutex_);
+    retired_ = true;
+    if (reading_) hold_ = hold;
+    end_task("the VM is no longer sent by this node");
+    changed_.notify_all();
+  }
+
+  void send_final_delta(std::uint64_t task) {
+    const std::lock_guard lock(mutex_);
+    end_task("another request has replaced this one");
+    task_ = task;
+    task_is_new_ = true;
+    changed_.notify_all();
+  }
+
+  void run(libvirt::Session& session, const std::shared_ptr<BandwidthLimit>& limit) {
+    // The daemon is favored by the scheduler, and encrypting bulk data must not be.
+    const auto self = static_cast<id_t>(::gettid());
+    if (::getpriority(PRIO_PROCESS, self) < 0) ::setpriority(PRIO_PROCESS, self, 0);
+    const backup::BackupOptions& options = runner_->options();
+    const auto wait = [this](Duration time) { return pause(time); };
+    ReplicaClient client({work_.site,
+                          work_.peer,
+                          {options.firmware.key_file, options.state_dir},
+                          limit,
+                          wait,
+                          [this](std::uint64_t count) { bytes_ += count; }});
+    GuardedSource source(*this, make_vm_source({*runner_, session, [this] { return interrupted(); },
+                                                mover::sibling_program("clusterd-replicator")},
+                                               vm_, work_.sent));
+    SenderHooks hooks;
+    hooks.exchange = [&](const DataAction& action) {
+      return client.exchange({work_.plan, work_.generation.value, vm_, action});
+    };
+    hooks.pause = wait;
+    hooks.progress = [this](BackupProgress progress) {
+      report_.transfer = progress;
+      report("");
+    };
+    hooks.waiting = [this](const std::string& cause) { report(cause); };
+    DeltaSender sender(source, hooks, std::min(kMaxRoundBytes, options.scratch_reserve));
+    for (Duration time = source.active() ? Duration(0) : kStoppedVmDelay;; time = cycle(sender)) {
+      pause(time);
+      const std::lock_guard lock(mutex_);
+      if (retired_ || runner_->stopping()) return;
+      if (task_is_new_.exchange(false)) sender.require_final();
+    }
+  }
+
+ private:
+  // Makes a retirement wait for a read, and prevents any read after it.
+  class GuardedSource final : public VmSource {
+   public:
+    GuardedSource(SendingThread& thread, std::unique_ptr<VmSource> source)
+        : thread_(thread), source_(std::move(source)) {}
+
+    [[nodiscard]] bool active() const override { return source_->active(); }
+    Result<SourceState> inspect() override { return source_->inspect(); }
+    Result<Spool> read(const ReadOrder& order) override {
+      auto spool = thread_.set_reading(true) ? source_->read(order) : Error{"the VM has left"};
+      thread_.set_reading(false);
+      return spool;
+    }
+
+   private:
+    SendingThread& thread_;
+    const std::unique_ptr<VmSource> source_;
+  };
+
+  // Returns the time until the next cycle.
+  Duration cycle(DeltaSender& sender) {
+    const auto begun = libvirt::Clock::now();
+    const auto point = sender.send();
+    if (point) {
+      report_.newest = point.value();
+      report_.transfer = {};
+    } else if (interrupted()) {
+      return Duration(0);
+    }
+    report(point ? "" : point.error().message);
+    if (const std::lock_guard lock(mutex_); !task_is_new_) {
+      end_task(point ? std::nullopt : std::optional(point.error().message));
+    }
+    if (point) {
+      retry_pause_ = Duration(0);
+      return work_.period - std::chrono::floor<Duration>(libvirt::Clock::now() - begun);
+    }
+    const Duration longest =
+        sender.has_read() ? kLongestRereadPause : std::min(work_.period, kLongestRetryPause);
+    return retry_pause_ = std::min(std::max(retry_pause_ * 2, kFirstRetryPause), longest);
+  }
+
+  [[nodiscard]] bool interrupted() const { return retired_ || task_is_new_ || runner_->stopping(); }
+
+  // Returns false, possibly early, if the cycle is interrupted.
+  bool pause(Duration time) {
+    const auto end = libvirt::Clock::now() + time;
+    std::unique_lock lock(mutex_);
+    while (!interrupted() && libvirt::Clock::now() < end) {
+      changed_.wait_until(lock, std::min(end, libvirt::Clock::now() + kStopPoll));
+    }
+    return !interrupted();
+  }
+
+  // Returns false if the thread is retired.
+  bool set_reading(bool reading) {
+    const std::lock_guard lock(mutex_);
+    reading_ = reading;
+    hold_.reset();
+    return !retired_;
+  }
+
+  void report(const std::string& error) {
+    report_.bytes = bytes_;
+    report_.error = sanitize_line(error, kBackupDetailLimit);
+    const std::lock_guard lock(mutex_);
+    if (!retired_) post_(ReplicationObserved{vm_, report_});
+  }
+
+  // Precondition: the mutex is locked.
+  void end_task(const std::optional<std::string>& error) {
+    if (task_)
+      post_(ReplicationTaskEnded{*std::exchange(task_, std::nullopt), error, std::nullopt});
+  }
+
+  const VmId vm_;
+  const SendingWork work_;
+  const std::shared_ptr<backup::JobRunner> runner_;
+  const std::function<void(ReplicationEvent)> post_;
+  std::atomic<std::uint64_t> bytes_;
+  VmReplication report_;  // these two belong to the thread
+  Duration retry_pause_{0};
+
+  std::mutex mutex_;  // is locked for every change of the following members
+  std::condition_variable changed_;
+  std::atomic<bool> retired_{false};
+  std::atomic<bool> task_is_new_{false};  // the cycle in progress began before the task
+  std::optional<std::uint64_t> task_;
+  bool reading_ = false;
+  std::shared_ptr<void> hold_;
+};
+
+void SendingNode::configure(const ConfigureReplication& request,
+                            const std::shared_ptr<void>& hold) {
+  auto retired = std::exchange(threads_, {});
+  for (const auto& [name, plan] : request.sent) {
+    const auto peer = request.peers.find(plan.declaration.site);
+    if (!plan.declaration.storage_adapter.empty() || peer == request.peers.end()) continue;
+    std::shared_ptr<BandwidthLimit>& limit = limits_[peer->first];
+    if (!limit) limit = std::make_shared<BandwidthLimit>();
+    limit->set_rate(plan.bandwidth * 1024);
+    for (const auto& [vm, sent] : plan.vms) {
+      SendingWork work = work_of(name, plan, peer->second, sent);
+      const auto found = retired.find(vm);
+      SendingThread* previous = found == retired.end() ? nullptr : found->second.get();
+      if (previous != nullptr && previous->work() == work) {
+        threads_.insert(retired.extract(found));
+        continue;
+      }
+      if (previous != nullptr) previous->retire(hold);
+      const auto thread = std::make_shared<SendingThread>(vm, work, runner_, post_, previous);
+      const Status started = runner_->start(
+          [thread, limit](libvirt::Session& session) { thread->run(session, limit); });
+      if (started) {
+        threads_[vm] = thread;
+        tracked_.insert(vm);
+      } else {
+        post_(ReplicationObserved{
+            vm, {plan.generation, std::nullopt, std::nullopt, 0, {}, started.error().message}});
+      }
+    }
+  }
+  for (const auto& [vm, thread] : retired) {
+    if (!threads_.contains(vm)) thread->retire(hold);
+  }
+  std::erase_if(tracked_, [&](VmId vm) {
+    const bool has_left = request.members && !request.members->contains(vm);
+    if (has_left) remove_bitmaps(vm);
+    return has_left;
+  });
+}
+
+void SendingNode::remove_bitmaps(VmId vm) {
+  const auto log = [runner = runner_, vm](const Status& outcome) {
+    if (outcome) return;
+    runner->options().log(
+        outcome.error().in("The bitmaps of replication remain in the VM " + vm.str()).message);
+  };
+  log(runner_->start([runner = runner_, vm, log](libvirt::Session& session) {
+    log(runner->run_job(
+        session, [] { return false; },
+        [&](backup::JobContext& context) { log(remove_replication_bitmaps(context, vm)); }));
+  }));
+}
+
+void SendingNode::run(const RunReplicationTask& request) {
+  const auto thread = threads_.find(request.vm);
+  if (thread != threads_.end() && !thread->second->work().sent.active) {
+    return thread->second->send_final_delta(request.task);
+  }
+  post_(ReplicationTaskEnded{request.task, "this node does not send the VM as a stopped one",
+                             std::nullopt});
+}
+
+}  // namespace clusterd::site

@@ -1,0 +1,148 @@
+#include "resource-agents/site/storage/storage_adapter.h"
+
+#include <fmt/core.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <chrono>
+#include <filesystem>
+
+#include "clusterd/adapters/process/child_process.h"
+#include "clusterd/base/text.h"
+
+namespace clusterd::site {
+namespace {
+
+constexpr Duration kAdapterTimeout = std::chrono::minutes(5);
+constexpr Duration kAdapterPoll{50};
+constexpr Duration kAdapterConnectTimeout{10000};
+constexpr Duration kAdapterClockTolerance{5000};
+constexpr std::size_t kMaxAdapterOutput = 64 * 1024;
+constexpr std::size_t kMaxAdapterMessage = 300;
+
+Result<std::string> find_adapter(const backup::BackupOptions& options, const std::string& name) {
+  namespace fs = std::filesystem;
+  if (!is_name(name)) return Error{"the name of the storage adapter is invalid"};
+  for (const fs::path directory : options.storage_adapter_dirs) {
+    std::error_code missing;
+    if (fs::is_regular_file(directory / name, missing)) return (directory / name).string();
+  }
+  return Error{fmt::format("the storage adapter {} is not installed in {}", name,
+                           joined(options.storage_adapter_dirs, " or "))};
+}
+
+std::string end_of_file(const Descriptor& file) {
+  std::string text(4 * kMaxAdapterMessage, '\0');
+  const off_t size = ::lseek(file.get(), 0, SEEK_END);
+  const ssize_t got = ::pread(file.get(), text.data(), text.size(),
+                              std::max<off_t>(0, size - static_cast<off_t>(text.size())));
+  text.resize(static_cast<std::size_t>(std::max<ssize_t>(got, 0)));
+  return last_lines(text, kMaxAdapterMessage);
+}
+
+ClusterTime adapter_wall_time() {
+  const auto now = std::chrono::system_clock::now().time_since_epoch();
+  return ClusterTime{} + std::chrono::duration_cast<Duration>(now);
+}
+
+}  // namespace
+
+Result<AdapterReply> parse_adapter_reply(std::string_view text, ClusterTime now) {
+  AdapterReply reply;
+  if (trimmed(text).empty()) return reply;
+  const auto json = nlohmann::json::parse(text, nullptr, false);
+  if (!json.is_object()) return Error{"the reply is not a JSON object"};
+  if (const auto time = json.find("point_time_ms"); time != json.end() && !time->is_null()) {
+    const auto latest = static_cast<std::uint64_t>((now + kAdapterClockTolerance).ms);
+    if (!time->is_number_unsigned() || time->get<std::uint64_t>() > latest) {
+      return Error{"point_time_ms is not a time in the past; check the clocks of both sites"};
+    }
+    reply.point = ClusterTime{} + Duration(time->get<std::int64_t>());
+  }
+  const auto disks = json.find("disks");
+  if (disks == json.end()) return reply;
+  if (!disks->is_object()) return Error{"disks is not an object"};
+  for (const auto& disk : disks->items()) {
+    if (!disk.value().is_string()) return Error{"a value of disks is not a string"};
+    reply.disks[disk.key()] = disk.value().get<std::string>();
+  }
+  return reply;
+}
+
+nlohmann::json describe_disk(const backup::DiskImage& image) {
+  nlohmann::json disk = {{"target", image.target}, {"format", image.format}};
+  if (!image.path.empty()) disk["path"] = image.path;
+  const nlohmann::json& storage = image.options.at("file");
+  if (storage.at("driver") != "rbd") return disk;
+  nlohmann::json& rbd = disk["rbd"];
+  for (const char* key : {"pool", "namespace", "image", "conf", "user"}) {
+    if (storage.contains(key)) rbd[key] = storage.at(key);
+  }
+  if (storage.contains("key-secret")) rbd["key"] = image.secrets.at(storage.at("key-secret"));
+  for (const nlohmann::json& server : storage.value("server", nlohmann::json::array())) {
+    std::string address = server.at("host");
+    if (address.find(':') != std::string::npos) address = "[" + address + "]";
+    if (server.at("port") != "0") address += ":" + server.at("port").get<std::string>();
+    rbd["monitors"].push_back(address);
+  }
+  return disk;
+}
+
+Result<StorageAdapter> StorageAdapter::open(const backup::JobContext& context,
+                                            const AdapterSubject& subject) {
+  const auto program = find_adapter(context.options, subject.adapter);
+  if (!program) return program.error();
+  const Status connected = context.session.ensure(libvirt::Clock::now() + kAdapterConnectTimeout);
+  if (!connected) return connected.error();
+  StorageAdapter adapter;
+  adapter.program_ = program.value();
+  adapter.request_ = {{"plan", subject.plan},
+                      {"vm", subject.vm},
+                      {"role", subject.owner ? "owner" : "standby"},
+                      {"disks", nlohmann::json::array()}};
+  for (const backup::WritableDisk& disk : backup::writable_disks(subject.xml)) {
+    const auto image = backup::find_disk_image(context.session, subject.xml, disk.target);
+    if (!image) return image.error();
+    adapter.request_["disks"].push_back(describe_disk(image.value()));
+    adapter.images_.emplace(disk.target, image.value());
+  }
+  return adapter;
+}
+
+Result<AdapterReply> StorageAdapter::call(const backup::JobContext& context,
+                                          const std::string& action, bool force) const {
+  const std::string what = std::filesystem::path(program_).filename().string() + " " + action;
+  // A VM without disks has no data that could be missing.
+  if (images_.empty()) return AdapterReply{adapter_wall_time(), {}};
+  nlohmann::json request = request_;
+  request["force"] = force;
+  const std::string input = request.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
+  const Descriptor errors(::memfd_create("stderr", MFD_CLOEXEC));
+  if (!errors) return Error{"cannot create a memory file"}.in(what);
+  SpawnRequest spawn{.command = {program_, action},
+                     .environment = {"PATH=/usr/sbin:/usr/bin:/sbin:/bin"},
+                     .input = input,
+                     .error_fd = errors.get()};
+  if (context.lock_fd >= 0) spawn.pass_fds = {context.lock_fd};
+  auto spawned = ChildProcess::spawn(spawn);
+  if (const auto* failed = std::get_if<NotSpawned>(&spawned)) return Error{failed->problem};
+  auto& process = std::get<ChildProcess>(spawned);
+  std::string output;
+  const auto collect = [&](std::string_view more) {
+    if (output.size() < kMaxAdapterOutput) output += more;
+  };
+  const auto deadline = libvirt::Clock::now() + kAdapterTimeout;
+  while (!context.cancelled() && process.exit_fd() >= 0) {
+    if (libvirt::Clock::now() > deadline) return Error{what + " has timed out"};
+    const auto ended = process.wait(kAdapterPoll, collect);
+    if (!ended) continue;
+    if (ended->by_signal || ended->code != 0)
+      return Error{end_of_file(errors)}.in(what + " failed");
+    const auto reply = parse_adapter_reply(output, adapter_wall_time());
+    return reply ? reply : reply.error().in(what);
+  }
+  return Error{what + " was interrupted"};
+}
+
+}  // namespace clusterd::site

@@ -1,0 +1,58 @@
+// StorageAdapter runs the executable of a plan whose storage replicates by itself, for the disks of
+// one VM. docs/reference/storage-adapters.md defines the contract.
+#pragma once
+
+#include <map>
+#include <nlohmann/json.hpp>
+#include <optional>
+#include <string>
+#include <string_view>
+
+#include "clusterd/base/result.h"
+#include "clusterd/base/time.h"
+#include "resource-agents/backup/disk_image.h"
+#include "resource-agents/backup/job_context.h"
+
+namespace clusterd::site {
+
+struct AdapterReply {
+  std::optional<ClusterTime> point;
+  std::map<std::string, std::string> disks;  // pin: the new path or RBD image name, by target
+};
+
+// Accepts any input. Fails unless `text` is empty or a valid reply. A point that is later than
+// `now` by more than the clocks of two sites may differ is invalid.
+[[nodiscard]] Result<AdapterReply> parse_adapter_reply(std::string_view text, ClusterTime now);
+
+// Returns the element of a request's `disks`. It may contain a secret.
+[[nodiscard]] nlohmann::json describe_disk(const backup::DiskImage& image);
+
+struct AdapterSubject {
+  std::string adapter;  // its name
+  std::string plan;
+  std::string vm;
+  std::string xml;  // of the domain, with its device changes
+  bool owner = false;
+};
+
+class StorageAdapter {
+ public:
+  // Fails if the executable is not installed, or if a disk of the domain cannot be described.
+  [[nodiscard]] static Result<StorageAdapter> open(const backup::JobContext& context,
+                                                   const AdapterSubject& subject);
+
+  // Runs one action, and blocks until it has ended. It is killed if `context` is cancelled or the
+  // time limit passes. The error contains the end of the program's standard error.
+  [[nodiscard]] Result<AdapterReply> call(const backup::JobContext& context,
+                                          const std::string& action, bool force = false) const;
+
+  // The writable disks of the VM, by target.
+  [[nodiscard]] const std::map<std::string, backup::DiskImage>& images() const { return images_; }
+
+ private:
+  std::string program_;
+  nlohmann::json request_;
+  std::map<std::string, backup::DiskImage> images_;
+};
+
+}  // namespace clusterd::site
