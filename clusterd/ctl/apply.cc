@@ -132,6 +132,8 @@ Commands apply_commands() {
     if (kind == "profile") request.delete_profiles.insert(name);
     if (kind == "resource") request.delete_resources.insert(name);
     if (kind == "repository") request.delete_repositories.insert(name);
+    if (kind == "site") request.delete_sites.insert(name);
+    if (kind == "recovery-plan") request.delete_recovery_plans.insert(name);
     return review_and_apply(options, std::move(request), {}, dry_run);
   };
   const Argument preview{"--dry-run", &dry_run, "Only show the changes and their consequences"};
@@ -153,7 +155,8 @@ Commands apply_commands() {
              .target = &kind,
              .help = "Kind of object",
              .required = true,
-             .choices = {"vm", "node", "fence-device", "profile", "resource", "repository"}},
+             .choices = {"vm", "node", "fence-device", "profile", "resource", "repository", "site",
+                         "recovery-plan"}},
             {.name = "name", .target = &name, .help = "Name of the object", .required = true},
             preview},
            delete_object}};

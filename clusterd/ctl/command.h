@@ -52,6 +52,7 @@ using Commands = std::vector<Command>;
 [[nodiscard]] Commands failover_commands();    // failover
 [[nodiscard]] Commands vm_commands();          // vm, group
 [[nodiscard]] Commands backup_commands();      // backup
+[[nodiscard]] Commands site_commands();        // site
 [[nodiscard]] Commands node_commands();        // node
 [[nodiscard]] Commands cluster_commands();     // init, recover, disarm, arm, cluster
 [[nodiscard]] Commands fence_test_commands();  // fence-test

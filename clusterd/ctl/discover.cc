@@ -54,6 +54,9 @@ std::string format_discovery(const Json& status) {
   add("checked", "monitored by health checks");
   add("placed", "capacity reserved for any single host failure");
   add("backed_up", "backed up on schedule");
+  if (!status.at("disaster_recovery").at("plans").empty()) {
+    add("replicated", "replicated to another site within the RPO");
+  }
   return text + "\n" + table.str() + backups;
 }
 

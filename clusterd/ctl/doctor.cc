@@ -1,6 +1,7 @@
 // `clusterctl doctor`: checks this host, Corosync and the cluster for problems that would prevent a
 // failover. It also works without a daemon, because the daemon may be the problem.
 #include <fmt/core.h>
+#include <pwd.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -25,9 +26,11 @@
 #include "clusterd/model/watchdog_timing.h"
 #include "clusterd/notices/backup_status.h"
 #include "clusterd/notices/ctl.h"
+#include "clusterd/notices/pairing.h"
 #include "clusterd/notices/readiness.h"
 #include "resource-agents/backup/protocol/from_model.h"
 #include "resource-agents/backup/protocol/mover_process.h"
+#include "resource-agents/site/channel/channel.h"
 
 namespace clusterd::ctl {
 namespace {
@@ -365,6 +368,10 @@ void examine_configuration(const Options& options, const Json& status,
     checks.add("fencing", CheckResult::problem, finding_of(shared).notice);
   }
   examine_programs(config, checks);
+  if (!config.sites.empty() && ::getpwnam(site::kReceiverUser) == nullptr) {
+    checks.add("host", CheckResult::warning,
+               notice::doctor_receiver_user_missing(site::kReceiverUser));
+  }
   examine_backups(status.at("backups").at("vms"), config, checks);
 }
 

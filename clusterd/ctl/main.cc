@@ -17,7 +17,7 @@ Commands all_commands() {
   for (const auto define :
        {status_commands, apply_commands, export_commands, plan_commands, rebalance_commands,
         doctor_commands, discover_commands, history_commands, failover_commands, vm_commands,
-        backup_commands, node_commands, cluster_commands, fence_test_commands}) {
+        backup_commands, site_commands, node_commands, cluster_commands, fence_test_commands}) {
     for (Command& command : define()) all.push_back(std::move(command));
   }
   return all;

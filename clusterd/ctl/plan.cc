@@ -123,7 +123,7 @@ int run_plan(const Options& options, const PlanArguments& arguments) {
 }
 
 int run_what_if(const Options& options, const WhatIf& request) {
-  if (request.down.empty() && request.drain.empty()) {
+  if (request.down.empty() && request.drain.empty() && request.site.empty()) {
     return finish(options, {ReplyCode::usage, {notice::ctl_what_if_no_node()}});
   }
   return run_query(options, request,
@@ -157,7 +157,8 @@ Commands plan_commands() {
           {"what-if",
            "Predict what the cluster would do if nodes failed or were drained now",
            {{"--down", &what_if.down, down_help},
-            {"--drain", &what_if.drain, "Assume that this node is drained (repeatable)"}},
+            {"--drain", &what_if.drain, "Assume that this node is drained (repeatable)"},
+            {"--site", &what_if.site, "Assume that this site is lost, and its plans fail over"}},
            [](const Options& options) { return run_what_if(options, what_if); }}};
 }
 

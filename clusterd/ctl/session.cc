@@ -123,7 +123,7 @@ int run_query(const Options& options, const ControlRequest& request,
               const std::function<std::string(const Json&)>& format) {
   const ControlReply reply = send_request(options, request);
   // A negative result, such as an infeasible `what-if`, is a rejection that has a payload.
-  if (reply.code != ReplyCode::done && reply.payload.empty()) return finish(options, reply);
+  if (reply.payload.empty()) return finish(options, reply);
   print_text(options.json ? reply.payload + "\n" : format(Json::parse(reply.payload)));
   return exit_code(reply.code);
 }

@@ -7,6 +7,7 @@
 #include "clusterd/ctl/backup_status.h"
 #include "clusterd/ctl/command.h"
 #include "clusterd/ctl/format.h"
+#include "clusterd/ctl/site_status.h"
 #include "clusterd/ctl/table.h"
 #include "clusterd/ctl/watch.h"
 
@@ -141,6 +142,7 @@ std::string format_status(const Json& status, bool colour) {
   if (!cluster.at("initialized").get<bool>()) return text;
   text += format_reserve("Reserve", cluster.at("reserve"), colour);
   text += format_backup_summary(status, colour);
+  text += format_plan_summaries(status, colour);
   text += "\n" + format_nodes(status, false) + "\n" + format_vms(status);
   text += format_resources(status);
   if (const Json& undeclared = status.at("undeclared"); !undeclared.empty()) {

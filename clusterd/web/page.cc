@@ -204,6 +204,7 @@ HttpResponse Page::get(const HttpRequest& request, const Query& query) {
   view["unassigned"] = unassigned_view(status);
   view["has_unassigned"] = !view["unassigned"].empty();
   view["backups"] = backups_view(status);
+  view["disaster_recovery"] = disaster_recovery_view(status);
   view["choices"] = node_choices(status, selection);
   view["spans"] = span_choices(selection);
   view["history_vm"] = selection.history_vm;
@@ -225,6 +226,7 @@ HttpResponse Page::get(const HttpRequest& request, const Query& query) {
   data root = data_of(view);
   root.set("group_partial", data{std::string(asset("group.html"))});
   root.set("backups_partial", data{std::string(asset("backups.html"))});
+  root.set("sites_partial", data{std::string(asset("sites.html"))});
   root.set("names_partial", data{std::string(asset("names.html"))});
   return {200, "text/html; charset=utf-8", template_->page.render(root)};
 }

@@ -35,9 +35,10 @@ template <class Enum>
 [[nodiscard]] Json summary_view(const Json& status);  // the worst condition, and all alarms
 [[nodiscard]] Json operations_view(const Json& status);
 [[nodiscard]] Json nodes_view(const Json& status);
-[[nodiscard]] Json unassigned_view(const Json& status);  // the VMs that are on no node
-[[nodiscard]] Json reserve_view(const Json& reserve);    // null if `reserve` is null
-[[nodiscard]] Json backups_view(const Json& status);     // null if no repository is declared
+[[nodiscard]] Json unassigned_view(const Json& status);         // the VMs that are on no node
+[[nodiscard]] Json reserve_view(const Json& reserve);           // null if `reserve` is null
+[[nodiscard]] Json backups_view(const Json& status);            // null if no repository is declared
+[[nodiscard]] Json disaster_recovery_view(const Json& status);  // null without another site
 
 // Returns the latest failovers. In their timeline charts, a phase that is still in progress ends
 // at `now`, an RFC 3339 time.

@@ -6,6 +6,7 @@
 # virt_type: kvm                   # use qemu on a host without KVM
 # metrics_listen: 127.0.0.1:9465
 # web_listen: 127.0.0.1:9466       # the read-only web page; none disables it
+# site_listen: "[::]:7443"         # for paired sites; nothing listens until a site is paired
 # state_dir: /var/lib/clusterd
 # run_dir: /run/clusterd
 # boot_id_file: /proc/sys/kernel/random/boot_id

@@ -108,6 +108,23 @@ repositories: # create each one once, with `clusterctl backup init NAME`
     location: sftp:backup@192.0.2.50:/srv/vms
     secrets: { password: /etc/clusterd/secrets/offsite }
 
+sites: # other clusters; pair each one with `clusterctl site pair NAME --output FILE`
+  south:
+    addresses: [203.0.113.31, "203.0.113.32:7443"]
+    bandwidth: 50 # MiB/s towards that site
+    journal_dir: /srv/shared/journal # for the deltas that it sends before a failback
+
+recovery_plans: # only at the home site; recovery-site.yaml has the other side
+  shop:
+    site: south
+    vms: [db1, web1]
+    rpo: 15s
+    history: 10m # how far back a failover can go
+    disks: { /dev/san-a/: /srv/replicas/ }
+    bridges: { vlan12: br-south }
+    after_start: { web1: [/usr/local/sbin/readdress] } # in the guest, with the site's name appended
+    test_every: 168h
+
 profiles:
   web:
     priority: 600

@@ -26,6 +26,9 @@ VM_STATES = {"running": GOOD, "starting": INFO, "stopping": INFO, "migrating": I
              "stuck": WARN, "failed": BAD, "unknown": BAD, "duplicate": SEVERE, "held": BAD}
 BACKUP_STATES = {"ok": GOOD, "pending": INFO, "off": "gray", "unknown": "gray", "no_policy": WARN,
                  "incomplete": WARN, "failing": BAD, "overdue": SEVERE}
+TEST_STATES = {state: colour for state, colour in BACKUP_STATES.items() if state != "no_policy"}
+REPLICA_STATES = {"ok": GOOD, "switching": INFO, "copying": INFO, "unknown": "gray", "late": WARN,
+                  "missing": BAD, "diverged": SEVERE}
 HEALTHS = {"healthy": GOOD, "booting": INFO, "none": "gray", "unknown": "gray",
            "degraded": WARN, "suspect": WARN, "unhealthy": BAD}
 
@@ -353,9 +356,52 @@ def backups():
     ])
 
 
+def sites():
+    state = "clusterd_replica_state"
+    point = f"clusterd_replica_point_timestamp_seconds{{{CLUSTER}}}"
+    link = f"clusterd_replica_link_bytes_total{{{CLUSTER}}}"
+
+    def count(title, description, colour, query):
+        # The second term gives 0 only while a daemon reports, so that no data never shows green.
+        query = f"count({query}) or 0 * count({reported('plan', 'clusterd_plan_owner')})"
+        return panel("stat", title, description, (query, ""), width=6, height=4,
+                     limits=[(None, GOOD), (1, colour)])
+
+    return dashboard("clusterd-sites", "clusterd: disaster recovery", [
+        count("VMs outside their RPO", "VMs without a recovery point within the RPO.", BAD,
+              reported("vm", state, 'state!="ok"')),
+        count("Unreachable sites", "Sites with which no node is in contact.", BAD,
+              reported("site", "clusterd_site_reachable", suffix=" == 0")),
+        count("Blocked plans", "Plans whose VMs wait for the other site or an operator.", BAD,
+              reported("plan", "clusterd_plan_blocked", suffix=" == 1")),
+        count("Plans that are not ready", "Plans whose VMs the recovery site could not start.",
+              WARN, reported("plan", "clusterd_plan_problems", suffix=" > 0")),
+        panel("timeseries", "Age of the replicas",
+              "Age of each VM's newest recovery point, and the RPO of each plan.",
+              (f"max by (vm) ((timestamp({point}) - {point}) and {AUTHORITATIVE})", "{{vm}}"),
+              (reported("plan", "clusterd_plan_rpo_seconds"), "RPO of {{plan}}"),
+              unit="s", minimum=0),
+        panel("timeseries", "Link traffic", "Compressed data of each VM on the link.",
+              (f"max by (vm) (rate({link}[5m]) and {AUTHORITATIVE})", "{{vm}}"),
+              unit="Bps", minimum=0),
+        panel("state-timeline", "Replicas", "State of each VM's replica over time.",
+              (as_number(state, "cluster, vm", "state", REPLICA_STATES), "{{vm}} {{cluster}}"),
+              states=REPLICA_STATES),
+        panel("state-timeline", "Roles", "Role of each site in each plan over time.",
+              (reported("cluster, plan", "clusterd_plan_owner") + " + 1", "{{plan}} {{cluster}}"),
+              states={"standby": INFO, "owner": GOOD}),
+        panel("state-timeline", "Tests", "State of each plan's tests, which the standby reports.",
+              (as_number("clusterd_plan_test_state", "plan", "state", TEST_STATES), "{{plan}}"),
+              states=TEST_STATES),
+        panel("timeseries", "Age of the last test", "A plan that was never tested is absent.",
+              ("time() - " + reported("plan, outcome", "clusterd_plan_test_timestamp_seconds"),
+               "{{plan}} {{outcome}}"), unit="s", minimum=0),
+    ])
+
+
 def main():
     stale = []
-    for make in (overview, node, vm, failovers, capacity, backups):
+    for make in (overview, node, vm, failovers, capacity, backups, sites):
         path = os.path.join(HERE, f"{make.__name__}.json")
         text = json.dumps(make(), indent=1, ensure_ascii=False) + "\n"
         if "--check" not in sys.argv:

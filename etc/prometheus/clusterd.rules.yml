@@ -543,6 +543,110 @@ groups:
           summary: "VM {{ $labels.vm }} has no backup policy"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmWithoutBackup.html
 
+      # --- disaster recovery ------------------------------------------------------------------
+
+      - alert: ClusterdPlanBlocked
+        expr: >
+          max by (cluster, plan, site)
+          (clusterd_plan_blocked == 1
+          and on (instance) clusterd:authoritative)
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: >-
+            The VMs of plan {{ $labels.plan }} wait for site {{ $labels.site }}.
+            If all its hosts are off, run:
+            clusterctl site resume {{ $labels.plan }} --confirm-down {{ $labels.site }}
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdPlanBlocked.html
+
+      - alert: ClusterdSiteUnreachable
+        expr: >
+          max by (cluster, site)
+          (clusterd_site_reachable == 0
+          and on (instance) clusterd:authoritative)
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "Site {{ $labels.site }} is unreachable"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdSiteUnreachable.html
+
+      - alert: ClusterdSiteCertificateExpiring
+        expr: >
+          max by (cluster, site)
+          (clusterd_site_certificate_expiry_timestamp_seconds - time() < 30 * 86400
+          and on (instance) clusterd:authoritative)
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The certificates for site {{ $labels.site }} must be renewed"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdSiteCertificateExpiring.html
+
+      - alert: ClusterdReplicaLate
+        expr: >
+          max by (cluster, plan, vm)
+          (max_over_time(clusterd_replica_state{state="late"}[1m])
+          and on (instance) clusterd:authoritative)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The replica of VM {{ $labels.vm }} misses the RPO of plan {{ $labels.plan }}"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdReplicaLate.html
+
+      - alert: ClusterdPlanUnprotected
+        expr: >
+          max by (cluster, plan)
+          (clusterd_replica_state{state=~"diverged|missing|unknown|copying"}
+          and on (instance) clusterd:authoritative)
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Plan {{ $labels.plan }} has a VM without a known recovery point"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdPlanUnprotected.html
+
+      - alert: ClusterdPlanNotReady
+        expr: >
+          max by (cluster, plan)
+          (clusterd_plan_problems > 0
+          and on (instance) clusterd:authoritative)
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "A failover of plan {{ $labels.plan }} would not work as declared"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdPlanNotReady.html
+
+      - alert: ClusterdPlanTestFailed
+        expr: >
+          max by (cluster, plan)
+          (clusterd_plan_test_state{state=~"failing|overdue"}
+          and on (instance) clusterd:authoritative)
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The test of plan {{ $labels.plan }} has failed or is overdue"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdPlanTestFailed.html
+
+      - alert: ClusterdPlanOperationStuck
+        expr: >
+          max by (cluster, plan, kind)
+          (clusterd_plan_operation{phase!="resyncing"}
+          and on (instance) clusterd:authoritative)
+        for: 15m
+        labels: { severity: critical }
+        annotations:
+          summary: "The {{ $labels.kind }} of plan {{ $labels.plan }} does not complete"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdPlanOperationStuck.html
+
+      - alert: ClusterdAfterStartFailing
+        expr: >
+          max by (cluster, plan)
+          (clusterd_plan_after_start_errors > 0
+          and on (instance) clusterd:authoritative)
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "An after_start command of plan {{ $labels.plan }} keeps failing"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdAfterStartFailing.html
+
       # --- hosts ------------------------------------------------------------------------------
 
       - alert: ClusterdLibvirtUnresponsive
