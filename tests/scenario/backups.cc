@@ -11,15 +11,6 @@ Duration backup_time(const std::string& text) {
   return std::chrono::ceil<Duration>(span(text));
 }
 
-// Returns the value that has this name in YAML and JSON.
-template <class Enum>
-Enum backup_value(const std::string& name) {
-  for (std::uint8_t i = 0; i < yaml_values(Enum{}).size(); ++i) {
-    if (yaml_value(static_cast<Enum>(i)) == name) return static_cast<Enum>(i);
-  }
-  throw Failure("unknown value '{}'", name);
-}
-
 void set_repository_key(Repository& repository, const std::string& key, const std::string& value) {
   if (key == "parallel_jobs") {
     repository.parallel_jobs = static_cast<std::uint32_t>(number(value));
@@ -44,7 +35,7 @@ void set_policy_key(BackupPolicy& policy, const std::string& key, const std::str
   } else if (key == "keep") {
     policy.keep.last = static_cast<std::uint32_t>(number(value));
   } else if (key == "quiesce") {
-    policy.quiesce = backup_value<Quiesce>(value);
+    policy.quiesce = value_of<Quiesce>(value);
   } else if (key == "window") {
     policy.window = value;
   } else {
@@ -87,7 +78,7 @@ void Player::add_backups() {
   commands_["repository-fault"] = [world](const Words& w) {
     auto& fault = world().repositories[word(w, 1)].fault;
     fault.reset();
-    if (word(w, 2) != "none") fault = backup_value<BackupError>(w[2]);
+    if (word(w, 2) != "none") fault = value_of<BackupError>(w[2]);
   };
   commands_["job-time"] = [world](const Words& w) { world().job_time = span(word(w, 1)); };
   commands_["raw-disk"] = [world](const Words& w) {
@@ -124,7 +115,7 @@ void Player::backup(const Words& words) {
     request = std::move(restore);
   } else if (what != "cancel") {
     BackupCommand command;
-    if (what != "now") command.kind = backup_value<BackupJobKind>(what);
+    if (what != "now") command.kind = value_of<BackupJobKind>(what);
     (subject.starts_with("vm") ? command.vm : command.repository) = subject;
     request = std::move(command);
   }

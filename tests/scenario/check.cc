@@ -71,6 +71,7 @@ std::string Player::check(Words condition) const {
   if (first == "firmware") return check_firmware(condition);
   if (first == "resource") return check_resource(condition);
   if (first == "backup") return check_backup(condition);
+  if (first == "site") return check_site(condition);
   if (first == "source") return check_source(condition);
   if (first == "reply") return check_reply(condition);
   if (first == "events") return check_events(condition);
@@ -111,7 +112,7 @@ std::string Player::check_events(const Words& condition) const {
 // Checks the status of the first responsive daemon, whether or not it is synced:
 // tolerates 1 too_few_votes | reported n2 unknown | reported vm2 unknown
 std::string Player::check_current(const Words& condition) const {
-  for (std::uint32_t n = 1; n <= options_.nodes; ++n) {
+  for (std::uint32_t n = 1; n <= cluster().options().nodes; ++n) {
     const sim::SimNode& at = cluster().node(n);
     if (!at.responsive()) continue;
     const Reserve capacity = reserve_of(at.state(), at.state().time);
@@ -143,7 +144,7 @@ std::string Player::check_reserve() const {
 
 const ClusterState* Player::newest() const {
   if (const sim::SimNode* best = cluster().authority()) return &best->state();
-  for (std::uint32_t n = 1; n <= options_.nodes; ++n) {
+  for (std::uint32_t n = 1; n <= cluster().options().nodes; ++n) {
     if (cluster().node(n).responsive()) return &cluster().node(n).state();
   }
   return nullptr;
@@ -151,7 +152,7 @@ const ClusterState* Player::newest() const {
 
 // Returns the status of the node that has the newest state.
 StatusReport Player::status() const {
-  for (std::uint32_t n = 1; n <= options_.nodes; ++n) {
+  for (std::uint32_t n = 1; n <= cluster().options().nodes; ++n) {
     const sim::SimNode& at = cluster().node(n);
     if (at.responsive() && &at.state() == newest()) {
       return report_status(at.state(), at.local(), at.state().time);

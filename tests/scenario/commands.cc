@@ -365,7 +365,11 @@ void Player::add_operator() {
     ApplyConfiguration apply;
     apply.base = at.state().config.version;
     for (std::size_t i = 2; i < words.size(); ++i) {
-      (words[i].starts_with("vm") ? apply.delete_vms : apply.delete_nodes).insert(words[i]);
+      auto& names = at.state().config.recovery_plans.contains(words[i])
+                        ? apply.delete_recovery_plans
+                    : words[i].starts_with("vm") ? apply.delete_vms
+                                                 : apply.delete_nodes;
+      names.insert(words[i]);
     }
     reply_ = cluster().request(at.id(), apply);
   };
@@ -428,6 +432,7 @@ void Player::apply(const Words& words) {
   if (change[0] == "vm") apply.upsert.vms[name] = all.vms.at(name);
   if (change[0] == "node") apply.upsert.nodes[name] = all.nodes.at(name);
   if (change[0] == "resource") apply.upsert.resources[name] = all.resources.at(name);
+  if (change[0] == "plan") apply.upsert.recovery_plans = all.recovery_plans;
   if (change[0] == "device") apply.upsert.fence_devices[name] = all.fence_devices.at(name);
   reply_ = cluster().request(at.id(), apply);
 }

@@ -235,6 +235,15 @@ const ClusterSetters& cluster_setters() {
   return kSetters;
 }
 
+void set_cluster_keys(sim::SimOptions& options, const Words& words) {
+  for (std::size_t i = 1; i < words.size(); ++i) {
+    const auto [key, value] = key_and_value(words[i]);
+    const auto setter = cluster_setters().find(key);
+    if (setter == cluster_setters().end()) throw Failure("unknown key '{}' for 'cluster'", key);
+    setter->second(options, value);
+  }
+}
+
 // Skips the keys in `others`, which a separate call handles.
 template <class Setters, class Declaration, class Others = Setters>
 void set_all(const Setters& setters, Declaration& declaration, const Words& words,
@@ -251,13 +260,10 @@ void set_all(const Setters& setters, Declaration& declaration, const Words& word
 }  // namespace
 
 void Player::add_declaring() {
-  commands_["cluster"] = [this](const Words& words) {
-    for (std::size_t i = 1; i < words.size(); ++i) {
-      const auto [key, value] = key_and_value(words[i]);
-      const auto setter = cluster_setters().find(key);
-      if (setter == cluster_setters().end()) throw Failure("unknown key '{}' for 'cluster'", key);
-      setter->second(options_, value);
-    }
+  commands_["cluster"] = [this](const Words& words) { set_cluster_keys(options_, words); };
+  commands_["recovery-site"] = [this](const Words& words) {
+    recovery_options_ = {.seed = ~options_.seed, .nodes = 1, .admission = Admission::warn};
+    set_cluster_keys(*recovery_options_, words);
   };
   const auto keep = [this](const Words& words) { declared_.push_back(words); };
   commands_["vm"] = keep;
@@ -269,6 +275,7 @@ void Player::add_declaring() {
   commands_["image"] = keep;
   commands_["repository"] = keep;
   commands_["policy"] = keep;
+  commands_["plan"] = keep;
   commands_["timeline"] = [this](const Words&) {
     if (cluster_) throw Failure("`timeline` must come before `bootstrap` or `boot`");
     keeps_timeline_ = true;
@@ -296,6 +303,8 @@ void Player::declare(Declarations& all, const Words& words) const {
     if (words.size() > 3) resource.parameters.insert(key_and_value(words[3]));
   } else if (words[0] == "repository" || words[0] == "policy") {
     declare_backups(all, words);
+  } else if (words[0] == "plan") {
+    declare_plan(all, words);
   } else if (words[0] == "image") {
     if (!all.vms.contains(name)) throw Failure("unknown VM '{}'", name);
     sim::declare_image(all, name, word(words, 2));
@@ -339,8 +348,10 @@ void Player::bootstrap() {
   options_.adjust = [this](Declarations& all) {
     for (const Words& words : declared_) declare(all, words);
   };
+  if (recovery_options_) sim::make_home_site(options_);
   make_cluster();
-  const std::string problem = cluster_->bootstrap();
+  if (recovery_options_) sites_ = std::make_unique<sim::SimSitePair>(*cluster_, *recovery_options_);
+  const std::string problem = sites_ ? sites_->bootstrap() : cluster_->bootstrap();
   // Let the guest agents start and the fence devices be verified.
   if (problem.empty()) cluster_->run_for(seconds(40));
   begin_timeline();

@@ -25,6 +25,7 @@ Player::Player(Mode mode, std::uint64_t seed) : mode_(mode) {
   add_world();
   add_operator();
   add_backups();
+  add_sites();
   add_time();
 }
 
@@ -81,12 +82,12 @@ void Player::append_timeline(std::string& text) {
 
 sim::SimCluster& Player::cluster() const {
   if (!cluster_) throw Failure("this command must come after `bootstrap` or `boot`");
-  return *cluster_;
+  return selected_ != nullptr ? *selected_ : *cluster_;
 }
 
 sim::SimNode& Player::node(const std::string& name) const {
   const std::uint32_t which = node_number(name);
-  if (which < 1 || which > options_.nodes) throw Failure("unknown node '{}'", name);
+  if (which < 1 || which > cluster().options().nodes) throw Failure("unknown node '{}'", name);
   return cluster().node(which);
 }
 

@@ -16,6 +16,7 @@
 #include "clusterd/model/api/report.h"
 #include "tests/scenario/words.h"
 #include "tests/sim/cluster.h"
+#include "tests/sim/site_pair.h"
 
 namespace clusterd::scenario {
 
@@ -57,6 +58,11 @@ class Player {
   void declare_backups(Declarations& all, const Words& words) const;
   void backup(const Words& words);
   [[nodiscard]] std::string check_backup(const Words& condition) const;
+  void add_sites();
+  static void declare_plan(Declarations& all, const Words& words);
+  void site_command(const Words& words);
+  void await_site_reply(sim::SimTime limit);
+  [[nodiscard]] std::string check_site(const Words& condition) const;
   void add_world();
   void add_operator();
   void add_time();
@@ -96,6 +102,7 @@ class Player {
 
   // Each throws Failure if the object does not exist.
   sim::SimCluster& cluster() const;
+  sim::SimSite& site() const;
   sim::SimNode& node(const std::string& name) const;
   sim::SimNode& running_node(const std::string& name) const;
   sim::SimNode& node_of_vm(const std::string& name) const;
@@ -112,10 +119,14 @@ class Player {
   sim::SimOptions options_;
   std::vector<Words> declared_;
   std::unique_ptr<sim::SimCluster> cluster_;
-  sim::SimTime zero_{0};            // the start of the timeline
-  std::size_t printed_ = 0;         // trace lines that are already in the timeline
-  sim::Activity marked_;            // the counts at the last `mark`
-  std::uint64_t marked_event_ = 0;  // the first history event after the last `mark`
+  std::optional<sim::SimOptions> recovery_options_;
+  std::unique_ptr<sim::SimSitePair> sites_;
+  sim::SimCluster* selected_ = nullptr;  // by `at-recovery-site`
+  ClientId site_client_;                 // of the last `site` command
+  sim::SimTime zero_{0};                 // the start of the timeline
+  std::size_t printed_ = 0;              // trace lines that are already in the timeline
+  sim::Activity marked_;                 // the counts at the last `mark`
+  std::uint64_t marked_event_ = 0;       // the first history event after the last `mark`
   std::optional<Awaited> awaited_;
   ControlReply reply_;  // to the last operator request
 };

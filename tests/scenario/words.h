@@ -102,6 +102,15 @@ inline bool either(const std::string& text, const std::string& yes, const std::s
   return text == yes;
 }
 
+// Returns the value that has this name in YAML and JSON.
+template <class Enum>
+Enum value_of(const std::string& name) {
+  for (std::uint8_t i = 0; i < yaml_values(Enum{}).size(); ++i) {
+    if (yaml_value(static_cast<Enum>(i)) == name) return static_cast<Enum>(i);
+  }
+  throw Failure("unknown value '{}'", name);
+}
+
 // Parses key=value or key="some value".
 inline std::pair<std::string, std::string> key_and_value(const std::string& text) {
   const std::size_t at = text.find('=');

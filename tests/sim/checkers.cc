@@ -11,6 +11,7 @@
 #include "clusterd/engine/watchdog/lease.h"
 #include "clusterd/model/api/names.h"
 #include "clusterd/model/state_digest.h"
+#include "tests/sim/site_replication.h"
 
 namespace clusterd::sim {
 namespace {
@@ -41,7 +42,13 @@ std::string Activity::str() const {
       resource_stops);
 }
 
+void Checkers::report_to(Checkers& other, std::string prefix) {
+  first_ = &other;
+  prefix_ = std::move(prefix);
+}
+
 void Checkers::fail(std::string rule, std::string detail) {
+  if (first_ != this) return first_->fail(std::move(rule), prefix_ + detail);
   env_.trace.log([&] { return "VIOLATION " + rule + ": " + detail; });
   if (!violation_) violation_ = Violation{std::move(rule), std::move(detail)};
 }
@@ -174,6 +181,9 @@ void Checkers::on_migrate(const SimHost& host, const DispatchMigration& request)
   check_constraints(env_.world.host(request.target), request.vm);
   check_cooldown(host, request.vm);
   check_capture_cancelled(host, request.vm, "migrates");
+  if (env_.site != nullptr && env_.site->replication(host.id).captures(request.vm)) {
+    fail("D7", name_of(host.id) + " " + what + " while it replicates the VM");
+  }
 }
 
 // Uses this node's own history, because migrations in a discarded history are forgotten. A new

@@ -78,12 +78,15 @@ class Checkers final : public WorldObserver, public DispatchObserver {
       : env_(env), view_of_(std::move(view)), together_(std::move(together)) {}
   void set_rules(HardRules rules) { rules_ = std::move(rules); }
 
-  [[nodiscard]] const std::optional<Violation>& violation() const { return violation_; }
+  // Makes the checkers of the other site keep the first violation of both, with the prefix.
+  void report_to(Checkers& other, std::string prefix);
+
+  [[nodiscard]] const std::optional<Violation>& violation() const { return first_->violation_; }
   [[nodiscard]] const Activity& activity() const { return activity_; }
   void fail(std::string rule, std::string detail);
   void count_exit() { ++activity_.exits; }
   // Discards an expected violation, so that the run can continue.
-  void clear_violation() { violation_.reset(); }
+  void clear_violation() { first_->violation_.reset(); }
 
   // S1, and S2: no other live host may still start the VM.
   void on_active(const SimHost& host, VmId vm) override;
@@ -165,6 +168,8 @@ class Checkers final : public WorldObserver, public DispatchObserver {
   Together together_;
   HardRules rules_;
   std::optional<Violation> violation_;
+  Checkers* first_ = this;  // has the violation
+  std::string prefix_;
   Activity activity_;
   std::set<std::pair<NodeBoot, OpId>> dispatched_;
   std::set<VmId> started_;                        // VMs that have ever been started

@@ -41,17 +41,22 @@ std::string forbidden_because(const VmDeclaration& vm, const std::string& host,
   return "";
 }
 
+// Returns the state that the operator and the VM's recovery plan require at this site.
+DesiredState required_state(const VmState& vm) {
+  if (vm.restraints.plan >= PlanGate::closed) return DesiredState::stopped;
+  return vm.commanded.value_or(vm.declared);
+}
+
 // Returns whether the VM should run and its guest has not shut itself down.
 bool is_wanted(const VmState& vm) {
-  return vm.commanded.value_or(vm.declared) == DesiredState::running && !vm.guest_off &&
-         !vm.tombstone && !vm.hold;
+  return required_state(vm) == DesiredState::running && !vm.guest_off && !vm.tombstone && !vm.hold;
 }
 
 }  // namespace
 
 SimCluster::SimCluster(SimOptions options)
     : options_(std::move(options)),
-      env_(options_.seed),
+      env_(options_.seed, options_.queue),
       network_(env_, options_.network),
       checkers_(std::make_unique<Checkers>(
           env_, [this](NodeId id) { return view(id); },
@@ -155,7 +160,7 @@ void SimCluster::power(NodeId id, bool on) {
 Declarations SimCluster::declarations() const {
   Declarations all;
   ClusterSettings settings;
-  settings.name = "sim";
+  settings.name = options_.name;
   settings.reserve_host_failures = options_.reserve;
   settings.admission = options_.admission;
   settings.max_fences_per_hour = options_.max_fences_per_hour;
@@ -254,7 +259,7 @@ std::string SimCluster::bootstrap() {
   };
   if (!run_until(together, seconds(120))) return "the nodes did not find each other";
   run_for(seconds(5));
-  const ControlReply init = request(NodeId(1), InitCluster{"sim"});
+  const ControlReply init = request(NodeId(1), InitCluster{options_.name});
   if (init.code != ReplyCode::done) return "init: " + describe_reply(init);
   const auto active = [&] { return active_nodes().size() == initial_nodes; };
   if (!run_until(active, seconds(30))) return "the new cluster is not active on every node";
@@ -478,8 +483,7 @@ std::string SimCluster::unsettled() const {
     const std::size_t copies = env_.world.active_on(id).size();
     if (wanted && copies == 0) return name_of(id) + " does not run: " + render(vm.failures.reason);
     // A deleted VM is no longer managed and may keep running.
-    const bool unwanted =
-        !vm.tombstone && vm.commanded.value_or(vm.declared) == DesiredState::stopped;
+    const bool unwanted = !vm.tombstone && required_state(vm) == DesiredState::stopped;
     if (unwanted && copies != 0) return name_of(id) + " runs";
     if (copies != vm.holders.size()) return name_of(id) + " is not active on exactly its holders";
     if (wanted) {

@@ -17,6 +17,8 @@ namespace clusterd::sim {
 
 struct SimOptions {
   std::uint64_t seed = 1;
+  std::string name = "sim";
+  SimQueue* queue = nullptr;  // of the other site
   std::uint32_t nodes = 4;
   std::uint32_t backups = 1;  // the last nodes have the backup role
   std::uint32_t later = 0;    // the number of last nodes that start powered off and unconfigured

@@ -7,6 +7,7 @@
 #include "clusterd/model/api/names.h"
 #include "clusterd/model/node_name.h"
 #include "clusterd/notices/render.h"
+#include "tests/sim/describe_sites.h"
 
 namespace clusterd::sim {
 namespace {
@@ -440,6 +441,13 @@ class Describer {
   std::string operator()(const ThawGuest& e) const { return "thaws " + vm(e.vm); }
   std::string operator()(const CleanUpBackups&) const { return "ends earlier backup jobs"; }
 
+  // ---- disaster recovery -----------------------------------------------------------------------
+  std::string operator()(const SiteValue auto& value) const { return describe_site(value); }
+  std::string operator()(const RunInGuest& e) const { return "runs a command in " + vm(e.vm); }
+  std::string operator()(const GuestCommandEnded& e) const {
+    return "the command in " + vm(e.vm) + (e.ok ? " succeeded" : " failed") + because(e.detail);
+  }
+
  private:
   std::string task(const BackupTask& t) const {
     return fmt::format("{} of {}", yaml_value(t.kind), t.vm ? vm(*t.vm) : t.repository);
@@ -474,7 +482,8 @@ class Describer {
   }
   std::string request(const CancelBackup&) const { return "cancel backup jobs"; }
   template <class ReadRequest>
-  std::string request(const ReadRequest&) const {
+  std::string request([[maybe_unused]] const ReadRequest& r) const {
+    if constexpr (SiteValue<ReadRequest>) return describe_site(r);
     return "read";
   }
 

@@ -47,6 +47,7 @@ std::string reproduce(const RunOptions& run) {
   std::string line = fmt::format("reproduce: clusterd-sim --seed={}", run.seed);
   if (run.nodes != 0) line += fmt::format(" --nodes={}", run.nodes);
   if (run.vms != 0) line += fmt::format(" --vms={}", run.vms);
+  if (run.sites != 0) line += fmt::format(" --sites={}", run.sites);
   line += fmt::format(" --duration={}s", run.duration / std::chrono::seconds(1));
   if (run.faults == Faults::none) line += " --calm";
   if (run.faults == Faults::every) line += " --every-fault";
@@ -178,6 +179,8 @@ int main(int argc, char** argv) {
   app.add_option("--seeds", job.seeds, "Number of seeds")->capture_default_str();
   app.add_option("--nodes", run.nodes, "Number of nodes (default: drawn from the seed)");
   app.add_option("--vms", run.vms, "Number of VMs (default: drawn from the seed)");
+  app.add_option("--sites", run.sites, "Number of sites (default: two in every seventh seed)")
+      ->check(CLI::Range(1, 2));
   app.add_option("--duration", duration, "Time with faults: 90s, 10m, 2h")->capture_default_str();
   app.add_option("--only", only, "Numbers of the faults and commands to execute")->delimiter(',');
   app.add_option("--trace-lines", job.lines, "Trace lines to print for a violation")

@@ -1,5 +1,6 @@
-// Ends all faults, so that the cluster can converge.
+// Limits the faults, and ends them so that the cluster can converge.
 #include <algorithm>
+#include <utility>
 
 #include "tests/sim/nemesis.h"
 
@@ -17,6 +18,13 @@ void Nemesis::unhang_guests(SimNode& node) {
   for (const VmId& vm : hung) {
     node.prober().set_hung(vm, false);
     node.prober().set_app_dead(vm, false);
+  }
+}
+
+void Nemesis::limit_to_site(Prng& prng, std::uint32_t share) {
+  for (const Drawn& drawn : std::exchange(drawn_, {})) {
+    if (drawn.kind.inject == &Nemesis::external_migration) continue;
+    if (prng.chance(share)) drawn_.push_back(drawn);
   }
 }
 

@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "tests/sim/site.h"
+
 namespace clusterd::sim {
 
 using std::chrono::microseconds;
@@ -162,6 +164,7 @@ void SimNode::start_daemon() {
   ports.disks = disks_.connect(sink);
   ports.backups = backups_.connect(sink);
   ports.checker = checker_.connect(sink);
+  if (env_.site != nullptr) env_.site->connect(id(), sink, ports);
   driver_ = std::make_unique<Driver>(identity, std::move(loaded).value(), ports, callbacks(),
                                      clock_.monotonic());
   hypervisor_.connect(sink);
@@ -186,6 +189,7 @@ void SimNode::end_daemon() {
   checker_.disconnect();
   disks_.disconnect();
   backups_.disconnect();
+  if (env_.site != nullptr) env_.site->disconnect(id());
   store_.connect([](const Event&) {});
   network_.detach(id());
   timer_.cancel();

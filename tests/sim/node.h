@@ -114,6 +114,7 @@ class SimNode {
   [[nodiscard]] Duration clock_error() const {
     return driver_->controller().cluster_time(clock_.monotonic()) - clock_.wall();
   }
+  [[nodiscard]] ClusterTime wall_clock() const { return clock_.wall(); }  // needs no daemon
   [[nodiscard]] const DriverCounters& counters() const { return driver_->counters(); }
 
   SimStore& store() { return store_; }

@@ -114,6 +114,15 @@ void SimProber::repair(const RepairGuest& request) {
   });
 }
 
+void SimProber::run(const RunInGuest& request) {
+  env_.on_host(host_, env_.between(seconds(1), seconds(3)), [this, request, session = session_] {
+    if (session != session_) return;
+    const SimDomain* domain = guest(request.vm);
+    const bool works = domain != nullptr && domain->agent && !domain->hung && !domain->agent_dead;
+    post_(GuestCommandEnded{request.vm, works, works ? "" : "the agent does not respond"});
+  });
+}
+
 // ---- faults ------------------------------------------------------------------------------------
 
 void SimProber::set_hung(VmId vm, bool hung) {

@@ -25,6 +25,7 @@ class SimProber final : public Prober {
   void watch(const WatchGuest& request) override;
   void unwatch(const UnwatchGuest& request) override;
   void repair(const RepairGuest& request) override;
+  void run(const RunInGuest& request) override;
   void exclude(const ExcludeFromProbes&) override {}  // simulated guests have no addresses
 
   // ---- faults and external events; they have no effect on a guest that is not on this host ----

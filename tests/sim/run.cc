@@ -1,6 +1,7 @@
 #include "tests/sim/run.h"
 
 #include <algorithm>
+#include <span>
 #include <vector>
 
 #include "clusterd/base/serialize.h"
@@ -12,6 +13,7 @@
 #include "tests/sim/firmware.h"
 #include "tests/sim/nemesis.h"
 #include "tests/sim/recovery_bound.h"
+#include "tests/sim/site_workload.h"
 #include "tests/sim/start_faults.h"
 #include "tests/sim/workload.h"
 
@@ -23,6 +25,8 @@ using std::chrono::seconds;
 
 // Allows for what recovery_bound() excludes: booting hosts, forming a ring and operator actions.
 constexpr SimTime kRecoveryAllowance = minutes(3);
+// For both clusters to recover, an operation to be cancelled, and a plan to be reprotected.
+constexpr SimTime kSitesBound = minutes(45);
 constexpr SimTime kIdleTime = minutes(3);
 constexpr SimTime kStatusInterval = seconds(20);  // between two checks of the VM status (L2)
 
@@ -316,12 +320,109 @@ void run_phases(SimCluster& cluster, const RunOptions& options, RunResult& resul
   check_idle(cluster);
 }
 
-}  // namespace
+// ---- two sites ---------------------------------------------------------------------------------
 
-RunResult run_seed(const RunOptions& options) {
-  SimCluster cluster(draw(options));
-  RunResult result;
-  run_phases(cluster, options, result);
+// Draws a small cluster, in which every host has room for all VMs.
+SimOptions draw_site(const RunOptions& options, Prng& prng, std::uint32_t vms) {
+  SimOptions sim;
+  sim.seed = prng.next();
+  const auto nodes = static_cast<std::uint32_t>(prng.between(1, 4));
+  sim.nodes = options.nodes != 0 ? options.nodes : nodes;
+  sim.vms = vms;
+  sim.backups = 0;
+  sim.node.size.total.memory = sim.vm_size.memory * vms;
+  sim.admission = Admission::warn;
+  sim.network.two_node = sim.nodes == 2;
+  sim.network.wait_for_all = prng.chance(300) || sim.network.two_node;
+  sim.network.token = SimTime(prng.between(300000, 3000000));
+  if (prng.chance(500)) {
+    sim.adjust = [guests = prng.next()](Declarations& all) { draw_health(all, Prng(guests)); };
+  }
+  if (sim.nodes > 2 && prng.chance(400)) draw_watchdogs(sim, prng);
+  sim.trace_lines = options.trace_lines;
+  sim.echo = options.echo;
+  sim.node.record = options.record;
+  return sim;
+}
+
+// The faults and commands within one of two sites. Most runs have few, so that operations get far.
+struct SiteRun {
+  SiteRun(SimCluster& site, Prng& prng, bool every_kind)
+      : cluster(site), nemesis(site, prng.next(), every_kind), workload(site, prng.next()) {
+    static constexpr std::uint32_t kShares[] = {0, 100, 250, 600};
+    const std::uint32_t share = kShares[prng.below(std::size(kShares))];
+    nemesis.limit_to_site(prng, every_kind ? 1000 : share);
+    has_commands = prng.chance(500);
+  }
+  SimCluster& cluster;
+  Nemesis nemesis;
+  Workload workload;
+  bool has_commands = false;
+};
+
+bool sites_converge(SimSitePair& sites, std::span<SiteRun> runs, SiteWorkload& workload) {
+  SimCluster& home = sites.home().cluster();
+  const SimTime end = home.now() + kSitesBound;
+  // The operator's last round must find both sites working, and must leave them settled.
+  for (int settled = 0; !home.violated() && settled < 2;) {
+    if (home.now() >= end) home.checkers().fail("L1", sites.unsettled());
+    for (SiteRun& run : runs) {
+      run.cluster.read_reports();
+      run.workload.unblock();
+    }
+    workload.unblock();
+    home.run_for(seconds(30));
+    settled = sites.unsettled().empty() ? settled + 1 : 0;
+  }
+  return !home.violated();
+}
+
+void run_site_phases(SimSitePair& sites, const RunOptions& options, RunResult& result) {
+  SimCluster& home = sites.home().cluster();
+  if (const std::string problem = sites.bootstrap(); !problem.empty()) {
+    return home.checkers().fail("L1", "bootstrap: " + problem);
+  }
+  Prng seeds(options.seed ^ 0x5eedULL);
+  const bool every_kind = options.faults == Faults::every;
+  SiteRun runs[] = {{home, seeds, every_kind}, {sites.recovery().cluster(), seeds, every_kind}};
+  SiteWorkload workload(sites, seeds.next());
+  Schedule schedule;
+  const SimTime end = home.now() + options.duration;
+  if (options.faults != Faults::none) {
+    for (SiteRun& run : runs) {
+      result.faults += run.cluster.options().name + ": " + run.nemesis.kinds() + "; ";
+      run.nemesis.plan(schedule, home.now(), end);
+      if (run.has_commands) run.workload.plan(schedule, home.now(), end);
+    }
+    workload.plan(schedule, home.now(), end);
+    schedule.start(home.env(), options.only);
+  }
+  run_with_faults(home, options.duration);
+  result.entries = schedule.before(home.now());
+  for (SiteRun& run : runs) {
+    run.nemesis.quiet();
+    run.workload.quiet();
+  }
+  workload.quiet();
+  // Late messages still arrive, and commands that are in progress still take effect.
+  home.run_for(minutes(4));
+  if (!sites_converge(sites, runs, workload)) return;
+  workload.check_switchovers();
+  home.run_for(minutes(1));
+  for (SiteRun& run : runs) check_idle(run.cluster);
+}
+
+// ---- the result --------------------------------------------------------------------------------
+
+void collect_recordings(SimCluster& cluster, const std::string& prefix, RunResult& result) {
+  if (!cluster.options().node.record) return;
+  for (std::uint32_t number = 1; number <= cluster.options().nodes; ++number) {
+    const std::string name = prefix + name_of(NodeId(number));
+    result.recordings[name] = cluster.node(number).recording().segments();
+  }
+}
+
+void collect_result(SimCluster& cluster, RunResult& result) {
   result.violation = cluster.checkers().violation();
   result.liveness = result.violation && result.violation->rule.starts_with("L");
   result.simulated = cluster.now();
@@ -333,9 +434,37 @@ RunResult run_seed(const RunOptions& options) {
   result.fingerprint = hasher.digest().value;
   result.trace = cluster.trace();
   if (result.violation) result.situation = cluster.describe();
-  for (std::uint32_t number = 1; options.record && number <= cluster.options().nodes; ++number) {
-    result.recordings[name_of(NodeId(number))] = cluster.node(number).recording().segments();
+  collect_recordings(cluster, "", result);
+}
+
+RunResult run_two_sites(const RunOptions& options) {
+  Prng prng(options.seed ^ 0x7369746573);
+  const auto drawn_vms = static_cast<std::uint32_t>(prng.between(1, 5));
+  const std::uint32_t vms = options.vms != 0 ? options.vms : drawn_vms;
+  SimOptions home_options = draw_site(options, prng, vms);
+  draw_plans(home_options, prng.next());
+  make_home_site(home_options);
+  SimCluster home(std::move(home_options));
+  SimSitePair sites(home, draw_site(options, prng, vms));
+  RunResult result;
+  run_site_phases(sites, options, result);
+  collect_result(home, result);
+  collect_recordings(sites.recovery().cluster(), sites.recovery().name() + "-", result);
+  if (result.violation) result.situation += sites.describe();
+  return result;
+}
+
+}  // namespace
+
+RunResult run_seed(const RunOptions& options) {
+  const bool is_sized = options.nodes != 0 || options.vms != 0;
+  if (options.sites == 2 || (options.sites == 0 && !is_sized && options.seed % 7 == 6)) {
+    return run_two_sites(options);
   }
+  SimCluster cluster(draw(options));
+  RunResult result;
+  run_phases(cluster, options, result);
+  collect_result(cluster, result);
   return result;
 }
 

@@ -23,6 +23,7 @@ struct RunOptions {
   std::uint64_t seed = 1;
   std::uint32_t nodes = 0;  // 0: drawn from the seed
   std::uint32_t vms = 0;    // 0: drawn from the seed
+  std::uint32_t sites = 0;  // 0: two in every seventh seed, unless `nodes` or `vms` is set
   SimTime duration{std::chrono::minutes(10)};
   Faults faults = Faults::drawn;
   Selection only;  // the schedule entries to execute

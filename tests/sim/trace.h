@@ -20,6 +20,9 @@ class SimTrace {
   // Also writes each line to standard error immediately.
   void echo(bool on) { echo_ = on; }
 
+  // Writes all further lines to `other` instead, each with the prefix.
+  void forward_to(SimTrace& other, std::string prefix);
+
   // `text` is a function that returns the line. It is called only if the trace is enabled.
   template <class F>
   void log(F&& text) {
@@ -39,6 +42,8 @@ class SimTrace {
   std::size_t keep_ = 0;
   bool echo_ = false;
   std::deque<Line> lines_;
+  SimTrace* other_ = nullptr;
+  std::string prefix_;
 };
 
 }  // namespace clusterd::sim

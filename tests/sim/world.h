@@ -161,6 +161,7 @@ class SimWorld {
 };
 
 class SimHypervisor;
+class SimSite;
 
 // Returns a uniformly distributed time.
 inline SimTime between(Prng& prng, SimTime low, SimTime high) {
@@ -172,7 +173,9 @@ enum class SimNeedFault : std::uint8_t { missing, hung, copy };
 
 // The state that all simulated components share.
 struct SimEnv {
-  explicit SimEnv(std::uint64_t seed) : prng(seed), trace(queue) {
+  // The second site of a run shares the queue of the first.
+  explicit SimEnv(std::uint64_t seed, SimQueue* shared = nullptr)
+      : queue(shared != nullptr ? *shared : own_queue), prng(seed), trace(queue) {
     world.backups.prng = Prng(seed ^ 0x6a6f6273);
   }
   SimEnv(const SimEnv&) = delete;
@@ -196,7 +199,8 @@ struct SimEnv {
   void freeze(SimHost& host);
   void thaw(SimHost& host);
 
-  SimQueue queue;
+  SimQueue own_queue;
+  SimQueue& queue;
   Prng prng;
   SimTrace trace;
   SimFaults faults;
@@ -213,6 +217,7 @@ struct SimEnv {
   std::function<bool(NodeId, NodeId)> connected;  // whether two hosts can communicate
   std::uint64_t last_firmware_version = 0;
   SimWorld world;
+  SimSite* site = nullptr;  // only in a run with two sites
 };
 
 // Returns the node's name in the simulated Corosync, such as "n3".

@@ -1,0 +1,177 @@
+#include "tests/sim/site.h"
+
+#include <fmt/core.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "tests/sim/cluster.h"
+#include "tests/sim/site_link.h"
+#include "tests/sim/site_replication.h"
+
+namespace clusterd::sim {
+
+using std::chrono::milliseconds;
+using std::chrono::seconds;
+
+SimSite::SimSite(SimCluster& cluster, SimSiteTruth& truth)
+    : cluster_(cluster), env_(cluster.env()), truth_(truth) {
+  env_.site = this;
+  env_.world.observe(*this);
+  for (const auto& [id, host] : env_.world.hosts()) {
+    links_[id] = std::make_unique<SimSiteLink>(*this, env_, env_.world.host(id));
+    adapters_[id] = std::make_unique<SimReplication>(*this, env_, env_.world.host(id));
+  }
+}
+
+SimSite::~SimSite() = default;
+
+const std::string& SimSite::name() const {
+  return cluster_.options().name;
+}
+
+bool SimSite::is_off() const {
+  return std::ranges::none_of(env_.world.hosts(),
+                              [](const auto& host) { return host.second.powered; });
+}
+
+void SimSite::connect(NodeId node, const std::function<void(Event)>& post, DriverPorts& ports) {
+  ports.site_link = link(node).connect(post);
+  ports.replication = replication(node).connect(post);
+}
+
+void SimSite::disconnect(NodeId node) {
+  link(node).disconnect();
+  replication(node).disconnect();
+}
+
+// ---- the link ----------------------------------------------------------------------------------
+
+// A message may reach a later boot of the host than the one for which it was sent.
+void SimSite::deliver_after(SimTime delay, NodeId to, const std::function<void()>& deliver) {
+  env_.queue.after(delay, [&env = peer_->env_, to, deliver] {
+    env.on_host(env.world.host(to), SimTime(0), deliver);
+  });
+}
+
+void SimSite::transmit(NodeId to, const std::function<void()>& deliver) {
+  if (faults_.cut || env_.prng.chance(faults_.lost)) return;
+  const bool late = env_.prng.chance(faults_.late);
+  const bool repeated = env_.prng.chance(faults_.repeated);
+  if (late || repeated) deliver_after(env_.between(seconds(1), seconds(240)), to, deliver);
+  if (!late) deliver_after(env_.between(milliseconds(15), milliseconds(40)), to, deliver);
+}
+
+void SimSite::transmit_reply(NodeId to, const std::function<void()>& deliver) {
+  if (replies_to_hold_ == 0) return transmit(to, deliver);
+  --replies_to_hold_;
+  held_replies_.emplace_back(to, deliver);
+}
+
+void SimSite::release_replies() {
+  for (const auto& [to, deliver] : std::exchange(held_replies_, {})) {
+    deliver_after(SimTime(0), to, deliver);
+  }
+}
+
+// ---- the operator ------------------------------------------------------------------------------
+
+ClientId SimSite::command(NodeId via, const SiteCommand& request) {
+  env_.trace.log([&] {
+    return fmt::format("{}      site {} {}", name_of(via), yaml_value(request.kind), request.plan);
+  });
+  const SimNode& node = cluster_.node(via);
+  if (node.running() && node.state().sites.plans.contains(request.plan) && !request.dry_run) {
+    for (const auto& [vm, member] : node.state().sites.plans.at(request.plan).vms) {
+      SimSiteDisk& own = disk(vm);
+      if (request.overwrite) own.expendable = true;
+      if (request.confirm_down.empty()) continue;
+      std::set<SimVersion>& current = truth_.current[vm];
+      if (!own.replica) current.insert(own.content);
+      for (const SimRecoveryPoint& point : own.journal) current.insert(point.content);
+    }
+  }
+  return cluster_.send(via, request);
+}
+
+// ---- the disks ---------------------------------------------------------------------------------
+
+void SimSite::fail(const char* rule, const std::string& detail) {
+  cluster_.checkers().fail(rule, detail);
+}
+
+void SimSite::write(VmId vm) {
+  SimSiteDisk& own = disk(vm);
+  own.content = new_number();
+  own.expendable = false;
+  truth_.current[vm] = {own.content};
+}
+
+void SimSite::claim_replica(NodeId node, VmId vm) {
+  SimSiteDisk& own = disk(vm);
+  const std::string subject = name_of(node) + " may write the disks of " + name_of(vm);
+  if (own.writer && own.writer != node) {
+    fail("D6", subject + " while " + name_of(*own.writer) + " may write them");
+  }
+  if (!env_.world.active_on(vm).empty()) fail("D6", subject + " while the VM is active");
+  if (!own.replica && !own.expendable) fail("D8", subject + ", which are the only copy of a write");
+  own.writer = node;
+  own.replica = true;
+}
+
+void SimSite::add_point(VmId vm, const SimRecoveryPoint& point) {
+  auto& journal = disk(vm).journal;
+  const auto current = truth_.current.find(vm);
+  if (current != truth_.current.end() && !journal.empty() &&
+      current->second.contains(journal.back().content) && point.content > journal.back().content) {
+    current->second.insert(point.content);
+  }
+  journal.push_back(point);
+}
+
+void SimSite::check_replica_delta(NodeId from, VmId vm, SimVersion content) {
+  const auto& journal = disk(vm).journal;
+  if (!journal.empty() && journal.back().content == content) return;
+  fail("D2",
+       fmt::format("a recovery point of {} comes from the replica disks that {} of {} has read",
+                   name_of(vm), name_of(from), peer_->name()));
+}
+
+void SimSite::check_only_site(const std::string& subject, VmId vm) {
+  for (const auto& [id, other] : peer_->env_.world.hosts()) {
+    const auto starting = other.starting.find(vm);
+    const auto grant = other.grants.find(vm);
+    const bool granted = starting != other.starting.end() && grant != other.grants.end() &&
+                         starting->second == grant->second;
+    if (other.active(vm) || granted || other.revert_permits.contains(vm)) {
+      fail("D1",
+           subject + " while it is active or starting on " + name_of(id) + " of " + peer_->name());
+    }
+  }
+}
+
+void SimSite::on_active(const SimHost& host, VmId vm) {
+  const std::string subject = name_of(vm) + " becomes active on " + name_of(host.id);
+  check_only_site(subject, vm);
+  const SimSiteDisk& own = disk(vm);
+  if (own.writer) fail("D6", subject + " while " + name_of(*own.writer) + " may write its disks");
+  if (own.replica) fail("D6", subject + " from a replica that has not been activated");
+  const auto current = truth_.current.find(vm);
+  if (current != truth_.current.end() && !current->second.contains(own.content)) {
+    fail("D9", subject + " without its last write, and no operator has accepted that");
+  }
+  write(vm);
+}
+
+void SimSite::on_gone(const SimHost&, VmId vm) {
+  write(vm);
+}
+
+void SimSite::on_power(const SimHost& host) {
+  if (host.powered) return;
+  for (auto& [vm, own] : disks_) {
+    if (own.writer == host.id) own.writer.reset();
+  }
+}
+
+}  // namespace clusterd::sim

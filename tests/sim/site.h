@@ -1,0 +1,131 @@
+// One of two simulated sites: its end of the link, the disks of the VMs of its plans, and the
+// checkers for the rules that span both sites.
+#pragma once
+
+#include <cstdint>
+#include <deque>
+#include <functional>
+#include <map>
+#include <memory>
+#include <optional>
+#include <set>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "clusterd/runtime/driver.h"
+#include "tests/sim/world.h"
+
+namespace clusterd::sim {
+
+class SimCluster;
+class SimReplication;
+class SimSiteLink;
+
+// The content of all disks of a VM. Each write stores a number that no other write has used.
+using SimVersion = std::uint64_t;
+
+struct SimRecoveryPoint {
+  std::uint64_t id = 0;
+  ClusterTime time;
+  SimVersion content = 0;
+};
+
+// The disks and the journal of a VM at one site. They are on shared storage.
+struct SimSiteDisk {
+  SimVersion content = 0;
+  bool replica = false;    // deltas may have been applied, and no activation has finished since
+  bool expendable = true;  // the other site has this content, or an operator has given it up
+  std::deque<SimRecoveryPoint> journal;  // oldest first
+  std::optional<PlanGeneration> term;    // with `since`, the KeptVm for which the journal was begun
+  ClusterTime since;
+  bool activated = false;
+  std::optional<NodeId> writer;  // the node whose adapter may write the disks
+};
+
+// Probabilities in thousandths.
+struct SimSiteFaults {
+  bool cut = false;  // nothing that this site sends arrives
+  std::uint32_t lost = 0;
+  std::uint32_t repeated = 0;  // a copy of the message arrives up to minutes later
+  std::uint32_t late = 0;
+  std::uint32_t task_fails = 0;
+  std::uint32_t adapter_slow = 0;  // a task or a new configuration takes up to a minute
+};
+
+// What both sites share.
+struct SimSiteTruth {
+  std::uint64_t last_number = 0;  // of versions and recovery points
+  // The versions from which each VM may boot: its last write, and what an operator has accepted.
+  std::map<VmId, std::set<SimVersion>> current;
+};
+
+class SimSite final : public WorldObserver {
+ public:
+  SimSite(SimCluster& cluster, SimSiteTruth& truth);
+  ~SimSite() override;
+  void set_peer(SimSite& peer) { peer_ = &peer; }
+
+  [[nodiscard]] const std::string& name() const;
+  [[nodiscard]] SimCluster& cluster() const { return cluster_; }
+  [[nodiscard]] SimSite& peer() const { return *peer_; }
+  [[nodiscard]] SimSiteFaults& faults() { return faults_; }
+  [[nodiscard]] SimSiteDisk& disk(VmId vm) { return disks_[vm]; }
+  [[nodiscard]] std::uint64_t new_number() { return ++truth_.last_number; }
+  [[nodiscard]] bool is_off() const;
+
+  // ---- daemons ----
+  // Adds the two ports for a daemon that is starting.
+  void connect(NodeId node, const std::function<void(Event)>& post, DriverPorts& ports);
+  void disconnect(NodeId node);
+  [[nodiscard]] SimSiteLink& link(NodeId node) const { return *links_.at(node); }
+  [[nodiscard]] SimReplication& replication(NodeId node) const { return *adapters_.at(node); }
+
+  // ---- the link ----
+  // Runs `deliver` on a host of the other site: never, once or twice, and perhaps very late.
+  void transmit(NodeId to, const std::function<void()>& deliver);
+  // Makes the next `count` replies of the ownership protocol wait for release_replies().
+  void hold_replies(std::size_t count) { replies_to_hold_ = count; }
+  // Delivers the held replies, even if the link is cut.
+  void release_replies();
+  void transmit_reply(NodeId to, const std::function<void()>& deliver);
+
+  // ---- the operator ----
+  // Sends the request. Its confirmations count as the operator's consent to lose data.
+  ClientId command(NodeId via, const SiteCommand& request);
+
+  // ---- the disks ----
+  // Lets the guest write. A guest has no timer; it writes whenever that could matter.
+  void write(VmId vm);
+  // Makes the node the writer of a replica. D6: no guest and no other node uses the disks. D8: they
+  // do not hold the only copy of a write.
+  void claim_replica(NodeId node, VmId vm);
+  // Appends to the journal. A delta may arrive after an operator has accepted the point before it,
+  // and then only makes the loss smaller (D9).
+  void add_point(VmId vm, const SimRecoveryPoint& point);
+  // D2: replica disks give no new recovery point. A daemon that has hung through a handover may
+  // still read them, so this is checked when this site accepts such a delta from node `from`.
+  void check_replica_delta(NodeId from, VmId vm, SimVersion content);
+  // D1, and D9: the VM boots from whole disks that have its last write.
+  void on_active(const SimHost& host, VmId vm) override;
+  void on_gone(const SimHost& host, VmId vm) override;
+  void on_power(const SimHost& host) override;
+
+ private:
+  void deliver_after(SimTime delay, NodeId to, const std::function<void()>& deliver);
+  void check_only_site(const std::string& subject, VmId vm);
+  void fail(const char* rule, const std::string& detail);
+
+  SimCluster& cluster_;
+  SimEnv& env_;
+  SimSiteTruth& truth_;
+  SimSite* peer_ = nullptr;
+  SimSiteFaults faults_;
+  std::map<VmId, SimSiteDisk> disks_;
+  std::map<NodeId, std::unique_ptr<SimSiteLink>> links_;
+  std::map<NodeId, std::unique_ptr<SimReplication>> adapters_;
+  std::size_t replies_to_hold_ = 0;
+  std::vector<std::pair<NodeId, std::function<void()>>> held_replies_;
+};
+
+}  // namespace clusterd::sim

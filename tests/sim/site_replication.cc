@@ -1,0 +1,302 @@
+#include "tests/sim/site_replication.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "clusterd/engine/backup/backup_executor.h"
+#include "tests/sim/cluster.h"
+
+namespace clusterd::sim {
+namespace {
+
+constexpr std::size_t kJournalPoints = 16;
+constexpr SimTime kDeltaTimeout = std::chrono::seconds(2);
+
+std::uint64_t newest_point_id(const SimSiteDisk& disk) {
+  return disk.journal.empty() ? 0 : disk.journal.back().id;
+}
+
+bool is_journal_of(const SimSiteDisk& disk, const KeptVm& kept) {
+  return disk.term == kept.term && disk.since == kept.since;
+}
+
+// Returns whether the disks were activated for `kept`, or have a later journal.
+bool is_read_only(const SimSiteDisk& disk, const KeptVm& kept) {
+  if (is_journal_of(disk, kept)) return disk.activated;
+  return disk.term >= kept.term && disk.since >= kept.since;
+}
+
+// As in the journal's adopt_disks(), a new replica never takes over disks that a VM has run on.
+bool is_foreign(const SimSiteDisk& disk, const KeptVm& vm) {
+  return vm.origin == ReplicaOrigin::created && !is_read_only(disk, vm) && !disk.replica &&
+         disk.content != 0;
+}
+
+}  // namespace
+
+Replication* SimReplication::connect(Post post) {
+  post_ = std::move(post);
+  return this;
+}
+
+void SimReplication::disconnect() {
+  ++session_;
+  applying_ = false;
+  senders_.clear();
+  receivers_.clear();
+  tests_.clear();
+  waiting_tasks_.clear();
+}
+
+void SimReplication::in_daemon(SimTime delay, std::function<void()> action) {
+  env_.on_host(host_, delay, [this, session = session_, run = std::move(action)] {
+    if (session == session_) run();
+  });
+}
+
+SimTime SimReplication::work_time() {
+  const bool slow = env_.prng.chance(site_.faults().adapter_slow);
+  return env_.between(Duration(5), slow ? Duration(60000) : Duration(300));
+}
+
+void SimReplication::end_task(std::uint64_t task, std::optional<std::string> error) {
+  post_(ReplicationTaskEnded{task, std::move(error)});
+}
+
+void SimReplication::configure(const ConfigureReplication& request) {
+  wanted_ = request;
+  retire_senders();
+  if (std::exchange(applying_, true)) return;
+  asked_at_ = env_.queue.now();
+  in_daemon(work_time(), [this] { apply_configuration(); });
+}
+
+void SimReplication::apply_configuration() {
+  applying_ = false;
+  configure_senders();
+  configure_receivers();
+  post_(ReplicationConfigured{wanted_.revision});
+  for (const RunReplicationTask& task : std::exchange(waiting_tasks_, {})) run(task);
+}
+
+void SimReplication::run(const RunReplicationTask& request) {
+  if (applying_) return waiting_tasks_.push_back(request);
+  if (request.kind == ReplicationTaskKind::activate) {
+    return in_daemon(work_time(), [this, request] { activate(request); });
+  }
+  const auto sender = senders_.find(request.vm);
+  if (sender == senders_.end() || sender->second.active) {
+    return end_task(request.task, "the VM is not sent as a stopped VM");
+  }
+  sender->second.final_task = request.task;
+  begin_cycle(request.vm, work_time());
+}
+
+void SimReplication::run_test(const RunSiteTest& request) {
+  for (const auto& [test, plan] : tests_) {
+    if (plan != request.plan) continue;
+    site_.cluster().checkers().fail("L1", "a node runs two tests of the plan " + plan);
+  }
+  tests_[request.test] = request.plan;
+  SiteTestResult result{static_cast<SiteTestOutcome>(env_.prng.below(4))};
+  for (const VmToTest& vm : request.vms) result.vms.push_back({vm.name, result.outcome});
+  in_daemon(4 * work_time(), [this, test = request.test, keep = request.keep, result] {
+    if (!keep) return remove_copies(test, result);
+    if (tests_.contains(test)) post_(SiteTestProgressed{test, {1, result}});
+  });
+}
+
+void SimReplication::end_test(const EndSiteTest& request) {
+  in_daemon(work_time(), [this, test = request.test] { remove_copies(test, {}); });
+}
+
+void SimReplication::remove_copies(const OpId& test, const SiteTestResult& result) {
+  if (tests_.erase(test) != 0) post_(SiteTestProgressed{test, {1, result, true}});
+}
+
+bool SimReplication::captures(VmId vm) const {
+  const bool overdue = applying_ && env_.queue.now() - asked_at_ > kCaptureReleaseTimeout / 2;
+  const bool stays = std::ranges::any_of(
+      wanted_.sent, [&](const auto& plan) { return plan.second.vms.contains(vm); });
+  return senders_.contains(vm) && senders_.at(vm).active && (stays || !overdue);
+}
+
+// ---- the owner ---------------------------------------------------------------------------------
+
+// As in SendingNode, no read begins after the request, although an open capture takes time to end.
+void SimReplication::retire_senders() {
+  for (auto& [vm, sender] : senders_) {
+    bool stays = false;
+    for (const auto& [name, plan] : wanted_.sent) {
+      const auto sent = plan.vms.find(vm);
+      if (sent == plan.vms.end()) continue;
+      stays = sender.generation == plan.generation && sender.active == sent->second.active &&
+              sender.run == sent->second.run;
+    }
+    if (!stays) sender.cycle.reset();
+  }
+}
+
+void SimReplication::configure_senders() {
+  std::map<VmId, Sender> before = std::exchange(senders_, {});
+  for (const auto& [name, plan] : wanted_.sent) {
+    for (const auto& [vm, sent] : plan.vms) {
+      const auto old = before.find(vm);
+      if (old != before.end() && old->second.cycle) {
+        senders_.insert(before.extract(old));
+        continue;
+      }
+      senders_[vm] = {plan.generation, sent.active, sent.run, plan.declaration.rpo};
+      senders_[vm].seen.generation = plan.generation;
+      begin_cycle(vm, work_time());
+    }
+  }
+  for (const auto& [vm, sender] : before) {
+    if (sender.final_task) end_task(*sender.final_task, "the VM is no longer sent");
+  }
+}
+
+SimReplication::Sender* SimReplication::sender_in(VmId vm, std::uint64_t cycle) {
+  const auto sender = senders_.find(vm);
+  return sender != senders_.end() && sender->second.cycle == cycle ? &sender->second : nullptr;
+}
+
+void SimReplication::begin_cycle(VmId vm, SimTime delay) {
+  const std::uint64_t cycle = site_.new_number();
+  senders_.at(vm).cycle = cycle;
+  in_daemon(delay, [this, vm, cycle] {
+    if (Sender* sender = sender_in(vm, cycle)) send_delta(vm, *sender);
+  });
+}
+
+// The delta goes to every address, and only the receiving node accepts it.
+void SimReplication::send_delta(VmId vm, Sender& sender) {
+  if (sender.active != host_.active(vm) || env_.prng.chance(site_.faults().task_fails)) {
+    return end_cycle(vm, sender, "the capture has failed");
+  }
+  if (sender.active) site_.write(vm);
+  SimSite& peer = site_.peer();
+  const SimRecoveryPoint point{*sender.cycle, site_.cluster().node(host_.id).wall_clock(),
+                               site_.disk(vm).content};
+  const Delta delta{vm,    sender.generation, newest_point_id(peer.disk(vm)),
+                    point, host_.id,          site_.disk(vm).replica};
+  for (std::uint32_t number = 1; number <= peer.cluster().options().nodes; ++number) {
+    site_.transmit(NodeId(number),
+                   [&other = peer.replication(NodeId(number)), delta] { other.receive(delta); });
+  }
+  in_daemon(kDeltaTimeout, [this, vm, cycle = *sender.cycle] {
+    if (Sender* same = sender_in(vm, cycle)) end_cycle(vm, *same, "no node confirms the delta");
+  });
+}
+
+void SimReplication::confirm(const Delta& delta) {
+  Sender* sender = sender_in(delta.vm, delta.point.id);
+  if (sender == nullptr) return;
+  sender->seen.newest = delta.point.time;
+  ++sender->seen.bytes;
+  end_cycle(delta.vm, *sender, std::nullopt);
+}
+
+void SimReplication::end_cycle(VmId vm, Sender& sender, std::optional<std::string> error) {
+  sender.seen.error = error.value_or("");
+  post_(ReplicationObserved{vm, sender.seen});
+  if (const auto task = std::exchange(sender.final_task, {})) end_task(*task, std::move(error));
+  begin_cycle(vm, sender.rpo / 3);
+}
+
+// ---- the standby -------------------------------------------------------------------------------
+
+void SimReplication::configure_receivers() {
+  const std::map<VmId, Receiver> before = std::exchange(receivers_, {});
+  for (const auto& [name, plan] : wanted_.kept) {
+    for (const auto& [vm, kept] : plan.vms) receivers_[vm] = {plan.generation, kept};
+  }
+  for (std::uint32_t number = 1; number <= site_.cluster().options().vms; ++number) {
+    const VmId vm = vm_id(number);
+    SimSiteDisk& disk = site_.disk(vm);
+    if (disk.writer == host_.id) disk.writer.reset();
+    const auto receiver = receivers_.find(vm);
+    if (receiver == receivers_.end()) {
+      if (!before.contains(vm) || !wanted_.members || wanted_.members->contains(vm)) continue;
+      disk.journal.clear();
+      disk.term.reset();
+      continue;
+    }
+    begin_receiving(vm, receiver->second);
+    report_journal(vm);
+  }
+}
+
+void SimReplication::begin_receiving(VmId vm, const Receiver& receiver) {
+  SimSiteDisk& disk = site_.disk(vm);
+  if (is_read_only(disk, receiver.vm)) return;
+  if (!is_foreign(disk, receiver.vm)) site_.claim_replica(host_.id, vm);
+  if (is_journal_of(disk, receiver.vm)) return;
+  disk.term = receiver.vm.term;
+  disk.since = receiver.vm.since;
+  disk.activated = false;
+  disk.journal.clear();
+  if (receiver.vm.origin != ReplicaOrigin::handed_over) return;
+  disk.journal.push_back({site_.new_number(), receiver.vm.since, disk.content});
+}
+
+void SimReplication::remove_foreign_disks() {
+  for (const auto& [vm, receiver] : receivers_) {
+    if (!is_foreign(site_.disk(vm), receiver.vm)) continue;
+    env_.trace.log([&, id = vm] { return "an operator removes the old disks of " + name_of(id); });
+    site_.disk(vm) = {};
+    begin_receiving(vm, receiver);
+  }
+}
+
+void SimReplication::receive(const Delta& delta) {
+  const auto receiver = receivers_.find(delta.vm);
+  SimSiteDisk& disk = site_.disk(delta.vm);
+  if (receiver == receivers_.end() || !receiver->second.vm.receives || disk.writer != host_.id) {
+    return;
+  }
+  if (receiver->second.generation != delta.generation) return;
+  if (newest_point_id(disk) != delta.base) return;
+  if (delta.from_replica) site_.check_replica_delta(delta.from, delta.vm, delta.point.content);
+  site_.add_point(delta.vm, delta.point);
+  if (disk.journal.size() > kJournalPoints) disk.journal.pop_front();
+  SimSite& peer = site_.peer();
+  SimSiteDisk& source = peer.disk(delta.vm);
+  if (source.content == delta.point.content) source.expendable = true;
+  report_journal(delta.vm);
+  site_.transmit(delta.from,
+                 [&sender = peer.replication(delta.from), delta] { sender.confirm(delta); });
+}
+
+void SimReplication::report_journal(VmId vm) {
+  const auto& journal = site_.disk(vm).journal;
+  VmReplication seen{receivers_.at(vm).generation};
+  if (!journal.empty()) {
+    seen.newest = journal.back().time;
+    seen.oldest = journal.front().time;
+  }
+  post_(ReplicationObserved{vm, seen});
+}
+
+void SimReplication::activate(const RunReplicationTask& request) {
+  const auto receiver = receivers_.find(request.vm);
+  if (receiver == receivers_.end()) return end_task(request.task, "the VM is no longer received");
+  if (env_.prng.chance(site_.faults().task_fails)) return end_task(request.task, "an I/O error");
+  SimSiteDisk& disk = site_.disk(request.vm);
+  const auto point = std::find_if(disk.journal.rbegin(), disk.journal.rend(), [&](const auto& one) {
+    return !request.point || one.time <= *request.point;
+  });
+  if (point == disk.journal.rend()) return end_task(request.task, "there is no such point");
+  if (!is_journal_of(disk, receiver->second.vm)) return end_task(request.task, "a later journal");
+  if (!disk.activated) {
+    env_.trace.log([&] { return name_of(host_.id) + "      activates " + name_of(request.vm); });
+    disk.content = point->content;
+    disk.replica = false;
+    disk.expendable = true;
+    disk.activated = true;
+    disk.writer.reset();
+  }
+  post_(ReplicationTaskEnded{request.task, std::nullopt, point->time});
+}
+
+}  // namespace clusterd::sim

@@ -1,0 +1,99 @@
+// Simulates the Replication port of one host: it sends deltas, receives them into the journal, and
+// activates replicas. The disks and journals belong to the SimSite.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "clusterd/ports/replication.h"
+#include "tests/sim/site.h"
+
+namespace clusterd::sim {
+
+class SimReplication final : public Replication {
+ public:
+  using Post = std::function<void(Event)>;
+
+  SimReplication(SimSite& site, SimEnv& env, SimHost& host) : site_(site), env_(env), host_(host) {}
+
+  // Returns the port for a daemon that is starting.
+  [[nodiscard]] Replication* connect(Post post);
+  // The host remains the writer of its replicas until a later daemon has configured its adapter.
+  void disconnect();
+
+  void configure(const ConfigureReplication& request) override;
+  void run(const RunReplicationTask& request) override;
+  void run_test(const RunSiteTest& request) override;
+  void end_test(const EndSiteTest& request) override;
+
+  // Returns whether a capture of the running VM may be open. One whose end is overdue does not
+  // count, because a migration waits for it only for a limited time (D7).
+  [[nodiscard]] bool captures(VmId vm) const;
+  // Acts as an operator who removes the old disks that are in the way of this node's replicas.
+  void remove_foreign_disks();
+
+ private:
+  struct Sender {
+    PlanGeneration generation;
+    bool active = false;
+    Generation run;
+    Duration rpo{0};
+    std::optional<std::uint64_t> cycle{};  // the current one, and its point; nullopt: retired
+    std::optional<std::uint64_t> final_task{};
+    VmReplication seen{};
+  };
+  struct Receiver {
+    PlanGeneration generation;
+    KeptVm vm;
+  };
+  struct Delta {
+    VmId vm;
+    PlanGeneration generation;
+    std::uint64_t base = 0;  // the id of the newest point
+    SimRecoveryPoint point;
+    NodeId from;
+    bool from_replica = false;  // the disks were a replica when they were read
+  };
+
+  // Runs the action after the delay, unless the daemon has ended by then.
+  void in_daemon(SimTime delay, std::function<void()> action);
+  [[nodiscard]] SimTime work_time();
+  void end_task(std::uint64_t task, std::optional<std::string> error);
+  void apply_configuration();
+
+  // ---- the owner ----
+  void retire_senders();
+  void configure_senders();
+  [[nodiscard]] Sender* sender_in(VmId vm, std::uint64_t cycle);
+  void begin_cycle(VmId vm, SimTime delay);
+  void send_delta(VmId vm, Sender& sender);
+  void end_cycle(VmId vm, Sender& sender, std::optional<std::string> error);
+  void confirm(const Delta& delta);
+
+  // ---- the standby ----
+  void configure_receivers();
+  void begin_receiving(VmId vm, const Receiver& receiver);
+  void receive(const Delta& delta);
+  void report_journal(VmId vm);
+  void activate(const RunReplicationTask& request);
+  void remove_copies(const OpId& test, const SiteTestResult& result);
+
+  SimSite& site_;
+  SimEnv& env_;
+  SimHost& host_;
+  Post post_;
+  std::uint64_t session_ = 0;
+  ConfigureReplication wanted_;
+  bool applying_ = false;  // `wanted_` is not in effect yet
+  SimTime asked_at_{0};    // since when that is so
+  std::map<VmId, Sender> senders_;
+  std::map<VmId, Receiver> receivers_;
+  std::map<OpId, std::string> tests_;              // the plans whose copies exist
+  std::vector<RunReplicationTask> waiting_tasks_;  // until `wanted_` is in effect
+};
+
+}  // namespace clusterd::sim

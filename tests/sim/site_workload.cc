@@ -1,0 +1,336 @@
+#include "tests/sim/site_workload.h"
+
+#include <fmt/core.h>
+
+#include <algorithm>
+#include <iterator>
+#include <utility>
+
+#include "tests/sim/describe.h"
+#include "tests/sim/site_replication.h"
+
+namespace clusterd::sim {
+namespace {
+
+using std::chrono::minutes;
+using std::chrono::seconds;
+
+// Without faults, an operation that is open for this long waits for something that will not happen.
+constexpr SimTime kOperationLimit = minutes(10);
+
+SimNode& any_node_of(SimSite& site, Prng& prng) {
+  SimCluster& cluster = site.cluster();
+  return cluster.node(static_cast<std::uint32_t>(prng.below(cluster.options().nodes) + 1));
+}
+
+bool has_diverged_disks(const PlanState& plan) {
+  return std::ranges::any_of(plan.vms,
+                             [](const auto& vm) { return vm.second.disks == DiskRole::diverged; });
+}
+
+}  // namespace
+
+void draw_plans(SimOptions& sim, std::uint64_t seed) {
+  sim.adjust = [before = std::move(sim.adjust), seed](Declarations& all) {
+    if (before) before(all);
+    Prng prng(seed);
+    const bool two = prng.chance(300);
+    const Duration rpo = seconds(prng.between(10, 60));
+    for (auto& [name, vm] : all.vms) {
+      RecoveryPlan& plan = all.recovery_plans[two && prng.chance(500) ? "mail" : "shop"];
+      if (!plan.vms.empty() && prng.chance(300)) vm.policy.start_after = {*plan.vms.begin()};
+      if (prng.chance(300)) plan.after_start[name] = {"/sbin/readdress"};
+      plan.site = kRecoverySite;
+      plan.rpo = rpo;
+      plan.test_every = seed % 3 == 0 ? 4 * rpo : Duration(0);
+      plan.vms.insert(name);
+    }
+  };
+}
+
+SiteWorkload::SiteWorkload(SimSitePair& sites, std::uint64_t seed)
+    : sites_(sites), home_(sites.home().cluster()), prng_(seed) {
+  for (const auto& [name, plan] : home_.declarations().recovery_plans) plans_.push_back(name);
+}
+
+void SiteWorkload::plan(Schedule& schedule, SimTime begin, SimTime end) {
+  struct Kind {
+    const char* name;
+    void (SiteWorkload::*act)(Prng&);
+    std::int64_t shortest_mean;  // seconds
+    std::uint32_t share;         // of the runs, in thousandths
+  };
+  static constexpr Kind kKinds[] = {
+      {"site_power_loss", &SiteWorkload::site_power_loss, 60, 800},
+      {"link_cut", &SiteWorkload::link_cut, 30, 700},
+      {"link_faults", &SiteWorkload::link_faults, 20, 700},
+      {"adapter_faults", &SiteWorkload::adapter_faults, 20, 500},
+      {"next_operation", &SiteWorkload::next_operation, 10, 800},
+      {"any_operation", &SiteWorkload::any_operation, 5, 700},
+      {"interrupted_operation", &SiteWorkload::interrupted_operation, 20, 600},
+      {"test_plan", &SiteWorkload::test_plan, 10, 500},
+      {"change_plan", &SiteWorkload::change_plan, 30, 300}};
+  for (const Kind& kind : kKinds) {
+    Prng prng(prng_.next());
+    if (!prng.chance(kind.share)) continue;
+    const SimTime mean = seconds(kind.shortest_mean << prng.below(3));
+    for (SimTime at = begin; (at += between(prng, SimTime(0), 2 * mean)) < end;) {
+      schedule.add(at, kind.name, prng.next(), [this, act = kind.act](Prng& own) {
+        if (!quiet_) (this->*act)(own);
+      });
+    }
+  }
+}
+
+const std::string& SiteWorkload::any_plan(Prng& prng) const {
+  return plans_[prng.below(plans_.size())];
+}
+
+void SiteWorkload::later(SimTime delay, std::function<void()> action) {
+  home_.env().queue.after(delay, [this, run = std::move(action)] {
+    if (!quiet_) run();
+  });
+}
+
+// ---- faults ------------------------------------------------------------------------------------
+
+// The site may return while the other one waits for its silence, or while the link is still cut.
+void SiteWorkload::cut_power(SimSite& site, Prng& prng) {
+  SimCluster& cluster = site.cluster();
+  const SimTime outage = between(prng, seconds(1), seconds(120));
+  for (std::uint32_t number = 1; number <= cluster.options().nodes; ++number) {
+    cluster.pull_cord(number);
+    later(outage + between(prng, seconds(0), seconds(10)),
+          [&cluster, number] { cluster.power_back(number); });
+  }
+  if (prng.chance(300)) link_cut(prng);
+  for (std::uint64_t orders = prng.below(4); orders > 0; --orders) {
+    const SimTime delay = between(prng, seconds(0), outage);
+    later(delay,
+          [this, &site, own = Prng(prng.next())]() mutable { confirm_down(site.peer(), own); });
+  }
+}
+
+void SiteWorkload::site_power_loss(Prng& prng) {
+  cut_power(any_site(prng), prng);
+}
+
+void SiteWorkload::link_cut(Prng& prng) {
+  SimSite& site = any_site(prng);
+  site.faults().cut = true;
+  if (prng.chance(700)) site.peer().faults().cut = true;
+  later(between(prng, seconds(1), seconds(180)),
+        [&site] { site.faults().cut = site.peer().faults().cut = false; });
+}
+
+void SiteWorkload::link_faults(Prng& prng) {
+  SimSiteFaults& faults = any_site(prng).faults();
+  for (std::uint32_t* share : {&faults.lost, &faults.repeated, &faults.late}) {
+    *share = static_cast<std::uint32_t>(prng.between(0, 400));
+  }
+  later(between(prng, seconds(5), seconds(60)),
+        [&faults] { faults.lost = faults.repeated = faults.late = 0; });
+}
+
+void SiteWorkload::adapter_faults(Prng& prng) {
+  SimSiteFaults& faults = any_site(prng).faults();
+  faults.task_fails = static_cast<std::uint32_t>(prng.between(0, 700));
+  faults.adapter_slow = static_cast<std::uint32_t>(prng.between(0, 700));
+  later(between(prng, seconds(5), seconds(60)),
+        [&faults] { faults.task_fails = faults.adapter_slow = 0; });
+}
+
+// Random faults rarely hit an operation, so these aim at one.
+void SiteWorkload::interrupted_operation(Prng& prng) {
+  next_operation(prng);
+  const SimTime delay = between(prng, SimTime(0), seconds(6));
+  later(delay, [this, own = Prng(prng.next())]() mutable {
+    SimSite& site = any_site(own);
+    SimNode& node = any_node_of(site, own);
+    const std::uint64_t kind = own.below(6);
+    if (kind == 0) cut_power(site, own);
+    if (kind == 1) link_cut(own);
+    if (kind == 2 && node.running()) node.kill_daemon();
+    if (kind == 3) node.power_off();
+    if (kind == 4) site.cluster().partition({{node.id().value}});
+    if (kind == 5) send(site, own, {any_plan(own), SiteOpKind::cancel});
+    later(between(own, seconds(1), seconds(60)), [&cluster = site.cluster(), &node, kind] {
+      if (kind == 3) cluster.power_back(node.id().value);
+      if (kind == 4) cluster.heal();
+    });
+  });
+}
+
+// ---- the operator ------------------------------------------------------------------------------
+
+// A daemon that hangs would read a confirmation when it is no longer true.
+void SiteWorkload::send(SimSite& site, Prng& prng, SiteCommand request) {
+  const SimNode& via = any_node_of(site, prng);
+  request.wait = prng.chance(700);
+  if (via.responsive()) site.command(via.id(), request);
+}
+
+void SiteWorkload::confirm_down(SimSite& site, Prng& prng) {
+  if (!site.peer().is_off()) return;
+  SiteCommand request{any_plan(prng), SiteOpKind::failover, site.peer().name()};
+  const PlanState* plan = plan_at(site, request.plan);
+  if (plan == nullptr) return;
+  if (plan->is_owner() || has_diverged_disks(*plan)) request.kind = SiteOpKind::resume;
+  if (prng.chance(100)) request.kind = prng.chance(500) ? SiteOpKind::resume : SiteOpKind::failover;
+  request.use_old_disks = prng.chance(500);
+  if (request.kind == SiteOpKind::failover && prng.chance(200)) {
+    request.point = any_node_of(site, prng).wall_clock() + Duration(-90000);
+  }
+  send(site, prng, std::move(request));
+}
+
+// Gives the command that suits the state of a plan.
+void SiteWorkload::next_operation(Prng& prng) {
+  SiteCommand request{any_plan(prng), SiteOpKind::switchover};
+  SimSite* site = &any_site(prng);
+  const PlanState* plan = plan_at(*site, request.plan);
+  if (plan == nullptr) return;
+  if (!plan->is_owner()) {
+    request.overwrite = true;
+    request.kind = plan->home && prng.chance(600) ? SiteOpKind::failback : SiteOpKind::reprotect;
+  }
+  send(*site, prng, std::move(request));
+}
+
+// Gives any command at any site. It has no confirmation unless that is true.
+void SiteWorkload::any_operation(Prng& prng) {
+  SimSite& site = any_site(prng);
+  SiteCommand request{any_plan(prng)};
+  request.kind = static_cast<SiteOpKind>(prng.below(std::uint64_t(SiteOpKind::takeover) + 1));
+  if (site.peer().is_off()) request.confirm_down = site.peer().name();
+  request.overwrite = prng.chance(300);
+  request.dry_run = prng.chance(100);
+  send(site, prng, std::move(request));
+}
+
+void SiteWorkload::test_plan(Prng& prng) {
+  SimSite& site = any_site(prng);
+  SiteTestRequest request{any_plan(prng)};
+  request.end = prng.chance(300);
+  request.keep = prng.chance(400);
+  const SimNode& via = any_node_of(site, prng);
+  if (via.responsive()) site.cluster().send(via.id(), request);
+}
+
+// Declares a plan with all of its VMs or without one, or deletes it.
+void SiteWorkload::change_plan(Prng& prng) {
+  const SimNode& via = any_node_of(sites_.home(), prng);
+  const std::string& name = any_plan(prng);
+  if (!via.running()) return;
+  ApplyConfiguration change{.base = via.state().config.version};
+  RecoveryPlan plan = home_.declarations().recovery_plans.at(name);
+  if (plan.vms.size() > 1 && prng.chance(500)) {
+    plan.after_start.erase(plan.vms.extract(std::prev(plan.vms.end())).value());
+  }
+  if (prng.chance(250)) {
+    change.delete_recovery_plans.insert(name);
+  } else {
+    change.upsert.recovery_plans[name] = std::move(plan);
+  }
+  home_.send(via.id(), std::move(change));
+}
+
+// ---- the end of a run --------------------------------------------------------------------------
+
+void SiteWorkload::quiet() {
+  quiet_ = true;
+  last_remedy_ = home_.now();
+  for (SimSite* site : sites_.both()) site->faults() = {};
+}
+
+// A plan that was changed during a failover must first be declared as the other site knows it.
+void SiteWorkload::declare_members(const SimNode& via, const std::string& name) {
+  const ClusterState& state = via.state();
+  RecoveryPlan declared{.site = kRecoverySite};
+  for (const auto& [vm, member] : state.sites.plans.at(name).vms) declared.vms.insert(name_of(vm));
+  const auto stored = state.config.recovery_plans.find(name);
+  if (stored != state.config.recovery_plans.end() && stored->second.vms == declared.vms) return;
+  ApplyConfiguration change{.base = state.config.version};
+  change.upsert.recovery_plans[name] = std::move(declared);
+  home_.send(via.id(), std::move(change));
+}
+
+// Returns the command that a plan needs while both sites work, if any.
+std::optional<SiteOpKind> SiteWorkload::remedy(const SimSite& site, const std::string& name) const {
+  const PlanState& plan = *plan_at(site, name);
+  if (plan.operation) {
+    if (home_.now() > last_remedy_ + kOperationLimit) {
+      return SiteOpKind::cancel;
+    }
+    return std::nullopt;
+  }
+  const PlanState* other = plan_at(site.peer(), name);
+  if (other == nullptr || other->operation) return std::nullopt;
+  const auto is_live = [](const PlanState& at, VmId vm) {
+    return at.vms.contains(vm) && at.vms.at(vm).disks == DiskRole::live;
+  };
+  for (const auto& [vm, member] : plan.vms) {
+    if (member.disks == DiskRole::diverged && is_live(*other, vm)) return SiteOpKind::reprotect;
+    if (plan.is_owner() && member.has_point) return SiteOpKind::failover;
+  }
+  // A VM that the owner could not recover runs again at the site that has its disks.
+  const bool left_behind = std::ranges::any_of(
+      other->vms, [&](const auto& member) { return !is_live(plan, member.first); });
+  const bool incomplete = std::ranges::any_of(
+      plan.vms, [&](const auto& member) { return !is_live(plan, member.first); });
+  if (plan.is_owner() && (incomplete || (left_behind && !plan.home))) return SiteOpKind::switchover;
+  return std::nullopt;
+}
+
+void SiteWorkload::unblock() {
+  for (SimSite* site : sites_.both()) {
+    const SimNode* best = site->cluster().authority();
+    if (best == nullptr) continue;
+    for (const auto& [id, host] : site->cluster().env().world.hosts()) {
+      site->replication(id).remove_foreign_disks();
+    }
+    for (const auto& [name, plan] : best->state().sites.plans) {
+      if (plan.home && !plan.is_owner()) declare_members(*best, name);
+      const std::optional<SiteOpKind> kind = remedy(*site, name);
+      if (!kind) continue;
+      site->command(best->id(), {.plan = name, .kind = *kind, .overwrite = true, .wait = false});
+      if (kind != SiteOpKind::cancel) last_remedy_ = home_.now();
+    }
+    for (const auto& [id, vm] : best->state().vms) {
+      if (vm.tombstone || !vm.commanded) continue;
+      site->cluster().send(best->id(), VmCommand{vm.name, VmCommandKind::manage, false});
+    }
+  }
+}
+
+// The home site asks for its plan by a failback, and gives it away by a switchover.
+void SiteWorkload::switch_over(const std::string& plan) {
+  const PlanState before = *plan_at(sites_.home(), plan);
+  const SiteOpKind kind = before.is_owner() ? SiteOpKind::switchover : SiteOpKind::failback;
+  const ClientId client =
+      sites_.home().command(NodeId(1), {.plan = plan, .kind = kind, .overwrite = true});
+  home_.run_until([&] { return home_.reply_to(client) != nullptr; }, kOperationLimit);
+  const ControlReply* reply = home_.reply_to(client);
+  const std::string subject = fmt::format("the {} of {} ", yaml_value(kind), plan);
+  if (reply == nullptr || reply->code != ReplyCode::done) {
+    return home_.checkers().fail(
+        "L1", subject + (reply == nullptr ? "does not end" : "fails: " + describe_reply(*reply)));
+  }
+  if (!home_.run_until([this] { return sites_.unsettled().empty(); }, kOperationLimit)) {
+    return home_.checkers().fail("L1", subject + "is done, but " + sites_.unsettled());
+  }
+  if (plan_at(sites_.home(), plan)->is_owner() == before.is_owner()) {
+    home_.checkers().fail("L1", subject + "is done, but the owner is the same");
+  }
+}
+
+void SiteWorkload::check_switchovers() {
+  for (const std::string& plan : plans_) {
+    for (int turn = 0; turn < 2; ++turn) {
+      home_.run_for(minutes(1));
+      if (!home_.violated() && plan_at(sites_.home(), plan) != nullptr) switch_over(plan);
+    }
+  }
+}
+
+}  // namespace clusterd::sim

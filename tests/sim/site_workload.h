@@ -1,0 +1,62 @@
+// Two sites in random runs: the faults of the link and of whole sites, the operator's commands, and
+// the final check. The operator confirms that a site is down only while all of its hosts are off.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "tests/sim/schedule.h"
+#include "tests/sim/site_pair.h"
+
+namespace clusterd::sim {
+
+// Divides all VMs among one or two plans.
+void draw_plans(SimOptions& sim, std::uint64_t seed);
+
+class SiteWorkload {
+ public:
+  SiteWorkload(SimSitePair& sites, std::uint64_t seed);
+
+  // Schedules faults and commands between `begin` and `end`.
+  void plan(Schedule& schedule, SimTime begin, SimTime end);
+  // Ends the faults of the link and the adapters, and disables the remaining scheduled entries.
+  void quiet();
+  // Follows the runbooks: reprotects diverged disks, and cancels an operation that stays open.
+  void unblock();
+  // Requires that every plan of settled sites can go to the other site and back (L1).
+  void check_switchovers();
+
+ private:
+  [[nodiscard]] SimSite& any_site(Prng& prng) { return *sites_.both().at(prng.below(2)); }
+  [[nodiscard]] const std::string& any_plan(Prng& prng) const;
+  void later(SimTime delay, std::function<void()> action);
+  void cut_power(SimSite& site, Prng& prng);
+  void send(SimSite& site, Prng& prng, SiteCommand request);
+  void confirm_down(SimSite& site, Prng& prng);
+  void declare_members(const SimNode& via, const std::string& name);
+  [[nodiscard]] std::optional<SiteOpKind> remedy(const SimSite& site,
+                                                 const std::string& name) const;
+  void switch_over(const std::string& plan);
+
+  void site_power_loss(Prng& prng);
+  void link_cut(Prng& prng);
+  void link_faults(Prng& prng);
+  void adapter_faults(Prng& prng);
+  void next_operation(Prng& prng);
+  void any_operation(Prng& prng);
+  void interrupted_operation(Prng& prng);
+  void change_plan(Prng& prng);
+  void test_plan(Prng& prng);
+
+  SimSitePair& sites_;
+  SimCluster& home_;
+  Prng prng_;
+  std::vector<std::string> plans_;
+  bool quiet_ = false;
+  SimTime last_remedy_{0};  // or the end of the faults
+};
+
+}  // namespace clusterd::sim
