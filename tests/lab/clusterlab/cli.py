@@ -14,6 +14,7 @@ import time
 
 from . import capabilities, declarations, network
 from .cluster import Cluster, down
+from .sites import Sites, recovery_name
 from .system import LabError, complete_path
 from .topology import DEFAULT_BIN, directory_of
 from .wait import WaitTimeout
@@ -55,6 +56,7 @@ def do_up(options):
 
 def do_down(options):
     down(options.name)
+    down(recovery_name(options.name))
 
 
 def do_status(options):
@@ -195,7 +197,7 @@ def do_crash_loop(options):
 
 
 def do_witness(options):
-    cluster = Cluster.open(options.name)
+    cluster = (Sites if options.sites else Cluster).open(options.name)
     return watch_until_stopped(cluster, options.out, activity=options.active, locked=options.locked)
 
 
@@ -279,6 +281,7 @@ def _parser():
     witness.add_argument("--out", required=True, metavar="FILE", help="event log (JSON lines)")
     witness.add_argument("--locked", action="append", default=[], metavar="VM",
                          help="allow starts of VM to fail on its image lock")
+    witness.add_argument("--sites", action="store_true", help="also watch the lab's recovery site")
     witness.add_argument("--active", action="store_true",
                          help="also record when libvirt lists a domain as active")
     declare = command("declare", do_declare, "write a cluster configuration and domain XML files")

@@ -224,9 +224,17 @@ class Cluster:
 
     # --- Checks that bypass clusterd ---
 
+    @property
+    def shared_directories(self):
+        return [self.topology.shared_directory]
+
+    def node_map(self):
+        """Returns {network namespace inode: node name}."""
+        return qemu.node_map(self.topology)
+
     def qemu_processes(self):
         """Returns a qemu.QemuProcess for each QEMU process of the lab, read from /proc."""
-        return qemu.scan(qemu.node_map(self.topology))
+        return qemu.scan(self.node_map())
 
     def qemu_pids(self):
         """Returns {VM UUID: [(node name, pid in the machine's namespace)]}."""

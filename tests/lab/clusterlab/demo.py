@@ -1,12 +1,14 @@
-"""The demo (tests/lab/demo): a node with three VMs loses power, and its VMs are recovered."""
+"""The demo (tests/lab/demo): a node or a whole site loses power, and its VMs are recovered."""
 
 import argparse
+import subprocess
 import sys
 import time
 
 from . import capabilities
 from .cluster import Cluster, down
 from .notices import select
+from .sites import PLAN, Sites, accept_loss, recovery_name
 from .system import LabError, complete_path
 from .topology import DEFAULT_BIN
 from .view import events, last_event, wait_agents, wait_online, wait_vms
@@ -67,12 +69,13 @@ class Timeline:
 def main():
     parser = argparse.ArgumentParser(prog="tests/lab/demo", description=__doc__)
     parser.add_argument("--keep", action="store_true", help="leave the cluster running")
+    parser.add_argument("--disaster", action="store_true", help="recover at a second site")
     parser.add_argument("--bin", default=DEFAULT_BIN, help=argparse.SUPPRESS)
     options = parser.parse_args()
     complete_path()
     capabilities.require()
     try:
-        run_demo(options)
+        (run_disaster if options.disaster else run_demo)(options)
         return 0
     except (LabError, WaitTimeout) as error:
         print(f"The demo failed: {error}", file=sys.stderr)
@@ -80,6 +83,7 @@ def main():
     finally:
         if not options.keep:
             down(NAME)
+            down(recovery_name(NAME))
 
 
 def run_demo(options):
@@ -111,6 +115,51 @@ def run_demo(options):
              f" {summary['longest_gap']} s apart)")
     print(NEXT_STEPS if options.keep else
           "Removing the cluster. Run the demo with --keep to explore it yourself.", flush=True)
+
+
+def run_disaster(options):
+    announce(f"Starting the site {NAME} with three nodes, and {recovery_name(NAME)} with one")
+    home = Cluster.up(NAME, 3, bin_directory=options.bin)
+    home.wait_formed()
+    sites = Sites.add_recovery_site(home, 1)
+    recovery = sites.recovery
+    with WitnessProcess(sites) as witness:
+        announce("Booting three VMs, pairing the sites and declaring a recovery plan")
+        sites.protect({"vm1": "n1", "vm2": "n2", "vm3": "n3"})
+        show_site_command(recovery, "status")
+        announce("Testing the plan on an isolated network, while the VMs keep running")
+        show_site_command(recovery, "test", PLAN)
+        announce(f"Cutting the power of all nodes of {NAME}")
+        sites.wait_protected(recovery)
+        disaster = sites.power_cut(home)
+        show_site_command(recovery, "failover", PLAN, "--confirm-down", NAME)
+        sites.wait_owner(recovery)
+        sites.wait_readdressed()
+        for vm in sites.vms:
+            print(f"{vm} responds at its new address, and has lost the writes of"
+                  f" {accept_loss(witness.records, vm, disaster):.1f} s", flush=True)
+        announce(f"The power returns at {NAME}, which starts none of the VMs")
+        sites.power_on(home)
+        sites.wait_plan(home, lambda plan: plan["role"] == "standby", "it becomes the standby")
+        show_site_command(home, "status")
+        announce("Failing back")
+        show_site_command(home, "failback", PLAN, "--yes")
+        sites.wait_owner(home)
+        checked = sum(map(witness.records.verify, sites.vms))
+        sites.wait_protected(recovery)
+        show_site_command(home, "status")
+    announce(f"The failback has lost none of {checked} records, and no VM ran twice (the witness"
+             f" checked both sites {witness.require_ok()['scans']} times)")
+    print(f"Both sites are still running. Remove them with: tests/lab/lab down --name {NAME}"
+          if options.keep else "Removing both sites.", flush=True)
+
+
+def show_site_command(site, *arguments):
+    print(f"\n{site.topology.prefix}# clusterctl site {' '.join(arguments)}", flush=True)
+    with site.node("n1").popen(["clusterctl", "site", *arguments],
+                               stdin=subprocess.DEVNULL) as command:
+        if command.wait() != 0:
+            raise LabError(f"clusterctl exited with {command.returncode}")
 
 
 def announce(text):

@@ -34,7 +34,8 @@ class FirmwareGuest(Guest):
         domain = ElementTree.fromstring(super().domain_xml())
         domain.find("memory").text = str(MEMORY_MIB)
         system = domain.find("os")
-        system.find("kernel").text = f"/boot/vmlinuz-{newest_kernel()}"  # OVMF needs the EFI stub
+        folder = self.shared_directory if self.portable else "/boot"
+        system.find("kernel").text = f"{folder}/vmlinuz-{newest_kernel()}"  # has the EFI stub
         if self.nvram:
             system.extend(ElementTree.fromstring(f"""<os>
               <loader readonly='yes' type='pflash'>/usr/share/OVMF/OVMF_CODE_4M.fd</loader>

@@ -6,10 +6,11 @@ address are derived from its name. Guests are emulated, because nested KVM hangs
 
 import dataclasses
 import os
+import shutil
 import uuid
 
 from . import network, records
-from .image import guest_image
+from .image import GuestImage, guest_image, newest_kernel
 from .system import run
 from .topology import GUEST_NETWORK
 
@@ -42,6 +43,7 @@ class Guest:
     disk_xml: str = ""  # replaces the disk vda; see disk_element
     shareable: bool = False  # turn off QEMU's image lock, so that the VM can run twice
     io_threads: int = 0  # for disks whose driver has the attribute `iothread`
+    portable: bool = False  # name no file outside the shared storage; see share_image
 
     @property
     def uuid(self):
@@ -82,7 +84,8 @@ class Guest:
         return disk_element(self.disk, driver="", extra=extra)
 
     def domain_xml(self):
-        image = guest_image()
+        image = shared_image(self.shared_directory) if self.portable else guest_image()
+        logs = self.shared_directory if self.portable else "/var/log"
         return f"""<domain type='{self.domain_type}'>
   <name>{self.name}</name>
   <uuid>{self.uuid}</uuid>
@@ -107,7 +110,7 @@ class Guest:
     <emulator>/usr/bin/qemu-system-x86_64</emulator>
     {self._disk()}
 {self._interface()}    <serial type='file'>
-      <source path='/var/log/{self.name}-serial.log'/>
+      <source path='{logs}/{self.name}-serial.log'/>
     </serial>
     <channel type='unix'>
       <target type='virtio' name='org.qemu.guest_agent.0'/>
@@ -132,6 +135,20 @@ class Guest:
       <model type='virtio'/>
     </interface>
 """
+
+
+def shared_image(shared_directory):
+    """Returns the GuestImage of portable guests."""
+    return GuestImage(os.path.join(shared_directory, "vmlinux"),
+                      os.path.join(shared_directory, "initramfs.cpio"))
+
+
+def share_image(shared_directory):
+    """Copies the kernel and the initramfs to a site's storage, for portable guests."""
+    source, target = guest_image(), shared_image(shared_directory)
+    shutil.copyfile(source.kernel, target.kernel)
+    shutil.copyfile(source.initramfs, target.initramfs)
+    shutil.copy(f"/boot/vmlinuz-{newest_kernel()}", shared_directory)  # for UEFI guests
 
 
 def disk_element(source, target="vda", *, kind="file", image_format="raw", driver="cache='none'",

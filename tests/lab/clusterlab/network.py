@@ -46,10 +46,10 @@ def build(topology):
         run([*enter(namespace), "sh", "-c",
              "for f in all default; do echo 1 > /proc/sys/net/ipv6/conf/$f/disable_ipv6; done"
              " 2>/dev/null; ip link set lo up"])
-    _batch(switch, _switch_lines())
-    _batch(switch, itertools.chain.from_iterable(_cable_lines(topology, n) for n in topology.nodes))
+    batch(switch, _switch_lines())
+    batch(switch, itertools.chain.from_iterable(_cable_lines(topology, n) for n in topology.nodes))
     for node in topology.nodes:
-        _batch(topology.namespace(node.name), node_lines(node))
+        batch(topology.namespace(node.name), node_lines(node))
 
 
 def remove(prefix):
@@ -65,19 +65,19 @@ def attach_taps(topology, node):
         lines += [f"address flush dev {node.interface(link)}", f"tuntap add tap{link} mode tap",
                   f"link add br{link} up type bridge", f"link set tap{link} master br{link} up",
                   f"link set {node.interface(link)} master br{link}"]
-    _batch(topology.namespace(node.name), lines)
+    batch(topology.namespace(node.name), lines)
 
 
 def plug(topology, node):
     """Brings up both ends of all links of a node."""
-    _batch(topology.switch_namespace, [f"link set {node.port(link)} up" for link in LINKS])
+    batch(topology.switch_namespace, [f"link set {node.port(link)} up" for link in LINKS])
     inside = [f"link set {node.interface(link)} up" for link in LINKS]
-    _batch(topology.namespace(node.name), [*inside, "neigh flush all"])
+    batch(topology.namespace(node.name), [*inside, "neigh flush all"])
 
 
 def unplug(topology, node):
     """Takes down the node's switch ports, so that not even a TCP reset leaves the node."""
-    _batch(topology.switch_namespace, [f"link set {node.port(link)} down" for link in LINKS])
+    batch(topology.switch_namespace, [f"link set {node.port(link)} down" for link in LINKS])
 
 
 def partition(topology, groups, links=LINKS):
@@ -164,7 +164,8 @@ def node_lines(node):
     yield f"link set {GUEST_BRIDGE} up"
 
 
-def _batch(namespace, lines):
+def batch(namespace, lines):
+    """Runs commands of `ip` in a network namespace."""
     run(["ip", "-n", namespace, "-batch", "-"], stdin_text="\n".join(lines) + "\n")
 
 

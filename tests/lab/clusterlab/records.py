@@ -57,11 +57,11 @@ class Ack:
 
 
 class Records:
-    """A context manager that follows the acknowledgements that guests append in `directory` from
-    now on. `virsh(vm, *words)` runs virsh on the VM's host and returns the output."""
+    """A context manager that follows the acknowledgements that guests append in `directories`
+    from now on. `virsh(vm, *words)` runs virsh on the VM's host and returns the output."""
 
-    def __init__(self, directory, virsh):
-        self._directory = directory
+    def __init__(self, directories, virsh):
+        self._directories = directories
         self._virsh = virsh
         self._offsets = {path: os.path.getsize(path) for path in self._files()}
         self._acks = {}  # VM -> [Ack], oldest first
@@ -72,7 +72,7 @@ class Records:
 
     @staticmethod
     def of(cluster):
-        return Records(cluster.topology.shared_directory, virsh_of(cluster))
+        return Records(cluster.shared_directories, virsh_of(cluster))
 
     def __enter__(self):
         self._thread.start()
@@ -146,7 +146,8 @@ class Records:
                 if not contents[ack.disk].startswith(ack.record, ack.number * RECORD_BYTES)]
 
     def _files(self):
-        return glob.glob(os.path.join(glob.escape(self._directory), "*" + SUFFIX))
+        return [path for directory in self._directories
+                for path in glob.glob(os.path.join(glob.escape(directory), "*" + SUFFIX))]
 
     def _follow(self):
         while not self._stop.wait(POLL_INTERVAL):

@@ -24,6 +24,7 @@ import traceback
 from . import capabilities
 from .cluster import Cluster, down, remaining_resources
 from .configs import WATCHDOG_FILE
+from .sites import Sites, recovery_name
 from .system import LabError, complete_path
 from .topology import DEFAULT_BIN, PREFIX_LENGTH, directory_of
 from .witness_process import WitnessProcess
@@ -38,10 +39,12 @@ class Failure(Exception):
 
 
 class Scenario:
-    """The argument of a scenario's body: the cluster, and methods that report progress."""
+    """The argument of a scenario's body: the cluster, and methods that report progress. In a lab
+    with two sites, `cluster` is the home site."""
 
-    def __init__(self, cluster):
+    def __init__(self, cluster, sites=None):
         self.cluster = cluster
+        self.sites = sites
         self._begin = time.monotonic()
 
     def step(self, text):
@@ -58,7 +61,7 @@ class Scenario:
         """Returns a WitnessProcess: `with scenario.witness() as witness: ...`. With `data`, the end
         of that block also checks that no acknowledged write is lost."""
         path = os.path.join(self.cluster.topology.directory, f"{name}.jsonl")
-        return WitnessProcess(self.cluster, path, data=data, **options)
+        return WitnessProcess(self.sites or self.cluster, path, data=data, **options)
 
     def require_no_duplicates(self, witness):
         """Raises LabError unless the finished witness found no violation."""
@@ -75,14 +78,16 @@ def expect(condition, text):
 
 def run(body, *, node_count=4, guests=True, qdevice=False, last_host=False, token_ms=1000,
         hold_clusterd=False, bin_directory=None, programs=None, tier="namespaces",
-        full_root=False):
-    """Runs a scenario and exits. `bin_directory` overrides --bin. For `programs`, see
-    capabilities.require, and for the other parameters, see Cluster.up."""
+        full_root=False, recovery_nodes=0):
+    """Runs a scenario and exits. `bin_directory` overrides --bin. `recovery_nodes` adds a second
+    site with that many nodes. For `programs`, see capabilities.require, and for the other
+    parameters, see Cluster.up."""
     options = _options()
     complete_path()
     capabilities.require(guests, qdevice, programs)
     failed = True
-    cluster = None
+    cluster = sites = None
+    names = [options.name] + [recovery_name(options.name)] * bool(recovery_nodes)
     try:
         begin = time.monotonic()
         cluster = Cluster.up(
@@ -91,7 +96,9 @@ def run(body, *, node_count=4, guests=True, qdevice=False, last_host=False, toke
             hold_clusterd=hold_clusterd, tier=tier, full_root=full_root)
         if tier == "namespaces":
             cluster.wait_formed()
-        scenario = Scenario(cluster)
+        if recovery_nodes:
+            sites = Sites.add_recovery_site(cluster, recovery_nodes)
+        scenario = Scenario(cluster, sites)
         scenario.step(f"lab {options.name}: {node_count} nodes are ready"
                       f" after {time.monotonic() - begin:.1f} s")
         body(scenario)
@@ -99,12 +106,15 @@ def run(body, *, node_count=4, guests=True, qdevice=False, last_host=False, toke
     except Exception:
         traceback.print_exc()
         print(f"logs: {_keep_logs(options.name, cluster)}", file=sys.stderr)
+        if sites:
+            print(f"logs: {_keep_logs(names[1], sites.recovery)}", file=sys.stderr)
     finally:
         if options.keep:
             print(f"The lab is still running: tests/lab/lab status --name {options.name}")
         else:
-            down(options.name)
-    remaining = [] if options.keep else remaining_resources(options.name)
+            for name in names:
+                down(name)
+    remaining = [] if options.keep else sum(map(remaining_resources, names), [])
     for resource in remaining:
         print(f"not cleaned up: {resource}", file=sys.stderr)
     print("FAILED" if failed or remaining else "passed")

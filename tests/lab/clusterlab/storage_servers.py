@@ -64,15 +64,17 @@ def wait_client_known(cluster, via, vm):
 class Ceph:
     """A Ceph cluster of one monitor and one OSD, which keeps its data in memory."""
 
-    def __init__(self, cluster):
+    def __init__(self, cluster, address=ADDRESS):
         self._cluster = cluster
+        self._address = address
         self._switch = network.enter(cluster.topology.switch_namespace)
         self._directory = os.path.join(cluster.topology.directory, "ceph")
         self._conf = self._path("ceph.conf")
         self._keys = {}
+        self._mirror = None
         fsid = uuid.uuid4()
         write_file(self._conf,
-                   CEPH_CONF.format(fsid=fsid, address=ADDRESS, directory=self._directory))
+                   CEPH_CONF.format(fsid=fsid, address=address, directory=self._directory))
         self._start_monitor(fsid)
         self._start_osd()
         self.command("osd", "pool", "create", POOL, "8")
@@ -105,9 +107,40 @@ class Ceph:
         """Creates an image. Returns a <disk> element with which `user` opens it."""
         self._run("rbd", "create", "--size", f"{IMAGE_MIB}M", name)
         return _disk(f"""<source protocol='rbd' name='{POOL}/{name}'>
-        <host name='{ADDRESS}'/>
+        <host name='{self._address}'/>
         <auth username='{user}'><secret type='ceph' uuid='{self._secret(user)}'/></auth>
       </source>""")
+
+    def client_settings(self, user):
+        """Returns the `ceph` key of a site, with which received VMs connect as `user`."""
+        path = self._path("client.conf")
+        write_file(path, f"[global]\nmon host = {self._address}\n")
+        return {"config": path, "user": user, "secret": self._secret(user)}
+
+    def mirror_with(self, other):
+        """Makes the pools of both clusters peers, and starts an rbd-mirror daemon for each."""
+        for ceph in (self, other):
+            ceph._run("rbd", "mirror", "pool", "enable", "--site-name",
+                      ceph._cluster.topology.prefix, POOL, "image")
+        token = self._path("token")
+        write_file(token, self._run("rbd", "mirror", "pool", "peer", "bootstrap", "create", POOL),
+                   mode=0o600)
+        other._run("rbd", "mirror", "pool", "peer", "bootstrap", "import", POOL, token)
+        for ceph in (self, other):
+            ceph.restart_mirror()
+
+    def restart_mirror(self):
+        """Kills the rbd-mirror daemon, if there is one, and starts it."""
+        if self._mirror:
+            self._mirror.kill()
+        # The daemon ignores -c for its connections to the pools.
+        self._mirror = spawn_detached(
+            [*self._switch, "rbd-mirror", "-f", "--rbd-mirror-pool-replayers-refresh-interval=2",
+             "--rbd-mirror-image-state-check-interval=2"],
+            log=self._path("rbd-mirror.out"), env={**os.environ, "CEPH_CONF": self._conf})
+
+    def images(self):
+        return self._run("rbd", "ls").split()
 
     def remove_image(self, name):
         self._run("rbd", "rm", name)
@@ -146,8 +179,8 @@ class Ceph:
         run(["ceph-authtool", keyring, "-g", "-n", "mon.", "--cap", "mon", "allow *"])
         run(["ceph-authtool", keyring, "-g", "-n", "osd.0", "--cap", "mon", "allow profile osd",
              "--cap", "osd", "allow *"])
-        run(["monmaptool", "--create", "--addv", "a", f"[v2:{ADDRESS}:3300,v1:{ADDRESS}:6789]",
-             "--fsid", fsid, monmap])
+        run(["monmaptool", "--create", "--addv", "a",
+             f"[v2:{self._address}:3300,v1:{self._address}:6789]", "--fsid", fsid, monmap])
         self._run("ceph-mon", "--mkfs", "-i", "a", "--monmap", monmap)
         self._spawn("ceph-mon", "a")
 

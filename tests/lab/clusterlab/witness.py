@@ -51,14 +51,14 @@ def now():
 
 
 class Witness:
-    """Observes one lab, and calls `report(event, **fields)` for each event. `locked` names the VMs
-    whose image the test itself has locked."""
+    """Observes a Cluster or two Sites, and calls `report(event, **fields)` for each event.
+    `locked` names the VMs whose image the test itself has locked."""
 
     def __init__(self, cluster, report, locked=()):
         self._locked = locked
         self._report = report
-        self._shared = cluster.topology.shared_directory
-        self._nodes = qemu.node_map(cluster.topology)
+        self._shared = cluster.shared_directories
+        self._nodes = cluster.node_map()
         self._migrations = MigrationStateQuery(cluster)
         self._kernel_threads = set()
         self._alive = {}  # identity -> QemuProcess
@@ -174,12 +174,14 @@ class Witness:
         self._fail(f"{uuid}: ran twice, on {' and '.join(sorted(p.node for p in copies))}")
 
     def _check_disks(self):
-        for entry in os.listdir(self._shared):
+        if len(self._shared) > 1:
+            return  # replication rewrites the heartbeats, and each site has its own disks
+        for entry in os.listdir(self._shared[0]):
             uuid, extension = os.path.splitext(entry)
             if extension != ".raw":
                 continue
             history = self._disks.setdefault(uuid, heartbeat.DiskHistory())
-            records = heartbeat.read_disk(os.path.join(self._shared, entry))
+            records = heartbeat.read_disk(os.path.join(self._shared[0], entry))
             new, conflicts = history.update(records)
             for boot in new:
                 self._report("writer", uuid=uuid, boot=boot, counter=records[boot][-1].counter)

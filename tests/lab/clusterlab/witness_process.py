@@ -27,6 +27,7 @@ class WitnessProcess:
         self.path = path or os.path.join(cluster.topology.directory, "witness.jsonl")
         self._prefix = cluster.topology.prefix
         self._options = (["--active"] if activity else []) + [f"--locked={vm}" for vm in locked]
+        self._options += ["--sites"] * (len(cluster.shared_directories) > 1)
         self._process = None
 
     def __enter__(self):
