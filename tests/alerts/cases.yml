@@ -349,6 +349,51 @@ cases:
       'clusterd_backup_state{instance="n1",kind="backup",vm="web1",repository="vault",state="off"}': 1
     labels: { vm: web1 }
     summary: "VM web1 has no backup policy"
+  ClusterdPlanBlocked:
+    when: { 'clusterd_plan_blocked{instance="n1",plan="shop",site="south"}': 1 }
+    not: { 'clusterd_plan_blocked{instance="n1",plan="shop",site="south"}': 0 }
+    labels: { plan: shop, site: south }
+    summary: "The VMs of plan shop wait for site south. If all its hosts are off, run: clusterctl site resume shop --confirm-down south"
+  ClusterdSiteUnreachable:
+    when: { 'clusterd_site_reachable{instance="n1",site="south"}': 0 }
+    not: { 'clusterd_site_reachable{instance="n1",site="south"}': 1 }
+    labels: { site: south }
+    summary: "Site south is unreachable"
+  ClusterdSiteCertificateExpiring:
+    when: { 'clusterd_site_certificate_expiry_timestamp_seconds{instance="n1",site="south"}': 2500000 }
+    not: { 'clusterd_site_certificate_expiry_timestamp_seconds{instance="n1",site="south"}': 2700000 }
+    labels: { site: south }
+    summary: "The certificates for site south must be renewed"
+  ClusterdReplicaLate:
+    when: { 'clusterd_replica_state{instance="n1",plan="shop",vm="web1",state="late"}': 1 }
+    not: { 'clusterd_replica_state{instance="n1",plan="shop",vm="web1",state="late"}': 1x6 stale }
+    labels: { plan: shop, vm: web1 }
+    summary: "The replica of VM web1 misses the RPO of plan shop"
+  ClusterdPlanUnprotected:
+    when: { 'clusterd_replica_state{instance="n1",plan="shop",vm="web1",state="diverged"}': 1 }
+    not: { 'clusterd_replica_state{instance="n1",plan="shop",vm="web1",state="ok"}': 1 }
+    labels: { plan: shop }
+    summary: "Plan shop has a VM without a known recovery point"
+  ClusterdPlanNotReady:
+    when: { 'clusterd_plan_problems{instance="n1",plan="shop",site="south"}': 2 }
+    not: { 'clusterd_plan_problems{instance="n1",plan="shop",site="south"}': 0 }
+    labels: { plan: shop }
+    summary: "A failover of plan shop would not work as declared"
+  ClusterdPlanTestFailed:
+    when: { 'clusterd_plan_test_state{instance="n1",plan="shop",state="failing"}': 1 }
+    not: { 'clusterd_plan_test_state{instance="n1",plan="shop",state="pending"}': 1 }
+    labels: { plan: shop }
+    summary: "The test of plan shop has failed or is overdue"
+  ClusterdPlanOperationStuck:
+    when: { 'clusterd_plan_operation{instance="n1",plan="shop",kind="failback",phase="activating"}': 1 }
+    not: { 'clusterd_plan_operation{instance="n1",plan="shop",kind="failback",phase="resyncing"}': 1 }
+    labels: { plan: shop, kind: failback }
+    summary: "The failback of plan shop does not complete"
+  ClusterdAfterStartFailing:
+    when: { 'clusterd_plan_after_start_errors{instance="n1",plan="shop",site="south"}': 1 }
+    not: { 'clusterd_plan_after_start_errors{instance="n1",plan="shop",site="south"}': 0 }
+    labels: { plan: shop }
+    summary: "An after_start command of plan shop keeps failing"
   ClusterdLibvirtUnresponsive:
     when: { 'clusterd_queue_length{instance="n1",queue="stuck_libvirt_calls"}': 2 }
     not: { 'clusterd_queue_length{instance="n1",queue="libvirt_calls"}': 9 }

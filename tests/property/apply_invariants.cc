@@ -574,7 +574,7 @@ void take_step(RandomCluster& world, Tally& tally) {
 }  // namespace
 
 TEST_CASE("apply property: the invariants hold after every entry of a random log") {
-  constexpr std::uint64_t kLogs = 240;
+  constexpr std::uint64_t kLogs = 360;
   Tally tally;
   for (std::uint64_t seed = 1; seed <= kLogs; ++seed) {
     CAPTURE(seed);
@@ -585,6 +585,7 @@ TEST_CASE("apply property: the invariants hold after every entry of a random log
   for (std::size_t kind = 3; kind < std::variant_size_v<Body>; ++kind) {
     CAPTURE(kind);
     if (kind == Body(Ping{}).index() || kind == Body(CopyProgress{}).index()) continue;
+    if (kind == Body(ShareReplication{}).index()) continue;
     CHECK(tally.accepted[kind] >= 10);
   }
   for (const DeathCause cause : {DeathCause::fenced, DeathCause::found_off, DeathCause::new_boot,

@@ -102,6 +102,7 @@ void RandomCluster::build() {
     machines_.at(NodeId(static_cast<std::uint32_t>(n))).running.insert(cluster.vm_id(vm_of(v)));
   }
   state_ = cluster.build();
+  if (prng_.chance(400)) add_plan(declaration_of(prng_, kVms + 1, nodes));
   update_backup_records(state_);
 }
 
@@ -123,6 +124,7 @@ LogEntry RandomCluster::next() {
     const auto host = vm ? active_on(state_.vms.at(*vm)) : std::nullopt;
     if (host) submission = submit(host->node, data_report(prng_, state_, *vm, host->node));
   }
+  if (!state_.sites.plans.empty() && !submission && prng_.chance(400)) submission = site_entry();
   if (!submission && prng_.chance(100)) submission = backup_entry();
   if (!submission) submission = plan_entry();
   const std::string bytes = encode(submission->message);
@@ -261,6 +263,11 @@ RandomCluster::Submission RandomCluster::command_entry() {
   const auto vm = any_vm();
   if (vm && state_.is_accepted() && prng_.chance(500)) {
     return submit(sender, VmCommandEntry{*vm, RandomValue(prng_, 0).make<VmCommandKind>(), 1});
+  }
+  if (prng_.chance(40)) {
+    PairSite request{"south"};
+    if (prng_.chance(800)) request.credentials = SiteCredentials{"ca", "cert", Ciphertext("key")};
+    return submit(sender, PairSiteEntry{request, 1});
   }
   if (prng_.chance(state_.is_armed() ? 30 : 700)) {
     const auto command = state_.is_armed() ? ClusterCommandKind::disarm : ClusterCommandKind::arm;

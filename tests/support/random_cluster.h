@@ -65,6 +65,8 @@ class RandomCluster {
   };
 
   void build();
+  // Makes the cluster the standby of a recovery plan with this VM.
+  void add_plan(const VmDeclaration& vm);
 
   // These functions change the machines without a log entry.
   void inject_faults();
@@ -95,6 +97,7 @@ class RandomCluster {
   [[nodiscard]] Submission migration_entry(NodeId sender, const VmId& vm);
   [[nodiscard]] Submission command_entry();
   [[nodiscard]] Submission backup_entry();
+  [[nodiscard]] Submission site_entry();
   [[nodiscard]] Submission configure();
   [[nodiscard]] std::optional<Submission> new_view();
   [[nodiscard]] Submission membership();

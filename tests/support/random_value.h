@@ -32,6 +32,18 @@ struct AnyWrapper {
   operator T() const;  // NOLINT: implicit on purpose; never defined
 };
 
+// A base class takes one initializer, however many members it has.
+template <class Derived>
+struct AnyBase {
+  template <class T>
+  requires(std::is_base_of_v<T, Derived> && !std::is_same_v<T, Derived>) operator T()
+      const;  // NOLINT: implicit on purpose; never defined
+};
+template <class T>
+concept HasBase = requires {
+  T{AnyBase<T>{}};
+};
+
 template <class T, class... Members>
 constexpr std::size_t member_count() {
   if constexpr (requires { T{Members{}..., AnyPlain{}}; }) {
@@ -101,8 +113,9 @@ class RandomValue {
       fill_alternative(value, prng_.below(std::variant_size_v<T>));
     } else {
       T::fields(value, [this](auto&... members) {
-        static_assert(random_detail::member_count<T>() == sizeof...(members),
-                      "fields() does not list every member");
+        static_assert(
+            random_detail::HasBase<T> || random_detail::member_count<T>() == sizeof...(members),
+            "fields() does not list every member");
         (fill(members), ...);
       });
       if constexpr (schema::Section<T>) {
@@ -144,6 +157,11 @@ class RandomValue {
       if (format.is_required && value.empty()) fill(value.emplace_back());
       format.is_required = true;  // a nested list must not be empty
       for (auto& element : value) fit(element, format);
+    } else if constexpr (std::is_same_v<T, std::set<std::string>>) {
+      if (format.is_required && value.empty()) value.insert(text());
+    } else if constexpr (std::is_same_v<T, std::map<std::string, std::vector<std::string>>>) {
+      format.is_required = true;
+      for (auto& [key, list] : value) fit(list, format);
     }
   }
 

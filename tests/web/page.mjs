@@ -128,6 +128,20 @@ async function backups(browser) {
   });
 }
 
+async function standby(browser) {
+  await serving("standby", async (origin) => {
+    const page = await openPage(browser, origin, "/#sites");
+    const rows = await page.locator("[id^=replica-]").evaluateAll((all) => all.map(({ id }) => id));
+    assert.deepEqual(rows, ["replica-shop2", "replica-orders", "replica-shop1"], "worst first");
+    assert.equal(await page.locator("#plan-shop").getAttribute("data-state"), "late");
+    assert.equal(await page.locator("#plan-shop [data-code=replica_cycle_failed]").count(), 1);
+    assert.equal(await page.locator("#plan-shop [data-test=ok]").count(), 1);
+    await picture(page, "web-sites");
+    await page.finish();
+    console.log("standby: a late replica comes first, with its cause");
+  });
+}
+
 async function quorumLimit(browser) {
   await serving("healthy", async (origin) => {
     const page = await openPage(browser, origin, "/?down=n1&down=n4");
@@ -181,6 +195,8 @@ try {
   await checkAllDisplays(browser, "duplicate", "vm_duplicate", "db2", "alarm_vm_duplicate");
   await checkAllDisplays(browser, "backups", "alarms", "", "backup_never_succeeded");
   await backups(browser);
+  await checkAllDisplays(browser, "standby", "alarms", "", "alarm_replica_late");
+  await standby(browser);
   await byKeyboard(browser);
   await withoutScripts(browser);
   await withoutQuorum(browser);

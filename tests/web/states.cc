@@ -19,6 +19,7 @@
 #include "clusterd/web/site.h"
 #include "tests/support/backup_records.h"
 #include "tests/support/cluster_builder.h"
+#include "tests/support/plan_records.h"
 
 namespace {
 
@@ -106,6 +107,19 @@ ClusterState backups() {
   return cluster.build();
 }
 
+// The standby of a plan, of which one replica is late. Returns the reports in `local`.
+ClusterState standby(LocalView& local) {
+  ClusterBuilder cluster = cluster_of(2, 1);
+  cluster.vm("orders").vm("shop1").vm("shop2");
+  local.replication = add_standby_plan(cluster, {{"orders", Duration(3200)},
+                                                 {"shop1", Duration(4100)},
+                                                 {"shop2", Duration(95'000)}})
+                          .replication;
+  local.replication.at(cluster.vm_id("shop2")).error = "the journal is full";
+  add_plan_test(cluster.state(), SiteTestOutcome::passed);
+  return cluster.build();
+}
+
 // 6,000 VMs. Those of n1 have just been recovered, and some of them are unhealthy.
 ClusterState large() {
   ClusterBuilder cluster = cluster_of(15, 400);
@@ -138,10 +152,9 @@ ClusterState large() {
 }
 
 // `alone`: the serving node, n2, has lost the other nodes and its quorum, so `state` is outdated.
-int serve(ClusterState state, bool alone, const std::string& port) {
+int serve(ClusterState state, LocalView local, bool alone, const std::string& port) {
   auto loop = MainLoop::create();
   if (!loop) return 1;
-  LocalView local;
   local.in_view = local.hypervisor_up = true;
   local.quorate = local.active = !alone;
   local.group = {NodeId(2)};
@@ -167,13 +180,21 @@ int serve(ClusterState state, bool alone, const std::string& port) {
 }  // namespace
 
 int main(int count, char** arguments) {
+  LocalView local;
   const std::map<std::string, std::function<ClusterState()>> states = {
-      {"healthy", healthy}, {"lost", lost},   {"duplicate", duplicate},
-      {"backups", backups}, {"large", large}, {"alone", healthy}};
+      {"healthy", healthy},
+      {"lost", lost},
+      {"duplicate", duplicate},
+      {"backups", backups},
+      {"large", large},
+      {"alone", healthy},
+      {"standby", [&] { return standby(local); }}};
   const auto wanted = states.find(count > 1 ? arguments[1] : "");
   if (wanted == states.end()) {
-    std::fputs("usage: web-states healthy|lost|duplicate|backups|large|alone [PORT]\n", stderr);
+    std::fputs("usage: web-states healthy|lost|duplicate|backups|standby|large|alone [PORT]\n",
+               stderr);
     return 2;
   }
-  return serve(wanted->second(), wanted->first == "alone", count > 2 ? arguments[2] : "0");
+  ClusterState state = wanted->second();
+  return serve(std::move(state), local, wanted->first == "alone", count > 2 ? arguments[2] : "0");
 }

@@ -78,6 +78,29 @@ inline HostFacts sample_facts() {
   return facts;
 }
 
+inline std::vector<Message> sample_site_messages(const VmId& vm, const OpId& op) {
+  return {sample_of(SiteTestCommand{{.plan = "shop", .keep = true}, 8}),
+          sample_of(StartSiteTest{"shop"}),
+          sample_of(ReportSiteTest{
+              "shop", op, {1, SiteTestResult{SiteTestOutcome::failed, "db: no", {{"db"}}}, true}}),
+          sample_of(PairSiteEntry{
+              {"south", SiteCredentials{"ca", "cert", Ciphertext("key"), FirmwareKeyId(1)}}, 7}),
+          sample_of(ApplyOffer{"north", {"shop", Digest(3), Digest(1)}}),
+          sample_of(ReportOfferStatus{"shop", {Digest(3), true}}),
+          sample_of(ReportAfterStart{vm, op, DisplayText("exit code 1")}),
+          sample_of(ShareReplication{{{vm, {PlanGeneration(2), ClusterTime{9000}}}}}),
+          sample_of(ReportSiteContact{
+              "south", SiteView{Digest(1), LogIndex(7), Digest(2), Digest(3), {{"shop", {true}}}}}),
+          sample_of(ReportSiteSilent{"south", ClusterTime{9000}, "connection refused"}),
+          sample_of(ChangeReceivingNode{"shop", true}),
+          sample_of(ReportPoints{"shop", PlanGeneration(2), {{vm, true}}}),
+          sample_of(
+              ReportSiteTask{"shop", op, ReplicationTaskKind::activate, vm, Generation(3), "EIO"}),
+          sample_of(AdvancePlan{"shop"}),
+          sample_of(
+              SiteCommandEntry{{"shop", SiteOpKind::failover, "north"}, ClusterTime{9000}, 4, 10})};
+}
+
 inline std::vector<Message> sample_messages() {
   const VmId vm{numbered_uuid(3, 1)};
   const NodeBoot host{NodeId(2), BootId{numbered_uuid(2, 2)}};
@@ -95,7 +118,7 @@ inline std::vector<Message> sample_messages() {
   view.votes = {{NodeId(2), 1}, {NodeId(3), 1}, {NodeId(4), 1}};
   view.bootstrap = Bootstrap{hello.cluster, "prod"};
   const HostFacts facts = sample_facts();
-  return {
+  std::vector<Message> messages{
       sample_of(hello),
       sample_of(Ack{LogIndex(9), LogIndex(8), LogIndex(0), Digest(1)}),
       sample_of(Snapshot{11, std::string("\x00\xff state", 8)}),
@@ -158,6 +181,8 @@ inline std::vector<Message> sample_messages() {
       sample_of(CopyProgress{op, vm, 1ULL << 30, 1ULL << 29}),
       sample_of(ReportDisks{vm, Generation(6), {{"vda", {DiskIo::hung, DiskLock::denied}}}}),
       sample_of(LocksReleased{vm, op, {"192.0.2.1:0/7"}, "Permission denied"})};
+  for (Message& message : sample_site_messages(vm, op)) messages.push_back(std::move(message));
+  return messages;
 }
 
 }  // namespace clusterd::test

@@ -517,6 +517,13 @@ TEST_CASE("declarations: fence devices are validated against the metadata of the
   CHECK(Read(folder).shown().find("s3cret") == std::string::npos);
 }
 
+TEST_CASE("declarations: the example of a recovery site has no findings") {
+  const LoadedDeclarations loaded =
+      load_declarations(test::source_file("etc/examples/recovery-site.yaml"), {});
+  REQUIRE(loaded.errors.empty());
+  CHECK(check(merge(Configuration{}, loaded.declarations)).empty());
+}
+
 TEST_CASE("declarations: the example has no findings, and all its keys are documented") {
   const std::string file = test::source_file("etc/examples/cluster.yaml");
   const LoadedDeclarations loaded = load_declarations(file, {});
@@ -533,7 +540,10 @@ TEST_CASE("declarations: the example has no findings, and all its keys are docum
                           loaded.declarations.repositories.contains(key) ||
                           loaded.declarations.fence_devices.contains(key);
     const bool agents = path.find(".options.") != path.npos || path.find(".secrets.") != path.npos;
-    if (own_name || agents) continue;
+    const bool sites = loaded.declarations.sites.contains(key) ||
+                       loaded.declarations.recovery_plans.contains(key) ||
+                       path.find(".disks.") != path.npos || path.find(".bridges.") != path.npos;
+    if (own_name || agents || sites) continue;
     INFO(path);
     CHECK(manual.find("`" + key + "`") != std::string::npos);
   }

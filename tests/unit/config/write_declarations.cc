@@ -124,6 +124,19 @@ class Loadable {
     for (auto& [name, path] : r.secrets) path = "/" + path;
     r.ca_file = "/" + r.ca_file;
   }
+  void rules(Site& s) {
+    s.addresses.assign(1, "192.0.2.7:7443");
+    s.journal_dir = "/" + s.journal_dir;
+    s.ceph_config = "/" + s.ceph_config;
+  }
+  void rules(RecoveryPlan& p) {
+    p.vms.insert("web");
+    p.disks["/" + text()] = "/" + text();
+    for (auto& [from, to] : p.bridges) to = from;
+    for (auto& [vm, words] : p.after_start) words = command();
+    p.received = false;
+    p.files.clear();
+  }
   void rules(NodeDeclaration& n) { std::erase(n.fencing, std::vector<std::string>{}); }
   void rules(Probe& p) {
     const Probe defaults;

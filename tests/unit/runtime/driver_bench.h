@@ -94,6 +94,7 @@ struct BenchProber final : Prober {
   void watch(const WatchGuest&) override {}
   void unwatch(const UnwatchGuest&) override {}
   void repair(const RepairGuest&) override {}
+  void run(const RunInGuest&) override {}
   void exclude(const ExcludeFromProbes&) override {}
 };
 

@@ -18,6 +18,7 @@ using Lines = std::vector<std::string>;
 
 struct FakeMetrics final : Metrics {
   void publish(MetricsSnapshot snapshot) override { snapshots.push_back(std::move(snapshot)); }
+  void publish_replicas(std::vector<ReplicaReport> all) override { replicas.push_back(all.size()); }
   void count_fence(const std::string& node, const std::string& device, Outcome outcome) override {
     lines.push_back("fence " + node + " " + device + " " +
                     std::to_string(static_cast<int>(outcome)));
@@ -35,28 +36,32 @@ struct FakeMetrics final : Metrics {
   Lines take() { return std::exchange(lines, {}); }
 
   std::vector<MetricsSnapshot> snapshots;
+  std::vector<std::size_t> replicas;  // how many each call has published
   Lines lines;
 };
 
-struct OneTimerLoop final : Loop {
+struct TimerLoop final : Loop {
   Status add_fd(int, std::function<void(FdEvent)>) override { return ok_status(); }
   void remove_fd(int) override {}
   TimerId add_timer(Duration after, std::function<void()> on_expiry) override {
-    REQUIRE_FALSE(expiry);
     waits = after;
-    expiry = std::move(on_expiry);
-    return ++last;
+    timers[++last] = std::move(on_expiry);
+    return last;
   }
-  void cancel_timer(TimerId timer) override {
-    if (timer == last) expiry = nullptr;
-  }
+  void cancel_timer(TimerId timer) override { timers.erase(timer); }
   void post(std::function<void()>) override {}
-  void expire() { std::exchange(expiry, nullptr)(); }
+  void expire() {
+    for (const auto& [id, on_expiry] : std::exchange(timers, {})) on_expiry();
+  }
 
   Duration waits{0};
   TimerId last = kNoTimer;
-  std::function<void()> expiry;
+  std::map<TimerId, std::function<void()>> timers;
 };
+
+std::vector<ReplicaReport> no_replicas() {
+  return {};
+}
 
 ClusterState three_nodes() {
   return ClusterBuilder().node("n1").node("n2").node("n3").vm("web", {.on = "n1"}).build();
@@ -210,12 +215,12 @@ TEST_CASE("metrics collector: each phase of a failover is observed once, when it
 
 TEST_CASE("metrics collector: changes within a second are published as one snapshot") {
   FakeMetrics metrics;
-  OneTimerLoop loop;
+  TimerLoop loop;
   ClusterState state = three_nodes();
   LocalView local;
   local.quorate = local.active = true;
-  MetricsCollector collector(loop, metrics,
-                             [&] { return snapshot_of(state, local, state.time, {}); });
+  MetricsCollector collector(
+      loop, metrics, [&] { return snapshot_of(state, local, state.time, {}); }, no_replicas);
   collector.update(state, local);
   state.position.index = state.position.index.next();
   collector.update(state, local);
@@ -225,7 +230,7 @@ TEST_CASE("metrics collector: changes within a second are published as one snaps
   CHECK(metrics.snapshots.size() == 1);
 
   collector.update(state, local);
-  CHECK_FALSE(loop.expiry);
+  CHECK(loop.timers.empty());
   local.quorate = false;
   collector.update(state, local);
   loop.expire();
@@ -233,15 +238,34 @@ TEST_CASE("metrics collector: changes within a second are published as one snaps
   CHECK_FALSE(metrics.snapshots.back().quorate);
 }
 
+TEST_CASE("metrics collector: replicas are published without a change, while there are any") {
+  FakeMetrics metrics;
+  TimerLoop loop;
+  ClusterState state = three_nodes();
+  state.sites.plans["shop"];
+  std::vector<ReplicaReport> replicas{{"shop", "web"}};
+  MetricsCollector collector(
+      loop, metrics, [] { return MetricsSnapshot{}; }, [&] { return replicas; });
+  collector.update(state, LocalView{});
+  loop.expire();
+  loop.expire();
+  replicas.clear();
+  loop.expire();
+  CHECK(metrics.replicas == std::vector<std::size_t>{1, 1, 0});
+  CHECK(metrics.snapshots.size() == 1);
+  CHECK(loop.timers.empty());
+}
+
 TEST_CASE("metrics collector: destruction cancels the pending snapshot") {
   FakeMetrics metrics;
-  OneTimerLoop loop;
+  TimerLoop loop;
   {
-    MetricsCollector collector(loop, metrics, [] { return MetricsSnapshot{}; });
+    MetricsCollector collector(
+        loop, metrics, [] { return MetricsSnapshot{}; }, no_replicas);
     collector.update(three_nodes(), LocalView{});
-    CHECK(loop.expiry);
+    CHECK(loop.timers.size() == 1);
   }
-  CHECK_FALSE(loop.expiry);
+  CHECK(loop.timers.empty());
 }
 
 TEST_CASE("metrics collector: without quorum a snapshot has no reserve and no outdated state") {

@@ -4,6 +4,7 @@
 #include <catch2/catch.hpp>
 #include <fstream>
 #include <nlohmann/json.hpp>
+#include <tuple>
 
 #include "clusterd/model/api/names.h"
 #include "clusterd/notices/core.h"
@@ -11,6 +12,7 @@
 #include "clusterd/web/api.h"
 #include "clusterd/web/assets.h"
 #include "tests/support/cluster_builder.h"
+#include "tests/support/plan_records.h"
 #include "tests/support/source_file.h"
 
 namespace site_test {
@@ -172,6 +174,20 @@ TEST_CASE("web: openapi.json describes every route and every key of its response
     }
     CHECK(described == std::set<std::string>(route.parameters.begin(), route.parameters.end()));
   }
+}
+
+TEST_CASE("web: openapi.json describes a recovery plan, and the page shows it") {
+  SiteFixture fixture;
+  ClusterState& state = fixture.cluster.vm("standby").state();
+  std::ignore = add_standby_plan(fixture.cluster, {{"standby", Duration(0)}});
+  add_plan_test(state, SiteTestOutcome::passed);
+  state.sites.plans.at("shop").operation.emplace().errors[fixture.cluster.vm_id("standby")] = "<b>";
+  state.sites.plans.at("shop").last.emplace();
+  const Json document = description();
+  check_shape(document, document.at("components").at("schemas").at("DisasterRecovery"),
+              Json::parse(fixture.query_daemon(GetStatus{}).payload).at("disaster_recovery"), "");
+  CHECK_THAT(fixture.get("/").body,
+             Catch::Contains(R"(id="replica-standby")") && !Catch::Contains("<b>"));
 }
 
 TEST_CASE("web: the API returns the same JSON as clusterctl --json") {

@@ -9,10 +9,12 @@
 #include "clusterd/base/assert.h"
 #include "clusterd/codec/record.h"
 #include "clusterd/codec/recording.h"
+#include "clusterd/codec/site_message.h"
 #include "clusterd/codec/snapshot.h"
 #include "clusterd/model/config/merge.h"
 #include "clusterd/notices/watchdog.h"
 #include "fencing/storage/slots.h"
+#include "resource-agents/site/delta/data_protocol.h"
 #include "tests/fuzz/support/fuzz.h"
 #include "tests/unit/codec/samples.h"
 
@@ -163,6 +165,44 @@ void add_slot(const Corpus& corpus) {
   corpus.add("slot", "heartbeat", block);
 }
 
+void add_deltas(const Corpus& corpus) {
+  site::PartBuilder builder;
+  builder.add_block(0, 0, std::string(site::kDeltaBlock, 'a'));
+  builder.add_zeros(0, 2 * site::kDeltaBlock, site::kDeltaBlock);
+  builder.add_block(1, site::kDeltaBlock, "the end");
+  const site::DiskSizes disks{{"vda", 4 * site::kDeltaBlock}, {"vdb", site::kDeltaBlock + 7}};
+  site::PutPart put{{"b", "a", ClusterTime{1767225600000}, disks}, 0, builder.take(), true};
+  put.firmware[FirmwareKind::uefi] = site::pack_firmware("variables").value();
+  const VmId vm{test::numbered_uuid(5, 1)};
+  corpus.add("delta", "part", site::encode_data_request({"shop", 0, vm, put}));
+  corpus.add("delta", "query",
+             site::encode_data_request({"shop", 0, vm, site::QueryHashes{"vda"}}));
+  corpus.add("delta", "reply",
+             site::encode_data_reply({site::DataCode::ok, "", {"a", disks}, {{1}}}));
+}
+
+void add_site_messages(const Corpus& corpus) {
+  const VmId vm{test::numbered_uuid(5, 1)};
+  SiteMessage message{SiteView{Digest(1), LogIndex(7), Digest(2), Digest(3)}};
+  message.view->plans["shop"].vms[vm] = {};
+  message.offers.statuses["mail"] = {Digest(4), false, {notice::watchdog_not_armed("n1")}};
+  corpus.add("site_message", "view", encode(message));
+  Declarations& offered = message.offers.offer.emplace(PlanOffer{"shop", Digest(5)}).declarations;
+  offered.recovery_plans["shop"] = {.site = "south",
+                                    .vms = {"web"},
+                                    .disks = {{"/srv/vms/", "/srv/replicas/"}},
+                                    .bridges = {{"br0", "br-south"}}};
+  offered.vms["web"].domain.xml = Digest(6);
+  offered.domain_xml[Digest(6)] =
+      "<domain type='kvm'><name>web</name><uuid>" + vm.str() +
+      "</uuid><memory unit='MiB'>256</memory><vcpu>1</vcpu><os><type>hvm</type></os><devices>"
+      "<disk type='file' device='disk'><driver name='qemu' type='raw' cache='none'/>"
+      "<source file='/srv/vms/web.raw'/><target dev='vda' bus='virtio'/></disk>"
+      "<interface type='bridge'><mac address='52:54:00:00:00:01'/><source bridge='br0'/>"
+      "</interface></devices></domain>";
+  corpus.add("site_message", "offer", encode(message));
+}
+
 }  // namespace
 
 int main(int argc, char** argv) {
@@ -178,5 +218,7 @@ int main(int argc, char** argv) {
   add_recordings(corpus);
   add_ipc(corpus);
   add_slot(corpus);
+  add_deltas(corpus);
+  add_site_messages(corpus);
   return 0;
 }

@@ -99,6 +99,14 @@ std::string promtool(const std::string& page) {
   return errors;
 }
 
+DisasterRecoveryReport disaster_recovery() {
+  RecoveryPlanReport plan{.name = "shop", .peer = "south", .rpo = Duration(15'000)};
+  plan.operation = {"3.7", SiteOpKind::failback, SitePhase::resyncing};
+  plan.test_state = BackupStatus::ok;
+  plan.last_test.emplace();
+  return {{{.name = "south", .certificate_expires = ClusterTime{9000}}}, {plan}};
+}
+
 // web1 has a restore point, failures since then, and a restore test that skipped a check.
 BackupReport backups() {
   BackupJobReport done{.state = BackupJobStatus::succeeded,
@@ -139,6 +147,7 @@ MetricsSnapshot snapshot() {
   now.vms.at(1).shut_down_by_guest = true;
   now.resources = {{"n1", "volume", true}};
   now.backups = backups();
+  now.disaster_recovery = disaster_recovery();
   now.unprotected_vms = {{"no_fencing", 3}};
   now.coverage = {{"recovery", 0.75}};
   now.last_failover = ClusterTime{1767225600500};
@@ -148,6 +157,8 @@ MetricsSnapshot snapshot() {
 // Returns a scrape that contains every metric.
 std::string full_page(const Served& metrics) {
   metrics->publish(snapshot());
+  metrics->publish_replicas(
+      {{.plan = "shop", .vm = "web1", .newest = ClusterTime{8500}, .bytes = 7}, {"shop", "db1"}});
   metrics->count_fence("n1", "bmc-n1", Outcome::done);
   metrics->count_restart("web1", Cause::node_lost);
   metrics->count_rejected("n2", "malformed");
@@ -210,6 +221,14 @@ TEST_CASE("metrics: an incomplete restore test has no time of a last success") {
   CHECK(has(page, "clusterd_backup_state" + test + R"(,state="incomplete"} 1)"));
   CHECK(page.find("clusterd_backup_last_success_timestamp_seconds" + test) == page.npos);
   CHECK(has(page, R"(clusterd_backup_quiesce_failed{vm="web1"} 1)"));
+}
+
+TEST_CASE("metrics: a replica without a report has neither a point nor a counter") {
+  const Served metrics;
+  const std::string page = full_page(metrics);
+  CHECK(has(page, R"(clusterd_replica_point_timestamp_seconds{plan="shop",vm="web1"} 8.5)"));
+  CHECK(has(page, R"(clusterd_replica_state{plan="shop",vm="db1",state="unknown"} 1)"));
+  CHECK(page.find(R"({plan="shop",vm="db1"})") == page.npos);
 }
 
 TEST_CASE("metrics: a scrape with every metric passes promtool") {

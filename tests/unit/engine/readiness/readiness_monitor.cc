@@ -201,6 +201,19 @@ TEST_CASE_METHOD(Cluster, "readiness: a VM's own port and pages do not fail its 
   CHECK(both == std::set{Readiness::ready, Readiness::unknown});
 }
 
+TEST_CASE_METHOD(Cluster, "readiness: a missing network disk is checked after it was written") {
+  const Need image{NeedKind::network_disk, "rbd:vms/web"};
+  declare("web", {image});
+  daemons[1].host[image] = {CheckCause::missing};
+  settle();
+  REQUIRE(on(n2) != Readiness::ready);
+  daemons[1].host.clear();
+  adopt_storage(state(), builder.vm_id("web"), n2);
+  daemons[1].monitor.on_state_replaced();
+  settle();
+  CHECK(on(n2) == Readiness::ready);
+}
+
 TEST_CASE_METHOD(Cluster, "readiness: a request to check again finds a silent change") {
   declare("web", {kBridge});
   settle();

@@ -223,7 +223,7 @@ TEST_CASE_METHOD(StatusBench, "status: a lost node shows why it is not confirmed
   SECTION("it holds no VM") {
     web.holders.clear();
     CHECK(node() == Node{lost, fence_not_needed("n1")});
-    web.parked = true;
+    web.restraints.parked = true;
     state.shut_down = state.time;
     CHECK(node() == Node{lost, cluster_shut_down()});
   }

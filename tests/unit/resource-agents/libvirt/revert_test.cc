@@ -49,6 +49,14 @@ TEST_CASE("an image is reverted only after it has lost the bitmaps of backups") 
   CHECK(image.qemu_img({"snapshot", "-a", "monday", image.path}));
 }
 
+TEST_CASE("a revert also removes the bitmaps of replication") {
+  const BackedUpImage image;
+  const std::string bitmap = disk_bitmap_name(kReplicationBitmapPrefix, "point", "vda");
+  REQUIRE(image.qemu_img({"bitmap", "--add", image.path, bitmap}));
+  CHECK(image.call("prepare", FilePresence::present).ok());
+  CHECK_FALSE(image.has(bitmap));
+}
+
 TEST_CASE("an ordinary start keeps the bitmaps of backups") {
   const BackedUpImage image;
   CHECK(image.call("prepare", FilePresence::absent));

@@ -2,6 +2,7 @@
 #include <signal.h>
 #include <stdlib.h>
 
+#include <atomic>
 #include <filesystem>
 #include <fstream>
 
@@ -348,6 +349,19 @@ TEST_CASE("probes: a repair runs the policy's command in the guest") {
   CHECK_FALSE(bench.sink.repaired().back().ok);
   CHECK(bench.sink.repaired().back().detail == "exit code 1: no");
   CHECK(bench.read(&Guest::begun) == 2);
+}
+
+TEST_CASE("probes: a command runs in a guest that is not watched") {
+  GuestBench bench;
+  std::atomic<int> succeeded = 0;
+  bench.sink.on_post = [&](const ProberEvent& event) {
+    const auto* ended = std::get_if<GuestCommandEnded>(&event);
+    if (ended != nullptr && ended->ok && ended->vm == vm(1)) ++succeeded;
+  };
+  bench.start();
+  bench.prober->run({vm(1), {"/bin/readdress", "south"}, 5s});
+  REQUIRE(eventually([&] { return succeeded == 1; }));
+  CHECK(bench.read(&Guest::last).at("arguments").at("arg").at(0) == "south");
 }
 
 TEST_CASE("probes: a repair reports its result once, at its timeout at the latest") {

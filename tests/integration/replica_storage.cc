@@ -1,0 +1,101 @@
+// Replicas that are seeded from a real restic repository, or are on a block device. Needs root.
+#include <catch2/catch.hpp>
+
+#include "clusterd/base/text.h"
+#include "resource-agents/backup/disk_image.h"
+#include "resource-agents/backup/mover_job.h"
+#include "resource-agents/backup/protocol/from_model.h"
+#include "tests/support/replica_bench.h"
+
+namespace clusterd::site::replica_storage {
+namespace {
+
+using Bench = test::ReplicaBench;
+
+void back_up(Bench& bench, backup::JobContext& context, const std::string& data) {
+  const std::string path = bench.folder.path + "/source";
+  std::ofstream(path) << data;
+  const backup::DiskImage image{
+      "vda", "raw", path, {{"driver", "raw"}, {"file", {{"driver", "file"}, {"filename", path}}}}};
+  const auto server = backup::DiskServer::start(context, image, {"--read-only"});
+  REQUIRE(server);
+  const auto socket = backup::connect_socket(server.value().socket());
+  mover::MoverOptions options = backup::mover_options(context);
+  options.descriptors.push_back(socket.value().get());
+  mover::Backup request{{"point", bench.vm.str(), "web", "", 1, mover::kCrashConsistent}};
+  request.disks = {{"vda", "", {4}, {}}};
+  request.files[mover::kDomainFile] = bench.kept().vm.xml;
+  const auto done = mover::run_mover(mover::repository_of(*bench.plan.seed), request, options);
+  if (const auto* failure = std::get_if<mover::Failure>(&done)) FAIL(failure->message);
+}
+
+TEST_CASE("A seeded replica receives only the differences, and is no point before them") {
+  Bench bench("qcow2");
+  const std::string password = bench.folder.path + "/key";
+  bench.plan.seed = {"vault", {.location = bench.folder.path + "/vault"}};
+  bench.plan.seed->declaration.secrets["password"] = password;
+  CHECK(bench.ask(QueryReplica{}).code == DataCode::failed);  // the repository is missing
+  bench.stop();
+
+  std::string disk = bench.noise(20 * kDeltaBlock);
+  Bench::run({"restic", "--no-cache", "-r", bench.folder.path + "/vault", "-p", password, "init"});
+  libvirt::CallCounter calls;
+  libvirt::Session session(bench.options.uri, calls);
+  const Descriptor lock(::dup(STDERR_FILENO));
+  backup::JobContext context{bench.options,        session,
+                             bench.folder.path,    lock.get(),
+                             [] { return false; }, [](std::uint64_t, std::uint64_t) {}};
+  back_up(bench, context, disk);
+
+  REQUIRE(bench.ask(QueryReplica{}).code == DataCode::ok);
+  CHECK(bench.activate().error);
+  disk.replace(3 * kDeltaBlock, 7, "changed");
+  bench.replicate({{"vda", disk}});
+  CHECK(bench.blocks_sent == 1);
+  REQUIRE_FALSE(bench.activate().error);
+  CHECK((bench.read_disk("vda") == disk));
+}
+
+struct LoopDevice {
+  explicit LoopDevice(const std::string& file) {
+    const auto ran =
+        run_tool({"losetup", "--find", "--show", file}, Bench::kTimeout, ToolStderr::captured);
+    REQUIRE((ran && ran.value().succeeded));
+    path = trimmed(ran.value().output);
+  }
+  ~LoopDevice() {
+    CHECK(run_tool({"losetup", "--detach", path}, Bench::kTimeout, ToolStderr::captured));
+  }
+
+  std::string path;
+};
+
+TEST_CASE("A block device becomes a replica only if it begins with zeros and is large enough") {
+  Bench bench;
+  const std::string file = bench.folder.path + "/device";
+  const bool is_blank = GENERATE(true, false);
+  const std::string before = std::string(1U << 20, is_blank ? '\0' : 'x') + bench.noise(1U << 20);
+  std::ofstream(file) << before;
+  const LoopDevice device(file);
+  std::filesystem::create_symlink(device.path, bench.path("vda"));
+  CHECK(bench.ask(QueryReplica{}).code == DataCode::failed);  // it is declared as a file
+  bench.stop();
+  bench.plan.site.allow_paths = {device.path};
+  bench.kept().vm.xml = "<domain><devices><disk type='block'><source dev='" + device.path +
+                        "'/><target dev='vda'/></disk></devices></domain>";
+  std::string disk = bench.noise(kDeltaBlock) + std::string(20 * kDeltaBlock, '\0');
+  if (!is_blank) {
+    CHECK(bench.send({{"vda", disk}}).code == DataCode::failed);
+    CHECK((Bench::read(file) == before));
+    return;
+  }
+  bench.replicate({{"vda", disk}});
+  disk.resize(before.size());  // the old content of the device must not show
+  bench.replicate({{"vda", disk}});
+  CHECK(bench.send({{"vda", disk + disk}}).code == DataCode::failed);
+  REQUIRE_FALSE(bench.activate().error);
+  CHECK((Bench::read(file) == disk));
+}
+
+}  // namespace
+}  // namespace clusterd::site::replica_storage

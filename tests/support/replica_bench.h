@@ -1,0 +1,232 @@
+// A ReceivingNode with one standby VM, the real clusterd-replicator and the real tools of QEMU.
+#pragma once
+
+#include <catch2/catch.hpp>
+#include <condition_variable>
+#include <filesystem>
+#include <fstream>
+#include <mutex>
+#include <sstream>
+#include <thread>
+
+#include "clusterd/adapters/process/tool.h"
+#include "clusterd/base/prng.h"
+#include "resource-agents/site/delta/data_protocol.h"
+#include "resource-agents/site/journal/files/delta_log.h"
+#include "resource-agents/site/journal/receiving_node.h"
+#include "tests/support/temporary_folder.h"
+
+namespace clusterd::test {
+
+using DiskContents = std::map<std::string, std::string>;  // by target
+
+class ReplicaBench {
+ public:
+  static constexpr std::uint64_t kBlock = site::kDeltaBlock;
+  static constexpr Duration kTimeout{60'000};
+
+  explicit ReplicaBench(const std::string& format = "raw") {
+    std::filesystem::create_directory(folder.path + "/replicas");
+    std::ofstream(folder.path + "/key") << std::string(256, 'k');
+    std::filesystem::permissions(folder.path + "/key", std::filesystem::perms::owner_read);
+    options.uri = "test:///default";
+    options.mover =
+        std::filesystem::read_symlink("/proc/self/exe").replace_filename("clusterd-mover");
+    options.scratch_dir = folder.path + "/scratch";
+    options.state_dir = options.run_dir = folder.path;
+    options.firmware = {folder.path + "/key", folder.path, folder.path};
+    options.log = [](const std::string&) {};
+    plan.declaration = {.site = "north", .received = true};
+    plan.site = {.journal_dir = folder.path + "/journal",
+                 .allow_paths = {folder.path + "/replicas/"}};
+    declare({"vda"}, format);
+  }
+  ~ReplicaBench() { stop(); }
+
+  [[nodiscard]] std::string path(const std::string& target) const {
+    return folder.path + "/replicas/" + prefix + target;
+  }
+  [[nodiscard]] std::string journal() const {
+    return site::journal_path(plan.site.journal_dir, vm);
+  }
+  [[nodiscard]] site::JournalContent content() const {
+    return site::read_journal(journal()).value().content.value();
+  }
+  [[nodiscard]] KeptVm& kept() { return plan.vms[vm]; }
+
+  void declare(const std::vector<std::string>& targets, const std::string& format) {
+    format_ = format;
+    std::string& xml = kept().vm.xml;
+    xml = "<domain><name>web</name><os><nvram>" + path("vars") + "</nvram></os><devices>";
+    for (const std::string& target : targets) {
+      xml += "<disk type='file'><driver type='" + format + "'/><source file='" + path(target) +
+             "'/><target dev='" + target + "'/></disk>";
+    }
+    xml += "</devices></domain>";
+    kept().vm.name = "web";
+  }
+
+  // Starts the node if necessary, and passes `plan` to it.
+  void configure(const std::shared_ptr<void>& hold = nullptr) {
+    if (!node) {
+      runner = std::make_shared<backup::JobRunner>(options, agent_);
+      runner->set_cleaned_up();
+      node.emplace(runner, [this, jobs = runner](ReplicationEvent event) {
+        jobs->unless_closed([&] { take(std::move(event)); });
+      });
+    }
+    node->configure({.kept = {{"shop", plan}}, .members = members}, hold);
+  }
+  void stop() {
+    if (runner) runner->close();
+    node.reset();
+  }
+
+  // Repeats the request while the reply is `busy`.
+  site::DataReply ask(const decltype(site::DataRequest::action)& action) {
+    if (!node) configure();
+    const auto body = site::encode_data_request({"shop", plan.generation.value, vm, action});
+    REQUIRE_FALSE(site::screen_data_request(body));
+    site::DataReply reply;
+    await([&] {
+      reply = site::decode_data_reply(node->serve("north", body)).value();
+      return reply.code != site::DataCode::busy;
+    });
+    UNSCOPED_INFO(reply.message);
+    return reply;
+  }
+
+  // Sends the blocks whose hashes differ, in parts of `per_part` blocks. Returns the last reply.
+  site::DataReply send(const DiskContents& disks, std::size_t per_part = 64) {
+    site::DataReply reply = ask(site::QueryReplica{});
+    if (reply.code != site::DataCode::ok) return reply;
+    site::PutPart put{{"p" + std::to_string(++points_), reply.status.base, time, {}, is_final}};
+    std::map<std::string, std::vector<site::BlockHash>> hashes;
+    for (const auto& [target, data] : disks) {
+      put.manifest.disks[target] = data.size();
+      reply = ask(site::QueryHashes{target});
+      if (reply.code != site::DataCode::ok) return reply;
+      hashes[target] = reply.hashes;
+      hashes[target].resize(site::block_count(data.size()));
+    }
+    site::PartBuilder builder;
+    std::uint32_t disk = 0;
+    blocks_sent = 0;
+    for (const auto& [target, data] : disks) {
+      for (std::uint64_t offset = 0; offset < data.size(); offset += kBlock) {
+        const std::string_view block = std::string_view(data).substr(offset, kBlock);
+        if (site::hash_block(block) == hashes[target][offset / kBlock]) continue;
+        builder.add_block(disk, offset, block);
+        if (++blocks_sent % per_part != 0) continue;
+        put.part = builder.take();
+        reply = ask(put);
+        if (reply.code != site::DataCode::ok) return reply;
+        ++put.index;
+      }
+      ++disk;
+    }
+    put.part = builder.take();
+    put.last = true;
+    put.firmware = firmware;
+    time = time + Duration(1000);
+    return ask(put);
+  }
+  // Returns the time of the new point.
+  ClusterTime replicate(const DiskContents& disks, std::size_t per_part = 64) {
+    const ClusterTime sent = time;
+    REQUIRE(send(disks, per_part).code == site::DataCode::ok);
+    return sent;
+  }
+
+  ReplicationTaskEnded activate(std::optional<ClusterTime> point = {}, bool planned = false) {
+    if (!node) configure();
+    node->run({1, ReplicationTaskKind::activate, "shop", vm, point, planned});
+    std::unique_lock lock(mutex_);
+    REQUIRE(changed_.wait_for(lock, kTimeout, [&] { return ended_.has_value(); }));
+    UNSCOPED_INFO(ended_->error.value_or(""));
+    return *std::exchange(ended_, std::nullopt);
+  }
+  [[nodiscard]] std::optional<VmReplication> observed() {
+    const std::lock_guard lock(mutex_);
+    return observed_;
+  }
+
+  void forget_observed() {
+    const std::lock_guard lock(mutex_);
+    observed_.reset();
+  }
+
+  // Returns what a guest would read.
+  [[nodiscard]] std::string read_disk(const std::string& target) const {
+    const std::string copy = folder.path + "/copy";
+    run({"qemu-img", "convert", "-U", "-f", format_, path(target), copy});
+    return read(copy);
+  }
+  [[nodiscard]] static std::string read(const std::string& file) {
+    std::ostringstream bytes;
+    bytes << std::ifstream(file).rdbuf();
+    return bytes.str();
+  }
+  static void run(const std::vector<std::string>& command) {
+    const auto ran = run_tool(command, kTimeout, ToolStderr::captured);
+    REQUIRE(ran);
+    INFO(ran.value().output);
+    REQUIRE(ran.value().succeeded);
+  }
+  [[nodiscard]] std::string noise(std::size_t size) {
+    std::string bytes(size, '\0');
+    for (char& byte : bytes) byte = static_cast<char>(random.next());
+    return bytes;
+  }
+  static void await(const std::function<bool()>& condition) {
+    const auto deadline = std::chrono::steady_clock::now() + kTimeout;
+    while (!condition()) {
+      if (std::chrono::steady_clock::now() > deadline) FAIL("the condition did not become true");
+      std::this_thread::sleep_for(Duration(5));
+    }
+  }
+  [[nodiscard]] static ClusterTime now() {
+    const auto since = std::chrono::system_clock::now().time_since_epoch();
+    return {std::chrono::duration_cast<Duration>(since).count()};
+  }
+
+  TemporaryFolder folder;
+  const VmId vm{*Uuid::parse("00000000-0000-4000-8000-000000000001")};
+  backup::BackupOptions options;
+  KeptPlan plan;
+  std::optional<std::map<VmId, std::string>> members;
+  std::string prefix;                             // of the disks' file names
+  ClusterTime time = now() + Duration(-120'000);  // these three are for the next point
+  bool is_final = false;
+  site::PackedFirmware firmware;
+  std::size_t blocks_sent = 0;  // for the last point
+  Prng random{1};
+  std::shared_ptr<backup::JobRunner> runner;
+  std::optional<site::ReceivingNode> node;
+
+ private:
+  // A standby VM has no guest.
+  struct AbsentAgent final : GuestAgent {
+    void ping(VmId, Duration, ReplyHandler<AgentAlive>) override {}
+    void command(VmId, std::string, Duration, ReplyHandler<std::string>) override {}
+    void addresses(VmId, Duration, ReplyHandler<std::vector<std::string>>) override {}
+    void output(VmId, ReplyHandler<GuestIoCounters>) override {}
+  };
+
+  void take(ReplicationEvent event) {
+    const std::lock_guard lock(mutex_);
+    if (auto* ended = std::get_if<ReplicationTaskEnded>(&event)) ended_ = *ended;
+    if (auto* seen = std::get_if<ReplicationObserved>(&event)) observed_ = seen->replication;
+    changed_.notify_all();
+  }
+
+  AbsentAgent agent_;
+  std::string format_;
+  int points_ = 0;
+  std::mutex mutex_;
+  std::condition_variable changed_;
+  std::optional<ReplicationTaskEnded> ended_;
+  std::optional<VmReplication> observed_;
+};
+
+}  // namespace clusterd::test

@@ -1,0 +1,288 @@
+// A recovery site derives its declarations from an offer that may be hostile.
+#include <catch2/catch.hpp>
+
+#include "clusterd/base/digest.h"
+#include "clusterd/base/prng.h"
+#include "clusterd/domain/running_devices.h"
+#include "clusterd/domain/standby.h"
+#include "clusterd/notices/plans.h"
+#include "tests/support/domain_text.h"
+#include "tests/support/notices.h"
+
+namespace standby_declarations_test {
+
+using namespace clusterd;
+using namespace clusterd::test;
+
+namespace {
+
+const std::string kMemory = "<memory unit='GiB'>2</memory>";
+
+std::string nic(const std::string& type, const std::string& content) {
+  return "<interface type='" + type + "'><mac address='52:54:00:00:00:01'/>" + content +
+         "</interface>";
+}
+
+struct Offered {
+  Site site;
+  RecoveryPlan plan;
+  VmPolicy policy;
+  DeviceChanges changes;
+
+  Offered() {
+    site.journal_dir = "/replicas/journal";
+    site.allow_paths = {"/replicas/", "/dev/replicas/", "rbd:replicas/"};
+    site.allow_bridges = {"br-south", "default"};
+    plan.site = "south";
+    plan.vms = {"a"};
+    plan.disks = {
+        {"/vms/", "/replicas/"}, {"/vms/fast/", "/dev/replicas/"}, {"rbd:vms/", "rbd:replicas/"}};
+    plan.bridges = {{"br0", "br-south"}};
+  }
+
+  StandbyPlan derive(const std::string& xml) const {
+    PlanOffer offer{"shop", Digest(1), {}};
+    offer.declarations.recovery_plans["shop"] = plan;
+    offer.declarations.vms["a"].policy = policy;
+    offer.declarations.domain_xml[Digest{}] = xml;
+    if (!changes.empty()) offer.changes["a"] = changes;
+    return domain::receive_offers("north", site, {{}, offer}).offer.value();
+  }
+  StandbyPlan accepted(const std::string& xml) const {
+    StandbyPlan standby = derive(xml);
+    REQUIRE(standby.problems == std::vector<Notice>{});
+    return standby;
+  }
+  Notice refusal(const std::string& xml) const {
+    const StandbyPlan standby = derive(xml);
+    REQUIRE(standby.problems.size() == 1);
+    CHECK(standby.declarations == Declarations{});
+    return standby.problems.front();
+  }
+};
+
+const std::string& xml_of(const StandbyPlan& standby) {
+  return standby.declarations.domain_xml.begin()->second;
+}
+const Devices& devices_of(const StandbyPlan& standby) {
+  return standby.declarations.vms.at("a").domain.devices;
+}
+
+}  // namespace
+
+TEST_CASE("standby: disks, UEFI variables and bridges are mapped") {
+  Offered offered;
+  offered.site.ceph_secret = "00000000-0000-4000-8000-000000000077";
+  const StandbyPlan standby = offered.accepted(domain_text(
+      'a',
+      file_disk("/vms/a.img") + disk_text("file", "<source file='/vms/fast/a'/>", "vdb") +
+          disk_text("network",
+                    "<source protocol='rbd' name='vms/a'><host name='mon.north'/></source>",
+                    "vdc") +
+          nic("bridge", "<source bridge='br0'/>"),
+      kMemory,
+      "<loader type='pflash'>/usr/share/OVMF/OVMF_CODE.fd</loader><nvram>/vms/a.fd</nvram>"));
+  const Devices& devices = devices_of(standby);
+  CHECK(devices.at("disk/vda").writes == "/replicas/a.img");
+  CHECK(devices.at("disk/vdb").needs.contains({NeedKind::writable_device, "/dev/replicas/a"}));
+  CHECK(devices.at("disk/vdc").writes == "rbd:replicas/a");
+  CHECK(devices.at("disk/vdc").needs.contains({NeedKind::secret, offered.site.ceph_secret}));
+  CHECK(devices.at("nvram").writes == "/replicas/a.fd");
+  CHECK(devices.at("interface/52:54:00:00:00:01").needs.contains({NeedKind::bridge, "br-south"}));
+  CHECK(standby.omissions.empty());
+  const RecoveryPlan& plan = standby.declarations.recovery_plans.at("shop");
+  CHECK((plan.received && plan.site == "north"));
+}
+
+TEST_CASE("standby: a disk that was attached to the running VM is included") {
+  Offered offered;
+  pugi::xml_document running;
+  running.load_string(domain_text('a', file_disk("/vms/late.img")).c_str());
+  for (const auto& [key, device] : domain::read_running_devices(running.child("domain"))) {
+    if (key.starts_with(kDiskKey)) offered.changes[key] = device;
+  }
+  CHECK(devices_of(offered.accepted(domain_text('a', ""))).at("disk/vda").writes ==
+        "/replicas/late.img");
+}
+
+TEST_CASE("standby: a disk outside of the allowed paths refuses the offer") {
+  const std::string path =
+      GENERATE("/etc/shadow", "/vms/../etc/shadow", "/replicas//a", "/replicas/", "/replicas2/a",
+               "/replicas/journal/a", "/replicas/.marker", "replicas/a", "rbd:replicas/a:id=admin");
+  CAPTURE(path);
+  CHECK(Offered().refusal(domain_text('a', file_disk(path))) == notice::offer_path_not_allowed);
+}
+
+TEST_CASE("standby: whatever cannot be replicated or is not allowed refuses the offer") {
+  const Offered offered;
+  const auto with_disk = [&](const std::string& more) {
+    return offered.refusal(domain_text('a', file_disk("/vms/a.img", more)));
+  };
+  CHECK(with_disk("<shareable/>") == notice::offer_disk_shareable);
+  CHECK(with_disk("<driver type='vmdk'/>") == notice::offer_disk_format);
+  CHECK(with_disk("<encryption format='luks'/>") == notice::offer_encrypted);
+  CHECK(offered.refusal(domain_text('a', nic("bridge", "<source bridge='br-mgmt'/>"))) ==
+        notice::offer_bridge_not_allowed("a", "br-mgmt"));
+  for (const char* os : {"<kernel>/boot/vmlinuz</kernel>", "<loader>/etc/shadow</loader>",
+                         "<nvram template='/usr/share/OVMF/../../../etc/shadow'/>"}) {
+    CHECK(offered.refusal(domain_text('a', "", kMemory, os)) == notice::offer_path_not_allowed);
+  }
+  CHECK(offered.refusal(domain_text('b', "")) == notice::offer_domain_invalid);
+  CHECK(offered.refusal("<domain") == notice::offer_domain_invalid);
+}
+
+TEST_CASE("standby: no resource of the host survives") {
+  const std::string devices =
+      "<emulator>/secret</emulator>" +
+      file_disk("/vms/a.img",
+                "<driver type='qcow2'/><backingStore type='file'><source file='/secret'/>"
+                "</backingStore><mirror file='/secret'/>") +
+      disk_text("file", "<source file='/secret'/><readonly/>", "vdb") +
+      disk_text("file", "<driver type='qcow2'/><source file='/replicas/secret'/><readonly/>",
+                "vdc") +
+      "<disk type='file' device='cdrom'><source file='/secret'/><target dev='sda'/></disk>" +
+      nic("network",
+          "<source network='default'/><script path='/secret'/><rom file='/secret'/>"
+          "<target dev='secret'/>") +
+      "<interface type='ethernet'><script path='/secret'/></interface>"
+      "<hostdev type='pci'><source><address bus='secret'/></source></hostdev>"
+      "<filesystem><source dir='/secret'/><target dir='x'/></filesystem>"
+      "<serial type='file'><source path='/secret'/><log file='/secret'/></serial>"
+      "<serial type='tcp'><source mode='connect' host='secret' service='22'/></serial>"
+      "<channel type='unix'><source mode='connect' path='/secret'/>"
+      "<target type='virtio' name='org.qemu.guest_agent.0'/></channel>"
+      "<rng model='virtio'><backend model='random'>/secret</backend></rng>"
+      "<tpm><backend type='passthrough'><device path='/secret'/></backend></tpm>"
+      "<graphics type='vnc' socket='/secret' listen='secret'/>"
+      "<input type='evdev'><source dev='/secret'/></input><shmem name='secret'/>"
+      "<video><model type='virtio'><acceleration rendernode='/secret'/></model></video>"
+      "<memory model='nvdimm'><source><path>/secret</path></source></memory>";
+  const std::string settings =
+      kMemory +
+      "<q:commandline xmlns:q='http://libvirt.org/schemas/domain/qemu/1.0'><q:arg value='secret'/>"
+      "</q:commandline><seclabel type='static'><label>secret</label></seclabel>"
+      "<sysinfo type='fwcfg'><entry name='x' file='/secret'/></sysinfo>"
+      "<features><acpi/><future file='secret'>/secret</future></features>"
+      "<metadata><secret/></metadata>";
+  const std::string os = "<acpi><table type='slic'>/secret</table></acpi><nvram>/secret</nvram>";
+  const StandbyPlan standby = Offered().accepted(domain_text('a', devices, settings, os));
+  CHECK_THAT(xml_of(standby), !Catch::Contains("secret"));
+  CHECK_THAT(xml_of(standby), Catch::Contains("org.qemu.guest_agent.0"));
+  CHECK(standby.omissions.size() == 1);
+  CHECK(standby.declarations.recovery_plans.at("shop").files.empty());
+}
+
+TEST_CASE("standby: a file whose bytes the peer controls is never opened as qcow2") {
+  Offered offered;
+  const auto disk = [&](const std::string& path, const std::string& format) {
+    const StandbyPlan standby =
+        offered.accepted(domain_text('a', file_disk(path, "<driver type='" + format + "'/>")));
+    const bool is_qcow2 = xml_of(standby).find("type=\"qcow2\"") != std::string::npos;
+    return devices_of(standby).at("disk/vda").writes + (is_qcow2 ? " qcow2" : " raw");
+  };
+  CHECK(disk("/vms/a.img", "raw") == "/replicas/a.img raw");
+  CHECK(disk("/vms/a.img", "qcow2") == "/replicas/a.img.qcow2 qcow2");
+  CHECK(disk("/vms/a.qcow2", "raw") == "/replicas/a.qcow2.raw raw");
+  CHECK(disk("/vms/a.qcow2", "qcow2") == "/replicas/a.qcow2 qcow2");
+  CHECK(disk("/vms/fast/a.qcow2", "qcow2") == "/dev/replicas/a.qcow2 raw");
+  const StandbyPlan others = offered.accepted(
+      domain_text('a', "<serial type='file'><source path='/vms/a.qcow2'/></serial>", kMemory,
+                  "<nvram>/vms/b.qcow2</nvram>"));
+  CHECK_THAT(xml_of(others), !Catch::Contains("qcow2"));
+  offered.plan.storage_adapter = "mirror";
+  CHECK(disk("/vms/a.img", "qcow2") == "/replicas/a.img qcow2");
+}
+
+TEST_CASE("standby: libvirt finds nothing in the domain that clusterd does not read") {
+  const std::string settings =
+      GENERATE(kMemory + "<devices/><devices>" + file_disk("/vms/secret") + "</devices>",
+               kMemory + "<os><type>hvm</type></os><os><nvram>/vms/secret</nvram></os>",
+               kMemory + "<cpu><model><entry>a,b=/secret</entry></model></cpu>",
+               std::string("<memory>1024<more>secret</more></memory>"));
+  CAPTURE(settings);
+  CHECK_THAT(xml_of(Offered().accepted(domain_text('a', "", settings))),
+             !Catch::Contains("secret"));
+}
+
+TEST_CASE("standby: a protected console gets no port, and a guest causes no dumps") {
+  const StandbyPlan standby = Offered().accepted(
+      domain_text('a', "<graphics type='vnc' passwd='x'/><watchdog model='ib700' action='dump'/>",
+                  kMemory + "<on_crash>coredump-restart</on_crash>"));
+  CHECK_THAT(xml_of(standby), Catch::Contains("<listen type=\"none\"") &&
+                                  !Catch::Contains("127.0.0.1") && !Catch::Contains("dump"));
+}
+
+TEST_CASE("standby: deeply nested XML is refused before changes are applied to it") {
+  std::string nested;
+  for (const char* tag : {"<a>", "</a>"}) {
+    for (int level = 0; level < 5000; ++level) nested += tag;
+  }
+  Offered offered;
+  offered.changes["rng/0"].emplace().xml = "<rng/>";
+  CHECK(offered.refusal(domain_text('a', nested)) == notice::offer_domain_invalid);
+  offered.changes["rng/0"]->xml = nested;
+  CHECK(offered.refusal(domain_text('a', "")) == notice::offer_domain_invalid);
+}
+
+TEST_CASE("standby: a kernel and a console log keep their mapped files") {
+  const StandbyPlan standby = Offered().accepted(
+      domain_text('a', "<serial type='file'><source path='/vms/a.log' append='on'/></serial>",
+                  kMemory, "<kernel>/vms/kernel</kernel><cmdline>root=/dev/vda</cmdline>"));
+  CHECK(standby.declarations.recovery_plans.at("shop").files ==
+        std::set<std::string>{"/replicas/a.log", "/replicas/kernel"});
+  CHECK_THAT(xml_of(standby), Catch::Contains("root=/dev/vda") && Catch::Contains("append"));
+}
+
+TEST_CASE("standby: a time zone and SMBIOS strings may have slashes") {
+  const auto derived = [](const std::string& settings) {
+    return xml_of(Offered().accepted(domain_text('a', "", kMemory + settings)));
+  };
+  CHECK_THAT(derived("<clock timezone='Europe/Paris'/>"), Catch::Contains("Europe/Paris"));
+  CHECK_THAT(derived("<clock timezone='a/../../secret'/>"), !Catch::Contains("secret"));
+  CHECK_THAT(derived("<sysinfo type='smbios'><bios><entry>01/02/2020</entry></bios></sysinfo>"),
+             Catch::Contains("01/02/2020"));
+}
+
+TEST_CASE("standby: the policy keeps the order and the checks, and nothing that runs on a host") {
+  Offered offered;
+  VmPolicy& policy = offered.policy;
+  policy.priority = 900;
+  policy.state = DesiredState::unmanaged;
+  policy.start_after.emplace().insert("outsider");
+  policy.resources.emplace().push_back("fs");
+  policy.requires_.emplace().insert("san");
+  policy.memory = 1 << 20;
+  policy.backup.emplace().repository = "vault";
+  policy.placement = PlacementRules{{"n1"}, {}, {"outsider"}, {}, {{"n1"}}};
+  policy.health.emplace().address = "192.0.2.1";
+  policy.health->probes = {{.name = "s", .kind = ProbeKind::script, .command = {"/bin/sh"}},
+                           {.name = "h", .kind = ProbeKind::http, .port = 80, .required = true}};
+  VmPolicy expected;
+  expected.priority = 900;
+  expected.start_after.emplace();
+  expected.placement.emplace();
+  expected.health.emplace().probes = {{.name = "h", .kind = ProbeKind::http, .port = 80}};
+  CHECK(offered.accepted(domain_text('a', "")).declarations.vms.at("a").policy == expected);
+}
+
+TEST_CASE("standby: damaged XML never yields a disk outside of the allowed paths") {
+  const Offered offered;
+  const std::string intact =
+      domain_text('a', file_disk("/vms/a.img") + nic("bridge", "<source bridge='br0'/>"));
+  Prng prng(1);
+  for (int round = 0; round < 2000; ++round) {
+    std::string xml = intact;
+    const std::size_t at = prng.below(xml.size());
+    const std::size_t from = prng.below(intact.size());
+    const std::size_t length = prng.below(12);
+    xml.replace(at, prng.below(4), intact.substr(from, length));
+    const StandbyPlan standby = offered.derive(xml);
+    for (const auto& [name, vm] : standby.declarations.vms) {
+      for (const std::string& disk : exclusive_disks(vm.domain.devices)) {
+        REQUIRE(allows_path(offered.site, disk));
+      }
+    }
+  }
+}
+
+}  // namespace standby_declarations_test

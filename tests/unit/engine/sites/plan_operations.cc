@@ -1,0 +1,152 @@
+#include <catch2/catch.hpp>
+
+#include "clusterd/notices/site_operations.h"
+#include "tests/support/two_sites.h"
+
+namespace plan_operations_test {
+
+using namespace clusterd;
+using namespace clusterd::test;
+
+bool has_succeeded(PlanSite& site, SiteOpKind kind) {
+  const PlanState& plan = site.plan();
+  return !plan.operation && plan.last && plan.last->kind == kind && !plan.last->failure;
+}
+
+TEST_CASE_METHOD(TwoSites, "switchover: the handover needs the stop and the final delta (P4)") {
+  north.must(north.order(SiteOpKind::switchover));
+  CHECK(desired(north.vm_state("web")) == DesiredState::stopped);
+  CHECK(north.deliver(north.task(ReplicationTaskKind::final_delta)).rejection ==
+        notice::plan_step_not_due);
+  north.vm_state("web").holders.clear();
+  north.advance();
+  CHECK(north.plan().is_owner());
+  hand_over(north);
+  CHECK(north.disks() == DiskRole::handed_over);
+  exchange();
+  CHECK_FALSE(south.may_start_web());
+  south.activate();
+  CHECK(south.may_start_web());
+  exchange();
+  CHECK(north.plan().operation);
+  south.run("web", "n1");
+  exchange();
+  CHECK(has_succeeded(north, SiteOpKind::switchover));
+  CHECK(north.deliver(north.order(SiteOpKind::switchover)).note == notice::plan_operation_done);
+}
+
+TEST_CASE_METHOD(TwoSites, "switchover: the old owner's disks remain usable for a failover") {
+  north.vm_state("web").firmware.files[FirmwareKind::uefi] = {};
+  north.must(north.order(SiteOpKind::switchover));
+  hand_over(north);
+  exchange();
+  const PlanMember& member = north.plan().vms.at(north.web);
+  REQUIRE(member.origin == ReplicaOrigin::handed_over);
+  // From now on, only the journal knows what the disks contain.
+  north.report_point();
+  CHECK(member.origin == ReplicaOrigin::reprotected);
+  CHECK(member.has_point);
+  north.lose_contact();
+  north.must(north.order(SiteOpKind::failover));
+  north.activate();
+  CHECK(north.vm_state("web").firmware.files.contains(FirmwareKind::uefi));
+}
+
+TEST_CASE_METHOD(TwoSites, "switchover: a cancellation lets the VMs run again") {
+  north.must(north.order(SiteOpKind::switchover));
+  const OpId operation = north.plan().operation->id;
+  north.must(north.order(SiteOpKind::switchover));
+  CHECK(north.plan().operation->id == operation);
+  north.must(north.order(SiteOpKind::cancel));
+  CHECK(north.may_start_web());
+  CHECK(operation_reply(north.state(), "shop", operation)->code == ReplyCode::rejected);
+}
+
+TEST_CASE_METHOD(TwoSites, "switchover: a replica without a point is refused") {
+  south.must(ReportPoints{"shop", {}, {{south.web, false}}}, n1);
+  exchange();
+  CHECK(north.deliver(north.order(SiteOpKind::switchover)).rejection ==
+        notice::plan_peer_lacks_replica);
+  south.lose_contact();
+  CHECK(south.deliver(south.order(SiteOpKind::failover)).rejection == notice::plan_has_no_points);
+}
+
+TEST_CASE_METHOD(TwoSites, "failover: a failed recovery starts nothing and can be repeated") {
+  south.lose_contact();
+  south.must(south.order(SiteOpKind::failover));
+  CHECK(south.deliver(south.order(SiteOpKind::cancel)).rejection ==
+        notice::plan_activation_irreversible);
+  ReportSiteTask failure = south.task(ReplicationTaskKind::activate);
+  failure.error = "damaged";
+  south.must(failure, n1);
+  south.advance();
+  CHECK_FALSE(south.may_start_web());
+  if (GENERATE(false, true)) south.must(south.order(SiteOpKind::cancel));
+  SiteCommandEntry earlier = south.order(SiteOpKind::failover);
+  earlier.request.point = ClusterTime{};
+  south.must(earlier);
+  CHECK(south.plan().operation->point == ClusterTime{});
+  south.activate();
+  CHECK(south.may_start_web());
+}
+
+TEST_CASE_METHOD(TwoSites, "failover: the receiving node changes only after its death (D6)") {
+  south.lose_contact();
+  south.must(south.order(SiteOpKind::failover));
+  south.leaves_ring(n1);
+  CHECK(holds_vms(south.state(), south.host("n1")));
+  CHECK(south.deliver(ChangeReceivingNode{"shop", true}).rejection == notice::plan_step_not_due);
+  CHECK(south.deliver(south.task(ReplicationTaskKind::activate)).rejection ==
+        notice::plan_step_not_due);
+  south.must(south.forced(NodeCommandKind::confirm_dead, "n1"));
+  south.must(ChangeReceivingNode{"shop", true});
+}
+
+TEST_CASE_METHOD(TwoSites, "failback: diverged disks are overwritten only on request (D8)") {
+  fail_over();
+  north.power_cycle();
+  exchange();
+  CHECK(south.deliver(south.order(SiteOpKind::switchover)).rejection == notice::plan_peer_diverged);
+  SiteCommandEntry unconfirmed = north.order(SiteOpKind::failback);
+  unconfirmed.request.overwrite = false;
+  CHECK(north.deliver(unconfirmed).rejection == notice::plan_overwrite_unconfirmed);
+  north.must(north.order(SiteOpKind::failback));
+  exchange();
+  CHECK_FALSE(south.plan().operation);
+  north.report_point();
+  exchange();
+  REQUIRE(south.plan().operation);
+  SECTION("it completes") {
+    hand_over(south);
+    exchange();
+    north.activate();
+    north.run("web", "n1");
+    exchange();
+    CHECK(has_succeeded(north, SiteOpKind::failback));
+    CHECK(has_succeeded(south, SiteOpKind::switchover));
+  }
+  SECTION("either site can cancel it") {
+    PlanSite& site = GENERATE(false, true) ? north : south;
+    site.must(site.order(SiteOpKind::cancel));
+    exchange();
+    CHECK_FALSE(north.plan().operation);
+    CHECK(south.may_start_web());
+  }
+}
+
+TEST_CASE_METHOD(TwoSites, "resume: diverged disks start only with their own option") {
+  fail_over();
+  north.power_cycle();
+  exchange();
+  north.lose_contact();
+  CHECK(north.deliver(north.order(SiteOpKind::failover)).rejection ==
+        notice::plan_has_only_old_disks);
+  SiteCommandEntry order = north.order(SiteOpKind::resume);
+  CHECK(north.deliver(order).rejection == notice::plan_owned_elsewhere);
+  order.request.use_old_disks = true;
+  north.must(order);
+  north.advance();
+  CHECK(north.may_start_web());
+}
+
+}  // namespace plan_operations_test

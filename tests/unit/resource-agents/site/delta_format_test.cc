@@ -1,0 +1,85 @@
+#include <catch2/catch.hpp>
+#include <functional>
+
+#include "resource-agents/site/delta/data_protocol.h"
+
+namespace clusterd::site::delta_format_test {
+namespace {
+
+PutPart sound_part() {
+  PartBuilder builder;
+  builder.add_block(0, 0, std::string(kDeltaBlock, 'a'));
+  builder.add_block(0, kDeltaBlock, std::string(kDeltaBlock, 'b'));
+  builder.add_block(0, 2 * kDeltaBlock, std::string(kDeltaBlock, '\0'));
+  builder.add_block(1, kDeltaBlock, "the end");
+  const DiskSizes disks{{"vda", 1U << 30}, {"vdb", kDeltaBlock + 7}};
+  return {{"b", "a", ClusterTime{1}, disks}, 0, builder.take(), true};
+}
+
+bool is_rejected(const PutPart& put) {
+  const auto reply = screen_data_request(encode_data_request({"shop", 0, VmId{}, put}));
+  return reply && decode_data_reply(*reply).value().code == DataCode::corrupt;
+}
+
+TEST_CASE("A part joins neighboring blocks, and stores no zeros") {
+  const PutPart put = sound_part();
+  CHECK_FALSE(is_rejected(put));
+  CHECK(put.part.extents.size() == 3);
+  CHECK(unpack_part(put.part, put.manifest.disks).value() ==
+        std::string(kDeltaBlock, 'a') + std::string(kDeltaBlock, 'b') + "the end");
+}
+
+TEST_CASE("A part with a changed bit does not match its checksum") {
+  PutPart data = sound_part();
+  data.part.packed[data.part.packed.size() - 2] ^= 1;
+  CHECK(is_rejected(data));
+  PutPart extent = sound_part();
+  extent.part.extents[1].offset += kDeltaBlock;
+  CHECK(is_rejected(extent));
+}
+
+TEST_CASE("A malicious part is rejected although its checksum is right") {
+  const std::vector<std::function<void(PutPart&)>> attacks = {
+      [](PutPart& put) { put.part.extents[2].disk = 2; },
+      [](PutPart& put) { put.part.extents[1].offset = 1U << 30; },
+      [](PutPart& put) { put.part.extents[1].length = 0 - kDeltaBlock; },
+      [](PutPart& put) { put.part.extents[1].offset += 512; },
+      [](PutPart& put) { put.part.extents[1].offset = 0; },
+      [](PutPart& put) { put.part.extents[1].zeros = false; },
+      [](PutPart& put) { put.part.extents[0].zeros = true; },
+      [](PutPart& put) {
+        put.part.extents = {{0, 0, 2 * kMaxPartData, false}};
+      },
+      [](PutPart& put) { put.part.packed = pack_firmware(std::string(32U << 20, 'x')).value(); },
+      [](PutPart& put) { put.manifest.point = "../b"; },
+      [](PutPart& put) { put.manifest.disks["z/a"] = 1; },
+      [](PutPart& put) { put.manifest.disks["vda"] = UINT64_MAX; },
+      [](PutPart& put) { put.age = Duration(-1); },
+      [](PutPart& put) { put.firmware[FirmwareKind::uefi] = "not zstd"; },
+  };
+  for (std::size_t number = 0; number < attacks.size(); ++number) {
+    PutPart put = sound_part();
+    attacks[number](put);
+    seal_part(put.part);
+    INFO(number);
+    CHECK(is_rejected(put));
+  }
+}
+
+TEST_CASE("A full part of random data fits into a message") {
+  PartBuilder builder;
+  std::string block(kDeltaBlock, '\0');
+  std::uint64_t state = 1;
+  for (std::uint64_t offset = 0; !builder.full(); offset += 2 * kDeltaBlock) {
+    for (char& byte : block)
+      byte = static_cast<char>((state = state * 6364136223846793005 + 1) >> 56);
+    builder.add_block(0, offset, block);
+  }
+  PutPart put = sound_part();
+  put.part = builder.take();
+  CHECK(put.part.packed.size() >= kMaxPartData);
+  CHECK_FALSE(is_rejected(put));
+}
+
+}  // namespace
+}  // namespace clusterd::site::delta_format_test

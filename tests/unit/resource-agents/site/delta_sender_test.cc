@@ -1,0 +1,360 @@
+// These tests run the real packer, qemu-nbd and qcow2 bitmaps. An active VM is a stopped one whose
+// images the test writes between the captures.
+#include "resource-agents/site/sender/delta_sender.h"
+
+#include <fmt/core.h>
+
+#include <catch2/catch.hpp>
+#include <cstring>
+#include <fstream>
+#include <random>
+
+#include "clusterd/adapters/process/tool.h"
+#include "clusterd/model/capture_plan.h"
+#include "resource-agents/backup/protocol/mover_process.h"
+#include "resource-agents/site/sender/domain_source.h"
+#include "tests/support/temporary_folder.h"
+#include "tests/unit/resource-agents/probes/fake_guest.h"
+
+namespace delta_sender_test {
+
+using namespace clusterd;
+using namespace clusterd::site;
+
+namespace {
+
+constexpr std::uint64_t kMebi = 1U << 20;
+using Contents = std::map<std::string, std::string>;  // by target
+
+void run(const std::vector<std::string>& command) {
+  const auto ran = run_tool(command, Duration(60'000), ToolStderr::captured);
+  REQUIRE(ran.ok());
+  INFO(ran.value().output);
+  REQUIRE(ran.value().succeeded);
+}
+
+// The other site, with its disks in memory.
+struct Peer {
+  Contents disks;
+  ReplicaStatus status{"empty", {}, "", 0, ""};
+  std::vector<PutPart> unfinished;
+  PutPart last;
+  std::uint64_t data_bytes = 0;
+  int hash_queries = 0;
+  int parts = 0;
+  std::function<bool(const PutPart&)> loses_reply = [](const PutPart&) { return false; };
+
+  Result<DataReply> exchange(const DataAction& action) {
+    REQUIRE(decode_data_request(encode_data_request({"shop", 1, {}, action})).ok());
+    DataReply reply;
+    if (const auto* query = std::get_if<QueryHashes>(&action)) {
+      ++hash_queries;
+      const std::string_view disk = disks.at(query->target);
+      for (std::size_t at = 0; at < disk.size(); at += kDeltaBlock) {
+        reply.hashes.push_back(hash_block(disk.substr(at, kDeltaBlock)));
+      }
+    } else if (const auto* put = std::get_if<PutPart>(&action)) {
+      reply.code = store(*put);
+      if (loses_reply(*put)) return Error{"the link is down"};
+    }
+    reply.status = status;
+    return reply;
+  }
+
+  DataCode store(const PutPart& put) {
+    if (put.manifest.base != status.base) return DataCode::wrong_base;
+    if (put.index == 0) unfinished.clear();
+    if (put.index != unfinished.size()) return DataCode::wrong_part;
+    ++parts;
+    data_bytes += unpack_part(put.part, put.manifest.disks).value().size();
+    unfinished.push_back(put);
+    status = {status.base, status.disks, put.manifest.point, put.index + 1, put.resume};
+    if (!put.last) return DataCode::ok;
+    for (const auto& [target, size] : put.manifest.disks) disks[target].resize(size);
+    for (const PutPart& stored : std::exchange(unfinished, {})) apply(stored);
+    status = {put.manifest.point, put.manifest.disks, "", 0, ""};
+    last = put;
+    return DataCode::ok;
+  }
+
+  void apply(const PutPart& put) {
+    const std::string data = unpack_part(put.part, put.manifest.disks).value();
+    std::size_t used = 0;
+    for (const DeltaExtent& extent : put.part.extents) {
+      std::string& disk = disks.at(std::next(put.manifest.disks.begin(), extent.disk)->first);
+      disk.replace(
+          extent.offset, extent.length,
+          extent.zeros ? std::string(extent.length, '\0') : data.substr(used, extent.length));
+      if (!extent.zeros) used += extent.length;
+    }
+  }
+};
+
+struct Bench final : VmSource {
+  test::TemporaryFolder folder;
+  probe_test::FakeAgent agent;
+  libvirt::CallCounter calls;
+  libvirt::Session session{"test:///default", calls};
+  std::shared_ptr<backup::JobRunner> runner;
+  Contents disks;     // as the images are now
+  Contents captured;  // as they were at the last read
+  std::map<std::string, std::set<std::string>> bitmaps;
+  bool running = true;
+  bool written = false;  // since the newest bitmap
+  int reads = 0;
+  std::function<void()> after_read = [] {};
+  std::unique_ptr<VmSource> images;
+  Peer peer;
+  std::optional<DeltaSender> sender;
+  std::mt19937_64 random{1};
+
+  Bench() {
+    backup::BackupOptions options;
+    options.scratch_dir = options.state_dir = folder.path;
+    options.log = [](const std::string&) {};
+    runner = std::make_shared<backup::JobRunner>(options, agent);
+    runner->set_cleaned_up();
+    restart();
+  }
+
+  [[nodiscard]] std::string path(const std::string& target) const {
+    return folder.path + "/" + target + ".qcow2";
+  }
+
+  void restart() {
+    sender.emplace(*this,
+                   SenderHooks{[this](const DataAction& action) { return peer.exchange(action); },
+                               [](Duration) { return true; }, [](BackupProgress) {},
+                               [](const std::string&) {}},
+                   kMebi);
+  }
+
+  void add_disk(const std::string& target, std::uint64_t size) {
+    run({"qemu-img", "create", "-f", "qcow2", path(target), std::to_string(size)});
+    disks[target].resize(size);
+    SentVm sent;
+    sent.vm.xml = "<domain><name>db1</name><devices>";
+    for (const auto& disk : disks) {
+      sent.vm.xml += fmt::format(
+          "<disk type='file'><driver type='qcow2'/><source file='{}'/><target dev='{}'/></disk>",
+          path(disk.first), disk.first);
+    }
+    sent.vm.xml += "</devices></domain>";
+    images = make_vm_source(
+        {*runner, session, [] { return false; }, mover::sibling_program("clusterd-replicator")},
+        VmId{}, sent);
+  }
+
+  void write(const std::string& target, std::uint64_t offset, std::uint64_t size) {
+    std::string data(size, '\0');
+    for (std::size_t i = 0; i < size; i += 8) {
+      const std::uint64_t bits = random();
+      std::memcpy(&data[i], &bits, 8);
+    }
+    std::ofstream(folder.path + "/data") << data;
+    run({"qemu-io", "-t", "unsafe", "-c",
+         fmt::format("write -s {}/data {} {}", folder.path, offset, size), path(target)});
+    disks[target].replace(offset, size, data);
+    written = true;
+  }
+
+  void remove_bitmaps(const std::set<std::string>& kept) {
+    for (auto& disk : bitmaps) {
+      std::erase_if(disk.second, [&](const std::string& point) {
+        if (!kept.contains(point)) change_bitmap("--remove", disk.first, point);
+        return !kept.contains(point);
+      });
+    }
+  }
+
+  void change_bitmap(const char* action, const std::string& target, const std::string& point) {
+    run({"qemu-img", "bitmap", action, path(target),
+         disk_bitmap_name(kReplicationBitmapPrefix, point, target)});
+  }
+
+  [[nodiscard]] bool active() const override { return running; }
+
+  Result<SourceState> inspect() override {
+    SourceState state = images->inspect().value();
+    if (running) state.stamp.clear();
+    if (running && !written) state.unchanged_since = bitmaps["vda"];
+    return state;
+  }
+
+  Result<Spool> read(const ReadOrder& order) override {
+    if (!order.new_bitmap.empty()) {
+      remove_bitmaps(order.kept_bitmaps);
+      for (const auto& disk : disks) {
+        change_bitmap("--add", disk.first, order.new_bitmap);
+        bitmaps[disk.first].insert(order.new_bitmap);
+      }
+      written = false;
+    }
+    auto spool = images->read(order);
+    captured = disks;
+    ++reads;
+    after_read();
+    return spool;
+  }
+
+  // Sends one delta, checks the replica, and returns the bytes of data that were sent.
+  std::uint64_t replicate() {
+    const std::uint64_t before = peer.data_bytes;
+    const auto point = sender->send();
+    INFO((point ? "" : point.error().message));
+    REQUIRE(point.ok());
+    const bool is_equal = peer.disks == captured;
+    REQUIRE(is_equal);
+    return peer.data_bytes - before;
+  }
+};
+
+TEST_CASE("a delta has only the blocks that have changed, and an unchanged VM is not read") {
+  Bench bench;
+  bench.add_disk("vda", 4 * kMebi + 512);
+  bench.write("vda", 4 * kMebi, 512);
+  CHECK(bench.replicate() == 512);
+  bench.write("vda", kMebi, 4096);
+  CHECK(bench.replicate() == kDeltaBlock);
+  const int reads = bench.reads;
+  const ClusterTime before = bench.peer.last.manifest.time;
+  CHECK(bench.replicate() == 0);
+  CHECK(bench.reads == reads);
+  CHECK(bench.peer.last.manifest.time > before);
+
+  run({"qemu-io", "-c", "write -z -u 1M 64k", bench.path("vda")});
+  bench.disks["vda"].replace(kMebi, kDeltaBlock, kDeltaBlock, '\0');
+  bench.written = true;
+  CHECK(bench.replicate() == 0);
+  CHECK(bench.peer.hash_queries == 0);
+  CHECK(bench.bitmaps["vda"].size() == 2);
+}
+
+TEST_CASE("a delta larger than the scratch space gives one instant, and survives its sender") {
+  Bench bench;
+  bench.add_disk("vda", 20 * kMebi);
+  bench.write("vda", 0, 20 * kMebi);
+  // The guest writes behind the reader and ahead of it.
+  bench.after_read = [&] {
+    if (bench.reads > 3) return;
+    bench.write("vda", bench.reads * kMebi, 4096);
+    bench.write("vda", 19 * kMebi, 4096);
+  };
+  bench.peer.loses_reply = [](const PutPart& put) { return put.index == 1; };
+  CHECK_FALSE(bench.sender->send().ok());
+  CHECK(bench.peer.disks.empty());
+  bench.restart();
+  CHECK(bench.replicate() == 4 * kMebi + 4 * kDeltaBlock);
+  bench.write("vda", 10 * kMebi, 4096);
+  CHECK(bench.replicate() == kDeltaBlock);
+}
+
+TEST_CASE("a transfer begins again if the bitmap of its pass is lost") {
+  Bench bench;
+  bench.add_disk("vda", 9 * kMebi);
+  bench.write("vda", 0, 9 * kMebi);
+  bench.after_read = [&] {
+    if (bench.reads > 1) return;
+    bench.remove_bitmaps({});
+    bench.write("vda", 0, 4096);
+  };
+  CHECK(bench.replicate() == 17 * kMebi);
+}
+
+TEST_CASE("a lost confirmation and a new sender cost no comparison") {
+  Bench bench;
+  bench.add_disk("vda", kMebi);
+  bench.replicate();
+  bench.write("vda", 0, 4096);
+  bench.peer.loses_reply = [](const PutPart&) { return true; };
+  CHECK_FALSE(bench.sender->send().ok());
+  bench.peer.loses_reply = [](const PutPart&) { return false; };
+  bench.write("vda", kDeltaBlock, 4096);
+  bench.restart();
+  CHECK(bench.replicate() == kDeltaBlock);
+  CHECK(bench.peer.hash_queries == 0);
+}
+
+TEST_CASE("a lost bitmap, a new size and a new disk are handled by comparing hashes") {
+  Bench bench;
+  bench.add_disk("vda", 20 * kMebi);
+  bench.write("vda", 0, kMebi / 2);
+  bench.replicate();
+  bench.remove_bitmaps({});
+  bench.write("vda", kMebi, 4096);
+  bench.peer.disks["vda"][10 * kMebi] = 'x';
+  CHECK(bench.replicate() == kDeltaBlock);
+  CHECK(bench.peer.hash_queries == 1);
+
+  run({"qemu-img", "resize", bench.path("vda"), "21M"});
+  bench.disks["vda"].resize(21 * kMebi);
+  CHECK(bench.replicate() == 0);
+  CHECK(bench.peer.hash_queries == 2);
+
+  bench.add_disk("vdb", kMebi);
+  bench.write("vdb", 0, 4096);
+  CHECK(bench.replicate() == kDeltaBlock);
+  CHECK(bench.peer.hash_queries == 2);
+}
+
+TEST_CASE("a stopped VM is read once, again for its final delta, and keeps its bitmap") {
+  Bench bench;
+  bench.add_disk("vda", kMebi);
+  bench.replicate();
+  bench.write("vda", 0, 4096);
+  bench.running = false;
+  bench.restart();
+  CHECK(bench.replicate() == kDeltaBlock);
+  const int reads = bench.reads;
+  bench.replicate();
+  CHECK(bench.reads == reads);
+  CHECK_FALSE(bench.peer.last.manifest.is_final);
+
+  SECTION("it starts again") {
+    bench.running = true;
+    bench.restart();
+    bench.write("vda", kDeltaBlock, 4096);
+    bench.replicate();
+  }
+  SECTION("it is handed over") {
+    bench.sender->require_final();
+    bench.replicate();
+    CHECK(bench.reads == reads + 1);
+    CHECK(bench.peer.last.manifest.is_final);
+  }
+  CHECK(bench.peer.hash_queries == 0);
+}
+
+TEST_CASE("a stopped VM that is written while it is read gives no point") {
+  Bench bench;
+  bench.running = false;
+  bench.add_disk("vda", kMebi);
+  bench.after_read = [&] {
+    if (bench.reads == 1) bench.write("vda", 0, 4096);
+  };
+  CHECK_FALSE(bench.sender->send().ok());
+  CHECK(bench.peer.parts == 0);
+  CHECK(bench.replicate() == kDeltaBlock);
+}
+
+TEST_CASE("jobs take turns at capturing a VM") {
+  Bench bench;
+  const auto never = [] { return false; };
+  const auto can_capture = [&](VmId vm) {
+    bool can = false;
+    const auto ask = [&](backup::JobContext& job) { can = job.await_capture(vm, Duration(0)); };
+    REQUIRE(bench.runner->run_job(bench.session, never, ask).ok());
+    return can;
+  };
+  const VmId other{*Uuid::parse("11111111-2222-3333-4444-555555555555")};
+  const auto first = [&](backup::JobContext& job) {
+    CHECK(job.await_capture(VmId{}, Duration(0)));
+    CHECK_FALSE(can_capture(VmId{}));
+    CHECK(can_capture(other));
+  };
+  REQUIRE(bench.runner->run_job(bench.session, never, first).ok());
+  CHECK(can_capture(VmId{}));
+}
+
+}  // namespace
+}  // namespace delta_sender_test

@@ -1,0 +1,526 @@
+#include <fcntl.h>
+
+#include <catch2/catch.hpp>
+
+#include "resource-agents/backup/disk_image.h"
+#include "resource-agents/site/journal/replica_disks.h"
+#include "tests/support/replica_bench.h"
+
+namespace clusterd::site::receiving_node_test {
+namespace {
+
+namespace fs = std::filesystem;
+using Bench = test::ReplicaBench;
+constexpr std::uint64_t kBlock = kDeltaBlock;
+
+// Sends three versions of one disk. The first is applied, and the others stay in the journal.
+struct History {
+  explicit History(Bench& bench) {
+    std::string disk = bench.noise(4 * kBlock) + std::string(4 * kBlock, '\0');
+    for (std::uint64_t version = 0; version < 3; ++version) {
+      disk.replace(version * kBlock, kBlock, std::string(kBlock, '\0'));
+      disk.replace((4 + version) * kBlock, 100, bench.noise(100));
+      disks.push_back(disk);
+      times.push_back(bench.replicate({{"vda", disk}}));
+    }
+    Bench::await([&] { return bench.content().record.applied == 1; });
+  }
+  // Compares outside of CHECK, which would print the disks.
+  [[nodiscard]] bool matches(const Bench& bench, std::size_t version) const {
+    return bench.read_disk("vda") == disks.at(version);
+  }
+
+  std::vector<std::string> disks;
+  std::vector<ClusterTime> times;
+};
+
+bool has(const Bench& bench, const std::string& target, const std::string& data) {
+  return bench.read_disk(target) == data;
+}
+
+void damage(const std::string& path, std::streamoff offset) {
+  std::fstream file(path);
+  file.seekp(offset, offset < 0 ? std::ios::end : std::ios::beg);
+  file << "damage";
+}
+
+TEST_CASE("An activation gives the disks of the chosen recovery point, also after a restart") {
+  Bench bench(GENERATE("raw", "qcow2"));
+  const History history(bench);
+  const std::size_t version = GENERATE(0U, 1U, 2U);
+  CHECK(bench.observed()->oldest == history.times[0]);
+  CHECK(bench.observed()->newest == history.times[2]);
+  bench.stop();
+  CHECK(bench.activate(history.times[0] + Duration(-1)).error);
+  CHECK(bench.activate(history.times[version] + Duration(500)).point == history.times[version]);
+  CHECK(history.matches(bench, version));
+}
+
+TEST_CASE("Activated disks are never written again in their term") {
+  Bench bench;
+  const History history(bench);
+  REQUIRE_FALSE(bench.activate(history.times[1]).error);
+  bench.stop();
+  CHECK(bench.send({{"vda", history.disks[0]}}).code == DataCode::refused);
+  CHECK(bench.activate(history.times[0]).error);
+  CHECK(bench.activate().point == history.times[1]);
+  CHECK(history.matches(bench, 1));
+}
+
+TEST_CASE("Deltas are accepted only from the plan's site, in its generation, on the newest point") {
+  Bench bench;
+  const History history(bench);
+  PutPart put{{"next", "p3", bench.time, {{"vda", 8 * kBlock}}}, 0, PartBuilder().take(), true};
+  const auto code = [&](const std::string& peer, std::uint64_t generation) {
+    const std::string body = encode_data_request({"shop", generation, bench.vm, put});
+    return decode_data_reply(bench.node->serve(peer, body)).value().code;
+  };
+  CHECK(code("west", 0) == DataCode::not_receiving);
+  CHECK(code("north", 2) == DataCode::refused);
+  put.index = 1;
+  CHECK(code("north", 0) == DataCode::wrong_part);
+  put.index = 0;
+  put.manifest.base = "p2";
+  CHECK(code("north", 0) == DataCode::wrong_base);
+  put.manifest.base = "p3";
+  bench.kept().receives = false;
+  bench.configure();
+  CHECK(code("north", 0) == DataCode::refused);
+  CHECK(bench.content().last() == 3);
+  bench.kept().receives = true;
+  bench.configure();
+  CHECK(code("north", 0) == DataCode::ok);
+  CHECK(code("north", 0) == DataCode::ok);  // the confirmation was lost
+  CHECK(bench.content().last() == 4);
+}
+
+TEST_CASE("An unfinished delta is no recovery point") {
+  Bench bench;
+  const History history(bench);
+  PartBuilder builder;
+  builder.add_block(0, 0, bench.noise(kBlock));
+  const DataReply reply =
+      bench.ask(PutPart{{"next", "p3", bench.time, {{"vda", 8 * kBlock}}}, 0, builder.take()});
+  CHECK(reply.status.next_part == 1);
+  if (GENERATE(false, true)) bench.stop();
+  CHECK(bench.activate().point == history.times[2]);
+  CHECK(history.matches(bench, 2));
+}
+
+TEST_CASE("The end of a delta is not confirmed if a late one has taken its place") {
+  Bench bench;
+  const History history(bench);
+  PutPart put{{"next", "p3", bench.time, {{"vda", 8 * kBlock}}}, 0, PartBuilder().take()};
+  REQUIRE(bench.ask(put).code == DataCode::ok);
+  put.index = 1;
+  put.last = true;
+  REQUIRE(bench.ask(put).code == DataCode::ok);
+  PartBuilder builder;
+  builder.add_block(0, 0, bench.noise(kBlock));
+  put.part = builder.take();
+  CHECK(bench.ask(put).code == DataCode::wrong_part);
+}
+
+TEST_CASE("An idle VM does not fill the journal, and a fast clock does not make it seem fresh") {
+  Bench bench;
+  const History history(bench);
+  PutPart put{{"p3", "p3", {}, {{"vda", 8 * kBlock}}}, 0, PartBuilder().take(), true};
+  put.manifest.time = Bench::now() + std::chrono::hours(1);
+  put.age = Duration(5000);
+  for (int count = 0; count < 5; ++count) REQUIRE(bench.ask(put).code == DataCode::ok);
+  CHECK(bench.content().last() == 4);
+  CHECK(bench.observed()->newest > history.times[2]);
+  CHECK(bench.observed()->newest <= Bench::now() + Duration(-5000));
+}
+
+TEST_CASE("Deltas that are older than the history are applied to the disks") {
+  Bench bench("qcow2");
+  History history(bench);
+  bench.plan.declaration.history = Duration(60'000);
+  bench.configure();
+  bench.time = Bench::now();
+  bench.replicate({{"vda", history.disks[0]}});
+  Bench::await([&] { return bench.observed()->oldest == history.times[2]; });
+  CHECK(history.matches(bench, 2));
+  CHECK_FALSE(fs::exists(bench.journal() + "/deltas/3"));
+}
+
+TEST_CASE("The history remains when the other site is lost, and during a failover") {
+  Bench bench;
+  const History history(bench);
+  if (GENERATE(false, true)) {
+    bench.time = Bench::now();
+    bench.replicate({{"vda", history.disks[0]}});
+    bench.kept().receives = false;
+  }
+  bench.stop();
+  bench.plan.declaration.history = Duration(60'000);
+  // A job that has ended reports the journal.
+  bench.forget_observed();
+  bench.configure();
+  Bench::await([&] { return bench.observed().has_value(); });
+  CHECK(bench.activate(history.times[1]).point == history.times[1]);
+}
+
+TEST_CASE("Disks may be added, removed, grown and shrunk") {
+  Bench bench(GENERATE("raw", "qcow2"));
+  const std::string data = bench.noise(3 * kBlock);
+  const std::vector<test::DiskContents> versions = {
+      {{"vda", data}},
+      {{"vda", data.substr(0, kBlock + 512)}, {"vdb", bench.noise(kBlock)}},
+      {{"vda", data.substr(0, 2 * kBlock) + std::string(2 * kBlock, '\0')}},
+      {{"vda", data}, {"vdb", std::string(2 * kBlock, '\0')}}};
+  std::vector<ClusterTime> times{bench.replicate(versions[0])};
+  CHECK(bench.send(versions[1]).code == DataCode::refused);
+  bench.declare({"vda", "vdb"}, bench.content().record.claims.at("vda").format);
+  bench.configure();
+  for (std::size_t next = 1; next < versions.size(); ++next) {
+    times.push_back(bench.replicate(versions[next]));
+  }
+  const std::size_t version = GENERATE(1U, 2U, 3U);
+  REQUIRE_FALSE(bench.activate(times[version]).error);
+  for (const auto& [target, content] : versions[version]) CHECK(has(bench, target, content));
+}
+
+TEST_CASE("A declared disk that the recovery point lacks is empty") {
+  const std::string format = GENERATE("raw", "qcow2");
+  Bench bench(format);
+  bench.declare({"vda", "vdb"}, format);
+  const test::DiskContents both{{"vda", bench.noise(kBlock)}, {"vdb", bench.noise(kBlock)}};
+  bench.replicate(both);
+  Bench::await([&] { return bench.content().record.applied == 1; });
+  const ClusterTime detached = bench.replicate({{"vda", both.at("vda")}});
+  if (GENERATE(false, true)) bench.replicate(both);
+  REQUIRE_FALSE(bench.activate(detached).error);
+  CHECK(bench.read_disk("vdb").find_first_not_of('\0') == std::string::npos);
+}
+
+TEST_CASE("A long journal of a huge sparse disk is applied, and the image stays small") {
+  Bench bench("qcow2");
+  constexpr std::uint64_t kSize = 1ULL << 40;
+  const std::string block = bench.noise(kBlock);
+  std::string base = bench.ask(QueryReplica{}).status.base;
+  for (int number = 0; number < 100; ++number) {
+    PartBuilder builder;
+    if (number == 0) builder.add_zeros(0, 0, kSize / 2);
+    builder.add_block(0, kSize - (1 + number) * kBlock, block);
+    const std::string point = "p" + std::to_string(number);
+    const DeltaManifest manifest{point, std::exchange(base, point), bench.time, {{"vda", kSize}}};
+    REQUIRE(bench.ask(PutPart{manifest, 0, builder.take(), true}).code == DataCode::ok);
+  }
+  const auto hashes = bench.ask(QueryHashes{"vda", kSize / kBlock / kHashesPerPage - 1}).hashes;
+  CHECK(std::ranges::count(hashes, hash_block(block)) == 100);
+  CHECK(hashes.size() == kHashesPerPage);
+  REQUIRE_FALSE(bench.activate().error);
+  CHECK(fs::file_size(bench.path("vda")) < 120 * kBlock);
+}
+
+TEST_CASE("A first copy may be larger than the journal") {
+  Bench bench;
+  bench.plan.site.journal_size = 1;
+  const std::string disk = bench.noise(40 * kBlock);
+  bench.replicate({{"vda", disk}}, 4);
+  REQUIRE_FALSE(bench.activate().error);
+  CHECK(has(bench, "vda", disk));
+}
+
+TEST_CASE("An interrupted first copy is no recovery point, and is continued") {
+  Bench bench;
+  bench.plan.site.journal_size = 1;
+  const std::string disk = bench.noise(12 * kBlock);
+  PartBuilder builder;
+  for (std::uint64_t at = 0; at < 10 * kBlock; at += kBlock) {
+    builder.add_block(0, at, disk.substr(at, kBlock));
+  }
+  const std::string base = bench.ask(QueryReplica{}).status.base;
+  const PutPart put{{"first", base, bench.time, {{"vda", disk.size()}}}, 0, builder.take()};
+  REQUIRE(bench.ask(put).code == DataCode::ok);
+  if (GENERATE(false, true)) {
+    CHECK(bench.ask(put).code == DataCode::wrong_base);
+  } else {
+    bench.stop();
+  }
+  CHECK(bench.activate().error);
+  bench.replicate({{"vda", disk}});
+  CHECK(bench.blocks_sent == 2);
+  REQUIRE_FALSE(bench.activate().error);
+  CHECK(has(bench, "vda", disk));
+}
+
+TEST_CASE("A full journal gives up history, but never the newest point") {
+  Bench bench;
+  bench.plan.site.journal_size = 1;
+  std::string disk(40 * kBlock, '\0');
+  ClusterTime newest;
+  for (int round = 0; round < 5; ++round) {
+    disk.replace(0, 6 * kBlock, bench.noise(6 * kBlock));
+    newest = bench.replicate({{"vda", disk}});
+  }
+  CHECK(bench.content().deltas.size() <= 2);
+  CHECK(bench.send({{"vda", bench.noise(disk.size())}}, 4).code == DataCode::journal_full);
+  CHECK_FALSE(bench.observed()->error.empty());
+  CHECK(bench.activate().point == newest);
+  CHECK(has(bench, "vda", disk));
+}
+
+TEST_CASE("The last good point survives a damaged delta, but a switchover does not use it") {
+  Bench bench;
+  bench.is_final = true;
+  const History history(bench);
+  bench.stop();
+  const int kind = GENERATE(0, 1, 2);
+  if (kind < 2) damage(bench.journal() + "/deltas/3", kind == 0 ? 100 : -12);
+  if (kind == 2) fs::remove(bench.journal() + "/deltas/2");
+  CHECK(bench.activate({}, true).error);
+  CHECK(bench.activate({}, true).error);
+  const std::size_t good = kind == 2 ? 0 : 1;
+  CHECK(bench.activate().point == history.times[good]);
+  CHECK(history.matches(bench, good));
+}
+
+TEST_CASE("A switchover needs the final delta") {
+  Bench bench;
+  const History history(bench);
+  CHECK(bench.activate({}, true).error);
+  bench.is_final = true;
+  bench.replicate({{"vda", history.disks[1]}});
+  bench.is_final = false;
+  bench.replicate({{"vda", history.disks[1]}});
+  CHECK_FALSE(bench.activate({}, true).error);
+  CHECK(history.matches(bench, 1));
+}
+
+TEST_CASE("An interrupted application is repeated, and the points before it are gone") {
+  Bench bench;
+  const History history(bench);
+  {
+    // This lock of QEMU's protocol keeps qemu-nbd from writing.
+    const Descriptor disk(::open(bench.path("vda").c_str(), O_RDWR | O_CLOEXEC));
+    const struct flock lock = {F_RDLCK, SEEK_SET, 201, 1, 0};
+    REQUIRE(::fcntl(disk.get(), F_OFD_SETLK, &lock) == 0);
+    REQUIRE(bench.activate(history.times[1]).error);
+  }
+  bench.stop();
+  damage(bench.path("vda"), kBlock);  // in a block of the second delta
+  CHECK(bench.activate(history.times[0]).error);
+  CHECK(bench.activate().point == history.times[2]);
+  CHECK(history.matches(bench, 2));
+}
+
+TEST_CASE("A replica is never created over a foreign file, or outside of the allowed paths") {
+  Bench bench;
+  const std::string foreign = bench.folder.path + "/other/vda";
+  fs::create_directory(bench.folder.path + "/other");
+  std::ofstream(foreign) << "precious";
+  SECTION("a file") {
+    fs::create_hard_link(foreign, bench.path("vda"));
+  }
+  SECTION("a link") {
+    fs::create_symlink(foreign, bench.path("vda"));
+  }
+  SECTION("a file that the other site names for a reprotect") {
+    fs::create_hard_link(foreign, bench.path("vda"));
+    bench.kept().origin = ReplicaOrigin::reprotected;
+  }
+  SECTION("a linked directory") {
+    fs::create_symlink(bench.folder.path + "/other", bench.path("link"));
+    bench.prefix = "link/new-";
+  }
+  SECTION("a path that leaves") {
+    bench.prefix = "../other/new-";
+  }
+  bench.declare({"vda"}, "raw");
+  CHECK(bench.send({{"vda", bench.noise(kBlock)}}).code == DataCode::failed);
+  CHECK_FALSE(bench.observed()->error.empty());
+  CHECK(Bench::read(foreign) == "precious");
+  CHECK_FALSE(fs::exists(bench.folder.path + "/other/new-vda"));
+}
+
+TEST_CASE("A replica has no recovery point while one of its disks is missing") {
+  Bench bench;
+  const History history(bench);
+  bench.stop();
+  fs::rename(bench.path("vda"), bench.path("away"));
+  CHECK(bench.ask(QueryReplica{}).code == DataCode::failed);
+  CHECK_FALSE(bench.observed()->newest);
+  CHECK(bench.activate(history.times[0]).error);
+  fs::rename(bench.path("away"), bench.path("vda"));
+  CHECK(bench.activate().point == history.times[2]);
+  CHECK(history.matches(bench, 2));
+}
+
+TEST_CASE("A journal that other users can replace is not used") {
+  Bench bench;
+  fs::create_directory(bench.plan.site.journal_dir);
+  fs::permissions(bench.plan.site.journal_dir, fs::perms::all);
+  CHECK(bench.ask(QueryReplica{}).code == DataCode::failed);
+}
+
+TEST_CASE("A raw replica is never opened as qcow2") {
+  Bench bench;
+  const std::string secret = bench.folder.path + "/secret";
+  std::ofstream(secret) << std::string(kBlock, 's');
+  Bench::run({"qemu-img", "create", "-f", "qcow2", "-F", "raw", "-b", secret, secret + ".qcow2"});
+  std::string image = Bench::read(secret + ".qcow2");
+  image.resize(block_count(image.size()) * kBlock);
+  bench.replicate({{"vda", image}});
+  Bench::await([&] { return bench.content().record.applied == 1; });
+  bench.declare({"vda"}, "qcow2");
+  bench.configure();
+  CHECK(bench.activate().error);
+  CHECK(bench.ask(QueryHashes{"vda"}).hashes.empty());
+  bench.replicate({{"vda", std::string(kBlock, '\0')}});
+  REQUIRE_FALSE(bench.activate().error);
+  CHECK(Bench::read(bench.path("vda")).find(secret) == std::string::npos);
+}
+
+TEST_CASE("A disk that moves is copied again, into a new directory if necessary") {
+  Bench bench;
+  const History history(bench);
+  bench.prefix = "web/disks/";
+  bench.declare({"vda"}, "raw");
+  bench.configure();
+  CHECK(bench.activate().error);
+  bench.replicate({{"vda", history.disks[2]}});
+  REQUIRE_FALSE(bench.activate().error);
+  CHECK(history.matches(bench, 2));
+}
+
+TEST_CASE("Disks that were live become a replica by their differences") {
+  Bench bench(GENERATE("raw", "qcow2"));
+  const History history(bench);
+  REQUIRE_FALSE(bench.activate().error);
+  if (GENERATE(false, true)) {  // at the home site, which has never had a journal
+    bench.stop();
+    fs::remove_all(bench.journal());
+    bench.plan.declaration.received = false;
+    bench.plan.site.allow_paths.clear();
+  }
+  bench.kept().term = bench.plan.generation = PlanGeneration(2);
+  bench.kept().since = history.times[2] + Duration(1);
+  SECTION("after a switchover, they are a recovery point") {
+    bench.kept().origin = ReplicaOrigin::handed_over;
+    bench.configure();
+    CHECK(bench.activate().point == bench.kept().since);
+    CHECK(history.matches(bench, 2));
+  }
+  SECTION("after a failover, they are not") {
+    bench.kept().origin = ReplicaOrigin::reprotected;
+    bench.configure();
+    CHECK(bench.activate().error);
+    bench.replicate({{"vda", history.disks[1]}});
+    CHECK(bench.blocks_sent == 2);
+    REQUIRE_FALSE(bench.activate().error);
+    CHECK(history.matches(bench, 1));
+  }
+}
+
+TEST_CASE("The journal of a deleted plan does not count for a plan that is declared later") {
+  Bench bench;
+  bench.kept().term = bench.plan.generation = PlanGeneration(GENERATE(1U, 3U));
+  const History history(bench);
+  REQUIRE_FALSE(bench.activate().error);
+  if (GENERATE(false, true)) bench.stop();
+  bench.kept().term = bench.plan.generation = PlanGeneration(1);
+  bench.kept().since = history.times[2] + Duration(1);
+  bench.kept().origin = ReplicaOrigin::handed_over;
+  bench.configure();
+  const ClusterTime point = bench.replicate({{"vda", history.disks[1]}});
+  CHECK(bench.activate().point == point);
+  CHECK(history.matches(bench, 1));
+}
+
+TEST_CASE("A journal that is later than the cluster's state is not used") {
+  Bench bench;
+  bench.kept().since = bench.time;
+  const History history(bench);
+  REQUIRE_FALSE(bench.activate().error);
+  bench.kept().since = bench.kept().since + Duration(-1);
+  bench.kept().origin = ReplicaOrigin::reprotected;
+  bench.configure();
+  CHECK(bench.send({{"vda", history.disks[0]}}).code == DataCode::failed);
+  CHECK(history.matches(bench, 2));
+}
+
+TEST_CASE("Disks that were live are not overwritten without consent") {
+  Bench bench;
+  const History history(bench);
+  REQUIRE_FALSE(bench.activate().error);
+  bench.kept().term = bench.plan.generation = PlanGeneration(2);
+  bench.configure();
+  CHECK(bench.send({{"vda", history.disks[0]}}).code == DataCode::failed);
+  CHECK(history.matches(bench, 2));
+}
+
+TEST_CASE("An activation installs the firmware state of its point") {
+  Bench bench;
+  const test::DiskContents disks{{"vda", bench.noise(kBlock)}};
+  std::vector<ClusterTime> times;
+  for (const std::string variables : {"first", "second", "", "third"}) {
+    bench.firmware.clear();
+    if (!variables.empty()) bench.firmware[FirmwareKind::uefi] = pack_firmware(variables).value();
+    times.push_back(bench.replicate(disks));
+  }
+  const ReplicationTaskEnded ended = bench.activate(times[2]);
+  REQUIRE_FALSE(ended.error);
+  CHECK(Bench::read(bench.path("vars")) == "second");
+  CHECK_FALSE(ended.firmware.at(FirmwareKind::uefi).content.empty());
+}
+
+TEST_CASE("A pinned point is read through an overlay while the replica stays unchanged") {
+  Bench bench("qcow2");
+  const History history(bench);
+  auto pinned = std::optional(bench.node->pin(bench.vm, history.times[1], [] { return false; }));
+  REQUIRE(*pinned);
+  bench.plan.declaration.history = Duration(0);
+  bench.configure();
+  bench.replicate({{"vda", history.disks[1]}});
+  const std::string overlay = bench.path("overlay");
+  Bench::run(
+      {"qemu-img", "create", "-f", "qcow2", "-F", "qcow2", "-b", bench.path("vda"), overlay});
+  const ReplicaDisks disks{
+      {"vda",
+       {{"vda",
+         "qcow2",
+         overlay,
+         {{"driver", "qcow2"}, {"file", {{"driver", "file"}, {"filename", overlay}}}}}}}};
+  libvirt::CallCounter calls;
+  libvirt::Session session(bench.options.uri, calls);
+  const auto apply = [&](backup::JobContext& context) {
+    CHECK(with_served_disks(context, disks, DiskAccess::write, [&](const DiskSockets& sockets) {
+      return pinned->value().deltas.apply(context, sockets);
+    }));
+  };
+  REQUIRE(bench.runner->run_job(
+      session, [] { return false; }, apply));
+  CHECK(has(bench, "overlay", history.disks[1]));
+  CHECK(history.matches(bench, 0));
+  pinned.reset();
+  bench.time = Bench::now();
+  bench.replicate({{"vda", history.disks[2]}});
+  Bench::await([&] { return bench.content().record.applied > 1; });
+}
+
+TEST_CASE("The journal is removed only when its VM has left the plan, and the disks stay") {
+  Bench bench;
+  const History history(bench);
+  const auto let_go = [&] {
+    auto hold = std::make_shared<int>();
+    const std::weak_ptr<int> held = hold;
+    bench.configure(std::exchange(hold, nullptr));
+    Bench::await([&] { return held.expired(); });
+  };
+  bench.plan.vms.clear();
+  bench.members = {{bench.vm, "shop"}};
+  let_go();
+  CHECK(bench.ask(QueryReplica{}).code == DataCode::refused);
+  CHECK(bench.activate().error);
+  CHECK(fs::exists(bench.journal()));
+  bench.members->clear();
+  let_go();
+  CHECK_FALSE(fs::exists(bench.journal()));
+  CHECK(history.matches(bench, 0));
+}
+
+}  // namespace
+}  // namespace clusterd::site::receiving_node_test
