@@ -81,6 +81,30 @@ bool is_urgent(const Body& body) {
          (cluster->kind == ClusterCommandKind::disarm || cluster->kind == ClusterCommandKind::arm);
 }
 
+// Returns the length of the longest `start_after` chain below a VM. Such chains have no cycle.
+int start_depth(const Configuration& config, const std::string& name,
+                std::map<std::string, int>& known) {
+  const auto [entry, is_new] = known.try_emplace(name, 0);
+  const auto vm = config.vms.find(name);
+  if (!is_new || vm == config.vms.end()) return entry->second;
+  if (const auto* earlier = effective_value(config, vm->second, &VmPolicy::start_after)) {
+    for (const std::string& other : *earlier) {
+      entry->second = std::max(entry->second, 1 + start_depth(config, other, known));
+    }
+  }
+  return entry->second;
+}
+
+// Each VM of a group has its own entry, and the coordinator may act between two of them. A VM must
+// therefore get its command after the VMs for which it has to wait.
+void sort_for_command(const ClusterState& state, VmCommandKind kind, std::vector<VmId>& vms) {
+  std::map<std::string, int> depths;
+  const int direction = kind == VmCommandKind::stop ? -1 : 1;
+  std::ranges::stable_sort(vms, {}, [&](const VmId& vm) {
+    return direction * start_depth(state.config, state.vms.at(vm).name, depths);
+  });
+}
+
 }  // namespace
 
 void RequestTracker::on(StepContext& context, const ClientRequest& event, const Hellos& hellos) {
@@ -198,6 +222,7 @@ void RequestTracker::request_vms(StepContext& context, const ClientRequest& even
         unmanaged.push_back(state.vms.at(vm).name);
       }
     }
+    sort_for_command(state, request.kind, vms);
   } else if (const auto held = held_vm_by_name(state, request.name); held && releases) {
     vms.push_back(*held);
   } else if (const auto vm = vm_by_name(state, request.name)) {

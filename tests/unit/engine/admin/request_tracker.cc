@@ -166,6 +166,20 @@ TEST_CASE_METHOD(Proposers,
   CHECK(rejections_in_history() == 5);
 }
 
+TEST_CASE_METHOD(Proposers, "proposals: the entries of a group follow its start order") {
+  for (const char* name : {"a", "b", "c"}) stopped(name, gib(1), "web");
+  declaration("a").policy.start_after = {{"c"}};
+  declaration("b").policy.start_after = {{"a"}};
+  const bool starts = GENERATE(true, false);
+  const auto kind = starts ? VmCommandKind::start : VmCommandKind::stop;
+  first.request(VmCommand{"web", kind, false, "", true});
+  std::string order;
+  for (const Message& message : first.outbox) {
+    order += state().vms.at(std::get<VmCommandEntry>(message.body).vm).name;
+  }
+  CHECK(order == (starts ? "cab" : "bac"));
+}
+
 TEST_CASE_METHOD(Proposers,
                  "proposals: a decision is stale if the entry it relied on was overtaken") {
   stopped("g1", gib(1), "web");
