@@ -46,6 +46,14 @@ constexpr std::size_t members() {
   }
 }
 
+// A base takes one initializer, however many members it has.
+template <class T>
+constexpr std::size_t kMoreInBase = 0;
+template <>
+constexpr std::size_t kMoreInBase<PlanMember> = members<PlanVm>() - 1;
+template <>
+constexpr std::size_t kMoreInBase<Components> = members<DataComponents>() - 1;
+
 // Visits each struct below a type once, and checks that it lists all its members.
 class Walk {
  public:
@@ -80,7 +88,7 @@ class Walk {
     T::fields(value, [this](const auto&... listed) {
       INFO(typeid(T).name());
       if constexpr (std::is_aggregate_v<T> && !std::is_empty_v<T>) {
-        CHECK(sizeof...(listed) == members<T>());
+        CHECK(sizeof...(listed) == members<T>() + kMoreInBase<T>);
       }
       (this->visit_member(listed), ...);
     });

@@ -93,10 +93,12 @@ TEST_CASE("site checkers: D6 and D8 catch a replica that replaces live disks") {
 
 TEST_CASE("site checkers: D2 catches a delta from replica disks") {
   Bench bench;
-  bench.home.check_source(NodeId(1), bench.vm);
+  SimRecoveryPoint point{};
+  point.content = bench.home.disk(bench.vm).content;
+  bench.recovery.add_point(bench.vm, point);
+  bench.recovery.check_replica_delta(NodeId(1), bench.vm, point.content);
   CHECK(bench.rule().empty());
-  bench.recovery.claim_replica(NodeId(1), bench.vm);
-  bench.recovery.check_source(NodeId(1), bench.vm);
+  bench.recovery.check_replica_delta(NodeId(1), bench.vm, point.content + 1);
   CHECK(bench.rule() == "D2");
 }
 

@@ -191,7 +191,7 @@ TEST_CASE_METHOD(TwoSites, "offers: a large offer delays the next one") {
   event.offer->declarations.domain_xml[Digest(1)].assign(limits::kDomainXml, 'x');
   receiver.on(*this, event);
   receiver.reconcile(*this);
-  CHECK(only<ApplyOffer>().site == "north");
+  proposal_delivered(only<ApplyOffer>());
   next_step(Duration(900));
   receiver.on(*this, event);
   receiver.reconcile(*this);
