@@ -8,6 +8,7 @@ Prints each measurement, and then the results beside their targets. Takes 18 min
 """
 
 import argparse
+import concurrent.futures
 import contextlib
 import datetime
 import glob
@@ -199,20 +200,25 @@ def seconds_until_running(site, vms, command):
     return max(event["at_ms"] for event in started) / 1000 - begin
 
 
+def command_all(site, verb, vms):
+    with concurrent.futures.ThreadPoolExecutor(max_workers=len(vms)) as pool:
+        list(pool.map(lambda vm: site.ctl("n1", "vm", verb, vm, timeout=120.0), vms))
+
+
 def measure_failover(options):
     homes = {f"vm{number}": f"n{(number + 2) // 3}" for number in range(1, 10)}
     with two_sites(options.bin, 3) as sites:
         recovery = sites.recovery
-        sites.protect(homes, rpo="15s", home={"keys": dict.fromkeys(homes, "group: all")})
+        sites.protect(homes, rpo="15s")
         time.sleep(60.0)  # fills the journal
         sites.power_cut(sites.home)
         time.sleep(31.0)  # P5 needs 30 s without contact
         failover = seconds_until_running(recovery, homes, lambda: sites.fail_over(recovery))
         sites.wait_owner(recovery)
-        recovery.ctl("n1", "group", "stop", "all", timeout=120.0)
+        command_all(recovery, "stop", homes)
         wait_until(lambda: not sites.running(recovery), 120.0, "the VMs have stopped", 0.5)
-        local = seconds_until_running(
-            recovery, homes, lambda: recovery.ctl("n1", "group", "start", "all", timeout=120.0))
+        local = seconds_until_running(recovery, homes,
+                                      lambda: command_all(recovery, "start", homes))
     print(f"nine VMs are active after {failover:.2f} s in a failover, and after {local:.2f} s in a"
           " local start")
     return {"failover to a local start": (failover / local, 2.0)}
