@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "clusterd/base/serialize.h"
+#include "clusterd/model/limits.h"
 
 namespace clusterd::site {
 namespace {
@@ -65,6 +66,9 @@ Result<DataReply> decode_data_reply(std::string_view bytes) {
   }
   for (const std::string& name : {reply->status.base, reply->status.upload}) {
     if (!name.empty() && !is_point_name(name)) return Error{"the reply names an invalid point"};
+  }
+  if (reply->clock && (reply->clock->ms <= 0 || *reply->clock > limits::kLatest)) {
+    return Error{"the reply has an invalid time"};
   }
   return std::move(*reply);
 }

@@ -106,11 +106,12 @@ struct DataReply {
   DataCode code = DataCode::ok;
   std::string message{};  // the cause, for people; the receiver of a reply must sanitize it
   ReplicaStatus status{};
-  std::vector<BlockHash> hashes{};  // of a page; those that are missing at its end are zeros
+  std::vector<BlockHash> hashes{};     // of a page; those that are missing at its end are zeros
+  std::optional<ClusterTime> clock{};  // the receiving node's wall clock when it replies
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.code, s.message, s.status, s.hashes);
+    f(s.code, s.message, s.status, s.hashes, s.clock);
   }
 };
 

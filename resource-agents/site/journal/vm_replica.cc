@@ -137,6 +137,7 @@ DataReply VmReplica::serve(const DataRequest& request, std::size_t size) {
     }
   }
   publish();
+  reply.clock = replica_wall_time();
   return reply;
 }
 

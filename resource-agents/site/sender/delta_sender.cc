@@ -271,7 +271,12 @@ Status DeltaSender::put(Round& round) {
   PutPart& part = round.put;
   const auto reply = request([&] {
     part.age = std::chrono::ceil<Duration>(SteadyClock::now() - round.begun);
-    return part;
+    // `age` lacks the time that this request takes, which a clock that runs ahead would hide.
+    PutPart sent = part;
+    if (const auto there = peer_clock_.earliest_at(round.begun)) {
+      sent.manifest.time = std::min(sent.manifest.time, *there);
+    }
+    return sent;
   });
   if (!reply) return reply.error();
   replica_ = reply.value().status;
@@ -285,7 +290,11 @@ Status DeltaSender::put(Round& round) {
 
 Result<DataReply> DeltaSender::request(const std::function<DataAction()>& make) {
   for (Duration pause = kFirstBusyPause;; pause = std::min(pause * 3 / 2, kLongestBusyPause)) {
+    const auto asked = SteadyClock::now();
     auto reply = hooks_.exchange(make());
+    if (reply && reply.value().clock) {
+      peer_clock_.observe(*reply.value().clock, asked, SteadyClock::now());
+    }
     if (!reply || reply.value().code == DataCode::ok) return reply;
     if (reply.value().code != DataCode::busy) return rejection(reply.value());
     if (pause == kLongestBusyPause) {

@@ -21,6 +21,7 @@
 
 #include "clusterd/base/result.h"
 #include "resource-agents/site/delta/data_protocol.h"
+#include "resource-agents/site/sender/peer_clock.h"
 #include "resource-agents/site/sender/vm_source.h"
 
 namespace clusterd::site {
@@ -97,6 +98,7 @@ class DeltaSender {
   const std::uint64_t round_limit_;
   std::optional<ReplicaStatus> replica_;  // from the last reply; nullopt after a failure
   std::optional<Confirmed> confirmed_;
+  PeerClock peer_clock_;
   // Names the reading of a stopped VM whose files had the stamp `second`.
   std::pair<std::string, std::string> reading_;
   std::string hashed_base_;

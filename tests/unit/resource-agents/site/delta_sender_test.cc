@@ -42,6 +42,7 @@ struct Peer {
   std::uint64_t data_bytes = 0;
   int hash_queries = 0;
   int parts = 0;
+  std::optional<ClusterTime> clock;
   std::function<bool(const PutPart&)> loses_reply = [](const PutPart&) { return false; };
 
   Result<DataReply> exchange(const DataAction& action) {
@@ -58,6 +59,7 @@ struct Peer {
       if (loses_reply(*put)) return Error{"the link is down"};
     }
     reply.status = status;
+    reply.clock = clock;
     return reply;
   }
 
@@ -208,6 +210,37 @@ struct Bench final : VmSource {
     return peer.data_bytes - before;
   }
 };
+
+TEST_CASE("a point is dated by the earlier of the two clocks, and the owner keeps its own time") {
+  Bench bench;
+  bench.add_disk("vda", kMebi);
+  const ClusterTime begun = bench.sender->send().value();
+  const Duration skew = std::chrono::hours(GENERATE(-1, 1));
+  bench.peer.clock = begun + skew;
+  bench.restart();
+  const ClusterTime own = bench.sender->send().value();
+  CHECK(own >= begun);
+  if (skew > Duration(0)) {
+    CHECK(bench.peer.last.manifest.time == own);
+  } else {
+    CHECK(bench.peer.last.manifest.time <= own + skew + Duration(1));
+    CHECK(bench.peer.last.manifest.time >= begun + skew);
+  }
+}
+
+TEST_CASE("the estimate of the other clock ignores a slow reply, and follows a step") {
+  const auto at = [](int ms) { return PeerClock::Time() + Duration(ms); };
+  PeerClock clock;
+  CHECK_FALSE(clock.earliest_at(at(0)));
+  clock.observe({50'020}, at(0), at(40));
+  CHECK(clock.earliest_at(at(1040)) == ClusterTime{51'019});
+  CHECK(clock.earliest_at(at(-960)) == ClusterTime{49'019});
+  clock.observe({51'020}, at(1000), at(10'000));
+  CHECK(clock.earliest_at(at(10'040)) == ClusterTime{60'010});
+  const ClusterTime stepped{GENERATE(30'000, 90'000)};
+  clock.observe(stepped, at(11'000), at(11'040));
+  CHECK(clock.earliest_at(at(11'040)) == stepped);
+}
 
 TEST_CASE("a delta has only the blocks that have changed, and an unchanged VM is not read") {
   Bench bench;

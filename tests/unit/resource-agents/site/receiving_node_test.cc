@@ -131,6 +131,10 @@ TEST_CASE("An idle VM does not fill the journal, and a fast clock does not make 
   CHECK(bench.content().last() == 4);
   CHECK(bench.observed()->newest > history.times[2]);
   CHECK(bench.observed()->newest <= Bench::now() + Duration(-5000));
+  const ClusterTime asked = Bench::now();
+  const auto clock = bench.ask(QueryReplica{}).clock;
+  CHECK(clock >= asked);
+  CHECK(clock <= Bench::now());
 }
 
 TEST_CASE("Deltas that are older than the history are applied to the disks") {
