@@ -50,6 +50,9 @@ void Player::add_sites() {
   commands_["replication"] = [this](const Words& w) {
     site().faults().task_fails = either(word(w, 1), "fails", "works") ? 1000 : 0;
   };
+  commands_["lose-journal"] = [this](const Words& w) {
+    site().disk(sim::vm_id(vm_number(word(w, 1)))).journal.clear();
+  };
   commands_["site"] = [this](const Words& w) { site_command(w); };
   // await-reply 2m: waits for the reply to the site's last command with --no-wait.
   commands_["await-reply"] = [this](const Words& w) { await_site_reply(span(word(w, 1))); };

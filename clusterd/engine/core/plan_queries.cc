@@ -61,7 +61,7 @@ PlanGate gate_of(const PlanState& plan, const PlanMember& member) {
   const auto& operation = plan.operation;
   if (operation && operation->kind == SiteOpKind::switchover) return PlanGate::closed;
   if (!plan.cleared) return PlanGate::waiting;
-  // The VMs become startable together, or `start_after` would skip those that are still recovered.
+  // The VMs become startable together, so that priorities and `start_after_timeout` apply to all.
   const bool activating = operation && operation->phase == SitePhase::activating;
   return activating ? PlanGate::waiting : PlanGate::open;
 }

@@ -7,6 +7,7 @@
 #include <tuple>
 
 #include "clusterd/base/assert.h"
+#include "clusterd/engine/core/plan_queries.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/firmware/records.h"
 #include "clusterd/engine/plans/after_start.h"
@@ -534,6 +535,14 @@ bool is_up(const ClusterState& state, const VmState& vm) {
   });
 }
 
+// Returns whether the VM is meant to run as soon as its recovery plan has activated its disks.
+bool awaits_activation(const ClusterState& state, const VmId& id, const VmState& vm) {
+  if (vm.restraints.plan != PlanGate::evicted) return false;
+  if (vm.commanded.value_or(vm.declared) != DesiredState::running) return false;
+  const std::string* plan = plan_of(state, id);
+  return plan != nullptr && state.sites.plans.at(*plan).vms.at(id).disks == DiskRole::activating;
+}
+
 }  // namespace
 
 std::optional<Notice> start_after_blocker(const ClusterState& state, const VmId& vm,
@@ -549,7 +558,10 @@ std::optional<Notice> start_after_blocker(const ClusterState& state, const VmId&
     const auto declared = state.config.vms.find(name);
     if (declared == state.config.vms.end()) continue;
     const auto other = state.vms.find(declared->second.domain.uuid);
-    if (other == state.vms.end() || !should_run(other->second)) continue;
+    if (other == state.vms.end()) continue;
+    if (!should_run(other->second) && !awaits_activation(state, other->first, other->second)) {
+      continue;
+    }
     if (!is_running(state, other->second)) return notice::start_after_not_running(name);
     if (!is_up(state, other->second)) return notice::start_after_not_healthy(name);
     if (after_start_pending(state, other->first)) return notice::start_after_command_pending(name);
