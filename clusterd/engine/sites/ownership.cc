@@ -43,7 +43,8 @@ void become_standby(ClusterState& state, const std::string& name, PlanState& pla
 // The other site has handed the plan over. A VM that it has never run keeps the disks that it has.
 void take_over(ClusterState& state, const std::string& name, PlanState& plan,
                const PlanView& view) {
-  note_acquisition(state, plan, &view);
+  // A later confirmation at that site must prevail, however far this site's clock is ahead.
+  plan.acquired = view.acquired;
   for (auto& [id, member] : plan.vms) {
     const PlanVm* theirs = peer_member(&view, id);
     if ((theirs != nullptr && theirs->disks == DiskRole::handed_over) || member.has_point) {

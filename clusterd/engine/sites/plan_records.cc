@@ -36,7 +36,7 @@ PlanGeneration next_own_generation(const PlanState& plan, PlanGeneration other) 
 }
 
 void note_acquisition(const ClusterState& state, PlanState& plan, const PlanView* view) {
-  const ClusterTime known = view != nullptr ? view->acquired : ClusterTime{};
+  const ClusterTime known = std::max(plan.acquired, view ? view->acquired : ClusterTime{});
   plan.acquired = std::min(std::max(state.time, known + Duration(1)), limits::kLatest);
 }
 
