@@ -232,7 +232,8 @@ class StandbyBuilder {
     if (is_listed_in(name, {"serial", "console", "channel", "parallel"})) {
       return add_character_device(devices, from);
     }
-    if (name == "emulator") return;  // libvirt selects this host's
+    if (name == "emulator") return;                 // libvirt selects this host's
+    if (name == "audio" && type == "none") return;  // libvirt adds it by itself
     if (name == "graphics" && is_listed_in(type, {"vnc", "spice"})) {
       add_graphics(open(devices, from, {"type", "keymap"}), from);
     } else if (name == "rng") {

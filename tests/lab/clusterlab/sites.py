@@ -53,10 +53,12 @@ class Sites:
 
     @staticmethod
     def add_recovery_site(home, node_count, **link):
-        """Creates a second lab and connects it to the Cluster `home`. For `link`, see Wan.build."""
+        """Creates a second lab of the same tier, and connects it to the Cluster `home`. For
+        `link`, see Wan.build."""
         recovery = Cluster.up(recovery_name(home.topology.prefix), node_count,
-                              bin_directory=home.topology.bin_directory)
-        recovery.wait_formed()
+                              bin_directory=home.topology.bin_directory, tier=home.topology.tier)
+        if home.topology.tier == "namespaces":
+            recovery.wait_formed()
         sites = Sites(home, recovery)
         sites.wan.build(**link)
         for name in recovery.nodes:

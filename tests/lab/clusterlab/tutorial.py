@@ -1,48 +1,53 @@
-"""Follows docs/tutorial/first-cluster.md on a lab of containers, as its reader would.
+"""Follows the pages in docs/tutorial on a lab of containers, as their reader would.
 
-Every code block runs on the hosts that the last bold "On ..." before it names. The class makes the
-replacements that the page asks of the reader, and the few that a lab needs.
+Every code block runs on the hosts that the last bold "On ..." before it names. The classes make
+the replacements that a page asks of the reader, and the few that a lab needs.
 """
 
 import os
 import re
 
-from . import configs, document, hosts
+from . import configs, document, hosts, network
 from .guests import Guest
 from .scenario import expect
+from .sites import RECOVERY_BRIDGE
 from .view import wait_vms
 from .wait import wait_until
 
-PAGE = "tutorial/first-cluster.md"
 VM = "web1"
-PLACE = re.compile(r"\*\*on (every host|n\d)\*\*", re.I)
+PLACE = re.compile(r"\*\*on (every host|[ns]\d)\*\*", re.I)
 # systemd-ask-password takes its answer from this directory instead of a terminal.
 CREDENTIALS = "/run/lab-credentials"
+COROSYNC_CONF = "/etc/corosync/corosync.conf"
 DEADLINE = 60.0
 
 
 class Tutorial:
-    """One pass through the page, which installs the packages in the hosts' directory `packages`."""
+    """One pass through "Your first cluster", which installs the packages in the hosts' directory
+    `packages`."""
+
+    page = "tutorial/first-cluster.md"
 
     def __init__(self, scenario, packages=hosts.PACKAGES):
         self._packages = packages
         self._scenario = scenario
         self._cluster = scenario.cluster
-        self._blocks = document.blocks(PAGE)
+        self._blocks = document.blocks(self.page)
         self._place = None
         self._watcher = self._failover = None
         # Commands that the lab carries out in another way. Each function receives the host.
         self._stand_ins = {
             "tests/run --build=package": self._copy_packages,
-            "editor /etc/corosync/corosync.conf": self._edit_corosync_conf,
+            f"editor {COROSYNC_CONF}": self._edit_corosync_conf,
             "clusterctl status --watch": self._watch,
             "echo c > /proc/sysrq-trigger": self._crash,
             "clusterctl failover show ID": self._show_failover,
         }
 
-    def prepare(self, migratable=False):
+    def prepare(self, migratable=False, portable=False):
         """Provides what "Before you begin" lists, and the reader's answer to the prompt."""
-        guest = Guest(VM, 0, self._cluster.topology.shared_directory, block=migratable)
+        guest = Guest(VM, 0, self._cluster.topology.shared_directory, block=migratable,
+                      portable=portable)
         guest.make_disk()
         if migratable:  # the hosts have their own /dev, so a link to the loop device would dangle
             device = os.stat(guest.device)
@@ -60,19 +65,21 @@ class Tutorial:
         while self._blocks and not (until and until in self._blocks[0].prose):
             block = self._blocks.pop(0)
             self._place = ([self._place] + PLACE.findall(block.prose))[-1]
-            names = [self._place] if self._place in self._cluster.nodes else self._cluster.nodes
             self._heed(block.prose)
-            for node in map(self._cluster.node, names):
+            for node in self._hosts():
                 self._run(node, block)
         expect(self._blocks or not until, f"the tutorial contains {until!r}")
+
+    def _hosts(self):
+        """Returns the hosts on which the current block runs."""
+        nodes = self._cluster.nodes
+        return [nodes[self._place]] if self._place in nodes else nodes.values()
 
     def _heed(self, prose):
         """Carries out the instructions that the page gives outside its blocks."""
         if "`corosync-quorumtool -s`" in prose:
             self._cluster.wait_formed()
-            for name in self._cluster.nodes:
-                wait_until(lambda n=name: self._members(n) == set(self._cluster.nodes), DEADLINE,
-                           f"clusterd on {name} has found the other daemons")
+            _wait_daemons(self._cluster)
         if "`ipmitool lan print`" in prose:
             for node in self._cluster.nodes.values():
                 node.shell("ipmitool -V")
@@ -81,11 +88,13 @@ class Tutorial:
             self._watcher.wait(DEADLINE)
 
     def _run(self, node, block):
-        if block.language == "yaml":
-            name = re.findall(r"create `(\S+)`", block.prose)[-1]
+        files = re.findall(r"create `(\S+)`", block.prose)
+        if files and block.language in ("yaml", "text"):
             # ipmi_sim rejects the default cipher suite, 17.
             text = block.text.replace("lanplus: 1", "lanplus: 1, cipher: 3")
-            node.write(f"/root/{name}", self._with_lab_addresses(text))
+            if files[-1] == COROSYNC_CONF:
+                text = configs.COROSYNC_SYSTEM + text
+            node.write(os.path.join("/root", files[-1]), self._for_lab(text))
         elif block.language == "text":
             wait_vms(self._cluster, node.name, {VM: "n1"})
             wait_until(lambda: block.text.strip() in node.shell("clusterctl status"), DEADLINE,
@@ -95,37 +104,38 @@ class Tutorial:
             expect(set(block.output) <= set(printed.splitlines()), f"{block.output} in {printed!r}")
 
     def _type(self, node, command):
-        self._scenario.step(f"{node.name}# {command}")
+        host = node.name if self._place in (None, "every host") else self._place
+        self._scenario.step(f"{host}# {command}")
         if command in self._stand_ins:
             return self._stand_ins[command](node) or ""
         expect("/proc/" not in command, f"`{command}` would affect the machine's kernel")
-        printed = node.shell(f"export CREDENTIALS_DIRECTORY={CREDENTIALS}; {command} 2>&1")
+        printed = node.shell(f"export CREDENTIALS_DIRECTORY={CREDENTIALS};"
+                             f" {self._for_lab(command)} 2>&1")
         if command.startswith("apt install"):
             node.shell("echo 'virt_type: qemu' >>/etc/clusterd/clusterd.yaml")  # a lab has no KVM
         else:
             print(printed, end="", flush=True)
         return printed
 
-    def _members(self, name):
-        text = self._cluster.node(name).shell("corosync-cpgtool -e")
-        return {f"n{number}" for number in re.findall(r"^\s+\d+\s+(\d+) \(", text, re.M)}
-
-    def _with_lab_addresses(self, text):
+    def _replacements(self):
+        """Yields each example value of the page with the lab's value."""
         for plan in self._cluster.topology.nodes:
-            for example, address in ((f"192.0.2.{plan.index}", plan.address("a")),
-                                     (f"198.51.100.{plan.index}", plan.address("b")),
-                                     (f"192.0.2.1{plan.index}", plan.bmc_address)):
-                text = re.sub(rf"{re.escape(example)}\b", address, text)
+            yield f"192.0.2.{plan.index}", plan.address("a")
+            yield f"198.51.100.{plan.index}", plan.address("b")
+            yield f"192.0.2.1{plan.index}", plan.bmc_address
+
+    def _for_lab(self, text):
+        for example, value in self._replacements():
+            text = re.sub(rf"{re.escape(example)}\b", value, text)
         return text
 
     def _copy_packages(self, node):
         node.shell(f"cp {self._packages}/*.deb .")
 
     def _edit_corosync_conf(self, node):
-        path = "/etc/corosync/corosync.conf"
         example = re.sub(r"token: \d+", f"token: {self._cluster.topology.token_ms}",
-                         node.shell(f"cat {path}"))
-        node.write(path, configs.COROSYNC_SYSTEM + self._with_lab_addresses(example))
+                         node.shell(f"cat {COROSYNC_CONF}"))
+        node.write(COROSYNC_CONF, configs.COROSYNC_SYSTEM + self._for_lab(example))
 
     def _watch(self, node):
         self._watcher = node.popen(["sh", "-c", "exec clusterctl status --watch >/root/watched"])
@@ -146,3 +156,66 @@ class Tutorial:
 
     def _show_failover(self, node):
         return self._type(node, f"clusterctl failover show {self._failover}")
+
+
+class SiteTutorial(Tutorial):
+    """One pass through "Your second site". Its host s1 is the node of the lab's recovery site."""
+
+    page = "tutorial/second-site.md"
+
+    def __init__(self, scenario):
+        super().__init__(scenario)
+        self._sites = scenario.sites
+        self._sites.vms = [VM]
+        self.s1 = self._sites.recovery.node("n1")
+
+    def prepare(self):
+        """Provides what "Before you begin" lists."""
+        first = Tutorial(self._scenario)
+        first.prepare(portable=True)
+        first.follow(until="Test the failover")
+        self.s1.shell("hostname s1")
+        self.s1.write("/root/.ssh/authorized_keys",
+                      self._cluster.node("n1").shell("cat .ssh/authorized_keys"))
+
+    def _hosts(self):
+        return [self.s1] if self._place == "s1" else super()._hosts()
+
+    def _heed(self, prose):
+        sites = self._sites
+        if "Copy the `.deb` files" in prose:
+            self._copy_packages(self.s1)
+        if "`corosync-quorumtool -s`" in prose:
+            _wait_daemons(sites.recovery)
+        if "create `south.yaml`" in prose:
+            # The guest's kernel is there, and the witness must see the disk and the records.
+            self.s1.shell(f"mount --bind {hosts.SHARED} /srv/replicas")
+        if "as reachable" in prose:
+            wait_until(self._reaches_prod, DEADLINE, "south reaches prod", 0.5)
+        if "When the replica is `ok`" in prose:
+            sites.wait_protected(sites.recovery)
+        if "When that replica is `ok`" in prose:
+            sites.wait_protected(sites.home)
+
+    def _reaches_prod(self):
+        prod, = self._sites.require(self._sites.recovery, "status").final["sites"]
+        return prod["reachable"]
+
+    def _replacements(self):
+        wan, home, recovery = self._sites.wan, self._sites.home, self._sites.recovery
+        for number, address in enumerate(wan.addresses(home.topology), 1):
+            yield f"192.0.2.{number}", address
+        yield "203.0.113.31", wan.addresses(recovery.topology)[0]
+        yield "/srv/vms", hosts.SHARED
+        yield "br0", network.GUEST_BRIDGE
+        yield "br-south", RECOVERY_BRIDGE
+
+
+def _wait_daemons(cluster):
+    """Waits until clusterd on each node has found the daemons of all nodes."""
+    def members(node):
+        text = node.shell("corosync-cpgtool -e")
+        return {f"n{number}" for number in re.findall(r"^\s+\d+\s+(\d+) \(", text, re.M)}
+    for node in cluster.nodes.values():
+        wait_until(lambda n=node: members(n) == set(cluster.nodes), DEADLINE,
+                   f"clusterd on {node.name} has found the other daemons")
