@@ -59,7 +59,7 @@ struct PlanVm {
 struct PlanView {
   bool home = false;  // the sender is the plan's home site
   PlanGeneration generation;
-  ClusterTime acquired;  // when the sender last became the owner; 0: by declaring the plan
+  ClusterTime acquired;  // of the last confirmation (P5) behind its ownership; 0: none
   bool cleared = false;
   bool vacated = false;    // no VM of the plan has a holder or an open operation at the sender
   bool busy = false;       // the sender has an open operation

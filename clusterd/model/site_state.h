@@ -105,7 +105,7 @@ struct PlanState {
   std::string site;  // the other one
   bool home = false;
   PlanGeneration generation;
-  ClusterTime acquired;  // as in PlanView; later than every acquisition that was known then
+  ClusterTime acquired;  // as in PlanView; later than every confirmation known at that time
   bool cleared = false;  // this site is the owner, and the other one runs none of the VMs
   bool shared = false;   // the sites have been paired, so the other one may know the plan
   std::map<VmId, PlanMember> vms;

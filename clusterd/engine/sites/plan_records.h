@@ -33,7 +33,7 @@ template <class Predicate>
 // Returns the lowest generation above `other` and the plan's own that belongs to this site.
 [[nodiscard]] PlanGeneration next_own_generation(const PlanState& plan, PlanGeneration other);
 
-// Records that this site becomes the owner now. `view` may be nullptr.
+// Records that an operator's confirmation makes this site the owner now. `view` may be nullptr.
 void note_acquisition(const ClusterState& state, PlanState& plan, const PlanView* view);
 // Begins a new replica of a member that this site has owned but not recovered. Its disks may be
 // partly written, or count as activated. Call it when the plan has its new generation.
