@@ -58,14 +58,14 @@ find_package(fmt 9 REQUIRED)
 
 set(edge base model notices ports) # available to every adapter, resource agent and fencing agent
 
-clusterd_layer(base clusterd/base HOT LIBS PkgConfig::xxhash)
+clusterd_layer(base clusterd/base HOT LIBS PkgConfig::xxhash PkgConfig::zstd)
 target_link_libraries(clusterd_base PUBLIC fmt::fmt)
 clusterd_layer(model clusterd/model RECURSIVE HOT DEPENDS base)
 clusterd_layer(notices clusterd/notices DEPENDS base)
 # A module may use only the modules that are listed before it.
 clusterd_engine(core plans resources packing inventory definition firmware storage disks
   health watchdog readiness
-  scheduler reserve balance vm restore backup sites
+  constraints scheduler repair reserve balance vm restore backup sites
   site_test
   migration fencing membership protection admin status log replica whatif)
 clusterd_layer(codec clusterd/codec HOT DEPENDS base model notices
@@ -104,6 +104,8 @@ clusterd_layer(agent_disks resource-agents/disks
   DEPENDS ${edge} domain adapters_process agent_libvirt
   LIBS PkgConfig::libvirt PkgConfig::libvirt-qemu PkgConfig::pugixml PkgConfig::gnutls
        nlohmann_json::nlohmann_json Threads::Threads)
+clusterd_layer(agent_load resource-agents/load DEPENDS ${edge} agent_libvirt
+  LIBS PkgConfig::libvirt Threads::Threads)
 clusterd_layer(agent_readiness resource-agents/readiness
   DEPENDS ${edge} domain adapters_process agent_libvirt agent_disks
   LIBS PkgConfig::libvirt PkgConfig::pugixml Threads::Threads)
@@ -180,7 +182,8 @@ clusterd_program(clusterd clusterd/daemon/main.cc
           adapters_qb adapters_control adapters_corosync adapters_history adapters_host
           adapters_http adapters_metrics adapters_process adapters_store agent_libvirt agent_ocf
           agent_backup agent_site site_link
-          agent_probes agent_disks agent_readiness fencing_agent fencing_watchdog fencing_storage
+          agent_probes agent_disks agent_load agent_readiness
+          fencing_agent fencing_watchdog fencing_storage
   LIBS PkgConfig::systemd Threads::Threads)
 target_compile_definitions(clusterd PRIVATE CLUSTERD_VERSION="${PROJECT_VERSION}")
 # clusterctl without main(), so that the unit tests can link it.

@@ -39,6 +39,7 @@
 #include "clusterd/base/flat_map.h"
 #include "clusterd/base/journal.h"
 #include "clusterd/base/notice.h"
+#include "clusterd/base/shared_map.h"
 #include "clusterd/base/strong_id.h"
 #include "clusterd/base/time.h"
 #include "clusterd/base/uuid.h"
@@ -76,6 +77,8 @@ template <class K, class V>
 struct is_map<std::map<K, V>> : std::true_type {};
 template <class K, class V>
 struct is_map<FlatMap<K, V>> : std::true_type {};
+template <class K, class V>
+struct is_map<SharedMap<K, V>> : std::true_type {};
 template <class T>
 struct is_map<Journal<T>> : std::true_type {};
 template <class T>
@@ -324,6 +327,19 @@ class Reader {
       read(value.second);
     } else {
       read_struct(value);
+    }
+  }
+  template <class K, class V>
+  void read_parts(SharedMap<K, V>& value) {
+    const std::uint32_t size = count();
+    value.clear();
+    for (std::uint32_t i = 0; ok_ && i < size; ++i) {
+      K key{};
+      V element{};
+      read(key);
+      if (i > 0 && !(value.rbegin()->first < key)) ok_ = false;
+      read(element);
+      value.insert_or_assign(std::move(key), std::move(element));
     }
   }
   template <class T>

@@ -4,6 +4,7 @@
 #include <nlohmann/json.hpp>
 
 #include "clusterd/base/serialize.h"
+#include "clusterd/codec/json_migrations.h"
 #include "clusterd/codec/json_notice.h"
 #include "clusterd/codec/json_report.h"
 #include "clusterd/model/config/fence_option.h"
@@ -129,6 +130,19 @@ SortedJson changes_of(const SortedJson& before, const SortedJson& after) {
   return changes;
 }
 
+// Converts only the VMs that differ.
+SortedJson changes_between(Configuration before, Configuration after) {
+  VmDeclarations old_vms;
+  VmDeclarations new_vms;
+  for_each_difference(before.vms, after.vms, [&](const std::string& name, auto* old, auto* now) {
+    if (old != nullptr) old_vms.adopt(before.vms.find(name));
+    if (now != nullptr) new_vms.adopt(after.vms.find(name));
+  });
+  before.vms = std::move(old_vms);
+  after.vms = std::move(new_vms);
+  return changes_of(config_json(before), config_json(after));
+}
+
 SortedJson consequence_json(const Consequence& consequence) {
   static constexpr const char* kSteps[] = {"start", "stop", "wait", "resize"};
   return {{"vm", consequence.vm},
@@ -161,15 +175,16 @@ std::string review_json(const Configuration& before, const ConfigurationReview& 
   SortedJson consequences = SortedJson::array();
   for (const auto& consequence : review.consequences)
     consequences.push_back(consequence_json(consequence));
-  return dump_redacted(
-      {{"version", before.version.value},
-       {"findings", findings},
-       {"changes", changes_of(config_json(before), config_json(review.validated.next))},
-       {"through_profile", through},
-       {"consequences", consequences},
-       {"reserve",
-        review.reserve ? SortedJson::parse(to_json(*review.reserve)) : SortedJson(nullptr)},
-       {"blocked_by", SortedJson(notice_json(review.blocked_by))}});
+  return dump_redacted({{"version", before.version.value},
+                        {"findings", findings},
+                        {"changes", changes_between(before, review.validated.next)},
+                        {"through_profile", through},
+                        {"consequences", consequences},
+                        {"migrations", SortedJson(migrations_json(review.migrations))},
+                        {"violations", SortedJson(violations_json(review.violations))},
+                        {"reserve", review.reserve ? SortedJson::parse(to_json(*review.reserve))
+                                                   : SortedJson(nullptr)},
+                        {"blocked_by", SortedJson(notice_json(review.blocked_by))}});
 }
 
 }  // namespace clusterd

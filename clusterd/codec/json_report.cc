@@ -5,7 +5,10 @@
 #include <nlohmann/json.hpp>
 #include <tuple>
 
+#include "clusterd/base/text.h"
 #include "clusterd/codec/json_backups.h"
+#include "clusterd/codec/json_load.h"
+#include "clusterd/codec/json_migrations.h"
 #include "clusterd/codec/json_notice.h"
 #include "clusterd/codec/json_sites.h"
 #include "clusterd/model/api/failover_phases.h"
@@ -242,6 +245,15 @@ Json json_of(const std::optional<ReserveReport>& reserve) {
   for (const auto& one : reserve->blocking) {
     blocking.push_back({{"down", one.down}, {"vm", text_or_null(one.vm)}});
   }
+  Json domains = Json::array();
+  for (const auto& one : reserve->domains) {
+    domains.push_back({{"label", one.label},
+                       {"value", one.value},
+                       {"nodes", one.nodes},
+                       {"ok", !one.limit},
+                       {"limit", one.limit ? json_of(*one.limit) : Json(nullptr)},
+                       {"vm", text_or_null(one.vm)}});
+  }
   return {{"required", reserve->required},
           {"tolerated", reserve->tolerated},
           {"at_least", reserve->at_least},
@@ -253,6 +265,7 @@ Json json_of(const std::optional<ReserveReport>& reserve) {
             {"at_least", reserve->capacity.at_least},
             {"ok", reserve->capacity.ok}}},
           {"blocking", blocking},
+          {"failure_domains", domains},
           {"remedy", notice_json(reserve->remedy)}};
 }
 
@@ -320,7 +333,8 @@ Json json_of(const ClusterState& state, const FailoverRecord& record) {
                    {"planned_ms", phase(record, vm.planned)},
                    {"active_ms", phase(record, vm.active)},
                    {"create_returned_ms", phase(record, vm.create_returned)},
-                   {"agent_ms", phase(record, vm.agent)}});
+                   {"agent_ms", phase(record, vm.agent)},
+                   {"room_migrations", vm.migrations}});
   }
   return {{"id", record.id},
           {"epoch", record.epoch.value},
@@ -353,8 +367,9 @@ std::string to_json(const StatusReport& report) {
                {"time", format_time(report.time)}};
   Json nodes = Json::array();
   for (const NodeReport& node : report.nodes) nodes.push_back(json_of(node));
-  Json vms = Json::array();
-  for (const VmReport& vm : report.vms) vms.push_back(json_of(vm));
+  // A tree for all VMs would take several times the memory of their text.
+  std::string vms;
+  for (const VmReport& vm : report.vms) add_to_list(vms, dump(json_of(vm)), ",");
   Json operations = Json::array();
   for (const OperationReport& operation : report.operations) {
     operations.push_back({{"id", operation.id},
@@ -368,23 +383,27 @@ std::string to_json(const StatusReport& report) {
   }
   Json undeclared = Json::array();
   for (const UndeclaredReport& vm : report.undeclared) undeclared.push_back(json_of(vm));
-  return dump({{"cluster", cluster},
-               {"alarms", notice_json(report.alarms)},
-               {"nodes", nodes},
-               {"vms", vms},
-               {"operations", operations},
-               {"undeclared", undeclared},
-               {"resources", json_of(report.resources)},
-               {"backups", backups_json(report.backups)},
-               {"disaster_recovery", disaster_recovery_json(report.disaster_recovery)},
-               {"coverage",
-                {{"active", report.coverage.active},
-                 {"recovered", report.coverage.recovered},
-                 {"checked", report.coverage.checked},
-                 {"placed", report.coverage.placed},
-                 {"backed_up", report.coverage.backed_up},
-                 {"replicated", report.coverage.replicated},
-                 {"without_backup", report.coverage.without_backup}}}});
+  std::string text =
+      dump({{"cluster", cluster}, {"alarms", notice_json(report.alarms)}, {"nodes", nodes}});
+  text.back() = ',';
+  text.append(R"("vms":[)").append(vms).append("],");
+  const std::string rest =
+      dump({{"operations", operations},
+            {"violations", violations_json(report.scheduling.violations)},
+            {"undeclared", undeclared},
+            {"resources", json_of(report.resources)},
+            {"backups", backups_json(report.backups)},
+            {"disaster_recovery", disaster_recovery_json(report.disaster_recovery)},
+            {"load", load_json(report.scheduling.load)},
+            {"coverage",
+             {{"active", report.coverage.active},
+              {"recovered", report.coverage.recovered},
+              {"checked", report.coverage.checked},
+              {"placed", report.coverage.placed},
+              {"backed_up", report.coverage.backed_up},
+              {"replicated", report.coverage.replicated},
+              {"without_backup", report.coverage.without_backup}}}});
+  return std::move(text.append(rest, 1));
 }
 
 std::string to_json(const ExplainReport& report) {
@@ -442,6 +461,8 @@ std::string to_json(const ForecastReport& report) {
                {"blocked_by", report.blocked_by ? json_of(*report.blocked_by) : Json(nullptr)},
                {"unrecovered", std::move(unrecovered)},
                {"actions", std::move(actions)},
+               {"migrations", migrations_json(report.migrations)},
+               {"violations", violations_json(report.violations)},
                {"unplaced", std::move(unplaced)},
                {"staying", std::move(staying)},
                {"degraded", report.degraded},

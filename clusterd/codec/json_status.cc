@@ -3,6 +3,7 @@
 #include <fmt/core.h>
 
 #include <algorithm>
+#include <cmath>
 #include <nlohmann/json.hpp>
 #include <set>
 
@@ -63,6 +64,17 @@ class Object {
       return value->get<std::uint64_t>();
     }
     fail(key, fmt::format("must be an integer from 0 to {}", limit));
+    return 0;
+  }
+
+  // Returns the number multiplied by `scale`, or 0 if the key is absent.
+  std::uint32_t scaled(const char* key, double scale, double limit) const {
+    const InputJson* value = find(key);
+    if (value == nullptr) return 0;
+    if (value->is_number() && value->get<double>() >= 0 && value->get<double>() <= limit) {
+      return static_cast<std::uint32_t>(std::llround(value->get<double>() * scale));
+    }
+    fail(key, fmt::format("must be a number from 0 to {}", limit));
     return 0;
   }
 
@@ -128,6 +140,9 @@ class StatusReader {
     }
     each(json, "nodes", limits::kNodes, [&](const Object& object) { node(object); });
     each(json, "vms", limits::kElements, [&](const Object& object) { vm(object); });
+    if (const auto found = json.find("load"); found != json.end() && found->is_object()) {
+      load(Object(*found, "load", problems));
+    }
   }
 
   StatusReport report;
@@ -192,6 +207,19 @@ class StatusReader {
     if (!names_.insert(node.name).second) object.fail("name", "duplicate name " + node.name);
     if (node.id.value != 0 && !ids_.insert(node.id).second) object.fail("id", "duplicate id");
     report.nodes.push_back(std::move(node));
+  }
+
+  void load(const Object& object) {
+    for (const Object& one : object.objects("nodes")) {
+      report.scheduling.load.nodes.push_back(
+          {one.text("name"),
+           {one.scaled("cpu", 1e6, 1000), one.scaled("memory", 1e6, 1000)},
+           {one.scaled("cpu_pressure", 1e6, 1), one.scaled("memory_pressure", 1e6, 1)}});
+    }
+    for (const Object& one : object.objects("vms")) {
+      const auto mib = static_cast<std::uint32_t>(one.number("memory", 1ULL << 51) >> 20);
+      report.scheduling.load.vms.push_back({one.text("name"), {one.scaled("cpus", 1e3, 4e6), mib}});
+    }
   }
 
   void vm(const Object& object) {

@@ -4,6 +4,7 @@
 
 #include <utility>
 
+#include "clusterd/base/large_sink.h"
 #include "clusterd/model/serialization.h"
 
 namespace clusterd {
@@ -16,6 +17,22 @@ constexpr std::uint8_t kEffectsFrame = 2;
 
 FrameEnd first() {
   return {kMagic.size(), digest_of(kMagic)};
+}
+
+// Only a configuration change is large and consists of many small fields.
+template <class T>
+std::size_t estimated_size(const T&) {
+  return 0;
+}
+std::size_t estimated_size(const RecordedEvent& input) {
+  const auto* request = std::get_if<ClientRequest>(&input.event);
+  const auto* delivered = std::get_if<Delivered>(&input.event);
+  if (const auto* apply = request ? std::get_if<ApplyConfiguration>(&request->request) : nullptr) {
+    return apply->upsert.vms.size() * kEstimatedVmBytes;
+  }
+  const auto* change =
+      delivered ? std::get_if<ChangeConfiguration>(&delivered->message.body) : nullptr;
+  return change == nullptr ? 0 : change->upsert.vms.size() * kEstimatedVmBytes;
 }
 
 // Adds one frame to `segment`. Returns what is wrong with the frame, or nullopt.
@@ -49,7 +66,8 @@ Digest digest_of(const Effects& effects) {
 
 template <class T>
 std::string SegmentWriter::frame(std::string_view before, std::uint8_t kind, const T& value) {
-  SizedSink sink;
+  LargeSink large(estimated_size(value));
+  SizedSink& sink = large;
   write(sink, kind);
   write(sink, value);
   const std::string payload = std::move(sink).take();

@@ -61,6 +61,16 @@ std::string encode_with(const ClusterState& state, DisplayLimits display_limits)
   return bytes;
 }
 
+// Most VMs run with their declared devices, which the snapshot contains twice.
+void share_signatures(ClusterState& state) {
+  for (const auto& [name, declared] : state.config.vms) {
+    const auto vm = state.vms.find(declared.domain.uuid);
+    if (vm == state.vms.end()) continue;
+    Signatures& running = vm->second.definition.running;
+    if (running == declared.domain.signatures) running = declared.domain.signatures;
+  }
+}
+
 }  // namespace
 
 std::string encode_state(const ClusterState& state) {
@@ -91,6 +101,7 @@ std::variant<ClusterState, WireError> decode_state(std::string_view bytes, std::
   if (!reader.complete()) return WireError{WireFault::malformed, ""};
   if (state.feature_level != level) return WireError{WireFault::malformed, "wrong feature level"};
   if (const auto problem = validate(state)) return WireError{WireFault::invalid, render(problem)};
+  share_signatures(state);
   return state;
 }
 

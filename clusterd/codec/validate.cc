@@ -12,10 +12,12 @@
 namespace clusterd {
 namespace {
 
-// A fast check for the common case, printable ASCII. Compilers vectorize the inner loop.
+// A fast check for the common case, lines of printable ASCII. Compilers vectorize the inner loop.
 bool is_printable(std::string_view text) {
   constexpr std::size_t kBlock = 16;
-  const auto odd = [](char c) { return static_cast<unsigned char>(c - ' ') > '~' - ' '; };
+  const auto odd = [](char c) {
+    return static_cast<unsigned char>(c - ' ') > '~' - ' ' && c != '\n' && c != '\t';
+  };
   if (text.size() < kBlock) return std::none_of(text.begin(), text.end(), odd);
   std::array<unsigned char, kBlock> found{};
   for (std::size_t at = 0; at < text.size(); at += kBlock) {
@@ -34,6 +36,8 @@ bool is_notice_code(std::string_view code) {
 // Visits every field of a value, and keeps the first violation.
 class Validator {
  public:
+  explicit Validator(XmlCheck xml_check = XmlCheck::size) : xml_check_(xml_check) {}
+
   template <class T>
   void check(const T& value) {
     using namespace serialize_detail;
@@ -87,6 +91,18 @@ class Validator {
   void label(const std::string& value) {
     not_empty(value.empty(), "name");
     text(value, limits::kDetail);
+  }
+  // Every reader of the text checks its digest, so its content is validated only where it enters
+  // the cluster. Decompressing all texts of a message or a snapshot would stall each member.
+  void domain_xml(const CompressedText& xml) {
+    const std::size_t size = std::max(xml.size(), xml.stored_size());
+    if (size > limits::kDomainXml)
+      return fail(notice::invalid_text_length, size, limits::kDomainXml);
+    if (xml_check_ == XmlCheck::size) return;
+    const std::string content = xml.text();
+    if (content.empty() && xml.digest() != digest_of(content)) fail(notice::invalid_text_encoding);
+    if (content.size() != xml.size()) fail(notice::invalid_text_encoding);
+    text(content, limits::kDomainXml);
   }
   void node(NodeId id) { not_empty(id.value == 0, "node"); }
   void duration(Duration value) {
@@ -255,9 +271,13 @@ class Validator {
     name(c.plan);
     text(c.confirm_down, limits::kName);
   }
+  void rules(const ReportAbsent& r) { at_most(r.vms.size(), kAbsentLimit, "vms"); }
   void rules(const NeedProblem& p) { text(p.detail, kNeedDetail); }
   void rules(const ReportReadiness::Vm& r) {
     at_most(r.problems.size(), kMaxNeedProblems, "problems");
+  }
+  void rules(const ShareLoad& l) {
+    at_most(std::max(l.pressure.cpu, l.pressure.memory), kWholeShare, "pressure");
   }
   void rules(const StorageStatus& w) { text(w.problem, limits::kDetail); }
   void rules(const DiskStatus& d) { text(d.problem, limits::kDetail); }
@@ -314,6 +334,7 @@ class Validator {
 
   static constexpr std::size_t kMaxLevelDevices = 16;
 
+  const XmlCheck xml_check_;
   std::optional<Notice> problem_;
 };
 
@@ -329,9 +350,8 @@ void Validator::check_parts(const T& value) {
     notice_parts(value);
   } else if constexpr (std::is_same_v<T, Snapshot>) {
     at_most(value.state.size(), limits::kSnapshot, "snapshot");
-  } else if constexpr (std::is_same_v<T, std::map<Digest, std::string>>) {
-    at_most(value.size(), limits::kElements, "domain_xml");
-    for (const auto& [digest, xml] : value) text(xml, limits::kDomainXml);
+  } else if constexpr (std::is_same_v<T, CompressedText>) {
+    domain_xml(value);
   } else if constexpr (is_list<T>::value || is_set<T>::value) {
     at_most(value.size(), limits::kElements, "list");
     for (const auto& element : value) {
@@ -359,8 +379,8 @@ void Validator::check_parts(const T& value) {
 }
 
 template <class T>
-std::optional<Notice> problem_of(const T& value) {
-  Validator validator;
+std::optional<Notice> problem_of(const T& value, XmlCheck check = XmlCheck::size) {
+  Validator validator(check);
   validator.check(value);
   return std::move(validator).take();
 }
@@ -370,8 +390,15 @@ std::optional<Notice> problem_of(const T& value) {
 std::optional<Notice> validate(const Message& message) {
   return problem_of(message);
 }
-std::optional<Notice> validate(const ControlRequest& request) {
-  return problem_of(request);
+std::optional<Notice> validate(const ControlRequest& request, XmlCheck check) {
+  // Without this limit, a request of a few megabytes could expand to 25 GiB.
+  constexpr std::size_t kMaxXml = 512 * 1024 * 1024;
+  if (const auto* apply = std::get_if<ApplyConfiguration>(&request)) {
+    std::size_t size = 0;
+    for (const auto& [digest, xml] : apply->upsert.domain_xml) size += xml.size();
+    if (size > kMaxXml) return notice::invalid_text_length(size, kMaxXml);
+  }
+  return problem_of(request, check);
 }
 std::optional<Notice> validate(const SiteMessage& message) {
   Validator validator;

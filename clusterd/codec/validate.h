@@ -5,6 +5,7 @@
 // log entry is allowed in the current state is decided by apply().
 #pragma once
 
+#include <cstdint>
 #include <optional>
 
 #include "clusterd/model/api/control.h"
@@ -16,9 +17,13 @@ namespace clusterd {
 struct ClusterState;
 struct SiteMessage;
 
+// Checking the content of the domain XML of 10,000 VMs takes too long for the main loop.
+enum class XmlCheck : std::uint8_t { size, content };
+
 // Each returns the first violation, or nullopt if the value is valid.
 [[nodiscard]] std::optional<Notice> validate(const Message& message);
-[[nodiscard]] std::optional<Notice> validate(const ControlRequest& request);
+[[nodiscard]] std::optional<Notice> validate(const ControlRequest& request,
+                                             XmlCheck check = XmlCheck::content);
 [[nodiscard]] std::optional<Notice> validate(const SiteMessage& message);  // without its offer
 [[nodiscard]] std::optional<Notice> validate(const ClusterState& state);
 

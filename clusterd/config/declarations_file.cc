@@ -119,9 +119,8 @@ class Loader {
     };
   }
 
-  template <class T>
-  static void add(std::map<std::string, T>& into, const std::string& name, const YamlValue& v,
-                  T value) {
+  template <class Map, class T>
+  static void add(Map& into, const std::string& name, const YamlValue& v, T value) {
     if (!into.emplace(name, std::move(value)).second) {
       v.error("already declared in another file");
     }

@@ -76,6 +76,24 @@ class SectionReader {
     }
   }
 
+  // Visits the items of a list, which Format::or_single() may allow to be a single value.
+  template <class Visit>
+  static bool read_items(const YamlValue& value, const Visit& visit, const Format& format) {
+    if (!format.allows_single) return value.items(visit);
+    bool any = false;
+    const auto note = [&](const YamlValue& item) {
+      any = true;
+      visit(item);
+    };
+    if (value.is_list()) {
+      value.items(note);
+    } else {
+      note(value);
+    }
+    if (!any) value.error("expected at least one value");
+    return any;
+  }
+
   template <class List>
   bool read_list(const YamlValue& value, List& into, const Format& format) {
     using Item = typename List::value_type;
@@ -85,7 +103,7 @@ class SectionReader {
       if (!names.insert(name).second) item.error(fmt::format("duplicate name \"{}\"", name));
       item.add_alias(fmt::format("{}[{}]", value.path(), name));
     };
-    const bool is_list = value.items([&](const YamlValue& v) {
+    const auto add = [&](const YamlValue& v) {
       ++count;
       Item item;
       if (!read(v, item, format)) return;
@@ -97,7 +115,8 @@ class SectionReader {
         if (item.empty()) v.error("a fencing level must have at least one device");
       }
       into.insert(into.end(), std::move(item));
-    });
+    };
+    const bool is_list = read_items(value, add, format);
     if (count > format.max_items) {
       value.error(fmt::format("too many items: expected at most {}", format.max_items));
     }
@@ -113,8 +132,24 @@ class SectionReader {
 
   // `prefer: [n1]` is short for `prefer: { nodes: [n1] }`.
   bool read(const YamlValue& value, Preference& prefer, const Format&) {
-    if (value.is_map()) return read_table(value, prefer);
-    return read(value, prefer.nodes, schema::formats::kName);
+    const auto nodes = [&](const YamlValue& v) { return read_tiers(v, prefer.nodes); };
+    return value.is_map() ? read_table(value, prefer, {{"nodes", nodes}}) : nodes(value);
+  }
+
+  // A tier is a node or a list of nodes. A node may appear in one tier only.
+  static bool read_tiers(const YamlValue& value, std::vector<std::vector<std::string>>& tiers) {
+    std::set<std::string> names;
+    const auto add = [&](const YamlValue& item) {
+      const auto name = item.text(schema::formats::kName);
+      if (!name) return;
+      if (!names.insert(*name).second) item.error(fmt::format("duplicate name \"{}\"", *name));
+      item.add_alias(fmt::format("{}[{}]", value.path(), *name));
+      tiers.back().push_back(*name);
+    };
+    return value.items([&](const YamlValue& tier) {
+      tiers.emplace_back();
+      read_items(tier, add, schema::formats::kName.or_single());
+    });
   }
 
   // A capacity needs both keys, because a missing one would count as zero.

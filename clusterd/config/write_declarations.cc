@@ -36,6 +36,9 @@ YAML::Node to_yaml(const T& value, const schema::Format& format = {}) {
   } else if constexpr (is_optional<T>::value) {
     return value ? to_yaml(*value, format) : Node(YAML::Null);
   } else if constexpr (is_list<T>::value || is_set<T>::value) {
+    if constexpr (is_text<typename T::value_type>) {
+      if (format.allows_single && value.size() == 1) return Node(*value.begin());
+    }
     Node list(YAML::NodeType::Sequence);
     if (!schema::Section<typename T::value_type>) list.SetStyle(YAML::EmitterStyle::Flow);
     for (const auto& element : value) list.push_back(to_yaml(element, format));
@@ -95,7 +98,7 @@ std::map<std::string, std::string> write_declarations(const Configuration& confi
     if (const auto xml = config.domain_xml.find(vm.domain.xml); xml != config.domain_xml.end()) {
       const std::string file = "domains/" + name + ".xml";
       node["domain"] = file;
-      files[file] = xml->second;
+      files[file] = xml->second.text();
     }
     put_changed_keys(node, vm);
     vms.emplace(name, node);

@@ -206,6 +206,10 @@ bool YamlValue::is_map() const {
   return node_->kind == YamlNode::Kind::map;
 }
 
+bool YamlValue::is_list() const {
+  return node_->kind == YamlNode::Kind::list;
+}
+
 YamlValue YamlValue::child(const YamlNode& node, std::string path) const {
   return {std::shared_ptr<const YamlNode>(node_, &node), place_.file, std::move(path), *errors_,
           *places_};

@@ -41,6 +41,7 @@ class YamlValue {
 
   [[nodiscard]] bool is_null() const;
   [[nodiscard]] bool is_map() const;
+  [[nodiscard]] bool is_list() const;
   // Returns the value of a key of this mapping, or nullopt. "a.b" is the key b in the mapping a.
   [[nodiscard]] std::optional<YamlValue> find(std::string_view key) const;
   [[nodiscard]] bool has(std::string_view key) const { return find(key).has_value(); }

@@ -5,6 +5,7 @@
 #include "clusterd/ctl/command.h"
 #include "clusterd/ctl/config_errors.h"
 #include "clusterd/ctl/domain_schema.h"
+#include "clusterd/ctl/forecast.h"
 #include "clusterd/ctl/format.h"
 #include "clusterd/ctl/xml_changes.h"
 #include "clusterd/engine/admin/state_size.h"
@@ -51,6 +52,11 @@ std::string format_review(const Json& review) {
     text += fmt::format("~ {}: changed by profile {}\n", field(vm, "vm"), field(vm, "profile"));
   }
   for (const Json& consequence : review.at("consequences")) text += format_consequence(consequence);
+  text += format_migrations(review.at("migrations"));
+  for (const Json& one : review.at("violations")) {
+    text += fmt::format("{} will keep violating a placement rule on {}: {}\n", field(one, "vm"),
+                        field(one, "node"), field(one, "reason"));
+  }
   text += format_reserve("Reserve afterwards", review.at("reserve"), false);
   if (const std::string blocker = field(review, "blocked_by"); !blocker.empty()) {
     text += fmt::format("No VM can start at present: {}\n", blocker);
@@ -75,7 +81,7 @@ int review_and_apply(const Options& options, ApplyConfiguration request,
                      const std::vector<Finding>& warnings = {}) {
   request.dry_run = true;
   // The daemon would close the connection instead of reviewing a request of this size.
-  const bool too_large = encoded_size(request.upsert) > limits::kSnapshot;
+  const bool too_large = encoded_size(request.upsert) > limits::kDeclarations;
   const ControlReply reply =
       too_large ? ControlReply{ReplyCode::rejected} : send_request(options, request);
   Json review;

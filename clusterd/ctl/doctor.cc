@@ -392,9 +392,14 @@ void examine_cluster(const Options& options, const CorosyncSettings& corosync, C
   for (const Json& node : status.at("nodes")) examine_node(node, checks);
   const Json& reserve = status.at("cluster").at("reserve");
   if (!reserve.is_null() && !reserve.at("ok").get<bool>()) {
-    const Json& limit = reserve.at("limit");
-    checks.add("cluster", CheckResult::warning,
-               notice::doctor_reserve_insufficient(field(limit, "code"), field(limit, "reason")));
+    const auto warn = [&](const Json& limit) {
+      checks.add("cluster", CheckResult::warning,
+                 notice::doctor_reserve_insufficient(field(limit, "code"), field(limit, "reason")));
+    };
+    if (reserve.at("tolerated") < reserve.at("required")) warn(reserve.at("limit"));
+    for (const Json& domain : reserve.at("failure_domains")) {
+      if (!domain.at("limit").is_null()) warn(domain.at("limit"));
+    }
   }
   if (blocker.is_null() && status.at("alarms").empty()) {
     checks.add("cluster", CheckResult::ok, notice::doctor_cluster_ok());

@@ -213,7 +213,7 @@ std::vector<Finding> check_domain_schema(LoadedDeclarations& loaded, const std::
   if (!schema) return {{"vms", notice::config_schema_unavailable(path), Severity::warning}};
   SchemaChecker checker(schema.get());
   for (const auto& [digest, file] : loaded.domain_files) {
-    checker.check(file, loaded.declarations.domain_xml.at(digest), loaded.errors);
+    checker.check(file, loaded.declarations.domain_xml.at(digest).text(), loaded.errors);
   }
   return {};
 }

@@ -120,8 +120,15 @@ std::string format_failover(const Json& record, Duration detection, const Json& 
              offset_field(vm, "planned_ms"), offset_field(vm, "active_ms"),
              offset_field(vm, "create_returned_ms"), offset_field(vm, "agent_ms")});
   }
+  std::string recoveries = vms.str();
+  for (const Json& vm : record.at("vms")) {
+    const std::uint32_t migrations = vm.value("room_migrations", 0U);
+    if (migrations == 0) continue;
+    recoveries += fmt::format("Live migrations that were needed to make room for {}: {}\n",
+                              field(vm, "vm"), migrations);
+  }
   const FailoverCosts costs = analyze_failover(record, detection, config);
-  text += fmt::format("\n{}\n{}\n{}", milestones.str(), vms.str(), phase_table(costs).str());
+  text += fmt::format("\n{}\n{}\n{}", milestones.str(), recoveries, phase_table(costs).str());
   return costs.alternatives.empty() ? text : text + "\n" + alternative_table(costs).str();
 }
 

@@ -65,16 +65,39 @@ std::string format_feasibility(const Json& forecast, bool colour) {
 std::string describe_benefit(const std::string& reason) {
   if (reason == "preference") return "satisfies a placement preference";
   if (reason == "backup") return "frees a backup node";
+  if (reason == "overload") return "relieves an overloaded node";
   return reason == "load" ? "balances the load" : reason;
 }
 
 }  // namespace
+
+std::string format_migrations(const Json& migrations) {
+  std::string text;
+  for (const Json& one : migrations) {
+    text += fmt::format("{} will migrate from {} to {} ({})\n", field(one, "vm"),
+                        field(one, "from"), field(one, "to"), field(one, "cause"));
+  }
+  return text;
+}
+
+std::string format_violations(const Json& violations) {
+  constexpr std::ptrdiff_t kShown = 20;
+  const std::ptrdiff_t omitted = std::max<std::ptrdiff_t>(std::ssize(violations) - kShown, 0);
+  const std::string table = format_section(Json(violations.begin(), violations.end() - omitted),
+                                           {"VIOLATING VM", "NODE", "RULE", "REPAIR", "REASON"},
+                                           {"vm", "node", "rule", "repair", "reason"});
+  return omitted == 0 ? table : fmt::format("{}Use --json to see {} more\n\n", table, omitted);
+}
 
 std::string format_forecast(const Json& forecast, bool colour) {
   std::string text = format_section(forecast.at("assumed"), {"VM", "ASSUMED NODE"}, {"vm", "node"});
   if (forecast.at("actions").empty()) text += "No VM would be started, stopped or migrated\n\n";
   text += format_section(forecast.at("actions"), {"VM", "ACTION", "FROM", "TO"},
                          {"vm", "action", "from", "to"});
+  if (const Json& migrations = forecast.at("migrations"); !migrations.empty()) {
+    text += format_migrations(migrations) + "\n";
+  }
+  text += format_violations(forecast.at("violations"));
   text += format_unplaced(forecast.at("unplaced"));
   text +=
       format_section(forecast.at("unrecovered"), {"UNRECOVERED VM", "FAILED NODE"}, {"vm", "node"});

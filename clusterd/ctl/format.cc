@@ -56,16 +56,27 @@ std::string format_reserve(std::string_view label, const Json& reserve, bool col
   if (field(reserve, "proof") != "exact") {
     text += "  the capacity check reached its search limit, so more failures may be tolerated\n";
   }
-  if (field(limit, "code") != "capacity") {
-    const Json& capacity = reserve.at("capacity");
+  const bool by_capacity = field(limit, "code") == "capacity";
+  const Json& capacity = reserve.at("capacity");
+  if (!by_capacity) {
     text += fmt::format("  {}\n  capacity alone would tolerate {}\n", field(limit, "reason"),
                         format_tolerance(capacity));
-    if (capacity.at("ok").get<bool>()) return text;
   }
   for (const Json& failure : reserve.at("blocking")) {
+    if (!by_capacity && capacity.at("ok").get<bool>()) break;
     const std::string vm = field(failure, "vm");
     text += fmt::format("  without {}: {}\n", join_names(failure.at("down")),
                         vm.empty() ? "not every VM is known to fit" : "no node can run " + vm);
+  }
+  for (const Json& domain : reserve.at("failure_domains")) {
+    const std::string vm = field(domain, "vm");
+    text += fmt::format("  loss of {}={} ({}): ", field(domain, "label"), field(domain, "value"),
+                        join_names(domain.at("nodes")));
+    text += domain.at("ok").get<bool>()
+                ? "tolerated\n"
+                : fmt::format("{}: {}{}\n", colourize("NOT TOLERATED", Colour::red, colour),
+                              field(domain.at("limit"), "reason"),
+                              vm.empty() ? "" : "; no node can run " + vm);
   }
   if (const std::string remedy = field(reserve, "remedy"); !remedy.empty()) {
     text += fmt::format("  to restore the reserve, {}\n", remedy);

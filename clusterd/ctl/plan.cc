@@ -2,6 +2,8 @@
 // requests the same prediction for the running cluster.
 #include <fmt/core.h>
 
+#include <algorithm>
+
 #include "clusterd/codec/json_report.h"
 #include "clusterd/codec/json_status.h"
 #include "clusterd/codec/validate.h"
@@ -61,6 +63,7 @@ OfflineState load_offline_state(const PlanArguments& arguments, LoadedDeclaratio
                                                                  : QuorumDevice::ffsplit;
   OfflineState offline =
       offline_state(merge(Configuration{}, loaded.declarations), saved ? &*saved : nullptr, device);
+  if (saved) offline.load = measured_load(offline.state, saved->scheduling.load);
   // A VM with an invalid `domain` or `memory` has no size. The loader has reported the cause.
   std::erase_if(offline.findings, [&](const Finding& finding) {
     return finding.notice == notice::config_size_unknown &&
@@ -109,7 +112,8 @@ int run_plan(const Options& options, const PlanArguments& arguments) {
   const bool place_first = (!down.empty() || arguments.rebalance) && arguments.status_file.empty();
   if (place_first) state = forecast(state, {}, state.time).after;
   if (arguments.rebalance) {
-    const std::string json = to_json(report_rebalance(state, rebalance(state, state.time)));
+    const Rebalance found = rebalance(state, state.time, {}, offline.load);
+    const std::string json = to_json(report_rebalance(state, found));
     print_text(options.json ? json + "\n" : format_rebalance(Json::parse(json)));
     return 0;
   }
@@ -118,8 +122,11 @@ int run_plan(const Options& options, const PlanArguments& arguments) {
   if (place_first) report.assumed = active_placements(state);
   const std::string json = to_json(report);
   print_text(options.json ? json + "\n" : format_forecast(Json::parse(json), options.terminal));
+  const bool violated =
+      std::ranges::count(report.violations, Repair::impossible, &ViolationReport::repair) != 0;
+  if (!options.json && violated) print_text("RULES VIOLATED: no live migration repairs them\n");
   if (!options.json) print_assumptions(offline, arguments);
-  return report.feasible ? 0 : exit_code(ReplyCode::rejected);
+  return report.feasible && !violated ? 0 : exit_code(ReplyCode::rejected);
 }
 
 int run_what_if(const Options& options, const WhatIf& request) {
@@ -135,7 +142,7 @@ int run_what_if(const Options& options, const WhatIf& request) {
 Commands plan_commands() {
   static PlanArguments plan;
   static WhatIf what_if;
-  const char* down_help = "Assume that this node fails (repeatable)";
+  const char* down_help = "Assume that this node, or all nodes with LABEL=VALUE, fail (repeatable)";
   return {{"plan",
            "Compute the VM placement from configuration files, without a cluster",
            {{.name = "-f,--file",

@@ -22,7 +22,8 @@ int run_rebalance(const Options& options, bool dry_run, bool confirmed) {
   if (status == nullptr) return reject(options, notice::ctl_reply_unreadable());
   const ClusterState state =
       offline_state(std::move(std::get<Configuration>(stored)), status).state;
-  const RebalanceReport report = report_rebalance(state, rebalance(state, state.time));
+  const MeasuredLoad load = measured_load(state, status->scheduling.load);
+  const RebalanceReport report = report_rebalance(state, rebalance(state, state.time, {}, load));
   const std::string json = to_json(report);
   print_text(options.json ? json + "\n" : format_rebalance(Json::parse(json)));
   if (report.moves.empty() || dry_run) return 0;

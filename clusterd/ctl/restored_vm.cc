@@ -2,6 +2,7 @@
 
 #include "clusterd/config/declarations_file.h"
 #include "clusterd/domain/domain.h"
+#include "clusterd/model/config/labels.h"
 #include "clusterd/notices/restore.h"
 
 namespace clusterd::ctl {
@@ -43,6 +44,24 @@ void detach_from_original(VmPolicy& policy) {
   }
 }
 
+// A VM may be restored into a cluster whose nodes have other labels.
+void omit_unknown_labels(const Configuration& config, PlacementRules& rules,
+                         std::vector<Notice>& omissions) {
+  std::erase_if(rules.node_selector, [&](const auto& entry) {
+    const auto domains = failure_domains(config, entry.first);
+    const auto exists = [&](const std::string& value) { return domains.contains(value); };
+    if (std::ranges::any_of(entry.second, exists)) return false;
+    omissions.push_back(notice::ctl_restore_name_omitted("placement.node_selector", entry.first));
+    return true;
+  });
+  std::string& by = rules.anti_affinity_by;
+  if (rules.anti_affinity.empty()) by.clear();
+  const auto has_label = [&](const auto& node) { return node.second.labels.contains(by); };
+  if (by.empty() || std::ranges::all_of(config.nodes, has_label)) return;
+  omissions.push_back(notice::ctl_restore_name_omitted("placement.anti_affinity_by", by));
+  by.clear();
+}
+
 void omit_unknown_names(const Configuration& config, VmPolicy& policy,
                         std::vector<Notice>& omissions) {
   const auto keep_known = [&](const char* key, auto& names, const auto& declared) {
@@ -59,7 +78,9 @@ void omit_unknown_names(const Configuration& config, VmPolicy& policy,
     keep_known("placement.avoid", rules.avoid, config.nodes);
     keep_known("placement.affinity", rules.affinity, config.vms);
     keep_known("placement.anti_affinity", rules.anti_affinity, config.vms);
-    keep_known("placement.prefer.nodes", rules.prefer.nodes, config.nodes);
+    for (auto& tier : rules.prefer.nodes) keep_known("placement.prefer.nodes", tier, config.nodes);
+    std::erase_if(rules.prefer.nodes, [](const auto& tier) { return tier.empty(); });
+    omit_unknown_labels(config, rules, omissions);
     keep_known("placement.prefer.affinity", rules.prefer.affinity, config.vms);
     keep_known("placement.prefer.anti_affinity", rules.prefer.anti_affinity, config.vms);
   }

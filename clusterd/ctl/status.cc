@@ -2,14 +2,18 @@
 
 #include <fmt/core.h>
 
+#include <cstdint>
+
 #include "clusterd/base/text.h"
 #include "clusterd/base/units.h"
 #include "clusterd/ctl/backup_status.h"
 #include "clusterd/ctl/command.h"
+#include "clusterd/ctl/forecast.h"
 #include "clusterd/ctl/format.h"
 #include "clusterd/ctl/site_status.h"
 #include "clusterd/ctl/table.h"
 #include "clusterd/ctl/watch.h"
+#include "clusterd/notices/ctl.h"
 
 namespace clusterd::ctl {
 namespace {
@@ -56,6 +60,21 @@ std::string format_fence_methods(const Json& node) {
   return text.empty() ? "-" : text;
 }
 
+// Returns an empty string if no node has a measured load.
+std::string format_load(const Json& status) {
+  Table table(
+      {"NODE", "MEASURED CPU", "MEASURED MEMORY", "CPU PRESSURE", "MEMORY PRESSURE", "LOAD"});
+  for (const Json& node : status.at("load").at("nodes")) {
+    const auto percent = [&](const char* key) {
+      return fmt::format("{:.0f}%", node.at(key).get<double>() * 100);
+    };
+    table.add({field(node, "name"), percent("cpu"), percent("memory"), percent("cpu_pressure"),
+               percent("memory_pressure"),
+               node.at("overloaded").get<bool>() ? "overloaded" : "ok"});
+  }
+  return table.empty() ? "" : "\n" + table.str();
+}
+
 std::string format_nodes(const Json& status, bool with_cpu) {
   std::vector<std::string> header{"NODE", "STATE", "ROLE", "VMS", "MEMORY", "FENCING"};
   if (with_cpu) header.emplace_back("CPU POOL");
@@ -78,15 +97,6 @@ std::string format_nodes(const Json& status, bool with_cpu) {
     table.add(std::move(row));
   }
   return table.str();
-}
-
-std::string format_vms(const Json& status) {
-  Table table({"VM", "STATE", "NODE", "HEALTH", "DESIRED", "REASON"});
-  for (const Json& vm : status.at("vms")) {
-    table.add({field(vm, "name"), field(vm, "state"), field(vm, "node", "-"), field(vm, "health"),
-               field(vm, "desired"), field(vm, "reason")});
-  }
-  return table.empty() ? "No VMs are declared\n" : table.str();
 }
 
 // Returns a table with a leading empty line, or nothing if no resource is declared.
@@ -120,70 +130,95 @@ std::string format_explanation(const Json& explanation) {
   return text + "\n" + table.str() + (events.empty() ? "" : "\n" + events);
 }
 
-int run_get(const Options& options, const std::string& kind) {
+int run_get(const Options& options, const std::string& kind, const VmFilter& filter) {
+  if (kind != "vms" && filter.is_set()) {
+    return finish(options, {ReplyCode::usage, {notice::ctl_filter_needs_vms()}});
+  }
   if (kind == "config") {
     return run_query(options, GetConfiguration{},
                      [](const Json& json) { return json.dump(2) + "\n"; });
   }
-  return run_query(options, GetStatus{}, [&](const Json& status) {
-    return kind == "nodes" ? format_nodes(status, true) : format_vms(status);
+  return print_status(options, filter, [&](const Json& status) {
+    return kind == "nodes" ? format_nodes(status, true) + format_load(status)
+                           : format_vms(status, {filter, true});
   });
 }
 
 }  // namespace
 
-std::string format_status(const Json& status, bool colour) {
+std::string format_status(const Json& status, bool colour, const VmSelection& selection) {
   const Json& cluster = status.at("cluster");
   std::string text = format_cluster_summary(cluster, colour);
+  const std::size_t limit = selection.all ? SIZE_MAX : VmSelection::kMaxRows;
+  const auto omitted = [&](const char* key) -> std::string {
+    const std::size_t count = status.at(key).size();
+    if (count <= limit) return "";
+    return fmt::format("... and {} more {}. --all lists all of them\n", count - limit, key);
+  };
+  std::size_t alarms = 0;
   for (const Json& alarm : status.at("alarms")) {
+    if (++alarms > limit) break;
     text +=
         fmt::format("{}: {}\n", colourize("Alarm", Colour::red, colour), field(alarm, "message"));
   }
+  text += omitted("alarms");
   if (!cluster.at("initialized").get<bool>()) return text;
+  if (const std::string violations = format_violations(status.at("violations"));
+      !violations.empty()) {
+    text += "\n" + violations;
+  }
   text += format_reserve("Reserve", cluster.at("reserve"), colour);
   text += format_backup_summary(status, colour);
   text += format_plan_summaries(status, colour);
-  text += "\n" + format_nodes(status, false) + "\n" + format_vms(status);
+  text += "\n" + format_nodes(status, false) + format_load(status) + "\n" +
+          format_vms(status, selection);
   text += format_resources(status);
   if (const Json& undeclared = status.at("undeclared"); !undeclared.empty()) {
     text += fmt::format("\nNot protected: {}. Run `clusterctl discover` for details\n",
                         count_of(undeclared.size(), "undeclared VM"));
   }
   Table operations({"OPERATION", "KIND", "VM", "NODE", "EXECUTOR", "SINCE", "CAUSE"});
+  std::size_t listed = 0;
   for (const Json& operation : status.at("operations")) {
+    if (++listed > limit) break;
     operations.add({field(operation, "id"), field(operation, "kind"), field(operation, "vm", "-"),
                     field(operation, "node"), field(operation, "executor"),
                     field(operation, "since"), field(operation, "cause")});
   }
-  return operations.empty() ? text : text + "\n" + operations.str();
+  return operations.empty() ? text : text + "\n" + operations.str() + omitted("operations");
 }
 
 Commands status_commands() {
   static bool watch = false;
+  static VmSelection selection;
   static std::string kind;
   static std::string vm;
   const auto status = [](const Options& options) {
-    if (watch) return watch_status(options);
-    return run_query(options, GetStatus{},
-                     [&](const Json& json) { return format_status(json, options.terminal); });
+    if (watch) return watch_status(options, selection);
+    return print_status(options, selection.filter, [&](const Json& json) {
+      return format_status(json, options.terminal, selection);
+    });
+  };
+  const auto with_filters = [](std::vector<Argument> arguments) {
+    for (Argument& one : filter_arguments(selection.filter)) arguments.push_back(std::move(one));
+    return arguments;
   };
   const Command explain_vm{
       "vm",
       "Explain the state and the placement of a VM",
       {{.name = "name", .target = &vm, .help = "Name of the VM", .required = true}},
       [](const Options& options) { return run_query(options, ExplainVm{vm}, format_explanation); }};
-  return {{"status",
-           "Show the cluster, its nodes, VMs, alarms and operations in progress",
-           {{"--watch", &watch, "Refresh every second"}},
+  return {{"status", "Show the cluster, its nodes, VMs, alarms and operations in progress",
+           with_filters({{"--watch", &watch, "Refresh every second"},
+                         {"--all", &selection.all, "Do not shorten long lists"}}),
            status},
-          {"get",
-           "List the nodes or the VMs, or print the stored configuration",
-           {{.name = "kind",
-             .target = &kind,
-             .help = "Kind of object",
-             .required = true,
-             .choices = {"nodes", "vms", "config"}}},
-           [](const Options& options) { return run_get(options, kind); }},
+          {"get", "List the nodes or the VMs, or print the stored configuration",
+           with_filters({{.name = "kind",
+                          .target = &kind,
+                          .help = "Kind of object",
+                          .required = true,
+                          .choices = {"nodes", "vms", "config"}}}),
+           [](const Options& options) { return run_get(options, kind, selection.filter); }},
           {.name = "explain",
            .help = "Explain why a VM runs on its node, or why it does not run",
            .subcommands = {explain_vm}}};

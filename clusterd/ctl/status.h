@@ -4,10 +4,12 @@
 #include <string>
 
 #include "clusterd/ctl/session.h"
+#include "clusterd/ctl/vm_list.h"
 
 namespace clusterd::ctl {
 
 // Returns the output of `status` for the daemon's status JSON.
-[[nodiscard]] std::string format_status(const Json& status, bool colour);
+[[nodiscard]] std::string format_status(const Json& status, bool colour,
+                                        const VmSelection& selection = {});
 
 }  // namespace clusterd::ctl

@@ -75,10 +75,10 @@ std::string truncate_line(std::string_view line, std::size_t columns) {
   return text;
 }
 
-int print_status_repeatedly(const Options& options) {
+int print_status_repeatedly(const Options& options, const VmSelection& selection) {
   for (bool first = true;; first = false) {
-    const int code = run_query(options, GetStatus{}, [&](const Json& status) {
-      return format_status(status, options.terminal) + "\n";
+    const int code = print_status(options, selection.filter, [&](const Json& status) {
+      return format_status(status, options.terminal, selection) + "\n";
     });
     if (first && code != 0) return code;
     std::this_thread::sleep_for(kRefreshInterval);
@@ -110,8 +110,8 @@ std::string render_frame(const std::string& text, ScreenSize size) {
   return output + "\033[J";
 }
 
-int watch_status(const Options& options) {
-  if (!options.terminal || options.json) return print_status_repeatedly(options);
+int watch_status(const Options& options, const VmSelection& selection) {
+  if (!options.terminal || options.json) return print_status_repeatedly(options, selection);
   ControlReply reply = send_request(options, GetStatus{});
   if (reply.payload.empty()) return finish(options, reply);
   const Screen screen;
@@ -121,7 +121,7 @@ int watch_status(const Options& options) {
       for (const Notice& cause : reply.notices) error += render(cause) + "\n";
       error += "Showing the last status that was received\n\n";
     } else {
-      status = format_status(Json::parse(reply.payload), true);
+      status = format_status(Json::parse(reply.payload), true, selection);
     }
     screen.show(error + status);
     std::this_thread::sleep_for(kRefreshInterval);

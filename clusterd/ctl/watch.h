@@ -5,12 +5,13 @@
 #include <string>
 
 #include "clusterd/ctl/session.h"
+#include "clusterd/ctl/vm_list.h"
 
 namespace clusterd::ctl {
 
 // Prints the status every second until a signal ends the program. On a terminal and without --json
 // it redraws the alternate screen. Returns the exit code only if the first query fails.
-[[nodiscard]] int watch_status(const Options& options);
+[[nodiscard]] int watch_status(const Options& options, const VmSelection& selection);
 
 struct ScreenSize {
   std::size_t rows = 24;

@@ -5,8 +5,10 @@
 #include <map>
 #include <sstream>
 
+#include "clusterd/base/serialize.h"
 #include "clusterd/ctl/format.h"
 #include "clusterd/domain/xml_diff.h"
+#include "clusterd/model/definition.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/render.h"
 
@@ -22,15 +24,14 @@ void add_xml_diffs(const Options& options, const Declarations& applied, Json& ch
     const std::string rest = path.substr(kPrefix.size());
     if (rest.ends_with(kSuffix)) changed[rest.substr(0, rest.size() - kSuffix.size())] = &change;
   }
-  if (changed.empty()) return;
-  const auto fetched = fetch_configuration(options);
-  const auto* stored = std::get_if<Configuration>(&fetched);
-  if (stored == nullptr) return;
   for (const auto& [name, change] : changed) {
-    if (!stored->vms.contains(name) || !applied.vms.contains(name)) continue;
+    if (!applied.vms.contains(name)) continue;
+    const ControlReply reply = send_request(options, ExportDomain{name});
+    const auto stored = from_bytes<ExportedDomain>(reply.payload);
+    if (reply.code != ReplyCode::done || !stored) continue;
     (*change)["vm"] = name;
-    (*change)["diff"] = domain::xml_diff(stored->domain_xml.at(stored->vms.at(name).domain.xml),
-                                         applied.domain_xml.at(applied.vms.at(name).domain.xml));
+    (*change)["diff"] = domain::xml_diff(
+        stored->declared, applied.domain_xml.at(applied.vms.at(name).domain.xml).text());
   }
 }
 

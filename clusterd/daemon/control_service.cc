@@ -4,6 +4,7 @@
 #include <sys/resource.h>
 
 #include "clusterd/adapters/control/peer_rights.h"
+#include "clusterd/codec/validate.h"
 #include "clusterd/notices/daemon.h"
 #include "clusterd/notices/render.h"
 #include "fencing/watchdog/boottime.h"
@@ -84,6 +85,11 @@ void ControlService::route(ClientId client, const ControlPeer& peer, ControlRequ
   if (posted_ >= kMaxPosted) {
     metrics_.count_rejected("local_client", "too_many_requests");
     return reply(client, {ReplyCode::unavailable, {notice::control_too_many_commands()}});
+  }
+  // The main loop validates every request, but would need too long for the content of the XML.
+  const bool has_xml = std::holds_alternative<ApplyConfiguration>(request);
+  if (const auto problem = has_xml ? validate(request) : std::nullopt) {
+    return reply(client, {ReplyCode::rejected, {notice::control_request_invalid(*problem)}});
   }
   post(ClientRequest{client, std::move(request), user_of(peer.uid, peer.pid)});
 }

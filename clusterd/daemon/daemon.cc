@@ -16,20 +16,22 @@
 #include "clusterd/adapters/host/sleep.h"
 #include "clusterd/adapters/metrics/metrics_exporter.h"
 #include "clusterd/adapters/process/program_queue.h"
+#include "clusterd/adapters/process/worker.h"
 #include "clusterd/adapters/qb/log.h"
 #include "clusterd/adapters/qb/main_loop.h"
 #include "clusterd/adapters/store/file_recording.h"
 #include "clusterd/base/text.h"
 #include "clusterd/daemon/control_service.h"
 #include "clusterd/daemon/group_links.h"
+#include "clusterd/daemon/heap.h"
 #include "clusterd/daemon/history_writer.h"
 #include "clusterd/daemon/host_queries.h"
 #include "clusterd/daemon/http_listener.h"
 #include "clusterd/daemon/identity.h"
+#include "clusterd/daemon/metrics_frontend.h"
 #include "clusterd/daemon/node_adapters.h"
 #include "clusterd/daemon/stopwatch.h"
 #include "clusterd/daemon/web_frontend.h"
-#include "clusterd/engine/status/site_status.h"
 #include "clusterd/model/node_name.h"
 #include "clusterd/notices/daemon.h"
 #include "clusterd/notices/pairing.h"
@@ -55,7 +57,9 @@ IdentityFiles identity_files(const NodeSettings& settings) {
 class Daemon {
  public:
   Daemon(MainLoop& loop, Log& log, const NodeSettings& settings)
-      : loop_(loop), log_(log), settings_(settings) {}
+      : loop_(loop), log_(log), settings_(settings) {
+    readers_->after_long_read = trim_heap;
+  }
 
   // `name` is this node's name in Corosync's nodelist.
   [[nodiscard]] Result<int> run(const NodeIdentity& self, const std::string& name);
@@ -68,9 +72,8 @@ class Daemon {
   void log(LogLevel level, const std::string& line);
   [[nodiscard]] LogFunction warn_from_any_thread();
   [[nodiscard]] LogFunction on_listener_change();
-  [[nodiscard]] LocalView local_view() const;
+  [[nodiscard]] LocalView with_daemon_facts(LocalView local) const;
   [[nodiscard]] std::unique_ptr<StateCache> make_cache(Duration timeout) const;
-  [[nodiscard]] MetricsSnapshot take_metrics();
   void wake();
   void run_driver();
   void watch_sleep();
@@ -88,19 +91,22 @@ class Daemon {
   MainLoop& loop_;
   Log& log_;
   const NodeSettings& settings_;
-  ReserveWatch reserve_;
   Notifier notifier_;
   LogLimiter http_log_;
   int exit_code_ = 0;
   Duration detection_{0};  // the time that Corosync needs to detect a dead node; 0 if unknown
   const bool may_sleep_ = may_sleep();  // as reported to the other nodes
-  bool wake_posted_ = false;
-  Loop::TimerId timer_ = Loop::kNoTimer;
+  struct NextRun {
+    bool posted = false;
+    Loop::TimerId timer = Loop::kNoTimer;
+  };
+  NextRun next_run_;  // of the driver
+  const std::shared_ptr<StateReaders> readers_ = std::make_shared<StateReaders>();
 
   // These are destroyed in reverse order, so each one's threads may use the earlier ones.
   LateGroup group_;
   std::unique_ptr<MetricsExporter> metrics_;
-  std::unique_ptr<HttpListener> metrics_server_;
+  std::unique_ptr<MetricsFrontend> metrics_server_;
   std::unique_ptr<HostQueries> host_queries_;  // outlives the hypervisor's threads
   std::unique_ptr<NodeAdapters> adapters_;
   std::unique_ptr<HistoryWriter> history_;
@@ -110,6 +116,7 @@ class Daemon {
   std::unique_ptr<FileRecording> recording_;  // null if recording is disabled
   std::unique_ptr<Recorder> recorder_;
   std::unique_ptr<Driver> driver_;
+  Worker background_{loop_};  // encodes and decodes snapshots
   std::unique_ptr<CorosyncLink> corosync_;
   std::unique_ptr<WebFrontend> web_;  // null if web_listen is `none`
 };
@@ -168,38 +175,45 @@ Daemon::LogFunction Daemon::on_listener_change() {
   };
 }
 
-LocalView Daemon::local_view() const {
-  LocalView local = driver_->controller().local_view();
+LocalView Daemon::with_daemon_facts(LocalView local) const {
   local.detection = detection_;
-  for (const HttpListener* listener : {metrics_server_.get(), web_ ? &web_->listener() : nullptr}) {
+  for (const HttpListener* listener :
+       {&metrics_server_->listener(), web_ ? &web_->listener() : nullptr}) {
     if (listener != nullptr && listener->problem()) local.alarms.push_back(*listener->problem());
   }
   if (const auto& problem = adapters_->site_link().problem()) local.alarms.push_back(*problem);
   return local;
 }
 
-// All state queries, from clusterctl and over HTTP, are served from such a cache.
+// All state queries, from clusterctl and over HTTP, and the metrics are served from such a cache.
 std::unique_ptr<StateCache> Daemon::make_cache(Duration timeout) const {
   const auto source = [this] {
     const Controller& controller = driver_->controller();
-    return StateCache::Source{controller.state(), local_view(),
+    return StateCache::Source{controller.state(), with_daemon_facts(controller.local_view()),
                               controller.cluster_time(boottime())};
   };
-  return std::make_unique<StateCache>(loop_, source, timeout, history_->archive());
+  return std::make_unique<StateCache>(loop_, source, timeout,
+                                      history_ ? history_->archive() : nullptr, readers_);
 }
 
 // Runs the driver after the current callback has returned.
 void Daemon::wake() {
-  if (wake_posted_) return;
-  wake_posted_ = true;
+  if (next_run_.posted) return;
+  next_run_.posted = true;
   loop_.post([this] { run_driver(); });
 }
 
 void Daemon::run_driver() {
-  wake_posted_ = false;
+  next_run_.posted = false;
   const Stopwatch work;
   driver_->run_pending(boottime());
   metrics_->observe(Timed::event_loop, "", work.seconds());
+  if (constexpr double kLongTurn = 0.1; work.seconds() > kLongTurn) {
+    background_.submit([] {
+      trim_heap();
+      return [] {};
+    });
+  }
   const LibvirtHypervisor& hypervisor = adapters_->hypervisor();
   metrics_->publish(
       std::map<std::string, std::size_t>{{"events", adapters_->events().waiting()},
@@ -207,11 +221,14 @@ void Daemon::run_driver() {
                                          {"libvirt_calls", hypervisor.waiting()},
                                          {"stuck_libvirt_calls", hypervisor.stuck_threads()},
                                          {"clients", control_->clients()}});
+  metrics_->publish(LoopSnapshot{driver_->controller().state().position.index.value,
+                                 std::chrono::duration<double>(loop_.longest_turn()).count()});
+  metrics_server_->set_recording(recording_ && recording_->state() != Recording::State::stopped);
   if (driver_->exited()) return;
-  if (timer_ != Loop::kNoTimer) loop_.cancel_timer(timer_);
+  if (next_run_.timer != Loop::kNoTimer) loop_.cancel_timer(next_run_.timer);
   const Duration left = driver_->next_deadline() - boottime();
-  timer_ = loop_.add_timer(std::max(left, Duration(1)), [this] {
-    timer_ = Loop::kNoTimer;
+  next_run_.timer = loop_.add_timer(std::max(left, Duration(1)), [this] {
+    next_run_.timer = Loop::kNoTimer;
     run_driver();
   });
 }
@@ -261,25 +278,10 @@ void Daemon::make_metrics() {
   HttpServerOptions options = http_options(settings_.metrics_listen, "metrics");
   options.cache_lifetime = Duration(0);  // metrics change without a call of changed()
   options.any_name = true;               // Prometheus uses the host name of its own configuration
-  metrics_server_ = std::make_unique<HttpListener>(loop_, *metrics_, std::move(options),
-                                                   "metrics_listen", on_listener_change());
-  const auto take_replicas = [this] {
-    const Controller& controller = driver_->controller();
-    return report_replicas(controller.state(), local_view(), controller.cluster_time(boottime()));
-  };
-  collector_ = std::make_unique<MetricsCollector>(
-      loop_, *metrics_, [this] { return take_metrics(); }, take_replicas);
-}
-
-MetricsSnapshot Daemon::take_metrics() {
-  const Controller& controller = driver_->controller();
-  const ClusterTime now = controller.cluster_time(boottime());
-  const Stopwatch stopwatch;
-  const auto& reserve = reserve_.current(controller.state(), now);
-  metrics_->observe(Timed::reserve_check, "", stopwatch.seconds());
-  MetricsSnapshot snapshot = snapshot_of(controller.state(), local_view(), now, reserve);
-  snapshot.recording = recording_ != nullptr && recording_->state() != Recording::State::stopped;
-  return snapshot;
+  metrics_server_ =
+      std::make_unique<MetricsFrontend>(loop_, *metrics_, make_cache(StateCache::kDefaultTimeout),
+                                        std::move(options), on_listener_change());
+  collector_ = std::make_unique<MetricsCollector>(*metrics_);
 }
 
 void Daemon::make_ports() {
@@ -321,14 +323,24 @@ void Daemon::make_control() {
 
 DriverCallbacks Daemon::callbacks() {
   DriverCallbacks callbacks{.poll = [this] { return corosync_->group().poll(); }};
-  // Keeps systemd from restarting the daemon during one long step: registering hundreds of new VMs
-  // with the libvirt hook on a slow disk can take longer than WatchdogSec.
+  // Keeps systemd from restarting the daemon during one long step: saving a received snapshot
+  // on a slow disk can take a large part of WatchdogSec.
   callbacks.alive = [] { ::sd_notify(0, "WATCHDOG=1"); };
   callbacks.log = [this](const std::string& line) { log(LogLevel::info, line); };
   callbacks.renew_boot = [this] { return renew_boot(identity_files(settings_)); };
   callbacks.exit = [this](int code, const std::string& reason) { stop(code, reason); };
   callbacks.rejected = [this](NodeId sender, std::string_view reason) {
     metrics_->count_rejected(node_name(driver_->controller().state(), sender), std::string(reason));
+  };
+  callbacks.background = [this](BackgroundJob job) {
+    background_.submit([this, job = std::move(job)] {
+      auto ended = job();
+      trim_heap();
+      return [this, finish = std::move(ended)] {
+        finish();
+        wake();
+      };
+    });
   };
   if (notify_) {
     callbacks.applied = [this](const ClusterState& state) {
@@ -337,8 +349,8 @@ DriverCallbacks Daemon::callbacks() {
       }
     };
   }
-  callbacks.state = [this](const ClusterState& state, const LocalView&) {
-    if (!collector_->update(state, local_view())) return;
+  callbacks.state = [this](const ClusterState& state, const LocalView& local) {
+    if (!collector_->update(state, with_daemon_facts(local))) return;
     history_->update(state);
     if (web_) web_->listener().changed();
   };
@@ -356,6 +368,7 @@ Status Daemon::make_driver(const NodeIdentity& self) {
       group_,        node.store(),    node.hypervisor(), node.fencer(),     *control_,
       node.prober(), recorder_.get(), &node.watchdog(),  &node.heartbeat(), &node.resources()};
   ports.disks = &node.disks();
+  ports.load = &node.load_sampler();
   ports.checker = &node.checker();
   ports.backups = &node.backups();
   ports.site_link = &node.site_link();
@@ -410,6 +423,7 @@ Result<int> Daemon::run(const NodeIdentity& self, const std::string& name) {
 }  // namespace
 
 Result<int> run_daemon(const NodeSettings& settings) {
+  configure_heap();
   if (const Status safe = secure_directory(settings.run_dir, 0755); !safe) return safe.error();
   if (const Status safe = secure_directory(settings.state_dir, 0700); !safe) return safe.error();
   const auto lock = lock_host(settings.run_dir);

@@ -65,9 +65,9 @@ NodeAdapters::NodeAdapters(Loop& loop, MetricsExporter& metrics, const NodeSetti
       settings_(settings),
       hooks_(std::move(hooks)),
       events_(loop, hooks_.consume),
-      store_(make_store()),
       disks_(disk_options(settings, metrics), events_),
       hypervisor_(libvirt_options(may_sleep), events_),
+      store_(make_store()),
       fencer_(events_),
       prober_(prober_options(metrics), hypervisor_, events_),
       heartbeat_(loop, events_, heartbeat_options(metrics)) {}
@@ -80,6 +80,8 @@ std::unique_ptr<FileStore> NodeAdapters::make_store() {
     metrics_.observe(Timed::store_sync, "", sync.seconds());
     return result;
   };
+  // No entry is durable, and therefore no VM can start, before its hook file is durable (R23).
+  options.before_write = [this] { return hypervisor_.write_protection(); };
   return std::make_unique<FileStore>(settings_.state_dir + "/state", events_, std::move(options));
 }
 

@@ -18,6 +18,7 @@
 #include "resource-agents/backup/backup_adapter.h"
 #include "resource-agents/disks/disk_watcher.h"
 #include "resource-agents/libvirt/libvirt_hypervisor.h"
+#include "resource-agents/load/libvirt_load_sampler.h"
 #include "resource-agents/ocf/ocf_agents.h"
 #include "resource-agents/probes/guest_prober.h"
 #include "resource-agents/readiness/checker_process.h"
@@ -56,6 +57,7 @@ class NodeAdapters {
   [[nodiscard]] Heartbeat& heartbeat() { return heartbeat_; }
   [[nodiscard]] ResourceChecker& checker() { return checker_; }
   [[nodiscard]] Disks& disks() { return disks_; }
+  [[nodiscard]] LoadSampler& load_sampler() { return load_sampler_; }
   [[nodiscard]] ResourceAgents& resources() { return resources_; }
   [[nodiscard]] backup::BackupAdapter& backups() { return backups_; }
   [[nodiscard]] Replication& replication() { return replication_; }
@@ -73,9 +75,9 @@ class NodeAdapters {
   const Hooks hooks_;
   // Each of these may use the earlier ones until it is destroyed.
   EventQueue events_;
-  std::unique_ptr<FileStore> store_;
   DiskWatcher disks_;
   LibvirtHypervisor hypervisor_;
+  std::unique_ptr<FileStore> store_;
   AgentFencer fencer_;
   GuestProber prober_;
   std::unique_ptr<WatchdogClient> watchdog_;
@@ -86,6 +88,9 @@ class NodeAdapters {
   backup::BackupAdapter backups_{backup_options(), hypervisor_, events_};
   site::ReplicationAdapter replication_{backups_.runner(), events_};
   site::LinkAdapter site_link_{loop_, link_options(), events_};
+  LibvirtLoadSampler load_sampler_{settings_.libvirt_uri,
+                                   [this](const char* call) { metrics_.count_libvirt_call(call); },
+                                   events_};
 };
 
 }  // namespace clusterd

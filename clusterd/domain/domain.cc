@@ -297,12 +297,11 @@ class DomainReader {
       }
       written_.add(added.writes, added.shareable);
     }
-    const auto [entry, is_new] = facts_.devices.emplace(device->key, added);
-    if (is_new) return;
+    if (facts_.devices.emplace(device->key, added).second) return;
     const std::string id = device->key.substr(device->key.find('/') + 1);
     if (kind == "interface") fail(element.child("mac"), "duplicate MAC address " + id);
     if (kind == "disk") fail(element, "duplicate disk target " + id);
-    entry->second.needs.insert(added.needs.begin(), added.needs.end());
+    facts_.devices[device->key].needs.insert(added.needs.begin(), added.needs.end());
   }
 
   DomainFacts facts_;

@@ -267,7 +267,7 @@ Signatures read_signatures(const xml_node& domain) {
   // libvirt adds <vcpu>1</vcpu> to a domain that has no such element.
   Signatures signatures{{kVcpuKey, {.source = "1", .vcpus = 1}}};
   for (const auto& [key, element] : followed_elements(domain)) {
-    signatures[key] = signature_of(element);
+    signatures.insert_or_assign(key, signature_of(element));
   }
   return signatures;
 }

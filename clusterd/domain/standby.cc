@@ -51,14 +51,16 @@ void add_standby_vm(const std::string& name, const PlanOffer& offer, RecoveryPla
   if (declared == offer.declarations.domain_xml.end()) return invalid("it is missing");
   const DeviceChanges changes =
       offer.changes.contains(name) ? offer.changes.at(name) : DeviceChanges();
-  if (!is_bounded(declared->second, changes)) return invalid("it is too large or nested too deep");
-  const Result<std::string> xml = apply_changes(declared->second, changes);
+  if (declared->second.size() > limits::kDomainXml) return invalid("it is too large");
+  const std::string text = declared->second.text();
+  if (!is_bounded(text, changes)) return invalid("it is too large or nested too deep");
+  const Result<std::string> xml = apply_changes(text, changes);
   if (!xml) return invalid(xml.error().message);
   StandbyDomain domain = standby_domain(name, xml.value(), plan, site);
   if (!domain.problems.empty()) return standby.problems.push_back(domain.problems.front());
   Reading reading = read(domain.xml, name);
   if (!reading.problems.empty()) return invalid(reading.problems.front().message);
-  standby.declarations.domain_xml[reading.facts.xml] = std::move(domain.xml);
+  standby.declarations.domain_xml[reading.facts.xml] = domain.xml;
   standby.declarations.vms[name] = {
       {}, std::move(reading.facts), standby_policy(offered->second.policy, plan, domain.omitted)};
   plan.files.merge(domain.files);

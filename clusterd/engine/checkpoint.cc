@@ -1,13 +1,15 @@
 // The serialization of all components is slow to compile, so only this file instantiates it.
 #include <utility>
 
+#include "clusterd/base/large_sink.h"
 #include "clusterd/engine/components.h"
 #include "clusterd/model/serialization.h"
 
 namespace clusterd {
 
 std::string encode_checkpoint(const StepContext& context, const Components& components) {
-  SizedSink sink;
+  LargeSink large(context.state().vms.size() * kEstimatedVmBytes);
+  SizedSink& sink = large;
   write(sink, context);
   write(sink, components);
   return std::move(sink).take();

@@ -8,6 +8,7 @@
 
 #include "clusterd/engine/admin/request_tracker.h"
 #include "clusterd/engine/backup/backup_executor.h"
+#include "clusterd/engine/balance/load_monitor.h"
 #include "clusterd/engine/coordinator.h"
 #include "clusterd/engine/disks/disk_monitor.h"
 #include "clusterd/engine/fencing/fence_executor.h"
@@ -39,7 +40,7 @@
 
 namespace clusterd {
 
-// The components of backups and of disaster recovery.
+// The components of backups and of disaster recovery, and the one that measures the load.
 struct DataComponents {
   BackupExecutor backups;
   SiteMessenger messenger;
@@ -48,6 +49,7 @@ struct DataComponents {
   OfferReceiver offers;
   AfterStartRunner after_start;
   PlanAuditor auditor;
+  LoadMonitor load;
 };
 
 struct Components : DataComponents {
@@ -74,8 +76,8 @@ struct Components : DataComponents {
   GracefulExit shutdown;
   Coordinator coordinator;
   ResourceManager resources;
-  // Since the last reconcile(), only pings have arrived, and Acks that were not the last missing
-  // one for any entry. The next round of reconciliation can then be skipped until the deadline.
+  // Since the last reconcile(), only pings and load samples have arrived, and Acks that were not
+  // the last missing one for any entry. The next round can then be skipped until the deadline.
   bool quiet = false;
 
   // List new members last, so that older checkpoints stay readable (Layout::sized).
@@ -84,7 +86,8 @@ struct Components : DataComponents {
     f(s.domains, s.guards, s.heartbeats, s.health, s.watchdog, s.vms, s.reporter, s.migrations,
       s.fences, s.precheck, s.cleanup, s.requests, s.replica, s.views, s.snapshots, s.acks,
       s.digests, s.shutdown, s.coordinator, s.quiet, s.resources, s.firmware, s.readiness, s.disks,
-      s.backups, s.messenger, s.replication, s.site_tests, s.offers, s.after_start, s.auditor);
+      s.backups, s.messenger, s.replication, s.site_tests, s.offers, s.after_start, s.auditor,
+      s.load);
   }
 };
 

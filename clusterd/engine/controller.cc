@@ -39,6 +39,7 @@ class Controller::Impl final : public StepContext, public Components {
     begin_step(at);
     if (auto* delivered = std::get_if<Delivered>(&event)) return on(std::move(*delivered));
     if (const auto* drained = std::get_if<InputsDrained>(&event)) return on(*drained);
+    if (const auto* sampled = std::get_if<LoadSampled>(&event)) return on(*sampled);
     quiet = false;
     if (concerns_domains(event)) reporter.mark_dirty();
     std::visit([this](auto& alternative) { on(std::move(alternative)); }, event);
@@ -90,12 +91,13 @@ class Controller::Impl final : public StepContext, public Components {
     heartbeats.reconcile(*this);
     Coordinator::commit_view(*this);
 
-    // Health needs the reporter's dirty flag, and must be current before a stop for bad health.
+    // Health needs the reporter's changed VMs, and must be current before a stop for bad health.
     domains.reconcile(*this);  // before the reporter, which would otherwise query VMs one by one
     const auto has_begun = [this](const OpId& op) { return vms.has_begun(op); };
-    if (health.reconcile(*this, reporter.is_dirty(), has_begun)) reporter.mark_dirty();
+    reporter.on_changed(domains.take_changed());
+    reporter.on_changed(health.reconcile(*this, reporter.changed(), has_begun));
     if (readiness.reconcile(*this)) reporter.mark_dirty();
-    disks.reconcile(*this, reporter.is_dirty());
+    disks.reconcile(*this, reporter.changed());
     reporter.reconcile(*this, readiness.has_first_results());
     firmware.reconcile(*this);
 
@@ -115,7 +117,8 @@ class Controller::Impl final : public StepContext, public Components {
     });
     fences.dispatch(*this);
 
-    coordinator.plan(*this);
+    load.reconcile(*this);
+    coordinator.plan(*this, load);
     Coordinator::advance_time(*this, replica.time_advanced_at());
     offers.reconcile(*this);
     after_start.reconcile(*this);
@@ -138,6 +141,7 @@ class Controller::Impl final : public StepContext, public Components {
   void on(const HypervisorConnection& event) { domains.on(*this, event); }
   void on(const StorageObserved& event) { heartbeats.on(*this, event); }
   void on(const ReportDisks& event) { disks.on(*this, event); }
+  void on(const LoadSampled& event) { load.on(*this, event); }
   void on(const LocksReleased& event) { disks.on(*this, event); }
   void on(const ResourceAgentEnded& event) { resources.on(*this, event); }
   void on(const BackupJobProgressed& event) { backups.on(*this, event); }
@@ -208,6 +212,7 @@ class Controller::Impl final : public StepContext, public Components {
     const Body& body = event.message.body;
     if (const auto* ack = std::get_if<Ack>(&body)) return on_ack(sender, event.message, *ack);
     if (const auto* ping = std::get_if<Ping>(&body)) return watchdog.on(*this, sender, *ping);
+    if (const auto* shared = std::get_if<ShareLoad>(&body)) return load.on(*this, sender, *shared);
     quiet = false;
     if (const auto* hello = std::get_if<Hello>(&body)) {
       const ReceivedHello received{*hello, event.message.incarnation};
@@ -223,6 +228,8 @@ class Controller::Impl final : public StepContext, public Components {
     }
   }
 
+  void on(const SnapshotProgressed&) { snapshots.on_progress(*this); }
+
   void on(SnapshotArrived&& event) {
     const auto entries = views.on(*this, event);
     if (!entries) return;
@@ -230,11 +237,12 @@ class Controller::Impl final : public StepContext, public Components {
     replica.replace(*this, std::move(event.state), *entries);
     acks.on_state_replaced(*this);
     digests.on_state_replaced();
+    reporter.on_changed(VmScope::all());
     readiness.on_state_replaced();
     firmware.on_state_replaced();
     coordinator.invalidate_plan();
     domains.request_listing();
-    guards.protect_new_vms(*this);  // no VM may be on disk without its hook file (R23)
+    guards.protect_new_vms(*this, VmScope::all());  // no VM on disk may lack its hook file (R23)
     replica.save_snapshot(*this);
   }
 
@@ -286,7 +294,8 @@ class Controller::Impl final : public StepContext, public Components {
   void apply_entry(const LogEntry& entry) {
     const Body& body = entry.message.body;
     const Position before = state().position;
-    const Applied applied = replica.apply_entry(*this, entry);
+    VmScope changed;
+    const Applied applied = replica.apply_entry(*this, entry, changed);
     if (entry.message.incarnation == self().incarnation) {
       requests.on_applied(*this, body, applied.rejection, applied.note);
       messenger.on_applied(body);
@@ -294,17 +303,17 @@ class Controller::Impl final : public StepContext, public Components {
     }
     acks.on_applied(*this, body);
     digests.on_applied(*this);
-    readiness.on_applied(*this, entry.sender, body);
-    firmware.on_applied(properties_of(body).only_vm);
-    coordinator.invalidate_plan();
+    readiness.on_applied(*this, entry.sender, body, changed);
+    firmware.on_applied(changed);
+    coordinator.on_applied(body);
     if (const auto* tick = std::get_if<Tick>(&body)) fences.on_applied(*this, *tick);
-    if (const auto vm = properties_of(body).only_vm; vm && state().vms.contains(*vm)) {
+    if (properties_of(body).only_vm) {
       heartbeats.skip_entry(*this, before);
-      reporter.on_vm_changed(*this, *vm);
     } else {
       reporter.mark_dirty();
-      guards.protect_new_vms(*this);  // no VM may be on disk without its hook file (R23)
     }
+    reporter.on_changed(changed);
+    guards.protect_new_vms(*this, changed);  // no VM may be on disk without its hook file (R23)
     views.on_applied(*this, digests.has_diverged());
     replica.sync_if_demanded(*this);
   }
@@ -346,6 +355,7 @@ LocalView Controller::local_view() const {
   local.waiting = impl_->waiting();
   local.replication = impl_->replication.observed();
   local.copies = impl_->migrations.progress();
+  local.load = impl_->load.samples();
   if (const ViewChanged* view = impl_->view()) {
     local.in_view = true;
     for (const GroupMember& member : view->members) local.group.insert(member.node);

@@ -4,9 +4,51 @@
 #include <utility>
 
 #include "clusterd/engine/balance/balance.h"
+#include "clusterd/engine/fencing/plan_fencing.h"
 #include "clusterd/engine/log/plan.h"
 
 namespace clusterd {
+namespace {
+
+template <class... Types>
+bool is_one_of(const Body& body) {
+  return (std::holds_alternative<Types>(body) || ...);
+}
+
+// Returns true for the commands of an operator, for the entries on which a failover depends, and
+// for a migration, which may take the capacity that a queued start was planned with.
+bool needs_plan_at_once(const Body& body) {
+  return properties_of(body).key.scope == DedupScope::command ||
+         is_one_of<InstallView, CommitView, Leave, Synced, Demote, PowerOperationResult, FoundOff,
+                   WatchdogExpired, MigrateVm>(body);
+}
+
+}  // namespace
+
+void Coordinator::on_applied(const Body& body) {
+  plan_outdated_ = true;
+  if (const auto* start = std::get_if<StartVm>(&body)) starts_.on_applied(*start);
+  if (pause_end_ && needs_plan_at_once(body)) pause_end_.reset();
+}
+
+bool Coordinator::continue_pause(StepContext& context) {
+  // A plan does not count the starts that are on their way into the log, and would give their slots
+  // away again. It waits for them, but only briefly.
+  constexpr Duration kMaxLogDelay{200};
+  if (!pause_end_) return false;
+  const bool over = context.now() >= *pause_end_;
+  const Instant end = *pause_end_ + (over && starts_.has_proposals() ? kMaxLogDelay : Duration(0));
+  if (context.now() >= end) return false;
+  context.wake_at(end);
+  const ClusterTime now = context.cluster_now();
+  if (!over) {
+    for (const StartVm& start : starts_.take(context.state(), now)) context.propose(start);
+  }
+  const PowerPlan power = plan_power(context.state(), now);
+  for (const auto& intent : power.intents) context.propose(intent);
+  if (power.next) context.wake_at(*power.next);
+  return true;
+}
 
 // A view may act only when every synced member has it on disk. After a crash, the state of another
 // epoch could otherwise be chosen, and the actions of this view would be forgotten (R8, R9).
@@ -20,16 +62,20 @@ void Coordinator::commit_view(StepContext& context) {
 
 // A plan depends only on the state and the time. It is repeated when the state changes, when a
 // delayed intent becomes due, and when a proposal has timed out.
-void Coordinator::plan(StepContext& context) {
+void Coordinator::plan(StepContext& context, const LoadMonitor& load) {
   constexpr Duration kMaxPlanInterval{30000};
   if (!context.is_coordinator() || context.stopping()) return;
   if (plan_outdated_ || context.now() >= next_plan_) {
+    if (continue_pause(context)) return;
     plan_outdated_ = false;
     const ClusterTime now = context.cluster_now();
     ClusterPlan planned = clusterd::plan(context.state(), now);
     next_plan_ = context.now() + (planned.intents.empty() ? kMaxPlanInterval : kProposalTimeout);
+    pause_end_.reset();
+    if (planned.pause != Duration(0)) pause_end_ = context.now() + planned.pause;
+    starts_.refill(planned.intents, planned.queued);
     for (Body& intent : planned.intents) context.propose(std::move(intent));
-    for (const auto& next : {planned.next, balance(context, now)}) {
+    for (const auto& next : {planned.next, balance(context, load, now)}) {
       if (next)
         next_plan_ = std::min(next_plan_, context.now() + std::max(*next - now, Duration(1)));
     }
@@ -39,13 +85,17 @@ void Coordinator::plan(StepContext& context) {
 
 // The search for a beneficial migration is expensive. It runs once in each stabilization window,
 // and soon after each migration.
-std::optional<ClusterTime> Coordinator::balance(StepContext& context, ClusterTime now) {
+std::optional<ClusterTime> Coordinator::balance(StepContext& context, const LoadMonitor& load,
+                                                ClusterTime now) {
   constexpr Duration kMinInterval{10000};
   const ClusterState& state = context.state();
   const BalanceBlocker blocker = balance_blocker(state, now);
   if (blocker.reason) return blocker.next;
   if (now >= next_balance_) {
-    const std::optional<MigrateVm> migration = next_balance_migration(state, now);
+    const MeasuredLoad measured = measured_load(state, *load.samples(), now);
+    const auto settles = load_settles_at(state, now);
+    if (settles && !measured.nodes.empty()) return next_balance_ = *settles;
+    const std::optional<MigrateVm> migration = next_balance_migration(state, now, measured);
     const Duration window = state.config.cluster.balance.stabilization_window;
     next_balance_ = now + (migration ? kMinInterval : std::max(window, kMinInterval));
     if (migration) context.propose(*migration);

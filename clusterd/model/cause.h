@@ -19,9 +19,11 @@ enum class Cause : std::uint8_t {
   io_error,          // stop: its node cannot access its disk
   balance,           // automatic load balancing
   node_rebooted,     // its node was shut down cleanly and has rejoined with a new boot
+  placement_rule,    // it violates a hard placement rule
+  make_room,         // another VM needs its place
 };
 constexpr Cause enum_last(Cause) {
-  return Cause::node_rebooted;
+  return Cause::make_room;
 }
 
 // Returns whether the VM is started because the boot on which it ran has ended.

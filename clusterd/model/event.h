@@ -43,6 +43,14 @@ struct SnapshotArrived {
   }
 };
 
+// The group has delivered a further part of the data that this daemon sends to joining nodes.
+struct SnapshotProgressed {
+  template <class Self, class F>
+  static void fields(Self&, F&& f) {
+    f();
+  }
+};
+
 // The daemon received SIGTERM. It leaves the cluster cleanly, and its VMs keep running.
 struct StopRequested {
   template <class Self, class F>
@@ -51,16 +59,15 @@ struct StopRequested {
   }
 };
 
-using Event =
-    std::variant<ViewChanged, QuorumChanged, Delivered, InputsDrained, StoreSynced, SnapshotArrived,
-                 DomainChanged, DomainQueried, DomainsListed, VmOperationEnded,
-                 HypervisorConnection, PowerOperationEnded, FenceTestEnded, ClientRequest,
-                 ClientGone, StopRequested, MessageRejected, PeersSilent, GuestChecked,
-                 GuestRepaired, GuestRebooted, WatchdogChanged, GuestResumed, StorageObserved,
-                 CopyProgress, ResourceAgentEnded, FirmwareCaptured, FirmwareChanged,
-                 FirmwareKeysChanged, ResourcesChecked, ReportDisks, LocksReleased,
-                 BackupJobProgressed, DisksRead, GuestThawed, BackupJobEnded, BackupsCleanedUp,
-                 SiteContacted, SiteUnreachable, ReplicationConfigured, ReplicationObserved,
-                 ReplicationTaskEnded, OffersReceived, GuestCommandEnded, SiteTestProgressed>;
+using Event = std::variant<
+    ViewChanged, QuorumChanged, Delivered, InputsDrained, StoreSynced, SnapshotArrived,
+    DomainChanged, DomainQueried, DomainsListed, VmOperationEnded, HypervisorConnection,
+    PowerOperationEnded, FenceTestEnded, ClientRequest, ClientGone, StopRequested, MessageRejected,
+    PeersSilent, GuestChecked, GuestRepaired, GuestRebooted, WatchdogChanged, GuestResumed,
+    StorageObserved, CopyProgress, ResourceAgentEnded, FirmwareCaptured, FirmwareChanged,
+    FirmwareKeysChanged, ResourcesChecked, ReportDisks, LocksReleased, BackupJobProgressed,
+    DisksRead, GuestThawed, BackupJobEnded, BackupsCleanedUp, SiteContacted, SiteUnreachable,
+    ReplicationConfigured, ReplicationObserved, ReplicationTaskEnded, OffersReceived,
+    GuestCommandEnded, SiteTestProgressed, SnapshotProgressed, LoadSampled>;
 
 }  // namespace clusterd

@@ -85,10 +85,11 @@ struct VmRecovery {
   std::optional<ClusterTime> active;           // its new node reported it as active
   std::optional<ClusterTime> create_returned;  // libvirt's create call returned
   std::optional<ClusterTime> agent;            // its guest agent responded
+  std::uint32_t migrations = 0;                // of other VMs, begun to make room for it
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.from, s.to, s.planned, s.active, s.create_returned, s.agent);
+    f(s.from, s.to, s.planned, s.active, s.create_returned, s.agent, s.migrations);
   }
   friend bool operator==(const VmRecovery&, const VmRecovery&) = default;
 };

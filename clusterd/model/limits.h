@@ -13,8 +13,10 @@ inline constexpr std::size_t kName = 255;        // bytes of a name
 inline constexpr std::size_t kText = 64 * 1024;  // bytes of any other text
 inline constexpr std::size_t kDetail = 4096;     // bytes of a message from an agent or libvirt
 inline constexpr std::size_t kDomainXml = 256 * 1024;
-inline constexpr std::size_t kSnapshot = 64 * 1024 * 1024;
-inline constexpr std::size_t kMessage = 72 * 1024 * 1024;
+inline constexpr std::size_t kSnapshot = 192 * 1024 * 1024;
+// The encoded size of a configuration, which is sent to and from clusterctl in one piece.
+inline constexpr std::size_t kDeclarations = 96 * 1024 * 1024;
+inline constexpr std::size_t kMessage = 200 * 1024 * 1024;
 inline constexpr std::size_t kNodes = 256;
 inline constexpr std::size_t kElements = 100000;            // of any container
 inline constexpr std::size_t kNoticeParts = 4 * kElements;  // a notice may list every VM

@@ -43,6 +43,7 @@ auto group(const DedupKey& by_type) {
       [by_type](const Snapshot&) { return row(not_logged, by_type, kAny); },
       [by_type](const Ping&) { return row(not_logged, by_type, kAny); },
       [by_type](const CopyProgress&) { return row(not_logged, by_type, kAny); },
+      [by_type](const ShareLoad&) { return row(not_logged, by_type, kAny); },
 
       [by_type](const InstallView&) { return row(awaited, by_type, kAny); },
       [by_type](const CommitView&) { return row(awaited, by_type, kAny); },
@@ -65,6 +66,9 @@ auto vms(const DedupKey& by_type) {
       [](const ReportDisks& b) { return row(logged, of_vm(disk_report, b.vm), b.vm); },
       [](const LocksReleased& b) { return row(logged, of_vm(lock_release, b.vm), b.vm); },
       [](const ReportVm& b) { return row(logged, of_vm(vm_report, b.vm), b.vm); },
+      [](const ReportAbsent& b) {
+        return row(logged, of_vm(absence_report, b.vms.empty() ? VmId{} : *b.vms.begin()), kAny);
+      },
       [](const ReportFirmware& b) { return row(logged, of_vm(firmware_report, b.vm), b.vm); },
       [](const ReportDevices& b) { return row(awaited, of_vm(device_report, b.vm), kAny); },
       [](const StartVm& b) { return row(awaited, of_vm(vm_intent, b.vm), b.vm); },

@@ -15,6 +15,7 @@
 #include "clusterd/model/fencing.h"
 #include "clusterd/model/firmware.h"
 #include "clusterd/model/inventory.h"
+#include "clusterd/model/load.h"
 #include "clusterd/model/membership.h"
 #include "clusterd/model/migration.h"
 #include "clusterd/model/readiness.h"
@@ -39,7 +40,7 @@ using Body =
                  ReportBackupJob, EndBackupJob, ReportThawed, ShareReplication, ReportSiteContact,
                  ReportSiteSilent, ChangeReceivingNode, ReportPoints, ReportSiteTask, AdvancePlan,
                  SiteCommandEntry, ApplyOffer, ReportOfferStatus, ReportAfterStart, PairSiteEntry,
-                 SiteTestCommand, StartSiteTest, ReportSiteTest>;
+                 SiteTestCommand, StartSiteTest, ReportSiteTest, ShareLoad, ReportAbsent>;
 
 struct Message {
   Epoch epoch;              // the sender's active epoch; an entry of another epoch is ignored (R4)
@@ -93,6 +94,7 @@ enum class DedupScope : std::uint8_t {
   plan_offer,
   plan_status,
   after_start_report,
+  absence_report,
   command,
 };
 constexpr DedupScope enum_last(DedupScope) {
@@ -117,7 +119,7 @@ struct MessageProperties {
   Logging logging;
   DedupKey key;
   // Set if the entry changes only this VM: no other VM, no declaration, neither the view nor a
-  // fencing confirmation. A node can then skip its scan of all VMs.
+  // fencing confirmation.
   std::optional<VmId> only_vm;
 };
 

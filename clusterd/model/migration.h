@@ -25,18 +25,31 @@ struct MigrationRequest {
   friend bool operator==(const MigrationRequest&, const MigrationRequest&) = default;
 };
 
+// The migrations of other VMs that have begun in order to make room for a waiting VM.
+struct RoomClaim {
+  std::uint32_t migrations = 0;
+  ClusterTime until;  // the claim expires at this time, or when the VM has found a node
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.migrations, s.until);
+  }
+  friend bool operator==(const RoomClaim&, const RoomClaim&) = default;
+};
+
 // The pending and past migrations of one VM.
 struct MigrationState {
   std::optional<MigrationRequest> requested;
   std::uint32_t failed = 0;       // consecutive failures
   ClusterTime next;               // the earliest time of the next attempt
   std::optional<Notice> problem;  // why the last attempt failed
-  std::optional<NodeId> home;     // the node that the VM had to leave, for failback
+  std::optional<NodeId> home;     // for failback: the node it left, or its start in a lower tier
   ClusterTime cooldown_until;     // automatic balancing does not migrate the VM before this time
+  RoomClaim room{};
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.requested, s.failed, s.next, s.problem, s.home, s.cooldown_until);
+    f(s.requested, s.failed, s.next, s.problem, s.home, s.cooldown_until, s.room);
   }
   friend bool operator==(const MigrationState&, const MigrationState&) = default;
 };
@@ -62,10 +75,11 @@ struct MigrateVm {
   NodeBoot from;
   NodeBoot to;
   Cause cause = Cause::maintenance;
+  std::optional<VmId> room_for{};  // with Cause::make_room: the VM that waits for the room
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.vm, s.generation, s.from, s.to, s.cause);
+    f(s.vm, s.generation, s.from, s.to, s.cause, s.room_for);
   }
 };
 

@@ -1,6 +1,7 @@
 // Starting and stopping VMs: state, log entries, events and requests.
 #pragma once
 
+#include <cstddef>
 #include <cstdint>
 #include <optional>
 #include <set>
@@ -132,6 +133,18 @@ struct ReportVm {
       s.external);
   }
 };
+
+// Log entry: the sender has no domain for any of these VMs, which await its report. It stands for
+// one ReportVm for each, but never removes a holder.
+struct ReportAbsent {
+  std::set<VmId> vms;  // at most kAbsentLimit
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.vms);
+  }
+};
+inline constexpr std::size_t kAbsentLimit = 2000;
 
 struct StartVm {
   VmId vm;

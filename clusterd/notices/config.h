@@ -114,8 +114,9 @@ CLUSTERD_NOTICE(config_schema_unavailable, (file),
 // Placement. A list of names is a config_list.
 CLUSTERD_NOTICE(config_list, (items, omitted), "{items}{omitted:? and % more}");
 CLUSTERD_NOTICE(config_no_nodes, (), "the VM cannot run, because no node is declared");
-CLUSTERD_NOTICE(config_no_allowed_node, (vm, exclusive),
-                "allow and avoid exclude every node for {vm}{exclusive:? (exclusive nodes: %)}");
+CLUSTERD_NOTICE(
+    config_no_allowed_node, (vm, exclusive),
+    "allow, avoid and node_selector exclude every node for {vm}{exclusive:? (exclusive nodes: %)}");
 CLUSTERD_NOTICE(config_requirements_unmet, (required, nodes),
                 "no allowed node ({nodes}) provides {required}");
 CLUSTERD_NOTICE(config_vm_too_large, (nodes),
@@ -126,7 +127,7 @@ CLUSTERD_NOTICE(config_affinity_conflict, (vm, other, links),
                 "{links}");
 CLUSTERD_NOTICE(config_eligible_nodes, (vm, nodes), "{vm} can run on {nodes}");
 CLUSTERD_NOTICE(config_group_no_allowed_node, (vms, restrictions, exclusive),
-                "allow and avoid leave no common node for the affinity group {vms}: "
+                "allow, avoid and node_selector leave no common node for the affinity group {vms}: "
                 "{restrictions:*; }{exclusive:? (exclusive nodes: %)}");
 CLUSTERD_NOTICE(config_group_requirements_unmet, (vms, required, nodes),
                 "the affinity group {vms} requires {required}, but no allowed node ({nodes}) "
@@ -140,6 +141,17 @@ CLUSTERD_NOTICE(config_preemptible_ineffective, (other, links),
 CLUSTERD_NOTICE(config_affinity_group, (vm, others), "{vm}{others:? with %}");
 CLUSTERD_NOTICE(config_anti_affinity_too_few_nodes, (vms, nodes),
                 "anti-affinity cannot be satisfied for {vms}: they can run only on {nodes}");
+CLUSTERD_NOTICE(config_anti_affinity_too_few_domains, (vms, label),
+                "anti-affinity cannot be satisfied for {vms}: their nodes have too few different "
+                "values of the label {label}");
+CLUSTERD_NOTICE(config_anti_affinity_by_unused, (),
+                "anti_affinity_by has no effect, because anti_affinity is empty");
+CLUSTERD_NOTICE(config_label_missing, (label, nodes),
+                "the label {label} defines failure domains, so every node needs it. Add it to "
+                "{nodes}");
+CLUSTERD_NOTICE(config_single_failure_domain, (label),
+                "all nodes have the same value of the label {label}, so the cluster cannot "
+                "tolerate its loss, and admission control ignores this reserve");
 CLUSTERD_NOTICE(config_anti_affinity_unsatisfiable, (vms, restrictions),
                 "anti-affinity cannot be satisfied for {vms}: {restrictions:*; }");
 

@@ -17,6 +17,8 @@ CLUSTERD_NOTICE(ctl_command_timed_out, (timeout),
 CLUSTERD_NOTICE(ctl_connection_lost, (error),
                 "The connection to clusterd was lost ({error}), but the command may still take "
                 "effect. Check `clusterctl status` and `clusterctl history`");
+CLUSTERD_NOTICE(ctl_filter_needs_vms, (),
+                "--name, --node, --state and --problems apply only to `get vms`");
 CLUSTERD_NOTICE(ctl_reply_unreadable, (),
                 "Cannot read the reply of clusterd. Install the same version of clusterctl and "
                 "clusterd");

@@ -26,6 +26,16 @@ CLUSTERD_NOTICE(admission_reserve_broken, (failures, cause, remedy),
 CLUSTERD_NOTICE(admission_reserve_not_reached, (failures, cause, remedy),
                 "the reserve for {failures:% host failure|% host failures} does not hold yet: "
                 "{cause}{remedy:?; to reach it, %}");
+CLUSTERD_NOTICE(admission_domain_denied, (domain, cause, remedy),
+                "the change would break the reserve for the loss of {domain}: {cause}{remedy:?; to "
+                "keep the reserve, %}. To allow the change, set cluster.admission to warn, or "
+                "remove the label from cluster.reserve.failure_domains");
+CLUSTERD_NOTICE(admission_domain_broken, (domain, cause, remedy),
+                "the change breaks the reserve for the loss of {domain}: {cause}{remedy:?; to "
+                "restore the reserve, %}");
+CLUSTERD_NOTICE(admission_domain_not_reached, (domain, cause, remedy),
+                "the reserve for the loss of {domain} does not hold yet: {cause}{remedy:?; to "
+                "reach it, %}");
 CLUSTERD_NOTICE(admission_inventory_pending, (failures, node),
                 "the reserve for {failures:% host failure|% host failures} cannot be evaluated: "
                 "{node} has not reported its resources yet");

@@ -27,8 +27,6 @@ CLUSTERD_NOTICE(log_append_failed, (cause), "Cannot write the replicated log: {c
 CLUSTERD_NOTICE(state_write_failed, (cause), "Cannot write the cluster state: {cause}");
 CLUSTERD_NOTICE(state_write_unreadable, (),
                 "Cannot write the cluster state: its snapshot would be unreadable");
-CLUSTERD_NOTICE(hook_registration_failed, (vm, cause),
-                "Cannot register VM {vm} with the libvirt hook: {cause}");
 
 // Why the stored state is not used.
 CLUSTERD_NOTICE(stored_state_too_new, (level, supported),

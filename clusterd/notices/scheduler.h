@@ -41,6 +41,11 @@ CLUSTERD_NOTICE(excluded_cpu_vendor, (required, actual),
 CLUSTERD_NOTICE(excluded_cpu_model, (model), "the node does not support CPU model {model}");
 CLUSTERD_NOTICE(excluded_cpu_pool, (source),
                 "the node's CPU is incompatible with live migration from {source}");
+CLUSTERD_NOTICE(no_node_with_label, (label), "no declared node has the label {label}");
+CLUSTERD_NOTICE(excluded_node_selector, (label, values),
+                "placement.node_selector requires the label {label} to be one of {values}");
+CLUSTERD_NOTICE(excluded_anti_affinity_domain, (vm, node, label),
+                "anti-affinity with {vm}, which may be on {node} in the same {label}");
 CLUSTERD_NOTICE(excluded_anti_affinity, (vm), "anti-affinity with {vm}, which may be on the node");
 CLUSTERD_NOTICE(excluded_affinity, (vm, node), "affinity with {vm}, which is on {node}");
 CLUSTERD_NOTICE(excluded_group_member, (vm, reason),

@@ -64,6 +64,7 @@ CLUSTERD_NOTICE(cause_maintenance, (), "the node is being drained");
 CLUSTERD_NOTICE(cause_migrate_command, (), "an operator requested a migration");
 CLUSTERD_NOTICE(cause_failback, (), "failback to the original node");
 CLUSTERD_NOTICE(cause_io_error, (), "the node cannot access the VM's disk");
+CLUSTERD_NOTICE(cause_make_room, (), "another VM needs its place");
 CLUSTERD_NOTICE(cause_balance, (), "automatic balancing (cluster.balance)");
 CLUSTERD_NOTICE(cause_migration_failed, (), "the migration failed");
 CLUSTERD_NOTICE(cause_node_fenced, (node), "{node} was fenced");

@@ -55,8 +55,9 @@ class Hypervisor {
   virtual void forget_firmware(const ForgetFirmware& request) = 0;
   // Writes to the disk in the background, in the order of the requests. A failure is only logged.
   virtual void keep_devices(const KeepDevices& request) = 0;
-  // Durably registers the VM with the libvirt hook. After an error, the hook cannot protect it.
-  [[nodiscard]] virtual Status protect(VmId vm) = 0;
+  // Registers the VM with the libvirt hook, without blocking. The registration is durable before
+  // any later Store::sync() or Store::install() succeeds (R23).
+  virtual void protect(VmId vm) = 0;
   // Returns the VMs that are registered with this node's hook.
   [[nodiscard]] virtual std::set<VmId> protected_vms() const = 0;
 };

@@ -10,6 +10,7 @@
 #include <optional>
 #include <set>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "clusterd/base/time.h"
@@ -76,6 +77,8 @@ struct MetricsSnapshot {
     std::string limit = {};                // what prevents more (model/api/recovery_limit.h)
     std::string cause = {};                // the cause of that limit
     std::string node = {};                 // the node that cannot be fenced; empty for other limits
+    // Whether the loss of each failure domain would be recovered, by label and value.
+    std::map<std::pair<std::string, std::string>, bool> domains = {};
   };
 
   bool quorate = false;
@@ -96,8 +99,10 @@ struct MetricsSnapshot {
   std::vector<Undeclared> undeclared;
   std::vector<Storage> storages;
   std::vector<Resource> resources;
+  std::vector<ViolationReport> violations;
   BackupReport backups;
   DisasterRecoveryReport disaster_recovery;
+  LoadReport load;
 };
 
 // Any thread may call these functions.

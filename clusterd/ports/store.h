@@ -41,6 +41,11 @@ class Store {
   // initialized. Before it returns, it posts the replies to all earlier syncs and then, if `upto`
   // is set, StoreSynced{*upto}. All later replies refer to the new log.
   [[nodiscard]] virtual Status install(std::string_view snapshot, std::optional<LogIndex> upto) = 0;
+  // Replaces the snapshot and the log like install(), but without blocking. `records` are all that
+  // were appended after the state in `snapshot`, and begin the new log. The store loads the same
+  // state before and after. A failure to write is reported by the next append() or sync().
+  [[nodiscard]] virtual Status compact(std::string snapshot,
+                                       const std::vector<std::string>& records) = 0;
   // Renames the snapshot and the log to *.diverged and saves `state` as state.diverged, replacing
   // earlier such files. This store must not be used again, and the next load() reports state_lost.
   [[nodiscard]] virtual Status move_aside(std::string_view state) = 0;

@@ -6,7 +6,6 @@
 #include <utility>
 
 #include "clusterd/codec/record.h"
-#include "clusterd/codec/snapshot.h"
 #include "clusterd/codec/validate.h"
 #include "clusterd/codec/wire.h"
 #include "clusterd/notices/daemon.h"
@@ -21,6 +20,9 @@ namespace {
 // not starve the rest of the main loop.
 constexpr int kRounds = 8;
 constexpr std::size_t kInputsPerRound = 4096;
+// A message of this size declares about kManyVms VMs.
+constexpr std::size_t kLargeMessage = 2 * 1024 * 1024;
+constexpr std::size_t kManyVms = 1000;
 
 std::string log_text(const Notice& line) {
   return fmt::format("{} [{}]", render(line), line.code());
@@ -35,7 +37,8 @@ Driver::Driver(const NodeIdentity& self, Loaded loaded, DriverPorts ports,
       callbacks_(std::move(callbacks)),
       store_in_use_(loaded.start.condition == StoreCondition::intact),
       store_too_new_(loaded.too_new),
-      records_(loaded.records < kReplayedPerSnapshot ? loaded.records : kRecordsPerSnapshot),
+      records_(loaded.records),
+      record_bytes_(loaded.records < kReplayedPerSnapshot ? 0 : kBytesPerSnapshot),
       controller_(self, std::move(loaded.start), now),
       outbox_(ports.group, self.incarnation),
       now_(now) {}
@@ -71,7 +74,7 @@ void Driver::post(Event event) {
 }
 
 bool Driver::idle() const {
-  return group_inputs_.empty() && !any_posted_;
+  return group_inputs_.empty() && !any_posted_ && !next_turn_;
 }
 
 Instant Driver::next_deadline() const {
@@ -81,7 +84,8 @@ Instant Driver::next_deadline() const {
 
 void Driver::run_pending(Instant now) {
   now_ = std::max(now_, now);
-  for (int round = 0; round < kRounds && !exited_; ++round) {
+  if (next_turn_ && !exited_) std::exchange(next_turn_, nullptr)();
+  for (int round = 0; round < kRounds && !exited_ && !next_turn_; ++round) {
     const bool sockets_empty = !callbacks_.poll || callbacks_.poll();
     drain();
     if (exited_ || !sockets_empty || !idle()) continue;
@@ -97,7 +101,7 @@ void Driver::run_pending(Instant now) {
 // Group inputs take priority over posted events, so that no operation is dispatched in a view that
 // is already known to have ended.
 void Driver::drain() {
-  for (std::size_t n = 0; n < kInputsPerRound && !exited_; ++n) {
+  for (std::size_t n = 0; n < kInputsPerRound && !exited_ && !next_turn_; ++n) {
     if (!group_inputs_.empty()) {
       GroupInput input = group_inputs_.pop();
       std::visit([this](auto& what) { handle(what); }, input);
@@ -116,6 +120,7 @@ void Driver::handle(ViewChanged& view) {
   reassembly_.reset();
   outbox_.drop_all();
   last_view_ = view;
+  ++views_;
   step(std::move(view));
 }
 
@@ -163,7 +168,9 @@ void Driver::handle(Packet& packet) {
   } else if (const auto* whole = std::get_if<std::string>(&outcome)) {
     deliver(packet.sender, *whole);
   }
-  if (own) outbox_.on_own_fragment();
+  if (!own) return;
+  report_transfer_progress();
+  outbox_.on_own_fragment();
 }
 
 void Driver::deliver(GroupMember sender, const std::string& bytes) {
@@ -174,22 +181,30 @@ void Driver::deliver(GroupMember sender, const std::string& bytes) {
   }
   ++counters_.delivered;
   auto& message = std::get<Message>(decoded);
-  if (const auto* snapshot = std::get_if<Snapshot>(&message.body)) {
+  if (auto* snapshot = std::get_if<Snapshot>(&message.body)) {
     // Only a joining node needs the snapshot, which may take megabytes to decode.
     if (controller_.local_view().active || store_too_new_) return;
-    auto state = decode_state(snapshot->state, self_.feature_level);
-    if (const auto* error = std::get_if<WireError>(&state)) {
-      reject(sender.node, "snapshot", "snapshot: " + error->message());
-      return;
-    }
-    step(SnapshotArrived{snapshot->mark, std::move(std::get<ClusterState>(state))});
-    return;
+    return receive_snapshot(sender.node, std::move(*snapshot));
   }
   Digest digest;
+  std::string record;
   if (is_log_entry(message.body)) {
-    record_ = encode_record(sender.node, bytes);
-    digest = digest_of(record_);
+    record = encode_record(sender.node, bytes);
+    digest = digest_of(record);
   }
+  if (bytes.size() < kLargeMessage) {
+    return step_with_message(sender, std::move(message), digest, std::move(record));
+  }
+  next_turn_ = [this, sender, large = std::move(message), digest,
+                encoded = std::move(record)]() mutable {
+    step_with_message(sender, std::move(large), digest, std::move(encoded));
+    end_turn();
+  };
+}
+
+void Driver::step_with_message(GroupMember sender, Message message, Digest digest,
+                               std::string record) {
+  record_ = std::move(record);
   step(Delivered{sender, std::move(message), digest});
   record_.clear();
   if (callbacks_.applied) callbacks_.applied(controller_.state());
@@ -198,12 +213,15 @@ void Driver::deliver(GroupMember sender, const std::string& bytes) {
 void Driver::handle_posted(Event& event) {
   sanitize(event);
   if (const auto* request = std::get_if<ClientRequest>(&event)) {
-    // Every member would reject the resulting message, so reply now.
-    if (const auto problem = validate(request->request)) {
+    // Every member would reject the resulting message, so reply now. The sender of the event has
+    // checked the content of the XML, on its own thread.
+    if (const auto problem = validate(request->request, XmlCheck::size)) {
       ports_.control.reply(request->client,
                            {ReplyCode::rejected, {notice::control_request_invalid(*problem)}});
       return;
     }
+    const auto* apply = std::get_if<ApplyConfiguration>(&request->request);
+    if (apply != nullptr && apply->upsert.vms.size() >= kManyVms) end_turn();
   }
   step(std::move(event));
 }
@@ -230,9 +248,28 @@ void Driver::step(Event&& event) {
     if (exited_) return;
     std::visit([this](const auto& what) { execute(what); }, effect);
   }
+  if (ports_.recorder == nullptr || controller_.state().vms.size() < kManyVms) return;
+  if (!next_turn_ && ports_.recorder->is_segment_due()) end_turn();
 }
 
+// Returns to the main loop after long work. A checkpoint that is due takes the next two turns.
+void Driver::end_turn() {
+  next_turn_ = [this] {
+    if (ports_.recorder == nullptr || !ports_.recorder->is_segment_due()) return;
+    next_turn_ = [this, head = ports_.recorder->head_of(controller_)] {
+      ports_.recorder->begin_segment(head);
+      next_turn_ = [] {};
+    };
+  };
+}
+
+// The controller repeats a proposal every few seconds. Copies of a change that takes longer to send
+// would fill the log, and then the outbox.
 void Driver::execute(const Multicast& effect) {
+  if (const auto* change = std::get_if<ChangeConfiguration>(&effect.message.body)) {
+    if (!outbox_.has_large_message()) queued_changes_.clear();
+    if (!queued_changes_.insert(change->command).second) return;
+  }
   send(effect.message);
 }
 
@@ -244,7 +281,9 @@ void Driver::send(const Message& message) {
     return;
   }
   ++counters_.sent;
-  if (!outbox_.send(encode(message, controller_.state().feature_level))) {
+  const auto content = std::holds_alternative<Snapshot>(message.body) ? Outbox::Content::snapshot
+                                                                      : Outbox::Content::other;
+  if (!outbox_.send(encode(message, controller_.state().feature_level), content)) {
     fail(notice::outbox_overflow());
   }
 }
@@ -257,76 +296,19 @@ void Driver::execute(const AppendToLog&) {
   }
   ++records_;
   record_bytes_ += record_.size();
+  if (compaction_) compaction_->records.push_back(record_);
 }
 
 void Driver::execute(const SyncLog& effect) {
   ports_.store.sync(effect.upto);
 }
 
-void Driver::execute(const InstallState& effect) {
-  install(effect.upto);
-}
-
-void Driver::execute(const MoveStateAside&) {
-  if (const Status status = ports_.store.move_aside(encode_state(controller_.state())); !status) {
-    log(notice::state_move_aside_failed(status.error().message));
-  }
-}
-
-// Returns the encoded state. If no daemon could decode it, logs that, counts it as a rejected
-// message and returns nullopt.
-std::optional<std::string> Driver::readable_snapshot() {
-  std::string snapshot = encode_state(controller_.state());
-  const auto decoded = decode_state(snapshot);
-  const auto* error = std::get_if<WireError>(&decoded);
-  if (error == nullptr) return snapshot;
-  log(notice::snapshot_unreadable(Bytes{snapshot.size()}, error->message()));
-  count_rejected(self_.node, "snapshot");
-  return std::nullopt;
-}
-
-void Driver::install(std::optional<LogIndex> upto) {
-  const std::optional<std::string> snapshot = readable_snapshot();
-  if (!snapshot) {
-    if (upto) return fail(notice::state_write_unreadable());
-    // The previous snapshot and the log still hold the state. Retry when the next one is due.
-    records_ = 0;
-    record_bytes_ = 0;
-    return;
-  }
-  const Status status = ports_.store.install(*snapshot, upto);
-  if (!status) return fail(notice::state_write_failed(status.error().message));
-  store_in_use_ = true;
-  records_ = 0;
-  record_bytes_ = 0;
-  ++counters_.snapshots_written;
-  if (callbacks_.alive) callbacks_.alive();
-}
-
-void Driver::cut_snapshot_when_due() {
-  if (!store_in_use_) return;
-  if (records_ < kRecordsPerSnapshot && record_bytes_ < kBytesPerSnapshot) return;
-  if (idle()) install(std::nullopt);
-}
-
-void Driver::execute(const SendSnapshot& effect) {
-  std::optional<std::string> snapshot = readable_snapshot();
-  if (!snapshot) return;
-  send(Message{controller_.state().position.epoch, self_.incarnation,
-               controller_.cluster_time(now_), Snapshot{effect.mark, std::move(*snapshot)}});
-}
-
-// Unless the libvirt hook guards the VM, a second copy could be started outside the cluster. The
-// daemon therefore exits rather than acknowledge the entry that declares the VM.
 void Driver::execute(const KeepDevices& effect) {
   ports_.hypervisor.keep_devices(effect);
 }
 
 void Driver::execute(const Protect& effect) {
-  if (const Status status = ports_.hypervisor.protect(effect.vm); !status) {
-    fail(notice::hook_registration_failed(effect.vm.str(), status.error().message));
-  }
-  if (callbacks_.alive) callbacks_.alive();
+  ports_.hypervisor.protect(effect.vm);
 }
 
 void Driver::execute(const CaptureFirmware& effect) {
@@ -443,6 +425,9 @@ void Driver::execute(const CleanUpBackups& effect) {
 }
 void Driver::execute(const CheckResources& effect) {
   if (ports_.checker != nullptr) ports_.checker->check(effect);
+}
+void Driver::execute(const SetLoadInterval& effect) {
+  if (ports_.load != nullptr) ports_.load->set_interval(effect);
 }
 void Driver::execute(const WatchDisks& effect) {
   if (ports_.disks != nullptr) ports_.disks->watch(effect);

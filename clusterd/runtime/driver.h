@@ -8,9 +8,13 @@
 #include <atomic>
 #include <cstdint>
 #include <functional>
+#include <memory>
 #include <mutex>
+#include <optional>
+#include <set>
 #include <string>
 #include <variant>
+#include <vector>
 
 #include "clusterd/engine/controller.h"
 #include "clusterd/ports/backups.h"
@@ -21,6 +25,7 @@
 #include "clusterd/ports/group.h"
 #include "clusterd/ports/heartbeat.h"
 #include "clusterd/ports/hypervisor.h"
+#include "clusterd/ports/load_sampler.h"
 #include "clusterd/ports/prober.h"
 #include "clusterd/ports/replication.h"
 #include "clusterd/ports/resource_agents.h"
@@ -52,7 +57,11 @@ struct DriverPorts {
   Backups* backups = nullptr;           // nullptr: every backup job times out
   SiteLink* site_link = nullptr;        // nullptr: no other site is reachable
   Replication* replication = nullptr;   // nullptr: no disk is replicated
+  LoadSampler* load = nullptr;          // nullptr: the load is not measured
 };
+
+// Work for another thread. It returns what remains to be done on the main loop's thread.
+using BackgroundJob = std::function<std::function<void()>()>;
 
 // Each callback is optional. All except `wake` are called on the main loop's thread.
 struct DriverCallbacks {
@@ -71,6 +80,9 @@ struct DriverCallbacks {
   std::function<void(NodeId sender, std::string_view reason)> rejected;
   std::function<void(const ClusterState&, const LocalView&)> state;  // after each run_pending()
   std::function<void(const ClusterState&)> applied;                  // after each delivered message
+  // Runs the jobs in order on another thread, and then each one's result on the main loop, after
+  // which run_pending() is due. Without this callback, the driver runs the jobs itself.
+  std::function<void(BackgroundJob)> background;
 };
 
 struct DriverCounters {
@@ -84,7 +96,9 @@ struct DriverCounters {
 
 class Driver final : public GroupListener, public EventSink {
  public:
-  // A snapshot is written after this many log records, or bytes of records.
+  // A snapshot is written after this many log records, or bytes of records. A large state needs
+  // more records, so that the cost of the snapshots for each record does not grow with it.
+  static constexpr std::size_t kRecordsPerVm = 4;
   static constexpr std::size_t kRecordsPerSnapshot = 4096;
   static constexpr std::size_t kBytesPerSnapshot = 32 * 1024 * 1024;
   // A daemon that replayed this many records writes a snapshot at once, to speed up its next start.
@@ -124,7 +138,15 @@ class Driver final : public GroupListener, public EventSink {
   struct Lost {
     std::string reason;
   };
-  using GroupInput = std::variant<ViewChanged, QuorumChanged, Packet, Writable, Lost, PeersSilent>;
+  struct JobEnded {
+    std::function<void()> finish;
+  };
+  using GroupInput =
+      std::variant<ViewChanged, QuorumChanged, Packet, Writable, Lost, PeersSilent, JobEnded>;
+  // A periodic snapshot that is being encoded.
+  struct Compaction {
+    std::vector<std::string> records;  // appended after the state was copied
+  };
 
   void drain();
   [[nodiscard]] bool idle() const;
@@ -134,12 +156,14 @@ class Driver final : public GroupListener, public EventSink {
   void handle(Writable&);
   void handle(PeersSilent& silent);
   void handle(Lost& lost);
+  void handle(JobEnded& job) { job.finish(); }
   void handle_posted(Event& event);
   void deliver(GroupMember sender, const std::string& bytes);
+  void step_with_message(GroupMember sender, Message message, Digest digest, std::string record);
   void reject(NodeId sender, std::string_view kind, const std::string& detail);
   void count_rejected(NodeId sender, std::string_view kind);
   void step(Event&& event);
-  void cut_snapshot_when_due();
+  void end_turn();
 
   void execute(const Multicast& effect);
   void execute(const AppendToLog& effect);
@@ -175,6 +199,7 @@ class Driver final : public GroupListener, public EventSink {
   void execute(const RenewWatchdog& effect);
   void execute(const CloseWatchdog& effect);
   void execute(const ConfigureHeartbeat& effect);
+  void execute(const SetLoadInterval& effect);
   void execute(const WatchDisks& effect);
   void execute(const UnwatchDisks& effect);
   void execute(const ReleaseLocks& effect);
@@ -192,9 +217,16 @@ class Driver final : public GroupListener, public EventSink {
   void execute(const Exit& effect);
   void execute(const LogLine& effect);
 
+  // These are in driver_snapshots.cc.
+  void run_in_background(BackgroundJob job);
+  // Encodes a copy of the state in the background. `then` gets nullopt if no daemon could read it.
+  void encode_in_background(std::function<void(std::optional<std::string>)> then);
+  [[nodiscard]] std::optional<std::string> accept(std::variant<std::string, Notice> encoded);
+  void cut_snapshot_when_due();
+  void receive_snapshot(NodeId sender, Snapshot snapshot);
+  void report_transfer_progress();
+
   void send(const Message& message);
-  [[nodiscard]] std::optional<std::string> readable_snapshot();
-  void install(std::optional<LogIndex> upto);
   void fail(Notice reason);
   void log(const Notice& line);
 
@@ -205,6 +237,7 @@ class Driver final : public GroupListener, public EventSink {
   const bool store_too_new_;   // a newer version wrote the store, so no snapshot may replace it
   std::size_t records_ = 0;    // appended since the last snapshot
   std::size_t record_bytes_ = 0;
+  std::shared_ptr<Compaction> compaction_;  // null if none is in progress
   Controller controller_;
   Outbox outbox_;
   Reassembly reassembly_;
@@ -214,8 +247,14 @@ class Driver final : public GroupListener, public EventSink {
   Fifo<Event> posted_;                    // guarded by posted_mutex_
   std::atomic<bool> any_posted_ = false;  // written under posted_mutex_, read without it
   ViewChanged last_view_;
+  std::uint64_t views_ = 0;  // counts the membership changes
+  Instant progress_reported_at_;
   // The log record of the message that is being delivered; empty at other times.
   std::string record_;
+  // If it is set, run_pending() returns, and its next call begins with it. The stages of a large
+  // configuration change or checkpoint thus have a turn of the main loop each.
+  std::function<void()> next_turn_;
+  std::set<std::uint64_t> queued_changes_;  // the commands that may still be in the outbox
   bool exited_ = false;
   DriverCounters counters_;
 };

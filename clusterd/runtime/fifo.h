@@ -27,6 +27,8 @@ class Fifo {
     if (left == 0 || taken_ > left + kSlack) {
       values_.erase(values_.begin(), values_.begin() + std::exchange(taken_, 0));
     }
+    constexpr std::size_t kMaxKept = 256;  // the memory of a longer burst is released
+    if (left == 0 && values_.capacity() > kMaxKept) values_ = std::vector<T>();
     return oldest;
   }
 

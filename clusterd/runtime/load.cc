@@ -38,6 +38,7 @@ void replay(const StoredState& stored, std::uint32_t known, Loaded& loaded) {
       return;
     }
     auto& entry = std::get<Record>(record);
+    state.settle();  // without the summaries, each entry would take time for all VMs
     apply(state, LogEntry{entry.sender, std::move(entry.message), entry.digest});
     // An older daemon can decode the entry that raises the level, but would misread later ones.
     if (state.feature_level > known) return too_new(std::to_string(state.feature_level));

@@ -68,8 +68,11 @@ MetricsSnapshot::Vm gauges_of(const VmReport& vm) {
 
 MetricsSnapshot::Reserve gauges_of(const ReserveReport& reserve) {
   const LimitNames names = names_of(reserve.limit.cause);
-  return {reserve.required,        reserve.tolerated,        reserve.capacity.tolerated,
-          std::string(names.code), std::string(names.cause), reserve.limit.node};
+  MetricsSnapshot::Reserve gauges{reserve.required,           reserve.tolerated,
+                                  reserve.capacity.tolerated, std::string(names.code),
+                                  std::string(names.cause),   reserve.limit.node};
+  for (const auto& one : reserve.domains) gauges.domains[{one.label, one.value}] = !one.limit;
+  return gauges;
 }
 
 // Without active VMs, every ratio is 1.
@@ -135,6 +138,8 @@ MetricsSnapshot snapshot_of(const ClusterState& state, const LocalView& local, C
   for (const UndeclaredReport& vm : report.undeclared) {
     snapshot.undeclared.push_back({vm.node, vm.name});
   }
+  snapshot.load = std::move(report.scheduling.load);
+  snapshot.violations = std::move(report.scheduling.violations);
   snapshot.backups = std::move(report.backups);
   snapshot.disaster_recovery = std::move(report.disaster_recovery);
   return snapshot;
@@ -192,42 +197,12 @@ void HistoryCounter::observe(const ClusterState& state, const FailoverRecord& re
   watched.closed = over || watched.observed.all();
 }
 
-MetricsCollector::MetricsCollector(Loop& loop, Metrics& metrics, Take take,
-                                   TakeReplicas take_replicas)
-    : loop_(loop),
-      metrics_(metrics),
-      take_(std::move(take)),
-      take_replicas_(std::move(take_replicas)),
-      history_(metrics) {}
-
-MetricsCollector::~MetricsCollector() {
-  loop_.cancel_timer(timer_);
-  loop_.cancel_timer(replica_timer_);
-}
-
-void MetricsCollector::schedule_replicas() {
-  if (replica_timer_ != Loop::kNoTimer) return;
-  replica_timer_ = loop_.add_timer(kPublishDelay, [this] {
-    replica_timer_ = Loop::kNoTimer;
-    std::vector<ReplicaReport> replicas = take_replicas_();
-    if (!replicas.empty()) schedule_replicas();
-    metrics_.publish_replicas(std::move(replicas));
-  });
-}
-
 bool MetricsCollector::update(const ClusterState& state, const LocalView& local) {
   const Inputs inputs{state.position, state.time,  local.quorate,
                       local.active,   local.group, local.alarms.size()};
   if (last_inputs_ == inputs) return false;
   last_inputs_ = inputs;
   history_.update(state, local.active);
-  if (!state.sites.plans.empty()) schedule_replicas();
-  if (timer_ != Loop::kNoTimer) return true;
-  // The delay keeps this work out of the first moments of a failover.
-  timer_ = loop_.add_timer(kPublishDelay, [this] {
-    timer_ = Loop::kNoTimer;
-    metrics_.publish(take_());
-  });
   return true;
 }
 

@@ -1,14 +1,12 @@
 // MetricsCollector derives the gauges and the event counters from the local replica.
 //
-// It builds a snapshot on its own timer, at most once a second and only after a change, so it
-// delays no failover and costs nothing while the daemon is idle. Only the replicas of recovery
-// plans, which age without a change, are published every second.
+// The main loop only counts events. The gauges cost time for each VM, so they are computed for each
+// scrape, on the thread that serves it. A daemon that is not scraped does not pay for them.
 #pragma once
 
 #include <bitset>
 #include <cstddef>
 #include <cstdint>
-#include <functional>
 #include <map>
 #include <optional>
 #include <set>
@@ -17,7 +15,6 @@
 #include "clusterd/engine/controller.h"
 #include "clusterd/engine/reserve/reserve.h"
 #include "clusterd/model/api/failover_phases.h"
-#include "clusterd/ports/loop.h"
 #include "clusterd/ports/metrics.h"
 
 namespace clusterd {
@@ -53,22 +50,14 @@ class HistoryCounter {
 
 class MetricsCollector {
  public:
-  using Take = std::function<MetricsSnapshot()>;
-  using TakeReplicas = std::function<std::vector<ReplicaReport>()>;
-  static constexpr Duration kPublishDelay{1000};  // the maximum age of a scraped value
+  explicit MetricsCollector(Metrics& metrics) : history_(metrics) {}
 
-  // `take` and `take_replicas` return the current values. They are called on the loop.
-  MetricsCollector(Loop& loop, Metrics& metrics, Take take, TakeReplicas take_replicas);
-  ~MetricsCollector();
-  MetricsCollector(const MetricsCollector&) = delete;
-  MetricsCollector& operator=(const MetricsCollector&) = delete;
-
-  // Counts new history events and publishes a snapshot within kPublishDelay. Call it after each
-  // Driver::run_pending(). Returns false, and does nothing, if nothing has changed.
+  // Counts new history events. Call it after each Driver::run_pending(). Returns false, and does
+  // nothing, if nothing has changed.
   bool update(const ClusterState& state, const LocalView& local);
 
  private:
-  // The inputs of a snapshot. A change that depends only on time, such as an operation becoming
+  // What the status depends on. A change that depends only on time, such as an operation becoming
   // stuck, appears when the coordinator advances the cluster time, every 30 s.
   struct Inputs {
     Position position;
@@ -80,17 +69,8 @@ class MetricsCollector {
     friend bool operator==(const Inputs&, const Inputs&) = default;
   };
 
-  // Publishes the replicas after kPublishDelay, and repeats that while there are any.
-  void schedule_replicas();
-
-  Loop& loop_;
-  Metrics& metrics_;
-  const Take take_;
-  const TakeReplicas take_replicas_;
   HistoryCounter history_;
   std::optional<Inputs> last_inputs_;
-  Loop::TimerId timer_ = Loop::kNoTimer;
-  Loop::TimerId replica_timer_ = Loop::kNoTimer;
 };
 
 }  // namespace clusterd

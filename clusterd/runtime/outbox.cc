@@ -11,7 +11,17 @@ constexpr std::size_t kPiece = Group::kMaxMessage - kFragmentOverhead;
 
 }  // namespace
 
-bool Outbox::send(std::string bytes) {
+bool Outbox::send(std::string bytes, Content content) {
+  if (content == Content::snapshot) {
+    // A message that has begun must be completed, because its receivers keep the first fragments.
+    const auto is_superseded = [](const Large& large) {
+      return large.content == Content::snapshot && large.next == 0;
+    };
+    for (const Large& large : large_) {
+      if (is_superseded(large)) waiting_bytes_ -= large.bytes.size();
+    }
+    std::erase_if(large_, is_superseded);
+  }
   if (waiting_bytes_ + bytes.size() > kMaxWaitingBytes) return false;
   if (bytes.size() <= Group::kMaxMessage) {
     if (small_.size() >= kMaxWaiting) return false;
@@ -20,10 +30,18 @@ bool Outbox::send(std::string bytes) {
   } else {
     waiting_bytes_ += bytes.size();
     const auto total = static_cast<std::uint32_t>((bytes.size() + kPiece - 1) / kPiece);
-    large_.push_back(Large{next_value_++, std::move(bytes), 0, total});
+    large_.push_back(Large{next_value_++, std::move(bytes), 0, total, content});
   }
   pump();
   return true;
+}
+
+bool Outbox::has_snapshot() const {
+  return std::ranges::find(large_, Content::snapshot, &Large::content) != large_.end();
+}
+
+bool Outbox::has_large_message() const {
+  return std::ranges::find(large_, Content::other, &Large::content) != large_.end();
 }
 
 void Outbox::pump() {

@@ -21,11 +21,14 @@ class Outbox {
   static constexpr std::size_t kMaxWaitingBytes = 256 * 1024 * 1024;  // small and large messages
   static constexpr std::uint32_t kMaxFragmentsInFlight = 4;
 
+  enum class Content : std::uint8_t { snapshot, other };
+
   Outbox(Group& group, Incarnation self) : group_(group), self_(self) {}
 
   // Queues a message. Returns false if the queue is full, which means that the group has been
   // blocked for so long that the daemon should exit.
-  [[nodiscard]] bool send(std::string bytes);
+  // A snapshot replaces the earlier snapshots of which no fragment has been sent.
+  [[nodiscard]] bool send(std::string bytes, Content content = Content::other);
   // Sends as much as the group accepts now.
   void pump();
   void on_writable();
@@ -36,6 +39,9 @@ class Outbox {
 
   [[nodiscard]] bool empty() const { return small_.empty() && large_.empty(); }
   [[nodiscard]] std::size_t waiting() const { return small_.size() + large_.size(); }
+  // Return whether fragments of a snapshot, or of another message, are waiting.
+  [[nodiscard]] bool has_snapshot() const;
+  [[nodiscard]] bool has_large_message() const;
 
  private:
   struct Large {
@@ -43,6 +49,7 @@ class Outbox {
     std::string bytes;
     std::uint32_t next = 0;
     std::uint32_t total = 0;
+    Content content = Content::other;
   };
 
   // Returns false if the group is blocked, and true if the bytes were sent or the connection

@@ -7,7 +7,7 @@
 namespace clusterd {
 namespace {
 
-// The cache holds a copy of the whole state, which is freed after this time without a query.
+// The cache holds the last proof of the reserve, which is freed after this time without a query.
 constexpr Duration kCacheIdleTimeout{60'000};
 
 ControlReply reply_to(const ControlRequest& request, StateCache& cache) {

@@ -37,7 +37,7 @@ ControlReply domain_reply(const ExportDomain& request, const ClusterState& state
     return {ReplyCode::rejected, {notice::unknown_vm(request.name)}};
   }
   const DomainFacts& domain = declared->second.domain;
-  return payload_reply(serialized(ExportedDomain{state.config.domain_xml.at(domain.xml),
+  return payload_reply(serialized(ExportedDomain{state.config.domain_xml.at(domain.xml).text(),
                                                  state.vms.at(domain.uuid).definition.changes}));
 }
 
@@ -112,7 +112,7 @@ ControlReply history_reply(const GetHistory& wanted, const ClusterState& state, 
 
 ControlReply serve_query(const ControlRequest& request, const ClusterState& state,
                          const LocalView& local, ClusterTime now, ReserveWatch& reserve,
-                         Archive* archive) {
+                         Archive* archive, ScratchState* scratch) {
   if (const auto problem = validate(request)) {
     // A dry run fails with the same code as the change itself.
     const bool dry_run = std::holds_alternative<ApplyConfiguration>(request);
@@ -129,7 +129,8 @@ ControlReply serve_query(const ControlRequest& request, const ClusterState& stat
             return payload_reply(failovers_json(state, query.id, local.detection));
           },
           [&](const ApplyConfiguration& query) {
-            return payload_reply(review_json(state.config, review(state, change_of(query), now)));
+            return payload_reply(
+                review_json(state.config, review(state, change_of(query), now, scratch)));
           },
           [&](const WhatIf& query) { return what_if_reply(query, state, local, now, reserve); },
           [&](const CheckPlan& query) { return plan_check_reply(state, {query.plan}, now); },

@@ -1,6 +1,7 @@
 // Serves read-only requests from a replica of the cluster state.
 #pragma once
 
+#include "clusterd/engine/admin/state_copy.h"
 #include "clusterd/engine/controller.h"
 #include "clusterd/model/api/control.h"
 #include "clusterd/ports/archive.h"
@@ -10,9 +11,10 @@ namespace clusterd {
 
 // Validates a request of RequestKind::state_query and returns its reply, for both clusterctl and
 // the HTTP API. The caller must have checked the permission. With an `archive`, a history query
-// includes older events and may block on the disk.
+// includes older events and may block on the disk. `scratch` is passed to review().
 [[nodiscard]] ControlReply serve_query(const ControlRequest& request, const ClusterState& state,
                                        const LocalView& local, ClusterTime now,
-                                       ReserveWatch& reserve, Archive* archive = nullptr);
+                                       ReserveWatch& reserve, Archive* archive = nullptr,
+                                       ScratchState* scratch = nullptr);
 
 }  // namespace clusterd

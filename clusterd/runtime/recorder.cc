@@ -7,15 +7,25 @@ bool Recorder::fits(const std::string& bytes) {
   return !bytes.empty();
 }
 
-void Recorder::before(const Controller& controller, Instant now, const Event& event) {
+bool Recorder::is_segment_due() const {
   const Recording::State state = out_.state();
-  if (state == Recording::State::stopped) return;
-  if (!begun_ || state == Recording::State::segment_full) {
-    std::string head = writer_.begin({product_, steps_, controller.checkpoint()});
-    if (!fits(head)) return;
-    out_.begin(std::move(head));
-    begun_ = true;
-  }
+  return state != Recording::State::stopped && (!begun_ || state == Recording::State::segment_full);
+}
+
+RecordingHead Recorder::head_of(const Controller& controller) const {
+  return {product_, steps_, controller.checkpoint()};
+}
+
+void Recorder::begin_segment(const RecordingHead& head) {
+  std::string bytes = writer_.begin(head);
+  if (!fits(bytes)) return;
+  out_.begin(std::move(bytes));
+  begun_ = true;
+}
+
+void Recorder::before(const Controller& controller, Instant now, const Event& event) {
+  if (is_segment_due()) begin_segment(head_of(controller));
+  if (out_.state() == Recording::State::stopped) return;
   ++steps_;
   const std::string record = writer_.add(RecordedEvent{now, event});
   if (fits(record)) out_.append(record);

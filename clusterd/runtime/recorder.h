@@ -22,6 +22,12 @@ class Recorder {
   void before(const Controller& controller, Instant now, const Event& event);
   void after(const Effects& effects);
 
+  // before() begins a new segment when one is due, which takes long in a large cluster. A caller
+  // can do that earlier and in two parts, between which the controller must not take a step.
+  [[nodiscard]] bool is_segment_due() const;
+  [[nodiscard]] RecordingHead head_of(const Controller& controller) const;
+  void begin_segment(const RecordingHead& head);
+
  private:
   // Stops the recording and returns false if `bytes` is empty, which marks an oversized record.
   [[nodiscard]] bool fits(const std::string& bytes);

@@ -13,8 +13,8 @@ namespace clusterd {
 
 class ReserveWatch {
  public:
-  // Limits the search to about 0.2 s, a fifth of the limit of reserve_of(), because the main loop
-  // must acknowledge entries within ack_timeout (2 s). A longer search gives `unknown`.
+  // Limits the search to about 0.2 s, a fifth of the limit of reserve_of(), because a query or a
+  // scrape waits for it. A longer search gives `unknown`.
   static constexpr std::uint64_t kSteps = 40'000'000;
 
   // Returns the reserve of `state`, or nullopt until the cluster is initialized.

@@ -15,29 +15,62 @@ namespace {
 // The pause between two copies is this multiple of the time that the first one took.
 constexpr int kCooldownFactor = 9;
 constexpr std::chrono::milliseconds kMinCooldown{1};
+constexpr std::chrono::milliseconds kLongRead{50};
+
+std::shared_ptr<const ClusterState> newest_copy(StateReaders& readers) {
+  const std::lock_guard<std::mutex> lock(readers.mutex);
+  return readers.newest;
+}
+
+// Returns the newest copy after making it equal to `state`, or null if a new copy is needed.
+std::shared_ptr<const ClusterState> updated_copy(StateReaders& readers, const ClusterState& state) {
+  const std::lock_guard<std::mutex> lock(readers.mutex);
+  if (!readers.newest || state.position == Position{}) return nullptr;
+  ClusterState& copy = *readers.newest;
+  if (copy.position == state.position) return copy.time == state.time ? readers.newest : nullptr;
+  if (readers.newest.use_count() != 1) return nullptr;
+  // Unlike use_count(), releasing a reference synchronizes with the readers that released theirs.
+  std::shared_ptr<ClusterState>(readers.newest).reset();
+  return catch_up(copy, state, {copy.position, copy.next_event}) ? readers.newest : nullptr;
+}
 
 }  // namespace
 
 struct StateCache::Shared {
-  std::function<Source()> source;  // only the loop uses these three fields
-  Position position;               // of the last copy
-  ClusterTime time;
+  std::function<Source()> source;  // only the loop calls it
+  std::shared_ptr<StateReaders> readers;
 
   std::mutex mutex;  // guards all below
   std::condition_variable copied;
   bool closed = false;
   bool requested = false;
-  std::optional<Image> fresh;  // its state is null if unchanged since the previous copy
+  std::optional<Image> fresh;
+  std::shared_ptr<const ClusterState> replaced;  // the reader frees it, so that the loop need not
   Clock::time_point not_before;
 };
 
+struct StateCache::Reading {
+  ~Reading() {
+    state.reset();
+    if (readers->after_long_read && Clock::now() - began > kLongRead) readers->after_long_read();
+  }
+
+  std::shared_ptr<StateReaders> readers;
+  std::shared_ptr<const ClusterState> state;
+  LocalView local;
+  ClusterTime now;
+  bool current = false;  // the loop has responded in time
+  Clock::time_point began = Clock::now();
+};
+
 StateCache::StateCache(Loop& loop, std::function<Source()> source, Duration timeout,
-                       std::shared_ptr<Archive> archive)
+                       std::shared_ptr<Archive> archive, std::shared_ptr<StateReaders> readers)
     : loop_(loop),
       timeout_(timeout),
       archive_(std::move(archive)),
       shared_(std::make_shared<Shared>()) {
   shared_->source = std::move(source);
+  shared_->readers = std::move(readers);
 }
 
 StateCache::~StateCache() = default;
@@ -45,34 +78,35 @@ StateCache::~StateCache() = default;
 void StateCache::copy(Shared& shared) {
   const auto begin = Clock::now();
   Source source = shared.source();
-  Image image{nullptr, std::move(source.local), source.now, begin};
-  const bool same = shared.position == source.state.position && shared.time == source.state.time;
-  if (!same || source.state.position == Position{}) {
-    image.state = std::make_shared<const ClusterState>(source.state);
-    shared.position = source.state.position;
-    shared.time = source.state.time;
+  Image image{updated_copy(*shared.readers, source.state), std::move(source.local), source.now,
+              begin};
+  std::shared_ptr<const ClusterState> replaced;
+  if (!image.state) {
+    auto copy = std::make_shared<ClusterState>(source.state);
+    image.state = copy;
+    const std::lock_guard<std::mutex> lock(shared.readers->mutex);
+    replaced = std::exchange(shared.readers->newest, std::move(copy));
   }
   const auto end = Clock::now();
   const std::lock_guard<std::mutex> lock(shared.mutex);
   shared.fresh = std::move(image);
+  shared.replaced = std::move(replaced);
   shared.requested = false;
   shared.not_before =
       end + std::max<Clock::duration>(kCooldownFactor * (end - begin), kMinCooldown);
   shared.copied.notify_all();
 }
 
-// The previous copy is freed here, so that the loop does not pay for it.
-void StateCache::adopt(Image fresh) {
-  if (!fresh.state) fresh.state = image_->state;
-  image_ = std::move(fresh);
-}
-
-bool StateCache::refresh() {
+std::optional<StateCache::Image> StateCache::refresh() {
   std::unique_lock<std::mutex> lock(shared_->mutex);
+  const auto take = [this] {
+    std::optional<Image> fresh = std::exchange(shared_->fresh, std::nullopt);
+    shared_->replaced.reset();
+    if (fresh) last_ = Image{nullptr, fresh->local, fresh->now, fresh->at};
+    return fresh;
+  };
   if (!shared_->requested) {
-    // Adopt a copy that arrived after its timeout: the next one omits the state if that is
-    // unchanged.
-    if (shared_->fresh) adopt(*std::exchange(shared_->fresh, std::nullopt));
+    take();  // a copy that arrived after its timeout is older than this request
     const auto not_before = shared_->not_before;
     lock.unlock();
     std::this_thread::sleep_until(not_before);
@@ -87,9 +121,25 @@ bool StateCache::refresh() {
   // query by a full timeout.
   shared_->copied.wait_until(lock, requested_at_ + timeout_,
                              [&] { return shared_->closed || shared_->fresh.has_value(); });
-  if (!shared_->fresh) return false;
-  adopt(*std::exchange(shared_->fresh, std::nullopt));
-  return true;
+  return take();
+}
+
+std::shared_ptr<const StateCache::Reading> StateCache::begin_reading() {
+  std::optional<Image> fresh = refresh();
+  if (!last_) return nullptr;
+  const auto age = std::chrono::duration_cast<Duration>(Clock::now() - last_->at);
+  auto reading = std::make_shared<Reading>();
+  reading->readers = shared_->readers;
+  reading->state = fresh ? std::move(fresh->state) : newest_copy(*shared_->readers);
+  reading->local = last_->local;
+  reading->now = last_->now + age;
+  reading->current = fresh.has_value();
+  if (!fresh) {
+    reading->local.active = false;
+    reading->local.group.clear();
+    reading->local.waiting = notice::cached_state_outdated(age);
+  }
+  return reading;
 }
 
 void StateCache::close() {
@@ -99,26 +149,25 @@ void StateCache::close() {
 }
 
 StateCache::Responder StateCache::responder() {
-  return [this, current = refresh()](const ControlRequest& request) {
-    return serve(request, current);
+  return [this, reading = begin_reading()](const ControlRequest& request) {
+    return serve(request, reading.get());
   };
 }
 
 ControlReply StateCache::query(const ControlRequest& request) {
-  if (refresh()) return serve(request, true);
-  return {ReplyCode::unavailable, {notice::main_loop_unresponsive()}};
+  const auto reading = begin_reading();
+  return serve(request, reading && reading->current ? reading.get() : nullptr);
 }
 
-ControlReply StateCache::serve(const ControlRequest& request, bool current) {
-  if (!image_) return {ReplyCode::unavailable, {notice::main_loop_unresponsive()}};
-  LocalView local = image_->local;
-  const auto age = std::chrono::duration_cast<Duration>(Clock::now() - image_->at);
-  if (!current) {
-    local.active = false;
-    local.group.clear();
-    local.waiting = notice::cached_state_outdated(age);
-  }
-  return serve_query(request, *image_->state, local, image_->now + age, reserve_, archive_.get());
+void StateCache::read(const Visitor& visit) {
+  const auto reading = begin_reading();
+  if (reading) visit({*reading->state, reading->local, reading->now}, reserve_);
+}
+
+ControlReply StateCache::serve(const ControlRequest& request, const Reading* reading) {
+  if (reading == nullptr) return {ReplyCode::unavailable, {notice::main_loop_unresponsive()}};
+  return serve_query(request, *reading->state, reading->local, reading->now, reserve_,
+                     archive_.get(), &scratch_);
 }
 
 }  // namespace clusterd

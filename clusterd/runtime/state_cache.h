@@ -1,14 +1,17 @@
 // StateCache serves read-only requests on another thread, from a copy of the replica.
 //
-// The main loop copies the state (25 ms with 6,400 VMs) only if it has changed and a request needs
-// it, and spends at most a tenth of its time on that.
+// The main loop renews the copy only if the state has changed and a request needs it, and spends at
+// most a tenth of its time on that for each cache. It copies only the changes, unless the previous
+// copy is still being read.
 #pragma once
 
 #include <chrono>
 #include <functional>
 #include <memory>
+#include <mutex>
 #include <optional>
 
+#include "clusterd/engine/admin/state_copy.h"
 #include "clusterd/engine/controller.h"
 #include "clusterd/model/api/control.h"
 #include "clusterd/ports/archive.h"
@@ -16,6 +19,14 @@
 #include "clusterd/runtime/reserve_watch.h"
 
 namespace clusterd {
+
+// What the caches of one replica have in common. Between requests, they keep only this one copy.
+struct StateReaders {
+  // Optional. It is called on the reader's thread when a request that took long has been served.
+  std::function<void()> after_long_read;
+  std::mutex mutex;  // guards `newest`, which only the loop replaces or changes
+  std::shared_ptr<ClusterState> newest;
+};
 
 class StateCache {
  public:
@@ -27,21 +38,26 @@ class StateCache {
   static constexpr Duration kDefaultTimeout{2000};
   // `source` returns the current state and is called on the loop. `timeout` limits the wait for the
   // loop. `archive` is passed to serve_query(). Only one thread, which must not be the loop's, may
-  // call responder() and query().
+  // call responder(), query() and read().
   StateCache(Loop& loop, std::function<Source()> source, Duration timeout = kDefaultTimeout,
-             std::shared_ptr<Archive> archive = nullptr);
+             std::shared_ptr<Archive> archive = nullptr,
+             std::shared_ptr<StateReaders> readers = std::make_shared<StateReaders>());
   ~StateCache();
   StateCache(const StateCache&) = delete;
   StateCache& operator=(const StateCache&) = delete;
 
   // Serves any number of requests from the same copy, with the preconditions of serve_query().
   using Responder = std::function<ControlReply(const ControlRequest& request)>;
-  // Refreshes the copy and returns a responder that is valid until the next refresh. If the loop
-  // does not respond in time, the responder uses the previous copy and reports it as not synced.
+  // Refreshes the copy and returns a responder that keeps it. If the loop does not respond in time,
+  // the responder uses the newest copy and reports it as not synced.
   [[nodiscard]] Responder responder();
   // Serves one request from the state as it is after this call began. Returns
   // ReplyCode::unavailable if the loop does not respond in time.
   [[nodiscard]] ControlReply query(const ControlRequest& request);
+  using Visitor = std::function<void(const Source& source, ReserveWatch& reserve)>;
+  // Refreshes the copy like responder(), and passes it to `visit`. Does nothing if the loop has
+  // never responded.
+  void read(const Visitor& visit);
   // Ends all current and future waits for the loop. Any thread may call it.
   void close();
 
@@ -53,21 +69,24 @@ class StateCache {
     ClusterTime now;
     Clock::time_point at;
   };
-  struct Shared;  // shared with the loop's thread
+  struct Shared;   // shared with the loop's thread
+  struct Reading;  // the copy for one request
 
   static void copy(Shared& shared);
-  // Returns false if the loop did not respond in time.
-  [[nodiscard]] bool refresh();
-  void adopt(Image fresh);
-  [[nodiscard]] ControlReply serve(const ControlRequest& request, bool current);
+  // Returns nullopt if the loop did not respond in time.
+  [[nodiscard]] std::optional<Image> refresh();
+  // Returns null if the loop has never responded.
+  [[nodiscard]] std::shared_ptr<const Reading> begin_reading();
+  [[nodiscard]] ControlReply serve(const ControlRequest& request, const Reading* reading);
 
   Loop& loop_;
   const Duration timeout_;
   const std::shared_ptr<Archive> archive_;
   Clock::time_point requested_at_;
   std::shared_ptr<Shared> shared_;
-  std::optional<Image> image_;
+  std::optional<Image> last_;  // without its state
   ReserveWatch reserve_;
+  ScratchState scratch_;
 };
 
 }  // namespace clusterd

@@ -28,6 +28,7 @@ struct Selection {
   std::string vm;
   std::set<std::string> down;
   std::set<std::string> drain;
+  VmFilter filter;
   std::string history_node;
   std::string history_vm;
   std::int64_t hours = 24;  // of history to show; 0 shows all
@@ -40,6 +41,10 @@ Selection selection_of(const HttpRequest& request) {
     if (name == "vm") selection.vm = value;
     if (name == "down") selection.down.insert(value);
     if (name == "drain") selection.drain.insert(value);
+    if (name == "name") selection.filter.name = value;
+    if (name == "node") selection.filter.node = value;
+    if (name == "state") selection.filter.state = value;
+    if (name == "problems") selection.filter.problems = true;
     if (name == "history_node") selection.history_node = value;
     if (name == "history_vm") selection.history_vm = value;
     if (name == "hours") selection.hours = std::clamp(std::atoi(value.c_str()), 0, 24 * 365);
@@ -51,6 +56,15 @@ Parameters forecast_parameters(const Selection& selection) {
   Parameters parameters;
   for (const std::string& node : selection.down) parameters.emplace_back("down", node);
   for (const std::string& node : selection.drain) parameters.emplace_back("drain", node);
+  return parameters;
+}
+
+Parameters filter_parameters(const VmFilter& filter) {
+  Parameters parameters{{"name", filter.name},
+                        {"node", filter.node},
+                        {"state", filter.state},
+                        {"problems", filter.problems ? "1" : ""}};
+  std::erase_if(parameters, [](const auto& parameter) { return parameter.second.empty(); });
   return parameters;
 }
 
@@ -73,7 +87,8 @@ std::string url_encode(std::string_view text) {
   return result;
 }
 
-Json hidden_fields(const Parameters& parameters) {
+Json hidden_fields(Parameters parameters, const Parameters& more) {
+  parameters.insert(parameters.end(), more.begin(), more.end());
   Json fields = Json::array();
   for (const auto& [name, value] : parameters) fields.push_back({{"name", name}, {"value", value}});
   return fields;
@@ -200,8 +215,11 @@ HttpResponse Page::get(const HttpRequest& request, const Query& query) {
   view["operations"] = operations_view(status);
   view["has_operations"] = !view["operations"].empty();
   view["reserve"] = reserve_view(cluster.at("reserve"));
-  view["nodes"] = nodes_view(status);
-  view["unassigned"] = unassigned_view(status);
+  view["violations"] = violations_view(status);
+  view["nodes"] = nodes_view(status, selection.filter);
+  view["problems"] = problems_view(status);
+  view["filter"] = filter_view(status, selection.filter);
+  view["unassigned"] = unassigned_view(status, selection.filter);
   view["has_unassigned"] = !view["unassigned"].empty();
   view["backups"] = backups_view(status);
   view["disaster_recovery"] = disaster_recovery_view(status);
@@ -215,10 +233,14 @@ HttpResponse Page::get(const HttpRequest& request, const Query& query) {
   view["history"] = selected_history(selection, now, query);
   view["selected_vm"] = selected_vm(selection, query);
   view["forecast"] = selected_forecast(selection, query);
-  view["history_fields"] = hidden_fields(event_parameters(selection));
-  view["forecast_fields"] = hidden_fields(forecast_parameters(selection));
+  const Parameters forecast = forecast_parameters(selection);
+  const Parameters events = event_parameters(selection);
+  const Parameters filter = filter_parameters(selection.filter);
+  view["history_fields"] = hidden_fields(events, filter);
+  view["forecast_fields"] = hidden_fields(forecast, filter);
+  view["other_fields"] = hidden_fields(forecast, events);
   std::string kept;  // the query parameters that each link to a VM carries along
-  for (const Parameters& part : {forecast_parameters(selection), event_parameters(selection)}) {
+  for (const Parameters& part : {forecast, events, filter}) {
     for (const auto& [name, value] : part) kept += fmt::format("&{}={}", name, url_encode(value));
   }
   view["kept_query"] = kept;

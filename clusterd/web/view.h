@@ -8,6 +8,7 @@
 
 #include "clusterd/base/units.h"
 #include "clusterd/model/api/names.h"
+#include "clusterd/model/api/vm_filter.h"
 
 namespace clusterd::web {
 
@@ -29,13 +30,20 @@ template <class Enum>
 }
 
 // Returns a list of VM names with a label, for assets/names.html, which collapses a long list.
+// Of a very long list, only the first names are kept.
 [[nodiscard]] Json vm_group(const std::string& label, Json names);
 
 // These take the JSON of `status`, or a part of it.
 [[nodiscard]] Json summary_view(const Json& status);  // the worst condition, and all alarms
 [[nodiscard]] Json operations_view(const Json& status);
-[[nodiscard]] Json nodes_view(const Json& status);
-[[nodiscard]] Json unassigned_view(const Json& status);         // the VMs that are on no node
+[[nodiscard]] Json nodes_view(const Json& status, const VmFilter& filter = {});
+// Returns the VMs that are on no node.
+[[nodiscard]] Json unassigned_view(const Json& status, const VmFilter& filter = {});
+// Returns the VMs with a problem on any node, or null if there are none or only a few VMs in all.
+[[nodiscard]] Json problems_view(const Json& status);
+// Returns the number of VMs in each state and the filter's form, or null for a few VMs.
+[[nodiscard]] Json filter_view(const Json& status, const VmFilter& filter);
+[[nodiscard]] Json violations_view(const Json& status);         // null if no rule is violated
 [[nodiscard]] Json reserve_view(const Json& reserve);           // null if `reserve` is null
 [[nodiscard]] Json backups_view(const Json& status);            // null if no repository is declared
 [[nodiscard]] Json disaster_recovery_view(const Json& status);  // null without another site

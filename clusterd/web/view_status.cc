@@ -12,6 +12,8 @@ namespace clusterd::web {
 namespace {
 
 constexpr std::size_t kMaxExpandedNames = 24;
+constexpr std::size_t kMaxNames = 200;  // in one list; the filter finds the others
+constexpr std::size_t kMaxProseNames = 8;
 constexpr std::size_t kMaxExpandedAlarms = 8;
 constexpr std::size_t kMaxReasonsPerNode = 12;  // further VMs are listed without a reason
 
@@ -74,10 +76,33 @@ class VmGroups {
   Names undeclared_;
 };
 
+VmRow row_of(const Json& vm) {
+  const Json& node = vm.at("node");
+  return {vm.at("name").get_ref<const std::string&>(),
+          node.is_null() ? std::string_view() : node.get_ref<const std::string&>(),
+          enum_at<VmStatus>(vm, "state"), enum_at<Health>(vm, "health"),
+          enum_at<DesiredState>(vm, "desired")};
+}
+
+// Returns the node's load including the pressure, or null if it has no fresh sample.
+Json measured_view(const Json& status, const Json& name) {
+  for (const Json& load : status.at("load").at("nodes")) {
+    if (load.at("name") != name) continue;
+    const auto percent = [&](const std::string& key) {
+      return (load.at(key).get<double>() + load.at(key + "_pressure").get<double>()) * 100;
+    };
+    const auto text = fmt::format("{:.0f}% CPU, {:.0f}% memory", percent("cpu"), percent("memory"));
+    return {{"overloaded", load.at("overloaded")}, {"text", text}};
+  }
+  return nullptr;
+}
+
 // The empty key holds the VMs that are on no node.
-std::map<std::string, VmGroups> groups_by_node(const Json& status) {
+std::map<std::string, VmGroups> groups_by_node(const Json& status, const VmFilter& filter) {
   std::map<std::string, VmGroups> groups;
-  for (const Json& vm : status.at("vms")) groups[text_at(vm, "node")].add(vm);
+  for (const Json& vm : status.at("vms")) {
+    if (filter.matches(row_of(vm))) groups[text_at(vm, "node")].add(vm);
+  }
   for (const Json& vm : status.at("undeclared")) {
     groups[text_at(vm, "node")].add_undeclared(text_at(vm, "name"));
   }
@@ -92,8 +117,12 @@ bool contains_notice(const Json& json, const Json& wanted) {
          });
 }
 
-// Returns "a", "a and b" or "a, b and c".
-std::string prose_list(const Names& names) {
+// Returns "a", "a and b" or "a, b and c". A long list ends with "and 5 more".
+std::string prose_list(Names names) {
+  if (const std::size_t count = names.size(); count > kMaxProseNames) {
+    names.resize(kMaxProseNames);
+    names.back() = fmt::format("{} more", count - kMaxProseNames + 1);
+  }
   std::string text;
   for (std::size_t i = 0; i < names.size(); ++i) {
     add_to_list(text, names[i], i + 1 == names.size() ? " and " : ", ");
@@ -187,6 +216,12 @@ Headline cluster_headline(const Json& status, const Totals& totals) {
   if (const std::size_t alarms = status.at("alarms").size(); alarms > 0) {
     return {warn, "alarms", count_text(alarms, "alarm needs", "alarms need") + " attention"};
   }
+  if (const std::size_t violated = status.at("violations").size(); violated > 0) {
+    return {warn, "rules_violated",
+            count_text(violated, "violation of a placement rule is",
+                       "violations of placement rules are") +
+                " not repaired yet"};
+  }
   if (!totals.dead_nodes.empty()) {
     return headline_about(totals.dead_nodes, warn, "node_dead", "dead; all VMs are running");
   }
@@ -229,8 +264,11 @@ std::string operation_label(const Json& operation) {
 
 Json vm_group(const std::string& label, Json names) {
   const std::size_t count = names.size();
+  if (count > kMaxNames) names.get_ref<Json::array_t&>().resize(kMaxNames);
   return {{"label", label},
           {"count", count},
+          {"listed", names.size()},
+          {"omitted_names", count > kMaxNames ? Json(count - kMaxNames) : Json()},
           {"collapsed", count > kMaxExpandedNames},
           {"names", std::move(names)}};
 }
@@ -289,8 +327,8 @@ Json operations_view(const Json& status) {
   return views;
 }
 
-Json nodes_view(const Json& status) {
-  auto groups = groups_by_node(status);
+Json nodes_view(const Json& status, const VmFilter& filter) {
+  auto groups = groups_by_node(status, filter);
   Json nodes = status.at("nodes");
   for (Json& node : nodes) {
     const std::uint64_t total = node.at("memory_total");
@@ -306,6 +344,7 @@ Json nodes_view(const Json& status) {
     node["memory_text"] = total == 0
                               ? "memory size unknown"
                               : fmt::format("{} of {}", format_size(used), format_size(total));
+    node["measured"] = measured_view(status, node.at("name"));
     node["groups"] = groups[node.at("name")].view();
     // The reason of the VMs on a lost node includes the node's reason. Show it only once.
     for (const Json& group : node.at("groups")) {
@@ -315,8 +354,57 @@ Json nodes_view(const Json& status) {
   return nodes;
 }
 
-Json unassigned_view(const Json& status) {
-  return groups_by_node(status)[""].view();
+Json violations_view(const Json& status) {
+  const Json& all = status.at("violations");
+  if (all.empty()) return nullptr;
+  const std::size_t shown = std::min(all.size(), kMaxExpandedNames);
+  const std::size_t omitted = all.size() - shown;
+  return {{"shown", Json(all.begin(), all.begin() + static_cast<std::ptrdiff_t>(shown))},
+          {"omitted", omitted == 0 ? Json() : Json(count_text(omitted, "more is", "more are"))}};
+}
+
+Json unassigned_view(const Json& status, const VmFilter& filter) {
+  return groups_by_node(status, filter)[""].view();
+}
+
+// The list of the nodes shows a few VMs at a glance, so they need no second list.
+Json problems_view(const Json& status) {
+  if (status.at("vms").size() <= kMaxExpandedNames) return nullptr;
+  VmGroups problems;
+  for (const Json& vm : status.at("vms")) {
+    if (has_problem(row_of(vm))) problems.add(vm);
+  }
+  const Json groups = problems.view();
+  return groups.empty() ? Json() : Json{{"groups", groups}};
+}
+
+Json filter_view(const Json& status, const VmFilter& filter) {
+  const Json& vms = status.at("vms");
+  if (vms.size() <= kMaxExpandedNames && !filter.is_set()) return nullptr;
+  std::map<VmStatus, std::size_t> counts;
+  std::size_t matches = 0;
+  for (const Json& vm : vms) {
+    const VmRow row = row_of(vm);
+    ++counts[row.state];
+    if (filter.matches(row)) ++matches;
+  }
+  std::string totals;
+  Json states = Json::array();
+  for (const VmStatus state : all_values<VmStatus>()) {
+    const std::string_view name = name_of(state);
+    states.push_back({{"name", name}, {"selected", name == filter.state}});
+    if (counts[state] > 0) add_to_list(totals, fmt::format("{} {}", counts[state], name));
+  }
+  Json nodes = Json::array();
+  for (const Json& node : status.at("nodes")) {
+    nodes.push_back({{"name", node.at("name")}, {"selected", node.at("name") == filter.node}});
+  }
+  return {{"totals", count_text(vms.size(), "VM", "VMs") + (vms.empty() ? "" : ": " + totals)},
+          {"matches", filter.is_set() ? Json(matches) : Json()},
+          {"part", filter.name},
+          {"states", states},
+          {"hosts", nodes},
+          {"only_problems", filter.problems}};
 }
 
 Json reserve_view(const Json& reserve) {
@@ -346,6 +434,15 @@ Json reserve_view(const Json& reserve) {
     const std::string vm = text_at(one, "vm");
     blocking.push_back(vm.empty() ? fmt::format("The result without {} is undecided.", down)
                                   : fmt::format("Without {}, {} fits on no node.", down, vm));
+  }
+  for (const Json& domain : reserve.at("failure_domains")) {
+    const std::string name = text_at(domain, "label") + "=" + text_at(domain, "value");
+    if (domain.at("ok")) {
+      text += fmt::format(" The loss of {} is tolerated.", name);
+    } else {
+      blocking.push_back(fmt::format("The loss of {} is not tolerated: {}.", name,
+                                     text_at(domain.at("limit"), "reason")));
+    }
   }
   return {{"text", text},         {"pips", pips},
           {"limit", limit},       {"capacity_text", limited_by_capacity ? "" : failures(capacity)},

@@ -64,6 +64,16 @@ groups:
           summary: "Cluster {{ $labels.cluster }} tolerates only {{ $value }} node failures (limited by {{ $labels.limit }})"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdReserveLost.html
 
+      - alert: ClusterdFailureDomainAtRisk
+        expr: >
+          max by (cluster, label, value) (clusterd_reserve_domain_tolerated == 0
+          and on (instance) clusterd:authoritative unless on (instance) clusterd_armed == 0)
+        for: 5s
+        labels: { severity: warning }
+        annotations:
+          summary: "Cluster {{ $labels.cluster }} would not recover from the loss of {{ $labels.label }}={{ $labels.value }}"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdFailureDomainAtRisk.html
+
       - alert: ClusterdVersionSkew
         expr: count by (cluster) (count by (cluster, version) (clusterd_build_info)) > 1
         for: 1h
@@ -226,6 +236,16 @@ groups:
           summary: "The watchdog of {{ $labels.node }} is not armed"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdWatchdogNotArmed.html
 
+      - alert: ClusterdNodeOverloaded
+        expr: >
+          max by (cluster, node) (clusterd_node_overloaded and on (instance)
+          clusterd:authoritative) == 1
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "Node {{ $labels.node }} is overloaded"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdNodeOverloaded.html
+
       - alert: ClusterdStorageLost
         expr: >
           max by (cluster, node, storage) (clusterd_storage_usable and on (instance)
@@ -332,6 +352,16 @@ groups:
         annotations:
           summary: "VM {{ $labels.vm }} is held because it may be running outside the cluster ({{ $labels.cause }})"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmHeld.html
+
+      # A migration that fails is retried, so the label `repair` must not restart the delay.
+      - alert: ClusterdVmRuleViolated
+        expr: >
+          max by (cluster, vm, rule) (clusterd_vm_rule_violated and on (instance) clusterd:authoritative)
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "VM {{ $labels.vm }} violates its placement rule {{ $labels.rule }}"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmRuleViolated.html
 
       - alert: ClusterdVmShutDown
         expr: >

@@ -10,6 +10,7 @@
 #include <utility>
 #include <vector>
 
+#include "clusterd/base/digest.h"
 #include "resource-agents/disks/disk_sample.h"
 #include "resource-agents/disks/live_disks.h"
 #include "resource-agents/disks/nfs_locks.h"
@@ -72,7 +73,7 @@ struct WatchedVm {
   DiskStatuses known;     // applies to the disks of the first sample
   std::uint64_t run = 0;  // identifies the chain of samples; an older chain ends
   std::optional<unsigned> domain_id;
-  std::string xml;
+  Digest xml;  // of the domain, when `disks` were read from it
   std::map<std::string, WatchedDisk> disks;
   std::set<std::string> unmatched_errors;  // aliases of disks that were not known yet
   std::optional<DiskStatuses> posted;
@@ -269,10 +270,12 @@ class DiskWatcher::Core : public std::enable_shared_from_this<Core> {
                                                             VmId vm, std::uint64_t run) {
     const libvirt::Text xml(
         session.call("virDomainGetXMLDesc", [&] { return virDomainGetXMLDesc(domain, 0); }));
+    if (!xml) return std::nullopt;
+    const Digest digest = digest_of(std::string_view(xml.get()));
     std::unique_lock lock(mutex_);
     WatchedVm* watched = find(vm, run);
-    if (!xml || watched == nullptr) return std::nullopt;
-    if (watched->xml == xml.get()) return watched->disks;  // the XML includes the domain id
+    if (watched == nullptr) return std::nullopt;
+    if (watched->xml == digest) return watched->disks;  // the XML includes the domain id
     lock.unlock();
     const std::vector<LiveDisk> live = disks::read_live_disks(xml.get());
     std::map<std::string, disks::FileLock> file_locks;
@@ -282,7 +285,7 @@ class DiskWatcher::Core : public std::enable_shared_from_this<Core> {
     lock.lock();
     watched = find(vm, run);
     if (watched == nullptr) return std::nullopt;
-    watched->xml = xml.get();
+    watched->xml = digest;
     set_disks(*watched, virDomainGetID(domain), live, file_locks);
     for (auto& [target, disk] : watched->disks) {
       if (watched->unmatched_errors.contains(disk.live.alias)) disk.io.record_error();

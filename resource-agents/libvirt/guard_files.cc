@@ -11,6 +11,7 @@
 #include <cstring>
 #include <fstream>
 #include <memory>
+#include <utility>
 #include <vector>
 
 #include "clusterd/adapters/process/descriptor.h"
@@ -150,14 +151,31 @@ Status Protection::load() {
     const auto uuid = Uuid::parse(name);
     if (uuid) vms_.insert(VmId{*uuid});
   }
-  return ok_status();
+  // An earlier daemon may have ended before it synced these files, which are not written again.
+  return vms_.empty() ? ok_status() : sync_directory(directory_);
 }
 
-Status Protection::add(VmId vm) {
+void Protection::add(VmId vm) {
   const std::lock_guard lock(mutex_);
-  Status added = add_file(directory_, vm.str());
-  if (!added) return added;
+  added_.insert(vm);
   vms_.insert(vm);
+}
+
+// The files are empty, so syncing their directory makes them durable.
+Status Protection::write() {
+  const std::lock_guard writing(writing_);
+  std::unique_lock lock(mutex_);
+  std::set<VmId> added = std::exchange(added_, {});
+  lock.unlock();
+  unwritten_.merge(added);
+  if (unwritten_.empty()) return ok_status();
+  Status written = make_directory(directory_);
+  for (const VmId& vm : unwritten_) {
+    if (written) written = write_whole(directory_ + "/" + vm.str(), "", false);
+  }
+  if (written) written = sync_directory(directory_);
+  if (!written) return written.error().in("cannot register VMs with the libvirt hook");
+  unwritten_.clear();
   return ok_status();
 }
 

@@ -51,14 +51,21 @@ class Protection {
 
   // Reads the set from disk. Ignores file names that are not UUIDs.
   [[nodiscard]] Status load();
-  // Creates the file durably, even if the VM is already in the set: the file may have been deleted.
-  [[nodiscard]] Status add(VmId vm);
+  // Adds the VM to the set, and never waits for the disk. The next write() creates its file, even
+  // if the VM was already in the set: the file may have been deleted.
+  void add(VmId vm);
+  // Durably creates the files for all earlier calls of add(), with one sync. After a failure, the
+  // next call tries all of them again.
+  [[nodiscard]] Status write();
   [[nodiscard]] std::set<VmId> all() const;
   [[nodiscard]] bool contains(VmId vm) const;
 
  private:
   std::string directory_;
-  mutable std::mutex mutex_;
+  std::mutex writing_;        // guards unwritten_, and is locked before mutex_
+  std::set<VmId> unwritten_;  // taken from added_, and not yet durable
+  mutable std::mutex mutex_;  // guards the remaining fields
+  std::set<VmId> added_;
   std::set<VmId> vms_;
 };
 

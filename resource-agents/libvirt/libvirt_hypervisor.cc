@@ -196,11 +196,14 @@ void LibvirtHypervisor::Core::submit_query(const QueryDomain& request, JobToEnd 
                }});
 }
 
+// Queries and listings first write the pending hook files. Otherwise a new VM could be started by
+// hand after it was found absent, and the cluster would start a second copy (R5, R23).
 void LibvirtHypervisor::Core::run_query(Session& session, Ticket& ticket,
                                         const QueryDomain& request, JobToEnd end,
                                         Clock::time_point deadline) {
   const auto& [vm, query_id, describe] = request;
-  Status ready = session.ensure(deadline);
+  Status ready = protection.write();
+  if (ready) ready = session.ensure(deadline);
   if (ready && end != JobToEnd::nothing) {
     ready = libvirt::end_migration(session, vm, end == JobToEnd::outgoing_migration, deadline);
   }
@@ -233,14 +236,15 @@ void LibvirtHypervisor::Core::run_query(Session& session, Ticket& ticket,
 void LibvirtHypervisor::Core::run_listing(Session& session, Ticket& ticket,
                                           const ListDomains& request, Clock::time_point deadline) {
   libvirt::Listing listing;
-  const Status connected = session.ensure(deadline);
-  if (connected) {
+  Status ready = protection.write();
+  if (ready) ready = session.ensure(deadline);
+  if (ready) {
     listing =
         libvirt::list_domains(session, agents, {request, protection.all(), options.virt_type});
     if (!listing.note.empty()) log(listing.note);
   } else {
     listing.reply.query_id = request.query_id;
-    listing.reply.facts.problem = "libvirt: " + connected.error().message;
+    listing.reply.facts.problem = "libvirt: " + ready.error().message;
   }
   listing.reply.facts.may_sleep = options.may_sleep;
   listing.reply.facts.version = options.version;
@@ -349,7 +353,10 @@ void LibvirtHypervisor::query(const QueryDomain& request) {
 }
 
 void LibvirtHypervisor::list(const ListDomains& request) {
-  const auto deadline = Clock::now() + core_->options.list_timeout;
+  // Each active domain takes three calls, and any of the known VMs may be active here.
+  constexpr Duration kPerDomain{10};
+  const auto deadline =
+      Clock::now() + core_->options.list_timeout + kPerDomain * std::ssize(request.known);
   const auto core = core_;
   core->pool.submit({WorkKind::query, std::nullopt, deadline,
                      [core, request, deadline](Session& session, Ticket& ticket) {
@@ -405,8 +412,12 @@ void LibvirtHypervisor::keep_devices(const KeepDevices& request) {
                      [fail] { fail("the write did not finish in time"); }});
 }
 
-Status LibvirtHypervisor::protect(VmId vm) {
-  return core_->protection.add(vm);
+void LibvirtHypervisor::protect(VmId vm) {
+  core_->protection.add(vm);
+}
+
+Status LibvirtHypervisor::write_protection() {
+  return core_->protection.write();
 }
 
 std::set<VmId> LibvirtHypervisor::protected_vms() const {

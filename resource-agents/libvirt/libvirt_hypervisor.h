@@ -74,7 +74,10 @@ class LibvirtHypervisor final : public Hypervisor, public GuestAgent {
   void capture_firmware(const CaptureFirmware& request) override;
   void forget_firmware(const ForgetFirmware& request) override;
   void keep_devices(const KeepDevices& request) override;
-  [[nodiscard]] Status protect(VmId vm) override;
+  void protect(VmId vm) override;
+  // Durably writes the files for all earlier calls of protect(). It blocks on the disk, and any
+  // thread may call it. The owner must call it before each write of the store.
+  [[nodiscard]] Status write_protection();
   [[nodiscard]] std::set<VmId> protected_vms() const override;
 
   // GuestAgent. These may be called from any thread. An agent is `unresponsive` only if libvirt

@@ -163,15 +163,12 @@ void WorkerPool::run_item(State& state, std::unique_lock<std::mutex>& lock, Item
   if (const auto lane = lane_of(item.work)) free_lane(state, *lane);
 }
 
-// Wakes a thread of each kind that has an item waiting for the lane.
+// Wakes a thread of each kind that has a waiting item. Searching for those that wait for this lane
+// would take quadratic time when the work for thousands of VMs is queued at once.
 void WorkerPool::free_lane(State& state, const Lane& lane) {
   state.busy.erase(lane);
   for (std::size_t kind = 0; kind < kWorkKinds; ++kind) {
-    const auto& queue = state.waiting[kind];
-    const bool wanted = std::any_of(queue.begin(), queue.end(), [&](const ItemPtr& item) {
-      return lane_of(item->work) == lane;
-    });
-    if (wanted) state.work_queued[kind].notify_one();
+    if (!state.waiting[kind].empty()) state.work_queued[kind].notify_one();
   }
 }
 

@@ -18,6 +18,7 @@ baseline:
   'clusterd_build_info{instance="n2",version="0.1.0"}': 1
   'clusterd_reserve_required_failures{instance="n1"}': 1
   'clusterd_reserve_tolerated_failures{instance="n1"}': 1
+  'clusterd_reserve_domain_tolerated{instance="n1",label="rack",value="a"}': 1
   'clusterd_reserve_limit{instance="n1",limit="quorum",cause="too_few_votes"}': 1
   'clusterd_failovers_in_progress{instance="n1"}': 0
   'clusterd_node_state{instance="n1",node="n1",state="online"}': 1
@@ -66,6 +67,12 @@ cases:
     not: { 'clusterd_armed{instance="n1"}': 0x120 1x2000,
            'clusterd_armed{instance="n2"}': 0x120 1x2000 }  # for an hour
     summary: "Cluster prod has been disarmed for two hours and does not recover VMs"
+  ClusterdFailureDomainAtRisk:
+    when: { 'clusterd_reserve_domain_tolerated{instance="n1",label="rack",value="a"}': 0 }
+    not: { 'clusterd_reserve_domain_tolerated{instance="n1",label="rack",value="a"}': 0,
+           'clusterd_synced{instance="n1"}': 0 }
+    labels: { label: rack, value: a }
+    summary: "Cluster prod would not recover from the loss of rack=a"
   ClusterdReserveLost:
     when: { 'clusterd_reserve_tolerated_failures{instance="n1"}': 0 }
     # The values of a daemon that is not synced are outdated.
@@ -170,6 +177,11 @@ cases:
     not: { 'clusterd_vm_node_not_ready{instance="n1",vm="web1",node="n2",kind="bridge",resource="br0",cause="missing",readiness="failed"}': 1 }
     labels: { vm: web1, node: n2, kind: bridge, resource: br0, cause: timeout }
     summary: "Node n2 cannot verify bridge br0 of VM web1 (timeout)"
+  ClusterdNodeOverloaded:
+    when: { 'clusterd_node_overloaded{instance="n1",node="n2"}': 1 }
+    not: { 'clusterd_node_overloaded{instance="n1",node="n2"}': 0 }
+    labels: { node: n2 }
+    summary: "Node n2 is overloaded"
   ClusterdStorageLost:
     when: { 'clusterd_storage_usable{instance="n1",node="n2",storage="san-a"}': 0 }
     # The values of a daemon that is not synced are outdated.
@@ -231,6 +243,11 @@ cases:
     not: { 'clusterd_vm_state{instance="n1",vm="web1",state="held"}': 1 }
     labels: { vm: web1, cause: migrated }
     summary: "VM web1 is held because it may be running outside the cluster (migrated)"
+  ClusterdVmRuleViolated:
+    when: { 'clusterd_vm_rule_violated{instance="n1",vm="web1",node="n1",rule="avoid",repair="impossible"}': 1 }
+    not: { 'clusterd_vm_rule_violated{instance="n1",vm="web1",node="n1",rule="avoid",repair="migrating"}': "1x4 stale" }
+    labels: { vm: web1, rule: avoid }
+    summary: "VM web1 violates its placement rule avoid"
   ClusterdVmShutDown:
     when: { 'clusterd_vm_shut_down_by_guest{instance="n1",vm="web1"}': 1 }
     not: { 'clusterd_vm_state{instance="n1",vm="web1",state="stopped"}': 1 }

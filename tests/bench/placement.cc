@@ -83,6 +83,13 @@ ClusterBuilder cluster_of(const Size& size) {
   return cluster;
 }
 
+// Returns the state as a replica holds it: with shared declarations, and with its summaries.
+ClusterState settled(const ClusterBuilder& cluster) {
+  ClusterState state = cluster.build();
+  state.settle();
+  return state;
+}
+
 struct Loss {
   ClusterState state;
   std::vector<StartDemand> demands;
@@ -91,7 +98,7 @@ struct Loss {
 Loss lose_one(ClusterBuilder cluster) {
   cluster.record_death("n1");
   Loss loss;
-  loss.state = cluster.build();
+  loss.state = settled(cluster);
   for (const auto& [id, vm] : loss.state.vms) {
     if (vm.holders.empty()) loss.demands.push_back({id, Cause::node_lost, std::nullopt, {}});
   }
@@ -145,7 +152,7 @@ void measure_plan(const Loss& loss, Figures& out) {
 
 void measure_proof(ClusterBuilder cluster, const Size& size, Figures& out) {
   {
-    const ClusterState state = cluster.build();
+    const ClusterState state = settled(cluster);
     out.proof = best_milliseconds(5, [&] { out.reserve = reserve_of(state, state.time); });
   }
   const std::size_t before = in_use;

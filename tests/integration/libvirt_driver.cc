@@ -340,7 +340,8 @@ void Walkthrough::paused_and_signalled() {
 void Walkthrough::hook_rejects() {
   check(create_by_hand(vm(4)).empty(), "an unprotected domain can be created manually");
   check(ended_with(stop(vm(4), 0s), Outcome::done), "the manually created domain stops");
-  check(hypervisor_->protect(vm(4)).ok(), "the VM is protected");
+  hypervisor_->protect(vm(4));
+  check(hypervisor_->write_protection().ok(), "the VM is protected");
   const std::string error = create_by_hand(vm(4));
   check(error.find("clusterd") != std::string::npos, "the hook rejects a start without a grant");
   std::printf("     %s\n", error.c_str());
@@ -357,7 +358,8 @@ void Walkthrough::hook_rejects() {
 // The start hangs after it has passed the hook, so the domain must never be reported as absent.
 void Walkthrough::create_hangs_after_the_hook() {
   const std::string stall = "/run/hook-stall.zz." + name_of(vm(5)) + ".start";
-  check(hypervisor_->protect(vm(5)).ok(), "the VM is protected");
+  hypervisor_->protect(vm(5));
+  check(hypervisor_->write_protection().ok(), "the VM is protected");
   std::ofstream(stall) << "x";
   auto begun = Clock::now();
   const OpId op = start(vm(5), 1s);
@@ -390,7 +392,8 @@ void Walkthrough::create_hangs_after_the_hook() {
 // The start hangs before it reaches the hook, so it cannot take effect after the revocation.
 void Walkthrough::create_hangs_before_the_hook() {
   const std::string stall = "/run/hook-stall.aa." + name_of(vm(7)) + ".prepare";
-  check(hypervisor_->protect(vm(7)).ok(), "the VM is protected");
+  hypervisor_->protect(vm(7));
+  check(hypervisor_->write_protection().ok(), "the VM is protected");
   std::ofstream(stall) << "x";
   const OpId op = start(vm(7), 1s);
   check(ended_with(op, Outcome::unknown), "a hanging create is unknown");
@@ -403,7 +406,8 @@ void Walkthrough::create_hangs_before_the_hook() {
 }
 
 void Walkthrough::libvirtd_hangs() {
-  check(hypervisor_->protect(vm(8)).ok(), "the VM is protected");
+  hypervisor_->protect(vm(8));
+  check(hypervisor_->write_protection().ok(), "the VM is protected");
   ::kill(libvirtd_pid(), SIGSTOP);
   auto begun = Clock::now();
   const OpId op = start(vm(8), 1s);
@@ -428,7 +432,8 @@ void Walkthrough::libvirtd_hangs() {
 }
 
 void Walkthrough::libvirtd_restarts() {
-  check(hypervisor_->protect(vm(9)).ok(), "the VM is protected");
+  hypervisor_->protect(vm(9));
+  check(hypervisor_->write_protection().ok(), "the VM is protected");
   const OpId op = start(vm(9));
   check(ended_with(op, Outcome::done), "a start succeeds");
   const pid_t qemu = qemu_pid(vm(9));

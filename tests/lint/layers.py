@@ -57,7 +57,7 @@ class Layer:
 
 # The longest folder that matches decides.
 LAYERS = {
-    "clusterd/base": Layer([], ["xxh", "arpa/inet.h"],
+    "clusterd/base": Layer([], ["xxh", "zstd.h", "arpa/inet.h"],
                            forbidden={"filesystem"} | NONDETERMINISTIC, clocks=False),
     "clusterd/model": Layer(PURE, forbidden=IO | THREADS | NONDETERMINISTIC, clocks=False),
     "clusterd/notices": Layer(["clusterd/base"], forbidden=IO | THREADS | NONDETERMINISTIC,
@@ -122,6 +122,8 @@ LAYERS = {
                                            "resource-agents/libvirt/worker_pool.h"],
                                    ["gnutls/", "libvirt/", "nlohmann/", "pugixml.hpp"],
                                    system=True),
+    "resource-agents/load": Layer(EDGE + ["resource-agents/libvirt/worker_pool.h"], ["libvirt/"],
+                                  system=True),
     "resource-agents/disks/rbd": Layer(["clusterd/base"], ["rados/", "rbd/"], system=True),
     "resource-agents/readiness": Layer(EDGE + ["clusterd/adapters/process", "clusterd/domain",
                                                "resource-agents/disks", "resource-agents/libvirt"],

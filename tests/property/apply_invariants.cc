@@ -40,7 +40,7 @@ struct Before {
   ActiveView view;
   Configuration config;
   std::map<NodeId, NodeState> nodes;
-  std::map<VmId, VmState> vms;
+  VmTable vms;
   std::uint64_t next_event;
   LogIndex durable_floor;
 };
@@ -585,7 +585,7 @@ TEST_CASE("apply property: the invariants hold after every entry of a random log
   for (std::size_t kind = 3; kind < std::variant_size_v<Body>; ++kind) {
     CAPTURE(kind);
     if (kind == Body(Ping{}).index() || kind == Body(CopyProgress{}).index()) continue;
-    if (kind == Body(ShareReplication{}).index()) continue;
+    if (kind == Body(ShareReplication{}).index() || kind == Body(ShareLoad{}).index()) continue;
     CHECK(tally.accepted[kind] >= 10);
   }
   for (const DeathCause cause : {DeathCause::fenced, DeathCause::found_off, DeathCause::new_boot,

@@ -40,7 +40,7 @@ PlacementRules random_rules(Prng& prng, std::uint64_t nodes, std::uint64_t vms,
   if (prng.chance(100)) rules.avoid = {some_node()};
   if (prng.chance(250)) other(rules.anti_affinity);
   if (prng.chance(200)) other(rules.affinity);
-  if (prng.chance(200)) rules.prefer.nodes = {some_node()};
+  if (prng.chance(200)) rules.prefer.nodes = {{some_node()}};
   if (prng.chance(150)) other(rules.prefer.anti_affinity);
   if (prng.chance(150)) other(rules.prefer.affinity);
   return rules;
@@ -333,17 +333,23 @@ TEST_CASE("placement property: every plan is allowed, complete and independent o
   CHECK(unplaced > kClusters / 4);
 }
 
-TEST_CASE("placement property: the relations read for one VM equal those read for all") {
+TEST_CASE("placement property: remembered relations equal those that are read again") {
   std::size_t bound = 0;
   for (std::uint64_t seed = 1; seed <= 3000; ++seed) {
     CAPTURE(seed);
     Prng prng(seed);
-    const Configuration config = random_cluster(prng).build().config;
-    const Relations all(config);
-    for (const auto& [name, vm] : config.vms) {
-      const VmId id = vm.domain.uuid;
-      REQUIRE(Relations(config, name).of(id) == all.of(id));
-      bound = std::max(bound, all.of(id).group.size());
+    Configuration config = random_cluster(prng).build().config;
+    const Configuration other = random_cluster(prng).build().config;
+    Relations::remember(config);
+    for (const auto& [name, vm] : other.vms) {
+      if (!config.vms.contains(name)) continue;
+      config.vms[name].policy = vm.policy;
+      if (seed % 2 == 0) Relations::remember(config);
+      Configuration unremembered = config;
+      unremembered.relations = {};
+      const Relations relations(config);
+      REQUIRE(relations.all() == Relations(unremembered).all());
+      bound = std::max(bound, relations.of(vm.domain.uuid).group.size());
     }
   }
   CHECK(bound > 3);  // the generator must produce transitive groups

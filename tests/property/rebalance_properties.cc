@@ -10,8 +10,8 @@
 
 #include "clusterd/base/prng.h"
 #include "clusterd/engine/balance/balance.h"
+#include "clusterd/engine/constraints/constraints.h"
 #include "clusterd/engine/core/queries.h"
-#include "clusterd/engine/scheduler/constraints.h"
 #include "tests/support/cases.h"
 #include "tests/support/cluster_builder.h"
 
@@ -28,7 +28,7 @@ std::string numbered(const char* letter, std::uint64_t n) {
 
 PlacementRules random_rules(Prng& prng, std::uint64_t nodes, std::uint64_t vms) {
   PlacementRules rules;
-  if (prng.chance(150)) rules.prefer.nodes = {numbered("n", 1 + prng.below(nodes))};
+  if (prng.chance(150)) rules.prefer.nodes = {{numbered("n", 1 + prng.below(nodes))}};
   if (prng.chance(150)) rules.prefer.anti_affinity = {numbered("v", prng.below(vms))};
   if (prng.chance(100)) rules.prefer.affinity = {numbered("v", prng.below(vms))};
   if (prng.chance(150)) rules.anti_affinity = {numbered("v", prng.below(vms))};
@@ -124,7 +124,7 @@ TEST_CASE("repeated rebalancing terminates and never repeats a layout", "[proper
     ClusterState later = before_last;
     if (!last) continue;
     make(later, *last);
-    for (auto& [id, vm] : later.vms) vm.size.memory += gib(1) / 8;
+    for (auto& [id, vm] : later.vms.edit_all()) vm.size.memory += gib(1) / 8;
     rules.max_migrations = 1;
     for (const Recommendation& one : rebalance(later, later.time, rules).migrations) {
       CHECK_FALSE(one.migration == PlannedMigration{last->vm, last->to, last->from});

@@ -68,6 +68,21 @@ void random_vm(Prng& prng, ClusterBuilder& cluster, std::uint64_t nodes, std::ui
   }
 }
 
+// Gives every node a rack and a room, which may overlap in any way, and adds rules that use them.
+void add_failure_domains(Prng& prng, ClusterBuilder& cluster, std::uint64_t vms) {
+  for (auto& [name, node] : cluster.state().config.nodes) {
+    node.labels["rack"] = std::to_string(prng.below(3));
+    node.labels["room"] = std::to_string(prng.below(4));
+  }
+  for (std::uint64_t v = 0; v < vms; ++v) {
+    PlacementRules& rules = *cluster.declaration(vm_name(v)).policy.placement;
+    if (prng.chance(700)) rules.anti_affinity_by = prng.chance(600) ? "rack" : "room";
+    if (prng.chance(200)) rules.anti_affinity.insert(vm_name((v + 1) % vms));
+    if (prng.chance(100)) rules.node_selector["rack"] = {"0", std::to_string(prng.below(3))};
+  }
+  cluster.settings([](ClusterSettings& s) { s.reserve_failure_domains = {"rack", "room"}; });
+}
+
 ClusterBuilder random_cluster(Prng& prng) {
   ClusterBuilder cluster;
   const std::uint64_t nodes = 2 + prng.below(4);
@@ -91,6 +106,7 @@ ClusterBuilder random_cluster(Prng& prng) {
     if (prng.chance(100)) s.overcommit.memory = 1500;
     s.overcommit.vcpus = 2000;
   });
+  if (prng.chance(400)) add_failure_domains(prng, cluster, vms);
   return cluster;
 }
 
@@ -101,7 +117,7 @@ std::map<VmId, NodeId> planned(const ClusterState& state) {
       places[placement.vm] = chosen->node;
     }
     if (const auto* waits = std::get_if<Waits>(&placement.result)) {
-      places[placement.vm] = waits->node;
+      if (waits->kind != WaitKind::room) places[placement.vm] = waits->node;
     }
   }
   return places;
@@ -196,6 +212,20 @@ class Oracle {
     return a != b && (names(declared(a).policy.placement->anti_affinity, b) ||
                       names(declared(b).policy.placement->anti_affinity, a));
   }
+  // Returns whether a rule of either VM forbids these two nodes because they share a label.
+  bool too_close(const VmId& a, NodeId at, const VmId& b, NodeId bt) const {
+    const auto forbids = [&](const VmId& owner, const VmId& other) {
+      const PlacementRules& rules = *declared(owner).policy.placement;
+      if (rules.anti_affinity_by.empty() || !names(rules.anti_affinity, other)) return false;
+      const std::string value = label(at, rules.anti_affinity_by);
+      return !value.empty() && value == label(bt, rules.anti_affinity_by);
+    };
+    return forbids(a, b) || forbids(b, a);
+  }
+  std::string label(NodeId id, const std::string& key) const {
+    const auto node = state_.config.nodes.find(state_.nodes.at(id).name);
+    return node == state_.config.nodes.end() ? "" : node->second.labels.at(key);
+  }
   bool bound(const VmId& a, const VmId& b) const {
     return names(declared(a).policy.placement->affinity, b) ||
            names(declared(b).policy.placement->affinity, a);
@@ -241,6 +271,9 @@ class Oracle {
     }
     const PlacementRules& rules = *policy.placement;
     if (!rules.allow.empty() && rules.allow.count(name) == 0) return false;
+    for (const auto& [key, values] : rules.node_selector) {
+      if (values.count(label(id, key)) == 0) return false;
+    }
     return rules.avoid.count(name) == 0;
   }
 
@@ -272,6 +305,13 @@ class Oracle {
       if (there != going.end() && there->second == id) return false;
       const bool leaves = makes_room(other) || (guaranteed(other) && stays(other, lost).empty());
       if (!leaves && nodes.count(id) != 0) return false;
+      if (there != going.end() && too_close(vm, id, other, there->second)) return false;
+      // A partner on another node is never preempted, so it leaves only if it is stopping already.
+      const bool moves = guaranteed(other) && !stays(other, {}).empty() && leaves;
+      if (moves || (makes_room(other) && state_.vms.at(other).operation)) continue;
+      for (const NodeId at : nodes) {
+        if (at != id && lost.count(at) == 0 && too_close(vm, id, other, at)) return false;
+      }
     }
     const std::set<VmId>& bound = groups_.at(vm);
     bool held = false;  // a split group accepts the node of any member
@@ -349,7 +389,23 @@ void check_reserve(const ClusterState& state, const Oracle& oracle, const Reserv
   REQUIRE_FALSE(reserve.at_least);
   REQUIRE(reserve.tolerated == oracle.tolerated());
   REQUIRE(reserve.required == state.config.cluster.reserve_host_failures);
-  REQUIRE(reserve.ok == (reserve.tolerated >= reserve.required));
+  bool domains_ok = true;
+  std::size_t domains = 0;
+  for (const std::string& label : state.config.cluster.reserve_failure_domains) {
+    std::map<std::string, FlatSet<NodeId>> by_value;
+    for (const auto& [name, node] : state.config.nodes) {
+      by_value[node.labels.at(label)].insert(node_by_name(state, name).value());
+    }
+    for (const auto& [value, down] : by_value) {
+      const DomainReserve& domain = reserve.domains.at(domains++);
+      const bool fits = oracle.recoverable(down);
+      REQUIRE(domain.value == value);
+      REQUIRE(domain.status == (fits ? PackingStatus::fits : PackingStatus::does_not_fit));
+      domains_ok = domains_ok && fits;
+    }
+  }
+  REQUIRE(reserve.domains.size() == domains);
+  REQUIRE(reserve.ok == (domains_ok && reserve.tolerated >= reserve.required));
   std::vector<FlatSet<NodeId>> failing;
   for (const FlatSet<NodeId>& set : oracle.sets(reserve.tolerated + 1)) {
     if (!oracle.recoverable(set)) failing.push_back(set);

@@ -68,6 +68,7 @@ struct FakeStore final : Store {
   Status append(std::string_view) override { return ok_status(); }
   void sync(LogIndex) override {}
   Status install(std::string_view, std::optional<LogIndex>) override { return ok_status(); }
+  Status compact(std::string, const std::vector<std::string>&) override { return ok_status(); }
   Status move_aside(std::string_view) override { return ok_status(); }
   StoredState stored;
 };
@@ -86,7 +87,7 @@ struct NoHypervisor final : Hypervisor {
   void capture_firmware(const CaptureFirmware&) override {}
   void forget_firmware(const ForgetFirmware&) override {}
   void keep_devices(const KeepDevices&) override {}
-  Status protect(VmId) override { return ok_status(); }
+  void protect(VmId) override {}
   std::set<VmId> protected_vms() const override { return {}; }
 };
 

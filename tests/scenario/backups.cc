@@ -66,7 +66,7 @@ void Player::declare_backups(Declarations& all, const Words& words) const {
     set_policy_key(policy, key, value);
   }
   if (name != "all" && !all.vms.contains(name)) throw Failure("unknown VM '{}'", name);
-  for (auto& [vm_name, vm] : all.vms) {
+  for (auto& [vm_name, vm] : all.vms.edit_all()) {
     if (name != "all" && name != vm_name) continue;
     sim::declare_restorable_image(all, vm_name);
     vm.policy.backup = policy;

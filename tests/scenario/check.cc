@@ -67,7 +67,8 @@ std::string Player::check(Words condition) const {
   }
   if (first == "settled") return cluster().unsettled();
   if (first == "reserve" && word(condition, 1) == "holds") return check_reserve();
-  if (first == "tolerates" || first == "reported") return check_current(condition);
+  if (first == "tolerates" || first == "reported" || first == "domain")
+    return check_current(condition);
   if (first == "firmware") return check_firmware(condition);
   if (first == "resource") return check_resource(condition);
   if (first == "backup") return check_backup(condition);
@@ -111,6 +112,7 @@ std::string Player::check_events(const Words& condition) const {
 
 // Checks the status of the first responsive daemon, whether or not it is synced:
 // tolerates 1 too_few_votes | reported n2 unknown | reported vm2 unknown
+// domain rack=a tolerated | domain rack=a too_few_votes
 std::string Player::check_current(const Words& condition) const {
   for (std::uint32_t n = 1; n <= cluster().options().nodes; ++n) {
     const sim::SimNode& at = cluster().node(n);
@@ -122,6 +124,14 @@ std::string Player::check_current(const Words& condition) const {
       const Words state = {word(condition, 1), "state", word(condition, 2)};
       return state[0].starts_with("vm") ? check_report(report.vms, state)
                                         : check_report(report.nodes, state);
+    }
+    if (condition[0] == "domain") {
+      for (const ReserveReport::Domain& domain : report.reserve->domains) {
+        if (domain.label + "=" + domain.value != word(condition, 1)) continue;
+        const std::string result(domain.limit ? names_of(domain.limit->cause).cause : "tolerated");
+        return result == word(condition, 2) ? "" : "the status has '" + result + "'";
+      }
+      return "the status has no such failure domain";
     }
     const std::string actual = fmt::format("{} {}", report.reserve->tolerated,
                                            names_of(report.reserve->limit.cause).cause);
@@ -161,7 +171,7 @@ StatusReport Player::status() const {
   throw Failure("no daemon responds");
 }
 
-// vm1 on n4 | nowhere | held by n1 | state unknown | reason PATTERN | health suspect
+// vm1 on n4 | with vm2 | nowhere | held by n1 | state unknown | reason PATTERN | health suspect
 std::string Player::check_vm(const Words& condition) const {
   const std::uint32_t vm = vm_number(condition[0]);
   const std::string& what = word(condition, 1);
@@ -172,6 +182,11 @@ std::string Player::check_vm(const Words& condition) const {
     }
     const std::string wanted = what == "on" ? word(condition, 2) : "";
     return where == wanted ? "" : "it is " + (where.empty() ? "nowhere" : "on " + where);
+  }
+  if (what == "with") {
+    const auto nodes = cluster().active_on(vm);
+    const bool together = nodes == cluster().active_on(vm_number(word(condition, 2)));
+    return together && nodes.size() == 1 ? "" : "it is not:\n" + cluster().describe();
   }
   if (what == "held") {
     const sim::SimNode* best = cluster().authority();
@@ -185,7 +200,7 @@ std::string Player::check_vm(const Words& condition) const {
   if (what == "state" || what == "reason" || what == "health") {
     return check_report(status().vms, condition);
   }
-  throw Failure("expected on, nowhere, held by, state, reason or health, not '{}'", what);
+  throw Failure("expected on, with, nowhere, held by, state, reason or health, not '{}'", what);
 }
 
 // n1 on | off | active | waiting PATTERN | state lost | reason PATTERN | runs undeclared vm9

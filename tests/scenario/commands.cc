@@ -246,6 +246,7 @@ void Player::add_world() {
   add_libvirt();
   add_firmware();
   add_resources();
+  add_load();
 }
 
 // Faults inside guests, which only their health checks can detect.

@@ -59,17 +59,46 @@ const VmSetters& health_setters() {
   return kSetters;
 }
 
+// Parses "rack:a,disk:ssd".
+std::map<std::string, std::string> labels_in(const std::string& text) {
+  std::map<std::string, std::string> labels;
+  for (const std::string& item : split(text, ',')) {
+    const auto parts = split(item, ':');
+    labels[word(parts, 0)] = word(parts, 1);
+  }
+  return labels;
+}
+
+// Parses "rack:a|b,disk:ssd".
+std::map<std::string, std::set<std::string>> selector_in(const std::string& text) {
+  std::map<std::string, std::set<std::string>> selector;
+  for (const auto& [label, values] : labels_in(text)) {
+    for (const std::string& value : split(values, '|')) selector[label].insert(value);
+  }
+  return selector;
+}
+
+// Parses "n1|n2,n3".
+std::vector<std::vector<std::string>> tiers_in(const std::string& text) {
+  std::vector<std::vector<std::string>> tiers;
+  for (const std::string& tier : split(text, ',')) tiers.push_back(split(tier, '|'));
+  return tiers;
+}
+
+PlacementRules& rules(VmDeclaration& vm) {
+  if (!vm.policy.placement) vm.policy.placement.emplace();
+  return *vm.policy.placement;
+}
+
 const VmSetters& vm_setters() {
-  static const auto rules = [](VmDeclaration& vm) -> PlacementRules& {
-    if (!vm.policy.placement) vm.policy.placement.emplace();
-    return *vm.policy.placement;
-  };
   static const auto restart = [](VmDeclaration& vm) -> RestartPolicy& {
     if (!vm.policy.restart) vm.policy.restart.emplace();
     return *vm.policy.restart;
   };
   static const VmSetters kSetters = {
-      {"prefer", [](auto& vm, auto& v) { rules(vm).prefer.nodes = split(v, ','); }},
+      {"prefer", [](auto& vm, auto& v) { rules(vm).prefer.nodes = tiers_in(v); }},
+      {"node_selector", [](auto& vm, auto& v) { rules(vm).node_selector = selector_in(v); }},
+      {"anti_affinity_by", [](auto& vm, auto& v) { rules(vm).anti_affinity_by = v; }},
       {"allow", [](auto& vm, auto& v) { rules(vm).allow = name_set(v); }},
       {"avoid", [](auto& vm, auto& v) { rules(vm).avoid = name_set(v); }},
       {"anti_affinity", [](auto& vm, auto& v) { rules(vm).anti_affinity = name_set(v); }},
@@ -157,6 +186,7 @@ const NodeSetters& node_setters() {
        [](auto& node, auto& v) {
          node.capacity = Resources{gibibytes(v), 32};
        }},
+      {"labels", [](auto& node, auto& v) { node.labels = labels_in(v); }},
       {"exclusive", [](auto& node, auto& v) { node.exclusive = either(v, "true", "false"); }},
       // Levels are separated by '/', devices of one level by ','.
       {"fencing",
@@ -230,6 +260,8 @@ const ClusterSetters& cluster_setters() {
       // Enables automatic balancing with this stabilization window.
       {"balance", [](auto& options,
                      auto& v) { options.balance = std::chrono::duration_cast<Duration>(span(v)); }},
+      {"measured",
+       [](auto& options, auto& v) { options.node.measures_load = either(v, "yes", "no"); }},
       {"degraded_memory", [](auto& options, auto& v) { options.degraded_memory = count(v); }},
   };
   return kSetters;
@@ -272,6 +304,9 @@ void Player::add_declaring() {
   commands_["resource"] = keep;
   // outlet pdu-a n1: declares one of the PDU outlets that power a node.
   commands_["outlet"] = keep;
+  // failure-domains rack,room: sets reserve.failure_domains.
+  commands_["failure-domains"] = keep;
+  commands_["parallel-starts"] = keep;
   commands_["image"] = keep;
   commands_["repository"] = keep;
   commands_["policy"] = keep;
@@ -292,11 +327,11 @@ void Player::add_declaring() {
 void Player::declare(Declarations& all, const Words& words) const {
   const std::string& name = word(words, 1);
   if (words[0] == "vm") {
-    const auto vm = all.vms.find(name);
-    if (vm == all.vms.end()) throw Failure("unknown VM '{}'", name);
-    set_all(vm_setters(), vm->second, words, health_setters());
-    set_all(health_setters(), vm->second, words, vm_setters());
-    if (!vm->second.profile.empty()) all.profiles[vm->second.profile];
+    if (!all.vms.contains(name)) throw Failure("unknown VM '{}'", name);
+    VmDeclaration& vm = all.vms[name];
+    set_all(vm_setters(), vm, words, health_setters());
+    set_all(health_setters(), vm, words, vm_setters());
+    if (!vm.profile.empty()) all.profiles[vm.profile];
   } else if (words[0] == "resource") {
     OcfResource& resource = all.resources[name] = {.agent = "ocf:sim:volume"};
     resource.exclusive = either(word(words, 2), "exclusive", "shared");
@@ -308,6 +343,10 @@ void Player::declare(Declarations& all, const Words& words) const {
   } else if (words[0] == "image") {
     if (!all.vms.contains(name)) throw Failure("unknown VM '{}'", name);
     sim::declare_image(all, name, word(words, 2));
+  } else if (words[0] == "failure-domains") {
+    all.cluster.value().reserve_failure_domains = name_set(name);
+  } else if (words[0] == "parallel-starts") {
+    all.cluster.value().parallel_starts_per_node = count(name);
   } else if (words[0] == "outlet") {
     all.fence_devices[name].agent = "fence_sim";
   } else if (words[0] == "device") {

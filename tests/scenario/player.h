@@ -53,6 +53,7 @@ class Player {
   void add_firmware();
   void add_libvirt();
   void add_resources();
+  void add_load();
   [[nodiscard]] std::string check_resource(const Words& condition) const;
   void add_backups();
   void declare_backups(Declarations& all, const Words& words) const;

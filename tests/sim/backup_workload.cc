@@ -83,7 +83,7 @@ Repository simulated_repository(const std::string& name) {
 
 void declare_restorable_image(Declarations& all, const std::string& name) {
   declare_image(all, name, "/san/" + name);
-  all.vms.at(name).domain.devices["disk/vda"].writes = "/san/" + name;
+  all.vms[name].domain.devices["disk/vda"].writes = "/san/" + name;
 }
 
 void draw_backups(SimOptions& sim, std::uint64_t seed) {
@@ -94,7 +94,7 @@ void draw_backups(SimOptions& sim, std::uint64_t seed) {
     all.cluster->parallel_backups_per_node = static_cast<std::uint32_t>(prng.between(1, 2));
     for (const char* name : {kVault, kOffsite})
       all.repositories[name] = draw_repository(name, prng);
-    for (auto& [name, vm] : all.vms) {
+    for (auto& [name, vm] : all.vms.edit_all()) {
       declare_restorable_image(all, name);
       if (prng.chance(800)) vm.policy.backup = draw_policy(prng);
     }

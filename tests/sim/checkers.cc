@@ -113,6 +113,7 @@ void Checkers::on_start(const SimHost& host, const DispatchStart& request) {
   check_once(host, request.op, "starts " + name_of(request.vm));
   check_armed(host, request.op, "starts " + name_of(request.vm));
   check_constraints(host, request.vm);
+  check_current_rules(host, request.vm, host.id);
   check_resources(host, request.vm);
   check_firmware(host, request.vm);
   check_disks_current(host, request);
@@ -179,6 +180,7 @@ void Checkers::on_migrate(const SimHost& host, const DispatchMigration& request)
   check_once(host, request.op, what);
   check_armed(host, request.op, what);
   check_constraints(env_.world.host(request.target), request.vm);
+  check_current_rules(host, request.vm, request.target);
   check_cooldown(host, request.vm);
   check_capture_cancelled(host, request.vm, "migrates");
   if (env_.site != nullptr && env_.site->replication(host.id).captures(request.vm)) {
@@ -367,6 +369,7 @@ void Checkers::on_applied(NodeId node, std::uint32_t process, const ClusterState
   }
   check_watchdogs(node, state);
   if (at.index.value % kDigestEvery != 0) return;
+  if (!state.vms.is_consistent()) fail("S5", where() + " has wrong summaries of its VMs");
   const Digest digest = state_digest(state);
   const auto [same, first] = state_of_chain_.emplace(at.chain, digest);
   if (!first && same->second != digest) {

@@ -131,6 +131,8 @@ class Checkers final : public WorldObserver, public DispatchObserver {
   void check_once(const SimHost& host, OpId op, const std::string& what);
   void check_may_act(const SimHost& host, const std::string& what);
   void check_constraints(const SimHost& host, VmId vm);
+  // S4 for the rules that change during a run. Defined in rule_workload.cc.
+  void check_current_rules(const SimHost& executor, VmId vm, NodeId target);
   void check_resources(const SimHost& host, VmId vm);
   void check_firmware(const SimHost& host, VmId vm);  // R32, in firmware.cc
   void check_disks_current(const SimHost& host, const DispatchStart& request);

@@ -83,6 +83,12 @@ SimCluster::SimCluster(SimOptions options)
   hooks.sent_invalid = [this](SimNode& node) {
     checkers_->fail("L2", name_of(node.id()) + " produced an invalid message");
   };
+  hooks.syncs = [this](SimNode& node) {
+    for (const auto& [id, vm] : node.state().vms) {
+      if (vm.tombstone || node.host().hook_files.contains(id)) continue;
+      checkers_->fail("R23", name_of(node.id()) + " saves " + name_of(id) + " without a hook file");
+    }
+  };
   hooks.replied = [this](ClientId client, const ControlReply& reply) {
     env_.trace.log(
         [&] { return fmt::format("client  {} {}", client.value, describe_reply(reply)); });
@@ -195,7 +201,7 @@ Declarations SimCluster::declarations() const {
   for (std::uint32_t number = 1; number <= options_.vms; ++number) {
     auto [vm, xml] = new_vm(number);
     PlacementRules placement;
-    placement.prefer.nodes = {name_of(NodeId((number - 1) % workers + 1))};
+    placement.prefer.nodes = {{name_of(NodeId((number - 1) % workers + 1))}};
     vm.policy.placement = placement;
     all.vms[name_of(vm_id(number))] = vm;
     all.domain_xml[vm.domain.xml] = xml;
@@ -204,7 +210,7 @@ Declarations SimCluster::declarations() const {
   return all;
 }
 
-// The rules are set once, because the simulated operators never change them.
+// The rules are set once, because the simulated operators only add others (rule_workload.h).
 void SimCluster::set_hard_rules() {
   for (const auto& [name, vm] : declarations().vms) {
     for (const Need& need : vm.domain.needs) env_.needs[vm.domain.uuid].insert(need.kind);
@@ -273,8 +279,9 @@ std::string SimCluster::bootstrap() {
   }
   set_hard_rules();
   ControlReply applied = request(NodeId(1), apply);
-  const bool for_reserve = std::ranges::any_of(
-      applied.notices, [](const Notice& one) { return one.contains(notice::admission_denied); });
+  const bool for_reserve = std::ranges::any_of(applied.notices, [](const Notice& one) {
+    return one.contains(notice::admission_denied) || one.contains(notice::admission_domain_denied);
+  });
   if (options_.warns_if_rejected && for_reserve) {
     options_.admission = Admission::warn;
     apply.upsert = declarations();
@@ -504,7 +511,9 @@ bool SimCluster::balances(SimTime soon) const {
   // A node's record of a VM failure expires with time, and may make it a better target (seed
   // 13004).
   const ClusterTime then = time + std::chrono::ceil<Duration>(soon);
-  return next_balance_migration(node.state(), time) || next_balance_migration(node.state(), then);
+  const MeasuredLoad load = measured_load(node.state(), *node.local().load, time);
+  return next_balance_migration(node.state(), time, load) ||
+         next_balance_migration(node.state(), then, load);
 }
 
 // Describes a fault that the guest's checks can detect and the cluster has not repaired yet.

@@ -38,7 +38,7 @@ const char* label(Cause value) {
   return label_from(
       std::array{"desired", "restart in place", "relocation", "node lost", "restart command",
                  "preempted", "unhealthy", "node drained", "migrate command", "failback",
-                 "I/O error", "balancing", "node rebooted"},
+                 "I/O error", "balancing", "node rebooted", "placement rule", "making room"},
       value);
 }
 const char* label(PowerOpKind value) {
@@ -99,6 +99,11 @@ class Describer {
                        b.health == Health::none ? "" : fmt::format(", {}", name_of(b.health)),
                        because(render(b.health_reason)));
   }
+  std::string operator()(const ReportAbsent& b) const {
+    std::string text = "ReportAbsent:";
+    for (const VmId& id : b.vms) text += " " + vm(id);
+    return text;
+  }
   std::string operator()(const InventoryDone& b) const {
     return "InventoryDone" + because(b.facts.problem);
   }
@@ -146,6 +151,7 @@ class Describer {
     return "NotifyFenced " + node(b.host.node);
   }
   std::string operator()(const Ping& b) const { return fmt::format("Ping {}", b.sent); }
+  std::string operator()(const ShareLoad&) const { return "ShareLoad"; }
   std::string operator()(const CopyProgress& b) const {
     return fmt::format("migration of {}: {} of {} bytes remaining", vm(b.vm), b.left, b.total);
   }
@@ -241,6 +247,7 @@ class Describer {
     return e.ok ? fmt::format("durable up to {}", e.upto.value)
                 : "the store failed" + because(e.problem);
   }
+  std::string operator()(const SnapshotProgressed&) const { return "snapshot in transit"; }
   std::string operator()(const SnapshotArrived& e) const {
     return fmt::format("snapshot {} arrived", e.mark);
   }
@@ -314,6 +321,7 @@ class Describer {
   std::string operator()(const ResourcesChecked& e) const {
     return fmt::format("{} resources were checked", e.results.size());
   }
+  std::string operator()(const LoadSampled&) const { return "the load was sampled"; }
   std::string operator()(const StorageObserved& e) const {
     std::string text = "storage " + e.storage + (e.lost ? " is lost" : "") + because(e.problem);
     for (const auto& [id, peer] : e.peers) {
@@ -410,6 +418,9 @@ class Describer {
   std::string operator()(const CloseWatchdog&) const { return "closes the watchdog"; }
   std::string operator()(const RunResourceAgent& e) const {
     return fmt::format("runs the {} of {}", yaml_value(e.action), e.resource);
+  }
+  std::string operator()(const SetLoadInterval& e) const {
+    return "samples the load every " + std::to_string(e.interval.count()) + " ms";
   }
   std::string operator()(const WatchDisks& e) const { return "watches the disks of " + vm(e.vm); }
   std::string operator()(const UnwatchDisks& e) const {

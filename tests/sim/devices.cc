@@ -57,7 +57,7 @@ std::string boot_disk_of(const RunningDevices& devices) {
 // ---- Declarations and the operator -------------------------------------------------------------
 
 void declare_image(Declarations& all, const std::string& name, const std::string& source) {
-  DomainFacts& domain = all.vms.at(name).domain;
+  DomainFacts& domain = all.vms[name].domain;
   const std::string xml =
       "<domain><name>" + name + "</name>" + std::string(kImageMark) + source + "--></domain>";
   all.domain_xml.erase(domain.xml);

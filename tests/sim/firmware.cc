@@ -131,7 +131,7 @@ void draw_firmware(SimOptions& sim, std::uint64_t seed) {
   sim.adjust = [before = std::move(sim.adjust), seed](Declarations& all) {
     if (before) before(all);
     Prng prng(seed + 1);
-    for (auto& [name, vm] : all.vms) {
+    for (auto& [name, vm] : all.vms.edit_all()) {
       vm.domain.firmware_state = prng.chance(600);
       if (prng.chance(300)) vm.policy.on_guest_shutdown = OnGuestShutdown::restart;
     }

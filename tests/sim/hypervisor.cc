@@ -357,9 +357,8 @@ void SimHypervisor::list(const ListDomains& request) {
                });
 }
 
-Status SimHypervisor::protect(VmId vm) {
+void SimHypervisor::protect(VmId vm) {
   host_.hook_files.insert(vm);
-  return ok_status();
 }
 
 }  // namespace clusterd::sim

@@ -81,7 +81,7 @@ class SimHypervisor final : public Hypervisor {
   void capture_firmware(const CaptureFirmware& request) override;
   void forget_firmware(const ForgetFirmware& request) override;
   void keep_devices(const KeepDevices& request) override;
-  [[nodiscard]] Status protect(VmId vm) override;
+  void protect(VmId vm) override;
   [[nodiscard]] std::set<VmId> protected_vms() const override { return host_.hook_files; }
 
   // ---- faults and external events ----

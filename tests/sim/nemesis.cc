@@ -68,6 +68,8 @@ const std::vector<Nemesis::Kind>& Nemesis::all_kinds() {
       {"need_faults", &Nemesis::need_faults},
       {"device_changes", &Nemesis::device_changes},
       {"snapshot_revert", &Nemesis::snapshot_revert},
+      {"guest_load", &Nemesis::guest_load},
+      {"rack_failure", &Nemesis::rack_failure},
   };
   return kinds;
 }

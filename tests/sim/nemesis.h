@@ -90,6 +90,8 @@ class Nemesis {
   void manual_destroy(Prng& prng);
   void manual_start(Prng& prng);
   void snapshot_revert(Prng& prng);
+  void guest_load(Prng& prng);      // in load.cc
+  void rack_failure(Prng& prng);    // in rule_workload.cc
   void device_changes(Prng& prng);  // disk switches and hot-plug
   void start_faults(Prng& prng);
   void stale_locks(Prng& prng);     // a host dies, and the locks on its images outlive it

@@ -30,7 +30,7 @@ SimNode::SimNode(SimEnv& env, SimHost& host, SimNetwork& network, SimDevices& de
       network_(network),
       options_(options),
       hooks_(std::move(hooks)),
-      store_(env, host),
+      store_(env, host, [this] { hooks_.syncs(*this); }),
       hypervisor_(env, host, options.size, observer),
       fencer_(env, host, devices, observer),
       prober_(env, host),
@@ -114,6 +114,16 @@ DriverCallbacks SimNode::callbacks() {
     hooks_.exited();
     if (code == 0) process_.supervised = false;
   };
+  // A node with a slow disk is also slow to encode and decode snapshots.
+  calls.background = [this](BackgroundJob job) {
+    if (store_.delay() == SimTime(0)) return job()();
+    env_.on_host(host_, std::min<SimTime>(store_.delay(), std::chrono::seconds(1)),
+                 [this, process = process_.id, job = std::move(job)] {
+                   if (!driver_ || process != process_.id) return;
+                   job()();
+                   wake();
+                 });
+  };
   calls.applied = [this](const ClusterState&) {
     if (!process_.flipped) hooks_.applied(*this);
   };
@@ -162,6 +172,10 @@ void SimNode::start_daemon() {
                     heartbeat_.connect(sink),
                     resources_.connect(sink)};
   ports.disks = disks_.connect(sink);
+  if (options_.measures_load) {
+    process_.load = std::make_unique<SimLoadSampler>(env_, host_, options_.size.total.vcpus, sink);
+  }
+  ports.load = process_.load.get();
   ports.backups = backups_.connect(sink);
   ports.checker = checker_.connect(sink);
   if (env_.site != nullptr) env_.site->connect(id(), sink, ports);
@@ -188,6 +202,7 @@ void SimNode::end_daemon() {
   heartbeat_.disconnect();
   checker_.disconnect();
   disks_.disconnect();
+  process_.load.reset();
   backups_.disconnect();
   if (env_.site != nullptr) env_.site->disconnect(id());
   store_.connect([](const Event&) {});
@@ -235,7 +250,7 @@ void SimNode::thaw_daemon() {
 void SimNode::flip_bit() {
   if (!driver_ || state().vms.empty()) return;
   auto& replica = const_cast<ClusterState&>(state());
-  replica.vms.begin()->second.failures.reason = NoticeType<0>{{"corrupted"}}();
+  replica.vms.edit_all().begin()->second.failures.reason = NoticeType<0>{{"corrupted"}}();
   process_.flipped = true;
 }
 

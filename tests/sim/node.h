@@ -14,6 +14,7 @@
 #include "tests/sim/fencer.h"
 #include "tests/sim/heartbeat.h"
 #include "tests/sim/hypervisor.h"
+#include "tests/sim/load.h"
 #include "tests/sim/network.h"
 #include "tests/sim/prober.h"
 #include "tests/sim/readiness.h"
@@ -43,6 +44,8 @@ struct SimNodeOptions {
   SimHostSize size;
   bool record = false;
   SimWatchdogOptions watchdog;
+  bool measures_load{false};
+  std::uint32_t racks = 0;  // the nodes are spread over these; if not 0, rules change in a run
 };
 
 class SimNode {
@@ -52,6 +55,7 @@ class SimNode {
     std::function<void()> exited;
     SimControl::Listener replied;
     std::function<void(SimNode&)> sent_invalid;  // the daemon produced an invalid message
+    std::function<void(SimNode&)> syncs;         // before its state is made durable
   };
 
   SimNode(SimEnv& env, SimHost& host, SimNetwork& network, SimDevices& devices,
@@ -167,6 +171,7 @@ class SimNode {
     bool flipped = false;
     bool supervised = true;  // systemd restarts the daemon when it exits
     SimTime ready{0};        // the daemon handles no event before this time
+    std::unique_ptr<SimLoadSampler> load;
   };
   DaemonProcess process_;
   SimTime thawed_{0};  // when the host or the daemon last thawed

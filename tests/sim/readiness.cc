@@ -123,7 +123,7 @@ void draw_needs(SimOptions& sim) {
   sim.adjust = [before = std::move(sim.adjust), drawn = prng.next()](Declarations& all) {
     if (before) before(all);
     Prng own(drawn);
-    for (auto& [name, vm] : all.vms) {
+    for (auto& [name, vm] : all.vms.edit_all()) {
       if (own.chance(500)) add_need(vm, NeedKind::bridge);
       if (own.chance(500)) add_need(vm, NeedKind::writable_file);
     }

@@ -132,7 +132,7 @@ void draw_resources(SimOptions& sim, std::uint64_t seed) {
     Prng prng(seed + 1);
     const OcfResource exclusive{.agent = "ocf:sim:volume"};
     all.resources["lun"] = {.agent = "ocf:sim:lun", .exclusive = false};
-    for (auto& [name, vm] : all.vms) {
+    for (auto& [name, vm] : all.vms.edit_all()) {
       const std::uint64_t kind = prng.below(4);
       if (kind == 0) continue;
       auto& names = vm.policy.resources.emplace(1, "lun");

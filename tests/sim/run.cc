@@ -5,6 +5,7 @@
 #include <vector>
 
 #include "clusterd/base/serialize.h"
+#include "clusterd/engine/balance/balance.h"
 #include "clusterd/model/config/merge.h"
 #include "clusterd/model/watchdog_timing.h"
 #include "tests/sim/backup_workload.h"
@@ -13,6 +14,7 @@
 #include "tests/sim/firmware.h"
 #include "tests/sim/nemesis.h"
 #include "tests/sim/recovery_bound.h"
+#include "tests/sim/rule_workload.h"
 #include "tests/sim/site_workload.h"
 #include "tests/sim/start_faults.h"
 #include "tests/sim/workload.h"
@@ -42,7 +44,7 @@ void draw_constraints(SimOptions& sim, Prng& prng) {
   const bool preemption = prng.chance(300);
   if (prng.chance(200)) sim.degraded_memory = 1500;
   sim.adjust = [group, preemption](Declarations& all) {
-    for (auto& [name, vm] : all.vms) {
+    for (auto& [name, vm] : all.vms.edit_all()) {
       const auto number = [](const std::string& vm_name) { return std::stoul(vm_name.substr(2)); };
       vm.policy.preemptible = preemption && number(name) % 3 == 0;
       for (const auto& [other, theirs] : all.vms) {
@@ -91,13 +93,13 @@ void draw_host_rules(SimOptions& sim, Prng& prng) {
       if (number % 2 == 1) node.provides.insert("dmz");
       node.exclusive = number == 2 && nodes > 2;
     }
-    for (auto& [name, vm] : all.vms) draw_host_rule(vm, nodes, own);
+    for (auto& [name, vm] : all.vms.edit_all()) draw_host_rule(vm, nodes, own);
   };
 }
 
 // Gives some guests health checks, with a mix of repair, restart, relocation and alert policies.
 void draw_health(Declarations& all, Prng prng) {
-  for (auto& [name, vm] : all.vms) {
+  for (auto& [name, vm] : all.vms.edit_all()) {
     const std::uint64_t kind = prng.below(8);
     const bool slow = prng.chance(500);
     if (kind < 2) continue;
@@ -139,7 +141,7 @@ void draw_storage(SimOptions& sim) {
   sim.adjust = [before = std::move(sim.adjust)](Declarations& all) {
     if (before) before(all);
     bool needs = false;
-    for (auto& [name, vm] : all.vms) {
+    for (auto& [name, vm] : all.vms.edit_all()) {
       needs = !needs;
       if (!needs) continue;
       if (!vm.policy.requires_) vm.policy.requires_.emplace();
@@ -183,7 +185,7 @@ SimOptions draw(const RunOptions& options) {
   sim.adjust = [before = std::move(sim.adjust), guests](Declarations& all) {
     if (before) before(all);
     std::uint64_t left = guests;
-    for (auto& [name, vm] : all.vms) {
+    for (auto& [name, vm] : all.vms.edit_all()) {
       if (left % 3 == 0) vm.policy.on_io_error = OnIoError::relocate;
       left /= 3;
     }
@@ -207,6 +209,7 @@ SimOptions draw(const RunOptions& options) {
   Prng balance(options.seed ^ 0x62616c616e6365);
   if (balance.chance(250)) {
     sim.balance = std::chrono::ceil<Duration>(std::max<SimTime>(minutes(1), options.duration / 10));
+    sim.node.measures_load = balance.chance(800);
   }
   // A quorum device with the lms algorithm, which lets the last node continue alone.
   Prng qdevice(options.seed ^ 0x61726269746572);
@@ -219,6 +222,7 @@ SimOptions draw(const RunOptions& options) {
   draw_needs(sim);
   draw_devices(sim, options.seed ^ 0x766461);
   draw_backups(sim, options.seed ^ 0x7661756c74);
+  draw_racks(sim, options.seed ^ 0x7261636b);
   sim.trace_lines = options.trace_lines;
   sim.echo = options.echo;
   sim.node.record = options.record;
@@ -235,12 +239,13 @@ void run_with_faults(SimCluster& cluster, SimTime span) {
 }
 
 bool converges(SimCluster& cluster, Workload& workload, BackupWorkload& backups,
-               RunResult& result) {
+               RuleWorkload& rules, RunResult& result) {
   const SimTime begin = cluster.now();
   const Duration bound = recovery_bound(merge(Configuration{}, cluster.declarations()));
   result.bound = SimTime(bound) + kRecoveryAllowance;
   while (!cluster.violated() && cluster.now() < begin + result.bound) {
-    const bool settled = cluster.settle(seconds(30));
+    const bool withdrawn = rules.withdraw();
+    const bool settled = cluster.settle(seconds(30)) && withdrawn;
     result.recovery = std::max(result.recovery, cluster.now() - begin);
     if (settled) return true;
     cluster.read_reports();
@@ -251,16 +256,23 @@ bool converges(SimCluster& cluster, Workload& workload, BackupWorkload& backups,
   return cluster.unsettled().empty();
 }
 
-// Requires automatic balancing to terminate.
+// Requires automatic balancing to come to rest under a constant load.
 void finish_balancing(SimCluster& cluster) {
   const SimOptions& options = cluster.options();
   const SimTime soon = kIdleTime + minutes(1);
   const SimTime limit = SimTime(options.balance.value_or(Duration(0))) * 3 + minutes(options.vms);
   const SimTime end = cluster.now() + soon + limit;
-  while (!cluster.violated() && cluster.balances(soon)) {
-    if (cluster.now() >= end) return cluster.checkers().fail("L1", "balancing does not terminate");
+  // The samples show the effect of a migration only after two readings of the counters.
+  const SimTime measured = options.balance ? SimTime(kLoadInterval) * 2 + seconds(10) : SimTime(0);
+  for (SimTime resting = cluster.now() + measured; !cluster.violated();) {
+    if (cluster.balances(soon)) {
+      if (cluster.now() >= end) return cluster.checkers().fail("L1", "balancing does not end");
+      resting = cluster.now() + measured;
+    }
+    if (cluster.now() >= resting) break;
     cluster.run_for(seconds(10));
   }
+  if (!cluster.violated()) check_balancing_rests(cluster, next_balance_migration);
 }
 
 void check_idle(SimCluster& cluster) {
@@ -285,6 +297,7 @@ void run_phases(SimCluster& cluster, const RunOptions& options, RunResult& resul
   Nemesis nemesis(cluster, seeds.next(), options.faults == Faults::every);
   Workload workload(cluster, seeds.next());
   BackupWorkload backups(cluster, options.seed ^ 0x726573746963);
+  RuleWorkload rules(cluster, options.seed ^ 0x72756c6573);
   Schedule schedule;
   const SimTime begin = cluster.now();
   const SimTime end = begin + options.duration;
@@ -293,6 +306,7 @@ void run_phases(SimCluster& cluster, const RunOptions& options, RunResult& resul
     nemesis.plan(schedule, begin, end);
     workload.plan(schedule, begin, end);
     backups.plan(schedule, begin, end);
+    rules.plan(schedule, begin, end);
     schedule.start(cluster.env(), options.only);
   }
   run_with_faults(cluster, options.duration);
@@ -301,11 +315,12 @@ void run_phases(SimCluster& cluster, const RunOptions& options, RunResult& resul
     nemesis.quiet();
     workload.quiet();
     backups.quiet();
+    rules.quiet();
     // Converge twice. The second round follows a single daemon crash, so that no later view change
     // can hide the effects of that crash.
     for (const bool again : {false, true}) {
       if (again) nemesis.crash_daemons(seeds);
-      if (!converges(cluster, workload, backups, result)) {
+      if (!converges(cluster, workload, backups, rules, result)) {
         if (!cluster.violated()) cluster.checkers().fail("L1", cluster.unsettled());
         return;
       }
@@ -315,6 +330,8 @@ void run_phases(SimCluster& cluster, const RunOptions& options, RunResult& resul
     backups.check_backups();
     // Let operations finish that were in progress when the last VM started.
     cluster.run_for(minutes(1));
+    rules.check_changes();
+    finish_repairs(cluster);
   }
   finish_balancing(cluster);
   check_idle(cluster);

@@ -34,7 +34,7 @@ struct RunOptions {
 
 struct RunResult {
   std::optional<Violation> violation;
-  bool liveness = false;  // the violation is one of L1-L3
+  bool liveness = false;  // the violation is one of L1-L4
   SimTime simulated{0};
   SimTime recovery{0};            // from the last fault until all VMs ran again
   SimTime bound{0};               // the limit for `recovery` (L1)

@@ -18,7 +18,7 @@ StandbyPlan simulated_standby(const SimSite& site, const PlanOffer& offer) {
   plan.site = site.peer().name();
   plan.received = true;
   std::set<std::string> omitted;
-  for (auto& [name, vm] : standby.declarations.vms) {
+  for (auto& [name, vm] : standby.declarations.vms.edit_all()) {
     vm.policy = standby_policy(vm.policy, plan, omitted);
   }
   return standby;

@@ -36,7 +36,7 @@ void draw_plans(SimOptions& sim, std::uint64_t seed) {
     Prng prng(seed);
     const bool two = prng.chance(300);
     const Duration rpo = seconds(prng.between(10, 60));
-    for (auto& [name, vm] : all.vms) {
+    for (auto& [name, vm] : all.vms.edit_all()) {
       RecoveryPlan& plan = all.recovery_plans[two && prng.chance(500) ? "mail" : "shop"];
       if (!plan.vms.empty() && prng.chance(300)) vm.policy.start_after = {*plan.vms.begin()};
       if (prng.chance(300)) plan.after_start[name] = {"/sbin/readdress"};

@@ -1,8 +1,8 @@
 #include "tests/sim/start_faults.h"
 
+#include "clusterd/engine/constraints/constraints.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/resources/holders.h"
-#include "clusterd/engine/scheduler/constraints.h"
 #include "clusterd/engine/scheduler/relocations.h"
 #include "tests/sim/nemesis.h"
 

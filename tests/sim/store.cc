@@ -35,6 +35,7 @@ Status SimStore::append(std::string_view record) {
 }
 
 void SimStore::sync(LogIndex upto) {
+  on_sync_();
   SimTime delay = env_.between(milliseconds(1), milliseconds(8)) + extra_;
   if (env_.prng.chance(env_.faults.sync_slow)) delay += milliseconds(3000);
   const bool fails = env_.prng.chance(env_.faults.sync_fails) || broken_;
@@ -51,6 +52,7 @@ void SimStore::sync(LogIndex upto) {
 }
 
 Status SimStore::install(std::string_view snapshot, std::optional<LogIndex> upto) {
+  if (upto) on_sync_();
   if (const Status writes = try_write(snapshot.size()); !writes) return writes;
   snapshot_ = snapshot;
   records_.clear();
@@ -60,6 +62,13 @@ Status SimStore::install(std::string_view snapshot, std::optional<LogIndex> upto
   ++generation_;
   if (const auto pending = std::exchange(pending_sync_, {})) post_(StoreSynced{*pending, true, ""});
   if (upto) post_(StoreSynced{*upto, true, ""});
+  return ok_status();
+}
+
+Status SimStore::compact(std::string snapshot, const std::vector<std::string>& records) {
+  if (const Status installed = install(snapshot, std::nullopt); !installed) return installed;
+  records_ = records;
+  durable_ = records_.size();
   return ok_status();
 }
 

@@ -16,7 +16,9 @@ class SimStore final : public Store {
  public:
   using Post = std::function<void(Event)>;
 
-  SimStore(SimEnv& env, SimHost& host) : env_(env), host_(host) {}
+  // `on_sync` is called whenever the daemon asks for its state to become durable.
+  SimStore(SimEnv& env, SimHost& host, std::function<void()> on_sync)
+      : env_(env), host_(host), on_sync_(std::move(on_sync)) {}
 
   // Sends results to a new daemon. Results for the previous daemon are dropped.
   void connect(Post post) {
@@ -30,7 +32,8 @@ class SimStore final : public Store {
   [[nodiscard]] Status append(std::string_view record) override;
   void sync(LogIndex upto) override;
   [[nodiscard]] Status install(std::string_view snapshot, std::optional<LogIndex> upto) override;
-
+  [[nodiscard]] Status compact(std::string snapshot,
+                               const std::vector<std::string>& records) override;
   [[nodiscard]] Status move_aside(std::string_view state) override;
 
   // ---- faults ----
@@ -43,6 +46,7 @@ class SimStore final : public Store {
   void set_full(bool full) { full_ = full; }
   void set_broken(bool broken) { broken_ = broken; }  // fsync fails
 
+  [[nodiscard]] SimTime delay() const { return extra_; }
   [[nodiscard]] bool initialised() const { return initialised_; }
   [[nodiscard]] std::size_t records() const { return records_.size(); }
   [[nodiscard]] bool all_durable() const { return durable_ >= records_.size(); }
@@ -50,6 +54,7 @@ class SimStore final : public Store {
  private:
   SimEnv& env_;
   SimHost& host_;
+  const std::function<void()> on_sync_;
   Post post_;
   std::uint64_t session_ = 0;
   std::uint64_t generation_ = 0;          // incremented by install() and wipe()

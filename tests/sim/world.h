@@ -140,6 +140,8 @@ class SimWorld {
   std::map<VmId, SimOutsideCopy> outside;  // every VM that an external migration was started for
   std::map<VmId, SimFirmwarePromise> firmware_promises;  // until the VM next becomes active
   SimBackupWorld backups;
+  std::map<VmId, MeasuredUse> demands;     // of the guests that are not idle
+  std::map<NodeId, LoadShares> pressures;  // caused by something other than guests
 
   SimHost& add(NodeId id, MachineId machine);
   [[nodiscard]] SimHost& host(NodeId id) { return hosts_.at(id); }

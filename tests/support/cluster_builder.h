@@ -132,7 +132,7 @@ class ClusterBuilder {
     state_.view.members.erase(id);
     node.loss.reset();
     node.dead[node.boot] = {DeathCause::fenced, state_.time, notice::external_message("test")};
-    for (auto& entry : state_.vms) {
+    for (auto& entry : state_.vms.edit_all()) {
       if (entry.second.holders.erase({id, node.boot}) == 0) continue;
       entry.second.next_cause = Cause::node_lost;
     }
@@ -174,7 +174,8 @@ class ClusterBuilder {
     return state_.nodes.at(node_id(name));
   }
   [[nodiscard]] VmDeclaration& declaration(const std::string& name) {
-    return state_.config.vms.at(name);
+    std::ignore = state_.config.vms.at(name);  // throws for an unknown name
+    return state_.config.vms[name];
   }
   [[nodiscard]] NodeDeclaration& node_declaration(const std::string& name) {
     return state_.config.nodes.at(name);

@@ -253,7 +253,12 @@ RandomCluster::Submission RandomCluster::plan_entry() {
 RandomCluster::Submission RandomCluster::migration_entry(NodeId sender, const VmId& vm) {
   const auto& holders = state_.vms.at(vm).holders;
   const NodeBoot from = holders.empty() ? any_host() : any_of(prng_, holders)->first;
-  return submit(sender, MigrateVm{vm, any_generation(vm), from, any_host(), Cause::maintenance});
+  MigrateVm migration{vm, any_generation(vm), from, any_host(), Cause::maintenance};
+  if (prng_.chance(300)) {
+    migration.cause = Cause::make_room;
+    migration.room_for = any_vm();
+  }
+  return submit(sender, migration);
 }
 
 // The operator confirms a node outside the ring as dead only if it is. For a node in the ring,

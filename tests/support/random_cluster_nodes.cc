@@ -166,6 +166,10 @@ void RandomCluster::report_vm(NodeId id, const VmId& vm) {
     if (report.health != Health::none) report.health_reason = notice::external_message("check");
     if (prng_.chance(500)) report.passed_checks.insert(kAgentCheck);
   } else {
+    if (state_.vms.at(vm).awaiting.contains(id) && prng_.chance(500)) {
+      machine.outbox.push_back(submit(id, ReportAbsent{{vm}}).message);
+      return;
+    }
     report.cause = RandomValue(prng_, 0).make<StopCause>();
   }
   machine.outbox.push_back(submit(id, report).message);

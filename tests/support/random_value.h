@@ -13,6 +13,7 @@
 
 #include "clusterd/base/prng.h"
 #include "clusterd/base/serialize.h"
+#include "clusterd/model/config/declarations.h"
 #include "clusterd/model/config/keys.h"
 #include "clusterd/model/limits.h"
 
@@ -55,6 +56,12 @@ constexpr std::size_t member_count() {
   }
 }
 
+// The number of members of the type Memo, which are not part of the value.
+template <class T>
+constexpr std::size_t kMemos = 0;
+template <>
+inline constexpr std::size_t kMemos<Configuration> = 3;
+
 }  // namespace random_detail
 
 class RandomValue {
@@ -89,6 +96,8 @@ class RandomValue {
       for (auto& byte : value.bytes) byte = static_cast<std::uint8_t>(prng_.below(256));
     } else if constexpr (is_text<T>) {
       value = T(text());
+    } else if constexpr (std::is_same_v<T, CompressedText>) {
+      value = text();
     } else if constexpr (std::is_same_v<T, NoticePart>) {
       fill(value.kind);
       value.number = number(limits::kLatest.ms);
@@ -114,7 +123,8 @@ class RandomValue {
     } else {
       T::fields(value, [this](auto&... members) {
         static_assert(
-            random_detail::HasBase<T> || random_detail::member_count<T>() == sizeof...(members),
+            random_detail::HasBase<T> ||
+                random_detail::member_count<T>() == sizeof...(members) + random_detail::kMemos<T>,
             "fields() does not list every member");
         (fill(members), ...);
       });
@@ -159,7 +169,8 @@ class RandomValue {
       for (auto& element : value) fit(element, format);
     } else if constexpr (std::is_same_v<T, std::set<std::string>>) {
       if (format.is_required && value.empty()) value.insert(text());
-    } else if constexpr (std::is_same_v<T, std::map<std::string, std::vector<std::string>>>) {
+    } else if constexpr (std::is_same_v<T, std::map<std::string, std::vector<std::string>>> ||
+                         std::is_same_v<T, std::map<std::string, std::set<std::string>>>) {
       format.is_required = true;
       for (auto& [key, list] : value) fit(list, format);
     }

@@ -131,7 +131,7 @@ ClusterState large() {
   record.fenced[cluster.node_id("n1")] = record.ring + Duration(510);
   record.done = true;
   std::int64_t number = 0;
-  for (auto& [id, vm] : state.vms) {
+  for (auto& [id, vm] : state.vms.edit_all()) {
     if (!vm.holders.contains(cluster.host("n1"))) continue;
     vm.holders.clear();
     cluster.run(vm.name, "n16");

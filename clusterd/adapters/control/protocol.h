@@ -19,6 +19,7 @@
 
 #include "clusterd/base/result.h"
 #include "clusterd/model/api/control.h"
+#include "clusterd/model/limits.h"
 
 namespace clusterd::control {
 
@@ -30,8 +31,8 @@ inline constexpr const char* kAdminSocket = "/control-admin.sock";
 inline constexpr std::uint32_t kMagic = 0x31444c43;  // "CLD1" on the wire
 inline constexpr std::uint32_t kVersion = 2;
 inline constexpr std::size_t kHeaderSize = 12;
-// The largest message body in bytes: a configuration of 64 MiB and the fields around it.
-inline constexpr std::size_t kMaxBody = 65 * 1024 * 1024;
+// The largest message body in bytes: the largest configuration and the fields around it.
+inline constexpr std::size_t kMaxBody = limits::kDeclarations + 1024 * 1024;
 
 // Returns the socket address of `path`. Fails if the path is too long for a Unix socket.
 [[nodiscard]] Result<sockaddr_un> socket_address(const std::string& path);

@@ -89,7 +89,7 @@ std::vector<LockFinding> evaluate_disk_locks(const DiskLocks& locks, const Confi
   std::vector<LockFinding> findings;
   const auto has = [&](const DomainFacts& domain, const char* element) {
     const auto xml = config.domain_xml.find(domain.xml);
-    return xml != config.domain_xml.end() && xml->second.find(element) != std::string::npos;
+    return xml != config.domain_xml.end() && xml->second.text().find(element) != std::string::npos;
   };
   if (const auto vms = vms_with_disk(config, is_file)) {
     findings.push_back({false, notice::locks_files(*vms, locks.automatic ? locks.manager : "")});

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "clusterd/adapters/metrics/page.h"
+#include "clusterd/model/api/names.h"
 
 namespace clusterd {
 namespace {
@@ -21,38 +22,6 @@ const char* label_of(Outcome outcome) {
   return "unknown";
 }
 
-const char* label_of(Cause cause) {
-  switch (cause) {
-    case Cause::desired:
-      return "desired";
-    case Cause::restart_in_place:
-      return "restart_in_place";
-    case Cause::relocation:
-      return "relocation";
-    case Cause::node_lost:
-      return "node_lost";
-    case Cause::node_rebooted:
-      return "node_rebooted";
-    case Cause::restart_command:
-      return "restart_command";
-    case Cause::preempted:
-      return "preempted";
-    case Cause::unhealthy:
-      return "unhealthy";
-    case Cause::maintenance:
-      return "maintenance";
-    case Cause::migrate_command:
-      return "migrate_command";
-    case Cause::failback:
-      return "failback";
-    case Cause::io_error:
-      return "io_error";
-    case Cause::balance:
-      return "balance";
-  }
-  return "unknown";
-}
-
 }  // namespace
 
 MetricsExporter::MetricsExporter(const std::string& version)
@@ -60,7 +29,7 @@ MetricsExporter::MetricsExporter(const std::string& version)
 MetricsExporter::~MetricsExporter() = default;
 
 HttpResponse MetricsExporter::get(const HttpRequest& request) {
-  if (request.path != "/metrics") {
+  if (request.path != kPath) {
     return {404, "text/plain; charset=utf-8", "Not found. The metrics are at /metrics\n"};
   }
   return {200, "text/plain; version=0.0.4; charset=utf-8",
@@ -77,6 +46,9 @@ void MetricsExporter::publish(MetricsSnapshot snapshot) {
 void MetricsExporter::publish_replicas(std::vector<ReplicaReport> replicas) {
   page_->publish(std::move(replicas));
 }
+void MetricsExporter::publish(LoopSnapshot loop) {
+  page_->publish(loop);
+}
 void MetricsExporter::publish(RingSnapshot ring) {
   page_->publish(std::move(ring));
 }
@@ -88,7 +60,7 @@ void MetricsExporter::count_fence(const std::string& node, const std::string& de
   page_->count(Count::fence, {node, device, label_of(outcome)});
 }
 void MetricsExporter::count_restart(const std::string& vm, Cause cause) {
-  page_->count(Count::restart, {vm, label_of(cause)});
+  page_->count(Count::restart, {vm, std::string(name_of(cause))});
 }
 void MetricsExporter::count_rejected(const std::string& source, const std::string& reason) {
   page_->count(Count::rejected, {source, reason});

@@ -6,6 +6,7 @@
 #pragma once
 
 #include <cstddef>
+#include <cstdint>
 #include <map>
 #include <memory>
 #include <string>
@@ -28,10 +29,18 @@ constexpr Timed enum_last(Timed) {
   return Timed::heartbeat;
 }
 
+// What the main loop has done since the daemon started.
+struct LoopSnapshot {
+  std::uint64_t log_index = 0;  // of the last applied entry
+  double longest_turn = 0;      // seconds of processor time
+};
+
 class MetricsPage;
 
 class MetricsExporter final : public Metrics, public Website {
  public:
+  static constexpr const char* kPath = "/metrics";
+
   // `version` is the label of clusterd_build_info.
   explicit MetricsExporter(const std::string& version);
   ~MetricsExporter() override;
@@ -52,6 +61,7 @@ class MetricsExporter final : public Metrics, public Website {
 
   // The following values concern only this daemon. Any thread may call these functions.
   void publish(RingSnapshot ring);
+  void publish(LoopSnapshot loop);
   // Replaces the lengths of all queues.
   void publish(std::map<std::string, std::size_t> queues);
   // `label` is empty unless Timed documents one.

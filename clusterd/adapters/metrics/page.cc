@@ -8,6 +8,7 @@
 
 #include "clusterd/adapters/metrics/backup_families.h"
 #include "clusterd/adapters/metrics/families.h"
+#include "clusterd/adapters/metrics/load_families.h"
 #include "clusterd/adapters/metrics/site_families.h"
 #include "clusterd/model/api/names.h"
 
@@ -218,6 +219,20 @@ void add_readiness(Page& page, const MetricsSnapshot& now) {
   page.push_back(std::move(unready));
 }
 
+void add_violations(Page& page, const MetricsSnapshot& now) {
+  MetricFamily violated = gauge("clusterd_vm_rule_violated",
+                                "Hard placement rule that the running VM violates; always 1.");
+  for (const ViolationReport& one : now.violations) {
+    add_gauge(violated,
+              {{"vm", one.vm},
+               {"node", one.node},
+               {"rule", name_of(one.rule)},
+               {"repair", name_of(one.repair)}},
+              1);
+  }
+  page.push_back(std::move(violated));
+}
+
 void add_protection(Page& page, const MetricsSnapshot& now) {
   MetricFamily unprotected = gauge("clusterd_unprotected_vms",
                                    "Number of active VMs that would not be recovered, by reason.");
@@ -250,6 +265,12 @@ void add_protection(Page& page, const MetricsSnapshot& now) {
   const MetricsSnapshot::Reserve& reserve = *now.reserve;
   add_gauge(limit, {{"limit", reserve.limit}, {"cause", reserve.cause}, {"node", reserve.node}}, 1);
   page.push_back(std::move(limit));
+  MetricFamily domains = gauge("clusterd_reserve_domain_tolerated",
+                               "Whether the loss of a failure domain would be recovered.");
+  for (const auto& [name, tolerated] : reserve.domains) {
+    add_gauge(domains, {{"label", name.first}, {"value", name.second}}, tolerated ? 1 : 0);
+  }
+  page.push_back(std::move(domains));
 }
 
 void add_cluster(Page& page, const MetricsSnapshot& now) {
@@ -355,6 +376,11 @@ void MetricsPage::publish(std::vector<ReplicaReport> replicas) {
 void MetricsPage::publish(RingSnapshot ring) {
   const std::lock_guard<std::mutex> lock(mutex_);
   ring_ = std::move(ring);
+}
+
+void MetricsPage::publish(LoopSnapshot loop) {
+  const std::lock_guard<std::mutex> lock(mutex_);
+  loop_ = loop;
 }
 
 void MetricsPage::publish(std::map<std::string, std::size_t> queues) {
@@ -476,6 +502,7 @@ Page MetricsPage::families() const {
   add_cluster(page, *snapshot);
   add_protection(page, *snapshot);
   add_readiness(page, *snapshot);
+  add_violations(page, *snapshot);
   add_node_states(page, *snapshot);
   add_nodes(page, *snapshot);
   add_vm_states(page, *snapshot);
@@ -483,6 +510,7 @@ Page MetricsPage::families() const {
   add_downtimes(page, *snapshot);
   add_disk_problems(page, *snapshot);
   add_backup_families(page, snapshot->backups);
+  add_load_families(page, snapshot->load);
   add_site_families(page, snapshot->disaster_recovery, *replicas);
   lock.lock();
   add_ring(page, ring_);
@@ -490,6 +518,11 @@ Page MetricsPage::families() const {
   for (const auto& [queue, length] : queues_) {
     add_gauge(page.back(), {{"queue", queue}}, static_cast<double>(length));
   }
+  page.push_back(gauge("clusterd_log_index", "Index of the last log entry applied on this node."));
+  add_gauge(page.back(), {}, static_cast<double>(loop_.log_index));
+  page.push_back(gauge("clusterd_event_loop_longest_cpu_seconds",
+                       "Processor time of the longest main loop turn since the daemon started."));
+  add_gauge(page.back(), {}, loop_.longest_turn);
   add_counters(page);
   add_times(page);
   std::erase_if(page, [](const MetricFamily& one) { return one.metric.empty(); });

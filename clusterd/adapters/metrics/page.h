@@ -44,6 +44,7 @@ class MetricsPage {
   void publish(MetricsSnapshot snapshot);
   void publish(std::vector<ReplicaReport> replicas);
   void publish(RingSnapshot ring);
+  void publish(LoopSnapshot loop);
   void publish(std::map<std::string, std::size_t> queues);
   void count(Count what, std::vector<std::string> labels);
   void observe_failover(const std::string& phase, double seconds);
@@ -84,6 +85,7 @@ class MetricsPage {
   std::shared_ptr<const std::vector<ReplicaReport>> replicas_ =
       std::make_shared<std::vector<ReplicaReport>>();
   RingSnapshot ring_;
+  LoopSnapshot loop_;
   std::map<std::string, std::size_t> queues_;
   std::map<Count, Counter> counters_;
   Histograms<kPhaseBuckets.size()> failovers_;  // by phase

@@ -8,9 +8,19 @@
 #include <algorithm>
 #include <cerrno>
 #include <cstring>
+#include <ctime>
 #include <utility>
 
 namespace clusterd {
+namespace {
+
+std::chrono::nanoseconds thread_cpu_time() {
+  timespec used{};
+  ::clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used);
+  return std::chrono::seconds(used.tv_sec) + std::chrono::nanoseconds(used.tv_nsec);
+}
+
+}  // namespace
 
 Result<std::unique_ptr<MainLoop>> MainLoop::create() {
   qb_loop_t* loop = qb_loop_create();
@@ -54,7 +64,9 @@ std::int32_t MainLoop::dispatch_fd(std::int32_t fd, std::int32_t revents, void* 
   if (found == loop->fds_.end()) return 0;
   const FdHandler handler = found->second;  // a copy, because the handler may remove itself
   const bool gone = (revents & (POLLHUP | POLLERR | POLLNVAL)) != 0;
+  const auto before = thread_cpu_time();
   (*handler)(gone ? FdEvent::hung_up : FdEvent::readable);
+  loop->longest_turn_ = std::max(loop->longest_turn_, thread_cpu_time() - before);
   return 0;
 }
 

@@ -40,6 +40,8 @@ class MainLoop final : public Loop {
   // Runs until stop(). Returns at once if stop() was called before.
   void run();
   void stop();
+  // Returns the most processor time that the loop has used without checking for new input.
+  [[nodiscard]] std::chrono::nanoseconds longest_turn() const { return longest_turn_; }
 
  private:
   using Due = std::pair<std::chrono::steady_clock::time_point, TimerId>;
@@ -62,6 +64,7 @@ class MainLoop final : public Loop {
   const Descriptor wake_fd_;
   const Descriptor timer_fd_;  // readable when the first of timers_ is due
   bool stop_requested_ = false;
+  std::chrono::nanoseconds longest_turn_{0};
   TimerId last_timer_ = kNoTimer;
   std::map<int, FdHandler> fds_;
   std::map<Due, std::function<void()>> timers_;

@@ -9,6 +9,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <array>
 #include <cerrno>
 #include <cinttypes>
@@ -75,11 +76,13 @@ void FileRecording::flush_on_crash() {
 
 Recording::State FileRecording::state() const {
   if (stopped_) return State::stopped;
-  return in_segment_ >= options_.limit / kSegments ? State::segment_full : State::open;
+  return in_segment_ >= segment_events_ ? State::segment_full : State::open;
 }
 
 void FileRecording::begin(std::string bytes) {
   in_segment_ = 0;
+  // The checkpoints of a large cluster must not outweigh its events.
+  segment_events_ = std::max<std::uint64_t>(options_.limit / kSegments, bytes.size());
   add(Chunk{true, std::move(bytes)});
 }
 
@@ -89,10 +92,12 @@ void FileRecording::append(std::string_view bytes) {
 }
 
 void FileRecording::add(Chunk chunk) {
+  // A segment has a checkpoint, as many bytes of events, and one more event. Two of them must fit.
+  capacity_ = std::max<std::uint64_t>(capacity_, 6 * chunk.bytes.size());
   bool fits = false;
   {
     const std::lock_guard<std::mutex> lock(mutex_);
-    fits = pending_bytes_ + chunk.bytes.size() <= options_.limit / 2;
+    fits = pending_bytes_ + chunk.bytes.size() <= capacity_ / 2;
     if (fits) {
       pending_bytes_ += chunk.bytes.size();
       idle_ = false;
@@ -104,7 +109,7 @@ void FileRecording::add(Chunk chunk) {
       }
     }
   }
-  if (!fits) stop("the disk is too slow, or recording_size is too small");
+  if (!fits) stop("the disk is too slow");
 }
 
 void FileRecording::stop(const std::string& why) {
@@ -156,7 +161,7 @@ Status FileRecording::scan_folder() {
 
 // Deletes the oldest segments, but never the newest one, which is being written.
 Status FileRecording::make_room(std::uint64_t bytes) {
-  while (total_ + bytes > options_.limit && sizes_.size() > 1) {
+  while (total_ + bytes > capacity_ && sizes_.size() > 1) {
     const auto oldest = sizes_.begin();
     if (::unlink(path(oldest->first).c_str()) != 0 && errno != ENOENT) {
       return system_error(path(oldest->first) + " cannot be removed", errno);
@@ -164,8 +169,7 @@ Status FileRecording::make_room(std::uint64_t bytes) {
     total_ -= oldest->second;
     sizes_.erase(oldest);
   }
-  if (total_ + bytes <= options_.limit) return ok_status();
-  return Error{"recording_size is too small for this cluster's state"};
+  return ok_status();
 }
 
 Status FileRecording::write(const Chunk& chunk) {

@@ -1,5 +1,6 @@
 // FileRecording: implements the Recording port, which saves the daemon's inputs for replay in the
-// simulator. It keeps about eight segments (00000001.rec and so on) within a size limit.
+// simulator. It keeps about eight segments (00000001.rec and so on) within a size limit. The limit
+// rises to six times the largest checkpoint or event, so that a large cluster is recorded too.
 //
 // A worker thread writes them, so a hung disk never blocks the main loop. Up to half the limit is
 // buffered in memory. Nothing is synced: a power failure loses the latest events, most of which the
@@ -63,6 +64,8 @@ class FileRecording final : public Recording {
   const std::string folder_;
   const FileRecordingOptions options_;
   std::uint64_t in_segment_ = 0;  // bytes appended to the current segment; main loop only
+  std::uint64_t segment_events_ = options_.limit / kSegments;  // when it is full; main loop only
+  std::atomic<std::uint64_t> capacity_{options_.limit};        // only the main loop raises it
 
   // Only the worker uses the next four fields.
   bool scanned_ = false;

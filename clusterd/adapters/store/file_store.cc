@@ -164,6 +164,7 @@ Status FileStore::open_log(StoreGeneration generation, const LogFile& log, std::
   if (auto status = log_.write_at(position_offset(turn_), position); !status) return status;
   if (auto status = log_.sync(options_.sync_data); !status) return status;
   written_ = durable_ = log.end.offset;
+  open_ = generation;
   const std::lock_guard<std::mutex> lock(mutex_);
   generation_ = generation;
   end_ = log.end;
@@ -211,23 +212,21 @@ void FileStore::sync(LogIndex upto) {
 
 Status FileStore::install(std::string_view snapshot, std::optional<LogIndex> upto) {
   const std::lock_guard<std::mutex> io(io_);
-  StoreGeneration old;
   StoreGeneration generation;
   {
     const std::lock_guard<std::mutex> lock(mutex_);
     if (failure_) return *failure_;
-    old = generation_;
     generation = newest_.next();
   }
-  if (auto status = install_files(snapshot, generation); !status) {
+  if (auto status = install_files(snapshot, generation, {}, empty_log_end(generation)); !status) {
     fail(status.error().message);
     return status;
   }
   const std::lock_guard<std::mutex> lock(mutex_);
-  if (old != StoreGeneration()) ::unlink(path(log_name(old)).c_str());
   generation_ = newest_ = generation;
   end_ = empty_log_end(generation);
   pending_.clear();  // the snapshot includes or replaces these records
+  compacted_.reset();
   position_late_ = false;
   requested_.reset();
   if (const auto asked = std::exchange(unanswered_, {})) sink_.post(StoreSynced{*asked, true, ""});
@@ -235,17 +234,29 @@ Status FileStore::install(std::string_view snapshot, std::optional<LogIndex> upt
   return ok_status();
 }
 
+Status FileStore::compact(std::string snapshot, const std::vector<std::string>& records) {
+  const std::lock_guard<std::mutex> lock(mutex_);
+  if (failure_) return *failure_;
+  if (generation_ == StoreGeneration()) return Error{"there is no snapshot to replace"};
+  generation_ = newest_ = newest_.next();
+  end_ = empty_log_end(generation_);
+  pending_.clear();  // each of these records is in the snapshot or in `records`
+  for (const std::string& record : records) append_frame(pending_, end_, record);
+  compacted_ = std::move(snapshot);
+  changed_.notify_one();
+  return ok_status();
+}
+
 Status FileStore::move_aside(std::string_view state) {
   const std::lock_guard<std::mutex> io(io_);
-  StoreGeneration generation;
   {
     const std::lock_guard<std::mutex> lock(mutex_);
     failure_ = Error{"the state was moved aside"};
-    generation = std::exchange(generation_, StoreGeneration());
+    generation_ = StoreGeneration();
   }
   if (auto s = write_file(path("state.diverged"), state, options_.sync_data); !s) return s;
   const std::array<std::pair<std::string, const char*>, 2> moves{
-      {{log_name(generation), "log.diverged"}, {kSnapshot, "snapshot.diverged"}}};
+      {{log_name(open_), "log.diverged"}, {kSnapshot, "snapshot.diverged"}}};
   for (const auto& [from, to] : moves) {
     if (::rename(path(from).c_str(), path(to).c_str()) != 0 && errno != ENOENT) {
       return system_error(path(from) + " cannot be moved aside", errno);
@@ -257,10 +268,19 @@ Status FileStore::move_aside(std::string_view state) {
 // The rename is the commit point: the old snapshot and log are complete before it, and the new ones
 // after it. The `initialised` file is written last, so that an interrupted first install loads as
 // blank and not as state_lost. The node can then still take part in creating a cluster.
-Status FileStore::install_files(std::string_view snapshot, StoreGeneration generation) {
+Status FileStore::install_files(std::string_view snapshot, StoreGeneration generation,
+                                std::string_view frames, const LogEnd& end) {
+  if (auto s = options_.before_write(); !s) return s;
   const std::string log = path(log_name(generation));
   const SyncFunction& sync_data = options_.sync_data;
-  if (auto s = write_file(log, encode_empty_log(generation), sync_data); !s) return s;
+  std::string content = encode_empty_log(generation);
+  std::uint64_t turn = 1;
+  if (!frames.empty()) {
+    // The whole file is durable before it is in use, and some of its records are acknowledged.
+    const std::string position = encode_position(generation, ++turn, end);
+    content.replace(position_offset(turn), position.size(), position).append(frames);
+  }
+  if (auto s = write_file(log, content, sync_data); !s) return s;
   if (auto s = write_file(path(kNewSnapshot), encode_snapshot(generation, snapshot), sync_data);
       !s) {
     return s;
@@ -278,8 +298,10 @@ Status FileStore::install_files(std::string_view snapshot, StoreGeneration gener
   auto opened = File::open(log, O_RDWR);
   if (!opened) return opened.error();
   log_ = std::move(opened).value();
-  written_ = durable_ = kLogStart;
-  turn_ = 1;
+  written_ = durable_ = content.size();
+  turn_ = turn;
+  if (open_ != StoreGeneration()) ::unlink(path(log_name(open_)).c_str());
+  open_ = generation;
   return ok_status();
 }
 
@@ -287,16 +309,16 @@ Status FileStore::install_files(std::string_view snapshot, StoreGeneration gener
 
 void FileStore::run() {
   std::unique_lock<std::mutex> lock(mutex_);
-  const auto due = [this] { return requested_ || stopping_; };
+  const auto due = [this] { return requested_ || compacted_ || stopping_; };
   for (;;) {
     if (position_late_) {
       changed_.wait_for(lock, options_.position_delay, due);
     } else {
       changed_.wait(lock, due);
     }
-    if (requested_) {
-      Batch batch{*requested_, std::exchange(pending_, {}), end_, generation_};
-      requested_.reset();
+    if (requested_ || compacted_) {
+      Batch batch{std::exchange(requested_, {}), std::exchange(compacted_, {}),
+                  std::exchange(pending_, {}), end_, generation_};
       lock.unlock();
       run_batch(std::move(batch));
       lock.lock();
@@ -317,7 +339,7 @@ void FileStore::run_batch(Batch batch) {
   std::optional<Error> failure;
   {
     const std::lock_guard<std::mutex> lock(mutex_);
-    if (batch.generation != generation_ && !failure_) return;  // install() has already replied
+    if (batch.generation < open_ && !failure_) return;  // install() has already replied
     failure = failure_;
   }
   if (!failure) {
@@ -326,14 +348,19 @@ void FileStore::run_batch(Batch batch) {
       fail(failure->message);
     }
   }
+  if (!batch.upto) return;
   {
     const std::lock_guard<std::mutex> lock(mutex_);
     if (unanswered_ == batch.upto) unanswered_.reset();
   }
-  sink_.post(StoreSynced{batch.upto, !failure, failure ? failure->message : ""});
+  sink_.post(StoreSynced{*batch.upto, !failure, failure ? failure->message : ""});
 }
 
 Status FileStore::write_and_sync(const Batch& batch) {
+  if (batch.snapshot) {
+    return install_files(*batch.snapshot, batch.generation, batch.bytes, batch.end);
+  }
+  if (auto status = options_.before_write(); !status) return status;
   if (!log_.is_open()) return ok_status();
   if (auto status = log_.write_at(written_, batch.bytes); !status) return status;
   written_ += batch.bytes.size();

@@ -19,6 +19,7 @@
 #include <unistd.h>
 
 #include <condition_variable>
+#include <functional>
 #include <mutex>
 #include <optional>
 #include <string>
@@ -35,6 +36,9 @@ namespace clusterd {
 struct FileStoreOptions {
   SyncFunction sync_data = [](int fd) { return ::fdatasync(fd); };
   Duration position_delay{50};  // the idle time after which the acknowledged position is synced
+  // Runs before each write of records or of a snapshot, on the thread that writes. It makes durable
+  // what must precede them on the disk. Its failure is a failure of the store.
+  std::function<Status()> before_write = ok_status;
 };
 
 class FileStore final : public Store {
@@ -56,6 +60,9 @@ class FileStore final : public Store {
   // Requests that arrive while the disk is busy are combined, and get one StoreSynced with the
   // highest index. After one failure, every later sync fails.
   void sync(LogIndex upto) override;
+  // Later syncs wait until the new snapshot is on the disk.
+  [[nodiscard]] Status compact(std::string snapshot,
+                               const std::vector<std::string>& records) override;
   // These three block on the disk.
   [[nodiscard]] Status try_write(std::size_t bytes) override;
   [[nodiscard]] Status install(std::string_view snapshot, std::optional<LogIndex> upto) override;
@@ -68,7 +75,8 @@ class FileStore final : public Store {
     std::vector<std::string> logs;
   };
   struct Batch {
-    LogIndex upto;
+    std::optional<LogIndex> upto;         // the sync to answer
+    std::optional<std::string> snapshot;  // if set, `bytes` begin a new log that continues it
     std::string bytes;
     LogEnd end;  // the end of the log after these bytes
     StoreGeneration generation;
@@ -81,7 +89,9 @@ class FileStore final : public Store {
   // `bytes` is the whole file from which `log` was parsed.
   [[nodiscard]] Status open_log(StoreGeneration generation, const LogFile& log,
                                 std::string_view bytes);
-  [[nodiscard]] Status install_files(std::string_view snapshot, StoreGeneration generation);
+  // The new log consists of `frames`, which end at `end`.
+  [[nodiscard]] Status install_files(std::string_view snapshot, StoreGeneration generation,
+                                     std::string_view frames, const LogEnd& end);
   void remove_stale_files(const Folder& folder, const std::string& keep) const;
   [[nodiscard]] std::string path(const std::string& name) const { return folder_ + "/" + name; }
 
@@ -95,10 +105,11 @@ class FileStore final : public Store {
   Sink<StoreEvent>& sink_;
   const FileStoreOptions options_;
 
-  // Guards the next four fields, and is held while files are written or synced. It must be locked
+  // Guards the next five fields, and is held while files are written or synced. It must be locked
   // before mutex_.
   std::mutex io_;
   File log_;
+  StoreGeneration open_;       // of log_; behind generation_ while a compaction is waiting
   std::uint64_t written_ = 0;  // the size of the log
   std::uint64_t durable_ = 0;  // how much of that is synced
   std::uint64_t turn_ = 0;     // numbers the writes of the acknowledged position
@@ -109,8 +120,9 @@ class FileStore final : public Store {
   StoreGeneration newest_;      // no file in the directory has a higher generation
   LogEnd end_;                  // including pending_
   std::string pending_;
-  std::optional<LogIndex> requested_;   // the sync that the worker has yet to start
-  std::optional<LogIndex> unanswered_;  // the newest sync that has no reply yet
+  std::optional<std::string> compacted_;  // the snapshot that the worker has yet to write
+  std::optional<LogIndex> requested_;     // the sync that the worker has yet to start
+  std::optional<LogIndex> unanswered_;    // the newest sync that has no reply yet
   std::optional<Error> failure_;
   bool position_late_ = false;  // the position is written but not synced
   bool stopping_ = false;

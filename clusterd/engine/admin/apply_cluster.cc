@@ -13,7 +13,7 @@ namespace {
 // and commanded states are unchanged.
 void park_vms(ClusterState& state) {
   state.shut_down = state.time;
-  for (auto& [id, vm] : state.vms) {
+  for (auto& [id, vm] : state.vms.edit_all()) {
     vm.restraints.parked = true;
     vm.eligible_since = state.time;
   }
@@ -22,7 +22,7 @@ void park_vms(ClusterState& state) {
 void unpark_vms(ClusterState& state) {
   state.shut_down.reset();
   restart_startup_wait(state);  // absent hosts are probably booting
-  for (auto& [id, vm] : state.vms) {
+  for (auto& [id, vm] : state.vms.edit_all()) {
     if (!vm.restraints.parked) continue;
     vm.restraints.parked = false;
     vm.failures.starts = {};

@@ -87,16 +87,43 @@ void apply_declaration(ClusterState& state, const std::string& name,
   }
 }
 
-// A VM that is no longer declared remains as a tombstone while it may still be running (R25).
-void remove_undeclared_vms(ClusterState& state) {
-  std::set<VmId> declared;
-  for (const auto& [name, vm] : state.config.vms) declared.insert(vm.domain.uuid);
-  for (auto next = state.vms.begin(); next != state.vms.end();) {
-    auto& [id, vm] = *next++;
-    if (declared.contains(id)) continue;
-    vm.tombstone = true;
-    erase_unused_tombstone(state, id);
+struct Affected {
+  VmDeclarations vms;        // that may have another effect on their VMs than before
+  bool shared_disks = true;  // false if find_shared_disks() has nothing to find or to clear
+};
+
+Affected affected_by(const ClusterState& state, const Configuration& next) {
+  if (state.config.profiles != next.profiles) return {next.vms};
+  Affected affected{{}, false};
+  std::set<std::string> names;
+  for_each_difference(state.config.vms, next.vms, [&](const auto& name, auto*, auto* now) {
+    if (now != nullptr) names.insert(names.end(), name);
+  });
+  for (const auto& [id, vm] : state.vms) {
+    // These may still have a resource, a device or a disk that they have lost in the meantime.
+    const VmDefinition& definition = vm.definition;
+    const bool is_special =
+        !definition.resources.empty() || definition.effective || !definition.shared_with.empty();
+    if (is_special && next.vms.contains(vm.name)) names.insert(vm.name);
+    if (!definition.changes.empty() || !definition.shared_with.empty()) {
+      affected.shared_disks = true;
+    }
   }
+  for (const std::string& name : names) affected.vms.adopt(next.vms.find(name));
+  return affected;
+}
+
+// A VM that is no longer declared remains as a tombstone while it may still be running (R25).
+void remove_undeclared_vms(ClusterState& state, const VmDeclarations& before) {
+  std::set<VmId> undeclared;
+  for_each_difference(before, state.config.vms, [&](const std::string&, auto* old, auto*) {
+    if (old != nullptr && state.vms.contains(old->domain.uuid)) undeclared.insert(old->domain.uuid);
+  });
+  for_each_difference(before, state.config.vms, [&](const std::string&, auto*, auto* now) {
+    if (now != nullptr) undeclared.erase(now->domain.uuid);
+  });
+  for (const VmId& id : undeclared) state.vms.at(id).tombstone = true;
+  for (const auto& [id, vm] : state.vms.in(VmSet::tombstone)) erase_unused_tombstone(state, id);
 }
 
 std::map<std::string, FenceDevice> fence_devices_of(const Configuration& config,
@@ -132,23 +159,24 @@ void reset_changed_devices(ClusterState& state, const Configuration& next) {
 
 void install_configuration(ClusterState& state, Configuration config) {
   reset_changed_devices(state, config);
-  // A corrected domain XML is tried at once, on every node.
-  for (auto& [id, vm] : state.vms) {
-    const VmDeclaration* before = vm_declaration(state, vm);
-    const auto after = config.vms.find(vm.name);
-    if (before == nullptr || after == config.vms.end()) continue;
-    if (before->domain.xml != after->second.domain.xml) vm.failures.starts = {};
-  }
-  for (const auto& [name, after] : config.vms) {
+  const VmDeclarations before = state.config.vms;
+  const Affected affected = affected_by(state, config);
+  for (const auto& [name, after] : affected.vms) {
+    // A corrected domain XML is tried at once, on every node.
+    const auto old = before.find(name);
+    if (old != before.end() && old->second.domain.xml != after.domain.xml) {
+      const auto vm = state.vms.find(old->second.domain.uuid);
+      if (vm != state.vms.end()) vm->second.failures.starts = {};
+    }
     const auto vm = state.vms.find(after.domain.uuid);
     if (vm != state.vms.end()) merge_declaration(state, vm->second, after.domain);
   }
   update_plan_records(state, config);
   state.config = std::move(config);
   assign_names(state);
-  for (const auto& [name, vm] : state.config.vms) apply_declaration(state, name, vm);
-  remove_undeclared_vms(state);
-  find_shared_disks(state);
+  for (const auto& [name, vm] : affected.vms) apply_declaration(state, name, vm);
+  remove_undeclared_vms(state, before);
+  if (affected.shared_disks) find_shared_disks(state);
   update_backup_records(state);
   update_plans(state);
 }
@@ -218,15 +246,17 @@ void delete_withdrawn_plans(ClusterState& state) {
          notice::plan_withdrawn(changes));
 }
 
-ClusterState with_configuration(const ClusterState& state, const Configuration& config,
+ClusterState with_configuration(ClusterState state, const Configuration& config,
                                 const std::set<std::string>& forced) {
-  ClusterState after = state;
-  for (const std::string& name : forced) discard_changes(after, name, config.vms.at(name).domain);
-  install_configuration(after, config);
-  for (auto& [id, vm] : after.vms) {
-    if (!state.vms.contains(id)) vm.awaiting.clear();
-  }
-  return after;
+  std::vector<VmId> added;
+  for_each_difference(state.config.vms, config.vms, [&](const std::string&, auto*, auto* now) {
+    if (now != nullptr && !state.vms.contains(now->domain.uuid)) added.push_back(now->domain.uuid);
+  });
+  for (const std::string& name : forced) discard_changes(state, name, config.vms.at(name).domain);
+  install_configuration(state, config);
+  for (const VmId& id : added) state.vms.at(id).awaiting.clear();
+  state.settle();
+  return state;
 }
 
 std::optional<Notice> on(ApplyContext& entry, const ChangeConfiguration& body) {

@@ -9,11 +9,10 @@
 
 namespace clusterd {
 
-// Returns a copy of `state` with the valid configuration `config`. It assumes that every node has
-// already reported that it does not run the new VMs. The VMs in `forced` lose their recorded
-// changes, as by ChangeConfiguration::force_vms.
-[[nodiscard]] ClusterState with_configuration(const ClusterState& state,
-                                              const Configuration& config,
+// Returns `state` with the valid configuration `config`. It assumes that every node has already
+// reported that it does not run the new VMs. The VMs in `forced` lose their recorded changes, as by
+// ChangeConfiguration::force_vms.
+[[nodiscard]] ClusterState with_configuration(ClusterState state, const Configuration& config,
                                               const std::set<std::string>& forced = {});
 
 // Deletes the received plans that their home sites have deleted, with their VMs. The disks stay.

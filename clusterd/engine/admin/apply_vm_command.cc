@@ -4,11 +4,11 @@
 
 #include "clusterd/engine/admin/apply_admin.h"
 #include "clusterd/engine/balance/balance_guard.h"
+#include "clusterd/engine/constraints/constraints.h"
 #include "clusterd/engine/core/hold.h"
 #include "clusterd/engine/core/plan_queries.h"
 #include "clusterd/engine/definition/devices.h"
 #include "clusterd/engine/readiness/apply_readiness.h"
-#include "clusterd/engine/scheduler/constraints.h"
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/core.h"
 

@@ -5,6 +5,7 @@
 #include "clusterd/engine/admin/apply_admin.h"
 #include "clusterd/engine/backup/apply_backups.h"
 #include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/repair/repair_status.h"
 #include "clusterd/engine/reserve/admission.h"
 #include "clusterd/engine/restore/apply_restore.h"
 #include "clusterd/engine/scheduler/relocations.h"
@@ -27,14 +28,19 @@ void project_instant_restores(ClusterState& copy) {
 
 // A new VM cannot start until every node has reported that it does not run there. It counts against
 // the reserve already, or the next command would be admitted to the same capacity.
-std::optional<AdmissionDenial> check_reserve(const ClusterState& before, ClusterState after,
-                                             ClusterTime now) {
-  for (auto& [id, vm] : after.vms) vm.awaiting.clear();
-  project_instant_restores(after);
-  if (before.restores.empty()) return check_admission(before, after, now);
-  ClusterState admitted = before;
-  project_instant_restores(admitted);
-  return check_admission(admitted, after, now);
+template <class Change>
+std::optional<AdmissionDenial> check_reserve(const ClusterState& before, ClusterTime now,
+                                             ScratchState& scratch, Change change) {
+  return scratch.with_copy_of(before, [&](ClusterState& after) {
+    change(after);
+    for (const auto& [id, vm] : after.vms.in(VmSet::awaiting)) after.vms.at(id).awaiting.clear();
+    project_instant_restores(after);
+    after.settle();
+    if (before.restores.empty()) return check_admission(before, after, now);
+    ClusterState admitted = before;
+    project_instant_restores(admitted);
+    return check_admission(admitted, after, now);
+  });
 }
 
 // Each decide() returns nullopt if the command needs no decision, or if `apply` will reject it for
@@ -42,39 +48,45 @@ std::optional<AdmissionDenial> check_reserve(const ClusterState& before, Cluster
 // because it has no decision.
 
 std::optional<Finding> reserve_finding(const ClusterState& state, const Configuration& next,
-                                       const std::set<std::string>& forced, ClusterTime now) {
+                                       const std::set<std::string>& forced, ClusterTime now,
+                                       ScratchState& scratch) {
   const auto path = find_reserve_change(state.config, next);
   if (!path) return std::nullopt;
-  auto denial = check_reserve(state, with_configuration(state, next, forced), now);
+  auto denial = check_reserve(state, now, scratch, [&](ClusterState& after) {
+    after = with_configuration(std::move(after), next, forced);
+    if (auto repaired = after_repairs(after, now)) after = std::move(*repaired);
+  });
   if (!denial) return std::nullopt;
   return Finding{*path, std::move(denial->reason),
                  denial->rejects ? Severity::error : Severity::warning};
 }
 
 std::optional<Decision> decide(const ClusterState& state, const ChangeConfiguration& body,
-                               ClusterTime now) {
+                               ClusterTime now, ScratchState& scratch) {
   if (body.base != state.config.version) return std::nullopt;
   const ValidatedChange validated = validate_change(state, body);
   Decision decision = decision_for(state);
   if (const Finding* error = first_error(validated.findings)) {
     decision.denial = notice::config_finding(error->path, error->notice);
-  } else if (const auto finding = reserve_finding(state, validated.next, body.force_vms, now)) {
+  } else if (const auto finding =
+                 reserve_finding(state, validated.next, body.force_vms, now, scratch)) {
     (finding->severity == Severity::error ? decision.denial : decision.warning) =
         notice::config_finding(finding->path, finding->notice);
   }
   return decision;
 }
 
-void admit_vm_change(Decision& decision, const ClusterState& before, ClusterState after,
-                     const VmId& vm, ClusterTime now) {
-  if (const auto denial = check_reserve(before, std::move(after), now)) {
+template <class Change>
+void admit_vm_change(Decision& decision, const ClusterState& before, const VmId& vm,
+                     ClusterTime now, ScratchState& scratch, Change change) {
+  if (const auto denial = check_reserve(before, now, scratch, change)) {
     (denial->rejects ? decision.denial : decision.warning) =
         notice::command_vm_admission(before.vms.at(vm).name, denial->reason);
   }
 }
 
 std::optional<Decision> decide_migration(const ClusterState& state, const VmCommandEntry& body,
-                                         ClusterTime now) {
+                                         ClusterTime now, ScratchState& scratch) {
   if (check_migrate_command(state, body)) return std::nullopt;
   const VmState& vm = state.vms.at(body.vm);
   Decision decision = decision_for(state);
@@ -86,53 +98,51 @@ std::optional<Decision> decide_migration(const ClusterState& state, const VmComm
   }
   const NodeId target = std::get<Chosen>(destination).node;
   decision.target = target;
-  ClusterState after = state;
-  after.vms.at(body.vm).holders = {
-      {NodeBoot{target, state.view.members.at(target).boot}, vm.holders.begin()->second}};
-  admit_vm_change(decision, state, std::move(after), body.vm, now);
+  admit_vm_change(decision, state, body.vm, now, scratch, [&](ClusterState& after) {
+    after.vms.at(body.vm).holders = {
+        {NodeBoot{target, state.view.members.at(target).boot}, vm.holders.begin()->second}};
+  });
   return decision;
 }
 
 std::optional<Decision> decide(const ClusterState& state, const VmCommandEntry& body,
-                               ClusterTime now) {
+                               ClusterTime now, ScratchState& scratch) {
   const auto found = state.vms.find(body.vm);
   if (found == state.vms.end()) return std::nullopt;
-  if (body.kind == VmCommandKind::migrate) return decide_migration(state, body, now);
+  if (body.kind == VmCommandKind::migrate) return decide_migration(state, body, now, scratch);
   auto started = new_demand(found->second, body.kind, now);
   if (!started) return std::nullopt;
-  ClusterState after = state;
-  after.vms.at(body.vm) = std::move(*started);
-  // `vm release` only warns about the reserve: it is the only way to restart a VM that is on hold
-  // after an external migration (model/hold.h), and the VM has already passed admission control.
-  if (body.kind == VmCommandKind::release) after.config.cluster.admission = Admission::warn;
   Decision decision = decision_for(state);
-  admit_vm_change(decision, state, std::move(after), body.vm, now);
+  admit_vm_change(decision, state, body.vm, now, scratch, [&](ClusterState& after) {
+    after.vms.at(body.vm) = std::move(*started);
+    // `vm release` only warns about the reserve: it is the only way to restart a VM that is on hold
+    // after an external migration (model/hold.h), and the VM has already passed admission control.
+    if (body.kind == VmCommandKind::release) after.config.cluster.admission = Admission::warn;
+  });
   return decision;
 }
 
 std::optional<Decision> decide(const ClusterState& state, const RestoreCommandEntry& body,
-                               ClusterTime now) {
+                               ClusterTime now, ScratchState& scratch) {
   const auto id = vm_by_name(state, body.request.vm);
   if (!id || !restore_adds_demand(state.vms.at(*id), body.request)) return std::nullopt;
-  ClusterState after = state;
-  after.restores[*id].starts_vm = true;
   Decision decision = decision_for(state);
-  admit_vm_change(decision, state, std::move(after), *id, now);
+  admit_vm_change(decision, state, *id, now, scratch,
+                  [&](ClusterState& after) { after.restores[*id].starts_vm = true; });
   return decision;
 }
 
 // The reserve exists to make maintenance possible, so a drain only ever causes a warning.
 std::optional<Decision> decide(const ClusterState& state, const NodeCommandEntry& body,
-                               ClusterTime now) {
+                               ClusterTime now, ScratchState& scratch) {
   const NodeId id = body.host.node;
   if (body.kind != NodeCommandKind::drain || !state.nodes.contains(id) ||
       state.nodes.at(id).maintenance) {
     return std::nullopt;
   }
-  ClusterState after = state;
-  after.nodes.at(id).maintenance = true;
+  const auto drain = [&](ClusterState& after) { after.nodes.at(id).maintenance = true; };
   Decision decision = decision_for(state);
-  if (const auto denial = check_reserve(state, std::move(after), now)) {
+  if (const auto denial = check_reserve(state, now, scratch, drain)) {
     decision.warning = notice::drain_reserve_warning(node_name(state, id), denial->reason);
   }
   return decision;
@@ -141,9 +151,17 @@ std::optional<Decision> decide(const ClusterState& state, const NodeCommandEntry
 }  // namespace
 
 Body prepare_proposal(const ClusterState& state, Body body, ClusterTime now) {
+  ScratchState scratch;
+  return prepare_proposal(state, std::move(body), now, scratch);
+}
+
+Body prepare_proposal(const ClusterState& state, Body body, ClusterTime now,
+                      ScratchState& scratch) {
   std::visit(
       [&](auto& entry) {
-        if constexpr (requires { entry.decision; }) entry.decision = decide(state, entry, now);
+        if constexpr (requires { entry.decision; }) {
+          entry.decision = decide(state, entry, now, scratch);
+        }
       },
       body);
   return body;
@@ -186,9 +204,9 @@ bool may_need_decision(const Body& body) {
 ValidatedChange evaluate_change(const ClusterState& state, const ChangeConfiguration& change) {
   ValidatedChange validated = validate_change(state, change);
   if (first_error(validated.findings) != nullptr) return validated;
-  if (auto finding = reserve_finding(state, validated.next, change.force_vms, state.time)) {
-    validated.findings.push_back(std::move(*finding));
-  }
+  ScratchState scratch;
+  auto finding = reserve_finding(state, validated.next, change.force_vms, state.time, scratch);
+  if (finding) validated.findings.push_back(std::move(*finding));
   return validated;
 }
 

@@ -4,6 +4,7 @@
 #pragma once
 
 #include "clusterd/engine/admin/apply_config.h"
+#include "clusterd/engine/admin/state_copy.h"
 #include "clusterd/engine/admin/validate_change.h"
 #include "clusterd/model/message.h"
 
@@ -12,6 +13,9 @@ namespace clusterd {
 // Returns `body` with a Decision for `state` at the cluster time `now`, if it needs one. Other
 // messages are returned unchanged. Cannot fail: a denial is part of the decision.
 [[nodiscard]] Body prepare_proposal(const ClusterState& state, Body body, ClusterTime now);
+// Returns the same, and reuses the copy of the state that an earlier call has left in `scratch`.
+[[nodiscard]] Body prepare_proposal(const ClusterState& state, Body body, ClusterTime now,
+                                    ScratchState& scratch);
 
 // Applies the prepared command `body` of `sender` to a copy of the state, so that the next command
 // can be decided before this one has passed through the log. Ignores rejections and other messages.

@@ -209,7 +209,7 @@ WaitOutcome checks_outcome(const ClusterState& state) {
 std::vector<Notice> unplanned_vms(const ClusterState& state, NodeId node,
                                   const std::set<VmId>& planned) {
   std::vector<Notice> vms;
-  for (const auto& [id, vm] : state.vms) {
+  for (const auto& [id, vm] : state.vms.on(node)) {
     const auto host = active_on(vm);
     if (!host || host->node != node || planned.contains(id)) continue;
     vms.push_back(vm.tombstone                             ? notice::remains_deleted(vm.name)
@@ -232,16 +232,23 @@ WaitOutcome drain_outcome(const ClusterState& state, NodeId node, ClusterTime no
   std::vector<Notice> remaining;
   bool blocked = false;
   std::set<VmId> planned;
-  for (const auto& [id, vm] : state.vms) {
+  for (const auto& [id, vm] : state.vms.in(VmSet::busy)) {
     // A VM that has left the node is still in transit until it runs elsewhere.
     const auto on_node = [&](const auto& holder) { return holder.first.node == node; };
     const bool here = std::ranges::any_of(vm.holders, on_node) ||
                       (vm.last_host && vm.last_host->node == node && !active_on(vm));
-    if (!here || !(vm.operation || vm.stale_target)) continue;
+    if (!here) continue;
     leaving.push_back(vm.name);
     planned.insert(id);
   }
-  for (const Relocation& relocation : plan_relocations(state, now).relocations) {
+  std::vector<Relocation> relocations = plan_relocations(state, now).relocations;
+  const auto lacks_target = [](const Relocation& one) {
+    return std::holds_alternative<NoCandidate>(one.result);
+  };
+  // Only the full plan, which costs more, shows whether room is being made.
+  if (std::ranges::any_of(relocations, lacks_target))
+    relocations = plan_vms(state, now).relocations;
+  for (const Relocation& relocation : relocations) {
     if (relocation.from.node != node) continue;
     planned.insert(relocation.vm);
     const std::string& vm = state.vms.at(relocation.vm).name;

@@ -416,8 +416,10 @@ std::uint64_t RequestTracker::prepare_pending(StepContext& context) {
         if (!projected) projected = context.state();
         project_command(*projected, context.self().node, *body);
       }
-      command.body = prepare_proposal(projected ? *projected : context.state(),
-                                      std::move(command.body), context.cluster_now());
+      const ClusterTime now = context.cluster_now();
+      command.body =
+          projected ? prepare_proposal(*projected, std::move(command.body), now)
+                    : prepare_proposal(context.state(), std::move(command.body), now, scratch_);
       proposing->prepared = true;
     }
     earlier.push_back(&command.body);

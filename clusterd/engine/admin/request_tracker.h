@@ -9,6 +9,7 @@
 #include <variant>
 
 #include "clusterd/engine/admin/request_outcome.h"
+#include "clusterd/engine/admin/state_copy.h"
 #include "clusterd/engine/core/step_context.h"
 #include "clusterd/engine/membership/membership.h"
 
@@ -139,6 +140,7 @@ class RequestTracker {
   std::uint64_t next_command_ = 1;
   std::optional<BootstrapRequest> bootstrap_;
   std::optional<Instant> deciding_since_;  // set while a batch needs several steps to decide
+  ScratchState scratch_;                   // not part of a checkpoint
 };
 
 }  // namespace clusterd

@@ -17,6 +17,10 @@ namespace clusterd {
 // the domain XML.
 [[nodiscard]] std::size_t snapshot_budget(const ClusterState& state, const Configuration& config);
 
+// Updates `config.measured`, so that the functions of this file need to measure only the VMs that
+// have changed since.
+void measure_declarations(Configuration& config);
+
 // Returns an error for each limit that replacing state.config with `next` would exceed. A change
 // that does not increase the quantity in question is never rejected.
 [[nodiscard]] std::vector<Finding> check_state_limits(const ClusterState& state,

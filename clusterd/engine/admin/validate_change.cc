@@ -53,6 +53,25 @@ std::optional<Notice> check_node_deletion(const ClusterState& state, const std::
   return std::nullopt;
 }
 
+// Only a text that the change brings, or that a changed VM had, can have become unused.
+void erase_unused_xml(const Configuration& before, const Declarations& upsert,
+                      Configuration& next) {
+  std::set<Digest> unused;
+  for (const auto& [digest, xml] : upsert.domain_xml) unused.insert(unused.end(), digest);
+  for_each_difference(before.vms, next.vms, [&](const std::string&, auto* old, auto*) {
+    if (old != nullptr) unused.insert(old->domain.xml);
+  });
+  for (const auto& [name, vm] : upsert.vms) {
+    if (next.vms.contains(name)) unused.erase(vm.domain.xml);
+  }
+  for (auto vm = next.vms.begin(); vm != next.vms.end() && !unused.empty(); ++vm) {
+    unused.erase(vm->second.domain.xml);
+  }
+  if (unused.size() == 1) next.domain_xml.erase(*unused.begin());
+  if (unused.size() <= 1) return;
+  erase_if(next.domain_xml, [&](const auto& xml) { return unused.contains(xml.first); });
+}
+
 Configuration with_deletions(Configuration config, const ChangeConfiguration& change) {
   for (const auto& name : change.delete_vms) config.vms.erase(name);
   for (const auto& name : change.delete_nodes) config.nodes.erase(name);
@@ -62,9 +81,6 @@ Configuration with_deletions(Configuration config, const ChangeConfiguration& ch
   for (const auto& name : change.delete_repositories) config.repositories.erase(name);
   for (const auto& name : change.delete_sites) config.sites.erase(name);
   for (const auto& name : change.delete_recovery_plans) config.recovery_plans.erase(name);
-  std::set<Digest> used;
-  for (const auto& [name, vm] : config.vms) used.insert(vm.domain.xml);
-  std::erase_if(config.domain_xml, [&](const auto& xml) { return !used.contains(xml.first); });
   return config;
 }
 
@@ -116,7 +132,7 @@ std::vector<Finding> check_against_state(const ClusterState& state,
     add("recovery_plans." + name, notice::delete_not_declared(name));
   }
   for (const auto& [digest, xml] : upsert.domain_xml) {
-    if (digest_of(xml) != digest) add("vms", notice::config_xml_digest_mismatch());
+    if (xml.digest() != digest) add("vms", notice::config_xml_digest_mismatch());
   }
   if (upsert.cluster && !upsert.cluster->name.empty() && upsert.cluster->name != state.name) {
     add("cluster.name", notice::config_cluster_name_fixed(state.name));
@@ -160,16 +176,42 @@ Notice disk_in_use(const ClusterState& state, const std::string& disk, const VmI
                       : notice::disk_used_by_vm(disk, vm.name, writer.str(), node);
 }
 
+// Returns the VMs with a new domain, and those whose disk was attached to another VM. The disks of
+// all others have passed check_disks() in an earlier change.
+VmDeclarations vms_with_contested_disks(const ClusterState& state, const Configuration& next) {
+  VmDeclarations vms;
+  for_each_difference(state.config.vms, next.vms, [&](const auto& name, auto* old, auto* now) {
+    if (now == nullptr || (old != nullptr && old->domain == now->domain)) return;
+    vms.adopt(next.vms.find(name));
+  });
+  for (const auto& [id, vm] : state.vms) {
+    if (!vm.definition.shared_with.empty() && next.vms.contains(vm.name)) {
+      vms.adopt(next.vms.find(vm.name));
+    }
+  }
+  return vms;
+}
+
 // Rejects a disk that another VM may still be running with, even if that VM no longer declares it
 // or was deleted (R25).
 std::vector<Finding> check_disks(const ClusterState& state, const Configuration& next) {
+  const VmDeclarations suspects = vms_with_contested_disks(state, next);
+  std::set<std::string_view> wanted;
+  for (const auto& [name, vm] : suspects) {
+    for (const auto& [key, device] : vm.domain.devices) {
+      if (!device.writes.empty()) wanted.insert(without_servers(device.writes));
+    }
+  }
+  if (wanted.empty()) return {};
   DiskIndex<VmId> writers;
   for (const auto& [id, vm] : state.vms) {
     if (vm.holders.empty() && !vm.hold) continue;
-    for (const std::string& disk : vm.definition.disks) writers.add(disk, id);
+    for (const std::string& disk : vm.definition.disks) {
+      if (wanted.contains(without_servers(disk))) writers.add(disk, id);
+    }
   }
   std::vector<Finding> findings;
-  for (const auto& [name, vm] : next.vms) {
+  for (const auto& [name, vm] : suspects) {
     const auto is_other = [own = vm.domain.uuid](const VmId& id) { return id != own; };
     // The disk of an unchanged declaration may have been detached and given to another VM.
     const auto known = state.vms.find(vm.domain.uuid);
@@ -195,6 +237,7 @@ ValidatedChange validate_change(const ClusterState& state, const ChangeConfigura
                              ? merge(state.config, change.upsert)
                              : merge(with_new_names(state.config, renamed), change.upsert);
   ValidatedChange result{{}, with_deletions(std::move(merged), change)};
+  erase_unused_xml(state.config, change.upsert, result.next);
   if (state.cluster == ClusterId{}) {
     result.findings = {{"", notice::config_cluster_not_initialized()}};
     return result;
@@ -211,12 +254,13 @@ ValidatedChange validate_change(const ClusterState& state, const ChangeConfigura
   append(check_against_state(state, change));
   if (purpose != Purpose::offer) append(check_received_plans(state, change));
   append(check_renames(state, result.next));
-  append(check(result.next, purpose == Purpose::offer ? Purpose::replica : purpose));
+  append(recheck(result.next, purpose == Purpose::offer ? Purpose::replica : purpose));
   append(check_disks(state, result.next));
   append(check_outdated_disks(state, change));
   append(check_resources_in_use(state, result.next));
   append(check_repositories_in_use(state, result.next));
   append(check_plan_changes(state, result.next));
+  measure_declarations(result.next);
   append(check_state_limits(state, result.next));
   return result;
 }

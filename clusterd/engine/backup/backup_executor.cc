@@ -4,9 +4,9 @@
 #include <utility>
 
 #include "clusterd/engine/backup/job_request.h"
+#include "clusterd/engine/constraints/capacity.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/restore/restore_job.h"
-#include "clusterd/engine/scheduler/capacity.h"
 
 namespace clusterd {
 namespace {

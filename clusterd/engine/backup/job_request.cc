@@ -31,11 +31,11 @@ BackupSubject backup_subject(const ClusterState& state, const VmId& id) {
   if (found == state.vms.end() || found->second.tombstone) return {id};
   const VmState& vm = found->second;
   const VmDeclaration& declaration = *vm_declaration(state, vm);
-  BackupSubject subject{id, vm.name, config.domain_xml.at(declaration.domain.xml),
+  BackupSubject subject{id, vm.name, config.domain_xml.at(declaration.domain.xml).text(),
                         vm.definition.changes, vm.firmware.files};
   Declarations& declared = subject.declarations;
   declared.vms[vm.name] = declaration;
-  declared.domain_xml[declaration.domain.xml] = subject.xml;
+  declared.domain_xml[declaration.domain.xml] = config.domain_xml.at(declaration.domain.xml);
   if (const VmPolicy* profile = profile_of(config, declaration)) {
     declared.profiles[declaration.profile] = *profile;
   }

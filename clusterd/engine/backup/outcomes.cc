@@ -189,6 +189,7 @@ std::vector<Notice> describe_outcome(const ClusterState& state, const BackupOutc
 void update_backup_records(ClusterState& state) {
   BackupState& backups = state.backups;
   const Configuration& config = state.config;
+  if (config.repositories.empty() && backups.repositories.empty()) return;
   std::erase_if(backups.repositories, [&](const auto& record) {
     const auto declared = config.repositories.find(record.first);
     return declared == config.repositories.end() ||

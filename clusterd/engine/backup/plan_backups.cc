@@ -10,10 +10,10 @@
 #include "clusterd/engine/backup/policy.h"
 #include "clusterd/engine/backup/schedule.h"
 #include "clusterd/engine/backup/slots.h"
+#include "clusterd/engine/constraints/constraints.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/readiness/needs.h"
 #include "clusterd/engine/restore/restore_job.h"
-#include "clusterd/engine/scheduler/constraints.h"
 #include "clusterd/notices/backup.h"
 
 namespace clusterd {

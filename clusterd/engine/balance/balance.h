@@ -9,6 +9,7 @@
 #include <optional>
 
 #include "clusterd/engine/balance/balance_guard.h"
+#include "clusterd/engine/balance/measured_load.h"
 #include "clusterd/model/message.h"
 #include "clusterd/model/state.h"
 
@@ -18,6 +19,11 @@ namespace clusterd {
 // that the migration keeps the failover reserve takes up to a few hundred milliseconds in a large
 // cluster. Precondition: balance_blocker() returns no reason to block balancing.
 [[nodiscard]] std::optional<MigrateVm> next_balance_migration(const ClusterState& state,
-                                                              ClusterTime now);
+                                                              ClusterTime now,
+                                                              const MeasuredLoad& load = {});
+
+// Returns when the samples will reflect the last migration, or nullopt if they already do.
+[[nodiscard]] std::optional<ClusterTime> load_settles_at(const ClusterState& state,
+                                                         ClusterTime now);
 
 }  // namespace clusterd

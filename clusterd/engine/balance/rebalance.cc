@@ -10,9 +10,9 @@
 #include <tuple>
 #include <utility>
 
+#include "clusterd/engine/constraints/cpu_pools.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/definition/partial_disks.h"
-#include "clusterd/engine/scheduler/cpu_pools.h"
 #include "clusterd/engine/scheduler/placement.h"
 #include "clusterd/notices/reserve.h"
 
@@ -55,6 +55,7 @@ Shift shift(const NodeCapacity& before, const NodeCapacity& after) {
 struct Gain {
   std::int64_t preferences = 0;
   std::int64_t backup = 0;  // 1 if it leaves a backup node, -1 if it enters one
+  std::int64_t relief = 0;  // see LoadModel::relief()
   std::int64_t load = 0;
 
   friend auto operator<=>(const Gain&, const Gain&) = default;
@@ -81,21 +82,21 @@ struct MigratableVm {
 
 class Balancer {
  public:
-  Balancer(const ClusterState& state, ClusterTime now, const RebalanceRules& rules)
-      : state_(state), now_(now), rules_(rules), prover_(rules.effort) {}
+  Balancer(const ClusterState& state, ClusterTime now, const RebalanceRules& rules,
+           const MeasuredLoad& load)
+      : state_(state), now_(now), rules_(rules), prover_(rules.effort), measured_(state, load) {}
 
   Rebalance run() {
     Rebalance result;
-    result.spread_before = result.spread_after = spread(PlacementInput(state_, now_));
+    result.spread_before = result.spread_after = reported_spread();
     result.blocked_by = blocker();
     if (result.blocked_by) return result;
-    reserve_ = prover_.prove(state_, now_);
     while (result.migrations.size() < rules_.max_migrations) {
       const auto migration = next();
       if (!migration) break;
       result.migrations.push_back(*migration);
     }
-    result.spread_after = spread(PlacementInput(state_, now_));
+    result.spread_after = reported_spread();
     return result;
   }
 
@@ -113,7 +114,7 @@ class Balancer {
     const PlacementInput input(state_, now_);
     std::vector<Candidate> candidates;
     read_loads(input);
-    const bool uneven = spread(input) >= rules_.threshold;
+    const bool uneven = spread(false) >= rules_.threshold;
     for (const auto& [id, vm] : state_.vms) {
       const auto migratable = as_migratable(input, id, vm);
       if (migratable) add_candidates(input, *migratable, uneven, candidates);
@@ -127,6 +128,7 @@ class Balancer {
       if (++proofs_ > rules_.max_proofs) break;
       if (!keeps_reserve(candidate.migration)) continue;
       migrated_.insert(candidate.migration.vm);
+      measured_.migrate(candidate.migration.vm, candidate.migration.from, candidate.migration.to);
       return Recommendation{candidate.migration, candidate.reason};
     }
     return std::nullopt;
@@ -144,16 +146,21 @@ class Balancer {
     }
   }
 
-  std::uint32_t spread(const PlacementInput& input) {
-    read_loads(input);
+  std::uint32_t reported_spread() {
+    read_loads(PlacementInput(state_, now_));
+    return std::max(spread(false), spread(true));
+  }
+
+  [[nodiscard]] std::uint32_t spread(bool measured) const {
     std::int64_t widest = 0;
     for (const std::size_t i : {std::size_t{0}, std::size_t{1}}) {
       std::int64_t lowest = std::numeric_limits<std::int64_t>::max();
       std::int64_t highest = 0;
       for (const auto& [id, load] : loads_) {
-        if (!load.counts) continue;
-        lowest = std::min(lowest, shares(load.room)[i]);
-        highest = std::max(highest, shares(load.room)[i]);
+        const auto values = measured ? measured_.load_of(id) : shares(load.room);
+        if (!load.counts || !values) continue;
+        lowest = std::min(lowest, (*values)[i]);
+        highest = std::max(highest, (*values)[i]);
       }
       widest = std::max(widest, highest - lowest);
     }
@@ -174,7 +181,8 @@ class Balancer {
     }
     auto rules = resolved(state_, vm);
     if (!rules || rules->migration != MigrationPolicy::live) return std::nullopt;
-    const bool returns = vm.migration.home && rules->failback == Failback::automatic;
+    const bool away = vm.migration.home && vm.migration.home != host.node;
+    const bool returns = away && rules->failback == Failback::automatic;
     if (rules_.unattended && (returns || vm.migration.cooldown_until > now_)) return std::nullopt;
     return MigratableVm{id, &vm, std::move(*rules), host.node};
   }
@@ -207,8 +215,13 @@ class Balancer {
         one.reason = RebalanceReason::preference;
       } else if (one.gain.preferences == 0 && one.gain.backup > 0) {
         one.reason = RebalanceReason::backup;
-      } else if (one.gain.preferences != 0 || one.gain.backup != 0 || !uneven || !from.counts ||
-                 !to.counts || one.gain.load < std::max<std::int64_t>(cost, 1)) {
+      } else if (one.gain.preferences != 0 || one.gain.backup != 0 || !from.counts || !to.counts) {
+        continue;
+      } else if (const std::int64_t relief = measured_.relief(vm.id, vm.from, node.id)) {
+        one.gain.relief = relief;
+        one.reason = RebalanceReason::overload;
+      } else if (!uneven || one.gain.load < std::max<std::int64_t>(cost, 1) ||
+                 !measured_.has_headroom(vm.id, vm.from, node.id)) {
         continue;
       }
       candidates.push_back(one);
@@ -245,10 +258,11 @@ class Balancer {
 
   // Applies the migration to state_, and reverts it if it reduces the reserve.
   bool keeps_reserve(const PlannedMigration& migration) {
+    if (!reserve_) reserve_ = prover_.prove(state_, now_);
     simulate(migration.vm, migration.to);
     Reserve after = prover_.prove(state_, now_);
     const bool unproven = rules_.unattended && after.proof != Proof::exact;
-    if (unproven || after.tolerated < reserve_.tolerated) {
+    if (unproven || after.is_less_than(*reserve_)) {
       simulate(migration.vm, migration.from);
       return false;
     }
@@ -260,7 +274,8 @@ class Balancer {
   ClusterTime now_;
   RebalanceRules rules_;
   ReserveProver prover_;
-  Reserve reserve_;
+  LoadModel measured_;
+  std::optional<Reserve> reserve_;  // proven only once a migration is worth it
   std::map<NodeId, NodeLoad> loads_;
   std::set<VmId> migrated_;  // each VM migrates at most once in a plan
   std::size_t proofs_ = 0;
@@ -268,8 +283,9 @@ class Balancer {
 
 }  // namespace
 
-Rebalance rebalance(const ClusterState& state, ClusterTime now, const RebalanceRules& rules) {
-  return Balancer(state, now, rules).run();
+Rebalance rebalance(const ClusterState& state, ClusterTime now, const RebalanceRules& rules,
+                    const MeasuredLoad& load) {
+  return Balancer(state, now, rules, load).run();
 }
 
 RebalanceReport report_rebalance(const ClusterState& state, const Rebalance& rebalance) {

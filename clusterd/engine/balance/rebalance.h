@@ -4,7 +4,8 @@
 // The algorithm is a greedy local search that minimizes these costs, most important first:
 // 1. Violated `prefer` rules, including the position in `prefer.nodes`.
 // 2. VMs on backup nodes, which should stay empty.
-// 3. Load imbalance: the sum of the squared memory and vCPU utilizations of the worker nodes. The
+// 3. The measured load of overloaded nodes (measured_load.h), as far as there are fresh samples.
+// 4. Load imbalance: the sum of the squared memory and vCPU allocations of the worker nodes. The
 //    squares make one node at 90 % more expensive than two at 45 %.
 // A migration must improve the most important cost that it changes, and must satisfy all hard
 // constraints. It must not reduce the number of node failures that the reserve (reserve.h) covers.
@@ -16,6 +17,7 @@
 #include <cstdint>
 #include <vector>
 
+#include "clusterd/engine/balance/measured_load.h"
 #include "clusterd/engine/reserve/reserve.h"
 #include "clusterd/model/api/report.h"
 
@@ -46,6 +48,7 @@ struct Rebalance {
   std::optional<Notice> blocked_by;        // why no VM may be migrated now
   std::vector<Recommendation> migrations;  // each is valid once the earlier ones have completed
   // The difference in utilization between the most and the least loaded worker node, in millionths.
+  // It is the larger one of the allocated and the measured difference.
   std::uint32_t spread_before = 0;
   std::uint32_t spread_after = 0;
   friend bool operator==(const Rebalance&, const Rebalance&) = default;
@@ -56,7 +59,7 @@ struct Rebalance {
 // Nothing is recommended while a node is lost or starts are blocked. Takes O(migrations * VMs *
 // nodes), plus one reserve proof for each candidate that is tried.
 [[nodiscard]] Rebalance rebalance(const ClusterState& state, ClusterTime now,
-                                  const RebalanceRules& rules = {});
+                                  const RebalanceRules& rules = {}, const MeasuredLoad& load = {});
 
 // Returns the result with names instead of ids. `state` is the one that rebalance() was given.
 [[nodiscard]] RebalanceReport report_rebalance(const ClusterState& state,

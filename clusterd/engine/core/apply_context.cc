@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "clusterd/engine/core/effective_domain.h"
 #include "clusterd/notices/core.h"
 
 namespace clusterd {
@@ -53,6 +54,11 @@ void release_holder(ClusterState& state, VmId id, const NodeBoot& holder) {
   vm.eligible_since = state.time;
   vm.stops_failed = 0;
   vm.next_stop = ClusterTime{};
+  // A VM that was declared smaller while it ran has counted with its old size until now.
+  const bool stopped = vm.holders.empty() && !vm.hold && desired(vm) == DesiredState::stopped;
+  if (const VmDeclaration* declaration = stopped ? vm_declaration(state, vm) : nullptr) {
+    vm.size = size_of(state.config, *declaration, effective_domain(vm, *declaration).size);
+  }
   erase_unused_tombstone(state, id);
 }
 

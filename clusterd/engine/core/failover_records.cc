@@ -1,6 +1,7 @@
 #include "clusterd/engine/core/failover_records.h"
 
 #include <algorithm>
+#include <iterator>
 #include <numeric>
 
 #include "clusterd/engine/core/apply_context.h"
@@ -18,7 +19,7 @@ void open_failover(ClusterState& state, const FlatSet<NodeId>& lost, ClusterTime
   failover.coordinator = planner;
   for (const NodeId& id : lost) {
     const NodeState& node = state.nodes.at(id);
-    for (auto& [vm_id, vm] : state.vms) {
+    for (const auto& [vm_id, vm] : state.vms.on(id)) {
       const NodeBoot host{id, node.boot};
       if (!vm.holders.contains(host) || !should_run(vm)) continue;
       VmRecovery recovery;
@@ -52,13 +53,16 @@ bool active_in_view(const ClusterState& state, const VmState& vm) {
 }  // namespace
 
 void settle_failovers(ClusterState& state) {
+  const VmTable& vms = state.vms;
   for (auto& numbered : state.failovers) {
     FailoverRecord& failover = numbered.second;
     if (failover.done) continue;
+    // Equal VMs start in the order of their ids, so the search from the end is usually short.
+    const auto last = std::reverse_iterator(failover.vms.end());
     const bool waiting =
-        std::any_of(failover.vms.begin(), failover.vms.end(), [&](const auto& entry) {
-          const auto vm = state.vms.find(entry.first);
-          if (vm == state.vms.end() || vm->second.failover != failover.id) return false;
+        std::any_of(last, std::reverse_iterator(failover.vms.begin()), [&](const auto& entry) {
+          const auto vm = vms.find(entry.first);
+          if (vm == vms.end() || vm->second.failover != failover.id) return false;
           return should_run(vm->second) && !active_in_view(state, vm->second);
         });
     // The failover also ends if the node returns with its VMs before it is confirmed dead.

@@ -72,8 +72,8 @@ void cancel_power_on(NodeState& node) {
 void end_maintenance(ClusterState& state, NodeId id) {
   state.nodes.at(id).maintenance = false;
   state.nodes.at(id).drained_boot.reset();
-  for (auto& [vm_id, vm] : state.vms) {
-    if (vm.migration.home == id) vm.migration.next = state.time;
+  for (const auto& [vm_id, vm] : state.vms) {
+    if (vm.migration.home == id) state.vms.at(vm_id).migration.next = state.time;
   }
 }
 

@@ -20,7 +20,7 @@ void rename_in(VmPolicy& policy, const std::string& from, const std::string& to)
   for (auto* names : {&rules.allow, &rules.avoid}) {
     if (names->erase(from) != 0) names->insert(to);
   }
-  std::replace(rules.prefer.nodes.begin(), rules.prefer.nodes.end(), from, to);
+  for (auto& tier : rules.prefer.nodes) std::replace(tier.begin(), tier.end(), from, to);
 }
 
 }  // namespace
@@ -87,8 +87,9 @@ Configuration with_new_names(Configuration config,
   for (const auto& [from, to] : renamed) {
     config.nodes[to] = config.nodes.extract(from).mapped();
     for (auto& [name, profile] : config.profiles) rename_in(profile, from, to);
-    for (auto& [name, vm] : config.vms) rename_in(vm.policy, from, to);
+    for (auto& [name, vm] : config.vms.edit_all()) rename_in(vm.policy, from, to);
   }
+  config.vms = VmDeclarations(config.vms);  // a copy can share its elements again
   return config;
 }
 

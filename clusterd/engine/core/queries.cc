@@ -134,17 +134,6 @@ const HealthPolicy* health_policy(const ClusterState& state, const VmState& vm) 
   return policy != nullptr && has_checks(*policy) ? policy : nullptr;
 }
 
-DesiredState desired(const VmState& vm) {
-  if (vm.tombstone) return DesiredState::unmanaged;
-  if (vm.restraints.plan >= PlanGate::closed) return DesiredState::stopped;
-  const DesiredState wanted = vm.commanded.value_or(vm.declared);
-  return vm.restraints.parked && wanted == DesiredState::running ? DesiredState::stopped : wanted;
-}
-
-bool should_run(const VmState& vm) {
-  return desired(vm) == DesiredState::running && !vm.guest_off && !vm.hold;
-}
-
 bool ran_before(const VmState& vm) {
   return vm.last_host.has_value() && vm.next_cause != Cause::desired;
 }
@@ -338,11 +327,8 @@ namespace {
 // Returns the sum of the priorities of the VMs that the node holds.
 std::uint64_t weight_of(const ClusterState& state, NodeId node) {
   std::uint64_t weight = 0;
-  for (const auto& [id, vm] : state.vms) {
-    const bool here = std::any_of(vm.holders.begin(), vm.holders.end(),
-                                  [&](const auto& holder) { return holder.first.node == node; });
-    const auto rules = here ? resolved(state, vm) : std::nullopt;
-    if (rules) weight += rules->priority;
+  for (const auto& [id, vm] : state.vms.on(node)) {
+    if (const auto rules = resolved(state, vm)) weight += rules->priority;
   }
   return weight;
 }
@@ -468,8 +454,8 @@ bool holds_vms(const ClusterState& state, const NodeBoot& host) {
   for (const auto& [name, plan] : state.sites.plans) {
     if (plan.receiving_node == host) return true;
   }
-  return std::any_of(state.vms.begin(), state.vms.end(),
-                     [&](const auto& vm) { return vm.second.holders.contains(host); });
+  return std::ranges::any_of(state.vms.on(host.node),
+                             [&](const auto& vm) { return vm.second.holders.contains(host); });
 }
 
 bool may_be_off_instead(const ClusterState& state, NodeId id, const Loss& other) {

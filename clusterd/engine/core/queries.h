@@ -104,13 +104,6 @@ namespace clusterd {
 // Returns nullptr if the VM has no health checks or is a tombstone.
 [[nodiscard]] const HealthPolicy* health_policy(const ClusterState& state, const VmState& vm);
 
-// Returns the state that an operator commanded, or else the declared state. A tombstone is
-// unmanaged. While the cluster is shut down, `running` becomes `stopped`. So does every state while
-// the VM's recovery plan does not allow it to run at this site.
-[[nodiscard]] DesiredState desired(const VmState& vm);
-// Returns true if the desired state is `running`, the guest has not shut itself down, and the VM is
-// not held after an external migration (hold.h).
-[[nodiscard]] bool should_run(const VmState& vm);
 // Returns true if the VM has run and was not stopped by a command or by its declaration.
 [[nodiscard]] bool ran_before(const VmState& vm);
 // Returns how long the guest may take to shut down before it is destroyed. The declared timeout is

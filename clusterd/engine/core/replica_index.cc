@@ -5,39 +5,29 @@
 #include "clusterd/engine/core/queries.h"
 
 namespace clusterd {
-namespace {
 
-ReplicaIndex::Vm index_row(const ClusterState& state, const VmId& id, const VmState& vm,
-                           const NodeBoot& self) {
-  const bool awaited = vm.awaiting.contains(self.node);
+ReplicaIndex::Vm ReplicaIndex::row(const VmId& id, const VmState& vm, const NodeBoot& self) {
   const auto holder = vm.holders.find(self);
-  if (holder == vm.holders.end()) return {id, &vm, nullptr, nullptr, awaited};
-  return {id, &vm, &holder->second, health_policy(state, vm), awaited};
+  const ObservedState* held = holder == vm.holders.end() ? nullptr : &holder->second;
+  return {id, &vm, held, vm.awaiting.contains(self.node)};
 }
-
-bool is_busy(const VmState& vm) {
-  return vm.operation || vm.stale_target;
-}
-
-}  // namespace
 
 void ReplicaIndex::read(const ClusterState& state, const NodeBoot& self, Incarnation incarnation) {
-  vms.clear();
   busy.clear();
-  for (const auto& [id, vm] : state.vms) {
-    vms.push_back(index_row(state, id, vm, self));
-    if (is_busy(vm)) busy.push_back(vms.back());
-  }
+  for (const auto& [id, vm] : state.vms.in(VmSet::busy)) busy.push_back(row(id, vm, self));
   read_nodes(state, self, incarnation);
 }
 
 void ReplicaIndex::update(const ClusterState& state, const NodeBoot& self, Incarnation incarnation,
-                          const VmId& changed) {
-  Vm& vm = *std::ranges::lower_bound(vms, changed, {}, &Vm::id);
-  vm = index_row(state, changed, *vm.state, self);
-  auto place = std::ranges::lower_bound(busy, changed, {}, &Vm::id);
-  if (place != busy.end() && place->id == changed) place = busy.erase(place);
-  if (is_busy(*vm.state)) busy.insert(place, vm);
+                          const std::vector<VmId>& changed) {
+  for (const VmId& id : changed) {
+    auto place = std::ranges::lower_bound(busy, id, {}, &Vm::id);
+    if (place != busy.end() && place->id == id) place = busy.erase(place);
+    const auto vm = state.vms.find(id);
+    if (vm != state.vms.end() && is_in(VmSet::busy, vm->second)) {
+      busy.insert(place, row(id, vm->second, self));
+    }
+  }
   read_nodes(state, self, incarnation);
 }
 

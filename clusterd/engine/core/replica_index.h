@@ -15,22 +15,21 @@ struct ReplicaIndex {
   struct Vm {
     VmId id;
     const VmState* state = nullptr;
-    const ObservedState* held = nullptr;   // this node's last report; null if it is not a holder
-    const HealthPolicy* health = nullptr;  // set if this node is a holder and the VM has a policy
-    bool awaited = false;                  // this node must still report whether it runs the VM
+    const ObservedState* held = nullptr;  // this node's last report; null if it is not a holder
+    bool awaited = false;                 // this node must still report whether it runs the VM
   };
 
-  // Rebuilds the index for the daemon `incarnation` on `self`, in O(VMs + nodes). The index points
-  // into `state` and becomes invalid when that changes.
+  [[nodiscard]] static Vm row(const VmId& id, const VmState& vm, const NodeBoot& self);
+
+  // Rebuilds the index for the daemon `incarnation` on `self`, in O(busy VMs + nodes). The index
+  // points into `state` and becomes invalid when that changes.
   void read(const ClusterState& state, const NodeBoot& self, Incarnation incarnation);
-  // Updates the index after an entry that changed no VM but `changed`, which must still exist.
-  // O(log VMs + busy VMs + nodes).
+  // Updates the index after an entry that changed no VMs but those in `changed`.
   void update(const ClusterState& state, const NodeBoot& self, Incarnation incarnation,
-              const VmId& changed);
+              const std::vector<VmId>& changed);
 
   // All lists are sorted by id.
-  Position position;  // of the state that was read
-  std::vector<Vm> vms;
+  Position position;           // of the state that was read
   std::vector<Vm> busy;        // VMs with an open operation or a VmState::stale_target
   std::vector<NodeId> synced;  // the synced members
   std::vector<NodeId> lost;    // nodes that are lost and not yet confirmed dead

@@ -41,6 +41,8 @@ void StepContext::set_waiting(std::optional<Notice> reason) {
 }
 
 void StepContext::emit(Effect&& effect) {
+  // Effects are large. Doubling would touch twice the memory for the thousands of a large change.
+  if (effects_.size() == effects_.capacity()) effects_.reserve(8 * effects_.size());
   effects_.push_back(std::move(effect));
 }
 
@@ -83,6 +85,8 @@ bool StepContext::begin_once(const OpId& op) {
 
 void StepContext::begin_step(Instant now) {
   now_ = std::max(now_, now);
+  constexpr std::size_t kMaxKeptEffects = 1024;
+  if (effects_.capacity() > kMaxKeptEffects) effects_ = Effects();
   effects_.clear();
 }
 

@@ -74,8 +74,8 @@ DomainFacts with_changes(DomainFacts domain, const DeviceChanges& changes) {
     resize(domain.size, find_device(domain.signatures, key), signature_of(device));
     domain.signatures.erase(key);
     domain.devices.erase(key);
-    if (device) domain.signatures[key] = device->signature;
-    if (device && device->facts) domain.devices[key] = *device->facts;
+    if (device) domain.signatures.emplace(key, device->signature);
+    if (device && device->facts) domain.devices.emplace(key, *device->facts);
   }
   return domain;
 }
@@ -110,7 +110,7 @@ void update_running(ClusterState& state, const VmId& id, VmState& vm, const std:
     resize(definition.started_with, before, signature_of(device));
   }
   definition.running.erase(key);
-  if (device) definition.running[key] = device->signature;
+  if (device) definition.running.emplace(key, device->signature);
 }
 
 void record_changes(ClusterState& state, NodeId node, const ReportDevices& report, VmState& vm) {
@@ -245,30 +245,37 @@ void update_effective_domain(VmState& vm, const DomainFacts& declared) {
 
 // `apply` rejects declarations that share a disk, so only a recorded change can cause that.
 void find_shared_disks(ClusterState& state) {
-  bool any_changed = false;
-  for (auto& [id, vm] : state.vms) {
-    vm.definition.shared_with.clear();
-    any_changed = any_changed || !vm.definition.changes.empty();
+  std::vector<VmId> changed;
+  std::set<std::string, std::less<>> attached;
+  for (const auto& [id, vm] : state.vms) {
+    if (!vm.definition.shared_with.empty()) state.vms.at(id).definition.shared_with.clear();
+    if (!vm.definition.changes.empty()) changed.push_back(id);
+    for (const auto& [key, device] : vm.definition.changes) {
+      if (!device || !device->signature.written) continue;
+      attached.emplace(without_servers(device->signature.source));
+    }
   }
-  if (!any_changed) return;
+  if (attached.empty()) return;
   DiskIndex<VmId> writers;
   for (const auto& [id, vm] : state.vms) {
     const DomainFacts* domain = effective_domain(state, vm);
     std::set<std::string> disks = vm.definition.disks;
     if (domain != nullptr) disks.merge(exclusive_disks(domain->devices));
-    for (const std::string& disk : disks) writers.add(disk, id);
+    for (const std::string& disk : disks) {
+      if (attached.contains(without_servers(disk))) writers.add(disk, id);
+    }
   }
-  for (auto& entry : state.vms) {
-    auto& shared_with = entry.second.definition.shared_with;
-    for (const auto& [key, device] : entry.second.definition.changes) {
+  for (const VmId& own : changed) {
+    VmDefinition& definition = state.vms.at(own).definition;
+    for (const auto& [key, device] : definition.changes) {
       if (!device || !device->signature.written) continue;
       const std::string& disk = device->signature.source;
       const auto is_new = [&](const VmId& id) {
-        return id != entry.first && !shared_with.contains(id);
+        return id != own && !definition.shared_with.contains(id);
       };
       while (const VmId* other = writers.find(disk, is_new)) {
-        shared_with[*other] = disk;
-        state.vms.at(*other).definition.shared_with[entry.first] = disk;
+        definition.shared_with[*other] = disk;
+        state.vms.at(*other).definition.shared_with[own] = disk;
       }
     }
   }

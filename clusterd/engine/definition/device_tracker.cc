@@ -8,17 +8,18 @@
 
 namespace clusterd {
 
-void DeviceTracker::reconcile(StepContext& context, bool dirty) {
-  if (!dirty && unlogged_.empty() && !awaits_durability_) return;
+void DeviceTracker::reconcile(StepContext& context, const VmScope& changed) {
+  VmScope scope = unfinished_.take();
+  const bool could_act = std::exchange(could_act_, context.may_act());
+  scope.add(could_act_ && !could_act ? VmScope::all() : changed);
   unlogged_.clear();
-  awaits_durability_ = false;
   const auto& vms = context.state().vms;
-  std::erase_if(held_, [&](const VmId& id) { return !vms.contains(id); });
-  std::erase_if(kept_, [&](const auto& entry) { return !vms.contains(entry.first); });
-  for (const auto& [id, domain] : domains_.domains()) {
-    if (!domain.devices) continue;
-    if (const auto vm = vms.find(id); vm != vms.end()) track(context, id, vm->second, domain);
-  }
+  scope.erase_deleted(vms, held_);
+  scope.erase_deleted(vms, kept_);
+  scope.for_each(vms, [&](const VmId& id, const VmState& vm) {
+    const CachedDomain* domain = domains_.find(id);
+    if (domain != nullptr && domain->devices) track(context, id, vm, *domain);
+  });
 }
 
 void DeviceTracker::track(StepContext& context, const VmId& id, const VmState& vm,
@@ -42,6 +43,7 @@ void DeviceTracker::track(StepContext& context, const VmId& id, const VmState& v
   if (report.changes.empty()) return forget_saved(context, id, domain);
 
   unlogged_.insert(id);
+  unfinished_.add(id);
   if (on_this_node && domain.generation != vm.generation) {
     if (domains_.is_connected() && !domains_.is_querying(id)) domains_.query(context, id);
     return;
@@ -59,7 +61,7 @@ void DeviceTracker::forget_saved(StepContext& context, const VmId& id, const Cac
   const ClusterState& state = context.state();
   if (!context.may_act() || view_blocker(state) || is_dead(state, context.self_boot()) ||
       !context.durable_everywhere(state.durable_floor)) {
-    awaits_durability_ = true;
+    unfinished_.add(id);
     return;
   }
   context.emit(KeepDevices{id, std::nullopt, domain.state == DomainState::absent});

@@ -15,14 +15,15 @@ class DeviceTracker {
  public:
   explicit DeviceTracker(DomainCache& domains) : domains_(domains) {}
 
-  // `dirty` must be set if the cache or the replica may have changed since the last call.
-  void reconcile(StepContext& context, bool dirty);
+  // `changed` must contain the VMs that may have changed in the cache or in the replica since the
+  // last call.
+  void reconcile(StepContext& context, const VmScope& changed);
   // Returns true while the VM's absence must not be reported, because the log lacks a change.
   [[nodiscard]] bool has_unlogged_changes(const VmId& id) const { return unlogged_.contains(id); }
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.unlogged_, s.kept_, s.held_, s.awaits_durability_);
+    f(s.unlogged_, s.kept_, s.held_, s.unfinished_, s.could_act_);
   }
 
  private:
@@ -33,7 +34,8 @@ class DeviceTracker {
   std::set<VmId> unlogged_;
   std::map<VmId, RunningDevices> kept_;  // by KeepDevices
   std::set<VmId> held_;  // this daemon has been a holder, so it has reported their saved devices
-  bool awaits_durability_ = false;
+  VmScope unfinished_;   // their changes are not yet logged, or not yet durable
+  bool could_act_ = false;
 };
 
 // Proposes the changes in `saved`, the devices of a domain that the open operation of the VM found

@@ -11,7 +11,7 @@ void DiskMonitor::on(StepContext&, const ReportDisks& event) {
   const auto watch = watches_.find(event.vm);
   if (watch == watches_.end() || watch->second.generation != event.generation) return;
   watch->second.observed = event.disks;
-  unlogged_ = true;
+  unlogged_.add(event.vm);
 }
 
 void DiskMonitor::on(StepContext&, const LocksReleased& event) {
@@ -19,49 +19,44 @@ void DiskMonitor::on(StepContext&, const LocksReleased& event) {
   if (!event.problem.empty() || !event.blocklisted.empty()) results_[event.vm] = event;
 }
 
-void DiskMonitor::reconcile(StepContext& context, bool changed) {
+void DiskMonitor::reconcile(StepContext& context, const VmScope& changed) {
   if (!context.synced()) return;
-  if (changed) update_watches(context);
-  if (changed || unlogged_) report_statuses(context);
+  const VmTable& vms = context.state().vms;
+  VmScope scope = unlogged_.take();
+  scope.add(changed);
+  for (const VmId& id : scope.deleted(vms, watches_)) unwatch(context, id);
+  scope.for_each(vms, [&](const VmId& id, const VmState& vm) {
+    if (!may_report_disks(vm, context.self_boot())) return unwatch(context, id);
+    update_watch(context, id, vm.generation);
+    // If a VM is active twice, its nodes must not overwrite each other's report in turn.
+    if (active_on(vm) == context.self_boot()) report_statuses(context, id);
+  });
   release_locks(context);
   report_releases(context);
 }
 
-void DiskMonitor::update_watches(StepContext& context) {
-  const ClusterState& state = context.state();
-  for (auto watch = watches_.begin(); watch != watches_.end();) {
-    const auto vm = state.vms.find(watch->first);
-    if (vm != state.vms.end() && may_report_disks(vm->second, context.self_boot())) {
-      ++watch;
-      continue;
-    }
-    context.emit(UnwatchDisks{watch->first});
-    watch = watches_.erase(watch);
-  }
-  for (const ReplicaIndex::Vm& vm : context.index().vms) {
-    if (vm.held == nullptr || !may_report_disks(*vm.state, context.self_boot())) continue;
-    const Generation generation = vm.state->generation;
-    const auto [watch, added] = watches_.try_emplace(vm.id);
-    if (!added && watch->second.generation == generation) continue;
-    watch->second = {generation, std::nullopt};
-    releasing_.erase(vm.id);
-    context.emit(WatchDisks{vm.id, generation, current_disks(state, vm.id)});
-  }
+void DiskMonitor::unwatch(StepContext& context, const VmId& vm) {
+  if (watches_.erase(vm) > 0) context.emit(UnwatchDisks{vm});
 }
 
-void DiskMonitor::report_statuses(StepContext& context) {
-  unlogged_ = false;
+void DiskMonitor::update_watch(StepContext& context, const VmId& vm, Generation generation) {
+  const auto [watch, added] = watches_.try_emplace(vm);
+  if (!added && watch->second.generation == generation) return;
+  watch->second = {generation, std::nullopt};
+  releasing_.erase(vm);
+  context.emit(WatchDisks{vm, generation, current_disks(context.state(), vm)});
+}
+
+void DiskMonitor::report_statuses(StepContext& context, const VmId& vm) {
   const ClusterState& state = context.state();
-  for (const auto& [vm, watch] : watches_) {
-    // If a VM is active twice, its nodes must not overwrite each other's report in turn.
-    if (!watch.observed || active_on(state.vms.at(vm)) != context.self_boot()) continue;
-    const auto logged = state.disks.find(vm);
-    const bool nothing_logged = logged == state.disks.end() || logged->second.disks.empty();
-    if (nothing_logged && watch.observed->empty()) continue;
-    if (!watch.observed->empty() && *watch.observed == current_disks(state, vm)) continue;
-    context.propose(ReportDisks{vm, watch.generation, *watch.observed});
-    unlogged_ = true;
-  }
+  const auto& watch = watches_.at(vm);
+  if (!watch.observed) return;
+  const auto logged = state.disks.find(vm);
+  const bool nothing_logged = logged == state.disks.end() || logged->second.disks.empty();
+  if (nothing_logged && watch.observed->empty()) return;
+  if (!watch.observed->empty() && *watch.observed == current_disks(state, vm)) return;
+  context.propose(ReportDisks{vm, watch.generation, *watch.observed});
+  unlogged_.add(vm);
 }
 
 // A start is logged only while the VM has no other holder (R5), and ReportDisks is rejected while

@@ -6,6 +6,7 @@
 #include <optional>
 
 #include "clusterd/engine/core/step_context.h"
+#include "clusterd/engine/core/vm_scope.h"
 
 namespace clusterd {
 
@@ -14,9 +15,9 @@ class DiskMonitor {
   // Ignores the result of a watch that has ended.
   void on(StepContext& context, const ReportDisks& event);
   void on(StepContext& context, const LocksReleased& event);
-  // `changed` is true if the VMs of this node may have changed since the last call. Otherwise the
-  // cost depends only on the open operations and on the entries that are not yet logged.
-  void reconcile(StepContext& context, bool changed);
+  // `changed` must contain the VMs that have changed in the replica since the last call. The cost
+  // depends on them, on the open operations and on the entries that are not yet logged.
+  void reconcile(StepContext& context, const VmScope& changed);
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
@@ -34,13 +35,14 @@ class DiskMonitor {
     }
   };
 
-  void update_watches(StepContext& context);
-  void report_statuses(StepContext& context);
+  void unwatch(StepContext& context, const VmId& vm);
+  void update_watch(StepContext& context, const VmId& vm, Generation generation);
+  void report_statuses(StepContext& context, const VmId& vm);
   void release_locks(StepContext& context);
   void report_releases(StepContext& context);
 
   std::map<VmId, Watch> watches_;
-  bool unlogged_ = false;                  // an observation may differ from the log
+  VmScope unlogged_;                       // their observation may differ from the log
   std::map<VmId, Generation> releasing_;   // the VmDisks::generation whose locks were requested
   std::map<VmId, LocksReleased> results_;  // not yet logged
 };

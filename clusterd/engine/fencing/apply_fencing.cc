@@ -482,8 +482,10 @@ constexpr Duration kFailbackDelay{300000};
 void release_vms_of(ClusterState& state, const NodeBoot& host, Cause next_cause) {
   std::vector<VmId> hosted;
   std::vector<VmId> with_stale_target;
-  for (auto& [id, vm] : state.vms) {
+  for (const auto& [id, vm] : state.vms.on(host.node)) {
     if (vm.holders.contains(host)) hosted.push_back(id);
+  }
+  for (const auto& [id, vm] : state.vms.in(VmSet::busy)) {
     if (vm.stale_target && vm.stale_target->executor == host) with_stale_target.push_back(id);
   }
   for (const VmId& id : with_stale_target) forget_stale_target(state, id, state.vms.at(id));

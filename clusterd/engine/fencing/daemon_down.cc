@@ -32,7 +32,7 @@ std::optional<DaemonDownFence> daemon_down_fence(const ClusterState& state, Node
   const bool enabled = state.config.cluster.on_daemon_death == OnDaemonDeath::fence;
   // A clean shutdown or a drain means that an operator is working on the node.
   if (!enabled || !node.daemon_down_since || node.clean_shutdown || node.maintenance) return {};
-  const bool helps = std::any_of(state.vms.begin(), state.vms.end(), [&](const auto& vm) {
+  const bool helps = std::ranges::any_of(state.vms.on(id), [&](const auto& vm) {
     return vm.second.holders.contains({id, node.boot}) && should_run(vm.second);
   });
   if (!helps) return {};

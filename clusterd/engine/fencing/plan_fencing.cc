@@ -55,17 +55,16 @@ bool needs_confirmation(const ClusterState& state, NodeId id) {
   // A newly declared VM may already run there. That does not justify fencing a node that stopped
   // cleanly or is back in the ring.
   const bool awaited = !loss.shut_down_cleanly && !state.view.daemon_down.contains(id) &&
-                       std::any_of(state.vms.begin(), state.vms.end(), [&](const auto& vm) {
+                       std::ranges::any_of(state.vms.in(VmSet::awaiting), [&](const auto& vm) {
                          return should_run(vm.second) && vm.second.awaiting.contains(id);
                        });
   const bool blocks_other_fence =
       std::any_of(state.nodes.begin(), state.nodes.end(), [&](const auto& other) {
         return other.second.loss && may_be_off_instead(state, id, *other.second.loss);
       });
-  const bool has_stale_target =
-      std::any_of(state.vms.begin(), state.vms.end(), [&](const auto& vm) {
-        return vm.second.stale_target && vm.second.stale_target->executor == host;
-      });
+  const bool has_stale_target = std::ranges::any_of(state.vms.in(VmSet::busy), [&](const auto& vm) {
+    return vm.second.stale_target && vm.second.stale_target->executor == host;
+  });
   return state.view.authority == Authority::restricted || awaited || blocks_other_fence ||
          has_stale_target || holds_vms(state, host);
 }

@@ -1,6 +1,7 @@
 #include "clusterd/engine/firmware/firmware_tracker.h"
 
 #include <algorithm>
+#include <iterator>
 #include <utility>
 
 #include "clusterd/engine/core/apply_context.h"
@@ -46,6 +47,7 @@ void FirmwareTracker::on(StepContext& context, const FirmwareCaptured& event) {
   if (found == followed_.end() || found->second.query != event.query_id) return;
   Followed& followed = found->second;
   followed.query.reset();
+  pending_.insert(event.vm);
   followed.report = {event.vm, event.files, event.problem, followed.was_limited};
   if (followed.flushed) return;
   if (event.problem.empty()) {
@@ -65,17 +67,13 @@ void FirmwareTracker::on(StepContext& context, const FirmwareChanged& event) {
   const Instant settled = context.now() + kFirmwareSettleTime;
   if (followed.allowed_at() > settled) followed.limited = true;
   followed.capture_by(settled);
+  pending_.insert(event.vm);
 }
 
 void FirmwareTracker::on(StepContext& context, const FirmwareKeysChanged&) {
-  for (auto& [id, followed] : followed_) followed.capture_by(context.now() + kFirmwareSettleTime);
-}
-
-void FirmwareTracker::on_applied(const std::optional<VmId>& only_vm) {
-  if (only_vm) {
-    changed_.insert(*only_vm);
-  } else {
-    all_changed_ = true;
+  for (auto& [id, followed] : followed_) {
+    followed.capture_by(context.now() + kFirmwareSettleTime);
+    pending_.insert(id);
   }
 }
 
@@ -83,30 +81,25 @@ void FirmwareTracker::on_state_replaced() {
   // The new state may lack a report that was logged in the old one.
   followed_.clear();
   copies_.clear();
-  all_changed_ = true;
+  changed_ = VmScope::all();
 }
 
 void FirmwareTracker::reconcile(StepContext& context) {
   if (!context.follows_log()) return;
   const auto& vms = context.state().vms;
-  if (std::exchange(all_changed_, false)) {
-    for (const ReplicaIndex::Vm& vm : context.index().vms) {
-      const bool is_new = !vm.state->firmware.files.empty() && !copies_.contains(vm.id);
-      if (vm.held != nullptr || is_new) examine(context, vm.id, *vm.state);
-    }
-    for (const auto& [id, followed] : followed_) changed_.insert(id);
-    for (const auto& [id, files] : copies_) {
-      if (!vms.contains(id)) changed_.insert(id);
-    }
+  const VmScope scope = changed_.take();
+  scope.for_each(vms, [&](const VmId& id, const VmState& vm) { examine(context, id, vm); });
+  scope.erase_deleted(vms, followed_);
+  for (const VmId& id : scope.deleted(vms, copies_)) {
+    context.emit(ForgetFirmware{id, std::move(copies_.extract(id).mapped())});
   }
-  for (const VmId& id : std::exchange(changed_, {})) {
-    if (const auto found = vms.find(id); found != vms.end()) {
-      examine(context, id, found->second);
-    } else {
-      forget(context, id);
-    }
+  for (auto id = pending_.begin(); id != pending_.end();) {
+    const auto followed = followed_.find(*id);
+    if (followed != followed_.end()) advance(context, *id, followed->second);
+    const bool idle =
+        followed == followed_.end() || (!followed->second.due && !followed->second.report);
+    id = idle ? pending_.erase(id) : std::next(id);
   }
-  for (auto& [id, followed] : followed_) advance(context, id, followed);
 }
 
 bool FirmwareTracker::flush(StepContext& context, const VmId& id) {
@@ -130,7 +123,7 @@ void FirmwareTracker::on_active(const VmId& id) {
   const auto found = followed_.find(id);
   if (found == followed_.end() || !found->second.flushed) return;
   followed_.erase(found);
-  changed_.insert(id);
+  changed_.add(id);
 }
 
 void FirmwareTracker::examine(StepContext& context, const VmId& id, const VmState& vm) {
@@ -140,12 +133,8 @@ void FirmwareTracker::examine(StepContext& context, const VmId& id, const VmStat
   // Only flush() makes an offer.
   if (role == FirmwareRole::owns && !followed_.contains(id) && has_firmware(context.state(), vm)) {
     followed_[id].capture_by(context.now());
+    pending_.insert(id);
   }
-}
-
-void FirmwareTracker::forget(StepContext& context, const VmId& id) {
-  followed_.erase(id);
-  if (auto copy = copies_.extract(id)) context.emit(ForgetFirmware{id, std::move(copy.mapped())});
 }
 
 void FirmwareTracker::advance(StepContext& context, const VmId& id, Followed& followed) {
@@ -174,7 +163,7 @@ void FirmwareTracker::capture(StepContext& context, const VmId& id, Followed& fo
   CaptureFirmware request{id, *followed.query, !followed.flushed, followed.paths, vm.name, {}};
   const VmDeclaration* declaration = vm_declaration(state, vm);
   if (request.paths.empty() && declaration != nullptr) {
-    request.xml = state.config.domain_xml.at(declaration->domain.xml);
+    request.xml = state.config.domain_xml.at(declaration->domain.xml).text();
   }
   context.emit(std::move(request));
 }

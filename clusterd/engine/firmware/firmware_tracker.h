@@ -8,6 +8,7 @@
 #include <set>
 
 #include "clusterd/engine/core/step_context.h"
+#include "clusterd/engine/core/vm_scope.h"
 
 namespace clusterd {
 
@@ -21,8 +22,8 @@ class FirmwareTracker {
   void on(StepContext& context, const FirmwareCaptured& event);
   void on(StepContext& context, const FirmwareChanged& event);
   void on(StepContext& context, const FirmwareKeysChanged& event);
-  // Call this after each log entry. `only_vm` is that of its MessageProperties.
-  void on_applied(const std::optional<VmId>& only_vm);
+  // Call this after each log entry, with the VMs that it has changed.
+  void on_applied(const VmScope& changed) { changed_.add(changed); }
   // Call this after the replica was replaced. A VM that is missing from the new state need not have
   // been deleted, so its files stay.
   void on_state_replaced();
@@ -38,7 +39,7 @@ class FirmwareTracker {
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.followed_, s.copies_, s.changed_, s.all_changed_);
+    f(s.followed_, s.copies_, s.changed_, s.pending_);
   }
 
  private:
@@ -65,14 +66,13 @@ class FirmwareTracker {
   };
 
   void examine(StepContext& context, const VmId& id, const VmState& vm);
-  void forget(StepContext& context, const VmId& id);
   static void advance(StepContext& context, const VmId& id, Followed& followed);
   static void capture(StepContext& context, const VmId& id, Followed& followed);
 
   std::map<VmId, Followed> followed_;
   std::map<VmId, FirmwareFiles> copies_;  // of all VMs, without content, for ForgetFirmware
-  std::set<VmId> changed_;                // in the replica, since the last reconcile()
-  bool all_changed_ = true;
+  VmScope changed_ = VmScope::all();      // in the replica, since the last reconcile()
+  std::set<VmId> pending_;                // followed VMs that may have a `due` time or a report
 };
 
 }  // namespace clusterd

@@ -16,15 +16,18 @@ bool fail_together(const Guests& guests) {
   return guests.failing >= 2 && guests.failing * 2 > guests.evaluated;
 }
 
-// A cheap test over the whole cluster. It is usually false, and then no declaration is resolved.
+bool is_failing(const ObservedState& observed) {
+  return observed.health == Health::suspect || observed.health == Health::unhealthy;
+}
+
 bool several_guests_fail(const ClusterState& state) {
   std::size_t failing = 0;
-  for (const auto& [id, vm] : state.vms) {
+  for (const auto& [id, vm] : state.vms.in(VmSet::failing)) {
     for (const auto& [host, observed] : vm.holders) {
-      if (observed.health == Health::suspect || observed.health == Health::unhealthy) ++failing;
+      if (is_failing(observed) && ++failing >= 2) return true;
     }
   }
-  return failing >= 2;
+  return false;
 }
 
 // Returns true if the guest has started recently and its checks have no result yet.
@@ -94,11 +97,28 @@ Guests count_in_group(const ClusterState& state, const std::string& name, Cluste
   return guests;
 }
 
+// Returns fail_together() for those of `vms` for which `observed` returns a report. It begins with
+// the few that fail, and stops as soon as they are outnumbered.
+template <class Vms, class Observed>
+bool fail_together(const ClusterState& state, const Vms& vms, Observed observed) {
+  Guests guests;
+  const auto count = [&](const VmState& vm, bool failing) {
+    const ObservedState* guest = observed(vm);
+    if (guest == nullptr || is_failing(*guest) != failing) return;
+    count_guest(guests, state, vm, *guest, state.time);
+  };
+  for (const auto& [id, vm] : state.vms.in(VmSet::failing)) count(vm, true);
+  for (auto vm = vms.begin(); vm != vms.end() && fail_together(guests); ++vm) {
+    count(vm->second, false);
+  }
+  return fail_together(guests);
+}
+
 // Returns true if a new correlated failure began.
-bool update_failure(std::optional<CorrelatedFailure>& failure, const Guests& guests,
-                    ClusterTime now, Moment moment) {
+bool update_failure(std::optional<CorrelatedFailure>& failure, bool together, ClusterTime now,
+                    Moment moment) {
   const bool over = !failure || failure->last + kCorrelationGrace <= now;
-  if (!fail_together(guests)) {
+  if (!together) {
     if (over) failure.reset();
     return false;
   }
@@ -141,12 +161,23 @@ bool update_correlated_failures(ClusterState& state, const VmId& vm, const NodeB
   auto& on_node = state.nodes.at(host.node).correlated_failure;
   if (state.correlated_failures.empty() && !on_node && !several_guests_fail(state)) return false;
   const ClusterTime now = state.time;
-  bool began = update_failure(on_node, count_on_node(state, host, now), now, moment);
+  const auto on_host = [&](const VmState& other) {
+    const auto holder = other.holders.find(host);
+    return holder == other.holders.end() ? nullptr : &holder->second;
+  };
+  bool began =
+      update_failure(on_node, fail_together(state, state.vms.on(host.node), on_host), now, moment);
   for (const std::string& name : groups_of(state, state.vms.at(vm))) {
     const auto known = state.correlated_failures.find(name);
     std::optional<CorrelatedFailure> failure;
     if (known != state.correlated_failures.end()) failure = known->second;
-    if (update_failure(failure, count_in_group(state, name, now), now, moment)) began = true;
+    const auto in_group = [&](const VmState& other) {
+      const auto active = active_on(other);
+      return active && groups_of(state, other).contains(name) ? &other.holders.at(*active)
+                                                              : nullptr;
+    };
+    if (update_failure(failure, fail_together(state, state.vms, in_group), now, moment))
+      began = true;
     if (failure) {
       state.correlated_failures[name] = *failure;
     } else {

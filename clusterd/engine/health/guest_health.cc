@@ -137,7 +137,8 @@ void record_reboot(GuestWatch& watch, Instant now) {
   watch.silent_boots = passed_checks(watch).empty() ? watch.silent_boots + 1 : 0;
   if (!is_in_reboot_loop(watch)) watch.since = now;
   watch.checks.clear();
-  if (watch.repair == Repair::running) watch.repair = Repair::tried;  // the reboot ended it
+  if (watch.repair == RepairAttempt::running)
+    watch.repair = RepairAttempt::tried;  // the reboot ended it
 }
 
 std::vector<Notice> failing_checks(const GuestWatch& watch) {

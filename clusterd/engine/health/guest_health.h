@@ -31,9 +31,9 @@ struct CheckState {
 };
 
 // The progress of the repair command of a watch.
-enum class Repair : std::uint8_t { untried, running, tried };
-constexpr Repair enum_last(Repair) {
-  return Repair::tried;
+enum class RepairAttempt : std::uint8_t { untried, running, tried };
+constexpr RepairAttempt enum_last(RepairAttempt) {
+  return RepairAttempt::tried;
 }
 
 struct HealthStatus {
@@ -57,14 +57,15 @@ struct GuestWatch {
   std::map<std::string, CheckState> checks;  // by name
   HealthStatus inherited;  // from before this watch; applies until its checks have results
   HealthStatus status;     // as reported to the cluster
-  Repair repair = Repair::untried;
+  RepairAttempt repair = RepairAttempt::untried;
   Instant healthy_since;           // valid while the status is healthy
   std::uint32_t silent_boots = 0;  // consecutive boots in which no check passed
+  Instant next_evaluation;         // the last timer that HealthMonitor has set
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.number, s.name, s.policy, s.since, s.checks, s.inherited, s.status, s.repair,
-      s.healthy_since, s.silent_boots);
+      s.healthy_since, s.silent_boots, s.next_evaluation);
   }
 };
 

@@ -14,14 +14,16 @@ void HealthMonitor::on(StepContext&, const GuestChecked& event) {
   const auto found = watches_.find(event.vm);
   if (found == watches_.end() || found->second.number != event.watch) return;
   record_check(found->second, event);
+  due_.add(event.vm);
 }
 
 void HealthMonitor::on(StepContext& context, const GuestRepaired& event) {
   const auto found = watches_.find(event.vm);
   if (found == watches_.end() || found->second.number != event.watch) return;
   GuestWatch& watch = found->second;
-  if (watch.repair != Repair::running) return;
-  watch.repair = Repair::tried;
+  if (watch.repair != RepairAttempt::running) return;
+  watch.repair = RepairAttempt::tried;
+  due_.add(event.vm);
   context.log(event.ok ? notice::repair_command_succeeded(watch.name, event.detail)
                        : notice::repair_command_failed(watch.name, event.detail));
   // The repair may have helped, so each check must reach its failure threshold again.
@@ -34,6 +36,7 @@ void HealthMonitor::on(StepContext& context, const GuestRebooted& event) {
   GuestWatch& watch = found->second;
   watch.number = next_watch_++;  // discards the results of checks that began before the reboot
   record_reboot(watch, context.now());
+  due_.add(event.vm);
   std::string& reason = reboot_reasons_[event.vm];
   if (!event.reason.empty()) reason = event.reason;
   context.emit(WatchGuest{event.vm, watch.name, watch.number, watch.policy});
@@ -42,21 +45,41 @@ void HealthMonitor::on(StepContext& context, const GuestRebooted& event) {
 void HealthMonitor::on(StepContext&, const GuestResumed& event) {
   const auto found = paused_.find(event.vm);
   if (found != paused_.end()) found->second.resuming = false;
+  due_.add(event.vm);
 }
 
-bool HealthMonitor::reconcile(StepContext& context, bool inputs_changed,
-                              const HasBegun& has_begun) {
-  if (!context.synced()) return false;
-  if (!inputs_changed && (!next_evaluation_ || context.now() < *next_evaluation_)) {
-    if (next_evaluation_) context.wake_at(*next_evaluation_);
-    return false;
+VmScope HealthMonitor::reconcile(StepContext& context, const VmScope& changed,
+                                 const HasBegun& has_begun) {
+  if (!context.synced()) return {};
+  while (!timers_.empty() && timers_.begin()->first <= context.now()) {
+    due_.add(timers_.extract(timers_.begin()).value().second);
   }
-  next_evaluation_.reset();
-  update_watches(context, has_begun);
-  bool changed = false;
-  for (auto& [id, watch] : watches_) changed = evaluate(context, id, watch) || changed;
-  resume_paused_guests(context);
-  return changed;
+  const VmScope own = due_.take();
+  VmScope scope = changed;
+  scope.add(own);
+  const ClusterState& state = context.state();
+  const std::size_t first_effect = context.effects().size();
+  for (const VmId& id : scope.deleted(state.vms, watches_)) end_watch(context, id);
+  for (const VmId& id : scope.deleted(state.vms, paused_)) {
+    if (!is_resuming(id)) paused_.erase(id);
+  }
+  bool began = false;
+  scope.for_each(state.vms, [&](const VmId& id, const VmState& vm) {
+    const ReplicaIndex::Vm row = ReplicaIndex::row(id, vm, context.self_boot());
+    began = update_watch(context, row, has_begun) || began;
+    if (const auto watch = watches_.find(id); watch != watches_.end()) {
+      evaluate(context, id, watch->second);
+    }
+    resume_if_paused(context, row);
+  });
+  if (began || (scope.is_all() && !watches_.empty())) {
+    ExcludeFromProbes exclusions = hosts_excluded_from_probes(state.config);
+    if (std::exchange(exclusions_, exclusions) != exclusions) {
+      context.emit_at(first_effect, std::move(exclusions));  // before any WatchGuest
+    }
+  }
+  if (!timers_.empty()) context.wake_at(timers_.begin()->first);
+  return own;
 }
 
 const GuestWatch* HealthMonitor::find_watch(const VmId& vm) const {
@@ -111,28 +134,26 @@ DiagnosticsRequest HealthMonitor::diagnostics(const VmId& id, const VmState& vm)
   return request;
 }
 
-void HealthMonitor::update_watches(StepContext& context, const HasBegun& has_begun) {
-  const std::size_t first_effect = context.effects().size();
-  auto next = watches_.begin();  // the watches and the index are both sorted by id
-  const auto unwatch = [&] {
-    context.emit(UnwatchGuest{next->first});
-    next = watches_.erase(next);
-  };
-  for (const ReplicaIndex::Vm& vm : context.index().vms) {
-    if (vm.health == nullptr || !should_watch(vm, has_begun)) continue;
-    while (next != watches_.end() && next->first < vm.id) unwatch();
-    if (next == watches_.end() || next->first != vm.id) {
-      begin_watch(context, vm, *vm.health);
-    } else if (const HealthPolicy& before = (next++)->second.policy; before != *vm.health) {
-      begin_watch(context, vm, HealthPolicy(before));  // a copy, because the watch is overwritten
-    }
+bool HealthMonitor::update_watch(StepContext& context, const ReplicaIndex::Vm& vm,
+                                 const HasBegun& has_begun) {
+  const HealthPolicy* policy = vm.held ? health_policy(context.state(), *vm.state) : nullptr;
+  if (policy == nullptr || !should_watch(vm, has_begun)) {
+    end_watch(context, vm.id);
+    return false;
   }
-  while (next != watches_.end()) unwatch();
-  if (watches_.empty()) return;
-  ExcludeFromProbes exclusions = hosts_excluded_from_probes(context.state().config);
-  if (exclusions == exclusions_) return;
-  exclusions_ = exclusions;
-  context.emit_at(first_effect, std::move(exclusions));  // before any WatchGuest
+  if (vm.state->operation) due_.add(vm.id);  // the watch ends when this node begins the stop
+  const GuestWatch* watch = find_watch(vm.id);
+  if (watch != nullptr && watch->policy == *policy) return false;
+  // A copy, because the watch is overwritten.
+  begin_watch(context, vm, *policy, HealthPolicy(watch != nullptr ? watch->policy : *policy));
+  return true;
+}
+
+void HealthMonitor::end_watch(StepContext& context, const VmId& id) {
+  const auto watch = watches_.extract(id);
+  if (!watch) return;
+  timers_.erase({watch.mapped().next_evaluation, id});
+  context.emit(UnwatchGuest{id});
 }
 
 // A guest is watched while it runs, should run and has no open operation. It stays watched until a
@@ -150,12 +171,13 @@ bool HealthMonitor::should_watch(const ReplicaIndex::Vm& vm, const HasBegun& has
 
 // `before` is the policy under which the guest's checks have passed so far.
 void HealthMonitor::begin_watch(StepContext& context, const ReplicaIndex::Vm& vm,
-                                const HealthPolicy& before) {
+                                const HealthPolicy& policy, const HealthPolicy& before) {
   GuestWatch& watch = watches_[vm.id];
+  timers_.erase({watch.next_evaluation, vm.id});
   watch = GuestWatch{};
   watch.number = next_watch_++;
   watch.name = vm.state->name;
-  watch.policy = *vm.health;
+  watch.policy = policy;
   watch.since = context.now();
   watch.status = watch.inherited = HealthStatus{vm.held->health, vm.held->health_reason};
   for (const std::string& name : vm.held->passed_checks) {
@@ -164,11 +186,16 @@ void HealthMonitor::begin_watch(StepContext& context, const ReplicaIndex::Vm& vm
   context.emit(WatchGuest{vm.id, watch.name, watch.number, watch.policy});
 }
 
-bool HealthMonitor::evaluate(StepContext& context, const VmId& id, GuestWatch& watch) {
+void HealthMonitor::evaluate(StepContext& context, const VmId& id, GuestWatch& watch) {
   // A guest that has been healthy for this long may be repaired again.
   constexpr Duration kRepairCooldown{600000};
+  if (watch.repair == RepairAttempt::tried && watch.status.health == Health::healthy &&
+      context.now() - watch.healthy_since >= kRepairCooldown) {
+    watch.repair = RepairAttempt::untried;
+  }
   HealthEvaluation evaluation = evaluate_health(watch, context.now());
-  if (evaluation.next) evaluate_at(context, *evaluation.next);
+  timers_.erase({watch.next_evaluation, id});
+  if (evaluation.next) timers_.emplace(watch.next_evaluation = *evaluation.next, id);
   HealthStatus& status = evaluation.status;
   if (const auto reboot = reboot_reasons_.find(id); reboot != reboot_reasons_.end()) {
     if (status.health != Health::booting) {
@@ -179,66 +206,50 @@ bool HealthMonitor::evaluate(StepContext& context, const VmId& id, GuestWatch& w
       status.reason = notice::external_message(reboot->second);
     }
   }
-  if (status.health == Health::unhealthy && !watch.policy.repair.empty() && context.may_act() &&
-      context.state().is_armed()) {
-    if (watch.repair == Repair::untried) {
-      watch.repair = Repair::running;
+  const bool needs_repair = status.health == Health::unhealthy && !watch.policy.repair.empty();
+  if (needs_repair) due_.add(id);
+  if (needs_repair && context.may_act() && context.state().is_armed()) {
+    if (watch.repair == RepairAttempt::untried) {
+      watch.repair = RepairAttempt::running;
       context.log(notice::repair_command_started(watch.name, status.reason));
       context.emit(RepairGuest{id, watch.number});
     }
-    if (watch.repair == Repair::running) {
+    if (watch.repair == RepairAttempt::running) {
       status = HealthStatus{Health::suspect, notice::repair_command_running(status.reason)};
     }
   }
-  if (status.health != Health::healthy) {
-    watch.healthy_since = context.now();
-  } else if (watch.repair == Repair::tried &&
-             context.now() - watch.healthy_since >= kRepairCooldown) {
-    watch.repair = Repair::untried;
-  }
-  const bool changed = status.health != watch.status.health;
+  if (watch.status.health != Health::healthy) watch.healthy_since = context.now();
   watch.status = std::move(status);
-  return changed;
 }
 
 // Resuming is the only way to learn that a disk works again: QEMU repeats the failed request, and
 // pauses the guest again if it still fails.
-void HealthMonitor::resume_paused_guests(StepContext& context) {
+void HealthMonitor::resume_if_paused(StepContext& context, const ReplicaIndex::Vm& row) {
+  const CachedDomain* domain = row.held != nullptr ? domains_.find(row.id) : nullptr;
+  if (domain == nullptr || domain->state != DomainState::paused_io_error) return;
   const ClusterState& state = context.state();
+  const VmState& vm = *row.state;
+  const bool resumable = vm.holders.size() == 1 && !vm.operation &&
+                         desired(vm) == DesiredState::running &&
+                         on_io_error(state, vm) != OnIoError::alert;
+  if (!resumable) return;
+  PausedGuest& guest = paused_[row.id];
+  if (guest.resuming) return;
   const Instant now = context.now();
-  const bool allowed = context.may_execute() && state.is_armed();
-  for (const ReplicaIndex::Vm& row : context.index().vms) {
-    const CachedDomain* domain = row.held != nullptr ? domains_.find(row.id) : nullptr;
-    if (domain == nullptr || domain->state != DomainState::paused_io_error) continue;
-    const VmState& vm = *row.state;
-    const bool resumable = vm.holders.size() == 1 && !vm.operation &&
-                           desired(vm) == DesiredState::running &&
-                           on_io_error(state, vm) != OnIoError::alert;
-    if (!resumable) continue;
-    PausedGuest& guest = paused_[row.id];
-    if (guest.resuming) continue;
-    const bool new_fault = guest.delay == Duration(0) || now - guest.next_resume > kMaxResumeDelay;
-    if (new_fault) guest = PausedGuest{now + kFirstResumeDelay, kFirstResumeDelay, false, {}};
-    guest.last_attempt.reset();
-    if (allowed && now >= guest.next_resume) {
-      guest.delay = std::min(guest.delay * 2, kMaxResumeDelay);
-      guest.next_resume = now + guest.delay;
-      resume(context, row.id, guest);
-    }
-    evaluate_at(context, std::max(guest.next_resume, now + Duration(1000)));
+  const bool new_fault = guest.delay == Duration(0) || now - guest.next_resume > kMaxResumeDelay;
+  if (new_fault) guest = PausedGuest{now + kFirstResumeDelay, kFirstResumeDelay, false, {}};
+  guest.last_attempt.reset();
+  if (context.may_execute() && state.is_armed() && now >= guest.next_resume) {
+    guest.delay = std::min(guest.delay * 2, kMaxResumeDelay);
+    guest.next_resume = now + guest.delay;
+    resume(context, row.id, guest);
   }
-  std::erase_if(paused_, [&](const auto& entry) {
-    return !entry.second.resuming && !state.vms.contains(entry.first);
-  });
+  due_.add(row.id);
+  context.wake_at(now < guest.next_resume ? guest.next_resume : now + Duration(1000));
 }
 
 void HealthMonitor::resume(StepContext& context, const VmId& id, PausedGuest& guest) {
   if (!std::exchange(guest.resuming, true)) context.emit(ResumeGuest{id});
-}
-
-void HealthMonitor::evaluate_at(StepContext& context, Instant at) {
-  next_evaluation_ = std::min(next_evaluation_.value_or(at), at);
-  context.wake_at(at);
 }
 
 }  // namespace clusterd

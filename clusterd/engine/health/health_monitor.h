@@ -7,7 +7,9 @@
 #include <functional>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
+#include <utility>
 
 #include "clusterd/engine/core/step_context.h"
 #include "clusterd/engine/health/guest_health.h"
@@ -26,10 +28,10 @@ class HealthMonitor {
   void on(StepContext& context, const GuestRepaired& event);
   void on(StepContext& context, const GuestRebooted& event);
   void on(StepContext& context, const GuestResumed& event);
-  // Returns whether the health of a guest has changed. Unless `inputs_changed` is set, the guests
-  // are evaluated only when one of their timers has expired.
-  [[nodiscard]] bool reconcile(StepContext& context, bool inputs_changed,
-                               const HasBegun& has_begun);
+  // Returns the guests that it has examined for a reason of its own, such as a check or a timer.
+  // `changed` must contain the VMs that have changed in the replica or in the domain cache.
+  [[nodiscard]] VmScope reconcile(StepContext& context, const VmScope& changed,
+                                  const HasBegun& has_begun);
 
   // Returns nullptr if the guest is not watched.
   [[nodiscard]] const GuestWatch* find_watch(const VmId& vm) const;
@@ -50,7 +52,7 @@ class HealthMonitor {
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.watches_, s.next_watch_, s.exclusions_, s.next_evaluation_, s.reboot_reasons_, s.paused_);
+    f(s.watches_, s.next_watch_, s.exclusions_, s.timers_, s.reboot_reasons_, s.paused_, s.due_);
   }
 
  private:
@@ -67,22 +69,27 @@ class HealthMonitor {
     }
   };
 
-  void update_watches(StepContext& context, const HasBegun& has_begun);
+  // Returns whether a watch has begun.
+  [[nodiscard]] bool update_watch(StepContext& context, const ReplicaIndex::Vm& vm,
+                                  const HasBegun& has_begun);
+  void end_watch(StepContext& context, const VmId& id);
   [[nodiscard]] bool should_watch(const ReplicaIndex::Vm& vm, const HasBegun& has_begun) const;
-  void begin_watch(StepContext& context, const ReplicaIndex::Vm& vm, const HealthPolicy& before);
-  // Returns whether the guest's Health has changed.
-  [[nodiscard]] bool evaluate(StepContext& context, const VmId& id, GuestWatch& watch);
-  void resume_paused_guests(StepContext& context);
+  void begin_watch(StepContext& context, const ReplicaIndex::Vm& vm, const HealthPolicy& policy,
+                   const HealthPolicy& before);
+  void evaluate(StepContext& context, const VmId& id, GuestWatch& watch);
+  void resume_if_paused(StepContext& context, const ReplicaIndex::Vm& row);
   static void resume(StepContext& context, const VmId& id, PausedGuest& guest);
-  void evaluate_at(StepContext& context, Instant at);
 
   const DomainCache& domains_;
   std::map<VmId, GuestWatch> watches_;
   std::uint64_t next_watch_ = 1;
-  ExcludeFromProbes exclusions_;  // the last list that was sent to the prober
-  std::optional<Instant> next_evaluation_;
+  ExcludeFromProbes exclusions_;                // the last list that was sent to the prober
+  std::set<std::pair<Instant, VmId>> timers_;   // when guests are to be evaluated again
   std::map<VmId, std::string> reboot_reasons_;  // from libvirt; kept while the guest boots
   std::map<VmId, PausedGuest> paused_;
+  // To be examined in the next round: an event concerned them, or they wait for something that is
+  // not a change of their own, such as quorum.
+  VmScope due_;
 };
 
 }  // namespace clusterd

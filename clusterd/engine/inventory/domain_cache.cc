@@ -61,6 +61,7 @@ void DomainCache::on(StepContext& context, const DomainsListed& event) {
   }
   facts_ = event.facts;
   defined_ = event.defined;
+  changed_ = VmScope::all();
   has_facts_ = true;
   for (const VmId& vm : std::exchange(changed_during_listing_, {})) query_undeclared(context, vm);
 }
@@ -93,6 +94,7 @@ void DomainCache::query(StepContext& context, const VmId& vm) {
 
 void DomainCache::invalidate(StepContext& context, const VmId& vm) {
   domains_.erase(vm);
+  changed_.add(vm);
   queries_.erase(vm);
   if (listing_) listing_->generations.erase(vm);
   query(context, vm);
@@ -108,19 +110,15 @@ void DomainCache::query_new(StepContext& context, const std::vector<VmId>& vms) 
   list_if_needed(context);
 }
 
-void DomainCache::prune(const ClusterState& state) {
-  std::erase_if(stop_causes_, [&](const auto& entry) { return !state.vms.contains(entry.first); });
-  std::erase_if(facts_.undeclared,
-                [&](const auto& entry) { return state.vms.contains(entry.first); });
-  auto next = domains_.begin();  // both maps are sorted by id
-  for (const auto& [id, vm] : state.vms) {
-    while (next != domains_.end() && next->first < id) next = domains_.erase(next);
-    if (next != domains_.end() && next->first == id) ++next;
-  }
-  domains_.erase(next, domains_.end());
+void DomainCache::prune(const ClusterState& state, const VmScope& changed) {
+  changed.erase_deleted(state.vms, stop_causes_);
+  changed.erase_deleted(state.vms, domains_);
+  changed.for_each(state.vms, [&](const VmId& id, const VmState&) { facts_.undeclared.erase(id); });
+  if (changed.is_all()) matched_.reset();
 }
 
 void DomainCache::match_definitions(const ClusterState& state) {
+  if (std::exchange(matched_, state.config.version) == state.config.version) return;
   facts_.stray_definitions.clear();
   for (const auto& [name, domain] : defined_) {
     const auto add = [&, uuid = domain](const VmId& vm) {
@@ -194,6 +192,7 @@ void DomainCache::store_undeclared(StepContext& context, const DomainQueried& ev
 
 void DomainCache::store(StepContext& context, const VmId& vm, const CachedDomain& found) {
   const CachedDomain before = std::exchange(domains_[vm], found);
+  changed_.add(vm);
   const bool unknown = found.state == DomainState::unknown;
   // The last listing may have reported the orphaned QEMU process as a problem of this node.
   if (before.state == DomainState::unknown && !unknown) listing_needed_ = true;

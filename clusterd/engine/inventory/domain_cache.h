@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "clusterd/engine/core/step_context.h"
+#include "clusterd/engine/core/vm_scope.h"
 
 namespace clusterd {
 
@@ -60,9 +61,11 @@ class DomainCache {
   void query_new(StepContext& context, const std::vector<VmId>& vms);
   void request_listing() { listing_needed_ = true; }
   // Forgets deleted VMs, and stops counting newly declared ones as undeclared.
-  void prune(const ClusterState& state);
+  void prune(const ClusterState& state, const VmScope& changed);
   // Enters into facts() the declared VMs whose UUID or name a persistent definition has.
   void match_definitions(const ClusterState& state);
+  // Returns the VMs whose cached state may have changed since the last call.
+  [[nodiscard]] VmScope take_changed() { return changed_.take(); }
   // Copies the quorum state of this node into facts().
   void set_quorum(const QuorumFacts& quorum, NodeId self);
   // Records that the saved devices of a cached VM are being deleted (KeepDevices).
@@ -85,7 +88,8 @@ class DomainCache {
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.domains_, s.queries_, s.stop_causes_, s.listing_, s.listing_needed_, s.next_listing_,
-      s.connected_, s.facts_, s.has_facts_, s.changed_during_listing_, s.defined_);
+      s.connected_, s.facts_, s.has_facts_, s.changed_during_listing_, s.defined_, s.matched_,
+      s.changed_);
   }
 
  private:
@@ -118,6 +122,8 @@ class DomainCache {
   bool has_facts_ = false;
   std::set<VmId> changed_during_listing_;  // undeclared domains
   std::map<std::string, VmId> defined_;    // persistent definitions, by name
+  std::optional<ConfigVersion> matched_;   // with which defined_ was last compared
+  VmScope changed_;
 };
 
 // Returns what the node `self` reports about its votes. A disconnected quorum device counts as

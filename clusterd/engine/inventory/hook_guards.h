@@ -6,6 +6,7 @@
 #include <set>
 
 #include "clusterd/engine/core/step_context.h"
+#include "clusterd/engine/core/vm_scope.h"
 
 namespace clusterd {
 
@@ -17,20 +18,22 @@ class HookGuards {
 
   // Emits Protect for each VM of the state that has no file yet. Call it before the log is flushed
   // to disk: the file is then durable before the entry that declares the VM, so the VM cannot start
-  // anywhere until every synced member protects it.
-  void protect_new_vms(StepContext& context);
+  // anywhere until every synced member protects it. The first call examines all VMs, and later
+  // ones only those in `changed`.
+  void protect_new_vms(StepContext& context, const VmScope& changed);
 
   // Returns every VM that may have run on this node since the daemon started, deleted ones too.
   [[nodiscard]] const std::set<VmId>& ever_protected() const { return ever_protected_; }
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.protected_, s.ever_protected_);
+    f(s.protected_, s.ever_protected_, s.unexamined_);
   }
 
  private:
   std::set<VmId> protected_;  // VMs whose file was found or requested
   std::set<VmId> ever_protected_;
+  VmScope unexamined_ = VmScope::all();
 };
 
 }  // namespace clusterd

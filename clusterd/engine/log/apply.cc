@@ -60,7 +60,8 @@ concept OneOf = (std::same_as<T, Types> || ...);
 std::optional<Notice> dispatch_entry(ApplyContext& context) {
   return std::visit(
       [&]<class T>(const T& body) -> std::optional<Notice> {
-        if constexpr (OneOf<T, Hello, Ack, Snapshot, Ping, CopyProgress, ShareReplication>) {
+        if constexpr (OneOf<T, Hello, Ack, Snapshot, Ping, CopyProgress, ShareReplication,
+                            ShareLoad>) {
           return std::nullopt;  // not log entries: apply() asserts that they never arrive here
         } else if constexpr (OneOf<T, SnapshotBarrier, Tick>) {
           return std::nullopt;  // they only mark a position and advance the time
@@ -77,6 +78,12 @@ std::optional<Notice> dispatch_entry(ApplyContext& context) {
         }
       },
       context.message.body);
+}
+
+bool may_change_configuration(const Body& body) {
+  return std::holds_alternative<ChangeConfiguration>(body) ||
+         std::holds_alternative<ApplyOffer>(body) ||
+         std::holds_alternative<ReportSiteContact>(body);
 }
 
 // Keeps the audit trail: names the user in the events of a command, starting at `first_event`, and
@@ -118,7 +125,10 @@ Applied apply(ClusterState& state, const LogEntry& entry) {
   ApplyContext context{state, entry.sender, entry.message,
                        OpId{state.position.epoch, state.position.index}};
   const std::uint64_t first_event = state.next_event;
+  std::optional<Configuration> config;
+  if (may_change_configuration(entry.message.body)) config = state.config;
   std::optional<Notice> rejection = dispatch_entry(context);
+  if (config && config->version != state.config.version) follow_configuration(state, *config);
   record_author(state, entry, first_event, rejection);
   expire_readiness(state, entry.message.body);
   settle_failovers(state);

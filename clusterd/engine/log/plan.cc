@@ -9,11 +9,29 @@
 #include "clusterd/engine/sites/operations.h"
 
 namespace clusterd {
+namespace {
+
+// Each weight is about thirty times the processor time that a plan needs for one such VM.
+Duration pause_after(const ClusterState& state, const VmPlan& plan) {
+  constexpr std::size_t kMicrosPerVm = 20;
+  constexpr std::size_t kMicrosPerBackup = 50;
+  constexpr std::size_t kMicrosPerPlacement = 200;
+  constexpr Duration kShortest{10};
+  const std::size_t micros =
+      kMicrosPerVm * state.vms.size() + kMicrosPerBackup * state.backups.vms.size() +
+      kMicrosPerPlacement * (plan.placements.size() + plan.relocations.size());
+  const Duration pause(static_cast<Duration::rep>(micros / 1000));
+  return pause < kShortest ? Duration(0) : pause;
+}
+
+}  // namespace
 
 ClusterPlan plan(const ClusterState& state, ClusterTime now) {
   VmPlan vms = plan_vms(state, now, Detail::omit);
   const PowerPlan power = plan_power(state, now);
   ClusterPlan all{std::move(vms.intents), vms.next};
+  all.pause = pause_after(state, vms);
+  if (all.pause != Duration(0)) all.queued = queued_starts(state, vms);
   all.intents.insert(all.intents.end(), power.intents.begin(), power.intents.end());
   if (power.next) keep_earliest(all.next, *power.next);
   const SitePlan sites = plan_sites(state, now);

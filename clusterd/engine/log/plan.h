@@ -12,6 +12,10 @@ namespace clusterd {
 struct ClusterPlan {
   std::vector<Body> intents;        // the log entries to propose, in order
   std::optional<ClusterTime> next;  // when the plan changes even if the state does not
+  std::vector<StartVm> queued{};    // the starts that wait only for a slot, in order
+  // How long routine changes should wait for the next plan. It is proportional to the work of this
+  // plan, which limits the share of the processor that planning takes. Zero in a small cluster.
+  Duration pause{0};
 };
 
 // Returns the VM operations, the power operations and the backup jobs that are due at `now`, in

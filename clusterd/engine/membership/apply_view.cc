@@ -100,7 +100,9 @@ void admit_member(ClusterState& state, NodeId id, Member& member, const ActiveVi
   const bool rebooted = previous != before.members.end() && previous->second.boot != BootId{} &&
                         node.boot != BootId{} && node.boot != member.boot && !node.clean_shutdown;
   if (rebooted && !cold_start) note_unclean_exit(state, id);
-  const bool returned = node.loss.has_value() || before.members.count(id) == 0;
+  // A member whose Hello was late is in the previous view already, but without a boot.
+  const bool returned =
+      node.loss || previous == before.members.end() || previous->second.boot == BootId{};
   note_return(state, node, member);
   if (node.machine != member.machine) release_name(state, id);
   node.machine = member.machine;
@@ -133,8 +135,10 @@ FlatSet<NodeId> booted_since(const ClusterState& state, const ActiveView& before
 // An operator may have started a VM manually on a newly booted node. A VM that the cluster has
 // never started therefore also waits for these nodes to report that they do not run it.
 void await_reports_from(ClusterState& state, const FlatSet<NodeId>& booted) {
-  for (auto& [id, vm] : state.vms) {
-    if (!vm.last_host && vm.holders.empty()) vm.awaiting.insert(booted.begin(), booted.end());
+  if (booted.empty()) return;
+  for (const auto& [id, vm] : state.vms) {
+    if (vm.last_host || !vm.holders.empty()) continue;
+    state.vms.at(id).awaiting.insert(booted.begin(), booted.end());
   }
 }
 

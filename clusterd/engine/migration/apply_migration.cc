@@ -8,11 +8,13 @@
 #include "clusterd/engine/definition/partial_disks.h"
 #include "clusterd/engine/resources/apply_resources.h"
 #include "clusterd/engine/resources/holders.h"
+#include "clusterd/engine/scheduler/make_room.h"
 #include "clusterd/engine/scheduler/relocations.h"
 #include "clusterd/engine/vm/apply_vm.h"
 #include "clusterd/engine/vm/observation.h"
 #include "clusterd/engine/vm/restart_policy.h"
 #include "clusterd/notices/migration.h"
+#include "clusterd/notices/room.h"
 #include "clusterd/notices/vm.h"
 
 namespace clusterd {
@@ -35,6 +37,9 @@ std::optional<Notice> check_migration(const ApplyContext& entry, const MigrateVm
     return notice::migration_cleanup_pending(vm.name,
                                              node_name(state, vm.stale_target->executor.node));
   }
+  if (body.room_for && !state.vms.contains(*body.room_for)) {
+    return notice::unknown_vm(body.room_for->str());
+  }
   if (body.cause == Cause::balance) {
     if (auto blocker = vm_balance_blocker(state, vm, state.time)) return blocker;
   }
@@ -47,7 +52,7 @@ std::optional<Notice> check_migration(const ApplyContext& entry, const MigrateVm
   }
   if (auto blocker = resource_blocker(state, vm.definition.resources, body.to.node)) return blocker;
   // Check the hard placement constraints again: the state may have changed since the plan (S4).
-  const auto violated = check_destination(state, body.vm, body.to.node, state.time);
+  const auto violated = check_destination(state, body.vm, body.to.node, state.time, body.cause);
   return violated ? std::optional(describe(state, *violated)) : std::nullopt;
 }
 
@@ -186,6 +191,17 @@ void close_phase(ClusterState& state, const VmOperationResult& body, VmState& vm
   close_finish(state, body, vm, host);
 }
 
+// Counts the migration for the VM that waits for it, and returns its notice for the history.
+Notice record_room_migration(ClusterState& state, const MigrateVm& body) {
+  VmState& waiting = state.vms.at(*body.room_for);
+  claim_room(state, waiting);
+  VmRecovery* recovery = recovery_of(state, *body.room_for, waiting);
+  if (recovery != nullptr && !recovery->active) ++recovery->migrations;
+  return notice::room_migration_started(state.vms.at(body.vm).name,
+                                        node_name(state, body.from.node),
+                                        node_name(state, body.to.node), waiting.name);
+}
+
 }  // namespace
 
 std::optional<Notice> on(ApplyContext& entry, const MigrateVm& body) {
@@ -203,9 +219,10 @@ std::optional<Notice> on(ApplyContext& entry, const MigrateVm& body) {
   const bool balances = body.cause == Cause::balance;
   if (balances) vm.migration.cooldown_until = cooldown_end(state);
   const auto& started = balances ? notice::balance_migration_started : notice::migration_started;
-  HistoryEvent& event =
-      record(state, EventKind::migration_started, body.from.node, body.vm,
-             started(vm.name, node_name(state, body.from.node), node_name(state, body.to.node)));
+  HistoryEvent& event = record(state, EventKind::migration_started, body.from.node, body.vm,
+                               body.room_for ? record_room_migration(state, body)
+                                             : started(vm.name, node_name(state, body.from.node),
+                                                       node_name(state, body.to.node)));
   event.cause = body.cause;
   demand_durable(state);
   return std::nullopt;

@@ -19,10 +19,6 @@ std::uint64_t excess(std::uint64_t a, std::uint64_t b) {
   return a > b ? a - b : 0;
 }
 
-PackingSize excess(const PackingSize& a, const PackingSize& b) {
-  return {excess(a.memory, b.memory), excess(a.vcpus, b.vcpus)};
-}
-
 bool contains(const std::vector<Index>& sorted, Index value) {
   return std::binary_search(sorted.begin(), sorted.end(), value);
 }
@@ -42,6 +38,10 @@ PackingCost cost_of(const PackingOccupant& occupant) {
 }
 
 }  // namespace
+
+PackingSize excess(const PackingSize& a, const PackingSize& b) {
+  return {excess(a.memory, b.memory), excess(a.vcpus, b.vcpus)};
+}
 
 Eviction::Eviction(const PackingBin& bin) : bin_(bin) {
   by_memory_ = sorted_by(bin, [](const PackingOccupant& l) { return ~l.size.memory; });

@@ -12,6 +12,9 @@
 
 namespace clusterd {
 
+// Returns by how much `a` exceeds `b` in each dimension, or 0.
+[[nodiscard]] PackingSize excess(const PackingSize& a, const PackingSize& b);
+
 class Eviction {
  public:
   explicit Eviction(const PackingBin& bin);

@@ -216,6 +216,10 @@ class Packer {
 
   [[nodiscard]] bool can_place(Index i, Index bin) const {
     if (!item(i).size.fits_in(bins_[bin].left)) return false;
+    for (const PackingSpread& other : item(i).spread) {
+      const std::vector<Index>& domain = problem_.partitions[other.partition];
+      if (bin_of_[other.item] != kNone && domain[bin_of_[other.item]] == domain[bin]) return false;
+    }
     return std::none_of(item(i).apart.begin(), item(i).apart.end(),
                         [&](Index other) { return bin_of_[other] == bin; });
   }
@@ -406,6 +410,8 @@ class Packer {
     std::map<std::vector<Index>, Index> column_kinds;
     for (Index bin = 0; bin < problem_.bins.size(); ++bin) {
       const auto next = static_cast<Index>(column_kinds.size());
+      // Bins in different domains are not equivalent.
+      for (const auto& domain : problem_.partitions) columns[bin].push_back(domain[bin]);
       const bool plain = problem_.bins[bin].occupants.empty();
       bin_kind_.push_back(plain ? column_kinds.emplace(columns[bin], next).first->second : kNone);
     }

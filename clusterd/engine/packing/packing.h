@@ -45,11 +45,19 @@ struct PackingConflict {
   friend auto operator<=>(const PackingConflict&, const PackingConflict&) = default;
 };
 
+// Another item whose bin must be in a different domain of PackingProblem::partitions[partition].
+struct PackingSpread {
+  std::uint32_t item = 0;
+  std::uint32_t partition = 0;
+  friend auto operator<=>(const PackingSpread&, const PackingSpread&) = default;
+};
+
 struct PackingItem {
   PackingSize size;
   std::vector<std::uint32_t> bins;         // the eligible bins, sorted
   std::vector<std::uint32_t> apart;        // the items that may not share its bin; symmetric
   std::vector<PackingConflict> conflicts;  // sorted
+  std::vector<PackingSpread> spread = {};  // symmetric; each of these items is also in `apart`
 };
 
 struct PackingOccupant {
@@ -65,6 +73,8 @@ struct PackingBin {
 struct PackingProblem {
   std::vector<PackingItem> items;
   std::vector<PackingBin> bins;
+  // Each partition divides the bins into domains, and holds the domain of each bin.
+  std::vector<std::vector<std::uint32_t>> partitions = {};
 };
 
 // The cost of evictions, compared lexicographically.

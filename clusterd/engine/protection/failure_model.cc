@@ -55,11 +55,12 @@ FailureModel::FailureModel(const ClusterState& state, ClusterTime now, bool quor
   reduced_.config.cluster = state.config.cluster;
   for (const auto& [name, declaration] : state.config.nodes) reduced_.config.nodes[name];
   for (const auto& [id, node] : state.nodes) add_node(state, id);
-  for (const auto& [id, vm] : state.vms) {
-    for (const auto& [host, observed] : vm.holders) {
-      Node& node = nodes_[host.node];
-      node.holds_vms = true;
+  for (const auto& [host, count] : state.vms.holders()) {
+    Node& node = nodes_[host.node];
+    node.holds_vms = true;
+    for (const auto& [id, vm] : state.vms.on(host.node)) {
       node.protects = node.protects || should_run(vm);
+      if (node.protects) break;
     }
   }
 }

@@ -2,10 +2,10 @@
 
 #include <algorithm>
 
+#include "clusterd/engine/constraints/constraints.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/definition/devices.h"
 #include "clusterd/engine/readiness/needs.h"
-#include "clusterd/engine/scheduler/constraints.h"
 #include "clusterd/notices/readiness.h"
 
 namespace clusterd {

@@ -81,6 +81,25 @@ Notice describe_limit(const LimitReport& limit) {
   return notice::limit_search_incomplete();
 }
 
+// A quorum or fencing limit takes precedence, because more capacity would not lift it.
+ReserveReport::Domain report_domain(const ClusterState& state, const FailureModel& model,
+                                    const DomainReserve& capacity) {
+  ReserveReport::Domain report{capacity.label, capacity.value, {}};
+  FlatSet<NodeId> down;
+  for (const NodeId id : capacity.down) {
+    down.insert(id);
+    report.nodes.push_back(node_name(state, id));
+  }
+  std::optional<Blocker> blocker = model.blocker(down);
+  if (!blocker && capacity.status != PackingStatus::fits) {
+    blocker = Blocker{capacity.vm ? LimitCause::no_placement : LimitCause::search_limit};
+  }
+  if (blocker) report.limit = report_limit(state, *blocker, down);
+  const auto vm = capacity.vm ? state.vms.find(*capacity.vm) : state.vms.end();
+  if (vm != state.vms.end()) report.vm = vm->second.name;
+  return report;
+}
+
 }  // namespace
 
 Tolerance tolerance_of(const FailureModel& model, const Reserve& capacity, std::uint64_t steps) {
@@ -116,21 +135,26 @@ LimitReport report_limit(const ClusterState& state, const Blocker& blocker,
 
 ReserveReport report_reserve(const ClusterState& state, const Reserve& capacity, ClusterTime now,
                              bool quorate) {
-  const Tolerance tolerance = tolerance_of(FailureModel(state, now, quorate), capacity);
+  const FailureModel model(state, now, quorate);
+  const Tolerance tolerance = tolerance_of(model, capacity);
   ReserveReport report;
   report.required = capacity.required;
   report.tolerated = tolerance.tolerated;
   report.at_least = tolerance.at_least;
-  report.ok = capacity.ok && tolerance.tolerated >= capacity.required;
+  report.ok = tolerance.tolerated >= capacity.required;
   report.proof = tolerance.at_least && !report.ok ? Proof::unknown : Proof::exact;
   report.limit = report_limit(state, tolerance.limit, tolerance.down);
-  report.capacity = {capacity.tolerated, capacity.at_least, capacity.ok};
+  report.capacity = {capacity.tolerated, capacity.at_least, capacity.covers_hosts()};
   for (const Blocking& blocking : capacity.blocking) {
     ReserveReport::Blocking named;
     for (const NodeId& id : blocking.down) named.down.push_back(node_name(state, id));
     const auto vm = blocking.vm ? state.vms.find(*blocking.vm) : state.vms.end();
     if (vm != state.vms.end()) named.vm = vm->second.name;
     report.blocking.push_back(std::move(named));
+  }
+  for (const DomainReserve& domain : capacity.domains) {
+    report.domains.push_back(report_domain(state, model, domain));
+    if (report.domains.back().limit) report.ok = false;
   }
   if (capacity.remedy) report.remedy = capacity.remedy->advice;
   return report;

@@ -47,10 +47,23 @@ void follow_boots(ClusterState& state) {
   for (auto& [id, node] : state.nodes) {
     if (node.checks.boot == node.boot) continue;
     node.checks.boot = node.boot;
-    for (auto& [vm_id, vm] : state.vms) {
-      forget_conclusions(vm.readiness, id, [](Digest) { return true; });
+    for (const auto& [vm_id, vm] : state.vms) {
+      if (!vm.readiness.ready.contains(id) && !vm.readiness.unready.contains(id)) continue;
+      forget_conclusions(state.vms.at(vm_id).readiness, id, [](Digest) { return true; });
     }
   }
+}
+
+std::optional<VmId> vm_named_by(const Body& body) {
+  return std::visit(
+      []<class T>(const T& entry) -> std::optional<VmId> {
+        if constexpr (requires { requires std::same_as<decltype(T::vm), VmId>; }) {
+          return entry.vm;
+        } else {
+          return std::nullopt;
+        }
+      },
+      body);
 }
 
 // Only the node that runs the VM, or else the node on which it last ran, may describe its storage.
@@ -143,24 +156,33 @@ std::optional<Notice> accept_storage(ClusterState& state, const VmId& id,
   return std::nullopt;
 }
 
-std::optional<VmId> vm_named_by(const Body& body) {
-  return std::visit(
-      []<class T>(const T& entry) -> std::optional<VmId> {
-        if constexpr (requires { requires std::same_as<decltype(T::vm), VmId>; }) {
-          return entry.vm;
-        } else {
-          return std::nullopt;
-        }
-      },
-      body);
+void follow_configuration(ClusterState& state, const Configuration& before) {
+  Configuration same_vms = state.config;
+  same_vms.version = before.version;
+  same_vms.vms = before.vms;
+  same_vms.domain_xml = before.domain_xml;
+  if (same_vms != before) {
+    for (auto& [id, vm] : state.vms.edit_all()) follow_needs(state, vm);
+    return;
+  }
+  const auto follow = [&](const std::string&, const VmDeclaration* old, const VmDeclaration* now) {
+    if (old != nullptr && (now == nullptr || now->domain.uuid != old->domain.uuid)) {
+      const auto vm = state.vms.find(old->domain.uuid);
+      if (vm != state.vms.end()) follow_needs(state, vm->second);
+    }
+    if (now != nullptr) follow_needs(state, state.vms.at(now->domain.uuid));
+  };
+  for_each_difference(before.vms, state.config.vms, follow);
 }
 
 void expire_readiness(ClusterState& state, const Body& body) {
   if (std::holds_alternative<InstallView>(body)) {
     follow_boots(state);
-  } else if (std::holds_alternative<ChangeConfiguration>(body) ||
-             std::holds_alternative<ApplyOffer>(body)) {
-    for (auto& [id, vm] : state.vms) follow_needs(state, vm);
+  } else if (const auto* change = std::get_if<ChangeConfiguration>(&body)) {
+    // Their recorded devices are discarded, even if their declarations stay the same.
+    for (const std::string& name : change->force_vms) {
+      if (const auto id = vm_by_name(state, name)) follow_needs(state, state.vms.at(*id));
+    }
   } else if (const auto id = vm_named_by(body)) {
     if (const auto vm = state.vms.find(*id); vm != state.vms.end()) follow_needs(state, vm->second);
   }

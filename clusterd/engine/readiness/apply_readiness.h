@@ -16,12 +16,13 @@ std::optional<Notice> on(ApplyContext& entry, const ReportReadiness& body);
 [[nodiscard]] std::optional<Notice> accept_storage(ClusterState& state, const VmId& id,
                                                    std::optional<NodeId> node);
 
-// Returns the VM that an entry names, or nullopt.
-[[nodiscard]] std::optional<VmId> vm_named_by(const Body& body);
-
 // Discards the conclusions that an applied entry has made obsolete, because it changed the needs of
 // a VM or the boot of a node. A finding of different storage stays until its node withdraws it.
 void expire_readiness(ClusterState& state, const Body& body);
+
+// Does the same after the configuration `before` was replaced. It touches each VM whose declaration
+// or inherited settings may have changed, which makes every component examine that VM again.
+void follow_configuration(ClusterState& state, const Configuration& before);
 
 // Makes the storage of `node` the reference of the VM, which must not be active on another node.
 void adopt_storage(ClusterState& state, const VmId& id, NodeId node);

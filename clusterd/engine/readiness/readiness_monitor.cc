@@ -4,13 +4,29 @@
 #include <utility>
 
 #include "clusterd/engine/core/queries.h"
-#include "clusterd/engine/readiness/apply_readiness.h"
 #include "clusterd/engine/readiness/conclusion.h"
 
 namespace clusterd {
 namespace {
 
 constexpr std::size_t kVmsPerReport = 500;
+constexpr std::size_t kVmsPerRound = 1000;  // more would stall the main loop
+
+// Each start makes every other node confirm the VM's storage. In a large cluster, a node therefore
+// pauses after a report and collects such conclusions, which keeps their entries rare.
+Duration pause_after_report(const ClusterState& state) {
+  const auto hundreds = static_cast<Duration::rep>(state.vms.size() / 100);
+  return std::min(Duration(200) * hundreds, Duration(1000));
+}
+
+// A delay is safe if the state is no more optimistic than the conclusion. A node without any
+// conclusion counts as `unknown`, and may receive the VM.
+bool may_be_deferred(const ReportReadiness::Vm& conclusion, const VmState& vm, NodeId self) {
+  if (conclusion.storage) return false;
+  if (conclusion.problems.empty()) return true;
+  return is_check_pending(vm, self) &&
+         readiness_of(conclusion.problems.front().cause) == Readiness::unknown;
+}
 
 bool doubts_storage(const NeedProblem& problem) {
   return problem.cause == CheckCause::storage_unproven ||
@@ -23,32 +39,37 @@ void ReadinessMonitor::on(StepContext&, const ResourcesChecked& event) {
   for (const auto& [key, result] : event.results) {
     const auto users = users_.find(key);
     if (users == users_.end()) continue;
-    results_[key] = result;
     awaited_.erase(key);
-    unreported_.insert(users->second.begin(), users->second.end());
+    // Thousands of VMs may share a need, which is checked again whenever one of them starts.
+    const auto [known, is_new] = results_.try_emplace(key);
+    if (std::exchange(known->second, result) != result || is_new) {
+      unreported_.insert(users->second.begin(), users->second.end());
+    }
+    if (auto blocked = blocked_.extract(key)) unreported_.merge(blocked.mapped());
   }
 }
 
-void ReadinessMonitor::on_applied(StepContext& context, NodeId sender, const Body& body) {
+void ReadinessMonitor::on_applied(StepContext& context, NodeId sender, const Body& body,
+                                  const VmScope& changed) {
   const ClusterState& state = context.state();
   const NodeId self = context.self().node;
   if (const auto* report = std::get_if<ReportReadiness>(&body)) {
     if (sender == self) resend_at_.reset();
     for (const auto& [id, conclusion] : report->vms) {
-      if (conclusion.storage) changed_.insert(id);
+      if (conclusion.storage) changed_.add(id);
+      // A report that took longer than kProposalTimeout may have replaced a newer conclusion.
+      if (sender == self && vms_.contains(id)) unreported_.insert(id);
       const auto vm = state.vms.find(id);
       if (sender == self || vm == state.vms.end()) continue;
       // The other node may have renewed the marker file, which makes the reference outdated.
       if (vm->second.readiness.storage.recorder.node == self &&
           std::ranges::any_of(conclusion.problems, doubts_storage)) {
         doubted_.insert(id);
-        changed_.insert(id);
+        changed_.add(id);
       }
     }
-  } else if (const auto id = vm_named_by(body)) {
-    changed_.insert(*id);
-  } else if (!std::holds_alternative<Tick>(body)) {
-    all_changed_ = true;
+  } else {
+    changed_.add(changed);
     if (std::holds_alternative<InstallView>(body)) resend_at_.reset();
   }
 }
@@ -56,39 +77,53 @@ void ReadinessMonitor::on_applied(StepContext& context, NodeId sender, const Bod
 bool ReadinessMonitor::reconcile(StepContext& context) {
   if (!context.synced()) return false;
   follow_changes(context);
-  if (!resend_at_ || context.now() >= *resend_at_) report(context);
+  if (context.now() >= defer_until_) unreported_.merge(std::exchange(deferred_, {}));
+  if (!queued_.empty()) {
+    context.wake_at(context.now());
+  } else if (!resend_at_ || context.now() >= *resend_at_) {
+    report(context);
+  }
+  if (!deferred_.empty()) context.wake_at(defer_until_);
   if (resend_at_) context.wake_at(*resend_at_);
   if (has_first_results_) return false;
   if (!first_results_due_)
     first_results_due_ = context.now() + kResourceCheckTimeout + Duration(1000);
-  has_first_results_ =
-      (awaited_.empty() && unreported_.empty()) || context.now() >= *first_results_due_;
+  has_first_results_ = (is_idle() && unreported_.empty()) || context.now() >= *first_results_due_;
   if (!has_first_results_) context.wake_at(*first_results_due_);
   return has_first_results_;
+}
+
+bool ReadinessMonitor::is_idle() const {
+  return awaited_.empty() && queued_.empty() && deferred_.empty();
 }
 
 void ReadinessMonitor::follow_changes(StepContext& context) {
   const ClusterState& state = context.state();
   const std::uint32_t requested = state.nodes.at(context.self().node).checks.requested;
   const bool check_all = std::exchange(requested_, requested) != requested;
-  if (std::exchange(all_changed_, false) || check_all) {
-    for (const auto& [id, watched] : vms_) changed_.insert(id);
-    for (const auto& [id, vm] : state.vms) {
-      if (vm.readiness.needs != Digest{}) changed_.insert(id);
-    }
-  }
-  if (changed_.empty()) return;
+  if (check_all) changed_ = VmScope::all();
+  const VmScope scope = changed_.take();
+  for (const VmId& id : scope.deleted(state.vms, vms_)) queued_[id] = false;
+  scope.for_each(state.vms, [&](const VmId& id, const VmState& vm) {
+    if (vm.readiness.needs != Digest{} || vms_.contains(id)) queued_[id] |= check_all;
+  });
+  if (queued_.empty()) return;
   CheckResources request;
   bool pages_changed = false;
   bool pages_concerned = false;
-  for (const VmId& id : std::exchange(changed_, {})) {
-    pages_changed = follow_vm(context, id, check_all, request) || pages_changed;
-    const auto watched = vms_.find(id);
-    pages_concerned = pages_concerned || (watched != vms_.end() && watched->second.huge_pages);
+  const auto uses_pages = [&](const VmId& id) {
+    return vms_.contains(id) && vms_.at(id).huge_pages;
+  };
+  for (std::size_t done = 0; done < kVmsPerRound && !queued_.empty(); ++done) {
+    const auto [id, everything] = *queued_.begin();
+    queued_.erase(queued_.begin());
+    const bool used_pages = uses_pages(id);
+    pages_changed = follow_vm(context, id, everything, request) || pages_changed;
+    doubted_.erase(id);
+    pages_concerned = pages_concerned || used_pages || uses_pages(id);
   }
-  doubted_.clear();
   for (auto vm = vms_.begin(); pages_concerned && vm != vms_.end(); ++vm) {
-    if (!vm->second.huge_pages) continue;
+    if (!vm->second.huge_pages || !state.vms.contains(vm->first)) continue;
     unreported_.insert(vm->first);
     if (!pages_changed) continue;
     for (const auto& [key, need] : needs_of(state, state.vms.at(vm->first))) {
@@ -100,6 +135,7 @@ void ReadinessMonitor::follow_changes(StepContext& context) {
     users_.erase(key);
     results_.erase(key);
     awaited_.erase(key);
+    blocked_.erase(key);
   }
   for (const Need& need : request.check) awaited_.insert(key_of(need));
   if (!request.check.empty() || !request.forget.empty()) context.emit(std::move(request));
@@ -116,11 +152,14 @@ bool ReadinessMonitor::follow_vm(StepContext& context, const VmId& id, bool chec
   for (const Digest key : before.needs) {
     if (needs.contains(key)) continue;
     users_.at(key).erase(id);
+    if (const auto blocked = blocked_.find(key); blocked != blocked_.end())
+      blocked->second.erase(id);
     request.forget.insert(key);
   }
   if (needs.empty()) {
     vms_.erase(id);
     unreported_.erase(id);
+    deferred_.erase(id);
     return false;
   }
   const VmState& vm = found->second;
@@ -185,20 +224,32 @@ void ReadinessMonitor::report(StepContext& context) {
   ReportReadiness entry{{}, completed};
   auto ahead = huge_pages_ahead(state);
   auto id = unreported_.begin();
-  while (id != unreported_.end() && entry.vms.size() < kVmsPerReport) {
+  const auto is_awaited = [&](Digest key) { return awaited_.contains(key); };
+  for (std::size_t done = 0; id != unreported_.end() && entry.vms.size() < kVmsPerReport; ++done) {
+    if (done == kVmsPerRound) {
+      if (entry.vms.empty()) context.wake_at(context.now());
+      break;
+    }
     const VmState& vm = state.vms.at(*id);
-    const auto is_awaited = [&](Digest key) { return awaited_.contains(key); };
-    if (std::ranges::none_of(vms_.at(*id).needs, is_awaited)) {
-      auto conclusion = conclude(vm, self, needs_of(state, vm), results_, ahead[*id]);
-      if (!is_reported(conclusion, vm, self.node)) {
+    const std::set<Digest>& needs = vms_.at(*id).needs;
+    if (const auto awaited = std::ranges::find_if(needs, is_awaited); awaited != needs.end()) {
+      blocked_[*awaited].insert(*id);
+    } else if (auto conclusion = conclude(vm, self, needs_of(state, vm), results_, ahead[*id]);
+               !is_reported(conclusion, vm, self.node)) {
+      if (context.now() >= defer_until_ || !may_be_deferred(conclusion, vm, self.node)) {
         entry.vms.emplace(*id++, std::move(conclusion));
         continue;
       }
+      deferred_.insert(*id);
     }
     id = unreported_.erase(id);
   }
-  if (awaited_.empty() && id == unreported_.end()) entry.completed = requested_;
+  const bool examined_all = id == unreported_.end();
+  if (is_idle() && examined_all) entry.completed = requested_;
   if (entry.vms.empty() && entry.completed == completed) return;
+  if (examined_all && context.now() >= defer_until_) {
+    defer_until_ = context.now() + pause_after_report(state);
+  }
   context.propose(std::move(entry));
   resend_at_ = context.now() + kProposalTimeout;
 }

@@ -15,6 +15,13 @@ void AckTracker::on_applied(StepContext& context, const Body& body) {
   const ClusterState& state = context.state();
   const LogIndex index = state.position.index;
   if (is_awaited(body)) last_awaited_ = index;
+  // Each member checks every VM of a change and writes its hook file before it acknowledges.
+  constexpr std::ptrdiff_t kVmsPerSecond = 2000;
+  const auto* change = std::get_if<ChangeConfiguration>(&body);
+  if (change != nullptr && std::ssize(change->upsert.vms) >= kVmsPerSecond) {
+    const Duration work(1000 * std::ssize(change->upsert.vms) / kVmsPerSecond);
+    timeouts_from_ = std::max(timeouts_from_, context.now() + work);
+  }
   const Instant due = last_awaited_ == index ? context.now() : context.now() + kLazySyncDelay;
   while (!pending_applied_.empty() && pending_applied_.back().second >= due) {
     pending_applied_.pop_back();
@@ -47,7 +54,8 @@ void AckTracker::on_state_replaced(StepContext& context) {
 void AckTracker::on_drained(StepContext& context) {
   constexpr Duration kStall{1000};
   const Instant now = context.now();
-  if (now - last_drained_ > kStall && now > context.deadline() + kStall) timeouts_from_ = now;
+  const bool stalled = now - last_drained_ > kStall && now > context.deadline() + kStall;
+  if (stalled && timeouts_from_ < now) timeouts_from_ = now;
   last_drained_ = now;
 }
 

@@ -41,7 +41,11 @@ void DigestChecker::on_applied(StepContext& context) {
   constexpr std::uint64_t kDigestInterval = 64;  // entries
   const ClusterState& state = context.state();
   if (state.position.index.value % kDigestInterval != 0) return;
-  latest_.emplace(state.position.index, state_digest(state));
+  // Reading the whole state takes time for each VM, so a larger state is read less often.
+  constexpr std::uint64_t kVmsPerInterval = 256;
+  const std::uint64_t intervals = 1 + state.vms.size() / kVmsPerInterval;
+  const bool whole = state.position.index.value / kDigestInterval % intervals == 0;
+  latest_.emplace(state.position.index, whole ? state_digest(state) : safety_digest(state));
 }
 
 void DigestChecker::on(StepContext& context, NodeId sender, const Ack& ack) {

@@ -14,19 +14,29 @@ Replica::Replica(ClusterState state, StoreCondition condition, ClusterTime wall,
       wall_at_start_(wall),
       time_advanced_at_(now),
       sync_requested_(state_.position.index),
-      durable_(state_.position.index) {}
+      durable_(state_.position.index) {
+  state_.settle();
+}
 
-Applied Replica::apply_entry(StepContext& context, const LogEntry& entry) {
+Applied Replica::apply_entry(StepContext& context, const LogEntry& entry, VmScope& changed) {
   const Body& body = entry.message.body;
   const ClusterTime time_before = state_.time;
   const ClusterTime estimate = cluster_time(context.now());
   const bool creates_cluster = state_.cluster == ClusterId{};
+  const Position before = state_.position;
+  state_.settle();  // a replica that was restored from a checkpoint has no summaries yet
   Applied applied = apply(state_, entry);
+  state_.settle();
 
-  const std::optional<VmId> only_vm = properties_of(body).only_vm;
-  index_valid_ = index_valid_ && only_vm && state_.vms.contains(*only_vm);
+  const auto touched = state_.vms.changed_since(before);
+  index_valid_ = index_valid_ && touched;
   if (index_valid_)
-    index_.update(state_, context.self_boot(), context.self().incarnation, *only_vm);
+    index_.update(state_, context.self_boot(), context.self().incarnation, *touched);
+  if (!touched) {
+    changed.add(VmScope::all());
+  } else {
+    for (const VmId& id : *touched) changed.add(id);
+  }
   if (state_.time != time_before || wall_at_start_) {
     // Falling back to each stamp would lose the time that its entry took to arrive. The limit keeps
     // a fast clock from running away from the log.
@@ -64,7 +74,11 @@ void Replica::replace(StepContext& context, ClusterState snapshot,
                       const std::vector<LogEntry>& entries) {
   state_ = std::move(snapshot);
   index_valid_ = false;
-  for (const LogEntry& entry : entries) apply(state_, entry);
+  state_.settle();
+  for (const LogEntry& entry : entries) {
+    apply(state_, entry);
+    state_.settle();
+  }
   time_advanced_at_ = context.now();
   wall_at_start_.reset();
   condition_ = StoreCondition::intact;

@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "clusterd/engine/core/step_context.h"
+#include "clusterd/engine/core/vm_scope.h"
 #include "clusterd/engine/log/apply.h"
 
 namespace clusterd {
@@ -17,8 +18,9 @@ class Replica {
   Replica(ClusterState state, StoreCondition condition, ClusterTime wall, Instant now);
 
   // Applies an entry of the current view and epoch, and appends it to the log on disk. For a
-  // SnapshotBarrier of this daemon, it also sends the snapshot.
-  [[nodiscard]] Applied apply_entry(StepContext& context, const LogEntry& entry);
+  // SnapshotBarrier of this daemon, it also sends the snapshot. Adds to `changed` each VM whose
+  // state or declaration may have changed.
+  [[nodiscard]] Applied apply_entry(StepContext& context, const LogEntry& entry, VmScope& changed);
   // Replaces the state with a snapshot and the entries that followed it. Call save_snapshot() next.
   void replace(StepContext& context, ClusterState snapshot, const std::vector<LogEntry>& entries);
   void save_snapshot(StepContext& context);

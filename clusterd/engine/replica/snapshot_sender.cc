@@ -1,5 +1,7 @@
 #include "clusterd/engine/replica/snapshot_sender.h"
 
+#include <algorithm>
+
 namespace clusterd {
 
 bool needs_snapshot(const ClusterState& state, NodeId id, const Member& member) {
@@ -9,7 +11,8 @@ bool needs_snapshot(const ClusterState& state, NodeId id, const Member& member) 
          !node.dead.contains(member.boot);
 }
 
-// The same joiners get one transfer at a time in each epoch. It is repeated after a timeout.
+// One transfer serves all who are joining when it begins, however many of them finish first. It is
+// repeated only for a new joiner, in a new epoch, or when it has made no progress for a timeout.
 void SnapshotSender::reconcile(StepContext& context) {
   constexpr Duration kTransferTimeout{30000};
   if (!context.is_coordinator()) return;
@@ -18,12 +21,14 @@ void SnapshotSender::reconcile(StepContext& context) {
     if (needs_snapshot(context.state(), id, member)) joiners.emplace_back(id, member.incarnation);
   }
   if (joiners.empty()) return;
-  const auto [transfer, is_new] =
-      started_at_.try_emplace({context.epoch(), std::move(joiners)}, context.now());
-  if (!is_new && context.now() - transfer->second < kTransferTimeout) {
-    return context.wake_at(transfer->second + kTransferTimeout);
+  const bool served = epoch_ == context.epoch() &&
+                      std::includes(served_.begin(), served_.end(), joiners.begin(), joiners.end());
+  if (served && context.now() - moved_at_ < kTransferTimeout) {
+    return context.wake_at(moved_at_ + kTransferTimeout);
   }
-  transfer->second = context.now();
+  epoch_ = context.epoch();
+  served_ = std::move(joiners);
+  moved_at_ = context.now();
   context.multicast(SnapshotBarrier{(context.self().incarnation.value << 16) + next_barrier_++});
 }
 

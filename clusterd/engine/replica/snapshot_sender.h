@@ -3,7 +3,6 @@
 #pragma once
 
 #include <cstdint>
-#include <map>
 #include <utility>
 #include <vector>
 
@@ -17,18 +16,23 @@ namespace clusterd {
 
 class SnapshotSender {
  public:
-  void on_view_change() { started_at_.clear(); }
+  void on_view_change() { served_.clear(); }
+  // Restarts the timeout of the transfer.
+  void on_progress(const StepContext& context) { moved_at_ = context.now(); }
   void reconcile(StepContext& context);
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.started_at_, s.next_barrier_);
+    f(s.epoch_, s.served_, s.moved_at_, s.next_barrier_);
   }
 
  private:
   using Joiners = std::vector<std::pair<NodeId, Incarnation>>;
 
-  std::map<std::pair<Epoch, Joiners>, Instant> started_at_;  // of the latest transfer
+  // These describe the latest transfer.
+  Epoch epoch_;
+  Joiners served_;  // sorted
+  Instant moved_at_;
   std::uint64_t next_barrier_ = 1;
 };
 

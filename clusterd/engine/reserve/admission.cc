@@ -1,11 +1,13 @@
 #include "clusterd/engine/reserve/admission.h"
 
 #include <algorithm>
+#include <set>
 
+#include "clusterd/engine/constraints/constraints.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/definition/devices.h"
 #include "clusterd/engine/reserve/reserve.h"
-#include "clusterd/engine/scheduler/constraints.h"
+#include "clusterd/model/config/labels.h"
 #include "clusterd/notices/reserve.h"
 
 namespace clusterd {
@@ -32,7 +34,6 @@ ClusterSettings relevant(ClusterSettings settings) {
 }
 
 NodeDeclaration relevant(NodeDeclaration node) {
-  node.labels.clear();
   node.fencing.clear();
   return node;
 }
@@ -86,17 +87,18 @@ std::optional<Notice> unknown_capacity(const ClusterState& state, ClusterTime no
   return std::nullopt;
 }
 
+Notice describe_cause(const ClusterState& state, const Blocking& set) {
+  if (!set.vm) return notice::reserve_undecided();
+  std::vector<std::string> nodes;
+  for (const NodeId node : set.down) nodes.push_back(node_name(state, node));
+  return notice::reserve_vm_unplaceable(nodes, state.vms.at(*set.vm).name);
+}
+
 // Creates a notice of this type with the cause of a broken reserve, and the remedy if one is known.
 Notice describe_broken(const NoticeType<3>& type, const ClusterState& state,
                        const Reserve& reserve) {
-  Notice cause = notice::reserve_undecided();
-  if (!reserve.blocking.empty() && reserve.blocking.front().vm) {
-    const Blocking& first = reserve.blocking.front();
-    std::vector<std::string> nodes;
-    for (const NodeId node : first.down) nodes.push_back(node_name(state, node));
-    cause = notice::reserve_vm_unplaceable(nodes, state.vms.at(*first.vm).name);
-  }
-  return type(reserve.required, cause,
+  const Blocking first = reserve.blocking.empty() ? Blocking{} : reserve.blocking.front();
+  return type(reserve.required, describe_cause(state, first),
               reserve.remedy ? std::optional(reserve.remedy->advice) : std::nullopt);
 }
 
@@ -124,6 +126,56 @@ bool repairs_disks(const ClusterState& before, const ClusterState& after) {
   });
 }
 
+bool is_enforced(const ClusterState& before, const ClusterState& after) {
+  return after.config.cluster.admission == Admission::enforce && !repairs_disks(before, after);
+}
+
+// Evaluates a change after which `reserve` does not cover `host_failures`.
+std::optional<AdmissionDenial> check_hosts(const ClusterState& before, const ClusterState& after,
+                                           const Reserve& reserve, ClusterTime now) {
+  const std::uint32_t had = before.config.cluster.reserve_host_failures;
+  const std::uint32_t wanted = after.config.cluster.reserve_host_failures;
+  // Raising the requirement is always allowed, so that the operator can see what is missing. Only
+  // the previously required reserve is enforced.
+  const std::uint32_t promised = std::min(had, wanted);
+  const Reserve kept =
+      promised == wanted ? reserve : reserve_with(after, promised, now, effort(1'000'000));
+  if (!kept.covers_hosts() && reserve_with(before, promised, now, effort(0)).covers_hosts()) {
+    const bool rejects = is_enforced(before, after);
+    const auto& type = rejects ? notice::admission_denied : notice::admission_reserve_broken;
+    return AdmissionDenial{describe_broken(type, after, kept), rejects};
+  }
+  if (wanted <= had) return std::nullopt;
+  return AdmissionDenial{describe_broken(notice::admission_reserve_not_reached, after, reserve),
+                         false};
+}
+
+// Evaluates a change after which `reserve` does not cover every domain of these labels.
+std::optional<AdmissionDenial> check_failure_domains(const ClusterState& before,
+                                                     const ClusterState& after,
+                                                     const Reserve& reserve,
+                                                     const std::set<std::string>& labels,
+                                                     ClusterTime now) {
+  const auto describe_domain = [&](const NoticeType<3>& type, const std::string& label) {
+    const DomainReserve& domain = *reserve.failing_domain(label);
+    return type(label + "=" + domain.value, describe_cause(after, {domain.down, domain.vm}),
+                reserve.remedy ? std::optional(reserve.remedy->advice) : std::nullopt);
+  };
+  const Reserve previous = reserve_with(before, 0, now, effort(0));
+  std::optional<AdmissionDenial> warning;
+  for (const std::string& label : labels) {
+    if (!before.config.cluster.reserve_failure_domains.contains(label)) {
+      warning = {describe_domain(notice::admission_domain_not_reached, label), false};
+    } else if (previous.failing_domain(label) == nullptr) {
+      const bool rejects = is_enforced(before, after);
+      const auto& type =
+          rejects ? notice::admission_domain_denied : notice::admission_domain_broken;
+      return AdmissionDenial{describe_domain(type, label), rejects};
+    }
+  }
+  return warning;
+}
+
 }  // namespace
 
 std::optional<std::string> find_reserve_change(const Configuration& before,
@@ -133,35 +185,36 @@ std::optional<std::string> find_reserve_change(const Configuration& before,
   std::vector<std::string> paths;
   differences("nodes", before.nodes, after.nodes, paths);
   differences("profiles", before.profiles, after.profiles, paths);
-  differences("vms", before.vms, after.vms, paths);
+  const auto compare = [&](const std::string& name, const VmDeclaration* old,
+                           const VmDeclaration* changed) {
+    if (old != nullptr && changed != nullptr && relevant(*old) == relevant(*changed)) return;
+    paths.push_back("vms." + name);
+  };
+  for_each_difference(before.vms, after.vms, compare);
   if (paths.empty()) return std::nullopt;
   return paths.size() == 1 ? paths.front() : reserve;
 }
 
 std::optional<AdmissionDenial> check_admission(const ClusterState& before,
                                                const ClusterState& after, ClusterTime now) {
-  const std::uint32_t had = before.config.cluster.reserve_host_failures;
   const std::uint32_t wanted = after.config.cluster.reserve_host_failures;
   // With too few nodes, no rejection could keep the reserve. Configuration checks warn about that.
-  if (wanted == 0 || after.config.nodes.size() <= wanted) return std::nullopt;
+  const bool hosts = wanted != 0 && after.config.nodes.size() > wanted;
+  std::set<std::string> labels = after.config.cluster.reserve_failure_domains;
+  std::erase_if(labels,
+                [&](const auto& one) { return failure_domains(after.config, one).size() < 2; });
+  if (!hosts && labels.empty()) return std::nullopt;
   const Reserve reserve = reserve_of(after, now, effort(1'000'000));
-  if (reserve.ok) return std::nullopt;
+  const bool lacks_hosts = hosts && !reserve.covers_hosts();
+  std::erase_if(labels, [&](const auto& one) { return reserve.failing_domain(one) == nullptr; });
+  if (!lacks_hosts && labels.empty()) return std::nullopt;
   if (auto unknown = unknown_capacity(after, now))
     return AdmissionDenial{std::move(*unknown), false};
-  // Raising the requirement is always allowed, so that the operator can see what is missing. Only
-  // the previously required reserve is enforced.
-  const std::uint32_t promised = std::min(had, wanted);
-  const Reserve kept =
-      promised == wanted ? reserve : reserve_with(after, promised, now, effort(1'000'000));
-  if (!kept.ok && reserve_with(before, promised, now, effort(0)).ok) {
-    const bool rejects =
-        after.config.cluster.admission == Admission::enforce && !repairs_disks(before, after);
-    const auto& type = rejects ? notice::admission_denied : notice::admission_reserve_broken;
-    return AdmissionDenial{describe_broken(type, after, kept), rejects};
-  }
-  if (wanted <= had) return std::nullopt;
-  return AdmissionDenial{describe_broken(notice::admission_reserve_not_reached, after, reserve),
-                         false};
+  // Each requirement is enforced by itself, so that an unreachable one does not disable the others.
+  auto for_hosts = lacks_hosts ? check_hosts(before, after, reserve, now) : std::nullopt;
+  if (labels.empty() || (for_hosts && for_hosts->rejects)) return for_hosts;
+  auto for_domains = check_failure_domains(before, after, reserve, labels, now);
+  return for_domains ? for_domains : for_hosts;
 }
 
 }  // namespace clusterd

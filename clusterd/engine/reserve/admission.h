@@ -27,7 +27,7 @@ struct AdmissionDenial {
 
 // Returns the path of the changed declaration that can affect the reserve, such as "vms.web1", or
 // "cluster.reserve" if there are several. Returns nullopt if only irrelevant settings differ, such
-// as timers, fence devices, labels and health checks; no admission check is needed then.
+// as timers, fence devices and health checks; no admission check is needed then.
 [[nodiscard]] std::optional<std::string> find_reserve_change(const Configuration& before,
                                                              const Configuration& after);
 

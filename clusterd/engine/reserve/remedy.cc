@@ -19,8 +19,14 @@ constexpr std::uint64_t kSetSteps = 20'000;
 class Search {
  public:
   Search(const ClusterState& state, const PackingModel& model, std::uint32_t failures,
-         const std::vector<NodeSet>& failing, std::uint64_t limit)
-      : state_(state), model_(model), failures_(failures), failing_(failing), limit_(limit) {
+         const std::vector<NodeSet>& failing, std::uint64_t limit,
+         const std::vector<NodeSet>& domains)
+      : state_(state),
+        model_(model),
+        failures_(failures),
+        failing_(failing),
+        domains_(domains),
+        limit_(limit) {
     for (Index n = 0; n < model.nodes().size(); ++n) {
       if (model.nodes()[n].online) online_.push_back(n);
     }
@@ -131,9 +137,13 @@ class Search {
       const auto& on = model_.vms()[other].on;
       return std::binary_search(on.begin(), on.end(), to);
     };
+    const auto is_too_close = [&](Index other) {
+      return std::ranges::any_of(model_.vms()[other].on,
+                                 [&](Index at) { return !model_.separates(vm, to, other, at); });
+    };
     const auto& apart = model_.apart(vm);
     const auto& group = model_.group(vm);
-    return std::none_of(apart.begin(), apart.end(), is_there) &&
+    return std::none_of(apart.begin(), apart.end(), is_too_close) &&
            std::all_of(group.begin(), group.end(), [&](Index other) {
              return other == vm || model_.vms()[other].on.empty() || is_there(other);
            });
@@ -144,6 +154,9 @@ class Search {
     PackingModel moved = model_;
     moved.migrate(vm, to);
     if (!helps(moved)) return false;
+    for (const NodeSet& lost : domains_) {
+      if (is_out_of_steps() || !is_recoverable(moved, lost)) return false;
+    }
     for (std::uint32_t failures = 1; failures <= failures_ && failures <= online_.size();
          ++failures) {
       FailureSets sets(online_, failures);
@@ -183,6 +196,7 @@ class Search {
   const PackingModel& model_;
   const std::uint32_t failures_;
   const std::vector<NodeSet>& failing_;
+  const std::vector<NodeSet>& domains_;
   const std::uint64_t limit_;
   std::vector<Index> online_;
   std::uint64_t steps_ = 0;
@@ -192,9 +206,9 @@ class Search {
 
 std::optional<Remedy> find_remedy(const ClusterState& state, const PackingModel& model,
                                   std::uint32_t failures, const std::vector<NodeSet>& failing,
-                                  std::uint64_t limit) {
+                                  std::uint64_t limit, const std::vector<NodeSet>& domains) {
   if (failing.empty()) return std::nullopt;
-  return Search(state, model, failures, failing, limit).run();
+  return Search(state, model, failures, failing, limit, domains).run();
 }
 
 }  // namespace clusterd

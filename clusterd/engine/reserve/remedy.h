@@ -30,12 +30,14 @@ struct Remedy {
   friend bool operator==(const Remedy&, const Remedy&) = default;
 };
 
-// Returns a change that makes every set of up to `failures` online nodes recoverable, or nullopt if
+// Returns a change that makes every set of up to `failures` online nodes, and every set in
+// `domains`, recoverable, or nullopt if
 // none is found within `limit` packing steps. `failing` must be exactly the sets that are not
 // recoverable, each as sorted node indices. VMs that are unplaced now are ignored, although they
 // may consume the added capacity.
 [[nodiscard]] std::optional<Remedy> find_remedy(
     const ClusterState& state, const PackingModel& model, std::uint32_t failures,
-    const std::vector<std::vector<std::uint32_t>>& failing, std::uint64_t limit);
+    const std::vector<std::vector<std::uint32_t>>& failing, std::uint64_t limit,
+    const std::vector<std::vector<std::uint32_t>>& domains = {});
 
 }  // namespace clusterd

@@ -1,11 +1,14 @@
 #include "clusterd/engine/reserve/reserve.h"
 
 #include <algorithm>
+#include <iterator>
 #include <limits>
 #include <tuple>
 
+#include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/packing/failure_sets.h"
 #include "clusterd/engine/scheduler/plan_vms.h"
+#include "clusterd/model/config/labels.h"
 
 namespace clusterd {
 namespace {
@@ -18,6 +21,8 @@ constexpr std::uint64_t kSaturated = std::numeric_limits<std::uint64_t>::max();
 constexpr std::uint64_t kWorstSets = 16;
 // If more sets fail, the cluster is simply too small, and no remedy is searched for.
 constexpr std::size_t kMaxFailingSets = 64;
+// For fewer displaced VMs, quick_targets() would save no noticeable time.
+constexpr std::size_t kManyVms = 256;
 
 std::map<VmId, NodeId> places_of(const std::vector<Placement>& placements) {
   std::map<VmId, NodeId> places;
@@ -25,7 +30,8 @@ std::map<VmId, NodeId> places_of(const std::vector<Placement>& placements) {
     if (const auto* chosen = std::get_if<Chosen>(&placement.result)) {
       places[placement.vm] = chosen->node;
     } else if (const auto* waits = std::get_if<Waits>(&placement.result)) {
-      places[placement.vm] = waits->node;
+      // The reserve does not rely on migrations.
+      if (waits->kind != WaitKind::room) places[placement.vm] = waits->node;
     }
   }
   return places;
@@ -101,7 +107,73 @@ std::vector<NodeId> node_ids(const PackingModel& model, const std::vector<Index>
   return ids;
 }
 
+// Writes the bin of each VM of a solved problem to its place in `targets`. `vms` is sorted.
+void read_targets(const VmPackingProblem& problem, const PackingResult& result,
+                  const std::vector<Index>& vms, std::vector<Index>& targets) {
+  for (Index item = 0; item < problem.vms.size(); ++item) {
+    for (const Index vm : problem.vms[item]) {
+      const auto at = std::lower_bound(vms.begin(), vms.end(), vm);
+      targets[static_cast<std::size_t>(at - vms.begin())] = result.bin_of[item];
+    }
+  }
+}
+
+// Returns a target for each of the sorted `vms`, or nullopt if this shortcut finds none. It packs
+// only the VMs with affinity rules, and puts each of the others on the node with the most room.
+// That usually succeeds, and is ten times faster than building a problem for all of them.
+std::optional<std::vector<Index>> quick_targets(const PackingModel& model,
+                                                const std::vector<Index>& vms,
+                                                const std::vector<Index>& lost,
+                                                std::uint64_t set_steps, std::uint64_t& steps) {
+  std::vector<Index> related;
+  std::ranges::copy_if(vms, std::back_inserter(related),
+                       [&](Index vm) { return model.vms()[vm].relations != 0; });
+  if (related.size() > vms.size() / 2) return std::nullopt;
+  const VmPackingProblem problem = model.problem(related, lost);
+  const PackingResult result = pack(problem.packing, {set_steps / 16, PackingGoal::any});
+  steps += result.steps;
+  if (result.status != PackingStatus::fits) return std::nullopt;
+  std::vector<Index> targets(vms.size(), kNone);
+  read_targets(problem, result, vms, targets);
+  std::vector<PackingSize> room;
+  std::vector<Index> remaining;
+  for (Index n = 0; n < model.nodes().size(); ++n) {
+    room.push_back(problem.packing.bins[n].room);
+    if (std::ranges::find(lost, n) == lost.end()) remaining.push_back(n);
+  }
+  for (Index item = 0; item < problem.vms.size(); ++item) {
+    room[result.bin_of[item]] = room[result.bin_of[item]] - problem.packing.items[item].size;
+  }
+  for (std::size_t i = 0; i < vms.size(); ++i) {
+    Index& best = targets[i];
+    if (best != kNone) continue;
+    const PackingSize& need = model.vms()[vms[i]].need;
+    for (const Index n : remaining) {
+      if (!need.fits_in(room[n]) || !model.eligible(vms[i], n)) continue;
+      if (best == kNone || room[n].memory > room[best].memory) best = n;
+    }
+    steps += remaining.size();
+    if (best == kNone) return std::nullopt;
+    room[best] = room[best] - need;
+  }
+  return targets;
+}
+
 }  // namespace
+
+const DomainReserve* Reserve::failing_domain(const std::string& label) const {
+  const auto found = std::ranges::find_if(domains, [&](const DomainReserve& domain) {
+    return domain.label == label && domain.status != PackingStatus::fits;
+  });
+  return found == domains.end() ? nullptr : &*found;
+}
+
+bool Reserve::is_less_than(const Reserve& before) const {
+  const auto is_kept = [](const DomainReserve& now, const DomainReserve& then) {
+    return now.status == PackingStatus::fits || then.status != PackingStatus::fits;
+  };
+  return tolerated < before.tolerated || !std::ranges::equal(domains, before.domains, is_kept);
+}
 
 // ---- one set of nodes --------------------------------------------------------------------------
 
@@ -162,6 +234,17 @@ ReserveProver::SetResult ReserveProver::evaluate(const PackingModel& model,
   std::vector<Index> displaced = model.displaced(lost);
   if (displaced.empty() || is_cached(model, lost, displaced)) return {};
   if (steps_ > effort_.all_steps) return {PackingStatus::unknown, std::nullopt};
+  if (displaced.size() >= kManyVms) {
+    // If no node remains, pack() would name the first VM.
+    const ModelVm& first = model.vms()[displaced.front()];
+    if (lost.size() == model.nodes().size() && first.relations == 0) {
+      return {PackingStatus::does_not_fit, first.id};
+    }
+    if (auto targets = quick_targets(model, displaced, lost, effort_.set_steps, steps_)) {
+      cache_[lost] = {std::move(displaced), std::move(*targets), round_};
+      return {};
+    }
+  }
   const VmPackingProblem problem = model.problem(displaced, lost);
   const PackingResult result = pack(problem.packing, {effort_.set_steps, PackingGoal::any});
   steps_ += result.steps;
@@ -175,12 +258,7 @@ ReserveProver::SetResult ReserveProver::evaluate(const PackingModel& model,
   }
   Recovery recovery{std::move(displaced), {}, round_};
   recovery.targets.resize(recovery.vms.size());
-  for (Index item = 0; item < problem.vms.size(); ++item) {
-    for (const Index vm : problem.vms[item]) {
-      const auto at = std::lower_bound(recovery.vms.begin(), recovery.vms.end(), vm);
-      recovery.targets[static_cast<std::size_t>(at - recovery.vms.begin())] = result.bin_of[item];
-    }
-  }
+  read_targets(problem, result, recovery.vms, recovery.targets);
   cache_[lost] = std::move(recovery);
   return {};
 }
@@ -236,10 +314,30 @@ void ReserveProver::prove_levels(const PackingModel& model, Reserve& reserve) {
     if (required) reserve.proof = Proof::unknown;
     break;
   }
-  reserve.ok = reserve.proof == Proof::exact && reserve.tolerated >= reserve.required;
+  reserve.ok = reserve.proof == Proof::exact && reserve.covers_hosts() &&
+               std::ranges::all_of(reserve.domains, [](const DomainReserve& domain) {
+                 return domain.status == PackingStatus::fits;
+               });
 }
 
-std::optional<Remedy> ReserveProver::remedy(const ClusterState& state, const PackingModel& model) {
+// A domain includes its nodes that accept no VMs, because a drained node may still run some.
+void ReserveProver::prove_domains(const ClusterState& state, const PackingModel& model,
+                                  Reserve& reserve) {
+  for (const std::string& label : state.config.cluster.reserve_failure_domains) {
+    for (const auto& [value, names] : failure_domains(state.config, label)) {
+      std::vector<Index> lost;
+      for (Index n = 0; n < model.nodes().size(); ++n) {
+        if (names.contains(node_name(state, model.nodes()[n].id))) lost.push_back(n);
+      }
+      const SetResult result = evaluate(model, lost);
+      if (result.status == PackingStatus::unknown) reserve.proof = Proof::unknown;
+      reserve.domains.push_back({label, value, node_ids(model, lost), result.status, result.vm});
+    }
+  }
+}
+
+std::optional<Remedy> ReserveProver::remedy(const ClusterState& state, const PackingModel& model,
+                                            const Reserve& reserve) {
   const std::uint32_t required = state.config.cluster.reserve_host_failures;
   std::vector<Index> nodes;
   for (Index n = 0; n < model.nodes().size(); ++n) {
@@ -255,7 +353,13 @@ std::optional<Remedy> ReserveProver::remedy(const ClusterState& state, const Pac
       if (failing.size() > kMaxFailingSets) return std::nullopt;
     } while (sets.next());
   }
-  return find_remedy(state, model, required, failing, effort_.remedy_steps);
+  std::vector<std::vector<Index>> domains;
+  for (const DomainReserve& domain : reserve.domains) {
+    std::vector<Index>& lost = domains.emplace_back();
+    for (const NodeId id : domain.down) lost.push_back(model.node(id).value());
+    if (domain.status != PackingStatus::fits) failing.push_back(lost);
+  }
+  return find_remedy(state, model, required, failing, effort_.remedy_steps, domains);
 }
 
 Reserve ReserveProver::prove(const ClusterState& state, ClusterTime now) {
@@ -271,8 +375,9 @@ Reserve ReserveProver::prove(const ClusterState& state, ClusterTime now) {
   steps_ = 0;
   Reserve reserve;
   reserve.required = state.config.cluster.reserve_host_failures;
+  prove_domains(state, model, reserve);
   prove_levels(model, reserve);
-  if (!reserve.ok && reserve.proof == Proof::exact) reserve.remedy = remedy(state, model);
+  if (!reserve.ok && reserve.proof == Proof::exact) reserve.remedy = remedy(state, model, reserve);
   drop_unused();
   return reserve;
 }

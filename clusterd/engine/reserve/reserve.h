@@ -9,12 +9,14 @@
 // sets of k online nodes and solves one bin packing problem (packing.h) for each. Unlike slot
 // counts or percentages, this accounts for fragmentation and affinity rules. It applies to the
 // state after the current plan: a VM that is about to start counts on its planned node, and a VM
-// without a node is ignored.
+// without a node is ignored. The nodes of each failure domain (`reserve.failure_domains`) form one
+// more set.
 #pragma once
 
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <string>
 #include <vector>
 
 #include "clusterd/engine/reserve/remedy.h"
@@ -31,17 +33,36 @@ struct Blocking {
   friend bool operator==(const Blocking&, const Blocking&) = default;
 };
 
+// Whether the loss of all nodes with one value of a label is recoverable.
+struct DomainReserve {
+  std::string label;
+  std::string value;
+  std::vector<NodeId> down;  // sorted
+  PackingStatus status = PackingStatus::fits;
+  std::optional<VmId> vm = {};  // set if the status is does_not_fit
+  friend bool operator==(const DomainReserve&, const DomainReserve&) = default;
+};
+
 struct Reserve {
   std::uint32_t required = 0;
   // Every set of up to this many online nodes is recoverable. If `at_least` is set, this is a lower
   // bound, because not all larger sets were decided.
   std::uint32_t tolerated = 0;
   bool at_least = false;
-  bool ok = false;  // proven: tolerated >= required
+  bool ok = false;  // proven: tolerated >= required, and every failure domain is recoverable
   Proof proof = Proof::exact;
   bool more_may_block = false;     // `blocking` may be incomplete
   std::vector<Blocking> blocking;  // sets of tolerated + 1 nodes; sorted, at most kMaxBlockingSets
   std::optional<Remedy> remedy;    // only if not `ok`, and if one was found
+  std::vector<DomainReserve> domains = {};  // sorted by label and value
+
+  // Returns whether `host_failures` is met, regardless of the failure domains.
+  [[nodiscard]] bool covers_hosts() const { return tolerated >= required; }
+  // Returns the first domain of the label that is not proven recoverable, or null.
+  [[nodiscard]] const DomainReserve* failing_domain(const std::string& label) const;
+  // Returns whether this tolerates fewer host failures than `before`, or does not tolerate the loss
+  // of a failure domain that `before` does. Both must belong to the same configuration.
+  [[nodiscard]] bool is_less_than(const Reserve& before) const;
   friend bool operator==(const Reserve&, const Reserve&) = default;
 };
 
@@ -99,7 +120,9 @@ class ReserveProver {
   [[nodiscard]] Level prove_level(const PackingModel& model, const std::vector<Index>& nodes,
                                   std::uint32_t failures, std::uint64_t maximum);
   void prove_levels(const PackingModel& model, Reserve& reserve);
-  [[nodiscard]] std::optional<Remedy> remedy(const ClusterState& state, const PackingModel& model);
+  void prove_domains(const ClusterState& state, const PackingModel& model, Reserve& reserve);
+  [[nodiscard]] std::optional<Remedy> remedy(const ClusterState& state, const PackingModel& model,
+                                             const Reserve& reserve);
 
   const ReserveEffort effort_;
   Epoch epoch_;  // configuration versions are only comparable within one epoch

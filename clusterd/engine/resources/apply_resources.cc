@@ -109,6 +109,7 @@ void probe_after_boot(ClusterState& state, NodeId id) {
 }
 
 void probe_changed_resources(ClusterState& state, const Configuration& next) {
+  if (state.config.resources.empty() && next.resources.empty()) return;
   std::set<std::string> changed;
   for (const auto& [name, resource] : next.resources) {
     if (!is_unchanged(state.config, name, resource)) changed.insert(name);
@@ -143,13 +144,14 @@ void update_resource_list(const Configuration& config, const VmDeclaration& decl
 }
 
 std::vector<Finding> check_resources_in_use(const ClusterState& state, const Configuration& next) {
+  if (state.config.resources == next.resources) return {};
   std::map<std::string, NodeId> in_use;
   for (const auto& [id, node] : state.nodes) {
     for (const auto& [name, held] : node.resources) {
       if (held.state != ResourceState::probing) in_use.emplace(name, id);
     }
   }
-  for (const auto& [id, vm] : state.vms) {
+  for (const auto& [id, vm] : state.vms.in(VmSet::activating)) {
     if (vm.holders.empty()) continue;
     for (const std::string& name : vm.definition.resources)
       in_use.emplace(name, vm.holders.begin()->first.node);

@@ -101,7 +101,7 @@ ResourceDemand resource_demand(const ClusterState& state, NodeId id) {
   if (node.resources.empty()) return demand;
   const NodeBoot host{id, node.boot};
   std::map<std::string, ResourceUsers> all_users;
-  for (const auto& [vm_id, vm] : state.vms) {
+  for (const auto& [vm_id, vm] : state.vms.in(VmSet::activating)) {
     for (const std::string& name : vm.definition.resources) {
       if (!node.resources.contains(name)) continue;
       const bool has_copy = vm.stale_target && vm.stale_target->executor == host;

@@ -4,6 +4,7 @@
 #include <tuple>
 #include <vector>
 
+#include "clusterd/engine/constraints/constraints.h"
 #include "clusterd/engine/core/effective_domain.h"
 #include "clusterd/engine/core/hold.h"
 #include "clusterd/engine/core/plan_queries.h"
@@ -11,7 +12,6 @@
 #include "clusterd/engine/definition/partial_disks.h"
 #include "clusterd/engine/readiness/needs.h"
 #include "clusterd/engine/resources/holders.h"
-#include "clusterd/engine/scheduler/constraints.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/restore.h"
 #include "clusterd/notices/vm.h"

@@ -5,10 +5,11 @@
 #include <map>
 
 #include "clusterd/base/assert.h"
+#include "clusterd/engine/constraints/constraints.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/definition/devices.h"
 #include "clusterd/engine/readiness/needs.h"
-#include "clusterd/engine/scheduler/constraints.h"
+#include "clusterd/model/config/labels.h"
 
 namespace clusterd {
 namespace {
@@ -74,6 +75,11 @@ PackingRules::PackingRules(const Configuration& config) {
   for (const auto& [id, one] : relations.all()) {
     Vm& vm = vms[indices(vms, {id}).front()];
     vm.apart = indices(vms, one.apart);
+    for (const auto& [other, label] : one.apart_by) {
+      const auto partition = static_cast<Index>(std::ranges::find(labels, label) - labels.begin());
+      if (partition == labels.size()) labels.push_back(label);
+      vm.spread.push_back({indices(vms, {other}).front(), partition});
+    }
     if (one.group.empty()) continue;
     const auto [group, fresh] = made.emplace(one.group.front(), static_cast<Index>(groups.size()));
     if (fresh) groups.push_back(indices(vms, one.group));
@@ -90,6 +96,7 @@ PackingRules::PackingRules(const Configuration& config) {
 PackingModel::PackingModel(const ClusterState& state, ClusterTime now, ModelUse use,
                            const PackingRules& rules, const std::map<VmId, NodeId>& planned) {
   read_nodes(state, now, use);
+  read_partitions(state, rules);
   read_kinds(state, rules);
   read_vms(state, now, use, rules, planned);
   for (Index vm = 0; vm < vms_.size(); ++vm) add_to_nodes(vm);
@@ -107,6 +114,18 @@ void PackingModel::read_nodes(const ClusterState& state, ClusterTime now, ModelU
     one.degraded_memory = std::min(offer.degraded_memory, kHugeSize - 1);
     nodes_.push_back(std::move(one));
     has_past_boots_.push_back(node.loss || !node.dead.empty() ? 1 : 0);
+  }
+}
+
+// A domain is numbered by its first node. Only an undeclared node can lack the label.
+void PackingModel::read_partitions(const ClusterState& state, const PackingRules& rules) {
+  for (const std::string& label : rules.labels) {
+    std::vector<Index>& domains = partitions_.emplace_back();
+    std::map<std::string, Index> first;
+    for (Index n = 0; n < nodes_.size(); ++n) {
+      const std::string* const value = label_value(node_declaration(state, nodes_[n].id), label);
+      domains.push_back(value == nullptr ? n : first.emplace(*value, n).first->second);
+    }
   }
 }
 
@@ -225,6 +244,10 @@ void PackingModel::read_relations(const PackingRules& rules, const std::vector<I
     if (vm_of[i] == kNone || (rule.apart.empty() && !rule.group)) continue;
     vms_[vm_of[i]].relations = static_cast<Index>(relations_.size());
     relations_.push_back({known(rule.apart), rule.group.value_or(kNone)});
+    for (const PackingSpread& other : rule.spread) {
+      if (vm_of[other.item] == kNone) continue;
+      relations_.back().spread.push_back({vm_of[other.item], other.partition});
+    }
   }
 }
 
@@ -309,6 +332,28 @@ const std::vector<Index>& PackingModel::group(Index vm) const {
   return group == kNone ? no_vms_ : groups_[group];
 }
 
+bool PackingModel::separates(Index vm, Index node, Index other, Index other_node) const {
+  if (node == other_node) return !contains(apart(vm), other);
+  return std::ranges::none_of(spread(vm), [&](const PackingSpread& rule) {
+    const std::vector<Index>& domain = partitions_[rule.partition];
+    return rule.item == other && domain[node] == domain[other_node];
+  });
+}
+
+// Returns whether a partner that is not in `vms` remains on another node of the target's failure
+// domain. This includes a preemptible partner, because a start preempts only on its own node.
+bool PackingModel::is_domain_taken(Index vm, Index target, const std::vector<Index>& vms,
+                                   const std::vector<Index>& lost) const {
+  return std::ranges::any_of(spread(vm), [&](const PackingSpread& rule) {
+    const ModelVm& peer = vms_[rule.item];
+    if (contains(vms, rule.item) || peer.vm_class == VmClass::stopping) return false;
+    const std::vector<Index>& domain = partitions_[rule.partition];
+    return std::ranges::any_of(peer.on, [&](Index at) {
+      return at != target && domain[at] == domain[target] && !is_lost(at, lost);
+    });
+  });
+}
+
 bool PackingModel::is_lost(Index node, const std::vector<Index>& lost) const {
   return std::find(lost.begin(), lost.end(), node) != lost.end();
 }
@@ -322,11 +367,12 @@ bool PackingModel::stays(const ModelVm& vm, const std::vector<Index>& lost) cons
 std::vector<Index> PackingModel::displaced(const std::vector<Index>& lost) const {
   std::vector<Index> result;
   for (const Index node : lost) {
+    const std::ptrdiff_t earlier = std::ssize(result);
     for (const Index vm : nodes_[node].guaranteed) {
       if (!stays(vms_[vm], lost)) result.push_back(vm);
     }
+    std::inplace_merge(result.begin(), result.begin() + earlier, result.end());
   }
-  std::sort(result.begin(), result.end());
   result.erase(std::unique(result.begin(), result.end()), result.end());
   return result;
 }
@@ -366,6 +412,9 @@ VmPackingProblem PackingModel::problem(const std::vector<Index>& vms,
   // Several VMs of one item can contribute the same entry.
   auto& items = problem.packing.items;
   for (PackingItem& one : items) {
+    if (!one.spread.empty() && problem.packing.partitions.empty()) {
+      problem.packing.partitions = partitions_;
+    }
     std::sort(one.apart.begin(), one.apart.end());
     one.apart.erase(std::unique(one.apart.begin(), one.apart.end()), one.apart.end());
     std::sort(one.conflicts.begin(), one.conflicts.end());
@@ -409,7 +458,11 @@ void PackingModel::constrain_item(VmPackingProblem& problem, Index item,
       if (contains(members, other)) impossible = true;
       if (contains(vms, other)) {
         for (Index i = 0; i < problem.vms.size(); ++i) {
-          if (i != item && contains(problem.vms[i], other)) out.apart.push_back(i);
+          if (i == item || !contains(problem.vms[i], other)) continue;
+          out.apart.push_back(i);
+          for (const PackingSpread& rule : spread(vm)) {
+            if (rule.item == other) out.spread.push_back({i, rule.partition});
+          }
         }
         continue;
       }
@@ -430,9 +483,12 @@ void PackingModel::constrain_item(VmPackingProblem& problem, Index item,
   std::sort(forbidden.begin(), forbidden.end());
   const Index group = relations_[vms_[members.front()].relations].group;
   const Anchor held = group == kNone ? Anchor{} : anchor(group, vms, lost);
-  for (const Index n : kinds_[vms_[members.front()].kind].nodes) {
-    const bool allowed =
-        std::all_of(members.begin(), members.end(), [&](Index vm) { return eligible(vm, n); });
+  const std::vector<Index>& candidates = kinds_[vms_[members.front()].kind].nodes;
+  out.bins.reserve(candidates.size());
+  for (const Index n : candidates) {
+    const bool allowed = std::all_of(members.begin(), members.end(), [&](Index vm) {
+      return eligible(vm, n) && (partitions_.empty() || !is_domain_taken(vm, n, vms, lost));
+    });
     if (!allowed || contains(forbidden, n)) continue;
     if (held.any && !contains(held.nodes, n)) continue;
     out.bins.push_back(n);
@@ -454,8 +510,11 @@ bool PackingModel::satisfies_relations(Index vm, Index target, const std::vector
     const ModelVm& peer = vms_[other];
     const bool may_leave =
         peer.vm_class == VmClass::preemptible || peer.vm_class == VmClass::stopping;
-    if (to ? *to == target : !may_leave && contains(peer.on, target)) return false;
+    if (to ? !separates(vm, target, other, *to) : !may_leave && contains(peer.on, target)) {
+      return false;
+    }
   }
+  if (is_domain_taken(vm, target, vms, lost)) return false;
   if (relations.group == kNone) return true;
   const Anchor held = anchor(relations.group, vms, lost);
   if (held.any) return contains(held.nodes, target);
@@ -467,10 +526,11 @@ bool PackingModel::satisfies_relations(Index vm, Index target, const std::vector
 bool PackingModel::holds(const std::vector<Index>& vms, const std::vector<Index>& targets,
                          const std::vector<Index>& lost) const {
   if (vms.size() != targets.size()) return false;
+  if (std::ranges::any_of(targets, [&](Index at) { return at >= nodes_.size(); })) return false;
   std::map<Index, PackingSize> loads;
   for (std::size_t i = 0; i < vms.size(); ++i) {
     const Index target = targets[i];
-    if (target >= nodes_.size() || !eligible(vms[i], target) || is_lost(target, lost)) return false;
+    if (!eligible(vms[i], target) || is_lost(target, lost)) return false;
     PackingSize& load = loads[target];
     load = load + vms_[vms[i]].need;
     if (vms_[vms[i]].relations != 0 && !satisfies_relations(vms[i], target, vms, targets, lost))

@@ -14,8 +14,8 @@
 #include <string>
 #include <vector>
 
+#include "clusterd/engine/constraints/capacity.h"
 #include "clusterd/engine/packing/packing.h"
-#include "clusterd/engine/scheduler/capacity.h"
 #include "clusterd/model/config/resolve.h"
 
 namespace clusterd {
@@ -35,11 +35,14 @@ struct PackingRules {
     bool may_stop = false;     // its whole affinity group is preemptible
     std::vector<Index> apart;  // anti-affinity, as sorted indices into `vms`
     std::optional<std::uint32_t> group;
+    // The partners in `apart` that need another failure domain. `partition` indexes `labels`.
+    std::vector<PackingSpread> spread;
   };
 
   std::vector<Vm> vms;                     // sorted by id
   std::vector<ResolvedVm> kinds;           // one VM for each distinct RuleKey
   std::vector<std::vector<Index>> groups;  // the affinity groups, each sorted
+  std::vector<std::string> labels;         // the labels that `anti_affinity_by` names
 };
 
 enum class VmClass : std::uint8_t {
@@ -111,6 +114,14 @@ class PackingModel {
   // sorted.
   [[nodiscard]] const std::vector<Index>& apart(Index vm) const;
   [[nodiscard]] const std::vector<Index>& group(Index vm) const;
+  // Returns the partners (`item` is a VM) that must be in another domain of partitions().
+  [[nodiscard]] const std::vector<PackingSpread>& spread(Index vm) const {
+    return relations_[vms_[vm].relations].spread;
+  }
+  // Returns the failure domain of each node, for each label that `anti_affinity_by` names.
+  [[nodiscard]] const std::vector<std::vector<Index>>& partitions() const { return partitions_; }
+  // Returns whether anti-affinity allows `vm` on `node` while `other` is on `other_node`.
+  [[nodiscard]] bool separates(Index vm, Index node, Index other, Index other_node) const;
 
   // Returns the sorted guaranteed VMs that need a new node if the sorted nodes in `lost` fail.
   [[nodiscard]] std::vector<Index> displaced(const std::vector<Index>& lost) const;
@@ -138,6 +149,7 @@ class PackingModel {
   struct Related {
     std::vector<Index> apart;
     Index group = kNone;
+    std::vector<PackingSpread> spread = {};
   };
   // The nodes on which members of an affinity group stay. Its displaced members must go there.
   struct Anchor {
@@ -147,6 +159,7 @@ class PackingModel {
   static constexpr Index kNone = std::numeric_limits<Index>::max();
 
   void read_nodes(const ClusterState& state, ClusterTime now, ModelUse use);
+  void read_partitions(const ClusterState& state, const PackingRules& rules);
   void read_kinds(const ClusterState& state, const PackingRules& rules);
   // Returns a kind that allows the nodes of `kind`, except those that cannot start one VM.
   using NarrowedKinds = std::map<std::pair<Index, std::vector<NodeId>>, Index>;
@@ -166,6 +179,8 @@ class PackingModel {
                     const std::vector<Index>& lost) const;
   void constrain_item(VmPackingProblem& problem, Index item, const std::vector<Index>& vms,
                       const std::vector<Index>& lost) const;
+  [[nodiscard]] bool is_domain_taken(Index vm, Index target, const std::vector<Index>& vms,
+                                     const std::vector<Index>& lost) const;
   [[nodiscard]] bool satisfies_relations(Index vm, Index target, const std::vector<Index>& vms,
                                          const std::vector<Index>& targets,
                                          const std::vector<Index>& lost) const;
@@ -176,6 +191,7 @@ class PackingModel {
   std::vector<Kind> kinds_;
   std::vector<Related> relations_;  // element 0 is empty
   std::vector<std::vector<Index>> groups_;
+  std::vector<std::vector<Index>> partitions_;
   const std::vector<Index> no_vms_;
 };
 

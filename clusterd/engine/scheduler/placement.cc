@@ -128,14 +128,8 @@ std::optional<Exclusion> group_exclusion(const PlacementInput& input, const Plac
                                          const PlacementNode& node, Mode mode, Detail detail) {
   if (node.excluded) return node.excluded;
   for (const PlacementRequest& member : group.members) {
-    if (auto no = rule_exclusion(member.rules, node.id, *node.state, node.declaration, detail)) {
-      return no;
-    }
-    if (auto no = storage_exclusion(input.state, member.rules, node.id, detail)) return no;
-    if (auto no = readiness_exclusion(input.state, *member.state, node.id, input.tolerated, detail))
-      return no;
-    if (auto no = stale_target_exclusion(*member.state, node.id)) return no;
-    if (auto no = host_exclusion(member.demand.vm, *member.state, node.id, *node.state, detail)) {
+    if (auto no =
+            own_exclusion(input, member.demand.vm, *member.state, member.rules, node, detail)) {
       return no;
     }
     if (auto no = relation_exclusion(input.state, *member.relations, input.assignments,
@@ -256,13 +250,11 @@ struct Choice {
 class Plan {
  public:
   Plan(const ClusterState& state, ClusterTime now, Detail detail)
-      : state_(state), detail_(detail), input_(state, now), present_(input_.capacity) {
-    for (const auto& [id, vm] : state.vms) {
-      // A start with an unknown outcome may stay open for long, so the start limit ignores it.
-      const auto& open = vm.operation;
-      if (open && open->kind == VmOpKind::start && !open->unknown) ++starting_[open->executor.node];
-    }
-  }
+      : state_(state),
+        detail_(detail),
+        input_(state, now),
+        present_(input_.capacity),
+        starting_(used_start_slots(state)) {}
 
   std::vector<Placement> run(const std::vector<StartDemand>& demands) {
     collect(demands);
@@ -297,17 +289,16 @@ class Plan {
         undeclared_.emplace(demand.vm, Placement{demand.vm, demand.cause, undeclared_vm()});
       }
     }
-    for (const auto& [id, vm] : state_.vms) {
-      if (vm.holders.empty() || !should_run(vm) || seen.count(id) != 0) continue;
-      const auto host = lost_holder(state_, vm);
-      if (!host) continue;
-      StartDemand demand;
-      demand.vm = id;
-      demand.cause = Cause::node_lost;
-      auto one = make_request(input_, demand);
-      if (!one) continue;
-      one->lost_holder = host->node;
-      requests_.emplace(id, std::move(*one));
+    for (const auto& [node_id, node] : state_.nodes) {
+      if (!node.loss) continue;
+      for (const auto& [id, vm] : state_.vms.on(node_id)) {
+        const auto host = lost_holder(state_, vm);
+        if (!host || !should_run(vm) || !seen.insert(id).second) continue;
+        auto one = make_request(input_, {.vm = id, .cause = Cause::node_lost});
+        if (!one) continue;
+        one->lost_holder = host->node;
+        requests_.emplace(id, std::move(*one));
+      }
     }
     for (auto& entry : undeclared_) result_.push_back(std::move(entry.second));
   }

@@ -10,9 +10,15 @@
 #include <variant>
 #include <vector>
 
-#include "clusterd/engine/scheduler/constraints.h"
+#include "clusterd/engine/constraints/constraints.h"
 
 namespace clusterd {
+
+// The nodes on which a VM would take the room that is being made for another one (make_room.h).
+struct KeptNodes {
+  std::string vm;  // the name of the other VM
+  FlatSet<NodeId> nodes;
+};
 
 // A request to start a VM. The caller has verified that the VM cannot be active on any node.
 struct StartDemand {
@@ -22,6 +28,7 @@ struct StartDemand {
   std::optional<NodeId> stay_on;
   // If set, capacity is reserved for the VM, but the VM does not start yet.
   std::optional<Notice> wait_reason;
+  KeptNodes kept{};
 };
 
 struct Chosen {
@@ -34,6 +41,7 @@ enum class WaitKind : std::uint8_t {
   start_limit,  // parallel_starts_per_node
   delayed,      // StartDemand::wait_reason, or a retry that is not due
   preemption,   // other VMs must be stopped first
+  room,         // other VMs must migrate first; the VM does not fit yet, and must not be counted
 };
 
 // Capacity is reserved for the VM on `node`, but the VM may not start yet.
@@ -122,6 +130,11 @@ struct PlacementInput {
   std::vector<PlacementNode> nodes;          // sorted by id
   Readiness tolerated = Readiness::unknown;  // a node that is less ready is excluded
 };
+
+// Checks the constraints between the VM and the node that depend on no other VM.
+[[nodiscard]] std::optional<Exclusion> own_exclusion(const PlacementInput& input, const VmId& id,
+                                                     const VmState& vm, const ResolvedVm& rules,
+                                                     const PlacementNode& node, Detail detail);
 
 // Chooses a node for a single VM, without reserving capacity and ignoring `wait_reason`.
 [[nodiscard]] std::variant<Chosen, NoCandidate> place(const PlacementInput& input,

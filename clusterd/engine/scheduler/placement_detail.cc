@@ -6,6 +6,7 @@
 #include "clusterd/engine/readiness/needs.h"
 #include "clusterd/engine/scheduler/packing_model.h"
 #include "clusterd/engine/scheduler/start_retry.h"
+#include "clusterd/notices/room.h"
 #include "clusterd/notices/scheduler.h"
 
 namespace clusterd {
@@ -166,6 +167,16 @@ void PlacementInput::give_back(const VmId& vm, const Resources& size, NodeId nod
   assignments.forget(vm);
 }
 
+std::optional<Exclusion> own_exclusion(const PlacementInput& input, const VmId& id,
+                                       const VmState& vm, const ResolvedVm& rules,
+                                       const PlacementNode& node, Detail detail) {
+  if (auto no = rule_exclusion(rules, node.id, *node.state, node.declaration, detail)) return no;
+  if (auto no = storage_exclusion(input.state, rules, node.id, detail)) return no;
+  if (auto no = readiness_exclusion(input.state, vm, node.id, input.tolerated, detail)) return no;
+  if (auto no = stale_target_exclusion(vm, node.id)) return no;
+  return host_exclusion(id, vm, node.id, *node.state, detail);
+}
+
 Notice describe(const ClusterState& state, const NoCandidate& none) {
   if (none.reason) return *none.reason;
   if (none.excluded.empty()) return notice::placement_no_node(std::nullopt);
@@ -204,6 +215,11 @@ std::uint64_t readiness_rank(const PlacementGroup& group, NodeId node) {
 
 std::optional<Exclusion> start_exclusion(const PlacementInput& input, const PlacementGroup& group,
                                          NodeId node, Detail detail) {
+  for (const PlacementRequest& member : group.members) {
+    const KeptNodes& kept = member.demand.kept;
+    if (!kept.nodes.contains(node)) continue;
+    return Exclusion{node, ExclusionKind::memory, notice::room_kept(kept.vm)};
+  }
   std::optional<Exclusion> exclusion;
   for (const PlacementRequest& member : group.members) {
     if (member.companion) continue;
@@ -226,6 +242,7 @@ std::uint64_t retry_rank(const PlacementInput& input, const PlacementGroup& grou
 
 bool may_preempt_on(const PlacementInput& input, const PlacementGroup& group, NodeId node) {
   return std::ranges::any_of(group.members, [&](const PlacementRequest& member) {
+    if (member.demand.kept.nodes.contains(node)) return false;
     return !member.companion && may_preempt_on(input.state, *member.state, node, input.now);
   });
 }

@@ -8,6 +8,7 @@
 #include "clusterd/engine/health/correlated_failures.h"
 #include "clusterd/engine/readiness/needs.h"
 #include "clusterd/engine/resources/holders.h"
+#include "clusterd/engine/scheduler/make_room.h"
 #include "clusterd/engine/scheduler/start_retry.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/scheduler.h"
@@ -27,7 +28,7 @@ std::optional<NodeBoot> stopping_holder(const ClusterState& state, const VmState
 // A VM that is being stopped delays the stop of its `start_after` dependencies, for at most
 // start_after_timeout.
 void sequence_stops(const ClusterState& state, VmPlan& plan, ClusterTime now) {
-  for (const auto& [id, vm] : state.vms) {
+  for (const auto& [id, vm] : state.vms.in(VmSet::unconverged)) {
     if (vm.holders.empty() || desired(vm) != DesiredState::stopped) continue;
     if (vm.restraints.plan == PlanGate::evicted) continue;  // it may already run elsewhere (P3)
     const ClusterTime end = vm.eligible_since + state.config.cluster.timers.start_after_timeout;
@@ -176,11 +177,29 @@ std::optional<StartDemand> start_demand(const ClusterState& state, const VmId& i
   return wanted;
 }
 
-void add_relocations(const ClusterState& state, ClusterTime now, VmPlan& plan) {
-  RelocationPlan relocations = plan_relocations(state, now);
+StartVm start_on(const ClusterState& state, const Placement& placement, NodeId node) {
+  return {placement.vm, state.vms.at(placement.vm).generation,
+          NodeBoot{node, state.view.members.at(node).boot}, placement.cause};
+}
+
+// Plans the relocations, and makes room for the VMs that have no node. A start that would have
+// taken that room is placed once more, so that it waits only if it fits nowhere else.
+void add_relocations(const ClusterState& state, ClusterTime now, Detail detail,
+                     std::vector<StartDemand> demands, VmPlan& plan) {
+  RelocationPlan relocations = plan_relocations(state, now, plan.placements);
   if (relocations.next) keep_earliest(plan.next, *relocations.next);
-  plan.relocations = std::move(relocations.relocations);
-  if (!may_start(state)) return;
+  plan.relocations = relocations.relocations;
+  RoomPlan room = make_room(state, now, plan.placements, plan.relocations);
+  if (!room.displaced.empty()) {
+    for (StartDemand& demand : demands) demand.kept = std::move(room.displaced[demand.vm]);
+    plan.placements = plan_starts(state, demands, now, detail);
+    plan.relocations = std::move(relocations.relocations);
+    room = make_room(state, now, plan.placements, plan.relocations);
+  }
+  if (room.next) keep_earliest(plan.next, *room.next);
+}
+
+void add_relocation_intents(const ClusterState& state, VmPlan& plan) {
   // The relocations were planned without these starts, which may take their targets. A migration is
   // then rejected, but a stop would leave its VM without a node. It waits for the next plan.
   const bool starts = std::ranges::any_of(
@@ -191,8 +210,8 @@ void add_relocations(const ClusterState& state, ClusterTime now, VmPlan& plan) {
     const Generation generation = state.vms.at(relocation.vm).generation;
     if (relocation.live) {
       const NodeBoot to{chosen->node, state.view.members.at(chosen->node).boot};
-      plan.intents.push_back(
-          MigrateVm{relocation.vm, generation, relocation.from, to, relocation.cause});
+      plan.intents.push_back(MigrateVm{relocation.vm, generation, relocation.from, to,
+                                       relocation.cause, relocation.room_for});
     } else if (!starts) {
       const bool io_error = relocation.cause == Cause::io_error;
       plan.intents.push_back(StopVm{relocation.vm, generation, relocation.from,
@@ -203,6 +222,23 @@ void add_relocations(const ClusterState& state, ClusterTime now, VmPlan& plan) {
 
 }  // namespace
 
+std::vector<StartVm> queued_starts(const ClusterState& state, const VmPlan& plan) {
+  std::vector<StartVm> starts;
+  for (const Placement& placement : plan.placements) {
+    const auto* waits = std::get_if<Waits>(&placement.result);
+    if (waits == nullptr || waits->kind != WaitKind::start_limit) continue;
+    starts.push_back(start_on(state, placement, waits->node));
+  }
+  return starts;
+}
+
+bool is_start_due(const ClusterState& state, const VmId& id, ClusterTime now) {
+  const VmState& vm = state.vms.at(id);
+  std::optional<ClusterTime> next;
+  const auto demand = vm.operation ? std::nullopt : start_demand(state, id, vm, now, next);
+  return demand && !demand->wait_reason;
+}
+
 VmPlan plan_vms(const ClusterState& state, ClusterTime now, Detail detail) {
   VmPlan plan;
   const bool free = may_start(state);
@@ -210,7 +246,7 @@ VmPlan plan_vms(const ClusterState& state, ClusterTime now, Detail detail) {
   HealthBlockers blockers(state, now);
   bool exclusive_planned = false;
   sequence_stops(state, plan, now);
-  for (const auto& [id, vm] : state.vms) {
+  for (const auto& [id, vm] : state.vms.in(VmSet::unconverged)) {
     if (vm.operation) continue;
     // `next_stop` is when a failed stop or preemption may be retried.
     if (vm.next_stop > now) keep_earliest(plan.next, vm.next_stop);
@@ -223,27 +259,25 @@ VmPlan plan_vms(const ClusterState& state, ClusterTime now, Detail detail) {
   // Even without demands, capacity may have to be reserved for the VMs of lost nodes.
   const bool lost = std::any_of(state.nodes.begin(), state.nodes.end(),
                                 [](const auto& node) { return node.second.loss.has_value(); });
-  const bool any_now = std::any_of(demands.begin(), demands.end(),
-                                   [](const StartDemand& one) { return !one.wait_reason; });
-  if (detail == Detail::full ? !demands.empty() || lost : free && any_now) {
+  // A delayed recovery or restart affects the intents too, because repairs must leave its room.
+  const bool affects_intents = std::ranges::any_of(demands, [](const StartDemand& one) {
+    return !one.wait_reason || one.cause != Cause::desired;
+  });
+  if (detail == Detail::full ? !demands.empty() || lost : free && affects_intents) {
     plan.placements = plan_starts(state, demands, now, detail);
   }
   for (const auto& [id, node] : state.nodes) {
     if (node.settle_until > now) keep_earliest(plan.next, node.settle_until);
   }
-  if (!free) {
-    if (detail == Detail::full) add_relocations(state, now, plan);
-    return plan;
-  }
+  if (free || detail == Detail::full) add_relocations(state, now, detail, std::move(demands), plan);
+  if (!free) return plan;
   plan_preemptions(state, now, plan);
   for (const Placement& placement : plan.placements) {
     const auto* chosen = std::get_if<Chosen>(&placement.result);
     if (chosen == nullptr) continue;
-    const Member& member = state.view.members.at(chosen->node);
-    plan.intents.push_back(StartVm{placement.vm, state.vms.at(placement.vm).generation,
-                                   NodeBoot{chosen->node, member.boot}, placement.cause});
+    plan.intents.push_back(start_on(state, placement, chosen->node));
   }
-  add_relocations(state, now, plan);
+  add_relocation_intents(state, plan);
   return plan;
 }
 

@@ -31,4 +31,10 @@ struct VmPlan {
 [[nodiscard]] VmPlan plan_vms(const ClusterState& state, ClusterTime now,
                               Detail detail = Detail::full);
 
+// Returns the starts of the plan that wait only for a slot of parallel_starts_per_node, in order.
+[[nodiscard]] std::vector<StartVm> queued_starts(const ClusterState& state, const VmPlan& plan);
+
+// Returns whether the VM needs a node, and nothing delays its start. The VM must exist.
+[[nodiscard]] bool is_start_due(const ClusterState& state, const VmId& id, ClusterTime now);
+
 }  // namespace clusterd

@@ -4,36 +4,23 @@
 #include <tuple>
 #include <utility>
 
+#include "clusterd/engine/constraints/cpu_pools.h"
 #include "clusterd/engine/core/hold.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/definition/devices.h"
 #include "clusterd/engine/definition/partial_disks.h"
 #include "clusterd/engine/health/io_errors.h"
-#include "clusterd/engine/scheduler/cpu_pools.h"
+#include "clusterd/engine/scheduler/repairs.h"
 #include "clusterd/notices/scheduler.h"
 
 namespace clusterd {
 namespace {
 
-// A running guest keeps the CPU that it was started with. A CPU derived from the host's requires a
-// target in the same pool. A named model is already covered by the constraints of a start.
-bool is_cpu_compatible(const ResolvedVm& rules, const HostFacts& from, const HostFacts& to) {
-  switch (rules.cpu.mode) {
-    case CpuMode::none:
-    case CpuMode::custom:
-      return true;
-    case CpuMode::host_model:
-    case CpuMode::host_passthrough:
-    case CpuMode::maximum:
-      return may_share_pool(from, to);
-  }
-  return false;
-}
-
 struct RelocationRequest {
   Relocation relocation;
   ResolvedVm rules;
-  std::optional<NodeId> to;  // the only acceptable target, if there is one
+  std::optional<NodeId> to;    // the only acceptable target, if there is one
+  FlatSet<NodeId> among = {};  // the acceptable targets; empty: all
 };
 
 // Members of the affinity group that leave the same node must not tie the VM to that node.
@@ -58,7 +45,8 @@ StartDemand restrict_targets(PlacementInput& input, const RelocationRequest& req
     failing = disks.failing(relocation.vm, relocation.from.node);
   }
   for (PlacementNode& node : input.nodes) {
-    if (node.id == relocation.from.node || (request.to && node.id != *request.to)) {
+    const bool unwanted = !request.among.empty() && !request.among.contains(node.id);
+    if (node.id == relocation.from.node || (request.to && node.id != *request.to) || unwanted) {
       // These need no notice, because find_place() removes them from its result.
       node.excluded = Exclusion{node.id, ExclusionKind::migration, std::nullopt};
     } else if (!node.excluded && failing.contains(node.id)) {
@@ -93,18 +81,44 @@ std::variant<Chosen, NoCandidate> find_place(PlacementInput& input,
 
 // ---- which VMs leave ---------------------------------------------------------------------------
 
-// Returns the VM's original node if that node is healthy again and the VM has `failback: auto`.
-std::optional<NodeId> failback_node(const ClusterState& state, const VmState& vm, NodeId from,
-                                    ClusterTime now) {
+// Returns the healthy nodes to which a displaced VM with `failback: auto` may return: those in a
+// better tier of `prefer` than `from`, and its original node unless `prefer` lists `from`.
+FlatSet<NodeId> failback_nodes(const ClusterState& state, const VmState& vm, NodeId from,
+                               ClusterTime now) {
+  FlatSet<NodeId> nodes;
   const auto& home = vm.migration.home;
-  const VmDeclaration* declaration = home && *home != from ? vm_declaration(state, vm) : nullptr;
-  if (declaration == nullptr) return std::nullopt;
+  const VmDeclaration* declaration = home ? vm_declaration(state, vm) : nullptr;
+  if (declaration == nullptr) return nodes;
   const Failback* failback = effective_value(state.config, *declaration, &VmPolicy::failback);
-  if (failback == nullptr || *failback != Failback::automatic) return std::nullopt;
-  if (node_exclusion(state, *home, now) || quarantined_until(state.nodes.at(*home), now)) {
-    return std::nullopt;
+  if (failback == nullptr || *failback != Failback::automatic) return nodes;
+  const auto* rules = effective_value(state.config, *declaration, &VmPolicy::placement);
+  const auto rank = [&](const NodeState& node) {
+    return rules == nullptr ? 0 : prefer_rank(*rules, node.name);
+  };
+  const std::uint64_t current = rank(state.nodes.at(from));
+  const bool unlisted = rules == nullptr || current == rules->prefer.nodes.size();
+  for (const auto& [id, node] : state.nodes) {
+    if (id == from || (rank(node) >= current && !(unlisted && id == *home))) continue;
+    if (node_exclusion(state, id, now) || quarantined_until(node, now)) continue;
+    if (!avoids(vm, id, now)) nodes.insert(id);
   }
-  return home;
+  return nodes;
+}
+
+// Keeps only the nodes to which the other members of the VM's affinity group would follow. A repair
+// would otherwise take the VM back to them. A member without any such node ties the VM anyway.
+FlatSet<NodeId> group_failback_nodes(const ClusterState& state, const VmId& id,
+                                     const NodeBoot& from, ClusterTime now) {
+  FlatSet<NodeId> nodes = failback_nodes(state, state.vms.at(id), from.node, now);
+  if (nodes.empty()) return nodes;
+  const Relations relations(state.config);
+  for (const VmId& other : relations.of(id).group) {
+    const auto member = state.vms.find(other);
+    if (member == state.vms.end() || !member->second.holders.contains(from)) continue;
+    const FlatSet<NodeId> theirs = failback_nodes(state, member->second, from.node, now);
+    if (!theirs.empty()) erase_if(nodes, [&](NodeId node) { return !theirs.contains(node); });
+  }
+  return nodes;
 }
 
 // Returns whether the VM is paused on an I/O error and should be restarted on another node.
@@ -137,7 +151,8 @@ std::optional<RelocationRequest> relocation_request(const ClusterState& state, c
   const bool drained = state.nodes.at(host.node).maintenance;
   const bool io_error =
       here && relocates_for_io_error(disks, id, vm, host, now, next, trial_chosen);
-  const std::optional<NodeId> home = failback_node(state, vm, host.node, now);
+  FlatSet<NodeId> better = group_failback_nodes(state, id, host, now);
+  const bool home = !better.empty();
   if (!here || !(vm.migration.requested || drained || home || io_error)) return std::nullopt;
   auto rules = resolved(state, vm);
   if (!rules) return std::nullopt;
@@ -154,10 +169,21 @@ std::optional<RelocationRequest> relocation_request(const ClusterState& state, c
     if (drained && result.to && node_exclusion(state, *result.to, now)) result.to.reset();
   } else if (!drained) {
     if (result.rules.migration != MigrationPolicy::live) return std::nullopt;
-    result.to = home;
+    result.among = std::move(better);
     result.relocation.cause = Cause::failback;
   }
   return result;
+}
+
+// Returns every VM for which relocation_request() may return a request.
+std::set<VmId> relocation_candidates(const ClusterState& state) {
+  std::set<VmId> candidates;
+  for (const auto& [id, vm] : state.vms.in(VmSet::misplaced)) candidates.insert(id);
+  for (const auto& [node_id, node] : state.nodes) {
+    if (!node.maintenance) continue;
+    for (const auto& [id, vm] : state.vms.on(node_id)) candidates.insert(id);
+  }
+  return candidates;
 }
 
 // Returns why the VM cannot relocate, regardless of the target.
@@ -192,15 +218,17 @@ class RelocationPlanner {
   RelocationPlanner(const ClusterState& state, ClusterTime now)
       : state_(state), now_(now), disks_(state, now) {}
 
-  RelocationPlan run() {
+  RelocationPlan run(const std::vector<Placement>& starts) {
     bool trial_chosen = false;
-    for (const auto& [id, vm] : state_.vms) {
-      count(vm);
+    for (const auto& [id, vm] : state_.vms.in(VmSet::busy)) count(vm);
+    for (const VmId& id : relocation_candidates(state_)) {
+      const VmState& vm = state_.vms.at(id);
       if (auto one = relocation_request(state_, id, vm, now_, disks_, plan_.next, trial_chosen)) {
         requests_.push_back(std::move(*one));
       }
     }
-    if (requests_.empty()) return std::move(plan_);
+    const std::vector<Violation> violations = find_violations(state_);
+    if (requests_.empty() && violations.empty()) return std::move(plan_);
     std::sort(requests_.begin(), requests_.end(),
               [](const RelocationRequest& a, const RelocationRequest& b) {
                 return relocation_key(a) < relocation_key(b);
@@ -210,6 +238,19 @@ class RelocationPlanner {
     }
     PlacementInput input(state_, now_);
     for (RelocationRequest& one : requests_) {
+      if (one.relocation.cause == Cause::failback) continue;
+      decide(input, one);
+      plan_.relocations.push_back(one.relocation);
+    }
+    for (const Placement& start : starts) reserve(input, start);
+    continue_failbacks(input, violations);
+    const std::vector<Relocation> repairs = plan_repairs(input, violations);
+    add_repairs(repairs);
+    // A failback comes last, so that it cannot take the room that was made for another VM.
+    for (RelocationRequest& one : requests_) {
+      if (one.relocation.cause != Cause::failback) continue;
+      if (input.assignments.is_planned(one.relocation.vm)) continue;
+      if (std::ranges::count(repairs, one.relocation.vm, &Relocation::vm) != 0) continue;
       decide(input, one);
       plan_.relocations.push_back(std::move(one.relocation));
     }
@@ -235,7 +276,6 @@ class RelocationPlanner {
   }
 
   void decide(PlacementInput& input, RelocationRequest& one) {
-    const VmState& vm = state_.vms.at(one.relocation.vm);
     if (auto reason = relocation_blocker(state_, one.relocation.vm, one)) {
       one.relocation.result = NoCandidate{std::move(reason), {}};
       return;
@@ -247,20 +287,86 @@ class RelocationPlanner {
     }
     const NodeId to = std::get<Chosen>(place).node;
     input.take(one.relocation.vm, one.rules.size, to);
-    auto wait = slot_blocker(one.relocation.from.node);
+    schedule(one.relocation, to);
+  }
+
+  // Keeps the room of a guaranteed VM that ran before, and may still wait for a slot or a delay.
+  // The VMs of a lost node are left to recovery_blocker().
+  void reserve(PlacementInput& input, const Placement& start) const {
+    const auto* chosen = std::get_if<Chosen>(&start.result);
+    const auto* waits = std::get_if<Waits>(&start.result);
+    if (chosen == nullptr && (waits == nullptr || waits->kind == WaitKind::fencing)) return;
+    if (start.cause == Cause::desired || is_preemptible(state_, input.relations, start.vm)) return;
+    input.take(start.vm, resolved(state_, state_.vms.at(start.vm))->size,
+               chosen != nullptr ? chosen->node : waits->node);
+  }
+
+  // The rest of an affinity group follows the members that have already failed back. A repair
+  // might fetch those instead, and the failback would then begin again.
+  void continue_failbacks(PlacementInput& input, const std::vector<Violation>& violations) {
+    std::set<VmId> split;
+    for (const Violation& violation : violations) {
+      if (violation.rule == HardRule::affinity) split.insert(violation.vm);
+    }
+    for (RelocationRequest& one : requests_) {
+      if (one.relocation.cause != Cause::failback || !split.contains(one.relocation.vm)) continue;
+      decide(input, one);
+      if (std::holds_alternative<NoCandidate>(one.relocation.result)) continue;
+      plan_.relocations.push_back(one.relocation);
+    }
+  }
+
+  // A repair replaces a relocation of the same VM that has no target. If the repair has none
+  // either, it replaces only a failback, because other causes are more urgent.
+  void add_repairs(std::vector<Relocation> repairs) {
+    std::vector<Relocation>& all = plan_.relocations;
+    const auto others = std::ssize(all);
+    for (Relocation& repair : repairs) {
+      const bool has_target = std::holds_alternative<Chosen>(repair.result);
+      if (has_target) schedule(repair, std::get<Chosen>(repair.result).node);
+      const auto end = all.begin() + others;
+      const auto same = std::ranges::find(all.begin(), end, repair.vm, &Relocation::vm);
+      if (same == end) {
+        all.push_back(std::move(repair));
+      } else if (has_target) {
+        *same = std::move(repair);
+      }
+    }
+  }
+
+  // A repair must not take the capacity that the VMs of a lost node are about to need (R27).
+  [[nodiscard]] std::optional<Notice> recovery_blocker() const {
+    for (const auto& [id, node] : state_.nodes) {
+      if (!node.loss || !is_lost(state_, {id, node.loss->boot})) continue;
+      for (const auto& [vm_id, vm] : state_.vms.on(id)) {
+        if (should_run(vm)) return notice::start_waits_for_fencing(node.name);
+      }
+    }
+    return std::nullopt;
+  }
+
+  // Lets the relocation begin, or wait for a slot or for the end of a delay.
+  void schedule(Relocation& relocation, NodeId to) {
+    const VmState& vm = state_.vms.at(relocation.vm);
+    const bool repairs = relocation.cause == Cause::placement_rule;
+    auto wait = slot_blocker(relocation.from.node);
     if (!wait) wait = slot_blocker(to);
-    if (vm.migration.next > now_ && one.relocation.cause != Cause::io_error) {
+    if (!wait && repairs) wait = recovery_blocker();
+    // Without a failed migration, `next` is the delay of a failback, which a repair ignores.
+    const bool urgent =
+        relocation.cause == Cause::io_error || (repairs && vm.migration.failed == 0);
+    if (vm.migration.next > now_ && !urgent) {
       keep_earliest(plan_.next, vm.migration.next);
       wait = vm.migration.problem ? notice::relocation_backoff(vm.migration.problem)
                                   : notice::relocation_waits_for_stability();
     }
     if (wait) {
-      one.relocation.result = Waits{to, WaitKind::delayed, std::move(*wait), {}};
+      relocation.result = Waits{to, WaitKind::delayed, std::move(*wait), {}};
       return;
     }
-    ++busy_[one.relocation.from.node];
+    ++busy_[relocation.from.node];
     ++busy_[to];
-    one.relocation.result = Chosen{to};
+    relocation.result = Chosen{to};
   }
 
   const ClusterState& state_;
@@ -303,8 +409,24 @@ std::variant<RelocationRequest, NoCandidate> command_request(const ClusterState&
 
 }  // namespace
 
-RelocationPlan plan_relocations(const ClusterState& state, ClusterTime now) {
-  return RelocationPlanner(state, now).run();
+// A running guest keeps the CPU that it was started with. A CPU derived from the host's requires a
+// target in the same pool. A named model is already covered by the constraints of a start.
+bool is_cpu_compatible(const ResolvedVm& rules, const HostFacts& from, const HostFacts& to) {
+  switch (rules.cpu.mode) {
+    case CpuMode::none:
+    case CpuMode::custom:
+      return true;
+    case CpuMode::host_model:
+    case CpuMode::host_passthrough:
+    case CpuMode::maximum:
+      return may_share_pool(from, to);
+  }
+  return false;
+}
+
+RelocationPlan plan_relocations(const ClusterState& state, ClusterTime now,
+                                const std::vector<Placement>& starts) {
+  return RelocationPlanner(state, now).run(starts);
 }
 
 std::variant<Chosen, NoCandidate> find_destination(const ClusterState& state, const VmId& vm,
@@ -317,8 +439,27 @@ std::variant<Chosen, NoCandidate> find_destination(const ClusterState& state, co
   return find_place(input, one, movable_group_members(input, one), disks);
 }
 
+std::variant<Chosen, NoCandidate> find_live_target(PlacementInput& input, const VmId& vm,
+                                                   std::optional<NodeId> to) {
+  auto request = command_request(input.state, vm, to);
+  if (const auto* none = std::get_if<NoCandidate>(&request)) return *none;
+  auto& one = std::get<RelocationRequest>(request);
+  for (const PlacementNode& node : input.nodes) one.among.insert(node.id);
+  IoErrorBlockers disks(input.state, input.now);
+  const std::uint32_t failed = input.state.vms.at(vm).migration.failed;
+  std::vector<Chosen> better;
+  for (;;) {
+    auto place = find_place(input, one, {}, disks);
+    const auto* chosen = std::get_if<Chosen>(&place);
+    if (chosen == nullptr && !better.empty()) return better[failed % better.size()];
+    if (chosen == nullptr || better.size() == failed) return place;
+    better.push_back(*chosen);
+    one.among.erase(chosen->node);
+  }
+}
+
 std::optional<NoCandidate> check_destination(const ClusterState& state, const VmId& vm, NodeId to,
-                                             ClusterTime now) {
+                                             ClusterTime now, Cause cause) {
   const auto request = command_request(state, vm, to);
   if (const auto* none = std::get_if<NoCandidate>(&request)) return *none;
   const auto& one = std::get<RelocationRequest>(request);
@@ -326,6 +467,13 @@ std::optional<NoCandidate> check_destination(const ClusterState& state, const Vm
   PlacementInput input(state, now);
   IoErrorBlockers disks(state, now);
   const StartDemand demand = restrict_targets(input, one, movable_group_members(input, one), disks);
+  // A repair may gather a split affinity group on a node that has none of its members yet.
+  for (const VmId& member : input.relations.of(vm).group) {
+    const auto node = cause == Cause::placement_rule ? running_node(state, member) : std::nullopt;
+    if (node && *node != to && !live_migration_blocker(state, member)) {
+      input.assignments.leaves(member);
+    }
+  }
   return check_place(input, demand, to);
 }
 

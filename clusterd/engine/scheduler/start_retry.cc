@@ -158,6 +158,7 @@ bool record_start_failure(const ClusterState& state, VmState& vm, const VmOperat
 
 void record_start_success(VmState& vm, NodeId node) {
   StartFailures& starts = vm.failures.starts;
+  vm.migration.room = {};
   starts.since.reset();
   starts.attempts = 0;
   erase_if(starts.nodes, [&](const auto& entry) {

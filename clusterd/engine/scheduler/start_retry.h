@@ -8,7 +8,7 @@
 #include <optional>
 #include <string>
 
-#include "clusterd/engine/scheduler/constraints.h"
+#include "clusterd/engine/constraints/constraints.h"
 #include "clusterd/model/api/report.h"
 
 namespace clusterd {

@@ -5,8 +5,8 @@
 #include <vector>
 
 #include "clusterd/base/serialize.h"
+#include "clusterd/engine/constraints/capacity.h"
 #include "clusterd/engine/core/queries.h"
-#include "clusterd/engine/scheduler/capacity.h"
 #include "clusterd/notices/site_test.h"
 
 namespace clusterd {
@@ -40,7 +40,7 @@ std::uint64_t memory_of_copies(const ClusterState& state, const std::string& pla
 VmToTest vm_to_test(const ClusterState& state, const RecoveryPlan& plan, const VmId& id) {
   const VmState& vm = state.vms.at(id);
   const VmDeclaration& declaration = *vm_declaration(state, vm);
-  VmToTest tested{id, vm.name, state.config.domain_xml.at(declaration.domain.xml)};
+  VmToTest tested{id, vm.name, state.config.domain_xml.at(declaration.domain.xml).text()};
   if (const HealthPolicy* health = health_policy(state, vm)) tested.health = *health;
   if (const auto command = plan.after_start.find(vm.name); command != plan.after_start.end()) {
     tested.after_start = command->second;

@@ -33,7 +33,7 @@ std::optional<NodeId> sending_node(const ClusterState& state, const VmId& id, co
 
 ReplicatedVm replicated_vm(const ClusterState& state, const VmId& id) {
   const VmState& vm = state.vms.at(id);
-  return {vm.name, state.config.domain_xml.at(vm_declaration(state, vm)->domain.xml),
+  return {vm.name, state.config.domain_xml.at(vm_declaration(state, vm)->domain.xml).text(),
           vm.definition.changes, vm.firmware.files};
 }
 

@@ -10,6 +10,7 @@
 #include "clusterd/engine/status/firmware_status.h"
 #include "clusterd/engine/status/node_status.h"
 #include "clusterd/engine/storage/storage_status.h"
+#include "clusterd/notices/repair.h"
 #include "clusterd/notices/status.h"
 
 namespace clusterd {
@@ -124,6 +125,9 @@ void report_alarms(const ClusterState& state, const std::set<std::string>& overd
       alarms.push_back(
           notice::alarm_vm_unknown_process(vm.name, node_name(state, host.node), id.str()));
     }
+  }
+  for (const ViolationReport& one : report.scheduling.violations) {
+    if (one.alarm) alarms.push_back(notice::alarm_rule_violated(one.vm, one.node, one.reason));
   }
   report_firmware_alarms(state, report);
   add_reboot_alarms(state, now, alarms);

@@ -4,12 +4,13 @@
 #include <set>
 
 #include "clusterd/engine/balance/balance.h"
+#include "clusterd/engine/constraints/cpu_pools.h"
+#include "clusterd/engine/constraints/eligible_nodes.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/protection/downtime.h"
 #include "clusterd/engine/protection/readiness_report.h"
 #include "clusterd/engine/readiness/needs.h"
-#include "clusterd/engine/scheduler/cpu_pools.h"
-#include "clusterd/engine/scheduler/eligible_nodes.h"
+#include "clusterd/engine/repair/repair_status.h"
 #include "clusterd/engine/scheduler/start_retry.h"
 #include "clusterd/engine/status/alarms.h"
 #include "clusterd/engine/status/backup_status.h"
@@ -19,6 +20,7 @@
 #include "clusterd/engine/status/vm_status.h"
 #include "clusterd/notices/firmware.h"
 #include "clusterd/notices/readiness.h"
+#include "clusterd/notices/repair.h"
 #include "clusterd/notices/status.h"
 
 namespace clusterd {
@@ -56,6 +58,7 @@ std::set<std::string> report_vms(const ClusterState& state, const LocalView& loc
   }
   std::sort(report.vms.begin(), report.vms.end(),
             [](const VmReport& a, const VmReport& b) { return a.name < b.name; });
+  report.scheduling.violations = report_violations(state, outlook.plan);
   return overdue;
 }
 
@@ -186,6 +189,9 @@ std::optional<ExplainReport> explain_vm(const ClusterState& state, const LocalVi
   if (report.vm.reason) reasons.push_back(*report.vm.reason);
   if (vm.failures.reason && !report.vm.start_blocked) {
     reasons.push_back(notice::explain_last_failure(vm.failures.reason));
+  }
+  for (const ViolationReport& violation : report_violations(state, outlook.plan)) {
+    if (violation.vm == vm.name) reasons.push_back(notice::explain_rule_violated(violation.reason));
   }
   if (auto alarm = readiness_alarm(report.vm)) reasons.push_back(std::move(*alarm));
   if (const auto& firmware = report.vm.firmware; firmware && firmware->reason) {

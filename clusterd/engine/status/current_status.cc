@@ -2,6 +2,7 @@
 
 #include <set>
 
+#include "clusterd/engine/balance/measured_load.h"
 #include "clusterd/engine/protection/coverage.h"
 #include "clusterd/engine/protection/tolerance.h"
 #include "clusterd/engine/status/backup_status.h"
@@ -42,6 +43,9 @@ StatusReport report_current_status(const ClusterState& state, const LocalView& l
   report.coverage = coverage_of(state, capacity, local.quorate);
   report_backup_coverage(report);
   report_replica_coverage(report);
+  if (local.active && local.load) {
+    report.scheduling.load = report_load(state, measured_load(state, *local.load, now));
+  }
   if (capacity != nullptr) report.reserve = report_reserve(state, *capacity, now, local.quorate);
   const FailureModel model(state, now, local.quorate);
   std::set<std::string> unrecovered;  // a predicted downtime would promise a recovery

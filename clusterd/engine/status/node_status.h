@@ -3,7 +3,7 @@
 
 #include <optional>
 
-#include "clusterd/engine/scheduler/capacity.h"
+#include "clusterd/engine/constraints/capacity.h"
 #include "clusterd/model/api/report.h"
 
 namespace clusterd {

@@ -17,6 +17,7 @@
 #include "clusterd/engine/restore/restore_status.h"
 #include "clusterd/engine/scheduler/start_retry.h"
 #include "clusterd/engine/status/firmware_status.h"
+#include "clusterd/notices/repair.h"
 #include "clusterd/notices/resources.h"
 #include "clusterd/notices/status.h"
 
@@ -57,6 +58,10 @@ Notice cause_notice(Cause cause, VmOpKind kind) {
       return notice::cause_io_error();
     case Cause::balance:
       return notice::cause_balance();
+    case Cause::placement_rule:
+      return notice::cause_placement_rule();
+    case Cause::make_room:
+      return notice::cause_make_room();
   }
   return notice::cause_desired();
 }
@@ -411,7 +416,9 @@ bool is_start_overdue(const ClusterState& state, const VmId& id, const VmOutlook
   if (const auto since = vm.failures.starts.since; since && now - *since > kGrace) return true;
   const Placement* planned = placement_of(outlook.plan, id);
   const bool placed = planned != nullptr && !std::holds_alternative<NoCandidate>(planned->result);
-  return !placed || vm.failures.next_try > now;
+  const Waits* waits = reservation_of(planned);
+  const bool lacks_room = waits != nullptr && waits->kind == WaitKind::room;
+  return !placed || lacks_room || vm.failures.next_try > now;
 }
 
 }  // namespace clusterd

@@ -6,6 +6,7 @@
 #include "clusterd/engine/vm/apply_vm.h"
 #include "clusterd/engine/vm/observation.h"
 #include "clusterd/engine/vm/restart_policy.h"
+#include "clusterd/notices/core.h"
 #include "clusterd/notices/vm.h"
 
 namespace clusterd {
@@ -107,6 +108,17 @@ std::optional<Notice> on(ApplyContext& entry, const ReportVm& body) {
   // If this node dies, the flag places a hold (R30), so it must survive a cluster-wide power loss.
   if (observed.migrating_out) demand_durable(state);
   observe_vm(state, body.vm, vm, host, std::move(observed));
+  return std::nullopt;
+}
+
+std::optional<Notice> on(ApplyContext& entry, const ReportAbsent& body) {
+  const auto host = sending_member(entry);
+  if (!host) return notice::sender_not_member();
+  if (is_dead(entry.state, *host)) return notice::sender_confirmed_dead();
+  VmTable& vms = entry.state.vms;
+  for (const VmId& id : body.vms) {
+    if (const auto vm = vms.find(id); vm != vms.end()) vm->second.awaiting.erase(host->node);
+  }
   return std::nullopt;
 }
 

@@ -1,13 +1,13 @@
 // Applies the intents to start and stop VMs.
 #include "clusterd/engine/vm/apply_vm.h"
 
+#include "clusterd/engine/constraints/constraints.h"
 #include "clusterd/engine/definition/apply_devices.h"
 #include "clusterd/engine/definition/devices.h"
 #include "clusterd/engine/health/correlated_failures.h"
 #include "clusterd/engine/health/io_errors.h"
 #include "clusterd/engine/resources/apply_resources.h"
 #include "clusterd/engine/resources/holders.h"
-#include "clusterd/engine/scheduler/constraints.h"
 #include "clusterd/engine/scheduler/start_retry.h"
 #include "clusterd/engine/vm/observation.h"
 #include "clusterd/model/config/resources.h"
@@ -77,8 +77,7 @@ std::optional<Notice> check_stop_cause(const ClusterState& state, const VmState&
     if (desired(vm) != DesiredState::running) return notice::vm_should_not_run(vm.name);
     return IoErrorBlockers(state, state.time).of(body.vm, body.on).reason;
   }
-  if (body.cause == Cause::preempted &&
-      !is_preemptible(state, Relations(state.config, vm.name), body.vm)) {
+  if (body.cause == Cause::preempted && !is_preemptible(state, Relations(state.config), body.vm)) {
     return notice::vm_not_preemptible(vm.name);
   }
   return std::nullopt;
@@ -150,6 +149,11 @@ std::optional<Notice> on(ApplyContext& entry, const StartVm& body) {
   claim_resources(state, vm, body.on.node);
   vm.operation = new_operation(entry, VmOpKind::start, body.on, body.cause,
                                activation_timeout(state, vm) + start_timeout(state, vm) * 2);
+  // After a failure of the VM itself, or an operator's choice, the node is not a mere substitute.
+  const bool placed_freely = body.cause == Cause::desired || body.cause == Cause::preempted;
+  if (placed_freely && first_attempt && !vm.migration.requested) {
+    await_first_tier(state, vm, body.on.node);
+  }
   // Pending restart and migration requests referred to the VM's previous run.
   vm.restart_requested = false;
   vm.migration.requested.reset();

@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "clusterd/engine/constraints/constraints.h"
 #include "clusterd/engine/core/apply_context.h"
 #include "clusterd/engine/health/correlated_failures.h"
 #include "clusterd/engine/health/repeated_pause.h"
@@ -11,13 +12,23 @@
 namespace clusterd {
 namespace {
 
+// Returns whether the node is in the VM's first tier, or nullopt if the VM prefers no nodes.
+std::optional<bool> is_in_first_tier(const ClusterState& state, const VmState& vm, NodeId node) {
+  const VmDeclaration* declaration = vm_declaration(state, vm);
+  if (declaration == nullptr) return std::nullopt;
+  const auto* rules = effective_value(state.config, *declaration, &VmPolicy::placement);
+  if (rules == nullptr || rules->prefer.nodes.empty()) return std::nullopt;
+  return prefer_rank(*rules, node_name(state, node)) == 0;
+}
+
 void mark_running(ClusterState& state, VmId id, VmState& vm, const NodeBoot& host) {
   vm.last_host = host;
   vm.guest_off = false;
   vm.failures.given_up = false;
   record_start_success(vm, host.node);
   vm.next_cause = Cause::desired;
-  if (vm.migration.home == host.node) vm.migration.home.reset();
+  std::optional<NodeId>& home = vm.migration.home;
+  if (home && is_in_first_tier(state, vm, host.node).value_or(home == host.node)) home.reset();
   VmRecovery* recovery = recovery_of(state, id, vm);
   if (recovery != nullptr && !recovery->active) recovery->active = state.time;
 }
@@ -48,6 +59,12 @@ void record_health_change(ClusterState& state, VmId id, const VmState& vm, const
 }
 
 }  // namespace
+
+void await_first_tier(const ClusterState& state, VmState& vm, NodeId node) {
+  if (!vm.migration.home && !is_in_first_tier(state, vm, node).value_or(true)) {
+    vm.migration.home = node;
+  }
+}
 
 void observe_vm(ClusterState& state, VmId id, VmState& vm, const NodeBoot& host,
                 ObservedState observed) {

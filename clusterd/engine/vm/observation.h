@@ -5,6 +5,10 @@
 
 namespace clusterd {
 
+// Makes a VM that starts on `node` subject to failback, if that node is outside its first tier. The
+// node is the VM's home until it runs in the first tier.
+void await_first_tier(const ClusterState& state, VmState& vm, NodeId node);
+
 // Makes `host` a holder of the VM with the given observation, dated at state.time.
 void observe_vm(ClusterState& state, VmId id, VmState& vm, const NodeBoot& host,
                 ObservedState observed);

@@ -241,7 +241,7 @@ void VmExecutor::start_or_stop(StepContext& context, const VmId& id, const VmSta
                       id,
                       vm.name,
                       vm.generation,
-                      state.config.domain_xml.at(declaration->domain.xml),
+                      state.config.domain_xml.at(declaration->domain.xml).text(),
                       start_timeout(state, vm)};
   start.firmware = vm.firmware.files;
   start.changes = vm.definition.changes;
@@ -251,7 +251,7 @@ void VmExecutor::start_or_stop(StepContext& context, const VmId& id, const VmSta
 }
 
 void VmExecutor::return_unstarted(StepContext& context) {
-  for (const auto& [id, vm] : context.state().vms) {
+  for (const auto& [id, vm] : context.state().vms.in(VmSet::busy)) {
     const auto& start = vm.operation;
     if (!start || start->kind != VmOpKind::start || start->executor != context.self_boot())
       continue;

@@ -29,15 +29,13 @@ bool is_reported_by_operation(const VmState& vm, const NodeBoot& self, bool abse
 
 }  // namespace
 
-void VmReporter::on_vm_changed(StepContext& context, const VmId& id) {
-  const VmState& vm = context.state().vms.at(id);
-  const CachedDomain* domain = domains_.find(id);
-  dirty_ = dirty_ || domain == nullptr || domain->state != DomainState::absent ||
-           vm.holders.contains(context.self_boot()) || vm.awaiting.contains(context.self().node);
+void VmReporter::on_changed(const VmScope& vms) {
+  changed_.add(vms);
+  dirty_ = dirty_ || !vms.empty();
 }
 
 void VmReporter::reconcile(StepContext& context, bool may_accept_vms) {
-  devices_.reconcile(context, dirty_);
+  devices_.reconcile(context, changed_);
   if (!context.synced()) return;
   if (!dirty_ && (!resend_at_ || context.now() < *resend_at_)) {
     if (resend_at_) context.wake_at(*resend_at_);
@@ -46,47 +44,61 @@ void VmReporter::reconcile(StepContext& context, bool may_accept_vms) {
   dirty_ = false;
   resend_at_.reset();
   domains_.set_quorum(context.view()->quorum, context.self().node);
-  domains_.prune(context.state());
+  VmScope scope = changed_.take();
+  domains_.prune(context.state(), scope);
   domains_.match_definitions(context.state());
+  scope.add(unsettled_.take());
   bool complete = !domains_.is_listing_outstanding();
   std::vector<VmId> unqueried;
-  auto cached = domains_.domains().begin();  // a subset of the index, in the same order
-  for (const ReplicaIndex::Vm& vm : context.index().vms) {
-    if (cached != domains_.domains().end() && cached->first == vm.id) {
-      complete = report_vm(context, vm, (cached++)->second) && complete;
-    } else {
-      if (!domains_.is_querying(vm.id)) unqueried.push_back(vm.id);
-      complete = false;
+  ReportAbsent absent;
+  scope.for_each(context.state().vms, [&](const VmId& id, const VmState& vm) {
+    Progress progress = Progress::waiting;
+    if (const CachedDomain* domain = domains_.find(id)) {
+      progress = report_vm(context, ReplicaIndex::row(id, vm, context.self_boot()), *domain);
+    } else if (!domains_.is_querying(id)) {
+      unqueried.push_back(id);
     }
-  }
+    if (progress != Progress::agreed) unsettled_.add(id);
+    if (progress == Progress::waiting) complete = false;
+    if (progress == Progress::absent) absent.vms.insert(absent.vms.end(), id);
+    if (absent.vms.size() == kAbsentLimit) propose(context, std::exchange(absent, {}));
+  });
+  if (!absent.vms.empty()) propose(context, std::move(absent));
   domains_.query_new(context, unqueried);
   report_facts(context, complete && may_accept_vms);
 }
 
-bool VmReporter::report_vm(StepContext& context, const ReplicaIndex::Vm& vm,
-                           const CachedDomain& domain) {
+void VmReporter::propose(StepContext& context, Body report) {
+  context.propose(std::move(report));
+  resend_at_ = context.now() + kProposalTimeout;
+}
+
+VmReporter::Progress VmReporter::report_vm(StepContext& context, const ReplicaIndex::Vm& vm,
+                                           const CachedDomain& domain) {
   const bool absent = domain.state == DomainState::absent;
   if (!absent) firmware_.on_active(vm.id);
   // The absence would let the VM start again, so its last changes must be logged first (R31).
-  if (absent && devices_.has_unlogged_changes(vm.id)) return false;
+  if (absent && devices_.has_unlogged_changes(vm.id)) return Progress::waiting;
   const bool left_before_boot =
       domain.external == ExternalMigration::departed &&
       was_lost_with(context.state(), vm.id, *vm.state, context.self().node);
   if (!vm.awaited) {
-    if (absent && vm.held == nullptr && !left_before_boot) return true;  // most VMs are elsewhere
-    if (is_reported_by_operation(*vm.state, context.self_boot(), absent)) return true;
+    if (absent && vm.held == nullptr && !left_before_boot) return Progress::agreed;
+    if (is_reported_by_operation(*vm.state, context.self_boot(), absent)) return Progress::agreed;
   }
   ReportVm report = build_report(context.state(), vm, domain);
-  if (!absent && vm.held != nullptr && is_already_logged(report, *vm.held)) return true;
+  if (!absent && vm.held != nullptr && is_already_logged(report, *vm.held)) return Progress::agreed;
   // An absence counts only if the query began after the last intent (R7).
   if (absent && domain.generation != vm.state->generation) {
     if (domains_.is_connected()) domains_.query(context, vm.id);
-    return false;
+    return Progress::waiting;
   }
-  if (absent && !firmware_.flush(context, vm.id)) return false;
-  context.propose(std::move(report));
-  resend_at_ = context.now() + kProposalTimeout;
-  return true;
+  if (absent && !firmware_.flush(context, vm.id)) return Progress::waiting;
+  if (absent && vm.held == nullptr && domain.external != ExternalMigration::departed) {
+    return Progress::absent;
+  }
+  propose(context, std::move(report));
+  return Progress::reported;
 }
 
 ReportVm VmReporter::build_report(const ClusterState& state, const ReplicaIndex::Vm& vm,
@@ -107,7 +119,7 @@ ReportVm VmReporter::build_report(const ClusterState& state, const ReplicaIndex:
     report.health = vm.held->health;
     report.health_reason = vm.held->health_reason;
     report.passed_checks = vm.held->passed_checks;
-  } else if (vm.held != nullptr && vm.health != nullptr) {
+  } else if (vm.held != nullptr && health_policy(state, *vm.state) != nullptr) {
     // The guest is paused or unmanaged. The checks that have passed must pass again afterwards.
     report.passed_checks = vm.held->passed_checks;
   }
@@ -122,9 +134,7 @@ void VmReporter::report_facts(StepContext& context, bool all_vms_reported) {
   const bool inventory_done = synced_member(context.state(), self)->inventory_done;
   const bool outdated = inventory_done ? logged != facts : all_vms_reported;
   const bool needed = facts.no_quorum ? !logged.no_quorum : domains_.has_facts() && outdated;
-  if (!needed) return;
-  context.propose(InventoryDone{facts});
-  resend_at_ = context.now() + kProposalTimeout;
+  if (needed) propose(context, InventoryDone{facts});
 }
 
 }  // namespace clusterd

@@ -17,24 +17,32 @@ class VmReporter {
   VmReporter(DomainCache& domains, const HealthMonitor& health, FirmwareTracker& firmware)
       : domains_(domains), health_(health), firmware_(firmware) {}
 
-  // Makes the next reconcile() compare all VMs.
+  // Makes the next reconcile() compare the host facts, and the VMs on which the replica did not yet
+  // agree with this node.
   void mark_dirty() { dirty_ = true; }
-  [[nodiscard]] bool is_dirty() const { return dirty_; }
-  // Call this after an entry that changed only the VM `id`, which must exist. Most such entries
-  // concern another node, and then cost this one no comparison.
-  void on_vm_changed(StepContext& context, const VmId& id);
+  // Makes it also compare these VMs, which have changed in the replica, the cache or their health.
+  void on_changed(const VmScope& vms);
+  // Returns the VMs that have changed since the last reconcile() of a synced daemon.
+  [[nodiscard]] const VmScope& changed() const { return changed_; }
   // The inventory, with which the node begins to accept VMs, is completed only if `may_accept_vms`.
   void reconcile(StepContext& context, bool may_accept_vms = true);
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.dirty_, s.resend_at_, s.devices_);
+    f(s.dirty_, s.resend_at_, s.devices_, s.changed_, s.unsettled_);
   }
 
  private:
-  // Returns false if the cached state is too old to be reported, or the report must wait.
-  [[nodiscard]] bool report_vm(StepContext& context, const ReplicaIndex::Vm& vm,
-                               const CachedDomain& domain);
+  enum class Progress {
+    agreed,    // nothing is to be reported until the VM changes
+    reported,  // a report is on its way
+    absent,    // the VM belongs into a ReportAbsent
+    waiting,   // the cached state is too old to be reported, or the report must wait
+  };
+
+  [[nodiscard]] Progress report_vm(StepContext& context, const ReplicaIndex::Vm& vm,
+                                   const CachedDomain& domain);
+  void propose(StepContext& context, Body report);
   [[nodiscard]] ReportVm build_report(const ClusterState& state, const ReplicaIndex::Vm& vm,
                                       const CachedDomain& domain) const;
   void report_facts(StepContext& context, bool all_vms_reported);
@@ -45,6 +53,8 @@ class VmReporter {
   DeviceTracker devices_{domains_};
   bool dirty_ = true;
   std::optional<Instant> resend_at_;
+  VmScope changed_ = VmScope::all();
+  VmScope unsettled_;  // their last Progress was not `agreed`
 };
 
 }  // namespace clusterd

@@ -83,10 +83,7 @@ bool needs_watchdog(const ClusterState& state, NodeId node) {
   if (!self_fences(state) || !state.is_armed() || !state.is_accepted()) return false;
   if (node_declaration(state, node) == nullptr || state.vms.empty()) return false;
   if (!state.nodes.at(node).maintenance && !state.shut_down) return true;
-  return std::any_of(state.vms.begin(), state.vms.end(), [&](const auto& vm) {
-    return std::any_of(vm.second.holders.begin(), vm.second.holders.end(),
-                       [&](const auto& holder) { return holder.first.node == node; });
-  });
+  return !state.vms.on(node).empty();
 }
 
 bool has_trusted_watchdog(const ClusterState& state, const NodeState& node) {

@@ -11,8 +11,12 @@
 #include "clusterd/engine/log/apply.h"
 #include "clusterd/engine/protection/protection.h"
 #include "clusterd/engine/protection/tolerance.h"
+#include "clusterd/engine/repair/repair_status.h"
 #include "clusterd/engine/resources/holders.h"
+#include "clusterd/engine/scheduler/make_room.h"
 #include "clusterd/engine/scheduler/plan_vms.h"
+#include "clusterd/model/config/labels.h"
+#include "clusterd/notices/scheduler.h"
 #include "clusterd/notices/whatif.h"
 
 namespace clusterd {
@@ -71,7 +75,7 @@ class Projection {
   void run() {
     remove_blockers();
     close_operations();
-    const std::size_t max_rounds = 2 * state_.vms.size() + 2;
+    const std::size_t max_rounds = (2 + kMaxRoomMigrations) * state_.vms.size() + 2;
     for (std::size_t round = 0; round < max_rounds; ++round) {
       plan_ = plan_vms(state_, now_);
       // A start on a node that lacks a resource would be tried, but is not expected to succeed.
@@ -89,8 +93,20 @@ class Projection {
     Forecast result;
     result.actions = std::move(actions_);
     result.drain_rejected = std::move(drain_rejected_);
+    // The room that has not been made by now cannot be promised.
+    const auto give_up = [](auto& one) {
+      const auto* waits = std::get_if<Waits>(&one.result);
+      if (waits != nullptr && waits->kind == WaitKind::room) {
+        one.result = NoCandidate{waits->reason, {}};
+      }
+    };
+    std::ranges::for_each(plan_.placements, give_up);
+    std::ranges::for_each(plan_.relocations, give_up);
     collect_unplaced(result);
+    result.migrations = std::move(migrations_);
+    result.violations = report_violations(state_, plan_);
     result.staying = std::move(plan_.relocations);  // only the impossible ones are left
+    std::erase_if(result.staying, [](auto& one) { return one.cause == Cause::placement_rule; });
     const Capacity capacity(state_);
     for (const auto& [id, node] : state_.nodes) {
       const NodeCapacity room = capacity.of(id);
@@ -137,7 +153,7 @@ class Projection {
     state_.untrusted_after.reset();
     state_.disarm.reset();
     state_.view.authority = Authority::committed;
-    for (auto& [id, vm] : state_.vms) {
+    for (auto& [id, vm] : state_.vms.edit_all()) {
       vm.awaiting.clear();
       vm.next_stop = ClusterTime{};
       vm.migration.next = ClusterTime{};
@@ -186,15 +202,21 @@ class Projection {
         start(placement.vm, chosen->node);
         done = true;
       } else if (const auto* waits = std::get_if<Waits>(&placement.result)) {
+        if (waits->kind == WaitKind::room) continue;
         start(placement.vm, waits->node);
         done = true;
       }
     }
+    // The relocations were planned without these starts, which may have taken their targets.
+    const bool started = !actions_.empty() && done && actions_.back().kind == ActionKind::start;
     for (const Relocation& relocation : plan_.relocations) {
+      if (started && relocation.cause == Cause::placement_rule) continue;
       const auto* chosen = std::get_if<Chosen>(&relocation.result);
       const auto* waits = std::get_if<Waits>(&relocation.result);
       if (!relocation.live || (chosen == nullptr && waits == nullptr)) continue;
-      arrive(relocation.vm, chosen != nullptr ? chosen->node : waits->node, ActionKind::migrate);
+      if (waits != nullptr && waits->kind == WaitKind::room) continue;
+      if (relocation.room_for) claim_room(state_, state_.vms.at(*relocation.room_for));
+      migrate(relocation, chosen != nullptr ? chosen->node : waits->node);
       done = true;
     }
     return done;
@@ -202,6 +224,13 @@ class Projection {
 
   // Bypasses apply(), whose checks take O(VMs) for each start and repeat those of the planner.
   void start(const VmId& id, NodeId node) { arrive(id, node, ActionKind::start); }
+
+  void migrate(const Relocation& relocation, NodeId to) {
+    migrations_.push_back({state_.vms.at(relocation.vm).name,
+                           node_name(state_, relocation.from.node), node_name(state_, to),
+                           relocation.cause});
+    arrive(relocation.vm, to, ActionKind::migrate);
+  }
 
   void arrive(const VmId& id, NodeId node, ActionKind kind) {
     VmState& vm = state_.vms.at(id);
@@ -278,6 +307,7 @@ class Projection {
   VmPlan plan_;
   std::map<VmId, NodeId> origin_;
   std::vector<PlannedAction> actions_;
+  std::vector<MigrationReport> migrations_;
   std::optional<Notice> drain_rejected_;
 };
 
@@ -338,7 +368,10 @@ Forecast forecast_failure(const ClusterState& state, const FlatSet<NodeId>& down
       if (!is_preemptible(state, relations, id)) result.feasible = false;
     }
   }
-  if (outcome.halted) result.feasible = false;
+  if (outcome.halted) {
+    result.feasible = false;
+    result.violations.clear();  // without a plan, the state of their repair is unknown
+  }
   return result;
 }
 
@@ -349,6 +382,14 @@ std::variant<FlatSet<NodeId>, Notice> nodes_named(const ClusterState& state,
   for (const std::string& name : names) {
     if (const auto id = node_by_name(state, name)) {
       found.insert(*id);
+    } else if (const std::size_t at = name.find('='); at != std::string::npos) {
+      const auto domains = failure_domains(state.config, name.substr(0, at));
+      const auto domain = domains.find(name.substr(at + 1));
+      if (domain == domains.end()) return notice::no_node_with_label(name);
+      // A declared node that has never joined has nothing to lose.
+      for (const std::string& member : domain->second) {
+        if (const auto known = node_by_name(state, member)) found.insert(*known);
+      }
     } else {
       add_to_list(unknown, name);
     }
@@ -364,6 +405,8 @@ ForecastReport report_forecast(const ClusterState& state, const Forecast& foreca
   ForecastReport report;
   report.feasible = forecast.feasible;
   report.drain_rejected = forecast.drain_rejected;
+  report.migrations = forecast.migrations;
+  report.violations = forecast.violations;
   for (const PlannedAction& action : forecast.actions) {
     report.actions.push_back(
         {vm_name(state, action.vm), action.kind, node(action.from), node(action.to)});

@@ -45,6 +45,8 @@ struct Forecast {
   std::vector<NodeId> degraded;          // nodes that would run on degraded_memory
   Reserve reserve;                       // after all actions
   ClusterState after;                    // after all actions
+  std::vector<MigrationReport> migrations;  // the live migrations among the actions
+  std::vector<ViolationReport> violations;  // after all actions
   // Only forecast_failure() sets the following fields.
   FlatSet<NodeId> down;
   std::optional<Blocker> blocked_by;  // why `unrecovered` would not be started elsewhere

@@ -106,13 +106,15 @@ class Offline {
         declaration.domain.size = vm.size;
       }
     }
-    for (auto& [name, vm] : vms) {
-      if (vm.domain.uuid != VmId{}) continue;
+    for (const auto& [name, declared] : SharedMap(vms)) {
+      if (declared.domain.uuid != VmId{}) continue;
+      VmDeclaration& vm = vms[name];
       const auto known = saved_vms_.find(name);
       const auto uuid = known == saved_vms_.end() ? std::nullopt : Uuid::parse(known->second->uuid);
       vm.domain.uuid = VmId{uuid.value_or(uuid_of("vm", name))};
       if (vm.domain.size.vcpus == 0) vm.domain.size.vcpus = 1;  // libvirt's default
     }
+    vms = VmDeclarations(vms);  // a copy can share its elements again
     if (only_saved.empty()) return;
     add_finding(Severity::warning, "vms",
                 with_first_names(notice::plan_vms_only_in_status, only_saved));

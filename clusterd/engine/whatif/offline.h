@@ -7,6 +7,7 @@
 
 #include <vector>
 
+#include "clusterd/engine/balance/measured_load.h"
 #include "clusterd/model/api/report.h"
 #include "clusterd/model/config/check.h"
 #include "clusterd/model/state.h"
@@ -21,6 +22,7 @@ struct OfflineState {
   std::vector<Finding> findings;  // about the configuration and the saved status
   bool votes_assumed = false;     // no saved status gave Corosync's votes
   bool fencing_assumed = false;   // no fencing is declared, so every node counts as fenceable
+  MeasuredLoad load = {};         // from the saved status
 };
 
 // `declared` may contain VMs that have a size but no domain XML. `saved` may be null. With a

@@ -4,13 +4,15 @@
 
 #include "clusterd/base/overloaded.h"
 #include "clusterd/engine/admin/proposal.h"
+#include "clusterd/engine/constraints/eligible_nodes.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/protection/protection.h"
 #include "clusterd/engine/protection/tolerance.h"
+#include "clusterd/engine/repair/repair_status.h"
 #include "clusterd/engine/reserve/reserve.h"
-#include "clusterd/engine/scheduler/eligible_nodes.h"
 #include "clusterd/engine/scheduler/plan_vms.h"
 #include "clusterd/engine/status/vm_status.h"
+#include "clusterd/engine/whatif/forecast.h"
 #include "clusterd/notices/admin.h"
 
 namespace clusterd {
@@ -19,6 +21,7 @@ namespace {
 std::vector<std::pair<std::string, std::string>> changed_by_profile(const Configuration& before,
                                                                     const Configuration& after) {
   std::vector<std::pair<std::string, std::string>> changed;
+  if (before.profiles == after.profiles) return changed;
   for (const auto& [name, vm] : after.vms) {
     const auto stored = before.vms.find(name);
     if (vm.profile.empty() || stored == before.vms.end() || stored->second != vm) continue;
@@ -42,12 +45,14 @@ Consequence wait_step(const ClusterState& state, const Placement& placement) {
   return wait;
 }
 
-// Returns the node that reports the VM as an undeclared domain.
-std::optional<NodeId> find_undeclared(const ClusterState& state, const VmId& vm) {
+// Returns each undeclared domain with the first node that reports it.
+std::map<VmId, NodeId> hosts_of_undeclared(const ClusterState& state) {
+  std::map<VmId, NodeId> hosts;
   for (const auto& [id, node] : state.nodes) {
-    if (node.facts.undeclared.contains(vm) && !is_dead(state, {id, node.boot})) return id;
+    if (is_dead(state, {id, node.boot})) continue;
+    for (const auto& [vm, domain] : node.facts.undeclared) hosts.emplace(vm, id);
   }
-  return std::nullopt;
+  return hosts;
 }
 
 // with_configuration() assumes that every node has reported that it does not run a new VM. A dead
@@ -55,8 +60,13 @@ std::optional<NodeId> find_undeclared(const ClusterState& state, const VmId& vm)
 // Makes such VMs wait, and returns them.
 std::vector<Consequence> await_dead_nodes(const ClusterState& before, ClusterState& after) {
   std::vector<Consequence> steps;
-  for (auto& [id, vm] : after.vms) {
-    if (before.vms.contains(id) || !should_run(vm) || !vm.holders.empty()) continue;
+  std::set<VmId> added;
+  for_each_difference(before.config.vms, after.config.vms, [&](const auto&, auto*, auto* now) {
+    if (now != nullptr && !before.vms.contains(now->domain.uuid)) added.insert(now->domain.uuid);
+  });
+  for (const VmId& id : added) {
+    VmState& vm = after.vms.at(id);
+    if (!should_run(vm) || !vm.holders.empty()) continue;
     // A live node that had the domain would be a holder.
     for (const auto& [node_id, node] : after.nodes) {
       if (had_undeclared(node, id)) vm.awaiting.insert(node_id);
@@ -65,13 +75,22 @@ std::vector<Consequence> await_dead_nodes(const ClusterState& before, ClusterSta
       steps.push_back({vm.name, NextStep::wait, {}, std::move(reason)});
     }
   }
+  after.settle();
   return steps;
 }
 
 // Adds the running VMs whose new size takes effect only at their next start.
 void add_resized(const ClusterState& before, const ClusterState& after,
-                 std::vector<Consequence>& steps) {
-  for (const auto& [id, vm] : after.vms) {
+                 const std::set<std::string>& forced, std::vector<Consequence>& steps) {
+  const bool same_profiles = before.config.profiles == after.config.profiles;
+  std::set<VmId> changed;
+  for_each_difference(same_profiles ? before.config.vms : VmDeclarations(), after.config.vms,
+                      [&](const auto&, auto*, auto* now) {
+                        if (now != nullptr) changed.insert(now->domain.uuid);
+                      });
+  for (const std::string& name : forced) changed.insert(after.config.vms.at(name).domain.uuid);
+  for (const VmId& id : changed) {
+    const VmState& vm = after.vms.at(id);
     const auto known = before.vms.find(id);
     const auto resize = pending_resize(after, vm);
     if (!resize || known == before.vms.end()) continue;
@@ -80,17 +99,16 @@ void add_resized(const ClusterState& before, const ClusterState& after,
   }
 }
 
-std::vector<Consequence> next_steps(const ClusterState& state, ClusterTime now) {
+std::vector<Consequence> next_steps(const ClusterState& state, const VmPlan& plan) {
   std::vector<Consequence> steps;
-  const VmPlan plan = plan_vms(state, now);
   const auto add = [&](const auto& intent, NextStep step) {
     steps.push_back({state.vms.at(intent.vm).name, step, node_name(state, intent.on.node), {}});
   };
-  for (const auto& [id, vm] : state.vms) {
-    const auto host = find_undeclared(state, id);
-    if (!host || active_on(vm) || vm.operation) continue;
+  for (const auto& [id, host] : hosts_of_undeclared(state)) {
+    const auto vm = state.vms.find(id);
+    if (vm == state.vms.end() || active_on(vm->second) || vm->second.operation) continue;
     steps.push_back(
-        {vm.name, NextStep::wait, node_name(state, *host), notice::review_vm_adopted()});
+        {vm->second.name, NextStep::wait, node_name(state, host), notice::review_vm_adopted()});
   }
   for (const Body& intent : plan.intents) {
     if (const auto* start = std::get_if<StartVm>(&intent)) add(*start, NextStep::start);
@@ -101,6 +119,21 @@ std::vector<Consequence> next_steps(const ClusterState& state, ClusterTime now) 
     steps.push_back(wait_step(state, placement));
   }
   return steps;
+}
+
+// Adds the migrations that follow the change, and the violations that remain after them.
+void add_migrations(const ClusterState& state, const VmPlan& plan, ClusterTime now,
+                    ConfigurationReview& result) {
+  const auto migrates = [](const Relocation& one) {
+    return one.live && !std::holds_alternative<NoCandidate>(one.result);
+  };
+  if (std::ranges::none_of(plan.relocations, migrates)) {
+    result.violations = report_violations(state, plan);
+    return;
+  }
+  Forecast ahead = forecast(state, {}, now);
+  result.migrations = std::move(ahead.migrations);
+  result.violations = std::move(ahead.violations);
 }
 
 // Prepares `state` for the check of which nodes need fencing and can be fenced: planned VMs count
@@ -117,27 +150,45 @@ void assume_applied(ClusterState& state, const std::vector<Consequence>& consequ
   }
 }
 
-}  // namespace
-
-ConfigurationReview review(const ClusterState& state, const ChangeConfiguration& change,
-                           ClusterTime now) {
-  ConfigurationReview result;
-  result.validated = evaluate_change(state, change);
-  result.through_profile = changed_by_profile(state.config, result.validated.next);
+// Completes the review of a valid change. `copy` begins as a copy of `state`.
+ConfigurationReview with_consequences(ConfigurationReview result, const ClusterState& state,
+                                      ClusterState& copy, const ChangeConfiguration& change,
+                                      ClusterTime now) {
   std::vector<Finding>& findings = result.validated.findings;
-  if (first_error(findings) != nullptr) return result;
-  ClusterState copy = with_configuration(state, result.validated.next, change.force_vms);
+  copy = with_configuration(std::move(copy), result.validated.next, change.force_vms);
+  const auto repaired = after_repairs(copy, now);  // as in admission control
+  const Reserve capacity = reserve_of(repaired ? *repaired : copy, now);
+  // Admission control would repeat this proof, unless it counts VMs that cannot start yet.
+  if (!capacity.ok || !copy.vms.in(VmSet::awaiting).empty() || !copy.restores.empty()) {
+    result.validated = evaluate_change(state, change);
+    if (first_error(findings) != nullptr) return result;
+  }
   for (Finding& warning : too_few_nodes_findings(copy)) findings.push_back(std::move(warning));
   std::stable_sort(findings.begin(), findings.end(),
                    [](const Finding& a, const Finding& b) { return a.path < b.path; });
-  const Reserve capacity = reserve_of(copy, now);  // as admission control computes it
   result.consequences = await_dead_nodes(state, copy);
-  for (Consequence& step : next_steps(copy, now)) result.consequences.push_back(std::move(step));
-  add_resized(state, copy, result.consequences);
+  const VmPlan plan = plan_vms(copy, now);
+  for (Consequence& step : next_steps(copy, plan)) result.consequences.push_back(std::move(step));
+  add_migrations(copy, plan, now, result);
+  add_resized(state, copy, change.force_vms, result.consequences);
   result.blocked_by = start_blocker(copy);
   assume_applied(copy, result.consequences);
   result.reserve = report_reserve(copy, capacity, now);
   return result;
+}
+
+}  // namespace
+
+ConfigurationReview review(const ClusterState& state, const ChangeConfiguration& change,
+                           ClusterTime now, ScratchState* scratch) {
+  ConfigurationReview result;
+  result.validated = validate_change(state, change);
+  result.through_profile = changed_by_profile(state.config, result.validated.next);
+  if (first_error(result.validated.findings) != nullptr) return result;
+  ScratchState own;
+  return (scratch != nullptr ? *scratch : own).with_copy_of(state, [&](ClusterState& copy) {
+    return with_consequences(std::move(result), state, copy, change, now);
+  });
 }
 
 }  // namespace clusterd

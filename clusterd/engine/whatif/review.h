@@ -2,6 +2,7 @@
 // change, and the daemon uses the same checks.
 #pragma once
 
+#include "clusterd/engine/admin/state_copy.h"
 #include "clusterd/model/api/review.h"
 #include "clusterd/model/message.h"
 #include "clusterd/model/state.h"
@@ -9,8 +10,9 @@
 namespace clusterd {
 
 // Returns the findings and the consequences of `change` at the cluster time `now`. Ignores
-// `change.base`.
+// `change.base`. With `scratch`, it reuses the copy of the state that an earlier call has made.
 [[nodiscard]] ConfigurationReview review(const ClusterState& state,
-                                         const ChangeConfiguration& change, ClusterTime now);
+                                         const ChangeConfiguration& change, ClusterTime now,
+                                         ScratchState* scratch = nullptr);
 
 }  // namespace clusterd

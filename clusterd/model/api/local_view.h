@@ -2,6 +2,7 @@
 #pragma once
 
 #include <map>
+#include <memory>
 #include <optional>
 #include <vector>
 
@@ -9,6 +10,7 @@
 #include "clusterd/base/notice.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/ids.h"
+#include "clusterd/model/load.h"
 #include "clusterd/model/migration.h"
 #include "clusterd/model/replication.h"
 
@@ -28,6 +30,7 @@ struct LocalView {
   // The latest reports of the senders and receiving nodes of this site. A VM without one is
   // unknown.
   std::map<VmId, VmReplication> replication = {};
+  std::shared_ptr<const LoadSamples> load = {};  // may be null
 };
 
 }  // namespace clusterd

@@ -41,7 +41,23 @@ std::string_view name_of(ActionKind kind) {
 }
 
 std::string_view name_of(RebalanceReason reason) {
-  return select_name(reason, {"preference", "backup", "load"});
+  return select_name(reason, {"preference", "backup", "load", "overload"});
+}
+
+std::string_view name_of(Cause cause) {
+  return select_name(
+      cause, {"desired", "restart_in_place", "relocation", "node_lost", "restart_command",
+              "preempted", "unhealthy", "maintenance", "migrate_command", "failback", "io_error",
+              "balance", "node_rebooted", "placement_rule", "make_room"});
+}
+
+std::string_view name_of(HardRule rule) {
+  return select_name(rule, {"requires", "allow", "avoid", "exclusive", "node_selector",
+                            "anti_affinity", "affinity"});
+}
+
+std::string_view name_of(Repair repair) {
+  return select_name(repair, {"migrating", "waiting", "impossible"});
 }
 
 std::string_view name_of(FirmwareStatus status) {

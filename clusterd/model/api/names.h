@@ -18,6 +18,9 @@ namespace clusterd {
 [[nodiscard]] std::string_view name_of(OperationKind kind);
 [[nodiscard]] std::string_view name_of(ActionKind kind);
 [[nodiscard]] std::string_view name_of(RebalanceReason reason);
+[[nodiscard]] std::string_view name_of(Cause cause);
+[[nodiscard]] std::string_view name_of(HardRule rule);
+[[nodiscard]] std::string_view name_of(Repair repair);
 [[nodiscard]] std::string_view name_of(Proof proof);
 [[nodiscard]] std::string_view name_of(FirmwareStatus status);
 [[nodiscard]] std::string_view name_of(EventKind kind);

@@ -10,6 +10,8 @@
 
 #include "clusterd/base/notice.h"
 #include "clusterd/model/api/backup_report.h"
+#include "clusterd/model/api/load_report.h"
+#include "clusterd/model/api/migration_report.h"
 #include "clusterd/model/api/recovery_limit.h"
 #include "clusterd/model/api/site_report.h"
 #include "clusterd/model/config/declarations.h"
@@ -60,6 +62,15 @@ struct ReserveReport {
   };
   std::vector<Blocking> blocking;
   std::optional<Notice> remedy;  // the smallest known change that would restore the reserve
+  // One value of a label in `reserve.failure_domains`. `ok` requires that none has a limit.
+  struct Domain {
+    std::string label;
+    std::string value;
+    std::vector<std::string> nodes;
+    std::optional<LimitReport> limit = {};  // why the loss of these nodes would not be recovered
+    std::string vm = {};                    // a VM that would then fit nowhere, if there is one
+  };
+  std::vector<Domain> domains = {};
 };
 
 enum class NodeStatus : std::uint8_t {
@@ -348,6 +359,11 @@ struct StatusReport {
   std::vector<ResourceReport> resources;
   BackupReport backups;
   DisasterRecoveryReport disaster_recovery;
+  struct Scheduling {
+    std::vector<ViolationReport> violations;
+    LoadReport load;
+  };
+  Scheduling scheduling;
 };
 
 enum class ActionKind : std::uint8_t {
@@ -397,14 +413,16 @@ struct ForecastReport {
   std::vector<Staying> staying;  // VMs that would remain on a drained node
   std::optional<Notice> drain_rejected;
   std::optional<ReserveReport> reserve_before;
-  std::optional<ReserveReport> reserve;  // after all actions
+  std::optional<ReserveReport> reserve;     // after all actions
+  std::vector<MigrationReport> migrations;  // the live migrations among the actions, in order
+  std::vector<ViolationReport> violations;  // that would remain after all actions
 };
 
-// Why a migration is recommended: to follow the VM's node preference, to vacate a backup node, or
-// to even out the load.
-enum class RebalanceReason : std::uint8_t { preference, backup, load };
+// Why a migration is recommended: to follow the VM's node preference, to vacate a backup node, to
+// even out the allocations, or to relieve a node whose measured load is too high.
+enum class RebalanceReason : std::uint8_t { preference, backup, load, overload };
 constexpr RebalanceReason enum_last(RebalanceReason) {
-  return RebalanceReason::load;
+  return RebalanceReason::overload;
 }
 
 // The result of `plan --rebalance`. Each migration assumes that the previous ones have completed.

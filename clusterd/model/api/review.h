@@ -36,7 +36,9 @@ struct ConfigurationReview {
   // The remaining members describe the cluster after the change, and are empty if it is rejected.
   std::vector<Consequence> consequences;
   std::optional<ReserveReport> reserve;
-  std::optional<Notice> blocked_by;  // why no VM can start at present
+  std::optional<Notice> blocked_by;         // why no VM can start at present
+  std::vector<MigrationReport> migrations;  // in order
+  std::vector<ViolationReport> violations;  // that remain after the migrations
 };
 
 }  // namespace clusterd

@@ -2,12 +2,15 @@
 
 #include <algorithm>
 
+#include "clusterd/model/config/abbreviated_list.h"
 #include "clusterd/model/config/check_backups.h"
 #include "clusterd/model/config/check_domains.h"
 #include "clusterd/model/config/check_placement.h"
+#include "clusterd/model/config/check_scope.h"
 #include "clusterd/model/config/check_sites.h"
 #include "clusterd/model/config/fence_option.h"
 #include "clusterd/model/config/fence_target.h"
+#include "clusterd/model/config/labels.h"
 #include "clusterd/model/config/resolve.h"
 #include "clusterd/model/config/resources.h"
 #include "clusterd/model/watchdog_timing.h"
@@ -20,10 +23,14 @@ using Names = std::set<std::string>;
 
 class Checker {
  public:
-  Checker(const Configuration& config, Purpose purpose) : config_(config), purpose_(purpose) {
-    for (const auto& [name, vm] : config.vms) resolved_.emplace(name, resolve(config, vm));
+  // `scope` must contain every VM that has a finding, and all that are connected to it.
+  Checker(const Configuration& config, const VmDeclarations& scope, Purpose purpose)
+      : config_(config), scope_(scope), purpose_(purpose) {
+    for (const auto& [name, vm] : scope) {
+      resolved_.emplace_hint(resolved_.end(), name, resolve(config, vm));
+    }
     for (const auto& [vm, partner] : resource_partners(config)) {
-      resolved_.at(vm).placement.affinity.insert(partner);
+      if (scope.contains(vm)) resolved_.at(vm).placement.affinity.insert(partner);
     }
   }
 
@@ -39,12 +46,12 @@ class Checker {
     for (const auto& [name, profile] : config_.profiles) {
       check_references("profiles." + name, profile, nullptr);
     }
-    for (const auto& [name, vm] : config_.vms) {
+    for (const auto& [name, vm] : scope_) {
       check_references("vms." + name, vm.policy, &name);
       check_profile_and_domain(name, vm);
     }
     check_unique_identities();
-    for (Finding& finding : check_domains(config_, resolved_)) {
+    for (Finding& finding : check_domains(scope_, resolved_)) {
       findings_.push_back(std::move(finding));
     }
     Names finished;
@@ -69,7 +76,23 @@ class Checker {
     return config_.cluster.on_quorum_loss == OnQuorumLoss::self_fence;
   }
 
+  // A node without the label would be in no failure domain, although it shares the fate of one.
+  void require_label(const std::string& path, const std::string& label) {
+    std::vector<std::string_view> nodes;
+    for (const auto& [name, node] : config_.nodes) {
+      if (!node.labels.contains(label)) nodes.push_back(name);
+    }
+    if (nodes.empty()) return;
+    error(path, notice::config_label_missing(label, abbreviated_list(std::move(nodes))));
+  }
+
   void check_reserve_and_timers() {
+    for (const std::string& label : config_.cluster.reserve_failure_domains) {
+      const std::string path = "cluster.reserve.failure_domains[" + label + "]";
+      require_label(path, label);
+      if (failure_domains(config_, label).size() != 1) continue;
+      warn(path, notice::config_single_failure_domain(label));
+    }
     const std::size_t failures = config_.cluster.reserve_host_failures;
     const std::size_t nodes = config_.nodes.size();
     if (nodes > 0 && failures >= nodes) {
@@ -167,8 +190,10 @@ class Checker {
   }
 
   [[nodiscard]] bool is_allowed_by_any(const std::string& node) const {
-    return std::any_of(resolved_.begin(), resolved_.end(),
-                       [&](const auto& vm) { return vm.second.placement.allow.contains(node); });
+    return std::any_of(config_.vms.begin(), config_.vms.end(), [&](const auto& vm) {
+      const auto* rules = effective_value(config_, vm.second, &VmPolicy::placement);
+      return rules != nullptr && rules->allow.contains(node);
+    });
   }
 
   // `self` is the name of the VM that has the policy, or nullptr for a profile.
@@ -193,8 +218,14 @@ class Checker {
     const PlacementRules& rules = *policy.placement;
     check_node_names("placement.allow", rules.allow);
     check_node_names("placement.avoid", rules.avoid);
-    check_node_names("placement.prefer.nodes",
-                     Names(rules.prefer.nodes.begin(), rules.prefer.nodes.end()));
+    for (const auto& tier : rules.prefer.nodes) {
+      check_node_names("placement.prefer.nodes", Names(tier.begin(), tier.end()));
+    }
+    if (!rules.anti_affinity_by.empty()) {
+      const std::string key = path + ".placement.anti_affinity_by";
+      require_label(key, rules.anti_affinity_by);
+      if (rules.anti_affinity.empty()) warn(key, notice::config_anti_affinity_by_unused());
+    }
     check_vm_names("placement.anti_affinity", rules.anti_affinity);
     check_vm_names("placement.affinity", rules.affinity);
     check_vm_names("placement.prefer.anti_affinity", rules.prefer.anti_affinity);
@@ -218,7 +249,7 @@ class Checker {
   void check_unique_identities() {
     std::map<std::string, std::string> uuids;
     std::map<std::string, std::string> macs;
-    for (const auto& [name, vm] : config_.vms) {
+    for (const auto& [name, vm] : scope_) {
       const auto claim = [&, &name = name](auto& owners, const std::string& id, auto duplicate) {
         const auto [owner, is_first] = owners.emplace(id, name);
         if (!is_first) error("vms." + name + ".domain", duplicate(id, owner->second));
@@ -267,6 +298,7 @@ class Checker {
   }
 
   const Configuration& config_;
+  const VmDeclarations& scope_;
   const Purpose purpose_;
   std::map<std::string, ResolvedVm> resolved_;
   std::vector<Finding> findings_;
@@ -275,7 +307,14 @@ class Checker {
 }  // namespace
 
 std::vector<Finding> check(const Configuration& config, Purpose purpose) {
-  return Checker(config, purpose).run();
+  return Checker(config, config.vms, purpose).run();
+}
+
+std::vector<Finding> recheck(Configuration& config, Purpose purpose) {
+  CheckScope scope(config);
+  std::vector<Finding> findings = Checker(config, scope.vms(), purpose).run();
+  config.checked = std::move(scope).finish(findings);
+  return findings;
 }
 
 }  // namespace clusterd

@@ -33,4 +33,9 @@ enum class Purpose : std::uint8_t {
 [[nodiscard]] std::vector<Finding> check(const Configuration& config,
                                          Purpose purpose = Purpose::apply);
 
+// Like check(), but does not examine the VMs again that the differences from the last recheck() of
+// `config`, or of its original, cannot affect (check_scope.h). Updates only `config.checked`.
+// `purpose` must not be Purpose::plan.
+[[nodiscard]] std::vector<Finding> recheck(Configuration& config, Purpose purpose);
+
 }  // namespace clusterd

@@ -47,16 +47,16 @@ std::optional<Finding> check_written(const DiskIndex<DiskWriter>& writers, const
                  Severity::warning};
 }
 
-void check_disk_users(const Configuration& config, std::vector<Finding>& findings) {
+void check_disk_users(const VmDeclarations& vms, std::vector<Finding>& findings) {
   DiskIndex<DiskWriter> writers;
-  for (const auto& [name, vm] : config.vms) {
+  for (const auto& [name, vm] : vms) {
     for (const auto& [key, device] : vm.domain.devices) {
       if (device.writes.empty()) continue;
       if (auto finding = check_written(writers, name, device)) findings.push_back(*finding);
       writers.add(device.writes, {&name, &device});
     }
   }
-  for (const auto& [name, vm] : config.vms) {
+  for (const auto& [name, vm] : vms) {
     for (const auto& [key, device] : vm.domain.devices) {
       for (const std::string& source : device.reads) {
         // A guest may read a shareable disk, but an overlay needs a base that never changes.
@@ -71,24 +71,18 @@ void check_disk_users(const Configuration& config, std::vector<Finding>& finding
   }
 }
 
-bool is_host_device(const Need& need) {
-  return need.kind == NeedKind::pci_device || need.kind == NeedKind::usb_device ||
-         need.kind == NeedKind::scsi_device || need.kind == NeedKind::mediated_device;
-}
-
 bool is_pinning(const Need& need) {
   return need.kind == NeedKind::host_cpus || need.kind == NeedKind::host_numa_nodes;
 }
 
 // Warns if a VM needs a port or a host device of an earlier VM, and may be placed beside it.
-void warn_about_rivals(const Configuration& config,
-                       const std::map<std::string, ResolvedVm>& resolved,
+void warn_about_rivals(const VmDeclarations& vms, const std::map<std::string, ResolvedVm>& resolved,
                        std::vector<Finding>& findings) {
   const auto avoids = [&](const std::string& one, const std::string& other) {
     return resolved.at(one).placement.anti_affinity.contains(other);
   };
   std::map<Need, std::string> first_users;
-  for (const auto& [name, vm] : config.vms) {
+  for (const auto& [name, vm] : vms) {
     for (const auto& [key, device] : vm.domain.devices) {
       for (const Need& need : device.needs) {
         const bool is_port = need.kind == NeedKind::tcp_port;
@@ -113,6 +107,7 @@ void warn_about_domain(const std::string& name, const DomainFacts& domain, const
   }
   // With these rules, the operator has stated which nodes have the hardware.
   if (!vm.placement.allow.empty() || !vm.requires_.empty()) return;
+  if (!vm.placement.node_selector.empty()) return;
   for (const Need& need : domain.needs) {
     if (need.kind != NeedKind::huge_pages) continue;
     warn("domain", notice::config_huge_pages_unrestricted(Bytes{need.bytes}));
@@ -129,12 +124,12 @@ void warn_about_domain(const std::string& name, const DomainFacts& domain, const
 
 }  // namespace
 
-std::vector<Finding> check_domains(const Configuration& config,
+std::vector<Finding> check_domains(const VmDeclarations& vms,
                                    const std::map<std::string, ResolvedVm>& resolved) {
   std::vector<Finding> findings;
-  check_disk_users(config, findings);
-  warn_about_rivals(config, resolved, findings);
-  for (const auto& [name, vm] : config.vms) {
+  check_disk_users(vms, findings);
+  warn_about_rivals(vms, resolved, findings);
+  for (const auto& [name, vm] : vms) {
     warn_about_domain(name, vm.domain, resolved.at(name), findings);
   }
   return findings;

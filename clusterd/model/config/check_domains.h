@@ -13,7 +13,7 @@ namespace clusterd {
 // Returns an error for each disk that one VM writes and another VM uses, unless both declare it
 // shareable. Returns warnings about sizes, host devices and huge pages, which depend only on the
 // declarations. `resolved` has an entry for each VM.
-[[nodiscard]] std::vector<Finding> check_domains(const Configuration& config,
+[[nodiscard]] std::vector<Finding> check_domains(const VmDeclarations& vms,
                                                  const std::map<std::string, ResolvedVm>& resolved);
 
 }  // namespace clusterd

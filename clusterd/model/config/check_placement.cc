@@ -6,6 +6,7 @@
 
 #include "clusterd/model/config/abbreviated_list.h"
 #include "clusterd/model/config/anti_affinity.h"
+#include "clusterd/model/config/labels.h"
 #include "clusterd/notices/config.h"
 
 namespace clusterd {
@@ -33,6 +34,7 @@ bool allows(const ResolvedVm& vm, const Node& node) {
   const PlacementRules& rules = vm.placement;
   const bool named = rules.allow.contains(*node.name);
   if (node.declared->exclusive && !named) return false;
+  if (unmatched_label(rules, node.declared) != nullptr) return false;
   return !rules.avoid.contains(*node.name) && (rules.allow.empty() || named);
 }
 
@@ -282,15 +284,42 @@ class PlacementChecker {
     }
   }
 
-  // Reports sets of VMs that need more distinct nodes than they can use.
+  // Reports sets of VMs that need more distinct nodes or failure domains than they can use.
   void check_anti_affinity() {
+    const std::size_t before = findings_.size();
+    check_separation("");
+    if (findings_.size() != before) return;
+    Names labels;
+    for (const Vm& vm : vms_) labels.insert(vm.rules->placement.anti_affinity_by);
+    for (const std::string& by : labels) {
+      if (!by.empty()) check_separation(by);
+    }
+  }
+
+  // Replaces each node by the first one with the same value of the label `by`.
+  Indices domains_of(Indices nodes, const std::string& by) const {
+    for (std::uint32_t& node : nodes) {
+      const std::string* const value = label_value(nodes_[node].declared, by);
+      for (std::uint32_t first = 0; value != nullptr && first < node; ++first) {
+        const std::string* const other = label_value(nodes_[first].declared, by);
+        if (other != nullptr && *other == *value) node = first;
+      }
+    }
+    std::sort(nodes.begin(), nodes.end());
+    nodes.erase(std::unique(nodes.begin(), nodes.end()), nodes.end());
+    return nodes;
+  }
+
+  // Checks the rules that name the label `by` against its domains, or all rules against the nodes
+  // if `by` is empty.
+  void check_separation(const std::string& by) {
     std::vector<AntiAffinityItem> items(groups_.size());
     for (std::size_t i = 0; i < groups_.size(); ++i) items[i].nodes = nodes_for(groups_[i]);
     const auto takes_part = [&](const Vm& vm) {
       return vm.rules->state == DesiredState::running && !items[vm.group].nodes.empty();
     };
     for (const Vm& vm : vms_) {
-      if (!takes_part(vm)) continue;
+      if (!takes_part(vm) || (!by.empty() && vm.rules->placement.anti_affinity_by != by)) continue;
       for (const auto& name : vm.rules->placement.anti_affinity) {
         const auto other = find(name);
         if (!other || vms_[*other].group == vm.group || !takes_part(vms_[*other])) continue;
@@ -299,12 +328,13 @@ class PlacementChecker {
       }
     }
     for (AntiAffinityItem& item : items) {
+      if (!by.empty() && !item.neighbours.empty()) item.nodes = domains_of(item.nodes, by);
       std::sort(item.neighbours.begin(), item.neighbours.end());
       item.neighbours.erase(std::unique(item.neighbours.begin(), item.neighbours.end()),
                             item.neighbours.end());
     }
     for (const Indices& conflict : unsatisfiable_sets(items)) {
-      if (!items[conflict.front()].nodes.empty()) report_unsatisfiable(conflict, items);
+      if (!items[conflict.front()].nodes.empty()) report_unsatisfiable(conflict, items, by);
     }
   }
 
@@ -322,7 +352,8 @@ class PlacementChecker {
     return notice::config_affinity_group(*vms_[members.front()].name, others);
   }
 
-  void report_unsatisfiable(const Indices& groups, const std::vector<AntiAffinityItem>& items) {
+  void report_unsatisfiable(const Indices& groups, const std::vector<AntiAffinityItem>& items,
+                            const std::string& by) {
     std::vector<Notice> labels;
     std::vector<Notice> restrictions;
     for (const std::uint32_t group : groups) {
@@ -336,8 +367,9 @@ class PlacementChecker {
     const bool same = std::all_of(groups.begin(), groups.end(),
                                   [&](std::uint32_t item) { return items[item].nodes == nodes; });
     report(first_with_anti_affinity(groups), ".placement.anti_affinity",
-           same ? notice::config_anti_affinity_too_few_nodes(vms, names_of(nodes_, nodes))
-                : notice::config_anti_affinity_unsatisfiable(vms, restrictions));
+           !by.empty() ? notice::config_anti_affinity_too_few_domains(vms, by)
+           : same      ? notice::config_anti_affinity_too_few_nodes(vms, names_of(nodes_, nodes))
+                       : notice::config_anti_affinity_unsatisfiable(vms, restrictions));
   }
 
   // Returns the first VM, by name, that declares anti-affinity with a VM in one of the groups.

@@ -11,7 +11,9 @@
 #include <string>
 #include <vector>
 
+#include "clusterd/base/compressed_text.h"
 #include "clusterd/base/digest.h"
+#include "clusterd/base/shared_map.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/config/backup.h"
 #include "clusterd/model/config/device_signature.h"
@@ -212,9 +214,12 @@ struct ClusterSettings {
   std::map<std::string, std::string> storage_heartbeats;
   BalanceSettings balance;
   std::uint32_t parallel_backups_per_node = 1;  // jobs of all kinds (model/backup.h)
+  // Node labels. The reserve also covers the loss of all nodes that share a value of one of them.
+  std::set<std::string> reserve_failure_domains;
 
   CLUSTERD_KEYS(Key("name", s.name, as::kName),
                 Key("reserve.host_failures", s.reserve_host_failures, as::count(0, limits::kNodes)),
+                Key("reserve.failure_domains", s.reserve_failure_domains, as::kName.items(16)),
                 Key("admission", s.admission), Key("on_quorum_loss", s.on_quorum_loss),
                 Key("on_daemon_death", s.on_daemon_death), Key("overcommit", s.overcommit),
                 Key("limits.parallel_starts_per_node", s.parallel_starts_per_node, as::kLimit),
@@ -290,11 +295,13 @@ struct NodeDeclaration {
 };
 
 struct Preference {
-  std::vector<std::string> nodes;  // the most preferred node first
+  // Tiers of equally preferred nodes, the most preferred tier first.
+  std::vector<std::vector<std::string>> nodes;
   std::set<std::string> anti_affinity;
   std::set<std::string> affinity;
 
-  CLUSTERD_KEYS(Key("nodes", s.nodes, as::kName), Key("anti_affinity", s.anti_affinity, as::kName),
+  CLUSTERD_KEYS(Key("nodes", s.nodes, as::kName.or_single()),
+                Key("anti_affinity", s.anti_affinity, as::kName),
                 Key("affinity", s.affinity, as::kName));
   friend bool operator==(const Preference&, const Preference&) = default;
 };
@@ -306,10 +313,16 @@ struct PlacementRules {
   std::set<std::string> anti_affinity;  // VM names
   std::set<std::string> affinity;       // VM names
   Preference prefer;
+  // Maps a node label to its accepted values. A node must match every label.
+  std::map<std::string, std::set<std::string>> node_selector;
+  // A node label: `anti_affinity` then requires different values of it. Empty: different nodes.
+  std::string anti_affinity_by;
 
   CLUSTERD_KEYS(Key("allow", s.allow, as::kName), Key("avoid", s.avoid, as::kName),
                 Key("anti_affinity", s.anti_affinity, as::kName),
-                Key("affinity", s.affinity, as::kName), Key("prefer", s.prefer));
+                Key("affinity", s.affinity, as::kName), Key("prefer", s.prefer),
+                Key("node_selector", s.node_selector, as::text(limits::kName).or_single()),
+                Key("anti_affinity_by", s.anti_affinity_by, as::kName));
   friend bool operator==(const PlacementRules&, const PlacementRules&) = default;
 };
 
@@ -495,14 +508,17 @@ struct VmDeclaration {
   friend bool operator==(const VmDeclaration&, const VmDeclaration&) = default;
 };
 
+using VmDeclarations = SharedMap<std::string, VmDeclaration>;
+using DomainTexts = SharedMap<Digest, CompressedText>;  // by the digest of the XML
+
 // Applying declarations adds or replaces the objects that they contain, and removes none.
 struct Declarations {
   std::optional<ClusterSettings> cluster;
   std::map<std::string, FenceDevice> fence_devices;
   std::map<std::string, NodeDeclaration> nodes;
   std::map<std::string, VmPolicy> profiles;
-  std::map<std::string, VmDeclaration> vms;
-  std::map<Digest, std::string> domain_xml;
+  VmDeclarations vms;
+  DomainTexts domain_xml;
   std::map<std::string, OcfResource> resources;
   std::map<std::string, Repository> repositories;
   std::map<std::string, Site> sites;
@@ -516,18 +532,27 @@ struct Declarations {
   friend bool operator==(const Declarations&, const Declarations&) = default;
 };
 
+struct KnownRelations;
+
+struct CheckedVms;    // check_scope.h
+struct DeclaredSize;  // engine/admin/state_size.cc
+
+// A copy shares the VMs and their XML, so its cost does not depend on their number.
 struct Configuration {
   ConfigVersion version;
   ClusterSettings cluster;
   std::map<std::string, FenceDevice> fence_devices;
   std::map<std::string, NodeDeclaration> nodes;
   std::map<std::string, VmPolicy> profiles;
-  std::map<std::string, VmDeclaration> vms;
-  std::map<Digest, std::string> domain_xml;
+  VmDeclarations vms;
+  DomainTexts domain_xml;
   std::map<std::string, OcfResource> resources;
   std::map<std::string, Repository> repositories;
   std::map<std::string, Site> sites;
   std::map<std::string, RecoveryPlan> recovery_plans;
+  Memo<KnownRelations> relations;  // see relations.h
+  Memo<CheckedVms> checked{};
+  Memo<DeclaredSize> measured{};
 
   CLUSTERD_KEYS(NoKey(s.version), Key("cluster", s.cluster), Key("fence_devices", s.fence_devices),
                 Key("nodes", s.nodes), Key("profiles", s.profiles), Key("vms", s.vms),

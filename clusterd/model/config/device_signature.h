@@ -6,6 +6,8 @@
 #include <map>
 #include <string>
 
+#include "clusterd/base/shared_map.h"
+
 namespace clusterd {
 
 struct DeviceSignature {
@@ -26,6 +28,6 @@ struct DeviceSignature {
 
 // The devices of a domain that can change while it runs. A device that has an entry in Devices has
 // the same key here. Others are numbered, such as rng/0.
-using Signatures = std::map<std::string, DeviceSignature>;
+using Signatures = SharedMap<std::string, DeviceSignature>;
 
 }  // namespace clusterd

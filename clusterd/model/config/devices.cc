@@ -20,4 +20,9 @@ std::set<std::string> exclusive_disks(const Devices& devices) {
   return disks;
 }
 
+bool is_host_device(const Need& need) {
+  return need.kind == NeedKind::pci_device || need.kind == NeedKind::usb_device ||
+         need.kind == NeedKind::scsi_device || need.kind == NeedKind::mediated_device;
+}
+
 }  // namespace clusterd

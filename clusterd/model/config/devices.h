@@ -10,6 +10,7 @@
 #include <string_view>
 #include <vector>
 
+#include "clusterd/base/shared_map.h"
 #include "clusterd/model/config/keys.h"
 
 namespace clusterd {
@@ -107,11 +108,14 @@ struct DeviceFacts {
 // The key is the element's name, a slash and an identifier that is the same in the declared and in
 // the live XML: disk/vda, interface/52:54:00:12:34:56, hostdev/0000:41:00.0, filesystem/TAG.
 // Other elements have an entry only if they have a need, which then identifies them.
-using Devices = std::map<std::string, DeviceFacts>;
+using Devices = SharedMap<std::string, DeviceFacts>;
 
 inline constexpr std::string_view kDiskKey = "disk/";
 inline constexpr std::string_view kInterfaceKey = "interface/";
 inline constexpr std::string_view kNvramKey = "nvram";  // <os><nvram>, whose file is not a need
+
+// Returns whether the need is a device of the host that is passed to the guest.
+[[nodiscard]] bool is_host_device(const Need& need);
 
 // Returns the MAC addresses of the interfaces, in lower case.
 [[nodiscard]] std::set<std::string> macs_of(const Devices& devices);

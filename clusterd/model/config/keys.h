@@ -56,6 +56,7 @@ struct Format {
   bool is_confidential = false;
   bool allows_zero = false;
   bool has_text_keys = false;
+  bool allows_single = false;
 
   template <class T>
   constexpr Format with(T Format::*member, T value) const {
@@ -67,6 +68,8 @@ struct Format {
   constexpr Format required() const { return with(&Format::is_required, true); }
   // `null` resets the optional member, and an unset member is exported as `null`.
   constexpr Format or_null() const { return with(&Format::is_nullable, true); }
+  // A list of strings must not be empty, and is written without brackets if it has one element.
+  constexpr Format or_single() const { return with(&Format::allows_single, true); }
   // Zero is valid although it is below the minimum.
   constexpr Format or_zero() const { return with(&Format::allows_zero, true); }
   // JSON hides the value, because every local user can read the JSON.

@@ -1,5 +1,6 @@
 #include "clusterd/model/config/merge.h"
 
+#include <algorithm>
 #include <vector>
 
 #include "clusterd/model/config/abbreviated_list.h"
@@ -30,7 +31,30 @@ void add_changes(std::vector<Notice>& changes, const char* section,
   }
 }
 
+void add_changes(std::vector<Notice>& changes, const char* section, const VmDeclarations& before,
+                 const VmDeclarations& after) {
+  std::vector<Notice> removed;
+  for_each_difference(before, after, [&](const std::string& name, auto* old, auto* now) {
+    if (now == nullptr) return removed.push_back(notice::config_object_removed(section, name));
+    changes.push_back(old == nullptr ? notice::config_object_added(section, name)
+                                     : notice::config_object_changed(section, name));
+  });
+  changes.insert(changes.end(), removed.begin(), removed.end());
+}
+
 }  // namespace
+
+Configuration without_memos(Configuration config) {
+  config.relations = {};
+  config.checked = {};
+  config.measured = {};
+  return config;
+}
+
+bool has_same_vm_context(const Configuration& a, const Configuration& b) {
+  return a.cluster == b.cluster && a.nodes == b.nodes && a.profiles == b.profiles &&
+         a.resources == b.resources && a.repositories == b.repositories;
+}
 
 Configuration merge(const Configuration& stored, const Declarations& declared) {
   Configuration merged = stored;
@@ -42,8 +66,13 @@ Configuration merge(const Configuration& stored, const Declarations& declared) {
   overlay(merged.sites, declared.sites);
   overlay(merged.recovery_plans, declared.recovery_plans);
   overlay(merged.profiles, declared.profiles);
-  overlay(merged.vms, declared.vms);
-  overlay(merged.domain_xml, declared.domain_xml);
+  merged.vms.overlay(declared.vms);
+  // Most changes repeat the stored XML, and overlay() would walk over all of it to find that out.
+  const bool has_new_xml = std::ranges::any_of(declared.domain_xml, [&](const auto& xml) {
+    const auto known = stored.domain_xml.find(xml.first);
+    return known == stored.domain_xml.end() || known->second != xml.second;
+  });
+  if (has_new_xml) merged.domain_xml.overlay(declared.domain_xml);
   return merged;
 }
 

@@ -14,4 +14,10 @@ namespace clusterd {
 // eight objects and counts the others.
 [[nodiscard]] Notice summarize_changes(const Configuration& before, const Configuration& after);
 
+// Returns `config` for keeping in a Memo, which would otherwise keep all earlier ones alive.
+[[nodiscard]] Configuration without_memos(Configuration config);
+
+// Returns whether an equal VmDeclaration has the same meaning in both configurations.
+[[nodiscard]] bool has_same_vm_context(const Configuration& a, const Configuration& b);
+
 }  // namespace clusterd

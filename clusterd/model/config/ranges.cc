@@ -56,6 +56,9 @@ class RangeChecker {
 
   template <class List>
   bool check_list(const List& list, Format format) {
+    if (format.allows_single && serialize_detail::is_text<typename List::value_type>) {
+      format.is_required = true;
+    }
     if (list.empty()) return !format.is_required || reject(notice::config_empty());
     if (list.size() > format.max_items) {
       return reject(notice::config_too_many_items(format.max_items));

@@ -136,7 +136,7 @@ std::vector<Finding> check_resources(const Configuration& config) {
     check_resource_list(config, "profiles." + name, profile, findings);
   }
   for (const auto& [name, vm] : config.vms) {
-    check_resource_list(config, "vms." + name, vm.policy, findings);
+    if (vm.policy.resources) check_resource_list(config, "vms." + name, vm.policy, findings);
   }
   return findings;
 }

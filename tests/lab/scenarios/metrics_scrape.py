@@ -18,7 +18,7 @@ from clusterlab import capabilities, configs, system  # noqa: E402
 from clusterlab.cluster import METRICS_URL  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.system import LabError, write_file  # noqa: E402
-from clusterlab.wait import holds_for, wait_until  # noqa: E402
+from clusterlab.wait import wait_until  # noqa: E402
 
 ALL = ("n1", "n2", "n3")
 DEADLINE = 30.0
@@ -27,7 +27,7 @@ SCRAPE_INTERVAL = 1.0
 FRAMES = 30
 RANDOM, BROKEN, FLIPPED, SEED = 600, 600, 300, 7
 REJECTED = "clusterd_rejected_messages_total"
-# The daemon updates its metrics one second after a change, and Prometheus scrapes every second.
+# A change may need a second to reach the daemon, and Prometheus scrapes every second.
 REPORTED_WITHIN = 2 * (1.0 + SCRAPE_INTERVAL)
 
 PASSWORD = "hunter2"
@@ -93,10 +93,13 @@ def initialized_and_scraped(scenario, cluster, query):
         expect(query(f'clusterd_libvirt_calls_total{{call="{call}"}}') >= 1, f"{call} is counted")
     for name in ALL:
         expect(value(cluster, name, REJECTED) is None, f"{name} has rejected no message")
-    scenario.step("an idle daemon does not call libvirt")
-    calls = value(cluster, "n1", "clusterd_libvirt_calls_total")
-    holds_for(lambda: value(cluster, "n1", "clusterd_libvirt_calls_total") == calls, 3.0,
-              "no further calls", 0.5)
+    scenario.step("between its samples of the load, an idle daemon does not call libvirt")
+    counts = []
+
+    def quiet():
+        counts.append(value(cluster, "n1", "clusterd_libvirt_calls_total"))
+        return counts[-7:] == [counts[-1]] * 7
+    wait_until(quiet, 20.0, "no further calls for 3 s", 0.5)
 
 
 def pages_pass_promtool(scenario, cluster):

@@ -15,7 +15,7 @@ namespace {
 
 // Sets a field that was added in level 2.
 void set_new(ClusterState& state, Duration value) {
-  state.config.vms.at("web").policy.health.emplace().memory_dump = value;
+  state.config.vms["web"].policy.health.emplace().memory_dump = value;
 }
 
 ClusterState sample(std::uint32_t level) {

@@ -56,7 +56,8 @@ ReserveReport some_reserve() {
   return {.required = 1,
           .limit = {LimitCause::no_fence_method, {"n1"}, "n1", some_notice()},
           .blocking = {{{"n3"}, "big"}},
-          .remedy = some_notice()};
+          .remedy = some_notice(),
+          .domains = {{"rack", "a", {"n1"}}}};
 }
 
 }  // namespace
@@ -152,6 +153,7 @@ TEST_CASE("json: a forecast has the documented shape") {
         R"({"feasible":false,"blocked_by":null,"unrecovered":[],)"
         R"("actions":[{"vm":"web1","action":"start","from":"n1","to":"n4"},)"
         R"({"vm":"ci7","action":"preempt","from":"n4","to":null}],)"
+        R"("migrations":[],"violations":[],)"
         R"("unplaced":[{"vm":"big","guaranteed":true,"reason":null,)"
         R"("reasons":[{"node":"n2","reason":)" +
             why +
@@ -165,7 +167,9 @@ TEST_CASE("json: a forecast has the documented shape") {
             R"("reason":)" +
             why +
             R"(},"capacity":{"tolerated":0,"at_least":false,"ok":false},)"
-            R"("blocking":[{"down":["n3"],"vm":"big"}],"remedy":)" +
+            R"("blocking":[{"down":["n3"],"vm":"big"}],)"
+            R"("failure_domains":[{"label":"rack","value":"a",)"
+            R"("nodes":["n1"],"ok":true,"limit":null,"vm":null}],"remedy":)" +
             why +
             "},"
             R"("reserve_before":null,"drain_rejected":null})");

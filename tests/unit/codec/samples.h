@@ -34,7 +34,7 @@ inline Declarations sample_declarations() {
   VmPolicy policy;
   policy.priority = 600;
   policy.requires_ = {"san-a"};
-  policy.placement = PlacementRules{{"n1"}, {"n2"}, {"web2"}, {}, {{"n1", "n3"}, {}, {"db"}}};
+  policy.placement = PlacementRules{{"n1"}, {"n2"}, {"web2"}, {}, {{{"n1"}, {"n3"}}, {}, {"db"}}};
   policy.restart = RestartPolicy{};
   policy.health = HealthPolicy{};
   policy.health->guest_agent = GuestAgentCheck{};
@@ -129,6 +129,7 @@ inline std::vector<Message> sample_messages() {
       sample_of(Demote{NodeId(2), Incarnation(5), notice::external_message("timeout")}),
       sample_of(Tick{OpId{Epoch(3), LogIndex(8)}}),
       sample_of(ReportVm{vm, Generation(4), DomainState::running, StopCause::none, true}),
+      sample_of(ReportAbsent{{vm}}),
       sample_of(InventoryDone{facts}),
       sample_of(StartVm{vm, Generation(4), host, Cause::node_lost}),
       sample_of(StopVm{vm, Generation(5), host, Cause::preempted}),
@@ -179,6 +180,7 @@ inline std::vector<Message> sample_messages() {
           "too large",
           true}),
       sample_of(CopyProgress{op, vm, 1ULL << 30, 1ULL << 29}),
+      sample_of(ShareLoad{{120000, 0}, {500, 2048}, {{vm, {1900, 4096}}}}),
       sample_of(ReportDisks{vm, Generation(6), {{"vda", {DiskIo::hung, DiskLock::denied}}}}),
       sample_of(LocksReleased{vm, op, {"192.0.2.1:0/7"}, "Permission denied"})};
   for (Message& message : sample_site_messages(vm, op)) messages.push_back(std::move(message));

@@ -37,17 +37,18 @@ TEST_CASE("snapshot: a state and its digest survive a round trip") {
   CHECK(std::get<ClusterState>(decoded) == state);
   CHECK(state_digest(std::get<ClusterState>(decoded)) == state_digest(state));
   ClusterState other = state;
-  other.vms.begin()->second.generation = other.vms.begin()->second.generation.next();
+  other.vms.edit_all().begin()->second.generation = other.vms.begin()->second.generation.next();
   CHECK(state_digest(other) != state_digest(state));
 }
 
 TEST_CASE("snapshot: the digest covers the presence of a notice, but not its content") {
   const ClusterState state = sample();
   ClusterState other = state;
-  other.vms.begin()->second.failures.reason = notice::external_message("its start failed");
+  other.vms.edit_all().begin()->second.failures.reason =
+      notice::external_message("its start failed");
   const Digest digest = state_digest(other);
   CHECK(digest != state_digest(state));
-  other.vms.begin()->second.failures.reason = notice::cause_desired();
+  other.vms.edit_all().begin()->second.failures.reason = notice::cause_desired();
   CHECK(state_digest(other) == digest);
 }
 

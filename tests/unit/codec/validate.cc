@@ -3,6 +3,7 @@
 
 #include <catch2/catch.hpp>
 
+#include "clusterd/base/serialize.h"
 #include "clusterd/notices/codec.h"
 #include "clusterd/notices/config.h"
 #include "tests/unit/codec/samples.h"
@@ -93,6 +94,27 @@ TEST_CASE("validate: a client request has the same limits as a message") {
   request.upsert.vms["web1"].policy.shutdown_timeout = Duration(-5);
   CHECK(validate(ControlRequest{request}) == notice::config_invalid_value);
   CHECK(validate(ControlRequest{InitCluster{"\xc3("}}) == notice::invalid_text_encoding);
+}
+
+TEST_CASE("validate: the XML of a request must be intact, and may not expand without bounds") {
+  ApplyConfiguration request;
+  const auto store = [&](std::uint32_t size, Digest digest, const std::string& stored) {
+    const std::string bytes = to_bytes(size) + to_bytes(digest) + to_bytes(stored);
+    request.upsert.domain_xml.insert_or_assign(digest, from_bytes<CompressedText>(bytes).value());
+  };
+  SECTION("an empty text with the digest of another one") {
+    store(0, digest_of(std::string_view("<domain/>")), "");
+    CHECK(validate(ControlRequest{request}) == notice::invalid_text_encoding);
+  }
+  SECTION("a damaged frame") {
+    store(1000, Digest(1), "no frame");
+    CHECK(validate(ControlRequest{request}) == notice::invalid_text_encoding);
+  }
+  SECTION("many large texts") {
+    const CompressedText large(std::string(limits::kDomainXml, ' '));
+    for (std::uint64_t i = 0; i < 3000; ++i) request.upsert.domain_xml.emplace(Digest(i), large);
+    CHECK(validate(ControlRequest{request}) == notice::invalid_text_length);
+  }
 }
 
 TEST_CASE("validate: every notice that can result from valid input is accepted") {

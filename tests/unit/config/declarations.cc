@@ -5,6 +5,7 @@
 #include <fstream>
 
 #include "clusterd/config/declarations_file.h"
+#include "clusterd/config/write_declarations.h"
 #include "clusterd/model/config/merge.h"
 #include "clusterd/notices/config.h"
 #include "clusterd/notices/render.h"
@@ -196,7 +197,7 @@ vms:
   CHECK(exclusive_disks(vm.domain.devices) == std::set<std::string>{"/san/a.raw"});
   CHECK(vm.policy.health->probes.at(1).command == std::vector<std::string>{"/usr/bin/true"});
   CHECK(vm.policy.health->guest_agent);
-  CHECK(d.domain_xml.at(vm.domain.xml).find("<name>web1</name>") != std::string::npos);
+  CHECK(d.domain_xml.at(vm.domain.xml).text().find("<name>web1</name>") != std::string::npos);
 }
 
 TEST_CASE("declarations: a health preset supplies the defaults of all checks") {
@@ -394,6 +395,29 @@ TEST_CASE("declarations: unknown names and dependency cycles are errors") {
           "vms:\n  web1: { domain: web1.xml, start_after: [web2] }\n"
           "  web2: { domain: web2.xml, start_after: [web1] }\n",
       {finding_at("5:42", notice::config_start_cycle(std::vector{"web1", "web2", "web1"}))});
+}
+
+TEST_CASE("declarations: tiers and selectors take a value or a list, and survive an export") {
+  const std::string rules = GENERATE("[[n1, n2], n3]", "{ nodes: [[n1, n2], [n3]] }");
+  Folder folder;
+  folder.write("a.yaml", "profiles:\n  p:\n    placement:\n      prefer: " + rules +
+                             "\n      node_selector: { rack: [1, b], disk: ssd }\n");
+  const LoadedDeclarations loaded = load_declarations(folder.path + "/a.yaml", {});
+  REQUIRE(loaded.errors.empty());
+  const PlacementRules& read = loaded.declarations.profiles.at("p").placement.value();
+  CHECK(read.prefer.nodes == std::vector<std::vector<std::string>>{{"n1", "n2"}, {"n3"}});
+  CHECK(read.node_selector.at("rack") == std::set<std::string>{"1", "b"});
+  CHECK(read.node_selector.at("disk") == std::set<std::string>{"ssd"});
+  folder.write("b.yaml", write_declarations(merge({}, loaded.declarations)).at("cluster.yaml"));
+  CHECK(load_declarations(folder.path + "/b.yaml", {}).declarations.profiles ==
+        loaded.declarations.profiles);
+}
+
+TEST_CASE("declarations: empty tiers and selectors, and a node in two tiers, are errors") {
+  expect_errors(kNodes +
+                    "profiles:\n  p:\n    placement:\n      prefer: [[n1, n2], [], n1]\n"
+                    "      node_selector: { rack: [] }\n",
+                {"lab.yaml:7:26: prefer", "lab.yaml:7:30: n1", "lab.yaml:8:24: rack"});
 }
 
 TEST_CASE("declarations: unsatisfiable constraints are errors") {

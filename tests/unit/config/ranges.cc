@@ -126,6 +126,8 @@ class BoundsWalk {
       const T original = member;
       walk(member ? *member : member.emplace(), path, format);
       member = original;
+    } else if constexpr (requires { member.edit_all(); }) {
+      for (auto& [name, element] : member.edit_all()) walk(element, path + "." + name, format);
     } else if constexpr (is_map<T>::value) {
       for (auto& [name, element] : member) walk(element, path + "." + name, format);
     } else if constexpr (is_set<T>::value) {

@@ -47,8 +47,7 @@ class Loadable {
   void fit(T& value) {
     using namespace serialize_detail;
     if constexpr (std::is_same_v<T, bool> || std::is_enum_v<T> || is_strong_id<T>::value ||
-                  std::is_same_v<T, DomainFacts> ||
-                  std::is_same_v<T, std::map<Digest, std::string>>) {
+                  std::is_same_v<T, DomainFacts> || std::is_same_v<T, DomainTexts>) {
       // Any value is valid. rules(Configuration&) replaces the last two types.
     } else if constexpr (std::is_same_v<T, Duration>) {
       const Duration unit(one_of({1, 1000, 60'000, 3'600'000}));
@@ -72,7 +71,8 @@ class Loadable {
       value = fitted;
     } else if constexpr (is_map<T>::value) {
       T fitted;
-      for (auto& [key, element] : value) {
+      for (const auto& [key, drawn] : value) {
+        auto element = drawn;
         std::string name = key;
         fit(name);
         if constexpr (std::is_same_v<typename T::mapped_type, std::string>) {
@@ -138,6 +138,14 @@ class Loadable {
     p.files.clear();
   }
   void rules(NodeDeclaration& n) { std::erase(n.fencing, std::vector<std::string>{}); }
+  void rules(Preference& p) {
+    std::set<std::string> listed;
+    for (auto& tier : p.nodes) {
+      std::erase_if(tier, [&](const std::string& node) { return listed.contains(node); });
+      listed.insert(tier.begin(), tier.end());
+    }
+    std::erase(p.nodes, std::vector<std::string>{});
+  }
   void rules(Probe& p) {
     const Probe defaults;
     const bool runs = p.kind == ProbeKind::exec || p.kind == ProbeKind::script;
@@ -164,7 +172,7 @@ class Loadable {
   }
   void rules(Configuration& config) {
     config.domain_xml.clear();
-    for (auto& [name, vm] : config.vms) {
+    for (auto& [name, vm] : config.vms.edit_all()) {
       const std::string xml =
           "<domain type='kvm'>\r\n<name>" + name + "</name><uuid>" + vm.domain.uuid.str() +
           "</uuid>\n<memory>" + std::to_string(prng_.between(1, 9999)) +

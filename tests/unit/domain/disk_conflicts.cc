@@ -136,7 +136,7 @@ TEST_CASE("domain warnings: a small `memory` and unrestricted hardware are repor
   Configuration config = config_of(
       {domain_text('a', "<hostdev type='pci'><source><address bus='1'/></source></hostdev>",
                    "<memory unit='G'>2</memory><memoryBacking><hugepages/></memoryBacking>")});
-  VmPolicy& policy = config.vms.at("a").policy;
+  VmPolicy& policy = config.vms["a"].policy;
   policy.memory = 1ULL << 30;
   const auto findings = check(config);
   REQUIRE(findings.size() == 3);
@@ -159,7 +159,7 @@ TEST_CASE("domain warnings: pinning, and one fixed port in two VMs, are reported
   CHECK(findings[0].notice == notice::config_pinning_unrestricted);
   CHECK(findings[1].notice == notice::config_port_twice("5901", "a"));
   config.nodes["n2"];
-  config.vms.at("a").policy.placement.emplace().anti_affinity = {"b"};
+  config.vms["a"].policy.placement.emplace().anti_affinity = {"b"};
   CHECK(std::ranges::count(check(config, Purpose::plan), "vms.b.domain", &Finding::path) == 0);
 }
 

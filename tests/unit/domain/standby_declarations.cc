@@ -61,8 +61,8 @@ struct Offered {
   }
 };
 
-const std::string& xml_of(const StandbyPlan& standby) {
-  return standby.declarations.domain_xml.begin()->second;
+std::string xml_of(const StandbyPlan& standby) {
+  return standby.declarations.domain_xml.begin()->second.text();
 }
 const Devices& devices_of(const StandbyPlan& standby) {
   return standby.declarations.vms.at("a").domain.devices;
@@ -253,7 +253,7 @@ TEST_CASE("standby: the policy keeps the order and the checks, and nothing that 
   policy.requires_.emplace().insert("san");
   policy.memory = 1 << 20;
   policy.backup.emplace().repository = "vault";
-  policy.placement = PlacementRules{{"n1"}, {}, {"outsider"}, {}, {{"n1"}}};
+  policy.placement = PlacementRules{{"n1"}, {}, {"outsider"}, {}, {.nodes = {{"n1"}}}};
   policy.health.emplace().address = "192.0.2.1";
   policy.health->probes = {{.name = "s", .kind = ProbeKind::script, .command = {"/bin/sh"}},
                            {.name = "h", .kind = ProbeKind::http, .port = 80, .required = true}};

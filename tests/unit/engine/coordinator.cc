@@ -24,7 +24,7 @@ TEST_CASE_METHOD(ComponentBench, "coordinator: an intent that is not delivered i
   const VmId db = cluster.vm("db").vm_id("db");
   for (const Duration elapsed : {Duration(0), kProposalTimeout}) {
     next_step(elapsed);
-    planner.plan(*this);
+    planner.plan(*this, LoadMonitor());
     CHECK(only<StartVm>().vm == db);
   }
 }
@@ -40,7 +40,7 @@ TEST_CASE_METHOD(ComponentBench, "coordinator: only a running, quorate coordinat
   SECTION("the daemon is stopping") {
     is_stopping = true;
   }
-  Coordinator().plan(*this);
+  Coordinator().plan(*this, LoadMonitor());
   CHECK(effects().empty());
 }
 

@@ -54,6 +54,12 @@ constexpr std::size_t kMoreInBase<PlanMember> = members<PlanVm>() - 1;
 template <>
 constexpr std::size_t kMoreInBase<Components> = members<DataComponents>() - 1;
 
+// A Memo holds only what can be computed again, so fields() does not list it.
+template <class T>
+constexpr std::size_t kMemos = 0;
+template <>
+constexpr std::size_t kMemos<Configuration> = 3;
+
 // Visits each struct below a type once, and checks that it lists all its members.
 class Walk {
  public:
@@ -88,7 +94,7 @@ class Walk {
     T::fields(value, [this](const auto&... listed) {
       INFO(typeid(T).name());
       if constexpr (std::is_aggregate_v<T> && !std::is_empty_v<T>) {
-        CHECK(sizeof...(listed) == members<T>() + kMoreInBase<T>);
+        CHECK(sizeof...(listed) == members<T>() + kMoreInBase<T> - kMemos<T>);
       }
       (this->visit_member(listed), ...);
     });

@@ -1,6 +1,7 @@
 // Tests input validation, persistence and fatal errors of the driver, and loading the state.
 #include "clusterd/runtime/driver.h"
 
+#include <algorithm>
 #include <atomic>
 #include <catch2/catch.hpp>
 #include <thread>
@@ -11,6 +12,7 @@
 #include "clusterd/model/limits.h"
 #include "clusterd/model/state_digest.h"
 #include "clusterd/notices/runtime.h"
+#include "tests/support/large_texts.h"
 #include "tests/unit/codec/samples.h"
 #include "tests/unit/runtime/driver_bench.h"
 
@@ -30,10 +32,10 @@ ApplyConfiguration change(const DriverBench& bench) {
 
 ApplyConfiguration change_with_vm(const DriverBench& bench, std::size_t xml_size) {
   ApplyConfiguration apply = change(bench);
-  const std::string xml(xml_size, 'x');
+  const CompressedText xml = test::uncompressed(xml_size);
   VmDeclaration vm;
   vm.domain.uuid = VmId{numbered_uuid(3, 1)};
-  vm.domain.xml = digest_of(xml);
+  vm.domain.xml = xml.digest();
   vm.domain.size = {4ULL << 30, 2};
   apply.upsert.vms["web1"] = vm;
   apply.upsert.domain_xml[vm.domain.xml] = xml;
@@ -60,10 +62,10 @@ TEST_CASE("driver: an unreadable snapshot is reported and does not replace a rea
   ClusterState full = bench.state();
   full.history.clear();
   for (std::uint64_t i = 0; i < limits::kSnapshot / limits::kDomainXml; ++i) {
-    full.config.domain_xml[Digest(i)].assign(limits::kDomainXml, 'x');
+    full.config.domain_xml[Digest(i)] = test::uncompressed(limits::kDomainXml);
   }
   const std::size_t excess = encode_state(full).size() - limits::kSnapshot;
-  full.config.domain_xml[Digest(0)].resize(limits::kDomainXml - excess);
+  full.config.domain_xml[Digest(0)] = test::uncompressed(limits::kDomainXml - excess);
   bench.store.content = {StoreCondition::intact, "", encode_state(full), {}};
   bench.start();
   bench.view();
@@ -73,7 +75,7 @@ TEST_CASE("driver: an unreadable snapshot is reported and does not replace a rea
   ApplyConfiguration large;
   large.base = full.config.version.next();
   for (std::uint64_t i = 0; i <= Driver::kBytesPerSnapshot / limits::kDomainXml; ++i) {
-    large.upsert.domain_xml[Digest(i)].assign(limits::kDomainXml, 'x');
+    large.upsert.domain_xml[Digest(i)] = test::uncompressed(limits::kDomainXml);
   }
   REQUIRE(bench.send_request(large).code == ReplyCode::rejected);
   CHECK(bench.rejected[{NodeId(1), "snapshot"}] == 1);
@@ -90,6 +92,24 @@ TEST_CASE("driver: a configuration larger than one message is sent in fragments"
   const ClusterState before = bench.state();
   bench.start();
   CHECK(state_digest(bench.state()) == state_digest(before));
+}
+
+TEST_CASE("driver: a large change that takes long to send enters the log once") {
+  DriverBench bench;
+  bench.initialize();
+  ApplyConfiguration large = change(bench);
+  const CompressedText filler = test::uncompressed(limits::kDomainXml);
+  for (int i = 0; i < 16; ++i) {
+    large.upsert.domain_xml.emplace(Digest(i), filler);
+  }
+  bench.driver->post(ClientRequest{ClientId(99), large, "uid 0"});
+  for (int second = 0; second < 10; ++second) {
+    bench.now += Duration(1000);
+    bench.driver->run_pending(bench.now);  // nothing is delivered
+  }
+  CHECK(bench.driver->unsent() == 1);
+  bench.settle();
+  CHECK(bench.control.replies.contains(ClientId(99)));
 }
 
 TEST_CASE("driver: the controller does not plan until the sockets are drained") {
@@ -173,15 +193,6 @@ TEST_CASE("driver: the daemon exits with the cause if the log cannot be written"
   CHECK(bench.exit_reason.find("no space left on device") != std::string::npos);
 }
 
-TEST_CASE("driver: the daemon exits if a VM cannot be registered with the libvirt hook") {
-  DriverBench bench;
-  bench.initialize();
-  bench.hypervisor.broken = true;
-  static_cast<void>(bench.send_request(change_with_vm(bench, 100)));
-  CHECK(bench.driver->exited());
-  CHECK(bench.exited_with(notice::hook_registration_failed));
-}
-
 TEST_CASE("driver: a snapshot is written when the log reaches its limit") {
   DriverBench bench;
   bench.initialize();
@@ -193,6 +204,49 @@ TEST_CASE("driver: a snapshot is written when the log reaches its limit") {
   const ClusterState before = bench.state();
   bench.start();
   CHECK(state_digest(bench.state()) == state_digest(before));
+}
+
+TEST_CASE("driver: entries that arrive while a snapshot is encoded follow it in the new log") {
+  DriverBench bench;
+  bench.initialize();
+  const auto change_once = [&] {
+    REQUIRE(bench.send_request(change(bench)).code == ReplyCode::done);
+  };
+  while (bench.store.content.records.size() < Driver::kReplayedPerSnapshot) change_once();
+  bench.holds_jobs = true;
+  bench.start();
+  bench.driver->run_pending(bench.now);
+  REQUIRE(bench.jobs.size() == 1);
+  const std::size_t covered = bench.store.content.records.size();
+  bench.view();
+  bench.settle();
+  change_once();
+  const std::size_t later = bench.store.content.records.size() - covered;
+  REQUIRE(bench.jobs.size() == 1);
+  bench.finish_jobs();
+  CHECK(bench.store.content.records.size() == later);
+  const ClusterState before = bench.state();
+  bench.start();
+  CHECK(bench.state().position == before.position);
+  CHECK(state_digest(bench.state()) == state_digest(before));
+}
+
+TEST_CASE("driver: a snapshot for joining nodes is sent only in the view of its barrier (R12)") {
+  DriverBench bench;
+  bench.initialize();
+  bench.holds_jobs = true;
+  bench.driver->on_message(DriverBench::kSelf,
+                           encode(Message{bench.state().position.epoch, Incarnation(bench.runs),
+                                          bench.state().time, SnapshotBarrier{7}}));
+  bench.settle();
+  REQUIRE(bench.jobs.size() == 1);
+  const bool view_changes = GENERATE(false, true);
+  if (view_changes) bench.view();
+  bench.finish_jobs();
+  const auto is_snapshot = [](const std::string& bytes) {
+    return std::holds_alternative<Snapshot>(std::get<Message>(decode(bytes)).body);
+  };
+  CHECK(std::ranges::count_if(bench.group.sent, is_snapshot) == (view_changes ? 0 : 1));
 }
 
 TEST_CASE("driver: without Corosync the node is alone and not quorate") {

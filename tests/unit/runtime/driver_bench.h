@@ -44,6 +44,11 @@ struct BenchStore final : Store {
     ++installs;
     return ok_status();
   }
+  Status compact(std::string snapshot, const std::vector<std::string>& records) override {
+    if (const Status installed = install(snapshot, std::nullopt); !installed) return installed;
+    content.records = records;
+    return ok_status();
+  }
   Status move_aside(std::string_view) override {
     content = StoredState{StoreCondition::state_lost, "moved aside", "", {}};
     return ok_status();
@@ -72,16 +77,11 @@ struct BenchHypervisor final : Hypervisor {
   void capture_firmware(const CaptureFirmware&) override {}
   void forget_firmware(const ForgetFirmware&) override {}
   void keep_devices(const KeepDevices&) override {}
-  Status protect(VmId vm) override {
-    if (broken) return Error{"read-only file system"};
-    guarded.insert(vm);
-    return ok_status();
-  }
+  void protect(VmId vm) override { guarded.insert(vm); }
   std::set<VmId> protected_vms() const override { return guarded; }
   std::set<VmId> guarded;
   EventSink* sink = nullptr;
   int queries = 0;
-  bool broken = false;
 };
 
 struct BenchFencer final : Fencer {
@@ -121,6 +121,11 @@ class DriverBench {
     calls.rejected = [this](NodeId sender, std::string_view reason) {
       ++rejected[{sender, std::string(reason)}];
     };
+    calls.background = [this](BackgroundJob job) {
+      if (holds_jobs) return jobs.push_back(std::move(job));
+      job()();
+    };
+    jobs.clear();
     exit_reason.clear();
     group.sent.clear();
     const NodeIdentity identity{NodeId(1), MachineId{numbered_uuid(4, 1)},
@@ -152,6 +157,12 @@ class DriverBench {
     }
   }
 
+  // Runs the background jobs that were held back, and lets the driver use their results.
+  void finish_jobs() {
+    for (const BackgroundJob& job : std::exchange(jobs, {})) job()();
+    driver->run_pending(now);
+  }
+
   ControlReply send_request(ControlRequest what) {
     const ClientId client(++clients);
     driver->post(ClientRequest{client, std::move(what), "uid 0"});
@@ -180,6 +191,8 @@ class DriverBench {
   BenchControl control;
   std::function<bool()> poll;    // DriverCallbacks::poll; if empty, the sockets are always drained
   Recorder* recorder = nullptr;  // takes effect at the next start()
+  bool holds_jobs = false;       // background jobs wait for finish_jobs()
+  std::deque<BackgroundJob> jobs;
   std::unique_ptr<Driver> driver;
   std::optional<Notice> problem;
   StoreCondition condition = StoreCondition::blank;

@@ -151,4 +151,23 @@ TEST_CASE("outbox: a failed connection discards all messages and does not block"
   CHECK(outbox.empty());
 }
 
+TEST_CASE("outbox: a snapshot replaces the earlier ones that have not begun") {
+  constexpr std::size_t kSize = 2 * Outbox::kMaxFragmentsInFlight * Group::kMaxMessage;
+  FakeGroup group;
+  Outbox outbox(group, Incarnation(5));
+  REQUIRE(outbox.send(large(kSize, 'a'), Outbox::Content::snapshot));
+  REQUIRE(outbox.send(large(kSize, 'b'), Outbox::Content::snapshot));
+  REQUIRE(outbox.send(large(kSize, 'c')));
+  REQUIRE(outbox.send(large(kSize, 'd'), Outbox::Content::snapshot));
+  CHECK(outbox.has_snapshot());
+  std::string begun;
+  for (; !group.sent.empty(); group.sent.pop_front()) {
+    const Fragment fragment = fragment_of(group.sent.front());
+    if (fragment.number == 0) begun += fragment.bytes.front();
+    outbox.on_own_fragment();
+  }
+  CHECK(begun == "acd");
+  CHECK_FALSE(outbox.has_snapshot());
+}
+
 }  // namespace fragments_test

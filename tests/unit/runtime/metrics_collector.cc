@@ -1,4 +1,4 @@
-// Each history event is counted once, and a snapshot is published only after a change.
+// Each history event is counted once, and a snapshot holds the gauges of a state.
 #include "clusterd/runtime/metrics_collector.h"
 
 #include <catch2/catch.hpp>
@@ -17,8 +17,8 @@ namespace {
 using Lines = std::vector<std::string>;
 
 struct FakeMetrics final : Metrics {
-  void publish(MetricsSnapshot snapshot) override { snapshots.push_back(std::move(snapshot)); }
-  void publish_replicas(std::vector<ReplicaReport> all) override { replicas.push_back(all.size()); }
+  void publish(MetricsSnapshot) override {}
+  void publish_replicas(std::vector<ReplicaReport>) override {}
   void count_fence(const std::string& node, const std::string& device, Outcome outcome) override {
     lines.push_back("fence " + node + " " + device + " " +
                     std::to_string(static_cast<int>(outcome)));
@@ -35,33 +35,8 @@ struct FakeMetrics final : Metrics {
   // Returns the calls since the previous take().
   Lines take() { return std::exchange(lines, {}); }
 
-  std::vector<MetricsSnapshot> snapshots;
-  std::vector<std::size_t> replicas;  // how many each call has published
   Lines lines;
 };
-
-struct TimerLoop final : Loop {
-  Status add_fd(int, std::function<void(FdEvent)>) override { return ok_status(); }
-  void remove_fd(int) override {}
-  TimerId add_timer(Duration after, std::function<void()> on_expiry) override {
-    waits = after;
-    timers[++last] = std::move(on_expiry);
-    return last;
-  }
-  void cancel_timer(TimerId timer) override { timers.erase(timer); }
-  void post(std::function<void()>) override {}
-  void expire() {
-    for (const auto& [id, on_expiry] : std::exchange(timers, {})) on_expiry();
-  }
-
-  Duration waits{0};
-  TimerId last = kNoTimer;
-  std::map<TimerId, std::function<void()>> timers;
-};
-
-std::vector<ReplicaReport> no_replicas() {
-  return {};
-}
 
 ClusterState three_nodes() {
   return ClusterBuilder().node("n1").node("n2").node("n3").vm("web", {.on = "n1"}).build();
@@ -213,59 +188,18 @@ TEST_CASE("metrics collector: each phase of a failover is observed once, when it
   }
 }
 
-TEST_CASE("metrics collector: changes within a second are published as one snapshot") {
+TEST_CASE("metrics collector: an update reports whether the state or the quorum has changed") {
   FakeMetrics metrics;
-  TimerLoop loop;
   ClusterState state = three_nodes();
   LocalView local;
   local.quorate = local.active = true;
-  MetricsCollector collector(
-      loop, metrics, [&] { return snapshot_of(state, local, state.time, {}); }, no_replicas);
-  collector.update(state, local);
+  MetricsCollector collector(metrics);
+  CHECK(collector.update(state, local));
+  CHECK_FALSE(collector.update(state, local));
   state.position.index = state.position.index.next();
-  collector.update(state, local);
-  CHECK(metrics.snapshots.empty());
-  CHECK(loop.waits == Duration(1000));
-  loop.expire();
-  CHECK(metrics.snapshots.size() == 1);
-
-  collector.update(state, local);
-  CHECK(loop.timers.empty());
+  CHECK(collector.update(state, local));
   local.quorate = false;
-  collector.update(state, local);
-  loop.expire();
-  REQUIRE(metrics.snapshots.size() == 2);
-  CHECK_FALSE(metrics.snapshots.back().quorate);
-}
-
-TEST_CASE("metrics collector: replicas are published without a change, while there are any") {
-  FakeMetrics metrics;
-  TimerLoop loop;
-  ClusterState state = three_nodes();
-  state.sites.plans["shop"];
-  std::vector<ReplicaReport> replicas{{"shop", "web"}};
-  MetricsCollector collector(
-      loop, metrics, [] { return MetricsSnapshot{}; }, [&] { return replicas; });
-  collector.update(state, LocalView{});
-  loop.expire();
-  loop.expire();
-  replicas.clear();
-  loop.expire();
-  CHECK(metrics.replicas == std::vector<std::size_t>{1, 1, 0});
-  CHECK(metrics.snapshots.size() == 1);
-  CHECK(loop.timers.empty());
-}
-
-TEST_CASE("metrics collector: destruction cancels the pending snapshot") {
-  FakeMetrics metrics;
-  TimerLoop loop;
-  {
-    MetricsCollector collector(
-        loop, metrics, [] { return MetricsSnapshot{}; }, no_replicas);
-    collector.update(three_nodes(), LocalView{});
-    CHECK(loop.timers.size() == 1);
-  }
-  CHECK(loop.timers.empty());
+  CHECK(collector.update(state, local));
 }
 
 TEST_CASE("metrics collector: without quorum a snapshot has no reserve and no outdated state") {

@@ -102,6 +102,31 @@ TEST_CASE("state cache: while the loop is blocked, the last state is reported as
   CHECK(cluster_status(cache).at("synced") == true);
 }
 
+TEST_CASE("state cache: between requests, all caches keep one copy") {
+  ClusterBuilder cluster;
+  cluster.node("n1");
+  cluster.state().position.index = LogIndex(1);
+  const RunningLoop running;
+  const auto readers = std::make_shared<StateReaders>();
+  const auto source = [&] {
+    return StateCache::Source{cluster.state(), synced_view(), cluster.state().time};
+  };
+  StateCache one(*running.loop, source, StateCache::kDefaultTimeout, nullptr, readers);
+  StateCache other(*running.loop, source, StateCache::kDefaultTimeout, nullptr, readers);
+  REQUIRE(one.query(GetStatus{}).code == ReplyCode::done);
+  const std::weak_ptr<const ClusterState> first = readers->newest;
+  auto responder = other.responder();
+  CHECK(readers->newest == first.lock());
+
+  running.on_loop([&] { cluster.state().position.index = LogIndex(2); });
+  REQUIRE(one.query(GetStatus{}).code == ReplyCode::done);
+  CHECK(readers->newest->position.index == LogIndex(2));
+  CHECK_FALSE(first.expired());
+  responder = nullptr;
+  running.on_loop([] {});
+  CHECK(first.expired());
+}
+
 TEST_CASE("state cache: close() ends the wait for the first copy") {
   const auto loop = std::move(MainLoop::create()).value();  // never runs
   const ClusterState state;

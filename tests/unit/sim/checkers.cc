@@ -3,8 +3,12 @@
 
 #include <catch2/catch.hpp>
 
+#include "clusterd/engine/balance/balance.h"
+#include "clusterd/engine/core/queries.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/disks.h"
+#include "tests/sim/load.h"
+#include "tests/sim/rule_workload.h"
 #include "tests/sim/run.h"
 
 namespace checkers_test {
@@ -178,16 +182,16 @@ TEST_CASE("checkers: S4 derives its rules from the declarations and the hosts' c
   options.adjust = [](Declarations& all) {
     for (const char* node : {"n1", "n2", "n3"}) all.nodes.at(node).provides.insert("dmz");
     all.nodes.at("n4").exclusive = true;
-    for (auto& [name, vm] : all.vms) {
+    for (auto& [name, vm] : all.vms.edit_all()) {
       // All VMs except the last are allowed on the exclusive node n4.
       if (name != "vm6") vm.policy.placement->allow = {"n1", "n2", "n3", "n4"};
       vm.domain.virt_type = "kvm";
     }
-    all.vms.at("vm1").policy.requires_ = {"dmz"};
-    all.vms.at("vm2").domain.machine = "pc-q35-9.0";
-    all.vms.at("vm3").domain.cpu = {CpuMode::custom, "EPYC-Milan", "", true};
-    all.vms.at("vm4").policy.placement->avoid = {"n4"};
-    all.vms.at("vm5").policy.placement->allow = {"n1", "n2"};
+    all.vms["vm1"].policy.requires_ = {"dmz"};
+    all.vms["vm2"].domain.machine = "pc-q35-9.0";
+    all.vms["vm3"].domain.cpu = {CpuMode::custom, "EPYC-Milan", "", true};
+    all.vms["vm4"].policy.placement->avoid = {"n4"};
+    all.vms["vm5"].policy.placement->allow = {"n1", "n2"};
   };
   const std::uint32_t number = GENERATE(range(1U, 7U));
   SimCluster cluster(options);
@@ -398,6 +402,71 @@ TEST_CASE("checkers: R28 catches only the operations that were decided after a d
   bench.state.disarm->index = LogIndex(7);
   CHECK(bench.start_on(1, 7).empty());
   CHECK(bench.start_on(1, 8) == "R28");
+}
+
+TEST_CASE("checkers: L4 catches a violation that is hidden, repairable or forever in repair") {
+  SimOptions options;
+  options.vms = 1;
+  SimCluster cluster(options);
+  REQUIRE(cluster.bootstrap() == "");
+  ClusterState state = cluster.authority()->state();
+  VmDeclaration& vm = state.config.vms["vm1"];
+  vm.policy.placement->avoid = {name_of(cluster.active_on(1).front())};
+  const std::vector<ViolationReport> listed{
+      {"vm1", "n1", HardRule::avoid, Repair::impossible, notice::external_message("violated")}};
+  vm.policy.migration = MigrationPolicy::never;
+  check_remaining_violations(cluster, state, listed);
+  REQUIRE_FALSE(cluster.violated());
+  SECTION("the status does not list it") {
+    check_remaining_violations(cluster, state, {});
+  }
+  SECTION("a migration would repair it") {
+    state.config.vms["vm1"].policy.migration = MigrationPolicy::live;
+    check_remaining_violations(cluster, state, listed);
+  }
+  SECTION("the migration does not end") {
+    ApplyConfiguration change;
+    change.base = state.config.version;
+    VmPolicy& policy = (change.upsert.vms["vm1"] = vm).policy;
+    policy.migration = MigrationPolicy::live;
+    policy.migration_timeout = std::chrono::hours(1);
+    cluster.node(cluster.active_on(1).front()).hypervisor().set_next_copy(std::chrono::hours(1));
+    cluster.request(NodeId(1), change);
+    finish_repairs(cluster);
+  }
+  REQUIRE(cluster.violated());
+  CHECK(cluster.checkers().violation()->rule == "L4");
+}
+
+TEST_CASE("checkers: L1 catches balancing that oscillates") {
+  SimOptions options;
+  options.vms = 6;
+  options.balance = std::chrono::minutes(1);
+  options.node.measures_load = true;
+  options.adjust = [](Declarations& all) {
+    for (auto& [name, vm] : all.vms.edit_all()) vm.policy.placement.reset();
+  };
+  SimCluster cluster(options);
+  REQUIRE(cluster.bootstrap() == "");
+  for (const std::uint32_t vm : cluster.vms_of(1)) {
+    cluster.env().world.demands[vm_id(vm)] = {options.node.size.total.vcpus * 900, 512};
+  }
+  std::size_t steps = 0;
+  check_balancing_rests(cluster, [&](const auto& state, auto now, const auto& load) {
+    ++steps;
+    return next_balance_migration(state, now, load);
+  });
+  CHECK(steps > 1);
+  REQUIRE_FALSE(cluster.violated());
+  check_balancing_rests(cluster, [](const ClusterState& state, auto, const auto&) {
+    MigrateVm migration;
+    migration.vm = vm_id(1);
+    const NodeId to(active_on(state.vms.at(vm_id(1)))->node == NodeId(1) ? 2 : 1);
+    migration.to = {to, state.view.members.at(to).boot};
+    return std::optional(migration);
+  });
+  REQUIRE(cluster.violated());
+  CHECK(cluster.checkers().violation()->rule == "L1");
 }
 
 TEST_CASE("simulator: equal seeds give equal runs, and different seeds differ") {

@@ -57,10 +57,12 @@ class SiteFixture {
   ControlReply query_daemon(const ControlRequest& request) {
     LocalView local;
     local.in_view = local.quorate = local.active = true;
+    local.load = std::make_shared<LoadSamples>(load);
     return serve_query(request, cluster.state(), local, cluster.state().time, reserve);
   }
 
   ClusterBuilder cluster;
+  LoadSamples load;
   ReserveWatch reserve;
   std::size_t snapshots = 0;
   web::Site site{"n2", [this] {
@@ -286,6 +288,34 @@ TEST_CASE("web: a stream begins after the client's last event, or with the next 
   CHECK(seen == 1);
   CHECK(events.starts_with("event: history\nid: 1\ndata: {\"sequence\":1,"));
   CHECK(fixture.site.events_after(seen).empty());
+}
+
+TEST_CASE_METHOD(SiteFixture, "page: many VMs are shown as problems first, and can be filtered") {
+  for (int i = 1000; i < 1250; ++i) cluster.vm("app" + std::to_string(i), {.on = "n2"});
+  const auto links = [](const std::string& html, const std::string& vm) {
+    return html.find("/?vm=" + vm);
+  };
+  const std::string whole = get("/").body;
+  const std::size_t problems = whole.find(R"(id="problems")");
+  CHECK(problems < links(whole, "big"));
+  CHECK(links(whole, "big") < whole.find(R"(id="filter")"));
+  CHECK(links(whole, "app1249") == std::string::npos);
+  const std::string found = get("/", {{"name", "p124"}, {"node", "n2"}}).body;
+  CHECK(found.find(R"(data-matches="10")") != std::string::npos);
+  CHECK(links(found, "app1249&amp;name=p124&amp;node=n2") != std::string::npos);
+  CHECK(links(found, "app1000") == std::string::npos);
+}
+
+TEST_CASE_METHOD(SiteFixture, "page: a node with a fresh sample shows its measured load") {
+  const bool busy = GENERATE(false, true);
+  ReceivedLoad& sample = load[cluster.node_id("n2")];
+  sample.expires = cluster.state().time + Duration(1000);
+  sample.load.vms[cluster.vm_id("db1")] = {busy ? 30'000U : 1000U, 1024};
+  const std::string html = get("/").body;
+  const std::size_t shown = html.find(busy ? R"(overloaded="true")" : R"(overloaded="false")");
+  CHECK(shown > html.find(R"(id="node-n2")"));
+  CHECK(shown < html.find(R"(id="node-n3")"));
+  CHECK(html.find("data-overloaded") == html.rfind("data-overloaded"));
 }
 
 }  // namespace site_test

@@ -28,6 +28,7 @@ Json status_of(Json vms) {
              {"degraded", false},
              {"memory_total", 3U << 20},
              {"memory_used", 1U << 20}}}},
+          {"load", {{"nodes", Json::array()}}},
           {"vms", std::move(vms)},
           {"undeclared", Json::array()}};
 }

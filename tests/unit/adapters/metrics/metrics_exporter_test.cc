@@ -128,6 +128,7 @@ MetricsSnapshot snapshot() {
   now.synced = true;
   now.epoch = 12;
   now.reserve = MetricsSnapshot::Reserve{1, 2, 3, "fencing", "min_healthy", "n1"};
+  now.reserve->domains[{"rack", "a"}] = false;
   now.nodes = {{"n1", NodeStatus::online, true, false, {64ULL << 30, 32}, {16ULL << 30, 8}, true},
                {"n2", NodeStatus::daemon_down}};
   now.vms = {{"web1", VmStatus::running, Health::healthy, Duration(8500), "n1", Duration(60000),
@@ -139,6 +140,7 @@ MetricsSnapshot snapshot() {
   now.vms.at(1).start_blocked = StartError::image_locked;
   now.vms.at(1).held = HoldCause::migrated;
   now.vms.at(1).disks_unsafe = true;
+  now.violations = {{"db1", "n1", HardRule::avoid, Repair::impossible, {}}};
   now.vms.at(0).unready = {{"n2", CheckCause::missing, "bridge", "br0", {}}};
   now.vms.at(0).disk_io_problems = {"disk_io_hung"};
   now.vms.at(0).disk_lock_problems = {"rbd_blocklist_denied"};
@@ -148,6 +150,7 @@ MetricsSnapshot snapshot() {
   now.resources = {{"n1", "volume", true}};
   now.backups = backups();
   now.disaster_recovery = disaster_recovery();
+  now.load.nodes = {{"n1", {900000, 400000}, {50000, 0}, true}};
   now.unprotected_vms = {{"no_fencing", 3}};
   now.coverage = {{"recovery", 0.75}};
   now.last_failover = ClusterTime{1767225600500};
@@ -245,6 +248,7 @@ TEST_CASE("metrics: a scrape with every metric passes promtool") {
            "clusterd_reserve_required_failures 1",
            "clusterd_reserve_tolerated_failures 2",
            "clusterd_reserve_capacity_failures 3",
+           "clusterd_reserve_domain_tolerated{label=\"rack\",value=\"a\"} 0",
            "clusterd_reserve_limit{limit=\"fencing\",cause=\"min_healthy\",node=\"n1\"} 1",
            "clusterd_node_state{node=\"n1\",state=\"online\"} 1",
            "clusterd_node_state{node=\"n1\",state=\"lost\"} 0",

@@ -134,16 +134,17 @@ TEST_CASE("file recording: a write error stops it and is logged once") {
   CHECK(bench.logged()[0].find(bench.folder()) != std::string::npos);
 }
 
-TEST_CASE("file recording: a state larger than the limit stops it and keeps earlier segments") {
+TEST_CASE("file recording: a state larger than the limit is recorded with its events") {
   RecordingBench bench;
-  bench.recording->begin("head");
+  const std::string head(kLimit + 1, 'x');
+  bench.recording->begin(head);
+  bench.recording->append(std::string(kLimit, 'e'));
+  CHECK(bench.recording->state() == Recording::State::open);
+  bench.recording->append("e");
+  CHECK(bench.recording->state() == Recording::State::segment_full);
   bench.close();
-  bench.open();
-  bench.recording->begin(std::string(kLimit + 1, 'x'));
-  CHECK(bench.recording->state() == Recording::State::stopped);
-  bench.close();
-  CHECK(bench.logged().size() == 1);
-  CHECK(bench.files() == std::map<std::string, std::string>{{"00000001.rec", "head"}});
+  CHECK(bench.logged().empty());
+  CHECK(bench.files().at("00000001.rec").size() == 2 * head.size());
 }
 
 TEST_CASE("file recording: the last event before a crash is written") {

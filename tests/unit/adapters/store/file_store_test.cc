@@ -35,6 +35,86 @@ TEST_CASE("store: a directory that cannot be created is an error") {
   CHECK_FALSE(file.load().ok());
 }
 
+TEST_CASE("store: a compaction does not block, and keeps the records after its snapshot") {
+  const TemporaryFolder folder;
+  SyncSink sink;
+  std::mutex disk;
+  FileStoreOptions options;
+  options.sync_data = [&](int fd) {
+    const std::lock_guard<std::mutex> available(disk);
+    return ::fdatasync(fd);
+  };
+  {
+    FileStore store(folder.path, sink, options);
+    REQUIRE(store.load().ok());
+    REQUIRE(store.install("old", {}).ok());
+    std::unique_lock<std::mutex> hung(disk);
+    REQUIRE(store.append("a").ok());
+    REQUIRE(store.append("b").ok());
+    store.sync(LogIndex(2));
+    REQUIRE(store.compact("after a", {"b"}).ok());
+    REQUIRE(store.append("c").ok());
+    store.sync(LogIndex(3));
+    hung.unlock();
+    REQUIRE(sink.wait(LogIndex(3)).ok);
+    REQUIRE(store.append("d").ok());
+    store.sync(LogIndex(4));
+    REQUIRE(sink.wait(LogIndex(4)).ok);
+  }
+  CHECK_FALSE(std::filesystem::exists(folder.path + "/" + log_name(StoreGeneration(1))));
+  const StoredState state = loaded(folder.path);
+  CHECK(state.snapshot == "after a");
+  CHECK(state.records == std::vector<std::string>{"b", "c", "d"});
+}
+
+TEST_CASE("store: an install replaces a compaction that is in progress") {
+  const TemporaryFolder folder;
+  SyncSink sink;
+  {
+    FileStore store(folder.path, sink);
+    REQUIRE(store.load().ok());
+    REQUIRE(store.install("old", {}).ok());
+    REQUIRE(store.compact("compacted", {"a"}).ok());
+    REQUIRE(store.install("received", {}).ok());
+  }
+  const StoredState state = loaded(folder.path);
+  CHECK(state.snapshot == "received");
+  CHECK(state.records.empty());
+}
+
+TEST_CASE("store: nothing is written if what must precede it cannot be written (R23)") {
+  const TemporaryFolder folder;
+  SyncSink sink;
+  bool writable = true;
+  FileStoreOptions options;
+  options.before_write = [&]() -> Status {
+    if (!writable) return Error{"read-only file system"};
+    return ok_status();
+  };
+  {
+    FileStore store(folder.path, sink, options);
+    REQUIRE(store.load().ok());
+    REQUIRE(store.install("old", {}).ok());
+    writable = false;
+    SECTION("a record") {
+      REQUIRE(store.append("a").ok());
+      store.sync(LogIndex(1));
+      CHECK_FALSE(sink.wait(LogIndex(1)).ok);
+    }
+    SECTION("a snapshot") {
+      CHECK_FALSE(store.install("new", {}).ok());
+    }
+    SECTION("a compaction") {
+      REQUIRE(store.compact("new", {}).ok());
+      store.sync(LogIndex(1));
+      CHECK_FALSE(sink.wait(LogIndex(1)).ok);
+    }
+  }
+  const StoredState state = loaded(folder.path);
+  CHECK(state.snapshot == "old");
+  CHECK(state.records.empty());
+}
+
 TEST_CASE("store: the snapshot and the synced records are loaded again in order") {
   const TemporaryFolder folder;
   SyncSink sink;

@@ -125,6 +125,19 @@ TEST_CASE("configuration: a new VM may be running on a node whose list of domain
   CHECK(vm.failures.recent.empty());
 }
 
+TEST_CASE("configuration: a VM that was declared smaller has its new size once it has stopped") {
+  LoggedCluster lab;
+  ChangeConfiguration change = lab.change();
+  VmDeclaration& web = change.upsert.vms["web"] = lab.state().config.vms.at("web");
+  web.domain.size.memory = gib(1);
+  web.policy.state = DesiredState::stopped;
+  lab.must(change);
+  const VmState& vm = lab.vm_state("web");
+  CHECK(vm.size.memory == gib(4));
+  lab.must(ReportVm{lab.web, vm.generation, DomainState::absent}, n1);
+  CHECK(vm.size.memory == gib(1));
+}
+
 TEST_CASE("configuration: a new VM does not wait for the report of a node") {
   LoggedCluster lab;
   SECTION("that has never joined") {

@@ -13,6 +13,7 @@
 #include "clusterd/model/state_digest.h"
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/core.h"
+#include "tests/support/large_texts.h"
 #include "tests/support/logged_cluster.h"
 
 namespace state_size_test {
@@ -26,12 +27,11 @@ namespace {
 Declarations large_vms(std::uint32_t count) {
   Declarations declared;
   for (std::uint32_t i = 0; i < count; ++i) {
-    std::string xml = std::to_string(i);
-    xml.resize(limits::kDomainXml, ' ');
+    CompressedText xml = uncompressed(limits::kDomainXml, std::to_string(i));
     VmDeclaration& vm = declared.vms["large" + std::to_string(i)];
     vm.domain.uuid = VmId{numbered_uuid(7, i + 1)};
     vm.domain.size = {gib(1), 1};
-    vm.domain.xml = digest_of(xml);
+    vm.domain.xml = xml.digest();
     vm.policy.state = DesiredState::stopped;
     declared.domain_xml[vm.domain.xml] = std::move(xml);
   }
@@ -60,7 +60,7 @@ FailoverRecord failover_of(std::uint32_t vms) {
 
 TEST_CASE_METHOD(LoggedCluster, "state size: a change that leaves no room to grow is rejected") {
   ChangeConfiguration body = change();
-  body.upsert = large_vms(240);  // 60 MiB
+  body.upsert = large_vms(390);  // 97.5 MiB
   CHECK(exceeds(review(state(), body, now()).validated.findings));
   CHECK(exceeds(offline_state(merge(state().config, body.upsert), nullptr).findings));
   CHECK(deliver(body).rejection.value().contains(notice::state_size_limit));
@@ -69,10 +69,10 @@ TEST_CASE_METHOD(LoggedCluster, "state size: a change that leaves no room to gro
 
 TEST_CASE_METHOD(LoggedCluster, "state size: the largest accepted state loads after it has grown") {
   ChangeConfiguration body = change();
-  body.upsert = large_vms(192);
+  body.upsert = large_vms(383);
   must(body);
   ChangeConfiguration more = change();
-  more.upsert = large_vms(193);
+  more.upsert = large_vms(384);
   REQUIRE(exceeds(validate_change(state(), more).findings));
 
   std::string text;
@@ -82,7 +82,7 @@ TEST_CASE_METHOD(LoggedCluster, "state size: the largest accepted state loads af
     state().history[i] = {.notice = notice::external_message(text),
                           .by = std::string(32, 'u') + " on " + std::string(63, 'n')};
   }
-  for (std::uint64_t i = 1; i <= kFailoverLimit; ++i) state().failovers[i] = failover_of(193);
+  for (std::uint64_t i = 1; i <= kFailoverLimit; ++i) state().failovers[i] = failover_of(384);
   trim_failovers(state());
   const auto loaded = decode_state(encode_state(state()));
   REQUIRE(std::holds_alternative<ClusterState>(loaded));
@@ -90,7 +90,7 @@ TEST_CASE_METHOD(LoggedCluster, "state size: the largest accepted state loads af
 }
 
 TEST_CASE_METHOD(LoggedCluster, "state size: a state beyond the limit can shrink but not grow") {
-  state() = with_configuration(state(), merge(state().config, large_vms(240)));
+  state() = with_configuration(state(), merge(state().config, large_vms(390)));
   ChangeConfiguration body = change();
   body.upsert.nodes["n1"] = node_declaration("n1");
   CHECK_FALSE(exceeds(validate_change(state(), body).findings));
@@ -140,6 +140,38 @@ TEST_CASE_METHOD(LoggedCluster, "state size: the allowance of a VM covers its ru
   without.vms.clear();
   CHECK(encoded_size(declaration("web")) + encoded_size(vm) + recovery <
         snapshot_budget(state(), state().config) - snapshot_budget(state(), without));
+}
+
+TEST_CASE("state size: 10,000 typical VMs on 32 nodes are within the limits") {
+  Configuration config;
+  for (int i = 0; i < 32; ++i) config.nodes["node" + std::to_string(i)];
+  const std::size_t empty = snapshot_budget({}, config);
+  VmDeclaration vm;
+  const std::string path = "/var/lib/libvirt/images/a-long-name-of-a-vm-disk";
+  for (const std::string key :
+       {"disk/vda", "disk/vdb", "disk/sda", "interface/52:54:00:00:00:01"}) {
+    vm.domain.devices[key] = {.writes = path + key, .needs = {{NeedKind::writable_file, path}}};
+    vm.domain.signatures[key] = {path + key, {{"format", "qcow2"}}};
+  }
+  config.vms["a-long-name-of-a-vm"] = vm;
+  config.domain_xml[Digest{}] = uncompressed(3000);  // 6 KB compress to about half of this
+  CHECK(empty + 10'000 * (snapshot_budget({}, config) - empty) < limits::kSnapshot);
+  CHECK(10'000 * encoded_size(config.vms) + 10'000 * 3100 < limits::kDeclarations);
+}
+
+TEST_CASE_METHOD(LoggedCluster, "state size: a change of one VM copies and touches no other") {
+  ChangeConfiguration body = change();
+  body.upsert = large_vms(3);
+  must(body);
+  state().settle();
+  const ClusterState before = state();
+  body = change();
+  body.upsert.vms["large1"] = before.config.vms.at("large1");
+  body.upsert.vms["large1"].policy.priority = 7;
+  must(body);
+  CHECK(&state().config.vms.at("large2") == &before.config.vms.at("large2"));
+  CHECK(state().vms.changed_since(before.position) ==
+        std::vector{before.config.vms.at("large1").domain.uuid});
 }
 
 TEST_CASE("state size: large failover records displace the oldest ones") {

@@ -75,7 +75,7 @@ TEST_CASE("vCPUs count as load", "[rebalance]") {
 TEST_CASE("a violated preference justifies a migration regardless of load", "[rebalance]") {
   ClusterBuilder cluster = two_nodes();
   PlacementRules rules;
-  rules.prefer.nodes = {"n2"};
+  rules.prefer.nodes = {{"n2"}};
   cluster.vm("a", {.on = "n1", .placement = rules});
   CHECK(recommended(cluster) == Lines{"a n1>n2 preference"});
 
@@ -90,7 +90,7 @@ TEST_CASE("backup nodes are emptied, except for VMs that prefer them", "[rebalan
   ClusterBuilder cluster;
   cluster.node("n1").node("n2").backup("n3");
   PlacementRules rules;
-  rules.prefer.nodes = {"n3"};
+  rules.prefer.nodes = {{"n3"}};
   cluster.vm("a", {.on = "n3"}).vm("b", {.on = "n3", .placement = rules}).vm("c", {.on = "n1"});
   CHECK(recommended(cluster) == Lines{"a n3>n2 backup"});
 }
@@ -116,7 +116,7 @@ TEST_CASE("VMs that cannot be migrated are skipped", "[rebalance]") {
     CHECK(recommended(cluster) == Lines{"b n1>n2 load", "c n1>n2 load"});
   }
   SECTION("its node is demoted") {
-    cluster.declaration("a").policy.placement->prefer.nodes = {"n2"};
+    cluster.declaration("a").policy.placement->prefer.nodes = {{"n2"}};
     cluster.state().view.members.at(NodeId(1)).phase = MemberPhase::demoted;
     CHECK(recommended(cluster).empty());
   }
@@ -163,7 +163,7 @@ TEST_CASE("a migration violates no hard constraint", "[rebalance]") {
     CHECK(recommended(cluster).empty());
   }
   SECTION("the node is in quarantine, although the VM prefers it") {
-    cluster.declaration("a").policy.placement->prefer.nodes = {"n2"};
+    cluster.declaration("a").policy.placement->prefer.nodes = {{"n2"}};
     cluster.node_state("n2").unclean_exits.assign(kUncleanExits, cluster.state().time);
     CHECK(recommended(cluster).empty());
   }
@@ -230,7 +230,7 @@ TEST_CASE("the numbers of migrations and of proofs are limited", "[rebalance]") 
 TEST_CASE("an undecided reserve blocks only unattended balancing", "[rebalance]") {
   ClusterBuilder cluster = two_nodes().node("n3");
   for (const char* name : {"a", "b"}) cluster.vm(name, {.on = "n1", .memory = gib(8)});
-  cluster.declaration("a").policy.placement->prefer.nodes = {"n2"};
+  cluster.declaration("a").policy.placement->prefer.nodes = {{"n2"}};
   cluster.declaration("b").policy.migration = MigrationPolicy::never;
   cluster.declaration("a").policy.placement->avoid = {"n3"};
   CHECK(recommended(cluster, {.effort = {.all_steps = 0}}) == Lines{"a n1>n2 preference"});

@@ -100,7 +100,7 @@ TEST_CASE("hold: only a release ends it, and the old record does not place it ag
 
 TEST_CASE("hold: the disks of a held VM stay reserved until it is released") {
   Departures lab;
-  lab.state().config.vms.at("web").domain.devices["disk/vda"] = {"/san/web"};
+  lab.state().config.vms["web"].domain.devices["disk/vda"] = {"/san/web"};
   lab.vm_state("web").definition.disks = {"/san/web"};
   lab.depart();
   ChangeConfiguration moved = lab.change();

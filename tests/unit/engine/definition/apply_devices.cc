@@ -63,7 +63,7 @@ struct DeviceBench : ComponentBench {
     reply.found->devices = std::move(devices);
     domains.on(*this, reply);
     next_step();
-    tracker.reconcile(*this, true);
+    tracker.reconcile(*this, VmScope::all());
   }
 };
 
@@ -190,10 +190,10 @@ TEST_CASE_METHOD(DeviceBench, "device tracker: a change stays on disk until it i
   bool& condition = GENERATE(false, true) ? all_durable : membership.quorum.quorate;
   condition = false;
   next_step();
-  tracker.reconcile(*this, true);
+  tracker.reconcile(*this, VmScope::all());
   CHECK(none<KeepDevices>());
   condition = true;
-  tracker.reconcile(*this, false);
+  tracker.reconcile(*this, {});
   CHECK_FALSE(only<KeepDevices>().devices);
 }
 

@@ -19,7 +19,7 @@ struct DiskBench : ComponentBench {
 
   void step() {
     next_step(kProposalTimeout);
-    monitor.reconcile(*this, true);
+    monitor.reconcile(*this, VmScope::all());
   }
   ReportDisks report(DiskStatuses disks) { return {web, web_state().generation, std::move(disks)}; }
   // Logs the client of web, ends its QEMU, and opens a start on this node.

@@ -18,7 +18,7 @@ struct Bench : ComponentBench {
   FirmwareTracker tracker;
 
   Bench() {
-    cluster.state().config.vms.at("web").domain.firmware_state = true;
+    cluster.state().config.vms["web"].domain.firmware_state = true;
     for (auto& [id, node] : cluster.state().nodes) node.facts.firmware_keys = {FirmwareKeyId(1)};
   }
 
@@ -35,7 +35,7 @@ struct Bench : ComponentBench {
     const ReportFirmware report = only<ReportFirmware>();
     cluster.must(report, n1);
     proposal_delivered(report);
-    tracker.on_applied(web);
+    tracker.on_applied(VmScope(web));
     round();
     return true;
   }
@@ -149,7 +149,7 @@ TEST_CASE_METHOD(Bench, "firmware: copies are removed after a deletion, not afte
   reply("a");
   const bool deleted = GENERATE(true, false);
   cluster.state().vms.erase(web);
-  deleted ? tracker.on_applied(std::nullopt) : tracker.on_state_replaced();
+  deleted ? tracker.on_applied(VmScope(web)) : tracker.on_state_replaced();
   round();
   CHECK(all<ForgetFirmware>().size() == (deleted ? 1U : 0U));
 }

@@ -16,7 +16,8 @@ namespace {
 struct FailedTogether : LoggedCluster {
   FailedTogether() {
     vm("db", {.on = "n1"}).vm("mail", {.on = "n2", .needs = {"san"}});
-    for (auto& [name, vm] : state().config.vms) vm.policy.health.emplace().guest_agent.emplace();
+    for (auto& [name, vm] : state().config.vms.edit_all())
+      vm.policy.health.emplace().guest_agent.emplace();
     report("web", Health::unhealthy);
     report("db", Health::unhealthy);
   }

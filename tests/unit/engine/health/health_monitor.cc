@@ -22,7 +22,8 @@ struct HealthBench : ComponentBench {
     cluster.declaration("web").policy.health = policy;
   }
   bool reconcile(bool stop_has_begun = false) {
-    return monitor.reconcile(*this, true, [=](const OpId&) { return stop_has_begun; });
+    const auto has_begun = [=](const OpId&) { return stop_has_begun; };
+    return !monitor.reconcile(*this, VmScope(web), has_begun).empty();
   }
 };
 

@@ -191,7 +191,7 @@ TEST_CASE("io errors: a guest is not relocated to a node that has I/O errors too
   Lab lab;
   lab.builder.vm("mail", {.on = "n3"}).node("n4").vm("dns", {.on = "n4"});
   lab.now = lab.now + Duration(60000);  // their disks have worked for a while
-  lab.builder.declaration("web").policy.placement->prefer.nodes = {"n2"};
+  lab.builder.declaration("web").policy.placement->prefer.nodes = {{"n2"}};
   lab.pause("db", "n2");
   const VmPlan plan = plan_vms(lab.builder.state(), lab.now);
   REQUIRE(plan.relocations.size() == 1);

@@ -63,16 +63,17 @@ TEST_CASE_METHOD(CacheBench, "domain cache: a query that fails is repeated and p
 
 TEST_CASE_METHOD(ComponentBench, "hook guards: a VM is protected each time it is declared (R23)") {
   HookGuards guards({}, state());
-  guards.protect_new_vms(*this);
-  guards.protect_new_vms(*this);
+  guards.protect_new_vms(*this, VmScope(web));
+  guards.protect_new_vms(*this, VmScope(web));
   CHECK(only<Protect>().vm == web);
 
   next_step();
-  auto deleted = cluster.state().vms.extract(web);
-  guards.protect_new_vms(*this);
+  const VmState deleted = web_state();
+  cluster.state().vms.erase(web);
+  guards.protect_new_vms(*this, VmScope(web));
   CHECK(guards.ever_protected().contains(web));
-  cluster.state().vms.insert(std::move(deleted));
-  guards.protect_new_vms(*this);
+  cluster.state().vms[web] = deleted;
+  guards.protect_new_vms(*this, VmScope(web));
   CHECK(only<Protect>().vm == web);
 }
 

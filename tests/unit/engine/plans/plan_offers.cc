@@ -11,6 +11,7 @@
 #include "clusterd/notices/plans.h"
 #include "clusterd/runtime/sanitize.h"
 #include "tests/support/component_bench.h"
+#include "tests/support/large_texts.h"
 
 namespace plan_offers_test {
 
@@ -58,7 +59,7 @@ struct TwoSites : ComponentBench {
   void receive() {
     cluster.must(offer());
     reply();
-    for (auto& [id, vm] : cluster.state().vms) vm.awaiting.clear();
+    for (auto& [id, vm] : cluster.state().vms.edit_all()) vm.awaiting.clear();
     for (auto& [id, member] : cluster.state().sites.plans.at("shop").vms) member.has_point = true;
   }
   Notice refusal(const ApplyOffer& entry) {
@@ -114,7 +115,7 @@ TEST_CASE_METHOD(TwoSites, "offers: a peer cannot take what belongs to the recov
     CHECK(refusal(entry) == notice::offer_vm_taken("web"));
   }
   SECTION("the UUID of a VM") {
-    offered.vms.at("db").domain.uuid = web;
+    offered.vms["db"].domain.uuid = web;
     CHECK(refusal(entry) == notice::offer_vm_taken("db"));
   }
   SECTION("the digest of a VM's XML") {
@@ -128,7 +129,7 @@ TEST_CASE_METHOD(TwoSites, "offers: a peer cannot take what belongs to the recov
   }
   SECTION("a disk") {
     cluster.declaration("web").domain.devices["disk/vda"].writes = "/replicas/web";
-    offered.vms.at("db").domain.devices["disk/vda"].writes = "/replicas/web";
+    offered.vms["db"].domain.devices["disk/vda"].writes = "/replicas/web";
     CHECK(refusal(entry).contains(NoticeCode{"config_duplicate_disk"}));
   }
   SECTION("a disk as its console log") {
@@ -188,7 +189,7 @@ TEST_CASE_METHOD(TwoSites, "offers: a repeated message is not logged") {
 TEST_CASE_METHOD(TwoSites, "offers: a large offer delays the next one") {
   OfferReceiver receiver;
   OffersReceived event{"north", {}, offer().offer};
-  event.offer->declarations.domain_xml[Digest(1)].assign(limits::kDomainXml, 'x');
+  event.offer->declarations.domain_xml[Digest(1)] = uncompressed(limits::kDomainXml);
   receiver.on(*this, event);
   receiver.reconcile(*this);
   proposal_delivered(only<ApplyOffer>());

@@ -131,13 +131,13 @@ TEST_CASE("downtime: start_after dependencies on the same node add to the predic
   lab.happened(EventKind::vm_starting, 1000, "front", "n1");
   lab.happened(EventKind::vm_running, 1400, "front", "n1");
   const auto started = [&] { return lab.predicted("front")->started; };
-  auto& policy = lab.state().config.vms.at("front").policy;
+  auto& policy = lab.state().config.vms["front"].policy;
   CHECK(started() == Duration(400));
   policy.start_after = {"db"};  // db keeps running on n2
   CHECK(started() == Duration(400));
   policy.start_after = {"web"};
   CHECK(started() == Duration(1100));
-  lab.state().config.vms.at("web").policy.health.emplace().guest_agent.emplace();
+  lab.state().config.vms["web"].policy.health.emplace().guest_agent.emplace();
   CHECK(started() == Duration(20'400));
   lab.state().config.cluster.timers.start_after_timeout = Duration(5000);
   CHECK(started() == Duration(5400));
@@ -148,8 +148,8 @@ TEST_CASE("downtime: parallel_starts_per_node delays VMs with a lower priority")
   lab.vm("front", {.on = "n1"}).vm("last", {.on = "n1"});
   lab.happened(EventKind::vm_starting, 1000, "web", "n1");
   lab.happened(EventKind::vm_running, 1700, "web", "n1");
-  lab.state().config.vms.at("web").policy.priority = 900;
-  lab.state().config.vms.at("last").policy.priority = 100;
+  lab.state().config.vms["web"].policy.priority = 900;
+  lab.state().config.vms["last"].policy.priority = 100;
   lab.state().config.cluster.parallel_starts_per_node = 1;  // n2 and n3 share them
   CHECK(lab.predicted("web")->started == Duration(700));
   CHECK(lab.predicted("front")->started == Duration(700));

@@ -57,7 +57,7 @@ struct Cluster {
 
   void declare(const std::string& vm, std::set<Need> needs) {
     builder.declaration(vm).domain.needs = std::move(needs);
-    expire_readiness(state(), ChangeConfiguration{});
+    follow_configuration(state(), Configuration{});
     for (Daemon& daemon : daemons) daemon.monitor.on_state_replaced();
   }
   void set(NodeId node, const Need& need, const ResourceResult& result) {
@@ -75,7 +75,7 @@ struct Cluster {
     const Applied applied = apply(state(), {sender, message, Digest(1)});
     ++entries;
     daemons.at(sender.value - 1).proposal_delivered(body);
-    for (Daemon& daemon : daemons) daemon.monitor.on_applied(daemon, sender, body);
+    for (Daemon& daemon : daemons) daemon.monitor.on_applied(daemon, sender, body, VmScope::all());
     return applied.rejection;
   }
   void settle() {
@@ -108,6 +108,93 @@ TEST_CASE_METHOD(Cluster, "readiness: a shared need is checked once, and silence
   CHECK(entries == 3);
   set(n3, kBridge, {});
   settle();
+  CHECK(entries == 3);
+}
+
+TEST_CASE_METHOD(Cluster, "readiness: a large cluster collects good results, but not failures") {
+  for (int i = 0; i < 100; ++i) builder.vm("vm" + std::to_string(i));
+  declare("web", {kBridge});
+  settle();
+  set(n2, kBridge, {CheckCause::missing});
+  settle();
+  CHECK(on(n2) == Readiness::failed);
+  set(n2, kBridge, {});
+  settle();
+  CHECK(on(n2) == Readiness::failed);
+  daemons[1].next_step(Duration(1000));
+  settle();
+  CHECK(on(n2) == Readiness::ready);
+}
+
+TEST_CASE_METHOD(Cluster, "readiness: a large cluster does not collect a first result that fails") {
+  for (int i = 0; i < 100; ++i) builder.vm("vm" + std::to_string(i));
+  declare("web", {kBridge});
+  settle();
+  daemons[1].host[kPort] = {CheckCause::in_use};
+  declare("vm0", {kPort});
+  settle();
+  CHECK(readiness_on(builder.vm_state("vm0"), n2) == Readiness::failed);
+  CHECK(is_check_pending(builder.vm_state("vm0"), n3));
+}
+
+TEST_CASE_METHOD(Cluster, "readiness: a delayed report does not replace a newer result") {
+  Daemon& daemon = daemons[1];
+  daemon.host[kBridge] = {CheckCause::missing};
+  declare("web", {kBridge});
+  settle();
+  set(n2, kBridge, {});
+  daemon.next_step();
+  std::ignore = daemon.monitor.reconcile(daemon);
+  const ReportReadiness delayed = daemon.all<ReportReadiness>().at(0);
+  set(n2, kBridge, {CheckCause::missing});
+  daemon.next_step(kProposalTimeout);
+  settle();
+  submit(n2, delayed);
+  REQUIRE(on(n2) == Readiness::ready);
+  settle();
+  CHECK(on(n2) == Readiness::failed);
+}
+
+TEST_CASE_METHOD(Cluster, "readiness: pages that a VM no longer needs count for the others") {
+  builder.vm("db", {.on = "n1"});
+  daemons[2].host[kPages] = {.available = 4096};
+  declare("web", {kPages});
+  declare("db", {kPages});
+  settle();
+  const std::string first = on(n3) == Readiness::ready ? "web" : "db";
+  const std::string second = first == "web" ? "db" : "web";
+  REQUIRE(readiness_on(builder.vm_state(second), n3) == Readiness::unknown);
+  builder.declaration(first).domain.needs = {};
+  follow_configuration(state(), Configuration{});
+  daemons[2].monitor.on_applied(daemons[2], n1, Tick{}, VmScope(builder.vm_id(first)));
+  settle();
+  CHECK(readiness_on(builder.vm_state(second), n3) == Readiness::ready);
+}
+
+TEST_CASE_METHOD(Cluster, "readiness: a configuration change touches the VMs that it may concern") {
+  builder.vm("db");
+  state().settle();
+  const Configuration before = state().config;
+  builder.declaration("db").policy.priority = 7;
+  follow_configuration(state(), before);
+  CHECK(state().vms.changed_since(state().position) == std::vector{builder.vm_id("db")});
+  state().config.profiles["new"];
+  follow_configuration(state(), before);
+  CHECK_FALSE(state().vms.changed_since(state().position));
+}
+
+TEST_CASE_METHOD(Cluster, "readiness: a change that exceeds one round is completed") {
+  for (int i = 0; i < 1100; ++i) {
+    builder.vm("vm" + std::to_string(i)).declaration("vm" + std::to_string(i)).domain.needs = {
+        kBridge};
+  }
+  daemons.pop_back();
+  daemons.pop_back();
+  declare("web", {kBridge});
+  settle();
+  CHECK(daemons[0].monitor.has_first_results());
+  CHECK(std::ranges::all_of(
+      state().vms, [](const auto& vm) { return readiness_on(vm.second, n1) == Readiness::ready; }));
   CHECK(entries == 3);
 }
 

@@ -53,6 +53,18 @@ TEST_CASE_METHOD(AckBench, "ack tracker: a silent member is demoted after the ti
   CHECK(only<Demote>().node == n3);
 }
 
+TEST_CASE_METHOD(AckBench, "ack tracker: a change of thousands of VMs gets more time (R13)") {
+  ChangeConfiguration change;
+  for (int i = 10'000; i < 14'000; ++i) change.upsert.vms.emplace(std::to_string(i), {});
+  acks.on_applied(*this, change);
+  next_step(timers().ack_timeout + 2s - 1ms);
+  acks.demote_laggards(*this);
+  CHECK(none<Demote>());
+  next_step(1ms);
+  acks.demote_laggards(*this);
+  CHECK(only<Demote>().node == n3);
+}
+
 TEST_CASE_METHOD(AckBench, "ack tracker: a timeout does not always demote a member (R13, R14)") {
   next_step(10s);
   SECTION("this daemon was stalled") {

@@ -15,7 +15,10 @@ namespace {
 struct ReplicaBench : ComponentBench {
   Replica replica{cluster.build(), StoreCondition::intact, cluster_now() + 1h, now()};
 
-  void apply_tick() { REQUIRE_FALSE(replica.apply_entry(*this, entry_of(n2, Tick{})).rejection); }
+  void apply_tick() {
+    VmScope changed;
+    REQUIRE_FALSE(replica.apply_entry(*this, entry_of(n2, Tick{}), changed).rejection);
+  }
 };
 
 }  // namespace
@@ -35,11 +38,12 @@ TEST_CASE_METHOD(ReplicaBench, "replica: an entry is durable only after a succes
 }
 
 TEST_CASE_METHOD(ReplicaBench, "replica: nothing of the state that a snapshot replaces remains") {
-  CHECK(replica.index(self()).vms.size() == 1);
+  CHECK(replica.index(self()).busy.empty());
+  open_operation(VmOpKind::stop);
   replica.replace(*this, cluster.vm("db").build(), {entry_of(n2, Tick{})});
   replica.save_snapshot(*this);
   CHECK(only<InstallState>().upto == LogIndex(1));
-  CHECK(replica.index(self()).vms.size() == 2);
+  CHECK(replica.index(self()).busy.size() == 1);
   replica.on(*this, StoreSynced{LogIndex(9), true});  // a late reply about the old log
   CHECK(replica.durable() == LogIndex(1));
 }

@@ -111,4 +111,20 @@ TEST_CASE_METHOD(ComponentBench, "snapshot sender: a joiner gets one transfer at
   CHECK(only<SnapshotBarrier>().mark != first);
 }
 
+TEST_CASE_METHOD(ComponentBench, "snapshot sender: a transfer that moves is not repeated (R12)") {
+  SnapshotSender sender;
+  cluster.state().view.members.at(n2).phase = MemberPhase::joining;
+  cluster.state().view.members.at(n3).phase = MemberPhase::joining;
+  sender.reconcile(*this);
+  next_step(20s);
+  sender.on_progress(*this);
+  cluster.state().view.members.at(n2).phase = MemberPhase::synced;
+  next_step(20s);
+  sender.reconcile(*this);
+  CHECK(all<SnapshotBarrier>().empty());
+  next_step(10s);
+  sender.reconcile(*this);
+  CHECK(all<SnapshotBarrier>().size() == 1);
+}
+
 }  // namespace view_protocol_test

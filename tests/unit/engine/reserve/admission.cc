@@ -293,7 +293,6 @@ TEST_CASE("admission: changes that cannot affect the reserve are not checked") {
   Configuration after = before;
   after.cluster.timers.ack_timeout = Duration(1);
   after.cluster.admission = Admission::warn;
-  after.nodes["n1"].labels["rack"] = "r1";
   after.nodes["n1"].fencing = {{"bmc"}};
   after.fence_devices["bmc"].agent = "fence_x";
   after.vms["vm1"].policy.rto = Duration(60000);

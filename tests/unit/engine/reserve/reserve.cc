@@ -312,4 +312,32 @@ TEST_CASE("reserve: a prover reloads the rules in a new epoch with the same vers
   CHECK_FALSE(prover.prove(theirs.state(), theirs.state().time).ok);
 }
 
+TEST_CASE("reserve: the result for hundreds of VMs is exact, and respects their rules") {
+  ClusterBuilder cluster;
+  cluster.node("n1", {.memory = gib(300), .vcpus = 1000, .provides = {"san"}});
+  cluster.node("n2", {.memory = gib(200), .vcpus = 1000, .provides = {"san"}});
+  cluster.node("n3", {.memory = gib(100), .vcpus = 1000});
+  for (int i = 0; i < 300; ++i) {
+    cluster.vm("v" + std::to_string(i), {.on = "n1", .memory = gib(1), .vcpus = 1});
+  }
+  const auto rules = [&](const char* vm) -> PlacementRules& {
+    return cluster.declaration(vm).policy.placement.emplace();
+  };
+  rules("v1").anti_affinity = {"v2"};
+  rules("v3").affinity = {"v4"};
+  CHECK(reserve(cluster).ok);
+  SECTION("one more GiB") {
+    cluster.declaration("v3").domain.size.memory = gib(2);
+  }
+  SECTION("three VMs that exclude each other") {
+    rules("v5").anti_affinity = {"v1", "v2"};
+  }
+  SECTION("too many VMs that need the storage") {
+    for (int i = 99; i < 300; ++i) {
+      cluster.declaration("v" + std::to_string(i)).policy.requires_ = std::set<std::string>{"san"};
+    }
+  }
+  CHECK_FALSE(reserve(cluster).ok);
+}
+
 }  // namespace reserve_test

@@ -24,7 +24,7 @@ struct Bench : LoggedCluster {
                                       .parameters = {{"directory", "/srv/db"}}};
     policy().resources = {"fs"};
   }
-  VmPolicy& policy() { return state().config.vms.at("db").policy; }
+  VmPolicy& policy() { return state().config.vms["db"].policy; }
   StartVm start_on(const std::string& name) {
     return {db, state().vms.at(db).generation, host(name)};
   }

@@ -158,7 +158,7 @@ TEST_CASE("placement: a worker comes before the backup node even against a soft 
 TEST_CASE("placement: preferred nodes are tried in order, and unavailable ones are skipped") {
   ClusterBuilder cluster = three_nodes();
   VmOptions options;
-  options.placement.prefer.nodes = {"n3", "n2"};
+  options.placement.prefer.nodes = {{"n3"}, {"n2"}};
   cluster.vm("a", options);
   CHECK(plan_of(cluster.build()) == Places{{"a", "n3"}});
   cluster.node_state("n3").maintenance = true;

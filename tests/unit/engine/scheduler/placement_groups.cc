@@ -72,7 +72,7 @@ TEST_CASE("groups: capacity is reserved for members that cannot start yet") {
   cluster.node("n2", {.memory = gib(10)});
   cluster.vm("a", affinity_with({"b"}, gib(5))).vm("b", {.memory = gib(5)});
   VmOptions other{.memory = gib(5), .priority = 1};
-  other.placement.prefer.nodes = {"n1"};
+  other.placement.prefer.nodes = {{"n1"}};
   cluster.vm("other", other);
   CHECK(places(cluster.build(), demands_of(cluster, {"a", "other"}, Cause::desired)) ==
         Places{{"a", "n1"}, {"other", "n2"}});

@@ -27,6 +27,7 @@ TEST_CASE("planner: a cluster shutdown takes precedence over a requested restart
 TEST_CASE("planner: a failed preemption is retried after its delay") {
   LoggedCluster lab;
   lab.declaration("web").policy.preemptible = true;
+  lab.declaration("web").policy.migration = MigrationPolicy::never;
   lab.vm("big", {.memory = gib(62), .placement = {.allow = {"n1"}}});
   lab.vm_state("big").next_cause = Cause::node_lost;
   lab.vm_state("web").next_stop = lab.now() + Duration(1000);

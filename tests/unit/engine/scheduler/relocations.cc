@@ -203,12 +203,12 @@ TEST_CASE("relocations: a guest with the host's CPU migrates only within its CPU
     node.facts.cpu_features = digest_of(node.facts.cpu_model);
   }
   state.nodes.at(n1).maintenance = true;
-  state.config.vms.at("web").domain.cpu.mode = CpuMode::host_passthrough;
+  state.config.vms["web"].domain.cpu.mode = CpuMode::host_passthrough;
   CHECK(goes_to(plan_relocations(state, state.time), web) == n3);
   state.nodes.at(n3).maintenance = true;
   const auto why = stays_because(state, plan_relocations(state, state.time), web);
   CHECK(why.value().contains(notice::excluded_cpu_pool));
-  state.config.vms.at("web").domain.cpu.mode = CpuMode::custom;
+  state.config.vms["web"].domain.cpu.mode = CpuMode::custom;
   CHECK(goes_to(plan_relocations(state, state.time), web) == n2);
 }
 
@@ -248,10 +248,10 @@ TEST_CASE("relocations: a VM with automatic failback returns to its original nod
   ClusterBuilder builder = three_and_a_backup();
   builder.vm("web", {.on = "n2"});
   ClusterState state = builder.build();
-  VmState& web = state.vms.begin()->second;
+  VmState& web = state.vms.edit_all().begin()->second;
   web.migration.home = n1;
   CHECK(plan_relocations(state, state.time).relocations.empty());
-  state.config.vms.at("web").policy.failback = Failback::automatic;
+  state.config.vms["web"].policy.failback = Failback::automatic;
   CHECK(goes_to(plan_relocations(state, state.time), state.vms.begin()->first) == n1);
   web.migration.next = state.time + Duration(1000);
   const RelocationPlan later = plan_relocations(state, state.time);
@@ -273,10 +273,25 @@ TEST_CASE("relocations: automatic failback does not happen in some cases") {
   SECTION("the original node is quarantined") {
     builder.node_state("n1").unclean_exits = {now, now, now};
   }
+  SECTION("the VM has failed too often on the original node") {
+    builder.vm_state("web").failures.avoid_until[n1] = now + Duration(1000);
+  }
   SECTION("the VM is already there") {
     builder.vm_state("web").migration.home = n2;
   }
   CHECK(plan_relocations(builder.state(), now).relocations.empty());
+}
+
+TEST_CASE("relocations: an affinity group fails back only to a node that all members accept") {
+  ClusterBuilder builder = three_and_a_backup();
+  builder.vm("app", {.on = "n4", .placement = {.affinity = {"db"}, .prefer = {.nodes = {{"n2"}}}}});
+  builder.vm("db", {.on = "n4"});
+  for (const char* name : {"app", "db"}) {
+    builder.vm_state(name).migration.home = n1;
+    builder.declaration(name).policy.failback = Failback::automatic;
+  }
+  const RelocationPlan plan = plan_relocations(builder.state(), builder.state().time);
+  CHECK(goes_to(plan, builder.vm_id("app")) == n1);
 }
 
 TEST_CASE("relocations: a live migration needs room for the size with which the guest runs") {

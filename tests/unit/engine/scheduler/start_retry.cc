@@ -142,7 +142,7 @@ TEST_CASE("failed starts: a change that may help causes an immediate attempt") {
   }
   SECTION("the domain XML changes") {
     Configuration next = cluster.state().config;
-    next.vms.at("web").domain.xml = Digest(7);
+    next.vms["web"].domain.xml = Digest(7);
     cluster.state() = with_configuration(cluster.state(), next);
   }
   cluster.step();

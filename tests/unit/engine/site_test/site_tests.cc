@@ -83,8 +83,8 @@ TEST_CASE_METHOD(TestBench, "A plan is tested only at a standby that has a point
 TEST_CASE_METHOD(TestBench,
                  "The request of a plan test has the order and the commands of its VMs") {
   auto& vms = cluster.state().config.vms;
-  vms.at("db").policy.priority = 1000;
-  vms.at("app").policy.start_after = {"db", "web"};
+  vms["db"].policy.priority = 1000;
+  vms["app"].policy.start_after = {"db", "web"};
   declared().after_start["app"] = {"/readdress"};
   begin();
   const RunSiteTest request = only<RunSiteTest>();

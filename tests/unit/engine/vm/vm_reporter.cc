@@ -37,7 +37,7 @@ TEST_CASE_METHOD(ReporterBench, "VM reporter: an absence is not reported during 
   reporter.reconcile(*this);
   CHECK(none<ReportVm>());
   web_state().operation.reset();
-  reporter.on_vm_changed(*this, web);
+  reporter.on_changed(VmScope(web));
   reporter.reconcile(*this);
   CHECK(only<ReportVm>().state == DomainState::absent);
 }
@@ -54,6 +54,26 @@ TEST_CASE_METHOD(ReporterBench,
   reporter.reconcile(*this);
   CHECK(only<ReportVm>().state == DomainState::absent);
   CHECK(std::holds_alternative<InventoryDone>(std::get<Multicast>(effects().back()).message.body));
+}
+
+TEST_CASE_METHOD(ReporterBench, "VM reporter: one entry reports the absence of all new VMs") {
+  const VmId a{numbered_uuid(9, 1)};
+  const VmId b{numbered_uuid(9, 2)};
+  const VmId c{numbered_uuid(9, 3)};
+  for (const VmId& id : {a, b, c}) cluster.state().vms[id].awaiting = {n1, n2};
+  domains.on(*this, HypervisorConnection{true});
+  domains.reconcile(*this);
+  const std::vector<DomainObservation> running{{web, DomainState::running},
+                                               {c, DomainState::running}};
+  domains.on(*this, DomainsListed{only<ListDomains>().query_id, true, running});
+  reporter.reconcile(*this);
+  CHECK(only<ReportAbsent>().vms == std::set{a, b});
+
+  cluster.must(only<ReportAbsent>(), n1);
+  CHECK(state().vms.at(a).awaiting == FlatSet<NodeId>{n2});
+  CHECK(state().vms.at(c).awaiting.contains(n1));
+  cluster.must(ReportAbsent{{web}}, n1);
+  CHECK(web_state().holders.contains(self_boot()));
 }
 
 TEST_CASE_METHOD(ReporterBench, "device tracker: an absence waits for the last change (R31)") {

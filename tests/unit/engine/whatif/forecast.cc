@@ -151,13 +151,17 @@ TEST_CASE("forecast: nodes that would run in degraded mode are listed") {
   CHECK(forecast.degraded == std::vector<NodeId>{bench.cluster.node_id("n2")});
 }
 
-TEST_CASE("forecast: VMs on surviving nodes are not migrated") {
+TEST_CASE("forecast: VMs on surviving nodes make room only if they may migrate live") {
   WhatIfBench bench;
   bench.cluster.node("n1", {.memory = gib(8)}).node("n2", {.memory = gib(8)});
   bench.cluster.node("n3", {.memory = gib(8)});
   bench.cluster.vm("a", {.on = "n1", .memory = gib(6)});
   bench.cluster.vm("b", {.on = "n2", .memory = gib(3)}).vm("c", {.on = "n3", .memory = gib(3)});
-  CHECK_FALSE(bench.down({"n1"}).feasible);  // although migrating b to n3 would free n2
+  CHECK(bench.down({"n1"}).feasible);
+  for (const char* vm : {"b", "c"}) {
+    bench.cluster.declaration(vm).policy.migration = MigrationPolicy::never;
+  }
+  CHECK_FALSE(bench.down({"n1"}).feasible);
 }
 
 TEST_CASE("forecast: back-offs, start_after and start limits are ignored") {

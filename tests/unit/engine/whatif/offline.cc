@@ -3,8 +3,8 @@
 
 #include <catch2/catch.hpp>
 
+#include "clusterd/engine/constraints/constraints.h"
 #include "clusterd/engine/core/queries.h"
-#include "clusterd/engine/scheduler/constraints.h"
 #include "clusterd/engine/status/cluster_status.h"
 #include "clusterd/model/api/names.h"
 #include "clusterd/notices/config.h"
@@ -104,7 +104,7 @@ TEST_CASE("offline: the state built from a saved status has the same status") {
   cluster.node_state("n3").maintenance = true;
   const ClusterState state = cluster.build();
   Configuration files = state.config;
-  for (auto& [name, vm] : files.vms) {  // declare sizes instead of domain XML
+  for (auto& [name, vm] : files.vms.edit_all()) {  // declare sizes instead of domain XML
     vm.policy.memory = vm.domain.size.memory;
     vm.policy.vcpus = vm.domain.size.vcpus;
     vm.domain = {};

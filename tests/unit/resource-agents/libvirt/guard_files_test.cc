@@ -106,22 +106,31 @@ TEST_CASE("protection: the set survives a restart and ignores other file names")
   Protection protection(state.path + "/deep");
   REQUIRE(protection.load().ok());  // nothing there yet
   CHECK(protection.all().empty());
-  REQUIRE(protection.add(vm()).ok());
-  REQUIRE(protection.add(vm()).ok());
+  protection.add(vm());
+  REQUIRE(protection.write().ok());
+  protection.add(vm());
+  REQUIRE(protection.write().ok());
   std::ofstream(state.path + "/deep/protected/readme") << "x";
   Protection again(state.path + "/deep");
   REQUIRE(again.load().ok());
   CHECK(again.all() == std::set<VmId>{vm()});
   // An operator removes the file, and the VM is declared again.
   REQUIRE(std::filesystem::remove(state.path + "/deep/protected/" + vm().str()));
-  REQUIRE(again.add(vm()).ok());
+  again.add(vm());
+  REQUIRE(again.write().ok());
   CHECK(std::filesystem::exists(state.path + "/deep/protected/" + vm().str()));
 }
 
-TEST_CASE("protection: adding fails if the directory cannot be written") {
+TEST_CASE("protection: writing fails until the directory can be written") {
   const test::TemporaryFolder state;
   std::ofstream(state.path + "/protected") << "a file";
-  CHECK_FALSE(Protection(state.path).add(vm()).ok());
+  Protection protection(state.path);
+  protection.add(vm());
+  CHECK_FALSE(protection.write().ok());
+  CHECK_FALSE(protection.write().ok());
+  REQUIRE(std::filesystem::remove(state.path + "/protected"));
+  REQUIRE(protection.write().ok());
+  CHECK(std::filesystem::exists(state.path + "/protected/" + vm().str()));
 }
 
 TEST_CASE("process scan: a process that carries -uuid is found, a bare UUID is not") {

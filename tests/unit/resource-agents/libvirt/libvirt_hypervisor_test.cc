@@ -9,6 +9,7 @@
 #include <cstdlib>
 #include <deque>
 #include <filesystem>
+#include <fstream>
 #include <future>
 #include <mutex>
 
@@ -204,7 +205,7 @@ TEST_CASE("libvirt: a listing has the known and protected active domains and the
   REQUIRE(node.ended());
   node.hypervisor->start(start_request(vm(8), 11));
   REQUIRE(node.ended());
-  REQUIRE(node.hypervisor->protect(vm(7)).ok());
+  node.hypervisor->protect(vm(7));
   CHECK(node.hypervisor->protected_vms() == std::set<VmId>{vm(7)});
   node.hypervisor->list({3, {vm(8), vm(9)}});
   const auto listed = node.events.next<DomainsListed>();
@@ -217,6 +218,27 @@ TEST_CASE("libvirt: a listing has the known and protected active domains and the
   CHECK(listed->facts.total.vcpus == 16);  // fixed in the test driver
   CHECK(listed->facts.total.memory == 3145728ULL * 1024);
   CHECK(listed->facts.problem.empty());
+}
+
+TEST_CASE("libvirt: a new VM is found absent only after the hook guards it (R23)") {
+  Node node;
+  const bool writable = GENERATE(true, false);
+  const std::string files = node.directory + "/state/protected";
+  std::filesystem::create_directories(node.directory + "/state");
+  if (!writable) std::ofstream(files) << "not a directory";
+  node.hypervisor->protect(vm(7));
+  SECTION("by a query") {
+    const auto queried = node.query(vm(7));
+    REQUIRE(queried);
+    CHECK(queried->found.has_value() == writable);
+  }
+  SECTION("by a listing") {
+    node.hypervisor->list({3, {vm(7)}});
+    const auto listed = node.events.next<DomainsListed>();
+    REQUIRE(listed);
+    CHECK(listed->ok == writable);
+  }
+  CHECK(std::filesystem::exists(files + "/" + vm(7).str()) == writable);
 }
 
 // The test driver has one predefined running domain.

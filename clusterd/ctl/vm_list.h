@@ -1,0 +1,33 @@
+// The list of VMs in `clusterctl status` and `clusterctl get vms`.
+#pragma once
+
+#include <cstddef>
+#include <string>
+#include <vector>
+
+#include "clusterd/ctl/command.h"
+#include "clusterd/model/api/vm_filter.h"
+
+namespace clusterd::ctl {
+
+struct VmSelection {
+  // The longest list that `status` prints without --all or a filter.
+  static constexpr std::size_t kMaxRows = 50;
+
+  VmFilter filter;
+  bool all = false;
+};
+
+// Returns the options that set `filter`, which must have static storage duration.
+[[nodiscard]] std::vector<Argument> filter_arguments(VmFilter& filter);
+
+// Returns the table of the VMs in the status JSON that match the filter. Without a filter or `all`,
+// more than kMaxRows VMs are shortened to those with a problem and a count for each state.
+[[nodiscard]] std::string format_vms(const Json& status, const VmSelection& selection);
+
+// Queries the status, and prints it with `format` or, with --json, with only the VMs that match.
+// Returns the exit code. A filter that names an unknown node is a usage error.
+[[nodiscard]] int print_status(const Options& options, const VmFilter& filter,
+                               const std::function<std::string(const Json&)>& format);
+
+}  // namespace clusterd::ctl

@@ -1,0 +1,26 @@
+// The measured load in the status. It omits the nodes and VMs that have no fresh sample.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "clusterd/model/load.h"
+
+namespace clusterd {
+
+struct LoadReport {
+  struct Node {
+    std::string name;
+    LoadShares use;  // by domains, of the capacity without `host_reserved` and overcommit
+    LoadShares pressure;
+    bool overloaded = false;
+  };
+  struct Vm {
+    std::string name;
+    MeasuredUse use;
+  };
+  std::vector<Node> nodes;
+  std::vector<Vm> vms;
+};
+
+}  // namespace clusterd

@@ -1,0 +1,130 @@
+#include "clusterd/model/config/relations.h"
+
+#include <algorithm>
+#include <set>
+
+#include "clusterd/model/config/resolve.h"
+#include "clusterd/model/config/resources.h"
+
+namespace clusterd {
+
+using RelationMap = std::map<VmId, VmRelations>;
+
+// Relations, with the sections of the configuration from which they were read.
+struct KnownRelations {
+  decltype(Configuration::vms) vms;
+  decltype(Configuration::profiles) profiles;
+  decltype(Configuration::resources) resources;
+  std::shared_ptr<const RelationMap> relations;
+};
+
+namespace {
+
+template <class T>
+void sort_unique(std::vector<T>& ids) {
+  std::sort(ids.begin(), ids.end());
+  ids.erase(std::unique(ids.begin(), ids.end()), ids.end());
+}
+
+// Replaces each VM's direct affinities with its connected component, by breadth-first search.
+void merge_affinity_groups(RelationMap& relations) {
+  std::set<VmId> seen;
+  for (const auto& entry : relations) {
+    if (entry.second.group.empty() || !seen.insert(entry.first).second) continue;
+    std::vector<VmId> component{entry.first};
+    for (std::size_t i = 0; i < component.size(); ++i) {
+      for (const VmId& next : relations[component[i]].group) {
+        if (seen.insert(next).second) component.push_back(next);
+      }
+    }
+    sort_unique(component);
+    // All members are in `seen`, so the outer loop does not visit the replaced lists again.
+    for (const VmId& member : component) relations[member].group = component;
+  }
+}
+
+void add_rules(RelationMap& relations, const Configuration& config, const VmId& self,
+               const PlacementRules& rules) {
+  const auto relate = [&](const std::set<std::string>& names, auto list, const auto&... label) {
+    for (const std::string& name : names) {
+      const auto other = config.vms.find(name);
+      if (other == config.vms.end() || other->second.domain.uuid == self) continue;
+      const VmId id = other->second.domain.uuid;
+      (relations[self].*list).emplace_back(id, label...);
+      (relations[id].*list).emplace_back(self, label...);
+    }
+  };
+  relate(rules.anti_affinity, &VmRelations::apart);
+  relate(rules.affinity, &VmRelations::group);
+  relate(rules.prefer.anti_affinity, &VmRelations::prefer_anti_affinity);
+  relate(rules.prefer.affinity, &VmRelations::prefer_affinity);
+  if (!rules.anti_affinity_by.empty()) {
+    relate(rules.anti_affinity, &VmRelations::apart_by, rules.anti_affinity_by);
+  }
+}
+
+RelationMap read_relations(const Configuration& config) {
+  RelationMap relations;
+  for (const auto& [name, vm] : config.vms) {
+    const PlacementRules* const rules = effective_value(config, vm, &VmPolicy::placement);
+    if (rules != nullptr) add_rules(relations, config, vm.domain.uuid, *rules);
+  }
+  for (const auto& [one, other] : resource_partners(config)) {
+    const VmId a = config.vms.at(one).domain.uuid;
+    const VmId b = config.vms.at(other).domain.uuid;
+    relations[a].group.push_back(b);
+    relations[b].group.push_back(a);
+  }
+  merge_affinity_groups(relations);
+  for (auto& entry : relations) {
+    sort_unique(entry.second.apart);
+    sort_unique(entry.second.apart_by);
+    sort_unique(entry.second.prefer_anti_affinity);
+    sort_unique(entry.second.prefer_affinity);
+  }
+  return relations;
+}
+
+// Returns null if a profile or a resource has changed, which may affect any VM.
+const KnownRelations* known_relations(const Configuration& config) {
+  const KnownRelations* const known = config.relations.last.get();
+  const bool usable = known != nullptr && known->profiles == config.profiles &&
+                      known->resources == config.resources;
+  return usable ? known : nullptr;
+}
+
+// Compares everything that read_relations() reads from the declarations.
+bool has_same_rules(const KnownRelations& known, const Configuration& config) {
+  bool same = true;
+  const auto compare = [&](const std::string&, const VmDeclaration* a, const VmDeclaration* b) {
+    same = same && a != nullptr && b != nullptr && a->domain.uuid == b->domain.uuid &&
+           a->profile == b->profile && a->policy.placement == b->policy.placement &&
+           a->policy.resources == b->policy.resources;
+  };
+  for_each_difference(known.vms, config.vms, compare);
+  return same;
+}
+
+}  // namespace
+
+Relations::Relations(const Configuration& config) {
+  const KnownRelations* const known = known_relations(config);
+  relations_ = known != nullptr && has_same_rules(*known, config)
+                   ? known->relations
+                   : std::make_shared<const RelationMap>(read_relations(config));
+}
+
+void Relations::remember(Configuration& config) {
+  const KnownRelations* const known = known_relations(config);
+  if (known != nullptr && known->vms == config.vms) return;
+  config.relations.last = std::make_shared<const KnownRelations>(
+      KnownRelations{config.vms, config.profiles, config.resources, Relations(config).relations_});
+}
+
+const VmRelations& Relations::of(const VmId& vm) const {
+  static const VmRelations kNone;
+  const auto found = relations_->find(vm);
+  return found == relations_->end() ? kNone : found->second;
+}
+
+}  // namespace clusterd

@@ -1,0 +1,37 @@
+// LibvirtLoadSampler implements the LoadSampler port with libvirt's bulk statistics and the
+// kernel's pressure stall information. It has its own threads, so a hung QEMU delays nothing else.
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <optional>
+#include <string>
+#include <string_view>
+
+#include "clusterd/ports/load_sampler.h"
+#include "clusterd/ports/sink.h"
+
+namespace clusterd {
+
+// Returns the total of the line "some" in the text of a file in /proc/pressure, or nullopt if the
+// text has no such value.
+[[nodiscard]] std::optional<Duration> parse_stall_time(std::string_view text);
+
+class LibvirtLoadSampler final : public LoadSampler {
+ public:
+  // `called` runs before each libvirt call, on any thread. libvirt's event loop must be running.
+  LibvirtLoadSampler(std::string uri, std::function<void(const char* function)> called,
+                     Sink<LoadEvent>& sink);
+  // Posts no event after it returns. Abandons the threads that are blocked.
+  ~LibvirtLoadSampler() override;
+  LibvirtLoadSampler(const LibvirtLoadSampler&) = delete;
+  LibvirtLoadSampler& operator=(const LibvirtLoadSampler&) = delete;
+
+  void set_interval(const SetLoadInterval& request) override;
+
+ private:
+  class Core;
+  std::shared_ptr<Core> core_;
+};
+
+}  // namespace clusterd

@@ -1,0 +1,49 @@
+// Simulates an operator who changes placement rules, node labels and capacities while VMs run, and
+// checks that the cluster repairs the violations (L4). The changes only add to the rules of the
+// initial declarations, so the checkers may still rely on those.
+#pragma once
+
+#include <vector>
+
+#include "clusterd/model/api/migration_report.h"
+#include "tests/sim/cluster.h"
+#include "tests/sim/schedule.h"
+
+namespace clusterd::sim {
+
+// In some runs, gives the nodes the labels `rack` and `host`, and reserves capacity for a rack.
+void draw_racks(SimOptions& sim, std::uint64_t seed);
+
+// Changes nothing in a run without racks.
+class RuleWorkload {
+ public:
+  RuleWorkload(SimCluster& cluster, std::uint64_t seed) : cluster_(cluster), prng_(seed) {}
+
+  // Schedules changes between `begin` and `end`.
+  void plan(Schedule& schedule, SimTime begin, SimTime end);
+  // Disables all remaining scheduled changes.
+  void quiet() { quiet_ = true; }
+  // Tries to remove the added rules, with which a VM may fit nowhere. Returns true if there were
+  // none.
+  [[nodiscard]] bool withdraw();
+  // Adds a few rules to a settled cluster. They must stop no VM, and their violations must be
+  // repaired.
+  void check_changes();
+
+ private:
+  [[nodiscard]] ApplyConfiguration draw_change(const ClusterState& state, Prng& prng) const;
+
+  SimCluster& cluster_;
+  Prng prng_;
+  bool quiet_ = false;
+};
+
+// Requires all repairs to end (L4), and then checks the violations that remain.
+void finish_repairs(SimCluster& cluster);
+
+// Requires that `reported` lists every violation in `state`, and that neither one migration nor two
+// would repair it (L4). The cluster must have an authority.
+void check_remaining_violations(SimCluster& cluster, const ClusterState& state,
+                                const std::vector<ViolationReport>& reported);
+
+}  // namespace clusterd::sim

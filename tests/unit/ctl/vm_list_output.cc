@@ -1,0 +1,53 @@
+// A long list of VMs shows its problems, and a filter selects VMs.
+#include <catch2/catch.hpp>
+#include <string>
+
+#include "clusterd/ctl/vm_list.h"
+
+namespace vm_list_output_test {
+
+using namespace clusterd;
+using namespace clusterd::ctl;
+
+Json vm(const std::string& name, const char* state, const char* node, const char* health = "none") {
+  return {{"name", name},     {"state", state},       {"node", node},
+          {"health", health}, {"desired", "running"}, {"reason", nullptr}};
+}
+
+// The VMs that need attention most come last.
+Json large_status() {
+  Json vms = Json::array();
+  for (int i = 0; i < 500; ++i) vms.push_back(vm("web" + std::to_string(i), "running", "n1"));
+  for (int i = 0; i < 500; ++i) vms.push_back(vm("new" + std::to_string(i), "pending", ""));
+  vms.push_back(vm("ill", "running", "n2", "unhealthy"));
+  vms.push_back(vm("crashed", "failed", "n2"));
+  return {{"vms", vms}};
+}
+
+bool lists(const std::string& text, const std::string& name) {
+  return text.find("\n" + name + " ") != std::string::npos;
+}
+
+TEST_CASE("vm list: a long list is shortened to its problems, with waiting VMs last") {
+  const std::string text = format_vms(large_status(), {});
+  CHECK(lists(text, "ill"));
+  CHECK(lists(text, "crashed"));
+  CHECK(lists(text, "new0"));
+  CHECK_FALSE(lists(text, "new499"));
+  CHECK_FALSE(lists(text, "web0"));
+  CHECK(lists(format_vms(large_status(), {.all = true}), "web499"));
+}
+
+TEST_CASE("vm list: a filter lists every VM that meets all of its conditions") {
+  const auto filtered = [](const VmFilter& filter) { return format_vms(large_status(), {filter}); };
+  CHECK(lists(filtered({.problems = true}), "new499"));
+  CHECK_FALSE(lists(filtered({.problems = true}), "web0"));
+  CHECK(lists(filtered({.name = "b49"}), "web499"));
+  CHECK_FALSE(lists(filtered({.name = "b49"}), "new499"));
+  const std::string both = filtered({.node = "n2", .state = "running"});
+  CHECK(lists(both, "ill"));
+  CHECK_FALSE(lists(both, "crashed"));
+  CHECK_FALSE(lists(both, "web0"));
+}
+
+}  // namespace vm_list_output_test
