@@ -44,6 +44,7 @@ class Guest:
     shareable: bool = False  # turn off QEMU's image lock, so that the VM can run twice
     io_threads: int = 0  # for disks whose driver has the attribute `iothread`
     portable: bool = False  # name no file outside the shared storage; see share_image
+    memory_mib: int = MEMORY_MIB
 
     @property
     def uuid(self):
@@ -89,7 +90,7 @@ class Guest:
         return f"""<domain type='{self.domain_type}'>
   <name>{self.name}</name>
   <uuid>{self.uuid}</uuid>
-  <memory unit='MiB'>{MEMORY_MIB}</memory>
+  <memory unit='MiB'>{self.memory_mib}</memory>
   <vcpu>1</vcpu>{f"<iothreads>{self.io_threads}</iothreads>" if self.io_threads else ""}
   <os>
     <type arch='x86_64' machine='pc'>hvm</type>
