@@ -15,6 +15,7 @@ from .topology import QNETD_ADDRESS, LINKS
 NAMESPACE_ROOT = "/run/netns"
 GUEST_BRIDGE = "vmbr0"  # in each node, connects the guests to link c
 FAULT_TABLE = "clusterlab"
+MAX_NODES_WITH_ARP = 8
 
 
 def enter(namespace):
@@ -72,7 +73,21 @@ def plug(topology, node):
     """Brings up both ends of all links of a node."""
     batch(topology.switch_namespace, [f"link set {node.port(link)} up" for link in LINKS])
     inside = [f"link set {node.interface(link)} up" for link in LINKS]
-    batch(topology.namespace(node.name), [*inside, "neigh flush all"])
+    batch(topology.namespace(node.name),
+          [*inside, "neigh flush all", *_neighbour_lines(topology, node)])
+
+
+def _neighbour_lines(topology, node):
+    """The kernel keeps at most 1,024 learned addresses for all namespaces together, which is too
+    few for a large ring. Permanent entries do not count."""
+    if topology.node_count <= MAX_NODES_WITH_ARP:
+        return
+    for link in ("a", "b"):
+        yield f"link set {node.interface(link)} address {node.mac(link)}"
+    for peer, link in itertools.product(topology.nodes, ("a", "b")):
+        if peer != node:
+            yield (f"neigh replace {peer.address(link)} lladdr {peer.mac(link)}"
+                   f" dev {node.interface(link)} nud permanent")
 
 
 def unplug(topology, node):

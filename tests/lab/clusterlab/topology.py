@@ -14,7 +14,7 @@ BASE_VARIABLE = "CLUSTERD_LAB_DIR"
 DEFAULT_BASE = "/var/tmp/clusterd-lab"
 REPOSITORY = os.path.realpath(os.path.join(os.path.dirname(__file__), "../../.."))
 DEFAULT_BIN = os.path.join(REPOSITORY, "build/release/bin")
-MAX_NODES = 16  # 32 nodes with two links fail to form a ring in the lab
+MAX_NODES = 32
 
 # Links a and b carry Corosync. Link c carries guests, migrations, BMCs and the quorum device.
 LINKS = ("a", "b", "c")
@@ -43,13 +43,16 @@ class NodePlan:
     def address(self, link):
         return f"10.99.{LINKS.index(link)}.{10 + self.index}"
 
+    def mac(self, link):
+        return f"52:54:00:98:{LINKS.index(link):02x}:{self.index:02x}"
+
     @property
     def bmc_address(self):
         return f"10.99.2.{100 + self.index}"
 
     @property
     def pdu_address(self):
-        return f"10.99.2.{120 + self.index}"
+        return f"10.99.2.{50 + self.index}"
 
 
 QNETD_ADDRESS = "10.99.2.1"
