@@ -7,6 +7,7 @@ unprivileged user reads no secret, and a script that any user can edit is not ru
 """
 
 import os
+import secrets
 import sys
 
 sys.dont_write_bytecode = True
@@ -142,7 +143,8 @@ def writable_script(scenario, files):
 
 
 def large_vms(files, numbers):
-    """Returns declarations of stopped VMs with 250 KiB of domain XML each."""
+    """Returns declarations of stopped VMs with 250 KiB of domain XML each, which is random and
+    therefore still takes 190 KiB when it is compressed."""
     text = "vms:\n"
     for number in numbers:
         name = f"large{number}"
@@ -150,7 +152,7 @@ def large_vms(files, numbers):
                     f"<domain type='qemu'><name>{name}</name>"
                     f"<uuid>00000000-0000-4000-8000-{number:012d}</uuid>"
                     "<memory unit='MiB'>64</memory><vcpu>1</vcpu><os><type>hvm</type></os>"
-                    f"<description>{'x' * 250 * 1024}</description></domain>\n")
+                    f"<description>{secrets.token_urlsafe(192000)}</description></domain>\n")
         text += f"  {name}: {{ domain: domains/{name}.xml, state: stopped }}\n"
     return text
 
@@ -158,10 +160,10 @@ def large_vms(files, numbers):
 def state_size(scenario, files):
     scenario.step("a state that no daemon could load is rejected, at once and in steps")
     cluster = files.cluster
-    files.rejected("all.yaml", large_vms(files, range(280)), "state_size_limit", "all.yaml:")
-    for first in range(0, 192, 64):
-        files.accepted("part.yaml", large_vms(files, range(first, first + 64)))
-    files.rejected("rest.yaml", large_vms(files, range(192, 256)), "state_size_limit", "rest.yaml:")
+    files.rejected("all.yaml", large_vms(files, range(560)), "state_size_limit", "all.yaml:")
+    for first in range(0, 500, 125):
+        files.accepted("part.yaml", large_vms(files, range(first, first + 125)))
+    files.rejected("rest.yaml", large_vms(files, range(500, 560)), "state_size_limit", "rest.yaml:")
 
     scenario.step("the largest accepted state is loaded by a restarted daemon")
     node = cluster.node("n2")
@@ -170,7 +172,7 @@ def state_size(scenario, files):
     wait_until(lambda: node.services()["clusterd"]["state"] == "running" and
                node.service_pid("clusterd") != before, 30.0, "the daemon is restarted")
     wait_online(cluster)
-    expect(len(vms(cluster, "n2")) == 193, "n2 has all VMs")
+    expect(len(vms(cluster, "n2")) == 501, "n2 has all VMs")
     cluster.ctl("n2", "delete", "vm", "large0")
 
 
