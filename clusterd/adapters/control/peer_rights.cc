@@ -19,16 +19,17 @@ struct Closer {
 };
 using File = std::unique_ptr<std::FILE, Closer>;
 
-// A line of /etc/group with thousands of members still fits.
+// A line of /etc/group with thousands of members still fits. The buffer is not initialized,
+// because touching all of its pages would cost more than the rest of a request.
 constexpr std::size_t kLine = 1024 * 1024;
 
 std::optional<std::string> user_name(uid_t uid) {
   const File file(std::fopen("/etc/passwd", "re"));
   if (!file) return std::nullopt;
-  std::vector<char> buffer(kLine);
+  const auto buffer = std::make_unique_for_overwrite<char[]>(kLine);
   passwd entry{};
   passwd* found = nullptr;
-  while (fgetpwent_r(file.get(), &entry, buffer.data(), buffer.size(), &found) == 0) {
+  while (fgetpwent_r(file.get(), &entry, buffer.get(), kLine, &found) == 0) {
     if (entry.pw_uid == uid) return entry.pw_name;
   }
   return std::nullopt;
@@ -42,10 +43,10 @@ struct LocalGroup {
 std::optional<LocalGroup> find_group(const std::string& name) {
   const File file(std::fopen("/etc/group", "re"));
   if (!file) return std::nullopt;
-  std::vector<char> buffer(kLine);
+  const auto buffer = std::make_unique_for_overwrite<char[]>(kLine);
   ::group entry{};
   ::group* found = nullptr;
-  while (fgetgrent_r(file.get(), &entry, buffer.data(), buffer.size(), &found) == 0) {
+  while (fgetgrent_r(file.get(), &entry, buffer.get(), kLine, &found) == 0) {
     if (name != entry.gr_name) continue;
     LocalGroup group{entry.gr_gid, {}};
     for (char** member = entry.gr_mem; *member != nullptr; ++member) {
