@@ -456,7 +456,10 @@ void Walkthrough::libvirtd_restarts() {
   reconnect();  // simulates a restart of clusterd
   hypervisor_->list({8, {}});
   const auto listed = events_.next<DomainsListed>(15s, [](const auto&) { return true; });
-  check(listed && listed->ok && listed->domains.size() == 1 && listed->domains[0].started_by == op,
+  // The VMs of earlier steps are listed as absent, because the hook has saved their devices.
+  std::vector<DomainObservation> active = listed ? listed->domains : decltype(active){};
+  std::erase_if(active, [](const auto& domain) { return domain.state == DomainState::absent; });
+  check(listed && listed->ok && active.size() == 1 && active[0].started_by == op,
         "a new daemon lists the protected VM");
   ++index_;
   check(ended_with(stop(vm(9), 0s), Outcome::done), "a stop succeeds");
