@@ -38,6 +38,7 @@ MAY_BE_EMPTY = {"libvirt errors", "Corosync link failures"}
 FAILOVER_ALERT_SECONDS = 60.0  # the minimum duration of the failover alert
 DEVICE_RETRY_SECONDS = 60.0  # until an unresponsive fence device is queried again
 BACKUP_ALERT_SECONDS = 60.0  # until a failed backup fires its alert
+LOAD_SECONDS = 270.0  # until a new daemon has enough readings to report its load
 VARIABLES = {"cluster": "lab", "node": "n2", "vm": "vm1"}
 
 
@@ -231,7 +232,11 @@ def alerts_end(scenario, cluster, monitoring, unprepared):
 
 def dashboards_have_data(scenario, cluster, monitoring, begin):
     """Set CLUSTERD_PICTURES=FOLDER to also draw the dashboards for the documentation."""
-    filled = dashboards.filled(monitoring, begin, time.time(), VARIABLES)
+    wait_until(lambda: monitoring.points("clusterd_node_load_ratio", begin, time.time()),
+               LOAD_SECONDS, "the first load sample is scraped", 5.0)
+    # This cluster has no second site.
+    filled = [one for one in dashboards.filled(monitoring, begin, time.time(), VARIABLES)
+              if one["name"] != "sites"]
     empty = {panel["title"] for dashboard in filled for panel in dashboard["panels"]
              if not panel["series"]}
     count = sum(len(dashboard["panels"]) for dashboard in filled)
