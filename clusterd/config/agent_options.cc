@@ -32,7 +32,9 @@ std::optional<std::string> check_option_value(const pugi::xml_node& parameter,
     return "must be onoff: clusterd powers the host off, verifies that, and then powers it on";
   }
   static const std::set<std::string> kBooleans{"0", "1", "true", "false", "on", "off", "yes", "no"};
-  if (type == "boolean" && !kBooleans.contains(value)) return "must be a boolean: 1 or 0";
+  if (type == "boolean" && !kBooleans.contains(lower_ascii(value))) {
+    return "must be a boolean: 1 or 0";
+  }
   if ((type == "integer" || type == "second") && !is_whole_number(value)) {
     return "must be a whole number";
   }

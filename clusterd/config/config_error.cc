@@ -3,9 +3,9 @@
 #include <fmt/core.h>
 
 #include <algorithm>
+#include <array>
 #include <filesystem>
-#include <fstream>
-#include <iterator>
+#include <memory>
 
 #include "clusterd/base/text.h"
 
@@ -40,11 +40,29 @@ std::optional<std::string> read_text_file(const std::string& file, std::size_t m
   if (size > max_bytes) {
     return fail(fmt::format("file too large ({} bytes): the limit is {} bytes", size, max_bytes));
   }
-  std::ifstream in(file, std::ios::binary);
-  if (!in) return fail("cannot open the file: check its permissions");
-  std::string text{std::istreambuf_iterator<char>(in), {}};
-  if (in.bad()) return fail("read error before the end of the file");
-  if (text.size() > max_bytes) return fail("the file grew while it was being read");
+  return read_text_stream(file, nullptr, max_bytes, errors);
+}
+
+std::optional<std::string> read_text_stream(const std::string& file, std::FILE* stream,
+                                            std::size_t max_bytes, ConfigErrors& errors) {
+  const auto fail = [&](const std::string& message) {
+    errors.push_back({{file, 1, 1}, message});
+    return std::nullopt;
+  };
+  const auto close = [](std::FILE* owned) { std::fclose(owned); };
+  const std::unique_ptr<std::FILE, decltype(close)> opened(
+      stream == nullptr ? std::fopen(file.c_str(), "rbe") : nullptr, close);
+  if (stream == nullptr) stream = opened.get();
+  if (stream == nullptr) return fail("cannot open the file: check its permissions");
+  std::string text;
+  std::array<char, 16 * 1024> block;
+  while (std::feof(stream) == 0) {
+    text.append(block.data(), std::fread(block.data(), 1, block.size(), stream));
+    if (std::ferror(stream) != 0) return fail("read error before the end of the file");
+    if (text.size() > max_bytes) {
+      return fail(fmt::format("input too large: the limit is {} bytes", max_bytes));
+    }
+  }
   if (const auto good = utf8_prefix(text); good != text.size()) {
     errors.push_back({place_of(file, text, good), "invalid UTF-8"});
     return std::nullopt;

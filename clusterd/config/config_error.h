@@ -3,6 +3,7 @@
 
 #include <compare>
 #include <cstddef>
+#include <cstdio>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -34,6 +35,12 @@ using ConfigErrors = std::vector<ConfigError>;
 [[nodiscard]] std::optional<std::string> read_text_file(const std::string& file,
                                                         std::size_t max_bytes,
                                                         ConfigErrors& errors);
+
+// Like read_text_file(), but reads `stream` to its end, and names it `file` in errors. If `stream`
+// is null, it opens `file`, which may be a pipe.
+[[nodiscard]] std::optional<std::string> read_text_stream(const std::string& file,
+                                                          std::FILE* stream, std::size_t max_bytes,
+                                                          ConfigErrors& errors);
 
 // Returns the position of a byte offset in the text. Columns count bytes.
 [[nodiscard]] Place place_of(const std::string& file, std::string_view text, std::size_t offset);

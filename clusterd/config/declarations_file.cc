@@ -7,6 +7,7 @@
 
 #include "clusterd/config/agent_options.h"
 #include "clusterd/config/domain_file.h"
+#include "clusterd/config/input_files.h"
 #include "clusterd/config/read_sections.h"
 #include "clusterd/model/limits.h"
 
@@ -16,35 +17,14 @@ namespace {
 namespace fs = std::filesystem;
 
 constexpr std::size_t kMaxDeclarationBytes = 4 * 1024 * 1024;  // tens of thousands of VMs
-constexpr std::size_t kMaxDeclarationFiles = 1000;
-
-// Returns the files at `path`, in the order in which they are read.
-std::vector<std::string> files_of(const std::string& path, ConfigErrors& errors) {
-  std::error_code problem;
-  if (!fs::is_directory(path, problem)) return {path};
-  std::vector<std::string> files;
-  for (fs::directory_iterator entry(path, problem), end; !problem && entry != end;
-       entry.increment(problem)) {
-    const std::string extension = entry->path().extension().string();
-    if (extension == ".yaml" || extension == ".yml") files.push_back(entry->path().string());
-  }
-  const Place place{path, 1, 1};
-  if (problem) errors.push_back({place, "cannot list the directory: " + problem.message()});
-  if (!problem && files.empty()) errors.push_back({place, "no *.yaml or *.yml file found"});
-  if (files.size() > kMaxDeclarationFiles) {
-    errors.push_back({place, fmt::format("too many files: the limit is {}", kMaxDeclarationFiles)});
-    return {};
-  }
-  std::sort(files.begin(), files.end());
-  return files;
-}
 
 class Loader {
  public:
   Loader(const AgentMetadata& metadata, Purpose purpose) : metadata_(metadata), purpose_(purpose) {}
 
-  LoadedDeclarations load(const std::string& path) {
-    for (const auto& file : files_of(path, out_.errors)) read_file(file);
+  LoadedDeclarations load(std::set<std::string> paths) {
+    if (paths.erase("-") != 0) read_pipe("<stdin>", stdin);
+    for (const auto& file : find_yaml_files(paths, out_.errors)) read_file(file);
     std::sort(out_.errors.begin(), out_.errors.end());
     out_.errors.erase(std::unique(out_.errors.begin(), out_.errors.end()), out_.errors.end());
     return std::move(out_);
@@ -58,72 +38,94 @@ class Loader {
 
  private:
   void read_file(const std::string& file) {
+    std::error_code problem;
+    if (fs::is_fifo(file, problem)) return read_pipe(file, nullptr);
+    directory_ = fs::path(file).parent_path();
     const auto text = read_text_file(file, kMaxDeclarationBytes, out_.errors);
     if (text) read_text(file, *text);
   }
 
+  void read_pipe(const std::string& name, std::FILE* stream) {
+    directory_.clear();
+    const auto text = read_text_stream(name, stream, kMaxDeclarationBytes, out_.errors);
+    if (!text) return;
+    if (text->empty()) {
+      out_.errors.push_back({{name}, "no input: the command that writes it may have failed"});
+    }
+    read_text(name, *text);
+  }
+
   void read_text(const std::string& file, const std::string& text) {
-    const auto root = YamlValue::root(file, text, out_.errors, out_.places);
-    if (!root) return;
+    const auto documents = YamlValue::documents(file, text, budget_, out_.errors, out_.places);
+    if (!documents) return;
+    for (const YamlValue& root : *documents) read_document(root);
+  }
+
+  void read_document(const YamlValue& root) {
     auto& d = out_.declarations;
-    root->keys({{"cluster",
-                 [&](const YamlValue& v) {
-                   if (d.cluster) v.error("already declared in another file");
-                   read_section(v, d.cluster.emplace());
-                 }},
-                {"fence_devices", section([&](const std::string& name, const YamlValue& v) {
-                   FenceDevice device;
-                   read_section(v, device);
-                   add(d.fence_devices, name, v, std::move(device));
-                   check_device(v, d.fence_devices.at(name));
-                 })},
-                {"resources", section([&](const std::string& name, const YamlValue& v) {
-                   OcfResource resource;
-                   read_section(v, resource);
-                   add(d.resources, name, v, std::move(resource));
-                 })},
-                {"repositories", section([&](const std::string& name, const YamlValue& v) {
-                   Repository repository;
-                   read_section(v, repository);
-                   add(d.repositories, name, v, std::move(repository));
-                 })},
-                {"sites", section([&](const std::string& name, const YamlValue& v) {
-                   Site site;
-                   read_section(v, site);
-                   add(d.sites, name, v, std::move(site));
-                 })},
-                {"recovery_plans", section([&](const std::string& name, const YamlValue& v) {
-                   RecoveryPlan plan;
-                   read_section(v, plan);
-                   add(d.recovery_plans, name, v, std::move(plan));
-                 })},
-                {"nodes", section([&](const std::string& name, const YamlValue& v) {
-                   NodeDeclaration node;
-                   if (!v.is_null()) read_section(v, node);
-                   add(d.nodes, name, v, std::move(node));
-                 })},
-                {"profiles", section([&](const std::string& name, const YamlValue& v) {
-                   VmPolicy policy;
-                   read_section(v, policy);
-                   add(d.profiles, name, v, std::move(policy));
-                 })},
-                {"vms", section([&](const std::string& name, const YamlValue& v) {
-                   add(d.vms, name, v, read_vm(name, v));
-                 })}});
+    root.keys({{"cluster",
+                [&](const YamlValue& v) {
+                  if (v.is_null()) return;
+                  claim(v);
+                  read_section(v, d.cluster.emplace());
+                }},
+               {"fence_devices", section([&](const std::string& name, const YamlValue& v) {
+                  FenceDevice device;
+                  read_section(v, device);
+                  add(d.fence_devices, name, v, std::move(device));
+                  check_device(v, d.fence_devices.at(name));
+                })},
+               {"resources", section([&](const std::string& name, const YamlValue& v) {
+                  OcfResource resource;
+                  read_section(v, resource);
+                  add(d.resources, name, v, std::move(resource));
+                })},
+               {"repositories", section([&](const std::string& name, const YamlValue& v) {
+                  Repository repository;
+                  read_section(v, repository);
+                  add(d.repositories, name, v, std::move(repository));
+                })},
+               {"sites", section([&](const std::string& name, const YamlValue& v) {
+                  Site site;
+                  read_section(v, site);
+                  add(d.sites, name, v, std::move(site));
+                })},
+               {"recovery_plans", section([&](const std::string& name, const YamlValue& v) {
+                  RecoveryPlan plan;
+                  read_section(v, plan);
+                  add(d.recovery_plans, name, v, std::move(plan));
+                })},
+               {"nodes", section([&](const std::string& name, const YamlValue& v) {
+                  NodeDeclaration node;
+                  read_section(v, node);
+                  add(d.nodes, name, v, std::move(node));
+                })},
+               {"profiles", section([&](const std::string& name, const YamlValue& v) {
+                  VmPolicy policy;
+                  read_section(v, policy);
+                  add(d.profiles, name, v, std::move(policy));
+                })},
+               {"vms", section([&](const std::string& name, const YamlValue& v) {
+                  add(d.vms, name, v, read_vm(name, v));
+                })}});
   }
 
   template <class Entry>
   static YamlValue::Visit section(Entry entry) {
-    return [entry = std::move(entry)](const YamlValue& v) {
-      if (!v.is_null()) v.entries(entry);
-    };
+    return [entry = std::move(entry)](const YamlValue& v) { v.entries(entry); };
+  }
+
+  // Records an error if another file or document has declared the same object.
+  void claim(const YamlValue& v) {
+    const auto [first, is_new] = declared_.emplace(v.path(), v.place());
+    if (is_new) return;
+    v.error(fmt::format("already declared at {}:{}", first->second.file, first->second.line));
   }
 
   template <class Map, class T>
-  static void add(Map& into, const std::string& name, const YamlValue& v, T value) {
-    if (!into.emplace(name, std::move(value)).second) {
-      v.error("already declared in another file");
-    }
+  void add(Map& into, const std::string& name, const YamlValue& v, T value) {
+    claim(v);
+    into.emplace(name, std::move(value));
   }
 
   VmDeclaration read_vm(const std::string& name, const YamlValue& value) {
@@ -141,9 +143,11 @@ class Loader {
 
   void read_domain_file(const std::string& vm, const std::string& relative_path,
                         const YamlValue& value, VmDeclaration& declaration) {
-    const fs::path base = fs::path(value.place().file).parent_path();
-    const std::string file = (base / relative_path).lexically_normal().string();
+    const fs::path path = directory_ / relative_path;
     std::error_code problem;
+    // After a symbolic link to a directory, ".." leads elsewhere than the shorter name suggests.
+    const bool is_same = fs::equivalent(path, path.lexically_normal(), problem);
+    const std::string file = (is_same ? path.lexically_normal() : path).string();
     if (!fs::exists(file, problem)) {
       value.error("no such file: " + file);
       return;
@@ -175,6 +179,9 @@ class Loader {
   const AgentMetadata& metadata_;
   const Purpose purpose_;
   bool reads_domains_ = true;
+  fs::path directory_;  // the base of the relative paths in the current file
+  AliasBudget budget_;
+  Places declared_;
   std::map<std::string, Result<std::string>> metadata_cache_;
   LoadedDeclarations out_;
 };
@@ -183,7 +190,12 @@ class Loader {
 
 LoadedDeclarations load_declarations(const std::string& path, const AgentMetadata& metadata,
                                      Purpose purpose) {
-  return Loader(metadata, purpose).load(path);
+  return Loader(metadata, purpose).load({path});
+}
+
+LoadedDeclarations load_declarations(const std::set<std::string>& paths,
+                                     const AgentMetadata& metadata, Purpose purpose) {
+  return Loader(metadata, purpose).load(paths);
 }
 
 LoadedDeclarations parse_declarations(const std::string& origin, const std::string& text) {

@@ -4,6 +4,7 @@
 #include <functional>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 
 #include "clusterd/base/result.h"
@@ -24,10 +25,18 @@ struct LoadedDeclarations {
   ConfigErrors errors;
 };
 
-// Loads a file, or the *.yaml and *.yml files of a directory in the order of their names. Never
-// throws: the result has all errors, sorted by file, line and column. `metadata` is called once for
-// each agent; if it is empty, the options of fence devices are not checked. With Purpose::plan, a
-// VM may omit its domain, and its UUID is then nil.
+// The help text of an option that takes the `paths` of load_declarations().
+inline constexpr const char* kDeclarationPathsHelp =
+    "YAML file, directory tree of YAML files, or - for standard input (repeatable)";
+
+// Loads files, directory trees (input_files.h) and, for "-", standard input. Never throws: the
+// result has all errors, sorted by file, line and column. `metadata` is called once for each agent;
+// if it is empty, the options of fence devices are not checked. With Purpose::plan, a VM may omit
+// its domain, and its UUID is then nil.
+[[nodiscard]] LoadedDeclarations load_declarations(const std::set<std::string>& paths,
+                                                   const AgentMetadata& metadata,
+                                                   Purpose purpose = Purpose::apply);
+// Loads a single path in the same way.
 [[nodiscard]] LoadedDeclarations load_declarations(const std::string& path,
                                                    const AgentMetadata& metadata,
                                                    Purpose purpose = Purpose::apply);

@@ -25,9 +25,7 @@ std::variant<NodeSettings, ConfigErrors> load_node_settings(const std::string& f
       settings.web_access = load_web_config(*name, errors);
     }
   };
-  if (!root->is_null()) {
-    read_section(*root, settings, {{"virt_type", virt_type}, {"web_config", web_config}});
-  }
+  read_section(*root, settings, {{"virt_type", virt_type}, {"web_config", web_config}});
   if (!errors.empty()) return errors;
   return settings;
 }

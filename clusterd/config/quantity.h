@@ -10,11 +10,12 @@
 namespace clusterd {
 
 // Parses a count, duration, size, factor or percentage and returns it in the stored unit of `kind`.
-// Returns nullopt for invalid syntax and on overflow.
+// Examples are "1h30m", "7d", "4G" and "1.5 GiB". Only zero needs no unit. Returns nullopt for
+// invalid syntax, on overflow, and for a fraction of the stored unit.
 [[nodiscard]] std::optional<std::uint64_t> parse_quantity(const std::string& text,
                                                           schema::Kind kind);
 
-// The inverse of parse_quantity(). Uses the largest unit that divides the value.
+// The inverse of parse_quantity(). Uses the largest unit up to hours that divides the value.
 [[nodiscard]] std::string format_quantity(std::uint64_t value, schema::Kind kind);
 
 }  // namespace clusterd

@@ -24,6 +24,16 @@ constexpr std::array<HealthPreset, 3> kPresets{{{Duration(3000), Duration(2000),
                                                 {Duration(10000), Duration(5000), 3},
                                                 {Duration(30000), Duration(10000), 5}}};
 
+// Returns whether a member of this type is written as a list or a mapping.
+template <class T>
+constexpr bool is_yaml_collection() {
+  if constexpr (serialize_detail::is_optional<T>::value) {
+    return is_yaml_collection<typename T::value_type>();
+  } else {
+    return serialize_detail::is_container<T> || schema::Section<T>;
+  }
+}
+
 // The member's type selects an overload of read(). Each overload returns false if it produced no
 // value. The overloads that are not templates implement the sections with special syntax.
 class SectionReader {
@@ -31,9 +41,10 @@ class SectionReader {
   template <class Section>
   bool read_table(const YamlValue& value, Section& section, YamlValue::Keys readers = {}) {
     schema::for_each_key(section, [&](const auto& key) {
-      readers.emplace(key.path(),
-                      [this, key](const YamlValue& v) { this->read(v, key.value, key.format); });
-      if (key.format.is_required && value.is_map() && !value.has(key.path())) {
+      readers.emplace(key.path(), [this, key](const YamlValue& v) {
+        this->read_key(v, key.value, key.format);
+      });
+      if (key.format.is_required && (value.is_map() || value.is_null()) && !value.has(key.path())) {
         value.error(fmt::format("missing required key \"{}\"", key.path()));
       }
     });
@@ -43,6 +54,19 @@ class SectionReader {
  private:
   using Format = schema::Format;
 
+  // An empty key for a list or a mapping counts as omitted. A missing single value is an error,
+  // because it is usually an undefined variable of a template.
+  template <class T>
+  void read_key(const YamlValue& value, T& into, const Format& format) {
+    if (!value.is_null() || !is_yaml_collection<T>() || format.kind == schema::Kind::network) {
+      read(value, into, format);
+    } else if (format.is_required) {
+      value.error("a value is required");
+    } else if (std::is_same_v<T, std::optional<GuestAgentCheck>>) {
+      value.error("an empty key is ambiguous: write {} to enable the check, or remove the key");
+    }
+  }
+
   template <class T>
   bool read(const YamlValue& value, T& into, const Format& format) {
     using namespace serialize_detail;
@@ -51,7 +75,7 @@ class SectionReader {
       return parsed.has_value();
     };
     if constexpr (std::is_same_v<T, bool>) {
-      return store(value.one_of({"false", "true"}));
+      return store(value.boolean());
     } else if constexpr (std::is_enum_v<T>) {
       return store(value.choice(yaml_values(into)));
     } else if constexpr (std::is_integral_v<T> || std::is_same_v<T, Duration>) {
@@ -76,28 +100,24 @@ class SectionReader {
     }
   }
 
-  // Visits the items of a list, which Format::or_single() may allow to be a single value.
-  template <class Visit>
-  static bool read_items(const YamlValue& value, const Visit& visit, const Format& format) {
-    if (!format.allows_single) return value.items(visit);
-    bool any = false;
-    const auto note = [&](const YamlValue& item) {
-      any = true;
+  // Visits the items of a list. Returns false if Format::or_single() requires one and there is
+  // none.
+  static bool read_items(const YamlValue& value, const YamlValue::Visit& visit,
+                         const Format& format) {
+    bool is_valid = !format.allows_single;
+    value.items([&](const YamlValue& item) {
+      is_valid = true;
       visit(item);
-    };
-    if (value.is_list()) {
-      value.items(note);
-    } else {
-      note(value);
-    }
-    if (!any) value.error("expected at least one value");
-    return any;
+    });
+    if (!is_valid) value.error("expected at least one value");
+    return is_valid;
   }
 
   template <class List>
   bool read_list(const YamlValue& value, List& into, const Format& format) {
     using Item = typename List::value_type;
     std::size_t count = 0;
+    std::size_t bare_devices = 0;
     std::set<std::string> names;
     const auto claim_name = [&](const YamlValue& item, const std::string& name) {
       if (!names.insert(name).second) item.error(fmt::format("duplicate name \"{}\"", name));
@@ -109,10 +129,21 @@ class SectionReader {
       if (!read(v, item, format)) return;
       if constexpr (std::is_same_v<Item, std::string>) {
         if (format.kind == schema::Kind::name) claim_name(v, item);
+        // The confidential lists are command lines, which no shell splits into arguments.
+        if (format.is_confidential && !value.is_list() &&
+            item.find_first_of(" \t\n") != item.npos) {
+          v.error("write the arguments as a list, such as [/usr/bin/check, --quiet]");
+        }
       } else if constexpr (requires { item.name; }) {
         if (!item.name.empty()) claim_name(v, item.name);
       } else {
         if (item.empty()) v.error("a fencing level must have at least one device");
+        // Two power supplies that were read as two levels would confirm a fence with one still on.
+        if (!v.is_list() && ++bare_devices == 2) {
+          value.error(
+              "ambiguous fencing levels: write [[a], [b]] to try a and then b, or [[a, b]] if both "
+              "are needed");
+        }
       }
       into.insert(into.end(), std::move(item));
     };
@@ -146,10 +177,11 @@ class SectionReader {
       item.add_alias(fmt::format("{}[{}]", value.path(), *name));
       tiers.back().push_back(*name);
     };
-    return value.items([&](const YamlValue& tier) {
+    value.items([&](const YamlValue& tier) {
       tiers.emplace_back();
       read_items(tier, add, schema::formats::kName.or_single());
     });
+    return true;
   }
 
   // A capacity needs both keys, because a missing one would count as zero.
@@ -167,7 +199,8 @@ class SectionReader {
     const auto preset = value.find("preset");
     preset_ = preset ? preset->choice(kPresetNames) : std::nullopt;
     const bool is_map = read_table(value, health, {{"preset", [](const YamlValue&) {}}});
-    if (const auto repair = value.find("repair")) check_command(*repair, health.repair);
+    const auto repair = value.find("repair");
+    if (repair && !repair->is_null()) check_command(*repair, health.repair);
     return is_map;
   }
 

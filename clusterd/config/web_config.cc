@@ -73,12 +73,11 @@ class WebConfigFile {
       : folder_(std::filesystem::path(file).parent_path()), errors_(errors) {}
 
   void read(const YamlValue& root) {
-    root.keys({{"tls_server_config", [&](const YamlValue& v) { read_tls(v); }},
-               {"basic_auth_users", [&](const YamlValue& v) { read_users(v); }},
-               // Accepted for compatibility and ignored: the server supports only HTTP/1.1.
-               {"http_server_config.http2", [](const YamlValue& v) {
-                  std::ignore = v.one_of({"false", "true"});
-                }}});
+    root.keys(
+        {{"tls_server_config", [&](const YamlValue& v) { read_tls(v); }},
+         {"basic_auth_users", [&](const YamlValue& v) { read_users(v); }},
+         // Accepted for compatibility and ignored: the server supports only HTTP/1.1.
+         {"http_server_config.http2", [](const YamlValue& v) { std::ignore = v.boolean(); }}});
   }
 
   WebAccess access;
@@ -150,14 +149,14 @@ class WebConfigFile {
   }
 
   void read_users(const YamlValue& value) {
-    value.entries([&](const std::string& name, const YamlValue& hash) {
+    const bool is_map = value.entries([&](const std::string& name, const YamlValue& hash) {
       const auto text = hash.text(schema::formats::text(limits::kText));
       if (!text) return;
       // The value can be the password itself, so no message may repeat it.
       if (const auto problem = check_password_hash(*text)) hash.error(*problem);
       access.users[name] = *text;
     });
-    if (value.is_map() && access.users.empty()) value.error("expected at least one user");
+    if (is_map && access.users.empty()) value.error("expected at least one user");
   }
 
   const std::filesystem::path folder_;
@@ -173,7 +172,7 @@ WebAccess load_web_config(const std::string& file, ConfigErrors& errors) {
   if (!root) return {};
   WebConfigFile content(file, errors);
   // As with the exporters, an empty file enables no protection.
-  if (!root->is_null()) content.read(*root);
+  content.read(*root);
   return std::move(content.access);
 }
 

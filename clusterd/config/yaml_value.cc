@@ -1,13 +1,9 @@
 #include "clusterd/config/yaml_value.h"
 
 #include <fmt/core.h>
-#include <yaml-cpp/eventhandler.h>
-#include <yaml-cpp/exceptions.h>
-#include <yaml-cpp/parser.h>
 
 #include <algorithm>
 #include <set>
-#include <sstream>
 
 #include "clusterd/base/ip_address.h"
 #include "clusterd/base/text.h"
@@ -15,110 +11,7 @@
 
 namespace clusterd {
 
-struct YamlNode {
-  enum class Kind : std::uint8_t { null, scalar, list, map };
-  Kind kind = Kind::null;
-  int line = 1;
-  int column = 1;
-  std::string text;                // empty unless the node is a scalar
-  std::vector<YamlNode> children;  // in a map, keys and values alternate
-};
-
 namespace {
-
-constexpr std::size_t kMaxYamlDepth = 32;
-
-Place place_at(const std::string& file, const YAML::Mark& mark) {
-  if (mark.is_null()) return {file, 1, 1};
-  return {file, mark.line + 1, mark.column + 1};
-}
-
-Place end_of(const std::string& file, const std::string& text) {
-  const auto lines = 1 + std::count(text.begin(), text.end(), '\n');
-  const std::size_t last_line = text.rfind('\n') + 1;
-  return {file, static_cast<int>(lines), static_cast<int>(text.size() - last_line) + 1};
-}
-
-// Builds the tree of a file from the parser's events, and rejects unsupported features. YAML::Load
-// would need a second pass for these checks, and its nodes are slower to build.
-class TreeBuilder final : public YAML::EventHandler {
- public:
-  TreeBuilder(const std::string& file, const std::string& text, ConfigErrors& errors)
-      : file_(file), end_(end_of(file, text)), errors_(errors) {}
-
-  YamlNode take() { return std::move(root_); }
-
-  // Returns the position of the mark. A mark in the document end marker, which root() appends, is
-  // mapped to the end of the text.
-  [[nodiscard]] Place place_of(const YAML::Mark& mark) const {
-    Place place = place_at(file_, mark);
-    return place.line <= end_.line ? place : end_;
-  }
-
-  // Rejects a second document by throwing. Recording an error would not be enough: at a stray
-  // comma, yaml-cpp reports empty documents in an endless loop.
-  void OnDocumentStart(const YAML::Mark& mark) override {
-    if (++documents_ == 2) {
-      throw YAML::ParserException(mark, "unexpected second document or stray comma");
-    }
-  }
-  void OnDocumentEnd() override {}
-  void OnNull(const YAML::Mark& mark, YAML::anchor_t anchor) override {
-    reject_anchor_and_tag(mark, "", anchor);
-    add(mark, YamlNode::Kind::null);
-  }
-  void OnAlias(const YAML::Mark& mark, YAML::anchor_t) override {
-    fail(mark, "aliases are not supported: repeat the value or use a profile");
-  }
-  void OnScalar(const YAML::Mark& mark, const std::string& tag, YAML::anchor_t anchor,
-                const std::string& text) override {
-    reject_anchor_and_tag(mark, tag, anchor);
-    add(mark, YamlNode::Kind::scalar).text = text;
-  }
-  void OnSequenceStart(const YAML::Mark& mark, const std::string& tag, YAML::anchor_t anchor,
-                       YAML::EmitterStyle::value) override {
-    reject_anchor_and_tag(mark, tag, anchor);
-    enter(mark, YamlNode::Kind::list);
-  }
-  void OnSequenceEnd() override { open_.pop_back(); }
-  void OnMapStart(const YAML::Mark& mark, const std::string& tag, YAML::anchor_t anchor,
-                  YAML::EmitterStyle::value) override {
-    reject_anchor_and_tag(mark, tag, anchor);
-    enter(mark, YamlNode::Kind::map);
-  }
-  void OnMapEnd() override { open_.pop_back(); }
-
- private:
-  void fail(const YAML::Mark& mark, const std::string& message) {
-    errors_.push_back({place_of(mark), message});
-  }
-  void reject_anchor_and_tag(const YAML::Mark& mark, const std::string& tag,
-                             YAML::anchor_t anchor) {
-    if (anchor != 0) fail(mark, "anchors are not supported: repeat the value or use a profile");
-    // yaml-cpp reports the tag "?" or "!" for a node without an explicit tag.
-    if (tag.size() > 1) fail(mark, "tags are not supported: " + sanitize_text(tag, 80));
-  }
-  // Only the innermost open node grows, so the pointers to the enclosing nodes remain valid.
-  YamlNode& add(const YAML::Mark& mark, YamlNode::Kind kind) {
-    YamlNode& node = open_.empty() ? root_ : open_.back()->children.emplace_back();
-    const Place place = place_of(mark);
-    node.kind = kind;
-    node.line = place.line;
-    node.column = place.column;
-    return node;
-  }
-  void enter(const YAML::Mark& mark, YamlNode::Kind kind) {
-    open_.push_back(&add(mark, kind));
-    if (open_.size() > kMaxYamlDepth) throw YAML::ParserException(mark, "nested too deeply");
-  }
-
-  const std::string& file_;
-  const Place end_;
-  ConfigErrors& errors_;
-  YamlNode root_;
-  std::vector<YamlNode*> open_;
-  int documents_ = 0;
-};
 
 std::string in_quotes(const std::string& input) {
   return fmt::format("\"{}\"", sanitize_line(input, 40));
@@ -133,9 +26,9 @@ std::string syntax_error(const std::string& input, schema::Kind kind) {
     case schema::Kind::count:
       return invalid("number", "a whole number");
     case schema::Kind::duration:
-      return invalid("duration", "a number and a unit, such as 500ms, 10s, 2m or 1h");
+      return invalid("duration", "a number and a unit, such as 500ms, 10s, 1h30m or 7d");
     case schema::Kind::size:
-      return invalid("size", "a whole number and a unit, such as 4GiB");
+      return invalid("size", "a number and a binary unit, such as 512MiB, 4GiB or 4G");
     case schema::Kind::factor:
       return invalid("factor", "a number with at most three decimals, such as 1.5");
     case schema::Kind::percent:
@@ -177,25 +70,27 @@ YamlValue::YamlValue(std::shared_ptr<const YamlNode> node, std::string file, std
   places_->emplace(path_, place_);
 }
 
+std::optional<std::vector<YamlValue>> YamlValue::documents(const std::string& file,
+                                                           const std::string& text,
+                                                           AliasBudget& budget,
+                                                           ConfigErrors& errors, Places& places) {
+  auto trees = parse_yaml_documents(file, text, budget, errors);
+  if (!trees) return std::nullopt;
+  std::vector<YamlValue> values;
+  for (YamlNode& tree : *trees) {
+    values.push_back({std::make_shared<YamlNode>(std::move(tree)), file, "", errors, places});
+  }
+  return values;
+}
+
 std::optional<YamlValue> YamlValue::root(const std::string& file, const std::string& text,
                                          ConfigErrors& errors, Places& places) {
-  const std::size_t before = errors.size();
-  TreeBuilder builder(file, text, errors);
-  try {
-    // Without a document end marker, the parser accepts an unclosed quote at the end of the file.
-    const bool ends_with_newline = !text.empty() && text.back() == '\n';
-    std::istringstream in(text + (ends_with_newline ? "...\n" : "\n...\n"));
-    YAML::Parser parser(in);
-    while (parser.HandleNextDocument(builder)) {
-    }
-    if (errors.size() != before) return std::nullopt;
-    return YamlValue(std::make_shared<YamlNode>(builder.take()), file, "", errors, places);
-  } catch (const YAML::Exception& problem) {
-    const bool open = problem.msg == YAML::ErrorMsg::DOC_IN_SCALAR;
-    errors.push_back(
-        {builder.place_of(problem.mark), open ? "a quoted string before this point is not closed"
-                                              : sanitize_text(problem.msg, 200)});
-  }
+  AliasBudget budget;
+  const auto all = documents(file, text, budget, errors, places);
+  if (!all) return std::nullopt;
+  if (all->empty()) return YamlValue(std::make_shared<YamlNode>(), file, "", errors, places);
+  if (all->size() == 1) return all->front();
+  all->at(1).error("this file must be one document: remove the --- before this line");
   return std::nullopt;
 }
 
@@ -246,7 +141,7 @@ bool YamlValue::keys(const Keys& known) const {
     for (const auto& [name, group] : groups) add_to_list(names, name);
     return names;
   };
-  if (!is_map()) {
+  if (!is_map() && !is_null()) {
     error("expected a mapping; valid keys: " + expected());
     return false;
   }
@@ -270,7 +165,7 @@ bool YamlValue::keys(const Keys& known) const {
 
 bool YamlValue::entries(const std::function<void(const std::string&, const YamlValue&)>& visit,
                         bool text_keys) const {
-  if (!is_map()) {
+  if (!is_map() && !is_null()) {
     error("expected a mapping with names as keys");
     return false;
   }
@@ -295,21 +190,31 @@ bool YamlValue::entries(const std::function<void(const std::string&, const YamlV
   return true;
 }
 
-bool YamlValue::items(const Visit& visit) const {
-  if (node_->kind != YamlNode::Kind::list) {
-    error("expected a list");
-    return false;
-  }
+void YamlValue::items(const Visit& visit) const {
+  if (!is_list() && !is_null()) return visit(child(*node_, path_));
   std::size_t index = 0;
   for (const YamlNode& item : node_->children) {
     visit(child(item, fmt::format("{}[{}]", path_, index++)));
   }
-  return true;
 }
 
 std::optional<std::string> YamlValue::scalar() const {
   if (node_->kind == YamlNode::Kind::scalar) return node_->text;
   error(is_null() ? "a value is required" : "expected a single value, not a list or a mapping");
+  return std::nullopt;
+}
+
+std::optional<bool> YamlValue::boolean() const {
+  const auto input = scalar();
+  if (!input) return std::nullopt;
+  const std::string word = lower_ascii(*input);
+  for (const char* yes : {"true", "yes", "on", "y", "1"}) {
+    if (word == yes) return true;
+  }
+  for (const char* no : {"false", "no", "off", "n", "0"}) {
+    if (word == no) return false;
+  }
+  error(fmt::format("invalid boolean {}: expected true or false", in_quotes(*input)));
   return std::nullopt;
 }
 

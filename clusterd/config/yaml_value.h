@@ -2,9 +2,6 @@
 //
 // A caller reads the value as the type that it expects. A mismatch is recorded as an error with
 // file, line and column, and reading continues, so one pass finds every error in a file.
-//
-// Anchors, aliases, tags, multiple documents and nesting deeper than 32 levels are rejected. A
-// small file therefore cannot expand to a huge value.
 #pragma once
 
 #include <cstdint>
@@ -16,9 +13,11 @@
 #include <span>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "clusterd/base/text.h"
 #include "clusterd/config/config_error.h"
+#include "clusterd/config/yaml_tree.h"
 #include "clusterd/model/config/keys.h"
 
 namespace clusterd {
@@ -26,15 +25,20 @@ namespace clusterd {
 // The position of each path in the files that are read together.
 using Places = std::map<std::string, Place>;
 
-struct YamlNode;
-
 class YamlValue {
  public:
   using Visit = std::function<void(const YamlValue&)>;
   using Keys = std::map<std::string, Visit>;
 
-  // Parses a file's text. Returns nullopt, and appends at least one error, if the text is not
-  // supported YAML. `errors` and `places` must outlive all values of the file.
+  // Parses a file's text and returns its documents, except for empty ones. Returns nullopt, and
+  // appends an error, if the text is not supported YAML (yaml_tree.h). `errors` and `places` must
+  // outlive all values of the file.
+  [[nodiscard]] static std::optional<std::vector<YamlValue>> documents(const std::string& file,
+                                                                       const std::string& text,
+                                                                       AliasBudget& budget,
+                                                                       ConfigErrors& errors,
+                                                                       Places& places);
+  // Like documents(), but a second document is an error. An empty file gives a null value.
   [[nodiscard]] static std::optional<YamlValue> root(const std::string& file,
                                                      const std::string& text, ConfigErrors& errors,
                                                      Places& places);
@@ -52,16 +56,20 @@ class YamlValue {
   // Records this position for another path too.
   void add_alias(const std::string& path) const { places_->emplace(path, place_); }
 
-  // The next three functions return false, and record an error, if the value has another type.
+  // The next two functions read null as an empty mapping. They return false, and record an error,
+  // if the value has another type.
   // Reads a mapping with fixed keys, which may be dotted. Unknown and repeated keys are errors.
   bool keys(const Keys& known) const;
   // Reads a mapping whose keys are names (is_name), or any short text if `text_keys` is set.
   bool entries(const std::function<void(const std::string&, const YamlValue&)>& visit,
                bool text_keys = false) const;
-  // Reads a list.
-  bool items(const Visit& visit) const;
+
+  // Reads a list. Null is an empty list, and any other value is a list of one item.
+  void items(const Visit& visit) const;
 
   // The remaining functions return nullopt, and record an error, if the value is invalid.
+  // Reads true, yes, on, y or 1, or their opposites, in any letter case.
+  [[nodiscard]] std::optional<bool> boolean() const;
   // Reads a non-empty string with the syntax and the maximum length of `format`.
   [[nodiscard]] std::optional<std::string> text(const schema::Format& format) const;
   // Reads a count, duration, size, factor or percentage, in the stored unit of `format`.

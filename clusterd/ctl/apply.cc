@@ -116,14 +116,14 @@ int review_and_apply(const Options& options, ApplyConfiguration request,
 }  // namespace
 
 Commands apply_commands() {
-  static std::string path;
+  static std::set<std::string> paths;
   static std::string kind;
   static std::string name;
   static bool dry_run = false;
   static std::set<std::string> force_vms;
   static bool skip_schema = false;
   const auto apply_files = [](const Options& options) {
-    LoadedDeclarations loaded = load_declarations(path, agent_metadata);
+    LoadedDeclarations loaded = load_declarations(paths, agent_metadata);
     const auto warnings = skip_schema ? std::vector<Finding>() : check_domain_schema(loaded);
     ApplyConfiguration request;
     request.upsert = std::move(loaded.declarations);
@@ -143,29 +143,27 @@ Commands apply_commands() {
     return review_and_apply(options, std::move(request), {}, dry_run);
   };
   const Argument preview{"--dry-run", &dry_run, "Only show the changes and their consequences"};
-  return {{"apply",
-           "Create or update the objects that configuration files declare",
-           {{.name = "-f,--file",
-             .target = &path,
-             .help = "YAML file, or directory of YAML files",
-             .required = true},
-            {"--skip-schema", &skip_schema, kSkipSchemaHelp},
-            {"--force", &force_vms,
-             "Discard the changes made to this VM while it ran, even if it returns to an outdated "
-             "disk (repeatable)"},
-            preview},
-           apply_files},
-          {"delete",
-           "Remove a VM, node, or other object from the configuration",
-           {{.name = "kind",
-             .target = &kind,
-             .help = "Kind of object",
-             .required = true,
-             .choices = {"vm", "node", "fence-device", "profile", "resource", "repository", "site",
-                         "recovery-plan"}},
-            {.name = "name", .target = &name, .help = "Name of the object", .required = true},
-            preview},
-           delete_object}};
+  return {
+      {"apply",
+       "Create or update the objects that configuration files declare",
+       {{.name = "-f,--file", .target = &paths, .help = kDeclarationPathsHelp, .required = true},
+        {"--skip-schema", &skip_schema, kSkipSchemaHelp},
+        {"--force", &force_vms,
+         "Discard the changes made to this VM while it ran, even if it returns to an outdated "
+         "disk (repeatable)"},
+        preview},
+       apply_files},
+      {"delete",
+       "Remove a VM, node, or other object from the configuration",
+       {{.name = "kind",
+         .target = &kind,
+         .help = "Kind of object",
+         .required = true,
+         .choices = {"vm", "node", "fence-device", "profile", "resource", "repository", "site",
+                     "recovery-plan"}},
+        {.name = "name", .target = &name, .help = "Name of the object", .required = true},
+        preview},
+       delete_object}};
 }
 
 }  // namespace clusterd::ctl

@@ -27,7 +27,7 @@ namespace clusterd::ctl {
 namespace {
 
 struct PlanArguments {
-  std::string declarations;
+  std::set<std::string> declarations;
   std::string status_file;  // empty: no VM runs yet
   std::set<std::string> down;
   bool skip_schema = false;
@@ -53,7 +53,7 @@ OfflineState load_offline_state(const PlanArguments& arguments, LoadedDeclaratio
   // The daemon enforces some limits that the loader does not.
   if (loaded.errors.empty()) {
     if (const auto invalid = validate(ApplyConfiguration{{}, loaded.declarations})) {
-      loaded.errors.push_back({{arguments.declarations},
+      loaded.errors.push_back({{joined(arguments.declarations)},
                                "the daemon would reject this configuration: " + render(invalid)});
     }
   }
@@ -147,7 +147,7 @@ Commands plan_commands() {
            "Compute the VM placement from configuration files, without a cluster",
            {{.name = "-f,--file",
              .target = &plan.declarations,
-             .help = "YAML file, or directory of YAML files",
+             .help = kDeclarationPathsHelp,
              .required = true},
             {"--state", &plan.status_file, "Start from this saved output of `status --json`"},
             {"--down", &plan.down, down_help},

@@ -5,7 +5,8 @@
 
 A transcript has `$ ARGUMENTS`, the output (standard error first, with the prefix `! `), and
 `= EXIT CODE`. Commands run in tests/ctl/files. With CLUSTERD_REWRITE=1, differing transcripts are
-rewritten, so that the change can be reviewed as a diff.
+rewritten, so that the change can be reviewed as a diff. Arguments that end with `< FILE` pipe that
+file to the command.
 """
 
 import difflib
@@ -32,8 +33,13 @@ def format_json(text):
 
 
 def run_command(program, arguments):
+    piped = ""
+    if arguments[-2:-1] == ["<"]:
+        with open(os.path.join(HERE, "files", arguments[-1]), encoding="utf-8") as file:
+            piped = file.read()
+        arguments = arguments[:-2]
     run = subprocess.run([program, *arguments], cwd=os.path.join(HERE, "files"), text=True,
-                         capture_output=True, timeout=60, check=False)
+                         input=piped, capture_output=True, timeout=60, check=False)
     out = run.stdout
     if "--json" in arguments and out:
         out = format_json(out)

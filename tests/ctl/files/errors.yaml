@@ -5,4 +5,4 @@ vms:
   sizeless: {}
   vast: { memory: 1TiB, placement: { allow: [n1] } }
   lost: { memory: 1GiB, placement: { avoid: [n9] } }
-  halved: { memory: 1.5GiB }
+  halved: { memory: 1.5GB }

@@ -56,8 +56,9 @@ def invalid_files_are_rejected(scenario, cluster, folder):
     write_file(huge, "#" * 10_000_000)
     expect_errors(scenario, cluster, huge, 1)
     bomb = os.path.join(folder, "bomb.yaml")
-    write_file(bomb, "a: &a [x]\nb: [*a, *a]\n")
-    expect_errors(scenario, cluster, bomb, 3)
+    write_file(bomb, "x-0: &a0 x\n" +
+               "".join(f"x-{i + 1}: &a{i + 1} [*a{i}, *a{i}]\n" for i in range(40)))
+    expect_errors(scenario, cluster, bomb, 1)
     agent = os.path.join(folder, "agent.yaml")
     write_file(agent, "fence_devices:\n  bmc:\n    agent: fence_ipmilan\n"
                       "    options: { ipp: x, lanplus: maybe, password: s3cret }\n")

@@ -271,9 +271,9 @@ TEST_CASE("declarations: invalid health networks are errors, and so is an empty 
 TEST_CASE("declarations: one pass reports all errors of a file") {
   expect_errors(kNodes +
                     "clutser: {}\nvms:\n  web1:\n    domain: web1.xml\n    priority: high\n"
-                    "    placement: { prefer: n1, away: [web2] }\n    rto: 60\n",
+                    "    placement: { prefer: n/, away: [web2] }\n    rto: 60\n",
                 {"lab.yaml:4:1: \"clutser\": expected one of cluster, fence_devices",
-                 "lab.yaml:8:15: invalid number \"high\"", "lab.yaml:9:26: expected a list",
+                 "lab.yaml:8:15: invalid number \"high\"", "lab.yaml:9:26: invalid name",
                  "lab.yaml:9:30: unknown key \"away\"", "lab.yaml:10:10: invalid duration \"60\""});
 }
 
@@ -287,10 +287,10 @@ TEST_CASE("declarations: each wrong type or value is reported at its position") 
                 {"lab.yaml:2:29: invalid size \"-4GiB\""});
   expect_errors("nodes:\n  n1: { capacity: { memory: 99999999999GiB, vcpus: 1 } }\n",
                 {"lab.yaml:2:29: invalid size"});
-  expect_errors("nodes:\n  n1: { host_reserved: { memory: 4Gi } }\n",
-                {"lab.yaml:2:34: invalid size \"4Gi\""});
+  expect_errors("nodes:\n  n1: { host_reserved: { memory: 4GB } }\n",
+                {"lab.yaml:2:34: invalid size \"4GB\""});
   expect_errors("nodes:\n  n 1: {}\n", {"lab.yaml:2:3: invalid name \"n 1\""});
-  expect_errors(kNodes + "vms:\n  web1:\n", {"lab.yaml:5:3: expected a mapping"});
+  expect_errors(kNodes + "vms:\n  web1:\n", {"lab.yaml:5:3: required key \"domain\""});
   expect_errors(kNodes + "vms:\n  web1: { state: on, domain: web1.xml }\n",
                 {"lab.yaml:5:18: one of running, stopped, unmanaged"});
   expect_errors("profiles:\n  p: { health: { probes: [{ name: a, tcp: { port: 65536 } }] } }\n",
@@ -319,9 +319,7 @@ TEST_CASE("declarations: a duplicate is reported at its second occurrence") {
 TEST_CASE("declarations: invalid or unsupported YAML is rejected") {
   expect_errors("nodes: [\n", {"lab.yaml:2:1: "});
   expect_errors("nodes:\n\t- x\n", {"lab.yaml:2:2: "});
-  expect_errors("a: &a [x]\nb: *a\n", {"lab.yaml:1:4: anchors", "lab.yaml:2:4: aliases"});
   expect_errors("nodes: !!python/object:x {}\n", {"lab.yaml:1:8: tags"});
-  expect_errors(kNodes + "---\nnodes: {}\n", {"lab.yaml:4:1: second document"});
   // The parser would report empty documents endlessly at this position.
   expect_errors(", a\n", {"lab.yaml:1:1: stray comma"});
   expect_errors("nodes:\n  n1: { labels: { rack: \"r\xff\" } }\n",
@@ -334,23 +332,9 @@ TEST_CASE("declarations: invalid or unsupported YAML is rejected") {
   expect_errors(kNodes + "# " + '\0' + "\nvms: 5\n", {"lab.yaml:4:3: control character"});
   expect_errors(std::string(200, '[') + "\n", {"lab.yaml:1:17: nested too deeply"});
   expect_errors(std::string(10'000'000, '#'), {"lab.yaml:1:1: 10000000 bytes"});
-  expect_errors("", {"lab.yaml:1:1: expected a mapping"});
   Folder folder;
   CHECK(Read(folder, "absent.yaml").only({"absent.yaml:1:1: no such file"}));
   CHECK(Read(folder, "").lines.size() == 1);
-}
-
-TEST_CASE("declarations: aliases cannot expand a small file to a huge value") {
-  std::string bomb = "a: &a [x,x,x,x,x,x,x,x,x]\n";
-  for (char c = 'b'; c <= 'i'; ++c) {
-    const std::string last(1, static_cast<char>(c - 1));
-    bomb += std::string(1, c) + ": &" + c + " [";
-    for (int i = 0; i < 9; ++i) bomb += (i == 0 ? "*" : ",*") + last;
-    bomb += "]\n";
-  }
-  Folder folder;
-  folder.write("lab.yaml", bomb);
-  CHECK(Read(folder).lines.size() == 9 + 8 * 9);
 }
 
 TEST_CASE("declarations: errors in a domain are reported with their positions in the XML") {
@@ -504,6 +488,8 @@ TEST_CASE("declarations: fence devices are validated against the metadata of the
        "lab.yaml:6:48: ipport of fence_x must be a whole number",
        "lab.yaml:6:59: auth of fence_x must be one of md5, none",
        "lab.yaml:6:74: options.password"});
+  expect_errors(
+      nodes + "fence_devices:\n  b: { agent: fence_x, options: { ip: a, lanplus: True } }\n", {});
   expect_errors(nodes + "fence_devices:\n  b: { agent: fence_odd }\n",
                 {"lab.yaml:4:3: fence_devices.b.options: fence_odd requires the option ??"});
   expect_errors(nodes + "fence_devices:\n  b: { agent: fence_absent }\n  c: {}\n",

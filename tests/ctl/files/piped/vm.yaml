@@ -1,0 +1,2 @@
+vms:
+  piped: { domain: piped/vm.xml }

@@ -1,0 +1,2 @@
+vms:
+  small: { memory: 1.5G, placement: { prefer: n2 } }
