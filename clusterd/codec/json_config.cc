@@ -8,6 +8,7 @@
 #include "clusterd/codec/json_notice.h"
 #include "clusterd/codec/json_report.h"
 #include "clusterd/model/config/fence_option.h"
+#include "clusterd/model/config/quantity.h"
 
 namespace clusterd {
 namespace {
@@ -28,11 +29,11 @@ void hide_confidential(SortedJson& json) {
 }
 
 template <class T>
-SortedJson config_json(const T& value);
+SortedJson config_json(const T& value, schema::Kind kind = schema::Kind::implied);
 
-SortedJson config_json(const DomainFacts& domain) {
+SortedJson config_json(const DomainFacts& domain, schema::Kind) {
   return {{"uuid", domain.uuid.str()},
-          {"memory", domain.size.memory},
+          {"memory", format_quantity(domain.size.memory, schema::Kind::size)},
           {"vcpus", domain.size.vcpus},
           {"machine", domain.machine},
           {"macs", macs_of(domain.devices)},
@@ -46,47 +47,46 @@ SortedJson config_json(const DomainFacts& domain) {
             {"checked", domain.cpu.checked}}}};
 }
 
-// Probes are keyed by name, so that the path of a change names the probe.
-SortedJson config_json(const std::vector<Probe>& probes) {
-  SortedJson json = SortedJson::object();
-  for (const Probe& probe : probes) json[probe.name] = config_json(probe);
-  return json;
-}
-
 void put_key(SortedJson& section, const std::string& path, const schema::Format& format,
              SortedJson value) {
   const bool is_unset = value.is_string() ? value.get_ref<const std::string&>().empty()
                                           : value.is_null() && !format.is_nullable;
   if (is_unset) return;
-  std::string pointer = "/" + path + (format.kind == schema::Kind::duration ? "_ms" : "");
+  std::string pointer = "/" + path;
   std::replace(pointer.begin(), pointer.end(), '.', '/');
   const bool hide = format.is_confidential && !value.empty();
   section[SortedJson::json_pointer(pointer)] = hide ? confidential(value) : std::move(value);
 }
 
 template <class T>
-SortedJson config_json(const T& value) {
+SortedJson config_json(const T& value, schema::Kind kind) {
   using namespace serialize_detail;
   if constexpr (std::is_enum_v<T>) {
     return yaml_value(value);
   } else if constexpr (std::is_same_v<T, Duration>) {
-    return value.count();
+    return format_quantity(static_cast<std::uint64_t>(value.count()), kind);
+  } else if constexpr (std::is_integral_v<T> && !std::is_same_v<T, bool>) {
+    if (kind == schema::Kind::count) return value;
+    if (kind == schema::Kind::factor) return static_cast<double>(value) / 1000;
+    return format_quantity(value, kind);
   } else if constexpr (is_optional<T>::value) {
-    return value ? config_json(*value) : SortedJson();
+    return value ? config_json(*value, kind) : SortedJson();
   } else if constexpr (is_map<T>::value) {
     SortedJson json = SortedJson::object();
-    for (const auto& [name, element] : value) json[name] = config_json(element);
+    for (const auto& [name, element] : value) json[name] = config_json(element, kind);
     return json;
   } else if constexpr (is_container<T>) {
     SortedJson json = SortedJson::array();
-    for (const auto& element : value) json.push_back(config_json(element));
+    for (const auto& element : value) json.push_back(config_json(element, kind));
     return json;
   } else if constexpr (schema::Section<T>) {
     SortedJson json = SortedJson::object();
     schema::for_each_key(value, [&](const auto& key) {
-      put_key(json, key.path(), key.format, config_json(key.value));
+      put_key(json, key.path(), key.format, config_json(key.value, key.format.kind));
     });
-    if constexpr (std::is_same_v<T, RecoveryPlan>) json["received"] = value.received;
+    if constexpr (std::is_same_v<T, RecoveryPlan>) {
+      if (value.received) json["received"] = true;
+    }
     if constexpr (std::is_same_v<T, FenceDevice>) {
       for (const auto& [name, option] : value.options) {
         if (is_confidential_option(name, option)) json["options"][name] = confidential(option);
@@ -103,27 +103,65 @@ std::string dump_redacted(SortedJson json) {
   return json.dump(-1, ' ', false, SortedJson::error_handler_t::replace);
 }
 
-// Converts "/vms/web1/priority" (RFC 6901) to "vms.web1.priority".
-std::string dotted(const std::string& pointer) {
-  std::string path;
-  for (SortedJson::json_pointer at(pointer); !at.empty(); at.pop_back()) {
-    path = at.back() + (path.empty() ? "" : "." + path);
+// Returns the items of a list of probes by their names, and the members of an object unchanged.
+SortedJson members_by_name(const SortedJson& json) {
+  if (json.is_object()) return json;
+  SortedJson members = SortedJson::object();
+  for (const SortedJson& item : json) members[item.at("name").get<std::string>()] = item;
+  return members;
+}
+
+// Returns whether both are lists of probes, and the probes that both contain have the same order.
+bool are_comparable_by_name(const SortedJson& before, const SortedJson& after) {
+  const auto has_names = [](const SortedJson& list) {
+    return list.is_array() && std::all_of(list.begin(), list.end(), [](const SortedJson& item) {
+             return item.contains("name");
+           });
+  };
+  if (!has_names(before) || !has_names(after)) return false;
+  const auto common_names = [](const SortedJson& list, const SortedJson& other) {
+    std::vector<std::string> names;
+    for (const SortedJson& item : list) names.push_back(item.at("name"));
+    std::erase_if(names, [&](const std::string& name) { return !other.contains(name); });
+    return names;
+  };
+  return common_names(before, members_by_name(after)) ==
+         common_names(after, members_by_name(before));
+}
+
+// The paths are those of findings, such as "vms.web1.health.probes[ssh].timeout". Any other list
+// changes as a whole.
+void append_changes(SortedJson& changes, const std::string& path, const SortedJson& before,
+                    const SortedJson& after) {
+  if (before == after) return;
+  const bool is_object = before.is_object() && after.is_object();
+  if (!is_object && !are_comparable_by_name(before, after)) {
+    changes.push_back({{"op", "replace"}, {"path", path}, {"before", before}, {"after", after}});
+    return;
   }
-  return path;
+  const auto path_to = [&](const std::string& name) {
+    if (!is_object) return path + "[" + name + "]";
+    return path.empty() ? name : path + "." + name;
+  };
+  const SortedJson old_members = members_by_name(before);
+  const SortedJson new_members = members_by_name(after);
+  for (const auto& [name, value] : old_members.items()) {
+    if (new_members.contains(name)) {
+      append_changes(changes, path_to(name), value, new_members.at(name));
+    } else {
+      changes.push_back({{"op", "remove"}, {"path", path_to(name)}, {"before", value}});
+    }
+  }
+  for (const auto& [name, value] : new_members.items()) {
+    if (old_members.contains(name)) continue;
+    changes.push_back({{"op", "add"}, {"path", path_to(name)}, {"after", value}});
+  }
 }
 
 // Returns [{"op": "add|remove|replace", "path", "before", "after"}], sorted by path.
 SortedJson changes_of(const SortedJson& before, const SortedJson& after) {
   SortedJson changes = SortedJson::array();
-  for (const SortedJson& step : SortedJson::diff(before, after)) {
-    const std::string pointer = step.at("path");
-    const std::string op = step.at("op");
-    SortedJson change{{"op", op}, {"path", dotted(pointer)}};
-    if (op != "add")
-      change["before"] = before.value(SortedJson::json_pointer(pointer), SortedJson());
-    if (op != "remove") change["after"] = step.at("value");
-    changes.push_back(std::move(change));
-  }
+  append_changes(changes, "", before, after);
   std::stable_sort(changes.begin(), changes.end(), [](const SortedJson& a, const SortedJson& b) {
     return a.at("path").get_ref<const std::string&>() < b.at("path").get_ref<const std::string&>();
   });

@@ -1,6 +1,6 @@
-// Encodes the configuration, and changes to it, as JSON. The keys are those of the YAML files.
-// Durations are in milliseconds and have the suffix _ms, sizes are in bytes, and factors are in
-// thousandths. A key without a value is omitted, unless `null` has a meaning for it.
+// Encodes the configuration, and changes to it, as JSON. The keys and the units are those of the
+// YAML files, as in "20s" and "4GiB". A key without a value is omitted, unless `null` has a meaning
+// for it.
 #pragma once
 
 #include <string>

@@ -3,7 +3,7 @@
 #include <yaml-cpp/yaml.h>
 
 #include "clusterd/base/serialize.h"
-#include "clusterd/config/quantity.h"
+#include "clusterd/model/config/quantity.h"
 
 namespace clusterd {
 namespace {

@@ -7,7 +7,7 @@
 
 #include "clusterd/base/ip_address.h"
 #include "clusterd/base/text.h"
-#include "clusterd/config/quantity.h"
+#include "clusterd/model/config/quantity.h"
 
 namespace clusterd {
 

@@ -4,6 +4,7 @@
 #include "clusterd/base/serialize.h"
 #include "clusterd/ctl/command.h"
 #include "clusterd/ctl/config_errors.h"
+#include "clusterd/ctl/config_yaml.h"
 #include "clusterd/ctl/domain_schema.h"
 #include "clusterd/ctl/forecast.h"
 #include "clusterd/ctl/format.h"
@@ -23,12 +24,12 @@ std::string format_change(const Json& change) {
   const std::string op = field(change, "op");
   if (change.contains("diff")) return format_xml_change(change);
   if (op == "replace") {
-    return fmt::format("~ {}: {} -> {}\n", path, change.at("before").dump(),
-                       change.at("after").dump());
+    return fmt::format("~ {}: {} -> {}\n", path, inline_yaml(change.at("before")),
+                       inline_yaml(change.at("after")));
   }
   const Json& value = change.at(op == "add" ? "after" : "before");
   return fmt::format("{} {}{}\n", op == "add" ? '+' : '-', path,
-                     value.is_object() ? "" : ": " + value.dump());
+                     value.is_object() ? "" : ": " + inline_yaml(value));
 }
 
 std::string format_consequence(const Json& consequence) {

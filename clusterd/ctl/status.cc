@@ -8,6 +8,7 @@
 #include "clusterd/base/units.h"
 #include "clusterd/ctl/backup_status.h"
 #include "clusterd/ctl/command.h"
+#include "clusterd/ctl/config_yaml.h"
 #include "clusterd/ctl/forecast.h"
 #include "clusterd/ctl/format.h"
 #include "clusterd/ctl/site_status.h"
@@ -134,10 +135,7 @@ int run_get(const Options& options, const std::string& kind, const VmFilter& fil
   if (kind != "vms" && filter.is_set()) {
     return finish(options, {ReplyCode::usage, {notice::ctl_filter_needs_vms()}});
   }
-  if (kind == "config") {
-    return run_query(options, GetConfiguration{},
-                     [](const Json& json) { return json.dump(2) + "\n"; });
-  }
+  if (kind == "config") return run_query(options, GetConfiguration{}, format_configuration);
   return print_status(options, filter, [&](const Json& status) {
     return kind == "nodes" ? format_nodes(status, true) + format_load(status)
                            : format_vms(status, {filter, true});

@@ -44,9 +44,54 @@ TEST_CASE("configuration JSON: the keys and their nesting are those of the YAML 
   const auto& cluster = json.at("cluster");
   CHECK(cluster.at("reserve").at("host_failures") == 1);
   CHECK(cluster.at("limits").at("parallel_starts_per_node").is_null());
-  CHECK(cluster.at("fencing").at("watchdog") == nlohmann::json{{"lease_ms", 20000}});
+  CHECK(cluster.at("fencing").at("watchdog") == nlohmann::json{{"lease", "20s"}});
   CHECK(cluster.at("balance").at("mode") == "manual");
-  CHECK(json.at("vms").at("web").at("health").at("probes").at("c").at("http").at("expect") == 200);
+  CHECK(json.at("vms").at("web").at("health").at("probes").at(2).at("http").at("expect") == 200);
+}
+
+TEST_CASE("configuration JSON: the units are those of the YAML files") {
+  Configuration config;
+  config.cluster.overcommit.memory = 1250;
+  config.vms["web"].policy.memory = 1536ULL << 20;
+  config.vms["web"].policy.rto = Duration(1500);
+  config.vms["web"].domain.size.memory = 4ULL << 30;
+  const auto json = nlohmann::json::parse(configuration_json(config));
+  CHECK(json.at("cluster").at("overcommit").at("memory") == 1.25);
+  CHECK(json.at("cluster").at("fencing").at("min_healthy") == "50%");
+  CHECK(json.at("vms").at("web").at("memory") == "1536MiB");
+  CHECK(json.at("vms").at("web").at("rto") == "1500ms");
+  CHECK(json.at("vms").at("web").at("domain").at("memory") == "4GiB");
+}
+
+TEST_CASE("configuration JSON: a change names its probe, and shows any other list as a whole") {
+  const Configuration before = with_secret(1);
+  ConfigurationReview review;
+  Configuration& next = review.validated.next = before;
+  std::vector<Probe>& probes = next.profiles["checked"].health->probes;
+  const auto changes = [&] {
+    return nlohmann::json::parse(review_json(before, review)).at("changes");
+  };
+  SECTION("a changed and a removed probe") {
+    probes[1].timeout = Duration(60000);
+    probes.erase(probes.begin());
+    REQUIRE(changes().size() == 2);
+    CHECK(changes()[0].at("op") == "remove");
+    CHECK(changes()[0].at("path") == "profiles.checked.health.probes[a]");
+    CHECK(changes()[1] == nlohmann::json{{"op", "replace"},
+                                         {"path", "profiles.checked.health.probes[b].timeout"},
+                                         {"before", "5s"},
+                                         {"after", "1m"}});
+  }
+  SECTION("another order of the probes") {
+    std::swap(probes[0], probes[1]);
+    REQUIRE(changes().size() == 1);
+    CHECK(changes()[0].at("path") == "profiles.checked.health.probes");
+  }
+  SECTION("a list of names") {
+    next.cluster.reserve_failure_domains = {"rack", "room"};
+    REQUIRE(changes().size() == 1);
+    CHECK(changes()[0].at("after") == nlohmann::json::array({"rack", "room"}));
+  }
 }
 
 TEST_CASE("configuration JSON: a review lists changes of confidential values without the values") {

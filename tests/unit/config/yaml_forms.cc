@@ -7,8 +7,8 @@
 
 #include "clusterd/config/declarations_file.h"
 #include "clusterd/config/node_settings.h"
-#include "clusterd/config/quantity.h"
 #include "clusterd/config/web_config.h"
+#include "clusterd/model/config/quantity.h"
 #include "tests/support/temporary_folder.h"
 
 namespace yaml_forms_test {

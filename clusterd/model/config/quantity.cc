@@ -1,4 +1,4 @@
-#include "clusterd/config/quantity.h"
+#include "clusterd/model/config/quantity.h"
 
 #include <fmt/core.h>
 
