@@ -52,6 +52,13 @@ install(FILES ${packaging}/completion/clusterctl.bash RENAME clusterctl
   DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions COMPONENT clusterctl)
 install(FILES ${packaging}/completion/clusterctl.zsh RENAME _clusterctl
   DESTINATION ${CMAKE_INSTALL_DATADIR}/zsh/vendor-completions COMPONENT clusterctl)
+foreach(kind cluster node-settings)
+  set(schema ${CMAKE_BINARY_DIR}/${kind}.schema.json)
+  add_custom_command(OUTPUT ${schema} COMMAND clusterctl config schema ${kind} > ${schema}
+    DEPENDS clusterctl VERBATIM)
+  add_custom_target(${kind}-schema ALL DEPENDS ${schema})
+  install(FILES ${schema} DESTINATION ${CMAKE_INSTALL_DATADIR}/clusterctl COMPONENT clusterctl)
+endforeach()
 install(TARGETS clusterd-sim RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR} COMPONENT clusterd-sim)
 
 # --- Manual pages, from docs/reference/man/NAME.SECTION.md and each program's --help --------------

@@ -85,7 +85,10 @@ function(clusterd_ctl_tests)
   add_test(NAME ctl.transcripts COMMAND ${CMAKE_SOURCE_DIR}/tests/ctl/transcripts.py
     ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
   add_test(NAME ctl.fence_contract COMMAND ${CMAKE_SOURCE_DIR}/tests/ctl/fence_contract.py)
-  set_tests_properties(ctl.transcripts ctl.fence_contract PROPERTIES LABELS ctl TIMEOUT 300)
+  add_test(NAME ctl.config_schema COMMAND ${CMAKE_SOURCE_DIR}/tests/ctl/config_schema.py
+    ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
+  set_tests_properties(ctl.transcripts ctl.fence_contract ctl.config_schema
+    PROPERTIES LABELS ctl TIMEOUT 300)
 endfunction()
 
 # Needs an optimized build. tests/bench/README.md describes the benchmarks.

@@ -19,7 +19,6 @@ struct HealthPreset {
   Duration timeout;
   std::uint32_t failure_threshold;
 };
-constexpr std::array<std::string_view, 3> kPresetNames{"fast", "normal", "relaxed"};
 constexpr std::array<HealthPreset, 3> kPresets{{{Duration(3000), Duration(2000), 3},
                                                 {Duration(10000), Duration(5000), 3},
                                                 {Duration(30000), Duration(10000), 5}}};
@@ -197,7 +196,7 @@ class SectionReader {
   bool read(const YamlValue& value, HealthPolicy& health, const Format&) {
     // The preset is read first, wherever it appears in the mapping.
     const auto preset = value.find("preset");
-    preset_ = preset ? preset->choice(kPresetNames) : std::nullopt;
+    preset_ = preset ? preset->choice(kHealthPresetNames) : std::nullopt;
     const bool is_map = read_table(value, health, {{"preset", [](const YamlValue&) {}}});
     const auto repair = value.find("repair");
     if (repair && !repair->is_null()) check_command(*repair, health.repair);

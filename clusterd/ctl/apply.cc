@@ -12,7 +12,6 @@
 #include "clusterd/engine/admin/state_size.h"
 #include "clusterd/model/config/merge.h"
 #include "clusterd/model/limits.h"
-#include "clusterd/notices/config.h"
 #include "clusterd/notices/ctl.h"
 #include "fencing/agent/agent_metadata.h"
 
@@ -65,16 +64,6 @@ std::string format_review(const Json& review) {
   return text;
 }
 
-// Omits the "domain missing" findings if the loader had errors: unreadable domain XML causes both.
-Json without_follow_up_errors(const Json& findings, const LoadedDeclarations& loaded) {
-  Json kept = Json::array();
-  for (const Json& finding : findings) {
-    const bool no_domain = field(finding, "code") == notice::config_domain_missing.name;
-    if (!no_domain || loaded.errors.empty()) kept.push_back(finding);
-  }
-  return kept;
-}
-
 // Prints all errors at once, or the difference and its consequences. Applies the change unless
 // there is an error or `dry_run` is set.
 int review_and_apply(const Options& options, ApplyConfiguration request,
@@ -93,8 +82,7 @@ int review_and_apply(const Options& options, ApplyConfiguration request,
     findings = review.at("findings");
   }
   for (const Json& warning : findings_json(warnings)) findings.push_back(warning);
-  findings =
-      print_findings(without_follow_up_errors(findings, loaded), loaded, "stored configuration");
+  findings = print_findings(findings, loaded, "stored configuration");
   if (contains_error(findings)) {
     return finish(options, {ReplyCode::rejected, {notice::ctl_apply_invalid()}},
                   {{"findings", findings}});

@@ -8,6 +8,7 @@
 #include "clusterd/base/text.h"
 #include "clusterd/codec/json_notice.h"
 #include "clusterd/ctl/format.h"
+#include "clusterd/notices/config.h"
 #include "clusterd/notices/ctl.h"
 
 namespace clusterd::ctl {
@@ -70,6 +71,9 @@ Json print_findings(const Json& findings, const LoadedDeclarations& loaded,
     in_files[error] = finding_json({"", notice::ctl_file_invalid(error.message)});
   }
   for (const Json& finding : findings) {
+    // Unreadable domain XML causes both an error of the loader and this finding.
+    const bool no_domain = field(finding, "code") == notice::config_domain_missing.name;
+    if (no_domain && !loaded.errors.empty()) continue;
     const std::string text = format_finding(loaded.places, finding, origin);
     if (const auto place = place_of_finding(loaded.places, finding)) {
       in_files[{*place, text}] = finding;

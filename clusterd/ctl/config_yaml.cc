@@ -3,8 +3,6 @@
 #include <fmt/core.h>
 #include <yaml-cpp/emitter.h>
 
-#include "clusterd/base/text.h"
-
 namespace clusterd::ctl {
 namespace {
 
@@ -12,7 +10,7 @@ void emit_json_as_yaml(YAML::Emitter& out, const Json& value) {
   if (value.is_string()) {
     const auto& text = value.get_ref<const std::string&>();
     // yaml-cpp 0.7 escapes a carriage return only in double quotes.
-    if (has_control(text)) out << YAML::DoubleQuoted;
+    if (text.find('\r') != text.npos) out << YAML::DoubleQuoted;
     out << text;
   } else if (value.is_null()) {
     out << YAML::LowerNull << YAML::Null;

@@ -3,7 +3,9 @@
 
 #include "clusterd/config/write_declarations.h"
 #include "clusterd/ctl/command.h"
+#include "clusterd/ctl/config_check.h"
 #include "clusterd/ctl/config_errors.h"
+#include "clusterd/ctl/config_schema.h"
 #include "clusterd/ctl/new_file.h"
 #include "clusterd/notices/ctl.h"
 
@@ -57,8 +59,9 @@ Commands export_commands() {
                                .help = "Output directory, created if necessary",
                                .required = true}},
                              [](const Options& options) { return export_to(options, directory); }};
-  return {
-      {.name = "config", .help = "Export the stored configuration", .subcommands = {export_files}}};
+  return {{.name = "config",
+           .help = "Export the stored configuration, check files, or print their schema",
+           .subcommands = {export_files, config_check_command(), config_schema_command()}}};
 }
 
 }  // namespace clusterd::ctl

@@ -112,4 +112,23 @@ std::string format_quantity(std::uint64_t value, schema::Kind kind) {
   return text;
 }
 
+std::string quantity_pattern(schema::Kind kind) {
+  std::string units;
+  for (const QuantityUnit& unit : kQuantityUnits) {
+    if (unit.kind != kind) continue;
+    for (const char c : unit.synonyms.substr(1)) {
+      if (c == ' ') {
+        units += '|';
+      } else if (kind == schema::Kind::size) {
+        units += {'[', c, static_cast<char>(c - 'a' + 'A'), ']'};
+      } else {
+        units += c;
+      }
+    }
+  }
+  if (units.ends_with('|')) units.pop_back();
+  return fmt::format(R"(^(0|([0-9]+(\.[0-9]+)?\s*({})\s*){})$)", units,
+                     kind == schema::Kind::duration ? "+" : "");
+}
+
 }  // namespace clusterd

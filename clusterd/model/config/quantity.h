@@ -18,4 +18,8 @@ namespace clusterd {
 // The inverse of parse_quantity(). Uses the largest unit up to hours that divides the value.
 [[nodiscard]] std::string format_quantity(std::uint64_t value, schema::Kind kind);
 
+// Returns a regular expression (ECMA-262) that matches all that parse_quantity() accepts for
+// `kind`. It does not check the precision, or the order of the parts of a duration.
+[[nodiscard]] std::string quantity_pattern(schema::Kind kind);
+
 }  // namespace clusterd
