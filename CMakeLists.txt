@@ -185,7 +185,6 @@ clusterd_program(clusterd clusterd/daemon/main.cc
           agent_probes agent_disks agent_load agent_readiness
           fencing_agent fencing_watchdog fencing_storage
   LIBS PkgConfig::systemd Threads::Threads)
-target_compile_definitions(clusterd PRIVATE CLUSTERD_VERSION="${PROJECT_VERSION}")
 # clusterctl without main(), so that the unit tests can link it.
 clusterd_layer(ctl clusterd/ctl
   DEPENDS ${edge} codec config engine fencing_agent backup_files backup_protocol site_pairing

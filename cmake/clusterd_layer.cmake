@@ -50,6 +50,7 @@ function(clusterd_program name main)
   endif()
   list(TRANSFORM arg_DEPENDS PREPEND clusterd_)
   add_executable(${name} ${sources})
+  target_compile_definitions(${name} PRIVATE CLUSTERD_VERSION="${PROJECT_VERSION}")
   target_link_libraries(${name}
     PRIVATE clusterd_options clusterd_sanitized ${arg_DEPENDS} ${arg_LIBS})
 endfunction()

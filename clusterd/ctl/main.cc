@@ -80,6 +80,7 @@ int run(int argc, char** argv) {
   std::int64_t timeout_s = options.timeout.count() / 1000;
   CLI::App app{"Manage a clusterd high-availability cluster of virtual machines"};
   app.fallthrough();
+  app.set_version_flag("--version", "clusterctl " CLUSTERD_VERSION);
   app.add_flag("--json", options.json, "Print JSON instead of text");
   app.add_option("--run-dir", options.run_dir, "Directory of the daemon's control sockets");
   app.add_option("--timeout", timeout_s, "Seconds to wait for the result of a command")

@@ -6,6 +6,7 @@
 #include <cstring>
 #include <string>
 
+#include "clusterd/base/version.h"
 #include "clusterd/config/node_settings.h"
 #include "clusterd/daemon/daemon.h"
 #include "resource-agents/readiness/check_service.h"
@@ -13,7 +14,7 @@
 namespace {
 
 constexpr const char* kUsage =
-    "usage: clusterd [--config FILE] [--check-config]\n"
+    "usage: clusterd [--config FILE] [--check-config] | --version\n"
     "  --config FILE    read this node's settings from FILE, if it exists\n"
     "                   (default: /etc/clusterd/clusterd.yaml)\n"
     "  --check-config   validate the settings, print any errors and exit\n";
@@ -34,6 +35,7 @@ clusterd::Status check_directories(const clusterd::NodeSettings& node) {
 }  // namespace
 
 int main(int argc, char** argv) {
+  if (clusterd::handle_version_option("clusterd", argc, argv)) return 0;
   std::signal(SIGPIPE, SIG_IGN);  // a closed log pipe or socket must not end this process
   if (argc > 2 && std::strcmp(argv[1], clusterd::readiness::kServiceOption) == 0) {
     clusterd::readiness::run_check_service(

@@ -76,11 +76,24 @@ def check_clusterd():
             problems.append(f"etc/clusterd/clusterd.yaml has invalid defaults: {result.stderr}")
 
 
+def check_versions():
+    """Checks that every program with a manual page prints its name and the project's version."""
+    version = re.search(r"project\(clusterd\s+VERSION ([\d.]+)", text_of("CMakeLists.txt"))[1]
+    for page in os.listdir(os.path.join(TREE, MANUALS)):
+        program, section, _ = page.rsplit(".", 2)
+        if section == "5":
+            continue
+        result = run(os.path.join(BIN, program), "--version")
+        if (result.returncode, result.stdout) != (0, f"{program} {version}\n"):
+            problems.append(f"`{program} --version` does not print version {version}: {result}")
+
+
 manual = run("packaging/manual", f"{MANUALS}/clusterctl.8.md", BIN, "--check")
 if manual.returncode != 0:
     problems.append((manual.stdout + manual.stderr).strip())
 if len(check_command([])) < 10:
     problems.append("found fewer than 10 commands in `clusterctl --help`: has its format changed?")
 check_clusterd()
+check_versions()
 print("\n".join(problems) or "passed")
 sys.exit(1 if problems else 0)

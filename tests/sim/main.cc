@@ -175,6 +175,7 @@ int main(int argc, char** argv) {
   bool calm = false;
   bool every = false;
   CLI::App app{"Simulates whole clusters under faults, deterministically."};
+  app.set_version_flag("--version", "clusterd-sim " CLUSTERD_VERSION);
   app.add_option("--seed", run.seed, "First seed")->capture_default_str();
   app.add_option("--seeds", job.seeds, "Number of seeds")->capture_default_str();
   app.add_option("--nodes", run.nodes, "Number of nodes (default: drawn from the seed)");

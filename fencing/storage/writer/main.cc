@@ -3,9 +3,11 @@
 #include <csignal>
 #include <cstdio>
 
+#include "clusterd/base/version.h"
 #include "fencing/storage/heartbeat_writer.h"
 
-int main(int argc, char**) {
+int main(int argc, char** argv) {
+  if (clusterd::handle_version_option("clusterd-heartbeat", argc, argv)) return 0;
   std::signal(SIGPIPE, SIG_IGN);  // a closed log pipe or socket must not end this process
   if (argc > 1) {
     std::fputs("usage: clusterd-heartbeat (takes no arguments; configured by clusterd)\n", stderr);

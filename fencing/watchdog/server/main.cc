@@ -6,9 +6,11 @@
 #include <cstdio>
 #include <cstring>
 
+#include "clusterd/base/version.h"
 #include "fencing/watchdog/watchdog_server.h"
 
-int main(int argc, char**) {
+int main(int argc, char** argv) {
+  if (clusterd::handle_version_option("clusterd-watchdog", argc, argv)) return 0;
   std::signal(SIGPIPE, SIG_IGN);  // a closed log pipe or socket must not end this process
   if (argc > 1) {
     std::fputs("usage: clusterd-watchdog (takes no arguments; configured by clusterd)\n", stderr);

@@ -5,6 +5,7 @@
 #include <iostream>
 #include <sstream>
 
+#include "clusterd/base/version.h"
 #include "resource-agents/backup/mover/context.h"
 #include "resource-agents/backup/mover/jobs.h"
 
@@ -31,6 +32,7 @@ Reply handle(const std::string& input) {
 }  // namespace clusterd::mover
 
 int main(int argc, char** argv) {
+  if (clusterd::handle_version_option("clusterd-mover", argc, argv)) return 0;
   using namespace clusterd::mover;
   if (argc > 1) {
     const bool asked = std::string_view(argv[1]) == "--help";

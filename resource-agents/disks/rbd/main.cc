@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "clusterd/base/version.h"
 #include "resource-agents/disks/rbd/ceph_client.h"
 
 namespace {
@@ -77,6 +78,7 @@ Status release(rbd::CephClient& ceph, const std::string& image, const std::strin
 }  // namespace
 
 int main(int argc, char** argv) {
+  if (clusterd::handle_version_option("clusterd-rbd", argc, argv)) return 0;
   const std::vector<std::string> words(argv + 1, argv + argc);
   const bool inspects = words.size() >= 5 && words[0] == "inspect";
   const bool opens = words.size() >= 5 && words[0] == "open";

@@ -17,6 +17,7 @@
 #include <optional>
 #include <string>
 
+#include "clusterd/base/version.h"
 #include "resource-agents/libvirt/hook/decision.h"
 #include "resource-agents/libvirt/hook/end_of_run.h"
 #include "resource-agents/libvirt/hook/records.h"
@@ -99,6 +100,7 @@ clusterd::Status preserve_tpm(const clusterd::hook::Call& call,
 }  // namespace
 
 int main(int argc, char** argv) {
+  if (clusterd::handle_version_option("clusterd-qemu-hook", argc, argv)) return 0;
   const std::string xml = read_standard_input();
   clusterd::hook::Call call;
   if (argc > 1) call.guest = argv[1];

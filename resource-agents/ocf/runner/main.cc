@@ -14,6 +14,7 @@
 #include <thread>
 
 #include "clusterd/adapters/process/descriptor.h"
+#include "clusterd/base/version.h"
 #include "resource-agents/ocf/ocf_call.h"
 
 namespace clusterd {
@@ -65,6 +66,7 @@ int run(const ActionFiles& files, const std::string& id) {
 }  // namespace clusterd
 
 int main(int argc, char** argv) {
+  if (clusterd::handle_version_option("clusterd-ocf", argc, argv)) return 0;
   if (argc != 3) {
     std::fputs("usage: clusterd-ocf FILES ID (started by clusterd)\n", stderr);
     return 2;

@@ -11,6 +11,7 @@
 #include <string>
 
 #include "clusterd/base/serialize.h"
+#include "clusterd/base/version.h"
 #include "resource-agents/site/channel/channel.h"
 #include "resource-agents/site/delta/data_protocol.h"
 #include "resource-agents/site/https/server.h"
@@ -59,6 +60,7 @@ Error serve() {
 }  // namespace clusterd::site
 
 int main(int argc, char** argv) {
+  if (clusterd::handle_version_option("clusterd-receiver", argc, argv)) return 0;
   if (argc > 1) {
     const bool help = std::string_view(argv[1]) == "--help";
     (help ? std::cout : std::cerr)

@@ -3,6 +3,7 @@
 #include <iostream>
 #include <string_view>
 
+#include "clusterd/base/version.h"
 #include "resource-agents/backup/mover/context.h"
 #include "resource-agents/site/replicator/applier.h"
 #include "resource-agents/site/replicator/packer.h"
@@ -20,6 +21,7 @@ clusterd runs this program.
 }  // namespace
 
 int main(int argc, char** argv) {
+  if (clusterd::handle_version_option("clusterd-replicator", argc, argv)) return 0;
   const std::string_view command = argc == 2 ? argv[1] : "";
   if (command != "pack" && command != "apply") {
     (command == "--help" ? std::cout : std::cerr) << kUsage;
