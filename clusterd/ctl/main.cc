@@ -8,6 +8,7 @@
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/ctl/command.h"
 #include "clusterd/notices/ctl.h"
+#include "clusterd/notices/ctl_operator.h"
 
 namespace clusterd::ctl {
 namespace {
@@ -64,6 +65,24 @@ void add_commands(CLI::App& parent, const Commands& commands, const Command*& se
   }
 }
 
+// Prints the help of the command that the words of `path` name, and returns the exit code.
+int print_command_help(const Options& options, const CLI::App& root,
+                       const std::vector<std::string>& path) {
+  const CLI::App* app = &root;
+  std::string usage = root.get_name();
+  for (const std::string& word : path) {
+    const auto found =
+        app->get_subcommands([&](const CLI::App* inner) { return inner->get_name() == word; });
+    if (found.empty()) {
+      return finish(options, {ReplyCode::usage, {notice::ctl_help_unknown_command(word, usage)}});
+    }
+    app = found.front();
+    usage += " " + word;
+  }
+  print_text(app->get_formatter()->make_help(app, usage, CLI::AppFormatMode::Normal));
+  return 0;
+}
+
 int report_parse_error(const CLI::App& app, const CLI::ParseError& error) {
   // For a mistyped command, CLI11 would only report that a subcommand is required.
   const auto unknown = app.remaining(true);
@@ -88,6 +107,12 @@ int run(int argc, char** argv) {
   const Commands commands = all_commands();
   const Command* selected = nullptr;
   add_commands(app, commands, selected);
+  std::vector<std::string> topic;
+  const Command help{
+      .run = [&](const Options& set) { return print_command_help(set, app, topic); }};
+  app.add_subcommand("help", "Show the arguments and options of a command")
+      ->callback([&] { selected = &help; })
+      ->add_option("command", topic, "The command, such as `vm start`");
   try {
     app.parse(argc, argv);
   } catch (const CLI::ParseError& error) {

@@ -27,6 +27,7 @@ struct Registration {
 #include "clusterd/notices/config_check.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/ctl.h"
+#include "clusterd/notices/ctl_operator.h"
 #include "clusterd/notices/daemon.h"
 #include "clusterd/notices/definition.h"
 #include "clusterd/notices/disks.h"

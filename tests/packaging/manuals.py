@@ -36,7 +36,10 @@ def completions(*line):
 
 def check_command(path):
     """Compares the completion with --help, recursively. Returns the subcommands of `path`."""
-    options, _, inner = run(CLUSTERCTL, *path, "--help").stdout.partition("Subcommands:\n")
+    text = run(CLUSTERCTL, *path, "--help").stdout
+    if run(CLUSTERCTL, "help", *path).stdout != text:
+        problems.append(f"`clusterctl help {' '.join(path)}` differs from the output of --help")
+    options, _, inner = text.partition("Subcommands:\n")
     for option, kind in re.findall(r"^  (?:-\w,)?(--[\w-]+)(?: (TEXT))?", options, re.M):
         if option not in completions(*path, "-"):
             problems.append(f"{COMPLETION} does not offer `{option}` after `{' '.join(path)}`")
