@@ -2,6 +2,8 @@
 
 #include <fmt/core.h>
 
+#include <cstdlib>
+
 #include "clusterd/base/text.h"
 
 namespace clusterd::ctl {
@@ -40,7 +42,8 @@ std::string count_of(std::uint64_t count, std::string_view noun) {
 }
 
 std::string colourize(std::string_view text, Colour colour, bool enabled) {
-  if (!enabled) return std::string(text);
+  const char* const no_colour = std::getenv("NO_COLOR");
+  if (!enabled || (no_colour != nullptr && *no_colour != '\0')) return std::string(text);
   const char* code = colour == Colour::green ? "32" : colour == Colour::yellow ? "1;33" : "1;31";
   return fmt::format("\033[{}m{}\033[0m", code, text);
 }
