@@ -7,6 +7,7 @@
 #include "clusterd/base/overloaded.h"
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/ctl/command.h"
+#include "clusterd/ctl/operator_commands.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/ctl_operator.h"
 
@@ -19,6 +20,9 @@ Commands all_commands() {
        {status_commands, apply_commands, export_commands, plan_commands, rebalance_commands,
         doctor_commands, discover_commands, history_commands, failover_commands, vm_commands,
         backup_commands, site_commands, node_commands, cluster_commands, fence_test_commands}) {
+    for (Command& command : define()) all.push_back(std::move(command));
+  }
+  for (const auto define : {wait_commands}) {
     for (Command& command : define()) all.push_back(std::move(command));
   }
   return all;
@@ -103,6 +107,9 @@ int run(int argc, char** argv) {
   app.add_flag("--json", options.json, "Print JSON instead of text");
   app.add_option("--run-dir", options.run_dir, "Directory of the daemon's control sockets");
   app.add_option("--timeout", timeout_s, "Seconds to wait for the result of a command")
+      ->transform(
+          CLI::AsNumberWithUnit(std::map<std::string, int>{{"s", 1}, {"m", 60}, {"h", 3600}})
+              .description(""))
       ->check(CLI::Range(1, 86400));
   const Commands commands = all_commands();
   const Command* selected = nullptr;

@@ -12,5 +12,18 @@ CLUSTERD_NOTICE(ctl_history_time_invalid, (text),
                 "such as 30m or 2h");
 CLUSTERD_NOTICE(ctl_history_interrupted, (cause),
                 "New events will be shown when clusterd responds again: {cause}");
+CLUSTERD_NOTICE(ctl_selection_missing, (), "Give one or more names, or --selector");
+CLUSTERD_NOTICE(ctl_selector_invalid, (selector),
+                "Invalid selector '{selector}': expected KEY=VALUE or KEY!=VALUE, separated by "
+                "commas");
+CLUSTERD_NOTICE(ctl_selector_unknown_label, (label, known),
+                "The label '{label}' does not exist{known:? (known labels: %)}");
+CLUSTERD_NOTICE(ctl_selector_no_match, (selector), "Nothing matches the selector '{selector}'");
+CLUSTERD_NOTICE(ctl_wait_done, (names, state), "{names}: {state}");
+CLUSTERD_NOTICE(ctl_wait_pending, (name, state, reason), "{name} is {state}{reason:?: %}");
+CLUSTERD_NOTICE(ctl_wait_state_outdated, (),
+                "This node has no quorum or is not synced, so its information may be outdated");
+CLUSTERD_NOTICE(ctl_wait_timed_out, (state, timeout),
+                "The state {state} was not reached within {timeout}. --timeout changes this limit");
 
 }  // namespace clusterd::notice
