@@ -80,9 +80,22 @@ std::string yaml_text(const YAML::Node& root) {
   return text.find('\r') == std::string::npos ? text : emit_yaml(root, YAML::DoubleQuoted);
 }
 
+YAML::Node narrowed_to(const ExportScope& scope, const YAML::Node& root) {
+  if (scope.section.empty()) return root;
+  YAML::Node section(YAML::NodeType::Map);
+  for (const auto& entry : root[scope.section]) {
+    if (!scope.names.empty() && !scope.names.contains(entry.first.Scalar())) continue;
+    section.force_insert(entry.first, entry.second);
+  }
+  YAML::Node part;
+  part[scope.section] = section;
+  return part;
+}
+
 }  // namespace
 
-std::map<std::string, std::string> write_declarations(const Configuration& config) {
+std::map<std::string, std::string> write_declarations(const Configuration& config,
+                                                      const ExportScope& scope) {
   std::map<std::string, std::string> files;
   std::map<std::string, YAML::Node> vms;
   // A received plan and its VMs are declared at the other site.
@@ -113,7 +126,7 @@ std::map<std::string, std::string> write_declarations(const Configuration& confi
   root["vms"] = to_yaml(vms);
   if (!config.sites.empty()) root["sites"] = to_yaml(config.sites);
   if (!plans.empty()) root["recovery_plans"] = to_yaml(plans);
-  files["cluster.yaml"] = yaml_text(root);
+  files["cluster.yaml"] = yaml_text(narrowed_to(scope, root));
   return files;
 }
 

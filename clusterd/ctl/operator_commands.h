@@ -1,6 +1,7 @@
 // The commands that select, wait for, edit and inspect objects.
 #pragma once
 
+#include "clusterd/config/write_declarations.h"
 #include "clusterd/ctl/command.h"
 #include "clusterd/ctl/selection.h"
 
@@ -13,5 +14,12 @@ namespace clusterd::ctl {
 // or the failure of query_selected(). An unreachable daemon is retried until the timeout.
 [[nodiscard]] ControlReply wait_for_state(const Options& options, Selectable kind,
                                           NameSelection selection, const std::string& condition);
+// Returns the files of write_declarations() for a part of `config`. Fails with a rejection if an
+// object of `scope` is not declared in this cluster.
+[[nodiscard]] std::variant<std::map<std::string, std::string>, ControlReply> export_scope(
+    const Configuration& config, const ExportScope& scope);
+
+// Prints a part of the stored configuration as YAML, and returns the exit code.
+[[nodiscard]] int print_declarations(const Options& options, const ExportScope& scope);
 
 }  // namespace clusterd::ctl

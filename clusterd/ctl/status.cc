@@ -11,10 +11,12 @@
 #include "clusterd/ctl/config_yaml.h"
 #include "clusterd/ctl/forecast.h"
 #include "clusterd/ctl/format.h"
+#include "clusterd/ctl/operator_commands.h"
 #include "clusterd/ctl/site_status.h"
 #include "clusterd/ctl/table.h"
 #include "clusterd/ctl/watch.h"
 #include "clusterd/notices/ctl.h"
+#include "clusterd/notices/ctl_operator.h"
 
 namespace clusterd::ctl {
 namespace {
@@ -131,10 +133,40 @@ std::string format_explanation(const Json& explanation) {
   return text + "\n" + table.str() + (events.empty() ? "" : "\n" + events);
 }
 
-int run_get(const Options& options, const std::string& kind, const VmFilter& filter) {
+// Prints the selected VMs or nodes as a table, as JSON or as their declarations.
+int get_selected(const Options& options, const std::string& section, const NameSelection& selection,
+                 bool yaml) {
+  const Selectable kind = section == "vms" ? Selectable::vms : Selectable::nodes;
+  auto selected = query_selected(options, kind, selection);
+  if (const auto* failed = std::get_if<ControlReply>(&selected)) return finish(options, *failed);
+  Json& status = std::get<Json>(selected);
+  ExportScope scope{section, {}};
+  for (const Json& object : objects_in(status, kind)) scope.names.insert(field(object, "name"));
+  if (scope.names.empty())
+    return reject(options, notice::ctl_selector_no_match(selection.selector));
+  if (yaml) return print_declarations(options, scope);
+  if (options.json) {
+    print_json(status);
+  } else {
+    print_text(kind == Selectable::vms ? format_vms(status, {{}, true})
+                                       : format_nodes(status, true));
+  }
+  return 0;
+}
+
+int run_get(Options options, std::string kind, const VmFilter& filter, const NameSelection& named,
+            const std::string& output) {
+  if (kind == "vm" || kind == "node") kind += 's';
+  options.json = options.json || output == "json";
+  const bool yaml = output == "yaml";
   if (kind != "vms" && filter.is_set()) {
     return finish(options, {ReplyCode::usage, {notice::ctl_filter_needs_vms()}});
   }
+  if (kind == "config" ? named.is_set() : filter.is_set() && (yaml || named.is_set())) {
+    return finish(options, {ReplyCode::usage, {notice::ctl_get_arguments_conflict()}});
+  }
+  if (named.is_set()) return get_selected(options, kind, named, yaml);
+  if (yaml) return print_declarations(options, {kind == "config" ? "" : kind, {}});
   if (kind == "config") return run_query(options, GetConfiguration{}, format_configuration);
   return print_status(options, filter, [&](const Json& status) {
     return kind == "nodes" ? format_nodes(status, true) + format_load(status)
@@ -191,6 +223,8 @@ Commands status_commands() {
   static VmSelection selection;
   static std::string kind;
   static std::string vm;
+  static NameSelection named;
+  static std::string output;
   const auto status = [](const Options& options) {
     if (watch) return watch_status(options, selection);
     return print_status(options, selection.filter, [&](const Json& json) {
@@ -215,8 +249,16 @@ Commands status_commands() {
                           .target = &kind,
                           .help = "Kind of object",
                           .required = true,
-                          .choices = {"nodes", "vms", "config"}}}),
-           [](const Options& options) { return run_get(options, kind, selection.filter); }},
+                          .choices = {"nodes", "node", "vms", "vm", "config"}},
+                         {"name", &named.names, "Names of the nodes or VMs (default: all)"},
+                         selector_argument(named),
+                         {.name = "-o,--output",
+                          .target = &output,
+                          .help = "Print the declarations as YAML, or the state as JSON",
+                          .choices = {"yaml", "json"}}}),
+           [](const Options& options) {
+             return run_get(options, kind, selection.filter, named, output);
+           }},
           {.name = "explain",
            .help = "Explain why a VM runs on its node, or why it does not run",
            .subcommands = {explain_vm}}};

@@ -25,5 +25,11 @@ CLUSTERD_NOTICE(ctl_wait_state_outdated, (),
                 "This node has no quorum or is not synced, so its information may be outdated");
 CLUSTERD_NOTICE(ctl_wait_timed_out, (state, timeout),
                 "The state {state} was not reached within {timeout}. --timeout changes this limit");
+CLUSTERD_NOTICE(ctl_not_declared, (section, name),
+                "{section}.{name} is not declared in this cluster. Run `clusterctl get config` for "
+                "a list");
+CLUSTERD_NOTICE(ctl_get_arguments_conflict, (),
+                "`get config` takes no names or selector. --name, --node, --state and --problems "
+                "cannot be combined with names, a selector or `-o yaml`");
 
 }  // namespace clusterd::notice
