@@ -8,11 +8,13 @@
 #include "clusterd/ctl/domain_schema.h"
 #include "clusterd/ctl/forecast.h"
 #include "clusterd/ctl/format.h"
+#include "clusterd/ctl/operator_commands.h"
 #include "clusterd/ctl/xml_changes.h"
 #include "clusterd/engine/admin/state_size.h"
 #include "clusterd/model/config/merge.h"
 #include "clusterd/model/limits.h"
 #include "clusterd/notices/ctl.h"
+#include "clusterd/notices/ctl_operator.h"
 #include "fencing/agent/agent_metadata.h"
 
 namespace clusterd::ctl {
@@ -65,10 +67,11 @@ std::string format_review(const Json& review) {
 }
 
 // Prints all errors at once, or the difference and its consequences. Applies the change unless
-// there is an error or `dry_run` is set.
+// there is an error, `dry_run` is set, or the stored version differs from a given `base`.
 int review_and_apply(const Options& options, ApplyConfiguration request,
                      const LoadedDeclarations& loaded, bool dry_run,
-                     const std::vector<Finding>& warnings = {}) {
+                     const std::vector<Finding>& warnings = {},
+                     std::optional<ConfigVersion> base = {}) {
   request.dry_run = true;
   // The daemon would close the connection instead of reviewing a request of this size.
   const bool too_large = encoded_size(request.upsert) > limits::kDeclarations;
@@ -79,6 +82,9 @@ int review_and_apply(const Options& options, ApplyConfiguration request,
   if (too_large) findings = findings_json(check_state_limits({}, merge({}, request.upsert)));
   if (reply.code == ReplyCode::done) {
     review = Json::parse(reply.payload);
+    if (base && review.at("version") != base->value) {
+      return reject(options, notice::ctl_edit_conflict());
+    }
     findings = review.at("findings");
   }
   for (const Json& warning : findings_json(warnings)) findings.push_back(warning);
@@ -103,6 +109,15 @@ int review_and_apply(const Options& options, ApplyConfiguration request,
 }
 
 }  // namespace
+
+int apply_edited_file(const Options& options, const std::string& file, ConfigVersion base,
+                      bool skip_schema) {
+  LoadedDeclarations loaded = load_declarations(file, agent_metadata);
+  const auto warnings = skip_schema ? std::vector<Finding>() : check_domain_schema(loaded);
+  ApplyConfiguration request;
+  request.upsert = std::move(loaded.declarations);
+  return review_and_apply(options, std::move(request), loaded, false, warnings, base);
+}
 
 Commands apply_commands() {
   static std::set<std::string> paths;

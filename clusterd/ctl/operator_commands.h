@@ -8,6 +8,7 @@
 namespace clusterd::ctl {
 
 [[nodiscard]] Commands wait_commands();  // wait
+[[nodiscard]] Commands edit_commands();  // edit
 
 // Polls until a synced and quorate node reports all selected objects in the state `condition` or,
 // for "healthy", running with passing health checks. Returns a rejection after `options.timeout`,
@@ -21,5 +22,9 @@ namespace clusterd::ctl {
 
 // Prints a part of the stored configuration as YAML, and returns the exit code.
 [[nodiscard]] int print_declarations(const Options& options, const ExportScope& scope);
+// Does what `apply -f` does, but rejects the change unless the stored configuration still has the
+// version `base`. Returns the exit code.
+[[nodiscard]] int apply_edited_file(const Options& options, const std::string& file,
+                                    ConfigVersion base, bool skip_schema);
 
 }  // namespace clusterd::ctl

@@ -31,5 +31,16 @@ CLUSTERD_NOTICE(ctl_not_declared, (section, name),
 CLUSTERD_NOTICE(ctl_get_arguments_conflict, (),
                 "`get config` takes no names or selector. --name, --node, --state and --problems "
                 "cannot be combined with names, a selector or `-o yaml`");
+CLUSTERD_NOTICE(ctl_edit_usage, (),
+                "`edit cluster` takes no name, all other kinds need one, and --xml applies only to "
+                "a VM");
+CLUSTERD_NOTICE(
+    ctl_edit_editor_failed, (),
+    "The editor failed, so nothing was applied. Set VISUAL or EDITOR to choose another");
+CLUSTERD_NOTICE(ctl_edit_unchanged, (), "The file is unchanged or empty, so nothing was applied");
+CLUSTERD_NOTICE(ctl_edit_conflict, (),
+                "The configuration was changed while the editor was open, so nothing was applied. "
+                "Run `clusterctl edit` again");
+CLUSTERD_NOTICE(ctl_edit_kept, (file), "Your changes are saved in {file}");
 
 }  // namespace clusterd::notice
