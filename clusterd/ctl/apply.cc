@@ -122,7 +122,7 @@ int apply_edited_file(const Options& options, const std::string& file, ConfigVer
 Commands apply_commands() {
   static std::set<std::string> paths;
   static std::string kind;
-  static std::string name;
+  static std::set<std::string> names;
   static bool dry_run = false;
   static std::set<std::string> force_vms;
   static bool skip_schema = false;
@@ -136,14 +136,14 @@ Commands apply_commands() {
   };
   const auto delete_object = [](const Options& options) {
     ApplyConfiguration request;
-    if (kind == "vm") request.delete_vms.insert(name);
-    if (kind == "node") request.delete_nodes.insert(name);
-    if (kind == "fence-device") request.delete_fence_devices.insert(name);
-    if (kind == "profile") request.delete_profiles.insert(name);
-    if (kind == "resource") request.delete_resources.insert(name);
-    if (kind == "repository") request.delete_repositories.insert(name);
-    if (kind == "site") request.delete_sites.insert(name);
-    if (kind == "recovery-plan") request.delete_recovery_plans.insert(name);
+    if (kind == "vm") request.delete_vms = names;
+    if (kind == "node") request.delete_nodes = names;
+    if (kind == "fence-device") request.delete_fence_devices = names;
+    if (kind == "profile") request.delete_profiles = names;
+    if (kind == "resource") request.delete_resources = names;
+    if (kind == "repository") request.delete_repositories = names;
+    if (kind == "site") request.delete_sites = names;
+    if (kind == "recovery-plan") request.delete_recovery_plans = names;
     return review_and_apply(options, std::move(request), {}, dry_run);
   };
   const Argument preview{"--dry-run", &dry_run, "Only show the changes and their consequences"};
@@ -165,7 +165,7 @@ Commands apply_commands() {
          .required = true,
          .choices = {"vm", "node", "fence-device", "profile", "resource", "repository", "site",
                      "recovery-plan"}},
-        {.name = "name", .target = &name, .help = "Name of the object", .required = true},
+        {.name = "name", .target = &names, .help = "One or more names", .required = true},
         preview},
        delete_object}};
 }

@@ -26,5 +26,9 @@ namespace clusterd::ctl {
 // version `base`. Returns the exit code.
 [[nodiscard]] int apply_edited_file(const Options& options, const std::string& file,
                                     ConfigVersion base, bool skip_schema);
+// Sends `request` for each selected VM, and returns the exit code. Nothing is sent if the selection
+// is invalid.
+[[nodiscard]] int command_vms(const Options& options, VmCommand request,
+                              const NameSelection& selection);
 
 }  // namespace clusterd::ctl

@@ -8,6 +8,7 @@
 #include "clusterd/ctl/definition.h"
 #include "clusterd/ctl/format.h"
 #include "clusterd/ctl/new_file.h"
+#include "clusterd/ctl/operator_commands.h"
 #include "clusterd/ctl/table.h"
 #include "clusterd/notices/ctl.h"
 
@@ -111,6 +112,17 @@ Command vm_action(Scope scope, const char* name, VmCommandKind kind, const char*
                     request.wait = !no_wait;
                     return run_command(options, request);
                   }};
+  // These two commands are confirmations, which an operator must give for each VM.
+  if (!is_group && kind != VmCommandKind::release && kind != VmCommandKind::accept_storage) {
+    static NameSelection selection;
+    command.arguments.front() = {"name", &selection.names, "Names of one or more VMs"};
+    command.arguments.push_back(selector_argument(selection));
+    command.run = [kind](const Options& options) {
+      request.kind = kind;
+      request.wait = !no_wait;
+      return command_vms(options, request, selection);
+    };
+  }
   if (node_option != nullptr) command.arguments.push_back({node_option, &request.to, node_help});
   return command;
 }

@@ -42,5 +42,9 @@ CLUSTERD_NOTICE(ctl_edit_conflict, (),
                 "The configuration was changed while the editor was open, so nothing was applied. "
                 "Run `clusterctl edit` again");
 CLUSTERD_NOTICE(ctl_edit_kept, (file), "Your changes are saved in {file}");
+CLUSTERD_NOTICE(ctl_batch_confirmation, (), "--not-on is a confirmation, and takes exactly one VM");
+CLUSTERD_NOTICE(ctl_batch_unmanaged, (vm), "{vm} was skipped because it is unmanaged");
+CLUSTERD_NOTICE(ctl_batch_failed, (vm), "The command for {vm} did not succeed");
+CLUSTERD_NOTICE(ctl_batch_not_sent, (vms), "No command was sent for {vms}");
 
 }  // namespace clusterd::notice
