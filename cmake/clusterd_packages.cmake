@@ -152,7 +152,7 @@ predicts the effect of node failures, and checks nodes for problems that would
 prevent a failover."
   # libvirt0 has the schema for domain XML.
   RECOMMENDS "bash-completion, libvirt0, libnbd-bin, sleuthkit"
-  SUGGESTS "clusterd, guestfish")
+  SUGGESTS "clusterd, guestfish, libvirt-clients")
 clusterd_package(clusterd-sim admin "simulator and replay tool for clusterd"
 "clusterd-sim replays the recording of a clusterd daemon and explains each
 decision. It also simulates whole clusters with injected faults in virtual

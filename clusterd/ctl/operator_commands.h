@@ -30,5 +30,6 @@ namespace clusterd::ctl {
 // is invalid.
 [[nodiscard]] int command_vms(const Options& options, VmCommand request,
                               const NameSelection& selection);
+[[nodiscard]] Command vm_console_command();  // vm console
 
 }  // namespace clusterd::ctl

@@ -148,6 +148,7 @@ Commands vm_commands() {
       vm_action(Scope::vm, "accept-storage", Kind::accept_storage,
                 "Confirm that the disks of a VM were moved to the storage that a node has now",
                 "--node", "A node that has the current disks"),
+      vm_console_command(),
       vm_export_command(),
       vm_diff_command(),
       diagnostics_command()};

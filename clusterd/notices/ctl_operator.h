@@ -46,5 +46,10 @@ CLUSTERD_NOTICE(ctl_batch_confirmation, (), "--not-on is a confirmation, and tak
 CLUSTERD_NOTICE(ctl_batch_unmanaged, (vm), "{vm} was skipped because it is unmanaged");
 CLUSTERD_NOTICE(ctl_batch_failed, (vm), "The command for {vm} did not succeed");
 CLUSTERD_NOTICE(ctl_batch_not_sent, (vms), "No command was sent for {vms}");
+CLUSTERD_NOTICE(ctl_console_inactive, (vm, state),
+                "{vm} has no console because it is active on no node (state: {state})");
+CLUSTERD_NOTICE(ctl_console_needs_terminal, (), "The console needs a terminal, and has no --json");
+CLUSTERD_NOTICE(ctl_console_no_virsh, (error),
+                "Cannot run virsh: {error}. Install the package libvirt-clients");
 
 }  // namespace clusterd::notice
