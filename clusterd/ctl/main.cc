@@ -22,7 +22,7 @@ Commands all_commands() {
         backup_commands, site_commands, node_commands, cluster_commands, fence_test_commands}) {
     for (Command& command : define()) all.push_back(std::move(command));
   }
-  for (const auto define : {wait_commands, edit_commands}) {
+  for (const auto define : {wait_commands, edit_commands, support_bundle_commands}) {
     for (Command& command : define()) all.push_back(std::move(command));
   }
   return all;

@@ -7,8 +7,9 @@
 
 namespace clusterd::ctl {
 
-[[nodiscard]] Commands wait_commands();  // wait
-[[nodiscard]] Commands edit_commands();  // edit
+[[nodiscard]] Commands wait_commands();            // wait
+[[nodiscard]] Commands edit_commands();            // edit
+[[nodiscard]] Commands support_bundle_commands();  // support-bundle
 
 // Polls until a synced and quorate node reports all selected objects in the state `condition` or,
 // for "healthy", running with passing health checks. Returns a rejection after `options.timeout`,

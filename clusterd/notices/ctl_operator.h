@@ -51,5 +51,10 @@ CLUSTERD_NOTICE(ctl_console_inactive, (vm, state),
 CLUSTERD_NOTICE(ctl_console_needs_terminal, (), "The console needs a terminal, and has no --json");
 CLUSTERD_NOTICE(ctl_console_no_virsh, (error),
                 "Cannot run virsh: {error}. Install the package libvirt-clients");
+CLUSTERD_NOTICE(ctl_bundle_part_failed, (file, cause), "{file} is missing: {cause}");
+CLUSTERD_NOTICE(ctl_bundle_part_has_errors, (file), "{file} reports a problem or is incomplete");
+CLUSTERD_NOTICE(ctl_bundle_written, (file),
+                "Wrote {file}. It contains names, addresses and logs, so read it before you share "
+                "it");
 
 }  // namespace clusterd::notice

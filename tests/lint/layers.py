@@ -90,6 +90,7 @@ LAYERS = {
                            "clusterd/engine",
                            "clusterd/adapters/control/control_client.h",
                            "clusterd/adapters/corosync/corosync_settings.h",
+                           "clusterd/adapters/process/child_process.h",
                            "clusterd/adapters/process/tool.h",
                            "clusterd/adapters/corosync/qdevice_status.h",
                            "clusterd/adapters/host/disk_locks.h",
