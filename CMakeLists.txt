@@ -76,7 +76,7 @@ clusterd_layer(config clusterd/config DEPENDS base model notices domain
 clusterd_layer(ports clusterd/ports DEPENDS base model)
 clusterd_layer(runtime clusterd/runtime HOT DEPENDS ${edge} engine codec)
 clusterd_layer(web clusterd/web DEPENDS ${edge} LIBS nlohmann_json::nlohmann_json)
-clusterd_assets(clusterd_web clusterd/web/assets)
+clusterd_assets(clusterd_web clusterd/web/assets docs/runbooks)
 
 clusterd_layer(adapters_qb clusterd/adapters/qb DEPENDS ${edge} LIBS PkgConfig::libqb)
 clusterd_layer(adapters_control clusterd/adapters/control DEPENDS ${edge} LIBS Threads::Threads)

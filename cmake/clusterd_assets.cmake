@@ -1,14 +1,22 @@
-# clusterd_assets(TARGET folder)
+# clusterd_assets(TARGET folder runbooks)
 #
-# Embeds the text files of `folder` in TARGET. The function asset() in clusterd/web/assets.h returns
-# their content.
-function(clusterd_assets target folder)
-  file(GLOB files CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/${folder}/*)
+# Embeds the text files of `folder` in TARGET, and each file NAME.md of the folder `runbooks` as
+# runbook-NAME.html. The function asset() in clusterd/web/assets.h returns their content.
+function(clusterd_assets target folder runbooks)
+  find_program(LOWDOWN lowdown REQUIRED)
+  file(GLOB files CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/${folder}/*
+    ${CMAKE_SOURCE_DIR}/${runbooks}/*.md)
   set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${files})
   set(entries "")
   foreach(file ${files})
     get_filename_component(name ${file} NAME)
-    file(READ ${file} text)
+    if(name MATCHES "^(.+)[.]md$")
+      set(name "runbook-${CMAKE_MATCH_1}.html")
+      execute_process(COMMAND ${LOWDOWN} -thtml ${file} OUTPUT_VARIABLE text
+        COMMAND_ERROR_IS_FATAL ANY)
+    else()
+      file(READ ${file} text)
+    endif()
     string(APPEND entries "    {\"${name}\", R\"~~~~(${text})~~~~\"},\n")
   endforeach()
   set(source ${CMAKE_BINARY_DIR}/generated/${target}_assets.cc)

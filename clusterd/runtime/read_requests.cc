@@ -3,6 +3,7 @@
 #include "clusterd/base/overloaded.h"
 #include "clusterd/codec/json_config.h"
 #include "clusterd/codec/json_report.h"
+#include "clusterd/codec/json_vm_declaration.h"
 #include "clusterd/codec/validate.h"
 #include "clusterd/engine/core/plan_queries.h"
 #include "clusterd/engine/protection/tolerance.h"
@@ -28,7 +29,7 @@ ControlReply explain_reply(const ExplainVm& request, const ClusterState& state,
                            const LocalView& local, ClusterTime now) {
   const auto report = explain_vm(state, local, request.name, now);
   if (!report) return {ReplyCode::rejected, {notice::unknown_vm(request.name)}};
-  return payload_reply(to_json(*report));
+  return payload_reply(explanation_json(*report, state.config));
 }
 
 ControlReply domain_reply(const ExportDomain& request, const ClusterState& state) {

@@ -1,4 +1,5 @@
-// The files of clusterd/web/assets, which cmake/clusterd_assets.cmake embeds in the program.
+// The files of clusterd/web/assets, and the runbooks as runbook-NAME.html.
+// cmake/clusterd_assets.cmake embeds them in the program.
 #pragma once
 
 #include <string_view>

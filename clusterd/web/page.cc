@@ -10,7 +10,10 @@
 
 #include "clusterd/base/assert.h"
 #include "clusterd/base/rfc3339.h"
+#include "clusterd/base/text.h"
+#include "clusterd/notices/core.h"
 #include "clusterd/notices/render.h"
+#include "clusterd/web/advice.h"
 #include "clusterd/web/api.h"
 #include "clusterd/web/assets.h"
 #include "clusterd/web/format.h"
@@ -22,13 +25,16 @@ namespace {
 using kainjow::mustache::data;
 
 constexpr std::size_t kMaxPageEvents = 40;
+constexpr std::string_view kVmPath = "/vms/";
+constexpr std::string_view kNodePath = "/nodes/";
+constexpr std::string_view kRunbookPath = "/runbooks/";
 
 // The user's selection, from the URL. Each form changes its own part and preserves the others.
 struct Selection {
-  std::string vm;
   std::set<std::string> down;
   std::set<std::string> drain;
   VmFilter filter;
+  VmOrder order;
   std::string history_node;
   std::string history_vm;
   std::int64_t hours = 24;  // of history to show; 0 shows all
@@ -38,13 +44,15 @@ Selection selection_of(const HttpRequest& request) {
   Selection selection;
   for (const auto& [name, value] : request.query) {
     if (value.empty()) continue;
-    if (name == "vm") selection.vm = value;
     if (name == "down") selection.down.insert(value);
     if (name == "drain") selection.drain.insert(value);
     if (name == "name") selection.filter.name = value;
     if (name == "node") selection.filter.node = value;
     if (name == "state") selection.filter.state = value;
     if (name == "problems") selection.filter.problems = true;
+    if (name == "sort") selection.order.column = value;
+    if (name == "descending") selection.order.descending = true;
+    if (name == "page") selection.order.page = std::strtoul(value.c_str(), nullptr, 10);
     if (name == "history_node") selection.history_node = value;
     if (name == "history_vm") selection.history_vm = value;
     if (name == "hours") selection.hours = std::clamp(std::atoi(value.c_str()), 0, 24 * 365);
@@ -87,8 +95,7 @@ std::string url_encode(std::string_view text) {
   return result;
 }
 
-Json hidden_fields(Parameters parameters, const Parameters& more) {
-  parameters.insert(parameters.end(), more.begin(), more.end());
+Json hidden_fields(const Parameters& parameters) {
   Json fields = Json::array();
   for (const auto& [name, value] : parameters) fields.push_back({{"name", name}, {"value", value}});
   return fields;
@@ -150,16 +157,8 @@ Json span_choices(const Selection& selection) {
   return spans;
 }
 
-Json rejection_view(const ControlReply& reply) {
-  const Notice cause = rejection_of(reply);
+Json rejection_view(const Notice& cause) {
   return {{"code", cause.code()}, {"message", render(cause)}};
-}
-
-Json selected_vm(const Selection& selection, const Query& query) {
-  if (selection.vm.empty()) return nullptr;
-  const ControlReply reply = query(ExplainVm{selection.vm});
-  if (!reply.payload.empty()) return vm_view(Json::parse(reply.payload));
-  return {{"name", selection.vm}, {"error", rejection_view(reply)}};
 }
 
 Json selected_forecast(const Selection& selection, const Query& query) {
@@ -179,47 +178,27 @@ Json selected_history(const Selection& selection, const std::string& now, const 
   }
   request.newest = kMaxPageEvents;
   const ControlReply reply = query(request);
-  if (reply.payload.empty()) return {{"error", rejection_view(reply)}};
+  if (reply.payload.empty()) return {{"error", rejection_view(rejection_of(reply))}};
   const Json history = Json::parse(reply.payload);
   return {{"events", events_view(history.at("events"), kMaxPageEvents)},
           {"empty", history.at("events").empty()},
           {"more", history.at("more")}};
 }
 
-}  // namespace
+// Each of the following functions adds the variables of one page to `view`, and returns the name of
+// its template.
 
-struct Page::Template {
-  kainjow::mustache::mustache page{std::string(asset("page.html"))};
-};
-
-Page::Page(std::string node) : node_(std::move(node)), template_(std::make_unique<Template>()) {
-  CLUSTERD_ASSERT(template_->page.is_valid());
-}
-Page::~Page() = default;
-
-HttpResponse Page::get(const HttpRequest& request, const Query& query) {
-  const Selection selection = selection_of(request);
-  const ControlReply reply = query(GetStatus{});
-  if (reply.payload.empty()) {
-    return {503, "text/plain; charset=utf-8", render(rejection_of(reply)) + "\n"};
-  }
-  const Json status = Json::parse(reply.payload);
-  const Json& cluster = status.at("cluster");
-  const std::string now = cluster.at("time");
-  const std::string cluster_name = cluster.at("name");
-  Json view;
-  view["served_by"] = node_;
-  view["time"] = clock_of(now);
-  view["name"] = cluster_name.empty() ? "clusterd" : cluster_name;
-  view["summary"] = summary_view(status);
+const char* add_overview(const Json& status, const Selection& selection, const Query& query,
+                         Json& view) {
+  const std::string now = status.at("cluster").at("time");
   view["operations"] = operations_view(status);
   view["has_operations"] = !view["operations"].empty();
-  view["reserve"] = reserve_view(cluster.at("reserve"));
+  view["reserve"] = reserve_view(status.at("cluster").at("reserve"));
   view["violations"] = violations_view(status);
-  view["nodes"] = nodes_view(status, selection.filter);
+  view["nodes"] = nodes_view(status);
   view["problems"] = problems_view(status);
-  view["filter"] = filter_view(status, selection.filter);
-  view["unassigned"] = unassigned_view(status, selection.filter);
+  view["totals"] = filter_view(status, {}).at("totals");
+  view["unassigned"] = unassigned_view(status);
   view["has_unassigned"] = !view["unassigned"].empty();
   view["backups"] = backups_view(status);
   view["disaster_recovery"] = disaster_recovery_view(status);
@@ -231,26 +210,135 @@ HttpResponse Page::get(const HttpRequest& request, const Query& query) {
   const Json& detection = failovers.at("detection_ms");
   view["detection"] = detection.is_null() ? "" : duration_text(detection);
   view["history"] = selected_history(selection, now, query);
-  view["selected_vm"] = selected_vm(selection, query);
   view["forecast"] = selected_forecast(selection, query);
-  const Parameters forecast = forecast_parameters(selection);
-  const Parameters events = event_parameters(selection);
-  const Parameters filter = filter_parameters(selection.filter);
-  view["history_fields"] = hidden_fields(events, filter);
-  view["forecast_fields"] = hidden_fields(forecast, filter);
-  view["other_fields"] = hidden_fields(forecast, events);
-  std::string kept;  // the query parameters that each link to a VM carries along
-  for (const Parameters& part : {forecast, events, filter}) {
-    for (const auto& [name, value] : part) kept += fmt::format("&{}={}", name, url_encode(value));
+  view["history_fields"] = hidden_fields(event_parameters(selection));
+  view["forecast_fields"] = hidden_fields(forecast_parameters(selection));
+  view["is_overview"] = true;
+  view["title"] = view.at("summary").at("headline");
+  return "overview.html";
+}
+
+const char* add_vm_table(const Json& status, const Selection& selection, Json& view) {
+  view["filter"] = filter_view(status, selection.filter);
+  view["table"] = vm_table_view(status, selection.filter, selection.order);
+  std::string kept;  // the filter, which the links for sorting and paging carry along
+  for (const auto& [name, value] : filter_parameters(selection.filter)) {
+    kept += fmt::format("&{}={}", name, url_encode(value));
   }
   view["kept_query"] = kept;
-  view["close_query"] = kept.empty() ? "" : kept.substr(1);
-  data root = data_of(view);
-  root.set("group_partial", data{std::string(asset("group.html"))});
-  root.set("backups_partial", data{std::string(asset("backups.html"))});
-  root.set("sites_partial", data{std::string(asset("sites.html"))});
-  root.set("names_partial", data{std::string(asset("names.html"))});
-  return {200, "text/html; charset=utf-8", template_->page.render(root)};
+  view["title"] = "VMs";
+  return "vms.html";
+}
+
+const char* add_error(const Notice& cause, Json& view) {
+  view["error"] = rejection_view(cause);
+  view["title"] = "Not found";
+  return "missing.html";
+}
+
+const char* add_vm(const Json& status, const std::string& name, const Query& query, Json& view) {
+  const ControlReply reply = query(ExplainVm{name});
+  if (reply.payload.empty()) return add_error(rejection_of(reply), view);
+  view["vm_page"] = vm_view(status, Json::parse(reply.payload));
+  view["history"] = selected_history({.history_vm = name, .hours = 0}, "", query);
+  view["title"] = name;
+  return "vm.html";
+}
+
+std::vector<std::string> names_of_nodes(const Json& status) {
+  std::vector<std::string> names;
+  for (const Json& node : status.at("nodes")) names.push_back(node.at("name"));
+  return names;
+}
+
+const char* add_node(const Json& status, const std::string& name, const Query& query, Json& view) {
+  view["node_page"] = node_view(status, name);
+  if (view["node_page"].is_null()) {
+    return add_error(notice::unknown_node(name, names_of_nodes(status)), view);
+  }
+  view["history"] = selected_history({.history_node = name, .hours = 0}, "", query);
+  view["title"] = name;
+  return "node.html";
+}
+
+// Returns the nodes that the page offers when `local` no longer responds, the online ones first.
+std::string other_nodes(const Json& status, const std::string& local) {
+  std::string names;
+  for (const bool online : {true, false}) {
+    for (const Json& node : status.at("nodes")) {
+      if ((enum_at<NodeStatus>(node, "state") == NodeStatus::online) != online) continue;
+      if (node.at("name") != local) add_to_list(names, text_at(node, "name"), " ");
+    }
+  }
+  return names;
+}
+
+}  // namespace
+
+struct Page::Template {
+  kainjow::mustache::mustache page{std::string(asset("page.html"))};
+
+  // Renders the template `content` inside the frame that all pages share.
+  HttpResponse respond(const char* content, const Json& view) {
+    data root = data_of(view);
+    root.set("content_partial", data{std::string(asset(content))});
+    for (const std::string name :
+         {"advice", "alarms", "backups", "events", "group", "names", "shape", "sites"}) {
+      root.set(name + "_partial", data{std::string(asset(name + ".html"))});
+    }
+    return {view.contains("error") ? 404 : 200, "text/html; charset=utf-8", page.render(root)};
+  }
+};
+
+Page::Page(std::string node) : node_(std::move(node)), template_(std::make_unique<Template>()) {
+  CLUSTERD_ASSERT(template_->page.is_valid());
+}
+Page::~Page() = default;
+
+bool Page::shows_status(const std::string& path) {
+  return path == "/" || path == "/vms" || path.starts_with(kVmPath) || path.starts_with(kNodePath);
+}
+
+HttpResponse Page::get(const HttpRequest& request, const Query& query) {
+  const ControlReply reply = query(GetStatus{});
+  if (reply.payload.empty()) {
+    return {503, "text/plain; charset=utf-8", render(rejection_of(reply)) + "\n"};
+  }
+  const Json status = Json::parse(reply.payload);
+  const Json& cluster = status.at("cluster");
+  const std::string cluster_name = cluster.at("name");
+  Json view;
+  view["served_by"] = node_;
+  view["other_nodes"] = other_nodes(status, node_);
+  view["time"] = clock_of(text_at(cluster, "time"));
+  view["name"] = cluster_name.empty() ? "clusterd" : cluster_name;
+  view["summary"] = summary_view(status);
+  view["has_backups"] = !status.at("backups").at("repositories").empty();
+  const Json& recovery = status.at("disaster_recovery");
+  view["has_sites"] = !recovery.at("sites").empty() || !recovery.at("plans").empty();
+  const std::string& path = request.path;
+  const char* content = nullptr;
+  if (path == "/") {
+    content = add_overview(status, selection_of(request), query, view);
+  } else if (path.starts_with(kNodePath)) {
+    content = add_node(status, path.substr(kNodePath.size()), query, view);
+  } else if (path.starts_with(kVmPath) && path != kVmPath) {
+    content = add_vm(status, path.substr(kVmPath.size()), query, view);
+  } else {
+    content = add_vm_table(status, selection_of(request), view);
+  }
+  return template_->respond(content, view);
+}
+
+// A runbook needs no snapshot, so it is also available while the daemon's main loop hangs.
+std::optional<HttpResponse> Page::runbook(const std::string& path) {
+  if (!path.starts_with(kRunbookPath)) return std::nullopt;
+  const std::string name = path.substr(kRunbookPath.size());
+  const std::string html = runbook_html(name);
+  if (html.empty()) return std::nullopt;
+  return template_->respond("runbook.html", {{"name", "clusterd"},
+                                             {"title", name == "README" ? "Runbooks" : name},
+                                             {"runbook_html", html}});
 }
 
 }  // namespace clusterd::web

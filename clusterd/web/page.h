@@ -1,9 +1,10 @@
-// Renders the HTML of "/" from the JSON of the API. The user's selection (a VM, a what-if scenario
-// and the history filter) is part of the URL, so the page works without scripts and can be shared.
+// Renders the HTML pages from the JSON of the API. The user's selection, such as a what-if scenario
+// or a filter, is part of the URL, so a page works without scripts and can be shared.
 #pragma once
 
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 
 #include "clusterd/model/api/control.h"
@@ -20,8 +21,13 @@ class Page {
   explicit Page(std::string node);
   ~Page();
 
-  // Returns the page, or status 503 if the cluster status is unavailable.
+  // Returns whether `path` is "/", "/vms", "/vms/NAME" or "/nodes/NAME".
+  [[nodiscard]] static bool shows_status(const std::string& path);
+  // Returns the page at such a path. The status is 404 if the VM or node does not exist, and 503 if
+  // the cluster status is unavailable.
   [[nodiscard]] HttpResponse get(const HttpRequest& request, const Query& query);
+  // Returns the page at "/runbooks/NAME", or nullopt if `path` names no runbook.
+  [[nodiscard]] std::optional<HttpResponse> runbook(const std::string& path);
 
  private:
   struct Template;

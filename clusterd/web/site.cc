@@ -34,7 +34,8 @@ Site::Site(std::string node, TakeSnapshot take_snapshot)
     : take_snapshot_(std::move(take_snapshot)), page_(std::move(node)) {}
 
 HttpResponse Site::get(const HttpRequest& request) {
-  if (request.path == "/") return page_.get(request, take_snapshot_());
+  if (Page::shows_status(request.path)) return page_.get(request, take_snapshot_());
+  if (auto runbook = page_.runbook(request.path)) return std::move(*runbook);
   for (const File& file : kFiles) {
     if (request.path != file.path) continue;
     return {200, file.type, std::string(asset(file.path.substr(file.path.rfind('/') + 1)))};

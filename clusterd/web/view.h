@@ -1,4 +1,4 @@
-// Views convert the JSON of the API into the variables of assets/page.html, so the page shows only
+// Views convert the JSON of the API into the variables of the templates, so a page shows only
 // data that the API provides. Notices pass through as objects: the template prints their `message`
 // and puts their `code` in a `data-code` attribute. A view throws if its input lacks a key.
 #pragma once
@@ -33,16 +33,33 @@ template <class Enum>
 // Of a very long list, only the first names are kept.
 [[nodiscard]] Json vm_group(const std::string& label, Json names);
 
+// Returns the parts of a VM's JSON by which it is filtered. The result points into `vm`.
+[[nodiscard]] VmRow row_of(const Json& vm);
+// Returns a label such as "running" or "running, booting".
+[[nodiscard]] std::string vm_label(VmStatus state, Health health);
+
+struct VmOrder {
+  std::string column;  // the worst state comes first if this names no column
+  bool descending = false;
+  std::size_t page = 1;  // a page that does not exist selects the nearest one
+};
+
 // These take the JSON of `status`, or a part of it.
 [[nodiscard]] Json summary_view(const Json& status);  // the worst condition, and all alarms
 [[nodiscard]] Json operations_view(const Json& status);
-[[nodiscard]] Json nodes_view(const Json& status, const VmFilter& filter = {});
+[[nodiscard]] Json nodes_view(const Json& status);
 // Returns the VMs that are on no node.
-[[nodiscard]] Json unassigned_view(const Json& status, const VmFilter& filter = {});
+[[nodiscard]] Json unassigned_view(const Json& status);
 // Returns the VMs with a problem on any node, or null if there are none or only a few VMs in all.
 [[nodiscard]] Json problems_view(const Json& status);
-// Returns the number of VMs in each state and the filter's form, or null for a few VMs.
+// Returns the number of VMs in each state and the filter's form.
 [[nodiscard]] Json filter_view(const Json& status, const VmFilter& filter);
+// Returns one page of the VMs that match the filter.
+[[nodiscard]] Json vm_table_view(const Json& status, const VmFilter& filter, const VmOrder& order);
+// These return null if there is no such node, or if the VM has no backup policy or no replica.
+[[nodiscard]] Json node_view(const Json& status, const std::string& name);
+[[nodiscard]] Json vm_backup_view(const Json& status, const std::string& name);
+[[nodiscard]] Json vm_replica_view(const Json& status, const std::string& name);
 [[nodiscard]] Json violations_view(const Json& status);         // null if no rule is violated
 [[nodiscard]] Json reserve_view(const Json& reserve);           // null if `reserve` is null
 [[nodiscard]] Json backups_view(const Json& status);            // null if no repository is declared
@@ -55,7 +72,7 @@ template <class Enum>
 [[nodiscard]] Json forecast_view(const Json& forecast);
 // Returns at most `limit` of an array of history events, newest first.
 [[nodiscard]] Json events_view(const Json& events, std::size_t limit);
-// Takes the JSON of `explain vm`.
-[[nodiscard]] Json vm_view(const Json& explanation);
+// Takes the JSON of `status` and of `explain vm`.
+[[nodiscard]] Json vm_view(const Json& status, const Json& explanation);
 
 }  // namespace clusterd::web

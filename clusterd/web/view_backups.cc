@@ -29,6 +29,10 @@ Tone backup_tone(const Json& series) {
   return is(off) ? Tone::off : Tone::warn;
 }
 
+ClusterTime time_of_status(const Json& status) {
+  return parse_time(text_at(status.at("cluster"), "time")).value_or(ClusterTime{});
+}
+
 std::string age_text(const Json& job, ClusterTime now) {
   const Duration age = now - parse_time(text_at(job, "since")).value_or(now);
   return format_duration(std::chrono::floor<std::chrono::seconds>(age)) + " ago";
@@ -83,10 +87,23 @@ Json backup_job_view(const Json& job) {
 
 }  // namespace
 
+Json vm_backup_view(const Json& status, const std::string& name) {
+  for (const Json& vm : status.at("backups").at("vms")) {
+    if (vm.at("name") != name) continue;
+    if (vm.at("backup").at("state") == yaml_value(BackupStatus::no_policy)) break;
+    Json view = backup_row(vm, {"backup", "test", "copy"}, time_of_status(status));
+    const std::string next = text_at(vm, "next");
+    view["repository"] = vm.at("repository");
+    view["next"] = next.empty() ? "" : day_of(next) + " " + clock_of(next);
+    return view;
+  }
+  return nullptr;
+}
+
 Json backups_view(const Json& status) {
   const Json& backups = status.at("backups");
   if (backups.at("repositories").empty()) return nullptr;
-  const ClusterTime now = parse_time(text_at(status.at("cluster"), "time")).value_or(ClusterTime{});
+  const ClusterTime now = time_of_status(status);
   std::vector<std::tuple<Tone, Tone, std::string, const Json*>> sorted;  // the worst VM first
   Json::array_t no_policy;
   for (const Json& vm : backups.at("vms")) {

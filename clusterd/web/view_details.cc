@@ -1,4 +1,4 @@
-// The views of a what-if forecast, of the history and of one VM.
+// The views of a what-if forecast and of the history.
 #include <fmt/core.h>
 
 #include <algorithm>
@@ -10,7 +10,6 @@ namespace clusterd::web {
 namespace {
 
 constexpr std::size_t kMaxUnplacedReasons = 12;  // further VMs are listed without a reason
-constexpr std::size_t kMaxVmEvents = 20;
 
 // Each group is a pair: the template variables that its VMs share, and the VMs' names.
 using SharedGroups = std::vector<std::pair<Json, Json::array_t>>;
@@ -146,23 +145,6 @@ Json events_view(const Json& events, std::size_t limit) {
     views.push_back(std::move(view));
   }
   return views;
-}
-
-Json vm_view(const Json& explanation) {
-  Json view = explanation.at("vm");
-  const auto state = enum_at<VmStatus>(view, "state");
-  const auto health = enum_at<Health>(view, "health");
-  const Json downtime = view.at("downtime_ms");
-  view["exists"] = true;
-  view["tone"] = css_class(tone_of(state, health));
-  view["has_health"] = health != Health::none;
-  view["downtime"] = downtime.is_null() ? "" : duration_text(downtime.at("total"));
-  view["memory_text"] = format_size(view.at("memory"));
-  view["reasons"] = explanation.at("reasons");
-  view["nodes"] = explanation.at("nodes");
-  view["history"] = events_view(explanation.at("history"), kMaxVmEvents);
-  view["has_history"] = !explanation.at("history").empty();
-  return view;
 }
 
 }  // namespace clusterd::web

@@ -46,6 +46,13 @@ Json plan_test_view(const Json& plan) {
           {"reason", plan.at("test_reason")}};
 }
 
+std::string plan_role_text(const Json& plan) {
+  return fmt::format("{} site {}, with an RPO of {}",
+                     plan.at("role") == "owner" ? "runs here and replicates to"
+                                                : "is on standby here and owned by",
+                     text_at(plan, "peer"), duration_text(plan.at("rpo_ms")));
+}
+
 Json recovery_plan_view(const Json& plan) {
   std::vector<Json> replicas(plan.at("vms").begin(), plan.at("vms").end());
   std::stable_sort(replicas.begin(), replicas.end(),
@@ -66,10 +73,7 @@ Json recovery_plan_view(const Json& plan) {
           {"role", plan.at("role")},
           {"state", plan.at("state")},
           {"tone", css_class(errors.empty() ? replica_tone(plan) : Tone::bad)},
-          {"text", fmt::format("{} site {}, with an RPO of {}",
-                               plan.at("role") == "owner" ? "runs here and replicates to"
-                                                          : "is on standby here and owned by",
-                               text_at(plan, "peer"), duration_text(plan.at("rpo_ms")))},
+          {"text", plan_role_text(plan)},
           {"operation", plan.at("operation")},
           {"plan_errors", errors},
           {"test", plan_test_view(plan)},
@@ -78,6 +82,19 @@ Json recovery_plan_view(const Json& plan) {
 }
 
 }  // namespace
+
+Json vm_replica_view(const Json& status, const std::string& name) {
+  for (const Json& plan : status.at("disaster_recovery").at("plans")) {
+    for (const Json& replica : plan.at("vms")) {
+      if (replica.at("name") != name) continue;
+      Json view = replica_view(replica);
+      view["plan"] = plan.at("name");
+      view["text"] = plan_role_text(plan);
+      return view;
+    }
+  }
+  return nullptr;
+}
 
 Json disaster_recovery_view(const Json& status) {
   const Json& recovery = status.at("disaster_recovery");

@@ -5,6 +5,7 @@
 #include <tuple>
 
 #include "clusterd/base/text.h"
+#include "clusterd/web/advice.h"
 #include "clusterd/web/format.h"
 #include "clusterd/web/view.h"
 
@@ -12,19 +13,11 @@ namespace clusterd::web {
 namespace {
 
 constexpr std::size_t kMaxExpandedNames = 24;
-constexpr std::size_t kMaxNames = 200;  // in one list; the filter finds the others
+constexpr std::size_t kMaxNames = 200;  // in one list; the table of VMs has the others
 constexpr std::size_t kMaxProseNames = 8;
-constexpr std::size_t kMaxExpandedAlarms = 8;
 constexpr std::size_t kMaxReasonsPerNode = 12;  // further VMs are listed without a reason
 
 using Names = std::vector<std::string>;
-
-// Returns a label such as "running" or "running, booting".
-std::string vm_label(VmStatus state, Health health) {
-  if (health == Health::none || health == Health::healthy) return std::string(name_of(state));
-  if (health != Health::unknown) return fmt::format("{}, {}", name_of(state), name_of(health));
-  return fmt::format("{}{}", name_of(state), state == VmStatus::unknown ? "" : ", health unknown");
-}
 
 // Groups the VMs of one node by state and reason, the worst state first.
 class VmGroups {
@@ -53,6 +46,7 @@ class VmGroups {
                        {"count", undeclared_.size()},
                        {"label", "undeclared, not protected by the cluster"},
                        {"reason", nullptr},
+                       {"advice", advice_view("vm_undeclared")},
                        {"unlinked", joined(undeclared_)}});
     }
     for (const auto& [key, group] : groups_) {
@@ -60,6 +54,7 @@ class VmGroups {
       one["tone"] = css_class(std::get<0>(key));
       one["state"] = name_of(group.state);
       one["reason"] = group.reason;
+      one["advice"] = nullptr;
       views.push_back(std::move(one));
     }
     return views;
@@ -76,14 +71,6 @@ class VmGroups {
   Names undeclared_;
 };
 
-VmRow row_of(const Json& vm) {
-  const Json& node = vm.at("node");
-  return {vm.at("name").get_ref<const std::string&>(),
-          node.is_null() ? std::string_view() : node.get_ref<const std::string&>(),
-          enum_at<VmStatus>(vm, "state"), enum_at<Health>(vm, "health"),
-          enum_at<DesiredState>(vm, "desired")};
-}
-
 // Returns the node's load including the pressure, or null if it has no fresh sample.
 Json measured_view(const Json& status, const Json& name) {
   for (const Json& load : status.at("load").at("nodes")) {
@@ -98,10 +85,10 @@ Json measured_view(const Json& status, const Json& name) {
 }
 
 // The empty key holds the VMs that are on no node.
-std::map<std::string, VmGroups> groups_by_node(const Json& status, const VmFilter& filter) {
+std::map<std::string, VmGroups> groups_by_node(const Json& status) {
   std::map<std::string, VmGroups> groups;
   for (const Json& vm : status.at("vms")) {
-    if (filter.matches(row_of(vm))) groups[text_at(vm, "node")].add(vm);
+    groups[text_at(vm, "node")].add(vm);
   }
   for (const Json& vm : status.at("undeclared")) {
     groups[text_at(vm, "node")].add_undeclared(text_at(vm, "name"));
@@ -262,6 +249,20 @@ std::string operation_label(const Json& operation) {
 
 }  // namespace
 
+std::string vm_label(VmStatus state, Health health) {
+  if (health == Health::none || health == Health::healthy) return std::string(name_of(state));
+  if (health != Health::unknown) return fmt::format("{}, {}", name_of(state), name_of(health));
+  return fmt::format("{}{}", name_of(state), state == VmStatus::unknown ? "" : ", health unknown");
+}
+
+VmRow row_of(const Json& vm) {
+  const Json& node = vm.at("node");
+  return {vm.at("name").get_ref<const std::string&>(),
+          node.is_null() ? std::string_view() : node.get_ref<const std::string&>(),
+          enum_at<VmStatus>(vm, "state"), enum_at<Health>(vm, "health"),
+          enum_at<DesiredState>(vm, "desired")};
+}
+
 Json vm_group(const std::string& label, Json names) {
   const std::size_t count = names.size();
   if (count > kMaxNames) names.get_ref<Json::array_t&>().resize(kMaxNames);
@@ -289,19 +290,16 @@ Json summary_view(const Json& status) {
           fmt::format(" {} should be running.", count_text(totals.down_vms, "more VM", "more VMs"));
     }
   }
-  const auto& alarms = status.at("alarms").get_ref<const Json::array_t&>();
-  const std::size_t shown = std::min(alarms.size(), kMaxExpandedAlarms);
-  const auto split = alarms.begin() + static_cast<std::ptrdiff_t>(shown);
+  // Only a headline about a single node or VM can name it in the command.
+  const Json subject = headline.subjects.size() == 1 ? Json(headline.subjects.front()) : Json();
   return {{"tone", css_class(headline.tone)},
           {"code", headline.code},
           {"subjects", joined(headline.subjects, " ")},
           {"headline", headline.text},
           {"blocked_by", cluster.at("blocked_by")},
           {"detail", detail},
-          {"has_alarms", !alarms.empty()},
-          {"alarms", Json::array_t(alarms.begin(), split)},
-          {"collapsed_count", shown == alarms.size() ? Json() : Json(alarms.size() - shown)},
-          {"collapsed_alarms", Json::array_t(split, alarms.end())}};
+          {"advice", advice_view(headline.code, {{"vm", subject}, {"node", subject}})},
+          {"alarms", alarms_view(status.at("alarms"))}};
 }
 
 Json operations_view(const Json& status) {
@@ -327,8 +325,8 @@ Json operations_view(const Json& status) {
   return views;
 }
 
-Json nodes_view(const Json& status, const VmFilter& filter) {
-  auto groups = groups_by_node(status, filter);
+Json nodes_view(const Json& status) {
+  auto groups = groups_by_node(status);
   Json nodes = status.at("nodes");
   for (Json& node : nodes) {
     const std::uint64_t total = node.at("memory_total");
@@ -360,11 +358,12 @@ Json violations_view(const Json& status) {
   const std::size_t shown = std::min(all.size(), kMaxExpandedNames);
   const std::size_t omitted = all.size() - shown;
   return {{"shown", Json(all.begin(), all.begin() + static_cast<std::ptrdiff_t>(shown))},
+          {"advice", advice_view("rules_violated")},
           {"omitted", omitted == 0 ? Json() : Json(count_text(omitted, "more is", "more are"))}};
 }
 
-Json unassigned_view(const Json& status, const VmFilter& filter) {
-  return groups_by_node(status, filter)[""].view();
+Json unassigned_view(const Json& status) {
+  return groups_by_node(status)[""].view();
 }
 
 // The list of the nodes shows a few VMs at a glance, so they need no second list.
@@ -380,14 +379,8 @@ Json problems_view(const Json& status) {
 
 Json filter_view(const Json& status, const VmFilter& filter) {
   const Json& vms = status.at("vms");
-  if (vms.size() <= kMaxExpandedNames && !filter.is_set()) return nullptr;
   std::map<VmStatus, std::size_t> counts;
-  std::size_t matches = 0;
-  for (const Json& vm : vms) {
-    const VmRow row = row_of(vm);
-    ++counts[row.state];
-    if (filter.matches(row)) ++matches;
-  }
+  for (const Json& vm : vms) ++counts[enum_at<VmStatus>(vm, "state")];
   std::string totals;
   Json states = Json::array();
   for (const VmStatus state : all_values<VmStatus>()) {
@@ -400,7 +393,6 @@ Json filter_view(const Json& status, const VmFilter& filter) {
     nodes.push_back({{"name", node.at("name")}, {"selected", node.at("name") == filter.node}});
   }
   return {{"totals", count_text(vms.size(), "VM", "VMs") + (vms.empty() ? "" : ": " + totals)},
-          {"matches", filter.is_set() ? Json(matches) : Json()},
           {"part", filter.name},
           {"states", states},
           {"hosts", nodes},
@@ -444,9 +436,13 @@ Json reserve_view(const Json& reserve) {
                                      text_at(domain.at("limit"), "reason")));
     }
   }
-  return {{"text", text},         {"pips", pips},
-          {"limit", limit},       {"capacity_text", limited_by_capacity ? "" : failures(capacity)},
-          {"blocking", blocking}, {"remedy", reserve.at("remedy")}};
+  return {{"text", text},
+          {"pips", pips},
+          {"limit", limit},
+          {"capacity_text", limited_by_capacity ? "" : failures(capacity)},
+          {"blocking", blocking},
+          {"remedy", reserve.at("remedy")},
+          {"advice", reserve.at("ok") ? Json() : advice_view("reserve_insufficient")}};
 }
 
 }  // namespace clusterd::web

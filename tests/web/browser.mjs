@@ -23,7 +23,8 @@ export async function openBrowser() {
     executablePath: process.env.CHROMIUM ?? findProgram("chromium"),
     // Keep Chromium from contacting its vendor's servers, which an isolated machine blocks.
     args: ["--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
-      "--disable-component-update", "--disable-sync"],
+      "--disable-component-update", "--disable-sync",
+      "--host-resolver-rules=MAP n1 127.0.0.1, MAP n2 127.0.0.1"], // the nodes of states.cc
   });
 }
 

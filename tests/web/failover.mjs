@@ -42,12 +42,15 @@ async function watch(page) {
 const browser = await openBrowser();
 try {
   let page = null;
+  let orphan = null; // the page of LOST, which stays open
   for (const origin of origins) {
-    if (page) await page.finish();
+    if (page && page !== orphan) await page.finish();
     page = await openPage(browser, origin);
     assert.equal(await page.locator("#summary").getAttribute("data-code"), "healthy");
     assert.deepEqual(await violations(page), []);
-    report({ loaded: await page.locator("#source").getAttribute("data-node") });
+    const loaded = await page.locator("#source").getAttribute("data-node");
+    if (loaded === lost) orphan = page;
+    report({ loaded });
   }
   await picture(page, "web-healthy");
   page.setDefaultTimeout(60_000);
@@ -58,6 +61,10 @@ try {
   report(await watch(page));
   assert.deepEqual(await violations(page), []);
   await picture(page, "web-failover");
+  await orphan.locator("#offline a").first().waitFor();
+  const offered = await orphan.locator("#offline a").allInnerTexts();
+  assert.equal(offered.length, origins.length - 1);
+  assert.ok(!offered.includes(lost), "the page offers its own node");
   await page.finish();
 } finally {
   await browser.close();

@@ -8,7 +8,7 @@ import { openBrowser, openPage, picture, violations, whatIfCheckbox } from "./br
 
 const FIRST_PAINT_MS = 1000;
 
-// Serves one state while `work(origin)` runs.
+// Serves one state while `work(origin, server)` runs.
 async function serving(state, work) {
   const server = spawn(process.argv[2], [state], { stdio: ["pipe", "pipe", "inherit"] });
   const port = await new Promise((resolve, reject) => {
@@ -16,7 +16,7 @@ async function serving(state, work) {
     server.once("exit", (code) => reject(new Error(`web-states exited with ${code}`)));
   });
   try {
-    await work(`http://127.0.0.1:${port}`);
+    await work(`http://127.0.0.1:${port}`, server);
   } finally {
     server.stdin.end();
   }
@@ -28,20 +28,23 @@ const displays = {
   narrow: { viewport: { width: 390, height: 844 } },
 };
 
+async function checkLayout(page, label) {
+  assert.deepEqual(await violations(page), [], label);
+  const wide = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
+  assert.ok(wide <= 0, `${label}: ${wide} pixels wider than the window`);
+}
+
 async function checkAllDisplays(browser, state, code, subjects, firstAlarm) {
   await serving(state, async (origin) => {
     for (const [display, options] of Object.entries(displays)) {
-      const page = await openPage(browser, origin, "/?vm=db2&down=n2", options);
+      const page = await openPage(browser, origin, "/?down=n2", options);
       const summary = await page.locator("#summary").evaluate((section) => ({
         ...section.dataset,
         firstAlarm: section.querySelector(".alarms li")?.dataset.code ?? null,
       }));
       assert.deepEqual(summary, { code, subjects, firstAlarm });
-      assert.deepEqual(await violations(page), [], `${state}, ${display}`);
-      const wide = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
-      assert.ok(wide <= 0, `${state}, ${display}: ${wide} pixels wider than the window`);
-      await page.locator("#vm .close").click();
-      await page.locator("#vm").waitFor({ state: "detached" });
+      assert.equal(await page.locator(".alarms li:not(:has(.advice code))").count(), 0);
+      await checkLayout(page, `${state}, ${display}`);
       await picture(page, `${state}-${display}`);
       await page.finish();
     }
@@ -53,12 +56,6 @@ async function byKeyboard(browser) {
   await serving("healthy", async (origin) => {
     const page = await openPage(browser, origin);
     await page.evaluate(() => { globalThis.notReloaded = true; });
-    await page.getByRole("link", { name: "web2", exact: true }).focus();
-    await page.keyboard.press("Enter");
-    await page.locator("#vm:focus").waitFor();
-    assert.equal(await page.locator("#vm h2").innerText(), "web2");
-    await page.keyboard.press("Escape");
-    await page.locator("#vm").waitFor({ state: "detached" });
     await whatIfCheckbox(page, "down", "n3").focus();
     await page.keyboard.press("Space");
     await page.keyboard.press("Enter");
@@ -76,7 +73,7 @@ async function byKeyboard(browser) {
     await page.locator("#what-if input:checked").waitFor({ state: "detached" });
     assert.ok(await page.evaluate(() => globalThis.notReloaded), "the page was reloaded");
     await page.finish();
-    console.log("healthy: the VM panel and the what-if form work with the keyboard");
+    console.log("healthy: the what-if form works with the keyboard");
   });
 }
 
@@ -85,7 +82,7 @@ async function withoutScripts(browser) {
     const page = await openPage(browser, origin, "/", { javaScriptEnabled: false });
     await page.getByRole("link", { name: "app1", exact: true }).click();
     await page.getByRole("heading", { name: "app1" }).waitFor();
-    await page.locator("#vm .close").click();
+    await page.locator("#cluster a").click();
     await whatIfCheckbox(page, "down", "n4").check();
     await page.locator("#what-if button").click();
     await page.locator("#forecast").waitFor();
@@ -96,14 +93,19 @@ async function withoutScripts(browser) {
 
 async function withoutQuorum(browser) {
   await serving("alone", async (origin) => {
-    const page = await openPage(browser, origin, "/?vm=web1&down=n3");
+    const page = await openPage(browser, origin, "/?down=n3");
     assert.equal(await page.locator("main .ok").count(), 0, "an element is shown as healthy");
     assert.equal(await page.locator("#node-n1").getAttribute("data-state"), "unknown");
-    assert.equal(await page.locator("#vm .state").getAttribute("data-state"), "unknown");
     assert.equal(await page.locator("#reserve .pip.have").count(), 0);
     assert.equal(await page.locator("#reserve [data-limit=quorum]").count(), 1);
     assert.deepEqual(await violations(page), []);
     await picture(page, "alone-light");
+    for (const path of ["/vms", "/nodes/n1", "/nodes/n2", "/vms/web1"]) {
+      await page.goto(origin + path);
+      assert.equal(await page.locator("#cluster").getAttribute("data-code"), "no_quorum");
+      assert.equal(await page.locator("main .ok").count(), 0, `${path} shows a healthy part`);
+    }
+    assert.equal(await page.locator("#vm .state").getAttribute("data-state"), "unknown");
     await page.finish();
     console.log("alone: without quorum no node or VM is shown as healthy");
   });
@@ -163,6 +165,95 @@ async function detectionTime(browser) {
   });
 }
 
+// Opens `path` at desktop and phone width, and expects each of `selectors` once.
+async function checkDetails(browser, state, path, selectors) {
+  await serving(state, async (origin) => {
+    for (const display of ["light", "narrow"]) {
+      const page = await openPage(browser, origin, path, displays[display]);
+      for (const selector of selectors) {
+        assert.equal(await page.locator(selector).count(), 1, selector);
+      }
+      await checkLayout(page, `${state}, ${path}, ${display}`);
+      await picture(page, `${state}${path.replaceAll("/", "-")}-${display}`);
+      await page.finish();
+    }
+    console.log(`${state}: ${path} is complete and accessible`);
+  });
+}
+
+async function vmTable(browser) {
+  await serving("large", async (origin) => {
+    const page = await openPage(browser, origin, "/vms");
+    await page.evaluate(() => { globalThis.notReloaded = true; });
+    const first = (selector) => page.locator(`#vms tbody tr:first-child${selector}`).waitFor();
+    await first(".bad");
+    assert.equal(await page.locator("#vms").getAttribute("data-matches"), "10000");
+    assert.equal(await page.locator("#vms tbody tr").count(), 100);
+    await picture(page, "large-vms-light");
+    await page.locator("th.name a").focus();
+    await page.keyboard.press("Enter");
+    await first("#vm-app1");
+    await page.locator("#next").click();
+    await first("#vm-app101");
+    await page.locator("input[name=name]").fill("db333");
+    await page.keyboard.press("Enter");
+    await first("#vm-db333");
+    await page.locator("th.name a").click();
+    await first("#vm-db3333");
+    assert.ok(await page.evaluate(() => globalThis.notReloaded), "the page was reloaded");
+    await page.finish();
+    console.log("large: the table of 10,000 VMs can be sorted, paged and filtered");
+  });
+}
+
+async function runbookLink(browser) {
+  await serving("lost", async (origin) => {
+    const page = await openPage(browser, origin);
+    const advice = page.locator("[data-code=alarm_node_fencing] .advice");
+    assert.equal(await advice.locator("code").innerText(), "clusterctl fence-test n1");
+    await advice.locator("a").click();
+    await page.getByRole("heading", { name: "ClusterdFencingStalled" }).waitFor();
+    await page.finish();
+    console.log("lost: the alarm shows its command, and the node serves its runbook");
+  });
+}
+
+// A stopped process keeps its connections open, like a host that has lost power.
+async function silentNode(browser) {
+  await serving("healthy", async (origin, server) => {
+    const named = origin.replace("127.0.0.1", "n2");
+    const context = await browser.newContext(displays.narrow);
+    const tunnel = await context.newPage();
+    await tunnel.goto(`${origin}/vms`);
+    const direct = await context.newPage();
+    await direct.goto(`${named}/vms?sort=node`);
+    const connected = () => Promise.all(
+      [tunnel, direct].map((page) => page.locator("#live.on").waitFor({ state: "attached" })));
+    await connected();
+    server.kill("SIGSTOP");
+    try {
+      assert.match(await tunnel.locator("#offline code").innerText(), /^ssh -L .* n1$/);
+      await direct.locator("#offline a").first().waitFor();
+      const links = await direct.locator("#offline a")
+        .evaluateAll((all) => all.map(({ href }) => href));
+      assert.deepEqual(links,
+        ["n1", "n3", "n4"].map((node) => direct.url().replace("//n2", `//${node}`)));
+      await picture(direct, "disconnected-narrow");
+    } finally {
+      server.kill("SIGCONT");
+    }
+    await connected();
+    assert.equal(await direct.locator("#offline *").count(), 0);
+    // The server rejects most requests from another site, but must accept a link from one.
+    const other = origin.replace("127.0.0.1", "n1");
+    await tunnel.evaluate((address) => { location.href = address; }, `${other}/vms`);
+    await tunnel.waitForURL(`${other}/vms`);
+    await tunnel.locator("#vms").waitFor();
+    await context.close();
+    console.log("healthy: the page offers the other nodes while its own is silent, and reconnects");
+  });
+}
+
 async function firstPaint(browser) {
   await serving("large", async (origin) => {
     const times = [];
@@ -178,7 +269,7 @@ async function firstPaint(browser) {
       await page.finish();
     }
     const best = Math.min(...times);
-    console.log(`large: 6000 VMs, first paint after ${times.map(Math.round).join(", ")} ms`);
+    console.log(`large: 10,000 VMs, first paint after ${times.map(Math.round).join(", ")} ms`);
     const [load] = loadavg();
     if (load > 2 * cpus().length) {
       console.log(`  time limit not checked: the machine is overloaded (load ${load.toFixed(1)})`);
@@ -190,6 +281,19 @@ async function firstPaint(browser) {
 
 const browser = await openBrowser();
 try {
+  await checkDetails(browser, "healthy", "/vms/db2",
+    ["#disks div:has-text('rbd:vms/db2')", "#addresses div:has-text('192.0.2.17')",
+      "#checks [data-kind=tcp]"]);
+  await checkDetails(browser, "backups", "/vms/web2",
+    ["#vm [data-code=backup_overdue] .advice", "#backup [data-kind=backup][data-state=overdue]"]);
+  await checkDetails(browser, "standby", "/vms/shop2", ["#replica [data-state=late]"]);
+  await checkDetails(browser, "lost", "/nodes/n1",
+    ["#node [data-code=alarm_node_fencing]", "[data-device=bmc-n1]"]);
+  await checkDetails(browser, "duplicate", "/vms", ["#vms tr:first-child#vm-db2"]);
+  await checkDetails(browser, "healthy", "/runbooks/ClusterdBackupFailing", [".runbook table"]);
+  await runbookLink(browser);
+  await silentNode(browser);
+  await vmTable(browser);
   await checkAllDisplays(browser, "healthy", "healthy", "", null);
   await checkAllDisplays(browser, "lost", "node_lost", "n1", "alarm_node_fencing");
   await checkAllDisplays(browser, "duplicate", "vm_duplicate", "db2", "alarm_vm_duplicate");

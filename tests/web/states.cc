@@ -69,7 +69,16 @@ ClusterBuilder cluster_of(int workers, int vms) {
 }
 
 ClusterState healthy() {
-  return cluster_of(3, 3).build();
+  ClusterBuilder cluster = cluster_of(3, 3);
+  VmDeclaration& vm = cluster.declaration("db2");
+  vm.domain.devices["disk/vda"].writes = "rbd:vms/db2 at mon1.example.org,mon2.example.org";
+  vm.domain.devices["disk/sda"].reads = {"/srv/images/tools.iso"};
+  vm.domain.devices["interface/52:54:00:12:34:56"] = {};
+  HealthPolicy& health = vm.policy.health.emplace();
+  health.address = "192.0.2.17";
+  health.guest_agent.emplace();
+  health.probes = {{.name = "postgres", .port = 5432}};
+  return cluster.build();
 }
 
 ClusterState lost() {
@@ -120,9 +129,9 @@ ClusterState standby(LocalView& local) {
   return cluster.build();
 }
 
-// 6,000 VMs. Those of n1 have just been recovered, and some of them are unhealthy.
+// 10,000 VMs. Those of n1 have just been recovered, and some of them are unhealthy.
 ClusterState large() {
-  ClusterBuilder cluster = cluster_of(15, 400);
+  ClusterBuilder cluster = cluster_of(25, 400);
   ClusterState& state = cluster.state();
   FailoverRecord& record = state.failovers[1];
   record.id = 1;
@@ -134,14 +143,14 @@ ClusterState large() {
   for (auto& [id, vm] : state.vms.edit_all()) {
     if (!vm.holders.contains(cluster.host("n1"))) continue;
     vm.holders.clear();
-    cluster.run(vm.name, "n16");
+    cluster.run(vm.name, "n26");
     VmRecovery& recovery = record.vms[id];
     record.names[id] = vm.name;
-    recovery.to = cluster.node_id("n16");
+    recovery.to = cluster.node_id("n26");
     recovery.planned = record.ring + Duration(520);
     recovery.active = record.ring + Duration(900 + 11 * ++number);
     add_event(state, 59'100 - 11 * number, EventKind::vm_running,
-              notice::vm_running(vm.name, "n16"));
+              notice::vm_running(vm.name, "n26"));
     if (number % 90 != 0) continue;
     vm.holders.begin()->second.health = Health::unhealthy;
     vm.holders.begin()->second.health_reason =
@@ -163,6 +172,7 @@ int serve(ClusterState state, LocalView local, bool alone, const std::string& po
   web::Site site("n2", [&] { return cache.responder(); });
   HttpServerOptions options;
   options.listen = "127.0.0.1:" + port;
+  options.names = {"n1", "n2"};
   options.log = [](const std::string& line) { std::fprintf(stderr, "%s\n", line.c_str()); };
   const auto server = HttpServer::open(site, std::move(options));
   if (!server) {

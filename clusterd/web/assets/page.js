@@ -2,6 +2,11 @@
 // server renders all HTML, so the page also works without this script.
 "use strict";
 
+const PROBE_INTERVAL_MS = 3000;
+const PROBE_TIMEOUT_MS = 5000;
+const PAGE_TIMEOUT_MS = 30_000;
+
+const offline = () => document.getElementById("offline");
 const live = () => document.getElementById("live");
 let busy = false;
 let outdated = false;
@@ -46,11 +51,14 @@ async function refresh() {
   try {
     while (outdated) {
       outdated = false;
-      const response = await fetch(location.href);
-      if (!response.ok) throw new Error(await response.text());
+      const response = await fetch(location.href, { signal: AbortSignal.timeout(PAGE_TIMEOUT_MS) });
+      // The page of a VM that was deleted has the status 404, and is shown like any other.
+      if (!response.ok && response.status !== 404) throw new Error(await response.text());
       const next = new DOMParser().parseFromString(await response.text(), "text/html");
+      if (!next.getElementById("source")) throw new Error("The response is not a page of clusterd");
       document.title = next.title;
       patch(document.body, next.body);
+      if (stream?.readyState === EventSource.OPEN) markConnected();
     }
   } catch (error) {
     markDisconnected();
@@ -70,6 +78,7 @@ async function visit(address) {
   await show();
   const target = document.getElementById(location.hash.slice(1));
   if (target) target.focus();
+  else scrollTo(0, 0);
 }
 
 document.addEventListener("click", (event) => {
@@ -88,18 +97,45 @@ document.addEventListener("submit", (event) => {
   visit(address);
 });
 
-document.addEventListener("keydown", (event) => {
-  const close = document.querySelector("#vm .close");
-  if (event.key === "Escape" && close) close.click();
-});
-
 addEventListener("popstate", show);
+
+function element(name, properties, ...children) {
+  const made = Object.assign(document.createElement(name), properties);
+  made.append(...children);
+  return made;
+}
+
+// Returns a paragraph that leads to the same page on the other nodes. The content security policy
+// forbids requests to them, so the script cannot know which of them respond.
+function otherNodes(names) {
+  if (/^(localhost|127\.[\d.]+|\[::1\])$/.test(location.hostname)) {
+    const port = location.port || (location.protocol === "https:" ? 443 : 80);
+    const command = element("code", {}, `ssh -L ${port}:127.0.0.1:9466 ${names[0]}`);
+    return element("p", {}, `Open the tunnel to another node (${names.join(", ")}), and this page reconnects: `, command);
+  }
+  const links = names.map((name) => {
+    const address = new URL(location.href);
+    address.hostname = name;
+    return element("a", { href: address.href }, name);
+  });
+  return element("p", {}, "Open this page on another node:", ...links.flatMap((link) => [" ", link]));
+}
 
 // Outdated data must never appear to be current.
 function markDisconnected() {
   if (live().className === "lost") return;
   live().className = "lost";
-  live().textContent = `Disconnected since ${new Date().toISOString().slice(11, 19)} UTC. The data is outdated.`;
+  document.title = `Disconnected - ${document.title}`;
+  const { node, others } = document.getElementById("source").dataset;
+  const since = new Date().toISOString().slice(11, 19);
+  offline().replaceChildren(
+    element("b", {}, `Disconnected from ${node} since ${since} UTC. The data is outdated.`),
+    others ? otherNodes(others.split(" ")) : "");
+}
+
+function markConnected() {
+  live().className = "on";
+  offline().replaceChildren();
 }
 
 let stream = null;
@@ -108,16 +144,27 @@ function listen() {
   stream = null;
   if (document.hidden) return;
   stream = new EventSource("/api/v1/events");
-  stream.addEventListener("open", async () => {
-    live().textContent = "";
-    live().className = "on";
-    refresh(); // the state may have changed before the stream was opened
-  });
+  stream.addEventListener("open", refresh); // the state may have changed before it was opened
   stream.addEventListener("changed", refresh);
-  stream.addEventListener("error", () => {
-    markDisconnected();
-    if (stream && stream.readyState === EventSource.CLOSED) setTimeout(listen, 5000);
-  });
+  stream.addEventListener("error", markDisconnected);
 }
+
+// A host that loses power does not close the event stream, so only a request detects that. The
+// first response after a disconnection opens a new stream.
+async function probe() {
+  try {
+    if (document.hidden) return;
+    const response = await fetch("/icon.svg", { cache: "no-store", signal: AbortSignal.timeout(PROBE_TIMEOUT_MS) });
+    await response.text();
+    if (!response.ok) markDisconnected();
+    else if (live().className === "lost") listen();
+  } catch (error) {
+    markDisconnected();
+  } finally {
+    setTimeout(probe, PROBE_INTERVAL_MS);
+  }
+}
+
 document.addEventListener("visibilitychange", listen);
 listen();
+setTimeout(probe, PROBE_INTERVAL_MS);

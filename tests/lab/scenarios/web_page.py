@@ -3,7 +3,8 @@
 
 First, hostile HTTP clients must not disturb Corosync or the daemon on n1. Then the page is opened
 on each node, and its what-if forecast must equal that of clusterctl. Finally n2 loses power, and
-the open page must show the alarm and the recovery without a reload.
+the open page must show the alarm and the recovery without a reload. The page of n2 must offer the
+other nodes.
 """
 
 import contextlib

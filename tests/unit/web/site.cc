@@ -235,16 +235,16 @@ TEST_CASE("web: an invalid request is rejected with a code and a message") {
 TEST_CASE("web: the page shows a failover in progress, and escapes all external text") {
   SiteFixture fixture;
   const HttpResponse response =
-      fixture.get("/", {{"vm", "web1"}, {"down", "n2"}, {"history_vm", "\"><b>"}, {"hours", "0"}});
+      fixture.get("/", {{"down", "n2"}, {"history_vm", "\"><b>"}, {"hours", "0"}});
   CHECK(response.status == 200);
   for (const char* part :
        {R"(data-code="vms_starting")", R"(data-kind="start" data-node="n2")",
         R"(id="node-n1" class="off" data-state="dead")", R"(data-state="pending")", ">big</a>",
-        R"(id="failover-1" data-code="incomplete")", "&lt;script&gt;alert(",
-        R"(value="&quot;&gt;&lt;b&gt;")", "&amp;history_vm=%22%3E%3Cb%3E"}) {
+        R"(id="failover-1" data-code="incomplete")", R"(value="&quot;&gt;&lt;b&gt;")"}) {
     INFO(part);
     CHECK(response.body.find(part) != std::string::npos);
   }
+  CHECK_THAT(fixture.get("/", {{"hours", "0"}}).body, Catch::Contains("&lt;script&gt;alert("));
   for (const char* part : {"<script>", "{{", R"(data-code="")"}) {
     INFO(part);
     CHECK(response.body.find(part) == std::string::npos);
@@ -252,14 +252,46 @@ TEST_CASE("web: the page shows a failover in progress, and escapes all external 
 }
 
 TEST_CASE("web: the page reports a selected VM or node that does not exist") {
-  const std::string page = SiteFixture().get("/", {{"vm", "missing"}, {"down", "n9"}}).body;
-  CHECK(page.find(R"(data-code="unknown_vm")") != std::string::npos);
-  CHECK(page.find(R"(data-code="unknown_node")") != std::string::npos);
+  SiteFixture fixture;
+  CHECK_THAT(fixture.get("/", {{"down", "n9"}}).body,
+             Catch::Contains(R"(data-code="unknown_node")"));
+  CHECK_THAT(fixture.get("/nodes/n9").body, Catch::Contains(R"(data-code="unknown_node")"));
+  CHECK_THAT(fixture.get("/vms/missing").body, Catch::Contains(R"(data-code="unknown_vm")"));
+  for (const char* path : {"/vms/<b>", "/nodes/<b>", "/nodes/", "/vms/web1/x", "/runbooks/",
+                           "/runbooks/<b>", "/runbooks/../page"}) {
+    INFO(path);
+    CHECK(fixture.get(path).status == 404);
+    CHECK_THAT(fixture.get(path).body, !Catch::Contains("<b>"));
+  }
+}
+
+TEST_CASE_METHOD(SiteFixture, "page: a VM shows its devices and checks, but no probe arguments") {
+  VmDeclaration& vm = cluster.declaration("web1");
+  vm.domain.devices["disk/vda"].writes = "/srv/<i>.qcow2";
+  vm.domain.devices["disk/sda"].reads = {"https:tools.iso?token=SECRET at example.org"};
+  vm.domain.devices["interface/52:54:00:12:34:56"].needs = {{NeedKind::bridge, "br7"}};
+  vm.profile = "checked";
+  HealthPolicy& health = cluster.state().config.profiles["checked"].health.emplace();
+  health.address = "192.0.2.17";
+  health.repair = {"/bin/SECRET"};
+  health.probes = {
+      {.name = "shop", .kind = ProbeKind::http, .port = 8080, .path = "/SECRET", .body = "SECRET"},
+      {.name = "sql", .kind = ProbeKind::exec, .command = {"psql", "SECRET"}}};
+  const std::string html = get("/vms/web1").body;
+  for (const char* part : {"/srv/&lt;i&gt;.qcow2", "tools.iso", "52:54:00:12:34:56", "br7",
+                           "192.0.2.17", "8080", R"(data-kind="exec")", "&lt;script&gt;alert("}) {
+    CHECK_THAT(html, Catch::Contains(part));
+  }
+  const std::string json = get("/api/v1/vms/web1/explain").body;
+  CHECK_THAT(html + json, !Catch::Contains("SECRET"));
+  const Json document = description();
+  check_shape(document, document.at("components").at("schemas").at("Explanation"),
+              Json::parse(json), "");
 }
 
 TEST_CASE("web: a request takes at most one snapshot of the state") {
   SiteFixture fixture;
-  const HttpResponse page = fixture.get("/", {{"vm", "web1"}, {"down", "n2"}, {"drain", "n3"}});
+  const HttpResponse page = fixture.get("/", {{"down", "n2"}, {"drain", "n3"}});
   CHECK(fixture.snapshots == 1);
   CHECK(page.body.find("name=\"drain\" value=\"n3\" checked") != std::string::npos);
   CHECK(page.body.find("name=\"down\" value=\"n3\">") != std::string::npos);
@@ -276,7 +308,7 @@ TEST_CASE("web: the page reports that the cluster is not initialized") {
   const HttpResponse serve_query = fixture.get("/");
   CHECK(serve_query.status == 200);
   CHECK(serve_query.body.find(R"(data-code="not_initialized")") != std::string::npos);
-  CHECK(serve_query.body.find("<h1>clusterd</h1>") != std::string::npos);
+  CHECK(serve_query.body.find(">clusterd</a></h1>") != std::string::npos);
 }
 
 TEST_CASE("web: a stream begins after the client's last event, or with the next event") {
@@ -293,17 +325,37 @@ TEST_CASE("web: a stream begins after the client's last event, or with the next 
 TEST_CASE_METHOD(SiteFixture, "page: many VMs are shown as problems first, and can be filtered") {
   for (int i = 1000; i < 1250; ++i) cluster.vm("app" + std::to_string(i), {.on = "n2"});
   const auto links = [](const std::string& html, const std::string& vm) {
-    return html.find("/?vm=" + vm);
+    return html.find("/vms/" + vm);
   };
   const std::string whole = get("/").body;
   const std::size_t problems = whole.find(R"(id="problems")");
   CHECK(problems < links(whole, "big"));
-  CHECK(links(whole, "big") < whole.find(R"(id="filter")"));
+  CHECK(links(whole, "big") < whole.find(R"(id="totals")"));
   CHECK(links(whole, "app1249") == std::string::npos);
-  const std::string found = get("/", {{"name", "p124"}, {"node", "n2"}}).body;
+  const std::string found = get("/vms", {{"name", "p124"}, {"node", "n2"}}).body;
   CHECK(found.find(R"(data-matches="10")") != std::string::npos);
-  CHECK(links(found, "app1249&amp;name=p124&amp;node=n2") != std::string::npos);
+  CHECK(links(found, "app1249") != std::string::npos);
+  CHECK_THAT(found, Catch::Contains("sort=memory&amp;name=p124&amp;node=n2"));
   CHECK(links(found, "app1000") == std::string::npos);
+}
+
+TEST_CASE_METHOD(SiteFixture, "page: the table of VMs is sorted before it is divided into pages") {
+  for (int i = 1; i <= 250; ++i) cluster.vm("app" + std::to_string(i), {.on = "n2"});
+  const auto first = [&](web::Parameters query) {
+    const std::string html = get("/vms", std::move(query)).body;
+    const std::string row = "<tr id=\"vm-";
+    if (html.find(row) == html.npos) return std::string();
+    const std::size_t name = html.find(row) + row.size();
+    return html.substr(name, html.find('"', name) - name);
+  };
+  CHECK(first({}) == "big");
+  CHECK(first({{"sort", "nonsense"}}) == "big");
+  CHECK(first({{"sort", "name"}, {"page", "0"}}) == "app1");
+  CHECK(first({{"sort", "name"}, {"page", "2"}}) == "app101");
+  CHECK(first({{"sort", "name"}, {"page", "99999999999999999999999"}}) == "app201");
+  CHECK(first({{"sort", "name"}, {"descending", "1"}}) == "web1");
+  CHECK(first({{"sort", "memory"}, {"descending", "1"}}) == "big");
+  CHECK(first({{"name", "nothing"}}).empty());
 }
 
 TEST_CASE_METHOD(SiteFixture, "page: a node with a fresh sample shows its measured load") {

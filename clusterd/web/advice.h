@@ -1,0 +1,37 @@
+// The runbook and the next command for each problem that the page shows.
+#pragma once
+
+#include <span>
+#include <string>
+#include <string_view>
+
+#include "clusterd/web/view.h"
+
+namespace clusterd::web {
+
+struct Advice {
+  std::string_view code;  // of an alarm, or of a condition that the page derives from the status
+  const char* runbook;    // the name of a file in docs/runbooks, without "Clusterd" and ".md"
+  const char* when;       // the purpose or the precondition of the command
+  const char* command;    // "{vm}" stands for the argument `vm` of the alarm
+};
+
+[[nodiscard]] std::span<const Advice> all_advice();
+
+// Returns the variables of assets/advice.html, or null if `code` has no advice. An argument that
+// `arguments` lacks, or that is not a plain name, becomes a placeholder such as VM. A command is
+// therefore safe to paste into a shell.
+[[nodiscard]] Json advice_view(std::string_view code, const Json& arguments = Json::object());
+
+// Returns the variables of assets/alarms.html for an array of notices.
+[[nodiscard]] Json alarms_view(const Json& alarms);
+
+// Returns the alarms of `status` whose argument `key`, "vm" or "node", is `name`.
+[[nodiscard]] Json alarms_about(const Json& status, const std::string& key,
+                                const std::string& name);
+
+// Returns the HTML of the runbook with this full name, or an empty string if there is none. Links
+// to other documents become text, because only the runbooks are embedded in the program.
+[[nodiscard]] std::string runbook_html(const std::string& name);
+
+}  // namespace clusterd::web

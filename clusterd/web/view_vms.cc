@@ -1,0 +1,209 @@
+// The views of the table of VMs, of the page of one VM, and of the page of one node.
+#include <fmt/core.h>
+
+#include <algorithm>
+#include <cstring>
+
+#include "clusterd/base/text.h"
+#include "clusterd/web/advice.h"
+#include "clusterd/web/format.h"
+#include "clusterd/web/view.h"
+
+namespace clusterd::web {
+namespace {
+
+constexpr std::size_t kRowsPerPage = 100;
+
+// A column is sorted by a number, then by a text, and then by the name of the VM.
+using SortKey = std::pair<std::int64_t, std::string>;
+struct Column {
+  const char* key;
+  const char* title;
+  SortKey (*value)(const Json& vm);
+};
+
+// A VM that should run but is stopped is a problem, although its state alone is not.
+Tone vm_tone(const Json& vm) {
+  const VmRow row = row_of(vm);
+  const Tone tone = tone_of(row.state, row.health);
+  return has_problem(row) ? std::min(tone, Tone::warn) : tone;
+}
+
+Tone readiness_tone(const Json& vm) {
+  if (vm.at("readiness").is_null()) return Tone::off;
+  const Json& best = vm.at("readiness").at("best");
+  if (best == yaml_value(Readiness::ready)) {
+    return enum_at<VmStatus>(vm, "state") == VmStatus::unknown ? Tone::off : Tone::ok;
+  }
+  return best.is_null() || best == yaml_value(Readiness::unknown) ? Tone::warn : Tone::bad;
+}
+
+Json readiness_view(const Json& vm) {
+  const Json& readiness = vm.at("readiness");
+  std::string label = readiness.is_null() ? "not checked" : text_at(readiness, "best");
+  std::replace(label.begin(), label.end(), '_', ' ');
+  return {{"tone", css_class(readiness_tone(vm))},
+          {"label", label.empty() ? "no other node" : label}};
+}
+
+SortKey by_tone(Tone tone, std::string text) {
+  return {static_cast<std::int64_t>(tone), std::move(text)};
+}
+
+SortKey by_number(const Json& number) {
+  return {number.get<std::int64_t>(), ""};
+}
+
+constexpr Column kColumns[] = {
+    {"name", "Name", [](const Json&) { return SortKey(); }},
+    {"state", "State", [](const Json& vm) { return by_tone(vm_tone(vm), text_at(vm, "state")); }},
+    {"node", "Node", [](const Json& vm) { return SortKey(0, text_at(vm, "node")); }},
+    {"readiness", "Readiness", [](const Json& vm) { return by_tone(readiness_tone(vm), ""); }},
+    {"memory", "Memory", [](const Json& vm) { return by_number(vm.at("memory")); }},
+    {"vcpus", "vCPUs", [](const Json& vm) { return by_number(vm.at("vcpus")); }},
+    {"priority", "Priority", [](const Json& vm) { return by_number(vm.at("priority")); }}};
+
+// Texts are compared like version numbers, so that web2 precedes web10.
+std::vector<const Json*> sorted_vms(const Json& vms, const VmFilter& filter, const Column& column) {
+  struct Entry {
+    SortKey key;
+    const char* name;
+    const Json* vm;
+  };
+  std::vector<Entry> entries;
+  for (const Json& vm : vms) {
+    if (!filter.matches(row_of(vm))) continue;
+    entries.push_back({column.value(vm), vm.at("name").get_ref<const std::string&>().c_str(), &vm});
+  }
+  std::sort(entries.begin(), entries.end(), [](const Entry& a, const Entry& b) {
+    if (a.key.first != b.key.first) return a.key.first < b.key.first;
+    const int order = ::strverscmp(a.key.second.c_str(), b.key.second.c_str());
+    return (order != 0 ? order : ::strverscmp(a.name, b.name)) < 0;
+  });
+  std::vector<const Json*> sorted;
+  for (const Entry& entry : entries) sorted.push_back(entry.vm);
+  return sorted;
+}
+
+Json table_row(const Json& vm) {
+  const VmRow row = row_of(vm);
+  Json view{{"tone", css_class(vm_tone(vm))},
+            {"label", vm_label(row.state, row.health)},
+            {"readiness", readiness_view(vm)},
+            {"memory_text", format_size(vm.at("memory"))}};
+  for (const char* key : {"name", "state", "node", "reason", "vcpus", "priority"}) {
+    view[key] = vm.at(key);
+  }
+  return view;
+}
+
+// Returns the advice for a problem that has not raised an alarm, or null.
+Json unalarmed_advice(const Json& vm) {
+  const VmRow row = row_of(vm);
+  const Json arguments{{"vm", vm.at("name")}};
+  if (!has_problem(row)) {
+    return readiness_tone(vm) == Tone::warn ? advice_view("readiness_unverified", arguments)
+                                            : Json();
+  }
+  if (row.state != VmStatus::running && row.state != VmStatus::migrating) {
+    return advice_view("vms_down", arguments);
+  }
+  return advice_view(row.health == Health::unknown ? "health_unknown" : "health_failing",
+                     arguments);
+}
+
+Json declaration_view(Json declaration) {
+  if (declaration.is_null()) return nullptr;
+  for (Json& check : declaration.at("checks")) {
+    check["interval"] = duration_text(check.at("interval_ms"));
+  }
+  declaration["has_checks"] = !declaration.at("checks").empty();
+  return declaration;
+}
+
+// Only a device that has reported the running node as "on" can confirm a fence.
+Json fence_device_view(Json device, bool current) {
+  const std::string unreachable =
+      joined(device.at("unreachable_from").get<std::vector<std::string>>());
+  const bool works = device.at("power") == "on" && device.at("verified") && unreachable.empty();
+  device["tone"] = css_class(!current ? Tone::off : works ? Tone::ok : Tone::warn);
+  device["unreachable"] = unreachable;
+  device["took"] = device.at("duration_ms") == 0 ? "" : duration_text(device.at("duration_ms"));
+  return device;
+}
+
+}  // namespace
+
+Json vm_table_view(const Json& status, const VmFilter& filter, const VmOrder& order) {
+  const Column* column = &kColumns[1];
+  for (const Column& one : kColumns) {
+    if (order.column == one.key) column = &one;
+  }
+  auto vms = sorted_vms(status.at("vms"), filter, *column);
+  if (order.descending) std::reverse(vms.begin(), vms.end());
+  const std::size_t pages =
+      std::max<std::size_t>(1, (vms.size() - 1 + kRowsPerPage) / kRowsPerPage);
+  const std::size_t page = std::clamp<std::size_t>(order.page, 1, pages);
+  const std::size_t first = (page - 1) * kRowsPerPage;
+  const std::size_t end = std::min(vms.size(), first + kRowsPerPage);
+  Json rows = Json::array();
+  for (std::size_t i = first; i < end; ++i) rows.push_back(table_row(*vms[i]));
+  Json columns = Json::array();
+  for (const Column& one : kColumns) {
+    const char* direction = order.descending ? "descending" : "ascending";
+    columns.push_back({{"key", one.key},
+                       {"title", one.title},
+                       {"sorted", &one == column ? direction : ""},
+                       {"reverses", &one == column && !order.descending}});
+  }
+  return {{"columns", columns},
+          {"rows", rows},
+          {"matches", vms.size()},
+          {"range", vms.empty() ? "No VM matches the filter"
+                                : fmt::format("{} to {} of {}", first + 1, end, vms.size())},
+          {"sort", column->key},
+          {"descending", order.descending},
+          {"previous", page > 1 ? Json(page - 1) : Json()},
+          {"next", page < pages ? Json(page + 1) : Json()}};
+}
+
+Json vm_view(const Json& status, const Json& explanation) {
+  const Json& vm = explanation.at("vm");
+  const std::string name = vm.at("name");
+  const Json alarms = alarms_about(status, "vm", name);
+  const Json& downtime = vm.at("downtime_ms");
+  Json view = vm;
+  view.update(table_row(vm));
+  view["alarms"] = alarms_view(alarms);
+  view["advice"] = alarms.empty() ? unalarmed_advice(vm) : Json();
+  view["has_health"] = enum_at<Health>(vm, "health") != Health::none;
+  view["downtime"] = downtime.is_null() ? "" : duration_text(downtime.at("total"));
+  view["rto"] = vm.at("rto_ms").is_null() ? "" : duration_text(vm.at("rto_ms"));
+  view["readiness_problems"] =
+      vm.at("readiness").is_null() ? Json() : vm.at("readiness").at("problems");
+  view["reasons"] = explanation.at("reasons");
+  view["nodes"] = explanation.at("nodes");
+  view["declaration"] = declaration_view(explanation.at("declaration"));
+  view["backup"] = vm_backup_view(status, name);
+  view["replica"] = vm_replica_view(status, name);
+  return view;
+}
+
+Json node_view(const Json& status, const std::string& name) {
+  for (Json& node : nodes_view(status)) {
+    if (node.at("name") != name) continue;
+    const auto state = enum_at<NodeStatus>(node, "state");
+    const bool current = status.at("cluster").at("synced") &&
+                         (state == NodeStatus::online || state == NodeStatus::maintenance);
+    for (Json& device : node.at("fence_devices")) device = fence_device_view(device, current);
+    const Json alarms = alarms_about(status, "node", name);
+    node["alarms"] = alarms_view(alarms);
+    node["advice"] =
+        state == NodeStatus::dead ? advice_view("node_dead", {{"node", name}}) : Json();
+    node["has_storages"] = !node.at("storages").empty();
+    return std::move(node);
+  }
+  return nullptr;
+}
+
+}  // namespace clusterd::web

@@ -1,0 +1,117 @@
+// Tests that every problem on the page has a runbook and a command.
+#include "clusterd/web/advice.h"
+
+#include <catch2/catch.hpp>
+#include <filesystem>
+#include <fstream>
+#include <regex>
+#include <set>
+
+#include "clusterd/notices/render.h"
+#include "tests/support/source_file.h"
+
+namespace advice_test {
+
+using namespace clusterd;
+using namespace clusterd::web;
+
+namespace {
+
+// An alarm is a notice that is named so, or that the engine adds to a list of alarms.
+std::set<std::string> alarm_codes() {
+  // These reach the list through a variable, so the search below cannot find them.
+  std::set<std::string> codes{
+      "after_start_failed",     "backup_failing",          "backup_job_overdue",
+      "backup_never_succeeded", "backup_overdue",          "cluster_disarmed",
+      "cluster_shut_down",      "disk_io_failing",         "disk_io_hung",
+      "http_listen_failed",     "nfs_lock_permanent",      "plan_awaits_site",
+      "rbd_blocklist_denied",   "rbd_client_unidentified", "rbd_release_failed",
+      "resource_failed",        "resource_stop_failed",    "site_listen_failed"};
+  for (const NoticeDefinition& notice : notice_catalog()) {
+    if (notice.code.starts_with("alarm_")) codes.emplace(notice.code);
+  }
+  const std::regex notice(R"(notice::(\w+))");
+  const std::string engine = test::source_file("clusterd/engine");
+  for (const auto& entry : std::filesystem::recursive_directory_iterator(engine)) {
+    if (entry.path().extension() != ".cc") continue;
+    std::ifstream file(entry.path());
+    for (std::string statement; std::getline(file, statement, ';');) {
+      const std::size_t at = statement.find("alarms.");
+      if (at == statement.npos) continue;
+      statement.erase(0, at);
+      for (std::smatch match; std::regex_search(statement, match, notice);) {
+        codes.insert(match[1]);
+        statement = match.suffix();
+      }
+    }
+  }
+  return codes;
+}
+
+Json alarm(const std::string& code, Json arguments) {
+  return {{"code", code}, {"args", std::move(arguments)}, {"message", "text"}};
+}
+
+}  // namespace
+
+TEST_CASE("web advice: every alarm has advice, and its command uses only the alarm's arguments") {
+  const auto codes = alarm_codes();
+  CHECK(codes.contains("storage_lost"));  // only the search finds this one
+  for (const std::string& code : codes) {
+    INFO("clusterd/web/advice.cc needs an entry for " << code);
+    const NoticeDefinition* notice = find_notice(code);
+    REQUIRE(notice != nullptr);
+    Json arguments = Json::object();
+    for (const std::string& parameter : notice->parameters) arguments[parameter] = "x";
+    CHECK_FALSE(advice_view(code, arguments).is_null());
+    for (const Advice& advice : all_advice()) {
+      if (advice.code != code) continue;
+      const std::string expected =
+          std::regex_replace(advice.command, std::regex(R"(\{\w+\})"), "x");
+      CHECK(advice_view(code, arguments).at("command") == expected);
+    }
+  }
+}
+
+TEST_CASE("web advice: every runbook exists, is embedded, and links only to other runbooks") {
+  const std::regex link("href=\"([^\"#]*)");
+  std::set<std::string> names{"README"};
+  for (const Advice& advice : all_advice()) names.insert(std::string("Clusterd") + advice.runbook);
+  for (const std::string& name : names) {
+    INFO(name);
+    CHECK(std::filesystem::exists(test::source_file("docs/runbooks/" + name + ".md")));
+    std::string html = runbook_html(name);
+    CHECK_FALSE(html.empty());
+    for (std::smatch match; std::regex_search(html, match, link); html = match.suffix()) {
+      INFO(match[1]);
+      CHECK_FALSE(runbook_html(match[1]).empty());
+    }
+  }
+}
+
+TEST_CASE("web advice: a command contains no argument that a shell would interpret") {
+  const auto command = [](const Json& vm) {
+    return advice_view("alarm_vm_down", {{"vm", vm}}).at("command");
+  };
+  CHECK(command("web-1.a") == "clusterctl explain vm web-1.a");
+  for (const Json& vm : Json::array({"a; reboot", "$(id)", "--force", "{vm}", "", nullptr, 1})) {
+    CHECK(command(vm) == "clusterctl explain vm VM");
+  }
+}
+
+TEST_CASE("web advice: the alarms about a VM include those that name it in their cause") {
+  const Json own = alarm("alarm_vm_down", {{"vm", "a"}});
+  const Json failing = alarm("backup_failing", {{"cause", alarm("x", {{"subject", "a"}})}});
+  const Json other = alarm("alarm_vm_down", {{"vm", "b"}, {"cause", own}});
+  const Json status{{"alarms", Json::array({own, other, failing})}};
+  CHECK(alarms_about(status, "vm", "a") == Json::array({own, failing}));
+  CHECK(alarms_about(status, "node", "a").empty());
+}
+
+TEST_CASE("web advice: thousands of alarms are counted, but not all listed") {
+  const Json view = alarms_view(Json::array_t(10'000, alarm("alarm_vm_down", {{"vm", "a"}})));
+  CHECK(view.at("expanded_alarms").size() + view.at("collapsed_alarms").size() == 200);
+  CHECK(view.at("omitted_alarms") == 9800);
+}
+
+}  // namespace advice_test
