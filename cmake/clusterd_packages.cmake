@@ -36,7 +36,8 @@ install(DIRECTORY etc/systemd/ DESTINATION /lib/systemd/system FILES_MATCHING PA
 install(FILES etc/sysusers.d/clusterd.conf DESTINATION /usr/lib/sysusers.d)
 install(FILES etc/tmpfiles.d/clusterd.conf DESTINATION /usr/lib/tmpfiles.d)
 install(FILES etc/clusterd/clusterd.yaml DESTINATION /etc/clusterd)
-install(DIRECTORY etc/corosync etc/prometheus etc/grafana etc/notify etc/examples/
+install(DIRECTORY etc/corosync etc/prometheus etc/grafana etc/notify etc/automation
+  etc/examples/
   DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples USE_SOURCE_PERMISSIONS PATTERN generate.py EXCLUDE)
 install(PROGRAMS fencing/contract/fence-contract DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples)
 install(FILES docs/README.md SECURITY.md DESTINATION ${CMAKE_INSTALL_DOCDIR})
@@ -151,7 +152,7 @@ clusterd_package(clusterctl admin "command-line client for the clusterd HA clust
 predicts the effect of node failures, and checks nodes for problems that would
 prevent a failover."
   # libvirt0 has the schema for domain XML.
-  RECOMMENDS "bash-completion, libvirt0, libnbd-bin, sleuthkit"
+  RECOMMENDS "bash-completion, libvirt0, libnbd-bin, openssh-client, sleuthkit"
   SUGGESTS "clusterd, guestfish, libvirt-clients")
 clusterd_package(clusterd-sim admin "simulator and replay tool for clusterd"
 "clusterd-sim replays the recording of a clusterd daemon and explains each

@@ -9,13 +9,13 @@
 #include "clusterd/ctl/forecast.h"
 #include "clusterd/ctl/format.h"
 #include "clusterd/ctl/operator_commands.h"
+#include "clusterd/ctl/remote.h"
 #include "clusterd/ctl/xml_changes.h"
 #include "clusterd/engine/admin/state_size.h"
 #include "clusterd/model/config/merge.h"
 #include "clusterd/model/limits.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/ctl_operator.h"
-#include "fencing/agent/agent_metadata.h"
 
 namespace clusterd::ctl {
 namespace {
@@ -112,7 +112,8 @@ int review_and_apply(const Options& options, ApplyConfiguration request,
 
 int apply_edited_file(const Options& options, const std::string& file, ConfigVersion base,
                       bool skip_schema) {
-  LoadedDeclarations loaded = load_declarations(file, agent_metadata);
+  LoadedDeclarations loaded =
+      load_declarations(file, std::bind_front(cluster_agent_metadata, options));
   const auto warnings = skip_schema ? std::vector<Finding>() : check_domain_schema(loaded);
   ApplyConfiguration request;
   request.upsert = std::move(loaded.declarations);
@@ -127,7 +128,9 @@ Commands apply_commands() {
   static std::set<std::string> force_vms;
   static bool skip_schema = false;
   const auto apply_files = [](const Options& options) {
-    LoadedDeclarations loaded = load_declarations(paths, agent_metadata);
+    if (const auto failed = check_host_reachable(options)) return finish(options, *failed);
+    LoadedDeclarations loaded =
+        load_declarations(paths, std::bind_front(cluster_agent_metadata, options));
     const auto warnings = skip_schema ? std::vector<Finding>() : check_domain_schema(loaded);
     ApplyConfiguration request;
     request.upsert = std::move(loaded.declarations);

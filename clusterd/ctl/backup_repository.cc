@@ -6,6 +6,7 @@
 #include "clusterd/base/units.h"
 #include "clusterd/ctl/backup.h"
 #include "clusterd/ctl/format.h"
+#include "clusterd/ctl/known_names.h"
 #include "clusterd/ctl/table.h"
 #include "clusterd/engine/backup/policy.h"
 #include "clusterd/notices/backup_status.h"
@@ -93,6 +94,10 @@ int list_points(const Options& options, const RepositoryArguments& arguments,
       if (!vm.empty() && point.vm != repository.vm && point.vm_name != vm) continue;
       points.push_back(point_json(repository, point));
     }
+  }
+  // A location is read without a cluster, so its names cannot be checked.
+  if (points.empty() && reply.code == ReplyCode::done && arguments.password_file.empty()) {
+    reply = check_known_names(options, vm).value_or(reply);
   }
   if (!options.json && (reply.code == ReplyCode::done || !points.empty())) {
     print_text(format_points(points));

@@ -139,10 +139,13 @@ int show_backup_status(const Options& options, const std::string& name) {
   Json backups = status.at("backups");
   std::string details;
   const ClusterTime now = parse_time(field(status.at("cluster"), "time")).value_or(ClusterTime{});
+  const auto is_named = [&](const Json& one) { return one.at("name") == name; };
+  if (!name.empty() && std::none_of(status.at("vms").begin(), status.at("vms").end(), is_named)) {
+    return reject(options, notice::unknown_vm(name));
+  }
   if (!name.empty() && !backups.at("repositories").empty()) {
     const Json& vms = status.at("backups").at("vms");
-    const auto vm = std::find_if(vms.begin(), vms.end(),
-                                 [&](const Json& one) { return one.at("name") == name; });
+    const auto vm = std::find_if(vms.begin(), vms.end(), is_named);
     if (vm == vms.end()) return reject(options, notice::unknown_vm(name));
     keep_backups_of(backups, *vm);
     details = format_backup_jobs(backups.at("finished"), now);

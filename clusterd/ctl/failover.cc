@@ -10,6 +10,7 @@
 #include "clusterd/ctl/failover_costs.h"
 #include "clusterd/ctl/format.h"
 #include "clusterd/model/api/names.h"
+#include "clusterd/notices/scripting.h"
 
 namespace clusterd::ctl {
 namespace {
@@ -77,9 +78,9 @@ int show_failover(const Options& options, std::uint64_t id, bool markdown) {
   const ControlReply reply = send_request(options, GetFailovers{id});
   if (reply.code != ReplyCode::done) return finish(options, reply);
   const Json list = Json::parse(reply.payload);
-  if (options.json || list.at("failovers").empty()) {
-    print_text(options.json ? reply.payload + "\n"
-                            : fmt::format("Failover {} is not recorded\n", id));
+  if (list.at("failovers").empty()) return reject(options, notice::ctl_failover_not_recorded(id));
+  if (options.json) {
+    print_text(reply.payload + "\n");
     return 0;
   }
   const Json& record = list.at("failovers").at(0);

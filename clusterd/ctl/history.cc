@@ -4,9 +4,10 @@
 #include <thread>
 
 #include "clusterd/base/rfc3339.h"
-#include "clusterd/model/config/quantity.h"
 #include "clusterd/ctl/command.h"
 #include "clusterd/ctl/format.h"
+#include "clusterd/ctl/known_names.h"
+#include "clusterd/model/config/quantity.h"
 #include "clusterd/notices/ctl_operator.h"
 #include "clusterd/notices/render.h"
 
@@ -72,6 +73,9 @@ Commands history_commands() {
       *time = parse_time_or_age(text);
       if (*time || text.empty()) continue;
       return finish(options, {ReplyCode::usage, {notice::ctl_history_time_invalid(text)}});
+    }
+    if (const auto failed = check_known_names(options, query.vm, query.node)) {
+      return finish(options, *failed);
     }
     query.after_sequence = after.value_or(0);
     query.newest = after ? 0 : newest.value_or(GetHistory::kMaxEvents);

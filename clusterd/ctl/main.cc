@@ -6,10 +6,14 @@
 
 #include "clusterd/base/overloaded.h"
 #include "clusterd/base/rfc3339.h"
+#include "clusterd/base/text.h"
 #include "clusterd/ctl/command.h"
+#include "clusterd/ctl/health_check.h"
 #include "clusterd/ctl/operator_commands.h"
+#include "clusterd/ctl/remote.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/ctl_operator.h"
+#include "clusterd/notices/scripting.h"
 
 namespace clusterd::ctl {
 namespace {
@@ -19,13 +23,16 @@ Commands all_commands() {
   for (const auto define :
        {status_commands, apply_commands, export_commands, plan_commands, rebalance_commands,
         doctor_commands, discover_commands, history_commands, failover_commands, vm_commands,
-        backup_commands, site_commands, node_commands, cluster_commands, fence_test_commands}) {
-    for (Command& command : define()) all.push_back(std::move(command));
-  }
-  for (const auto define : {wait_commands, edit_commands, support_bundle_commands}) {
+        backup_commands, site_commands, node_commands, cluster_commands, fence_test_commands,
+        health_commands, wait_commands, edit_commands, support_bundle_commands}) {
     for (Command& command : define()) all.push_back(std::move(command));
   }
   return all;
+}
+
+// An unset variable in a script must not select a default, such as this node or all VMs.
+std::string check_not_empty(const std::string& value) {
+  return value.empty() ? "the value is empty" : "";
 }
 
 void add_argument(CLI::App& app, const Argument& argument) {
@@ -49,6 +56,9 @@ void add_argument(CLI::App& app, const Argument& argument) {
                  add_number, add_time},
       argument.target);
   option->required(argument.required);
+  if (!std::holds_alternative<bool*>(argument.target) && name != "--reason") {
+    option->check(check_not_empty);
+  }
   if (!argument.choices.empty()) option->check(CLI::IsMember(argument.choices));
   if (argument.max != 0) option->check(CLI::Range(std::uint64_t{1}, argument.max));
   if (!argument.needs.empty()) option->needs(argument.needs);
@@ -87,24 +97,44 @@ int print_command_help(const Options& options, const CLI::App& root,
   return 0;
 }
 
-int report_parse_error(const CLI::App& app, const CLI::ParseError& error) {
+int report_parse_error(const CLI::App& app, const CLI::ParseError& error,
+                       const std::vector<std::string>& arguments) {
+  if (error.get_exit_code() == 0) return app.exit(error);
+  std::string text = fmt::format("{}\nRun with --help for more information.", error.what());
   // For a mistyped command, CLI11 would only report that a subcommand is required.
   const auto unknown = app.remaining(true);
   if (dynamic_cast<const CLI::RequiredError*>(&error) != nullptr && !unknown.empty()) {
-    print_error(fmt::format("Unknown command or argument '{}'. Run with --help for a list",
-                            unknown.front()));
-    return exit_code(ReplyCode::usage);
+    text = fmt::format("Unknown command or argument '{}'. Run with --help for a list",
+                       unknown.front());
   }
-  return app.exit(error) == 0 ? 0 : exit_code(ReplyCode::usage);
+  // The parser may have stopped before it reached --json.
+  const Options options{.json = std::ranges::count(arguments, "--json") != 0};
+  const int code = finish(options, {ReplyCode::usage, {notice::ctl_usage_invalid(text)}});
+  return app.got_subcommand("health") ? static_cast<int>(PluginStatus::unknown) : code;
+}
+
+// Returns the names of the parsed command and its parents, such as "vm start".
+std::string parsed_path(const CLI::App& app) {
+  std::string path;
+  for (const CLI::App* at = &app; !at->get_subcommands().empty();) {
+    at = at->get_subcommands().front();
+    add_to_list(path, at->get_name(), " ");
+  }
+  return path;
 }
 
 int run(int argc, char** argv) {
+  const std::vector<std::string> arguments(argv + std::min(argc, 1), argv + argc);
+  if (const auto served = serve_remote_call(arguments)) return *served;
   Options options;
   std::int64_t timeout_s = options.timeout.count() / 1000;
   CLI::App app{"Manage a clusterd high-availability cluster of virtual machines"};
   app.fallthrough();
   app.set_version_flag("--version", "clusterctl " CLUSTERD_VERSION);
   app.add_flag("--json", options.json, "Print JSON instead of text");
+  app.add_option("--host", options.host, "Run the command against this [USER@]HOST over ssh")
+      ->check(check_not_empty);
+  const CLI::Option* on_host = app.add_flag(kOnHostOption)->group("");
   app.add_option("--run-dir", options.run_dir, "Directory of the daemon's control sockets");
   app.add_option("--timeout", timeout_s, "Seconds to wait for the result of a command")
       ->transform(
@@ -123,15 +153,21 @@ int run(int argc, char** argv) {
   try {
     app.parse(argc, argv);
   } catch (const CLI::ParseError& error) {
-    return report_parse_error(app, error);
+    return report_parse_error(app, error, arguments);
   }
   options.terminal = isatty(STDOUT_FILENO) == 1;
   options.timeout = Duration(timeout_s * 1000);
+  if (on_host->count() != 0) options.host.clear();
   try {
+    if (!options.host.empty()) {
+      return run_against_host(options, *selected, parsed_path(app), arguments);
+    }
     return selected->run(options);
   } catch (const Json::exception&) {
     // The commands parse replies and read their keys without checks of their own.
     return reject(options, notice::ctl_reply_unreadable());
+  } catch (const std::exception& error) {
+    return finish(options, {ReplyCode::unknown, {notice::ctl_command_aborted(error.what())}});
   }
 }
 

@@ -6,6 +6,8 @@
 
 #include "clusterd/adapters/control/control_client.h"
 #include "clusterd/codec/json_notice.h"
+#include "clusterd/ctl/reached.h"
+#include "clusterd/ctl/remote.h"
 #include "clusterd/model/api/permission.h"
 #include "clusterd/model/serialization.h"
 #include "clusterd/notices/ctl.h"
@@ -45,23 +47,8 @@ void print_progress(const Options& options, const ControlReply& reply) {
   }
 }
 
-}  // namespace
-
-void print_text(std::string_view text) {
-  std::fwrite(text.data(), 1, text.size(), stdout);
-  std::fflush(stdout);
-}
-
-void print_json(const Json& json) {
-  print_text(json.dump(-1, ' ', false, Json::error_handler_t::replace) + "\n");
-}
-
-void print_error(std::string_view line) {
-  std::cerr << line << '\n';
-}
-
-ControlReply send_request(const Options& options, const ControlRequest& request,
-                          const std::function<void(const ControlReply&)>& on_progress) {
+ControlReply send_to_local_daemon(const Options& options, const ControlRequest& request,
+                                  const std::function<void(const ControlReply&)>& on_progress) {
   const bool is_change = classify(request).kind == RequestKind::change;
   const auto unavailable = [](const Error& error) {
     return ControlReply{ReplyCode::unavailable, {notice::ctl_connection_failed(error.message)}};
@@ -93,6 +80,29 @@ ControlReply send_request(const Options& options, const ControlRequest& request,
   }
   if (is_change) return {ReplyCode::unknown, {notice::ctl_command_timed_out(options.timeout)}};
   return {ReplyCode::unavailable, {notice::ctl_query_timed_out()}};
+}
+
+}  // namespace
+
+void print_text(std::string_view text) {
+  std::fwrite(text.data(), 1, text.size(), stdout);
+  std::fflush(stdout);
+}
+
+void print_json(const Json& json) {
+  print_text(json.dump(-1, ' ', false, Json::error_handler_t::replace) + "\n");
+}
+
+void print_error(std::string_view line) {
+  std::cerr << line << '\n';
+}
+
+ControlReply send_request(const Options& options, const ControlRequest& request,
+                          const std::function<void(const ControlReply&)>& on_progress) {
+  ControlReply reply = options.host.empty() ? send_to_local_daemon(options, request, on_progress)
+                                            : relay_request(options, request);
+  if (is_already_reached(options, request, reply)) reply.code = ReplyCode::done;
+  return reply;
 }
 
 int finish(const Options& options, const ControlReply& reply, const Json& details) {

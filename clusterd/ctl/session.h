@@ -18,6 +18,7 @@ struct Options {
   Duration timeout{120000};  // for the final reply to a request
   bool json = false;
   bool terminal = false;  // standard output is a terminal: enables colour, progress and prompts
+  std::string host = {};  // the ssh destination of the daemon; empty: this host (remote.h)
 };
 
 using Json = nlohmann::ordered_json;
@@ -36,7 +37,8 @@ void print_error(std::string_view line);
 // Sends the request, prints progress replies and returns the final reply. A connection error or a
 // timeout becomes ReplyCode::unknown if the request may have changed something, and
 // ReplyCode::unavailable otherwise. If `on_progress` is set, it shows the progress replies in place
-// of their text, and each of them restarts the timeout.
+// of their text, and each of them restarts the timeout. A change whose goal is already reached is
+// returned as ReplyCode::done (reached.h). With options.host, there are no progress replies.
 [[nodiscard]] ControlReply send_request(
     const Options& options, const ControlRequest& request,
     const std::function<void(const ControlReply&)>& on_progress = {});

@@ -7,6 +7,7 @@
 
 #include "clusterd/codec/json_notice.h"
 #include "clusterd/ctl/format.h"
+#include "clusterd/ctl/reached.h"
 #include "clusterd/ctl/site_status.h"
 #include "clusterd/model/api/site_report.h"
 #include "clusterd/notices/site_status.h"
@@ -93,6 +94,9 @@ int run_site_operation(const Options& options, SiteCommand request) {
   trial.dry_run = true;
   const ControlReply checked = send_request(options, trial);
   if (checked.code != ReplyCode::done) return finish(options, checked, details);
+  if (is_already_reached(options, trial, {ReplyCode::rejected, checked.notices})) {
+    return finish(options, checked, details);
+  }
   if (!options.json) print_text(describe_consequences(request, plan));
   if (request.dry_run) return finish(options, checked, details);
   if (!options.json) ask_for_confirmation(options, plan, request);

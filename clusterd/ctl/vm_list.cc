@@ -10,23 +10,12 @@
 #include "clusterd/ctl/table.h"
 #include "clusterd/model/api/names.h"
 #include "clusterd/notices/core.h"
+#include "clusterd/notices/scripting.h"
 
 namespace clusterd::ctl {
 namespace {
 
 using VmList = std::vector<const Json*>;
-
-// A value from a newer daemon counts as unknown, and thus as a problem.
-VmRow vm_row(const Json& vm) {
-  const auto text = [&](const char* key) -> std::string_view {
-    if (vm.at(key).is_null()) return {};
-    return vm.at(key).get_ref<const std::string&>();
-  };
-  return {text("name"), text("node"),
-          value_named<VmStatus>(text("state")).value_or(VmStatus::unknown),
-          value_named<Health>(text("health")).value_or(Health::unknown),
-          value_named<DesiredState>(text("desired")).value_or(DesiredState::running)};
-}
 
 VmList matching_vms(const Json& status, const VmFilter& filter) {
   VmList vms;
@@ -68,6 +57,30 @@ std::string shortened_vms(const Json& status) {
 
 }  // namespace
 
+// A value from a newer daemon counts as unknown, and thus as a problem.
+VmRow vm_row(const Json& vm) {
+  const auto text = [&](const char* key) -> std::string_view {
+    if (vm.at(key).is_null()) return {};
+    return vm.at(key).get_ref<const std::string&>();
+  };
+  return {text("name"), text("node"),
+          value_named<VmStatus>(text("state")).value_or(VmStatus::unknown),
+          value_named<Health>(text("health")).value_or(Health::unknown),
+          value_named<DesiredState>(text("desired")).value_or(DesiredState::running)};
+}
+
+std::optional<ControlReply> check_filter(const Json& status, const VmFilter& filter) {
+  std::vector<std::string> nodes;
+  for (const Json& node : status.at("nodes")) nodes.push_back(field(node, "name"));
+  if (!filter.node.empty() && std::ranges::find(nodes, filter.node) == nodes.end()) {
+    return ControlReply{ReplyCode::usage, {notice::unknown_node(filter.node, nodes)}};
+  }
+  if (!filter.name.empty() && matching_vms(status, {.name = filter.name}).empty()) {
+    return ControlReply{ReplyCode::rejected, {notice::ctl_no_vm_name_matches(filter.name)}};
+  }
+  return std::nullopt;
+}
+
 std::vector<Argument> filter_arguments(VmFilter& filter) {
   std::vector<std::string> states;
   for (const VmStatus state : all_values<VmStatus>()) states.emplace_back(name_of(state));
@@ -95,11 +108,7 @@ int print_status(const Options& options, const VmFilter& filter,
   const ControlReply reply = send_request(options, GetStatus{});
   if (reply.payload.empty()) return finish(options, reply);
   Json status = Json::parse(reply.payload);
-  std::vector<std::string> nodes;
-  for (const Json& node : status.at("nodes")) nodes.push_back(field(node, "name"));
-  if (!filter.node.empty() && std::ranges::find(nodes, filter.node) == nodes.end()) {
-    return finish(options, {ReplyCode::usage, {notice::unknown_node(filter.node, nodes)}});
-  }
+  if (const auto failed = check_filter(status, filter)) return finish(options, *failed);
   if (options.json) {
     std::erase_if(status.at("vms").get_ref<Json::array_t&>(),
                   [&](const Json& vm) { return !filter.matches(vm_row(vm)); });

@@ -18,6 +18,12 @@ struct VmSelection {
   bool all = false;
 };
 
+// Returns the row of a VM in the status JSON. The row refers to the strings of `vm`.
+[[nodiscard]] VmRow vm_row(const Json& vm);
+
+// Returns a failed reply if the filter names an unknown node, or if its name matches no VM.
+[[nodiscard]] std::optional<ControlReply> check_filter(const Json& status, const VmFilter& filter);
+
 // Returns the options that set `filter`, which must have static storage duration.
 [[nodiscard]] std::vector<Argument> filter_arguments(VmFilter& filter);
 
@@ -26,7 +32,7 @@ struct VmSelection {
 [[nodiscard]] std::string format_vms(const Json& status, const VmSelection& selection);
 
 // Queries the status, and prints it with `format` or, with --json, with only the VMs that match.
-// Returns the exit code. A filter that names an unknown node is a usage error.
+// Returns the exit code. Fails if check_filter() does.
 [[nodiscard]] int print_status(const Options& options, const VmFilter& filter,
                                const std::function<std::string(const Json&)>& format);
 

@@ -114,6 +114,9 @@ int watch_status(const Options& options, const VmSelection& selection) {
   if (!options.terminal || options.json) return print_status_repeatedly(options, selection);
   ControlReply reply = send_request(options, GetStatus{});
   if (reply.payload.empty()) return finish(options, reply);
+  if (const auto failed = check_filter(Json::parse(reply.payload), selection.filter)) {
+    return finish(options, *failed);
+  }
   const Screen screen;
   for (std::string status;; reply = send_request(options, GetStatus{})) {
     std::string error;

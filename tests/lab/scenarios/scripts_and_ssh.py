@@ -1,0 +1,248 @@
+#!/usr/bin/python3
+# ctest: full
+"""clusterctl in scripts: exit codes, JSON errors, `health`, `--host`, and the examples.
+
+The client runs outside the nodes, and its files are in /dev/shm, which the nodes do not share. It
+reaches an ssh server in n2 with the real ssh client.
+"""
+
+import json
+import os
+import pty
+import re
+import shlex
+import subprocess
+import sys
+import tempfile
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
+
+from clusterlab import declarations  # noqa: E402
+from clusterlab.cluster import Reply  # noqa: E402
+from clusterlab.notices import has  # noqa: E402
+from clusterlab.scenario import expect, run  # noqa: E402
+from clusterlab.system import write_file  # noqa: E402
+from clusterlab.topology import REPOSITORY  # noqa: E402
+from clusterlab.view import node_state, status, vms, wait_online  # noqa: E402
+from clusterlab.wait import wait_until  # noqa: E402
+
+DEADLINE = 60.0
+EXAMPLES = os.path.join(REPOSITORY, "etc/automation")
+PROGRAMS = {"dropbear": "dropbear-bin", "ssh": "openssh-client", "ansible-playbook": "ansible-core"}
+
+
+class Workstation:
+    """A machine without a daemon, from which ssh reaches n2 under that name."""
+
+    def __init__(self, cluster, folder):
+        self.folder, node = folder, cluster.node("n2")
+        self.home = f"{cluster.topology.directory}/ssh-home"
+        subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", f"{folder}/key"],
+                       check=True)
+        with open(f"{folder}/key.pub", encoding="utf-8") as key:
+            write_file(f"{self.home}/.ssh/authorized_keys", key.read())
+        write_file(f"{self.home}/passwd", f"root:x:0:0::{self.home}:/bin/bash\n")
+        node.run(["dropbearkey", "-t", "ed25519", "-f", f"{self.home}/host_key"])
+        node.popen(
+            ["unshare", "-m", "sh", "-c", f"mount --bind {self.home}/passwd /etc/passwd && exec "
+             f"dropbear -F -E -e -s -p 127.0.0.1:2222 -r {self.home}/host_key"],
+            stdin=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        proxy = shlex.join([*node.enter(), "busybox", "nc", "127.0.0.1", "2222"])
+        write_file(f"{folder}/ssh_config",
+                   f"Host n2\nProxyCommand {proxy}\nHost down\nProxyCommand false\nHost *\n"
+                   f"IdentityFile {folder}/key\nStrictHostKeyChecking no\n"
+                   "UserKnownHostsFile /dev/null\n")
+        write_file(f"{folder}/ssh", f'#!/bin/sh\nexec /usr/bin/ssh -F {folder}/ssh_config "$@"\n')
+        os.chmod(f"{folder}/ssh", 0o755)
+        self.bin = cluster.topology.bin_directory
+        self.login_script(f"PATH={self.bin}:/usr/sbin:/usr/bin")
+        self.environment = {"PATH": f"{folder}:{self.bin}:/usr/bin", "HOME": folder,
+                            "LC_ALL": "C.UTF-8", "ANSIBLE_REMOTE_TMP": folder, "TERM": "xterm"}
+        wait_until(lambda: self.run("ssh", "n2", "true").returncode == 0, 20.0, "ssh logs in")
+
+    def login_script(self, text):
+        write_file(f"{self.home}/.bashrc", text + "\n")
+
+    def run(self, *argv, stdin_text=""):
+        return subprocess.run(argv, env=self.environment, cwd=self.folder, input=stdin_text,
+                              capture_output=True, text=True, timeout=240, check=False)
+
+    def ctl(self, *words, host="n2"):
+        result = self.run("clusterctl", "--json", f"--host={host}", *words)
+        documents = [json.loads(line) for line in result.stdout.splitlines()]
+        return Reply(result.returncode, documents, result.stderr)
+
+
+def body(scenario):
+    cluster = scenario.cluster
+    with tempfile.TemporaryDirectory(dir="/dev/shm") as folder:
+        client = Workstation(cluster, folder)
+        examples_are_idempotent(scenario, cluster, client)
+        commands_run_on_the_host(scenario, cluster, client)
+        failures_of_ssh(scenario, cluster, client)
+        errors_are_json(scenario, cluster)
+        reached_states_succeed(scenario, cluster)
+        health_follows_failures(scenario, cluster)
+
+
+def wait_health(cluster, via, code, *causes):
+    seen = []
+
+    def reached():
+        seen[:] = [cluster.ctl_json(via, "health")]
+        return seen[0].returncode == code and (not causes or seen[0].has(*causes))
+    try:
+        wait_until(reached, DEADLINE, f"`health` exits with {code}", 0.3)
+    except Exception:
+        print(seen, file=sys.stderr)
+        raise
+
+
+def examples_are_idempotent(scenario, cluster, client):
+    scenario.step("the playbook creates the cluster from local files, and then changes nothing")
+    wait_health(cluster, "n1", 2, "monitor_not_initialized")
+    files = declarations.write(cluster.topology, f"{client.folder}/my files", workers=["n1"],
+                               vms_per_node=1, vm_capacity=dict.fromkeys(cluster.nodes, 4))
+    expect(cluster.node("n2").run(["test", "-e", files], check=False).returncode == 1,
+           "the host cannot read the files")
+    variables = json.dumps({"node": "root@n2", "cluster_name": cluster.topology.prefix,
+                            "files": files})
+    for changed, options in ((2, []), (0, []), (0, ["--check"])):
+        played = client.run("ansible-playbook", f"{EXAMPLES}/playbook.yml", "-e", variables,
+                            *options)
+        expect(played.returncode == 0 and f" changed={changed} " in played.stdout,
+               f"the playbook makes {changed} changes: {played}")
+    for job in ("review", "deploy"):
+        result = client.run(f"{EXAMPLES}/ci-job", job, "n2", files)
+        expect(result.returncode == 0, f"the CI job {job} passes: {result}")
+    write_file(f"{client.folder}/bad.yaml", "vms: { vm2: { no_such_key: 1 } }\n")
+    for job in ("review", "deploy"):
+        expect(client.run(f"{EXAMPLES}/ci-job", job, "n2", "bad.yaml").returncode == 1,
+               f"the CI job {job} fails for an invalid file")
+    wait_online(cluster)
+    wait_health(cluster, "n1", 0)
+    line = client.run("clusterctl", "health", "--host", "n2").stdout
+    expect(re.fullmatch(r"CLUSTERD OK - [^|\n]+ \|( \w+=\d+)+\n", line), f"plugin output: {line}")
+
+
+def commands_run_on_the_host(scenario, cluster, client):
+    scenario.step("arguments arrive unchanged, files are local, and doctor examines the host")
+    for reason in ("it's $(touch /run/owned) `id`; \"a\" \\ * %h", "--host"):
+        expect(client.ctl("disarm", f"--reason={reason}").returncode == 0, "disarm succeeds")
+        expect(has(status(cluster, "n2")["alarms"], "cluster_disarmed", reason=reason),
+               f"the reason {reason} is stored")
+        expect(client.ctl("health").returncode == 1, "a disarmed cluster is a warning")
+        expect(client.ctl("arm").returncode == 0, "arm succeeds")
+    expect(client.ctl("vm", "start", "nosuch").rejected("unknown_vm"), "exit codes are passed on")
+    expect(client.ctl("config", "export", "--to", "saved").returncode == 0
+           and os.path.exists(f"{client.folder}/saved/cluster.yaml"), "the export is local")
+    doctor = client.ctl("doctor")
+    expect(not doctor.has("doctor_corosync_unavailable", "doctor_status_unavailable"),
+           f"doctor finds the services of n2: {doctor}")
+    result = client.run("sh", "-c", "clusterctl --host n2 status >/dev/null; cat", stdin_text="x")
+    expect(result.stdout == "x", "the input of a script is not consumed")
+
+    outer, inner = pty.openpty()
+    with subprocess.Popen(["clusterctl", "--host", "n2", "node", "confirm-dead", "n3"],
+                          env=client.environment, stdin=inner, stdout=inner, stderr=inner) as ask:
+        os.close(inner)
+        expect(b"n3" in os.read(outer, 4096), "a terminal shows the prompt")
+        expect(ask.poll() is None, "the command waits for the confirmation")
+        os.write(outer, b"no\r")
+        expect(ask.wait(30) == 1, "a wrong confirmation is rejected")
+    os.close(outer)
+
+
+def failures_of_ssh(scenario, cluster, client):
+    scenario.step("a failure of ssh is reported as unavailable, or as unknown after the start")
+    marker = f"{client.folder}/injected"
+    for host in ("down", f"-oProxyCommand=touch {marker}", "-V", "n2;id", "a@-V", "$(id)"):
+        for words in (["arm"], ["apply", "-f", "saved"], ["health"]):
+            reply = client.ctl(*words, host=host)
+            expect(reply.returncode in ((3,) if host == "down" else (2, 3)) and reply.final,
+                   f"{words} fails for {host}: {reply}")
+    expect(not os.path.exists(marker), "a host is never an option of ssh")
+    expect(client.run("clusterctl", "--host", "", "arm").returncode == 2, "a host is not empty")
+    path = f"PATH={client.bin}:/usr/bin"
+    for script, code in (("PATH=/nonexistent", "remote_program_failed"),
+                         (f"{path}; echo welcome", "remote_shell_prints")):
+        client.login_script(script)
+        for words in (["disarm"], ["apply", "-f", "saved"]):
+            reply = client.ctl(*words)
+            expect(reply.returncode == 3 and reply.has(code), f"{words} reports {code}: {reply}")
+    expect(status(cluster, "n2")["cluster"]["armed"], "nothing was changed")
+    client.login_script(f"{path}\n"
+                        "case $BASH_EXECUTION_STRING in *disarm*) kill -9 $PPID; exit; esac")
+    reply = client.ctl("disarm")
+    expect(reply.returncode == 4 and reply.final["result"] == "unknown", f"a lost session: {reply}")
+
+
+def errors_are_json(scenario, cluster):
+    scenario.step("unknown names, invalid command lines and missing files fail with JSON")
+    unknown = [f"vm {verb} nosuch" for verb in (
+        "start", "stop", "restart", "manage", "unmanage", "migrate", "migrate-cancel", "release",
+        "export", "diff", "diagnostics")]
+    unknown += [f"node {verb} nosuch" for verb in ("drain", "undrain", "fence", "cancel-fence")]
+    unknown += [f"backup {verb} nosuch" for verb in (
+        "status", "list", "now", "test", "copy", "cancel", "check", "prune", "init")]
+    unknown += [f"site {verb} nosuch" for verb in (
+        "status", "points", "check", "test", "end-test", "cancel", "failover", "unpair", "join")]
+    unknown += [
+        "status --name nosuch", "status --node nosuch", "get vms --name nosuch",
+        "history --vm nosuch", "history --node nosuch", "explain vm nosuch", "failover show 999",
+        "group start nosuch", "group stop nosuch", "fence-test nosuch", "delete vm nosuch",
+        "cluster upgrade-check nosuch", "what-if --down nosuch", "what-if --down rack=nosuch",
+        "what-if --drain nosuch", "what-if --site nosuch", "recover --accept-state nosuch",
+        "vm migrate vm1 --to nosuch", "vm start vm1 --not-on nosuch", "discover --adopt nosuch",
+        "node confirm-dead nosuch --confirm nosuch", "init nosuch", "apply -f /nosuch",
+        "plan -f /nosuch", "config export --to /proc/nosuch", "node drain nosuch --dry-run"]
+    usage = ["", "nosuch", "vm", "vm start", "status --nosuch", "--timeout x status",
+             "history --since nosuch", "node drain ''", "history --vm ''", "what-if --down ''"]
+    wrong = []
+    for line in unknown + usage:
+        reply = cluster.ctl_json("n1", *shlex.split(line))
+        result = {1: "rejected", 2: "usage"}.get(reply.returncode)
+        if not (result and reply.documents and reply.final.get("result") == result
+                and (line not in usage or reply.has("ctl_usage_invalid"))):
+            wrong.append((line, reply))
+    expect(not wrong, f"every command fails with a JSON result: {wrong}")
+    expect(cluster.ctl_json("n1", "health", "--nosuch").returncode == 3, "a plugin exits with 3")
+    for line in ("history --vm vm1 --node n3", "status --name vm --node n3", "backup status vm1"):
+        cluster.ctl("n1", *line.split())
+
+
+def reached_states_succeed(scenario, cluster):
+    scenario.step("every command succeeds again when its goal is reached")
+    home = vms(cluster, "n1")["vm1"]["node"]
+    for line in (f"init {cluster.topology.prefix}", "recover --accept-state n1", "disarm", "arm",
+                 f"vm migrate vm1 --to {home}", "vm migrate-cancel vm1", "vm release vm1",
+                 "backup cancel vm1", "node cancel-fence n3", "node drain n3", "node undrain n3",
+                 "vm unmanage vm1", "vm manage vm1", "cluster shutdown", "cluster start",
+                 "vm stop vm1", "vm start vm1"):
+        for _ in range(2):
+            reply = cluster.ctl_json("n1", *line.split(), timeout=120.0)
+            expect(reply.returncode == 0 and reply.final["result"] == "done", f"{line}: {reply}")
+    expect(cluster.ctl_json("n1", "node", "fence", "n3").returncode == 1, "n3 is not fenced")
+
+
+def health_follows_failures(scenario, cluster):
+    scenario.step("health reports a lost node, a dead node, a loss of quorum and a missing daemon")
+    cluster.ctl("n1", "disarm")
+    cluster.node("n3").power_cut()
+    wait_health(cluster, "n1", 2, "monitor_node_state")
+    cluster.ctl("n1", "arm")
+    wait_until(lambda: node_state(cluster, "n1", "n3") == "dead", DEADLINE, "n3 is fenced")
+    wait_health(cluster, "n1", 1, "monitor_node_state")
+    cluster.ctl("n1", "node", "fence", "n3")
+    cluster.ctl("n1", "node", "confirm-dead", "n3", "--confirm", "n3")
+    expect(cluster.ctl_json("n1", "node", "cancel-fence", "n3").returncode == 1,
+           "a completed fence cannot be cancelled")
+    cluster.node("n2").power_cut()
+    wait_health(cluster, "n1", 2, "monitor_no_quorum")
+    expect(cluster.ctl_json("n1", "arm").returncode == 3, "a goal is not assumed without quorum")
+    expect(cluster.ctl_json("n1", "--run-dir", "/nosuch", "health").returncode == 3, "no daemon")
+
+
+if __name__ == "__main__":
+    run(body, node_count=3, programs=PROGRAMS)
