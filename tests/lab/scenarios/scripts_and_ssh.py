@@ -45,7 +45,7 @@ class Workstation:
         write_file(f"{self.home}/passwd", f"root:x:0:0::{self.home}:/bin/bash\n")
         node.run(["dropbearkey", "-t", "ed25519", "-f", f"{self.home}/host_key"])
         node.popen(
-            ["env", f"BASH_ENV={self.home}/login", "unshare", "-m", "sh", "-c",
+            ["env", f"BASH_ENV={self.home}/.bashrc", "unshare", "-m", "sh", "-c",
              f"mount --bind {self.home}/passwd /etc/passwd && exec "
              f"dropbear -F -E -e -s -p 127.0.0.1:2222 -r {self.home}/host_key"],
             stdin=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
@@ -63,7 +63,7 @@ class Workstation:
         wait_until(lambda: self.run("ssh", "n2", "true").returncode == 0, 20.0, "ssh logs in")
 
     def login_script(self, text):
-        write_file(f"{self.home}/login", text + "\n")
+        write_file(f"{self.home}/.bashrc", text + "\n")
 
     def run(self, *argv, stdin_text=""):
         return subprocess.run(argv, env=self.environment, cwd=self.folder, input=stdin_text,
