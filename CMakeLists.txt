@@ -189,7 +189,8 @@ clusterd_program(clusterd clusterd/daemon/main.cc
 clusterd_layer(ctl clusterd/ctl
   DEPENDS ${edge} codec config engine fencing_agent backup_files backup_protocol site_pairing
           adapters_control adapters_corosync adapters_host adapters_process site_journal_files
-  LIBS nlohmann_json::nlohmann_json yaml-cpp CLI11::CLI11 PkgConfig::xml2 EXCLUDE main.cc)
+  LIBS nlohmann_json::nlohmann_json yaml-cpp CLI11::CLI11 PkgConfig::xml2 PkgConfig::pugixml
+  EXCLUDE main.cc)
 clusterd_program(clusterctl clusterd/ctl/main.cc ALONE
   DEPENDS ctl LIBS CLI11::CLI11 nlohmann_json::nlohmann_json)
 # The package of clusterctl depends only on the libraries that the program uses.

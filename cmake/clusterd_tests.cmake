@@ -87,7 +87,9 @@ function(clusterd_ctl_tests)
   add_test(NAME ctl.fence_contract COMMAND ${CMAKE_SOURCE_DIR}/tests/ctl/fence_contract.py)
   add_test(NAME ctl.config_schema COMMAND ${CMAKE_SOURCE_DIR}/tests/ctl/config_schema.py
     ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
-  set_tests_properties(ctl.transcripts ctl.fence_contract ctl.config_schema
+  add_test(NAME ctl.import_pacemaker COMMAND ${CMAKE_SOURCE_DIR}/tests/ctl/import_pacemaker.py
+    ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
+  set_tests_properties(ctl.transcripts ctl.fence_contract ctl.config_schema ctl.import_pacemaker
     PROPERTIES LABELS ctl TIMEOUT 300)
 endfunction()
 

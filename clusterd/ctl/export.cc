@@ -1,33 +1,14 @@
 // `clusterctl config export`: writes the stored configuration as files that `apply` reads.
-#include <filesystem>
-
 #include "clusterd/config/write_declarations.h"
 #include "clusterd/ctl/command.h"
 #include "clusterd/ctl/config_check.h"
 #include "clusterd/ctl/config_errors.h"
 #include "clusterd/ctl/config_schema.h"
-#include "clusterd/ctl/new_file.h"
+#include "clusterd/ctl/file_set.h"
 #include "clusterd/notices/ctl.h"
 
 namespace clusterd::ctl {
 namespace {
-
-// `files` maps paths below `directory` to their content.
-Status write_all_or_none(const std::string& directory,
-                         const std::map<std::string, std::string>& files) {
-  if (const Status created = create_private_directory(directory + "/domains"); !created)
-    return created;
-  std::error_code ignored;
-  for (auto file = files.begin(); file != files.end(); ++file) {
-    const Status written = write_new_file(directory + "/" + file->first, file->second);
-    if (written) continue;
-    for (auto earlier = files.begin(); earlier != file; ++earlier) {
-      std::filesystem::remove(directory + "/" + earlier->first, ignored);
-    }
-    return written;
-  }
-  return ok_status();
-}
 
 int export_to(const Options& options, const std::string& directory) {
   const auto stored = fetch_configuration(options);
@@ -37,7 +18,7 @@ int export_to(const Options& options, const std::string& directory) {
   for (const auto& [name, vm] : config.vms) {
     if (!is_name(name)) return reject(options, notice::ctl_export_invalid_name(name));
   }
-  if (const Status written = write_all_or_none(directory, write_declarations(config)); !written) {
+  if (const Status written = write_new_files(directory, write_declarations(config)); !written) {
     return reject(options, notice::ctl_export_failed(written.error().message));
   }
   // Read the files back, so that a problem such as their size shows now and not during a restore.

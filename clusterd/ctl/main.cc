@@ -9,6 +9,7 @@
 #include "clusterd/base/text.h"
 #include "clusterd/ctl/command.h"
 #include "clusterd/ctl/health_check.h"
+#include "clusterd/ctl/import.h"
 #include "clusterd/ctl/operator_commands.h"
 #include "clusterd/ctl/remote.h"
 #include "clusterd/notices/ctl.h"
@@ -21,10 +22,11 @@ namespace {
 Commands all_commands() {
   Commands all;
   for (const auto define :
-       {status_commands, apply_commands, export_commands, plan_commands, rebalance_commands,
-        doctor_commands, discover_commands, history_commands, failover_commands, vm_commands,
-        backup_commands, site_commands, node_commands, cluster_commands, fence_test_commands,
-        health_commands, wait_commands, edit_commands, support_bundle_commands}) {
+       {status_commands,    apply_commands,   export_commands,         plan_commands,
+        rebalance_commands, doctor_commands,  discover_commands,       history_commands,
+        failover_commands,  vm_commands,      backup_commands,         site_commands,
+        node_commands,      cluster_commands, fence_test_commands,     health_commands,
+        wait_commands,      edit_commands,    support_bundle_commands, import_commands}) {
     for (Command& command : define()) all.push_back(std::move(command));
   }
   return all;

@@ -35,6 +35,7 @@ struct Registration {
 #include "clusterd/notices/firmware.h"
 #include "clusterd/notices/health.h"
 #include "clusterd/notices/host.h"
+#include "clusterd/notices/import.h"
 #include "clusterd/notices/membership.h"
 #include "clusterd/notices/migration.h"
 #include "clusterd/notices/pairing.h"

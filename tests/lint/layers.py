@@ -108,7 +108,8 @@ LAYERS = {
                            "resource-agents/site/pairing",
                            "fencing/agent/agent_call.h",
                            "fencing/agent/agent_metadata.h"],
-                          ["CLI/", "libxml/", "nlohmann/", "yaml-cpp/"], system=True),
+                          ["CLI/", "libxml/", "nlohmann/", "pugixml.hpp", "yaml-cpp/"],
+                          system=True),
     "resource-agents/ocf": Layer(EDGE + ["clusterd/adapters/process", "fencing/agent/agent_call.h",
                                          "fencing/agent/redact.h"], system=True),
     "resource-agents/libvirt": Layer(EDGE + HEADER_ONLY +

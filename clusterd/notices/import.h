@@ -1,0 +1,69 @@
+// Notices of `clusterctl import`. None of them contains a value from the CIB, which may be secret.
+#pragma once
+
+#include "clusterd/base/notice.h"
+
+namespace clusterd::notice {
+
+CLUSTERD_NOTICE(import_failed, (), "The input has errors. No file was written");
+CLUSTERD_NOTICE(import_capacity_invalid, (),
+                "Invalid --capacity: expected the memory and the vCPUs, such as 256GiB,64");
+CLUSTERD_NOTICE(import_done, (file, vms, devices, omissions),
+                "Wrote {file} with {vms:% VM|% VMs} and {devices:% fence device|% fence devices}. "
+                "{omissions:% item needs|% items need} your attention. The cluster is unchanged");
+CLUSTERD_NOTICE(import_result_invalid, (file),
+                "{file} has errors. Correct them before you apply the file");
+CLUSTERD_NOTICE(import_copy_secrets, (directory),
+                "Copy the files in {directory} to /etc/clusterd/secrets on every node");
+CLUSTERD_NOTICE(import_omitted, (file, line, id, reason), "{file}:{line}: {id}: {reason}");
+
+// ---- The reasons in import_omitted ----
+
+CLUSTERD_NOTICE(import_setting, (name), "the setting {name} was not translated");
+CLUSTERD_NOTICE(import_element, (element), "<{element}> was not translated");
+CLUSTERD_NOTICE(import_conditional, (), "these settings depend on a rule, and were not translated");
+CLUSTERD_NOTICE(import_overridden, (name),
+                "this value of {name} was ignored, because an earlier one has the same score");
+CLUSTERD_NOTICE(import_resource_unused, (agent),
+                "this {agent} resource was not translated. clusterd manages only QEMU VMs that are "
+                "not cloned, and OCF resources that start before a VM on its node");
+CLUSTERD_NOTICE(import_service, (agent),
+                "the clone of {agent} was not translated. Start it at boot on every node");
+CLUSTERD_NOTICE(import_vm_unmanaged, (resource),
+                "the VM is declared as unmanaged, because it needs {resource}, which clusterd "
+                "cannot or must not start");
+CLUSTERD_NOTICE(import_maintenance, (),
+                "the resource is unmanaged or in maintenance mode, so the VM is declared as "
+                "unmanaged and is not recovered after a failure");
+CLUSTERD_NOTICE(import_vm_no_node, (),
+                "the VM is declared as stopped, because its location constraints allow no node");
+CLUSTERD_NOTICE(import_failback, (),
+                "Pacemaker returns this VM to its preferred node. To do so, set `failback: auto`");
+CLUSTERD_NOTICE(import_constraint, (resources),
+                "the constraint was not translated{resources:? for %}");
+CLUSTERD_NOTICE(
+    import_constraint_attribute, (name),
+    "the constraint was not translated, because its attribute {name} has no equivalent");
+CLUSTERD_NOTICE(import_rule, (),
+                "the rule was not translated. Only comparisons of node names and permanent node "
+                "attributes with a fixed score are");
+CLUSTERD_NOTICE(import_secret_external, (name, file),
+                "cibsecret stores {name} outside the CIB. Write it to {file} on every node");
+CLUSTERD_NOTICE(import_fence_agent, (agent, error),
+                "the device was not translated, because clusterd cannot use {agent}{error:?: %}");
+CLUSTERD_NOTICE(import_fence_unchecked, (agent),
+                "the options were not checked, because {agent} does not run on this host");
+CLUSTERD_NOTICE(import_fence_disabled, (), "the device is disabled, and was not translated");
+CLUSTERD_NOTICE(import_fence_targets, (),
+                "the device was not translated, because it has no separate power target for each "
+                "node. Set pcmk_host_list or pcmk_host_map");
+CLUSTERD_NOTICE(import_fence_unknown_node, (node),
+                "the target {node} is not a cluster node, and was not translated");
+CLUSTERD_NOTICE(import_fence_not_in_level, (node),
+                "the device was not translated for {node}, because no usable level contains it");
+CLUSTERD_NOTICE(import_fence_level, (node, device),
+                "the level was not translated for {node}, because {device} cannot be used for it");
+CLUSTERD_NOTICE(import_node_unfenced, (),
+                "the node has no fence device, so its VMs are not recovered if it fails");
+
+}  // namespace clusterd::notice
