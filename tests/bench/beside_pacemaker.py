@@ -34,7 +34,7 @@ sys.dont_write_bytecode = True
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path[:0] = [HERE, os.path.join(HERE, "..", "lab")]
 
-from clusterlab import capabilities, declarations  # noqa: E402
+from clusterlab import capabilities, declarations, pacemaker_lab  # noqa: E402
 from clusterlab.cluster import Cluster, down  # noqa: E402
 from clusterlab.guests import Guest  # noqa: E402
 from clusterlab.records import Records  # noqa: E402
@@ -46,7 +46,6 @@ from clusterlab.view import vms, wait_agents, wait_online  # noqa: E402
 from clusterlab.wait import WaitTimeout, wait_until  # noqa: E402
 from clusterlab.witness_process import WitnessProcess  # noqa: E402
 from failover import wait_fence_monitor  # noqa: E402
-from peers import pacemaker_lab  # noqa: E402
 from peers.measure import PeerError, install_peers  # noqa: E402
 
 HOME = "n1"

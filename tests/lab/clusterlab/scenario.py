@@ -78,7 +78,7 @@ def expect(condition, text):
 
 def run(body, *, node_count=4, guests=True, qdevice=False, last_host=False, token_ms=1000,
         hold_clusterd=False, bin_directory=None, programs=None, tier="namespaces",
-        full_root=False, recovery_nodes=0):
+        full_root=False, recovery_nodes=0, own_folders=(), services=()):
     """Runs a scenario and exits. `bin_directory` overrides --bin. `recovery_nodes` adds a second
     site with that many nodes. For `programs`, see capabilities.require, and for the other
     parameters, see Cluster.up."""
@@ -93,7 +93,8 @@ def run(body, *, node_count=4, guests=True, qdevice=False, last_host=False, toke
         cluster = Cluster.up(
             options.name, node_count, guests=guests, qdevice=qdevice, last_host=last_host,
             token_ms=token_ms, bin_directory=bin_directory or options.bin,
-            hold_clusterd=hold_clusterd, tier=tier, full_root=full_root)
+            hold_clusterd=hold_clusterd, tier=tier, full_root=full_root,
+            own_folders=own_folders, services=services)
         if tier == "namespaces":
             cluster.wait_formed()
         if recovery_nodes:

@@ -8,10 +8,10 @@ trigger it. Fencing is disabled until `fence` is called.
 import os
 import xml.etree.ElementTree as ElementTree
 
-from clusterlab.cluster import Cluster
-from clusterlab.configs import BMC_USER
-from clusterlab.system import write_file
-from clusterlab.wait import wait_until
+from .cluster import Cluster
+from .configs import BMC_USER
+from .system import write_file
+from .wait import wait_until
 
 # Creates the directories that the package and systemd would create, and starts Pacemaker.
 START = """
@@ -22,6 +22,7 @@ exec pacemakerd
 """
 SERVICE = {"name": "pacemaker", "argv": ["sh", "-c", START], "after": ["corosync", "libvirtd"],
            "notifies": False, "log": "/var/log/pacemaker.out"}
+NODE_OPTIONS = {"services": [SERVICE], "own_folders": ["/var/lib/pacemaker"]}  # for Cluster.up
 NO_CLUSTERD = "/nonexistent"  # a bin_directory without clusterd's daemons and libvirt hook
 PROGRAMS = {"pacemakerd": "pacemaker", "cibadmin": "pacemaker-cli-utils"}
 TIMEOUT = 600.0  # seconds; operations are slow while many emulated guests boot
@@ -33,14 +34,24 @@ OPTIONS = {"stonith-enabled": "false", "load-threshold": "0%", "migration-limit"
 
 def up(name, node_count, **options):
     """Creates a lab that runs Pacemaker instead of clusterd, and waits until it is online."""
-    cluster = Cluster.up(name, node_count, bin_directory=NO_CLUSTERD, services=[SERVICE],
-                         own_folders=["/var/lib/pacemaker"], **options)
+    cluster = Cluster.up(name, node_count, bin_directory=NO_CLUSTERD, **NODE_OPTIONS, **options)
     cluster.wait_formed()
+    configure(cluster)
+    return cluster
+
+
+def configure(cluster):
+    """Waits until Pacemaker is online in a lab with NODE_OPTIONS, and sets OPTIONS."""
     wait_until(lambda: online(cluster) == set(cluster.nodes), 120.0, "Pacemaker's nodes online",
                0.5)
     for option, value in OPTIONS.items():
         set_option(cluster, option, value)
-    return cluster
+
+
+def add(cluster, scope, xml):
+    """Merges `xml` into this section of the CIB."""
+    cluster.node("n1").run(["cibadmin", "--modify", "--allow-create", "--scope", scope,
+                            "--xml-pipe"], stdin_text=xml)
 
 
 def online(cluster):
@@ -67,8 +78,7 @@ def declare(cluster, guests, folder, *, home, lean):
 <rsc_location id="home" rsc-pattern="^vm" node="{home}" score="100"/>
 </constraints>
 </configuration>"""
-    cluster.node("n1").run(["cibadmin", "--modify", "--allow-create", "--scope", "configuration",
-                            "--xml-pipe"], stdin_text=configuration)
+    add(cluster, "configuration", configuration)
     settle(cluster)
 
 
@@ -93,8 +103,7 @@ def fence(cluster):
         devices.append(f"""<primitive id="{name}" class="stonith" type="fence_ipmilan">
 <instance_attributes id="{name}-a">{pairs(f"{name}-a", attributes)}</instance_attributes>
 </primitive>""")
-    cluster.node("n1").run(["cibadmin", "--modify", "--allow-create", "--scope", "resources",
-                            "--xml-pipe"], stdin_text=f"<resources>{''.join(devices)}</resources>")
+    add(cluster, "resources", f"<resources>{''.join(devices)}</resources>")
     set_option(cluster, "stonith-action", "off")
     set_option(cluster, "stonith-enabled", "true")
     settle(cluster)
