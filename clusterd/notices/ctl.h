@@ -54,8 +54,19 @@ CLUSTERD_NOTICE(ctl_adopt_not_found, (vm),
 CLUSTERD_NOTICE(ctl_adopt_invalid_name, (vm),
                 "Cannot adopt {vm}: a VM name may contain only letters, digits, '.', '_' and '-'. "
                 "Shut the VM down and rename it with `virsh domrename`");
-CLUSTERD_NOTICE(ctl_adopt_on_other_node, (vm, node),
-                "{vm} was reported on {node}. Run this command on that node");
+CLUSTERD_NOTICE(ctl_adopt_on_other_node, (vm, node, error),
+                "Cannot read the XML of {vm} from {node}: {error}. No file was written. Set up "
+                "SSH to that node, or run `clusterctl discover --adopt {vm}` there");
+CLUSTERD_NOTICE(ctl_adopt_ambiguous, (vm, node, other_node),
+                "Cannot adopt {vm}: VMs with this name run on {node} and on {other_node}. Stop or "
+                "rename one of them");
+CLUSTERD_NOTICE(ctl_adopt_nothing, (), "All running VMs are declared. No file was written");
+CLUSTERD_NOTICE(
+    ctl_adopt_several_done, (vms, directory),
+    "Wrote the declarations and the domain XML of {vms}. Review the files, then run:\n\n"
+    "  clusterctl apply -f {directory}\n"
+    "  virsh undefine --keep-nvram --keep-tpm VM    # on the node of each persistent "
+    "domain; it keeps running");
 CLUSTERD_NOTICE(ctl_diagnostics_saved, (files), "{files:*\n}");
 CLUSTERD_NOTICE(ctl_diagnostics_not_found, (vm, record, other_nodes),
                 "This node has no diagnostics{record:? named %} for {vm}"

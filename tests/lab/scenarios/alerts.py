@@ -163,7 +163,7 @@ def undeclared_vm_runs(scenario, cluster, monitoring):
     adopt = ("discover", "--adopt", "manual", "--to", "/var/log/new")
     reply = cluster.ctl_json("n1", *adopt)
     expect(reply.rejected("ctl_adopt_on_other_node", node="n3"),
-           f"the VM can be adopted only on its own node: {reply}")
+           f"without SSH, the VM can be adopted only on its own node: {reply}")
     scenario.step("the files written by `discover --adopt` are applied, and the VM keeps running")
     before = cluster.qemu_pids()[guest.uuid]
     cluster.ctl("n3", *adopt)
