@@ -1,0 +1,60 @@
+// Creates corosync.conf, and changes its list of nodes. Comments and other settings are preserved.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <vector>
+
+namespace clusterd::ctl {
+
+struct CorosyncNode {
+  std::string name;
+  std::vector<std::string> addresses;  // one for each link
+  std::uint32_t id = 0;
+};
+
+class CorosyncConf {
+ public:
+  // Accepts any text. Text that is not a configuration has no values and no nodes.
+  explicit CorosyncConf(const std::string& text = "");
+
+  // Returns a configuration for `nodes`, whose ids are ignored. Without `token_ms`, the timeouts
+  // are those of the examples in etc/corosync.
+  [[nodiscard]] static CorosyncConf create(const std::string& cluster,
+                                           const std::vector<CorosyncNode>& nodes,
+                                           std::optional<std::uint64_t> token_ms);
+
+  [[nodiscard]] std::string text() const;
+  // Returns the value at a path such as "totem.cluster_name", or an empty string.
+  [[nodiscard]] std::string value(const std::string& path) const;
+  [[nodiscard]] std::vector<CorosyncNode> nodes() const;
+  [[nodiscard]] std::optional<CorosyncNode> node(const std::string& name) const;
+  // Returns whether the file is empty, or is the one-node example that Debian installs.
+  [[nodiscard]] bool is_unconfigured() const;
+  // Returns whether there are nodes, and each has a name, an id and an address.
+  [[nodiscard]] bool lists_nodes() const;
+
+  // These return a copy in which the node is present or absent, and `two_node` matches the number
+  // of nodes. A node receives its former id, or one never used. Precondition: lists_nodes().
+  [[nodiscard]] CorosyncConf with_node(const CorosyncNode& added) const;
+  [[nodiscard]] CorosyncConf without_node(const std::string& name) const;
+
+ private:
+  struct Line {
+    std::string text;
+    std::string path;  // of the key, or of the section followed by '{' or '}'; empty for comments
+    std::string value;
+  };
+
+  // Returns the index of the first line with `path` at or after `from`, or the number of lines.
+  [[nodiscard]] std::size_t find(const std::string& path, std::size_t from = 0) const;
+  [[nodiscard]] CorosyncConf replace(std::size_t from, std::size_t count,
+                                     const std::string& with) const;
+  [[nodiscard]] CorosyncConf with_quorum_key(const std::string& key, const std::string& to) const;
+  [[nodiscard]] CorosyncConf with_matching_quorum() const;
+
+  std::vector<Line> lines_;
+};
+
+}  // namespace clusterd::ctl

@@ -1,0 +1,52 @@
+#include <catch2/catch.hpp>
+
+#include "clusterd/ctl/corosync_conf.h"
+
+namespace corosync_conf_edits_test {
+
+using namespace clusterd::ctl;
+
+const CorosyncNode kFirst{"n1", {"192.0.2.1"}};
+const CorosyncNode kSecond{"n2", {"192.0.2.2"}};
+const CorosyncNode kThird{"n3", {"192.0.2.3"}};
+
+TEST_CASE("corosync.conf: two_node is on for exactly two nodes") {
+  const auto two = CorosyncConf::create("prod", {kFirst, kSecond}, {});
+  CHECK(two.value("quorum.two_node") == "1");
+  CHECK(two.value("quorum.wait_for_all") == "1");
+  CHECK(two.with_node(kThird).value("quorum.two_node") == "0");
+  CHECK(two.without_node("n2").value("quorum.two_node") == "0");
+  const auto three = CorosyncConf::create("prod", {kFirst, kSecond, kThird}, {});
+  CHECK(three.value("quorum.two_node").empty());
+  CHECK(three.without_node("n2").value("quorum.two_node") == "1");
+}
+
+TEST_CASE("corosync.conf: the id of a removed node is used again only for the same name") {
+  const auto three = CorosyncConf::create("prod", {kFirst, kSecond, kThird}, {});
+  CHECK(three.without_node("n3").with_node({"n4", {"192.0.2.4"}}).node("n4")->id == 4);
+  const auto again = three.without_node("n3").with_node(kThird);
+  CHECK(again.node("n3")->id == 3);
+  CHECK(again.with_node(kThird).text() == again.text());
+  CHECK(again.without_node("n1").node("n2")->id == 2);
+}
+
+TEST_CASE("corosync.conf: an edit preserves comments and other settings") {
+  const std::string head = "# 99 {\ntotem {\n\ttoken: 5000\n}\nnodelist {\n";
+  const CorosyncConf conf(head + "node {\nname: a\nnodeid: 7\nring0_addr: fd00::1\n}\n}\n" +
+                          "quorum {\n}\n");
+  REQUIRE(conf.lists_nodes());
+  const auto added = conf.with_node({"b", {"fd00::2"}});
+  CHECK(added.text().starts_with(head));
+  CHECK(added.node("a")->addresses == std::vector<std::string>{"fd00::1"});
+  CHECK(added.node("b")->id == 8);
+}
+
+TEST_CASE("corosync.conf: only an empty file and Debian's example may be replaced") {
+  CHECK(CorosyncConf("").is_unconfigured());
+  CHECK(CorosyncConf::create("debian", {{"node1", {"127.0.0.1"}}}, {}).is_unconfigured());
+  CHECK_FALSE(CorosyncConf::create("debian", {kFirst}, {}).is_unconfigured());
+  CHECK_FALSE(CorosyncConf("}\nnot a configuration {").is_unconfigured());
+  CHECK_FALSE(CorosyncConf("nodelist {\nnode {\nname: a\n").lists_nodes());
+}
+
+}  // namespace corosync_conf_edits_test
