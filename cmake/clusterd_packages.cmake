@@ -39,6 +39,8 @@ install(FILES etc/clusterd/clusterd.yaml DESTINATION /etc/clusterd)
 install(DIRECTORY etc/corosync etc/prometheus etc/grafana etc/notify etc/automation
   etc/examples/
   DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples USE_SOURCE_PERMISSIONS PATTERN generate.py EXCLUDE)
+install(PROGRAMS etc/setup/setup-host etc/examples/migration-certificates
+  DESTINATION /usr/share/clusterd)
 install(PROGRAMS fencing/contract/fence-contract DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples)
 install(FILES docs/README.md SECURITY.md DESTINATION ${CMAKE_INSTALL_DOCDIR})
 install(DIRECTORY docs/tutorial docs/how-to docs/reference docs/explanation docs/runbooks
@@ -143,7 +145,7 @@ node fails, clusterd fences it and restarts its virtual machines on the other
 nodes. To protect their disks, it waits until the node is confirmed dead."
   # fence-agents recommends the programs that its PDU agents need, but not ipmitool.
   DEPENDS "corosync, libvirt-daemon-system, systemd, fence-agents, ipmitool, restic (>= 0.14), \
-fuse3, iproute2, nbdkit, qemu-utils"
+fuse3, iproute2, nbdkit, openssl, qemu-utils"
   RECOMMENDS "clusterctl, qemu-system-x86, dnsmasq-base"
   SUGGESTS "corosync-qdevice, openssh-client, \
 python3-rbd, qemu-block-extra, resource-agents, clusterd-sim, prometheus")

@@ -3,6 +3,7 @@
 
 #include "clusterd/ctl/command.h"
 #include "clusterd/ctl/format.h"
+#include "clusterd/ctl/setup.h"
 #include "clusterd/ctl/table.h"
 #include "clusterd/notices/core.h"
 
@@ -56,6 +57,8 @@ Commands cluster_commands() {
   };
   const Argument reason_option{"--reason", &reason, "Reason to show in the status and the history"};
   const Commands cluster{
+      cluster_setup_command(),
+      set_secret_command(),
       {"shutdown",
        "Stop all VMs in reverse dependency order, until `cluster start`",
        {reason_option, {"--no-wait", &no_wait, "Do not wait until all VMs have stopped"}},
@@ -85,7 +88,7 @@ Commands cluster_commands() {
            send(ClusterCommandKind::disarm)},
           {"arm", "Resume automatic actions after `disarm`", {}, send(ClusterCommandKind::arm)},
           {.name = "cluster",
-           .help = "Stop or start all VMs, or prepare a rolling upgrade",
+           .help = "Set up a cluster, stop or start all VMs, or prepare a rolling upgrade",
            .subcommands = cluster}};
 }
 

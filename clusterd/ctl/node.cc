@@ -3,6 +3,7 @@
 
 #include "clusterd/ctl/command.h"
 #include "clusterd/ctl/forecast.h"
+#include "clusterd/ctl/setup.h"
 #include "clusterd/notices/ctl.h"
 
 namespace clusterd::ctl {
@@ -93,8 +94,10 @@ Commands node_commands() {
         {"--force", &request.force,
          "Confirm even if there are signs that the node is still running"},
         reason},
-       confirm_dead}};
-  return {{.name = "node", .help = "Drain or fence a node", .subcommands = node}};
+       confirm_dead},
+      node_add_command(),
+      node_remove_command()};
+  return {{.name = "node", .help = "Add, remove, drain or fence a node", .subcommands = node}};
 }
 
 }  // namespace clusterd::ctl

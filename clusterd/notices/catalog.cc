@@ -53,6 +53,7 @@ struct Registration {
 #include "clusterd/notices/runtime.h"
 #include "clusterd/notices/scheduler.h"
 #include "clusterd/notices/scripting.h"
+#include "clusterd/notices/setup.h"
 #include "clusterd/notices/site_operations.h"
 #include "clusterd/notices/site_status.h"
 #include "clusterd/notices/site_test.h"

@@ -1,0 +1,111 @@
+// Notices of `clusterctl cluster setup`, `cluster set-secret`, `node add` and `node remove`.
+#pragma once
+
+#include "clusterd/base/notice.h"
+
+namespace clusterd::notice {
+
+// ---- Checks that run before the first change ----
+
+CLUSTERD_NOTICE(setup_invalid_name, (name),
+                "Invalid name \"{name}\": expected at most 63 letters, digits, '.', '_' and '-'");
+CLUSTERD_NOTICE(setup_invalid_host, (argument),
+                "Invalid host \"{argument}\": expected HOST, or HOST=ADDRESS,ADDRESS with one IP "
+                "address for each of at most 8 Corosync links");
+CLUSTERD_NOTICE(setup_host_unusable, (host, error), "Cannot check {host}: {error}");
+CLUSTERD_NOTICE(setup_wrong_host, (node, name),
+                "SSH to {node} reaches the host {name}, which does not have that node's address");
+CLUSTERD_NOTICE(setup_same_host, (first, second),
+                "{first} and {second} have the same host name, machine ID or address. Name each "
+                "host once, and give cloned hosts their own name and /etc/machine-id");
+CLUSTERD_NOTICE(setup_other_manager, (host, manager),
+                "{host} belongs to a {manager} installation, which this command never overwrites");
+CLUSTERD_NOTICE(setup_other_cluster, (host, cluster),
+                "{host} already has another /etc/corosync/corosync.conf{cluster:? (cluster %)}, "
+                "which this command never overwrites. To extend a cluster, run `clusterctl node "
+                "add` on one of its nodes");
+CLUSTERD_NOTICE(setup_other_state, (host),
+                "{host} has the state of a cluster in /var/lib/clusterd. If that cluster no longer "
+                "exists, stop clusterd there and delete the directory");
+CLUSTERD_NOTICE(setup_address_unknown, (host),
+                "Cannot determine the address of {host}. Name the host as {host}=ADDRESS");
+CLUSTERD_NOTICE(setup_address_missing, (host, address, addresses),
+                "{host} does not have the address {address}. Its addresses are: {addresses}");
+CLUSTERD_NOTICE(setup_links_differ, (host, other),
+                "{host} needs the same number of addresses as {other}, with the same IP version on "
+                "each link. Name the host as {host}=ADDRESS,ADDRESS");
+CLUSTERD_NOTICE(setup_nodes_differ, (first, second),
+                "{first} and {second} differ in corosync.conf or authkey in /etc/corosync. Make "
+                "the files equal first");
+CLUSTERD_NOTICE(setup_no_cluster, (),
+                "/etc/corosync/corosync.conf on this host does not list the nodes of a cluster by "
+                "name, id and address. Run the command on a node of the cluster");
+CLUSTERD_NOTICE(setup_custom_quorum, (setting),
+                "corosync.conf contains `{setting}`, which this command cannot maintain. Follow "
+                "the manual procedure in \"Add or remove a node\"");
+CLUSTERD_NOTICE(setup_not_synced, (),
+                "This node has no quorum or no current cluster state. Check `clusterctl status`");
+CLUSTERD_NOTICE(setup_node_not_online, (node, state),
+                "{node} is {state}. All other nodes must be online to add or remove a node");
+CLUSTERD_NOTICE(setup_node_listed, (node, addresses),
+                "{node} is already a node, with the addresses {addresses}. To change them, remove "
+                "the node first");
+CLUSTERD_NOTICE(setup_remove_self, (node),
+                "{node} is the node that runs this command. Run it on another node");
+CLUSTERD_NOTICE(setup_remove_not_dead, (node, state),
+                "{node} is {state}, and may still run VMs. Bring it back online, or power it off "
+                "and run `clusterctl node confirm-dead {node}`");
+CLUSTERD_NOTICE(setup_remove_undeclared_vm, (node, vm),
+                "{node} runs the undeclared VM {vm}. Adopt, migrate or stop it first");
+CLUSTERD_NOTICE(setup_secret_invalid, (),
+                "Expected a secret of 1 byte to 64 KiB on standard input or at the prompt");
+CLUSTERD_NOTICE(setup_secret_exists, (name, node),
+                "The secret {name} has another value on {node}. Use --replace to overwrite it");
+CLUSTERD_NOTICE(setup_nothing_changed, (), "No host was changed");
+
+// ---- Steps ----
+
+CLUSTERD_NOTICE(setup_step_create_key, (node), "{node}: create the Corosync key");
+CLUSTERD_NOTICE(setup_step_create_authority, (node),
+                "{node}: create the certificate authorities for live migration");
+CLUSTERD_NOTICE(setup_step_copy_keys, (node, source), "{node}: copy the keys from {source}");
+CLUSTERD_NOTICE(setup_step_migration, (node),
+                "{node}: install migration certificates and restart libvirtd");
+CLUSTERD_NOTICE(setup_step_write_conf, (node), "{node}: write corosync.conf");
+CLUSTERD_NOTICE(setup_step_start, (node, service), "{node}: enable and start {service}");
+CLUSTERD_NOTICE(setup_step_init, (node, cluster), "{node}: initialize cluster {cluster}");
+CLUSTERD_NOTICE(setup_step_join, (node), "{node}: wait for the cluster state");
+CLUSTERD_NOTICE(setup_step_drain, (node), "{node}: drain the node");
+CLUSTERD_NOTICE(setup_step_release, (node), "{node}: wait until it holds no exclusive resource");
+CLUSTERD_NOTICE(setup_step_leave, (node),
+                "{node}: stop the cluster services, and delete the cluster's keys and state");
+CLUSTERD_NOTICE(setup_step_confirm, (node), "{node}: record that the node has stopped");
+CLUSTERD_NOTICE(setup_step_delete, (node), "{node}: delete the declaration");
+CLUSTERD_NOTICE(setup_step_secret, (node, name), "{node}: write /etc/clusterd/secrets/{name}");
+
+// ---- Results ----
+
+CLUSTERD_NOTICE(setup_step_failed, (step, error),
+                "The step \"{step}\" failed: {error}. Correct the cause and repeat the command, "
+                "which continues where it stopped");
+CLUSTERD_NOTICE(setup_certificates_skipped, (),
+                "Migration certificates are not installed, because the hosts do not use the "
+                "authority of `cluster setup`. See \"Migrate VMs\"");
+CLUSTERD_NOTICE(setup_doctor_finding, (nodes, result, message), "{result} on {nodes}: {message}");
+CLUSTERD_NOTICE(setup_doctor_failed, (node, error), "Cannot run doctor on {node}: {error}");
+CLUSTERD_NOTICE(setup_cluster_done, (cluster, nodes),
+                "Cluster {cluster} is running on {nodes}. A failover also requires that you "
+                "declare the nodes, their fence devices and the VMs with `clusterctl apply`");
+CLUSTERD_NOTICE(setup_node_added, (node),
+                "{node} is a member of the cluster. It receives VMs once it is declared with its "
+                "fence device");
+CLUSTERD_NOTICE(setup_node_removed, (node),
+                "{node} was removed from the cluster. Remove it from your files, and delete its "
+                "fence device with `clusterctl delete fence-device`");
+CLUSTERD_NOTICE(setup_removed_host_unchanged, (node),
+                "{node} is unreachable and still has the cluster's keys. Erase it before you use "
+                "it again");
+CLUSTERD_NOTICE(setup_secret_stored, (name, nodes),
+                "/etc/clusterd/secrets/{name} is stored on {nodes}");
+
+}  // namespace clusterd::notice

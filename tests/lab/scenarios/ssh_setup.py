@@ -1,0 +1,232 @@
+#!/usr/bin/python3
+# ctest: full timeout=900
+"""The five commands of "Set up a cluster over SSH" protect a VM, and nodes are added and removed.
+
+The hosts boot systemd and run a real sshd. No host changes while another one fails a check. Each
+command is interrupted after each of its steps, and completes when it is repeated.
+"""
+
+import concurrent.futures
+import os
+import re
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
+
+from clusterlab import hosts  # noqa: E402
+from clusterlab.capabilities import HOST_PROGRAMS  # noqa: E402
+from clusterlab.notices import has, select  # noqa: E402
+from clusterlab.scenario import expect, run  # noqa: E402
+from clusterlab.tutorial import COROSYNC_CONF, CREDENTIALS, VM, Tutorial  # noqa: E402
+from clusterlab.view import events, node_state, status, vms, wait_online  # noqa: E402
+from clusterlab.wait import wait_until  # noqa: E402
+
+DEADLINE = 240.0
+SECRET = "/etc/clusterd/secrets/bmc"
+
+# Has the effect of configs.COROSYNC_SYSTEM, which the generated corosync.conf does not contain.
+INSTALL = f"""
+mkdir -p prod /etc/systemd/system/corosync.service.d
+printf '[Service]\\nRestrictRealtime=yes\\nProtectControlGroups=yes\\n' \\
+  >/etc/systemd/system/corosync.service.d/lab.conf
+dpkg -i {hosts.PACKAGES}/*.deb
+echo 'virt_type: qemu' >>/etc/clusterd/clusterd.yaml
+"""
+
+# Runs the real ssh and records its arguments. While /root/interrupt exists, it reports a lost
+# connection after each change that it has not carried out before.
+SSH = """#!/bin/sh
+known=$(grep -cxF -e "$*" /root/ssh-calls)
+echo "$*" >>/root/ssh-calls
+/usr/bin/ssh -oControlMaster=auto -oControlPersist=30 -oControlPath=/run/ssh-%h "$@" || exit
+case $* in *inspect* | *resolve* | *export_keys* | *--json*) exit 0 ;; esac
+[ ! -e /root/interrupt ] || [ "$known" != 0 ] || exit 255
+"""
+
+N4 = """
+fence_devices:
+  bmc-n4:
+    agent: fence_ipmilan
+    options: { ip: %s, username: admin, lanplus: 1, cipher: 3 }
+    secrets: { password: /etc/clusterd/secrets/bmc }
+nodes:
+  n4: { fencing: [[bmc-n4]] }
+"""
+
+
+class Guide(Tutorial):
+    """Follows the page. The password comes from standard input instead of the prompt."""
+
+    page = "how-to/set-up-a-cluster.md"
+
+    def _for_lab(self, text):
+        text = super()._for_lab(text)
+        return f"{text} <{CREDENTIALS}/password" if "set-secret" in text else text
+
+
+def body(scenario):
+    cluster = scenario.cluster
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        list(pool.map(lambda node: node.shell(INSTALL), cluster.nodes.values()))
+    n1 = cluster.node("n1")
+    n1.write("/usr/local/bin/ssh", SSH)
+    n1.shell("chmod +x /usr/local/bin/ssh; touch ssh-calls")
+    setup = ["cluster", "setup", "prod", *(linked(cluster, name) for name in ("n1", "n2", "n3"))]
+    guide = Guide(scenario)
+    check_rejections(scenario, setup)
+    with scenario.witness() as witness:
+        guide.prepare(migratable=True)
+        before = cluster.qemu_pids()
+        interrupt(scenario, *setup, "--token", cluster.topology.token_ms)
+        keys = fingerprint(cluster)
+        guide.follow(until="reads standard input")
+        expect(fingerprint(cluster) == keys, "the repeated setup has changed no file")
+        expect(cluster.qemu_pids() == before, "the VM was protected without a restart")
+        rejected(cluster, "setup_other_cluster", "cluster", "setup", "prod", "n1", "n2")
+        check_secrets(scenario)
+        add_and_remove(scenario)
+        expect(not select(events(cluster, "n1"), "fence_started", "vm_failed"), "nothing failed")
+        fail_over(scenario, witness.records)
+        shrink_to_two(scenario)
+        remove_dead(scenario)
+    scenario.require_no_duplicates(witness)
+
+
+def linked(cluster, name):
+    plan = cluster.node(name).plan
+    return f"{name}={plan.address('a')},{plan.address('b')}"
+
+
+def fingerprint(cluster):
+    """Returns the digests of the files that setup writes, on all hosts."""
+    return [node.shell("find /etc/corosync /etc/pki -type f -exec sha256sum {} + 2>&1 | sort")
+            for node in cluster.nodes.values()]
+
+
+def rejected(cluster, code, *words):
+    reply = cluster.ctl_json("n1", *words, timeout=DEADLINE)
+    expect(reply.returncode == 1 and has(reply.final, code), f"{words} is rejected: {reply.final}")
+
+
+def interrupt(scenario, *words):
+    """Repeats a command that loses its connection after every new step, until it succeeds."""
+    cluster = scenario.cluster
+    cluster.node("n1").shell("touch interrupt; : >ssh-calls")
+    failures = []
+    while (reply := cluster.ctl_json("n1", *words, timeout=DEADLINE)).returncode != 0:
+        expect(reply.returncode == 4 and failures.count(reply.final) < 3,
+               f"{words} makes progress: {reply.final}")
+        failures.append(reply.final)
+    cluster.node("n1").shell("rm interrupt")
+    expect(failures, "the command was interrupted")
+    scenario.step(f"{words[0]} {words[1]} has finished after {len(failures)} interruptions")
+
+
+def check_rejections(scenario, setup):
+    scenario.step("no host changes while one of them fails a check, or in a dry run")
+    cluster = scenario.cluster
+    n3, before = cluster.node("n3"), fingerprint(cluster)
+    for code, path in (("setup_other_manager", "/var/lib/pacemaker/cib/cib.xml"),
+                       ("setup_other_manager", "/etc/pve/corosync.conf"),
+                       ("setup_other_state", "/var/lib/clusterd/snapshot")):
+        n3.shell(f"install -D /dev/null {path}")
+        rejected(cluster, code, *setup)
+        n3.shell(f"rm -r {os.path.dirname(path)}")
+    n3.shell(f"sed -i.debian 's/cluster_name: debian/cluster_name: other/' {COROSYNC_CONF}")
+    rejected(cluster, "setup_other_cluster", *setup)
+    n3.shell(f"mv {COROSYNC_CONF}.debian {COROSYNC_CONF}")
+    for code, host in (("setup_host_unusable", "absent.invalid"), ("setup_invalid_host", "n4=x"),
+                       ("setup_address_missing", "n4=192.0.2.9"), ("setup_links_differ", "n4"),
+                       ("setup_same_host", "n1")):
+        rejected(cluster, code, *setup, host)
+    planned = cluster.ctl("n1", "cluster", "setup", "prod", "n1", "n2", "--dry-run", "--json")
+    expect(re.findall(r"ring\d_addr: (\S+)", planned["corosync_conf"])
+           == [cluster.node(name).plan.address("c") for name in ("n1", "n2")], str(planned))
+    expect(fingerprint(cluster) == before, "no file has changed")
+
+
+def check_secrets(scenario):
+    scenario.step("a secret is private, and is overwritten only on request")
+    cluster = scenario.cluster
+    n1, password = cluster.node("n1"), cluster.topology.bmc_password
+    expect(password not in n1.shell("cat ssh-calls"), "the password was in no argument")
+    for value, options, code in (("other", [], 1), ("", ["--replace"], 1),
+                                 ("other", ["--replace"], 0), (password, ["--replace"], 0)):
+        result = n1.run(["clusterctl", "cluster", "set-secret", "bmc", *options], check=False,
+                        stdin_text=value, timeout=DEADLINE)
+        stored = cluster.node("n3").shell(f"stat -c %a {SECRET}; cat {SECRET}")
+        expect(result.returncode == code and stored == f"600\n{password if code else value}",
+               f"{value!r} with {options}: {result.stderr} {stored!r}")
+
+
+def expect_votes(cluster, count):
+    text = cluster.node("n1").shell("corosync-quorumtool -s")
+    expect(re.findall(r"(?:Expected|Total) votes: +(\d+)", text) == [str(count)] * 2
+           and ("2Node" in text) == (count == 2), f"Corosync has {count} votes: {text}")
+    members = status(cluster, "n1")["cluster"]["members"]
+    expect(len(members) == count, f"the cluster has {count} members: {members}")
+
+
+def add_and_remove(scenario):
+    cluster = scenario.cluster
+    before = cluster.qemu_pids()
+    interrupt(scenario, "node", "add", linked(cluster, "n4"))
+    expect_votes(cluster, 4)
+    expect(cluster.qemu_pids() == before, "the VM has kept running")
+    scenario.step("n4 is declared, and receives the VM by live migration")
+    cluster.node("n1").write("/root/n4.yaml", N4 % cluster.node("n4").plan.bmc_address)
+    cluster.ctl("n1", "apply", "-f", "/root/n4.yaml")
+    cluster.ctl("n4", "fence-test")
+    wait_until(lambda: cluster.ctl_result("n1", "vm", "migrate", VM, "--to", "n4").returncode == 0,
+               60.0, "the VM migrates to n4", 1.0)
+    rejected(cluster, "setup_remove_self", "node", "remove", "n1")
+    rejected(cluster, "unknown_node", "node", "remove", "n5")
+    interrupt(scenario, "node", "remove", "n4")
+    expect_votes(cluster, 3)
+    cluster.node("n4").shell("test ! -e /etc/corosync/authkey; test -z \"$(virsh list --name)\"")
+
+
+def shrink_to_two(scenario):
+    scenario.step("n3 is removed, which turns two_node on, and is added again")
+    cluster = scenario.cluster
+    cluster.ctl("n1", "node", "remove", "n3", timeout=DEADLINE)
+    expect_votes(cluster, 2)
+    print(cluster.ctl("n1", "node", "add", linked(cluster, "n3"), timeout=DEADLINE))
+    expect_votes(cluster, 3)
+    cluster.ctl("n1", "apply", "-f", "/root/prod/cluster.yaml")
+    cluster.ctl("n1", "node", "undrain", "n3")
+    wait_online(cluster, ["n1", "n2", "n3"])
+
+
+def remove_dead(scenario):
+    scenario.step("a node without power is removed only when it is confirmed dead")
+    cluster = scenario.cluster
+    cluster.ctl("n1", "node", "add", linked(cluster, "n4"), timeout=DEADLINE)
+    cluster.ctl("n1", "node", "undrain", "n4")
+    cluster.node("n4").power_cut()
+    wait_until(lambda: node_state(cluster, "n1", "n4") == "lost", 60.0, "n4 is lost", 0.5)
+    rejected(cluster, "setup_remove_not_dead", "node", "remove", "n4")
+    cluster.ctl("n1", "node", "confirm-dead", "n4", "--confirm", "n4", "--force")
+    cluster.ctl("n1", "node", "remove", "n4", timeout=DEADLINE)
+    expect_votes(cluster, 3)
+
+
+def fail_over(scenario, records):
+    cluster = scenario.cluster
+    home = vms(cluster, "n1")[VM]["node"]
+    survivor = "n2" if home == "n1" else "n1"
+    scenario.step(f"{home} crashes, and the VM is recovered")
+    written = records.wait_write(VM)
+    cluster.node(home).freeze()
+    wait_until(lambda: select(events(cluster, survivor), "fence_started"), 60.0, "fencing starts")
+    records.wait_write(VM, after=written, new_boot=True)
+    records.verify(VM)
+    scenario.step(f"{home} is powered on again and rejoins")
+    wait_until(lambda: cluster.node(home).powered, 60.0, f"{home} is powered on")
+    cluster.node(home).wait_booted()
+    wait_online(cluster, ["n1", "n2", "n3"])
+
+
+if __name__ == "__main__":
+    run(body, node_count=4, tier="containers", programs=HOST_PROGRAMS, token_ms=4000)
