@@ -35,7 +35,8 @@ constexpr int kShellCommandNotFound = 127;
 // Returns whether the command runs on this host. `health` does, to report a failure of ssh in the
 // form of a plugin. None of these commands may inspect the host on which it runs.
 bool runs_on_this_host(const Command& command, const std::string& path) {
-  static const std::set<std::string> kLocal{"config export", "discover",  "health",
+  static const std::set<std::string> kLocal{"config export", "discover",  "edit",
+                                            "health",        "help",      "import pacemaker",
                                             "site join",     "site pair", "vm diagnostics"};
   return kLocal.contains(path) ||
          std::ranges::count(command.arguments, "-f,--file", &Argument::name) != 0;
