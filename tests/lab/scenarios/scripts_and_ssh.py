@@ -229,11 +229,11 @@ def reached_states_succeed(scenario, cluster):
 
 def health_follows_failures(scenario, cluster):
     scenario.step("health reports a lost node, a dead node, a loss of quorum and a missing daemon")
-    cluster.ctl("n1", "disarm")
+    cluster.bmc("n3").stop()
     cluster.node("n3").power_cut()
     wait_health(cluster, "n1", 2, "monitor_node_state")
-    cluster.ctl("n1", "arm")
-    wait_until(lambda: node_state(cluster, "n1", "n3") == "dead", DEADLINE, "n3 is fenced")
+    cluster.ctl("n1", "node", "confirm-dead", "n3", "--confirm", "n3", "--force")
+    wait_until(lambda: node_state(cluster, "n1", "n3") == "dead", DEADLINE, "n3 is dead")
     wait_health(cluster, "n1", 1, "monitor_node_state")
     cluster.ctl("n1", "node", "fence", "n3")
     cluster.ctl("n1", "node", "confirm-dead", "n3", "--confirm", "n3")
