@@ -221,6 +221,24 @@ class VmTranslator {
       if (used.contains(location.element)) continue;
       cib_.omit(location.element, notice::import_constraint(Ids{location.resource}));
     }
+    if (!symmetric_) restrict_to_common_nodes();
+  }
+
+  // In an opt-in cluster, a VM can run only on nodes on which its resources are enabled too.
+  void restrict_to_common_nodes() {
+    std::map<std::string, std::set<std::string>> enabled;
+    for (const CibLocation& location : constraints_.locations) {
+      for (const auto& [node, score] : location.scores) {
+        if (score >= 0) enabled[location.resource].insert(node);
+      }
+    }
+    for (const auto& [resource, nodes] : enabled) {
+      for (const auto& id : is_cloned(resource) ? users_of(resource) : vms_with(resource)) {
+        for (auto& [node, total] : vms_.at(id).scores) {
+          if (!nodes.contains(node)) total = -kInfinity;
+        }
+      }
+    }
   }
 
   // Pacemaker runs no resource on a node with a negative score. Returns false if no node remains.
@@ -282,27 +300,35 @@ class VmTranslator {
     const auto blocks = [&](const CibRelation& order) {
       return order.then == id && order.score > 0 && is_disabled(order.first, visited);
     };
-    return std::ranges::any_of(constraints_.orders, blocks);
+    const auto follows = [&](const CibRelation& rule) {
+      return rule.then == id && rule.score == kInfinity && is_disabled(rule.first, visited);
+    };
+    return std::ranges::any_of(constraints_.orders, blocks) ||
+           std::ranges::any_of(constraints_.colocations, follows);
   }
 
   DesiredState declare_needs(const std::string& id, ImportedVm& vm, bool has_node) {
     const Element element = cib_.primitives.at(id).element;
     bool managed = states_.at(id) != DesiredState::unmanaged;
     if (!managed) cib_.omit(element, notice::import_maintenance());
+    std::set<std::string> visited;
+    const bool runs = has_node && !is_disabled(id, visited);
     Ids names;
     for (const std::string& needed : vm.needs) {
       const Primitive& primitive = cib_.primitives.at(needed);
       if (is_cloned_service(primitive) || primitive.standard == "stonith") continue;
       const bool usable = is_usable_resource(primitive);
       if (usable) names.push_back(declare_resource(needed));
-      if (usable && states_.at(needed) != DesiredState::unmanaged) continue;
+      // clusterd would start a disabled resource for a VM that runs.
+      const DesiredState state = states_.at(needed);
+      const bool conflicts = runs && state == DesiredState::stopped;
+      if (usable && state != DesiredState::unmanaged && !conflicts) continue;
       cib_.omit(element, notice::import_vm_unmanaged(needed));
       managed = false;
     }
     if (!names.empty()) vm.declaration.policy.resources = names;
     if (!managed) return DesiredState::unmanaged;
-    std::set<std::string> visited;
-    return has_node && !is_disabled(id, visited) ? DesiredState::running : DesiredState::stopped;
+    return runs ? DesiredState::running : DesiredState::stopped;
   }
 
   void take_transport(Settings& parameters) {

@@ -196,6 +196,28 @@ class Import(unittest.TestCase):
         self.assertEqual(vms["a"]["placement"], {"allow": ["n1", "n2"]})
         self.assertEqual(vms["b"]["state"], "stopped")
 
+    def test_an_opt_in_cluster_keeps_a_vm_on_the_nodes_of_its_resource(self):
+        vms = self.translate(
+            vm("a") + filesystem("fs"),
+            "".join(f'<rsc_location id="l{n}" rsc="a" node="n{n}" score="0"/>' for n in (1, 2))
+            + '<rsc_location id="lf" rsc="fs" node="n1" score="0"/>'
+            '<rsc_colocation id="c" rsc="a" with-rsc="fs" score="INFINITY"/>'
+            '<rsc_order id="o" first="fs" then="a"/>',
+            properties={"symmetric-cluster": "false"})["vms"]
+        self.assertEqual(vms["a"]["placement"], {"allow": ["n1"]})
+
+    def test_nothing_starts_that_pacemaker_keeps_stopped(self):
+        stopped = {"target-role": "Stopped"}
+        volume = primitive("lv", "ocf:heartbeat:LVM-activate",
+                           {"vgname": "vg", "vg_access_mode": "system_id"})
+        vms = self.translate(
+            vm("a", stopped) + vm("b") + vm("c")
+            + f'<clone id="lvs">{volume}{settings("meta_attributes", stopped)}</clone>',
+            '<rsc_colocation id="with" rsc="b" with-rsc="a" score="INFINITY"/>'
+            '<rsc_order id="o" first="lvs" then="c" kind="Optional"/>')["vms"]
+        self.assertEqual(vms["b"]["state"], "stopped")
+        self.assertTrue(vms["c"].get("state") == "unmanaged" or "resources" not in vms["c"])
+
     def test_host_maps_and_levels_become_devices(self):
         plugs = "n1:1;n2:2,3 n3=4"
         config = self.translate(
