@@ -168,12 +168,12 @@ CorosyncConf CorosyncConf::with_quorum_key(const std::string& key, const std::st
 }
 
 CorosyncConf CorosyncConf::with_matching_quorum() const {
-  if (nodes().size() == 2 && value("quorum.device.model").empty()) {
-    return with_quorum_key("two_node", "1").with_quorum_key("wait_for_all", "1");
-  }
-  if (value("quorum.two_node") != "1") return *this;
-  // A reload keeps the old value of a key that is missing from the file.
-  return with_quorum_key("two_node", "0").with_quorum_key("wait_for_all", "0");
+  const bool two_node = nodes().size() == 2 && value("quorum.device.model").empty();
+  if (!two_node && value("quorum.two_node") != "1") return *this;
+  // A reload keeps the old value of a key that is missing from the file, so "0" is written.
+  const CorosyncConf conf = with_quorum_key("two_node", two_node ? "1" : "0");
+  // Corosync reads wait_for_all only when it starts. Without the key, it follows two_node.
+  return conf.replace(conf.find("quorum.wait_for_all"), 1, "");
 }
 
 }  // namespace clusterd::ctl

@@ -96,6 +96,10 @@ Plan plan_cluster(const ClusterRequest& request) {
       is_new ? CorosyncConf::create(request.name, nodes, request.token_ms) : source.conf;
   for (const Target& host : hosts) {
     check_available(plan, host, conf);
+    // `init` rejects a host that still protects the VMs of an earlier cluster.
+    if (host.conf.is_unconfigured() && host.features.contains("protected")) {
+      plan.reject(notice::setup_other_state(host.destination));
+    }
     if (host.conf.text() == conf.text() && host.key_digest != source.key_digest) {
       plan.reject(notice::setup_nodes_differ(source.destination, host.destination));
     }

@@ -159,20 +159,41 @@ Status confirm_departure(const Options& options, const std::string& name) {
   });
 }
 
-// After a clean shutdown, a node remains `offline` when it is confirmed dead. The daemon allows its
-// deletion only after that confirmation.
-bool is_deletable(const Options& options, const std::string& name) {
+ControlReply review_deletion(const Options& options, const std::string& name) {
   ApplyConfiguration request;
   request.delete_nodes.insert(name);
   request.dry_run = true;
-  const ControlReply reply = send_request(options, request);
+  return send_request(options, request);
+}
+
+// After a clean shutdown, a node remains `offline` when it is confirmed dead. The daemon allows its
+// deletion only after that confirmation.
+bool is_deletable(const Options& options, const std::string& name) {
+  const ControlReply reply = review_deletion(options, name);
   return reply.code == ReplyCode::done &&
          !contains_error(Json::parse(reply.payload).at("findings"));
 }
 
+// The deletion is the last step, so anything else that prevents it must be found before the first.
+void check_deletion(Plan& plan, const Options& options, const std::string& name) {
+  const ControlReply reply = review_deletion(options, name);
+  if (reply.code != ReplyCode::done) {
+    return plan.reject(notice::setup_remove_blocked(name, reply_status(reply).error().message));
+  }
+  const Json review = Json::parse(reply.payload);
+  for (const Json& finding : review.at("findings")) {
+    const std::string code = field(finding, "code");
+    if (field(finding, "severity") != "error" || code == notice::delete_node_member.name ||
+        code == notice::delete_node_not_dead.name) {
+      continue;
+    }
+    plan.reject(notice::setup_remove_blocked(name, field(finding, "message")));
+  }
+}
+
 // Adds the steps after which the node is confirmed dead.
 void add_departure(Plan& plan, const Options& options, const Json& status, const CorosyncNode& node,
-                   const CorosyncConf& conf) {
+                   const CorosyncConf& conf, const std::string& key_digest) {
   const std::string name = node.name;
   const Json entry = status_of_node(status, name);
   const std::string state = state_of_node(status, name);
@@ -187,8 +208,10 @@ void add_departure(Plan& plan, const Options& options, const Json& status, const
   }
   const Target& host = std::get<Target>(inspected);
   // The host of a dead node may have been reinstalled for another purpose.
+  const bool has_other_key = !host.key_digest.empty() && host.key_digest != key_digest;
   const bool is_ours = host.conf.value("totem.cluster_name") == conf.value("totem.cluster_name");
-  if (is_gone && !is_ours) return;
+  if (is_gone && (!is_ours || has_other_key)) return;
+  if (has_other_key) return plan.reject(notice::setup_nodes_differ("This host", name));
   if (!is_ours) check_available(plan, host, conf);
   for (const Json& vm : status.at("undeclared")) {
     if (field(vm, "node") != name) continue;
@@ -222,7 +245,7 @@ Plan plan_removal(const Options& options, const std::string& name) {
   const Json entry = status_of_node(status, name);
   // The last member is the last to receive the new file.
   if (const auto listed = members.back().conf.node(name)) {
-    add_departure(plan, options, status, *listed, conf);
+    add_departure(plan, options, status, *listed, conf, members.back().key_digest);
   } else if (entry.is_null()) {
     std::vector<std::string> known;
     for (const Target& member : members) known.push_back(member.node.name);
@@ -230,6 +253,7 @@ Plan plan_removal(const Options& options, const std::string& name) {
   }
   add_reload(plan, members, conf);
   if (!entry.is_null() && entry.at("declared").get<bool>()) {
+    check_deletion(plan, options, name);
     plan.add(notice::setup_step_delete(name), members.front(),
              {"clusterctl", "delete", "node", name});
   }

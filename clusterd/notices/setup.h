@@ -50,6 +50,8 @@ CLUSTERD_NOTICE(setup_node_not_online, (node, state),
 CLUSTERD_NOTICE(setup_node_listed, (node, addresses),
                 "{node} is already a node, with the addresses {addresses}. To change them, remove "
                 "the node first");
+CLUSTERD_NOTICE(setup_remove_blocked, (node, cause),
+                "The declaration of {node} could not be deleted afterwards: {cause}");
 CLUSTERD_NOTICE(setup_remove_self, (node),
                 "{node} is the node that runs this command. Run it on another node");
 CLUSTERD_NOTICE(setup_remove_not_dead, (node, state),

@@ -194,8 +194,20 @@ def shrink_to_two(scenario):
     expect_votes(cluster, 2)
     print(cluster.ctl("n1", "node", "add", linked(cluster, "n3"), timeout=DEADLINE))
     expect_votes(cluster, 3)
+    scenario.step("n2 is removed too, after n3 has started with the file of a grown cluster")
     cluster.ctl("n1", "apply", "-f", "/root/prod/cluster.yaml")
     cluster.ctl("n1", "node", "undrain", "n3")
+    wait_online(cluster, ["n1", "n2", "n3"])
+    # A drain would wait for minutes, because both other nodes have only just joined.
+    cluster.ctl("n1", "vm", "stop", VM, timeout=DEADLINE)
+    cluster.ctl("n1", "node", "remove", "n2", timeout=DEADLINE)
+    for name in ("n1", "n3"):
+        flags = cluster.node(name).run(["corosync-quorumtool", "-s"]).stdout
+        expect("2Node" in flags and "WaitForAll" in flags, f"{name} has both flags: {flags}")
+    cluster.ctl("n1", "node", "add", linked(cluster, "n2"), timeout=DEADLINE)
+    cluster.ctl("n1", "apply", "-f", "/root/prod/cluster.yaml")
+    cluster.ctl("n1", "node", "undrain", "n2")
+    cluster.ctl("n1", "vm", "start", VM, timeout=DEADLINE)
     wait_online(cluster, ["n1", "n2", "n3"])
 
 

@@ -13,7 +13,7 @@ const CorosyncNode kThird{"n3", {"192.0.2.3"}};
 TEST_CASE("corosync.conf: two_node is on for exactly two nodes") {
   const auto two = CorosyncConf::create("prod", {kFirst, kSecond}, {});
   CHECK(two.value("quorum.two_node") == "1");
-  CHECK(two.value("quorum.wait_for_all") == "1");
+  CHECK(two.value("quorum.wait_for_all").empty());
   CHECK(two.with_node(kThird).value("quorum.two_node") == "0");
   CHECK(two.without_node("n2").value("quorum.two_node") == "0");
   const auto three = CorosyncConf::create("prod", {kFirst, kSecond, kThird}, {});
