@@ -74,12 +74,8 @@ bool is_already_reached(const Options& options, const ControlRequest& request,
           [&](const PairSite& pair) {
             return cause == notice::unpair_not_paired && is_site_declared(options, pair.site);
           },
-          // The other operations get plan_owned_here when they are run at the wrong site.
-          [&](const SiteCommand& command) {
-            return cause == notice::plan_nothing_to_cancel ||
-                   (command.kind == SiteOpKind::failover && !command.point &&
-                    cause == notice::plan_owned_here);
-          },
+          // plan_owned_here does not count, because a command at the wrong site gets it too.
+          [&](const SiteCommand&) { return cause == notice::plan_nothing_to_cancel; },
           [](const auto&) { return false; }},
       request);
 }
