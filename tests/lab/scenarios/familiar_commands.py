@@ -145,7 +145,7 @@ def commands_several(cluster):
         return [vm[key] for vm in vms(cluster, "n1").values()]
 
     fails(cluster, 1, "unknown_vm", "vm", "stop", "vm1", "vm9")
-    fails(cluster, 2, "ctl_selection_missing", "vm", "stop", "-l", "")
+    fails(cluster, 2, "ctl_usage_invalid", "vm", "stop", "-l", "")
     fails(cluster, 2, "ctl_batch_confirmation", "vm", "start", "vm1", "vm2", "--not-on", "n3")
     expect(cluster.ctl_json("n1", "delete", "vm", "vm1", "vm9").returncode == 1, "no deletion")
     expect(column("desired") == ["running"] * 2, "the rejected commands changed nothing")

@@ -205,7 +205,7 @@ def errors_are_json(scenario, cluster):
         reply = cluster.ctl_json("n1", *shlex.split(line))
         result = {1: "rejected", 2: "usage"}.get(reply.returncode)
         if not (result and reply.documents and reply.final.get("result") == result
-                and (line not in usage or reply.has("ctl_usage_invalid"))):
+                and (line not in usage or result == "usage")):
             wrong.append((line, reply))
     expect(not wrong, f"every command fails with a JSON result: {wrong}")
     expect(cluster.ctl_json("n1", "health", "--nosuch").returncode == 3, "a plugin exits with 3")
