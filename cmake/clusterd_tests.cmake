@@ -20,6 +20,8 @@ function(clusterd_test_entries kind)
       COMMAND unit_tests --filenames-as-tags --warn NoTests "[#${stem}]")
     set_tests_properties(${kind}.${name} PROPERTIES LABELS ${kind} TIMEOUT 300
       ENVIRONMENT TSAN_OPTIONS=suppressions=${CMAKE_SOURCE_DIR}/tests/tsan.supp)
+    set_property(TEST ${kind}.${name} APPEND PROPERTY
+      ENVIRONMENT LSAN_OPTIONS=suppressions=${CMAKE_SOURCE_DIR}/tests/lsan.supp)
   endforeach()
 endfunction()
 
