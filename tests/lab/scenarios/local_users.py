@@ -196,6 +196,9 @@ def api_equals_clusterctl(scenario, cluster):
             for reply in pair:
                 del reply["cluster"]["time"]
         return pair[0] != pair[1]
+    if not failovers:
+        # For an unknown id, the API returns an empty list and clusterctl fails.
+        del commands["/api/v1/failovers/{id}"]
     for route in commands:
         # The state can change between the two queries.
         wait_until(lambda r=route: not difference(r), 10.0, f"equal replies for {route}", 0.3)
