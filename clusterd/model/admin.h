@@ -96,9 +96,10 @@ enum class VmCommandKind : std::uint8_t {
   migrate_cancel,
   release,  // ends a hold: the operator confirms that the VM does not run outside the cluster
   accept_storage,  // the operator confirms that the node `to` has the current disks (R33)
+  force_stop,      // like `stop`, but the guest is destroyed without a shutdown
 };
 constexpr VmCommandKind enum_last(VmCommandKind) {
-  return VmCommandKind::accept_storage;
+  return VmCommandKind::force_stop;
 }
 
 struct VmCommandEntry {

@@ -268,6 +268,18 @@ struct DispatchStop {
   }
 };
 
+// Makes the stop `op` destroy the guest now, instead of waiting for the rest of its shutdown
+// timeout. It has no reply of its own, and no effect if that stop has ended.
+struct SkipShutdown {
+  OpId op;
+  VmId vm;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.op, s.vm);
+  }
+};
+
 // Resumes a guest that was paused by an I/O error, and ignores a guest that is paused for another
 // reason. The reply is GuestResumed.
 struct ResumeGuest {

@@ -22,10 +22,11 @@ namespace clusterd {
 struct Restraints {
   bool parked = false;  // stopped by `cluster shutdown`, until `cluster start`
   PlanGate plan = PlanGate::open;
+  bool forced_off = false;  // by `vm stop --force`: the stop does not wait for the guest
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.parked, s.plan);
+    f(s.parked, s.plan, s.forced_off);
   }
   friend bool operator==(const Restraints&, const Restraints&) = default;
 };

@@ -36,6 +36,7 @@ class Hypervisor {
   // time for diagnostics is added to the request's timeout. Posts VmOperationEnded with `done` (the
   // domain was found absent) or `unknown` (libvirt did not respond in time).
   virtual void stop(const DispatchStop& request) = 0;
+  virtual void skip_shutdown(const SkipShutdown& request) = 0;
   // Posts GuestResumed, which is delayed if libvirt hangs.
   virtual void resume(const ResumeGuest& request) = 0;
   // A migration has no timeout: it runs until it completes, fails or is cancelled. The result is

@@ -191,6 +191,7 @@ class Driver final : public GroupListener, public EventSink {
   void execute(const RunSiteTest& effect);
   void execute(const EndSiteTest& effect);
   void execute(const ExcludeFromProbes& effect);
+  void execute(const SkipShutdown& effect);
   void execute(const ResumeGuest& effect);
   void execute(const DispatchMigration& effect);
   void execute(const CancelMigration& effect);

@@ -39,11 +39,12 @@ struct LocalVmOperation {
   Instant cancel_at;                    // when the handler next requests a cancellation
   std::optional<Notice> cancel_reason;  // set by the handler; becomes the reason of the result
   std::optional<ObservedDevices> final_devices;  // set if the result is that the domain is absent
+  bool awaits_guest = false;  // a stop that may be waiting for the guest to shut down
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.vm, s.kind, s.phase, s.result, s.query, s.next_query, s.query_delay, s.cancel_at,
-      s.cancel_reason, s.final_devices);
+      s.cancel_reason, s.final_devices, s.awaits_guest);
   }
 };
 

@@ -32,6 +32,7 @@ struct Repository {
   Duration job_timeout = std::chrono::hours(24);      // ends any job except a restore
   std::map<std::string, std::string> options;         // restic's --option, such as sftp.command
   std::string ca_file;                                // verifies the certificate of the server
+  std::string description{};
 
   CLUSTERD_KEYS(Key("location", s.location, as::text(limits::kDetail).required()),
                 Key("secrets", s.secrets, as::kPath),
@@ -44,7 +45,8 @@ struct Repository {
                 Key("stall_timeout", s.stall_timeout, as::duration(Duration(1000))),
                 Key("job_timeout", s.job_timeout, as::duration(Duration(1000))),
                 Key("options", s.options, as::text(limits::kDetail).confidential()),
-                Key("ca_file", s.ca_file, as::kPath));
+                Key("ca_file", s.ca_file, as::kPath),
+                Key("description", s.description, as::kDescription));
   friend bool operator==(const Repository&, const Repository&) = default;
 };
 

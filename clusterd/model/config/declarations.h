@@ -216,6 +216,7 @@ struct ClusterSettings {
   std::uint32_t parallel_backups_per_node = 1;  // jobs of all kinds (model/backup.h)
   // Node labels. The reserve also covers the loss of all nodes that share a value of one of them.
   std::set<std::string> reserve_failure_domains;
+  std::string description{};
 
   CLUSTERD_KEYS(Key("name", s.name, as::kName),
                 Key("reserve.host_failures", s.reserve_host_failures, as::count(0, limits::kNodes)),
@@ -234,7 +235,8 @@ struct ClusterSettings {
                 Key("storage_heartbeats", s.storage_heartbeats, as::kPath),
                 Key("balance", s.balance),
                 Key("limits.parallel_backups_per_node", s.parallel_backups_per_node,
-                    as::count(1, limits::kTries)));
+                    as::count(1, limits::kTries)),
+                Key("description", s.description, as::kDescription));
   friend bool operator==(const ClusterSettings&, const ClusterSettings&) = default;
 };
 
@@ -245,12 +247,14 @@ struct FenceDevice {
   Duration timeout{20000};                     // for one call of the agent
   std::optional<std::uint32_t> retries;        // after an immediate failure; nullopt: fence_retries
   std::uint32_t parallel_calls = 1;            // to the same endpoint (fence_endpoint.h)
+  std::string description{};
 
   CLUSTERD_KEYS(Key("agent", s.agent, as::kName.required()),
                 Key("options", s.options, as::text(limits::kName)),
                 Key("secrets", s.secrets, as::kPath), Key("timeout", s.timeout, as::kTimeout),
                 Key("retries", s.retries, as::kRetries),
-                Key("parallel_calls", s.parallel_calls, as::count(1, limits::kTries)));
+                Key("parallel_calls", s.parallel_calls, as::count(1, limits::kTries)),
+                Key("description", s.description, as::kDescription));
   friend bool operator==(const FenceDevice&, const FenceDevice&) = default;
 };
 
@@ -264,6 +268,7 @@ struct OcfResource {
   Duration stop_timeout{60000};
   Duration monitor_timeout{30000};
   Duration monitor_interval{300000};
+  std::string description{};
 
   CLUSTERD_KEYS(Key("agent", s.agent, as::text(limits::kName).required()),
                 Key("parameters", s.parameters, as::text(limits::kDetail).confidential()),
@@ -271,7 +276,8 @@ struct OcfResource {
                 Key("start_timeout", s.start_timeout, as::kTimeout),
                 Key("stop_timeout", s.stop_timeout, as::kTimeout),
                 Key("monitor_timeout", s.monitor_timeout, as::kTimeout),
-                Key("monitor_interval", s.monitor_interval, as::duration(Duration(1000))));
+                Key("monitor_interval", s.monitor_interval, as::duration(Duration(1000))),
+                Key("description", s.description, as::kDescription));
   friend bool operator==(const OcfResource&, const OcfResource&) = default;
 };
 
@@ -285,12 +291,14 @@ struct NodeDeclaration {
   std::vector<std::vector<std::string>> fencing;
   bool exclusive = false;  // accepts only VMs that list the node in placement.allow
   std::string address;     // for migrations to this node; empty: the node name
+  std::string description{};
 
   CLUSTERD_KEYS(Key("role", s.role), Key("provides", s.provides, as::kName),
                 Key("labels", s.labels, as::text(limits::kName)),
                 Key("host_reserved", s.host_reserved), Key("capacity", s.capacity),
                 Key("fencing", s.fencing, as::kName.items(16)), Key("exclusive", s.exclusive),
-                Key("address", s.address, as::kName));
+                Key("address", s.address, as::kName),
+                Key("description", s.description, as::kDescription));
   friend bool operator==(const NodeDeclaration&, const NodeDeclaration&) = default;
 };
 
@@ -441,6 +449,8 @@ struct VmSettings {
   std::optional<Duration> start_timeout;        // overrides Timers::start_timeout
   std::optional<Duration> migration_timeout;    // overrides MigrationSettings::timeout
   Setting<BackupPolicy> backup;
+  std::optional<std::string> description{};
+  Setting<std::map<std::string, std::string>> labels{};  // for `clusterctl --selector`
 
   CLUSTERD_KEYS(Key("priority", s.priority, as::count(0, 1'000'000)),
                 Key("requires", s.requires_, as::kName), Key("state", s.state),
@@ -455,7 +465,9 @@ struct VmSettings {
                 Key("resources", s.resources, as::kName.items(16)),
                 Key("start_timeout", s.start_timeout, as::kTimeout),
                 Key("migration_timeout", s.migration_timeout, as::kTimeout),
-                Key("on_guest_shutdown", s.on_guest_shutdown), Key("backup", s.backup));
+                Key("on_guest_shutdown", s.on_guest_shutdown), Key("backup", s.backup),
+                Key("description", s.description, as::kDescription),
+                Key("labels", s.labels, as::text(limits::kName).items(64)));
   friend bool operator==(const VmSettings&, const VmSettings&) = default;
 };
 

@@ -113,6 +113,8 @@ inline constexpr Format kRetries = count(0, limits::kTries);
 inline constexpr Format kFactor{Kind::factor, 1, limits::kFactor};
 inline constexpr Format kPercent{Kind::percent, 0, 100};
 inline constexpr Format kName{Kind::name, 0, limits::kName};
+// Free text for people. It never affects a decision.
+inline constexpr Format kDescription = text(1024);
 inline constexpr Format kPath{Kind::path, 0, limits::kDetail};
 inline constexpr Format kAddress{Kind::address, 0, limits::kName};
 inline constexpr Format kNetwork{Kind::network, 0, limits::kName};

@@ -33,6 +33,7 @@ struct Site {
   std::string ceph_config;
   std::string ceph_user;
   std::string ceph_secret;  // the UUID of a libvirt secret
+  std::string description{};
 
   CLUSTERD_KEYS(
       Key("addresses", s.addresses, as::text(limits::kName).items(limits::kNodes).required()),
@@ -43,7 +44,8 @@ struct Site {
       Key("allow_adapters", s.allow_adapters, as::kName.items(16)),
       Key("allow_repositories", s.allow_repositories, as::kName.items(16)),
       Key("ceph.config", s.ceph_config, as::kPath), Key("ceph.user", s.ceph_user, as::kName),
-      Key("ceph.secret", s.ceph_secret, as::kName));
+      Key("ceph.secret", s.ceph_secret, as::kName),
+      Key("description", s.description, as::kDescription));
   friend bool operator==(const Site&, const Site&) = default;
 };
 
@@ -67,6 +69,7 @@ struct RecoveryPlan {
   bool received = false;
   // If `received`: the kernels, logs and other files of its VMs that are not disks.
   std::set<std::string> files;
+  std::string description{};
 
   CLUSTERD_KEYS(Key("site", s.site, as::kName.required()), Key("vms", s.vms, as::kName.required()),
                 Key("rpo", s.rpo, as::duration(Duration(1000))),
@@ -78,7 +81,7 @@ struct RecoveryPlan {
                 Key("test_timeout", s.test_timeout, as::duration(Duration(1000))),
                 Key("seed_from", s.seed_from, as::kName),
                 Key("storage_adapter", s.storage_adapter, as::kName), NoKey(s.received),
-                NoKey(s.files));
+                NoKey(s.files), Key("description", s.description, as::kDescription));
   friend bool operator==(const RecoveryPlan&, const RecoveryPlan&) = default;
 };
 
