@@ -232,7 +232,7 @@ clusterd_program(clusterd-sim tests/sim/main.cc ALONE DEPENDS simlib)
 clusterd_program(scenario_tests tests/scenario/main.cc DEPENDS simlib)
 
 if(NOT CLUSTERD_SANITIZE)
-  include(clusterd_packages)
+  include(clusterd_install)
 endif()
 
 enable_testing()

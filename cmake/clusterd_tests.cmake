@@ -146,9 +146,17 @@ function(clusterd_packaging_tests)
     ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
   add_test(NAME packaging.packages COMMAND ${CMAKE_SOURCE_DIR}/tests/packaging/packages
     ${CMAKE_BINARY_DIR})
+  add_test(NAME packaging.cmake_install COMMAND ${CMAKE_SOURCE_DIR}/tests/packaging/cmake_install
+    ${CMAKE_BINARY_DIR})
   # The first run on a machine creates the clean Debian system.
-  set_tests_properties(packaging.manuals packaging.packages PROPERTIES
+  set_tests_properties(packaging.manuals packaging.packages packaging.cmake_install PROPERTIES
     LABELS packaging TIMEOUT 1200)
+  foreach(release bookworm trixie)
+    add_test(NAME packaging.${release}
+      COMMAND ${CMAKE_SOURCE_DIR}/tests/packaging/release ${release})
+    set_tests_properties(packaging.${release} PROPERTIES LABELS full RUN_SERIAL ON TIMEOUT 5400
+      ENVIRONMENT "CLUSTERD_BIN_DIR=${CMAKE_RUNTIME_OUTPUT_DIRECTORY}")
+  endforeach()
 endfunction()
 
 # Every executable tests/lab/scenarios/*.py is a test. The line `# ctest: full` among its first ten

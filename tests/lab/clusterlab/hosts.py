@@ -233,9 +233,12 @@ def prepare(directory, bin_directory, full):
     """Builds the packages into the shared directory of the lab in `directory`, and creates its SSH
     key. Returns the root directory of the hosts; for `full`, see tests/packaging/chroot."""
     packages = f"{directory}/shared/packages"
-    run(["cpack", "--config", f"{os.path.dirname(bin_directory)}/CPackConfig.cmake", "-B", packages,
-         "-D", "CPACK_DEBIAN_COMPRESSION_TYPE=gzip",
-         "-D", "CPACK_COMPONENTS_ALL=clusterd;clusterctl"], timeout=600)
+    if "CLUSTERD_PACKAGES" in os.environ:  # set by tests/packaging/release
+        shutil.copytree(os.environ["CLUSTERD_PACKAGES"], packages,
+                        ignore=shutil.ignore_patterns("clusterd-sim_*"))
+    else:
+        run([f"{REPOSITORY}/tests/packaging/build", os.path.dirname(bin_directory), packages,
+             "clusterd", "clusterctl"], timeout=600)
     run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", f"{directory}/ssh_key"])
     write_file(f"{directory}/ssh_config", SSH_CLIENT)
     command = [f"{REPOSITORY}/tests/packaging/chroot", *(["--full"] if full else []),

@@ -182,9 +182,9 @@ def replace(path, old, new):
 
 
 def version_of(folder):
-    """Returns the version that the packaged daemon reports, which has no Debian revision."""
+    """Returns the version that the packaged daemon reports."""
     package, = glob.glob(f"{folder}/clusterd_*.deb")
-    return system.run(["dpkg-deb", "-f", package, "Version"]).stdout.strip().rpartition("-")[0]
+    return system.run(["dpkg-deb", "-f", package, "Version"]).stdout.strip()
 
 
 if __name__ == "__main__":

@@ -1,0 +1,118 @@
+# Installation rules, for `cmake --install` and for debian/rules.
+#
+# Every installed file belongs to one component, and each component becomes a package. Units,
+# examples, manual pages and runbooks are found by directory, so adding one needs no edit here.
+
+# The units, the programs and `cluster setup` on other hosts refer to installed files below /usr.
+if(CMAKE_INSTALL_PREFIX_INITIALIZED_TO_DEFAULT)
+  set(CMAKE_INSTALL_PREFIX /usr CACHE PATH "The installation prefix; only /usr works" FORCE)
+endif()
+install(CODE [[
+  if(NOT CMAKE_INSTALL_PREFIX STREQUAL "/usr")
+    message(FATAL_ERROR "clusterd must be installed with the prefix /usr, not "
+      "${CMAKE_INSTALL_PREFIX}. Set DESTDIR to install into a staging directory.")
+  endif()]] ALL_COMPONENTS)
+
+include(GNUInstallDirs)
+set(CMAKE_INSTALL_DEFAULT_COMPONENT_NAME clusterd)
+set(components clusterd clusterctl clusterd-sim)
+set(packaging ${CMAKE_SOURCE_DIR}/packaging)
+set(documents ${CMAKE_BINARY_DIR}/documents)
+
+# --- The daemon -----------------------------------------------------------------------------------
+
+foreach(program clusterd clusterd-watchdog clusterd-heartbeat clusterd-ocf clusterd-qemu-hook
+                clusterd-mover clusterd-rbd clusterd-receiver clusterd-replicator)
+  if(TARGET ${program})
+    install(TARGETS ${program} RUNTIME DESTINATION ${CMAKE_INSTALL_SBINDIR})
+  endif()
+endforeach()
+if(TARGET nbdkit-clusterd-plugin)
+  install(TARGETS nbdkit-clusterd-plugin LIBRARY DESTINATION lib/clusterd)
+endif()
+install(DIRECTORY resource-agents/site/storage-adapters DESTINATION lib/clusterd
+  USE_SOURCE_PERMISSIONS)
+# The hook is a symbolic link: programs do not belong in /etc, and libvirt's AppArmor profile allows
+# it to run programs in /usr/sbin.
+install(CODE [[
+  file(MAKE_DIRECTORY "$ENV{DESTDIR}/etc/libvirt/hooks/qemu.d")
+  file(CREATE_LINK "${CMAKE_INSTALL_PREFIX}/sbin/clusterd-qemu-hook"
+    "$ENV{DESTDIR}/etc/libvirt/hooks/qemu.d/clusterd" SYMBOLIC)]])
+file(GLOB unit_files CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/etc/systemd/*.service)
+install(FILES ${unit_files} DESTINATION lib/systemd/system)
+install(DIRECTORY etc/systemd/ DESTINATION lib/systemd/system FILES_MATCHING PATTERN *.conf)
+install(FILES etc/sysusers.d/clusterd.conf DESTINATION lib/sysusers.d)
+install(FILES etc/tmpfiles.d/clusterd.conf DESTINATION lib/tmpfiles.d)
+# Installing again must not overwrite the settings of the node.
+install(CODE "
+  if(NOT EXISTS \"\$ENV{DESTDIR}/etc/clusterd/clusterd.yaml\")
+    file(INSTALL \"${CMAKE_SOURCE_DIR}/etc/clusterd/clusterd.yaml\" DESTINATION /etc/clusterd)
+  endif()")
+install(DIRECTORY etc/corosync etc/prometheus etc/grafana etc/notify etc/automation
+  etc/examples/
+  DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples USE_SOURCE_PERMISSIONS PATTERN generate.py EXCLUDE)
+install(PROGRAMS etc/setup/setup-host etc/examples/migration-certificates
+  DESTINATION share/clusterd)
+install(PROGRAMS fencing/contract/fence-contract DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples)
+install(FILES docs/README.md SECURITY.md DESTINATION ${CMAKE_INSTALL_DOCDIR})
+install(DIRECTORY docs/tutorial docs/how-to docs/reference docs/explanation docs/runbooks
+  docs/pictures docs/decisions DESTINATION ${CMAKE_INSTALL_DOCDIR})
+
+# --- clusterctl and the simulator -----------------------------------------------------------------
+
+install(TARGETS clusterctl RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR} COMPONENT clusterctl)
+install(FILES ${packaging}/completion/words DESTINATION ${CMAKE_INSTALL_DATADIR}/clusterctl
+  COMPONENT clusterctl)
+install(FILES ${packaging}/completion/clusterctl.bash RENAME clusterctl
+  DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions COMPONENT clusterctl)
+install(FILES ${packaging}/completion/clusterctl.zsh RENAME _clusterctl
+  DESTINATION ${CMAKE_INSTALL_DATADIR}/zsh/vendor-completions COMPONENT clusterctl)
+foreach(kind cluster node-settings)
+  set(schema ${CMAKE_BINARY_DIR}/${kind}.schema.json)
+  add_custom_command(OUTPUT ${schema} COMMAND clusterctl config schema ${kind} > ${schema}
+    DEPENDS clusterctl VERBATIM)
+  add_custom_target(${kind}-schema ALL DEPENDS ${schema})
+  install(FILES ${schema} DESTINATION ${CMAKE_INSTALL_DATADIR}/clusterctl COMPONENT clusterctl)
+endforeach()
+install(TARGETS clusterd-sim RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR} COMPONENT clusterd-sim)
+
+# --- Manual pages, from docs/reference/man/NAME.SECTION.md and each program's --help --------------
+
+find_program(LOWDOWN lowdown REQUIRED)
+file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/docs/reference/man/*.md)
+foreach(source ${sources})
+  get_filename_component(manual ${source} NAME_WLE)
+  string(REGEX MATCH "^(.*)\\.([0-9])$" whole ${manual})
+  set(program ${CMAKE_MATCH_1})
+  set(section ${CMAKE_MATCH_2})
+  set(component clusterd)
+  if(program IN_LIST components)
+    set(component ${program})
+  elseif(NOT TARGET ${program} AND NOT section EQUAL 5)
+    continue() # The program is not part of this build.
+  endif()
+  set(page ${documents}/${manual}.gz)
+  add_custom_command(OUTPUT ${page}
+    COMMAND ${packaging}/manual ${source} ${CMAKE_RUNTIME_OUTPUT_DIRECTORY} ${page}
+    DEPENDS ${packaging}/manual ${source} ${component} VERBATIM)
+  install(FILES ${page} DESTINATION ${CMAKE_INSTALL_MANDIR}/man${section} COMPONENT ${component})
+  list(APPEND pages ${page})
+endforeach()
+
+# --- Runbooks as HTML, which the alerts link to ---------------------------------------------------
+
+file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/docs/runbooks/*.md)
+file(MAKE_DIRECTORY ${documents}/runbooks)
+# Links between runbooks lead to the HTML pages. Other links lead to the installed Markdown files.
+set(rewrite_links [[s/href="([A-Za-z]+)\.md/href="\1.html/g]])
+foreach(source ${sources})
+  get_filename_component(runbook ${source} NAME_WLE)
+  set(page ${documents}/runbooks/${runbook}.html)
+  add_custom_command(OUTPUT ${page}
+    COMMAND ${LOWDOWN} -s -thtml -M title=${runbook} -o ${page} ${source}
+    COMMAND sed -E -i ${rewrite_links} ${page}
+    DEPENDS ${source} VERBATIM)
+  install(FILES ${page} DESTINATION ${CMAKE_INSTALL_DOCDIR}/runbooks)
+  list(APPEND pages ${page})
+endforeach()
+add_custom_target(manuals ALL DEPENDS ${pages})
