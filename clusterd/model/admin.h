@@ -101,6 +101,10 @@ enum class VmCommandKind : std::uint8_t {
 constexpr VmCommandKind enum_last(VmCommandKind) {
   return VmCommandKind::force_stop;
 }
+// Returns true for the commands that make `stopped` the desired state.
+constexpr bool is_stop(VmCommandKind kind) {
+  return kind == VmCommandKind::stop || kind == VmCommandKind::force_stop;
+}
 
 struct VmCommandEntry {
   VmId vm;

@@ -22,7 +22,9 @@ namespace clusterd {
 struct Restraints {
   bool parked = false;  // stopped by `cluster shutdown`, until `cluster start`
   PlanGate plan = PlanGate::open;
-  bool forced_off = false;  // by `vm stop --force`: the stop does not wait for the guest
+  // Set by `vm stop --force`: the stop does not wait for the guest. It is cleared when the VM has
+  // stopped, and when another command or a declaration replaces that command.
+  bool forced_off = false;
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {

@@ -36,6 +36,8 @@ class Hypervisor {
   // time for diagnostics is added to the request's timeout. Posts VmOperationEnded with `done` (the
   // domain was found absent) or `unknown` (libvirt did not respond in time).
   virtual void stop(const DispatchStop& request) = 0;
+  // Makes that stop destroy the guest without further waiting, even if the stop is still queued.
+  // It affects no other operation, and posts nothing.
   virtual void skip_shutdown(const SkipShutdown& request) = 0;
   // Posts GuestResumed, which is delayed if libvirt hangs.
   virtual void resume(const ResumeGuest& request) = 0;

@@ -323,6 +323,9 @@ void Driver::execute(const DispatchStart& effect) {
 void Driver::execute(const DispatchStop& effect) {
   ports_.hypervisor.stop(effect);
 }
+void Driver::execute(const SkipShutdown& effect) {
+  ports_.hypervisor.skip_shutdown(effect);
+}
 void Driver::execute(const ResumeGuest& effect) {
   ports_.hypervisor.resume(effect);
 }

@@ -129,7 +129,8 @@ void LibvirtHypervisor::Core::stop_with_diagnostics(const DispatchStop& request)
                                          request.diagnostics->name, set_name.error().message));
                  }
                  if (!ticket.claim()) return;
-                 if (set_name && request.diagnostics->memory_dump > Duration(0)) {
+                 if (set_name && request.diagnostics->memory_dump > Duration(0) &&
+                     !core->stops.is_skipped(request.vm, request.op)) {
                    core->stop_with_memory(request, set_name.value());
                  } else {
                    core->stop(request, name->get());
@@ -284,6 +285,12 @@ void LibvirtHypervisor::stop(const DispatchStop& request) {
   if (!revoked) core_->log(revoked.error().message);
   if (request.diagnostics) return core_->stop_with_diagnostics(request);
   core_->stop(request, "");
+}
+
+// The stop's own worker destroys the guest. It occupies the VM's lane, so no later run can begin
+// before it has returned.
+void LibvirtHypervisor::skip_shutdown(const SkipShutdown& request) {
+  core_->stops.skip(request.vm, request.op);
 }
 
 // Posts the reply only when the call has returned or can no longer be made.

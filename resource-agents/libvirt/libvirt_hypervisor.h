@@ -63,6 +63,7 @@ class LibvirtHypervisor final : public Hypervisor, public GuestAgent {
 
   void start(const DispatchStart& request) override;
   void stop(const DispatchStop& request) override;
+  void skip_shutdown(const SkipShutdown& request) override;
   void resume(const ResumeGuest& request) override;
   void migrate(const DispatchMigration& request) override;
   void cancel(const CancelMigration& request) override;

@@ -113,12 +113,13 @@ bool is_abandoned(const OperationContext& context) {
 }
 
 // Returns true if the VM becomes absent before `until`. Queries it only after a stop event.
-bool wait_until_absent(Session& session, const OperationContext& context, VmId vm,
-                       StopWaiter::Sequence& since, Clock::time_point until) {
-  while (context.stops.wait(vm, since, until)) {
+bool wait_until_absent(Session& session, const OperationContext& context,
+                       const DispatchStop& request, StopWaiter::Sequence& since,
+                       Clock::time_point until) {
+  while (context.stops.wait(request.vm, request.op, since, until)) {
     since = context.stops.sequence();
     if (!session.ensure(until)) return false;
-    const auto queried = query_vm(session, context.agents, vm);
+    const auto queried = query_vm(session, context.agents, request.vm);
     if (queried && queried.value().observation.state == DomainState::absent) return true;
   }
   return false;
@@ -127,14 +128,15 @@ bool wait_until_absent(Session& session, const OperationContext& context, VmId v
 // Returns true if the guest shuts down within its timeout. The power button is pressed after half
 // of that time, in case the agent accepted the command but did nothing.
 bool shut_down(Session& session, const OperationContext& context, const DispatchStop& request) {
+  if (context.stops.is_skipped(request.vm, request.op)) return false;
   const auto begun = Clock::now();  // the time spent waiting for a thread does not count
   auto since = context.stops.sequence();
   request_shutdown(session, request, false);
   const auto half = begun + request.shutdown_timeout / 2;
-  if (wait_until_absent(session, context, request.vm, since, half)) return true;
-  if (is_abandoned(context)) return false;
+  if (wait_until_absent(session, context, request, since, half)) return true;
+  if (is_abandoned(context) || context.stops.is_skipped(request.vm, request.op)) return false;
   request_shutdown(session, request, true);
-  return wait_until_absent(session, context, request.vm, since, begun + request.shutdown_timeout);
+  return wait_until_absent(session, context, request, since, begun + request.shutdown_timeout);
 }
 
 }  // namespace

@@ -25,7 +25,8 @@ struct OperationContext {
 
 // Requests a shutdown, waits, and then destroys the domain. A query of the domain determines the
 // outcome. The guest is not destroyed if its shutdown time was cut short, either because the stop
-// waited too long for a thread or because the daemon is exiting.
+// waited too long for a thread or because the daemon is exiting. StopWaiter::skip() ends
+// the wait, and the guest is then destroyed.
 [[nodiscard]] VmOperationEnded perform_stop(Session& session, const OperationContext& context,
                                             const DispatchStop& request,
                                             Clock::time_point deadline);

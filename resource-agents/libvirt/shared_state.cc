@@ -30,14 +30,31 @@ bool StopWaiter::closed() const {
   return closed_;
 }
 
-bool StopWaiter::wait(VmId vm, Sequence since, Clock::time_point until) {
+void StopWaiter::skip(VmId vm, OpId op) {
+  const std::lock_guard lock(mutex_);
+  skipped_[vm] = op;
+  changed_.notify_all();
+}
+
+bool StopWaiter::is_skipped(VmId vm, OpId op) const {
+  const std::lock_guard lock(mutex_);
+  return is_skipped_locked(vm, op);
+}
+
+bool StopWaiter::is_skipped_locked(VmId vm, OpId op) const {
+  const auto found = skipped_.find(vm);
+  return found != skipped_.end() && found->second == op;
+}
+
+bool StopWaiter::wait(VmId vm, OpId op, Sequence since, Clock::time_point until) {
   std::unique_lock lock(mutex_);
   const auto changed = [&] {
     const auto found = stopped_at_.find(vm);
     return all_at_ > since || (found != stopped_at_.end() && found->second > since);
   };
-  changed_.wait_until(lock, until, [&] { return closed_ || changed(); });
-  return !closed_ && changed();
+  const auto ended = [&] { return closed_ || is_skipped_locked(vm, op); };
+  changed_.wait_until(lock, until, [&] { return ended() || changed(); });
+  return !ended() && changed();
 }
 
 bool StopWaiter::pause(std::chrono::milliseconds length) {

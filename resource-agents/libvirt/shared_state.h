@@ -29,15 +29,22 @@ class StopWaiter {
   // Makes all current and future waits return false.
   void close();
   [[nodiscard]] bool closed() const;
-  // Returns true if `vm` may have stopped after the event `since`, and false at `until`.
-  [[nodiscard]] bool wait(VmId vm, Sequence since, Clock::time_point until);
+  // Makes the current and future waits of the stop `op` return false. Other stops are unaffected.
+  void skip(VmId vm, OpId op);
+  [[nodiscard]] bool is_skipped(VmId vm, OpId op) const;
+  // Returns true if `vm` may have stopped after the event `since`. Returns false at `until`, or as
+  // soon as the stop `op` is skipped.
+  [[nodiscard]] bool wait(VmId vm, OpId op, Sequence since, Clock::time_point until);
   // Sleeps for `length`. Returns false if the waiter is closed.
   [[nodiscard]] bool pause(std::chrono::milliseconds length);
 
  private:
+  [[nodiscard]] bool is_skipped_locked(VmId vm, OpId op) const;
+
   mutable std::mutex mutex_;
   std::condition_variable changed_;
   std::map<VmId, Sequence> stopped_at_;
+  std::map<VmId, OpId> skipped_;  // the latest skipped stop of each VM
   Sequence all_at_ = 0;
   Sequence now_ = 0;
   bool closed_ = false;

@@ -76,6 +76,7 @@ struct FakeStore final : Store {
 struct NoHypervisor final : Hypervisor {
   void start(const DispatchStart&) override {}
   void stop(const DispatchStop&) override {}
+  void skip_shutdown(const SkipShutdown&) override {}
   void resume(const ResumeGuest&) override {}
   void migrate(const DispatchMigration&) override {}
   void cancel(const CancelMigration&) override {}

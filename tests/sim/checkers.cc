@@ -165,6 +165,10 @@ void Checkers::on_stop(const SimHost& host, const DispatchStop& request) {
   if (for_health) check_had_fault(host, request.vm);
 }
 
+void Checkers::on_skip_shutdown(const SimHost& host, VmId vm) {
+  check_may_act(host, "skips the shutdown of " + name_of(vm));
+}
+
 void Checkers::on_resume(const SimHost& host, VmId vm) {
   check_may_act(host, "resumes " + name_of(vm));
   // A node learns only later that an external migration has taken the domain away. libvirt cannot

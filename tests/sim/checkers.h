@@ -95,6 +95,7 @@ class Checkers final : public WorldObserver, public DispatchObserver {
   // S2 at dispatch, S3 and S4. H1: a VM is stopped as unhealthy only if it had a fault.
   void on_start(const SimHost& host, const DispatchStart& request) override;
   void on_stop(const SimHost& host, const DispatchStop& request) override;
+  void on_skip_shutdown(const SimHost& host, VmId vm) override;
   void on_resume(const SimHost& host, VmId vm) override;
   // B1: balancing does not migrate a VM twice within its cooldown. R24: a stale copy never runs. S6
   // applies to power operations.

@@ -46,7 +46,7 @@ const char* label(PowerOpKind value) {
 }
 const char* label(VmCommandKind value) {
   return label_from(std::array{"start", "stop", "restart", "manage", "unmanage", "migrate",
-                               "migrate-cancel", "release", "accept-storage"},
+                               "migrate-cancel", "release", "accept-storage", "stop --force"},
                     value);
 }
 const char* label(ClusterCommandKind value) {
@@ -367,6 +367,9 @@ class Describer {
   }
   std::string operator()(const DispatchStop& e) const {
     return fmt::format("STOPS {} (operation {})", vm(e.vm), e.op.str());
+  }
+  std::string operator()(const SkipShutdown& e) const {
+    return fmt::format("DESTROYS {} without waiting (operation {})", vm(e.vm), e.op.str());
   }
   std::string operator()(const RevokeAndQuery& e) const {
     return fmt::format("revokes operation {} on {} (query {})", e.op.str(), vm(e.vm), e.query_id);

@@ -214,7 +214,7 @@ void SimHypervisor::stop(const DispatchStop& request) {
   });
   if (!available_) return report_unavailable(request.op, request.vm);
   const SimTime dumped = dump_memory(request);
-  const bool obeys = env_.prng.chance(700);
+  const bool obeys = env_.prng.chance(700) && !shutdowns_ignored_;
   SimTime delay = env_.between(milliseconds(200), seconds(4));
   if (request.shutdown_timeout == Duration(0)) {
     delay = env_.between(milliseconds(20), milliseconds(300));
@@ -237,8 +237,21 @@ void SimHypervisor::stop(const DispatchStop& request) {
     }
     return;
   }
-  env_.on_host(host_, dumped + delay,
-               [this, request, session = session_] { finish_stop(request, session); });
+  const auto finish = [this, request, session = session_, ended = std::make_shared<bool>(false)] {
+    if (!std::exchange(*ended, true)) finish_stop(request, session);
+  };
+  last_stops_[request.vm] = {request.op, env_.queue.now() + dumped, finish};
+  env_.on_host(host_, dumped + delay, finish);
+}
+
+// Like the real adapter, this does not interrupt a memory dump.
+void SimHypervisor::skip_shutdown(const SkipShutdown& request) {
+  observer_.on_skip_shutdown(host_, request.vm);
+  const auto found = last_stops_.find(request.vm);
+  if (found == last_stops_.end() || found->second.op != request.op) return;
+  const SimTime dumping = std::max(SimTime(0), found->second.dumped_at - env_.queue.now());
+  env_.on_host(host_, dumping + env_.between(milliseconds(20), milliseconds(300)),
+               found->second.finish);
 }
 
 // Pauses the guest for a memory dump, if one is requested. Returns the duration of the dump.

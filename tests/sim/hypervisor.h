@@ -22,6 +22,7 @@ class DispatchObserver {
   virtual ~DispatchObserver() = default;
   virtual void on_start(const SimHost&, const DispatchStart&) {}
   virtual void on_stop(const SimHost&, const DispatchStop&) {}
+  virtual void on_skip_shutdown(const SimHost&, VmId) {}
   virtual void on_resume(const SimHost&, VmId) {}
   virtual void on_devices_changed(const SimHost&, VmId) {}
   virtual void on_migrate(const SimHost&, const DispatchMigration&) {}
@@ -70,6 +71,7 @@ class SimHypervisor final : public Hypervisor {
 
   void start(const DispatchStart& request) override;
   void stop(const DispatchStop& request) override;
+  void skip_shutdown(const SkipShutdown& request) override;
   void resume(const ResumeGuest& request) override;
   void migrate(const DispatchMigration& request) override;
   void cancel(const CancelMigration& request) override;
@@ -123,6 +125,7 @@ class SimHypervisor final : public Hypervisor {
   void hang_next_start(SimTime before_hook, SimTime after_hook);
   void fail_next_starts(int count) { failing_starts_ = count; }
   void set_stop_hangs(bool hangs) { stop_hangs_ = hangs; }
+  void set_shutdowns_ignored(bool ignored) { shutdowns_ignored_ = ignored; }
   // Delays the reply to every query. The reply describes the state at the start of the query.
   void set_query_delay(SimTime extra) { query_delay_ = extra; }
   // Sets the duration of the next outgoing migration.
@@ -188,6 +191,13 @@ class SimHypervisor final : public Hypervisor {
   std::uint64_t session_ = 0;
   bool available_ = true;
   bool stop_hangs_ = false;
+  bool shutdowns_ignored_ = false;
+  struct Stop {
+    OpId op;
+    SimTime dumped_at;
+    std::function<void()> finish;  // only the first call has an effect
+  };
+  std::map<VmId, Stop> last_stops_;  // except those that hang
   int failing_starts_ = 0;
   SimTime query_delay_{0};
   std::optional<SimTime> next_copy_;

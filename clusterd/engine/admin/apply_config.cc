@@ -81,6 +81,7 @@ void apply_declaration(ClusterState& state, const std::string& name,
   if (policy.state != vm.declared) {
     vm.declared = policy.state;
     vm.commanded.reset();
+    vm.restraints.forced_off = false;
     vm.guest_off = false;
     vm.failures.starts = {};
     vm.eligible_since = state.time;

@@ -16,9 +16,9 @@ namespace clusterd {
 namespace {
 
 // The subcommands of `clusterctl vm`, indexed by VmCommandKind.
-constexpr auto kVmCommandNames =
-    std::to_array<std::string_view>({"start", "stop", "restart", "manage", "unmanage", "migrate",
-                                     "migrate-cancel", "release", "accept-storage"});
+constexpr auto kVmCommandNames = std::to_array<std::string_view>(
+    {"start", "stop", "restart", "manage", "unmanage", "migrate", "migrate-cancel", "release",
+     "accept-storage", "stop --force"});
 static_assert(kVmCommandNames.size() == static_cast<std::size_t>(enum_last(VmCommandKind{})) + 1);
 
 void set_desired_state(VmState& vm, VmCommandKind kind, ClusterTime now) {
@@ -29,6 +29,7 @@ void set_desired_state(VmState& vm, VmCommandKind kind, ClusterTime now) {
       vm.restraints.parked = false;
       break;
     case VmCommandKind::stop:
+    case VmCommandKind::force_stop:
       vm.commanded = DesiredState::stopped;
       break;
     case VmCommandKind::restart:
@@ -51,6 +52,7 @@ void set_desired_state(VmState& vm, VmCommandKind kind, ClusterTime now) {
       return;
   }
   vm.restart_requested = kind == VmCommandKind::restart && active_on(vm);
+  vm.restraints.forced_off = kind == VmCommandKind::force_stop && !vm.holders.empty();
   vm.guest_off = false;
   vm.failures = FailureRecord{};
   vm.stops_failed = 0;
@@ -164,7 +166,7 @@ std::optional<Notice> on(ApplyContext& entry, const VmCommandEntry& body) {
     entry.note = body.decision->warning;
   }
   set_desired_state(vm, body.kind, state.time);
-  if (body.kind == VmCommandKind::stop && state.restores.contains(body.vm)) {
+  if (is_stop(body.kind) && state.restores.contains(body.vm)) {
     state.restores.at(body.vm).starts_vm = false;
   }
   if (body.kind == VmCommandKind::start && body.to) vm.awaiting.erase(*body.to);

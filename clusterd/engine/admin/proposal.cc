@@ -190,7 +190,7 @@ const Decision* decision_of(const Body& body) {
 
 bool may_need_decision(const Body& body) {
   if (const auto* vm = std::get_if<VmCommandEntry>(&body)) {
-    return vm->kind != VmCommandKind::stop && vm->kind != VmCommandKind::unmanage &&
+    return !is_stop(vm->kind) && vm->kind != VmCommandKind::unmanage &&
            vm->kind != VmCommandKind::migrate_cancel;
   }
   if (const auto* restore = std::get_if<RestoreCommandEntry>(&body)) {

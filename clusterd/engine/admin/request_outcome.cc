@@ -115,10 +115,10 @@ std::optional<ControlReply> vm_reply(const ClusterState& state, const WaitForVm&
   // A held VM may be running outside the cluster (R30), where it cannot be stopped. The stop
   // command is still recorded, and applies after `vm release`.
   if (vm.hold && (wait.kind == start || wait.kind == restart || wait.kind == migrate ||
-                  (wait.kind == stop && idle))) {
+                  (is_stop(wait.kind) && idle))) {
     return failure_reply(notice::vm_held(vm.name, hold_reason(state, vm)));
   }
-  if ((wait.kind == stop || wait.kind == restart) && vm.stops_failed > 0) {
+  if ((is_stop(wait.kind) || wait.kind == restart) && vm.stops_failed > 0) {
     return failure_reply(notice::reply_stop_failed(vm.name, vm.failures.reason));
   }
   switch (wait.kind) {
@@ -126,6 +126,7 @@ std::optional<ControlReply> vm_reply(const ClusterState& state, const WaitForVm&
     case restart:
       return start_reply(state, wait.vm, now, checked);
     case stop:
+    case force_stop:
       if (desired(vm) != DesiredState::stopped) {
         return failure_reply(notice::reply_stop_superseded(vm.name));
       }

@@ -99,7 +99,7 @@ int start_depth(const Configuration& config, const std::string& name,
 // therefore get its command after the VMs for which it has to wait.
 void sort_for_command(const ClusterState& state, VmCommandKind kind, std::vector<VmId>& vms) {
   std::map<std::string, int> depths;
-  const int direction = kind == VmCommandKind::stop ? -1 : 1;
+  const int direction = is_stop(kind) ? -1 : 1;
   std::ranges::stable_sort(vms, {}, [&](const VmId& vm) {
     return direction * start_depth(state.config, state.vms.at(vm).name, depths);
   });

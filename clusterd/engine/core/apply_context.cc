@@ -51,6 +51,7 @@ void release_holder(ClusterState& state, VmId id, const NodeBoot& holder) {
   if (found == state.vms.end()) return;
   VmState& vm = found->second;
   vm.holders.erase(holder);
+  if (vm.holders.empty()) vm.restraints.forced_off = false;
   vm.eligible_since = state.time;
   vm.stops_failed = 0;
   vm.next_stop = ClusterTime{};

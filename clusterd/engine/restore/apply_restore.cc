@@ -105,6 +105,7 @@ bool restore_adds_demand(const VmState& vm, const RestoreRequest& request) {
 
 void start_restored_vm(VmState& vm) {
   if (desired(vm) == DesiredState::stopped) vm.commanded = DesiredState::running;
+  vm.restraints.forced_off = false;
   vm.guest_off = false;
 }
 

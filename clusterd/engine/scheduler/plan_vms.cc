@@ -26,7 +26,7 @@ std::optional<NodeBoot> stopping_holder(const ClusterState& state, const VmState
 }
 
 // A VM that is being stopped delays the stop of its `start_after` dependencies, for at most
-// start_after_timeout.
+// start_after_timeout. A forced stop is not delayed.
 void sequence_stops(const ClusterState& state, VmPlan& plan, ClusterTime now) {
   for (const auto& [id, vm] : state.vms.in(VmSet::unconverged)) {
     if (vm.holders.empty() || desired(vm) != DesiredState::stopped) continue;
@@ -38,6 +38,9 @@ void sequence_stops(const ClusterState& state, VmPlan& plan, ClusterTime now) {
     if (first == nullptr || first->empty()) continue;
     for (const std::string& name : *first) plan.stop_after.emplace(name, vm.name);
     keep_earliest(plan.next, end);
+  }
+  for (const auto& [id, vm] : state.vms.in(VmSet::unconverged)) {
+    if (vm.restraints.forced_off) plan.stop_after.erase(vm.name);
   }
 }
 

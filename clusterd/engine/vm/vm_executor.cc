@@ -30,6 +30,15 @@ Activation awaited_activation(const StepContext& context, const VmState& vm) {
   return activation_of(context.state(), vm, operation.executor.node);
 }
 
+// Ends the wait for the guest if `vm stop --force` has followed the stop. may_begin() holds only
+// when that command is durable, so a guest is not destroyed for a command that is then lost.
+void skip_shutdown_if_forced(StepContext& context, const VmState& vm, LocalVmOperation& local) {
+  if (!vm.restraints.forced_off || !local.awaits_guest) return;
+  if (local.phase != LocalPhase::executing || !context.may_begin(vm.operation->id)) return;
+  local.awaits_guest = false;
+  context.emit(SkipShutdown{vm.operation->id, local.vm});
+}
+
 Outcome start_or_stop_outcome(VmOpKind kind, DomainState found) {
   const bool exists = found != DomainState::absent;
   return exists == (kind == VmOpKind::start) ? Outcome::done : Outcome::failed_without_effect;
@@ -179,7 +188,8 @@ void VmExecutor::start_or_stop(StepContext& context, const VmId& id, const VmSta
   const ClusterState& state = context.state();
   const VmOperation& operation = *vm.operation;
   const NodeBoot self = context.self_boot();
-  if (operation.executor != self || has_begun(operation.id)) return;
+  if (operation.executor != self) return;
+  if (has_begun(operation.id)) return skip_shutdown_if_forced(context, vm, at(operation.id));
   if (!context.may_begin(operation.id)) return;
   // Start only in a committed view: otherwise a majority that has never seen this start could form
   // (R8). Disarming does not block a start that was logged before it (R28).
@@ -217,10 +227,14 @@ void VmExecutor::start_or_stop(StepContext& context, const VmId& id, const VmSta
     return;
   }
   if (first && operation.kind == VmOpKind::stop) {
-    context.emit(
-        DispatchStop{operation.id, id, effective_shutdown_timeout(state, vm, operation.cause),
-                     context.timers().destroy_timeout, operation.cause,
-                     conditional ? std::optional(health_.diagnostics(id, vm)) : std::nullopt});
+    DispatchStop stop{operation.id, id, Duration(0), context.timers().destroy_timeout,
+                      operation.cause};
+    if (!vm.restraints.forced_off) {
+      stop.shutdown_timeout = effective_shutdown_timeout(state, vm, operation.cause);
+      if (conditional) stop.diagnostics = health_.diagnostics(id, vm);
+      local.awaits_guest = true;
+    }
+    context.emit(std::move(stop));
     return;
   }
   const VmDeclaration* declaration = vm_declaration(state, vm);

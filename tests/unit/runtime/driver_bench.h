@@ -62,6 +62,7 @@ struct BenchStore final : Store {
 struct BenchHypervisor final : Hypervisor {
   void start(const DispatchStart&) override {}
   void stop(const DispatchStop&) override {}
+  void skip_shutdown(const SkipShutdown&) override {}
   void resume(const ResumeGuest&) override {}
   void migrate(const DispatchMigration&) override {}
   void cancel(const CancelMigration&) override {}
