@@ -98,6 +98,7 @@ Command vm_action(Scope scope, const char* name, VmCommandKind kind, const char*
                   const char* node_option = nullptr, const char* node_help = nullptr) {
   static VmCommand request;
   static bool no_wait = false;
+  static bool force = false;
   const bool is_group = scope == Scope::group;
   Command command{name,
                   help,
@@ -107,7 +108,7 @@ Command vm_action(Scope scope, const char* name, VmCommandKind kind, const char*
                     .required = true},
                    {"--no-wait", &no_wait, "Return as soon as the command is accepted"}},
                   [kind, is_group](const Options& options) {
-                    request.kind = kind;
+                    request.kind = force ? VmCommandKind::force_stop : kind;
                     request.group = is_group;
                     request.wait = !no_wait;
                     return run_command(options, request);
@@ -118,10 +119,14 @@ Command vm_action(Scope scope, const char* name, VmCommandKind kind, const char*
     command.arguments.front() = {"name", &selection.names, "Names of one or more VMs"};
     command.arguments.push_back(selector_argument(selection));
     command.run = [kind](const Options& options) {
-      request.kind = kind;
+      request.kind = force ? VmCommandKind::force_stop : kind;
       request.wait = !no_wait;
       return command_vms(options, request, selection);
     };
+  }
+  if (kind == VmCommandKind::stop) {
+    command.arguments.push_back(
+        {"--force", &force, "Power off at once, without a shutdown; unsaved data is lost"});
   }
   if (node_option != nullptr) command.arguments.push_back({node_option, &request.to, node_help});
   return command;

@@ -37,8 +37,7 @@ int command_vms(const Options& options, VmCommand request, const NameSelection& 
     add({ReplyCode::rejected, {notice::ctl_selector_no_match(selection.selector)}});
   }
   // `start_after` can make one VM wait for another, so all commands are sent before the wait.
-  const bool waits_at_end =
-      request.wait && (request.kind == Kind::start || request.kind == Kind::stop);
+  const bool waits_at_end = request.wait && (request.kind == Kind::start || is_stop(request.kind));
   if (waits_at_end) request.wait = false;
   NameSelection accepted;
   while (!remaining.empty()) {

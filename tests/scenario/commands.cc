@@ -334,6 +334,9 @@ void Player::add_libvirt() {
   commands_["stops"] = [this](const Words& w) {
     node(word(w, 1)).hypervisor().set_stop_hangs(either(word(w, 2), "hang", "work"));
   };
+  commands_["shutdowns"] = [this](const Words& w) {
+    node(word(w, 1)).hypervisor().set_shutdowns_ignored(either(word(w, 2), "ignored", "random"));
+  };
   // migration-time n1 60s: the duration of the node's next outgoing migration.
   commands_["migration-time"] = [this](const Words& w) {
     node(word(w, 1)).hypervisor().set_next_copy(span(word(w, 2)));
@@ -497,7 +500,8 @@ void Player::ctl(const Words& words) {
         words.size() > 4 && !words[4].starts_with("--");
     static constexpr std::string_view kGroup = "group:";
     const bool group = subject.starts_with(kGroup);
-    send(VmCommand{group ? subject.substr(kGroup.size()) : subject, vm_kind->second, true,
+    send(VmCommand{group ? subject.substr(kGroup.size()) : subject,
+                   force && what == "stop" ? VmCommandKind::force_stop : vm_kind->second, true,
                    named ? words[4] : "", group});
   } else if (const auto kind = kNodeCommands.find(what); kind != kNodeCommands.end()) {
     send(NodeCommand{subject, kind->second, force, true, until_boot});

@@ -64,7 +64,15 @@ void Workload::command_vm(Prng& prng) {
                                              VmCommandKind::manage,  VmCommandKind::manage};
   const auto vm = static_cast<std::uint32_t>(prng.below(cluster_.options().vms) + 1);
   const VmCommandKind request = kKinds[prng.below(std::size(kKinds))];
-  send_to_any_node(prng, VmCommand{name_of(vm_id(vm)), request, prng.chance(500)});
+  VmCommand command{name_of(vm_id(vm)), request, prng.chance(500)};
+  send_to_any_node(prng, command);
+  if (request != VmCommandKind::stop || !prng.chance(500)) return;
+  // Depending on the delay, the stop has not begun, waits for the guest, or has ended.
+  command.kind = VmCommandKind::force_stop;
+  const NodeId via = any_node(prng);
+  const SimTime delay = std::chrono::milliseconds(prng.chance(300) ? 0 : prng.below(4000));
+  cluster_.env().queue.after(delay,
+                             [&cluster = cluster_, via, command] { cluster.send(via, command); });
 }
 
 // The base version is sometimes outdated by a concurrent change.

@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 # ctest: full
 """The commands that users of kubectl and virsh expect: selectors, `wait`, `get -o yaml`, `edit`,
-`history --follow`, `vm console` and `support-bundle`."""
+`history --follow`, `vm console`, `vm stop --force` and `support-bundle`."""
 
 import contextlib
 import json
@@ -18,8 +18,9 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 from clusterlab.cluster import Reply  # noqa: E402
 from clusterlab.configs import SECRET_FILE  # noqa: E402
+from clusterlab.guest_exec import in_guest  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
-from clusterlab.view import vms, wait_online  # noqa: E402
+from clusterlab.view import vms, wait_agents, wait_online  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
 DEADLINE = 90.0
@@ -35,7 +36,7 @@ def body(scenario):
                        migration="{ transport: tcp }")
     wait_online(cluster)
     for check in (waits, edits, selects, commands_several, opens_console, follows_history,
-                  honours_no_color, bundles):
+                  honours_no_color, bundles, forces_stop):
         scenario.step(check.__name__)
         check(cluster)
 
@@ -232,6 +233,24 @@ def bundles(cluster):
     files = bundle("partial.tar.gz", "--run-dir=/none")
     expect("status.json" in files["problems.txt"] and "corosync.conf" in files,
            "a bundle without a daemon lists what it lacks")
+
+
+def forces_stop(cluster):
+    reply = edit(cluster, 'sed -i "s/shutdown_timeout:.*/shutdown_timeout: 1h/" "$1"', "vm", "vm2")
+    expect(reply.has("ctl_apply_done"), f"the timeout is changed: {reply}")
+    wait_agents(cluster, {"vm2": vms(cluster, "n1")["vm2"]["node"]})
+    # The guest agent and the power button run these scripts.
+    in_guest(cluster, "vm2", "for script in /sbin/shutdown /etc/acpi/PWRF/00000080; do "
+             "{ echo '#!/bin/busybox sh'; echo 'echo yes > /run/asked'; } > $script; done; "
+             "echo no > /run/asked")
+    cluster.ctl("n1", "vm", "stop", "vm2", "--no-wait")
+    wait_until(lambda: "yes" in in_guest(cluster, "vm2", "cat /run/asked"), DEADLINE,
+               "the guest has ignored the shutdown request", 0.5)
+    expect(vms(cluster, "n1")["vm2"]["state"] == "stopping", "the stop waits for the guest")
+    for words in (("vm", "stop", "vm1", "vm2"), ("group", "stop", "shop")):  # then a repeat
+        cluster.ctl("n1", *words, "--force")
+        expect({vm["state"] for vm in vms(cluster, "n1").values()} == {"stopped"}, "both stopped")
+    wait_until(lambda: not cluster.qemu_processes(), DEADLINE, "no QEMU process is left")
 
 
 if __name__ == "__main__":

@@ -40,6 +40,48 @@ TEST_CASE_METHOD(ControllerBench, "controller: a stop is rejected if a start ove
   CHECK(reply.code == ReplyCode::rejected);
 }
 
+TEST_CASE_METHOD(ControllerBench,
+                 "controller: a forced stop ends the wait of an earlier stop once") {
+  const ControlReply& graceful = request(VmCommand{"web", VmCommandKind::stop});
+  CHECK(last<DispatchStop>(n2).shutdown_timeout > Duration(0));
+  post(n2, QuorumChanged{quorum(false)});
+  const ControlReply& forced = request(VmCommand{"web", VmCommandKind::force_stop});
+  CHECK(count<SkipShutdown>(n2) == 0);
+  post(n2, QuorumChanged{quorum(true)});
+  request(VmCommand{"web", VmCommandKind::force_stop});
+  CHECK(count<DispatchStop>(n2) == 1);
+  CHECK(count<SkipShutdown>(n2) == 1);
+  CHECK(last<SkipShutdown>(n2).op == last<DispatchStop>(n2).op);
+  finish<DispatchStop>(n2, Outcome::done, DomainState::absent);
+  CHECK(graceful.notices == Notices{notice::reply_vm_stopped("web")});
+  CHECK(forced.notices == graceful.notices);
+  CHECK_FALSE(web().restraints.forced_off);
+  CHECK(request(VmCommand{"web", VmCommandKind::force_stop}).notices == graceful.notices);
+  CHECK_FALSE(web().restraints.forced_off);
+}
+
+TEST_CASE_METHOD(ControllerBench, "controller: a stop is forced until that command is replaced") {
+  request(ClusterCommand{ClusterCommandKind::disarm});
+  request(VmCommand{"web", VmCommandKind::force_stop});
+  bool forced = false;
+  SECTION("not replaced") {
+    forced = true;
+  }
+  SECTION("by a plain stop") {
+    request(VmCommand{"web", VmCommandKind::stop});
+  }
+  SECTION("by a declaration") {
+    ApplyConfiguration change;
+    change.upsert.vms["web"] = state().config.vms.at("web");
+    change.upsert.vms["web"].policy.state = DesiredState::stopped;
+    apply(std::move(change));
+  }
+  CHECK(count<DispatchStop>(n2) == 0);
+  request(ClusterCommand{ClusterCommandKind::arm});
+  CHECK((last<DispatchStop>(n2).shutdown_timeout == Duration(0)) == forced);
+  CHECK(count<SkipShutdown>(n2) == 0);
+}
+
 TEST_CASE("controller: an impossible command is rejected with its reason") {
   ClusterBuilder cluster = three_nodes().command("web", DesiredState::unmanaged);
   cluster.declaration("web").policy.group = "shop";
