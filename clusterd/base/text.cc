@@ -101,6 +101,10 @@ std::string sanitize_text(std::string_view text, std::size_t limit) {
   return clean;
 }
 
+bool needs_escaping(std::string_view text) {
+  return text.find('\r') != text.npos || sanitize_text(text, text.size()) != text;
+}
+
 std::string sanitize_line(std::string_view text, std::size_t limit) {
   std::string line;
   bool gap = false;

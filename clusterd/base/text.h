@@ -28,6 +28,10 @@ namespace clusterd {
 // return are kept. The result is cut after a whole character, to at most `limit` bytes.
 [[nodiscard]] std::string sanitize_text(std::string_view text, std::size_t limit);
 
+// Returns whether the text has a carriage return, or a character that sanitize_text() replaces.
+// Output that must preserve such a text has to escape it.
+[[nodiscard]] bool needs_escaping(std::string_view text);
+
 // Like sanitize_text, but for a table cell or a log line: each run of tabs and line breaks becomes
 // one space, or is removed if it is at either end of the text.
 [[nodiscard]] std::string sanitize_line(std::string_view text,

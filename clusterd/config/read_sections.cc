@@ -91,7 +91,11 @@ class SectionReader {
         typename T::mapped_type element;
         if (read(v, element, format)) into.emplace(name, std::move(element));
       };
-      return value.entries(add, format.has_text_keys);
+      const bool is_mapping = value.entries(add, format.has_text_keys);
+      if (is_text<typename T::mapped_type> && into.size() > format.max_items) {
+        value.error(fmt::format("too many items: expected at most {}", format.max_items));
+      }
+      return is_mapping;
     } else if constexpr (is_container<T>) {
       return read_list(value, into, format);
     } else {

@@ -3,6 +3,7 @@
 #include <yaml-cpp/yaml.h>
 
 #include "clusterd/base/serialize.h"
+#include "clusterd/base/text.h"
 #include "clusterd/model/config/quantity.h"
 
 namespace clusterd {
@@ -66,18 +67,22 @@ void put_changed_keys(YAML::Node into, const Section& section) {
   });
 }
 
-std::string emit_yaml(const YAML::Node& root, YAML::EMITTER_MANIP strings) {
+std::string emit_yaml(const YAML::Node& root, bool escaped) {
   YAML::Emitter out;
   out.SetNullFormat(YAML::LowerNull);
-  out.SetStringFormat(strings);
+  if (escaped) {
+    out.SetStringFormat(YAML::DoubleQuoted);
+    out.SetOutputCharset(YAML::EscapeNonAscii);
+  }
   out << root;
   return std::string(out.c_str()) + "\n";
 }
 
 std::string yaml_text(const YAML::Node& root) {
-  const std::string text = emit_yaml(root, YAML::Auto);
+  const std::string text = emit_yaml(root, false);
   // yaml-cpp 0.7 escapes a carriage return only in double quotes, and would not read it otherwise.
-  return text.find('\r') == std::string::npos ? text : emit_yaml(root, YAML::DoubleQuoted);
+  // It escapes the characters that reorder text only together with all others outside ASCII.
+  return needs_escaping(text) ? emit_yaml(root, true) : text;
 }
 
 YAML::Node narrowed_to(const ExportScope& scope, const YAML::Node& root) {

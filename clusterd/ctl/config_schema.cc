@@ -258,10 +258,13 @@ Json of(const T& value, const Format& format) {
   } else if constexpr (is_map<T>::value) {
     Json element = of(typename T::mapped_type{}, format);
     if (element.contains("items") && !format.allows_single) allow_type(element, "null");
-    return {{"type", Json::array({"object", "null"})},
-            {"propertyNames", of_text(format.has_text_keys ? schema::formats::text(limits::kName)
-                                                           : schema::formats::kName)},
-            {"additionalProperties", element}};
+    Json mapping{
+        {"type", Json::array({"object", "null"})},
+        {"propertyNames", of_text(format.has_text_keys ? schema::formats::text(limits::kName)
+                                                       : schema::formats::kName)},
+        {"additionalProperties", element}};
+    if (is_text<typename T::mapped_type>) mapping["maxProperties"] = format.max_items;
+    return mapping;
   } else if constexpr (is_container<T>) {
     return of_list(of(typename T::value_type{}, format), format);
   } else {

@@ -3,6 +3,8 @@
 #include <fmt/core.h>
 #include <yaml-cpp/emitter.h>
 
+#include "clusterd/base/text.h"
+
 namespace clusterd::ctl {
 namespace {
 
@@ -10,7 +12,7 @@ void emit_json_as_yaml(YAML::Emitter& out, const Json& value) {
   if (value.is_string()) {
     const auto& text = value.get_ref<const std::string&>();
     // yaml-cpp 0.7 escapes a carriage return only in double quotes.
-    if (text.find('\r') != text.npos) out << YAML::DoubleQuoted;
+    if (needs_escaping(text)) out << YAML::DoubleQuoted << YAML::EscapeNonAscii;
     out << text;
   } else if (value.is_null()) {
     out << YAML::LowerNull << YAML::Null;

@@ -5,6 +5,7 @@
 #include <iostream>
 
 #include "clusterd/adapters/control/control_client.h"
+#include "clusterd/base/text.h"
 #include "clusterd/codec/json_notice.h"
 #include "clusterd/ctl/reached.h"
 #include "clusterd/ctl/remote.h"
@@ -90,7 +91,9 @@ void print_text(std::string_view text) {
 }
 
 void print_json(const Json& json) {
-  print_text(json.dump(-1, ' ', false, Json::error_handler_t::replace) + "\n");
+  std::string text = json.dump(-1, ' ', false, Json::error_handler_t::replace);
+  if (needs_escaping(text)) text = json.dump(-1, ' ', true, Json::error_handler_t::replace);
+  print_text(text + "\n");
 }
 
 void print_error(std::string_view line) {
@@ -134,7 +137,11 @@ int run_query(const Options& options, const ControlRequest& request,
   const ControlReply reply = send_request(options, request);
   // A negative result, such as an infeasible `what-if`, is a rejection that has a payload.
   if (reply.payload.empty()) return finish(options, reply);
-  print_text(options.json ? reply.payload + "\n" : format(Json::parse(reply.payload)));
+  if (options.json && needs_escaping(reply.payload)) {
+    print_json(Json::parse(reply.payload));
+  } else {
+    print_text(options.json ? reply.payload + "\n" : format(Json::parse(reply.payload)));
+  }
   return exit_code(reply.code);
 }
 

@@ -88,6 +88,9 @@ class RangeChecker {
     } else if constexpr (is_optional<T>::value) {
       return !value || check(*value, format);
     } else if constexpr (is_map<T>::value) {
+      if (is_text<typename T::mapped_type> && value.size() > format.max_items) {
+        return reject(notice::config_too_many_items(format.max_items));
+      }
       for (const auto& [name, element] : value) {
         if (!check(element, format)) return prepend("." + name);
       }

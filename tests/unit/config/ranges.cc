@@ -175,4 +175,14 @@ TEST_CASE("ranges: the daemon rejects a fencing level without devices") {
         notice::config_invalid_value("nodes.n1.fencing[1]", notice::config_empty()));
 }
 
+TEST_CASE("ranges: the loader and the daemon accept at most 64 labels") {
+  const std::size_t count = GENERATE(64U, 65U);
+  Declarations declarations;
+  auto& labels = declarations.profiles["p"].labels.emplace();
+  while (labels.size() < count) labels.emplace("k" + std::to_string(labels.size()), "v");
+  CHECK(daemon_rejection(declarations).has_value() == (count > 64));
+  const std::string text = write_declarations(merge({}, declarations)).at("cluster.yaml");
+  CHECK(parse_declarations("text", text).errors.empty() == (count <= 64));
+}
+
 }  // namespace ranges_test

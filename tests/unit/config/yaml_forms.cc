@@ -244,4 +244,10 @@ TEST_CASE("yaml files: nothing is read from a tree with too many files") {
   CHECK(loaded.declarations.nodes.empty());
 }
 
+TEST_CASE("yaml forms: a description may be a block, but has no control characters") {
+  expect_same("nodes:\n  n1:\n    description: |\n      a: b\n      # c\n",
+              R"(nodes: { n1: { description: "a: b\n# c\n" } })");
+  CHECK(errors_in(R"(nodes: { n1: { description: "\e[2J" } })") == Positions{"1:29"});
+}
+
 }  // namespace yaml_forms_test

@@ -2,8 +2,10 @@
 
 #include <catch2/catch.hpp>
 
+#include "clusterd/base/text.h"
 #include "clusterd/codec/json_config.h"
 #include "clusterd/config/declarations_file.h"
+#include "clusterd/config/write_declarations.h"
 
 namespace config_yaml_test {
 
@@ -36,6 +38,26 @@ TEST_CASE("apply: a changed value is shown as YAML on one line") {
   CHECK(shown(R"("a\rb")") == R"("a\rb")");
   CHECK(shown(R"([["n1", "n2"], []])") == "[[n1, n2], []]");
   CHECK(shown(R"([{"name": "ssh", "tcp": {"port": 22}}])") == "[{name: ssh, tcp: {port: 22}}]");
+}
+
+TEST_CASE("get config, export: a description is preserved, and cannot control a terminal") {
+  const std::string description =
+      GENERATE(as<std::string>(), "Owner: Zo\u00eb # \U0001f427\n  - second line\n", "a\rb",
+               "\u009b2J \u00e9", "a\u202eb \U0001f427", "a\u0085b");
+  Configuration config;
+  config.cluster.description = description;
+  config.profiles["gold"].description = description;
+  config.profiles["gold"].labels.emplace()["team"] = description;
+  const auto json = ctl::Json::parse(configuration_json(config));
+  for (const std::string& text :
+       {ctl::format_configuration(json), write_declarations(config).at("cluster.yaml")}) {
+    CAPTURE(text);
+    CHECK_FALSE(needs_escaping(text));
+    const LoadedDeclarations loaded = parse_declarations("printed", text);
+    CHECK(loaded.declarations.cluster == config.cluster);
+    CHECK(loaded.declarations.profiles == config.profiles);
+  }
+  CHECK_FALSE(needs_escaping(ctl::inline_yaml(description)));
 }
 
 }  // namespace config_yaml_test
