@@ -25,6 +25,7 @@ Result<VmDeclaration> saved_declaration(const mover::Manifest& manifest,
     schema::for_each_key(vm.policy, profile->second, [](const auto& key, const auto& inherited) {
       if (!key.value) key.value = inherited;
     });
+    vm.policy.description = found->second.policy.description;  // is not inherited
   }
   vm.profile.clear();
   return vm;
@@ -34,6 +35,7 @@ Result<VmDeclaration> saved_declaration(const mover::Manifest& manifest,
 void detach_from_original(VmPolicy& policy) {
   policy.state = DesiredState::stopped;
   policy.group.reset();
+  policy.labels.reset();
   policy.start_after.reset();
   if (policy.health) policy.health->address.clear();
   if (!policy.placement) return;

@@ -8,6 +8,7 @@
 #include "clusterd/domain/domain.h"
 #include "clusterd/domain/running_devices.h"
 #include "clusterd/domain/standby_domain.h"
+#include "clusterd/model/config/annotations.h"
 #include "clusterd/model/config/standby_policy.h"
 #include "clusterd/notices/plans.h"
 
@@ -77,7 +78,7 @@ StandbyPlan standby_plan(const std::string& peer, const Site& site, const PlanOf
     standby.problems.push_back(notice::offer_malformed("invalid list of VMs"));
     return standby;
   }
-  RecoveryPlan plan = offered->second;
+  RecoveryPlan plan = without_annotations(offered->second);
   plan.site = peer;
   plan.received = true;
   plan.files.clear();

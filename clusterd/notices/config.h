@@ -146,6 +146,8 @@ CLUSTERD_NOTICE(config_anti_affinity_too_few_domains, (vms, label),
                 "values of the label {label}");
 CLUSTERD_NOTICE(config_anti_affinity_by_unused, (),
                 "anti_affinity_by has no effect, because anti_affinity is empty");
+CLUSTERD_NOTICE(config_label_reserved, (label),
+                "{label} has a fixed meaning in selectors. Choose another name for this label");
 CLUSTERD_NOTICE(config_label_missing, (label, nodes),
                 "the label {label} defines failure domains, so every node needs it. Add it to "
                 "{nodes}");

@@ -4,6 +4,7 @@
 
 #include "clusterd/base/serialize.h"
 #include "clusterd/engine/core/plan_queries.h"
+#include "clusterd/model/config/annotations.h"
 #include "clusterd/notices/plans.h"
 
 namespace clusterd {
@@ -20,7 +21,7 @@ VmPolicy offered_policy(const ClusterState& state, const VmDeclaration& vm) {
   const VmState& known = state.vms.at(vm.domain.uuid);
   policy.state = known.commanded.value_or(known.declared);
   policy.backup.reset();
-  return policy;
+  return without_annotations(std::move(policy));
 }
 
 PlanOffer make_offer(const ClusterState& state, const std::string& name, Digest digest,
@@ -28,7 +29,7 @@ PlanOffer make_offer(const ClusterState& state, const std::string& name, Digest 
   const Configuration& config = state.config;
   PlanOffer offer{name, digest, replaces};
   const RecoveryPlan& plan = offer.declarations.recovery_plans[name] =
-      config.recovery_plans.at(name);
+      without_annotations(config.recovery_plans.at(name));
   for (const std::string& vm : plan.vms) {
     const VmDeclaration& declared = config.vms.at(vm);
     offer.declarations.vms[vm] = {{}, declared.domain, offered_policy(state, declared)};
@@ -81,10 +82,14 @@ bool is_offer_affected(const Configuration& before, const Configuration& next,
                        const std::string& name, const OfferRecord& record) {
   const RecoveryPlan* plan = find_named(before.recovery_plans, name);
   if (!record.status.accepted || plan == nullptr) return true;
-  if (before.sites.at(record.site) != next.sites.at(record.site)) return true;
+  if (without_annotations(before.sites.at(record.site)) !=
+      without_annotations(next.sites.at(record.site))) {
+    return true;
+  }
   return std::ranges::any_of(plan->vms, [&](const std::string& vm) {
     const VmDeclaration* after = find_named(next.vms, vm);
-    return after == nullptr || *after != before.vms.at(vm);
+    return after == nullptr ||
+           without_annotations(*after) != without_annotations(before.vms.at(vm));
   });
 }
 
@@ -93,7 +98,7 @@ bool is_offer_affected(const Configuration& before, const Configuration& next,
 Digest offer_digest(const ClusterState& state, const std::string& plan) {
   const RecoveryPlan& declared = state.config.recovery_plans.at(plan);
   Hasher hasher;
-  write(hasher, declared);
+  write(hasher, without_annotations(declared));
   for (const std::string& name : declared.vms) {
     const VmDeclaration& vm = state.config.vms.at(name);
     write(hasher, vm.domain.xml);

@@ -7,6 +7,7 @@
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/definition/devices.h"
 #include "clusterd/engine/reserve/reserve.h"
+#include "clusterd/model/config/annotations.h"
 #include "clusterd/model/config/labels.h"
 #include "clusterd/notices/reserve.h"
 
@@ -30,12 +31,12 @@ ClusterSettings relevant(ClusterSettings settings) {
   settings.max_fences_per_hour = defaults.max_fences_per_hour;
   settings.priority_delay = defaults.priority_delay;
   settings.balance = defaults.balance;
-  return settings;
+  return without_annotations(settings);
 }
 
 NodeDeclaration relevant(NodeDeclaration node) {
   node.fencing.clear();
-  return node;
+  return without_annotations(node);
 }
 
 VmPolicy relevant(VmPolicy policy) {
@@ -46,7 +47,7 @@ VmPolicy relevant(VmPolicy policy) {
   policy.migration.reset();
   policy.health.reset();
   policy.rto.reset();
-  return policy;
+  return without_annotations(policy);
 }
 
 VmDeclaration relevant(VmDeclaration vm) {

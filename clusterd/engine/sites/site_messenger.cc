@@ -6,6 +6,7 @@
 #include "clusterd/engine/core/plan_queries.h"
 #include "clusterd/engine/plans/offers.h"
 #include "clusterd/engine/sites/ownership.h"
+#include "clusterd/model/config/annotations.h"
 
 namespace clusterd {
 namespace {
@@ -19,7 +20,8 @@ constexpr Duration kViewDurabilityPoll{250};
 std::map<std::string, PeerSite> paired_sites(const ClusterState& state) {
   std::map<std::string, PeerSite> peers;
   for (const auto& [site, credentials] : state.sites.credentials) {
-    if (is_paired(state, site)) peers[site] = {state.config.sites.at(site), credentials};
+    if (!is_paired(state, site)) continue;
+    peers[site] = {without_annotations(state.config.sites.at(site)), credentials};
   }
   return peers;
 }

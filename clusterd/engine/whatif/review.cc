@@ -27,7 +27,9 @@ std::vector<std::pair<std::string, std::string>> changed_by_profile(const Config
     if (vm.profile.empty() || stored == before.vms.end() || stored->second != vm) continue;
     const auto new_profile = after.profiles.find(vm.profile);
     if (new_profile == after.profiles.end()) continue;
-    if (before.profiles.at(vm.profile) == new_profile->second) continue;
+    VmPolicy old_profile = before.profiles.at(vm.profile);
+    old_profile.description = new_profile->second.description;  // is not inherited
+    if (old_profile == new_profile->second) continue;
     changed.emplace_back(name, vm.profile);
   }
   return changed;

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "clusterd/model/config/abbreviated_list.h"
+#include "clusterd/model/config/annotations.h"
 #include "clusterd/model/config/check_backups.h"
 #include "clusterd/model/config/check_domains.h"
 #include "clusterd/model/config/check_placement.h"
@@ -213,6 +214,10 @@ class Checker {
         if (self && name == *self) error(item(key, name), notice::config_self_reference(name));
       }
     };
+    for (const char* label : kBuiltInVmLabels) {
+      if (!policy.labels || !policy.labels->contains(label)) continue;
+      error(path + ".labels." + label, notice::config_label_reserved(label));
+    }
     if (policy.start_after) check_vm_names("start_after", *policy.start_after);
     if (!policy.placement) return;
     const PlacementRules& rules = *policy.placement;

@@ -33,6 +33,7 @@ ResolvedVm resolve(const Configuration& config, const VmDeclaration& vm) {
   resolved.cpu = vm.domain.cpu;
   if (const VmPolicy* profile = profile_of(config, vm)) override_with(resolved, *profile);
   override_with(resolved, vm.policy);
+  resolved.description = vm.policy.description;  // that of a profile describes the profile
   if (resolved.migration == MigrationPolicy::live && has_exclusive(config, resolved.resources)) {
     resolved.migration = MigrationPolicy::restart;
   }

@@ -129,4 +129,18 @@ TEST_CASE_METHOD(SavedVm, "restored VM: it never replaces a declared VM") {
   CHECK(refused() == notice::ctl_restore_invalid_name);
 }
 
+TEST_CASE("restored VM: only the original keeps its labels, and neither a profile's description") {
+  SavedVm saved;
+  Declarations declared;
+  declared.profiles["gold"].description = "of the profile";
+  declared.profiles["gold"].labels.emplace()["env"] = "prod";
+  declared.vms["web"].profile = "gold";
+  saved.manifest.files[mover::kDeclarationFile] = write_vm_declaration(declared);
+  saved.options.sources = {{"vda", "/san/new-a"}, {"vdb", "/san/new-b"}};
+  CHECK(saved.planned().declaration.policy.labels == declared.profiles["gold"].labels);
+  CHECK_FALSE(saved.planned().declaration.policy.description);
+  saved.as_copy();
+  CHECK_FALSE(saved.planned().declaration.policy.labels);
+}
+
 }  // namespace restored_vm_test

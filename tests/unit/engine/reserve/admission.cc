@@ -297,6 +297,9 @@ TEST_CASE("admission: changes that cannot affect the reserve are not checked") {
   after.fence_devices["bmc"].agent = "fence_x";
   after.vms["vm1"].policy.rto = Duration(60000);
   after.vms["vm1"].domain.xml = Digest(7);
+  after.cluster.description = after.nodes["n1"].description = "text";
+  after.vms["vm1"].policy.description = "text";
+  after.vms["vm1"].policy.labels.emplace()["env"] = "prod";
   CHECK_FALSE(find_reserve_change(before, after));
   after.vms["vm1"].policy.priority = 7;
   CHECK(find_reserve_change(before, after) == "vms.vm1");
