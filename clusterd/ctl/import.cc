@@ -49,6 +49,7 @@ void translate_cluster(Cib& cib, Translation& out) {
   properties.take_if("stonith-action", "reboot");
   if (properties.take_if("stonith-action", "off")) out.cluster.after_fence = AfterFence::stay_off;
   for (const auto& [name, node] : cib.nodes) {
+    out.declarations.nodes[name].description = description_of(node.element);
     auto& labels = out.declarations.nodes[name].labels = node.attributes;
     std::erase_if(labels, [](const auto& label) { return label.first.starts_with('#'); });
   }

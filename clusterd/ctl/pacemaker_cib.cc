@@ -7,6 +7,7 @@
 #include <charconv>
 
 #include "clusterd/base/text.h"
+#include "clusterd/model/config/keys.h"
 #include "clusterd/notices/import.h"
 #include "clusterd/notices/render.h"
 
@@ -23,6 +24,11 @@ void inherit(Settings& settings, const Settings& from) {
 
 std::string attribute(Element element, const char* name, const char* fallback) {
   return element.attribute(name).as_string(fallback);
+}
+
+std::string description_of(Element element) {
+  return trimmed(
+      sanitize_text(attribute(element, "description"), schema::formats::kDescription.max));
 }
 
 std::optional<bool> parse_boolean(const std::string& text) {

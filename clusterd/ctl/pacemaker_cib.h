@@ -23,6 +23,8 @@ inline constexpr std::int64_t kInfinity = 1'000'000;
 
 // Returns the value of the attribute, or `fallback` if it is absent.
 [[nodiscard]] std::string attribute(Element element, const char* name, const char* fallback = "");
+// Returns the attribute `description`, sanitized and cut to the length that `apply` accepts.
+[[nodiscard]] std::string description_of(Element element);
 // These parse Pacemaker's spellings, and return nullopt for any other text.
 [[nodiscard]] std::optional<bool> parse_boolean(const std::string& text);
 [[nodiscard]] std::optional<std::int64_t> parse_score(const std::string& text);

@@ -97,7 +97,7 @@ class FencingTranslator {
 
   FenceDevice take_device(Primitive& primitive) {
     Settings& parameters = primitive.parameters;
-    FenceDevice device{.agent = primitive.type};
+    FenceDevice device{.agent = primitive.type, .description = description_of(primitive.element)};
     const auto reboot = parameters.take("pcmk_reboot_timeout", parse_timeout);
     device.timeout =
         parameters.take("pcmk_off_timeout", parse_timeout).value_or(reboot.value_or(timeout_));

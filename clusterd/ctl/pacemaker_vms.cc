@@ -266,7 +266,8 @@ class VmTranslator {
   std::string declare_resource(const std::string& id) {
     if (resources_.contains(id)) return resources_.at(id);
     Primitive& primitive = cib_.primitives.at(id);
-    OcfResource resource{.agent = primitive.agent()};
+    OcfResource resource{.agent = primitive.agent(),
+                         .description = description_of(primitive.element)};
     resource.secrets = extract_secrets(cib_, primitive, out_);
     for (const auto& [name, pair] : std::map(primitive.parameters.pairs)) {
       const std::string value = primitive.parameters.take(name);
@@ -362,6 +363,9 @@ class VmTranslator {
         failures > 0 && failures <= 1000) {
       policy.restart = RestartPolicy{.attempts = static_cast<std::uint32_t>(*failures - 1)};
       primitive.meta.take("migration-threshold");
+    }
+    if (const std::string text = description_of(primitive.element); !text.empty()) {
+      policy.description = text;
     }
     policy.on_guest_shutdown = OnGuestShutdown::restart;
     policy.start_timeout = cib_.timeout(primitive, "start");

@@ -109,6 +109,12 @@ class Import(unittest.TestCase):
     def assert_succeeds(self, result):
         self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
 
+    def test_a_description_is_kept_without_its_control_characters(self):
+        described = vm("a").replace("<primitive ", '<primitive description="Owner: x&#x9b;" ')
+        vms = self.translate(described + vm("b"))["vms"]
+        self.assertEqual(vms["a"]["description"], "Owner: x?")
+        self.assertNotIn("description", vms["b"])
+
     def reasons(self, identity):
         return {reason["code"] for name, reason in self.omitted if name == identity}
 
