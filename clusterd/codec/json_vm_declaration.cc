@@ -58,12 +58,15 @@ ordered_json vm_declaration_json(const Configuration& config, const VmDeclaratio
       interfaces.push_back(declared_interface_json(key.substr(kInterfaceKey.size()), device));
     }
   }
-  const HealthPolicy health = resolve(config, vm).health;
+  const ResolvedVm resolved = resolve(config, vm);
+  const HealthPolicy& health = resolved.health;
   return {{"disks", disks},
           {"interfaces", interfaces},
           {"address", nullable(health.address)},
           {"checks", declared_checks_json(health)},
-          {"on_unhealthy", yaml_value(health.on_unhealthy)}};
+          {"on_unhealthy", yaml_value(health.on_unhealthy)},
+          {"description", nullable(resolved.description.value_or(""))},
+          {"labels", resolved.labels}};
 }
 
 }  // namespace

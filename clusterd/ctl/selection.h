@@ -4,6 +4,7 @@
 #include <set>
 #include <string>
 #include <variant>
+#include <vector>
 
 #include "clusterd/ctl/command.h"
 
@@ -17,6 +18,17 @@ struct NameSelection {
 
   [[nodiscard]] bool is_set() const { return !names.empty() || !selector.empty(); }
 };
+
+struct SelectorTerm {
+  std::string key;  // a label, optionally after "vm/" or "node/"
+  std::string value;
+  bool negated = false;
+};
+
+// Returns the names of the `objects`, from the status JSON, for which all terms hold. `config` is
+// the JSON of the configuration. Returns a notice if a key is unknown or ambiguous.
+[[nodiscard]] std::variant<std::set<std::string>, Notice> match_selector(
+    const Json& config, Selectable kind, const Json& objects, std::vector<SelectorTerm> terms);
 
 // Returns the option --selector, which excludes the earlier argument "name". `selection` must have
 // static storage duration.

@@ -116,12 +116,26 @@ std::string format_resources(const Json& status) {
   return table.empty() ? "" : "\n" + table.str();
 }
 
+// Returns a line for the description and one for the labels, if the VM has them.
+std::string format_annotations(const Json& declaration) {
+  if (declaration.is_null()) return "";
+  std::string labels;
+  for (const auto& label : declaration.at("labels").items()) {
+    add_to_list(labels, label.key() + "=" + label.value().get<std::string>());
+  }
+  const auto line = [](const char* title, const std::string& text) {
+    return text.empty() ? "" : fmt::format("  {}: {}\n", title, sanitize_line(text));
+  };
+  return line("Description", field(declaration, "description")) + line("Labels", labels);
+}
+
 std::string format_explanation(const Json& explanation) {
   const Json& vm = explanation.at("vm");
   const std::string node = field(vm, "node");
   std::string text = fmt::format("{}: {}{} (desired state: {}, health: {})\n", field(vm, "name"),
                                  field(vm, "state"), node.empty() ? "" : " on " + node,
                                  field(vm, "desired"), field(vm, "health"));
+  text += format_annotations(explanation.at("declaration"));
   for (const Json& reason : explanation.at("reasons"))
     text += "  " + field(reason, "message") + "\n";
   Table table({"NODE", "ELIGIBLE", "REASON"});

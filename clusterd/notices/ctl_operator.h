@@ -18,6 +18,8 @@ CLUSTERD_NOTICE(ctl_selector_invalid, (selector),
                 "commas");
 CLUSTERD_NOTICE(ctl_selector_unknown_label, (label, known),
                 "The label '{label}' does not exist{known:? (known labels: %)}");
+CLUSTERD_NOTICE(ctl_selector_ambiguous_label, (label),
+                "Both VMs and nodes have the label '{label}'. Write vm/{label} or node/{label}");
 CLUSTERD_NOTICE(ctl_selector_no_match, (selector), "Nothing matches the selector '{selector}'");
 CLUSTERD_NOTICE(ctl_wait_done, (names, state), "{names}: {state}");
 CLUSTERD_NOTICE(ctl_wait_pending, (name, state, reason), "{name} is {state}{reason:?: %}");

@@ -117,6 +117,11 @@ Json declaration_view(Json declaration) {
   for (Json& check : declaration.at("checks")) {
     check["interval"] = duration_text(check.at("interval_ms"));
   }
+  Json labels = Json::array();
+  for (const auto& label : declaration.at("labels").items()) {
+    labels.push_back({{"key", label.key()}, {"value", label.value()}});
+  }
+  declaration["labels"] = std::move(labels);
   declaration["has_checks"] = !declaration.at("checks").empty();
   return declaration;
 }

@@ -135,6 +135,8 @@ profiles:
 vms:
   db1:
     domain: domains/db1.xml
+    description: The database of the shop
+    labels: { env: prod } # for clusterctl --selector
     state: running
     priority: 900
     requires: [san-a]

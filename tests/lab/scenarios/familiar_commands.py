@@ -109,10 +109,14 @@ def edits(cluster):
     expect("fence_devices:" in declared("config"), "the whole configuration is printed")
     expect(edit(cluster, "true", "cluster").has("ctl_edit_unchanged"), "nothing is applied")
     expect(edit(cluster, "true", "profile", "none").rejected("ctl_not_declared"), "no such object")
-    for words, line in ((("node", "n1"), "labels: {rack: a}"), (("vm", "vm2"), "priority: 7")):
+    for words, line in ((("node", "n1"), "labels: {rack: a}"), (("vm", "vm2"), "priority: 7"),
+                        (("vm", "vm1"), "labels: {env: prod}"),
+                        (("vm", "vm1"), "description: owned by payroll")):
         reply = edit(cluster, add(line), *words)
         expect(reply.has("ctl_apply_done"), f"{words} is changed: {reply}")
     expect(not os.listdir(scratch(cluster)), "no file is left")
+    text = cluster.ctl("n1", "explain", "vm", "vm1")
+    expect("owned by payroll" in text and "env=prod" in text, f"both values are shown: {text}")
     other = "EDITOR='sed -i s/priority:.7/priority:\\ 8/' clusterctl edit vm vm2 >&2; "
     for editor, code in ((other + add("rto: 77s"), "ctl_edit_conflict"),
                          (add("rto: 77s") + "; false", "ctl_edit_editor_failed"),
@@ -132,6 +136,7 @@ def selects(cluster):
     for kind, words, wanted in (("vms", ["vm2"], ["vm2"]), ("vms", ["-l", "rack=a"], ["vm1"]),
                                 ("vms", ["-l", "group==shop, node!=n1"], ["vm2"]),
                                 ("vms", ["-l", "profile!=db"], ["vm1", "vm2"]),
+                                ("vms", ["-l", "env=prod"], ["vm1"]),
                                 ("nodes", ["-l", "rack!=a"], ["n2", "n3"])):
         found = [one["name"] for one in cluster.ctl("n1", "get", kind, *words, "--json")[kind]]
         expect(found == wanted, f"{words} selects {wanted}: {found}")

@@ -1,0 +1,63 @@
+#include "clusterd/ctl/selection.h"
+
+#include <catch2/catch.hpp>
+
+#include "clusterd/codec/json_config.h"
+#include "clusterd/config/declarations_file.h"
+#include "clusterd/model/config/merge.h"
+#include "clusterd/notices/ctl_operator.h"
+
+namespace selection_test {
+
+using namespace clusterd;
+using namespace clusterd::ctl;
+
+namespace {
+
+using Names = std::set<std::string>;
+
+std::variant<Names, Notice> vms_with(const SelectorTerm& term) {
+  const LoadedDeclarations loaded = parse_declarations("text", R"(
+nodes:
+  n1: { labels: { rack: a, zone: x } }
+profiles:
+  gold: { labels: { env: prod } }
+vms:
+  heir: { profile: gold }
+  own: { profile: gold, labels: { zone: x } }
+  plain: {}
+)");
+  REQUIRE(loaded.errors.empty());
+  const Json config = Json::parse(configuration_json(merge({}, loaded.declarations)));
+  const Json vms = Json::parse(R"([{"name": "heir", "node": "n1", "group": null},
+                                   {"name": "own", "node": null, "group": "shop"},
+                                   {"name": "plain", "node": "n2", "group": null}])");
+  return match_selector(config, Selectable::vms, vms, {term});
+}
+
+Names selected(const SelectorTerm& term) {
+  return std::get<Names>(vms_with(term));
+}
+
+}  // namespace
+
+TEST_CASE("selector: the labels of a VM replace those of its profile") {
+  CHECK(selected({"env", "prod"}) == Names{"heir"});
+  CHECK(selected({"env", "prod", true}) == Names{"own", "plain"});
+}
+
+TEST_CASE("selector: a VM also matches by its group, profile and node, and the node's labels") {
+  CHECK(selected({"group", "shop"}) == Names{"own"});
+  CHECK(selected({"profile", "gold"}) == Names{"heir", "own"});
+  CHECK(selected({"node", "n2"}) == Names{"plain"});
+  CHECK(selected({"rack", "a"}) == Names{"heir"});
+}
+
+TEST_CASE("selector: a label that both VMs and nodes have needs a prefix") {
+  CHECK((std::get<Notice>(vms_with({"zone", "x"})) == notice::ctl_selector_ambiguous_label));
+  CHECK(selected({"vm/zone", "x"}) == Names{"own"});
+  CHECK(selected({"node/zone", "x"}) == Names{"heir"});
+  CHECK((std::get<Notice>(vms_with({"vm/rack", "a"})) == notice::ctl_selector_unknown_label));
+}
+
+}  // namespace selection_test
