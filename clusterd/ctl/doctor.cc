@@ -13,7 +13,9 @@
 #include "clusterd/adapters/corosync/qdevice_status.h"
 #include "clusterd/adapters/host/disk_locks.h"
 #include "clusterd/adapters/host/migration_check.h"
+#include "clusterd/adapters/host/pacemaker.h"
 #include "clusterd/adapters/host/sleep.h"
+#include "clusterd/adapters/host/systemd_units.h"
 #include "clusterd/codec/json_notice.h"
 #include "clusterd/config/node_settings.h"
 #include "clusterd/ctl/backup.h"
@@ -26,6 +28,7 @@
 #include "clusterd/model/watchdog_timing.h"
 #include "clusterd/notices/backup_status.h"
 #include "clusterd/notices/ctl.h"
+#include "clusterd/notices/daemon.h"
 #include "clusterd/notices/pairing.h"
 #include "clusterd/notices/readiness.h"
 #include "resource-agents/backup/protocol/from_model.h"
@@ -122,6 +125,11 @@ bool has_permission_bit(const char* path, mode_t bits) {
 }
 
 void examine_host(Checks& checks) {
+  if (is_pacemaker_running()) {
+    checks.add("host", CheckResult::problem, notice::alarm_pacemaker_running());
+  } else if (unit_starts_at_boot("pacemaker.service")) {
+    checks.add("host", CheckResult::warning, notice::doctor_pacemaker_enabled());
+  }
   if (::access(kLibvirtHook, X_OK) == 0) {
     checks.add("host", CheckResult::ok, notice::doctor_hook_installed());
   } else {

@@ -12,6 +12,7 @@
 #include "clusterd/adapters/corosync/cmap_nodelist.h"
 #include "clusterd/adapters/corosync/corosync_group.h"
 #include "clusterd/adapters/corosync/corosync_settings.h"
+#include "clusterd/adapters/host/pacemaker.h"
 #include "clusterd/adapters/host/secure_directory.h"
 #include "clusterd/adapters/host/sleep.h"
 #include "clusterd/adapters/metrics/metrics_exporter.h"
@@ -77,6 +78,7 @@ class Daemon {
   void wake();
   void run_driver();
   void watch_sleep();
+  void watch_pacemaker();
   void notify_alive();
   void stop(int code, const std::string& reason);
   [[nodiscard]] HttpServerOptions http_options(const std::string& listen, const char* source);
@@ -95,7 +97,11 @@ class Daemon {
   LogLimiter http_log_;
   int exit_code_ = 0;
   Duration detection_{0};  // the time that Corosync needs to detect a dead node; 0 if unknown
-  const bool may_sleep_ = may_sleep();  // as reported to the other nodes
+  struct WatchedHost {
+    const bool can_sleep = may_sleep();  // as reported to the other nodes
+    bool runs_pacemaker = false;
+  };
+  WatchedHost host_;
   struct NextRun {
     bool posted = false;
     Loop::TimerId timer = Loop::kNoTimer;
@@ -177,6 +183,7 @@ Daemon::LogFunction Daemon::on_listener_change() {
 
 LocalView Daemon::with_daemon_facts(LocalView local) const {
   local.detection = detection_;
+  if (host_.runs_pacemaker) local.alarms.push_back(notice::alarm_pacemaker_running());
   for (const HttpListener* listener :
        {&metrics_server_->listener(), web_ ? &web_->listener() : nullptr}) {
     if (listener != nullptr && listener->problem()) local.alarms.push_back(*listener->problem());
@@ -237,10 +244,24 @@ void Daemon::run_driver() {
 // nodes must therefore know whether this host can be suspended before they trust "off" (R17, R18).
 void Daemon::watch_sleep() {
   static constexpr Duration kInterval{60'000};
-  if (may_sleep() != may_sleep_) {
+  if (may_sleep() != host_.can_sleep) {
     return stop(1, "Suspend was enabled or disabled on this host. Restarting to report the change");
   }
   loop_.add_timer(kInterval, [this] { watch_sleep(); });
+}
+
+// Only raises an alarm. Stopping Pacemaker would stop the VMs that it manages.
+void Daemon::watch_pacemaker() {
+  static constexpr Duration kInterval{10'000};
+  background_.submit([this] {
+    return [this, running = is_pacemaker_running()] {
+      loop_.add_timer(kInterval, [this] { watch_pacemaker(); });
+      if (running == host_.runs_pacemaker) return;
+      host_.runs_pacemaker = running;
+      if (running) log(LogLevel::error, render(notice::alarm_pacemaker_running()));
+      wake();  // the next run of the driver publishes the change
+    };
+  });
 }
 
 // systemd restarts the daemon if its main loop hangs (WatchdogSec). Otherwise it would remain a
@@ -289,7 +310,7 @@ void Daemon::make_ports() {
   hooks.consume = [this](Event event) { consume(std::move(event)); };
   hooks.log = [this](LogLevel level, const std::string& line) { log(level, line); };
   hooks.on_listener_change = on_listener_change();
-  adapters_ = std::make_unique<NodeAdapters>(loop_, *metrics_, settings_, may_sleep_, hooks);
+  adapters_ = std::make_unique<NodeAdapters>(loop_, *metrics_, settings_, host_.can_sleep, hooks);
   make_recorder();
   history_ = std::make_unique<HistoryWriter>(
       loop_, settings_.state_dir + "/history.sqlite",
@@ -411,6 +432,7 @@ Result<int> Daemon::run(const NodeIdentity& self, const std::string& name) {
     if (!set) return set.error();
   }
   watch_sleep();
+  watch_pacemaker();
   // WatchdogSec applies from here on, so loading a large state is not limited by it.
   ::sd_notify(0, "READY=1");
   notify_alive();

@@ -89,6 +89,9 @@ CLUSTERD_NOTICE(doctor_hook_installed, (),
 CLUSTERD_NOTICE(doctor_hook_missing, (path),
                 "The libvirt hook {path} is missing, so this node starts no VMs. Reinstall the "
                 "clusterd package");
+CLUSTERD_NOTICE(doctor_pacemaker_enabled, (),
+                "Pacemaker will start when this host boots, and could then start a second copy of "
+                "a VM. Run `systemctl mask pacemaker`");
 CLUSTERD_NOTICE(doctor_suspend_disabled, (),
                 "Suspend is disabled, so \"off\" from a fence device confirms that this host is "
                 "powered off");

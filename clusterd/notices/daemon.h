@@ -43,5 +43,10 @@ CLUSTERD_NOTICE(control_too_many_unread_replies, (), "Too many replies are waiti
 CLUSTERD_NOTICE(http_listen_failed, (setting, cause),
                 "This node is not serving {setting}: {cause}. clusterd will keep trying. Stop the "
                 "process that uses the port (`ss -ltnp`), or change {setting} in clusterd.yaml");
+CLUSTERD_NOTICE(
+    alarm_pacemaker_running, (),
+    "Pacemaker is running on this node. It can start a second copy of a VM and fence "
+    "nodes. Put it in maintenance mode, so that it leaves the VMs running, and then run "
+    "`systemctl mask --now pacemaker`");
 
 }  // namespace clusterd::notice

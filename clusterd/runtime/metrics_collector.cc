@@ -5,6 +5,7 @@
 
 #include "clusterd/engine/protection/protection.h"
 #include "clusterd/engine/status/current_status.h"
+#include "clusterd/notices/daemon.h"
 #include "clusterd/notices/status.h"
 
 namespace clusterd {
@@ -101,6 +102,7 @@ MetricsSnapshot snapshot_of(const ClusterState& state, const LocalView& local, C
   snapshot.alarms = report.alarms.size();
   for (const Notice& alarm : report.alarms) {
     if (alarm == notice::alarm_node_renamed) ++snapshot.renamed_nodes;
+    if (alarm == notice::alarm_pacemaker_running) snapshot.pacemaker_running = true;
   }
   for (const auto& [exposure, count] : unprotected_vms(state, local.quorate)) {
     snapshot.unprotected_vms[exposure_label(exposure)] = count;

@@ -184,6 +184,13 @@ groups:
           summary: "corosync.conf and the cluster configuration have different names for a node"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdNodeRenamed.html
 
+      - alert: ClusterdPacemakerRunning
+        expr: max by (cluster, instance) (clusterd_pacemaker_running) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "Pacemaker runs beside clusterd on {{ $labels.instance }}"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdPacemakerRunning.html
+
       - alert: ClusterdLinkDown
         expr: >
           max by (cluster, instance, node, link) (clusterd_corosync_link_connected) == 0

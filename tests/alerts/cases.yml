@@ -29,6 +29,7 @@ baseline:
   'clusterd_node_state{instance="n1",node="n2",state="daemon_down"}': 0
   'clusterd_node_quarantined{instance="n1",node="n2"}': 0
   'clusterd_renamed_nodes{instance="n1"}': 0
+  'clusterd_pacemaker_running{instance="n1"}': 0
   'clusterd_node_fenceable{instance="n1",node="n2"}': 1
   'clusterd_fence_device_up{instance="n1",node="n2",device="bmc-n2"}': 1
   'clusterd_fence_device_unreachable_nodes{instance="n1",node="n2",device="bmc-n2"}': 0
@@ -138,6 +139,11 @@ cases:
     when: { 'clusterd_renamed_nodes{instance="n1"}': 3 }
     not: { 'clusterd_renamed_nodes{instance="n1"}': 3x2 0x2000 }  # a rename that is completed
     summary: "corosync.conf and the cluster configuration have different names for a node"
+  ClusterdPacemakerRunning:
+    when: { 'clusterd_pacemaker_running{instance="n1"}': 1 }
+    not: { 'clusterd_pacemaker_running{instance="n2"}': 0 }
+    labels: { instance: n1 }
+    summary: "Pacemaker runs beside clusterd on n1"
   ClusterdLinkDown:
     when: { 'clusterd_corosync_link_connected{instance="n1",node="n2",link="0"}': 0 }
     # All links of a failed node are down. ClusterdNodeLost covers that.

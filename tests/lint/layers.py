@@ -96,6 +96,8 @@ LAYERS = {
                            "clusterd/adapters/host/disk_locks.h",
                            "clusterd/adapters/host/migration_check.h",
                            "clusterd/adapters/host/sleep.h",
+                           "clusterd/adapters/host/pacemaker.h",
+                           "clusterd/adapters/host/systemd_units.h",
                            "clusterd/adapters/host/virtual_machine.h",
                            "clusterd/adapters/control/protocol.h",
                            "clusterd/adapters/process/child_process.h",

@@ -285,6 +285,7 @@ void add_cluster(Page& page, const MetricsSnapshot& now) {
   add("clusterd_recording", "1 if this daemon records its inputs for replay.", now.recording);
   add("clusterd_epoch", "Epoch of the installed membership view.", static_cast<double>(now.epoch));
   add("clusterd_alarms", "Number of active alarms.", static_cast<double>(now.alarms));
+  add("clusterd_pacemaker_running", "1 if Pacemaker runs on this node.", now.pacemaker_running);
   add("clusterd_renamed_nodes", "Number of nodes that corosync.conf lists under a new name.",
       static_cast<double>(now.renamed_nodes));
   add("clusterd_failovers_in_progress", "Number of failovers with VMs that are not yet recovered.",

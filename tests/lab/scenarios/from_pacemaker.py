@@ -2,7 +2,8 @@
 """Takes over a Pacemaker cluster with three VMs, by the commands of migrate-from-pacemaker.md.
 
 No QEMU process may change, and the OCF resource of vm1 must stay active. The node of the VMs then
-loses power, and clusterd must fence it with the imported device and recover all three.
+loses power, and clusterd must fence it with the imported device and recover all three. Finally,
+Pacemaker starts again on one node, and clusterd must report it.
 """
 # ctest: full
 
@@ -60,6 +61,24 @@ def body(scenario):
         expect(cluster.qemu_pids().keys() == before[0].keys(), "the same three domains run")
         cluster.node(vms(cluster, "n1")["vm1"]["node"]).run(["test", "-e", ACTIVE])
     scenario.require_no_duplicates(witness)
+    restart_pacemaker(scenario, cluster)
+
+
+def restart_pacemaker(scenario, cluster):
+    scenario.step("a Pacemaker that runs again is reported until it stops")
+    code = "alarm_pacemaker_running"
+
+    def reported():
+        return (has(status(cluster, "n1")["alarms"], code),
+                cluster.metrics("n1").value("clusterd_pacemaker_running"))
+    expect(reported() == (False, 0), "the takeover has left no alarm")
+    cluster.node("n1").release_service("pacemaker")
+    wait_until(lambda: reported() == (True, 1), 30.0, "the status and the metrics report it")
+    doctor = cluster.ctl_json("n1", "--run-dir", "/nosuch", "doctor")
+    expect([check["result"] for check in doctor.final["checks"] if check["code"] == code]
+           == ["problem"], f"doctor finds it without the daemon: {doctor}")
+    follow(cluster, "n1", "systemctl mask --now pacemaker")
+    wait_until(lambda: reported() == (False, 0), 30.0, "the alarm ends")
 
 
 def start_pacemaker_vms(scenario, cluster):
