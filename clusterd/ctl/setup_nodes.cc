@@ -6,6 +6,7 @@
 
 #include "clusterd/ctl/config_errors.h"
 #include "clusterd/ctl/format.h"
+#include "clusterd/ctl/known_names.h"
 #include "clusterd/ctl/setup.h"
 #include "clusterd/ctl/setup_plan.h"
 #include "clusterd/notices/admin.h"
@@ -246,10 +247,9 @@ Plan plan_removal(const Options& options, const std::string& name) {
   // The last member is the last to receive the new file.
   if (const auto listed = members.back().conf.node(name)) {
     add_departure(plan, options, status, *listed, conf, members.back().key_digest);
-  } else if (entry.is_null()) {
-    std::vector<std::string> known;
-    for (const Target& member : members) known.push_back(member.node.name);
-    plan.reject(notice::unknown_node(name, known));
+  } else if (const auto unknown = check_known_names(options, "", name)) {
+    // The status omits a node whose removal is complete, but the history still has it.
+    for (const Notice& cause : unknown->notices) plan.reject(cause);
   }
   add_reload(plan, members, conf);
   if (!entry.is_null() && entry.at("declared").get<bool>()) {

@@ -83,13 +83,16 @@ TEST_CASE("reports property: the status of any state is complete, accurate and h
       const ClusterState& state = world.state();
       const StatusReport report = report_status(state, local, state.time);
       REQUIRE(report.vms.size() == state.vms.size());
-      REQUIRE(report.nodes.size() == state.nodes.size());
+      for (const auto& [id, node] : state.nodes) {
+        if (std::ranges::count(report.nodes, id, &NodeReport::id) == 1) continue;
+        REQUIRE((!state.view.votes.contains(id) && node.dead.contains(node.boot)));
+      }
       for (const VmReport& vm : report.vms) {
         check_vm(state, vm);
         vm_states.insert(vm.state);
         const auto explained = explain_vm(state, local, vm.name, state.time);
         REQUIRE(explained);
-        REQUIRE(explained->nodes.size() == state.nodes.size());
+        REQUIRE(explained->nodes.size() == report.nodes.size());
         REQUIRE(explained->history.size() <= 20);
         REQUIRE_FALSE(to_json(*explained).empty());
       }

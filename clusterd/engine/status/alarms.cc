@@ -133,6 +133,7 @@ void report_alarms(const ClusterState& state, const std::set<std::string>& overd
   add_reboot_alarms(state, now, alarms);
   if (!state.config.cluster.name.empty() && state.config.nodes.empty()) return;
   for (const auto& [id, node] : state.nodes) {
+    if (is_removed_node(state, id)) continue;
     const bool is_member = member_of(state, id) != nullptr;
     if (const auto problem = node_problem(state, id); is_member && problem) {
       alarms.push_back(notice::alarm_node_cannot_start_vms(node.name, problem));

@@ -29,12 +29,11 @@ namespace {
 void report_nodes(const ClusterState& state, ClusterTime now, StatusReport& report) {
   const Capacity capacity(state);
   for (const auto& [id, node] : state.nodes) {
-    report.nodes.push_back(report_node(state, id, capacity, now));
+    if (!is_removed_node(state, id)) report.nodes.push_back(report_node(state, id, capacity, now));
   }
   for (const CpuPool& pool : cpu_pools(state)) {
-    for (const NodeId id : pool.nodes) {
-      const auto position = std::distance(state.nodes.begin(), state.nodes.find(id));
-      report.nodes.at(static_cast<std::size_t>(position)).cpu_pool = pool.name;
+    for (NodeReport& node : report.nodes) {
+      if (std::ranges::count(pool.nodes, node.id) != 0) node.cpu_pool = pool.name;
     }
   }
 }
@@ -204,6 +203,7 @@ std::optional<ExplainReport> explain_vm(const ClusterState& state, const LocalVi
     }
   }
   for (const auto& [node_id, node] : state.nodes) {
+    if (is_removed_node(state, node_id)) continue;
     report.nodes.push_back(explain_node(state, id, node_id, now));
   }
   for (auto event = state.history.rbegin(); event != state.history.rend(); ++event) {

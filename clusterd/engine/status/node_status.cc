@@ -119,6 +119,18 @@ bool is_path_broken(const ClusterState& state, const DeviceStatus& device, NodeI
   return device.power != Power::unknown && member_of(state, from) != nullptr;
 }
 
+bool is_removed_node(const ClusterState& state, NodeId id) {
+  if (state.view.votes.contains(id) || node_declaration(state, id) != nullptr) return false;
+  if (member_of(state, id) != nullptr || state.view.daemon_down.contains(id)) return false;
+  const NodeState& node = state.nodes.at(id);
+  if (!counts_as_dead(state, node) || sign_of_life(state, id)) return false;
+  if (node.loss || node.power || !node.resources.empty()) return false;
+  return std::none_of(state.vms.begin(), state.vms.end(), [&](const auto& vm) {
+    return std::any_of(vm.second.holders.begin(), vm.second.holders.end(),
+                       [&](const auto& holder) { return holder.first.node == id; });
+  });
+}
+
 NodeReport report_node(const ClusterState& state, NodeId id, const Capacity& capacity,
                        ClusterTime now) {
   const NodeState& node = state.nodes.at(id);

@@ -8,6 +8,11 @@
 
 namespace clusterd {
 
+// Returns whether the reports omit this known node: it is neither in Corosync's nodelist nor
+// declared, it is confirmed dead, and nothing may still be active on it. Its record remains in the
+// state, because the confirmation must hold if that boot ever returns.
+[[nodiscard]] bool is_removed_node(const ClusterState& state, NodeId id);
+
 // Returns the report of a known node, without `cpu_pool`.
 [[nodiscard]] NodeReport report_node(const ClusterState& state, NodeId id, const Capacity& capacity,
                                      ClusterTime now);

@@ -183,6 +183,9 @@ def add_and_remove(scenario):
     rejected(cluster, "setup_remove_self", "node", "remove", "n1")
     rejected(cluster, "unknown_node", "node", "remove", "n5")
     interrupt(scenario, "node", "remove", "n4")
+    wait_until(lambda: [node["name"] for node in status(cluster, "n1")["nodes"]]
+               == ["n1", "n2", "n3"], 30.0, "the status omits n4")
+    cluster.ctl("n1", "node", "remove", "n4", timeout=DEADLINE)
     expect_votes(cluster, 3)
     cluster.node("n4").shell("test ! -e /etc/corosync/authkey; test -z \"$(virsh list --name)\"")
 

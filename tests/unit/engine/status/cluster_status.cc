@@ -521,4 +521,36 @@ TEST_CASE_METHOD(StatusBench, "explain: balancing is mentioned only while the VM
   CHECK(reasons().at(0) == explain_not_balanced(balance_cooldown()));
 }
 
+TEST_CASE_METHOD(StatusBench, "status: a removed node is omitted unless it may still be active") {
+  const NodeId id(1);
+  cluster.record_death("n1");
+  state.view.votes.erase(id);
+  state.config.nodes.erase("n1");
+  REQUIRE(status().nodes.size() == 1);
+  CHECK(status().nodes.at(0).name == "n2");
+  CHECK(explain_vm(state, local, "web", state.time).value().nodes.size() == 1);
+  SECTION("in the nodelist") {
+    state.view.votes[id] = 1;
+  }
+  SECTION("declared") {
+    state.config.nodes["n1"] = {};
+  }
+  SECTION("not confirmed dead") {
+    n1.dead.clear();
+  }
+  SECTION("in the ring") {
+    state.view.daemon_down.insert(id);
+  }
+  SECTION("lost") {
+    cluster.lose("n1");
+  }
+  SECTION("holding a VM") {
+    cluster.run("web", "n1");
+  }
+  SECTION("holding a resource") {
+    n1.resources["volume"] = {};
+  }
+  CHECK(status().nodes.size() == 2);
+}
+
 }  // namespace cluster_status_test
