@@ -74,6 +74,9 @@ def restart_pacemaker(scenario, cluster):
     expect(reported() == (False, 0), "the takeover has left no alarm")
     cluster.node("n1").release_service("pacemaker")
     wait_until(lambda: reported() == (True, 1), 30.0, "the status and the metrics report it")
+    health = cluster.ctl_json("n1", "health")
+    expect([problem["status"] for problem in health.final["problems"] if problem["code"] == code]
+           == ["critical"], f"the alarm is critical: {health}")
     doctor = cluster.ctl_json("n1", "--run-dir", "/nosuch", "doctor")
     expect([check["result"] for check in doctor.final["checks"] if check["code"] == code]
            == ["problem"], f"doctor finds it without the daemon: {doctor}")

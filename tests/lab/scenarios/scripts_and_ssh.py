@@ -234,7 +234,7 @@ def health_follows_failures(scenario, cluster):
     wait_health(cluster, "n1", 2, "monitor_node_state")
     cluster.ctl("n1", "node", "confirm-dead", "n3", "--confirm", "n3", "--force")
     wait_until(lambda: node_state(cluster, "n1", "n3") == "dead", DEADLINE, "n3 is dead")
-    wait_health(cluster, "n1", 1, "monitor_node_state")
+    wait_health(cluster, "n1", 2, "monitor_node_state")
     cluster.ctl("n1", "node", "fence", "n3")
     cluster.ctl("n1", "node", "confirm-dead", "n3", "--confirm", "n3")
     expect(cluster.ctl_json("n1", "node", "cancel-fence", "n3").returncode == 1,
