@@ -75,15 +75,15 @@ std::optional<std::string> read_relayed_message(std::istream& stream) {
 }
 
 // Runs ssh with this process's output, and returns its exit status. ChildProcess would detach it
-// from the terminal. Without `interactive`, ssh must not consume the input of a calling script.
-Result<int> run_attached_ssh(std::vector<std::string> line, bool interactive) {
+// from the terminal. Without `with_input`, ssh must not consume the input of a calling script.
+Result<int> run_attached_ssh(std::vector<std::string> line, bool with_input) {
   std::vector<char*> words;
   for (std::string& word : line) words.push_back(word.data());
   words.push_back(nullptr);
   const pid_t child = ::fork();
   if (child == 0) {
     ::prctl(PR_SET_PDEATHSIG, SIGTERM);
-    if (interactive || ::dup2(::open("/dev/null", O_RDONLY), STDIN_FILENO) == STDIN_FILENO) {
+    if (with_input || ::dup2(::open("/dev/null", O_RDONLY), STDIN_FILENO) == STDIN_FILENO) {
       ::execvp(words.front(), words.data());
     }
     ::_exit(kSshFailed);
@@ -136,7 +136,9 @@ int run_against_host(const Options& options, const Command& command, const std::
   // ssh has one exit status for a failed login and for a connection that is lost later.
   if (const auto failed = check_host_reachable(options)) return finish(options, *failed);
   announce_remote_output(options, command, path);
-  const Result<int> status = run_attached_ssh(line.value(), interactive);
+  // Without a remote terminal, a secret that is typed here would be echoed.
+  const bool pipes_secret = path == "cluster set-secret" && ::isatty(STDIN_FILENO) != 1;
+  const Result<int> status = run_attached_ssh(line.value(), interactive || pipes_secret);
   if (status) return status.value();
   return finish(options,
                 {ReplyCode::unknown, {notice::ctl_connection_lost(status.error().message)}});

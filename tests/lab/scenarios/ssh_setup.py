@@ -152,7 +152,8 @@ def check_secrets(scenario):
     n1, password = cluster.node("n1"), cluster.topology.bmc_password
     expect(password not in n1.shell("cat ssh-calls"), "the password was in no argument")
     for value, options, code in (("other", [], 1), ("", ["--replace"], 1),
-                                 ("other", ["--replace"], 0), (password, ["--replace"], 0)):
+                                 ("other", ["--replace", "--host", "n1"], 0),
+                                 (password, ["--replace"], 0)):
         result = n1.run(["clusterctl", "cluster", "set-secret", "bmc", *options], check=False,
                         stdin_text=value, timeout=DEADLINE)
         stored = cluster.node("n3").shell(f"stat -c %a {SECRET}; cat {SECRET}")
