@@ -9,6 +9,7 @@
 #include "clusterd/notices/pairing.h"
 #include "clusterd/notices/requests.h"
 #include "clusterd/notices/site_operations.h"
+#include "clusterd/notices/watchdog.h"
 
 namespace clusterd::ctl {
 namespace {
@@ -46,7 +47,9 @@ bool is_site_declared(const Options& options, const std::string& site) {
 
 bool is_already_reached(const Options& options, const ControlRequest& request,
                         const ControlReply& reply) {
-  if (reply.code != ReplyCode::rejected || reply.notices.size() != 1) return false;
+  const bool warns =
+      reply.notices.size() == 2 && reply.notices.back() == notice::watchdog_cannot_be_disarmed;
+  if (reply.code != ReplyCode::rejected || (reply.notices.size() != 1 && !warns)) return false;
   const Notice& cause = reply.notices.front();
   return std::visit(
       overloaded{

@@ -13,6 +13,7 @@
 #include "clusterd/engine/core/plan_queries.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/core/upgrade.h"
+#include "clusterd/engine/fencing/apply_fencing.h"
 #include "clusterd/engine/fencing/fence_levels.h"
 #include "clusterd/engine/migration/copy_progress.h"
 #include "clusterd/engine/site_test/site_tests.h"
@@ -103,6 +104,16 @@ void sort_for_command(const ClusterState& state, VmCommandKind kind, std::vector
   std::ranges::stable_sort(vms, {}, [&](const VmId& vm) {
     return direction * start_depth(state.config, state.vms.at(vm).name, depths);
   });
+}
+
+// A repeated `disarm` counts as a success for the client, so it needs the warning of the first.
+ControlReply rejection_reply(const ClusterState& state, const Body& body, const Notice& reason) {
+  ControlReply reply{ReplyCode::rejected, {reason}};
+  const auto* command = std::get_if<ClusterCommandEntry>(&body);
+  if (command != nullptr && command->kind == ClusterCommandKind::disarm) {
+    if (auto warning = unreachable_watchdogs(state)) reply.notices.push_back(std::move(*warning));
+  }
+  return reply;
 }
 
 }  // namespace
@@ -474,7 +485,7 @@ void RequestTracker::reconcile(StepContext& context) {
   for (auto next = commands_.begin(); next != commands_.end();) {
     auto& [id, command] = *next++;
     if (const auto* rejected = std::get_if<Rejected>(&command.phase)) {
-      finish(context, id, {ReplyCode::rejected, {rejected->reason}});
+      finish(context, id, rejection_reply(context.state(), command.body, rejected->reason));
     } else if (auto* accepted = std::get_if<Accepted>(&command.phase)) {
       if (const auto reply = poll(context, command, *accepted)) finish(context, id, *reply);
     } else if (context.may_act()) {

@@ -1,6 +1,7 @@
 // Replies to clients that wait for a command, tested with three complete controllers.
 #include "clusterd/notices/requests.h"
 #include "clusterd/notices/core.h"
+#include "clusterd/notices/watchdog.h"
 #include "tests/unit/engine/controller/bench.h"
 
 namespace requests_test {
@@ -80,6 +81,17 @@ TEST_CASE_METHOD(ControllerBench, "controller: a stop is forced until that comma
   request(ClusterCommand{ClusterCommandKind::arm});
   CHECK((last<DispatchStop>(n2).shutdown_timeout == Duration(0)) == forced);
   CHECK(count<SkipShutdown>(n2) == 0);
+}
+
+TEST_CASE("controller: a repeated disarm warns again about the watchdog of a lost node") {
+  ClusterBuilder cluster = three_nodes().node("n4").lose("n4");
+  NodeState& lost = cluster.node_state("n4");
+  lost.watchdog = WatchdogStatus{.boot = lost.boot, .armed = true, .lease = 60s, .timeout = 60s};
+  ControllerBench bench(cluster);
+  const ClusterCommand disarm{ClusterCommandKind::disarm};
+  const Notice warning = notice::watchdog_cannot_be_disarmed(std::vector<std::string>{"n4"});
+  CHECK(mentions(bench.request(disarm), notice::watchdog_cannot_be_disarmed));
+  CHECK(bench.request(disarm).notices == Notices{notice::cluster_disarmed(std::string()), warning});
 }
 
 TEST_CASE("controller: an impossible command is rejected with its reason") {
