@@ -1,23 +1,84 @@
 // `clusterctl node`.
 #include <fmt/core.h>
 
+#include <utility>
+
 #include "clusterd/ctl/command.h"
 #include "clusterd/ctl/forecast.h"
+#include "clusterd/ctl/format.h"
+#include "clusterd/ctl/selection.h"
 #include "clusterd/ctl/setup.h"
 #include "clusterd/notices/ctl.h"
+#include "clusterd/notices/ctl_operator.h"
 
 namespace clusterd::ctl {
 namespace {
 
-// Prints the forecast for the drain, and then drains the node.
-int drain_node(const Options& options, const NodeCommand& request, bool dry_run) {
-  // clusterd-drain.service omits the name during a host shutdown, where a forecast has no reader.
-  if (request.name.empty()) return run_command(options, request);
-  const int code = run_query(options, WhatIf{.drain = {request.name}}, [&](Json forecast) {
+// Sends `request` for one node after another, and stops at the first that does not succeed.
+ControlReply command_each_node(const Options& options, NodeCommand request,
+                               std::set<std::string> names) {
+  ControlReply total;
+  while (!names.empty() && total.code == ReplyCode::done) {
+    request.name = names.extract(names.begin()).value();
+    const ControlReply reply = send_request(options, request);
+    total.code = reply.code;
+    total.notices.insert(total.notices.end(), reply.notices.begin(), reply.notices.end());
+  }
+  if (total.code != ReplyCode::done)
+    total.notices.push_back(notice::ctl_batch_failed(request.name));
+  // A request that waits only repeats one that was already sent.
+  if (!names.empty() && !request.wait) total.notices.push_back(notice::ctl_batch_not_sent(names));
+  return total;
+}
+
+// Prints the forecast for the drain, and then drains the nodes.
+int drain_nodes(const Options& options, NodeCommand request, const std::set<std::string>& names,
+                bool dry_run) {
+  bool loses_quorum = false;
+  // The forecast is printed as in run_query(), but is also needed with --json.
+  const ControlReply predicted = send_request(options, WhatIf{.drain = names});
+  if (predicted.payload.empty()) {
+    const int code = finish(options, predicted);
+    if (dry_run || names.size() > 1 || predicted.code == ReplyCode::unavailable) return code;
+  } else {
+    Json forecast = Json::parse(predicted.payload);
     if (request.force) forecast["drain_rejected"] = nullptr;
-    return format_forecast(forecast, options.terminal);
-  });
-  if (dry_run || code == exit_code(ReplyCode::unavailable)) return code;
+    loses_quorum = !forecast.at("drain_rejected").is_null();
+    print_text(options.json ? predicted.payload + "\n"
+                            : format_forecast(forecast, options.terminal));
+    if (dry_run) return exit_code(predicted.code);
+  }
+  if (names.size() == 1) {
+    request.name = *names.begin();
+    return run_command(options, request);
+  }
+  if (loses_quorum) return reject(options, notice::ctl_batch_not_sent(names));
+  // All drains are admitted before the wait, so that few VMs move to a node that is drained next.
+  const bool waits = std::exchange(request.wait, false);
+  const ControlReply admitted = command_each_node(options, request, names);
+  if (!waits || admitted.code != ReplyCode::done) return finish(options, admitted);
+  request.wait = true;
+  ControlReply drained = command_each_node(options, request, names);
+  drained.notices.insert(drained.notices.begin(), admitted.notices.begin(), admitted.notices.end());
+  return finish(options, drained);
+}
+
+// Drains or undrains the selected nodes. Nothing is sent if the selection is invalid.
+int command_nodes(const Options& options, NodeCommand request, const NameSelection& selection,
+                  bool dry_run) {
+  const bool drains = request.kind == NodeCommandKind::drain;
+  // clusterd-drain.service omits the name during a host shutdown, where a forecast has no reader.
+  if (drains && !dry_run && !selection.is_set()) return run_command(options, request);
+  std::set<std::string> names = selection.names;
+  if (names.size() != 1) {
+    const auto selected = query_selected(options, Selectable::nodes, selection);
+    if (const auto* failed = std::get_if<ControlReply>(&selected)) return finish(options, *failed);
+    for (const Json& node : std::get<Json>(selected).at("nodes")) names.insert(field(node, "name"));
+    if (names.empty()) return reject(options, notice::ctl_selector_no_match(selection.selector));
+  }
+  if (drains) return drain_nodes(options, request, names, dry_run);
+  if (names.size() > 1) return finish(options, command_each_node(options, request, names));
+  request.name = *names.begin();
   return run_command(options, request);
 }
 
@@ -41,6 +102,7 @@ int confirm_node_dead(const Options& options, const NodeCommand& request,
 Commands node_commands() {
   static NodeCommand request;
   static std::string repeated_name;
+  static NameSelection selection;
   static bool dry_run = false;
   static bool no_wait = false;
   const auto send = [](NodeCommandKind kind) {
@@ -52,7 +114,11 @@ Commands node_commands() {
   const auto drain = [](const Options& options) {
     request.kind = NodeCommandKind::drain;
     request.wait = !no_wait;
-    return drain_node(options, request, dry_run);
+    return command_nodes(options, request, selection, dry_run);
+  };
+  const auto undrain = [](const Options& options) {
+    request.kind = NodeCommandKind::undrain;
+    return command_nodes(options, request, selection, false);
   };
   const auto confirm_dead = [](const Options& options) {
     request.kind = NodeCommandKind::confirm_dead;
@@ -71,18 +137,19 @@ Commands node_commands() {
        send(NodeCommandKind::fence)},
       {"drain",
        "Put a node in maintenance mode and migrate its VMs to other nodes",
-       {{"name", &request.name, "Name of the node (default: this node)"},
+       {{"name", &selection.names, "Names of one or more nodes (default: this node)"},
+        selector_argument(selection),
         {"--until-boot", &request.until_boot, "End maintenance mode when the node has rebooted"},
-        {.name = "--dry-run",
-         .target = &dry_run,
-         .help = "Only show which VMs would leave and which would remain",
-         .needs = "name"},
+        {"--dry-run", &dry_run, "Only show which VMs would leave and which would remain"},
         {"--no-wait", &no_wait, "Do not wait until the VMs have left"},
         {"--force", &request.force,
          "Drain even if powering off all drained nodes would lose quorum"},
         reason},
        drain},
-      {"undrain", "Take a node out of maintenance mode", {name}, send(NodeCommandKind::undrain)},
+      {"undrain",
+       "Take a node out of maintenance mode",
+       {{"name", &selection.names, "Names of one or more nodes"}, selector_argument(selection)},
+       undrain},
       {"cancel-fence",
        "Cancel the fencing of a node, and do not retry it automatically",
        {name, reason},

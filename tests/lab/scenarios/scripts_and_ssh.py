@@ -84,6 +84,7 @@ def body(scenario):
         failures_of_ssh(scenario, cluster, client)
         errors_are_json(scenario, cluster)
         reached_states_succeed(scenario, cluster)
+        several_nodes_are_drained(scenario, cluster)
         health_follows_failures(scenario, cluster)
 
 
@@ -199,7 +200,8 @@ def errors_are_json(scenario, cluster):
         "node confirm-dead nosuch --confirm nosuch", "init nosuch", "apply -f /nosuch",
         "plan -f /nosuch", "config export --to /proc/nosuch", "node drain nosuch --dry-run"]
     usage = ["", "nosuch", "vm", "vm start", "status --nosuch", "--timeout x status",
-             "history --since nosuch", "node drain ''", "history --vm ''", "what-if --down ''"]
+             "history --since nosuch", "node drain ''", "history --vm ''", "what-if --down ''",
+             "node undrain", "node drain --dry-run"]
     wrong = []
     for line in unknown + usage:
         reply = cluster.ctl_json("n1", *shlex.split(line))
@@ -225,6 +227,22 @@ def reached_states_succeed(scenario, cluster):
             reply = cluster.ctl_json("n1", *line.split(), timeout=120.0)
             expect(reply.returncode == 0 and reply.final["result"] == "done", f"{line}: {reply}")
     expect(cluster.ctl_json("n1", "node", "fence", "n3").returncode == 1, "n3 is not fenced")
+
+
+def several_nodes_are_drained(scenario, cluster):
+    scenario.step("several nodes are drained only if all exist and quorum remains, or with --force")
+    empty = sorted(set(cluster.nodes) - {vms(cluster, "n1")["vm1"]["node"]})
+
+    def drained():
+        return [name for name in empty if node_state(cluster, "n1", name) == "maintenance"]
+    for words, code in (([empty[0], "nosuch"], "unknown_node"), (empty, "ctl_batch_not_sent"),
+                        (["-l", "nosuch!=a"], "ctl_selector_unknown_label")):
+        reply = cluster.ctl_json("n1", "node", "drain", *words)
+        expect(reply.rejected(code) and not drained(), f"{words} drains no node: {reply}")
+    cluster.ctl("n1", "node", "drain", *empty, "--force")
+    expect(drained() == empty, "both nodes are drained")
+    cluster.ctl("n1", "node", "undrain", *cluster.nodes)
+    expect(not drained(), "no node is drained")
 
 
 def health_follows_failures(scenario, cluster):
