@@ -55,20 +55,30 @@ CorosyncConf::CorosyncConf(const std::string& text) {
 
 CorosyncConf CorosyncConf::create(const std::string& cluster,
                                   const std::vector<CorosyncNode>& nodes,
-                                  std::optional<std::uint64_t> token_ms) {
+                                  std::optional<std::uint64_t> token_ms, const std::string& qnetd) {
   std::string list;
   for (std::size_t i = 0; i < nodes.size(); ++i) list += corosync_node_section(nodes[i], i + 1);
   // Corosync adds token_coefficient only from the third node on.
   const std::uint64_t token = token_ms.value_or(nodes.size() > 2 ? 1000 : 3000);
+  std::string device;
+  if (!qnetd.empty()) {
+    // With this timeout, the device detects a failed node before Corosync has removed it.
+    const std::uint64_t effective = token + 650 * (std::max<std::size_t>(nodes.size(), 2) - 2);
+    device = fmt::format(
+        "    device {{\n        model: net\n        votes: 1\n        timeout: {}\n"
+        "        net {{\n            host: {}\n            algorithm: ffsplit\n"
+        "            tls: required\n        }}\n    }}\n",
+        effective * 3 / 2, qnetd);
+  }
   const std::string text = fmt::format(
       "# Written by `clusterctl cluster setup`. Keep this file identical on all nodes.\n"
       "totem {{\n    version: 2\n    cluster_name: {}\n    transport: knet\n"
       "    crypto_cipher: aes256\n    crypto_hash: sha256\n"
       "    token: {}\n    token_coefficient: 650\n}}\n"
       "nodelist {{\n{}}}\n"
-      "quorum {{\n    provider: corosync_votequorum\n}}\n"
+      "quorum {{\n    provider: corosync_votequorum\n{}}}\n"
       "logging {{\n    to_syslog: yes\n    timestamp: hires\n}}\n",
-      cluster, token, list);
+      cluster, token, list, device);
   return CorosyncConf(text).with_matching_quorum();
 }
 
@@ -168,7 +178,7 @@ CorosyncConf CorosyncConf::with_quorum_key(const std::string& key, const std::st
 }
 
 CorosyncConf CorosyncConf::with_matching_quorum() const {
-  const bool two_node = nodes().size() == 2 && value("quorum.device.model").empty();
+  const bool two_node = nodes().size() == 2 && !has_qdevice();
   if (!two_node && value("quorum.two_node") != "1") return *this;
   // A reload keeps the old value of a key that is missing from the file, so "0" is written.
   const CorosyncConf conf = with_quorum_key("two_node", two_node ? "1" : "0");

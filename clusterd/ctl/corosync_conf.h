@@ -20,16 +20,18 @@ class CorosyncConf {
   explicit CorosyncConf(const std::string& text = "");
 
   // Returns a configuration for `nodes`, whose ids are ignored. Without `token_ms`, the timeouts
-  // are those of the examples in etc/corosync.
+  // are those of the examples in etc/corosync. `qnetd` is the address of a quorum device, if any.
   [[nodiscard]] static CorosyncConf create(const std::string& cluster,
                                            const std::vector<CorosyncNode>& nodes,
-                                           std::optional<std::uint64_t> token_ms);
+                                           std::optional<std::uint64_t> token_ms,
+                                           const std::string& qnetd = "");
 
   [[nodiscard]] std::string text() const;
   // Returns the value at a path such as "totem.cluster_name", or an empty string.
   [[nodiscard]] std::string value(const std::string& path) const;
   [[nodiscard]] std::vector<CorosyncNode> nodes() const;
   [[nodiscard]] std::optional<CorosyncNode> node(const std::string& name) const;
+  [[nodiscard]] bool has_qdevice() const { return !value("quorum.device.model").empty(); }
   // Returns whether the file is empty, or is the one-node example that Debian installs.
   [[nodiscard]] bool is_unconfigured() const;
   // Returns whether there are nodes, and each has a name, an id and an address.

@@ -7,6 +7,7 @@
 #include "clusterd/base/text.h"
 #include "clusterd/ctl/setup.h"
 #include "clusterd/ctl/setup_plan.h"
+#include "clusterd/ctl/setup_qdevice.h"
 #include "clusterd/notices/setup.h"
 
 namespace clusterd::ctl::setup {
@@ -18,6 +19,7 @@ struct ClusterRequest {
   std::string name;
   std::set<std::string> hosts;
   std::optional<std::uint64_t> token_ms;
+  std::string qdevice;
 };
 
 // Returns whether the file describes the requested cluster. Its other settings may have been tuned.
@@ -49,6 +51,7 @@ void add_cluster_steps(Plan& plan, const Targets& hosts, const Target& source,
   const std::string& first = source.node.name;
   std::vector<std::string> keys{"etc/corosync/authkey"};
   if (certificates) keys.emplace_back("etc/clusterd/secrets/migration-certificates");
+  if (conf.value("quorum.device.net.tls") == "required") keys.emplace_back(kQdeviceKeys);
   if (!certificates) plan.note(notice::setup_certificates_skipped());
   if (is_new) plan.add(notice::setup_step_create_key(first), source, {"create_key"});
   if (is_new && certificates) {
@@ -58,7 +61,7 @@ void add_cluster_steps(Plan& plan, const Targets& hosts, const Target& source,
     if (!host.conf.is_unconfigured()) continue;
     add_configuration(plan, host, source, keys, certificates, conf);
   }
-  add_start(plan, hosts, hosts.size());
+  add_start(plan, hosts, conf);
   const std::string cluster = conf.value("totem.cluster_name");
   plan.add(notice::setup_step_init(first, cluster),
            [=] { return retry([&] { return initialize(source, cluster); }); });
@@ -79,9 +82,13 @@ Plan plan_cluster(const ClusterRequest& request) {
   for (const std::string& argument : request.hosts) {
     if (auto host = inspect_argument(plan, argument)) hosts.push_back(std::move(*host));
   }
+  std::optional<Target> server;
+  if (!request.qdevice.empty()) server = inspect_qnetd(plan, request.qdevice, request.name);
   if (plan.rejected()) return plan;
+  const std::string qnetd = server ? server->node.addresses.front() : "";
   const auto begun = std::find_if(hosts.begin(), hosts.end(), [&](const Target& host) {
-    return describes(host.conf, request, hosts);
+    return describes(host.conf, request, hosts) &&
+           (!server || host.conf.value("quorum.device.net.host") == qnetd);
   });
   const bool is_new = begun == hosts.end();
   std::vector<CorosyncNode> nodes;
@@ -93,7 +100,7 @@ Plan plan_cluster(const ClusterRequest& request) {
   if (!plan.rejected()) check_distinct(plan, hosts);
   const Target& source = is_new ? hosts.front() : *begun;
   const CorosyncConf conf =
-      is_new ? CorosyncConf::create(request.name, nodes, request.token_ms) : source.conf;
+      is_new ? CorosyncConf::create(request.name, nodes, request.token_ms, qnetd) : source.conf;
   for (const Target& host : hosts) {
     check_available(plan, host, conf);
     // `init` rejects a host that still protects the VMs of an earlier cluster.
@@ -104,6 +111,7 @@ Plan plan_cluster(const ClusterRequest& request) {
       plan.reject(notice::setup_nodes_differ(source.destination, host.destination));
     }
   }
+  if (server) add_qnetd(plan, *server, hosts, source, request.name);
   add_cluster_steps(plan, hosts, source, conf);
   return plan;
 }
@@ -166,6 +174,8 @@ Command cluster_setup_command() {
         .target = &request.token_ms,
         .help = "Corosync's token setting in milliseconds",
         .max = 60000},
+       {"--qdevice", &request.qdevice,
+        "Use HOST or HOST=ADDRESS, which has corosync-qnetd, as a quorum device"},
        {"--dry-run", &dry_run, "Only check the hosts, and show corosync.conf and the steps"}},
       [](const Options& options) { return setup::plan_cluster(request).run(options, dry_run); }};
 }

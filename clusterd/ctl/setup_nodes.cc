@@ -9,6 +9,7 @@
 #include "clusterd/ctl/known_names.h"
 #include "clusterd/ctl/setup.h"
 #include "clusterd/ctl/setup_plan.h"
+#include "clusterd/ctl/setup_qdevice.h"
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/setup.h"
@@ -48,9 +49,10 @@ Json check_members(Plan& plan, const Options& options, const Targets& members) {
       plan.reject(notice::setup_node_not_online(member.node.name, state));
     }
   }
-  for (const char* key : {"quorum.device.model", "quorum.expected_votes", "totem.keyfile"}) {
+  for (const char* key : {"quorum.expected_votes", "totem.keyfile"}) {
     if (!members.front().conf.value(key).empty()) plan.reject(notice::setup_custom_quorum(key));
   }
+  check_qdevice(plan, members);
   return status;
 }
 
@@ -106,13 +108,14 @@ Plan plan_addition(const Options& options, const std::string& argument) {
     const bool certificates =
         source.features.contains("authority") && !host->features.contains("other-certificates");
     if (!certificates) plan.note(notice::setup_certificates_skipped());
-    add_configuration(plan, *host, source, {"etc/corosync/authkey", "etc/clusterd/secrets"},
-                      certificates, conf);
+    std::vector<std::string> keys{"etc/corosync/authkey", "etc/clusterd/secrets"};
+    if (source.features.contains("qdevice-keys")) keys.emplace_back(kQdeviceKeys);
+    add_configuration(plan, *host, source, keys, certificates, conf);
   } else if (!plan.rejected() && host->key_digest != source.key_digest) {
     plan.reject(notice::setup_nodes_differ(source.node.name, name));
   }
   add_reload(plan, members, conf);
-  add_start(plan, {*host}, all.size());
+  add_start(plan, {*host}, conf);
   plan.add(notice::setup_step_join(name), [=] { return retry([&] { return has_joined(*host); }); });
   plan.set_outcome(conf, all);
   plan.note(notice::setup_node_added(name));
@@ -244,6 +247,7 @@ Plan plan_removal(const Options& options, const std::string& name) {
   const CorosyncConf conf =
       edit_conf(plan, members, [&](const CorosyncConf& old) { return old.without_node(name); });
   const Json entry = status_of_node(status, name);
+  if (conf.has_qdevice() && members.size() < 2) plan.reject(notice::setup_qdevice_last_node(name));
   // The last member is the last to receive the new file.
   if (const auto listed = members.back().conf.node(name)) {
     add_departure(plan, options, status, *listed, conf, members.back().key_digest);

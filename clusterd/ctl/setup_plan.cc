@@ -20,7 +20,6 @@
 namespace clusterd::ctl::setup {
 namespace {
 
-constexpr const char* kHostScript = "/usr/share/clusterd/setup-host";
 constexpr std::string_view kOutputMarker = "setup-host output:\n";
 constexpr Duration kActionTimeout{240000};
 constexpr int kCommandNotFound = 127;
@@ -28,7 +27,7 @@ constexpr std::size_t kMaxLinks = 8;
 
 Result<SshResult> call_script(const Target& host, std::vector<std::string> action,
                               const std::string& input) {
-  action.insert(action.begin(), kHostScript);
+  action.insert(action.begin(), host.script.begin(), host.script.end());
   auto called = run_over_ssh("root@" + host.destination, action, kActionTimeout,
                              fmt::format("{}\n{}", input.size(), input));
   if (!called) return called;
@@ -55,20 +54,7 @@ Result<Target> inspect(const std::string& destination) {
   host.destination = destination;
   const auto output = run_action(host, {"inspect"});
   if (!output) return output.error();
-  std::istringstream lines(output.value());
-  for (std::string line; std::getline(lines, line) && !line.empty();) {
-    const std::string key = line.substr(0, line.find(' '));
-    const std::string value = trimmed(line.substr(key.size()));
-    if (key == "name") host.node.name = value;
-    if (key == "machine") host.machine_id = value;
-    if (key == "reached") host.reached_at = value;
-    if (key == "address") host.addresses.insert(value);
-    if (key == "has") host.features.insert(value);
-    if (key == "manager") host.manager = value;
-    if (key == "conf") host.conf_digest = value;
-    if (key == "key") host.key_digest = value;
-  }
-  host.conf = CorosyncConf(std::string(std::istreambuf_iterator<char>(lines), {}));
+  read_inspection(host, output.value());
   if (is_name(host.node.name) && host.node.name != "localhost") return host;
   return Error{fmt::format("its host name \"{}\" cannot name a node. Set one with hostnamectl",
                            sanitize_line(host.node.name))};
@@ -185,7 +171,24 @@ int Plan::run(const Options& options, bool dry_run) const {
   return finish(options, reply);
 }
 
-std::optional<Target> inspect_argument(Plan& plan, const std::string& argument) {
+void read_inspection(Target& host, const std::string& output) {
+  std::istringstream lines(output);
+  for (std::string line; std::getline(lines, line) && !line.empty();) {
+    const std::string key = line.substr(0, line.find(' '));
+    const std::string value = trimmed(line.substr(key.size()));
+    if (key == "name") host.node.name = value;
+    if (key == "machine") host.machine_id = value;
+    if (key == "reached") host.reached_at = value;
+    if (key == "address") host.addresses.insert(value);
+    if (key == "has") host.features.insert(value);
+    if (key == "manager") host.manager = value;
+    if (key == "conf") host.conf_digest = value;
+    if (key == "key") host.key_digest = value;
+  }
+  host.conf = CorosyncConf(std::string(std::istreambuf_iterator<char>(lines), {}));
+}
+
+std::optional<Target> parse_argument(const std::string& argument) {
   const std::size_t equals = argument.find('=');
   std::string destination = argument.substr(0, equals);
   if (destination.starts_with("root@")) destination.erase(0, destination.find('@') + 1);
@@ -197,16 +200,27 @@ std::optional<Target> inspect_argument(Plan& plan, const std::string& argument) 
   const std::set<std::string> distinct(links.begin(), links.end());
   if (distinct.contains("") || distinct.size() != links.size() || links.size() > kMaxLinks ||
       destination.empty() || destination.find('@') != destination.npos) {
+    return std::nullopt;
+  }
+  Target host;
+  host.destination = destination;
+  host.node.addresses = links;
+  return host;
+}
+
+std::optional<Target> inspect_argument(Plan& plan, const std::string& argument) {
+  const auto named = parse_argument(argument);
+  if (!named) {
     plan.reject(notice::setup_invalid_host(argument));
     return std::nullopt;
   }
-  auto inspected = inspect(destination);
+  auto inspected = inspect(named->destination);
   if (!inspected) {
-    plan.reject(notice::setup_host_unusable(destination, inspected.error().message));
+    plan.reject(notice::setup_host_unusable(named->destination, inspected.error().message));
     return std::nullopt;
   }
   Target host = std::move(inspected).value();
-  host.node.addresses = links;
+  host.node.addresses = named->node.addresses;
   return host;
 }
 
@@ -290,6 +304,9 @@ void check_distinct(Plan& plan, const Targets& hosts) {
 }
 
 void check_available(Plan& plan, const Target& host, const CorosyncConf& conf) {
+  if (conf.has_qdevice() && !host.features.contains("qdevice")) {
+    plan.reject(notice::setup_qdevice_missing(host.destination));
+  }
   if (!host.manager.empty()) {
     plan.reject(notice::setup_other_manager(host.destination, host.manager));
   } else if (host.conf.is_unconfigured()) {
@@ -319,13 +336,15 @@ void add_configuration(Plan& plan, const Target& host, const Target& source,
            conf.text());
 }
 
-void add_start(Plan& plan, const Targets& hosts, std::size_t node_count) {
+void add_start(Plan& plan, const Targets& hosts, const CorosyncConf& conf) {
   for (const Target& host : hosts) {
     plan.add(notice::setup_step_start(host.node.name, "Corosync"), host, {"start_corosync"});
+    if (!conf.has_qdevice()) continue;
+    plan.add(notice::setup_step_start(host.node.name, "corosync-qdevice"), host, {"start_qdevice"});
   }
   for (const Target& host : hosts) {
     plan.add(notice::setup_step_start(host.node.name, "clusterd"), host,
-             {"start_clusterd", std::to_string(node_count)});
+             {"start_clusterd", std::to_string(conf.nodes().size())});
   }
 }
 

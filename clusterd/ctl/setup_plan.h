@@ -26,6 +26,7 @@ struct Target {
   CorosyncConf conf;
   std::string conf_digest;
   std::string key_digest;
+  std::vector<std::string> script{"/usr/share/clusterd/setup-host"};  // runs the actions
 };
 using Targets = std::vector<Target>;
 
@@ -65,6 +66,12 @@ class Plan {
   Targets examined_;
 };
 
+// Returns the destination and the addresses in HOST or HOST=ADDRESS,..., or nullopt if invalid.
+[[nodiscard]] std::optional<Target> parse_argument(const std::string& argument);
+
+// Fills in the host from the output of the action `inspect`.
+void read_inspection(Target& host, const std::string& output);
+
 // Inspects the host that the user has named as HOST or HOST=ADDRESS,... Adds a rejection and
 // returns nullopt if the argument is invalid or the host cannot be inspected.
 [[nodiscard]] std::optional<Target> inspect_argument(Plan& plan, const std::string& argument);
@@ -84,7 +91,8 @@ void choose_addresses(Plan& plan, Target& host, const Targets& peers);
 // Adds a rejection if two of the hosts are the same, or if their Corosync links do not match.
 void check_distinct(Plan& plan, const Targets& hosts);
 
-// Adds a rejection if the host belongs to a cluster other than the one that `conf` describes.
+// Adds a rejection if the host belongs to a cluster other than the one that `conf` describes, or
+// lacks the program for its quorum device.
 void check_available(Plan& plan, const Target& host, const CorosyncConf& conf);
 
 // Adds the steps that give an unconfigured host the files in `keys` from `source`, certificates and
@@ -93,8 +101,8 @@ void add_configuration(Plan& plan, const Target& host, const Target& source,
                        const std::vector<std::string>& keys, bool certificates,
                        const CorosyncConf& conf);
 
-// Adds the steps that start the services on `hosts`, in a cluster of `node_count` nodes.
-void add_start(Plan& plan, const Targets& hosts, std::size_t node_count);
+// Adds the steps that start the services on `hosts`, in the cluster that `conf` describes.
+void add_start(Plan& plan, const Targets& hosts, const CorosyncConf& conf);
 
 // Succeeds if the host's daemon has the current state of a cluster, and is online in it.
 [[nodiscard]] Status has_joined(const Target& host);

@@ -43,6 +43,25 @@ CLUSTERD_NOTICE(setup_no_cluster, (),
 CLUSTERD_NOTICE(setup_custom_quorum, (setting),
                 "corosync.conf contains `{setting}`, which this command cannot maintain. Follow "
                 "the manual procedure in \"Add or remove a node\"");
+CLUSTERD_NOTICE(setup_invalid_qdevice, (argument),
+                "Invalid quorum device \"{argument}\": expected HOST, or HOST=ADDRESS with the IP "
+                "address at which the nodes reach it");
+CLUSTERD_NOTICE(setup_qdevice_odd_nodes, (nodes),
+                "A quorum device needs an even number of nodes, not {nodes}. Omit --qdevice");
+CLUSTERD_NOTICE(setup_qdevice_missing, (host),
+                "{host} cannot use the quorum device. Install the package corosync-qdevice there");
+CLUSTERD_NOTICE(setup_qdevice_name_taken, (host, cluster),
+                "The quorum device {host} already serves a cluster named {cluster}. Choose another "
+                "name");
+CLUSTERD_NOTICE(setup_custom_qdevice, (),
+                "This command can maintain only a quorum device with `algorithm: ffsplit` and "
+                "`votes: 1`. Follow the manual procedure in \"Add or remove a node\"");
+CLUSTERD_NOTICE(setup_qdevice_no_vote, (node),
+                "The quorum device does not vote for {node}, so the change could cost the cluster "
+                "its quorum. Run `clusterctl doctor` there");
+CLUSTERD_NOTICE(setup_qdevice_last_node, (node),
+                "Without {node}, the last node would lose quorum whenever the quorum device is "
+                "unreachable. Add another node first");
 CLUSTERD_NOTICE(setup_not_synced, (),
                 "This node has no quorum or no current cluster state. Check `clusterctl status`");
 CLUSTERD_NOTICE(setup_node_not_online, (node, state),
@@ -70,6 +89,8 @@ CLUSTERD_NOTICE(setup_nothing_changed, (), "No host was changed");
 CLUSTERD_NOTICE(setup_step_create_key, (node), "{node}: create the Corosync key");
 CLUSTERD_NOTICE(setup_step_create_authority, (node),
                 "{node}: create the certificate authorities for live migration");
+CLUSTERD_NOTICE(setup_step_qdevice_certificate, (node, host),
+                "{node}: obtain a certificate from the quorum device {host}");
 CLUSTERD_NOTICE(setup_step_copy_keys, (node, source), "{node}: copy the keys from {source}");
 CLUSTERD_NOTICE(setup_step_migration, (node),
                 "{node}: install migration certificates and restart libvirtd");

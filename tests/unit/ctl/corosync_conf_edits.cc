@@ -21,6 +21,17 @@ TEST_CASE("corosync.conf: two_node is on for exactly two nodes") {
   CHECK(three.without_node("n2").value("quorum.two_node") == "1");
 }
 
+TEST_CASE("corosync.conf: a quorum device takes the place of two_node") {
+  const auto two = CorosyncConf::create("prod", {kFirst, kSecond}, {}, "192.0.2.9");
+  REQUIRE(two.lists_nodes());
+  CHECK(two.value("quorum.device.net.host") == "192.0.2.9");
+  CHECK(two.value("quorum.device.timeout") == "4500");
+  CHECK(two.value("quorum.two_node").empty());
+  const auto again = two.with_node(kThird).without_node("n1");
+  CHECK(again.has_qdevice());
+  CHECK(again.value("quorum.two_node").empty());
+}
+
 TEST_CASE("corosync.conf: the id of a removed node is used again only for the same name") {
   const auto three = CorosyncConf::create("prod", {kFirst, kSecond, kThird}, {});
   CHECK(three.without_node("n3").with_node({"n4", {"192.0.2.4"}}).node("n4")->id == 4);
