@@ -4,27 +4,58 @@ Every code block runs on the hosts that the last bold "On ..." before it names. 
 the replacements that a page asks of the reader, and the few that a lab needs.
 """
 
+import concurrent.futures
 import os
 import re
+import subprocess
 
-from . import configs, document, hosts, network
+from . import document, hosts, network
 from .guests import Guest
 from .scenario import expect
 from .sites import RECOVERY_BRIDGE
+from .topology import Topology
 from .view import wait_vms
 from .wait import wait_until
 
 VM = "web1"
+SET_SECRET = "clusterctl cluster set-secret bmc"
 PLACE = re.compile(r"\*\*on (every host|[ns]\d)\*\*", re.I)
-# systemd-ask-password takes its answer from this directory instead of a terminal.
-CREDENTIALS = "/run/lab-credentials"
-COROSYNC_CONF = "/etc/corosync/corosync.conf"
 DEADLINE = 60.0
+
+# The drop-in has the effect of configs.COROSYNC_SYSTEM, which the generated corosync.conf does not
+# contain. A lab has no KVM.
+INSTALL = """
+mkdir -p /etc/systemd/system/corosync.service.d
+printf '[Service]\\nRestrictRealtime=yes\\nProtectControlGroups=yes\\n' \\
+  >/etc/systemd/system/corosync.service.d/lab.conf
+systemctl daemon-reload
+apt-get install -y {0}/clusterd_*.deb {0}/clusterctl_*.deb
+echo 'virt_type: qemu' >>/etc/clusterd/clusterd.yaml
+"""
+
+
+def install(nodes, packages=hosts.PACKAGES):
+    """Installs the packages in the hosts' directory `packages` on these hosts."""
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        list(pool.map(lambda node: node.shell(INSTALL.format(packages), 4 * DEADLINE), nodes))
+
+
+def start_vm(cluster, migratable=False, portable=False):
+    """Defines and starts the VM in libvirt on n1."""
+    guest = Guest(VM, 0, cluster.topology.shared_directory, block=migratable, portable=portable)
+    guest.make_disk()
+    if migratable:  # the hosts have their own /dev, so a link to the loop device would dangle
+        device = os.stat(guest.device)
+        os.unlink(guest.device)
+        os.mknod(guest.device, device.st_mode, device.st_rdev)
+    home = cluster.node("n1")
+    home.write("/root/web1.xml", hosts.domain_xml(guest))
+    home.shell(f"virsh define web1.xml; virsh start {VM}")
 
 
 class Tutorial:
-    """One pass through "Your first cluster", which installs the packages in the hosts' directory
-    `packages`."""
+    """One pass through "Your first cluster", with the packages in the hosts' directory
+    `packages`. `typed` lists the commands that have run."""
 
     page = "tutorial/first-cluster.md"
 
@@ -34,31 +65,20 @@ class Tutorial:
         self._cluster = scenario.cluster
         self._blocks = document.blocks(self.page)
         self._place = None
+        self.typed = []
         self._watcher = self._failover = None
         # Commands that the lab carries out in another way. Each function receives the host.
         self._stand_ins = {
-            "tests/run --build=package": self._copy_packages,
-            f"editor {COROSYNC_CONF}": self._edit_corosync_conf,
+            SET_SECRET: self._enter_password,
             "clusterctl status --watch": self._watch,
             "echo c > /proc/sysrq-trigger": self._crash,
             "clusterctl failover show ID": self._show_failover,
         }
 
     def prepare(self, migratable=False, portable=False):
-        """Provides what "Before you begin" lists, and the reader's answer to the prompt."""
-        guest = Guest(VM, 0, self._cluster.topology.shared_directory, block=migratable,
-                      portable=portable)
-        guest.make_disk()
-        if migratable:  # the hosts have their own /dev, so a link to the loop device would dangle
-            device = os.stat(guest.device)
-            os.unlink(guest.device)
-            os.mknod(guest.device, device.st_mode, device.st_rdev)
-        for node in self._cluster.nodes.values():
-            node.shell(f"mkdir {CREDENTIALS}")
-            node.write(f"{CREDENTIALS}/password", self._cluster.topology.bmc_password)
-        home = self._cluster.node("n1")
-        home.write("/root/web1.xml", hosts.domain_xml(guest))
-        home.shell(f"virsh define web1.xml; virsh start {VM}")
+        """Provides what "Before you begin" lists."""
+        start_vm(self._cluster, migratable, portable)
+        install(self._cluster.nodes.values(), self._packages)
 
     def follow(self, until=None):
         """Runs the next blocks, up to the one whose preceding prose contains `until`."""
@@ -77,9 +97,6 @@ class Tutorial:
 
     def _heed(self, prose):
         """Carries out the instructions that the page gives outside its blocks."""
-        if "`corosync-quorumtool -s`" in prose:
-            self._cluster.wait_formed()
-            _wait_daemons(self._cluster)
         if "`ipmitool lan print`" in prose:
             for node in self._cluster.nodes.values():
                 node.shell("ipmitool -V")
@@ -89,11 +106,9 @@ class Tutorial:
 
     def _run(self, node, block):
         files = re.findall(r"create `(\S+)`", block.prose)
-        if files and block.language in ("yaml", "text"):
+        if files and block.language == "yaml":
             # ipmi_sim rejects the default cipher suite, 17.
             text = block.text.replace("lanplus: 1", "lanplus: 1, cipher: 3")
-            if files[-1] == COROSYNC_CONF:
-                text = configs.COROSYNC_SYSTEM + text
             node.write(os.path.join("/root", files[-1]), self._for_lab(text))
         elif block.language == "text":
             wait_vms(self._cluster, node.name, {VM: "n1"})
@@ -106,15 +121,15 @@ class Tutorial:
     def _type(self, node, command):
         host = node.name if self._place in (None, "every host") else self._place
         self._scenario.step(f"{host}# {command}")
+        self.typed.append(command)
         if command in self._stand_ins:
             return self._stand_ins[command](node) or ""
         expect("/proc/" not in command, f"`{command}` would affect the machine's kernel")
-        printed = node.shell(f"export CREDENTIALS_DIRECTORY={CREDENTIALS};"
-                             f" {self._for_lab(command)} 2>&1")
-        if command.startswith("apt install"):
-            node.shell("echo 'virt_type: qemu' >>/etc/clusterd/clusterd.yaml")  # a lab has no KVM
-        else:
-            print(printed, end="", flush=True)
+        token = self._cluster.topology.token_ms
+        if command.startswith("clusterctl cluster setup") and token != Topology.token_ms:
+            command += f" --token {token}"
+        printed = node.shell(f"{self._for_lab(command)} 2>&1", 4 * DEADLINE)
+        print(printed, end="", flush=True)
         return printed
 
     def _replacements(self):
@@ -129,13 +144,18 @@ class Tutorial:
             text = re.sub(rf"{re.escape(example)}\b", value, text)
         return text
 
-    def _copy_packages(self, node):
-        node.shell(f"cp {self._packages}/*.deb .")
-
-    def _edit_corosync_conf(self, node):
-        example = re.sub(r"token: \d+", f"token: {self._cluster.topology.token_ms}",
-                         node.shell(f"cat {COROSYNC_CONF}"))
-        node.write(COROSYNC_CONF, configs.COROSYNC_SYSTEM + self._for_lab(example))
+    def _enter_password(self, node):
+        """Runs the command on a terminal, and answers its prompt."""
+        keyboard, terminal = os.openpty()
+        # Without a controlling terminal, the prompt goes to standard error.
+        process = node.popen(SET_SECRET.split(), stdin=terminal, stderr=subprocess.PIPE, bufsize=0,
+                             start_new_session=True)
+        errors = process.stderr.read(1)  # the command discards what is typed before its prompt
+        os.write(keyboard, f"{self._cluster.topology.bmc_password}\n".encode())
+        errors += process.communicate(timeout=DEADLINE)[1]
+        os.close(keyboard)
+        os.close(terminal)
+        expect(process.returncode == 0, f"`{SET_SECRET}` succeeds: {errors}")
 
     def _watch(self, node):
         self._watcher = node.popen(["sh", "-c", "exec clusterctl status --watch >/root/watched"])
@@ -174,19 +194,16 @@ class SiteTutorial(Tutorial):
         first = Tutorial(self._scenario)
         first.prepare(portable=True)
         first.follow(until="Test the failover")
-        self.s1.shell("hostname s1")
-        self.s1.write("/root/.ssh/authorized_keys",
-                      self._cluster.node("n1").shell("cat .ssh/authorized_keys"))
+        key = self._cluster.node("n1").shell("cat .ssh/authorized_keys").strip()
+        self.s1.shell(f"hostname s1; echo 127.0.1.1 s1 >>/etc/hosts;"
+                      f" echo '{key}' >>.ssh/authorized_keys")
+        install([self.s1])
 
     def _hosts(self):
         return [self.s1] if self._place == "s1" else super()._hosts()
 
     def _heed(self, prose):
         sites = self._sites
-        if "Copy the `.deb` files" in prose:
-            self._copy_packages(self.s1)
-        if "`corosync-quorumtool -s`" in prose:
-            _wait_daemons(sites.recovery)
         if "create `south.yaml`" in prose:
             # The guest's kernel is there, and the witness must see the disk and the records.
             self.s1.shell(f"mount --bind {hosts.SHARED} /srv/replicas")
@@ -209,13 +226,3 @@ class SiteTutorial(Tutorial):
         yield "/srv/vms", hosts.SHARED
         yield "br0", network.GUEST_BRIDGE
         yield "br-south", RECOVERY_BRIDGE
-
-
-def _wait_daemons(cluster):
-    """Waits until clusterd on each node has found the daemons of all nodes."""
-    def members(node):
-        text = node.shell("corosync-cpgtool -e")
-        return {f"n{number}" for number in re.findall(r"^\s+\d+\s+(\d+) \(", text, re.M)}
-    for node in cluster.nodes.values():
-        wait_until(lambda n=node: members(n) == set(cluster.nodes), DEADLINE,
-                   f"clusterd on {node.name} has found the other daemons")

@@ -47,6 +47,8 @@ def body(scenario):
     tutorial = Tutorial(scenario, f"{hosts.SHARED}/old")
     with scenario.witness() as witness:
         tutorial.prepare(migratable=True)
+        # Setup then leaves libvirtd alone, which check_access and enable_migration depend on.
+        cluster.node("n1").shell("install -D -m 644 /dev/null /etc/pki/CA/cacert.pem")
         tutorial.follow(until="Test the failover")
         check_access(scenario)
         upgrade(scenario, version_of(f"{shared}/old"), version_of(f"{shared}/packages"))

@@ -1,12 +1,11 @@
 #!/usr/bin/python3
 # ctest: full timeout=900
-"""The five commands of "Set up a cluster over SSH" protect a VM, and nodes are added and removed.
+"""Nodes are added to and removed from the cluster of "Your first cluster" while its VM runs.
 
 The hosts boot systemd and run a real sshd. No host changes while another one fails a check. Each
 command is interrupted after each of its steps, and completes when it is repeated.
 """
 
-import concurrent.futures
 import os
 import re
 import sys
@@ -14,25 +13,17 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab import hosts  # noqa: E402
 from clusterlab.capabilities import HOST_PROGRAMS  # noqa: E402
-from clusterlab.notices import has, select  # noqa: E402
+from clusterlab.notices import select  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
-from clusterlab.tutorial import COROSYNC_CONF, CREDENTIALS, VM, Tutorial  # noqa: E402
-from clusterlab.view import events, node_state, status, vms, wait_online  # noqa: E402
+from clusterlab.ssh_setup import (  # noqa: E402
+    DEADLINE, declare_nodes, fail_over, fingerprint, rejected)
+from clusterlab.tutorial import VM, Tutorial  # noqa: E402
+from clusterlab.view import events, node_state, status, wait_online  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
-DEADLINE = 240.0
+COROSYNC_CONF = "/etc/corosync/corosync.conf"
 SECRET = "/etc/clusterd/secrets/bmc"
-
-# Has the effect of configs.COROSYNC_SYSTEM, which the generated corosync.conf does not contain.
-INSTALL = f"""
-mkdir -p prod /etc/systemd/system/corosync.service.d
-printf '[Service]\\nRestrictRealtime=yes\\nProtectControlGroups=yes\\n' \\
-  >/etc/systemd/system/corosync.service.d/lab.conf
-dpkg -i {hosts.PACKAGES}/*.deb
-echo 'virt_type: qemu' >>/etc/clusterd/clusterd.yaml
-"""
 
 # Runs the real ssh and records its arguments. While /root/interrupt exists, it reports a lost
 # connection after each change that it has not carried out before.
@@ -44,50 +35,28 @@ case $* in *inspect* | *resolve* | *export_keys* | *--json*) exit 0 ;; esac
 [ ! -e /root/interrupt ] || [ "$known" != 0 ] || exit 255
 """
 
-N4 = """
-fence_devices:
-  bmc-n4:
-    agent: fence_ipmilan
-    options: { ip: %s, username: admin, lanplus: 1, cipher: 3 }
-    secrets: { password: /etc/clusterd/secrets/bmc }
-nodes:
-  n4: { fencing: [[bmc-n4]] }
-"""
-
-
-class Guide(Tutorial):
-    """Follows the page. The password comes from standard input instead of the prompt."""
-
-    page = "how-to/set-up-a-cluster.md"
-
-    def _for_lab(self, text):
-        text = super()._for_lab(text)
-        return f"{text} <{CREDENTIALS}/password" if "set-secret" in text else text
-
 
 def body(scenario):
     cluster = scenario.cluster
-    with concurrent.futures.ThreadPoolExecutor() as pool:
-        list(pool.map(lambda node: node.shell(INSTALL), cluster.nodes.values()))
     n1 = cluster.node("n1")
     n1.write("/usr/local/bin/ssh", SSH)
     n1.shell("chmod +x /usr/local/bin/ssh; touch ssh-calls")
     setup = ["cluster", "setup", "prod", *(linked(cluster, name) for name in ("n1", "n2", "n3"))]
-    guide = Guide(scenario)
-    check_rejections(scenario, setup)
+    tutorial = Tutorial(scenario)
     with scenario.witness() as witness:
-        guide.prepare(migratable=True)
+        tutorial.prepare(migratable=True)
+        check_rejections(scenario, setup)
         before = cluster.qemu_pids()
         interrupt(scenario, *setup, "--token", cluster.topology.token_ms)
         keys = fingerprint(cluster)
-        guide.follow(until="reads standard input")
+        tutorial.follow(until="Check the cluster")
         expect(fingerprint(cluster) == keys, "the repeated setup has changed no file")
         expect(cluster.qemu_pids() == before, "the VM was protected without a restart")
         rejected(cluster, "setup_other_cluster", "cluster", "setup", "prod", "n1", "n2")
         check_secrets(scenario)
         add_and_remove(scenario)
         expect(not select(events(cluster, "n1"), "fence_started", "vm_failed"), "nothing failed")
-        fail_over(scenario, witness.records)
+        fail_over(scenario, witness.records, ["n1", "n2", "n3"])
         shrink_to_two(scenario)
         remove_dead(scenario)
     scenario.require_no_duplicates(witness)
@@ -96,17 +65,6 @@ def body(scenario):
 def linked(cluster, name):
     plan = cluster.node(name).plan
     return f"{name}={plan.address('a')},{plan.address('b')}"
-
-
-def fingerprint(cluster):
-    """Returns the digests of the files that setup writes, on all hosts."""
-    return [node.shell("find /etc/corosync /etc/pki -type f -exec sha256sum {} + 2>&1 | sort")
-            for node in cluster.nodes.values()]
-
-
-def rejected(cluster, code, *words):
-    reply = cluster.ctl_json("n1", *words, timeout=DEADLINE)
-    expect(reply.returncode == 1 and has(reply.final, code), f"{words} is rejected: {reply.final}")
 
 
 def interrupt(scenario, *words):
@@ -157,7 +115,7 @@ def check_secrets(scenario):
         result = n1.run(["clusterctl", "cluster", "set-secret", "bmc", *options], check=False,
                         stdin_text=value, timeout=DEADLINE)
         stored = cluster.node("n3").shell(f"stat -c %a {SECRET}; cat {SECRET}")
-        expect(result.returncode == code and stored == f"600\n{password if code else value}",
+        expect(result.returncode == code and stored.split() == ["600", password if code else value],
                f"{value!r} with {options}: {result.stderr} {stored!r}")
 
 
@@ -176,8 +134,7 @@ def add_and_remove(scenario):
     expect_votes(cluster, 4)
     expect(cluster.qemu_pids() == before, "the VM has kept running")
     scenario.step("n4 is declared, and receives the VM by live migration")
-    cluster.node("n1").write("/root/n4.yaml", N4 % cluster.node("n4").plan.bmc_address)
-    cluster.ctl("n1", "apply", "-f", "/root/n4.yaml")
+    declare_nodes(cluster, "n4")
     cluster.ctl("n4", "fence-test")
     wait_until(lambda: cluster.ctl_result("n1", "vm", "migrate", VM, "--to", "n4").returncode == 0,
                60.0, "the VM migrates to n4", 1.0)
@@ -199,7 +156,7 @@ def shrink_to_two(scenario):
     print(cluster.ctl("n1", "node", "add", linked(cluster, "n3"), timeout=DEADLINE))
     expect_votes(cluster, 3)
     scenario.step("n2 is removed too, after n3 has started with the file of a grown cluster")
-    cluster.ctl("n1", "apply", "-f", "/root/prod/cluster.yaml")
+    cluster.ctl("n1", "apply", "-f", "/root/cluster.yaml")
     cluster.ctl("n1", "node", "undrain", "n3")
     wait_online(cluster, ["n1", "n2", "n3"])
     # A drain would wait for minutes, because both other nodes have only just joined.
@@ -209,7 +166,7 @@ def shrink_to_two(scenario):
         flags = cluster.node(name).run(["corosync-quorumtool", "-s"]).stdout
         expect("2Node" in flags and "WaitForAll" in flags, f"{name} has both flags: {flags}")
     cluster.ctl("n1", "node", "add", linked(cluster, "n2"), timeout=DEADLINE)
-    cluster.ctl("n1", "apply", "-f", "/root/prod/cluster.yaml")
+    cluster.ctl("n1", "apply", "-f", "/root/cluster.yaml")
     cluster.ctl("n1", "node", "undrain", "n2")
     cluster.ctl("n1", "vm", "start", VM, timeout=DEADLINE)
     wait_online(cluster, ["n1", "n2", "n3"])
@@ -226,22 +183,6 @@ def remove_dead(scenario):
     cluster.ctl("n1", "node", "confirm-dead", "n4", "--confirm", "n4", "--force")
     cluster.ctl("n1", "node", "remove", "n4", timeout=DEADLINE)
     expect_votes(cluster, 3)
-
-
-def fail_over(scenario, records):
-    cluster = scenario.cluster
-    home = vms(cluster, "n1")[VM]["node"]
-    survivor = "n2" if home == "n1" else "n1"
-    scenario.step(f"{home} crashes, and the VM is recovered")
-    written = records.wait_write(VM)
-    cluster.node(home).freeze()
-    wait_until(lambda: select(events(cluster, survivor), "fence_started"), 60.0, "fencing starts")
-    records.wait_write(VM, after=written, new_boot=True)
-    records.verify(VM)
-    scenario.step(f"{home} is powered on again and rejoins")
-    wait_until(lambda: cluster.node(home).powered, 60.0, f"{home} is powered on")
-    cluster.node(home).wait_booted()
-    wait_online(cluster, ["n1", "n2", "n3"])
 
 
 if __name__ == "__main__":

@@ -27,6 +27,8 @@ def body(scenario):
     with scenario.witness() as witness:
         tutorial.prepare()
         before = cluster.qemu_pids()
+        tutorial.follow(until="Check the cluster")
+        expect(len(tutorial.typed) <= 5, f"five commands have protected the VM: {tutorial.typed}")
         tutorial.follow(until="Test the failover")
         expect(cluster.qemu_pids() == before, "the VM was adopted without a restart")
         expect(completions(cluster, "vm", "stop") == [VM], "the shell completes VM names")

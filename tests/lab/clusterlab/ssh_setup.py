@@ -1,0 +1,56 @@
+"""What the tests of `clusterctl cluster setup` have in common. The commands run on n1."""
+
+from .notices import has, select
+from .scenario import expect
+from .tutorial import VM
+from .view import events, vms, wait_online
+from .wait import wait_until
+
+DEADLINE = 240.0
+
+NODE = """
+fence_devices:
+  bmc-%(name)s:
+    agent: fence_ipmilan
+    options: { ip: %(ip)s, username: admin, lanplus: 1, cipher: 3 }
+    secrets: { password: /etc/clusterd/secrets/bmc }
+nodes:
+  %(name)s: { fencing: [[bmc-%(name)s]] }
+"""
+
+
+def declare_nodes(cluster, *names):
+    """Declares these nodes and their BMCs."""
+    for name in names:
+        cluster.node("n1").write(f"/root/{name}.yaml",
+                                 NODE % {"name": name, "ip": cluster.node(name).plan.bmc_address})
+    cluster.ctl("n1", "apply", *(word for name in names for word in ("-f", f"/root/{name}.yaml")))
+
+
+def fingerprint(cluster):
+    """Returns the digests of the files that setup writes, on all hosts."""
+    return [node.shell("find /etc/corosync /etc/pki -type f -exec sha256sum {} + 2>&1 | sort")
+            for node in cluster.nodes.values()]
+
+
+def rejected(cluster, code, *words):
+    """Checks that the command is rejected with the notice `code`."""
+    reply = cluster.ctl_json("n1", *words, timeout=DEADLINE)
+    expect(reply.returncode == 1 and has(reply.final, code), f"{words} is rejected: {reply.final}")
+
+
+def fail_over(scenario, records, names):
+    """Crashes the VM's host, and waits for the VM and for all nodes in `names`."""
+    cluster = scenario.cluster
+    home = vms(cluster, "n1")[VM]["node"]
+    survivor = "n2" if home == "n1" else "n1"
+    scenario.step(f"{home} crashes, and the VM is recovered")
+    written = records.wait_write(VM)
+    cluster.node(home).freeze()
+    wait_until(lambda: select(events(cluster, survivor), "fence_started"), 60.0, "fencing starts")
+    records.wait_write(VM, after=written, new_boot=True)
+    records.verify(VM)
+    scenario.step(f"{home} is powered on again and rejoins")
+    wait_until(lambda: cluster.node(home).powered, 60.0, f"{home} is powered on")
+    cluster.node(home).wait_booted()
+    wait_online(cluster, names)
