@@ -45,7 +45,7 @@ class Reply:
 
     @property
     def final(self):
-        """The last document. Raises LabError if there is none, as after a usage error."""
+        """The last document. Raises LabError if there is none."""
         if not self.documents:
             raise LabError(f"clusterctl printed no JSON: {self}")
         return self.documents[-1]

@@ -162,7 +162,8 @@ def test_point(cluster):
         "arguments": {"driver": "nbd", "node-name": "stolen", "read-only": True,
                       "server": {"type": "unix", "path": socket}}})], check=False).stdout
     expect('"error"' in reply, f"another QEMU cannot open the point: {reply}")
-    backups.require(cluster, "n1", "cancel", "vm1")
+    cancelled = backups.require(cluster, "n1", "cancel", "vm1")
+    expect(not cancelled.has("backup_no_jobs"), "the restore test ran until it was cancelled")
 
 
 def replace_lost_disks(cluster):
