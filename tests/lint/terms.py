@@ -57,7 +57,8 @@ PATTERNS = [(re.compile(rf"\b({pattern})\b"), use) for pattern, use in RETIRED.i
 ANY = re.compile("|".join(pattern.pattern for pattern, _ in PATTERNS))
 
 # This file, texts by others, and inputs that are not prose.
-EXEMPT = ("tests/lint/terms.py", "LICENSE", "tests/fuzz/corpus/", "tests/web/package-lock.json")
+EXEMPT = ("tests/lint/terms.py", "LICENSE", "tests/fuzz/corpus/", "tests/formats/",
+          "tests/web/package-lock.json")
 BINARY = (".png", ".rec")
 
 

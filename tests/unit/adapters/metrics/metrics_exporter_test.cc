@@ -19,7 +19,7 @@
 #include <thread>
 
 #include "clusterd/adapters/http/http_server.h"
-#include "tests/support/source_file.h"
+#include "tests/support/documented_metrics.h"
 
 namespace metrics_exporter_test {
 
@@ -191,27 +191,13 @@ std::set<std::string> families(const std::string& page) {
   return found;
 }
 
-// Returns "NAME TYPE" for each table row of the reference: "| `NAME` | TYPE | ...".
-std::set<std::string> documented() {
-  std::set<std::string> found;
-  std::ifstream lines(test::source_file("docs/reference/metrics.md"));
-  for (std::string line; std::getline(lines, line);) {
-    if (line.rfind("| `clusterd_", 0) != 0) continue;
-    const auto name_end = line.find('`', 3);
-    const auto type = name_end + 4;
-    found.insert(line.substr(3, name_end - 3) + " " +
-                 line.substr(type, line.find(' ', type) - type));
-  }
-  return found;
-}
-
 }  // namespace
 
 TEST_CASE("metrics: the reference lists exactly the exported metrics and their types") {
   const Served metrics;
   const auto exported = families(full_page(metrics));
   CHECK(exported.size() > 15);
-  CHECK(documented() == exported);
+  CHECK(test::documented_metrics() == exported);
 }
 
 TEST_CASE("metrics: an incomplete restore test has no time of a last success") {
