@@ -2,6 +2,7 @@
 # entry, such as `unit.engine.scheduler.placement`, which runs `unit_tests` with Catch's file
 # filter. The filter ignores folders, so test files must have distinct names.
 
+# clusterd_test_entries(KIND command...)
 function(clusterd_test_entries kind)
   file(GLOB_RECURSE files CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/tests/${kind}/*.cc)
   list(FILTER files INCLUDE REGEX "/tests/${CLUSTERD_UNIT_TESTS}")
@@ -15,9 +16,7 @@ function(clusterd_test_entries kind)
     set_source_files_properties(${file} PROPERTIES UNITY_GROUP ${group})
     string(REGEX REPLACE "(_test)?\\.cc$" "" name ${name})
     string(REPLACE "/" "." name ${name})
-    # A file without a test is a failure, not a silent success.
-    add_test(NAME ${kind}.${name}
-      COMMAND unit_tests --filenames-as-tags --warn NoTests "[#${stem}]")
+    add_test(NAME ${kind}.${name} COMMAND ${ARGN} "[#${stem}]")
     set_tests_properties(${kind}.${name} PROPERTIES LABELS ${kind} TIMEOUT 300
       ENVIRONMENT TSAN_OPTIONS=suppressions=${CMAKE_SOURCE_DIR}/tests/tsan.supp)
     set_property(TEST ${kind}.${name} APPEND PROPERTY
@@ -26,7 +25,12 @@ function(clusterd_test_entries kind)
 endfunction()
 
 function(clusterd_unit_tests)
-  find_package(Catch2 2.13 REQUIRED)
+  find_package(Catch2 REQUIRED) # 2.13 or 3; a requested version would exclude the other one
+  # A file without a test must fail. That is the default since version 3, which rejects the option.
+  set(run_file unit_tests --filenames-as-tags)
+  if(Catch2_VERSION VERSION_LESS 3)
+    list(APPEND run_file --warn NoTests)
+  endif()
   file(GLOB_RECURSE sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/tests/support/*.cc)
   add_executable(unit_tests ${sources})
   get_property(layers GLOBAL PROPERTY clusterd_layers)
@@ -37,30 +41,30 @@ function(clusterd_unit_tests)
   set_source_files_properties(${CMAKE_SOURCE_DIR}/tests/support/source_file.cc PROPERTIES
     COMPILE_DEFINITIONS CLUSTERD_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
   set_target_properties(unit_tests PROPERTIES UNITY_BUILD_MODE GROUP)
-  target_precompile_headers(unit_tests PRIVATE <catch2/catch.hpp> <nlohmann/json.hpp>
+  target_precompile_headers(unit_tests PRIVATE [["tests/support/catch.h"]] <nlohmann/json.hpp>
     <deque> <filesystem> <fstream> <mutex> <thread>)
   add_dependencies(unit_tests clusterd-ocf) # ocf_agents_test runs it
   add_dependencies(unit_tests clusterd-replicator) # the tests of replication run it
-  clusterd_test_entries(unit)
-  clusterd_test_entries(property)
+  clusterd_test_entries(unit ${run_file})
+  clusterd_test_entries(property ${run_file})
   # This test runs clusterd-receiver, whose sandbox needs root.
   target_sources(unit_tests PRIVATE ${CMAKE_SOURCE_DIR}/tests/integration/site_link.cc)
   add_dependencies(unit_tests clusterd-receiver)
   if("lab" IN_LIST CLUSTERD_TESTS)
     add_test(NAME integration.site_link
-      COMMAND unit_tests --filenames-as-tags --warn NoTests "[#site_link]")
+      COMMAND ${run_file} "[#site_link]")
     set_tests_properties(integration.site_link PROPERTIES LABELS lab TIMEOUT 300)
   endif()
   # This test needs root, restic, FUSE and a loop device.
   target_sources(unit_tests PRIVATE ${CMAKE_SOURCE_DIR}/tests/integration/replica_storage.cc)
   add_dependencies(unit_tests clusterd-mover)
   add_test(NAME integration.replica_storage
-    COMMAND unit_tests --filenames-as-tags --warn NoTests "[#replica_storage]")
+    COMMAND ${run_file} "[#replica_storage]")
   set_tests_properties(integration.replica_storage PROPERTIES LABELS full TIMEOUT 300)
   # This test needs ipmi_sim and the fence agents from tests/lab/packages.
   target_sources(unit_tests PRIVATE ${CMAKE_SOURCE_DIR}/tests/integration/fence_ipmi.cc)
   add_test(NAME integration.fence_ipmi
-    COMMAND unit_tests --filenames-as-tags --warn NoTests "[#fence_ipmi]")
+    COMMAND ${run_file} "[#fence_ipmi]")
   set_tests_properties(integration.fence_ipmi PROPERTIES LABELS full TIMEOUT 300)
 endfunction()
 
