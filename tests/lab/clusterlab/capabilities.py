@@ -26,7 +26,7 @@ PROGRAMS = {
 GUEST_PROGRAMS = {
     "qemu-system-x86_64": "qemu-system-x86", "busybox": "busybox-static",
     "qemu-ga": "qemu-guest-agent", "cpio": "cpio", "modprobe": "kmod", "lz4": "lz4",
-    "xz": "xz-utils", "ldd": "libc-bin",
+    "xz": "xz-utils", "zstd": "zstd", "ldd": "libc-bin",
 }
 QDEVICE_PROGRAMS = {"corosync-qnetd": "corosync-qnetd", "corosync-qdevice": "corosync-qdevice"}
 METRICS_PROGRAMS = {"prometheus": "prometheus", "promtool": "prometheus"}

@@ -7,6 +7,7 @@ a hash of the inputs, so a change to guest_init.sh or qemu-ga causes a rebuild.
 import dataclasses
 import glob
 import hashlib
+import lzma
 import os
 import re
 import shutil
@@ -27,7 +28,8 @@ OTHER_MODULES = ["virtio_blk", "virtio_net", "button", "evdev"]
 UEFI_MODULES = ["efivarfs"]  # loaded by firmware.py
 
 # The kernel image inside a bzImage starts with the magic bytes of its compression.
-COMPRESSIONS = ((b"\x02\x21\x4c\x18", ["lz4", "-dc"]), (b"\xfd7zXZ\x00", ["xz", "-dc"]))
+COMPRESSIONS = ((b"\x02\x21\x4c\x18", ["lz4", "-dc"]), (b"\xfd7zXZ\x00", ["xz", "-dc"]),
+                (b"\x28\xb5\x2f\xfd", ["zstd", "-dc"]))
 
 SHUTDOWN = """#!/bin/busybox sh
 # The guest agent runs this script.
@@ -133,7 +135,7 @@ def extract_kernel(compressed, target):
                 if file.read(4) == b"\x7fELF":
                     return
             offset = content.find(magic, offset + 1)
-    raise LabError(f"{compressed} contains no kernel compressed with lz4 or xz")
+    raise LabError(f"{compressed} contains no kernel compressed with lz4, xz or zstd")
 
 
 def _build_initramfs(version, target):
@@ -159,12 +161,15 @@ def _install_modules(version, names, root, list_name):
     for name in names:
         shown = run(["modprobe", "-S", version, "--show-depends", name], check=False).stdout
         order += [line.split()[1] for line in shown.splitlines() if line.startswith("insmod ")]
-    order = list(dict.fromkeys(order))
-    for path in order:
-        if not path.endswith(".ko"):
-            raise LabError(f"{path}: compressed modules are not supported")
-        _install(path, root, f"modules/{os.path.basename(path)}")
-    listing = "".join(f"/modules/{os.path.basename(path)}\n" for path in order)
+    listing = ""
+    for path in dict.fromkeys(order):
+        target = "/modules/" + os.path.basename(path).removesuffix(".xz")
+        if not target.endswith(".ko"):
+            raise LabError(f"{path}: only modules that are uncompressed or use xz are supported")
+        read = lzma.open if path.endswith(".xz") else open
+        with read(path, "rb") as module, open(root + target, "wb") as copy:
+            shutil.copyfileobj(module, copy)
+        listing += target + "\n"
     _install_text(listing, root, f"modules/{list_name}")
 
 

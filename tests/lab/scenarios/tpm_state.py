@@ -28,8 +28,8 @@ from clusterlab.wait import wait_until  # noqa: E402
 DEADLINE = 60.0
 NAMES = ("uefi", "destroyed", "poweroff", "crashed", "unobserved", "migrated")
 NVRAM = "/var/lib/libvirt/qemu/nvram/uefi_VARS.fd"
-UEFI = f"""<loader readonly='yes' type='pflash'>/usr/share/OVMF/OVMF_CODE.fd</loader>
-    <nvram template='/usr/share/OVMF/OVMF_VARS.fd'>{NVRAM}</nvram>"""
+UEFI = f"""<loader readonly='yes' type='pflash'>/usr/share/OVMF/OVMF_CODE_4M.fd</loader>
+    <nvram template='/usr/share/OVMF/OVMF_VARS_4M.fd'>{NVRAM}</nvram>"""
 # Writes SLP_EN to the PIIX4's PM1 control register, as a guest does to power itself off.
 ACPI_POWER_OFF = "o /h 0x604 0x2000"
 
