@@ -69,6 +69,10 @@ constexpr ErrorPattern kErrorPatterns[] = {
     {"damaged", FailureCode::repository_damaged},
     {"is not complete", FailureCode::repository_damaged},
     {"packs from index missing", FailureCode::repository_damaged},
+    // Where restic 0.14 reports an invalid id, 0.18 fails to load the snapshot (`dump`, and the
+    // parent of `backup --json`). The warning about a skipped snapshot must match neither text.
+    {"failed to find snapshot", FailureCode::point_missing},
+    {R"("message":"failed to load snapshot)", FailureCode::point_missing},
     {"load(<", FailureCode::repository_damaged},
     // With --json, restic reports no more about an unreadable folder of the parent snapshot. A
     // failed read of a disk is detected before its messages are examined.
@@ -288,13 +292,15 @@ Outcome<std::string> Restic::run_once(const ResticCall& call) const {
     }
   };
   const Duration timeout(repository_.stall_timeout_ms);
+  // restic 0.14 fails at once if it cannot reach the repository, but 0.18 retries for minutes.
+  const char* unwanted_retry = call.may_retry ? "Stat(<config/>) returned error" : "retrying";
   StallDetector detector(process.pid(), timeout);
   std::optional<ChildProcess::Ended> ended;
   while (!(ended = process.wait(kResticPoll, take))) {
     std::optional<Failure> stop;
     if (cancelled()) stop = cancellation;
     if (!stop && call.supervise) stop = call.supervise();
-    if (!stop && !call.may_retry && end_of_file(errors).find("retrying") != std::string::npos) {
+    if (!stop && end_of_file(errors).find(unwanted_retry) != std::string::npos) {
       stop = failure_from(end_of_file(errors));
     }
     if (!stop && detector.has_stalled(printed)) {
