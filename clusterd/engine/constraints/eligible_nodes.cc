@@ -50,9 +50,10 @@ bool has_two_eligible_nodes(const ClusterState& state, const std::vector<Affinit
   for (const auto& [id, node] : state.nodes) {
     const NodeDeclaration* declaration = node_declaration(state, id);
     if (declaration == nullptr) continue;
-    const bool eligible = std::ranges::none_of(members, [&, &id = id, &node = node](auto& member) {
-      return rule_exclusion(member.rules, id, node, declaration, Detail::omit).has_value();
-    });
+    const bool eligible =
+        std::ranges::none_of(members, [&, &key = id, &value = node](auto& member) {
+          return rule_exclusion(member.rules, key, value, declaration, Detail::omit).has_value();
+        });
     if (eligible && ++found == 2) return true;
   }
   return false;

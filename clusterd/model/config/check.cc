@@ -139,9 +139,10 @@ class Checker {
       const std::string path = "cluster.storage_heartbeats." + name;
       const auto [owner, is_first] = owners.emplace(file, name);
       if (!is_first) error(path, notice::config_heartbeat_path_in_use(owner->second));
-      const auto nodes = std::count_if(
-          config_.nodes.begin(), config_.nodes.end(),
-          [&, &name = name](const auto& node) { return node.second.provides.contains(name); });
+      const auto nodes = std::count_if(config_.nodes.begin(), config_.nodes.end(),
+                                       [&, &storage = name](const auto& node) {
+                                         return node.second.provides.contains(storage);
+                                       });
       if (nodes >= 2 || purpose_ == Purpose::plan) continue;
       warn(path, notice::config_heartbeat_unobserved(name, nodes));
     }
@@ -255,9 +256,9 @@ class Checker {
     std::map<std::string, std::string> uuids;
     std::map<std::string, std::string> macs;
     for (const auto& [name, vm] : scope_) {
-      const auto claim = [&, &name = name](auto& owners, const std::string& id, auto duplicate) {
-        const auto [owner, is_first] = owners.emplace(id, name);
-        if (!is_first) error("vms." + name + ".domain", duplicate(id, owner->second));
+      const auto claim = [&, &vm_name = name](auto& owners, const std::string& id, auto duplicate) {
+        const auto [owner, is_first] = owners.emplace(id, vm_name);
+        if (!is_first) error("vms." + vm_name + ".domain", duplicate(id, owner->second));
       };
       const DomainFacts& domain = vm.domain;
       if (domain.uuid != VmId{}) claim(uuids, domain.uuid.str(), notice::config_duplicate_uuid);
