@@ -196,7 +196,7 @@ TEST_CASE("repairs: a repair leaves the room of a recovery that is delayed") {
   cluster.vm("a", {.on = "n1", .memory = gib(10), .placement = {.avoid = {"n1"}}});
   cluster.vm("b", {.on = "n3", .memory = gib(10)}).record_death("n3");
   cluster.vm_state("b").failures.next_try = cluster.state().time + Duration(1000);
-  const Detail detail = GENERATE(Detail::full, Detail::omit);
+  const Detail detail = GENERATE(clusterd::Detail::full, clusterd::Detail::omit);
   CHECK(plan_vms(cluster.state(), cluster.state().time, detail).intents.empty());
 }
 
