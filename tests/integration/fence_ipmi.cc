@@ -11,8 +11,6 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include <catch2/catch.hpp>
-
 #include <array>
 #include <chrono>
 #include <condition_variable>
@@ -28,6 +26,7 @@
 
 #include "clusterd/ports/event_sink.h"
 #include "fencing/agent/agent_fencer.h"
+#include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 
 using namespace clusterd;

@@ -1,10 +1,10 @@
 // Replicas that are seeded from a real restic repository, or are on a block device. Needs root.
-#include <catch2/catch.hpp>
 
 #include "clusterd/base/text.h"
 #include "resource-agents/backup/disk_image.h"
 #include "resource-agents/backup/mover_job.h"
 #include "resource-agents/backup/protocol/from_model.h"
+#include "tests/support/catch.h"
 #include "tests/support/replica_bench.h"
 
 namespace clusterd::site::replica_storage {

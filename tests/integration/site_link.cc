@@ -1,7 +1,6 @@
 // Runs the link adapters of two sites on loopback, with the real clusterd-receiver. Needs root.
 #include <signal.h>
 
-#include <catch2/catch.hpp>
 #include <condition_variable>
 #include <deque>
 #include <filesystem>
@@ -14,6 +13,7 @@
 #include "clusterd/notices/pairing.h"
 #include "resource-agents/site/delta/data_protocol.h"
 #include "resource-agents/site/link/link_adapter.h"
+#include "tests/support/catch.h"
 #include "tests/support/notices.h"
 #include "tests/support/site_pairs.h"
 #include "tests/support/temporary_folder.h"

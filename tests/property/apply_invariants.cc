@@ -5,11 +5,11 @@
 // S1 and S2 are checked on the simulated hosts, because an executor that was cut off may begin its
 // start at any later time.
 #include <algorithm>
-#include <catch2/catch.hpp>
 
 #include "clusterd/codec/snapshot.h"
 #include "clusterd/codec/validate.h"
 #include "clusterd/notices/core.h"
+#include "tests/support/catch.h"
 #include "tests/support/random_cluster.h"
 
 namespace apply_invariants_test {

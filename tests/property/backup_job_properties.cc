@@ -1,7 +1,7 @@
 // Checks the rules for backup jobs (B1, D3, D7) after every entry of random logs.
-#include <catch2/catch.hpp>
 #include <set>
 
+#include "tests/support/catch.h"
 #include "tests/support/random_cluster.h"
 
 namespace backup_job_properties_test {

@@ -1,12 +1,12 @@
 // Tests the canonical encoding with random values of every type that is sent or stored. Each value
 // must have exactly one encoding, because replicas compare digests of encodings.
-#include <catch2/catch.hpp>
 
 #include "clusterd/codec/record.h"
 #include "clusterd/codec/snapshot.h"
 #include "clusterd/codec/validate.h"
 #include "clusterd/model/serialization.h"
 #include "clusterd/model/state_digest.h"
+#include "tests/support/catch.h"
 #include "tests/support/random_value.h"
 
 namespace canonical_test {

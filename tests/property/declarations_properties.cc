@@ -1,10 +1,10 @@
 // Properties of merge(), check() and resolve() on random configurations.
-#include <catch2/catch.hpp>
 
 #include "clusterd/codec/json_config.h"
 #include "clusterd/model/config/check.h"
 #include "clusterd/model/config/merge.h"
 #include "clusterd/model/config/resolve.h"
+#include "tests/support/catch.h"
 #include "tests/support/random_value.h"
 
 namespace declarations_properties_test {

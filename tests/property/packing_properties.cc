@@ -2,11 +2,11 @@
 #include "clusterd/engine/packing/packing.h"
 
 #include <algorithm>
-#include <catch2/catch.hpp>
 #include <numeric>
 
 #include "clusterd/base/prng.h"
 #include "tests/support/cases.h"
+#include "tests/support/catch.h"
 #include "tests/support/packing_check.h"
 
 namespace packing_properties_test {

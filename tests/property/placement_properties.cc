@@ -1,7 +1,6 @@
 // Compares plan_starts with a naive reference implementation on small random clusters. The
 // reference uses no indices or precomputed groups, and evaluates every rule for every node.
 #include <algorithm>
-#include <catch2/catch.hpp>
 #include <map>
 #include <set>
 
@@ -9,6 +8,7 @@
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/scheduler/placement.h"
 #include "clusterd/notices/scheduler.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 #include "tests/support/node_faults.h"
 

@@ -1,7 +1,6 @@
 // Checks on random clusters that recommended migrations are valid and never oscillate.
 #include "clusterd/engine/balance/rebalance.h"
 
-#include <catch2/catch.hpp>
 #include <map>
 #include <optional>
 #include <set>
@@ -13,6 +12,7 @@
 #include "clusterd/engine/constraints/constraints.h"
 #include "clusterd/engine/core/queries.h"
 #include "tests/support/cases.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace rebalance_properties_test {

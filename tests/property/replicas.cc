@@ -5,7 +5,6 @@
 // Query results, operation results, client requests and time steps are random and need not be
 // consistent. Daemons crash and restart from their stored state, and views change.
 #include <algorithm>
-#include <catch2/catch.hpp>
 #include <deque>
 #include <memory>
 #include <vector>
@@ -15,6 +14,7 @@
 #include "clusterd/codec/snapshot.h"
 #include "clusterd/engine/controller.h"
 #include "clusterd/model/state_digest.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 #include "tests/support/random_value.h"
 

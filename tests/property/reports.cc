@@ -1,11 +1,11 @@
 // Checks that the status of random states is safe to act on: an operator may start a VM by hand
 // that is reported as stopped, and may unplug a node that is reported as dead.
 #include <algorithm>
-#include <catch2/catch.hpp>
 
 #include "clusterd/codec/json_report.h"
 #include "clusterd/engine/status/cluster_status.h"
 #include "clusterd/model/api/names.h"
+#include "tests/support/catch.h"
 #include "tests/support/random_cluster.h"
 
 namespace reports_test {

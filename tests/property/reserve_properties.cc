@@ -3,7 +3,6 @@
 #include "clusterd/engine/reserve/reserve.h"
 
 #include <algorithm>
-#include <catch2/catch.hpp>
 #include <map>
 #include <set>
 
@@ -11,6 +10,7 @@
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/scheduler/plan_vms.h"
 #include "tests/support/cases.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 #include "tests/support/node_faults.h"
 #include "tests/support/packing_check.h"

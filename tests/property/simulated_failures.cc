@@ -1,10 +1,10 @@
 // Compares the reported reserve and what-if with the behaviour of a simulated cluster.
 #include <bit>
-#include <catch2/catch.hpp>
 
 #include "clusterd/engine/protection/tolerance.h"
 #include "clusterd/engine/whatif/forecast.h"
 #include "tests/sim/cluster.h"
+#include "tests/support/catch.h"
 
 namespace simulated_failures_test {
 

@@ -1,12 +1,12 @@
 // Two sites receive random commands, cold starts, and late or repeated views. Only the guards in
 // apply() keep both from being able to run the VM.
 #include <array>
-#include <catch2/catch.hpp>
 #include <map>
 #include <vector>
 
 #include "clusterd/base/prng.h"
 #include "clusterd/codec/validate.h"
+#include "tests/support/catch.h"
 #include "tests/support/two_sites.h"
 
 namespace site_ownership_test {

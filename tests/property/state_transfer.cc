@@ -2,7 +2,6 @@
 // This is tested through the codec, the store and fragmented messages. Joins, restarts and S5
 // depend on it.
 #include <algorithm>
-#include <catch2/catch.hpp>
 #include <deque>
 #include <vector>
 
@@ -12,6 +11,7 @@
 #include "clusterd/runtime/load.h"
 #include "clusterd/runtime/outbox.h"
 #include "clusterd/runtime/reassembly.h"
+#include "tests/support/catch.h"
 #include "tests/support/notices.h"
 #include "tests/support/random_cluster.h"
 

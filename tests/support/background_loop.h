@@ -2,13 +2,13 @@
 #pragma once
 
 #include <atomic>
-#include <catch2/catch.hpp>
 #include <memory>
 #include <thread>
 #include <utility>
 
 #include "clusterd/base/result.h"
 #include "clusterd/base/time.h"
+#include "tests/support/catch.h"
 
 namespace clusterd::test {
 

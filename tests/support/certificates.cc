@@ -4,9 +4,10 @@
 #include <gnutls/x509.h>
 #include <netinet/in.h>
 
-#include <catch2/catch.hpp>
 #include <ctime>
 #include <memory>
+
+#include "tests/support/catch.h"
 
 namespace clusterd::test {
 namespace {

@@ -1,13 +1,13 @@
 // Fixtures that drive one node-local component without a controller.
 #pragma once
 
-#include <catch2/catch.hpp>
 #include <chrono>
 #include <deque>
 #include <vector>
 
 #include "clusterd/engine/core/step_context.h"
 #include "clusterd/engine/inventory/domain_cache.h"
+#include "tests/support/catch.h"
 #include "tests/support/logged_cluster.h"
 
 namespace clusterd::test {

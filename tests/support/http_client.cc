@@ -6,7 +6,8 @@
 #include <sys/socket.h>
 
 #include <array>
-#include <catch2/catch.hpp>
+
+#include "tests/support/catch.h"
 
 namespace clusterd::test {
 

@@ -1,7 +1,6 @@
 // A ReceivingNode with one standby VM, the real clusterd-replicator and the real tools of QEMU.
 #pragma once
 
-#include <catch2/catch.hpp>
 #include <condition_variable>
 #include <filesystem>
 #include <fstream>
@@ -14,6 +13,7 @@
 #include "resource-agents/site/delta/data_protocol.h"
 #include "resource-agents/site/journal/files/delta_log.h"
 #include "resource-agents/site/journal/receiving_node.h"
+#include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 
 namespace clusterd::test {

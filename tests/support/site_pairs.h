@@ -1,12 +1,12 @@
 // Creates the credentials of a pairing for tests.
 #pragma once
 
-#include <catch2/catch.hpp>
 #include <chrono>
 #include <ctime>
 #include <string>
 
 #include "resource-agents/site/pairing/certificates.h"
+#include "tests/support/catch.h"
 
 namespace clusterd::test {
 

@@ -2,7 +2,6 @@
 // is the home site of the plan "shop" and runs its VM web. South has a replica with a point.
 #pragma once
 
-#include <catch2/catch.hpp>
 #include <string>
 
 #include "clusterd/engine/core/plan_queries.h"
@@ -10,6 +9,7 @@
 #include "clusterd/engine/sites/operations.h"
 #include "clusterd/engine/sites/ownership.h"
 #include "clusterd/engine/sites/site_commands.h"
+#include "tests/support/catch.h"
 #include "tests/support/logged_cluster.h"
 
 namespace clusterd::test {

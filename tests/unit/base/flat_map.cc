@@ -1,6 +1,5 @@
 #include "clusterd/base/flat_map.h"
 
-#include <catch2/catch.hpp>
 #include <map>
 #include <set>
 #include <stdexcept>
@@ -9,6 +8,7 @@
 #include "clusterd/base/prng.h"
 #include "clusterd/base/serialize.h"
 #include "tests/support/bytes_of.h"
+#include "tests/support/catch.h"
 
 namespace clusterd::flat_map_test {
 namespace {

@@ -1,6 +1,5 @@
 #include "clusterd/base/ip_address.h"
-
-#include <catch2/catch.hpp>
+#include "tests/support/catch.h"
 
 namespace ip_address_test {
 

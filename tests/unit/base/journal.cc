@@ -1,11 +1,11 @@
 #include "clusterd/base/journal.h"
 
-#include <catch2/catch.hpp>
 #include <map>
 
 #include "clusterd/base/prng.h"
 #include "clusterd/base/serialize.h"
 #include "tests/support/bytes_of.h"
+#include "tests/support/catch.h"
 
 namespace clusterd::journal_test {
 namespace {

@@ -1,6 +1,5 @@
 #include "clusterd/base/rfc3339.h"
-
-#include <catch2/catch.hpp>
+#include "tests/support/catch.h"
 
 namespace rfc3339_test {
 

@@ -1,10 +1,9 @@
 // Tests the sized layout, which lets versions with more or fewer fields read each other's data.
 #include "clusterd/base/serialize.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/base/frames.h"
 #include "clusterd/model/ids.h"
+#include "tests/support/catch.h"
 
 namespace serialize_test {
 

@@ -1,6 +1,5 @@
 #include "clusterd/base/shared_map.h"
 
-#include <catch2/catch.hpp>
 #include <map>
 #include <string>
 #include <tuple>
@@ -9,6 +8,7 @@
 #include "clusterd/base/compressed_text.h"
 #include "clusterd/base/prng.h"
 #include "clusterd/base/serialize.h"
+#include "tests/support/catch.h"
 
 namespace shared_map_test {
 

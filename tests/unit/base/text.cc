@@ -1,11 +1,10 @@
 #include "clusterd/base/text.h"
 
-#include <catch2/catch.hpp>
-
 #include <set>
 #include <string>
 
 #include "clusterd/base/prng.h"
+#include "tests/support/catch.h"
 
 namespace text_test {
 

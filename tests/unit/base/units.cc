@@ -1,6 +1,5 @@
 #include "clusterd/base/units.h"
-
-#include <catch2/catch.hpp>
+#include "tests/support/catch.h"
 
 namespace units_test {
 

@@ -1,9 +1,9 @@
 // Tests what daemons of different feature levels encode and accept (R29).
-#include <catch2/catch.hpp>
 
 #include "clusterd/codec/snapshot.h"
 #include "clusterd/codec/wire.h"
 #include "clusterd/model/state_digest.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace feature_levels_test {

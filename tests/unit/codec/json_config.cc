@@ -1,7 +1,8 @@
 #include "clusterd/codec/json_config.h"
 
-#include <catch2/catch.hpp>
 #include <nlohmann/json.hpp>
+
+#include "tests/support/catch.h"
 
 namespace json_config_test {
 

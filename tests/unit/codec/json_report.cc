@@ -1,7 +1,6 @@
 // Checks that the JSON has exactly the shapes that docs/reference/api.md documents.
 #include "clusterd/codec/json_report.h"
 
-#include <catch2/catch.hpp>
 #include <fstream>
 #include <nlohmann/json.hpp>
 #include <sstream>
@@ -11,6 +10,7 @@
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/render.h"
 #include "clusterd/notices/status.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 #include "tests/support/source_file.h"
 

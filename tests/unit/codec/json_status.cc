@@ -1,11 +1,10 @@
 // Tests the reader for a saved `status --json`.
 #include "clusterd/codec/json_status.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/codec/json_report.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/status.h"
+#include "tests/support/catch.h"
 
 namespace json_status_test {
 

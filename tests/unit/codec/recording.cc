@@ -1,12 +1,11 @@
 // Tests the encoding of recordings, including damaged and truncated ones.
 #include "clusterd/codec/recording.h"
 
-#include <catch2/catch.hpp>
-
 #include <set>
 
 #include "clusterd/base/prng.h"
 #include "clusterd/notices/core.h"
+#include "tests/support/catch.h"
 #include "tests/unit/codec/samples.h"
 
 namespace recording_test {

@@ -1,13 +1,12 @@
 // Tests the encoding and the digest of the cluster state.
 #include "clusterd/codec/snapshot.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/base/prng.h"
 #include "clusterd/model/limits.h"
 #include "clusterd/model/state_digest.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/status.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace state_snapshot_test {

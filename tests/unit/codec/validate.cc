@@ -1,11 +1,10 @@
 // Tests the limits on lengths, counts, ranges and texts.
 #include "clusterd/codec/validate.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/base/serialize.h"
 #include "clusterd/notices/codec.h"
 #include "clusterd/notices/config.h"
+#include "tests/support/catch.h"
 #include "tests/unit/codec/samples.h"
 
 namespace validate_test {

@@ -1,11 +1,10 @@
 // Tests the wire format with valid messages and with hostile input.
 #include "clusterd/codec/wire.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/base/prng.h"
 #include "clusterd/codec/record.h"
 #include "clusterd/codec/validate.h"
+#include "tests/support/catch.h"
 #include "tests/unit/codec/samples.h"
 
 namespace wire_test {

@@ -1,6 +1,5 @@
 #include <unistd.h>
 
-#include <catch2/catch.hpp>
 #include <filesystem>
 #include <fstream>
 
@@ -9,6 +8,7 @@
 #include "clusterd/model/config/merge.h"
 #include "clusterd/notices/config.h"
 #include "clusterd/notices/render.h"
+#include "tests/support/catch.h"
 #include "tests/support/source_file.h"
 #include "tests/support/temporary_folder.h"
 

@@ -1,7 +1,7 @@
 // Tests how the loader reads the type and the <cpu> element of a domain.
-#include <catch2/catch.hpp>
 
 #include "clusterd/config/domain_file.h"
+#include "tests/support/catch.h"
 
 namespace domain_cpu_test {
 

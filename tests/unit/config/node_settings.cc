@@ -4,11 +4,11 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <catch2/catch.hpp>
 #include <filesystem>
 #include <fstream>
 
 #include "clusterd/config/web_config.h"
+#include "tests/support/catch.h"
 #include "tests/support/certificates.h"
 #include "tests/support/temporary_folder.h"
 

@@ -1,5 +1,4 @@
 // Walks the configuration tables and checks each bound in the YAML loader and in the daemon.
-#include <catch2/catch.hpp>
 #include <fstream>
 
 #include "clusterd/base/serialize.h"
@@ -9,6 +8,7 @@
 #include "clusterd/model/config/merge.h"
 #include "clusterd/model/state.h"
 #include "clusterd/notices/config.h"
+#include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 
 namespace ranges_test {

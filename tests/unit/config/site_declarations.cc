@@ -1,6 +1,5 @@
 // Tests the sections `sites` and `recovery_plans`.
 #include <algorithm>
-#include <catch2/catch.hpp>
 
 #include "clusterd/config/declarations_file.h"
 #include "clusterd/config/write_declarations.h"
@@ -8,6 +7,7 @@
 #include "clusterd/model/config/merge.h"
 #include "clusterd/notices/config.h"
 #include "clusterd/notices/plans.h"
+#include "tests/support/catch.h"
 #include "tests/support/notices.h"
 
 namespace site_declarations_test {

@@ -2,7 +2,6 @@
 #include "clusterd/config/write_declarations.h"
 
 #include <algorithm>
-#include <catch2/catch.hpp>
 #include <filesystem>
 #include <fstream>
 
@@ -11,6 +10,7 @@
 #include "clusterd/model/config/merge.h"
 #include "clusterd/model/serialization.h"
 #include "tests/support/cases.h"
+#include "tests/support/catch.h"
 #include "tests/support/random_value.h"
 #include "tests/support/source_file.h"
 #include "tests/support/temporary_folder.h"

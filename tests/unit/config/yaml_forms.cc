@@ -1,7 +1,6 @@
 // The forms of YAML that mean the same as the plain form, and the ambiguous ones that are errors.
 #include <fmt/core.h>
 
-#include <catch2/catch.hpp>
 #include <filesystem>
 #include <fstream>
 
@@ -9,6 +8,7 @@
 #include "clusterd/config/node_settings.h"
 #include "clusterd/config/web_config.h"
 #include "clusterd/model/config/quantity.h"
+#include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 
 namespace yaml_forms_test {

@@ -1,5 +1,3 @@
-#include <catch2/catch.hpp>
-
 #include "clusterd/codec/json_report.h"
 #include "clusterd/ctl/backup.h"
 #include "clusterd/ctl/backup_status.h"
@@ -7,6 +5,7 @@
 #include "clusterd/engine/status/current_status.h"
 #include "clusterd/notices/backup_status.h"
 #include "tests/support/backup_records.h"
+#include "tests/support/catch.h"
 
 namespace backup_output_test {
 

@@ -1,11 +1,10 @@
 #include "clusterd/ctl/config_yaml.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/base/text.h"
 #include "clusterd/codec/json_config.h"
 #include "clusterd/config/declarations_file.h"
 #include "clusterd/config/write_declarations.h"
+#include "tests/support/catch.h"
 
 namespace config_yaml_test {
 

@@ -1,6 +1,5 @@
-#include <catch2/catch.hpp>
-
 #include "clusterd/ctl/corosync_conf.h"
+#include "tests/support/catch.h"
 
 namespace corosync_conf_edits_test {
 

@@ -1,9 +1,8 @@
 #include "clusterd/ctl/failover.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/ctl/failover_costs.h"
 #include "clusterd/ctl/format.h"
+#include "tests/support/catch.h"
 
 namespace failover_test {
 

@@ -1,9 +1,8 @@
 #include "clusterd/ctl/fence_test.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/codec/json_notice.h"
 #include "clusterd/notices/ctl.h"
+#include "tests/support/catch.h"
 
 namespace fence_test {
 

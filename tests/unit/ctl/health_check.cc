@@ -2,11 +2,10 @@
 
 #include <yaml-cpp/yaml.h>
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/codec/json_notice.h"
 #include "clusterd/notices/backup_status.h"
 #include "clusterd/web/advice.h"
+#include "tests/support/catch.h"
 #include "tests/support/source_file.h"
 
 namespace health_check_test {

@@ -1,10 +1,9 @@
 #include "clusterd/ctl/reached.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/watchdog.h"
+#include "tests/support/catch.h"
 
 namespace reached_test {
 

@@ -1,10 +1,9 @@
 #include "clusterd/ctl/restored_vm.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/config/write_declarations.h"
 #include "clusterd/domain/domain.h"
 #include "clusterd/notices/restore.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 #include "tests/support/notices.h"
 

@@ -1,8 +1,8 @@
 // Validates domains against the schema of the installed libvirt.
-#include <catch2/catch.hpp>
 
 #include "clusterd/ctl/domain_schema.h"
 #include "clusterd/notices/config.h"
+#include "tests/support/catch.h"
 #include "tests/support/domain_text.h"
 
 namespace schema_errors_test {

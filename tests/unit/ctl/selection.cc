@@ -1,11 +1,10 @@
 #include "clusterd/ctl/selection.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/codec/json_config.h"
 #include "clusterd/config/declarations_file.h"
 #include "clusterd/model/config/merge.h"
 #include "clusterd/notices/ctl_operator.h"
+#include "tests/support/catch.h"
 
 namespace selection_test {
 

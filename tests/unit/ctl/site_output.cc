@@ -1,9 +1,8 @@
-#include <catch2/catch.hpp>
-
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/codec/json_report.h"
 #include "clusterd/ctl/site_status.h"
 #include "clusterd/engine/status/current_status.h"
+#include "tests/support/catch.h"
 #include "tests/support/plan_records.h"
 
 namespace site_output_test {

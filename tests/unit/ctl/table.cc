@@ -1,6 +1,5 @@
 #include "clusterd/ctl/table.h"
-
-#include <catch2/catch.hpp>
+#include "tests/support/catch.h"
 
 namespace table_test {
 

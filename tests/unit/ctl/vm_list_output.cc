@@ -1,8 +1,8 @@
 // A long list of VMs shows its problems, and a filter selects VMs.
-#include <catch2/catch.hpp>
 #include <string>
 
 #include "clusterd/ctl/vm_list.h"
+#include "tests/support/catch.h"
 
 namespace vm_list_output_test {
 

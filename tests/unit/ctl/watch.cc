@@ -1,6 +1,5 @@
 #include "clusterd/ctl/watch.h"
-
-#include <catch2/catch.hpp>
+#include "tests/support/catch.h"
 
 namespace watch_test {
 

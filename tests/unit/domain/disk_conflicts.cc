@@ -1,10 +1,10 @@
 // One disk in two VMs is rejected however it is spelled, and different disks are accepted.
 #include <algorithm>
-#include <catch2/catch.hpp>
 
 #include "clusterd/domain/domain.h"
 #include "clusterd/model/config/check.h"
 #include "clusterd/notices/config.h"
+#include "tests/support/catch.h"
 #include "tests/support/domain_text.h"
 
 namespace disk_conflicts_test {

@@ -1,8 +1,8 @@
 // Sizes, devices and needs, as they are read from domain XML.
-#include <catch2/catch.hpp>
 
 #include "clusterd/domain/domain.h"
 #include "clusterd/domain/xml_diff.h"
+#include "tests/support/catch.h"
 #include "tests/support/domain_text.h"
 
 namespace domain_reading_test {

@@ -1,9 +1,8 @@
 #include "clusterd/domain/running_devices.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/domain/domain.h"
 #include "clusterd/engine/definition/devices.h"
+#include "tests/support/catch.h"
 
 namespace running_devices_test {
 

@@ -1,11 +1,11 @@
 // A recovery site derives its declarations from an offer that may be hostile.
-#include <catch2/catch.hpp>
 
 #include "clusterd/base/digest.h"
 #include "clusterd/base/prng.h"
 #include "clusterd/domain/running_devices.h"
 #include "clusterd/domain/standby.h"
 #include "clusterd/notices/plans.h"
+#include "tests/support/catch.h"
 #include "tests/support/domain_text.h"
 #include "tests/support/notices.h"
 

@@ -1,10 +1,10 @@
 // The replies that local clients receive from a single daemon.
-#include <catch2/catch.hpp>
 
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/membership.h"
 #include "clusterd/notices/requests.h"
+#include "tests/support/catch.h"
 #include "tests/unit/runtime/driver_bench.h"
 
 namespace clients_test {

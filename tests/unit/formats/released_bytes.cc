@@ -3,8 +3,6 @@
 #include <fmt/core.h>
 #include <unistd.h>
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/adapters/store/format.h"
 #include "clusterd/codec/record.h"
 #include "clusterd/codec/snapshot.h"
@@ -14,6 +12,7 @@
 #include "fencing/watchdog/watchdog_protocol.h"
 #include "resource-agents/backup/protocol/manifest.h"
 #include "resource-agents/site/journal/files/delta_log.h"
+#include "tests/support/catch.h"
 #include "tests/support/random_value.h"
 #include "tests/support/temporary_folder.h"
 #include "tests/unit/codec/samples.h"

@@ -1,5 +1,4 @@
 // Compares the names, types and positions in each binary format with those of earlier releases.
-#include <catch2/catch.hpp>
 
 #include "clusterd/adapters/control/protocol.h"
 #include "clusterd/codec/site_message.h"
@@ -10,6 +9,7 @@
 #include "resource-agents/backup/capture_record.h"
 #include "resource-agents/site/delta/data_protocol.h"
 #include "resource-agents/site/journal/files/delta_log.h"
+#include "tests/support/catch.h"
 #include "tests/unit/formats/layout_listing.h"
 #include "tests/unit/formats/releases.h"
 

@@ -1,11 +1,11 @@
 // Checks that the names on which scripts, alerts and repositories depend are still there.
-#include <catch2/catch.hpp>
 #include <nlohmann/json.hpp>
 
 #include "clusterd/codec/json_report.h"
 #include "clusterd/model/state.h"
 #include "clusterd/notices/render.h"
 #include "resource-agents/backup/mover/catalog.h"
+#include "tests/support/catch.h"
 #include "tests/support/documented_metrics.h"
 #include "tests/unit/formats/filled_report.h"
 #include "tests/unit/formats/releases.h"

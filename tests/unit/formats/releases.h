@@ -4,7 +4,6 @@
 // version. It fails if they exist, because the samples of a release must not change.
 #pragma once
 
-#include <catch2/catch.hpp>
 #include <cstdlib>
 #include <filesystem>
 #include <fstream>
@@ -12,6 +11,7 @@
 #include <string>
 #include <vector>
 
+#include "tests/support/catch.h"
 #include "tests/support/source_file.h"
 
 namespace clusterd::test {

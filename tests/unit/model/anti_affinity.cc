@@ -1,9 +1,9 @@
 #include "clusterd/model/config/anti_affinity.h"
 
-#include <catch2/catch.hpp>
 #include <set>
 
 #include "clusterd/base/prng.h"
+#include "tests/support/catch.h"
 
 namespace anti_affinity_test {
 

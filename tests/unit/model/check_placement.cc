@@ -1,8 +1,7 @@
 #include "clusterd/model/config/check_placement.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/notices/config.h"
+#include "tests/support/catch.h"
 
 namespace check_placement_test {
 

@@ -1,12 +1,12 @@
 #include "clusterd/model/config/check_scope.h"
 
-#include <catch2/catch.hpp>
 #include <set>
 #include <string>
 
 #include "clusterd/base/prng.h"
 #include "clusterd/engine/admin/state_size.h"
 #include "clusterd/model/config/merge.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace check_scope_test {

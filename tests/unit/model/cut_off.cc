@@ -1,8 +1,7 @@
 #include "clusterd/model/cut_off.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/notices/fencing.h"
+#include "tests/support/catch.h"
 
 namespace cut_off_test {
 

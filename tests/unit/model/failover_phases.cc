@@ -1,8 +1,8 @@
 #include "clusterd/model/api/failover_phases.h"
 
-#include <catch2/catch.hpp>
 #include <string>
 
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace failover_phases_test {

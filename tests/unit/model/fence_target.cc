@@ -1,10 +1,10 @@
 #include "clusterd/model/config/fence_target.h"
 
-#include <catch2/catch.hpp>
 #include <sstream>
 
 #include "clusterd/notices/config.h"
 #include "clusterd/notices/render.h"
+#include "tests/support/catch.h"
 
 namespace fence_target_test {
 

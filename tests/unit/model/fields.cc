@@ -1,5 +1,4 @@
 // A member that fields() does not list would be lost on the wire, on disk and in checkpoints.
-#include <catch2/catch.hpp>
 
 #include <cstdlib>
 #include <filesystem>
@@ -13,6 +12,7 @@
 #include "clusterd/base/serialize.h"
 #include "clusterd/engine/components.h"
 #include "clusterd/model/effect.h"
+#include "tests/support/catch.h"
 #include "tests/support/source_file.h"
 
 namespace fields_test {

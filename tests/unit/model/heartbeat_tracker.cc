@@ -1,8 +1,7 @@
 // What the heartbeats on one shared storage prove (R26).
 #include "clusterd/model/heartbeat_tracker.h"
 
-#include <catch2/catch.hpp>
-
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace heartbeat_tracker_test {

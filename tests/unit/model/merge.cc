@@ -1,8 +1,7 @@
 #include "clusterd/model/config/merge.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/notices/config.h"
+#include "tests/support/catch.h"
 
 namespace merge_test {
 

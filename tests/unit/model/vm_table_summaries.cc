@@ -1,4 +1,3 @@
-#include <catch2/catch.hpp>
 #include <tuple>
 #include <utility>
 #include <vector>
@@ -6,6 +5,7 @@
 #include "clusterd/base/prng.h"
 #include "clusterd/model/state_digest.h"
 #include "clusterd/model/vm_table.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace vm_table_summaries_test {

@@ -1,11 +1,10 @@
 // The two bounds of self-fencing (R20), and the settings that they reject.
 #include "clusterd/model/watchdog_timing.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/model/config/check.h"
 #include "clusterd/notices/config.h"
 #include "clusterd/notices/watchdog.h"
+#include "tests/support/catch.h"
 
 namespace watchdog_timing_test {
 

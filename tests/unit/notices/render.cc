@@ -1,12 +1,12 @@
 // Tests the renderer and every template of the catalog.
 #include "clusterd/notices/render.h"
 
-#include <catch2/catch.hpp>
 #include <regex>
 
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/status.h"
+#include "tests/support/catch.h"
 
 namespace render_test {
 

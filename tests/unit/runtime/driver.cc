@@ -3,7 +3,6 @@
 
 #include <algorithm>
 #include <atomic>
-#include <catch2/catch.hpp>
 #include <thread>
 
 #include "clusterd/base/prng.h"
@@ -12,6 +11,7 @@
 #include "clusterd/model/limits.h"
 #include "clusterd/model/state_digest.h"
 #include "clusterd/notices/runtime.h"
+#include "tests/support/catch.h"
 #include "tests/support/large_texts.h"
 #include "tests/unit/codec/samples.h"
 #include "tests/unit/runtime/driver_bench.h"

@@ -1,9 +1,9 @@
 #include "clusterd/runtime/fifo.h"
 
-#include <catch2/catch.hpp>
 #include <string>
 
 #include "clusterd/base/prng.h"
+#include "tests/support/catch.h"
 
 namespace fifo_test {
 

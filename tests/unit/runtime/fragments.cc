@@ -1,10 +1,10 @@
 // Tests Outbox and Reassembly: fragmentation, ordering, throttling and view changes.
-#include <catch2/catch.hpp>
 
 #include <deque>
 
 #include "clusterd/runtime/outbox.h"
 #include "clusterd/runtime/reassembly.h"
+#include "tests/support/catch.h"
 
 namespace fragments_test {
 

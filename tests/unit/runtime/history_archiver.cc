@@ -1,12 +1,12 @@
 // Events are archived before the replicated history drops them, and a query covers both.
 #include "clusterd/runtime/history_archiver.h"
 
-#include <catch2/catch.hpp>
 #include <nlohmann/json.hpp>
 
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/runtime.h"
 #include "clusterd/runtime/read_requests.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace history_archiver_test {

@@ -1,6 +1,5 @@
 #include "clusterd/runtime/log_limiter.h"
-
-#include <catch2/catch.hpp>
+#include "tests/support/catch.h"
 
 namespace log_limiter_test {
 

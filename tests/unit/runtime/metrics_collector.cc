@@ -1,10 +1,10 @@
 // Each history event is counted once, and a snapshot holds the gauges of a state.
 #include "clusterd/runtime/metrics_collector.h"
 
-#include <catch2/catch.hpp>
 #include <string>
 #include <vector>
 
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace metrics_collector_test {

@@ -2,9 +2,9 @@
 #include "clusterd/runtime/notifier.h"
 
 #include <algorithm>
-#include <catch2/catch.hpp>
 
 #include "clusterd/notices/core.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace notifier_test {

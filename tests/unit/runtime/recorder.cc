@@ -1,8 +1,7 @@
 // The recorder saves every step of a driver without affecting it.
 #include "clusterd/runtime/recorder.h"
 
-#include <catch2/catch.hpp>
-
+#include "tests/support/catch.h"
 #include "tests/unit/runtime/driver_bench.h"
 
 namespace recorder_test {

@@ -1,7 +1,6 @@
 #include "clusterd/runtime/reserve_watch.h"
 
-#include <catch2/catch.hpp>
-
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace reserve_watch_test {

@@ -1,8 +1,7 @@
 #include "clusterd/runtime/sanitize.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/codec/validate.h"
+#include "tests/support/catch.h"
 
 namespace sanitize_test {
 

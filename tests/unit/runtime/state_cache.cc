@@ -1,7 +1,6 @@
 // Tests reading the replica from another thread, with a running and with a blocked main loop.
 #include "clusterd/runtime/state_cache.h"
 
-#include <catch2/catch.hpp>
 #include <future>
 #include <nlohmann/json.hpp>
 #include <thread>
@@ -9,6 +8,7 @@
 #include "clusterd/adapters/qb/main_loop.h"
 #include "clusterd/runtime/query_worker.h"
 #include "clusterd/runtime/read_requests.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace state_cache_test {

@@ -1,9 +1,9 @@
 // Negative controls: each checker for backups detects the violation that it exists for.
-#include <catch2/catch.hpp>
 #include <chrono>
 #include <string>
 
 #include "tests/sim/checkers.h"
+#include "tests/support/catch.h"
 
 namespace backup_rules_test {
 

@@ -1,8 +1,6 @@
 // Negative controls: each of the simulator's checkers detects the violation that it exists for.
 #include "tests/sim/checkers.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/engine/balance/balance.h"
 #include "clusterd/engine/core/queries.h"
 #include "tests/sim/cluster.h"
@@ -10,6 +8,7 @@
 #include "tests/sim/load.h"
 #include "tests/sim/rule_workload.h"
 #include "tests/sim/run.h"
+#include "tests/support/catch.h"
 
 namespace checkers_test {
 

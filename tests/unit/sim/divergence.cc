@@ -1,8 +1,8 @@
 // R29: a replica that diverges detects it, exits, and rejoins with the state of the others.
 #include <algorithm>
-#include <catch2/catch.hpp>
 
 #include "tests/sim/cluster.h"
+#include "tests/support/catch.h"
 
 namespace divergence_test {
 

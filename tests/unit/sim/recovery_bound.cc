@@ -1,8 +1,7 @@
 #include "tests/sim/recovery_bound.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/model/limits.h"
+#include "tests/support/catch.h"
 
 namespace recovery_bound_test {
 

@@ -2,11 +2,11 @@
 #include "tests/sim/replay.h"
 
 #include <algorithm>
-#include <catch2/catch.hpp>
 
 #include "clusterd/codec/recording.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/run.h"
+#include "tests/support/catch.h"
 
 namespace replay_test {
 

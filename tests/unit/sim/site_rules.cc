@@ -1,8 +1,8 @@
 // Negative controls: each checker for two sites detects the violation that it exists for.
-#include <catch2/catch.hpp>
 #include <string>
 
 #include "tests/sim/site_pair.h"
+#include "tests/support/catch.h"
 
 namespace site_rules_test {
 

@@ -1,13 +1,13 @@
 // Tests that every problem on the page has a runbook and a command.
 #include "clusterd/web/advice.h"
 
-#include <catch2/catch.hpp>
 #include <filesystem>
 #include <fstream>
 #include <regex>
 #include <set>
 
 #include "clusterd/notices/render.h"
+#include "tests/support/catch.h"
 #include "tests/support/source_file.h"
 
 namespace advice_test {

@@ -1,7 +1,6 @@
 // Tests the API against its OpenAPI description, and the page that shows the same data.
 #include "clusterd/web/site.h"
 
-#include <catch2/catch.hpp>
 #include <fstream>
 #include <nlohmann/json.hpp>
 #include <tuple>
@@ -11,6 +10,7 @@
 #include "clusterd/runtime/read_requests.h"
 #include "clusterd/web/api.h"
 #include "clusterd/web/assets.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 #include "tests/support/plan_records.h"
 #include "tests/support/source_file.h"

@@ -1,7 +1,6 @@
 // Tests how the views group and limit data, with inputs that are hard to produce from a state.
 #include "clusterd/web/view.h"
-
-#include <catch2/catch.hpp>
+#include "tests/support/catch.h"
 
 namespace view_test {
 

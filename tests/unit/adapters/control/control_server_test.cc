@@ -7,13 +7,13 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include <catch2/catch.hpp>
 #include <condition_variable>
 #include <set>
 
 #include "clusterd/adapters/control/control_client.h"
 #include "clusterd/adapters/control/peer_rights.h"
 #include "clusterd/notices/core.h"
+#include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 
 namespace clusterd::control_server_test {

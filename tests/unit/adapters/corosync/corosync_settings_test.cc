@@ -1,9 +1,9 @@
 #include "clusterd/adapters/corosync/corosync_settings.h"
 
 #include <algorithm>
-#include <catch2/catch.hpp>
 
 #include "clusterd/notices/host.h"
+#include "tests/support/catch.h"
 
 namespace corosync_settings_test {
 

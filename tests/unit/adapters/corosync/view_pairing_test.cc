@@ -1,6 +1,5 @@
 #include "clusterd/adapters/corosync/view_pairing.h"
-
-#include <catch2/catch.hpp>
+#include "tests/support/catch.h"
 
 namespace clusterd::view_pairing_test {
 namespace {

@@ -5,10 +5,11 @@
 #include <stdlib.h>
 
 #include <algorithm>
-#include <catch2/catch.hpp>
 #include <ctime>
 #include <filesystem>
 #include <fstream>
+
+#include "tests/support/catch.h"
 
 namespace history_file_test {
 

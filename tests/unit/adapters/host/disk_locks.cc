@@ -1,9 +1,9 @@
 #include "clusterd/adapters/host/disk_locks.h"
 
-#include <catch2/catch.hpp>
 #include <fstream>
 
 #include "clusterd/notices/host.h"
+#include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 
 namespace disk_locks_test {

@@ -1,10 +1,10 @@
 #include "clusterd/adapters/host/pacemaker.h"
 
-#include <catch2/catch.hpp>
 #include <filesystem>
 #include <fstream>
 
 #include "clusterd/adapters/host/systemd_units.h"
+#include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 
 namespace pacemaker_host_test {

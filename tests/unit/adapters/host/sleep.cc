@@ -1,9 +1,9 @@
 #include "clusterd/adapters/host/sleep.h"
 
-#include <catch2/catch.hpp>
 #include <filesystem>
 #include <fstream>
 
+#include "tests/support/catch.h"
 #include "tests/support/source_file.h"
 #include "tests/support/temporary_folder.h"
 

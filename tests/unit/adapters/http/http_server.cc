@@ -7,11 +7,11 @@
 #include <sys/resource.h>
 #include <zlib.h>
 
-#include <catch2/catch.hpp>
 #include <map>
 #include <mutex>
 
 #include "clusterd/adapters/http/request_line.h"
+#include "tests/support/catch.h"
 #include "tests/support/certificates.h"
 #include "tests/support/http_client.h"
 

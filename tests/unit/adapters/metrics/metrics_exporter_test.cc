@@ -8,8 +8,6 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include <catch2/catch.hpp>
-
 #include <array>
 #include <cstdio>
 #include <ctime>
@@ -19,6 +17,7 @@
 #include <thread>
 
 #include "clusterd/adapters/http/http_server.h"
+#include "tests/support/catch.h"
 #include "tests/support/documented_metrics.h"
 
 namespace metrics_exporter_test {

@@ -3,12 +3,13 @@
 
 #include <sys/stat.h>
 
-#include <catch2/catch.hpp>
 #include <chrono>
 #include <cstdlib>
 #include <filesystem>
 #include <fstream>
 #include <sstream>
+
+#include "tests/support/catch.h"
 
 namespace program_queue_test {
 

@@ -1,6 +1,5 @@
 #include "clusterd/adapters/process/tool.h"
-
-#include <catch2/catch.hpp>
+#include "tests/support/catch.h"
 
 namespace tool_test {
 

@@ -3,11 +3,11 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <catch2/catch.hpp>
 #include <filesystem>
 #include <fstream>
 
 #include "clusterd/adapters/process/child_process.h"
+#include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 
 namespace trusted_path_test {

@@ -3,9 +3,10 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <catch2/catch.hpp>
 #include <cstdio>
 #include <vector>
+
+#include "tests/support/catch.h"
 
 namespace clusterd::log_test {
 namespace {

@@ -3,13 +3,13 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <catch2/catch.hpp>
 #include <csignal>
 #include <ctime>
 #include <functional>
 #include <thread>
 
 #include "clusterd/runtime/event_queue.h"
+#include "tests/support/catch.h"
 
 namespace clusterd::main_loop_test {
 namespace {

@@ -1,7 +1,7 @@
 // Damages the files of a FileStore at every byte. Loading must return either all acknowledged data
 // or state_lost, and never data that was not written.
-#include <catch2/catch.hpp>
 
+#include "tests/support/catch.h"
 #include "tests/unit/adapters/store/store_fixture.h"
 
 namespace damage_test {

@@ -5,12 +5,11 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include <catch2/catch.hpp>
-
 #include <algorithm>
 #include <csignal>
 #include <memory>
 
+#include "tests/support/catch.h"
 #include "tests/unit/adapters/store/store_fixture.h"
 
 namespace file_recording_test {

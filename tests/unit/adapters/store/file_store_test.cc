@@ -3,11 +3,10 @@
 
 #include <sys/stat.h>
 
-#include <catch2/catch.hpp>
-
 #include <atomic>
 #include <thread>
 
+#include "tests/support/catch.h"
 #include "tests/unit/adapters/store/store_fixture.h"
 
 namespace file_store_test {

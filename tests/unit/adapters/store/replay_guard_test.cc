@@ -1,7 +1,6 @@
 #include "clusterd/adapters/store/replay_guard.h"
 
-#include <catch2/catch.hpp>
-
+#include "tests/support/catch.h"
 #include "tests/unit/adapters/store/store_fixture.h"
 
 namespace replay_guard_test {

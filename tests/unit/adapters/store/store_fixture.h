@@ -3,8 +3,6 @@
 
 #include <stdlib.h>
 
-#include <catch2/catch.hpp>
-
 #include <chrono>
 #include <condition_variable>
 #include <filesystem>
@@ -16,6 +14,7 @@
 #include <vector>
 
 #include "clusterd/adapters/store/file_store.h"
+#include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 
 namespace clusterd::store_test {

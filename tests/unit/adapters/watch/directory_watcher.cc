@@ -1,10 +1,10 @@
 #include "clusterd/adapters/watch/directory_watcher.h"
 
-#include <catch2/catch.hpp>
 #include <condition_variable>
 #include <filesystem>
 #include <fstream>
 
+#include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 
 namespace directory_watcher_test {

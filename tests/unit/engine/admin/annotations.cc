@@ -1,11 +1,11 @@
 // Tests that descriptions and the labels of VMs affect no decision.
 #include <algorithm>
-#include <catch2/catch.hpp>
 
 #include "clusterd/engine/sites/site_messenger.h"
 #include "clusterd/model/config/check.h"
 #include "clusterd/model/config/resolve.h"
 #include "clusterd/notices/config.h"
+#include "tests/support/catch.h"
 #include "tests/support/two_sites.h"
 
 namespace annotations_test {

@@ -1,9 +1,9 @@
 // Configuration changes and commands for the whole cluster.
-#include <catch2/catch.hpp>
 
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/membership.h"
+#include "tests/support/catch.h"
 #include "tests/support/logged_cluster.h"
 
 namespace apply_config_test {

@@ -1,6 +1,5 @@
-#include <catch2/catch.hpp>
-
 #include "clusterd/notices/pairing.h"
+#include "tests/support/catch.h"
 #include "tests/support/logged_cluster.h"
 
 namespace clusterd::test::apply_pairing {

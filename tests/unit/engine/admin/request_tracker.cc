@@ -2,7 +2,6 @@
 // and each test chooses the order in which their entries are applied.
 #include "clusterd/engine/admin/request_tracker.h"
 
-#include <catch2/catch.hpp>
 #include <deque>
 
 #include "clusterd/engine/admin/apply_admin.h"
@@ -10,6 +9,7 @@
 #include "clusterd/engine/log/apply.h"
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/requests.h"
+#include "tests/support/catch.h"
 #include "tests/support/component_bench.h"
 
 namespace request_tracker_test {

@@ -1,9 +1,8 @@
 // Tests that a reused copy of the state equals a new one.
 #include "clusterd/engine/admin/state_copy.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/engine/log/apply.h"
+#include "tests/support/catch.h"
 #include "tests/support/random_cluster.h"
 
 namespace state_copy_test {

@@ -1,7 +1,5 @@
 #include "clusterd/engine/admin/state_size.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/base/serialize.h"
 #include "clusterd/codec/snapshot.h"
 #include "clusterd/engine/admin/proposal.h"
@@ -13,6 +11,7 @@
 #include "clusterd/model/state_digest.h"
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/core.h"
+#include "tests/support/catch.h"
 #include "tests/support/large_texts.h"
 #include "tests/support/logged_cluster.h"
 

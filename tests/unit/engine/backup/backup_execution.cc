@@ -1,8 +1,8 @@
 // How a node runs backup jobs: the freeze intent (D3), the seal (D2), and making way (D7).
-#include <catch2/catch.hpp>
 
 #include "clusterd/engine/backup/backup_executor.h"
 #include "tests/support/backup_bench.h"
+#include "tests/support/catch.h"
 
 namespace backup_execution_test {
 

@@ -1,5 +1,4 @@
 // Which backup jobs begin when, and the checks of their configuration.
-#include <catch2/catch.hpp>
 
 #include "clusterd/engine/backup/job_request.h"
 #include "clusterd/engine/backup/schedule.h"
@@ -7,6 +6,7 @@
 #include "clusterd/model/config/time_window.h"
 #include "clusterd/notices/backup.h"
 #include "tests/support/backup_bench.h"
+#include "tests/support/catch.h"
 
 namespace backup_schedule_test {
 

@@ -1,11 +1,10 @@
 #include "clusterd/engine/balance/balance.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/engine/admin/proposal.h"
 #include "clusterd/engine/log/apply.h"
 #include "clusterd/engine/status/cluster_status.h"
 #include "clusterd/notices/reserve.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace balance_test {

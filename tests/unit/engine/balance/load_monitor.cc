@@ -1,7 +1,6 @@
 #include "clusterd/engine/balance/load_monitor.h"
 
-#include <catch2/catch.hpp>
-
+#include "tests/support/catch.h"
 #include "tests/support/component_bench.h"
 
 namespace load_monitor_test {

@@ -1,6 +1,5 @@
 #include "clusterd/engine/balance/measured_load.h"
 
-#include <catch2/catch.hpp>
 #include <set>
 #include <string>
 #include <vector>
@@ -9,6 +8,7 @@
 #include "clusterd/engine/balance/rebalance.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/model/api/names.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace measured_load_test {

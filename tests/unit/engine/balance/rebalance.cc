@@ -1,11 +1,11 @@
 #include "clusterd/engine/balance/rebalance.h"
 
-#include <catch2/catch.hpp>
 #include <string>
 #include <vector>
 
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/model/api/names.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace rebalance_test {

@@ -1,7 +1,7 @@
-#include <catch2/catch.hpp>
 #include <limits>
 
 #include "clusterd/engine/constraints/capacity.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace capacity_test {

@@ -1,10 +1,9 @@
 #include "clusterd/engine/constraints/constraints.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/scheduler.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace constraints_test {

@@ -1,8 +1,7 @@
 #include "clusterd/engine/constraints/cpu_pools.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/engine/status/cluster_status.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace cpu_pools_test {

@@ -1,10 +1,9 @@
 #include "clusterd/engine/constraints/eligible_nodes.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/engine/status/cluster_status.h"
 #include "clusterd/engine/whatif/review.h"
 #include "clusterd/notices/scheduler.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace eligible_nodes_test {

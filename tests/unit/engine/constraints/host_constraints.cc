@@ -1,9 +1,9 @@
 // Tests exclusive nodes, and the machine type and CPU that a domain requires.
-#include <catch2/catch.hpp>
 
 #include "clusterd/engine/constraints/constraints.h"
 #include "clusterd/engine/scheduler/placement.h"
 #include "clusterd/notices/scheduler.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace host_constraints_test {

@@ -4,10 +4,10 @@
 #pragma once
 
 #include <algorithm>
-#include <catch2/catch.hpp>
 #include <deque>
 
 #include "clusterd/engine/controller.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 #include "tests/support/logged_cluster.h"
 

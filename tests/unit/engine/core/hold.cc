@@ -1,10 +1,9 @@
 // Holds after an external migration (R30).
 #include "clusterd/engine/core/hold.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/engine/status/cluster_status.h"
 #include "clusterd/notices/admin.h"
+#include "tests/support/catch.h"
 #include "tests/support/logged_cluster.h"
 
 namespace hold_test {

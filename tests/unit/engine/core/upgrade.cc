@@ -1,7 +1,6 @@
 #include "clusterd/engine/core/upgrade.h"
 
-#include <catch2/catch.hpp>
-
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 #include "tests/support/notices.h"
 

@@ -1,9 +1,9 @@
 // Which power operations may start, and what their results confirm (R16 to R19).
-#include <catch2/catch.hpp>
 
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/fencing.h"
+#include "tests/support/catch.h"
 #include "tests/support/logged_cluster.h"
 
 namespace apply_fencing_test {

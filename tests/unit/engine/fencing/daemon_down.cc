@@ -1,13 +1,12 @@
 // When a node is fenced because its daemon is down.
 #include "clusterd/engine/fencing/daemon_down.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/engine/fencing/plan_fencing.h"
 #include "clusterd/engine/log/apply.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/fencing.h"
 #include "clusterd/notices/watchdog.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace daemon_down_test {

@@ -1,11 +1,10 @@
 // Which member monitors a fence device, and which results make it trusted (R17).
 #include "clusterd/engine/fencing/device_monitor.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/engine/admin/proposal.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/log/apply.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace device_monitor_test {

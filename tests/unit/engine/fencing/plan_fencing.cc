@@ -1,9 +1,8 @@
 #include "clusterd/engine/fencing/plan_fencing.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/notices/fencing.h"
 #include "clusterd/notices/watchdog.h"
+#include "tests/support/catch.h"
 #include "tests/support/logged_cluster.h"
 
 namespace plan_fencing_test {

@@ -1,8 +1,7 @@
 #include "clusterd/engine/health/correlated_failures.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/engine/scheduler/plan_vms.h"
+#include "tests/support/catch.h"
 #include "tests/support/logged_cluster.h"
 
 namespace correlated_failures_test {

@@ -1,9 +1,8 @@
 #include "clusterd/engine/health/guest_health.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/notices/health.h"
+#include "tests/support/catch.h"
 #include "tests/support/notices.h"
 
 namespace guest_health_test {

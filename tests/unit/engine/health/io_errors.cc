@@ -1,12 +1,11 @@
 #include "clusterd/engine/health/io_errors.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/log/apply.h"
 #include "clusterd/engine/scheduler/plan_vms.h"
 #include "clusterd/notices/health.h"
 #include "clusterd/notices/vm.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 #include "tests/support/notices.h"
 

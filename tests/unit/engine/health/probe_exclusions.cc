@@ -1,8 +1,7 @@
 #include "clusterd/engine/health/probe_exclusions.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/notices/health.h"
+#include "tests/support/catch.h"
 #include "tests/unit/engine/controller/bench.h"
 
 namespace probe_exclusions_test {

@@ -1,7 +1,6 @@
 #include "clusterd/engine/health/repeated_pause.h"
 
-#include <catch2/catch.hpp>
-
+#include "tests/support/catch.h"
 #include "tests/support/logged_cluster.h"
 
 namespace repeated_pause_test {

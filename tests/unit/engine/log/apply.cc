@@ -1,5 +1,4 @@
 // The safety guards in apply(), which hold whatever the planners propose (S1, S2, S4, S6).
-#include <catch2/catch.hpp>
 
 #include "clusterd/engine/log/apply.h"
 #include "clusterd/notices/admin.h"
@@ -7,6 +6,7 @@
 #include "clusterd/notices/fencing.h"
 #include "clusterd/notices/membership.h"
 #include "clusterd/notices/vm.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace apply_test {

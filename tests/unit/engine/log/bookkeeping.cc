@@ -1,7 +1,7 @@
 // The time, the digest chain and the history that apply() maintains for every entry.
-#include <catch2/catch.hpp>
 
 #include "clusterd/engine/log/apply.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace bookkeeping_test {

@@ -1,8 +1,8 @@
 // How views and the reports of members change the state of nodes.
-#include <catch2/catch.hpp>
 
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/membership.h"
+#include "tests/support/catch.h"
 #include "tests/support/logged_cluster.h"
 
 namespace apply_view_test {

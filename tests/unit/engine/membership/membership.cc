@@ -1,10 +1,9 @@
 // Which member may install a view, and when an InstallView is valid (R8 to R10).
 #include "clusterd/engine/membership/membership.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/engine/log/apply.h"
 #include "clusterd/notices/membership.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace membership_test {

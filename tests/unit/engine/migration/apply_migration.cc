@@ -1,9 +1,9 @@
 // Events between the two phases of a migration (R24), and `vm migrate` commands.
-#include <catch2/catch.hpp>
 
 #include "clusterd/notices/migration.h"
 #include "clusterd/notices/reserve.h"
 #include "clusterd/notices/vm.h"
+#include "tests/support/catch.h"
 #include "tests/support/logged_cluster.h"
 
 namespace apply_migration_test {

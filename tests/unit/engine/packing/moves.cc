@@ -1,13 +1,13 @@
 // Tests the search for moves, and compares it with a breadth-first search over all layouts.
 #include "clusterd/engine/packing/moves.h"
 
-#include <catch2/catch.hpp>
 #include <map>
 #include <numeric>
 #include <random>
 #include <set>
 
 #include "tests/support/cases.h"
+#include "tests/support/catch.h"
 
 namespace moves_test {
 namespace {

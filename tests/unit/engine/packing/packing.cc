@@ -1,8 +1,8 @@
 #include "clusterd/engine/packing/packing.h"
 
-#include <catch2/catch.hpp>
 #include <numeric>
 
+#include "tests/support/catch.h"
 #include "tests/support/packing_check.h"
 
 namespace packing_test {

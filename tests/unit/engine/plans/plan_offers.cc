@@ -1,5 +1,4 @@
 // Tests the offers between two sites, the check of a plan, and the after_start commands.
-#include <catch2/catch.hpp>
 
 #include "clusterd/codec/site_message.h"
 #include "clusterd/engine/core/plan_queries.h"
@@ -10,6 +9,7 @@
 #include "clusterd/engine/whatif/site_forecast.h"
 #include "clusterd/notices/plans.h"
 #include "clusterd/runtime/sanitize.h"
+#include "tests/support/catch.h"
 #include "tests/support/component_bench.h"
 #include "tests/support/large_texts.h"
 

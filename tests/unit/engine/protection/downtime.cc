@@ -1,7 +1,6 @@
 #include "clusterd/engine/protection/downtime.h"
 
-#include <catch2/catch.hpp>
-
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace downtime_test {

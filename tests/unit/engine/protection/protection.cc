@@ -1,7 +1,6 @@
 #include "clusterd/engine/protection/protection.h"
 
-#include <catch2/catch.hpp>
-
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace protection_test {

@@ -1,7 +1,5 @@
 #include "clusterd/engine/protection/tolerance.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/base/prng.h"
 #include "clusterd/engine/inventory/domain_cache.h"
 #include "clusterd/engine/membership/membership.h"
@@ -9,6 +7,7 @@
 #include "clusterd/engine/status/current_status.h"
 #include "clusterd/engine/whatif/forecast.h"
 #include "clusterd/engine/whatif/offline.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace tolerance_test {

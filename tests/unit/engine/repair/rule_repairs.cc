@@ -1,5 +1,4 @@
 #include <algorithm>
-#include <catch2/catch.hpp>
 #include <random>
 #include <string>
 #include <vector>
@@ -14,6 +13,7 @@
 #include "clusterd/model/api/names.h"
 #include "clusterd/notices/repair.h"
 #include "clusterd/notices/reserve.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 #include "tests/support/notices.h"
 

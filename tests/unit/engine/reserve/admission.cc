@@ -2,7 +2,6 @@
 #include "clusterd/engine/reserve/admission.h"
 
 #include <algorithm>
-#include <catch2/catch.hpp>
 
 #include "clusterd/engine/admin/proposal.h"
 #include "clusterd/engine/core/queries.h"
@@ -12,6 +11,7 @@
 #include "clusterd/engine/whatif/review.h"
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/reserve.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace admission_test {

@@ -1,6 +1,5 @@
 // Tests node labels: selection, anti-affinity between racks, and the reserve for a rack.
 #include <algorithm>
-#include <catch2/catch.hpp>
 
 #include "clusterd/engine/constraints/constraints.h"
 #include "clusterd/engine/core/queries.h"
@@ -12,6 +11,7 @@
 #include "clusterd/notices/config.h"
 #include "clusterd/notices/reserve.h"
 #include "clusterd/notices/scheduler.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace failure_domains_test {

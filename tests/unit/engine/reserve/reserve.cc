@@ -1,10 +1,9 @@
 #include "clusterd/engine/reserve/reserve.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/engine/protection/protection.h"
 #include "clusterd/engine/protection/tolerance.h"
 #include "clusterd/notices/reserve.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace reserve_test {

@@ -1,11 +1,11 @@
 // The guards in `apply` that keep an exclusive resource on one node (R35), and per-VM timeouts.
-#include <catch2/catch.hpp>
 
 #include "clusterd/engine/resources/holders.h"
 #include "clusterd/engine/scheduler/placement.h"
 #include "clusterd/engine/whatif/forecast.h"
 #include "clusterd/model/config/resources.h"
 #include "clusterd/notices/resources.h"
+#include "tests/support/catch.h"
 #include "tests/support/logged_cluster.h"
 
 namespace resource_holders_test {

@@ -1,7 +1,6 @@
 // Tests how the planner makes room by live migration.
 #include "clusterd/engine/scheduler/make_room.h"
 
-#include <catch2/catch.hpp>
 #include <random>
 #include <set>
 
@@ -10,6 +9,7 @@
 #include "clusterd/engine/whatif/forecast.h"
 #include "clusterd/notices/room.h"
 #include "tests/support/cases.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 #include "tests/support/notices.h"
 

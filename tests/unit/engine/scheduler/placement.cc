@@ -1,9 +1,9 @@
 #include "clusterd/engine/scheduler/placement.h"
 
-#include <catch2/catch.hpp>
 #include <map>
 
 #include "clusterd/notices/scheduler.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace placement_test {

@@ -1,11 +1,11 @@
 // Tests plan_starts where the greedy pass fails: the exact search, preemption and degraded mode.
-#include <catch2/catch.hpp>
 #include <map>
 
 #include "clusterd/engine/log/apply.h"
 #include "clusterd/engine/scheduler/plan_vms.h"
 #include "clusterd/notices/scheduler.h"
 #include "clusterd/notices/vm.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace placement_preemption_test {

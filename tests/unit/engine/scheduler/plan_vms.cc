@@ -1,7 +1,6 @@
 #include "clusterd/engine/scheduler/plan_vms.h"
 
-#include <catch2/catch.hpp>
-
+#include "tests/support/catch.h"
 #include "tests/support/logged_cluster.h"
 
 namespace plan_vms_test {

@@ -1,8 +1,6 @@
 // Tests which VMs relocate and where to, and the two phases of a live migration (R24).
 #include "clusterd/engine/scheduler/relocations.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/engine/admin/proposal.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/log/apply.h"
@@ -10,6 +8,7 @@
 #include "clusterd/engine/whatif/forecast.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/scheduler.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace relocations_test {

@@ -1,11 +1,10 @@
 // Tests failed starts, from the planner through `apply` to the reports.
 #include "clusterd/engine/scheduler/start_retry.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/engine/admin/apply_config.h"
 #include "clusterd/engine/status/cluster_status.h"
 #include "clusterd/engine/status/vm_status.h"
+#include "tests/support/catch.h"
 #include "tests/support/logged_cluster.h"
 
 namespace start_retry_test {

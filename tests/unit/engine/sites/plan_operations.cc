@@ -1,6 +1,5 @@
-#include <catch2/catch.hpp>
-
 #include "clusterd/notices/site_operations.h"
+#include "tests/support/catch.h"
 #include "tests/support/two_sites.h"
 
 namespace plan_operations_test {

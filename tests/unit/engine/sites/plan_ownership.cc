@@ -1,7 +1,6 @@
-#include <catch2/catch.hpp>
-
 #include "clusterd/engine/sites/plan_members.h"
 #include "clusterd/notices/site_operations.h"
+#include "tests/support/catch.h"
 #include "tests/support/two_sites.h"
 
 namespace plan_ownership_test {

@@ -1,7 +1,6 @@
-#include <catch2/catch.hpp>
-
 #include "clusterd/engine/sites/replication_executor.h"
 #include "clusterd/engine/sites/site_messenger.h"
+#include "tests/support/catch.h"
 #include "tests/support/component_bench.h"
 #include "tests/support/two_sites.h"
 

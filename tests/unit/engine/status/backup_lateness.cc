@@ -1,5 +1,4 @@
 #include <algorithm>
-#include <catch2/catch.hpp>
 
 #include "clusterd/engine/backup/outcomes.h"
 #include "clusterd/engine/status/backup_status.h"
@@ -7,6 +6,7 @@
 #include "clusterd/notices/backup.h"
 #include "clusterd/notices/backup_status.h"
 #include "tests/support/backup_records.h"
+#include "tests/support/catch.h"
 #include "tests/support/notices.h"
 
 namespace backup_lateness_test {

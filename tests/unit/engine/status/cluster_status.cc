@@ -2,7 +2,6 @@
 #include "clusterd/engine/status/cluster_status.h"
 
 #include <algorithm>
-#include <catch2/catch.hpp>
 
 #include "clusterd/model/api/names.h"
 #include "clusterd/notices/core.h"
@@ -15,6 +14,7 @@
 #include "clusterd/notices/status.h"
 #include "clusterd/notices/storage.h"
 #include "clusterd/notices/watchdog.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace cluster_status_test {

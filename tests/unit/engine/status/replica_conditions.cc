@@ -1,10 +1,10 @@
 #include <algorithm>
-#include <catch2/catch.hpp>
 
 #include "clusterd/engine/status/current_status.h"
 #include "clusterd/engine/status/site_status.h"
 #include "clusterd/notices/site_operations.h"
 #include "clusterd/notices/site_status.h"
+#include "tests/support/catch.h"
 #include "tests/support/plan_records.h"
 
 namespace replica_conditions_test {

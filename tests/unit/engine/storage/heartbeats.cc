@@ -1,8 +1,6 @@
 // How storage heartbeats affect the confirmation of a death and the placement of VMs (R26).
 #include "clusterd/engine/storage/heartbeats.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/engine/log/apply.h"
 #include "clusterd/engine/scheduler/placement.h"
 #include "clusterd/engine/status/cluster_status.h"
@@ -12,6 +10,7 @@
 #include "clusterd/notices/scheduler.h"
 #include "clusterd/notices/status.h"
 #include "clusterd/notices/storage.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace heartbeats_test {

@@ -1,6 +1,5 @@
-#include <catch2/catch.hpp>
-
 #include "clusterd/notices/vm.h"
+#include "tests/support/catch.h"
 #include "tests/support/logged_cluster.h"
 
 namespace apply_vm_test {

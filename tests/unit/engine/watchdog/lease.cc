@@ -1,10 +1,9 @@
 // How a lease is renewed, and when the wait for a lost node's watchdog begins (R20).
 #include "clusterd/engine/watchdog/lease.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/notices/fencing.h"
 #include "clusterd/notices/watchdog.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace lease_test {

@@ -1,11 +1,10 @@
 // Tests forecasts of failures and drains.
 #include "clusterd/engine/whatif/forecast.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/model/api/names.h"
 #include "clusterd/notices/scheduler.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace forecast_test {

@@ -1,14 +1,13 @@
 // Tests building a cluster state from files and a saved status.
 #include "clusterd/engine/whatif/offline.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/engine/constraints/constraints.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/status/cluster_status.h"
 #include "clusterd/model/api/names.h"
 #include "clusterd/notices/config.h"
 #include "clusterd/notices/whatif.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace offline_test {

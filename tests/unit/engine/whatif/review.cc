@@ -2,7 +2,6 @@
 #include "clusterd/engine/whatif/review.h"
 
 #include <algorithm>
-#include <catch2/catch.hpp>
 
 #include "clusterd/engine/admin/validate_change.h"
 #include "clusterd/notices/admin.h"
@@ -10,6 +9,7 @@
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/scheduler.h"
 #include "clusterd/notices/status.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
 namespace review_test {

@@ -3,11 +3,10 @@
 
 #include <sys/stat.h>
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/notices/config.h"
 #include "clusterd/notices/render.h"
 #include "fencing/agent/redact.h"
+#include "tests/support/catch.h"
 #include "tests/unit/fencing/agent/fake_agents.h"
 
 namespace agent_call_test {

@@ -1,9 +1,8 @@
 // Tests the fence, power status, power-on and fence test operations of AgentFencer.
 #include "fencing/agent/agent_fencer.h"
 
-#include <catch2/catch.hpp>
-
 #include "fencing/agent/fence_test.h"
+#include "tests/support/catch.h"
 #include "tests/unit/fencing/agent/fake_agents.h"
 
 namespace agent_fencer_test {

@@ -2,9 +2,8 @@
 // unknown, no process may remain, and no secret may be exposed.
 #include <dirent.h>
 
-#include <catch2/catch.hpp>
-
 #include "fencing/agent/agent_fencer.h"
+#include "tests/support/catch.h"
 #include "tests/unit/fencing/agent/fake_agents.h"
 
 namespace agent_misbehaviour_test {

@@ -6,8 +6,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <catch2/catch.hpp>
-
 #include <algorithm>
 #include <chrono>
 #include <condition_variable>
@@ -23,6 +21,7 @@
 
 #include "clusterd/ports/fencer.h"
 #include "clusterd/ports/sink.h"
+#include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 
 namespace clusterd::fence_test {

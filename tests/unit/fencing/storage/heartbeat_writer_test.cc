@@ -6,7 +6,6 @@
 #include <unistd.h>
 
 #include <atomic>
-#include <catch2/catch.hpp>
 #include <filesystem>
 #include <functional>
 #include <thread>
@@ -17,6 +16,7 @@
 #include "fencing/storage/slots.h"
 #include "fencing/watchdog/boottime.h"
 #include "tests/support/background_loop.h"
+#include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 #include "tests/support/temporary_folder.h"
 

@@ -7,7 +7,6 @@
 #include <unistd.h>
 
 #include <atomic>
-#include <catch2/catch.hpp>
 #include <filesystem>
 #include <fstream>
 #include <iterator>
@@ -17,6 +16,7 @@
 #include "clusterd/runtime/event_queue.h"
 #include "fencing/watchdog/watchdog_client.h"
 #include "tests/support/background_loop.h"
+#include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 
 namespace watchdog_server_test {

@@ -2,7 +2,6 @@
 // the rest.
 #include <sys/stat.h>
 
-#include <catch2/catch.hpp>
 #include <filesystem>
 #include <fstream>
 
@@ -11,6 +10,7 @@
 #include "resource-agents/backup/disk_image.h"
 #include "resource-agents/backup/job_directory.h"
 #include "resource-agents/backup/scratch_file.h"
+#include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 
 namespace clusterd::backup::capture_files_test {

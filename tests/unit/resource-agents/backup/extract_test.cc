@@ -1,8 +1,8 @@
 #include "resource-agents/backup/files/extract.h"
 
-#include <catch2/catch.hpp>
 #include <filesystem>
 
+#include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 
 namespace clusterd::extract_test {

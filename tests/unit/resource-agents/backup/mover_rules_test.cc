@@ -1,5 +1,4 @@
 // The mover's decisions that need no repository. tests/integration/mover.py runs the real program.
-#include <catch2/catch.hpp>
 #include <nlohmann/json.hpp>
 #include <string>
 #include <vector>
@@ -9,6 +8,7 @@
 #include "resource-agents/backup/mover/locks.h"
 #include "resource-agents/backup/mover/retention.h"
 #include "resource-agents/backup/protocol/from_model.h"
+#include "tests/support/catch.h"
 
 namespace clusterd::mover::mover_rules_test {
 

@@ -1,4 +1,3 @@
-#include <catch2/catch.hpp>
 #include <fstream>
 #include <pugixml.hpp>
 #include <sstream>
@@ -7,6 +6,7 @@
 #include "resource-agents/backup/mover/segment_file.h"
 #include "resource-agents/backup/overlay.h"
 #include "resource-agents/libvirt/instant_disks.h"
+#include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 
 namespace clusterd::reading_points_test {

@@ -1,9 +1,8 @@
 #include "resource-agents/backup/test_copy.h"
 
-#include <catch2/catch.hpp>
-
 #include "resource-agents/backup/test_network.h"
 #include "resource-agents/libvirt/helper_domains.h"
+#include "tests/support/catch.h"
 
 namespace clusterd::test_copy_test {
 namespace {

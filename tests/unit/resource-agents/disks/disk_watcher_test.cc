@@ -1,9 +1,8 @@
-#include <catch2/catch.hpp>
-
 #include "resource-agents/disks/io_tracker.h"
 #include "resource-agents/disks/live_disks.h"
 #include "resource-agents/disks/nfs_locks.h"
 #include "resource-agents/disks/rbd_tool.h"
+#include "tests/support/catch.h"
 
 namespace disk_watcher_test {
 

@@ -1,8 +1,7 @@
 #include "resource-agents/libvirt/agent_calls.h"
 
-#include <catch2/catch.hpp>
-
 #include "resource-agents/libvirt/domain_xml.h"
+#include "tests/support/catch.h"
 
 namespace agent_calls_test {
 

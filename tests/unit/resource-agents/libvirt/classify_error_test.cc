@@ -2,7 +2,7 @@
 
 #include <libvirt/virterror.h>
 
-#include <catch2/catch.hpp>
+#include "tests/support/catch.h"
 
 namespace clusterd::libvirt::classify_error_test {
 namespace {

@@ -3,12 +3,12 @@
 #include <png.h>
 #include <sys/stat.h>
 
-#include <catch2/catch.hpp>
 #include <cstdlib>
 #include <filesystem>
 #include <fstream>
 
 #include "resource-agents/libvirt/screenshot.h"
+#include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 
 namespace diagnostics_test {

@@ -1,6 +1,5 @@
 #include "resource-agents/libvirt/domain_xml.h"
-
-#include <catch2/catch.hpp>
+#include "tests/support/catch.h"
 
 namespace domain_xml_test {
 

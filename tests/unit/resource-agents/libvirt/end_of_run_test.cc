@@ -1,10 +1,10 @@
 #include "resource-agents/libvirt/hook/end_of_run.h"
 
-#include <catch2/catch.hpp>
 #include <fstream>
 
 #include "resource-agents/libvirt/observe.h"
 #include "resource-agents/libvirt/observe_devices.h"
+#include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 
 namespace end_of_run_test {

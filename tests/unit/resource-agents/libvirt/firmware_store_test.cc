@@ -4,7 +4,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <catch2/catch.hpp>
 #include <chrono>
 #include <filesystem>
 #include <fstream>
@@ -12,6 +11,7 @@
 
 #include "clusterd/base/prng.h"
 #include "resource-agents/libvirt/tpm_state.h"
+#include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 
 namespace clusterd::test::firmware_store_test {

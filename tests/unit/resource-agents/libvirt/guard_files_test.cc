@@ -6,13 +6,13 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include <catch2/catch.hpp>
 #include <cstdlib>
 #include <filesystem>
 #include <fstream>
 #include <sstream>
 
 #include "resource-agents/libvirt/process_scan.h"
+#include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 
 namespace guard_files_test {

@@ -1,7 +1,7 @@
-#include <catch2/catch.hpp>
 #include <fstream>
 
 #include "resource-agents/libvirt/hook/records.h"
+#include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 
 namespace hook_records_test {

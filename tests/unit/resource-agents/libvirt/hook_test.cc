@@ -1,8 +1,9 @@
 #include "resource-agents/libvirt/hook/decision.h"
 
-#include <catch2/catch.hpp>
 #include <map>
 #include <set>
+
+#include "tests/support/catch.h"
 
 namespace hook_test {
 

@@ -1,11 +1,11 @@
 // The samples are the fuzz corpus: shortened output of libvirt 9.0 with QEMU 7.2.
 #include "resource-agents/libvirt/host_capabilities.h"
 
-#include <catch2/catch.hpp>
 #include <fstream>
 #include <iterator>
 
 #include "clusterd/base/serialize.h"
+#include "tests/support/catch.h"
 #include "tests/support/source_file.h"
 
 namespace host_capabilities_test {

@@ -4,7 +4,6 @@
 
 #include <libvirt/libvirt.h>
 
-#include <catch2/catch.hpp>
 #include <condition_variable>
 #include <cstdlib>
 #include <deque>
@@ -17,6 +16,7 @@
 #include "resource-agents/libvirt/event_connection.h"
 #include "resource-agents/libvirt/migration.h"
 #include "resource-agents/libvirt/observe.h"
+#include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 
 namespace libvirt_hypervisor_test {

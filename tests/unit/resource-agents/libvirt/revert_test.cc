@@ -1,7 +1,6 @@
 #include "resource-agents/libvirt/hook/revert.h"
 
-#include <catch2/catch.hpp>
-
+#include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 
 namespace revert_test {

@@ -1,7 +1,8 @@
 #include "resource-agents/libvirt/shared_state.h"
 
-#include <catch2/catch.hpp>
 #include <future>
+
+#include "tests/support/catch.h"
 
 namespace shared_state_test {
 

@@ -1,9 +1,9 @@
 #include "resource-agents/libvirt/tpm_state.h"
 
-#include <catch2/catch.hpp>
 #include <fstream>
 
 #include "resource-agents/libvirt/hook/decision.h"
+#include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 
 namespace tpm_state_test {

@@ -1,9 +1,9 @@
 #include "resource-agents/libvirt/worker_pool.h"
 
-#include <catch2/catch.hpp>
 #include <future>
 
 #include "resource-agents/libvirt/slow_agents.h"
+#include "tests/support/catch.h"
 
 namespace worker_pool_test {
 

@@ -1,9 +1,10 @@
 #include "resource-agents/load/libvirt_load_sampler.h"
 
-#include <catch2/catch.hpp>
 #include <condition_variable>
 #include <mutex>
 #include <vector>
+
+#include "tests/support/catch.h"
 
 namespace libvirt_load_sampler_test {
 namespace {

@@ -3,7 +3,6 @@
 
 #include <sys/stat.h>
 
-#include <catch2/catch.hpp>
 #include <condition_variable>
 #include <deque>
 #include <filesystem>
@@ -13,6 +12,7 @@
 
 #include "clusterd/adapters/process/tool.h"
 #include "resource-agents/ocf/action_files.h"
+#include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 
 namespace ocf_agents_test {

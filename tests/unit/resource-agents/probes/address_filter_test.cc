@@ -3,9 +3,8 @@
 
 #include <ifaddrs.h>
 
-#include <catch2/catch.hpp>
-
 #include "resource-agents/probes/socket_address.h"
+#include "tests/support/catch.h"
 #include "tests/unit/resource-agents/probes/fake_guest.h"
 
 namespace address_filter_test {

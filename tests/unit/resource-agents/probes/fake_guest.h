@@ -7,7 +7,6 @@
 #include <unistd.h>
 
 #include <atomic>
-#include <catch2/catch.hpp>
 #include <chrono>
 #include <condition_variable>
 #include <functional>
@@ -22,6 +21,7 @@
 #include "clusterd/ports/sink.h"
 #include "resource-agents/libvirt/guest_agent.h"
 #include "resource-agents/probes/guest_prober.h"
+#include "tests/support/catch.h"
 
 namespace clusterd::probe_test {
 

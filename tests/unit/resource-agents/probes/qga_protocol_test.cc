@@ -1,8 +1,7 @@
 #include "resource-agents/probes/qga_protocol.h"
 
-#include <catch2/catch.hpp>
-
 #include "clusterd/base/prng.h"
+#include "tests/support/catch.h"
 
 namespace qga_protocol_test {
 

@@ -1,6 +1,5 @@
 #include "resource-agents/readiness/check_queue.h"
-
-#include <catch2/catch.hpp>
+#include "tests/support/catch.h"
 
 namespace check_queue_test {
 

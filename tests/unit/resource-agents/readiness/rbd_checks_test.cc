@@ -1,9 +1,9 @@
 #include "resource-agents/readiness/rbd_checks.h"
 
-#include <catch2/catch.hpp>
 #include <string>
 
 #include "resource-agents/disks/rbd_tool.h"
+#include "tests/support/catch.h"
 
 namespace rbd_checks_test {
 

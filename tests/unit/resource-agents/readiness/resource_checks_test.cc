@@ -4,13 +4,13 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <catch2/catch.hpp>
 #include <filesystem>
 #include <fstream>
 
 #include "clusterd/adapters/process/descriptor.h"
 #include "resource-agents/readiness/host_checks.h"
 #include "resource-agents/readiness/path_checks.h"
+#include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 
 namespace resource_checks_test {

@@ -1,6 +1,5 @@
-#include <catch2/catch.hpp>
-
 #include "resource-agents/site/replica_client.h"
+#include "tests/support/catch.h"
 
 namespace bandwidth_limit_test {
 

@@ -1,7 +1,7 @@
-#include <catch2/catch.hpp>
 #include <functional>
 
 #include "resource-agents/site/delta/data_protocol.h"
+#include "tests/support/catch.h"
 
 namespace clusterd::site::delta_format_test {
 namespace {

@@ -4,7 +4,6 @@
 
 #include <fmt/core.h>
 
-#include <catch2/catch.hpp>
 #include <cstring>
 #include <fstream>
 #include <random>
@@ -13,6 +12,7 @@
 #include "clusterd/model/capture_plan.h"
 #include "resource-agents/backup/protocol/mover_process.h"
 #include "resource-agents/site/sender/domain_source.h"
+#include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 #include "tests/unit/resource-agents/probes/fake_guest.h"
 

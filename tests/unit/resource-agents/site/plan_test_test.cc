@@ -1,6 +1,5 @@
-#include <catch2/catch.hpp>
-
 #include "resource-agents/site/plan_test/copy_checks.h"
+#include "tests/support/catch.h"
 
 namespace clusterd::test::plan_test_results {
 namespace {

@@ -1,9 +1,8 @@
 #include <fcntl.h>
 
-#include <catch2/catch.hpp>
-
 #include "resource-agents/backup/disk_image.h"
 #include "resource-agents/site/journal/replica_disks.h"
+#include "tests/support/catch.h"
 #include "tests/support/replica_bench.h"
 
 namespace clusterd::site::receiving_node_test {

@@ -5,13 +5,13 @@
 #include <sys/socket.h>
 
 #include <atomic>
-#include <catch2/catch.hpp>
 #include <future>
 
 #include "clusterd/adapters/http/listen_socket.h"
 #include "resource-agents/site/https/client.h"
 #include "resource-agents/site/https/server.h"
 #include "resource-agents/site/pairing/tls_objects.h"
+#include "tests/support/catch.h"
 #include "tests/support/site_pairs.h"
 
 namespace clusterd::site::site_https_test {

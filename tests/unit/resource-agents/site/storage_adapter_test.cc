@@ -1,6 +1,5 @@
 #include "resource-agents/site/storage/storage_adapter.h"
-
-#include <catch2/catch.hpp>
+#include "tests/support/catch.h"
 
 namespace clusterd::test::storage_adapter_contract {
 namespace {
