@@ -53,6 +53,20 @@ def start_vm(cluster, migratable=False, portable=False):
     home.shell(f"virsh define web1.xml; virsh start {VM}")
 
 
+def answer_prompt(node, command, answer):
+    """Runs the command on a terminal, answers its prompt, and expects it to succeed."""
+    keyboard, terminal = os.openpty()
+    # Without a controlling terminal, the prompt goes to standard error.
+    process = node.popen(command.split(), stdin=terminal, stderr=subprocess.PIPE, bufsize=0,
+                         start_new_session=True)
+    errors = process.stderr.read(1)  # a command may discard what is typed before its prompt
+    os.write(keyboard, f"{answer}\n".encode())
+    errors += process.communicate(timeout=DEADLINE)[1]
+    os.close(keyboard)
+    os.close(terminal)
+    expect(process.returncode == 0, f"`{command}` succeeds: {errors}")
+
+
 class Tutorial:
     """One pass through "Your first cluster", with the packages in the hosts' directory
     `packages`. `typed` lists the commands that have run."""
@@ -145,17 +159,7 @@ class Tutorial:
         return text
 
     def _enter_password(self, node):
-        """Runs the command on a terminal, and answers its prompt."""
-        keyboard, terminal = os.openpty()
-        # Without a controlling terminal, the prompt goes to standard error.
-        process = node.popen(SET_SECRET.split(), stdin=terminal, stderr=subprocess.PIPE, bufsize=0,
-                             start_new_session=True)
-        errors = process.stderr.read(1)  # the command discards what is typed before its prompt
-        os.write(keyboard, f"{self._cluster.topology.bmc_password}\n".encode())
-        errors += process.communicate(timeout=DEADLINE)[1]
-        os.close(keyboard)
-        os.close(terminal)
-        expect(process.returncode == 0, f"`{SET_SECRET}` succeeds: {errors}")
+        answer_prompt(node, SET_SECRET, self._cluster.topology.bmc_password)
 
     def _watch(self, node):
         self._watcher = node.popen(["sh", "-c", "exec clusterctl status --watch >/root/watched"])
