@@ -36,11 +36,12 @@ const Json& member_or_empty(const Json& object, const std::string& key) {
   return found == object.end() ? kEmpty : *found;
 }
 
-// Returns the labels of a declared VM, which replace those of its profile.
-const Json& labels_of_vm(const Json& config, const Json& vm) {
-  if (vm.contains("labels")) return vm.at("labels");
+// Returns the labels of a declared VM, including those of its profile.
+Json labels_of_vm(const Json& config, const Json& vm) {
   const Json& profiles = member_or_empty(config, "profiles");
-  return member_or_empty(member_or_empty(profiles, vm.value("profile", "")), "labels");
+  Json labels = member_or_empty(member_or_empty(profiles, vm.value("profile", "")), "labels");
+  labels.update(member_or_empty(vm, "labels"));
+  return labels;
 }
 
 // Returns the keys that a selector may use, each with its unambiguous form. That is empty for a key

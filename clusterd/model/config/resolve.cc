@@ -32,7 +32,9 @@ ResolvedVm resolve(const Configuration& config, const VmDeclaration& vm) {
   resolved.machine = vm.domain.machine;
   resolved.cpu = vm.domain.cpu;
   if (const VmPolicy* profile = profile_of(config, vm)) override_with(resolved, *profile);
+  auto inherited_labels = resolved.labels;
   override_with(resolved, vm.policy);
+  resolved.labels.merge(inherited_labels);       // or adding a label would change what `!=` selects
   resolved.description = vm.policy.description;  // that of a profile describes the profile
   if (resolved.migration == MigrationPolicy::live && has_exclusive(config, resolved.resources)) {
     resolved.migration = MigrationPolicy::restart;

@@ -40,9 +40,9 @@ Names selected(const SelectorTerm& term) {
 
 }  // namespace
 
-TEST_CASE("selector: the labels of a VM replace those of its profile") {
-  CHECK(selected({"env", "prod"}) == Names{"heir"});
-  CHECK(selected({"env", "prod", true}) == Names{"own", "plain"});
+TEST_CASE("selector: a VM with its own labels keeps those of its profile") {
+  CHECK(selected({"env", "prod"}) == Names{"heir", "own"});
+  CHECK(selected({"env", "prod", true}) == Names{"plain"});
 }
 
 TEST_CASE("selector: a VM also matches by its group, profile and node, and the node's labels") {

@@ -52,8 +52,12 @@ TEST_CASE("annotations: a VM inherits the labels of its profile, but not the des
   Configuration config;
   config.profiles["gold"].description = "text";
   config.profiles["gold"].labels.emplace()["env"] = "prod";
-  const ResolvedVm vm = resolve(config, {.profile = "gold"});
+  config.profiles["gold"].labels->emplace("team", "a");
+  VmDeclaration declaration{.profile = "gold"};
+  declaration.policy.labels.emplace()["team"] = "b";
+  const ResolvedVm vm = resolve(config, declaration);
   CHECK(vm.labels.at("env") == "prod");
+  CHECK(vm.labels.at("team") == "b");
   CHECK_FALSE(vm.description);
 }
 
