@@ -88,6 +88,9 @@ Plan plan_addition(const Options& options, const std::string& argument) {
   if (plan.rejected()) return plan;
   check_members(plan, options, members);
   const Target& source = members.front();
+  if (host->addresses.contains(source.conf.value("quorum.device.net.host"))) {
+    plan.reject(notice::setup_qdevice_as_node(name));
+  }
   // The node is already listed after an interruption, and if its host was reinstalled.
   if (const auto listed = source.conf.node(name)) {
     const auto& given = host->node.addresses;
@@ -208,7 +211,10 @@ void add_departure(Plan& plan, const Options& options, const Json& status, const
   }
   const auto inspected = inspect_node(node);
   if (const auto* failure = std::get_if<Notice>(&inspected)) {
-    return is_gone ? plan.note(notice::setup_removed_host_unchanged(name)) : plan.reject(*failure);
+    if (!is_gone) return plan.reject(*failure);
+    // With ffsplit, the device casts no vote while its clients have different node lists.
+    if (conf.has_qdevice()) return plan.reject(notice::setup_qdevice_unreachable_node(name));
+    return plan.note(notice::setup_removed_host_unchanged(name));
   }
   const Target& host = std::get<Target>(inspected);
   // The host of a dead node may have been reinstalled for another purpose.

@@ -62,6 +62,12 @@ CLUSTERD_NOTICE(setup_qdevice_no_vote, (node),
 CLUSTERD_NOTICE(setup_qdevice_last_node, (node),
                 "Without {node}, the last node would lose quorum whenever the quorum device is "
                 "unreachable. Add another node first");
+CLUSTERD_NOTICE(setup_qdevice_as_node, (node),
+                "{node} is the quorum device. As a node too, its failure would cost two votes");
+CLUSTERD_NOTICE(setup_qdevice_unreachable_node, (node),
+                "{node} is unreachable. If it booted after its removal, the quorum device would "
+                "stop voting. Start it and repeat the command, or erase it and follow the manual "
+                "procedure in \"Add or remove a node\"");
 CLUSTERD_NOTICE(setup_not_synced, (),
                 "This node has no quorum or no current cluster state. Check `clusterctl status`");
 CLUSTERD_NOTICE(setup_node_not_online, (node, state),

@@ -97,6 +97,8 @@ def add_and_remove(scenario):
     cluster.node("n4").shell("systemctl start corosync-qnetd")
     wait_until(lambda: cluster.ctl_result("n1", "node", "add", "n3", "--dry-run").returncode == 0,
                60.0, "the device votes again", 1.0)
+    install([cluster.node("n4")])
+    rejected(cluster, "setup_qdevice_as_node", "node", "add", "n4")
     scenario.step("n3 is added and removed, but two nodes must remain")
     cluster.ctl("n1", "node", "add", "n3", timeout=DEADLINE)
     wait_votes(cluster, (*NODES, "n3"))
