@@ -17,7 +17,7 @@ from clusterlab.capabilities import HOST_PROGRAMS  # noqa: E402
 from clusterlab.guest_exec import in_guest  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.tutorial import VM, Tutorial, answer_prompt  # noqa: E402
-from clusterlab.view import wait_agents  # noqa: E402
+from clusterlab.view import vms, wait_agents  # noqa: E402
 
 PAYLOAD_KIB = 16
 
@@ -42,7 +42,7 @@ def body(scenario):
     tutorial = Tutorial(scenario)
     tutorial.prepare()
     tutorial.follow(until="Check the cluster")
-    wait_agents(cluster, [VM])
+    wait_agents(cluster, {VM: vms(cluster, "n1")[VM]["node"]})
 
     for command in password.commands:
         type_in(command)
@@ -66,7 +66,7 @@ def body(scenario):
     for command in confirmed:
         scenario.step(f"n1# {command}")
         answer_prompt(n1, command.partition("#")[0].replace("db1", VM), VM)
-    wait_agents(cluster, [VM])
+    wait_agents(cluster, {VM: vms(cluster, "n1")[VM]["node"]})
     found = in_guest(cluster, VM, f"dd if=/dev/vda bs=1024 skip={backups.PAYLOAD_MIB * 1024}"
                      f" count={PAYLOAD_KIB} | xxd -p")
     expect(bytes.fromhex(found) == saved, "the guest has the data from before the patch")
