@@ -5,9 +5,9 @@ the replacements that a page asks of the reader, and the few that a lab needs.
 """
 
 import concurrent.futures
+import contextlib
 import os
 import re
-import subprocess
 
 from . import document, hosts, network
 from .guests import Guest
@@ -56,15 +56,16 @@ def start_vm(cluster, migratable=False, portable=False):
 def answer_prompt(node, command, answer):
     """Runs the command on a terminal, answers its prompt, and expects it to succeed."""
     keyboard, terminal = os.openpty()
-    # Without a controlling terminal, the prompt goes to standard error.
-    process = node.popen(command.split(), stdin=terminal, stderr=subprocess.PIPE, bufsize=0,
-                         start_new_session=True)
-    errors = process.stderr.read(1)  # a command may discard what is typed before its prompt
-    os.write(keyboard, f"{answer}\n".encode())
-    errors += process.communicate(timeout=DEADLINE)[1]
-    os.close(keyboard)
+    process = node.popen(["timeout", str(DEADLINE), *command.split()], stdin=terminal,
+                         stdout=terminal, stderr=terminal, start_new_session=True)
     os.close(terminal)
-    expect(process.returncode == 0, f"`{command}` succeeds: {errors}")
+    with open(keyboard, "r+b", buffering=0) as screen:
+        shown = screen.read(1)  # a command may discard what is typed before its prompt
+        screen.write(f"{answer}\n".encode())
+        with contextlib.suppress(OSError):  # a terminal reports its end as an I/O error
+            while text := screen.read(4096):
+                shown += text
+    expect(process.wait(DEADLINE) == 0, f"`{command}` succeeds: {shown}")
 
 
 class Tutorial:
