@@ -267,6 +267,12 @@ Plan plan_removal(const Options& options, const std::string& name) {
     plan.add(notice::setup_step_delete(name), members.front(),
              {"clusterctl", "delete", "node", name});
   }
+  // The cluster state takes over Corosync's nodelist only with a new view (protocol rule R8).
+  // Until then, the reserve would count the removed node as a missing vote.
+  if (!entry.is_null()) {
+    plan.add(notice::setup_step_restart(members.back().node.name), members.back(),
+             {"restart_daemon"});
+  }
   plan.set_outcome(conf, members);
   plan.note(notice::setup_node_removed(name));
   return plan;

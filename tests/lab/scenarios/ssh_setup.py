@@ -143,6 +143,8 @@ def add_and_remove(scenario):
     interrupt(scenario, "node", "remove", "n4")
     wait_until(lambda: [node["name"] for node in status(cluster, "n1")["nodes"]]
                == ["n1", "n2", "n3"], 30.0, "the status omits n4")
+    wait_until(lambda: (status(cluster, "n1")["cluster"]["reserve"] or {}).get("ok"), 30.0,
+               "the reserve counts the votes of three nodes", 0.5)
     cluster.ctl("n1", "node", "remove", "n4", timeout=DEADLINE)
     expect_votes(cluster, 3)
     cluster.node("n4").shell("test ! -e /etc/corosync/authkey; test -z \"$(virsh list --name)\"")
