@@ -3,6 +3,7 @@
 #include <png.h>
 
 #include <charconv>
+#include <cstdint>
 #include <optional>
 
 namespace clusterd::libvirt {
