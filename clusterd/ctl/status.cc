@@ -249,6 +249,9 @@ Commands status_commands() {
     for (Argument& one : filter_arguments(selection.filter)) arguments.push_back(std::move(one));
     return arguments;
   };
+  // From version 2.4 on, CLI11 rejects an argument `name` beside the option --name.
+  Argument selector = selector_argument(named);
+  selector.excludes = {"names"};
   const Command explain_vm{
       "vm",
       "Explain the state and the placement of a VM",
@@ -264,8 +267,8 @@ Commands status_commands() {
                           .help = "Kind of object",
                           .required = true,
                           .choices = {"nodes", "node", "vms", "vm", "config"}},
-                         {"name", &named.names, "Names of the nodes or VMs (default: all)"},
-                         selector_argument(named),
+                         {"names", &named.names, "Names of the nodes or VMs (default: all)"},
+                         selector,
                          {.name = "-o,--output",
                           .target = &output,
                           .help = "Print the declarations as YAML, or the state as JSON",
