@@ -116,8 +116,10 @@ def test_points(binaries, folder):
 
 
 def damage_data(store):
+    """Damages one block of a disk, and not the manifest, which can precede or follow any block."""
     with open(max(glob.glob(store.location + "/data/*/*"), key=os.path.getsize), "r+b") as pack:
-        pack.write(bytes(os.fstat(pack.fileno()).st_size - 1024))
+        pack.seek(os.fstat(pack.fileno()).st_size // 3)
+        pack.write(b"damaged")
 
 
 def test_restore(binaries, folder):
@@ -237,9 +239,7 @@ def test_damage(binaries, folder):
         expect_failure(store.try_backup("p2", [disk]), "repository_full")
         expect(store.ids() == ["p1"], "wrong points")
         store.require("check")
-        pack = max(glob.glob(store.location + "/data/*/*"), key=os.path.getsize)
-        with open(pack, "r+b") as file:
-            file.write(b"damaged")
+        damage_data(store)
         expect_failure(store.run("check"), "repository_damaged")
 
         # If a seal cannot be read, its data must not count as unsealed.
