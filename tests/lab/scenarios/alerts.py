@@ -232,7 +232,9 @@ def alerts_end(scenario, cluster, monitoring, unprepared):
 
 def dashboards_have_data(scenario, cluster, monitoring, begin):
     """Set CLUSTERD_PICTURES=FOLDER to also draw the dashboards for the documentation."""
-    wait_until(lambda: monitoring.points("clusterd_node_load_ratio", begin, time.time()),
+    # A panel ends at its last whole step, so an instant query would find the sample too early.
+    wait_until(lambda: monitoring.points("clusterd_node_load_ratio", begin, time.time(),
+                                         dashboards.STEP),
                LOAD_SECONDS, "the first load sample is scraped", 5.0)
     # This cluster has no second site.
     filled = [one for one in dashboards.filled(monitoring, begin, time.time(), VARIABLES)
