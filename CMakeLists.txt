@@ -94,7 +94,8 @@ clusterd_layer(adapters_http clusterd/adapters/http DEPENDS ${edge}
 clusterd_layer(adapters_watch clusterd/adapters/watch DEPENDS ${edge} LIBS Threads::Threads)
 clusterd_layer(adapters_store clusterd/adapters/store DEPENDS ${edge})
 
-clusterd_layer(agent_libvirt resource-agents/libvirt DEPENDS ${edge} adapters_watch domain
+clusterd_layer(agent_libvirt resource-agents/libvirt
+  DEPENDS ${edge} adapters_process adapters_watch domain
   LIBS PkgConfig::libvirt PkgConfig::libvirt-qemu PkgConfig::pugixml PNG::PNG Threads::Threads
        PkgConfig::gnutls ZLIB::ZLIB)
 # The probes include resource-agents/libvirt/guest_agent.h, but link nothing from that folder.

@@ -14,6 +14,7 @@
 #include "clusterd/model/config/libvirt_uri.h"
 #include "resource-agents/libvirt/domain_xml.h"
 #include "resource-agents/libvirt/external_migration.h"
+#include "resource-agents/libvirt/migration_connection.h"
 #include "resource-agents/libvirt/observe.h"
 
 namespace clusterd::libvirt {
@@ -116,6 +117,15 @@ bool is_migrating_out(Session& session, virDomainPtr domain) {
   return job && job->operation == VIR_DOMAIN_JOB_OPERATION_MIGRATION_OUT;
 }
 
+// Ends an outgoing migration without QEMU's monitor. Returns whether a connection was closed.
+Result<bool> disconnect_migration(Session& session, VmId vm) {
+  const auto processes = qemu_processes(session);
+  if (!processes) return processes.error();
+  const auto qemu = processes.value().find(vm);
+  if (qemu == processes.value().end()) return false;
+  return close_migration_connections(qemu->second);
+}
+
 std::string blocked_by_job(const std::string& job, const std::string& command) {
   return fmt::format("{} is in progress; wait for it to end, or abort it with `virsh {}`", job,
                      command);
@@ -195,7 +205,12 @@ Status end_migration(Session& session, VmId vm, bool outgoing, Clock::time_point
   // With a hung monitor, the job query would block all later queries of this VM. That is no error
   // on the target, whose copy can be destroyed without the monitor.
   if (monitor_hangs(session, domain.get())) {
-    return outgoing ? Status(Error{"the QEMU monitor does not respond"}) : ok_status();
+    if (!outgoing) return ok_status();
+    std::string problem = "the QEMU monitor does not respond";
+    const auto closed = disconnect_migration(session, vm);
+    if (!closed) add_to_list(problem, closed.error().message, "; ");
+    if (closed && closed.value()) problem += ", so the connection to the target was closed";
+    return Error{problem};
   }
   while (is_migrating_out(session, domain.get())) {
     session.count("virDomainAbortJob");

@@ -30,6 +30,7 @@ namespace clusterd::libvirt {
 
 // Aborts an outgoing migration of the VM, if there is one. Fails if it is still in progress at
 // `until`, or if QEMU's monitor hangs and `outgoing` is set (this node is the migration's source).
+// In that case it closes the migration's connection, so that a later call can succeed.
 [[nodiscard]] Status end_migration(Session& session, VmId vm, bool outgoing,
                                    Clock::time_point until);
 

@@ -76,17 +76,6 @@ Result<std::optional<DomainDetails>> describe_active(Session& session, const Age
   return Reply(queried);
 }
 
-// Returns the QEMU processes of this node, by VM.
-Result<std::map<VmId, pid_t>> qemu_processes(Session& session) {
-  const auto capabilities = session.capabilities_xml();
-  if (!capabilities) return capabilities.error();
-  QemuUsers users = default_qemu_users(capabilities.value());
-  const auto recorded = HookRecords(session.state_dir()).qemu_users();
-  if (!recorded) return recorded.error();
-  if (users) users->insert(recorded.value().begin(), recorded.value().end());
-  return processes_by_uuid(users);
-}
-
 // The state of a VM that has no active domain: `unknown` if a process has its UUID, else `absent`.
 Result<DomainDetails> without_domain(Session& session, VmId vm) {
   DomainDetails queried;
@@ -252,6 +241,16 @@ Status fill_listing(Session& session, const AgentCache& agents, const ListReques
 }
 
 }  // namespace
+
+Result<std::map<VmId, pid_t>> qemu_processes(Session& session) {
+  const auto capabilities = session.capabilities_xml();
+  if (!capabilities) return capabilities.error();
+  QemuUsers users = default_qemu_users(capabilities.value());
+  const auto recorded = HookRecords(session.state_dir()).qemu_users();
+  if (!recorded) return recorded.error();
+  if (users) users->insert(recorded.value().begin(), recorded.value().end());
+  return processes_by_uuid(users);
+}
 
 std::optional<DomainState> domain_state(int state, int reason) {
   switch (static_cast<virDomainState>(state)) {

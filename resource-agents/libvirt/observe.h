@@ -3,6 +3,7 @@
 
 #include <libvirt/libvirt.h>
 
+#include <map>
 #include <optional>
 #include <set>
 #include <string>
@@ -17,6 +18,10 @@ namespace clusterd::libvirt {
 
 // Converts a virDomainState and its reason. Returns nullopt for a state that is not recognized.
 [[nodiscard]] std::optional<DomainState> domain_state(int state, int reason);
+
+// Returns the QEMU processes of this node, by VM. Fails if libvirt does, or if the hook's records
+// or a process cannot be read.
+[[nodiscard]] Result<std::map<VmId, pid_t>> qemu_processes(Session& session);
 
 struct DomainDetails {
   DomainObservation observation;

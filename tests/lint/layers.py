@@ -115,7 +115,8 @@ LAYERS = {
     "resource-agents/ocf": Layer(EDGE + ["clusterd/adapters/process", "fencing/agent/agent_call.h",
                                          "fencing/agent/redact.h"], system=True),
     "resource-agents/libvirt": Layer(EDGE + HEADER_ONLY +
-                                     ["clusterd/adapters/watch", "clusterd/domain"],
+                                     ["clusterd/adapters/process/tool.h", "clusterd/adapters/watch",
+                                      "clusterd/domain"],
                                      ["libvirt/", "png.h", "pugixml.hpp",
                                       "gnutls/", "zlib.h"], system=True),
     "resource-agents/libvirt/hook": Layer(PURE + ["clusterd/adapters/process/tool.h",

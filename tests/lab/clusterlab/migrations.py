@@ -3,7 +3,8 @@
 import os
 import re
 
-from .view import status, vms
+from .scenario import expect
+from .view import status, vms, wait_online
 from .wait import wait_until
 
 DEADLINE = 90.0
@@ -49,3 +50,30 @@ def wait_running(scenario, cluster, name, via="n4"):
     elapsed = wait_until(settled, DEADLINE, f"{name} is running and its guest agent responds", 0.2)
     scenario.step(f"    {name} is running on {node} after {elapsed:.1f} s")
     return node
+
+
+def isolate_target_while_paused(scenario, name, target, via):
+    """Isolates the target while QEMU sends the last pages, which locks its monitor. Requires that
+    the guest continues on the source. The target is online again afterwards."""
+    scenario.step("the target is isolated while the paused guest's last pages are sent")
+    cluster = scenario.cluster
+    source = cluster.node(vms(cluster, via)[name]["node"])
+    before = cluster.qemu_pids()
+    # QEMU ignores its bandwidth limit once the guest is paused, so the link itself is slowed down.
+    queue = ["dev", source.plan.interface("c"), "root"]
+    source.run(["tc", "qdisc", "add", *queue, "tbf", "rate", "32mbit", "burst", "64kb", "latency",
+                "50ms"])
+    start_migration(cluster, name, target, via)
+    wait_until(lambda: remaining_memory(source, name) < float("inf"), DEADLINE, "the copy begins")
+    source.run(["virsh", "migrate-setmaxdowntime", name, "1000000"])  # in ms; pauses it at once
+    state = ["virsh", "domstate", name]
+    wait_until(lambda: "paused" in source.run(state).stdout, DEADLINE, "the guest is paused")
+    cluster.partition([target], [other for other in cluster.nodes if other != target])
+    source.run(["tc", "qdisc", "delete", *queue])
+    scenario.measured("the guest continues after", wait_until(
+        lambda: "running" in source.run(state).stdout, DEADLINE, "the guest continues", 0.2))
+    expect(wait_running(scenario, cluster, name, via) == source.name, f"{name} has not moved")
+    expect(cluster.qemu_pids() == before, "every guest keeps its process")
+    cluster.heal()
+    cluster.node(target).boot()
+    wait_online(cluster)

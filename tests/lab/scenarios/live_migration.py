@@ -4,7 +4,8 @@
 A VM with an active block job is not migrated. Three VMs then leave n1 one at a time without a
 restart, and the test measures how long their web servers are unreachable. Finally migrations are
 slowed down, and one of these fails during each: the source's daemon, its libvirtd, the target, the
-target's network, and the source. The VM must always run exactly once, on the reported node.
+target's network (before and after the guest is paused), and the source. The VM must always run
+exactly once, on the reported node.
 """
 
 import os
@@ -17,7 +18,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 from clusterlab.guests import Guest  # noqa: E402
 from clusterlab.migrations import (  # noqa: E402
-    limit_bandwidth, remaining_memory, start_migration, wait_running)
+    isolate_target_while_paused, limit_bandwidth, remaining_memory, start_migration, wait_running)
 from clusterlab.notices import select  # noqa: E402
 from clusterlab.page_watch import PageWatch  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
@@ -46,6 +47,7 @@ def body(scenario):
         libvirtd_dies(scenario, cluster)
         target_dies(scenario, cluster)
         target_is_isolated(scenario, cluster)
+        isolate_target_while_paused(scenario, "vm1", "n1", via="n4")
         source_dies(scenario, cluster)
     scenario.require_no_duplicates(witness)
 

@@ -20,6 +20,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 from clusterlab import document, hosts, system  # noqa: E402
 from clusterlab.capabilities import HOST_PROGRAMS  # noqa: E402
+from clusterlab.migrations import isolate_target_while_paused  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.tutorial import VM, Tutorial  # noqa: E402
 from clusterlab.view import (  # noqa: E402
@@ -59,6 +60,7 @@ def body(scenario):
         scenario.step("libvirtd does not exit on a host without VMs")
         holds_for(lambda: invocation(cluster.node("n3"), "libvirtd") == idle,
                   idle_since + LIBVIRTD_IDLE_TIMEOUT + 5 - time.monotonic(), "libvirtd runs", 2.0)
+        isolate_target_while_paused(scenario, VM, "n3", via="n2")
         power_off(scenario, drain_and_reboot(scenario, witness.records))
     scenario.require_no_duplicates(witness)
 

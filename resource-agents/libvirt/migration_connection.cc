@@ -1,0 +1,56 @@
+#include "resource-agents/libvirt/migration_connection.h"
+
+#include <fmt/core.h>
+
+#include <sstream>
+#include <string>
+
+#include "clusterd/adapters/process/tool.h"
+#include "clusterd/base/text.h"
+
+namespace clusterd::libvirt {
+namespace {
+
+// The defaults of migration_port_min and migration_port_max in libvirt's qemu.conf.
+constexpr const char* kMigrationPorts = "dport >= :49152 and dport <= :49215";
+constexpr Duration kSocketToolTimeout{5000};
+
+// Runs ss(8) with `option` on the established TCP connections that match `filter`. Each line of the
+// result has the bytes in the receive and send queues, the local address and the peer's address.
+Result<std::string> run_ss(const char* option, const std::string& filter) {
+  const auto ran =
+      run_tool({"ss", "--tcp", "--numeric", "--no-header", option, "state", "established", filter},
+               kSocketToolTimeout, ToolStderr::discarded);
+  if (!ran) return ran.error();
+  if (!ran.value().succeeded) return Error{fmt::format("`ss {}` has failed", option)};
+  return ran.value().output;
+}
+
+}  // namespace
+
+Result<bool> close_migration_connections(pid_t qemu) {
+  const auto listed = run_ss("--processes", kMigrationPorts);
+  if (!listed) return listed.error();
+  const std::string owner = fmt::format("\",pid={},", qemu);
+  bool found = false;
+  std::istringstream lines(listed.value());
+  for (std::string line; std::getline(lines, line);) {
+    std::size_t unread = 0;
+    std::size_t unacknowledged = 0;
+    std::string local;
+    std::string peer;
+    if (!(std::istringstream(line) >> unread >> unacknowledged >> local >> peer)) continue;
+    if (unacknowledged == 0 || line.find(owner) == std::string::npos) continue;
+    const auto closed =
+        run_ss("--kill", fmt::format("{} and src {} and dst {}", kMigrationPorts, local, peer));
+    if (!closed) return closed.error();
+    // ss succeeds even if it has closed nothing, but it lists only the closed connections.
+    if (trimmed(closed.value()).empty()) {
+      return Error{fmt::format("the kernel has not closed the connection to {}", peer)};
+    }
+    found = true;
+  }
+  return found;
+}
+
+}  // namespace clusterd::libvirt

@@ -1,0 +1,17 @@
+// Closes the TCP connection of a migration from outside QEMU. While QEMU sends the last memory
+// pages, the guest is paused and the monitor is locked. If the target becomes unreachable then,
+// libvirt cannot abort the migration, and TCP gives up only after about 15 minutes (decision 0075).
+#pragma once
+
+#include <sys/types.h>
+
+#include "clusterd/base/result.h"
+
+namespace clusterd::libvirt {
+
+// Closes each connection of the process `qemu` that leads to one of libvirt's default migration
+// ports and has unacknowledged data. Returns whether there was one. Fails if `ss` from iproute2
+// fails, or if the kernel does not close the connection. Blocks, so call it on a worker thread.
+[[nodiscard]] Result<bool> close_migration_connections(pid_t qemu);
+
+}  // namespace clusterd::libvirt
