@@ -229,7 +229,9 @@ TEST_CASE("The server refuses invalid requests of a paired site") {
   CHECK(status(head("Content-Length: 0\r\n", "POST /../etc/passwd")) == 404);
   CHECK(status(head("", "GET /echo")) == 405);
   CHECK(status(head("")) == 411);
-  CHECK(status(head("Content-Length: 1\r\nTransfer-Encoding: chunked\r\n")) == 411);
+  // libmicrohttpd 1.0 rejects this combination itself, with 400.
+  const auto ambiguous = status(head("Content-Length: 1\r\nTransfer-Encoding: chunked\r\n"));
+  CHECK((ambiguous == 400 || ambiguous == 411));
   CHECK(status(head("Content-Length: 99999999999\r\n")) == 413);
   CHECK(status(head("Content-Length: -1\r\n")) != 200);
   CHECK(status("\xff \xff \xff\r\n\r\n") != 200);
