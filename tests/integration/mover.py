@@ -89,7 +89,8 @@ def test_points(binaries, folder):
     # Another host has no cache, and finds the parent in the repository.
     disk.write(0, b"third")
     run(["qemu-img", "resize", other.path, "2M"])
-    third = store.back_up("p3", [disk, other], {"cache_dir": os.path.join(folder, "other")})
+    other_cache = {"cache_dir": os.path.join(folder, "other")}
+    third = store.back_up("p3", [disk, other], other_cache)
     expect(third["full_reads"] == {"vdb": "resized"} and third["point"]["bytes_read"] == MIB, third)
 
     expect(store.try_backup("torn", [disk], seal=False)["kind"] == "backed_up", "no backup")
@@ -108,11 +109,17 @@ def test_points(binaries, folder):
     expect(read(result, "point/files/nvram") == b"\0\xff\n", "the firmware differs")
     expect(read(restored_by_hand(store, "p3", folder), "vda.raw") == disk.content(), "p3 differs")
 
-    # The cached parent has been deleted, so the backup reads everything.
+    # The cached parent has been deleted. restic 0.18 still uses it while its data exists, so the
+    # backup must read everything only after a prune.
     store.require("delete", vm=VM, point="p3")
-    fourth = store.back_up("p4", [disk], {"cache_dir": os.path.join(folder, "other")})
-    expect(fourth["full_reads"] == {"vda": "no_parent"}, fourth)
-    expect(store.ids() == ["p2", "p4"], "wrong points")
+    store.back_up("p4", [disk], other_cache)
+    expect(read(restored_by_hand(store, "p4", folder), "vda.raw") == disk.content(), "p4 differs")
+    store.require("delete", vm=VM, point="p4")
+    store.require("prune", keep={VM: {"last": 1}})
+    fifth = store.back_up("p5", [disk], other_cache)
+    expect(fifth["full_reads"] == {"vda": "no_parent"}, fifth)
+    expect(read(restored_by_hand(store, "p5", folder), "vda.raw") == disk.content(), "p5 differs")
+    expect(store.ids() == ["p2", "p5"], "wrong points")
 
 
 def damage_data(store):
