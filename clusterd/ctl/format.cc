@@ -62,8 +62,11 @@ std::string format_reserve(std::string_view label, const Json& reserve, bool col
   const bool by_capacity = field(limit, "code") == "capacity";
   const Json& capacity = reserve.at("capacity");
   if (!by_capacity) {
-    text += fmt::format("  {}\n  capacity alone would tolerate {}\n", field(limit, "reason"),
-                        format_tolerance(capacity));
+    // The reason includes advice, and every cluster has some limit.
+    if (reserve.at("tolerated") < reserve.at("required")) {
+      text += fmt::format("  {}\n", field(limit, "reason"));
+    }
+    text += fmt::format("  capacity alone would tolerate {}\n", format_tolerance(capacity));
   }
   for (const Json& failure : reserve.at("blocking")) {
     if (!by_capacity && capacity.at("ok").get<bool>()) break;

@@ -433,16 +433,19 @@ Json reserve_view(const Json& reserve) {
       text += fmt::format(" The loss of {} is tolerated.", name);
     } else {
       blocking.push_back(fmt::format("The loss of {} is not tolerated: {}.", name,
-                                     text_at(domain.at("limit"), "reason")));
+                                     text_at(domain.at("limit").at("reason"), "message")));
     }
   }
-  return {{"text", text},
-          {"pips", pips},
-          {"limit", limit},
-          {"capacity_text", limited_by_capacity ? "" : failures(capacity)},
-          {"blocking", blocking},
-          {"remedy", reserve.at("remedy")},
-          {"advice", reserve.at("ok") ? Json() : advice_view("reserve_insufficient")}};
+  return {
+      {"text", text},
+      {"pips", pips},
+      {"limit", limit},
+      // The reason includes advice, and every cluster has some limit.
+      {"limit_text", tolerated < required ? limit.at("reason").at("message") : limit.at("code")},
+      {"capacity_text", limited_by_capacity ? "" : failures(capacity)},
+      {"blocking", blocking},
+      {"remedy", reserve.at("remedy")},
+      {"advice", reserve.at("ok") ? Json() : advice_view("reserve_insufficient")}};
 }
 
 }  // namespace clusterd::web
