@@ -8,6 +8,7 @@
 #include "clusterd/ctl/forecast.h"
 #include "clusterd/engine/whatif/offline.h"
 #include "clusterd/notices/ctl.h"
+#include "clusterd/notices/requests.h"
 
 namespace clusterd::ctl {
 namespace {
@@ -20,6 +21,9 @@ int run_rebalance(const Options& options, bool dry_run, bool confirmed) {
   const auto parsed = read_status(reply.payload);
   const auto* status = std::get_if<StatusReport>(&parsed);
   if (status == nullptr) return reject(options, notice::ctl_reply_unreadable());
+  if (!Json::parse(reply.payload).at("cluster").at("synced").get<bool>()) {
+    return finish(options, {ReplyCode::unavailable, {notice::request_node_unavailable()}});
+  }
   const ClusterState state =
       offline_state(std::move(std::get<Configuration>(stored)), status).state;
   const MeasuredLoad load = measured_load(state, status->scheduling.load);

@@ -1,4 +1,5 @@
 // `clusterctl wait`.
+#include <algorithm>
 #include <chrono>
 #include <thread>
 
@@ -12,15 +13,27 @@ namespace {
 
 constexpr Duration kWaitPollInterval{500};
 
+// While the daemon of a node is down, the status has only the last known state of its VMs.
+bool is_only_last_known(const Json& status, const Json& vm) {
+  const Json host = vm.value("node", Json());
+  return std::ranges::any_of(status.at("nodes"), [&](const Json& node) {
+    return node.at("name") == host && node.at("state") != "online" &&
+           node.at("state") != "maintenance";
+  });
+}
+
 // Returns one notice for each reason why the condition is not known to hold.
-std::vector<Notice> unmet_conditions(const Json& cluster, const Json& objects,
+std::vector<Notice> unmet_conditions(const Json& status, const Json& objects,
                                      const std::string& condition) {
+  const Json& cluster = status.at("cluster");
   if (!cluster.at("synced").get<bool>() || !cluster.at("quorate").get<bool>()) {
     return {notice::ctl_wait_state_outdated()};
   }
   std::vector<Notice> unmet;
   for (const Json& object : objects) {
     std::string state = field(object, "state");
+    if ((state == "running" || state == "paused") && is_only_last_known(status, object))
+      state = "unknown";
     if (condition == "healthy" && state == "running") {
       state = field(object, "health") == "none" ? "running without health checks"
                                                 : field(object, "health");
@@ -75,7 +88,7 @@ ControlReply wait_for_state(const Options& options, Selectable kind, NameSelecti
       // A VM that leaves its node must not drop out of the selection and so count as done.
       selection = {};
       for (const Json& object : objects) selection.names.insert(field(object, "name"));
-      result.notices = unmet_conditions(status.at("cluster"), objects, condition);
+      result.notices = unmet_conditions(status, objects, condition);
       if (result.notices.empty()) {
         return {ReplyCode::done, {notice::ctl_wait_done(selection.names, condition)}};
       }

@@ -61,6 +61,9 @@ CLUSTERD_NOTICE(reply_cancel_too_late, (vm, node),
                 "Too late to cancel: {vm} has already been handed over to {node}");
 CLUSTERD_NOTICE(progress_daemon_down, (vm, node), "{vm} is waiting for clusterd on {node}");
 CLUSTERD_NOTICE(progress_no_quorum, (vm, node), "{vm} is waiting for quorum on {node}");
+CLUSTERD_NOTICE(vm_state_unconfirmed, (vm, node),
+                "The state of {vm} is unknown, because {node} is lost or does not report it. See "
+                "`clusterctl explain vm {vm}`");
 CLUSTERD_NOTICE(progress_migration, (vm, progress), "{vm}: {progress}");
 CLUSTERD_NOTICE(progress_start_failing, (vm, cause), "{vm} has not started yet: {cause}");
 
@@ -84,6 +87,7 @@ CLUSTERD_NOTICE(reply_drain_partial, (node, vms), "These VMs remain on {node}:\n
 CLUSTERD_NOTICE(reply_drain_superseded, (node), "{node} is no longer drained");
 CLUSTERD_NOTICE(remains_no_target, (vm, cause), "{vm}: {cause}");
 CLUSTERD_NOTICE(remains_not_migratable, (vm), "{vm}: it cannot be migrated in its current state");
+CLUSTERD_NOTICE(remains_unconfirmed, (vm), "{vm}: the node does not report whether it runs there");
 CLUSTERD_NOTICE(remains_stopping, (vm), "{vm}: it has not been stopped yet");
 CLUSTERD_NOTICE(remains_unmanaged, (vm), "{vm}: it is unmanaged");
 CLUSTERD_NOTICE(remains_deleted, (vm), "{vm}: it was deleted from the configuration");

@@ -11,6 +11,7 @@
 #include "clusterd/engine/readiness/apply_readiness.h"
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/core.h"
+#include "clusterd/notices/requests.h"
 
 namespace clusterd {
 namespace {
@@ -131,7 +132,9 @@ std::optional<Notice> check_migrate_command(const ClusterState& state, const VmC
     return notice::migrate_vm_not_running(vm.name);
   }
   if (body.to == source->node) {
-    return notice::migrate_already_on_node(vm.name, node_name(state, source->node));
+    const std::string node = node_name(state, source->node);
+    if (!is_reporting(state, *source)) return notice::vm_state_unconfirmed(vm.name, node);
+    return notice::migrate_already_on_node(vm.name, node);
   }
   return std::nullopt;
 }

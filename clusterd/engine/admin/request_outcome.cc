@@ -6,6 +6,7 @@
 #include "clusterd/base/overloaded.h"
 #include "clusterd/engine/backup/job_commands.h"
 #include "clusterd/engine/core/hold.h"
+#include "clusterd/engine/core/plan_queries.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/definition/partial_disks.h"
 #include "clusterd/engine/resources/holders.h"
@@ -36,9 +37,25 @@ bool is_first_check(const ClusterState& state, LogIndex& checked) {
   return std::exchange(checked, state.position.index) != state.position.index;
 }
 
+// Returns the node on which the VM is known to be active now.
 std::optional<std::string> active_node_name(const ClusterState& state, const VmState& vm) {
   const auto host = active_on(vm);
-  return host ? std::optional(node_name(state, host->node)) : std::nullopt;
+  if (!host || !is_reporting(state, *host)) return std::nullopt;
+  return node_name(state, host->node);
+}
+
+// Returns a notice if the VM was last active on a node that no longer reports it.
+std::optional<Notice> unconfirmed_notice(const ClusterState& state, const VmState& vm) {
+  const auto host = active_on(vm);
+  if (!host || is_reporting(state, *host)) return std::nullopt;
+  return notice::vm_state_unconfirmed(vm.name, node_name(state, host->node));
+}
+
+// A VM without holders may still run on a node that has not reported since it was declared.
+bool is_known_stopped(const ClusterState& state, const VmState& vm) {
+  return vm.holders.empty() && !vm.operation && std::ranges::none_of(vm.awaiting, [&](NodeId node) {
+           return may_run_unreported_vms(state, node);
+         });
 }
 
 // A client does not wait for a command that the disarmed cluster will not carry out (R28).
@@ -65,7 +82,7 @@ std::optional<ControlReply> start_reply(const ClusterState& state, const VmId& i
                                         LogIndex& checked) {
   const VmState& vm = state.vms.at(id);
   const auto host = active_on(vm);
-  if (host && !vm.operation && !vm.restart_requested &&
+  if (host && is_reporting(state, *host) && !vm.operation && !vm.restart_requested &&
       vm.holders.at(*host).state == DomainState::running) {
     return done_reply(notice::reply_vm_running(vm.name, node_name(state, host->node)));
   }
@@ -91,6 +108,7 @@ std::optional<ControlReply> migrate_reply(const ClusterState& state, const WaitF
     return failure_reply(notice::reply_migration_failed(vm.name, node, vm.migration.problem));
   }
   if (!vm.migration.requested) {
+    if (auto unconfirmed = unconfirmed_notice(state, vm)) return failure_reply(*unconfirmed);
     if (!node) return failure_reply(notice::reply_vm_not_running(vm.name));
     const bool arrived = !wait.to || wait.to == active_on(vm)->node;
     return (arrived ? done_reply : failure_reply)(notice::reply_vm_running(vm.name, node));
@@ -130,7 +148,7 @@ std::optional<ControlReply> vm_reply(const ClusterState& state, const WaitForVm&
       if (desired(vm) != DesiredState::stopped) {
         return failure_reply(notice::reply_stop_superseded(vm.name));
       }
-      if (!idle) return disarmed_reply(state, vm);
+      if (!is_known_stopped(state, vm)) return disarmed_reply(state, vm);
       return done_reply(notice::reply_vm_stopped(vm.name));
     case migrate:
       return migrate_reply(state, wait, now, checked);
@@ -161,6 +179,10 @@ std::optional<Notice> vm_progress(const ClusterState& state, const VmState& vm, 
       return notice::progress_no_quorum(vm.name, node_name(state, host.node));
     }
   }
+  if (auto unconfirmed = unconfirmed_notice(state, vm)) return unconfirmed;
+  if (const auto node = absent_possible_host(state, vm)) {
+    return notice::vm_state_unconfirmed(vm.name, node_name(state, *node));
+  }
   const auto blocked = report_start_blocked(state, vm, now);
   if (!blocked) return std::nullopt;
   return notice::progress_start_failing(vm.name, describe(blocked->cause.error, {}));
@@ -174,7 +196,7 @@ WaitOutcome shutdown_outcome(const ClusterState& state) {
     if (desired(vm) == DesiredState::unmanaged && active_on(vm)) {
       unmanaged.push_back(notice::reply_domain_on_node(vm.name, std::nullopt));
     }
-    if (desired(vm) != DesiredState::stopped || (vm.holders.empty() && !vm.operation)) continue;
+    if (desired(vm) != DesiredState::stopped || is_known_stopped(state, vm)) continue;
     if (vm.stops_failed > 0) {
       return failure_reply(notice::reply_stop_failed(vm.name, vm.failures.reason));
     }
@@ -220,6 +242,21 @@ std::vector<Notice> unplanned_vms(const ClusterState& state, NodeId node,
   }
   for (const auto& [id, domain] : state.nodes.at(node).facts.undeclared) {
     vms.push_back(notice::remains_undeclared(domain.name));
+  }
+  return vms;
+}
+
+// Returns the VMs that may be active on a node whose daemon is gone, so that a drain can neither
+// move them nor confirm that they have left.
+std::vector<Notice> unconfirmed_vms(const ClusterState& state, NodeId node) {
+  std::vector<Notice> vms;
+  if (synced_member(state, node) != nullptr) return vms;
+  for (const auto& [id, vm] : state.vms) {
+    const auto on_node = [&](const auto& holder) { return holder.first.node == node; };
+    if (std::ranges::any_of(vm.holders, on_node) ||
+        (vm.awaiting.contains(node) && may_run_unreported_vms(state, node))) {
+      vms.push_back(notice::remains_unconfirmed(vm.name));
+    }
   }
   return vms;
 }
@@ -272,6 +309,9 @@ WaitOutcome drain_outcome(const ClusterState& state, NodeId node, ClusterTime no
     if (auto disarmed = disarm_notice(state)) return failure_reply(std::move(*disarmed));
     return StillWaiting{notice::progress_drain(name, leaving)};
   }
+  if (const auto unconfirmed = unconfirmed_vms(state, node); !blocked && !unconfirmed.empty()) {
+    return failure_reply(notice::reply_drain_partial(name, unconfirmed));
+  }
   if (remaining.empty()) return done_reply(notice::reply_drain_done(name));
   return (blocked ? failure_reply : done_reply)(notice::reply_drain_partial(name, remaining));
 }
@@ -285,6 +325,23 @@ WaitOutcome restore_outcome(const ClusterState& state, const VmId& id, ClusterTi
     return StillWaiting{notice::progress_restore(vm.name, restore_progress(state, id, now))};
   }
   return StillWaiting{job_progress(state, job->first)};
+}
+
+// The operation may have ended long ago, if the command only repeats it. Its success implies that
+// the VMs run, so it is not reported while the node of one of them is lost.
+WaitOutcome plan_outcome(const ClusterState& state, const WaitForPlan& wait) {
+  std::optional<ControlReply> reply = ControlReply{};
+  if (wait.operation) reply = operation_reply(state, wait.plan, *wait.operation);
+  if (!reply) return StillWaiting{operation_progress(state, wait.plan)};
+  const PlanState* plan = plan_state(state, wait.plan);
+  if (reply->code != ReplyCode::done || plan == nullptr) return *reply;
+  for (const auto& [id, member] : plan->vms) {
+    if (!state.vms.contains(id)) continue;
+    if (auto unconfirmed = unconfirmed_notice(state, state.vms.at(id))) {
+      return ControlReply{ReplyCode::unknown, {std::move(*unconfirmed)}};
+    }
+  }
+  return *reply;
 }
 
 }  // namespace
@@ -317,11 +374,9 @@ WaitOutcome evaluate_wait(const ClusterState& state, const WaitCondition& condit
                    return StillWaiting{std::get<Notice>(std::move(reply))};
                  },
                  [&](const WaitForPlan& wait) -> WaitOutcome {
-                   if (!wait.until_end || !wait.operation) return ControlReply{};
+                   if (!wait.until_end) return ControlReply{};
                    if (!is_first_check(state, checked)) return StillWaiting{};
-                   if (auto reply = operation_reply(state, wait.plan, *wait.operation))
-                     return *reply;
-                   return StillWaiting{operation_progress(state, wait.plan)};
+                   return plan_outcome(state, wait);
                  },
                  [&](const WaitForChecks&) { return checks_outcome(state); },
                  [&](const WaitForShutdown&) -> WaitOutcome {

@@ -291,7 +291,7 @@ void RequestTracker::request_plan(StepContext& context, const ClientRequest& eve
   const ClusterState& state = context.state();
   if (!request.dry_run || !context.may_act()) {
     enqueue(context, event, order_of(state, request, context.cluster_now()),
-            WaitForPlan{request.plan, request.wait});
+            WaitForPlan{request.plan, request.wait && request.kind != SiteOpKind::cancel});
   } else if (auto blocker = site_command_blocker(state, request)) {
     reject_request(context, event.client, std::move(*blocker));
   } else {

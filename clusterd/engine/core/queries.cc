@@ -188,6 +188,11 @@ std::optional<NodeBoot> active_on(const VmState& vm) {
   return std::nullopt;
 }
 
+bool is_reporting(const ClusterState& state, const NodeBoot& host) {
+  const Member* member = synced_member(state, host.node);
+  return member != nullptr && member->boot == host.boot && member->inventory_done;
+}
+
 std::optional<NodeId> coordinator(const ClusterState& state) {
   std::optional<NodeId> first;
   for (const auto& [id, member] : state.view.members) {
@@ -376,6 +381,13 @@ std::optional<ClusterTime> quarantined_until(const NodeState& node, ClusterTime 
   // The quarantine ends when the oldest of the last kUncleanExits exits leaves the window.
   const ClusterTime until = exits[exits.size() - kUncleanExits] + kUncleanWindow;
   return until > now ? std::optional(until) : std::nullopt;
+}
+
+std::optional<NodeId> absent_possible_host(const ClusterState& state, const VmState& vm) {
+  for (const NodeId id : vm.awaiting) {
+    if (member_of(state, id) == nullptr && may_run_unreported_vms(state, id)) return id;
+  }
+  return std::nullopt;
 }
 
 bool had_undeclared(const NodeState& node, const VmId& vm) {

@@ -119,6 +119,9 @@ namespace clusterd {
 [[nodiscard]] bool is_active(DomainState state);
 // Returns a holder that reported the VM as active, or nullopt.
 [[nodiscard]] std::optional<NodeBoot> active_on(const VmState& vm);
+// Returns true if this boot is a synced member that has listed its domains. Otherwise its entries
+// in VmState::holders are only the last known state.
+[[nodiscard]] bool is_reporting(const ClusterState& state, const NodeBoot& host);
 // Returns why a domain in this state is paused, or nullopt if it is not paused.
 [[nodiscard]] std::optional<Notice> pause_reason(DomainState state);
 // Returns true for the phases of a live migration.
@@ -135,6 +138,9 @@ namespace clusterd {
 // it does, or nullopt. The VM must not be started before that report (R5).
 [[nodiscard]] std::optional<Notice> missing_report(const ClusterState& state, const VmId& id,
                                                    const VmState& vm);
+// Returns a node that may run the newly declared VM, and has no daemon that could report it.
+[[nodiscard]] std::optional<NodeId> absent_possible_host(const ClusterState& state,
+                                                         const VmState& vm);
 // Returns true if the node listed the domain as undeclared, or if its list was truncated.
 [[nodiscard]] bool had_undeclared(const NodeState& node, const VmId& vm);
 

@@ -115,7 +115,7 @@ VmCondition domain_condition(const ClusterState& state, const VmState& vm, const
   const DomainState domain = vm.holders.at(host).state;
   switch (domain) {
     case DomainState::running:
-      if (in_view(state, host)) return {VmStatus::running};
+      if (in_view(state, host) && synced_member(state, host.node)) return {VmStatus::running};
       return {VmStatus::running, notice::vm_daemon_down()};
     case DomainState::paused:
     case DomainState::paused_io_error:
@@ -265,6 +265,7 @@ VmCondition vm_condition(const ClusterState& state, const VmId& id, const VmStat
   if (!vm.holders.empty()) return {VmStatus::unknown, notice::vm_not_reported_yet()};
   if (vm.restraints.plan >= PlanGate::closed) return {VmStatus::stopped, plan_blocker(state, id)};
   if (desired(vm) != DesiredState::running) {
+    if (absent_possible_host(state, vm)) return {VmStatus::unknown, missing_report(state, id, vm)};
     return {VmStatus::stopped, vm.restraints.parked ? shutdown_notice(state) : std::nullopt};
   }
   if (vm.guest_off) return {VmStatus::stopped, notice::vm_shut_down_by_guest(vm.name)};
