@@ -13,6 +13,7 @@
 #include "clusterd/notices/backup_status.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/scripting.h"
+#include "clusterd/notices/status.h"
 
 namespace clusterd::ctl {
 namespace {
@@ -32,6 +33,8 @@ constexpr std::string_view kCriticalAlarms[] = {"after_start_failed",
                                                 "alarm_node_lost",
                                                 "alarm_node_replaced",
                                                 "alarm_pacemaker_running",
+                                                "alarm_ring_stalled",
+                                                "alarm_ring_unconfirmed",
                                                 "alarm_site_not_paired",
                                                 "alarm_site_operation_retrying",
                                                 "alarm_site_unreachable",
@@ -111,6 +114,10 @@ HealthResult assess_cluster_health(const Json& status) {
     return only(PluginStatus::critical, notice::monitor_not_initialized());
   }
   if (!cluster.at("synced").get<bool>()) {
+    for (const Json& alarm : status.at("alarms")) {
+      if (field(alarm, "code") != notice::alarm_ring_stalled.name) continue;
+      return only(PluginStatus::critical, notice::alarm_ring_stalled());
+    }
     return only(PluginStatus::unknown, notice::monitor_not_synced());
   }
   HealthResult result;

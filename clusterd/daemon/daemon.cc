@@ -37,6 +37,7 @@
 #include "clusterd/notices/daemon.h"
 #include "clusterd/notices/pairing.h"
 #include "clusterd/notices/render.h"
+#include "clusterd/notices/status.h"
 #include "clusterd/runtime/driver.h"
 #include "clusterd/runtime/log_limiter.h"
 #include "clusterd/runtime/metrics_collector.h"
@@ -134,6 +135,11 @@ void Daemon::consume(Event event) {
     if (kind == RequestKind::host_query) {
       return host_queries_->start(request->client, request->request);
     }
+    // The command would time out, and might take effect much later.
+    if (kind == RequestKind::change && corosync_->ring().is_stalled(boottime())) {
+      return control_->reply(request->client,
+                             {ReplyCode::unavailable, {notice::ring_not_delivering()}});
+    }
     // The daemon exits if its queue of unsent group messages overflows, so operator commands may
     // use only a quarter of it.
     if (kind == RequestKind::change && driver_->unsent() > Outbox::kMaxWaiting / 4) {
@@ -183,6 +189,7 @@ Daemon::LogFunction Daemon::on_listener_change() {
 
 LocalView Daemon::with_daemon_facts(LocalView local) const {
   local.detection = detection_;
+  corosync_->ring().report(local, boottime());
   if (host_.runs_pacemaker) local.alarms.push_back(notice::alarm_pacemaker_running());
   for (const HttpListener* listener :
        {&metrics_server_->listener(), web_ ? &web_->listener() : nullptr}) {
@@ -406,7 +413,7 @@ Status Daemon::make_driver(const NodeIdentity& self) {
     metrics_->publish(std::move(ring));
   };
   corosync_ = std::make_unique<CorosyncLink>(
-      loop_, *driver_, [this] { wake(); }, options);
+      loop_, self.node, *driver_, [this] { wake(); }, options);
   group_.set(&corosync_->group());
   return ok_status();
 }

@@ -7,21 +7,52 @@
 #include <utility>
 
 #include "clusterd/adapters/corosync/corosync_group.h"
+#include "clusterd/runtime/ring_monitor.h"
+#include "fencing/watchdog/boottime.h"
 
 namespace clusterd {
 
 // Owns the group and passes its events to the driver. After each event it calls `wake`, because the
-// driver only queues them.
+// driver only queues them. It also exchanges the probes of a RingMonitor, and calls `wake` when the
+// monitor's findings change.
 class CorosyncLink final : private GroupListener {
  public:
-  CorosyncLink(Loop& loop, GroupListener& driver, std::function<void()> wake,
+  CorosyncLink(Loop& loop, NodeId self, GroupListener& driver, std::function<void()> wake,
                const CorosyncGroup::Options& options)
-      : driver_(driver), wake_(std::move(wake)), group_(loop, *this, options) {}
+      : loop_(loop),
+        driver_(driver),
+        wake_(std::move(wake)),
+        ring_(self, boottime()),
+        group_(loop, *this, options) {
+    probe();
+  }
+  ~CorosyncLink() override { loop_.cancel_timer(probe_timer_); }
+  CorosyncLink(const CorosyncLink&) = delete;
+  CorosyncLink& operator=(const CorosyncLink&) = delete;
 
   [[nodiscard]] CorosyncGroup& group() { return group_; }
+  [[nodiscard]] const RingMonitor& ring() const { return ring_; }
 
  private:
+  void probe_in(Duration pause) {
+    loop_.cancel_timer(probe_timer_);
+    probe_timer_ = loop_.add_timer(pause, [this] { probe(); });
+  }
+  void probe() {
+    // A probe that Corosync does not accept never comes back, which the monitor reports.
+    static_cast<void>(group_.multicast(ring_.probe(boottime())));
+    probe_in(RingMonitor::kInterval);
+    wake_on_new_findings();
+  }
+  void wake_on_new_findings() {
+    const Instant now = boottime();
+    const Findings findings{ring_.is_stalled(now), ring_.unconfirmed(now)};
+    if (std::exchange(findings_, findings) != findings) wake_();
+  }
+
   void on_view(const ViewChanged& view) override {
+    ring_.on_view(view);
+    if (ring_.is_stalled(boottime())) probe_in(Duration(1));  // commands are rejected until then
     driver_.on_view(view);
     wake_();
   }
@@ -34,6 +65,7 @@ class CorosyncLink final : private GroupListener {
     wake_();
   }
   void on_message(GroupMember sender, std::string_view bytes) override {
+    if (ring_.on_message(sender.node, bytes, boottime())) return wake_on_new_findings();
     driver_.on_message(sender, bytes);
     wake_();
   }
@@ -46,8 +78,14 @@ class CorosyncLink final : private GroupListener {
     wake_();
   }
 
+  using Findings = std::pair<bool, FlatSet<NodeId>>;
+
+  Loop& loop_;
   GroupListener& driver_;
   std::function<void()> wake_;
+  RingMonitor ring_;
+  Findings findings_;
+  Loop::TimerId probe_timer_ = Loop::kNoTimer;
   CorosyncGroup group_;
 };
 

@@ -48,6 +48,13 @@ CLUSTERD_NOTICE(stale_not_synced, (state),
                 "last known state: {state}; the reporting node is not synced");
 CLUSTERD_NOTICE(stale_no_quorum, (state),
                 "last known state: {state}; the reporting node has no quorum");
+CLUSTERD_NOTICE(stale_ring_stalled, (state),
+                "last known state: {state}; Corosync delivers no messages to the reporting node");
+CLUSTERD_NOTICE(stale_node_unconfirmed, (state, node),
+                "last known state: {state}; {node} does not confirm that it receives messages");
+CLUSTERD_NOTICE(ring_not_delivering, (),
+                "Corosync delivers no messages to this node, so the state of the cluster is "
+                "unknown. Check `clusterctl status` on the other nodes");
 
 // Why an operation was started.
 CLUSTERD_NOTICE(cause_desired, (), "to reach the desired state");
@@ -132,12 +139,20 @@ CLUSTERD_NOTICE(explain_not_synced, (reason),
 CLUSTERD_NOTICE(explain_last_failure, (failure), "last failure: {failure}");
 CLUSTERD_NOTICE(explain_not_balanced, (reason), "currently exempt from balancing: {reason}");
 CLUSTERD_NOTICE(explain_runs_here, (), "the VM runs here");
+CLUSTERD_NOTICE(explain_last_seen_here, (), "the VM was last reported here");
 CLUSTERD_NOTICE(explain_start_failed, (error), "the last start failed: {error}");
 
 // Alarms.
 CLUSTERD_NOTICE(alarm_node_fenced_but_alive, (node, reason),
                 "Node {node} is fenced but alive: {reason}");
 CLUSTERD_NOTICE(alarm_node_replaced, (node, reason), "Node {node} was replaced: {reason}");
+CLUSTERD_NOTICE(alarm_ring_stalled, (),
+                "The Corosync ring has stopped delivering messages to this node, so failures are "
+                "neither detected nor recovered. Check that Corosync responds, and that all of its "
+                "links pass large frames");
+CLUSTERD_NOTICE(alarm_ring_unconfirmed, (node),
+                "Node {node} does not confirm that it receives Corosync messages. Check that its "
+                "clusterd responds, and that the Corosync links pass large frames");
 CLUSTERD_NOTICE(alarm_node_daemon_down, (node, reason),
                 "Node {node} has no working daemon: {reason}");
 CLUSTERD_NOTICE(alarm_node_lost, (node, reason), "Node {node} is lost: {reason}");

@@ -82,7 +82,8 @@ struct MetricsSnapshot {
   };
 
   bool quorate = false;
-  bool synced = false;  // false if the other values may be outdated
+  bool synced = false;        // false if the other values may be outdated
+  bool ring_delivers = true;  // to this node and, as far as it knows, to every other member
   bool armed = true;
   bool recording = false;  // the controller's inputs are being recorded for replay
   std::uint64_t epoch = 0;

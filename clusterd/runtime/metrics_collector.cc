@@ -102,6 +102,9 @@ MetricsSnapshot snapshot_of(const ClusterState& state, const LocalView& local, C
   snapshot.alarms = report.alarms.size();
   for (const Notice& alarm : report.alarms) {
     if (alarm == notice::alarm_node_renamed) ++snapshot.renamed_nodes;
+    if (alarm == notice::alarm_ring_stalled || alarm == notice::alarm_ring_unconfirmed) {
+      snapshot.ring_delivers = false;
+    }
     if (alarm == notice::alarm_pacemaker_running) snapshot.pacemaker_running = true;
   }
   for (const auto& [exposure, count] : unprotected_vms(state, local.quorate)) {
@@ -200,8 +203,8 @@ void HistoryCounter::observe(const ClusterState& state, const FailoverRecord& re
 }
 
 bool MetricsCollector::update(const ClusterState& state, const LocalView& local) {
-  const Inputs inputs{state.position, state.time,  local.quorate,
-                      local.active,   local.group, local.alarms.size()};
+  const Inputs inputs{state.position, state.time,          local.quorate,      local.active,
+                      local.group,    local.alarms.size(), local.ring_stalled, local.unconfirmed};
   if (last_inputs_ == inputs) return false;
   last_inputs_ = inputs;
   history_.update(state, local.active);

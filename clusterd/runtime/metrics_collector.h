@@ -66,6 +66,8 @@ class MetricsCollector {
     bool active = false;
     FlatSet<NodeId> group;
     std::size_t local_alarms = 0;
+    bool ring_stalled = false;
+    FlatSet<NodeId> unconfirmed;
     friend bool operator==(const Inputs&, const Inputs&) = default;
   };
 

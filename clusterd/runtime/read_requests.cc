@@ -16,6 +16,7 @@
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/daemon.h"
 #include "clusterd/notices/plans.h"
+#include "clusterd/notices/requests.h"
 #include "clusterd/notices/runtime.h"
 
 namespace clusterd {
@@ -109,6 +110,20 @@ ControlReply history_reply(const GetHistory& wanted, const ClusterState& state, 
   return payload_reply(history_json(wanted, old.value(), recent));
 }
 
+// These queries report a result, such as "no changes" or "a failover would work", that their reply
+// cannot mark as outdated. A forecast remains available without quorum, which it takes into
+// account.
+std::optional<Notice> stale_query_blocker(const ControlRequest& request, const ClusterState& state,
+                                          const LocalView& local) {
+  const bool outdated = std::holds_alternative<WhatIf>(request)
+                            ? local.ring_stalled
+                            : (std::holds_alternative<CheckPlan>(request) ||
+                               std::holds_alternative<ApplyConfiguration>(request)) &&
+                                  !local.active && state.cluster != ClusterId{};
+  if (!outdated) return std::nullopt;
+  return local.waiting.value_or(notice::request_node_unavailable());
+}
+
 }  // namespace
 
 ControlReply serve_query(const ControlRequest& request, const ClusterState& state,
@@ -119,6 +134,9 @@ ControlReply serve_query(const ControlRequest& request, const ClusterState& stat
     const bool dry_run = std::holds_alternative<ApplyConfiguration>(request);
     return {dry_run ? ReplyCode::rejected : ReplyCode::usage,
             {notice::control_request_invalid(*problem)}};
+  }
+  if (auto cause = stale_query_blocker(request, state, local)) {
+    return {ReplyCode::unavailable, {std::move(*cause)}};
   }
   return std::visit(
       overloaded{

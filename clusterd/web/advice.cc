@@ -20,6 +20,8 @@ constexpr Advice kAdvice[] = {
     {"alarm_node_replaced", "FencedNodeAlive",
      "Only after you have verified that the old machine is powered off",
      "clusterctl node confirm-dead {node}"},
+    {"alarm_ring_stalled", "RingStalled", "Find the cause", "journalctl -u corosync"},
+    {"alarm_ring_unconfirmed", "RingStalled", "Run on the affected node", "clusterctl status"},
     {"alarm_node_daemon_down", "DaemonDown", "Run on the affected node",
      "systemctl restart clusterd"},
     {"alarm_node_lost", "FencingStalled", "Test the fence devices", "clusterctl fence-test {node}"},

@@ -184,6 +184,11 @@ Headline cluster_headline(const Json& status, const Totals& totals) {
   if (!cluster.at("quorate")) {
     return {bad, "no_quorum", "This node has no quorum and cannot start VMs"};
   }
+  for (const Json& alarm : status.at("alarms")) {
+    if (alarm.at("code") == "alarm_ring_stalled" || alarm.at("code") == "alarm_ring_unconfirmed") {
+      return {bad, "ring_stalled", "Corosync messages are not being delivered"};
+    }
+  }
   if (!cluster.at("synced")) {
     return {warn, "not_synced", "This node is not synced with the cluster"};
   }

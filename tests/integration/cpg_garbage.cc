@@ -76,7 +76,9 @@ void Garbage::deliver(cpg_handle_t handle, const cpg_name*, std::uint32_t node, 
   if (node == self.node_ && pid == static_cast<std::uint32_t>(getpid())) {
     ++self.own_;
   } else if (self.captured_.size() < kMaxTemplates && size > kHeader && size <= kLongest) {
-    self.captured_.emplace_back(static_cast<const char*>(bytes), size);
+    // The daemons do not decode the padding of a ring probe, so a flipped bit in it has no effect.
+    const std::string_view message(static_cast<const char*>(bytes), size);
+    if (!message.starts_with("CLDP")) self.captured_.emplace_back(message);
   }
 }
 

@@ -107,12 +107,15 @@ void report_operations(const ClusterState& state, StatusReport& report) {
   }
 }
 
-ExplainReport::Candidate explain_node(const ClusterState& state, const VmId& id, NodeId node,
-                                      ClusterTime now) {
+ExplainReport::Candidate explain_node(const ClusterState& state, const LocalView& local,
+                                      const VmId& id, NodeId node, ClusterTime now) {
   const VmState& vm = state.vms.at(id);
   ExplainReport::Candidate candidate{node_name(state, node), true};
   if (const auto host = active_on(vm); host && host->node == node) {
-    candidate.reason = notice::explain_runs_here();
+    candidate.fits =
+        local.active && !local.unconfirmed.contains(node) && is_reporting(state, *host);
+    candidate.reason =
+        candidate.fits ? notice::explain_runs_here() : notice::explain_last_seen_here();
   } else if (const auto exclusion = check_constraints(state, id, node, now)) {
     candidate.fits = false;
     candidate.reason = describe(*exclusion);
@@ -182,7 +185,7 @@ std::optional<ExplainReport> explain_vm(const ClusterState& state, const LocalVi
   ExplainReport report;
   report.vm = report_vm(state, local, id, outlook, now);
   report.vm.readiness = ReadyNodes(state, now).report(vm);
-  mark_if_stale(local, report.vm);
+  mark_if_stale(state, local, report.vm);
   std::vector<Notice>& reasons = report.reasons;
   if (!local.active) reasons.push_back(notice::explain_not_synced(local.waiting));
   if (report.vm.reason) reasons.push_back(*report.vm.reason);
@@ -204,7 +207,7 @@ std::optional<ExplainReport> explain_vm(const ClusterState& state, const LocalVi
   }
   for (const auto& [node_id, node] : state.nodes) {
     if (is_removed_node(state, node_id)) continue;
-    report.nodes.push_back(explain_node(state, id, node_id, now));
+    report.nodes.push_back(explain_node(state, local, id, node_id, now));
   }
   for (auto event = state.history.rbegin(); event != state.history.rend(); ++event) {
     if (event->second.vm != id) continue;

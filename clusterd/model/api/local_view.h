@@ -31,6 +31,8 @@ struct LocalView {
   // unknown.
   std::map<VmId, VmReplication> replication = {};
   std::shared_ptr<const LoadSamples> load = {};  // may be null
+  bool ring_stalled = false;         // Corosync has not delivered recently; `active` is then false
+  FlatSet<NodeId> unconfirmed = {};  // members of `group` that do not confirm delivery
 };
 
 }  // namespace clusterd

@@ -84,7 +84,7 @@ enum class NodeStatus : std::uint8_t {
   fenced_but_alive,  // confirmed dead, but there is a sign of life from the same boot
   replaced,          // another machine uses the name, and the previous one is not confirmed dead
   offline,           // shut down cleanly
-  unknown,           // the reporting node is not synced
+  unknown,           // the reporting node has no current information about it
 };
 constexpr NodeStatus enum_last(NodeStatus) {
   return NodeStatus::unknown;
@@ -347,7 +347,7 @@ struct StatusReport {
   bool wait_for_all = false;             // Corosync's option is enabled on every member
   std::optional<Notice> blocked_by;      // why the cluster does not start VMs now
   std::vector<Notice> alarms;            // the most severe first
-  std::optional<ReserveReport> reserve;  // nullopt until the cluster is initialized
+  std::optional<ReserveReport> reserve;  // nullopt before `init`, or if the ring is stalled
   std::vector<NodeReport> nodes;
   std::vector<VmReport> vms;
   std::vector<OperationReport> operations;

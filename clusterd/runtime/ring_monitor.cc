@@ -1,0 +1,75 @@
+#include "clusterd/runtime/ring_monitor.h"
+
+#include <algorithm>
+#include <cstdint>
+#include <cstring>
+#include <utility>
+
+#include "clusterd/base/prng.h"
+#include "clusterd/notices/status.h"
+
+namespace clusterd {
+namespace {
+
+// A probe has the magic number, one byte that is 1 if the sender receives its own probes, the time
+// of sending, and padding. Only the sender reads the time, so its byte order does not matter.
+constexpr std::string_view kProbeMagic = "CLDP";
+constexpr std::size_t kProbeFlagAt = kProbeMagic.size();
+constexpr std::size_t kProbeTimeAt = kProbeFlagAt + 1;
+
+}  // namespace
+
+std::string RingMonitor::probe(Instant now) const {
+  std::string bytes(kProbeMagic);
+  bytes += now - proven_at_ < 3 * kInterval ? '\1' : '\0';
+  // Constant padding would shrink to a small frame with knet's compression.
+  for (Prng padding(0); bytes.size() < kProbeSize;) bytes += static_cast<char>(padding.next());
+  const std::int64_t sent = now.time_since_epoch().count();
+  std::memcpy(bytes.data() + kProbeTimeAt, &sent, sizeof sent);
+  return bytes;
+}
+
+// Corosync delivers in order, so a probe that comes back proves that this node has received all
+// earlier messages. It does not prove that any other node has: their own probes report that.
+bool RingMonitor::on_message(NodeId sender, std::string_view bytes, Instant now) {
+  if (bytes.size() != kProbeSize || !bytes.starts_with(kProbeMagic)) return false;
+  if (sender != self_) {
+    if (bytes[kProbeFlagAt] == '\1' && missed_.contains(sender)) missed_[sender] = 0;
+    return true;
+  }
+  std::int64_t milliseconds = 0;
+  std::memcpy(&milliseconds, bytes.data() + kProbeTimeAt, sizeof milliseconds);
+  const Instant sent{Duration(milliseconds)};
+  if (sent <= proven_at_ || sent > now) return true;
+  proven_at_ = sent;
+  // Whatever delayed this probe may have delayed those of the other members too.
+  const bool late = now - sent >= kInterval;
+  for (auto& [node, missed] : missed_) missed = late ? 0 : std::min(missed + 1, kMaxMissed);
+  return true;
+}
+
+void RingMonitor::on_view(const ViewChanged& view) {
+  missed_.clear();
+  for (const GroupMember& member : view.members) {
+    if (member.node != self_) missed_[member.node] = 0;
+  }
+}
+
+FlatSet<NodeId> RingMonitor::unconfirmed(Instant now) const {
+  FlatSet<NodeId> nodes;
+  for (const auto& [node, missed] : missed_) {
+    if (missed == kMaxMissed && !is_stalled(now)) nodes.insert(node);
+  }
+  return nodes;
+}
+
+void RingMonitor::report(LocalView& local, Instant now) const {
+  local.unconfirmed = unconfirmed(now);
+  if (!is_stalled(now)) return;
+  local.ring_stalled = true;
+  local.active = false;
+  local.group.clear();
+  local.waiting = notice::ring_not_delivering();
+}
+
+}  // namespace clusterd
