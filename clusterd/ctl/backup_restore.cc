@@ -73,10 +73,37 @@ bool confirm_overwrite(const Options& options, const std::string& vm, const move
   return prompt(options, text + "Enter the name of the VM to continue: ") == vm;
 }
 
+void append_notices(ControlReply& reply, const ControlReply& other) {
+  reply.notices.insert(reply.notices.end(), other.notices.begin(), other.notices.end());
+}
+
+// Admission control rejects the start of a restored VM until the other nodes have found its disks.
+// The node that wrote them records their storage in the first round, and the others compare theirs
+// in the second one (R33).
+void await_readiness(const Options& options, ControlReply& reply) {
+  for (int round = 0; round < 2; ++round) {
+    const ControlReply checked = send_request(options, ClusterCommand{ClusterCommandKind::recheck});
+    if (checked.code != ReplyCode::done) return append_notices(reply, checked);
+  }
+}
+
+// Fills `sources` from the values of --disk. Returns a reply if one of them is invalid.
+std::optional<ControlReply> parse_sources(const RestoreArguments& arguments,
+                                          std::map<std::string, std::string>& sources) {
+  for (const std::string& disk : arguments.disks) {
+    const std::size_t equals = disk.find('=');
+    const bool valid = equals != std::string::npos && equals + 1 < disk.size() &&
+                       sources.emplace(disk.substr(0, equals), disk.substr(equals + 1)).second;
+    if (!valid) return ControlReply{ReplyCode::usage, {notice::ctl_restore_invalid_disk(disk)}};
+  }
+  return std::nullopt;
+}
+
 ControlReply restore_in_place(const Options& options, const RestoreArguments& arguments,
                               const mover::PointContent& content, RestoreOrder order) {
   const std::string& vm = arguments.vm;
-  if (!arguments.disks.empty()) return refusal(notice::ctl_restore_declared(vm));
+  std::map<std::string, std::string> named;
+  if (auto invalid = parse_sources(arguments, named)) return *invalid;
   const auto fetched = fetch_domain(options, vm);
   if (const auto* failed = std::get_if<ControlReply>(&fetched)) return *failed;
   const auto& domain = std::get<DomainFacts>(fetched);
@@ -86,12 +113,18 @@ ControlReply restore_in_place(const Options& options, const RestoreArguments& ar
   auto disks = find_destinations(content.manifest, arguments.skip, vm, domain);
   if (const auto* problem = std::get_if<Notice>(&disks)) return refusal(*problem);
   order.disks = std::get<RestoreDestinations>(std::move(disks));
+  if (auto problem = check_same_disks(content.manifest, order.disks, named, vm, domain)) {
+    return refusal(*problem);
+  }
   if (!arguments.overwrite && !confirm_overwrite(options, vm, content.point, order, domain)) {
     return refusal(notice::ctl_restore_not_confirmed(vm));
   }
   for (auto& [target, disk] : order.disks) disk.overwrite = true;
   order.overwrite_firmware = true;
-  return follow_backup_job(options, RestoreRequest{vm, order, false, arguments.discard_writes});
+  ControlReply reply =
+      follow_backup_job(options, RestoreRequest{vm, order, false, arguments.discard_writes});
+  if (reply.code == ReplyCode::done) await_readiness(options, reply);
+  return reply;
 }
 
 // Replaces the declaration `before` of the VM with `after`; nullptr stands for none. Fails if the
@@ -122,10 +155,6 @@ ControlReply swap_declaration(const Options& options, const NewVm& vm, const VmD
   }
 }
 
-void append_notices(ControlReply& reply, const ControlReply& other) {
-  reply.notices.insert(reply.notices.end(), other.notices.begin(), other.notices.end());
-}
-
 // Deletes the VM of a restore that has changed no disk. If it stayed declared, repeating the
 // command would be a restore in place, which may overwrite the paths that came from the point.
 void undo_declaration(const Options& options, const NewVm& vm, const VmDeclaration& stopped,
@@ -137,28 +166,12 @@ void undo_declaration(const Options& options, const NewVm& vm, const VmDeclarati
   reply.notices.push_back(notice::ctl_restore_left_declared(vm.name));
 }
 
-// Admission control rejects the start of a restored VM until the other nodes have found its disks.
-// The node that wrote them records their storage in the first round, and the others compare theirs
-// in the second one (R33).
-void await_readiness(const Options& options, ControlReply& reply) {
-  for (int round = 0; round < 2; ++round) {
-    const ControlReply checked = send_request(options, ClusterCommand{ClusterCommandKind::recheck});
-    if (checked.code != ReplyCode::done) return append_notices(reply, checked);
-  }
-}
-
 ControlReply restore_new_vm(const Options& options, const RestoreArguments& arguments,
                             const Configuration& config, const mover::Manifest& manifest,
                             RestoreOrder order) {
   NewVmOptions wanted{.skip = arguments.skip, .overwrite = arguments.overwrite};
   if (!arguments.copy.empty()) wanted.copy = {arguments.copy, random_uuid()};
-  for (const std::string& disk : arguments.disks) {
-    const std::size_t equals = disk.find('=');
-    const bool valid =
-        equals != std::string::npos && equals + 1 < disk.size() &&
-        wanted.sources.emplace(disk.substr(0, equals), disk.substr(equals + 1)).second;
-    if (!valid) return {ReplyCode::usage, {notice::ctl_restore_invalid_disk(disk)}};
-  }
+  if (auto invalid = parse_sources(arguments, wanted.sources)) return *invalid;
   auto planned = plan_new_vm(manifest, config, wanted);
   if (const auto* problem = std::get_if<Notice>(&planned)) return refusal(*problem);
   NewVm& vm = std::get<NewVm>(planned);
@@ -256,7 +269,7 @@ Command backup_restore_command() {
        {"--as", &given.copy, "Restore a copy with this name, a new UUID, MAC addresses and disks"},
        {"--instant", &given.instant, "Start the VM from the repository while its disks are copied"},
        {"--overwrite", &given.overwrite, "Confirm that the existing disks may be overwritten"},
-       {"--disk", &given.disks, "TARGET=SOURCE: the source of a disk of a new VM (repeatable)"},
+       {"--disk", &given.disks, "TARGET=SOURCE: the disk to write for this target (repeatable)"},
        {"--skip", &given.skip, "Do not restore the disk with this target (repeatable)"},
        {.name = "--original-is-off",
         .target = &given.original_is_off,

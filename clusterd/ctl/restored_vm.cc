@@ -2,6 +2,8 @@
 
 #include "clusterd/config/declarations_file.h"
 #include "clusterd/domain/domain.h"
+#include "clusterd/domain/source.h"
+#include "clusterd/model/config/disk_identity.h"
 #include "clusterd/model/config/labels.h"
 #include "clusterd/notices/restore.h"
 
@@ -135,6 +137,37 @@ std::variant<RestoreDestinations, Notice> find_destinations(const mover::Manifes
   }
   if (disks.empty()) return notice::ctl_restore_no_disk();
   return disks;
+}
+
+std::optional<Notice> check_same_disks(const mover::Manifest& manifest,
+                                       const RestoreDestinations& disks,
+                                       const std::map<std::string, std::string>& named,
+                                       const std::string& vm, const DomainFacts& domain) {
+  for (const auto& [target, source] : named) {
+    const auto disk = disks.find(target);
+    const std::string identity = source.starts_with('/') ? domain::path_identity(source) : source;
+    if (disk == disks.end() || !is_same_disk(disk->second.source, identity)) {
+      return notice::ctl_restore_declared(vm);
+    }
+  }
+  auto saved = manifest.files.find(mover::kRunningDomainFile);
+  if (saved == manifest.files.end()) saved = manifest.files.find(mover::kDomainFile);
+  Devices captured;
+  if (saved != manifest.files.end()) captured = domain::read(saved->second).facts.devices;
+  const auto is_above = [](const DeviceFacts& upper, const DeviceFacts& lower) {
+    return std::ranges::any_of(
+        upper.reads, [&](const std::string& layer) { return is_same_disk(layer, lower.writes); });
+  };
+  for (const auto& [target, disk] : disks) {
+    const std::string key = std::string(kDiskKey) + target;
+    const DeviceFacts& now = domain.devices.at(key);
+    const DeviceFacts then = captured.contains(key) ? captured.at(key) : DeviceFacts{};
+    if (named.contains(target) || is_same_disk(now.writes, then.writes)) continue;
+    if (is_above(now, then) || is_above(then, now)) continue;
+    return notice::ctl_restore_other_disk(vm, target, std::string(without_servers(now.writes)),
+                                          then.writes);
+  }
+  return std::nullopt;
 }
 
 std::variant<NewVm, Notice> plan_new_vm(const mover::Manifest& manifest,

@@ -26,6 +26,14 @@ using RestoreDestinations = std::map<std::string, RestoreDestination>;
     const mover::Manifest& manifest, const std::set<std::string>& skip, const std::string& vm,
     const DomainFacts& domain);
 
+// Returns why `disks` of the declared VM must not be overwritten. Each one must be the disk from
+// which the point was taken, be above or below it in a backing chain, or be in `named`, which maps
+// targets to the sources that the operator has given. Fails if the VM lacks a named disk.
+[[nodiscard]] std::optional<Notice> check_same_disks(
+    const mover::Manifest& manifest, const RestoreDestinations& disks,
+    const std::map<std::string, std::string>& named, const std::string& vm,
+    const DomainFacts& domain);
+
 struct NewVmOptions {
   std::optional<domain::CopyIdentity> copy;    // unset: the VM keeps its identity
   std::map<std::string, std::string> sources;  // see DomainAdaptation

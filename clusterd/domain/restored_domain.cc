@@ -32,6 +32,9 @@ std::optional<std::string> source_beside(const pugi::xml_node& disk, const std::
     const std::filesystem::path file = source.attribute("file").value();
     return (file.parent_path() / (name + (qcow2 ? ".qcow2" : ".img"))).string();
   }
+  if (source.attribute("volume")) {
+    return attribute_of(source, "pool") + "/" + name + (qcow2 ? ".qcow2" : ".img");
+  }
   if (attribute_of(source, "protocol") != "rbd") return std::nullopt;
   const std::string image = attribute_of(source, "name");
   return image.substr(0, image.rfind('/') + 1) + name;

@@ -325,6 +325,10 @@ class StandbyBuilder {
     }
     if (usable) {
       add_disk_source(disk, location);
+      // Media are not replicated, and a missing one must not prevent a failover.
+      if (kind == "cdrom" && disk.child("source").attribute("file")) {
+        put(disk.child("source"), "startupPolicy", "optional");
+      }
     } else {
       put(disk, "type", "file");
     }

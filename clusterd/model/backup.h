@@ -108,11 +108,14 @@ struct BackupResult {
   std::optional<Duration> healthy_after;  // test: from the start of the copy until it passed
   std::vector<TestedCheck> checks;        // test
   bool untouched = false;                 // a failed restore has certainly written nothing
+  // restore: the disks that have lost their backing chains, and the drives whose media are missing.
+  // They become recorded changes of the VM (R31), and are not kept in the job's outcome.
+  DeviceChanges devices;
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.error, s.detail, s.point, s.bytes_read, s.bytes_written, s.quiesced, s.frozen_for,
-      s.full_read, s.points_removed, s.healthy_after, s.checks, s.untouched);
+      s.full_read, s.points_removed, s.healthy_after, s.checks, s.untouched, s.devices);
   }
   friend bool operator==(const BackupResult&, const BackupResult&) = default;
 };

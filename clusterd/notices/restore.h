@@ -25,6 +25,11 @@ CLUSTERD_NOTICE(restore_guest_survived, (vm, reason),
                 "failed for this reason: {reason}");
 CLUSTERD_NOTICE(restore_disks_accepted, (vm),
                 "An operator confirmed that the partly restored disks of {vm} are usable");
+CLUSTERD_NOTICE(restore_chain_dropped, (vm, disk),
+                "The restored disk {disk} of {vm} has all of its data, and no longer uses a "
+                "backing file");
+CLUSTERD_NOTICE(restore_medium_ejected, (vm, medium),
+                "{medium} is missing, so the restored VM {vm} starts with an empty drive");
 
 // ---- Why a restore is rejected or fails ----
 
@@ -100,6 +105,10 @@ CLUSTERD_NOTICE(ctl_restore_uuid_taken, (vm),
 CLUSTERD_NOTICE(ctl_restore_disk_missing, (vm, target),
                 "The point has the disk {target}, but {vm} has no such writable disk. Declare the "
                 "disk, or add --skip {target}");
+CLUSTERD_NOTICE(ctl_restore_other_disk, (vm, target, source, original),
+                "The disk {target} of {vm} is {source}, but the point was taken from {original}. "
+                "To overwrite {source}, add --disk {target}={source}. To keep it, add --skip "
+                "{target}");
 CLUSTERD_NOTICE(ctl_restore_unknown_target, (target), "The point has no disk {target}");
 CLUSTERD_NOTICE(ctl_restore_no_disk, (), "No disk is left to restore");
 CLUSTERD_NOTICE(ctl_restore_invalid_disk, (value),

@@ -86,6 +86,7 @@ class BackupRun {
       const libvirt::Text live(virDomainGetXMLDesc(found.get(), 0));
       if (!live) return libvirt::last_error("cannot read the domain's XML");
       xml_ = live.get();
+      request_.files[mover::kRunningDomainFile] = xml_;
     }
     for (const WritableDisk& disk : writable_disks(xml_)) {
       if (job_.exclude_disks.contains(disk.target)) continue;

@@ -15,6 +15,7 @@
 
 #include "clusterd/base/text.h"
 #include "resource-agents/backup/overlay.h"
+#include "resource-agents/libvirt/pool_volumes.h"
 #include "resource-agents/libvirt/secrets.h"
 
 namespace clusterd::backup {
@@ -78,25 +79,13 @@ class ImageReader {
     return id;
   }
 
-  Result<std::string> volume_path(const pugi::xml_node& source) {
-    const std::unique_ptr<virStoragePool, decltype(&virStoragePoolFree)> pool(
-        virStoragePoolLookupByName(session_.connection(), source.attribute("pool").value()),
-        virStoragePoolFree);
-    if (!pool) return libvirt::last_error("cannot find the storage pool");
-    const std::unique_ptr<virStorageVol, decltype(&virStorageVolFree)> volume(
-        virStorageVolLookupByName(pool.get(), source.attribute("volume").value()),
-        virStorageVolFree);
-    const libvirt::Text path(volume ? virStorageVolGetPath(volume.get()) : nullptr);
-    if (!path) return libvirt::last_error("cannot find the volume");
-    return std::string(path.get());
-  }
-
   Result<nlohmann::json> read_storage(const pugi::xml_node& element) {
     const pugi::xml_node source = element.child("source");
     const std::string type = element.attribute("type").as_string("file");
     if (type == "network") return read_network(element);
     const Result<std::string> path =
-        type == "volume" ? volume_path(source)
+        type == "volume" ? libvirt::volume_path(session_.connection(), xml_value(source, "pool"),
+                                                xml_value(source, "volume"))
                          : Result<std::string>(xml_value(source, type == "block" ? "dev" : "file"));
     if (!path) return path.error();
     if (!path.value().starts_with('/')) return Error{"this kind of " + type + " is not supported"};

@@ -9,6 +9,7 @@
 #include <sstream>
 #include <system_error>
 
+#include "clusterd/adapters/process/mounts.h"
 #include "clusterd/domain/device.h"
 #include "clusterd/domain/running_devices.h"
 #include "resource-agents/backup/mover_job.h"
@@ -63,7 +64,22 @@ std::string rbd_file_name(const nlohmann::json& rbd) {
   return name;
 }
 
+// Returns the bytes of the disk's storage, which QEMU opens without interpreting any of them.
+DiskImage storage_of(DiskImage image) {
+  image.format = "raw";
+  image.options = {{"driver", "raw"}, {"file", image.options.at("file")}};
+  return image;
+}
+
 }  // namespace
+
+Destination Destination::as_new_file(const std::string& path) const {
+  Destination file = *this;
+  file.overwrite = false;
+  file.image.path = path;
+  file.image.options["file"] = {{"driver", "file"}, {"filename", path}};
+  return file;
+}
 
 Status create_image(const JobContext& context, const Destination& disk, std::uint64_t size) {
   const nlohmann::json& options = disk.image.options;
@@ -92,6 +108,19 @@ Status create_image(const JobContext& context, const Destination& disk, std::uin
   arguments.push_back(std::to_string(size));
   const auto created = run_qemu_img(context, disk.image, "create", arguments);
   return created ? ok_status() : created.error();
+}
+
+Status replace_image(const JobContext& context, const Destination& disk, std::uint64_t size) {
+  if (!disk.image.path.empty() || !disk.overwrite || !destination_exists(context, disk)) {
+    return create_image(context, disk, size);
+  }
+  // `qemu-img create` cannot format an existing network disk.
+  const Destination empty = disk.as_new_file(context.directory + "/empty-" + disk.image.target);
+  if (Status created = create_image(context, empty, size); !created) return created;
+  const auto copied = run_qemu_img(
+      context, disk.image, "convert",
+      {"-n", "-f", "raw", "-O", "raw", empty.image.path, storage_of(disk.image).name()});
+  return copied ? ok_status() : copied.error();
 }
 
 Result<PreparedDisk> reuse_image(const JobContext& context, const DiskImage& image,
@@ -129,7 +158,7 @@ Result<std::vector<Destination>> find_destinations(libvirt::Session& session,
   for (const WritableDisk& disk : writable_disks(xml)) {
     const auto ordered = order.disks.find(disk.target);
     if (ordered == order.disks.end()) continue;
-    const pugi::xml_node element = root.child("devices").find_child([&](pugi::xml_node node) {
+    pugi::xml_node element = root.child("devices").find_child([&](pugi::xml_node node) {
       return std::string_view(node.name()) == "disk" &&
              node.child("target").attribute("dev").value() == disk.target;
     });
@@ -137,7 +166,10 @@ Result<std::vector<Destination>> find_destinations(libvirt::Session& session,
     if (!device || signatures[device->key].source != ordered->second.source) {
       return Error{fmt::format("the disk {} is no longer {}", disk.target, ordered->second.source)};
     }
-    auto image = find_disk_image(session, xml, disk.target);
+    element.remove_child("backingStore");
+    std::ostringstream unchained;
+    root.print(unchained, "", pugi::format_raw);
+    auto image = find_disk_image(session, unchained.str(), disk.target);
     if (!image) return image.error();
     const bool encrypted =
         element.child("encryption") || element.child("source").child("encryption");
@@ -150,9 +182,23 @@ Result<std::vector<Destination>> find_destinations(libvirt::Session& session,
 
 bool destination_exists(const JobContext& context, const Destination& disk) {
   struct stat status {};
-  if (disk.image.path.empty()) return inspect_image(context, disk.image).ok();
+  if (disk.image.path.empty()) return inspect_image(context, storage_of(disk.image)).ok();
   const ActingAs acting(disk.image.user);
   return ::lstat(disk.image.path.c_str(), &status) == 0;
+}
+
+Status provide_directory(const std::string& directory) {
+  if (Status mounted = check_mounted(directory); !mounted) return mounted;
+  if (::access(directory.c_str(), F_OK) == 0 || errno != ENOENT) return ok_status();
+  const std::string parent = std::filesystem::path(directory).parent_path();
+  if (parent.empty()) return Error{directory + " is not an absolute path"};
+  if (Status provided = provide_directory(parent); !provided) return provided;
+  // The restore of another VM may create it at the same time.
+  if (::mkdir(directory.c_str(), 0711) == 0 ? ::chmod(directory.c_str(), 0711) != 0
+                                            : errno != EEXIST) {
+    return Error{std::generic_category().message(errno)}.in("cannot create " + directory);
+  }
+  return sync_directory_of(directory);
 }
 
 Status check_writable(const std::string& path) {

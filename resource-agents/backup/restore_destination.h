@@ -20,15 +20,22 @@ struct Destination {
   bool takes_overlay = false;  // it is neither shared, nor passed through, nor encrypted
 
   [[nodiscard]] bool is_file() const { return image.options.at("file").at("driver") == "file"; }
+  // Returns a new file with the format and the encryption of this disk.
+  [[nodiscard]] Destination as_new_file(const std::string& path) const;
 };
 
-// Returns the disks of the domain `xml` that `order` names. Fails if one of them is not the disk
-// that the operator saw, or cannot be written by QEMU's tools.
+// Returns the disks of the domain `xml` that `order` names, without their backing chains, because a
+// point has all data. Fails if one of them is not the disk that the operator saw, or cannot be
+// written by QEMU's tools.
 [[nodiscard]] Result<std::vector<Destination>> find_destinations(libvirt::Session& session,
                                                                  const std::string& xml,
                                                                  const RestoreOrder& order);
 
+// Reads no header of the disk.
 [[nodiscard]] bool destination_exists(const JobContext& context, const Destination& disk);
+// Creates `directory` and its parents, which QEMU's user can enter. Fails if they would be created
+// on an empty mount point.
+[[nodiscard]] Status provide_directory(const std::string& directory);
 // Fails if the daemon may not write to `path` or, if that is missing, to its nearest ancestor.
 [[nodiscard]] Status check_writable(const std::string& path);
 // Returns the size that the disk will have after the restore of `size` bytes, which is more for a
@@ -41,13 +48,19 @@ enum class PreparedDisk : std::uint8_t { kept, resized, created };
 // overwritten unless it is locked.
 [[nodiscard]] Status create_image(const JobContext& context, const Destination& disk,
                                   std::uint64_t size);
+// Like create_image(), but with `overwrite` it also replaces the image on an existing network disk.
+// It never reads the former content.
+[[nodiscard]] Status replace_image(const JobContext& context, const Destination& disk,
+                                   std::uint64_t size);
 // Gives an existing image the size `size`, unless it is a raw device. Fails if the image is
-// missing, damaged or locked.
+// missing, damaged or locked. Precondition: the image is raw, or no guest can have written its
+// header, which can name any file of the host.
 [[nodiscard]] Result<PreparedDisk> reuse_image(const JobContext& context, const DiskImage& image,
                                                std::uint64_t size);
 
 // Makes the disk a sound image of `size` bytes; a raw block device may be larger. A missing or
-// damaged image is created. Never changes an image that another program has locked.
+// damaged image is created. Never changes an image that another program has locked. It has the
+// precondition of reuse_image().
 [[nodiscard]] Result<PreparedDisk> prepare_destination(const JobContext& context,
                                                        const Destination& disk, std::uint64_t size);
 

@@ -59,6 +59,15 @@ Result<libvirt::Domain> find_active_domain(libvirt::Session& session, VmId vm) {
   return Result<libvirt::Domain>(std::move(domain));
 }
 
+Result<std::string> running_xml(libvirt::Session& session, VmId vm) {
+  const auto found = find_active_domain(session, vm);
+  if (!found) return found.error();
+  if (!found.value()) return std::string();
+  const libvirt::Text xml(virDomainGetXMLDesc(found.value().get(), 0));
+  if (!xml) return libvirt::last_error("cannot read the domain");
+  return std::string(xml.get());
+}
+
 bool is_guest_running(virDomainPtr domain) {
   int state = VIR_DOMAIN_NOSTATE;
   return virDomainGetState(domain, &state, nullptr, 0) == 0 && state == VIR_DOMAIN_RUNNING;

@@ -2,12 +2,16 @@
 
 #include <fmt/core.h>
 
+#include <algorithm>
+#include <filesystem>
+#include <list>
 #include <optional>
 #include <pugixml.hpp>
 #include <sstream>
 #include <thread>
 #include <vector>
 
+#include "clusterd/domain/domain.h"
 #include "clusterd/domain/running_devices.h"
 #include "resource-agents/backup/freeze.h"
 #include "resource-agents/backup/instant_overlays.h"
@@ -18,6 +22,8 @@
 #include "resource-agents/backup/protocol/from_model.h"
 #include "resource-agents/backup/restore_destination.h"
 #include "resource-agents/backup/restore_guest.h"
+#include "resource-agents/backup/restored_devices.h"
+#include "resource-agents/backup/staged_disk.h"
 #include "resource-agents/libvirt/instant_disks.h"
 #include "resource-agents/libvirt/tpm_state.h"
 
@@ -28,6 +34,16 @@ namespace {
 // copy has ended, so a guest without a working agent must not delay it for long.
 constexpr Duration kBootPrecedence{60'000};
 constexpr Duration kBootPoll{100};
+
+// Returns the sources of the disks that the domain writes, by device key.
+std::map<std::string, std::string> written_sources(const std::string& xml) {
+  std::map<std::string, std::string> sources;
+  const DomainFacts facts = domain::read(xml).facts;
+  for (const auto& [key, device] : facts.devices) {
+    if (!device.writes.empty()) sources[key] = device.writes;
+  }
+  return sources;
+}
 
 // Each step returns the job's result if it has failed, and otherwise nullopt.
 class RestoreJob {
@@ -51,19 +67,22 @@ class RestoreJob {
     result.untouched = failed && !touched_;
     result.bytes_read = restored_.bytes_read;
     result.bytes_written = restored_.bytes_written;
+    if (!failed) result.devices = adapt_devices();
     return result;
   }
 
  private:
+  using Disks = std::vector<Destination>;
+
   template <class T>
   static Failed check(const Result<T>& done, BackupError error = BackupError::disk_failed) {
     return done ? Failed() : failed_job(error, done.error().message);
   }
 
   Failed find_disks() {
-    const auto guest = find_active_domain(context_.session, vm_.id);
+    const auto guest = running_xml(context_.session, vm_.id);
     if (!guest) return check(guest, BackupError::other);
-    guest_active_ = guest.value() != nullptr;
+    guest_xml_ = guest.value();
     const auto xml = domain::apply_changes(vm_.xml, vm_.changes);
     if (!xml) return check(xml);
     xml_ = xml.value();
@@ -93,6 +112,8 @@ class RestoreJob {
     return std::nullopt;
   }
 
+  [[nodiscard]] bool had_guest() const { return !guest_xml_.empty(); }
+
   [[nodiscard]] std::uint64_t size_of(const Destination& disk) const {
     return point_.manifest.find_disk(disk.image.target)->size;
   }
@@ -106,6 +127,10 @@ class RestoreJob {
     for (const Destination& disk : disks_) {
       if (!disk.overwrite && destination_exists(context_, disk)) {
         return exists(task_.order.disks.at(disk.image.target).source);
+      }
+      if (disk.is_file() && !destination_exists(context_, disk)) {
+        const std::string directory = std::filesystem::path(disk.image.path).parent_path();
+        if (Failed failed = check(provide_directory(directory))) return failed;
       }
       if (Failed failed = check(check_destination(disk, size_of(disk)))) return failed;
       if (task_.order.instant && !disk.takes_overlay) {
@@ -123,56 +148,178 @@ class RestoreJob {
     return std::nullopt;
   }
 
+  // The guest stops, and a disk changes, only after all data of the point has been read (D8).
   Failed begin() {
+    const bool instant = task_.order.instant;
     const bool was_served = server_.alive();
-    Failed failed = open_point(task_.order.instant);
+    Failed failed = open_point(instant);
     if (!failed) failed = check_destinations();
+    if (!failed && !instant) select_rollbacks();
+    if (!failed && !instant) failed = stage(context_, disks_, StagedDisk::Kind::replacement);
+    if (!failed) failed = verify(unstaged(disks_));
     if (!failed) failed = stop_guest();
+    if (!failed && !instant) failed = stage(context_, disks_, StagedDisk::Kind::overlay);
+    if (!failed) failed = check_staged_unlocked();
     if (!failed) {
       touched_ = true;
       failed = check(overlays_.discard(disks_));
     }
     if (!failed) failed = check(server_.stop_others(), BackupError::other);
-    if (!failed) failed = task_.order.instant ? prepare_instant() : write_disks(context_, disks_);
+    if (!failed) failed = instant ? prepare_instant() : write_disks(context_, disks_);
     if (!failed) failed = check(write_firmware(), BackupError::other);
+    if (!failed) provide_log_directories(context_, xml_);
     // A server that was already running may serve the guest of an earlier instant restore.
-    const bool is_needed = task_.order.instant && !failed;
+    const bool is_needed = instant && !failed;
     if (!is_needed && (touched_ || !was_served)) release_point();
     return failed;
   }
 
   // A bitmap does not know of damage that the storage has caused. Bitmaps are therefore used only
-  // to roll a running guest back to a named point. Any other restore compares every block.
-  Failed stop_guest() {
-    std::set<std::string> tracked;
-    if (!point_.point.name.empty() && task_.order.origin == vm_.id && !task_.was_partial &&
-        !task_.order.instant) {
-      for (const WritableDisk& disk : writable_disks(xml_)) {
-        if (!disk.shared && !disk.passthrough && task_.order.disks.contains(disk.target)) {
-          tracked.insert(disk.target);
-        }
-      }
+  // to roll a running guest back to a named point. Only there is an image's header trusted, because
+  // QEMU has the image open in that format.
+  void select_rollbacks() {
+    if (point_.point.name.empty() || task_.order.origin != vm_.id || task_.was_partial) return;
+    for (const WritableDisk& running : writable_disks(guest_xml_)) {
+      const auto disk = std::ranges::find_if(
+          disks_, [&](const Destination& one) { return one.image.target == running.target; });
+      if (running.shared || running.passthrough || disk == disks_.end()) continue;
+      const auto image = find_disk_image(context_.session, guest_xml_, running.target);
+      if (!image || !can_roll_back(*disk, image.value())) continue;
+      disk->image = image.value();
+      rolled_back_.insert(running.target);
     }
-    const auto changes = end_guest(context_, repository_, vm_.id, tracked);
+  }
+
+  [[nodiscard]] bool can_roll_back(const Destination& disk, const DiskImage& running) const {
+    for (const char* option : {"driver", "file"}) {
+      if (running.options.at(option) != disk.image.options.at(option)) return false;
+    }
+    const auto found = inspect_image(context_, running);
+    // Unlike `info`, `map` opens the whole chain, of which a file may have been lost.
+    return found && found.value().size == size_of(disk) &&
+           run_qemu_img(context_, running, "map",
+                        {"--force-share", "--output=json", "--max-length=512", running.name()});
+  }
+
+  [[nodiscard]] Disks unstaged(Disks disks) const {
+    std::erase_if(disks, [&](const Destination& disk) {
+      return std::ranges::any_of(staged_, [&](const StagedDisk& staged) {
+        return staged.disk().image.target == disk.image.target;
+      });
+    });
+    return disks;
+  }
+
+  // Writes the point beside those of `disks` that get this kind of file and have room for it.
+  Failed stage(const JobContext& context, const Disks& disks, StagedDisk::Kind kind) {
+    const bool overlay = kind == StagedDisk::Kind::overlay;
+    Disks files;
+    std::uint64_t bytes = 0;  // the disks may share one file system
+    for (const Destination& disk : disks) {
+      if (rolled_back_.contains(disk.image.target) != overlay) continue;
+      if (Failed failed = check(discard_staged(disk))) return failed;
+      const std::uint64_t data = point_.manifest.find_disk(disk.image.target)->data_bytes();
+      if ((overlay && !disk.takes_overlay) || !can_stage(disk, bytes + data)) continue;
+      bytes += data;
+      const StagedDisk& staged = staged_.emplace_back(disk, kind);
+      if (Failed failed = check(staged.create(context, size_of(disk)))) return failed;
+      files.push_back(staged.staged());
+    }
+    std::vector<mover::TargetDisk> targets;
+    for (const Destination& file : files) {
+      targets.push_back({file.image.target, {}, overlay, changes_.disks[file.image.target]});
+    }
+    return copy_point(context, files, std::move(targets));
+  }
+
+  // Reads the point's data for these disks, unless the restore has no guest and no disk to destroy.
+  Failed verify(const Disks& disks) {
+    const auto exists = [&](const Destination& disk) { return destination_exists(context_, disk); };
+    if (disks.empty() || (!had_guest() && std::ranges::none_of(disks_, exists))) {
+      return std::nullopt;
+    }
+    mover::Verify request{.vm = serve_.vm, .point = point_.point.id};
+    for (const Destination& disk : disks) request.targets.push_back(disk.image.target);
+    const auto read =
+        mover::run_mover(repository_, request, mover_options(context_), context_.cancelled);
+    const auto* failure = std::get_if<mover::Failure>(&read);
+    return failure != nullptr ? failed_job(*failure) : Failed();
+  }
+
+  Failed stop_guest() {
+    // After an external snapshot, the guest would start from an overlay above the restored disk.
+    const auto now = running_xml(context_.session, vm_.id);
+    if (!now) return check(now, BackupError::other);
+    if (!now.value().empty() && written_sources(now.value()) != written_sources(guest_xml_)) {
+      return failed_job(BackupError::disk_failed,
+                        "the guest's disks were changed while the restore point was read");
+    }
+    const auto changes = end_guest(context_, repository_, vm_.id, rolled_back_);
     if (changes) changes_ = changes.value();
     return check(changes, BackupError::other);
   }
 
-  Failed write_disks(const JobContext& context, const std::vector<Destination>& disks) {
-    if (disks.empty()) return std::nullopt;
-    mover::Restore request{.vm = serve_.vm, .point = point_.point.id};
-    for (const Destination& disk : disks) {
-      const auto prepared = prepare_destination(context, disk, size_of(disk));
+  // A rename would bypass the locks with which QEMU protects an image.
+  [[nodiscard]] Failed check_staged_unlocked() const {
+    for (const StagedDisk& staged : staged_) {
+      if (Failed failed = check(check_unlocked(staged.disk()))) return failed;
+    }
+    return std::nullopt;
+  }
+
+  // A guest may have written any header to a disk while it was raw, so that header is never read.
+  [[nodiscard]] Result<PreparedDisk> prepare(const JobContext& context,
+                                             const Destination& disk) const {
+    if (disk.image.format == "raw" || rolled_back_.contains(disk.image.target)) {
+      return prepare_destination(context, disk, size_of(disk));
+    }
+    if (const Status done = replace_image(context, disk, size_of(disk)); !done) return done.error();
+    return PreparedDisk::created;
+  }
+
+  // Writes those of `disks` that are not staged, and then installs the staged ones.
+  Failed write_disks(const JobContext& context, const Disks& disks) {
+    const Disks direct = unstaged(disks);
+    std::vector<mover::TargetDisk> targets;
+    for (const Destination& disk : direct) {
+      const auto prepared = prepare(context, disk);
       if (!prepared) return check(prepared);
-      mover::TargetDisk& target = request.disks.emplace_back();
+      mover::TargetDisk& target = targets.emplace_back();
       target.target = disk.image.target;
       target.compare = prepared.value() != PreparedDisk::created;
       if (prepared.value() == PreparedDisk::kept) target.changes = changes_.disks[target.target];
     }
-    const auto written = write_point(context, repository_, disks, std::move(request));
+    Failed failed = copy_point(context, direct, std::move(targets));
+    if (!failed) failed = check_staged_unlocked();
+    for (const StagedDisk& staged : staged_) {
+      if (!failed) failed = check(staged.install(context));
+    }
+    staged_.clear();
+    return failed;
+  }
+
+  Failed copy_point(const JobContext& context, const Disks& disks,
+                    std::vector<mover::TargetDisk> targets) {
+    if (disks.empty()) return std::nullopt;
+    const auto written =
+        write_point(context, repository_, disks, {serve_.vm, point_.point.id, std::move(targets)});
     if (const auto* failure = std::get_if<mover::Failure>(&written)) return failed_job(*failure);
-    restored_ = std::get<mover::Restored>(written);
+    restored_.bytes_read += std::get<mover::Restored>(written).bytes_read;
+    restored_.bytes_written += std::get<mover::Restored>(written).bytes_written;
     return std::nullopt;
+  }
+
+  // Returns what the next start must do differently because of this job, which has succeeded.
+  DeviceChanges adapt_devices() {
+    DeviceChanges changes;
+    if (!task_.resume) changes = eject_missing_media(context_.session, xml_);
+    if (task_.order.instant && !task_.resume) return changes;
+    std::set<std::string> complete;
+    for (const Destination& disk : disks_) {
+      if (!rolled_back_.contains(disk.image.target)) complete.insert(disk.image.target);
+    }
+    changes.merge(drop_backing_chains(xml_, complete));
+    return changes;
   }
 
   Status write_firmware() {
@@ -227,9 +374,10 @@ class RestoreJob {
     }
     if (!pending.empty()) {
       JobContext serving = context_;
-      if (guest_active_) serving.cancelled = [this] { return keep_serving(); };
-      Failed failed = open_point(guest_active_);
-      if (!failed && guest_active_) await_boot(serving);
+      if (had_guest()) serving.cancelled = [this] { return keep_serving(); };
+      Failed failed = open_point(had_guest());
+      if (!failed && had_guest()) await_boot(serving);
+      if (!failed) failed = stage(serving, unwritten, StagedDisk::Kind::replacement);
       if (!failed) failed = write_disks(serving, unwritten);
       if (!failed) failed = check(InstantOverlays(serving, vm_.id, task_.since).merge(pending));
       if (failed) return failed;
@@ -275,7 +423,9 @@ class RestoreJob {
   const InstantServer server_;
   std::string xml_;
   std::vector<Destination> disks_;
-  bool guest_active_ = false;  // when the job began
+  std::string guest_xml_;              // when the job began; empty if the guest was not active
+  std::set<std::string> rolled_back_;  // the targets whose images and backing chains are kept
+  std::list<StagedDisk> staged_;
   bool touched_ = false;
   mover::Serve serve_;
   mover::PointContent point_;

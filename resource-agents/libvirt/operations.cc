@@ -10,6 +10,7 @@
 #include "resource-agents/libvirt/domain_xml.h"
 #include "resource-agents/libvirt/instant_disks.h"
 #include "resource-agents/libvirt/observe.h"
+#include "resource-agents/libvirt/pool_volumes.h"
 
 namespace clusterd::libvirt {
 namespace {
@@ -168,6 +169,7 @@ VmOperationEnded perform_start(Session& session, const OperationContext& context
     return resolve_failed_start(session, context, request, StartError::firmware_state,
                                 restored.error().message);
   }
+  list_volumes_of(session.connection(), xml.value());
   // If the deadline has passed, the operation has been revoked and this fails.
   const Status granted = cleared ? context.grants.issue(request.vm, request.op) : cleared;
   if (!granted) {

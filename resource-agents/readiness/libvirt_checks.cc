@@ -14,6 +14,7 @@
 #include <thread>
 #include <utility>
 
+#include "resource-agents/libvirt/pool_volumes.h"
 #include "resource-agents/readiness/host_checks.h"
 
 namespace clusterd::readiness {
@@ -111,9 +112,7 @@ ResourceResult check_volume(virConnect* libvirt, const Need& need, std::string& 
   if (!pool) return libvirt_failure();
   ResourceResult result = activity_result(virStoragePoolIsActive(pool.get()));
   if (result.cause != CheckCause::none) return result;
-  const auto volume =
-      owned(virStorageVolLookupByName(pool.get(), need.name.substr(slash + 1).c_str()),
-            virStorageVolFree);
+  const auto volume = clusterd::libvirt::find_volume(pool.get(), need.name.substr(slash + 1));
   if (!volume) return libvirt_failure();
   const std::string location = take_text(virStorageVolGetPath(volume.get()));
   if (location.empty()) return libvirt_failure();

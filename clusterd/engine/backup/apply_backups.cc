@@ -10,6 +10,7 @@
 #include "clusterd/engine/backup/policy.h"
 #include "clusterd/engine/backup/schedule.h"
 #include "clusterd/engine/backup/slots.h"
+#include "clusterd/engine/definition/apply_devices.h"
 #include "clusterd/engine/restore/restore_job.h"
 #include "clusterd/notices/backup.h"
 
@@ -206,8 +207,11 @@ std::optional<Notice> on(ApplyContext& entry, const EndBackupJob& body) {
   BackupResult result = body.result;
   // A capture can fail because of the stop that preempts it, before the cancellation arrives.
   if (result.error && job->run->cancelled) result.error = job->run->cancelled;
+  const NodeId node = job->run->executor.node;
+  result.devices.clear();
   close_job(state, body.job, result);
   if (task.kind == BackupJobKind::restore) {
+    record_restored_devices(state, *task.vm, node, body.result.devices);
     std::optional<Notice> failure = body.reason;
     if (result.error && !failure) {
       failure = describe_outcome(state, state.backups.finished.back()).front();

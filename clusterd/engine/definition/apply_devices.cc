@@ -10,6 +10,7 @@
 #include "clusterd/model/config/disk_identity.h"
 #include "clusterd/model/limits.h"
 #include "clusterd/notices/definition.h"
+#include "clusterd/notices/restore.h"
 #include "clusterd/notices/vm.h"
 
 namespace clusterd {
@@ -188,6 +189,29 @@ std::optional<Notice> on(ApplyContext& entry, const ReportDevices& body) {
   }
   demand_durable(state);
   return std::nullopt;
+}
+
+void record_restored_devices(ClusterState& state, const VmId& id, NodeId node,
+                             const DeviceChanges& devices) {
+  VmState& vm = state.vms.at(id);
+  const VmDeclaration* declaration = vm_declaration(state, vm);
+  if (declaration == nullptr) return;
+  for (const auto& [key, device] : devices) {
+    const DeviceSignature* next = find_device(effective_domain(vm, *declaration).signatures, key);
+    if (!device || next == nullptr || is_same_device(*next, device->signature)) continue;
+    const bool is_disk = device->signature.written;
+    if (is_disk && !is_same_disk(next->source, device->signature.source)) continue;
+    record(state, EventKind::configuration, node, id,
+           is_disk ? notice::restore_chain_dropped(vm.name, next->source)
+                   : notice::restore_medium_ejected(vm.name, next->source));
+    vm.definition.changes.erase(key);
+    if (!is_same_device(find_device(declaration->domain.signatures, key), &device->signature)) {
+      const bool fits = recorded_xml_size(state) + device->xml.size() <= kRecordedXmlLimit;
+      std::optional<RunningDevice>& change = vm.definition.changes[key] = device;
+      if (!fits) change->xml.clear();
+    }
+    update_effective_domain(vm, declaration->domain);
+  }
 }
 
 void begin_run(ClusterState& state, const VmId& id, VmState& vm) {

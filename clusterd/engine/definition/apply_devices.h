@@ -7,6 +7,11 @@ namespace clusterd {
 
 std::optional<Notice> on(ApplyContext& entry, const ReportDevices& body);
 
+// Records the disks and drives that a restore on `node` has changed, so that the next start uses
+// them. It ignores a device that the VM no longer has, or that writes to another disk now.
+void record_restored_devices(ClusterState& state, const VmId& id, NodeId node,
+                             const DeviceChanges& devices);
+
 // Records that a run of the declared VM begins with its effective domain.
 void begin_run(ClusterState& state, const VmId& id, VmState& vm);
 

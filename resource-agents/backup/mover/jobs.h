@@ -21,5 +21,6 @@ namespace clusterd::mover {
 [[nodiscard]] Reply perform(const Restic& restic, const Serve& request);
 [[nodiscard]] Reply perform(const Restic& restic, const ReadChanges& request);
 [[nodiscard]] Reply perform(const Restic& restic, const Restore& request);
+[[nodiscard]] Reply perform(const Restic& restic, const Verify& request);
 
 }  // namespace clusterd::mover

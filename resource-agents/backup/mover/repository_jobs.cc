@@ -1,11 +1,11 @@
 // The jobs that read or maintain a repository without touching a disk.
 #include <fmt/core.h>
-#include <mntent.h>
 
 #include <algorithm>
 #include <filesystem>
 #include <set>
 
+#include "clusterd/adapters/process/mounts.h"
 #include "resource-agents/backup/mover/catalog.h"
 #include "resource-agents/backup/mover/context.h"
 #include "resource-agents/backup/mover/jobs.h"
@@ -47,26 +47,10 @@ Reply run_to_done(const Restic& restic, std::vector<std::string> arguments) {
   return Done{};
 }
 
-std::set<std::string> mount_points_in(const char* table) {
-  std::set<std::string> paths;
-  if (FILE* file = ::setmntent(table, "re")) {
-    while (const mntent* entry = ::getmntent(file)) paths.insert(entry->mnt_dir);
-    ::endmntent(file);
-  }
-  return paths;
-}
-
 // Returns why a new repository in this directory would probably be a mistake.
 std::optional<std::string> unfit_directory(const std::filesystem::path& location) {
+  if (const Status mounted = check_mounted(location); !mounted) return mounted.error().message;
   std::error_code error;
-  const std::string path = std::filesystem::weakly_canonical(location, error).string() + "/";
-  const std::set<std::string> mounted = mount_points_in("/proc/self/mounts");
-  for (std::string wanted : mount_points_in("/etc/fstab")) {
-    while (wanted.ends_with('/')) wanted.pop_back();
-    if (!wanted.empty() && path.starts_with(wanted + "/") && !mounted.contains(wanted)) {
-      return fmt::format("{} is in /etc/fstab but is not mounted", wanted);
-    }
-  }
   for (const auto& entry : std::filesystem::directory_iterator(location, error)) {
     // An interrupted `restic init` leaves empty folders, and a file system may have lost+found.
     const std::string name = entry.path().filename();

@@ -1,4 +1,4 @@
-// Writes a restore point to disks over NBD.
+// Writes a restore point to disks over NBD, or only proves that its data is readable.
 #include <fmt/core.h>
 #include <libnbd.h>
 #include <sys/socket.h>
@@ -23,8 +23,43 @@ constexpr std::size_t kRestoreBlock = 64 * 1024;    // the unit that is compared
 constexpr std::size_t kRestorePiece = 1024 * 1024;  // the unit that is read
 constexpr std::size_t kSegmentsPerFlush = 2048;
 constexpr std::uint64_t kBootBytes = 4096;
+constexpr std::size_t kVerifyThreads = 4;
 
 using TargetHandle = std::unique_ptr<nbd_handle, decltype(&nbd_close)>;
+
+Failure disk_not_in_point(const std::string& target) {
+  return {FailureCode::point_missing, "the restore point has no disk " + target};
+}
+
+// Fills `piece` from the offset `within` of a segment of the point that is mounted at `root`.
+std::optional<Failure> read_piece(const std::string& root, const ManifestDisk& disk,
+                                  std::uint64_t index, std::uint64_t within,
+                                  std::span<char> piece) {
+  const std::string path = root + "/" + segment_path(disk.target, index);
+  if (read_segment(path, disk.segment_length(index), within, piece) == 0) return std::nullopt;
+  return Failure{FailureCode::repository_damaged,
+                 fmt::format("cannot read byte {} of {} from the restore point",
+                             index * disk.segment_size + within, disk.target)};
+}
+
+// Reads the segments that it takes from `next`, and adds their lengths to `done`.
+std::optional<Failure> verify_segments(const std::string& root, const ManifestDisk& disk,
+                                       std::atomic<std::uint64_t>& next,
+                                       std::atomic<std::uint64_t>& done) {
+  std::vector<char> buffer(kRestorePiece);
+  for (std::uint64_t index = next++; index < disk.stamps.size(); index = next++) {
+    if (disk.stamps[index] == kZeroSegment) continue;
+    const std::uint64_t length = disk.segment_length(index);
+    for (std::uint64_t within = 0; within < length; within += kRestorePiece) {
+      const std::size_t size = std::min<std::uint64_t>(kRestorePiece, length - within);
+      if (auto failure = read_piece(root, disk, index, within, {buffer.data(), size})) {
+        return failure;
+      }
+      done += size;
+    }
+  }
+  return std::nullopt;
+}
 
 // Writes one disk. Each connection belongs to one task.
 class DiskRestore {
@@ -45,9 +80,7 @@ class DiskRestore {
   [[nodiscard]] std::optional<Failure> plan(const MountedPoint& point) {
     root_ = point.root();
     disk_ = point.content().manifest.find_disk(target_.target);
-    if (disk_ == nullptr) {
-      return Failure{FailureCode::point_missing, "the restore point has no disk " + target_.target};
-    }
+    if (disk_ == nullptr) return disk_not_in_point(target_.target);
     if (nbd_get_size(handles_.front().get()) < static_cast<std::int64_t>(disk_->size)) {
       return Failure{FailureCode::target_failed,
                      fmt::format("{} has less than {} bytes", target_.target, disk_->size)};
@@ -135,17 +168,14 @@ class DiskRestore {
   [[nodiscard]] std::optional<Failure> write_segment(nbd_handle* nbd, std::uint64_t index,
                                                      Buffers& buffers) {
     const std::uint64_t length = disk_->segment_length(index);
-    const std::string path = root_ + "/" + segment_path(target_.target, index);
     for (std::uint64_t within = 0; within < length; within += kRestorePiece) {
       const std::size_t size = std::min<std::uint64_t>(kRestorePiece, length - within);
       const std::span<char> wanted(buffers.wanted.data(), size);
       const std::uint64_t offset = index * disk_->segment_size + within;
       if (disk_->stamps[index] == kZeroSegment) {
         std::fill(wanted.begin(), wanted.end(), '\0');
-      } else if (read_segment(path, length, within, wanted) != 0) {
-        return Failure{FailureCode::repository_damaged,
-                       fmt::format("cannot read byte {} of {} from the restore point", offset,
-                                   target_.target)};
+      } else if (auto failure = read_piece(root_, *disk_, index, within, wanted)) {
+        return failure;
       }
       // A block that cannot be read is written, which may repair it.
       char* present = buffers.present.data();
@@ -235,6 +265,33 @@ Reply perform(const Restic& restic, const Restore& request) {
   if (failure) return std::move(*failure);
   send_progress({total, total});
   return totals;
+}
+
+Reply perform(const Restic& restic, const Verify& request) {
+  auto opened = MountedPoint::open(restic, request.vm, request.point);
+  if (auto* failure = std::get_if<Failure>(&opened)) return std::move(*failure);
+  MountedPoint& point = std::get<MountedPoint>(opened);
+  std::vector<const ManifestDisk*> disks;
+  std::uint64_t total = 0;
+  for (const std::string& target : request.targets) {
+    disks.push_back(point.content().manifest.find_disk(target));
+    if (disks.back() == nullptr) return disk_not_in_point(target);
+    total += disks.back()->data_bytes();
+  }
+  std::atomic<std::uint64_t> done{0};
+  MountedWork work;
+  work.progress = [&] {
+    const std::uint64_t bytes = done;
+    if (bytes < total) send_progress({bytes, total});
+    return bytes;
+  };
+  for (const ManifestDisk* disk : disks) {
+    std::atomic<std::uint64_t> next{0};
+    work.tasks.assign(kVerifyThreads,
+                      [&] { return verify_segments(point.root(), *disk, next, done); });
+    if (auto failure = point.run(work)) return std::move(*failure);
+  }
+  return Done{};
 }
 
 }  // namespace clusterd::mover

@@ -10,6 +10,14 @@ std::uint64_t ManifestDisk::segment_length(std::uint64_t index) const {
   return std::min(segment_size, size - index * segment_size);
 }
 
+std::uint64_t ManifestDisk::data_bytes() const {
+  std::uint64_t bytes = 0;
+  for (std::uint64_t index = 0; index < stamps.size(); ++index) {
+    if (stamps[index] != kZeroSegment) bytes += segment_length(index);
+  }
+  return bytes;
+}
+
 const ManifestDisk* Manifest::find_disk(std::string_view target) const {
   for (const ManifestDisk& disk : disks) {
     if (disk.target == target) return &disk;

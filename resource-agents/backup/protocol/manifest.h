@@ -24,6 +24,8 @@ inline constexpr std::uint64_t kMaxSegments = 262'144;
 
 // Keys of Manifest::files. Only the domain XML is always present.
 inline constexpr const char* kDomainFile = "domain.xml";
+// The live XML of a running guest. Its disks differ if the declaration has changed since the start.
+inline constexpr const char* kRunningDomainFile = "running.xml";
 inline constexpr const char* kDeclarationFile = "declaration";
 inline constexpr const char* kNvramFile = "nvram";
 inline constexpr const char* kTpmFile = "tpm";
@@ -41,6 +43,8 @@ struct ManifestDisk {
 
   // Precondition: index < stamps.size().
   [[nodiscard]] std::uint64_t segment_length(std::uint64_t index) const;
+  // Returns the length of all segments that are not known to be zeros.
+  [[nodiscard]] std::uint64_t data_bytes() const;
   friend bool operator==(const ManifestDisk&, const ManifestDisk&) = default;
 };
 

@@ -251,8 +251,17 @@ struct Restore {
   std::vector<TargetDisk> disks;
 };
 
+// Reads all data of these disks of a point, and so proves that they can be restored.
+struct Verify {
+  static constexpr const char* kKind = "verify";
+  using Reply = Done;
+  std::string vm;  // these two are as in ReadPoint
+  std::string point;
+  std::vector<std::string> targets;
+};
+
 using Action = std::variant<Initialize, Backup, Seal, List, ReadPoint, Delete, Prune, Check, Copy,
-                            Unlock, Serve, ReadChanges, Restore>;
+                            Unlock, Serve, ReadChanges, Restore, Verify>;
 using Reply = std::variant<Failure, Done, Initialized, BackedUp, Points, PointContent, Removed,
                            Copied, Changes, Restored>;
 

@@ -1,0 +1,82 @@
+#include "resource-agents/backup/restored_devices.h"
+
+#include <unistd.h>
+
+#include <cerrno>
+#include <filesystem>
+#include <functional>
+#include <pugixml.hpp>
+
+#include "clusterd/domain/running_devices.h"
+#include "resource-agents/backup/restore_destination.h"
+#include "resource-agents/libvirt/pool_volumes.h"
+
+namespace clusterd::backup {
+namespace {
+
+// Calls `edit` with each <disk> and its target, and returns those for which it returns true.
+DeviceChanges edit_disks(const std::string& xml,
+                         const std::function<bool(pugi::xml_node, const std::string&)>& edit) {
+  pugi::xml_document document;
+  document.load_buffer(xml.data(), xml.size());
+  std::set<std::string> keys;
+  for (const pugi::xml_node& disk : document.child("domain").child("devices").children("disk")) {
+    const std::string target = disk.child("target").attribute("dev").value();
+    if (edit(disk, target)) keys.insert(std::string(kDiskKey) + target);
+  }
+  DeviceChanges changes;
+  for (const auto& [key, device] : domain::read_running_devices(document.child("domain"))) {
+    if (keys.contains(key)) changes[key] = device;
+  }
+  return changes;
+}
+
+bool is_medium_missing(libvirt::Session& session, const pugi::xml_node& source) {
+  std::string path = source.attribute(source.attribute("dev") ? "dev" : "file").value();
+  if (source.attribute("volume")) {
+    const auto found = libvirt::volume_path(session.connection(), source.attribute("pool").value(),
+                                            source.attribute("volume").value());
+    if (!found) return true;
+    path = found.value();
+  }
+  return path.starts_with('/') && ::access(path.c_str(), F_OK) != 0 && errno == ENOENT;
+}
+
+}  // namespace
+
+DeviceChanges drop_backing_chains(const std::string& xml, const std::set<std::string>& targets) {
+  return edit_disks(xml, [&](pugi::xml_node disk, const std::string& target) {
+    if (!targets.contains(target) || !disk.child("backingStore").child("source")) return false;
+    disk.child("backingStore").remove_children();
+    disk.child("backingStore").remove_attributes();
+    return true;
+  });
+}
+
+DeviceChanges eject_missing_media(libvirt::Session& session, const std::string& xml) {
+  return edit_disks(xml, [&](pugi::xml_node disk, const std::string&) {
+    const std::string device = disk.attribute("device").value();
+    const std::string policy = disk.child("source").attribute("startupPolicy").value();
+    if ((device != "cdrom" && device != "floppy") || policy == "optional" ||
+        !is_medium_missing(session, disk.child("source"))) {
+      return false;
+    }
+    for (const char* name : {"source", "backingStore"}) disk.remove_child(name);
+    disk.attribute("type") = "file";
+    return true;
+  });
+}
+
+void provide_log_directories(const JobContext& context, const std::string& xml) {
+  constexpr const char* kLogFiles =
+      "/domain/devices/*/log/@file | /domain/devices/*[@type='file']/source/@path";
+  pugi::xml_document document;
+  document.load_buffer(xml.data(), xml.size());
+  for (const pugi::xpath_node& file : document.select_nodes(kLogFiles)) {
+    const Status provided =
+        provide_directory(std::filesystem::path(file.attribute().value()).parent_path());
+    if (!provided) context.log(provided.error().message);
+  }
+}
+
+}  // namespace clusterd::backup

@@ -1,0 +1,24 @@
+// Frees a restored VM from the files that its guest does not need, because they may have been lost
+// together with its disks. Every call can block on their storage.
+#pragma once
+
+#include <set>
+#include <string>
+
+#include "clusterd/model/definition.h"
+#include "resource-agents/backup/job_context.h"
+
+namespace clusterd::backup {
+
+// Returns those of the disks `targets` of the domain `xml` that list a backing chain, without it.
+[[nodiscard]] DeviceChanges drop_backing_chains(const std::string& xml,
+                                                const std::set<std::string>& targets);
+
+// Returns the CD-ROM and floppy drives of the domain whose media are missing, as empty drives.
+[[nodiscard]] DeviceChanges eject_missing_media(libvirt::Session& session, const std::string& xml);
+
+// Creates the missing directories of the files that the domain's character devices write. A failure
+// is logged, and does not concern the disks.
+void provide_log_directories(const JobContext& context, const std::string& xml);
+
+}  // namespace clusterd::backup

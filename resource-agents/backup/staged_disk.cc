@@ -1,0 +1,105 @@
+#include "resource-agents/backup/staged_disk.h"
+
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+#include <sys/xattr.h>
+#include <unistd.h>
+
+#include <cstdio>
+#include <system_error>
+#include <tuple>
+
+#include "resource-agents/backup/overlay.h"
+
+namespace clusterd::backup {
+namespace {
+
+constexpr const char* kStagedSuffix = ".clusterd-restore";
+// Stays free for the other guests on the storage, in addition to a tenth of the staged data.
+constexpr std::uint64_t kStagingMargin = 256U << 20;
+// QEMU locks these bytes while it writes to an image, and while no other program may do so.
+constexpr off_t kQemuWriteLocks[] = {101, 201};
+
+Error staging_error(const std::string& context) {
+  return Error{std::generic_category().message(errno)}.in(context);
+}
+
+}  // namespace
+
+bool can_stage(const Destination& disk, std::uint64_t bytes) {
+  if (!disk.is_file() || !disk.overwrite) return false;
+  const ActingAs acting(disk.image.user);
+  const char* const path = disk.image.path.c_str();
+  struct statx status {};
+  struct statvfs space {};
+  return ::statx(AT_FDCWD, path, AT_SYMLINK_NOFOLLOW, STATX_BASIC_STATS, &status) == 0 &&
+         S_ISREG(status.stx_mode) && status.stx_nlink == 1 &&
+         (status.stx_attributes & STATX_ATTR_MOUNT_ROOT) == 0 &&
+         ::lgetxattr(path, "system.posix_acl_access", nullptr, 0) <= 0 &&
+         ::statvfs(path, &space) == 0 &&
+         space.f_bavail * space.f_frsize >= bytes + bytes / 10 + kStagingMargin;
+}
+
+Status check_unlocked(const Destination& disk) {
+  const ActingAs acting(disk.image.user);
+  const std::string& path = disk.image.path;
+  const Descriptor file(::open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
+  if (!file) return staging_error("cannot open " + path);
+  for (const off_t byte : kQemuWriteLocks) {
+    struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = byte, .l_len = 1};
+    if (::fcntl(file.get(), F_OFD_GETLK, &lock) != 0) {
+      return staging_error("cannot query the locks of " + path);
+    }
+    if (lock.l_type != F_UNLCK) return Error{"another program has locked " + path};
+  }
+  return ok_status();
+}
+
+Status discard_staged(const Destination& disk) {
+  if (!disk.is_file()) return ok_status();
+  const ActingAs acting(disk.image.user);
+  const std::string path = disk.image.path + kStagedSuffix;
+  if (::unlink(path.c_str()) == 0 || errno == ENOENT) return ok_status();
+  return staging_error("cannot remove " + path);
+}
+
+StagedDisk::StagedDisk(const Destination& disk, Kind kind)
+    : disk_(disk), kind_(kind), staged_(disk.as_new_file(disk.image.path + kStagedSuffix)) {
+  if (kind != Kind::overlay) return;
+  DiskImage& image = staged_.image;
+  image.format = "qcow2";
+  image.options = {
+      {"driver", "qcow2"}, {"file", image.options.at("file")}, {"backing", disk.image.options}};
+}
+
+// The next restore of the disk repeats this, and reports a failure.
+StagedDisk::~StagedDisk() {
+  std::ignore = discard_staged(disk_);
+}
+
+Status StagedDisk::create(const JobContext& context, std::uint64_t size) const {
+  if (kind_ == Kind::replacement) return create_image(context, staged_, size);
+  return create_overlay(staged_.image.path, size, staged_.image.user);
+}
+
+Status StagedDisk::install(const JobContext& context) const {
+  if (kind_ == Kind::overlay) {
+    const auto merged =
+        run_qemu_img(context, staged_.image, "commit", {"-q", "-d", staged_.image.name()});
+    return merged ? ok_status() : merged.error();
+  }
+  const ActingAs acting(disk_.image.user);
+  const std::string& path = disk_.image.path;
+  const char* const staged = staged_.image.path.c_str();
+  const Descriptor file(::open(staged, O_RDWR | O_CLOEXEC | O_NOFOLLOW));
+  struct stat old {};
+  // QEMU's user cannot give a file away, and needs no other owner.
+  const bool done = file && ::stat(path.c_str(), &old) == 0 &&
+                    (disk_.image.user || ::fchown(file.get(), old.st_uid, old.st_gid) == 0) &&
+                    ::fchmod(file.get(), old.st_mode & 0777) == 0 && ::fsync(file.get()) == 0 &&
+                    ::rename(staged, path.c_str()) == 0;
+  return done ? sync_directory_of(path) : staging_error("cannot replace " + path);
+}
+
+}  // namespace clusterd::backup
