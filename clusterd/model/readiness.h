@@ -51,13 +51,15 @@ enum class CheckCause : std::uint8_t {
   no_access,
   inactive,
   missing,
+  no_uplink,  // the VM would start, but could not reach the network
   // different_storage
   different_storage,
 };
 constexpr auto yaml_values(CheckCause) {
   return schema::values_up_to<CheckCause::different_storage>(
       "none", "storage_unproven", "contended", "undetermined", "timeout", "in_use", "insufficient",
-      "unreachable", "read_only", "no_access", "inactive", "missing", "different_storage");
+      "unreachable", "read_only", "no_access", "inactive", "missing", "no_uplink",
+      "different_storage");
 }
 [[nodiscard]] Readiness readiness_of(CheckCause cause);
 

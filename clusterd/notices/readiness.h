@@ -13,6 +13,8 @@ CLUSTERD_NOTICE(need_no_access, (kind, name, detail),
 CLUSTERD_NOTICE(need_read_only, (kind, name, detail), "{kind} {name} is read-only{detail:? (%)}");
 CLUSTERD_NOTICE(need_unreachable, (kind, name, detail),
                 "{kind} {name} is unreachable{detail:? (%)}");
+CLUSTERD_NOTICE(need_no_uplink, (kind, name, detail),
+                "{kind} {name} has no working uplink{detail:? (%)}");
 CLUSTERD_NOTICE(need_in_use, (kind, name, detail), "{kind} {name} is in use{detail:? (%)}");
 CLUSTERD_NOTICE(need_insufficient, (size, page_kib),
                 "the node has less than {size} of free huge pages{page_kib:? of % KiB}");
@@ -36,6 +38,9 @@ CLUSTERD_NOTICE(start_waits_for_checks, (node), "waiting for {node} to check the
 CLUSTERD_NOTICE(node_not_ready, (node, problem), "on {node}, {problem}");
 CLUSTERD_NOTICE(alarm_vm_no_ready_node, (vm, problems),
                 "No other node is ready to start {vm}: {problems:*; }");
+CLUSTERD_NOTICE(
+    alarm_uplink_down, (node, problem),
+    "VMs on {node} cannot reach their network: {problem}. Check the cable and the switch port");
 CLUSTERD_NOTICE(vm_runs_on_different_storage, (vm, node),
                 "{vm} runs on {node} from other storage than before. Its data may be outdated");
 CLUSTERD_NOTICE(command_accept_storage, (vm, node),

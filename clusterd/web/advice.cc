@@ -33,6 +33,7 @@ constexpr Advice kAdvice[] = {
     {"alarm_node_degraded", "ReserveLost", "Restore any missing node, and then review",
      "clusterctl rebalance --dry-run"},
     {"alarm_node_cannot_start_vms", "NotSynced", "Run on the affected node", "clusterctl doctor"},
+    {"alarm_uplink_down", "VmNodeNotReady", "Run on the affected node", "ip -brief link"},
     {"alarm_watchdog_not_armed", "WatchdogNotArmed", "Run on the affected node",
      "clusterctl doctor"},
     {"alarm_no_fence_device", "NodeUnfenceable", "Declare a fence device",

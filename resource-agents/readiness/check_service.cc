@@ -163,7 +163,8 @@ class Service {
       rbd_.discard(is_rbd_disk);
     }
     queue_.repeat([&](const Need& need) {
-      return changed_.contains(source_of(need)) || (mounts && need.kind == NeedKind::pool_volume);
+      return changed_.contains(source_of(need)) || (mounts && need.kind == NeedKind::pool_volume) ||
+             (changed_.contains(Source::links) && need.kind == NeedKind::network);
     });
     changed_.clear();
   }

@@ -1,6 +1,7 @@
 #include "resource-agents/readiness/host_checks.h"
 
-#include <fmt/core.h>
+#include <fmt/format.h>
+#include <fmt/ranges.h>
 #include <net/if.h>
 #include <netdb.h>
 #include <poll.h>
@@ -14,6 +15,7 @@
 #include <filesystem>
 #include <fstream>
 #include <memory>
+#include <set>
 #include <sstream>
 #include <system_error>
 
@@ -85,6 +87,51 @@ class Connections {
   std::string undecided_;
 };
 
+// Drivers that cannot detect a carrier report "unknown", which therefore counts as up.
+bool is_link_down(const std::string& device) {
+  const std::string state = read_attribute(device + "/operstate");
+  return state == "down" || state == "lowerlayerdown" || state == "dormant" ||
+         state == "notpresent";
+}
+
+// Returns whether the interface is a network card, or is of a type such as a bond or a VLAN.
+bool leads_off_host(const std::string& device) {
+  std::ifstream properties(device + "/uevent");
+  for (std::string line; std::getline(properties, line);) {
+    if (line.starts_with("DEVTYPE=")) return true;
+  }
+  return ::access((device + "/device").c_str(), F_OK) == 0;
+}
+
+// The taps of guests are never uplinks. A veth is one only if the bridge has no better candidate,
+// because it may lead to a container, whose working link would hide a failed network card.
+std::set<std::string> uplinks_of(const std::string& bridge, const std::string& devices) {
+  std::set<std::string> external;
+  std::set<std::string> others;
+  std::error_code error;
+  for (std::filesystem::directory_iterator port(devices + "/" + bridge + "/brif", error), end;
+       !error && port != end; port.increment(error)) {
+    const std::string name = port->path().filename();
+    const std::string device = devices + "/" + name;
+    if (::access((device + "/tun_flags").c_str(), F_OK) == 0) continue;
+    (leads_off_host(device) ? external : others).insert(name);
+  }
+  return external.empty() ? others : external;
+}
+
+ResourceResult check_uplink(const Need& need, const std::string& devices) {
+  const auto is_down = [&](const std::string& name) { return is_link_down(devices + "/" + name); };
+  const std::set<std::string> uplinks =
+      need.kind == NeedKind::bridge ? uplinks_of(need.name, devices) : std::set{need.name};
+  if (uplinks.empty()) return {};
+  if (std::ranges::all_of(uplinks, is_down)) {
+    return {CheckCause::no_uplink, fmt::format("no link on {}", fmt::join(uplinks, ", "))};
+  }
+  // A bridge is also down if it is disabled, or if the spanning tree blocks all of its ports.
+  if (is_down(need.name)) return {CheckCause::no_uplink, need.name + " is down"};
+  return {};
+}
+
 }  // namespace
 
 ResourceResult check_exists(const std::string& path) {
@@ -94,8 +141,8 @@ ResourceResult check_exists(const std::string& path) {
                          : path_failure(errno);
 }
 
-ResourceResult check_interface(const Need& need) {
-  if (::if_nametoindex(need.name.c_str()) != 0) return {};
+ResourceResult check_interface(const Need& need, const std::string& devices) {
+  if (::if_nametoindex(need.name.c_str()) != 0) return check_uplink(need, devices);
   return path_failure(errno == ENODEV ? ENOENT : errno);
 }
 

@@ -1,6 +1,8 @@
 #include "clusterd/engine/protection/readiness_report.h"
 
 #include <algorithm>
+#include <map>
+#include <utility>
 
 #include "clusterd/engine/constraints/constraints.h"
 #include "clusterd/engine/core/queries.h"
@@ -81,6 +83,29 @@ std::optional<ReadinessReport> ReadyNodes::report(const VmState& vm) const {
     }
   }
   return report;
+}
+
+std::vector<Notice> ReadyNodes::uplink_alarms() const {
+  std::map<std::pair<NodeId, Digest>, Notice> found;
+  for (const auto& [id, vm] : state_.vms) {
+    const auto host = active_on(vm);
+    for (const auto& [node, problems] : vm.readiness.unready) {
+      if (member_of(state_, node) == nullptr) continue;
+      for (const NeedProblem& problem : problems) {
+        const std::pair key(node, problem.need);
+        if (problem.cause != CheckCause::no_uplink || found.contains(key)) continue;
+        const bool runs_here = host && host->node == node;
+        if (!runs_here && (!should_run(vm) || std::ranges::count(candidates(vm), node) == 0)) {
+          continue;
+        }
+        const Notice reason = describe(problem, needs_of(state_, vm), vm);
+        found.emplace(key, notice::alarm_uplink_down(node_name(state_, node), reason));
+      }
+    }
+  }
+  std::vector<Notice> alarms;
+  for (auto& [key, alarm] : found) alarms.push_back(std::move(alarm));
+  return alarms;
 }
 
 std::optional<Notice> readiness_alarm(const VmReport& vm) {

@@ -21,6 +21,9 @@ class ReadyNodes {
   [[nodiscard]] Readiness best(const VmState& vm) const;
   // Returns nullopt for a VM without needs.
   [[nodiscard]] std::optional<ReadinessReport> report(const VmState& vm) const;
+  // Returns one alarm for each bridge, network or interface without a working uplink, on each
+  // member that runs a VM that uses it or could receive such a VM.
+  [[nodiscard]] std::vector<Notice> uplink_alarms() const;
 
  private:
   [[nodiscard]] std::vector<NodeId> candidates(const VmState& vm) const;

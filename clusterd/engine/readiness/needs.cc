@@ -88,6 +88,8 @@ Notice describe(const NeedProblem& problem, const Needs& needs, const VmState& v
       return notice::need_inactive(kind, need.name, detail);
     case CheckCause::missing:
       return notice::need_missing(kind, need.name, detail);
+    case CheckCause::no_uplink:
+      return notice::need_no_uplink(kind, need.name, detail);
     case CheckCause::different_storage:
       return notice::need_different_storage(need.name, vm.name);
   }
