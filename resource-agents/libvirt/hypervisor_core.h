@@ -4,6 +4,7 @@
 #include <atomic>
 #include <memory>
 #include <mutex>
+#include <type_traits>
 #include <utility>
 
 #include "resource-agents/libvirt/diagnostics_store.h"
@@ -66,12 +67,16 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
                                                            ticket, core->firmware};
                    VmOperationEnded ended = execute(session, context, request, until);
                    ended.diagnostics = set_name;
+                   if constexpr (std::is_same_v<Request, DispatchStart>) {
+                     if (ended.outcome == Outcome::done) core->announce(request);
+                   }
                    core->finish(libvirt::with_hook_records(session, std::move(ended)), ticket);
                  },
                  [core, op = request.op, vm = request.vm, timeout_detail, set_name] {
                    core->expire_operation(op, vm, timeout_detail, set_name);
                  }});
   }
+  void announce(const DispatchStart& started);
   void finish(VmOperationEnded ended, Ticket& ticket);
   void expire_operation(OpId op, VmId vm, const std::string& detail, const std::string& set_name);
   void stop(const DispatchStop& request, const std::string& set_name);

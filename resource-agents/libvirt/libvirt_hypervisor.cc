@@ -7,6 +7,7 @@
 #include <mutex>
 #include <utility>
 
+#include "clusterd/domain/running_devices.h"
 #include "resource-agents/libvirt/diagnostics.h"
 #include "resource-agents/libvirt/domain_xml.h"
 #include "resource-agents/libvirt/external_migration.h"
@@ -23,6 +24,7 @@ namespace {
 // keepalive between the libvirt daemons then needs 5 probes at 5 s intervals to detect a dead
 // target.
 constexpr Duration kMigrationGrace{60000};
+constexpr Duration kAnnounceTimeout{60000};
 
 std::string cannot_cancel(VmId vm, const std::string& cause) {
   return fmt::format("Cannot cancel the migration of {}: {}", vm.str(), cause);
@@ -83,6 +85,26 @@ void LibvirtHypervisor::Core::on_lifecycle(VmId vm, int event, int detail) {
   const bool definition = event == VIR_DOMAIN_EVENT_DEFINED || event == VIR_DOMAIN_EVENT_UNDEFINED;
   outbox.post(DomainChanged{vm, libvirt::stop_cause(event, detail, by_signal), definition});
   if (stopped) stops.stopped(vm);
+}
+
+// This is separate work, so that a slow monitor cannot delay the result of the start.
+void LibvirtHypervisor::Core::announce(const DispatchStart& started) {
+  // A monitor command marks the domain as tainted, which a VM without a network is spared.
+  const auto xml = domain::apply_changes(started.xml, started.changes);
+  if (xml && xml.value().find("<interface") == std::string::npos) return;
+  const auto core = shared_from_this();
+  const auto deadline = Clock::now() + kAnnounceTimeout;
+  const auto fail = [core, name = started.name](const std::string& cause) {
+    core->log(fmt::format(
+        "Cannot announce {} on its networks, so it may be unreachable until it sends a packet: {}",
+        name, cause));
+  };
+  pool.submit({WorkKind::faulty_guest, started.vm, deadline,
+               [vm = started.vm, deadline, fail](Session& session, Ticket& ticket) {
+                 const Status announced = libvirt::announce_guest(session, vm, deadline);
+                 if (ticket.claim() && !announced) fail(announced.error().message);
+               },
+               [fail] { fail(kLibvirtTimeout); }});
 }
 
 void LibvirtHypervisor::Core::finish(VmOperationEnded ended, Ticket& ticket) {

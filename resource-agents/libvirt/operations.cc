@@ -1,8 +1,10 @@
 #include "resource-agents/libvirt/operations.h"
 
+#include <libvirt/libvirt-qemu.h>
 #include <libvirt/libvirt.h>
 
 #include <algorithm>
+#include <string_view>
 
 #include "clusterd/domain/running_devices.h"
 #include "resource-agents/libvirt/agent_calls.h"
@@ -189,6 +191,24 @@ VmOperationEnded perform_start(Session& session, const OperationContext& context
   VmOperationEnded ended{request.op, request.vm, Outcome::done, DomainState::running, ""};
   if (!revoked) ended.detail = revoked.error().message;
   return ended;
+}
+
+Status announce_guest(Session& session, VmId vm, Clock::time_point deadline) {
+  // The pauses, in milliseconds, grow from `initial` by `step` up to `max`. The rounds outlast the
+  // 30 seconds for which a bridge with the spanning tree protocol blocks a new port.
+  constexpr const char* kCommand = R"({"execute":"announce-self","arguments":)"
+                                   R"({"initial":50,"step":1000,"max":5000,"rounds":12}})";
+  if (Status connected = session.ensure(deadline); !connected) return connected;
+  const Domain domain = find_domain(session, vm);
+  char* raw = nullptr;
+  const auto send = [&] { return virDomainQemuMonitorCommand(domain.get(), kCommand, &raw, 0); };
+  if (!domain || session.call("virDomainQemuMonitorCommand", send) < 0) {
+    if (last_error_code() == VIR_ERR_NO_DOMAIN) return ok_status();
+    return last_error("cannot send announce-self");
+  }
+  const Text reply(raw);
+  if (std::string_view(reply.get()).starts_with(R"({"return")")) return ok_status();
+  return Error{reply.get()}.in("QEMU rejected announce-self");
 }
 
 VmOperationEnded perform_stop(Session& session, const OperationContext& context,

@@ -23,6 +23,11 @@ struct OperationContext {
                                              const DispatchStart& request,
                                              Clock::time_point deadline);
 
+// Makes QEMU send broadcasts from the MAC address of each network interface for the next 40
+// seconds, so that switches learn the guest's port even if the guest sends nothing. Succeeds if the
+// domain has ended meanwhile. Fails if libvirt or QEMU rejects the command.
+[[nodiscard]] Status announce_guest(Session& session, VmId vm, Clock::time_point deadline);
+
 // Requests a shutdown, waits, and then destroys the domain. A query of the domain determines the
 // outcome. The guest is not destroyed if its shutdown time was cut short, either because the stop
 // waited too long for a thread or because the daemon is exiting. StopWaiter::skip() ends
