@@ -86,10 +86,12 @@ struct HostFacts {
 // facts change.
 struct InventoryDone {
   HostFacts facts;
+  // If false, libvirt prevents the sender's first listing, and only `facts.problem` is valid.
+  bool complete = true;
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.facts);
+    f(s.facts, s.complete);
   }
 };
 
@@ -147,8 +149,8 @@ struct DomainsListed {
   }
 };
 
-// Event: the connection to libvirt was opened or lost. After it opens, the engine lists all
-// domains.
+// Event: libvirt has become usable or unusable. It is usable while it delivers events and accepts
+// new connections. After `up`, the engine lists all domains.
 struct HypervisorConnection {
   bool up = false;
   std::string problem;

@@ -26,6 +26,7 @@ using libvirt::Session;
 using libvirt::Ticket;
 using libvirt::WorkKind;
 
+inline constexpr Duration kConnectionCheckInterval{5000};
 inline constexpr const char* kLibvirtTimeout = "libvirt did not respond in time";
 
 // Shared with the worker threads, because a blocked thread can outlive the hypervisor.
@@ -48,6 +49,12 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
 
   void connect();
   void close();
+  // These record the state of the event connection and the result of a connection check, and post
+  // HypervisorConnection. It is `up` only while both are good.
+  void set_event_connection(const HypervisorConnection& state);
+  void set_refusal(const std::optional<std::string>& cause);
+  // Checks from `due` on, at intervals, that libvirt accepts a new connection.
+  void check_connections(Clock::time_point due);
   void log(const std::string& line) {
     const std::lock_guard lock(log_mutex);
     if (options.log && !log_closed) options.log(line);
@@ -116,7 +123,10 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
 
   const LibvirtOptions options;
   std::mutex log_mutex;
-  bool log_closed = false;  // an abandoned thread may outlive the log
+  bool log_closed = false;      // an abandoned thread may outlive the log
+  std::mutex connection_mutex;  // for the next two members, and for the order of their events
+  bool receives_events = false;
+  std::optional<std::string> refusal;  // why libvirt accepts no new connection
   libvirt::Outbox outbox;
   libvirt::CallCounter calls;
   libvirt::Grants grants;

@@ -41,11 +41,9 @@ void LibvirtHypervisor::Core::connect() {
   libvirt::EventHandlers handlers;
   handlers.up = [this] {
     stops.all_may_have_changed();
-    outbox.post(HypervisorConnection{true, ""});
+    set_event_connection({true, ""});
   };
-  handlers.down = [this](const std::string& problem) {
-    outbox.post(HypervisorConnection{false, problem});
-  };
+  handlers.down = [this](const std::string& problem) { set_event_connection({false, problem}); };
   handlers.lifecycle = [this](VmId vm, int event, int detail) { on_lifecycle(vm, event, detail); };
   handlers.migration_began = [this](VmId vm) { outbox.post(DomainChanged{vm, StopCause::none}); };
   handlers.agent_connected = [this](VmId vm) { submit_ping(vm); };
@@ -57,6 +55,7 @@ void LibvirtHypervisor::Core::connect() {
   };
   event_connection = std::make_unique<libvirt::EventConnection>(
       options.uri, calls, shared_from_this(), std::move(handlers));
+  check_connections(Clock::now() + kConnectionCheckInterval);
 }
 
 void LibvirtHypervisor::Core::close() {

@@ -2,7 +2,8 @@
 //
 // One connection receives events. Calls run on worker threads, each with its own connection and a
 // deadline. A call that misses its deadline is reported as unknown. If it takes effect later, a
-// DomainChanged event makes the engine query the domain again. Only migration progress is polled.
+// DomainChanged event makes the engine query the domain again. Only migration progress is polled,
+// and whether libvirt accepts new connections.
 //
 // Only one instance may exist at a time, because libvirt has one event loop per process. The
 // caller's thread never calls libvirt, and accesses only the files of guard_files.h.

@@ -48,6 +48,8 @@ std::optional<WorkerPool::Lane> WorkerPool::lane_of(const Work& work) {
       return Lane{5, *work.vm};
     case WorkKind::firmware:
       return Lane{6, *work.vm};
+    case WorkKind::connection_check:
+      break;
   }
   return std::nullopt;
 }

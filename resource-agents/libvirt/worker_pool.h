@@ -48,9 +48,10 @@ enum class WorkKind : std::size_t {
   slow_agent,
   faulty_guest,
   dump,
-  firmware
+  firmware,
+  connection_check
 };
-inline constexpr std::size_t kWorkKinds = 8;
+inline constexpr std::size_t kWorkKinds = 9;
 
 struct Work {
   WorkKind kind = WorkKind::query;
@@ -63,7 +64,7 @@ struct Work {
 struct WorkerOptions {
   // The thread limit of each WorkKind. A call to a hung agent also occupies one of libvirtd's 20
   // workers (max_workers), so the two agent kinds together leave 8 of them free.
-  std::array<std::size_t, kWorkKinds> threads{24, 64, 32, 6, 6, 4, 1, 16};
+  std::array<std::size_t, kWorkKinds> threads{24, 64, 32, 6, 6, 4, 1, 16, 1};
   std::chrono::milliseconds idle{10000};             // an idle thread exits after this time
   std::chrono::milliseconds shutdown_timeout{2000};  // how long shut_down() waits for running work
 };

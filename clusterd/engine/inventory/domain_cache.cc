@@ -59,7 +59,10 @@ void DomainCache::on(StepContext& context, const DomainsListed& event) {
     store(context, domain.vm,
           {domain.state, domain.agent, cause, valid->second, domain.external, domain.devices});
   }
+  // A worker that was already connected may reply after libvirt has become unusable.
+  const auto problem = connected_ ? event.facts.problem : facts_.problem;
   facts_ = event.facts;
+  facts_.problem = problem;
   defined_ = event.defined;
   changed_ = VmScope::all();
   has_facts_ = true;

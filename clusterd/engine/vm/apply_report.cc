@@ -132,11 +132,13 @@ std::optional<Notice> on(ApplyContext& entry, const InventoryDone& body) {
   // entry may be outdated and are ignored.
   node.facts.no_quorum = body.facts.no_quorum;
   if (body.facts.no_quorum) return std::nullopt;
-  member.inventory_done = true;
   if (node.facts.problem != body.facts.problem && !body.facts.problem.empty()) {
     record(state, EventKind::alarm, entry.sender, std::nullopt,
            notice::node_cannot_run_vms(node_name(state, entry.sender), body.facts.problem));
   }
+  node.facts.problem = body.facts.problem;
+  if (!body.complete) return std::nullopt;
+  member.inventory_done = true;
   node.facts = body.facts;
   return std::nullopt;
 }

@@ -134,7 +134,12 @@ void VmReporter::report_facts(StepContext& context, bool all_vms_reported) {
   const bool inventory_done = synced_member(context.state(), self)->inventory_done;
   const bool outdated = inventory_done ? logged != facts : all_vms_reported;
   const bool needed = facts.no_quorum ? !logged.no_quorum : domains_.has_facts() && outdated;
-  if (needed) propose(context, InventoryDone{facts});
+  if (needed) return propose(context, InventoryDone{facts});
+  // Without this entry, a daemon that starts while libvirt is unusable would raise no alarm.
+  const bool blocked = !inventory_done && !facts.no_quorum && !domains_.is_connected();
+  if (blocked && !facts.problem.empty() && facts.problem != logged.problem) {
+    propose(context, InventoryDone{facts, false});
+  }
 }
 
 }  // namespace clusterd
