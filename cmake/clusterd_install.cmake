@@ -51,7 +51,7 @@ install(CODE "
 install(DIRECTORY etc/corosync etc/prometheus etc/grafana etc/notify etc/automation
   etc/examples/
   DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples USE_SOURCE_PERMISSIONS PATTERN generate.py EXCLUDE)
-install(PROGRAMS etc/setup/setup-host etc/examples/migration-certificates
+install(PROGRAMS etc/setup/setup-host etc/setup/libvirt-filter etc/examples/migration-certificates
   DESTINATION share/clusterd)
 install(PROGRAMS fencing/contract/fence-contract DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples)
 install(FILES docs/README.md SECURITY.md DESTINATION ${CMAKE_INSTALL_DOCDIR})

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <charconv>
+#include <fstream>
 #include <sstream>
 
 #include "clusterd/base/text.h"
@@ -80,6 +81,13 @@ CorosyncConf CorosyncConf::create(const std::string& cluster,
       "logging {{\n    to_syslog: yes\n    timestamp: hires\n}}\n",
       cluster, token, list, device);
   return CorosyncConf(text).with_matching_quorum();
+}
+
+CorosyncConf CorosyncConf::of_this_host() {
+  std::ifstream file("/etc/corosync/corosync.conf");
+  std::ostringstream text;
+  text << file.rdbuf();
+  return CorosyncConf(text.str());
 }
 
 std::string CorosyncConf::text() const {

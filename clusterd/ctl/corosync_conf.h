@@ -26,6 +26,9 @@ class CorosyncConf {
                                            std::optional<std::uint64_t> token_ms,
                                            const std::string& qnetd = "");
 
+  // Reads /etc/corosync/corosync.conf. A file that cannot be read counts as empty.
+  [[nodiscard]] static CorosyncConf of_this_host();
+
   [[nodiscard]] std::string text() const;
   // Returns the value at a path such as "totem.cluster_name", or an empty string.
   [[nodiscard]] std::string value(const std::string& path) const;

@@ -12,6 +12,7 @@
 #include "clusterd/adapters/corosync/corosync_settings.h"
 #include "clusterd/adapters/corosync/qdevice_status.h"
 #include "clusterd/adapters/host/disk_locks.h"
+#include "clusterd/adapters/host/libvirt_port.h"
 #include "clusterd/adapters/host/migration_check.h"
 #include "clusterd/adapters/host/pacemaker.h"
 #include "clusterd/adapters/host/sleep.h"
@@ -21,6 +22,7 @@
 #include "clusterd/ctl/backup.h"
 #include "clusterd/ctl/command.h"
 #include "clusterd/ctl/config_audit.h"
+#include "clusterd/ctl/corosync_conf.h"
 #include "clusterd/ctl/format.h"
 #include "clusterd/model/api/names.h"
 #include "clusterd/model/config/resolve.h"
@@ -149,6 +151,33 @@ void examine_host(Checks& checks) {
   for (const char* socket : {"/run/libvirt/libvirt-sock", "/run/libvirt/libvirt-sock-ro"}) {
     if (!has_permission_bit(socket, S_IWOTH)) continue;
     checks.add("libvirt", CheckResult::warning, notice::doctor_libvirt_socket_exposed(socket));
+  }
+}
+
+void examine_libvirt_port(Checks& checks) {
+  if (!is_libvirt_port_open()) return;
+  const auto read = read_admitted_nodes();
+  if (!read) {
+    return checks.add("libvirt", CheckResult::warning,
+                      notice::doctor_libvirt_port_unchecked(read.error().message));
+  }
+  const auto& admitted = read.value();
+  if (!admitted) {
+    // Without the file, the operator has opened the port, and another firewall may protect it.
+    const bool expected = ::access(kLibvirtClientsFile, F_OK) == 0;
+    return checks.add("libvirt", expected ? CheckResult::problem : CheckResult::warning,
+                      notice::doctor_libvirt_port_exposed(kLibvirtClientsFile));
+  }
+  std::set<std::string> nodes;
+  for (const CorosyncNode& node : CorosyncConf::of_this_host().nodes()) nodes.insert(node.name);
+  if (*admitted == nodes) {
+    checks.add("libvirt", CheckResult::ok, notice::doctor_libvirt_port_ok(nodes));
+  } else {
+    checks.add("libvirt", CheckResult::warning,
+               notice::doctor_libvirt_port_outdated(*admitted, nodes, kLibvirtClientsFile));
+  }
+  if (const auto key = shared_client_limit()) {
+    checks.add("libvirt", CheckResult::warning, notice::doctor_libvirt_limit_shared(*key));
   }
 }
 
@@ -418,6 +447,7 @@ int run_doctor(const Options& options) {
   Checks checks;
   const CorosyncSettings corosync = examine_corosync(checks);
   examine_host(checks);
+  examine_libvirt_port(checks);
   examine_cluster(options, corosync, checks);
   if (options.json) {
     print_json(checks.json());

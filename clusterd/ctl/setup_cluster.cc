@@ -57,6 +57,7 @@ void add_cluster_steps(Plan& plan, const Targets& hosts, const Target& source,
   if (is_new && certificates) {
     plan.add(notice::setup_step_create_authority(first), source, {"create_authority"});
   }
+  add_libvirt_filter(plan, hosts, certificates);
   for (const Target& host : hosts) {
     if (!host.conf.is_unconfigured()) continue;
     add_configuration(plan, host, source, keys, certificates, conf);

@@ -107,9 +107,10 @@ Plan plan_addition(const Options& options, const std::string& argument) {
   const CorosyncConf conf =
       edit_conf(plan, members, [&](const CorosyncConf& old) { return old.with_node(host->node); });
   check_available(plan, *host, conf);
+  const bool certificates =
+      source.features.contains("authority") && !host->features.contains("other-certificates");
+  add_libvirt_filter(plan, all, certificates);
   if (host->conf.is_unconfigured()) {
-    const bool certificates =
-        source.features.contains("authority") && !host->features.contains("other-certificates");
     if (!certificates) plan.note(notice::setup_certificates_skipped());
     std::vector<std::string> keys{"etc/corosync/authkey", "etc/clusterd/secrets"};
     if (source.features.contains("qdevice-keys")) keys.emplace_back(kQdeviceKeys);
@@ -261,6 +262,7 @@ Plan plan_removal(const Options& options, const std::string& name) {
     // The status omits a node whose removal is complete, but the history still has it.
     for (const Notice& cause : unknown->notices) plan.reject(cause);
   }
+  add_libvirt_filter(plan, members, false);
   add_reload(plan, members, conf);
   if (!entry.is_null() && entry.at("declared").get<bool>()) {
     check_deletion(plan, options, name);

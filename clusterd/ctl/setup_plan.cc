@@ -5,7 +5,6 @@
 
 #include <algorithm>
 #include <chrono>
-#include <fstream>
 #include <map>
 #include <sstream>
 #include <thread>
@@ -243,10 +242,7 @@ std::variant<Target, Notice> inspect_node(const CorosyncNode& node) {
 }
 
 Targets inspect_members(Plan& plan, const std::string& except) {
-  std::ifstream file("/etc/corosync/corosync.conf");
-  std::ostringstream text;
-  text << file.rdbuf();
-  const CorosyncConf conf(text.str());
+  const CorosyncConf conf = CorosyncConf::of_this_host();
   if (!conf.lists_nodes()) {
     plan.reject(notice::setup_no_cluster());
     return {};
@@ -314,6 +310,21 @@ void check_available(Plan& plan, const Target& host, const CorosyncConf& conf) {
   } else if (host.conf.text() != conf.text()) {
     plan.reject(
         notice::setup_other_cluster(host.destination, host.conf.value("totem.cluster_name")));
+  }
+}
+
+void add_libvirt_filter(Plan& plan, const Targets& nodes, bool certificates) {
+  // The routes decide from which address a migration connects, so Corosync's links do not suffice.
+  std::string clients;
+  for (const Target& host : nodes) {
+    for (const std::string& address : host.addresses) {
+      clients += fmt::format("{} {}\n", host.node.name, address);
+    }
+  }
+  for (const Target& host : nodes) {
+    const bool opens_port = certificates && host.conf.is_unconfigured();
+    if (!opens_port && !host.features.contains("libvirt-port")) continue;
+    plan.add(notice::setup_step_admit_nodes(host.node.name), host, {"admit_nodes"}, clients);
   }
 }
 

@@ -95,6 +95,11 @@ void check_distinct(Plan& plan, const Targets& hosts);
 // lacks the program for its quorum device.
 void check_available(Plan& plan, const Target& host, const CorosyncConf& conf);
 
+// Adds the steps that admit only the addresses of `nodes` to libvirt's TLS port, on each node on
+// which setup has opened that port. With `certificates`, that includes the unconfigured nodes, so
+// call this before add_configuration().
+void add_libvirt_filter(Plan& plan, const Targets& nodes, bool certificates);
+
 // Adds the steps that give an unconfigured host the files in `keys` from `source`, certificates and
 // `conf`. corosync.conf comes last, so a host that has it needs none of these steps again.
 void add_configuration(Plan& plan, const Target& host, const Target& source,

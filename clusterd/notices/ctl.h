@@ -102,6 +102,18 @@ CLUSTERD_NOTICE(doctor_suspend_enabled, (),
                 "hybrid-sleep.target suspend-then-hibernate.target`");
 CLUSTERD_NOTICE(doctor_directory_exposed, (path),
                 "{path} is accessible to users other than root. Run `chmod 0700 {path}`");
+CLUSTERD_NOTICE(doctor_libvirt_port_ok, (nodes), "Only {nodes} can connect to libvirt's TLS port");
+CLUSTERD_NOTICE(doctor_libvirt_port_exposed, (path),
+                "Any host that reaches libvirt's TLS port 16514 can block all VM starts on this "
+                "node. List the nodes in {path}, and run /usr/share/clusterd/libvirt-filter");
+CLUSTERD_NOTICE(doctor_libvirt_port_outdated, (admitted, nodes, path),
+                "libvirt's TLS port admits the nodes [{admitted}], but Corosync has [{nodes}]. "
+                "Correct {path}, and run /usr/share/clusterd/libvirt-filter");
+CLUSTERD_NOTICE(doctor_libvirt_port_unchecked, (cause),
+                "The filter of libvirt's TLS port was not checked: {cause}");
+CLUSTERD_NOTICE(doctor_libvirt_limit_shared, (key),
+                "Unauthenticated connections to libvirt's TLS port can block all VM starts on this "
+                "node. Set {key} to at least 512 in libvirtd.conf, and restart libvirtd");
 CLUSTERD_NOTICE(doctor_libvirt_socket_exposed, (path),
                 "Every local user can connect to {path}, and can block all VM starts on this node "
                 "by holding connections open. Run `chmod o= {path}`, and see SECURITY.md");

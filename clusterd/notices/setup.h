@@ -98,6 +98,8 @@ CLUSTERD_NOTICE(setup_step_create_authority, (node),
 CLUSTERD_NOTICE(setup_step_qdevice_certificate, (node, host),
                 "{node}: obtain a certificate from the quorum device {host}");
 CLUSTERD_NOTICE(setup_step_copy_keys, (node, source), "{node}: copy the keys from {source}");
+CLUSTERD_NOTICE(setup_step_admit_nodes, (node),
+                "{node}: admit only the nodes to libvirt's TLS port");
 CLUSTERD_NOTICE(setup_step_migration, (node),
                 "{node}: install migration certificates and restart libvirtd");
 CLUSTERD_NOTICE(setup_step_write_conf, (node), "{node}: write corosync.conf");
