@@ -194,7 +194,7 @@ VmOperationEnded perform_start(Session& session, const OperationContext& context
 }
 
 Status announce_guest(Session& session, VmId vm, Clock::time_point deadline) {
-  // The pauses, in milliseconds, grow from `initial` by `step` up to `max`. The rounds outlast the
+  // The pauses, in milliseconds, grow from `initial` by `step` up to `max`. The rounds cover the
   // 30 seconds for which a bridge with the spanning tree protocol blocks a new port.
   constexpr const char* kCommand = R"({"execute":"announce-self","arguments":)"
                                    R"({"initial":50,"step":1000,"max":5000,"rounds":12}})";

@@ -94,6 +94,7 @@ LAYERS = {
                            "clusterd/adapters/process/tool.h",
                            "clusterd/adapters/corosync/qdevice_status.h",
                            "clusterd/adapters/host/disk_locks.h",
+                           "clusterd/adapters/host/libvirt_port.h",
                            "clusterd/adapters/host/migration_check.h",
                            "clusterd/adapters/host/sleep.h",
                            "clusterd/adapters/host/pacemaker.h",
