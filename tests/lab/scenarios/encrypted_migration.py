@@ -11,15 +11,12 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab import system  # noqa: E402
+from clusterlab.libvirt_tls import install_certificates  # noqa: E402
 from clusterlab.notices import has, select  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.view import (  # noqa: E402
     doctor, events, initialize_and_wait, last_event, vms, wait_agents)
 
-REPOSITORY = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../..")
-PROGRAM = os.path.join(REPOSITORY, "etc/examples/migration-certificates")
-SETTINGS = "/etc/libvirt/libvirtd.conf"
 PKI = "/etc/pki/qemu"
 
 
@@ -47,18 +44,6 @@ def body(scenario):
         expect(not select(events(cluster, "n1", since), "vm_starting"), "vm1 was not restarted")
         wait_agents(cluster, {"vm1": "n2"})
     scenario.require_no_duplicates(witness)
-
-
-def install_certificates(cluster):
-    """Installs the certificates on every node, and restarts libvirtd with TLS enabled."""
-    folder = cluster.topology.directory
-    system.run(["sh", "-ec", 'cd "$1"; shift; "$@"', "sh", folder, PROGRAM, *cluster.nodes])
-    for name, node in cluster.nodes.items():
-        node.run(["tar", "-C", "/", "-xf", f"{folder}/migration-certificates/{name}.tar"])
-        with open(node.disk(SETTINGS), encoding="utf-8") as file:
-            text = file.read()
-        system.write_file(node.disk(SETTINGS), text.replace("listen_tls = 0", "listen_tls = 1"))
-        node.kill_service("libvirtd")
 
 
 def migration_check(cluster):

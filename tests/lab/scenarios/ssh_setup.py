@@ -13,7 +13,9 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
+from clusterlab import network  # noqa: E402
 from clusterlab.capabilities import HOST_PROGRAMS  # noqa: E402
+from clusterlab.libvirt_tls import TLS_PORT, idle_connections  # noqa: E402
 from clusterlab.notices import select  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.ssh_setup import (  # noqa: E402
@@ -53,10 +55,14 @@ def body(scenario):
         expect(fingerprint(cluster) == keys, "the repeated setup has changed no file")
         expect(cluster.qemu_pids() == before, "the VM was protected without a restart")
         rejected(cluster, "setup_other_cluster", "cluster", "setup", "prod", "n1", "n2")
+        expect_admitted(cluster, ["n1", "n2", "n3"])
+        n1.shell("systemctl start nftables; systemctl reload nftables")
+        expect_admitted(cluster, ["n1", "n2", "n3"])
         check_secrets(scenario)
         add_and_remove(scenario)
         expect(not select(events(cluster, "n1"), "fence_started", "vm_failed"), "nothing failed")
         fail_over(scenario, witness.records, ["n1", "n2", "n3"])
+        expect_admitted(cluster, ["n1", "n2", "n3"])
         shrink_to_two(scenario)
         remove_dead(scenario)
     scenario.require_no_duplicates(witness)
@@ -127,11 +133,23 @@ def expect_votes(cluster, count):
     expect(len(members) == count, f"the cluster has {count} members: {members}")
 
 
+def expect_admitted(cluster, members):
+    """Checks that exactly the members can connect to libvirt's TLS port on each member."""
+    clients = {name: network.enter(cluster.topology.namespace(name)) for name in cluster.nodes}
+    clients["switch"] = network.enter(cluster.topology.switch_namespace)
+    for server in members:
+        address = cluster.node(server).plan.address("c")
+        for name, prefix in clients.items():
+            with idle_connections(prefix, address, TLS_PORT, 1) as count:
+                expect(count == (name in members), f"{server} accepts {count} from {name}")
+
+
 def add_and_remove(scenario):
     cluster = scenario.cluster
     before = cluster.qemu_pids()
     interrupt(scenario, "node", "add", linked(cluster, "n4"))
     expect_votes(cluster, 4)
+    expect_admitted(cluster, ["n1", "n2", "n3", "n4"])
     expect(cluster.qemu_pids() == before, "the VM has kept running")
     scenario.step("n4 is declared, and receives the VM by live migration")
     declare_nodes(cluster, "n4")
@@ -147,6 +165,7 @@ def add_and_remove(scenario):
                "the reserve counts the votes of three nodes", 0.5)
     cluster.ctl("n1", "node", "remove", "n4", timeout=DEADLINE)
     expect_votes(cluster, 3)
+    expect_admitted(cluster, ["n1", "n2", "n3"])
     cluster.node("n4").shell("test ! -e /etc/corosync/authkey; test -z \"$(virsh list --name)\"")
 
 

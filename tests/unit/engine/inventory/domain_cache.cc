@@ -77,4 +77,13 @@ TEST_CASE_METHOD(ComponentBench, "hook guards: a VM is protected each time it is
   CHECK(only<Protect>().vm == web);
 }
 
+TEST_CASE_METHOD(CacheBench,
+                 "domain cache: a late listing does not hide that libvirt is unusable") {
+  domains.on(*this, HypervisorConnection{true});
+  domains.reconcile(*this);
+  domains.on(*this, HypervisorConnection{false, "refused"});
+  domains.on(*this, DomainsListed{only<ListDomains>().query_id, true});
+  CHECK_FALSE(domains.facts().problem.empty());
+}
+
 }  // namespace domain_cache_test

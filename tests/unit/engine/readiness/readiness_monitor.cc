@@ -352,4 +352,27 @@ TEST_CASE_METHOD(Cluster, "readiness: unsafe disks break the reserve and the off
   CHECK_FALSE(forecast(offline, {n1}, offline.time).feasible);
 }
 
+TEST_CASE_METHOD(Cluster, "readiness: a node without an uplink raises an alarm and ranks last") {
+  const auto alarms = [&] {
+    return std::ranges::count_if(
+        status().alarms, [](const Notice& one) { return one == notice::alarm_uplink_down; });
+  };
+  builder.vm("db", {.on = "n1"});
+  declare("web", {kBridge});
+  declare("db", {kBridge});
+  set(n1, kBridge, {CheckCause::no_uplink});
+  settle();
+  CHECK(alarms() == 1);  // for the node that runs both VMs
+  set(n2, kBridge, {CheckCause::no_uplink});
+  settle();
+  CHECK(alarms() == 2);
+  CHECK(without_n1().actions.at(0).to == n3);
+
+  set(n3, kBridge, {CheckCause::no_uplink});
+  settle();
+  builder.lose("n1").record_death("n1");
+  const auto plan = plan_starts(state(), {{builder.vm_id("web"), Cause::node_lost}}, state().time);
+  CHECK(std::holds_alternative<Chosen>(plan.at(0).result));
+}
+
 }  // namespace readiness_monitor_test

@@ -91,4 +91,16 @@ TEST_CASE_METHOD(ReporterBench, "device tracker: an absence waits for the last c
   CHECK(only<KeepDevices>().stopped);
 }
 
+TEST_CASE_METHOD(ReporterBench, "VM reporter: an unusable libvirt is reported before any listing") {
+  cluster.state().view.members.at(n1).inventory_done = false;
+  domains.on(*this, HypervisorConnection{false, "refused"});
+  reporter.reconcile(*this);
+  cluster.must(only<InventoryDone>(), n1);
+  CHECK_FALSE(state().nodes.at(n1).facts.problem.empty());
+  CHECK_FALSE(state().view.members.at(n1).inventory_done);
+  next_step(kProposalTimeout);
+  reporter.reconcile(*this);
+  CHECK(none<InventoryDone>());
+}
+
 }  // namespace vm_reporter_test

@@ -130,4 +130,38 @@ TEST_CASE("host checks: pinned CPUs must be online") {
   CHECK(pinned("0-99999999") == CheckCause::undetermined);
 }
 
+TEST_CASE("resource checks: a bridge fails only if it has uplinks and all of them are down") {
+  const test::TemporaryFolder devices;
+  // The bridge must also exist in the kernel, so it borrows the name of the loopback interface.
+  const auto cause = [&](NeedKind kind = NeedKind::bridge) {
+    return check_interface({kind, "lo"}, devices.path).cause;
+  };
+  const auto set = [&](const std::string& name, const char* file, const char* value) {
+    fs::create_directories(devices.path + "/" + name);
+    if (name != "lo") fs::create_directories(devices.path + "/lo/brif/" + name);
+    std::ofstream(devices.path + "/" + name + "/" + file) << value << "\n";
+  };
+  set("lo", "operstate", "down");
+  CHECK(cause() == CheckCause::none);
+  CHECK(cause(NeedKind::host_interface) == CheckCause::no_uplink);
+  set("vnet0", "tun_flags", "0x5002");
+  set("vnet0", "operstate", "unknown");
+  CHECK(cause() == CheckCause::none);
+
+  set("veth0", "operstate", "up");
+  CHECK(cause() == CheckCause::no_uplink);  // the bridge itself is down
+  set("lo", "operstate", "up");
+  CHECK(cause() == CheckCause::none);
+
+  // Neither the guest nor the container hides the failed network card.
+  set("eth0", "device", "");
+  set("eth0", "operstate", "down");
+  CHECK(cause() == CheckCause::no_uplink);
+  set("bond0", "uevent", "DEVTYPE=bond");
+  set("bond0", "operstate", "up");
+  CHECK(cause() == CheckCause::none);
+  set("bond0", "operstate", "lowerlayerdown");
+  CHECK(cause() == CheckCause::no_uplink);
+}
+
 }  // namespace resource_checks_test
