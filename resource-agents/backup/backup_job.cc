@@ -7,6 +7,7 @@
 #include "clusterd/base/text.h"
 #include "clusterd/config/write_declarations.h"
 #include "clusterd/domain/running_devices.h"
+#include "resource-agents/backup/bitmap_anchor.h"
 #include "resource-agents/backup/capture.h"
 #include "resource-agents/backup/capture_record.h"
 #include "resource-agents/backup/disk_image.h"
@@ -155,7 +156,8 @@ class BackupRun {
 
   Status open_image(const std::string& target) {
     const auto image = find_disk_image(context_.session, xml_, target);
-    const auto node = image ? inspect_image(context_, image.value()) : image.error();
+    const auto node =
+        image ? inspect_tracked_image(context_, image.value(), kBackupBitmapPrefix) : image.error();
     if (!node) return node.error();
     std::map<std::string, std::string> bases;
     if (!shared_.contains(target)) {

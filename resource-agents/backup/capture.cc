@@ -14,13 +14,13 @@
 #include <thread>
 #include <utility>
 
+#include "resource-agents/backup/bitmap_anchor.h"
 #include "resource-agents/backup/disk_image.h"
 
 namespace clusterd::backup {
 namespace {
 
 constexpr const char* kQemuStateDirectory = "/var/lib/libvirt/qemu";
-constexpr int kBitmapGranularity = 64 * 1024;
 // libvirt numbers its descriptor sets from zero. Every capture uses the same numbers, because QEMU
 // closes the descriptors of a set only while the guest runs, and else at the next use of the set.
 constexpr std::size_t kFirstDescriptorSet = 1U << 30;
@@ -75,6 +75,13 @@ Status check_socket_buffer() {
 
 std::string scratch_path(const std::string& directory, const std::string& target) {
   return fmt::format("{}/{}.qcow2", directory, target);
+}
+
+// Returns the name of the node that add_anchored_bitmap() uses for a disk. It has the length of the
+// scratch node's name, which is close to QEMU's limit.
+std::string helper_name(std::string scratch_node) {
+  scratch_node[scratch_node.rfind('-')] = '_';
+  return scratch_node;
 }
 
 Result<std::string> live_xml(libvirt::Session& session, virDomainPtr domain) {
@@ -167,6 +174,10 @@ Status end_jobs(const Monitor& monitor, const std::string& directory, const Capt
   std::vector<std::string> attached;
   for (std::size_t i = 0; i < record.targets.size(); ++i) {
     const std::string node = scratch_name(directory, i);
+    if (nodes.value().contains(helper_name(node))) {
+      const auto deleted = monitor.run("blockdev-del", {{"node-name", helper_name(node)}});
+      if (!deleted) return deleted.error();
+    }
     if (!nodes.value().contains(node)) continue;
     attached.push_back(node);
     const auto cancelled = monitor.attempt("job-cancel", {{"id", node}});
@@ -248,9 +259,15 @@ Result<LiveDisks> inspect_disks(libvirt::Session& session, virDomainPtr domain) 
   if (!nodes) return nodes.error();
   LiveDisks disks{xml.value(), {}};
   for (const auto& [target, chain] : image_indexes(disks.xml)) {
-    if (const BlockNode* node = node_of_source(nodes.value(), chain.front())) {
-      disks.nodes[target] = *node;
+    const BlockNode* top = node_of_source(nodes.value(), chain.front());
+    if (top == nullptr) continue;
+    BlockNode& node = disks.nodes[target] = *top;
+    for (auto index = chain.begin() + 1; index != chain.end(); ++index) {
+      const auto storage = nodes.value().find("libvirt-" + *index + "-storage");
+      node.backing_files.push_back(storage == nodes.value().end() ? "" : storage->second.file);
     }
+    node.backing_digest = digest_backing_files(node.backing_files);
+    require_anchors(node);
   }
   return disks;
 }
@@ -297,12 +314,14 @@ Status Capture::track() {
   }
   // From now on, QEMU rejects snapshots and copies of the disks. Until now it did not.
   if (Status idle = check_no_other_job(session_, domain_.get()); !idle) return idle;
-  const auto xml = live_xml(session_, domain_.get());
-  if (!xml) return xml.error();
-  if (image_indexes(xml.value()) != image_indexes(xml_)) {
-    return Error{"the domain's disks have changed while the capture was prepared"};
-  }
+  const auto live = inspect_disks(session_, domain_.get());
+  if (!live) return live.error();
+  const Error changed{"the domain's disks have changed while the capture was prepared"};
+  if (image_indexes(live.value().xml) != image_indexes(xml_)) return changed;
   for (Disk& disk : disks_) {
+    const auto node = live.value().nodes.find(disk.target);
+    if (node == live.value().nodes.end() || node->second.size != disk.node.size) return changed;
+    disk.node = node->second;
     if (request_.shared.contains(disk.target)) continue;
     if (Status tracked = track_disk(disk); !tracked) return tracked;
   }
@@ -331,7 +350,9 @@ Status Capture::track_disk(Disk& disk) {
     return request_.kept_points && !request_.kept_points->contains(base.first);
   });
   for (const DirtyBitmap& bitmap : disk.node.bitmaps) {
-    const auto is_base = [&](const auto& base) { return base.second == bitmap.name; };
+    const auto is_base = [&](const auto& base) {
+      return bitmap.name == base.second || bitmap.name == anchor_name(disk.node, base.second);
+    };
     if (!bitmap.name.starts_with(request_.prefix) ||
         std::any_of(disk.bases.begin(), disk.bases.end(), is_base)) {
       continue;
@@ -340,13 +361,9 @@ Status Capture::track_disk(Disk& disk) {
                                        {{"node", disk.node.name}, {"name", bitmap.name}});
     if (!removed) return removed.error();
   }
-  const auto added =
-      monitor().run("block-dirty-bitmap-add",
-                    {{"node", disk.node.name},
-                     {"name", disk_bitmap_name(request_.prefix, request_.point, disk.target)},
-                     {"granularity", kBitmapGranularity},
-                     {"persistent", disk.node.stores_bitmaps}});
-  return added ? ok_status() : added.error();
+  return add_anchored_bitmap(monitor(), disk.node,
+                             disk_bitmap_name(request_.prefix, request_.point, disk.target),
+                             helper_name(disk.scratch_node));
 }
 
 Status Capture::begin() {

@@ -98,7 +98,8 @@ struct LiveDisks {
   std::string xml;
   BlockNodes nodes;  // by target; a drive without a medium has none
 };
-// Describes the disks of an active domain, and changes nothing.
+// Describes the disks of an active domain, and changes nothing. A bitmap is usable only if it has
+// an intact anchor (bitmap_anchor.h).
 [[nodiscard]] Result<LiveDisks> inspect_disks(libvirt::Session& session, virDomainPtr domain);
 
 // Removes the bitmaps whose names `is_obsolete` selects, as far as QEMU permits it.

@@ -11,6 +11,7 @@
 #include <algorithm>
 #include <memory>
 #include <pugixml.hpp>
+#include <sstream>
 #include <system_error>
 
 #include "clusterd/base/text.h"
@@ -221,6 +222,23 @@ Result<DiskImage> find_disk_image(libvirt::Session& session, const std::string& 
   return Error{"the domain has no disk " + target};
 }
 
+std::string isolate_disk(const std::string& xml, const std::string& target) {
+  pugi::xml_document whole;
+  whole.load_buffer(xml.data(), xml.size());
+  pugi::xml_document part;
+  pugi::xml_node root = part.append_child("domain");
+  for (const pugi::xml_node& label : whole.child("domain").children("seclabel")) {
+    root.append_copy(label);
+  }
+  for (const pugi::xml_node& disk : whole.child("domain").child("devices").children("disk")) {
+    if (disk.child("target").attribute("dev").value() != target) continue;
+    root.append_child("devices").append_copy(disk);
+  }
+  std::ostringstream text;
+  root.print(text, "", pugi::format_raw);
+  return text.str();
+}
+
 Result<std::string> run_qemu_img(const JobContext& context, const DiskImage& image,
                                  const std::string& command,
                                  const std::vector<std::string>& arguments) {
@@ -237,21 +255,33 @@ Result<std::string> run_qemu_img(const JobContext& context, const DiskImage& ima
   return Error{"qemu-img " + command + " was interrupted"};
 }
 
-Result<BlockNode> inspect_image(const JobContext& context, const DiskImage& image) {
-  const auto output =
-      run_qemu_img(context, image, "info", {"--force-share", "--output=json", image.name()});
+Result<nlohmann::json> query_qemu_img(const JobContext& context, const DiskImage& image,
+                                      const std::string& command,
+                                      std::vector<std::string> arguments) {
+  arguments.insert(arguments.begin(), "--output=json");
+  const auto output = run_qemu_img(context, image, command, arguments);
   if (!output) return output.error();
   // Warnings, such as those of Ceph, may precede the JSON.
-  const std::string& text = output.value();
-  const std::size_t start = text.starts_with("{\n") ? 0 : text.find("\n{\n");
+  const std::string text = "\n" + output.value();
+  const std::size_t start =
+      std::min({text.find("\n{\n"), text.find("\n[\n"), text.find("\n[{"), text.size()});
+  nlohmann::json parsed = nlohmann::json::parse(text.substr(start), nullptr, false);
+  if (parsed.is_discarded()) return Error{"qemu-img " + command + " has an invalid output"};
+  return parsed;
+}
+
+Result<BlockNode> inspect_image(const JobContext& context, const DiskImage& image) {
+  const auto output = query_qemu_img(context, image, "info", {"--force-share", image.name()});
+  if (!output) return output.error();
+  const nlohmann::json& info = output.value();
   BlockNode node;
   try {
-    const auto info = nlohmann::json::parse(text.substr(std::min(start, text.size())));
     node.size = info.at("virtual-size").get<std::uint64_t>();
     const nlohmann::json::json_pointer bitmaps("/format-specific/data/bitmaps");
     for (const nlohmann::json& bitmap : info.value(bitmaps, nlohmann::json::array())) {
       node.bitmaps.push_back({bitmap.at("name").get<std::string>(),
                               bitmap.at("flags") == nlohmann::json::array({"auto"})});
+      if (bitmap.at("flags").empty()) node.anchors.insert(node.bitmaps.back().name);
     }
   } catch (const nlohmann::json::exception& error) {
     return Error{error.what()}.in("qemu-img info has an invalid output");
@@ -301,6 +331,12 @@ Result<DiskServer> DiskServer::start(const JobContext& context, const DiskImage&
     }
   }
   return Error{"qemu-nbd was interrupted"};
+}
+
+DiskImage DiskServer::as_image() const {
+  DiskImage image;
+  image.options = {{"driver", "nbd"}, {"server", {{"type", "unix"}, {"path", socket_}}}};
+  return image;
 }
 
 Status DiskServer::stop() {

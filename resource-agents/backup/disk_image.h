@@ -42,13 +42,23 @@ struct DiskImage {
 [[nodiscard]] Result<DiskImage> find_disk_image(libvirt::Session& session, const std::string& xml,
                                                 const std::string& target);
 
+// Returns the part of the domain `xml` that find_disk_image() needs for the disk `target`.
+[[nodiscard]] std::string isolate_disk(const std::string& xml, const std::string& target);
+
 // Runs `qemu-img COMMAND ARGUMENTS` with the image's secrets, and returns its output. Fails if the
 // program does, or if the job is cancelled.
 [[nodiscard]] Result<std::string> run_qemu_img(const JobContext& context, const DiskImage& image,
                                                const std::string& command,
                                                const std::vector<std::string>& arguments);
 
-// Returns the size and the persistent bitmaps of an image. Takes no lock.
+// Like run_qemu_img(), for a command that has --output=json. Returns the parsed output.
+[[nodiscard]] Result<nlohmann::json> query_qemu_img(const JobContext& context,
+                                                    const DiskImage& image,
+                                                    const std::string& command,
+                                                    std::vector<std::string> arguments);
+
+// Returns the size and the persistent bitmaps of an image. Takes no lock. The bitmaps are not
+// proven to be complete; see inspect_tracked_image().
 [[nodiscard]] Result<BlockNode> inspect_image(const JobContext& context, const DiskImage& image);
 
 // Connects to a Unix socket. Fails if its server does not accept the connection within 10 s.
@@ -64,6 +74,8 @@ class DiskServer {
                                                 const std::vector<std::string>& arguments);
 
   [[nodiscard]] const std::string& socket() const { return socket_; }
+  // Returns the export as an image for run_qemu_img().
+  [[nodiscard]] DiskImage as_image() const;
   // Lets qemu-nbd close the image, which a writer must do. Fails unless it exits cleanly.
   [[nodiscard]] Status stop();
 

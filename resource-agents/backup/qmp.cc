@@ -11,12 +11,18 @@ BlockNode read_block_node(const nlohmann::json& described) {
   BlockNode node;
   node.name = described.at("node-name").get<std::string>();
   node.size = image.at("virtual-size").get<std::uint64_t>();
+  node.file = described.value("file", "");
+  // Other programs can write to an external data file while the image is closed.
   node.stores_bitmaps = described.at("drv") == "qcow2" &&
-                        image.value(Pointer("/format-specific/data/compat"), "") == "1.1";
+                        image.value(Pointer("/format-specific/data/compat"), "") == "1.1" &&
+                        !image.contains(Pointer("/format-specific/data/data-file"));
   for (const nlohmann::json& bitmap : described.value("dirty-bitmaps", nlohmann::json::array())) {
-    const bool usable = bitmap.value("recording", false) && !bitmap.value("inconsistent", false);
-    node.bitmaps.push_back(
-        {bitmap.value("name", ""), usable, bitmap.value("count", std::int64_t{1}) == 0});
+    const std::string name = bitmap.value("name", "");
+    const bool consistent = !bitmap.value("inconsistent", false);
+    const bool recording = bitmap.value("recording", false);
+    const bool empty = bitmap.value("count", std::int64_t{1}) == 0;
+    node.bitmaps.push_back({name, consistent && recording, empty});
+    if (consistent && !recording && !empty) node.anchors.insert(name);
   }
   return node;
 }

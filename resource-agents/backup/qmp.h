@@ -4,6 +4,7 @@
 #include <cstdint>
 #include <map>
 #include <nlohmann/json.hpp>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -18,6 +19,11 @@ struct BlockNode {
   std::uint64_t size = 0;  // bytes that the guest sees
   bool stores_bitmaps = false;
   std::vector<DirtyBitmap> bitmaps;
+  std::string file{};  // the name under which QEMU has opened the node
+  // These three are for bitmap_anchor.h.
+  std::set<std::string> anchors{};  // the consistent, disabled bitmaps not known to be empty
+  std::vector<std::string> backing_files{};
+  std::string backing_digest{};
 };
 using BlockNodes = std::map<std::string, BlockNode>;  // by name
 

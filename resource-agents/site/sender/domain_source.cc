@@ -13,6 +13,7 @@
 #include "clusterd/base/serialize.h"
 #include "clusterd/base/text.h"
 #include "clusterd/domain/running_devices.h"
+#include "resource-agents/backup/bitmap_anchor.h"
 #include "resource-agents/backup/capture.h"
 #include "resource-agents/backup/disk_image.h"
 #include "resource-agents/backup/point_firmware.h"
@@ -269,16 +270,21 @@ class StoppedSource final : public DomainSource {
       const backup::ActingAs acting(image.user);
       state.stamp += file_stamp(image.path, false);
     }
-    if (state.stamp == state_.stamp) return state_;
+    if (state.stamp + backup::digest_backing_files(backing_files_) == state_.stamp) return state_;
     Status inspected = ok_status();
+    std::vector<std::string> backing_files;
     const Status ran = run_job([&](JobContext& job) {
       for (const backup::DiskImage& image : images_) {
-        const auto node = backup::inspect_image(job, image);
+        const auto node = backup::inspect_tracked_image(job, image, kReplicationBitmapPrefix);
         if (!node) return void(inspected = node.error());
         add_disk(state, image.target, node.value());
+        const std::vector<std::string>& files = node.value().backing_files;
+        backing_files.insert(backing_files.end(), files.begin(), files.end());
       }
     });
     if (!ran || !inspected) return ran ? inspected.error() : ran.error();
+    backing_files_ = std::move(backing_files);
+    state.stamp += backup::digest_backing_files(backing_files_);
     return state_ = state;
   }
 
@@ -318,7 +324,8 @@ class StoppedSource final : public DomainSource {
     return with_firmware(std::move(packed), std::move(firmware).value());
   }
 
-  std::vector<backup::DiskImage> images_;  // in the order of their targets
+  std::vector<backup::DiskImage> images_;   // in the order of their targets
+  std::vector<std::string> backing_files_;  // of all images
   SourceState state_;
 };
 
