@@ -104,7 +104,9 @@ Result<ReplicaDisks> find_replica_disks(libvirt::Session& session, const KeptPla
         image.value().options.at("file").at("driver") == "host_device") {
       return Error{location + " is a block device. Map the disk to its path below /dev"};
     }
-    disks[disk.target] = {image.value(), {location, image.value().options.at("driver")}};
+    disks[disk.target] = {image.value(),
+                          {location, image.value().options.at("driver"),
+                           backup::isolate_disk(xml.value(), disk.target)}};
   }
   return disks;
 }

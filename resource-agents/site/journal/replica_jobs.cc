@@ -12,6 +12,7 @@
 #include "resource-agents/backup/point_firmware.h"
 #include "resource-agents/backup/protocol/from_model.h"
 #include "resource-agents/libvirt/tpm_state.h"
+#include "resource-agents/site/journal/disk_claims.h"
 #include "resource-agents/site/journal/vm_replica.h"
 
 namespace clusterd::site {
@@ -21,19 +22,6 @@ constexpr Duration kReplicaRetryPause{3000};
 constexpr Duration kReplicaJobPoll{20};
 constexpr Duration kLongestPinWait{2000};
 constexpr std::uint64_t kPlaceholderDiskSize = 1U << 20;
-
-// Returns whether the disk has content in the journal's base or after one of its deltas.
-bool has_content(const JournalContent& content, const std::string& target) {
-  const auto has_disk = [&](const PointRecord& point) { return point.disks.contains(target); };
-  return has_disk(content.record.base) || std::ranges::any_of(content.deltas, has_disk);
-}
-
-const DiskClaim* find_claim(const ReplicaRecord& record, const ReplicaDisk& disk) {
-  for (const auto& claim : record.claims) {
-    if (claim.second.location == disk.identity.location) return &claim.second;
-  }
-  return nullptr;
-}
 
 bool is_claimed_as(const ReplicaRecord& record, const std::string& target,
                    const ReplicaDisk& disk) {
@@ -57,6 +45,7 @@ class VmReplica::Jobs {
     auto found = find_replica_disks(context_.session, plan_, vm_);
     if (!found) return found.error();
     disks_ = std::move(found).value();
+    if (Status followed = follow_declaration(); !followed) return followed;
     if (Status renewed = renew_journal(); !renewed) return renewed;
     if (Status present = check_disks_exist(); !present) return present;
     if (record().awaits_seed && plan_.seed && orders_.tasks.empty()) {
@@ -123,6 +112,13 @@ class VmReplica::Jobs {
     change(next);
     return replica_.stored(replica_.log_->save(std::move(next)));
   }
+  DiskClaims claims() {
+    return {context_,
+            plan_,
+            {journal_path(plan_.site.journal_dir, replica_.vm_),
+             [this] { return read_content([](const JournalContent& content) { return content; }); },
+             [this](const auto& change) { return change_record(change); }}};
+  }
   // Returns the declared disks among `sizes`.
   ReplicaDisks disks_of(const DiskSizes& sizes) const {
     ReplicaDisks disks = disks_;
@@ -152,13 +148,43 @@ class VmReplica::Jobs {
     return ok_status();
   }
 
+  // Keeps the recovery points when the VM's disks are declared differently.
+  Status follow_declaration() {
+    const bool is_due = read_content([&](const JournalContent& content) {
+      return replica_.prepared_ != orders_.definition && !replica_.log_->is_new() &&
+             is_journal_of(content.record, vm_) && !content.record.activated;
+    });
+    if (!is_due) return ok_status();
+    const Status moved = claims().follow(disks_);
+    return moved ? skip_outdated_disks() : moved;
+  }
+
+  // A disk that is declared again after it has missed deltas invalidates the points that have it.
+  // Applying the journal drops those points and keeps the newest one.
+  Status skip_outdated_disks() {
+    const JournalContent content = read_content([](const JournalContent& all) { return all; });
+    ReplicaDisks current = disks_;
+    for (const std::string& target : content.record.outdated) {
+      if (!has_content(content, target) || current.erase(target) == 0) continue;
+      if (content.newest().disks.contains(target)) return ok_status();
+    }
+    if (current.size() == disks_.size()) return ok_status();
+    if (replica_.is_pinned()) return Error{"a test prevents the application of the journal"};
+    std::swap(disks_, current);
+    const auto applied = apply_up_to(content.last());
+    std::swap(disks_, current);
+    if (!applied) return applied.error().in("cannot apply the journal");
+    return applied.value() ? ok_status() : Error{"the journal had a damaged delta"};
+  }
+
   // Begins the journal again in a new term, and if the disks no longer fit its deltas.
   Status renew_journal() {
     std::unique_lock lock(replica_.mutex_);
     const JournalContent& content = replica_.log_->content();
     const bool is_new_term = replica_.log_->is_new() || !is_journal_of(content.record, vm_);
     const auto has_moved = [&](const auto& disk) {
-      return !is_claimed_as(content.record, disk.first, disk.second) &&
+      return (!is_claimed_as(content.record, disk.first, disk.second) ||
+              content.record.outdated.contains(disk.first)) &&
              has_content(content, disk.first);
     };
     if (!is_new_term && (content.record.activated || (!content.record.base.name.empty() &&
@@ -171,6 +197,7 @@ class VmReplica::Jobs {
                        .applied = content.last(),
                        .touched = content.last()};
     next.base.name = replica_.new_base_name();
+    if (!is_new_term) next.spare = old.spare;
     next.awaits_seed = replica_.log_->is_new() && vm_.origin == ReplicaOrigin::created;
     replica_.prepared_ = 0;
     was_opened_ = true;
@@ -192,10 +219,8 @@ class VmReplica::Jobs {
     replica_.report_.checked = Clock::now();
     replica_.report_.lacks_disk = missing != disks_.end();
     if (missing == disks_.end()) return ok_status();
-    return replica_.stored(Error{fmt::format(
-        "the replica disk {} is missing. If it is lost, remove {} and the VM's "
-        "other replica disks",
-        missing->second.image.path, journal_path(plan_.site.journal_dir, replica_.vm_))});
+    return replica_.stored(missing_replica_disk(
+        missing->second.image.path, journal_path(plan_.site.journal_dir, replica_.vm_)));
   }
 
   // A disk that no point has yet may have moved too. The caller holds the mutex.
@@ -219,7 +244,10 @@ class VmReplica::Jobs {
       // The other site must not acquire a disk by naming it, nor have a raw one opened as qcow2.
       const DiskClaim* claim =
           were_live && !plan_.declaration.received ? &disk.identity : find_claim(old, disk);
-      if (claim != nullptr) next.claims[target] = *claim;
+      if (claim != nullptr) {
+        next.claims[target] = *claim;
+        std::erase(next.spare, *claim);
+      }
       if (claim == nullptr || *claim != disk.identity) {
         is_point = false;
         continue;
@@ -235,30 +263,9 @@ class VmReplica::Jobs {
 
   // Creates a disk whose content is not needed. Deltas zero it before they write to it.
   Status provide_disk(const std::string& target, std::uint64_t size) {
-    const ReplicaDisk& disk = disks_.at(target);
-    if (plan_.declaration.received) {
-      if (Status made = check_allowed(plan_.site, disk.identity.location, true); !made) return made;
-    }
-    if (const auto fits = backup::check_destination(disk.destination(true), size); !fits) {
-      return fits.error();
-    }
-    const auto claim = [&] {
-      return change_record([&](ReplicaRecord& next) { next.claims[target] = disk.identity; });
-    };
-    const ReplicaRecord current = record();
-    for (const auto& [other, claimed] : current.claims) {
-      if (other == target || claimed.location != disk.identity.location || !is_used(other))
-        continue;
-      return Error{fmt::format("{} still is the replica of the disk {}", claimed.location, other)};
-    }
-    const DiskClaim* claimed = find_claim(current, disk);
-    if (claimed == nullptr) return create_replica_disk(context_, disk, size, claim);
-    if (*claimed != disk.identity) {
-      const Status created = backup::create_image(context_, disk.destination(true), size);
-      return created ? claim() : created;
-    }
-    const auto prepared = backup::prepare_destination(context_, disk.destination(true), size);
-    return prepared ? claim() : prepared.error();
+    const Status provided = claims().provide(target, disks_.at(target), size);
+    if (!provided || !record().outdated.contains(target)) return provided;
+    return change_record([&](ReplicaRecord& next) { next.outdated.erase(target); });
   }
 
   // Makes sure that a delta with these disks can be applied later.
@@ -346,6 +353,8 @@ class VmReplica::Jobs {
     std::erase_if(next.claims, [&](const auto& claim) {
       return !disks_.contains(claim.first) && !has_content(content, claim.first);
     });
+    std::erase_if(next.outdated,
+                  [&](const std::string& target) { return !has_content(content, target); });
     const Status saved = replica_.stored(replica_.log_->save(std::move(next)));
     return saved ? Result<bool>(true) : saved.error();
   }
@@ -358,7 +367,7 @@ class VmReplica::Jobs {
     Status done = change_record([&](ReplicaRecord& next) {
       next.touched = number;
       for (const auto& disk : sizes) {
-        if (!disks.contains(disk.first)) next.claims[disk.first] = {};
+        if (!disks.contains(disk.first)) next.outdated.insert(disk.first);
       }
     });
     if (!done) return done;

@@ -12,7 +12,9 @@
 #include <deque>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
+#include <vector>
 
 #include "clusterd/adapters/store/file.h"
 #include "clusterd/base/result.h"
@@ -40,14 +42,17 @@ struct PointRecord {
 
 // A disk that belongs to the replica, and may therefore be overwritten.
 struct DiskClaim {
-  std::string location;  // empty: the disk has missed a delta, because it was not declared
+  std::string location;
   std::string format;
+  std::string definition{};  // domain XML with only this disk; opens it when it is not declared
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.location, s.format);
+    f(s.location, s.format, s.definition);
   }
-  friend bool operator==(const DiskClaim&, const DiskClaim&) = default;
+  friend bool operator==(const DiskClaim& one, const DiskClaim& other) {
+    return one.location == other.location && one.format == other.format;
+  }
 };
 
 struct ReplicaRecord {
@@ -59,13 +64,15 @@ struct ReplicaRecord {
   PointRecord base;           // the content after the delta `applied`
   PackedFirmware firmware;    // likewise
   bool awaits_seed = false;
-  bool damaged = false;    // confirmed deltas were lost, and no point has arrived since
-  bool activated = false;  // the disks belong to the VM now
+  bool damaged = false;              // confirmed deltas were lost, and no point has arrived since
+  bool activated = false;            // the disks belong to the VM now
+  std::set<std::string> outdated{};  // targets that have missed a delta while not declared
+  std::vector<DiskClaim> spare{};    // former disks and unfinished copies; no point needs them
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.term, s.since, s.claims, s.applied, s.touched, s.base, s.firmware, s.awaits_seed, s.damaged,
-      s.activated);
+      s.activated, s.outdated, s.spare);
   }
 };
 

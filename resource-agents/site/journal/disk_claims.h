@@ -1,0 +1,59 @@
+// DiskClaims decides which files and devices belong to the replica of a VM, and keeps their content
+// when the VM declares a disk in another place. Every call can block on the storage.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <string>
+#include <utility>
+
+#include "resource-agents/site/journal/replica_disks.h"
+
+namespace clusterd::site {
+
+// Returns whether the disk has content in the journal's base or after one of its deltas.
+[[nodiscard]] bool has_content(const JournalContent& content, const std::string& target);
+// Returns the claim on the location of `disk`, for any target and in any format, or null.
+[[nodiscard]] const DiskClaim* find_claim(const ReplicaRecord& record, const ReplicaDisk& disk);
+// The error for a disk that recovery points need. `journal` is the path of their journal.
+[[nodiscard]] Error missing_replica_disk(const std::string& location, const std::string& journal);
+
+class DiskClaims {
+ public:
+  struct Journal {
+    std::string path;
+    std::function<JournalContent()> read;
+    std::function<Status(const std::function<void(ReplicaRecord&)>&)> change;  // durably
+  };
+
+  // `context` and `plan` must outlive the object.
+  DiskClaims(const backup::JobContext& context, const KeptPlan& plan, Journal journal)
+      : context_(context), plan_(plan), journal_(std::move(journal)) {}
+
+  // Creates or reuses `disk` for a target whose content is not needed, and claims it. Fails if the
+  // location has foreign data, or the content of another target.
+  [[nodiscard]] Status provide(const std::string& target, const ReplicaDisk& disk,
+                               std::uint64_t size) const;
+
+  // Moves the content of each claimed disk to the location that `declared` gives for its target.
+  // The former disk stays claimed until the new one is complete, so no failure or interruption
+  // costs a recovery point (D2). No delta may be applied meanwhile.
+  [[nodiscard]] Status follow(const ReplicaDisks& declared) const;
+
+ private:
+  [[nodiscard]] Status prepare(const ReplicaDisk& disk, std::uint64_t size,
+                               const std::function<Status()>& claim) const;
+  [[nodiscard]] Status assign(const std::string& target, const DiskClaim& claim) const;
+  [[nodiscard]] Result<ReplicaDisk> open(const DiskClaim& claim) const;
+  [[nodiscard]] Status move(const std::string& target, const ReplicaDisk& to) const;
+  [[nodiscard]] Status move_aside(const std::string& target) const;
+  [[nodiscard]] Status copy(const std::string& target, const ReplicaDisk& from,
+                            const ReplicaDisk& to) const;
+  [[nodiscard]] Status remove_spare_files() const;
+
+  const backup::JobContext& context_;
+  const KeptPlan& plan_;
+  const Journal journal_;
+};
+
+}  // namespace clusterd::site
