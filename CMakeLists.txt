@@ -46,6 +46,7 @@ pkg_check_modules(zstd REQUIRED IMPORTED_TARGET libzstd)
 find_package(CURL REQUIRED)
 find_package(PNG REQUIRED)
 find_package(ZLIB REQUIRED)
+find_library(CCTZ cctz REQUIRED)
 find_library(RADOS rados REQUIRED)
 find_library(RBD rbd REQUIRED)
 find_package(yaml-cpp REQUIRED)
@@ -63,7 +64,7 @@ target_link_libraries(clusterd_base PUBLIC fmt::fmt)
 clusterd_layer(model clusterd/model RECURSIVE HOT DEPENDS base)
 clusterd_layer(notices clusterd/notices DEPENDS base)
 # A module may use only the modules that are listed before it.
-clusterd_engine(core plans resources packing inventory definition firmware storage disks
+clusterd_engine(core calendar plans resources packing inventory definition firmware storage disks
   health watchdog readiness
   constraints scheduler repair reserve balance vm restore backup sites
   site_test
@@ -72,7 +73,7 @@ clusterd_layer(codec clusterd/codec HOT DEPENDS base model notices
   LIBS nlohmann_json::nlohmann_json)
 clusterd_layer(domain clusterd/domain DEPENDS base model notices LIBS PkgConfig::pugixml)
 clusterd_layer(config clusterd/config DEPENDS base model notices domain
-  LIBS yaml-cpp PkgConfig::pugixml PkgConfig::gnutls)
+  LIBS yaml-cpp PkgConfig::pugixml PkgConfig::gnutls ${CCTZ})
 clusterd_layer(ports clusterd/ports DEPENDS base model)
 clusterd_layer(runtime clusterd/runtime HOT DEPENDS ${edge} engine codec)
 clusterd_layer(web clusterd/web DEPENDS ${edge} LIBS nlohmann_json::nlohmann_json)
@@ -85,7 +86,8 @@ clusterd_layer(adapters_corosync clusterd/adapters/corosync DEPENDS ${edge} adap
        PkgConfig::libcfg PkgConfig::libcorosync_common)
 clusterd_layer(adapters_history clusterd/adapters/history DEPENDS ${edge}
   LIBS PkgConfig::sqlite3)
-clusterd_layer(adapters_host clusterd/adapters/host DEPENDS ${edge} adapters_process)
+clusterd_layer(adapters_host clusterd/adapters/host DEPENDS ${edge} adapters_process
+  LIBS PkgConfig::gnutls)
 clusterd_layer(adapters_process clusterd/adapters/process DEPENDS ${edge})
 clusterd_layer(adapters_metrics clusterd/adapters/metrics DEPENDS ${edge}
   LIBS prometheus-cpp::core)

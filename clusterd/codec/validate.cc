@@ -279,6 +279,12 @@ class Validator {
   void rules(const ShareLoad& l) {
     at_most(std::max(l.pressure.cpu, l.pressure.memory), kWholeShare, "pressure");
   }
+  void rules(const ReportCalendar& r) {
+    if (r.clock_offset_ms < -2 * limits::kLatest.ms || r.clock_offset_ms > limits::kLatest.ms) {
+      fail(notice::invalid_duration, r.clock_offset_ms);
+    }
+    at_most(r.expiring.size(), kMaxExpiringCertificates, "certificates");
+  }
   void rules(const StorageStatus& w) { text(w.problem, limits::kDetail); }
   void rules(const DiskStatus& d) { text(d.problem, limits::kDetail); }
   void rules(const RbdClient& c) { name(c.address); }

@@ -9,6 +9,7 @@
 #include "clusterd/config/domain_file.h"
 #include "clusterd/config/input_files.h"
 #include "clusterd/config/read_sections.h"
+#include "clusterd/config/time_zone.h"
 #include "clusterd/model/limits.h"
 
 namespace clusterd {
@@ -61,13 +62,26 @@ class Loader {
     for (const YamlValue& root : *documents) read_document(root);
   }
 
+  static void read_cluster(const YamlValue& section, ClusterSettings& cluster) {
+    read_section(section, cluster);
+    if (cluster.time_zone.empty()) return;
+    if (auto offsets = read_time_zone(cluster.time_zone)) {
+      cluster.utc_offsets = std::move(*offsets);
+    } else {
+      section.find("time_zone")
+          ->error(
+              "unknown time zone: expected a name such as Europe/Berlin, as `timedatectl "
+              "list-timezones` prints it");
+    }
+  }
+
   void read_document(const YamlValue& root) {
     auto& d = out_.declarations;
     root.keys({{"cluster",
                 [&](const YamlValue& v) {
                   if (v.is_null()) return;
                   claim(v);
-                  read_section(v, d.cluster.emplace());
+                  read_cluster(v, d.cluster.emplace());
                 }},
                {"fence_devices", section([&](const std::string& name, const YamlValue& v) {
                   FenceDevice device;

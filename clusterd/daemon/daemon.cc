@@ -22,6 +22,7 @@
 #include "clusterd/adapters/qb/main_loop.h"
 #include "clusterd/adapters/store/file_recording.h"
 #include "clusterd/base/text.h"
+#include "clusterd/daemon/calendar_watch.h"
 #include "clusterd/daemon/control_service.h"
 #include "clusterd/daemon/group_links.h"
 #include "clusterd/daemon/heap.h"
@@ -440,6 +441,8 @@ Result<int> Daemon::run(const NodeIdentity& self, const std::string& name) {
   }
   watch_sleep();
   watch_pacemaker();
+  CalendarWatch calendar(loop_, driver_->controller(), settings_.web_access.tls,
+                         [this](Event event) { consume(std::move(event)); });
   // WatchdogSec applies from here on, so loading a large state is not limited by it.
   ::sd_notify(0, "READY=1");
   notify_alive();

@@ -10,16 +10,12 @@
 #include "clusterd/adapters/corosync/corosync_settings.h"
 #include "clusterd/adapters/host/virtual_machine.h"
 #include "clusterd/adapters/store/replay_guard.h"
+#include "clusterd/daemon/calendar_watch.h"
 #include "clusterd/daemon/stopwatch.h"
 #include "resource-agents/backup/protocol/mover_process.h"
 
 namespace clusterd {
 namespace {
-
-ClusterTime wall_now() {
-  const auto since_epoch = std::chrono::system_clock::now().time_since_epoch();
-  return ClusterTime{std::chrono::duration_cast<Duration>(since_epoch).count()};
-}
 
 GuestProberOptions prober_options(MetricsExporter& metrics) {
   GuestProberOptions options;

@@ -9,6 +9,7 @@
 #include "clusterd/engine/admin/request_tracker.h"
 #include "clusterd/engine/backup/backup_executor.h"
 #include "clusterd/engine/balance/load_monitor.h"
+#include "clusterd/engine/calendar/calendar_monitor.h"
 #include "clusterd/engine/coordinator.h"
 #include "clusterd/engine/disks/disk_monitor.h"
 #include "clusterd/engine/fencing/fence_executor.h"
@@ -40,7 +41,7 @@
 
 namespace clusterd {
 
-// The components of backups and of disaster recovery, and the one that measures the load.
+// The components of backups and of disaster recovery, and those that observe the load and the time.
 struct DataComponents {
   BackupExecutor backups;
   SiteMessenger messenger;
@@ -50,6 +51,7 @@ struct DataComponents {
   AfterStartRunner after_start;
   PlanAuditor auditor;
   LoadMonitor load;
+  CalendarMonitor calendar;
 };
 
 struct Components : DataComponents {
@@ -87,7 +89,7 @@ struct Components : DataComponents {
       s.fences, s.precheck, s.cleanup, s.requests, s.replica, s.views, s.snapshots, s.acks,
       s.digests, s.shutdown, s.coordinator, s.quiet, s.resources, s.firmware, s.readiness, s.disks,
       s.backups, s.messenger, s.replication, s.site_tests, s.offers, s.after_start, s.auditor,
-      s.load);
+      s.load, s.calendar);
   }
 };
 

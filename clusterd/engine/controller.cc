@@ -89,6 +89,7 @@ class Controller::Impl final : public StepContext, public Components {
     precheck.reconcile(*this);  // before plan(): FoundOff must precede the fence that it replaces
     watchdog.reconcile(*this);  // before anything that reads lease_expired()
     heartbeats.reconcile(*this);
+    calendar.reconcile(*this);
     Coordinator::commit_view(*this);
 
     // Health needs the reporter's changed VMs, and must be current before a stop for bad health.
@@ -141,6 +142,8 @@ class Controller::Impl final : public StepContext, public Components {
   void on(const HypervisorConnection& event) { domains.on(*this, event); }
   void on(const StorageObserved& event) { heartbeats.on(*this, event); }
   void on(const ReportDisks& event) { disks.on(*this, event); }
+  void on(const WallClockRead& event) { calendar.on(event); }
+  void on(const CertificatesRead& event) { calendar.on(event); }
   void on(const LoadSampled& event) { load.on(*this, event); }
   void on(const LocksReleased& event) { disks.on(*this, event); }
   void on(const ResourceAgentEnded& event) { resources.on(*this, event); }

@@ -13,6 +13,7 @@
 #include "clusterd/base/display_text.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/config/declarations.h"
+#include "clusterd/model/config/utc_offsets.h"
 #include "clusterd/model/definition.h"
 #include "clusterd/model/firmware.h"
 #include "clusterd/model/ids.h"
@@ -172,7 +173,7 @@ struct RunBackupJob {
   // Otherwise the id or the name of a point; empty: the newest one.
   std::string point;
   std::string point_name;  // backup: a named point is kept until it is deleted
-  ClusterTime time;        // backup: the time of the new point
+  ClusterTime time;        // the cluster time at which the job began; it orders the points
   // backup: whether the VM is active on this node. The job fails if libvirt disagrees.
   // The disks of a stopped VM are neither locked nor written, because another node may start the VM
   // at any time (D7). Its point is therefore sealed only after DisksRead and SealPoint.
@@ -184,12 +185,15 @@ struct RunBackupJob {
   Duration test_timeout{0};             // test
   std::map<VmId, Retention> retention;  // prune: the points of all other VMs are kept
   std::uint32_t check_number =
-      0;  // counts the checks, so that each one reads another part of the data
+      0;                     // counts the checks, so that each one reads another part of the data
+  ClusterTime date{};        // `time` by the real calendar; backup: the date of the new point
+  UtcOffsets utc_offsets{};  // prune: of the cluster's time zone
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.job, s.kind, s.repository, s.copy_to, s.vm, s.point, s.point_name, s.time, s.active,
-      s.quiesce, s.exclude_disks, s.restore, s.health, s.test_timeout, s.retention, s.check_number);
+      s.quiesce, s.exclude_disks, s.restore, s.health, s.test_timeout, s.retention, s.check_number,
+      s.date, s.utc_offsets);
   }
 };
 

@@ -12,6 +12,7 @@
 
 #include "clusterd/base/digest.h"
 #include "clusterd/base/display_text.h"
+#include "clusterd/model/calendar.h"
 #include "clusterd/model/config/devices.h"
 #include "clusterd/model/ids.h"
 
@@ -142,10 +143,11 @@ struct NodeChecks {
   BootId boot;                  // to which the node's entries in VmReadiness belong
   std::uint32_t requested = 0;  // counts the requests to check everything again
   std::uint32_t completed = 0;  // the last one whose results the node has reported
+  ReportCalendar calendar{};    // the latest report of its clock and certificates
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.boot, s.requested, s.completed);
+    f(s.boot, s.requested, s.completed, s.calendar);
   }
   friend bool operator==(const NodeChecks&, const NodeChecks&) = default;
 };

@@ -171,10 +171,11 @@ struct VmReplication {
   std::uint64_t bytes = 0;            // on the link, since this node began to send or keep the VM
   BackupProgress transfer{};          // of a delta in several parts
   DisplayText error{};                // why the last cycle has failed; empty if it has not
+  Duration clock_difference{0};       // between the sites, at least; known to the sender only
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.generation, s.newest, s.oldest, s.bytes, s.transfer, s.error);
+    f(s.generation, s.newest, s.oldest, s.bytes, s.transfer, s.error, s.clock_difference);
   }
   friend bool operator==(const VmReplication&, const VmReplication&) = default;
 };

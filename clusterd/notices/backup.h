@@ -25,7 +25,8 @@ CLUSTERD_NOTICE(repository_in_use, (repository, job),
                 "Wait for the job, or run `clusterctl backup cancel {job}`");
 CLUSTERD_NOTICE(backup_window_invalid, (window),
                 "invalid window \"{window}\": expected two different times and a time zone, such "
-                "as \"22:00-06:00 UTC\" or \"22:00-06:00 UTC+01:00\"");
+                "as \"22:00-06:00 UTC\" or \"22:00-06:00 UTC+01:00\". For a named zone, set "
+                "cluster.time_zone and write \"22:00-06:00\"");
 CLUSTERD_NOTICE(backup_repository_missing, (),
                 "the policy names no `repository`. An empty policy turns backups off");
 

@@ -22,6 +22,7 @@ struct Registration {
 #include "clusterd/notices/backup.h"
 #include "clusterd/notices/backup_files.h"
 #include "clusterd/notices/backup_status.h"
+#include "clusterd/notices/calendar.h"
 #include "clusterd/notices/codec.h"
 #include "clusterd/notices/config.h"
 #include "clusterd/notices/config_check.h"

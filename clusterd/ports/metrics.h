@@ -88,8 +88,10 @@ struct MetricsSnapshot {
   bool recording = false;  // the controller's inputs are being recorded for replay
   std::uint64_t epoch = 0;
   std::size_t alarms = 0;
-  bool pacemaker_running = false;  // on this node
-  std::size_t renamed_nodes = 0;   // with another name in corosync.conf than in the configuration
+  bool pacemaker_running = false;    // on this node
+  std::size_t renamed_nodes = 0;     // with another name in corosync.conf than in the configuration
+  std::size_t differing_clocks = 0;  // of nodes and of other sites
+  std::size_t expiring_certificates = 0;  // on all nodes, including expired and unreadable ones
   std::map<std::string, std::size_t> unprotected_vms;  // VMs that would not be recovered, by reason
   std::map<std::string, double> coverage;  // the fraction of active VMs, by kind of protection
   std::size_t failovers_in_progress = 0;

@@ -5,6 +5,7 @@
 
 #include "clusterd/engine/protection/protection.h"
 #include "clusterd/engine/status/current_status.h"
+#include "clusterd/notices/calendar.h"
 #include "clusterd/notices/daemon.h"
 #include "clusterd/notices/status.h"
 
@@ -106,6 +107,13 @@ MetricsSnapshot snapshot_of(const ClusterState& state, const LocalView& local, C
       snapshot.ring_delivers = false;
     }
     if (alarm == notice::alarm_pacemaker_running) snapshot.pacemaker_running = true;
+    if (alarm == notice::alarm_clock_differs || alarm == notice::alarm_site_clock_differs) {
+      ++snapshot.differing_clocks;
+    }
+    if (alarm == notice::alarm_certificate_expires || alarm == notice::alarm_certificate_expired ||
+        alarm == notice::alarm_certificate_unreadable) {
+      ++snapshot.expiring_certificates;
+    }
   }
   for (const auto& [exposure, count] : unprotected_vms(state, local.quorate)) {
     snapshot.unprotected_vms[exposure_label(exposure)] = count;

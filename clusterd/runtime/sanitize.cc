@@ -16,6 +16,16 @@ void sanitize(std::string& text) {
   text = sanitize_line(text, limits::kDetail);
 }
 
+void sanitize(ExpiringCertificates& expiring) {
+  ExpiringCertificates clean;
+  for (auto [path, expires] : expiring) {
+    if (clean.size() == kMaxExpiringCertificates) break;
+    if (expires) expires = std::clamp(*expires, ClusterTime{}, limits::kLatest);
+    clean.emplace(sanitize_line(path, limits::kName), expires);
+  }
+  expiring = std::move(clean);
+}
+
 // An oversized list is cleared, which means "unknown". A truncated list would wrongly indicate that
 // the host lacks the remaining entries.
 void sanitize(std::set<std::string>& names) {
@@ -179,6 +189,7 @@ void sanitize(Event& event) {
               result.detail = sanitize_line(result.detail, kNeedDetail);
             }
           },
+          [](CertificatesRead& e) { sanitize(e.expiring); },
           [](StorageObserved& e) { sanitize(e.problem); },
           [](ReportDisks& e) { sanitize(e.disks); },
           [](LocksReleased& e) { sanitize(e.problem); },

@@ -184,6 +184,22 @@ groups:
           summary: "corosync.conf and the cluster configuration have different names for a node"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdNodeRenamed.html
 
+      - alert: ClusterdClocksDiffer
+        expr: max by (cluster) (clusterd_differing_clocks) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The clocks of the nodes or sites differ"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdClocksDiffer.html
+
+      - alert: ClusterdCertificateExpiring
+        expr: max by (cluster) (clusterd_expiring_certificates) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} certificates expire soon, have expired or cannot be read"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdCertificateExpiring.html
+
       - alert: ClusterdPacemakerRunning
         expr: max by (cluster, instance) (clusterd_pacemaker_running) == 1
         labels: { severity: critical }

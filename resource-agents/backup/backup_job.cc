@@ -103,7 +103,8 @@ class BackupRun {
     request_.point.vm = job_.vm.id.str();
     request_.point.vm_name = job_.vm.name;
     request_.point.name = job_.point_name;
-    request_.point.time_ms = job_.time.ms;
+    request_.point.time_ms = job_.date.ms;
+    request_.point.order = job_.time.ms;
     request_.files[mover::kDomainFile] = declared.value();
     request_.files[mover::kDeclarationFile] = write_vm_declaration(job_.vm.declarations);
     request_.seal = job_.active;

@@ -142,6 +142,7 @@ class SendingThread {
   Duration cycle(DeltaSender& sender) {
     const auto begun = libvirt::Clock::now();
     const auto point = sender.send();
+    report_.clock_difference = sender.clock_difference();
     if (point) {
       report_.newest = point.value();
       report_.transfer = {};

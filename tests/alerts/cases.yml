@@ -30,6 +30,8 @@ baseline:
   'clusterd_node_quarantined{instance="n1",node="n2"}': 0
   'clusterd_renamed_nodes{instance="n1"}': 0
   'clusterd_pacemaker_running{instance="n1"}': 0
+  'clusterd_differing_clocks{instance="n1"}': 0
+  'clusterd_expiring_certificates{instance="n1"}': 0
   'clusterd_node_fenceable{instance="n1",node="n2"}': 1
   'clusterd_fence_device_up{instance="n1",node="n2",device="bmc-n2"}': 1
   'clusterd_fence_device_unreachable_nodes{instance="n1",node="n2",device="bmc-n2"}': 0
@@ -139,6 +141,12 @@ cases:
     when: { 'clusterd_renamed_nodes{instance="n1"}': 3 }
     not: { 'clusterd_renamed_nodes{instance="n1"}': 3x2 0x2000 }  # a rename that is completed
     summary: "corosync.conf and the cluster configuration have different names for a node"
+  ClusterdClocksDiffer:
+    when: { 'clusterd_differing_clocks{instance="n1"}': 1 }
+    not: { 'clusterd_differing_clocks{instance="n1"}': "1 0x99" }
+  ClusterdCertificateExpiring:
+    when: { 'clusterd_expiring_certificates{instance="n1"}': 1 }
+    not: { 'clusterd_expiring_certificates{instance="n1"}': "1 0x99" }
   ClusterdPacemakerRunning:
     when: { 'clusterd_pacemaker_running{instance="n1"}': 1 }
     not: { 'clusterd_pacemaker_running{instance="n2"}': 0 }

@@ -65,8 +65,8 @@ LAYERS = {
     "clusterd/engine": Layer(PURE, forbidden=IO | THREADS | NONDETERMINISTIC, clocks=False),
     "clusterd/codec": Layer(PURE, ["nlohmann/"], forbidden=IO | THREADS),
     "clusterd/domain": Layer(PURE, ["dtl/", "pugixml.hpp"], forbidden=THREADS),
-    "clusterd/config": Layer(PURE + ["clusterd/domain"], ["gnutls/", "yaml-cpp/", "pugixml.hpp"],
-                             system=True),
+    "clusterd/config": Layer(PURE + ["clusterd/domain"],
+                             ["cctz/", "gnutls/", "yaml-cpp/", "pugixml.hpp"], system=True),
     "clusterd/ports": Layer(PURE, forbidden=IO | THREADS),
     "clusterd/runtime": Layer(PURE + ["clusterd/engine", "clusterd/codec", "clusterd/ports"]),
     "clusterd/web": Layer(EDGE, ["kainjow/", "nlohmann/"]),
@@ -75,7 +75,7 @@ LAYERS = {
     "clusterd/adapters/corosync": Layer(EDGE + ["clusterd/adapters/process"], ["corosync/"],
                                         system=True),
     "clusterd/adapters/history": Layer(EDGE, ["sqlite3.h"], system=True),
-    "clusterd/adapters/host": Layer(EDGE + ["clusterd/adapters/process"], system=True),
+    "clusterd/adapters/host": Layer(EDGE + ["clusterd/adapters/process"], ["gnutls/"], system=True),
     "clusterd/adapters/http": Layer(EDGE + HEADER_ONLY, ["gnutls/", "microhttpd.h", "zlib.h"],
                                     system=True),
     "clusterd/adapters/metrics": Layer(EDGE, ["prometheus/"], system=True),
@@ -197,7 +197,7 @@ ROOTS = ("clusterd", "resource-agents", "fencing", "tests")
 LIBRARIES = ("CLI/", "catch2/", "corosync/", "curl/", "gnutls/", "kainjow/", "libvirt/",
              "microhttpd.h", "nlohmann/", "png.h", "prometheus/", "pugixml.hpp", "qb/",
              "rados/", "rbd/", "fuse.h", "libnbd.h", "nbdkit-plugin.h",
-             "sqlite3.h", "xxh", "yaml-cpp/", "zlib.h", "zstd.h", "dtl/", "libxml/")
+             "sqlite3.h", "xxh", "yaml-cpp/", "zlib.h", "zstd.h", "dtl/", "libxml/", "cctz/")
 
 # Names that would make the pure layers nondeterministic.
 IMPURE = re.compile(r"\b(unordered_\w+|random_device|\w+_distribution|mt19937\w*|"

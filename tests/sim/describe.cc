@@ -193,6 +193,10 @@ class Describer {
     }
     return text;
   }
+  std::string operator()(const ReportCalendar& b) const {
+    return fmt::format("ReportCalendar: the clock is {} ms ahead, {} certificates expire",
+                       b.clock_offset_ms, b.expiring.size());
+  }
   std::string operator()(const ReportStorage& b) const {
     std::string text = "ReportStorage:";
     for (const auto& [name, status] : b.storages) {
@@ -321,6 +325,8 @@ class Describer {
   std::string operator()(const ResourcesChecked& e) const {
     return fmt::format("{} resources were checked", e.results.size());
   }
+  std::string operator()(const WallClockRead&) const { return "the wall clock was read"; }
+  std::string operator()(const CertificatesRead&) const { return "the certificates were read"; }
   std::string operator()(const LoadSampled&) const { return "the load was sampled"; }
   std::string operator()(const StorageObserved& e) const {
     std::string text = "storage " + e.storage + (e.lost ? " is lost" : "") + because(e.problem);

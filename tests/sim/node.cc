@@ -203,6 +203,7 @@ void SimNode::end_daemon() {
   checker_.disconnect();
   disks_.disconnect();
   process_.load.reset();
+  process_.clock.reset();
   backups_.disconnect();
   if (env_.site != nullptr) env_.site->disconnect(id());
   store_.connect([](const Event&) {});
@@ -278,6 +279,10 @@ void SimNode::run() {
   // Events for a frozen daemon wait in the driver's queue, as they would in a socket.
   if (!responsive()) return;
   const Instant now = clock_.monotonic();
+  if (const WallClockRead read{clock_.wall(), now}; read.differs_from(process_.clock)) {
+    process_.clock = read;
+    driver_->post(read);
+  }
   driver_->run_pending(now);
   if (driver_->exited()) {
     end_daemon();

@@ -172,6 +172,7 @@ class SimNode {
     bool supervised = true;  // systemd restarts the daemon when it exits
     SimTime ready{0};        // the daemon handles no event before this time
     std::unique_ptr<SimLoadSampler> load;
+    std::optional<WallClockRead> clock;  // as last posted
   };
   DaemonProcess process_;
   SimTime thawed_{0};  // when the host or the daemon last thawed

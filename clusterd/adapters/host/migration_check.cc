@@ -46,12 +46,16 @@ Status check_libvirt_connection(MigrationTransport transport, const std::string&
   return Error{fmt::format("`virsh --connect \"{}\" hostname` failed", uri)};
 }
 
-std::optional<std::string> missing_certificate(const std::string& etc) {
+std::string qemu_certificate_folder(const std::string& etc) {
   auto keys = read_keys(etc + "/libvirt/qemu.conf");
   std::string folder = keys["migrate_tls_x509_cert_dir"];
   if (folder.empty() && exists(etc + "/pki/libvirt-migrate")) folder = etc + "/pki/libvirt-migrate";
   if (folder.empty()) folder = keys["default_tls_x509_cert_dir"];
-  if (folder.empty()) folder = etc + "/pki/qemu";
+  return folder.empty() ? etc + "/pki/qemu" : folder;
+}
+
+std::optional<std::string> missing_certificate(const std::string& etc) {
+  const std::string folder = qemu_certificate_folder(etc);
   for (const char* name : {"/ca-cert.pem", "/server-cert.pem", "/server-key.pem"}) {
     if (!exists(folder + name)) return folder + name;
   }

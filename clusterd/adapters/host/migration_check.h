@@ -16,7 +16,10 @@ namespace clusterd {
                                               const std::string& address);
 
 // With the `tls` transport, QEMU sends the memory itself and needs its own certificates. Returns
-// the first such file that is missing, or nullopt. Source: the comments in /etc/libvirt/qemu.conf.
+// their folder. Source: the comments in /etc/libvirt/qemu.conf.
+[[nodiscard]] std::string qemu_certificate_folder(const std::string& etc);
+
+// Returns the first file in that folder that is missing, or nullopt.
 [[nodiscard]] std::optional<std::string> missing_certificate(const std::string& etc = "/etc");
 
 }  // namespace clusterd

@@ -288,6 +288,11 @@ void add_cluster(Page& page, const MetricsSnapshot& now) {
   add("clusterd_epoch", "Epoch of the installed membership view.", static_cast<double>(now.epoch));
   add("clusterd_alarms", "Number of active alarms.", static_cast<double>(now.alarms));
   add("clusterd_pacemaker_running", "1 if Pacemaker runs on this node.", now.pacemaker_running);
+  add("clusterd_differing_clocks", "Number of nodes and sites whose clock differs from the others.",
+      static_cast<double>(now.differing_clocks));
+  add("clusterd_expiring_certificates",
+      "Number of certificates that expire soon, have expired or cannot be read.",
+      static_cast<double>(now.expiring_certificates));
   add("clusterd_renamed_nodes", "Number of nodes that corosync.conf lists under a new name.",
       static_cast<double>(now.renamed_nodes));
   add("clusterd_failovers_in_progress", "Number of failovers with VMs that are not yet recovered.",

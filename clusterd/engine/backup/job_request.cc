@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "clusterd/engine/backup/policy.h"
+#include "clusterd/engine/calendar/calendar.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/model/config/resources.h"
 
@@ -78,6 +79,8 @@ RunBackupJob job_request(const ClusterState& state, const OpId& id) {
   request.point = task.point;
   request.point_name = task.point_name;
   request.time = job.run->since;
+  request.date = date_of(state, request.time);
+  if (task.kind == BackupJobKind::prune) request.utc_offsets = state.config.cluster.utc_offsets;
   if (!task.vm) {
     if (task.kind == BackupJobKind::prune) request.retention = retention_in(state, task.repository);
     const auto record = state.backups.repositories.find(task.repository);

@@ -4,8 +4,8 @@
 #include <utility>
 
 #include "clusterd/engine/backup/policy.h"
+#include "clusterd/engine/calendar/calendar.h"
 #include "clusterd/engine/core/apply_context.h"
-#include "clusterd/model/config/time_window.h"
 
 namespace clusterd {
 namespace {
@@ -13,37 +13,37 @@ namespace {
 // `first` is the due time of a series without a success.
 std::optional<ScheduledJob> periodic_job(BackupTask task, const BackupSeries& series,
                                          ClusterTime first, Duration interval,
-                                         const std::string& window) {
+                                         const std::optional<TimeWindow>& window) {
   if (interval == Duration(0)) return std::nullopt;
   ClusterTime due = first;
   if (series.success) {
-    ClusterTime last =
+    const ClusterTime last =
         task.kind == BackupJobKind::backup ? series.success->started : series.success->ended;
     // Counted from the job itself, a daily job would begin a little later each day, until it missed
     // a whole window.
-    const auto daily = interval >= TimeWindow::kDay ? TimeWindow::parse(window) : std::nullopt;
-    if (daily) last = daily->last_opening(last);
-    due = last + interval;
+    const bool daily = window && interval >= TimeWindow::kDay;
+    due = daily ? window->after_last_opening(last, interval) : last + interval;
   }
   // A job that was declared only now must not overtake those that have been waiting.
   due = std::max(due, series.scheduled_since.value_or(due));
   return ScheduledJob{std::move(task), std::max(due, series.retry_at), interval, window};
 }
 
-std::optional<ScheduledJob> next_vm_job(const Configuration& config, BackupJobKind kind,
+std::optional<ScheduledJob> next_vm_job(const ClusterState& state, BackupJobKind kind,
                                         const VmId& vm, const BackupPolicy& policy,
                                         const VmBackups& record) {
   BackupTask task{kind, vm, policy.repository};
   if (kind == BackupJobKind::backup) {
-    return periodic_job(std::move(task), record.backup, record.since, policy.every, policy.window);
+    return periodic_job(std::move(task), record.backup, record.since, policy.every,
+                        window_of(state, policy.window));
   }
   const auto& newest = record.backup.success;
   if (!newest) return std::nullopt;
   if (kind == BackupJobKind::test) {
     return periodic_job(std::move(task), record.test, record.since, policy.test_every,
-                        policy.window);
+                        window_of(state, policy.window));
   }
-  task.copy_to = copy_target(config, policy);
+  task.copy_to = copy_target(state.config, policy);
   const auto& copied = record.copy.success;
   if (kind != BackupJobKind::copy || task.copy_to.empty() ||
       (copied && copied->task.point == newest->task.point)) {
@@ -63,16 +63,20 @@ std::optional<ScheduledJob> next_repository_job(const ClusterState& state, Backu
   const bool prunes = kind == BackupJobKind::prune;
   if (!prunes && kind != BackupJobKind::check) return std::nullopt;
   const Duration interval = prunes ? repository.prune_every : repository.check_every;
-  return periodic_job({kind, std::nullopt, name},
-                      prunes ? record->second.prune : record->second.check,
-                      *record->second.used_since + interval, interval, repository.window);
+  return periodic_job(
+      {kind, std::nullopt, name}, prunes ? record->second.prune : record->second.check,
+      *record->second.used_since + interval, interval, window_of(state, repository.window));
 }
 
 }  // namespace
 
+std::optional<TimeWindow> window_of(const ClusterState& state, const std::string& text) {
+  if (text.empty()) return std::nullopt;
+  return TimeWindow::parse(text, state.config.cluster.utc_offsets, calendar_offset(state));
+}
+
 ClusterTime ScheduledJob::earliest(ClusterTime now) const {
-  const auto daily = TimeWindow::parse(window);
-  return daily ? daily->next_open(std::max(due, now)) : std::max(due, now);
+  return window ? window->next_open(std::max(due, now)) : std::max(due, now);
 }
 
 std::optional<ScheduledJob> next_job(const ClusterState& state, const BackupTask& task) {
@@ -80,7 +84,7 @@ std::optional<ScheduledJob> next_job(const ClusterState& state, const BackupTask
   const auto record = state.backups.vms.find(*task.vm);
   const BackupPolicy* policy = backup_policy(state, *task.vm);
   if (record == state.backups.vms.end() || policy == nullptr) return std::nullopt;
-  return next_vm_job(state.config, task.kind, *task.vm, *policy, record->second);
+  return next_vm_job(state, task.kind, *task.vm, *policy, record->second);
 }
 
 std::vector<ScheduledJob> scheduled_jobs(const ClusterState& state) {
@@ -93,7 +97,7 @@ std::vector<ScheduledJob> scheduled_jobs(const ClusterState& state) {
     const BackupPolicy* policy = backup_policy(state, vm);
     if (policy == nullptr) continue;
     for (const BackupJobKind kind : {backup, copy, test}) {
-      add(next_vm_job(state.config, kind, vm, *policy, record));
+      add(next_vm_job(state, kind, vm, *policy, record));
     }
   }
   for (const auto& [name, record] : state.backups.repositories) {

@@ -6,16 +6,22 @@
 #include <string>
 #include <vector>
 
+#include "clusterd/model/config/time_window.h"
 #include "clusterd/model/state.h"
 
 namespace clusterd {
 
-// The next job of one series.
+// Returns a declared window in terms of the cluster time, or nullopt if `text` is empty. The result
+// refers to `state`.
+[[nodiscard]] std::optional<TimeWindow> window_of(const ClusterState& state,
+                                                  const std::string& text);
+
+// The next job of one series. It refers to the state from which it was computed.
 struct ScheduledJob {
   BackupTask task;
-  ClusterTime due;     // includes the backoff after a failure, but not the window
-  Duration interval;   // zero for a copy, which follows each backup
-  std::string window;  // empty: any time
+  ClusterTime due;                   // includes the backoff after a failure, but not the window
+  Duration interval;                 // zero for a copy, which follows each backup
+  std::optional<TimeWindow> window;  // nullopt: any time
 
   // Returns the first time, from `now` on, at which the job is due and its window is open.
   [[nodiscard]] ClusterTime earliest(ClusterTime now) const;

@@ -10,6 +10,7 @@
 #include "clusterd/engine/admin/apply_admin.h"
 #include "clusterd/engine/admin/apply_config.h"
 #include "clusterd/engine/backup/apply_backups.h"
+#include "clusterd/engine/calendar/calendar.h"
 #include "clusterd/engine/core/failover_records.h"
 #include "clusterd/engine/core/node_lifecycle.h"
 #include "clusterd/engine/definition/apply_devices.h"

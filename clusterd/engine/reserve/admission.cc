@@ -31,6 +31,8 @@ ClusterSettings relevant(ClusterSettings settings) {
   settings.max_fences_per_hour = defaults.max_fences_per_hour;
   settings.priority_delay = defaults.priority_delay;
   settings.balance = defaults.balance;
+  settings.time_zone.clear();
+  settings.utc_offsets.clear();
   return without_annotations(settings);
 }
 

@@ -4,6 +4,7 @@
 #include <utility>
 #include <variant>
 
+#include "clusterd/engine/calendar/calendar.h"
 #include "clusterd/engine/core/hold.h"
 #include "clusterd/engine/core/plan_queries.h"
 #include "clusterd/engine/definition/devices.h"
@@ -313,7 +314,7 @@ std::optional<Notice> on(ApplyContext& entry, const ReportSiteTask& body) {
   // A point without firmware files, such as that of a handover, leaves this site's own in place.
   if (!body.firmware.empty()) replace_firmware(state, vm, entry.sender, body.firmware);
   if (body.point) {
-    const Duration age = std::max(state.time - *body.point, Duration(0));
+    const Duration age = std::max(date_of(state, state.time) - *body.point, Duration(0));
     record_site_event(state, notice::plan_vm_recovered(vm.name, age), body.vm);
   }
   update_gates(state, plan);

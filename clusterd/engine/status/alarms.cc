@@ -2,6 +2,7 @@
 
 #include <map>
 
+#include "clusterd/engine/calendar/calendar.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/definition/definition_status.h"
 #include "clusterd/engine/disks/disk_state.h"
@@ -132,6 +133,7 @@ void report_alarms(const ClusterState& state, const std::set<std::string>& overd
   }
   report_firmware_alarms(state, report);
   add_reboot_alarms(state, now, alarms);
+  report_calendar_alarms(state, now, alarms);
   if (!state.config.cluster.name.empty() && state.config.nodes.empty()) return;
   for (const auto& [id, node] : state.nodes) {
     if (is_removed_node(state, id)) continue;

@@ -21,9 +21,10 @@ namespace {
 constexpr Duration kMinBackupGrace = std::chrono::minutes(2);
 constexpr Duration kMaxBackupGrace = std::chrono::hours(24);
 
-ClusterTime next_in_window(const std::string& window, ClusterTime at) {
-  const auto daily = TimeWindow::parse(window);
-  return daily ? daily->next_open(at) : at;
+using JobWindow = std::optional<TimeWindow>;
+
+ClusterTime next_in_window(const JobWindow& window, ClusterTime at) {
+  return window ? window->next_open(at) : at;
 }
 
 // Returns how long a due job may wait for a slot and run before it counts as overdue.
@@ -35,27 +36,29 @@ Duration backup_grace(Duration allowance, const BackupSeries& series) {
 
 // Returns the deadline of a job that repeats `every` interval, counted from `since` at first.
 std::optional<ClusterTime> repeat_deadline(const BackupSeries& series, ClusterTime since,
-                                           Duration every, const std::string& window) {
+                                           Duration every, const JobWindow& window) {
   if (every == Duration(0)) return std::nullopt;
   const ClusterTime due = (series.success ? series.success->started : since) + every;
   return next_in_window(window, due) + backup_grace(every / 2, series);
 }
 
 // The first backup is due at once. It reads everything, so it gets a whole interval.
-std::optional<ClusterTime> backup_deadline(const VmBackups& record, const BackupPolicy& policy) {
+std::optional<ClusterTime> backup_deadline(const VmBackups& record, const BackupPolicy& policy,
+                                           const JobWindow& window) {
   if (record.backup.success || policy.every == Duration(0)) {
-    return repeat_deadline(record.backup, record.since, policy.every, policy.window);
+    return repeat_deadline(record.backup, record.since, policy.every, window);
   }
-  return next_in_window(policy.window, record.since) + backup_grace(policy.every, record.backup);
+  return next_in_window(window, record.since) + backup_grace(policy.every, record.backup);
 }
 
 // Returns nullopt if the newest point has been copied. New points do not extend the deadline, or
 // frequent backups would hide a copy that never runs.
-std::optional<ClusterTime> copy_deadline(const VmBackups& record, const BackupPolicy& policy) {
+std::optional<ClusterTime> copy_deadline(const VmBackups& record, const BackupPolicy& policy,
+                                         const JobWindow& window) {
   const auto& point = record.backup.success;
   const auto& copied = record.copy.success;
   if (!point || (copied && copied->task.point == point->task.point)) return std::nullopt;
-  const auto next_point = repeat_deadline(record.copy, record.since, policy.every, policy.window);
+  const auto next_point = repeat_deadline(record.copy, record.since, policy.every, window);
   if (!next_point) return point->ended + kMaxBackupGrace;
   return std::min(point->ended, *next_point) + backup_grace(policy.every, record.copy);
 }
@@ -63,7 +66,7 @@ std::optional<ClusterTime> copy_deadline(const VmBackups& record, const BackupPo
 // Returns the time until which a newly scheduled job may take for its first success, if it is still
 // expected. A restore point that is too old gets no such allowance.
 std::optional<ClusterTime> first_run_deadline(const BackupSeries& series, BackupJobKind kind,
-                                              Duration every, const std::string& window) {
+                                              Duration every, const JobWindow& window) {
   const auto& since = series.scheduled_since;
   if (!since) return std::nullopt;
   if (series.success && (kind == BackupJobKind::backup || series.success->ended >= *since)) {
@@ -151,6 +154,7 @@ class BackupReporter {
     report.repository = policy->repository;
     report.copy_to = copy_target(state_.config, *policy);
     report.next = next_backup(state_, id);
+    const JobWindow window = window_of(state_, policy->window);
     const auto expect = [&](BackupJobKind kind, Duration every, std::optional<ClusterTime> by) {
       const BackupTask task{kind, id, policy->repository};
       const Duration pace =
@@ -159,20 +163,21 @@ class BackupReporter {
                                  : kind == BackupJobKind::test ? record.test
                                                                : record.copy;
       return Expectation{task,  name, record.since,
-                         every, by,   first_run_deadline(past, kind, pace, policy->window)};
+                         every, by,   first_run_deadline(past, kind, pace, window)};
     };
     report.backup = series(record.backup, expect(BackupJobKind::backup, policy->every,
-                                                 backup_deadline(record, *policy)));
+                                                 backup_deadline(record, *policy, window)));
     if (!report.backup.reason && policy->every != Duration(0) && state_.vms.contains(id)) {
       report.backup.reason = stopped_vm_problem(state_, state_.vms.at(id));
     }
     // Without a restore point there is nothing to test, and the backup has its own alarm.
     const auto test_by = record.backup.success ? repeat_deadline(record.test, record.since,
-                                                                 policy->test_every, policy->window)
+                                                                 policy->test_every, window)
                                                : std::nullopt;
     report.test = series(record.test, expect(BackupJobKind::test, policy->test_every, test_by));
     if (report.copy_to.empty()) return report;
-    Expectation copy = expect(BackupJobKind::copy, kMaxBackupGrace, copy_deadline(record, *policy));
+    Expectation copy =
+        expect(BackupJobKind::copy, kMaxBackupGrace, copy_deadline(record, *policy, window));
     copy.task.copy_to = report.copy_to;
     report.copy = series(record.copy, copy);
     if (copy.deadline && report.copy.state == BackupStatus::ok) {
@@ -187,16 +192,17 @@ class BackupReporter {
     const RepositoryState none;
     const RepositoryState& record =
         found == state_.backups.repositories.end() ? none : found->second;
+    const JobWindow window = window_of(state_, declaration.window);
     const auto upkeep = [&](BackupJobKind kind, const BackupSeries& past, Duration every) {
       const ClusterTime since = record.used_since.value_or(now_);
-      const auto by = record.used_since ? repeat_deadline(past, since, every, declaration.window)
-                                        : std::nullopt;
+      const auto by =
+          record.used_since ? repeat_deadline(past, since, every, window) : std::nullopt;
       return series(past, {{kind, std::nullopt, name},
                            name,
                            since,
                            every,
                            by,
-                           first_run_deadline(past, kind, every, declaration.window)});
+                           first_run_deadline(past, kind, every, window)});
     };
     return {name, upkeep(BackupJobKind::prune, record.prune, declaration.prune_every),
             upkeep(BackupJobKind::check, record.check, declaration.check_every)};

@@ -161,7 +161,7 @@ StatusReport report_status(const ClusterState& state, const LocalView& local, Cl
   report_operations(state, report);
   report_alarms(state, overdue, now, report);
   report.disaster_recovery = report_disaster_recovery(state, local, now);
-  report_site_alarms(report);
+  report_site_alarms(state, local, report);
   report.backups = report_backups(state, local.active, now);
   report_backup_alarms(report);
   report.alarms.insert(report.alarms.end(), local.alarms.begin(), local.alarms.end());

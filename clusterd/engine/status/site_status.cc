@@ -2,12 +2,15 @@
 
 #include <algorithm>
 #include <iterator>
+#include <map>
 #include <set>
 
+#include "clusterd/engine/calendar/calendar.h"
 #include "clusterd/engine/core/plan_queries.h"
 #include "clusterd/engine/plans/plan_problems.h"
 #include "clusterd/engine/site_test/site_tests.h"
 #include "clusterd/model/node_name.h"
+#include "clusterd/notices/calendar.h"
 #include "clusterd/notices/site_operations.h"
 #include "clusterd/notices/site_status.h"
 
@@ -43,6 +46,7 @@ std::vector<ReplicaReport> replicas_of(const ClusterState& state, const LocalVie
   std::vector<ReplicaReport> replicas;
   const RecoveryPlan& declaration = state.config.recovery_plans.at(name);
   const bool reachable = site_reachable(state, plan.site);
+  const ClusterTime date = date_of(state, now);
   for (const std::string& vm : declaration.vms) {
     const auto declared = state.config.vms.find(vm);
     if (declared == state.config.vms.end()) continue;
@@ -54,8 +58,8 @@ std::vector<ReplicaReport> replicas_of(const ClusterState& state, const LocalVie
       const VmReplication& latest = observed->second;
       replica.newest = latest.newest;
       replica.oldest = latest.oldest;
-      // The clocks of the sites may differ.
-      if (latest.newest) replica.age = std::max(now - *latest.newest, Duration(0));
+      // Points are dated by wall clocks, and those of the sites may differ.
+      if (latest.newest) replica.age = std::max(date - *latest.newest, Duration(0));
       replica.bytes = latest.bytes;
       replica.transfer = latest.transfer;
       if (!std::string_view(latest.error).empty()) {
@@ -168,6 +172,19 @@ RecoveryPlanReport report_recovery_plan(const ClusterState& state, const LocalVi
   return report;
 }
 
+// Returns the sites whose clocks differ too much from those of this site, and by how much.
+std::map<std::string, Duration> clock_differences(const ClusterState& state,
+                                                  const LocalView& local) {
+  std::map<std::string, Duration> differences;
+  for (const auto& [vm, observed] : local.replication) {
+    if (observed.clock_difference <= kMaxClockDifference) continue;
+    const std::string* name = plan_of(state, vm);
+    const PlanState* plan = name != nullptr ? plan_state(state, *name) : nullptr;
+    if (plan != nullptr) differences[plan->site] = observed.clock_difference;
+  }
+  return differences;
+}
+
 PeerSiteReport report_peer_site(const ClusterState& state, const std::string& name, bool synced,
                                 ClusterTime now) {
   PeerSiteReport report{name};
@@ -191,7 +208,7 @@ PeerSiteReport report_peer_site(const ClusterState& state, const std::string& na
   const bool known = peer != state.sites.peers.end();
   if (known && peer->second.last_contact != ClusterTime{})
     report.last_contact = peer->second.last_contact;
-  report.reason = now >= *report.certificate_expires
+  report.reason = date_of(state, now) >= *report.certificate_expires
                       ? notice::alarm_site_certificate_expired(name, *report.certificate_expires)
                       : notice::alarm_site_unreachable(name, report.last_contact,
                                                        known ? peer->second.error : DisplayText());
@@ -223,8 +240,12 @@ DisasterRecoveryReport report_disaster_recovery(const ClusterState& state, const
   return report;
 }
 
-void report_site_alarms(StatusReport& report) {
+void report_site_alarms(const ClusterState& state, const LocalView& local, StatusReport& report) {
   std::vector<Notice>& alarms = report.alarms;
+  const ClusterTime date = date_of(state, report.time);
+  for (const auto& [site, difference] : clock_differences(state, local)) {
+    alarms.push_back(notice::alarm_site_clock_differs(site, difference));
+  }
   const DisasterRecoveryReport& recovery = report.disaster_recovery;
   for (const RecoveryPlanReport& plan : recovery.plans) {
     if (plan.blocked_by) alarms.push_back(*plan.blocked_by);
@@ -237,8 +258,8 @@ void report_site_alarms(StatusReport& report) {
     if (site.reason) alarms.push_back(*site.reason);
     alarms.insert(alarms.end(), site.refused_plans.begin(), site.refused_plans.end());
     const auto& expires = site.certificate_expires;
-    if (!expires || *expires - report.time > kCertificateWarning) continue;
-    if (*expires > report.time) {
+    if (!expires || *expires - date > kCertificateWarning) continue;
+    if (*expires > date) {
       alarms.push_back(notice::alarm_site_certificate_expires(site.name, *expires));
     } else if (!site.reason) {
       alarms.push_back(notice::alarm_site_certificate_expired(site.name, *expires));

@@ -24,7 +24,7 @@ inline constexpr Duration kCertificateWarning = std::chrono::days(30);
                                                               ClusterTime now);
 
 // Appends the alarms for `report.disaster_recovery` to `report.alarms`, the most severe first.
-void report_site_alarms(StatusReport& report);
+void report_site_alarms(const ClusterState& state, const LocalView& local, StatusReport& report);
 
 // Completes `report.coverage` from `report.disaster_recovery` and `report.vms`.
 void report_replica_coverage(StatusReport& report);

@@ -51,8 +51,8 @@ struct Repository {
 };
 
 // The restore points of a VM that a prune keeps: the newest `last`, and the newest one of each of
-// that many hours, days and so on (in UTC) that have a point. If every count is 0, all are kept.
-// The newest point and named points are always kept (D8).
+// that many hours, days and so on (in the cluster's time zone) that have a point. If every count is
+// 0, all are kept. The newest point and named points are always kept (D8).
 struct Retention {
   std::uint32_t last = 0;
   std::uint32_t hourly = 0;

@@ -99,7 +99,7 @@ class BackupChecker {
   }
 
   void check_window(const std::string& path, const std::string& window) {
-    if (window.empty() || TimeWindow::parse(window)) return;
+    if (window.empty() || TimeWindow::parse(window, config_.cluster.utc_offsets)) return;
     findings_.push_back({path + ".window", notice::backup_window_invalid(window)});
   }
 

@@ -20,6 +20,7 @@
 #include "clusterd/model/config/devices.h"
 #include "clusterd/model/config/keys.h"
 #include "clusterd/model/config/sites.h"
+#include "clusterd/model/config/utc_offsets.h"
 #include "clusterd/model/ids.h"
 
 namespace clusterd {
@@ -217,6 +218,8 @@ struct ClusterSettings {
   // Node labels. The reserve also covers the loss of all nodes that share a value of one of them.
   std::set<std::string> reserve_failure_domains;
   std::string description{};
+  std::string time_zone{};   // such as Europe/Berlin, for windows and retention; empty: none
+  UtcOffsets utc_offsets{};  // of `time_zone`, as the loader has read them
 
   CLUSTERD_KEYS(Key("name", s.name, as::kName),
                 Key("reserve.host_failures", s.reserve_host_failures, as::count(0, limits::kNodes)),
@@ -236,7 +239,8 @@ struct ClusterSettings {
                 Key("balance", s.balance),
                 Key("limits.parallel_backups_per_node", s.parallel_backups_per_node,
                     as::count(1, limits::kTries)),
-                Key("description", s.description, as::kDescription));
+                Key("description", s.description, as::kDescription),
+                Key("time_zone", s.time_zone, as::text(limits::kName)), NoKey(s.utc_offsets));
   friend bool operator==(const ClusterSettings&, const ClusterSettings&) = default;
 };
 

@@ -98,6 +98,7 @@ std::vector<std::string> seal_labels(const Point& point) {
                 {tag_argument("data", point.snapshot), tag_argument("name", point.name),
                  tag_argument("consistency", point.consistency),
                  tag_argument("time", std::to_string(point.time_ms)),
+                 tag_argument("order", std::to_string(point.order)),
                  tag_argument("size", std::to_string(point.size)),
                  tag_argument("read", std::to_string(point.bytes_read)),
                  tag_argument("added", std::to_string(point.bytes_added))});
@@ -139,12 +140,14 @@ Outcome<Catalog> parse_catalog(std::string_view text) {
                      .size = seal.number("size"),
                      .bytes_read = seal.number("read"),
                      .bytes_added = seal.number("added"),
-                     .snapshot = listed[at->second].id};
+                     .snapshot = listed[at->second].id,
+                     .order = static_cast<std::int64_t>(seal.number("order"))};
     }
   }
   for (auto& entry : points) catalog.points.push_back(std::move(entry.second));
-  std::stable_sort(catalog.points.begin(), catalog.points.end(),
-                   [](const Point& a, const Point& b) { return a.time_ms < b.time_ms; });
+  std::ranges::stable_sort(catalog.points, {}, [](const Point& point) {
+    return point.order != 0 ? point.order : point.time_ms;
+  });
   return catalog;
 }
 

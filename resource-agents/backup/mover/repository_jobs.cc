@@ -118,7 +118,7 @@ Reply perform(const Restic& restic, const Prune& request) {
   PointSet expired;
   std::vector<Point> past = catalog.points;
   std::erase_if(past, [&](const Point& point) { return point.time_ms > request.now_ms; });
-  for (const Point& point : expired_points(past, request.keep)) {
+  for (const Point& point : expired_points(past, request.keep, request.utc_offsets)) {
     expired.emplace(point.vm, point.id);
     reply.points.push_back(point.id);
   }

@@ -10,7 +10,8 @@ Action repository_action(const RunBackupJob& job) {
   if (job.kind == BackupJobKind::prune) {
     Prune prune;
     for (const auto& [vm, keep] : job.retention) prune.keep[vm.str()] = keep;
-    prune.now_ms = job.time.ms;
+    prune.now_ms = job.date.ms;
+    prune.utc_offsets = job.utc_offsets;
     return prune;
   }
   if (job.kind == BackupJobKind::check) {

@@ -15,6 +15,7 @@
 
 #include "clusterd/base/result.h"
 #include "clusterd/model/config/backup.h"
+#include "clusterd/model/config/utc_offsets.h"
 #include "resource-agents/backup/protocol/manifest.h"
 
 namespace clusterd::mover {
@@ -74,6 +75,9 @@ struct Point {
   std::uint64_t bytes_read = 0;
   std::uint64_t bytes_added = 0;  // to the repository, before compression
   std::string snapshot;           // restic's id of the snapshot with the data
+  // The cluster time of the capture, which never goes back. It identifies the newest point even
+  // if the clocks were set back in between. With 0, time_ms is used instead.
+  std::int64_t order = 0;
 };
 
 // --- Requests. Each names its reply, which is a Failure otherwise. -------------------------------
@@ -166,6 +170,7 @@ struct Prune {
   // A point with a later time comes from a wrong clock. It stays, and counts for no rule, because
   // it would otherwise displace the points that are really the newest.
   std::int64_t now_ms = INT64_MAX;
+  UtcOffsets utc_offsets = {};  // of the time zone in which days and longer periods begin
 };
 
 // Verifies the repository's structure and part of its data. Needs the repository exclusively.

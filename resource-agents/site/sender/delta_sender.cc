@@ -7,6 +7,7 @@
 
 #include "clusterd/base/digest.h"
 #include "clusterd/base/serialize.h"
+#include "clusterd/model/limits.h"
 
 namespace clusterd::site {
 namespace {
@@ -294,6 +295,11 @@ Result<DataReply> DeltaSender::request(const std::function<DataAction()>& make) 
     auto reply = hooks_.exchange(make());
     if (reply && reply.value().clock) {
       peer_clock_.observe(*reply.value().clock, asked, SteadyClock::now());
+      const auto now = std::chrono::system_clock::now().time_since_epoch();
+      const Duration ahead = Duration(reply.value().clock->ms) - std::chrono::ceil<Duration>(now);
+      const auto waited = std::chrono::ceil<Duration>(SteadyClock::now() - asked);
+      clock_difference_ =
+          std::clamp(std::max(ahead, -ahead - waited), Duration(0), limits::kDuration);
     }
     if (!reply || reply.value().code == DataCode::ok) return reply;
     if (reply.value().code != DataCode::busy) return rejection(reply.value());

@@ -50,6 +50,9 @@ class DeltaSender {
   void require_final();
   // Returns whether the last call of send() has read the disks.
   [[nodiscard]] bool has_read() const { return has_read_; }
+  // Returns by how much the clock of the receiving node differed from this one at its last reply,
+  // at least. The delay of the reply never adds to it.
+  [[nodiscard]] Duration clock_difference() const { return clock_difference_; }
 
  private:
   // Where a transfer stands after a part. It is stored as PutPart::resume.
@@ -99,6 +102,7 @@ class DeltaSender {
   std::optional<ReplicaStatus> replica_;  // from the last reply; nullopt after a failure
   std::optional<Confirmed> confirmed_;
   PeerClock peer_clock_;
+  Duration clock_difference_{0};
   // Names the reading of a stopped VM whose files had the stamp `second`.
   std::pair<std::string, std::string> reading_;
   std::string hashed_base_;

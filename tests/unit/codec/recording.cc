@@ -55,6 +55,8 @@ std::vector<Event> sample_events() {
       StorageObserved{"san-a", false, "", {{NodeId(1), {{BootId{}, Presence::dead}, true}}}},
       CopyProgress{op, vm, 1ULL << 30, 1ULL << 29},
       LoadSampled{Duration(9000), Duration(70), Duration(5), {{vm, {Duration(800), 4096}}}},
+      WallClockRead{ClusterTime{9000}, Instant(Duration(70))},
+      CertificatesRead{{{"/etc/pki/CA/cacert.pem", std::nullopt}}},
       BackupJobProgressed{op, {1ULL << 29, 1ULL << 30}},
       DisksRead{op},
       GuestThawed{vm, false, "timeout"},

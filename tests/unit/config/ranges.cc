@@ -96,7 +96,9 @@ class BoundsWalk {
 
   void walk_text(std::string& member, const std::string& path, const schema::Format& format) {
     const bool is_free = format.kind == schema::Kind::text || format.kind == schema::Kind::path;
-    if (is_free) expect(member, std::string(format.max, '/'), path, true);
+    // The loader also requires that a time zone exists.
+    if (is_free && path != "cluster.time_zone")
+      expect(member, std::string(format.max, '/'), path, true);
     expect(member, std::string(format.max + 1, is_free ? '/' : 'x'), path, false);
   }
 

@@ -7,6 +7,7 @@
 
 #include "clusterd/config/declarations_file.h"
 #include "clusterd/config/domain_file.h"
+#include "clusterd/config/time_zone.h"
 #include "clusterd/model/config/merge.h"
 #include "clusterd/model/serialization.h"
 #include "tests/support/cases.h"
@@ -112,6 +113,8 @@ class Loadable {
   void rules(Overcommit& o) { o = {factor(), factor(), factor()}; }
   std::uint32_t factor() { return static_cast<std::uint32_t>(prng_.between(1, limits::kFactor)); }
   void rules(ClusterSettings& s) {
+    s.time_zone = "Europe/Berlin";
+    s.utc_offsets = read_time_zone(s.time_zone).value();
     for (auto& [name, path] : s.storage_heartbeats) path = "/" + path;
   }
   void rules(FenceDevice& d) {

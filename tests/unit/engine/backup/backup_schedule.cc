@@ -1,5 +1,7 @@
 // Which backup jobs begin when, and the checks of their configuration.
 
+#include "clusterd/base/rfc3339.h"
+#include "clusterd/config/time_zone.h"
 #include "clusterd/engine/backup/job_request.h"
 #include "clusterd/engine/backup/schedule.h"
 #include "clusterd/model/config/check_backups.h"
@@ -28,14 +30,54 @@ TEST_CASE("A time window needs a time zone, and may span midnight") {
        {"", "22:00-06:00", "22:00-06:00 CET", "22:00-22:00 UTC", "24:00-06:00 UTC",
         "22:00-06:00 UTC+1", "22:00-06:00 UTC+15:00", "2a:00-06:00 UTC"}) {
     CAPTURE(text);
-    CHECK_FALSE(TimeWindow::parse(text));
+    CHECK_FALSE(TimeWindow::parse(text, {}));
   }
-  const TimeWindow east = TimeWindow::parse("00:30-06:00 UTC+02:00").value();
+  const TimeWindow east = TimeWindow::parse("00:30-06:00 UTC+02:00", {}).value();
   CHECK(east.next_open(on_day(0, 12h)) == on_day(0, 22h + 30min));
   CHECK(east.next_open(on_day(1, 3h)) == on_day(1, 3h));
   CHECK(east.next_open(on_day(1, 4h)) == on_day(1, 22h + 30min));
-  const TimeWindow west = TimeWindow::parse("22:00-06:00 UTC-03:30").value();
+  const TimeWindow west = TimeWindow::parse("22:00-06:00 UTC-03:30", {}).value();
   CHECK(west.next_open(on_day(0, 0h)) == on_day(0, 1h + 30min));
+}
+
+TEST_CASE("A window without an offset follows daylight saving time in the cluster's time zone") {
+  CHECK_FALSE(read_time_zone("Europe/Atlantis"));
+  CHECK_FALSE(read_time_zone("/etc/localtime"));
+  const UtcOffsets berlin = read_time_zone("Europe/Berlin").value();
+  const auto opens = [&](const char* text, const char* after) {
+    return format_time(TimeWindow::parse(text, berlin)->next_open(parse_time(after).value()));
+  };
+  CHECK(opens("22:00-06:00", "2027-01-10T12:00:00Z") == "2027-01-10T21:00:00.000Z");
+  CHECK(opens("22:00-06:00", "2057-07-10T12:00:00Z") == "2057-07-10T20:00:00.000Z");
+  CHECK(opens("22:00-06:00 UTC", "2027-07-10T12:00:00Z") == "2027-07-10T22:00:00.000Z");
+  // On 2027-03-28, the clocks skip from 02:00 to 03:00.
+  CHECK(opens("22:00-06:00", "2027-03-28T04:00:00Z") == "2027-03-28T20:00:00.000Z");
+  CHECK(opens("02:00-03:00", "2027-03-27T12:00:00Z") == "2027-03-28T01:00:00.000Z");
+  CHECK(opens("02:00-03:00", "2027-03-28T01:30:00Z") == "2027-03-28T01:30:00.000Z");
+  // On 2027-10-31, they repeat that hour.
+  CHECK(opens("02:15-02:45", "2027-10-31T00:50:00Z") == "2027-11-01T01:15:00.000Z");
+}
+
+TEST_CASE("A daily backup is not skipped on the day that has 23 hours") {
+  BackupBench bench;
+  bench.cluster.state().config.cluster.utc_offsets = read_time_zone("Europe/Berlin").value();
+  bench.policy().every = 24h;
+  bench.policy().window = "22:00-22:30";
+  bench.cluster.state().time = parse_time("2027-03-27T21:05:00Z").value();
+  bench.end_job(bench.begin_job());
+  CHECK(next_backup(bench.state(), bench.web) == parse_time("2027-03-28T20:00:00Z"));
+}
+
+TEST_CASE("Windows and the dates of points follow the wall clocks, and not the cluster time") {
+  BackupBench bench;
+  bench.policy().every = 24h;
+  bench.policy().window = "22:00-06:00 UTC";
+  ClusterState& state = bench.cluster.state();
+  for (auto& [id, node] : state.nodes) node.checks.calendar.clock_offset_ms = Duration(9h).count();
+  state.time = on_day(0, 12h);
+  CHECK(bench.planned().empty());
+  state.time = on_day(0, 13h);
+  CHECK(job_request(state, bench.begin_job()).date == on_day(0, 22h));
 }
 
 TEST_CASE("A daily backup that begins late in its window is due at the next opening") {

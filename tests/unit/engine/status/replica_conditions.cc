@@ -2,6 +2,7 @@
 
 #include "clusterd/engine/status/current_status.h"
 #include "clusterd/engine/status/site_status.h"
+#include "clusterd/notices/calendar.h"
 #include "clusterd/notices/site_operations.h"
 #include "clusterd/notices/site_status.h"
 #include "tests/support/catch.h"
@@ -126,6 +127,22 @@ TEST_CASE("site status: the coverage counts the active VMs that are within their
   site.cluster.run("web", "n1");
   CHECK(site.status().coverage.replicated == 1);
   CHECK(site.status(11s).coverage.replicated == 0);
+}
+
+TEST_CASE("site status: the age of a replica follows the wall clocks, which date its points") {
+  Standby site;
+  const Duration before = site.plan().vms.at(0).age.value();
+  for (auto& [id, node] : site.state.nodes)
+    node.checks.calendar.clock_offset_ms = Duration(1h).count();
+  CHECK(site.plan().vms.at(0).age == before + 1h);
+  CHECK(site.has_alarm(notice::alarm_replica_late));
+}
+
+TEST_CASE("site status: a difference between the clocks of the sites raises an alarm") {
+  Standby site;
+  CHECK_FALSE(site.has_alarm(notice::alarm_site_clock_differs));
+  site.local.replication.begin()->second.clock_difference = 1min;
+  CHECK(site.has_alarm(notice::alarm_site_clock_differs));
 }
 
 TEST_CASE("site status: certificates raise an alarm a month before they expire, and afterwards") {

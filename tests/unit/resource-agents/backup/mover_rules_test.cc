@@ -87,6 +87,9 @@ TEST_CASE("Retention keeps the newest point of each period, named points and oth
   CHECK(expired({.monthly = 2}) == Ids{"early", "monday", "sunday", "year"});
   CHECK(expired({.last = 2, .yearly = 9}) == Ids{"monday", "sunday", "month"});
   CHECK(expired({}).empty());
+  // Two hours east of UTC, "sunday" and "monday" are of the same day.
+  CHECK(ids_of(expired_points(points, {{kVm, {.daily = 3}}}, {{0, 7200}})) ==
+        Ids{"early", "sunday", "year"});
   CHECK(expired_points(points, {{kOtherVm, {.last = 1}}}).empty());
 }
 
