@@ -41,6 +41,11 @@ CLUSTERD_NOTICE(alarm_vm_no_ready_node, (vm, problems),
 CLUSTERD_NOTICE(
     alarm_uplink_down, (node, problem),
     "VMs on {node} cannot reach their network: {problem}. Check the cable and the switch port");
+CLUSTERD_NOTICE(
+    disks_out_of_reach, (vm, problems),
+    "no node that is online is known to have the current disks of {vm}: {problems:*; }");
+CLUSTERD_NOTICE(replica_out_of_reach, (vm, node, problem),
+                "the receiving node {node} cannot open the replica of {vm}: {problem}");
 CLUSTERD_NOTICE(vm_runs_on_different_storage, (vm, node),
                 "{vm} runs on {node} from other storage than before. Its data may be outdated");
 CLUSTERD_NOTICE(command_accept_storage, (vm, node),

@@ -18,6 +18,11 @@ CLUSTERD_NOTICE(restore_failed_partly, (vm, reason),
 CLUSTERD_NOTICE(restore_merge_failed, (vm, reason, delay),
                 "The instant restore of {vm} was interrupted: {reason}. The guest's writes are "
                 "kept, and the copy continues in {delay}");
+CLUSTERD_NOTICE(restore_abandoned, (vm, reason),
+                "The instant restore of {vm} will not continue, because {reason}. Its overlays "
+                "keep the guest's writes until the next restore of those disks");
+CLUSTERD_NOTICE(restore_vm_deleted, (), "the VM was deleted");
+CLUSTERD_NOTICE(restore_disks_replaced, (), "the content of its disks was replaced");
 CLUSTERD_NOTICE(restore_boot_skipped, (vm, reason),
                 "{vm} cannot boot from the repository, and is restored first: {reason}");
 CLUSTERD_NOTICE(restore_guest_survived, (vm, reason),

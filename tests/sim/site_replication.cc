@@ -295,6 +295,7 @@ void SimReplication::activate(const RunReplicationTask& request) {
     disk.expendable = true;
     disk.activated = true;
     disk.writer.reset();
+    env_.world.backups.disks.erase("/san/" + name_of(request.vm));  // with what a restore has left
   }
   post_(ReplicationTaskEnded{request.task, std::nullopt, point->time});
 }

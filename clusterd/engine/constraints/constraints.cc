@@ -7,6 +7,7 @@
 #include <tuple>
 
 #include "clusterd/base/assert.h"
+#include "clusterd/engine/constraints/disk_access.h"
 #include "clusterd/engine/core/plan_queries.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/firmware/records.h"
@@ -429,8 +430,7 @@ std::optional<Exclusion> check_constraints(const ClusterState& state, const VmId
   if (auto no = rule_exclusion(*rules, node, state.nodes.at(node), declaration, Detail::full)) {
     return no;
   }
-  if (auto no = storage_exclusion(state, *rules, node, Detail::full)) return no;
-  if (auto no = readiness_exclusion(state, known->second, node, Readiness::failed, Detail::full)) {
+  if (auto no = disk_access_exclusion(state, known->second, node, DiskAccess::use, Detail::full)) {
     return no;
   }
   const Relations relations(state.config);

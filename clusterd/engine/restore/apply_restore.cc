@@ -97,6 +97,25 @@ bool boot_from_overlays(ApplyContext& entry, const VmId& id, const NodeBoot& hos
   return false;
 }
 
+// A merge overwrites the disks, which is right only while nothing else can have written them. The
+// disks of a deleted VM are free for any use, and another restore marks a disk as whole.
+void abandon_outdated_merges(ClusterState& state) {
+  std::vector<std::pair<VmId, Notice>> outdated;
+  for (const auto& [id, restore] : state.restores) {
+    if (!restore.overlay_node) continue;
+    const auto vm = state.vms.find(id);
+    if (vm == state.vms.end()) {
+      outdated.emplace_back(id, notice::restore_vm_deleted());
+    } else if (vm->second.holders.empty() &&
+               !std::ranges::includes(restore.partial, destinations_of(restore.order))) {
+      outdated.emplace_back(id, notice::restore_disks_replaced());
+    }
+  }
+  for (const auto& [id, reason] : outdated) {
+    if (state.restores.contains(id)) abandon_merge(state, id, reason);
+  }
+}
+
 }  // namespace
 
 bool restore_adds_demand(const VmState& vm, const RestoreRequest& request) {
@@ -202,6 +221,7 @@ bool abort_restore(ClusterState& state, const VmId& id, const NodeBoot& dead) {
 }
 
 void withdraw_impossible_restores(ClusterState& state) {
+  abandon_outdated_merges(state);
   std::vector<std::pair<VmId, Notice>> impossible;
   for (const auto& [id, restore] : state.restores) {
     if (!restore.waiting || restore.overlay_node) continue;

@@ -48,7 +48,9 @@ std::optional<Notice> check_restore_ready(const ClusterState& state, const VmId&
   if (!settled || vm.operation || vm.stale_target || is_migrating_out(vm)) {
     return notice::restore_guest_not_settled(vm.name);
   }
-  return check_order(state, id, restore->order);
+  if (auto problem = check_order(state, id, restore->order)) return problem;
+  if (must_end_restore(vm)) return notice::restore_guest_not_settled(vm.name);
+  return std::nullopt;
 }
 
 // A guest needs memory and vCPUs, but a restore does not. They are the last constraints checked.
@@ -118,6 +120,10 @@ std::optional<Notice> check_order(const ClusterState& state, const VmId& id,
                                   const RestoreOrder& order) {
   if (auto problem = check_order_fits_vm(state, id, order)) return problem;
   return check_other_users(state, id, order);
+}
+
+bool must_end_restore(const VmState& vm) {
+  return vm.restraints.plan == PlanGate::evicted || (vm.restraints.forced_off && active_on(vm));
 }
 
 std::optional<Notice> check_restore_intent(const ClusterState& state, const VmId& id,

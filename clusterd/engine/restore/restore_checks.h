@@ -17,6 +17,10 @@ namespace clusterd {
 [[nodiscard]] std::optional<Notice> check_order_fits_vm(const ClusterState& state, const VmId& id,
                                                         const RestoreOrder& order);
 
+// Returns whether a restore of the VM must make way, because its guest has to be destroyed or its
+// plan has been lost (P3). The operation of a restore would otherwise delay the stop.
+[[nodiscard]] bool must_end_restore(const VmState& vm);
+
 // Returns why the waiting restore of the VM cannot begin on `executor` now. `apply` calls this for
 // every intent. It ensures that no other boot may run the guest or write its disks (D6).
 [[nodiscard]] std::optional<Notice> check_restore_intent(const ClusterState& state, const VmId& id,

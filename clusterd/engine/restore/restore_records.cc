@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "clusterd/engine/core/effective_domain.h"
 #include "clusterd/engine/definition/partial_disks.h"
 #include "clusterd/engine/readiness/apply_readiness.h"
 #include "clusterd/model/config/disk_identity.h"
@@ -70,6 +71,25 @@ void fail_restore(ClusterState& state, const VmId& id, const Notice& reason, boo
   record(state, EventKind::restore_failed, std::nullopt, id, failed(restore.name, reason));
   erase_obsolete_restores(state);
   demand_durable(state);
+}
+
+void abandon_merge(ClusterState& state, const VmId& id, const Notice& reason) {
+  VmRestore& restore = state.restores.at(id);
+  restore.overlay_node.reset();
+  restore.boot.reset();
+  restore.waiting = restore.starts_vm = restore.found_guest = false;
+  restore.failure = reason;
+  record(state, EventKind::restore_failed, std::nullopt, id,
+         notice::restore_abandoned(restore.name, reason));
+  erase_obsolete_restores(state);
+  demand_durable(state);
+}
+
+void note_replaced_disks(ClusterState& state, const VmId& id) {
+  if (overlay_blocker(state, id)) abandon_merge(state, id, notice::restore_disks_replaced());
+  const auto vm = state.vms.find(id);
+  const DomainFacts* domain = vm == state.vms.end() ? nullptr : effective_domain(state, vm->second);
+  if (domain != nullptr) forget_partial_disks(state, exclusive_disks(domain->devices));
 }
 
 void note_surviving_guest(ClusterState& state, const VmId& id) {

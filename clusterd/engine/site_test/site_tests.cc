@@ -7,6 +7,7 @@
 #include "clusterd/base/serialize.h"
 #include "clusterd/engine/constraints/capacity.h"
 #include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/sites/receiving_node.h"
 #include "clusterd/notices/site_test.h"
 
 namespace clusterd {
@@ -109,6 +110,9 @@ std::variant<NodeBoot, Notice> site_test_host(const ClusterState& state, const s
   if (auto notice = shutdown_notice(state)) return *notice;
   const auto& host = record.receiving_node;
   if (!host || !in_view(state, *host)) return notice::site_test_no_node(plan);
+  for (const auto& [id, member] : record.vms) {
+    if (auto blocker = replica_blocker(state, record, id)) return *blocker;
+  }
   return *host;
 }
 

@@ -2,10 +2,12 @@
 
 #include <algorithm>
 #include <optional>
+#include <tuple>
 
 #include "clusterd/base/serialize.h"
 #include "clusterd/engine/backup/job_request.h"
 #include "clusterd/engine/backup/job_rules.h"
+#include "clusterd/engine/constraints/disk_access.h"
 #include "clusterd/engine/core/plan_queries.h"
 #include "clusterd/engine/sites/plan_records.h"
 #include "clusterd/engine/sites/receiving_node.h"
@@ -20,15 +22,32 @@ const VmState* declared_member(const ClusterState& state, const VmId& id) {
   return vm == state.vms.end() || vm->second.tombstone ? nullptr : &vm->second;
 }
 
-// A stopped VM is read where it last ran, because that node has its newest firmware files.
+// A stopped VM is preferably read where it last ran, because that node has its newest firmware
+// files. A drained node reads it if no other node is known to have its current disks.
+std::optional<NodeId> reading_node(const ClusterState& state, const VmState& vm) {
+  const auto rank = [&](NodeId node) {
+    const bool ran_here = vm.last_host && vm.last_host->node == node;
+    return std::tuple(disk_readiness(state, vm, node) == Readiness::failed,
+                      !is_fit_for_replication(state, node), !ran_here);
+  };
+  std::optional<NodeId> best;
+  for (const auto& [node, member] : state.view.members) {
+    if (member.phase != MemberPhase::synced ||
+        disk_access_exclusion(state, vm, node, DiskAccess::copy, Detail::omit)) {
+      continue;
+    }
+    if (!best || rank(node) < rank(*best)) best = node;
+  }
+  return best;
+}
+
 std::optional<NodeId> sending_node(const ClusterState& state, const VmId& id, const VmState& vm) {
   if (read_blocker(state, id)) return std::nullopt;
   if (!vm.holders.empty()) {
     const NodeBoot& holder = vm.holders.begin()->first;
     return in_view(state, holder) ? std::optional(holder.node) : std::nullopt;
   }
-  if (vm.last_host && is_fit_for_replication(state, vm.last_host->node)) return vm.last_host->node;
-  return default_replication_node(state);
+  return reading_node(state, vm);
 }
 
 ReplicatedVm replicated_vm(const ClusterState& state, const VmId& id) {
@@ -74,6 +93,7 @@ Assignment assignment_of(const ClusterState& state, const NodeBoot& host) {
       const PlanVm* theirs = peer_member(view, id);
       if (is_kept(plan, member)) {
         if (plan.receiving_node != host || !vm->holders.empty()) continue;
+        if (replica_blocker(state, plan, id)) continue;
         work.vms[id] = {name, plan.generation, true, false, {}, member.term};
         write(inputs, member.origin);
       } else {

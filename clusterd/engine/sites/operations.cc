@@ -5,12 +5,15 @@
 #include <variant>
 
 #include "clusterd/engine/calendar/calendar.h"
+#include "clusterd/engine/constraints/disk_access.h"
 #include "clusterd/engine/core/hold.h"
 #include "clusterd/engine/core/plan_queries.h"
 #include "clusterd/engine/definition/devices.h"
 #include "clusterd/engine/firmware/apply_firmware.h"
 #include "clusterd/engine/plans/plan_problems.h"
+#include "clusterd/engine/restore/restore_records.h"
 #include "clusterd/engine/sites/plan_records.h"
+#include "clusterd/engine/sites/receiving_node.h"
 #include "clusterd/model/config/abbreviated_list.h"
 #include "clusterd/model/config/resources.h"
 #include "clusterd/notices/plans.h"
@@ -45,7 +48,8 @@ std::optional<Notice> member_blocker(const ClusterState& state, const std::strin
   if (!resources_of(state.config, *vm_declaration(state, vm)).empty()) {
     return notice::plan_vm_uses_resources(vm.name);
   }
-  return disk_blocker(state, id, vm);
+  if (auto blocker = disk_blocker(state, id, vm)) return blocker;
+  return vm.holders.empty() ? disk_copy_blocker(state, vm) : std::nullopt;
 }
 
 // P4
@@ -149,7 +153,8 @@ PlanStep next_step(const ClusterState& state, const std::string& name, ClusterTi
       // One disk that cannot be recovered must not keep the other VMs down.
       const bool tried = std::ranges::all_of(plan.vms, [&](const auto& member) {
         return member.second.disks != DiskRole::activating ||
-               operation.errors.contains(member.first);
+               operation.errors.contains(member.first) ||
+               replica_blocker(state, plan, member.first);
       });
       return tried && plan.cleared ? PlanStep(SitePhase::starting) : PlanStep();
     }
@@ -178,7 +183,22 @@ bool is_task_current(const ApplyContext& entry, const PlanState& plan, const Rep
            plan.receiving_node == sending_member(entry);
   }
   return plan.operation->kind == SiteOpKind::switchover && plan.is_owner() &&
-         vm->second.holders.empty() && vm->second.generation == body.run;
+         vm->second.holders.empty() && vm->second.generation == body.run && !vm->second.tombstone &&
+         !disk_access_exclusion(entry.state, vm->second, entry.sender, DiskAccess::use,
+                                Detail::omit);
+}
+
+// Returns why no node works on the disks of a member, although the open operation needs that.
+std::optional<Notice> access_blocker(const ClusterState& state, const PlanState& plan) {
+  for (const auto& [id, member] : plan.vms) {
+    if (auto blocker = replica_blocker(state, plan, id)) return blocker;
+    if (plan.operation->phase != SitePhase::sending || !needs_final_delta(state, plan, id))
+      continue;
+    const auto vm = state.vms.find(id);
+    if (vm == state.vms.end() || vm->second.tombstone) continue;
+    if (auto blocker = disk_copy_blocker(state, vm->second)) return blocker;
+  }
+  return std::nullopt;
 }
 
 }  // namespace
@@ -240,6 +260,7 @@ Notice operation_progress(const ClusterState& state, const std::string& name) {
   const bool local =
       operation.phase == SitePhase::activating || operation.phase == SitePhase::starting;
   if (!local && !site_reachable(state, plan.site)) return notice::plan_peer_unreachable(plan.site);
+  if (auto blocker = access_blocker(state, plan)) return *blocker;
   if (!operation.errors.empty()) {
     const auto& [vm, error] = *operation.errors.begin();
     return notice::progress_site_retrying(member_name(state, vm), std::string(error));
@@ -310,6 +331,7 @@ std::optional<Notice> on(ApplyContext& entry, const ReportSiteTask& body) {
     return std::nullopt;
   }
   make_live(state, plan, body.vm);
+  note_replaced_disks(state, body.vm);
   VmState& vm = state.vms.at(body.vm);
   // A point without firmware files, such as that of a handover, leaves this site's own in place.
   if (!body.firmware.empty()) replace_firmware(state, vm, entry.sender, body.firmware);

@@ -1,12 +1,31 @@
 #include "clusterd/engine/sites/receiving_node.h"
 
 #include <algorithm>
+#include <tuple>
 
+#include "clusterd/engine/constraints/disk_access.h"
 #include "clusterd/engine/readiness/apply_readiness.h"
 #include "clusterd/engine/sites/ownership.h"
+#include "clusterd/notices/readiness.h"
 #include "clusterd/notices/site_operations.h"
 
 namespace clusterd {
+namespace {
+
+std::optional<Exclusion> replica_exclusion(const ClusterState& state, const PlanState& plan,
+                                           const VmId& id, NodeId node, Detail detail) {
+  const auto vm = state.vms.find(id);
+  if (vm == state.vms.end() || vm->second.tombstone || !is_kept(plan, plan.vms.at(id))) return {};
+  return disk_access_exclusion(state, vm->second, node, DiskAccess::use, detail);
+}
+
+std::size_t count_excluded_replicas(const ClusterState& state, const PlanState& plan, NodeId node) {
+  return static_cast<std::size_t>(std::ranges::count_if(plan.vms, [&](const auto& member) {
+    return replica_exclusion(state, plan, member.first, node, Detail::omit).has_value();
+  }));
+}
+
+}  // namespace
 
 bool is_kept(const PlanState& plan, const PlanMember& member) {
   return plan.is_owner() ? member.disks == DiskRole::activating : is_replica(member.disks);
@@ -29,11 +48,31 @@ bool is_fit_for_replication(const ClusterState& state, NodeId node) {
          record.facts.problem.empty();
 }
 
-std::optional<NodeId> default_replication_node(const ClusterState& state) {
-  for (const auto& [id, member] : state.view.members) {
-    if (is_fit_for_replication(state, id)) return id;
-  }
-  return coordinator(state);
+bool should_receive(const ClusterState& state, const PlanState& plan, NodeId node) {
+  const auto rank = [&](NodeId one) {
+    const bool has_role = plan.receiving_node && plan.receiving_node->node == one;
+    const bool fit = is_fit_for_replication(state, one);
+    return std::tuple(count_excluded_replicas(state, plan, one), !fit, !has_role, one);
+  };
+  if (synced_member(state, node) == nullptr) return false;
+  const auto own = rank(node);
+  if (own == std::tuple(std::size_t{0}, false, false, node)) return true;
+  return std::ranges::none_of(state.view.members, [&](const auto& member) {
+    return member.second.phase == MemberPhase::synced && rank(member.first) < own;
+  });
+}
+
+std::optional<Notice> replica_blocker(const ClusterState& state, const PlanState& plan,
+                                      const VmId& id) {
+  // A replica without a point is compared and written in full, and its storage then becomes the
+  // reference. Otherwise a site could not be protected again after the loss of its storage.
+  const PlanMember& member = plan.vms.at(id);
+  if (!plan.receiving_node || (member.disks == DiskRole::replica && !member.has_point)) return {};
+  const NodeId node = plan.receiving_node->node;
+  const auto excluded = replica_exclusion(state, plan, id, node, Detail::full);
+  if (!excluded) return std::nullopt;
+  return notice::replica_out_of_reach(state.vms.at(id).name, node_name(state, node),
+                                      describe(*excluded));
 }
 
 void release_plans_of(ClusterState& state, const NodeBoot& host) {

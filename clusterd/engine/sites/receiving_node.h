@@ -20,8 +20,12 @@ namespace clusterd {
 // Returns whether a synced member is fit for work with disks: it is neither drained nor leaving,
 // and has no problem.
 [[nodiscard]] bool is_fit_for_replication(const ClusterState& state, NodeId node);
-// Returns the node that takes work for which no other node is responsible, or nullopt.
-[[nodiscard]] std::optional<NodeId> default_replication_node(const ClusterState& state);
+// Returns whether `node` is to take the role of the plan's receiving node, or to keep it if it has
+// it. The role goes to a synced member that can open the most replicas, and preferably a fit one.
+[[nodiscard]] bool should_receive(const ClusterState& state, const PlanState& plan, NodeId node);
+// Returns why the receiving node must not open the replica of this member, or nullopt (R33).
+[[nodiscard]] std::optional<Notice> replica_blocker(const ClusterState& state,
+                                                    const PlanState& plan, const VmId& id);
 
 // Call this when a boot is confirmed dead.
 void release_plans_of(ClusterState& state, const NodeBoot& host);

@@ -86,13 +86,12 @@ void ReplicationExecutor::choose_role(StepContext& context) {
     const PlanState* plan = plan_state(state, name);
     return plan == nullptr || plan->receiving_node != self;
   });
-  const bool first_choice = default_replication_node(state) == self.node;
   for (const auto& [name, plan] : state.sites.plans) {
     if (plan.receiving_node == self) {
-      const bool stays = first_choice || is_fit_for_replication(state, self.node);
+      const bool stays = should_receive(state, plan, self.node);
       if (context.stopping() || !stays || !needs_receiving_node(plan)) leaving_.insert(name);
-    } else if (!plan.receiving_node && first_choice && !context.stopping() &&
-               !view_blocker(state) && needs_receiving_node(plan)) {
+    } else if (!plan.receiving_node && !context.stopping() && !view_blocker(state) &&
+               needs_receiving_node(plan) && should_receive(state, plan, self.node)) {
       context.propose(ChangeReceivingNode{name, true});
     }
   }

@@ -5,6 +5,7 @@
 
 #include "clusterd/engine/core/plan_queries.h"
 #include "clusterd/engine/plans/after_start.h"
+#include "clusterd/engine/restore/restore_records.h"
 #include "clusterd/engine/sites/operations.h"
 #include "clusterd/engine/sites/plan_records.h"
 #include "clusterd/model/config/abbreviated_list.h"
@@ -146,6 +147,7 @@ void begin_reprotect(ClusterState& state, PlanState& plan, const SiteCommand& re
   for (auto& [id, member] : plan.vms) {
     if (member.disks != DiskRole::diverged || !is_live_at(view, id)) continue;
     member = {{DiskRole::replica, false}, ReplicaOrigin::reprotected, plan.generation, state.time};
+    note_replaced_disks(state, id);
   }
   open_operation(state, request.plan, request.kind, SitePhase::resyncing);
 }

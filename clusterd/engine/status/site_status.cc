@@ -6,9 +6,11 @@
 #include <set>
 
 #include "clusterd/engine/calendar/calendar.h"
+#include "clusterd/engine/constraints/disk_access.h"
 #include "clusterd/engine/core/plan_queries.h"
 #include "clusterd/engine/plans/plan_problems.h"
 #include "clusterd/engine/site_test/site_tests.h"
+#include "clusterd/engine/sites/receiving_node.h"
 #include "clusterd/model/node_name.h"
 #include "clusterd/notices/calendar.h"
 #include "clusterd/notices/site_operations.h"
@@ -38,6 +40,15 @@ ReplicaCondition replica_condition(const PlanState& plan, const PlanVm* standby,
   if (replica.age) return *replica.age > rpo ? late : ok;
   if (standby->has_point) return unknown;
   return replica.reason ? missing : copying;
+}
+
+// Returns why no node of this site may open the disks that it has to send or to keep, or nullopt.
+std::optional<Notice> access_problem(const ClusterState& state, const PlanState& plan,
+                                     const VmId& id) {
+  const auto vm = state.vms.find(id);
+  if (vm == state.vms.end() || !plan.vms.contains(id) || !vm->second.holders.empty()) return {};
+  if (plan.vms.at(id).disks == DiskRole::live) return disk_copy_blocker(state, vm->second);
+  return replica_blocker(state, plan, id);
 }
 
 std::vector<ReplicaReport> replicas_of(const ClusterState& state, const LocalView& local,
@@ -70,6 +81,8 @@ std::vector<ReplicaReport> replicas_of(const ClusterState& state, const LocalVie
       replica.reason = notice::replica_link_down(plan.site);
     } else if (standby == nullptr) {
       replica.reason = notice::replica_not_accepted(plan.site);
+    } else if (auto problem = access_problem(state, plan, id)) {
+      replica.reason = std::move(problem);
     }
     replica.state = replica_condition(plan, standby, replica, declaration.rpo);
     if (!local.active) replica.state = std::min(replica.state, ReplicaCondition::unknown);
