@@ -227,6 +227,8 @@ class Validator {
     text(r.point, kPointNameLimit);
     at_most(r.checks.size(), kTestCheckLimit, "checks");
   }
+  void rules(const RemainingPoint& p) { text(p.id, kPointNameLimit); }
+  void rules(const CopyMark& m) { text(m.repository_id, kPointNameLimit); }
   void rules(const TestedCheck& c) {
     text(c.name, limits::kName);
     text(c.detail, kTestDetailLimit);

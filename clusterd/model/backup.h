@@ -95,6 +95,32 @@ struct TestedCheck {
   friend bool operator==(const TestedCheck&, const TestedCheck&) = default;
 };
 
+// The newest restore point that a VM has left after a deletion.
+struct RemainingPoint {
+  std::string id;
+  ClusterTime time;
+  bool quiesced = false;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.id, s.time, s.quiesced);
+  }
+  friend bool operator==(const RemainingPoint&, const RemainingPoint&) = default;
+};
+
+// How far the points of a VM have been copied. A point up to that time that the target lacks was
+// removed there, and is not copied again.
+struct CopyMark {
+  std::string repository_id;  // of the target; a re-created repository has another one
+  ClusterTime until;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.repository_id, s.until);
+  }
+  friend bool operator==(const CopyMark&, const CopyMark&) = default;
+};
+
 // How a job has ended. The members that do not concern its kind keep their defaults.
 struct BackupResult {
   std::optional<BackupError> error;  // nullopt: the job has succeeded
@@ -112,11 +138,14 @@ struct BackupResult {
   // restore: the disks that have lost their backing chains, and the drives whose media are missing.
   // They become recorded changes of the VM (R31), and are not kept in the job's outcome.
   DeviceChanges devices;
+  std::optional<RemainingPoint> remaining;  // delete
+  std::optional<CopyMark> copied;           // copy
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.error, s.detail, s.point, s.bytes_read, s.bytes_written, s.quiesced, s.frozen_for,
-      s.full_read, s.points_removed, s.healthy_after, s.checks, s.untouched, s.devices);
+      s.full_read, s.points_removed, s.healthy_after, s.checks, s.untouched, s.devices, s.remaining,
+      s.copied);
   }
   friend bool operator==(const BackupResult&, const BackupResult&) = default;
 };
@@ -170,6 +199,7 @@ struct RunBackupJob {
   std::optional<RepositoryAccess> copy_to;  // for a copy
   BackupSubject vm;
   // For a backup, the id of the new point: 16 hex digits that were never used before (D5).
+  // For a copy, the id of the newest point, unless an earlier copy has included it.
   // Otherwise the id or the name of a point; empty: the newest one.
   std::string point;
   std::string point_name;  // backup: a named point is kept until it is deleted
@@ -188,12 +218,14 @@ struct RunBackupJob {
       0;                     // counts the checks, so that each one reads another part of the data
   ClusterTime date{};        // `time` by the real calendar; backup: the date of the new point
   UtcOffsets utc_offsets{};  // prune: of the cluster's time zone
+  std::set<std::string> kept_points;  // prune: the ids of points that stay in any case
+  std::optional<CopyMark> copied;     // copy: from the last successful one
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.job, s.kind, s.repository, s.copy_to, s.vm, s.point, s.point_name, s.time, s.active,
       s.quiesce, s.exclude_disks, s.restore, s.health, s.test_timeout, s.retention, s.check_number,
-      s.date, s.utc_offsets);
+      s.date, s.utc_offsets, s.kept_points, s.copied);
   }
 };
 

@@ -35,7 +35,8 @@ struct BackupRun {
   NodeBoot executor;
   Incarnation incarnation;
   ClusterTime since;
-  Generation generation;  // of the VM. A backup is void once that has changed (D7).
+  // Of the VM. A backup is void once that has changed (D7), except by a start that was refused.
+  Generation generation;
   bool active = false;    // backup: the VM was active on the executor
   bool may_seal = false;  // backup of a stopped VM: its disks were read while it stayed stopped
   std::optional<BackupError> cancelled;  // the executor must end the job, for this reason

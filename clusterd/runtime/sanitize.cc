@@ -95,6 +95,12 @@ void sanitize(SiteTestResult& result) {
 void sanitize(BackupResult& result) {
   result.detail = sanitize_line(result.detail, kBackupDetailLimit);
   result.point = sanitize_line(result.point, kPointNameLimit);
+  const auto bound = [](std::string& id, ClusterTime& time) {
+    id = sanitize_line(id, kPointNameLimit);
+    time = std::clamp(time, ClusterTime{}, limits::kLatest);
+  };
+  if (result.remaining) bound(result.remaining->id, result.remaining->time);
+  if (result.copied) bound(result.copied->repository_id, result.copied->until);
   const auto clamp = [](Duration& d) { d = std::clamp(d, Duration(0), limits::kDuration); };
   clamp(result.frozen_for);
   if (result.healthy_after) clamp(*result.healthy_after);

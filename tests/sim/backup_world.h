@@ -50,6 +50,7 @@ struct SimPoint {
   SimContent content{};
   std::uint64_t firmware = 0;
   SimTime taken{0};
+  ClusterTime time{};  // as in its request
 };
 
 struct SimRepository {

@@ -169,7 +169,11 @@ std::optional<BackupError> SimBackups::change_repository(SimJob& job) {
     const SimPoint* point = repository.find(vm, request.point);
     if (point == nullptr) return BackupError::point_not_found;
     job.result.point = point->id;
-    if (request.kind == BackupJobKind::delete_point) remove(vm, job.result.point);
+    if (request.kind == BackupJobKind::test) return std::nullopt;
+    remove(vm, job.result.point);
+    if (const SimPoint* newest = repository.find(vm, "")) {
+      job.result.remaining = RemainingPoint{newest->id, newest->time};
+    }
   } else if (request.kind == BackupJobKind::copy) {
     SimRepository& target = world_.repositories[request.copy_to->name];
     for (const SimPoint& point : repository.points[vm]) {
@@ -180,7 +184,7 @@ std::optional<BackupError> SimBackups::change_repository(SimJob& job) {
     for (const auto& [of, keep] : request.retention) {
       const std::vector<SimPoint> points = repository.points[of];
       for (std::size_t i = 0; keep.last != 0 && i + keep.last < points.size(); ++i) {
-        if (!points[i].name.empty()) continue;
+        if (!points[i].name.empty() || request.kept_points.contains(points[i].id)) continue;
         remove(of, points[i].id);
         ++job.result.points_removed;
       }

@@ -10,6 +10,7 @@
 #include "clusterd/engine/backup/policy.h"
 #include "clusterd/engine/backup/schedule.h"
 #include "clusterd/engine/backup/slots.h"
+#include "clusterd/engine/constraints/disk_access.h"
 #include "clusterd/engine/definition/apply_devices.h"
 #include "clusterd/engine/restore/restore_job.h"
 #include "clusterd/notices/backup.h"
@@ -119,8 +120,11 @@ std::optional<Notice> check_job_intent(const ApplyContext& entry, const StartBac
   if (task.kind != BackupJobKind::backup) return std::nullopt;
   const VmState& vm = state.vms.at(*task.vm);
   if (vm.generation != body.generation) return notice::stale_generation(vm.name);
-  if (!vm.holders.empty() && !vm.holders.contains(body.on)) return notice::backup_job_stale();
-  return std::nullopt;
+  if (vm.holders.contains(body.on)) return std::nullopt;
+  if (!vm.holders.empty()) return notice::backup_job_stale();
+  const auto excluded =
+      disk_access_exclusion(state, vm, body.on.node, DiskAccess::copy, Detail::full);
+  return excluded ? std::optional(describe(*excluded)) : std::nullopt;
 }
 
 // Without an agent, nothing could ever prove that the guest is thawed. An older intent stays,
@@ -191,8 +195,7 @@ std::optional<Notice> on(ApplyContext& entry, const ReportBackupJob& body) {
   BackupJob* job = job_of_sender(entry, body.job);
   if (job == nullptr) return notice::backup_job_stale();
   job->run->progress = body.progress;
-  // settle_backups() has cancelled the job if the VM may have been active at any time (D2).
-  if (body.disks_read && !job->run->cancelled) {
+  if (body.disks_read && has_stayed_stopped(entry.state, *job)) {
     job->run->may_seal = true;
     job->run->seal_index = entry.id.index;
   }

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "clusterd/engine/backup/job_request.h"
+#include "clusterd/engine/backup/job_rules.h"
 #include "clusterd/engine/constraints/capacity.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/restore/restore_job.h"
@@ -200,7 +201,7 @@ void BackupExecutor::supervise(StepContext& context, const OpId& id, LocalJob& l
     local.sealing = true;
     context.emit(SealPoint{id});
   }
-  if (local.disks_read && !job->run->may_seal) {
+  if (local.disks_read && !job->run->may_seal && has_stayed_stopped(context.state(), *job)) {
     context.propose(ReportBackupJob{id, local.progress, true});
   } else if (local.progress != job->run->progress) {
     // Each report is a log entry, so a long job reports less often.

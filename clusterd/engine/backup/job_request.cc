@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "clusterd/engine/backup/job_rules.h"
+#include "clusterd/engine/backup/outcomes.h"
 #include "clusterd/engine/backup/policy.h"
 #include "clusterd/engine/calendar/calendar.h"
 #include "clusterd/engine/core/queries.h"
@@ -65,9 +67,25 @@ std::map<VmId, Retention> retention_in(const ClusterState& state, const std::str
   for (const auto& [id, vm] : state.vms) {
     if (vm.hold && vm.hold->cause == HoldCause::restored) rules.erase(id);
   }
-  // The point of an unfinished restore may be the only copy of the VM's data (D8).
-  for (const auto& [vm, restore] : state.restores) rules.erase(restore.order.origin);
   return rules;
+}
+
+// The point of an unfinished restore may be the only copy of the VM's data (D8). If that point is
+// damaged, a VM that is restored in place needs another one, and it gets no new ones meanwhile.
+void keep_points_of_restores(const ClusterState& state, RunBackupJob& prune) {
+  for (const auto& [vm, restore] : state.restores) {
+    if (!needs_its_point(state, vm)) continue;
+    prune.kept_points.insert(restore.order.point);
+    if (restore.order.origin == vm) prune.retention.erase(vm);
+  }
+}
+
+void prepare_copy(const ClusterState& state, const BackupTask& task, RunBackupJob& request) {
+  request.copy_to = access_to(state, task.copy_to, task.kind);
+  const BackupSeries* series = series_of(state, task);
+  if (series == nullptr || !series->success) return;
+  request.copied = series->success->result.copied;
+  if (series->success->task.point == task.point) request.point.clear();
 }
 
 }  // namespace
@@ -82,7 +100,10 @@ RunBackupJob job_request(const ClusterState& state, const OpId& id) {
   request.date = date_of(state, request.time);
   if (task.kind == BackupJobKind::prune) request.utc_offsets = state.config.cluster.utc_offsets;
   if (!task.vm) {
-    if (task.kind == BackupJobKind::prune) request.retention = retention_in(state, task.repository);
+    if (task.kind == BackupJobKind::prune) {
+      request.retention = retention_in(state, task.repository);
+      keep_points_of_restores(state, request);
+    }
     const auto record = state.backups.repositories.find(task.repository);
     if (record != state.backups.repositories.end()) {
       request.check_number = record->second.checks_passed;
@@ -92,7 +113,7 @@ RunBackupJob job_request(const ClusterState& state, const OpId& id) {
   request.vm = backup_subject(state, *task.vm);
   const BackupPolicy* declared = backup_policy(state, *task.vm);
   const BackupPolicy policy = declared != nullptr ? *declared : BackupPolicy{};
-  if (task.kind == BackupJobKind::copy) request.copy_to = access_to(state, task.copy_to, task.kind);
+  if (task.kind == BackupJobKind::copy) prepare_copy(state, task, request);
   if (task.kind == BackupJobKind::test) {
     request.health = resolved(state, state.vms.at(*task.vm))->health;
     request.test_timeout = policy.test_timeout;

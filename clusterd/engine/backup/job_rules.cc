@@ -1,11 +1,13 @@
 #include "clusterd/engine/backup/job_rules.h"
 
 #include "clusterd/engine/backup/policy.h"
+#include "clusterd/engine/constraints/disk_access.h"
 #include "clusterd/engine/core/hold.h"
 #include "clusterd/engine/core/plan_queries.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/definition/devices.h"
 #include "clusterd/engine/definition/partial_disks.h"
+#include "clusterd/engine/restore/restore_checks.h"
 #include "clusterd/model/config/resources.h"
 #include "clusterd/notices/backup.h"
 
@@ -18,6 +20,25 @@ bool runs_steadily(const VmState& vm) {
   const ObservedState& observed = vm.holders.begin()->second;
   return !observed.migrating_out &&
          (observed.state == DomainState::running || observed.state == DomainState::paused);
+}
+
+// Returns whether the VM's only change since the job began is another attempt of a start that keeps
+// failing. If each attempt ended the backup, a long one would never complete. The reader holds no
+// lock, so the attempt is not delayed (D7).
+bool is_retrying_start(const VmState& vm, const BackupRun& run) {
+  return vm.failures.starts.since && vm.generation == run.generation.next() && vm.operation &&
+         vm.operation->kind == VmOpKind::start && !vm.operation->unknown &&
+         vm.holders.size() == 1 && vm.holders.begin()->second.state == DomainState::absent;
+}
+
+bool must_stop_reading(const ClusterState& state, const VmId& id, const BackupRun& run) {
+  const VmState& vm = state.vms.at(id);
+  if (disk_access_exclusion(state, vm, run.executor.node, DiskAccess::use, Detail::omit)) {
+    return true;
+  }
+  if (is_retrying_start(vm, run)) return false;
+  // A start with virsh adds a holder, but leaves the generation unchanged.
+  return vm.generation != run.generation || !vm.holders.empty() || read_blocker(state, id);
 }
 
 }  // namespace
@@ -57,8 +78,9 @@ std::optional<Notice> capture_blocker(const ClusterState& state, const VmId& id)
 
 std::optional<Notice> stopped_vm_problem(const ClusterState& state, const VmState& vm) {
   const VmDeclaration* declaration = vm_declaration(state, vm);
-  if (declaration == nullptr || !vm.holders.empty() || should_run(vm) ||
-      resources_of(state.config, *declaration).empty()) {
+  const bool stays_down =
+      should_run(vm) ? vm.failures.starts.since.has_value() : vm.holders.empty();
+  if (declaration == nullptr || !stays_down || resources_of(state.config, *declaration).empty()) {
     return std::nullopt;
   }
   return notice::backup_resources_inactive(vm.name);
@@ -70,6 +92,21 @@ const VmRestore* restore_waiting_for(const ClusterState& state, const std::strin
     if (restore.waiting || restore.overlay_node) return &restore;
   }
   return nullptr;
+}
+
+bool needs_its_point(const ClusterState& state, const VmId& id) {
+  const auto vm = state.vms.find(id);
+  if (vm == state.vms.end()) return false;
+  const auto& operation = vm->second.operation;
+  return (operation && is_restore(operation->kind)) || restore_blocker(state, id, vm->second) ||
+         state.restores.at(id).waiting;
+}
+
+bool has_stayed_stopped(const ClusterState& state, const BackupJob& job) {
+  if (job.task.kind != BackupJobKind::backup || job.run->cancelled) return false;
+  // settle_backups() has cancelled the job if the VM may have been active at any earlier time.
+  const auto vm = state.vms.find(*job.task.vm);
+  return vm != state.vms.end() && vm->second.generation == job.run->generation;
 }
 
 std::optional<Notice> task_problem(const ClusterState& state, const BackupTask& task) {
@@ -109,7 +146,8 @@ std::optional<Notice> task_blocker(const ClusterState& state, const BackupTask& 
   }
   // A failed restore may be repeated, so the points of its origin stay (D8).
   for (const auto& [vm, unfinished] : state.restores) {
-    if (unfinished.order.origin == task.vm && unfinished.order.repository == task.repository) {
+    if (unfinished.order.origin == task.vm && unfinished.order.repository == task.repository &&
+        needs_its_point(state, vm)) {
       return notice::backup_vm_restoring(unfinished.name);
     }
   }
@@ -125,14 +163,14 @@ bool can_take_jobs(const ClusterState& state, const NodeBoot& host) {
 
 bool must_yield(const ClusterState& state, const BackupJob& job) {
   const BackupTask& task = job.task;
-  if (task.kind == BackupJobKind::restore || task.kind == BackupJobKind::delete_point) return false;
+  if (task.kind == BackupJobKind::restore) return must_end_restore(state.vms.at(*task.vm));
+  if (task.kind == BackupJobKind::delete_point) return false;
   if (is_exclusive(task.kind)) return restore_waiting_for(state, task.repository) != nullptr;
   if (task_problem(state, task)) return true;
   if (task.kind != BackupJobKind::backup || job.run->may_seal) return false;
   const VmState& vm = state.vms.at(*task.vm);
+  if (!job.run->active) return must_stop_reading(state, *task.vm, *job.run);
   if (vm.generation != job.run->generation || restore_blocker(state, *task.vm, vm)) return true;
-  // A start with virsh adds a holder, but leaves the generation unchanged.
-  if (!job.run->active) return !vm.holders.empty() || capture_blocker(state, *task.vm);
   // A guest that shuts down, or has lost its storage, must not be kept waiting by its capture.
   return !runs_steadily(vm) || !vm.holders.contains(job.run->executor);
 }

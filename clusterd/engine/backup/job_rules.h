@@ -18,13 +18,23 @@ namespace clusterd {
 // Returns why a valid task cannot begin now on any node, or nullopt.
 [[nodiscard]] std::optional<Notice> task_blocker(const ClusterState& state, const BackupTask& task);
 
-// Returns why a VM that is meant to stay stopped cannot be backed up, or nullopt.
+// Returns why a VM that is meant to stay stopped, or fails to start, cannot be backed up, or
+// nullopt.
 [[nodiscard]] std::optional<Notice> stopped_vm_problem(const ClusterState& state,
                                                        const VmState& vm);
 
 // Returns a restore that waits for its job or whose guest runs from the repository, or nullptr.
 [[nodiscard]] const VmRestore* restore_waiting_for(const ClusterState& state,
                                                    const std::string& repository);
+
+// Returns whether the restore is in progress, or its VM cannot start before it is repeated. The
+// record of any other restore only marks disks that no longer belong to that VM. Precondition: the
+// VM has a restore record.
+[[nodiscard]] bool needs_its_point(const ClusterState& state, const VmId& id);
+
+// Returns whether a running backup of a stopped VM has proof that the guest has not run since the
+// job began (D2). There is none while another attempt to start the VM is open.
+[[nodiscard]] bool has_stayed_stopped(const ClusterState& state, const BackupJob& job);
 
 // Returns whether a daemon on this boot can take a job.
 [[nodiscard]] bool can_take_jobs(const ClusterState& state, const NodeBoot& host);

@@ -1,5 +1,6 @@
 #include "clusterd/engine/backup/outcomes.h"
 
+#include <algorithm>
 #include <set>
 #include <string>
 #include <utility>
@@ -68,13 +69,32 @@ void update_series(ClusterState& state, const BackupOutcome& outcome) {
   series->retry_at = state.time + retry_delay(state, outcome.task, *result.error, series->failures);
 }
 
+// After the deletion of the newest point, the one before it counts as the last backup.
+void fall_back_to_remaining_point(VmBackups& record, const BackupOutcome& deletion) {
+  const auto& remaining = deletion.result.remaining;
+  if (!remaining) {
+    record.backup.success.reset();
+    record.since = deletion.ended;
+    return;
+  }
+  const ClusterTime taken = std::min(remaining->time, record.backup.success->started);
+  record.backup.success = BackupOutcome{
+      .task =
+          {BackupJobKind::backup, deletion.task.vm, deletion.task.repository, {}, remaining->id},
+      .started = taken,
+      .ended = taken,
+      .result = {.point = remaining->id, .quiesced = remaining->quiesced}};
+  // The copy of the deleted point has included all earlier ones.
+  auto& copied = record.copy.success;
+  if (copied && copied->task.point == deletion.result.point) copied->task.point = remaining->id;
+}
+
 void update_vm_record(VmBackups& record, const BackupOutcome& outcome) {
   const BackupResult& result = outcome.result;
   const auto& newest = record.backup.success;
   if (outcome.task.kind == BackupJobKind::delete_point && !result.error && newest &&
       newest->task.repository == outcome.task.repository && newest->task.point == result.point) {
-    record.backup.success.reset();
-    record.since = outcome.ended;
+    fall_back_to_remaining_point(record, outcome);
   }
   if (outcome.task.kind != BackupJobKind::backup) return;
   BackupTotals& totals = record.totals;

@@ -11,8 +11,8 @@
 #include "clusterd/engine/backup/schedule.h"
 #include "clusterd/engine/backup/slots.h"
 #include "clusterd/engine/constraints/constraints.h"
+#include "clusterd/engine/constraints/disk_access.h"
 #include "clusterd/engine/core/queries.h"
-#include "clusterd/engine/readiness/needs.h"
 #include "clusterd/engine/restore/restore_job.h"
 #include "clusterd/notices/backup.h"
 
@@ -116,7 +116,7 @@ class BackupPlanner {
       return notice::backup_vm_busy(subject_of(state_, task));
     }
     const std::vector<NodeBoot> hosts = hosts_for(task);
-    if (hosts.empty()) return notice::backup_no_node();
+    if (hosts.empty()) return why_no_host(task);
     const auto free = std::find_if(hosts.begin(), hosts.end(), [&](const NodeBoot& host) {
       return slots_.has_room(task, host.node);
     });
@@ -147,6 +147,7 @@ class BackupPlanner {
     const bool captures = task.kind == BackupJobKind::backup;
     std::vector<NodeBoot> hosts = hosts_;
     std::optional<NodeId> preferred;
+    std::set<NodeId> lacking_disks;
     if (captures || task.kind == BackupJobKind::test) {
       const VmState& vm = state_.vms.at(*task.vm);
       if (captures && !vm.holders.empty()) {
@@ -155,33 +156,47 @@ class BackupPlanner {
       }
       const ResolvedVm rules = *resolved(state_, vm);
       std::erase_if(hosts, [&](const NodeBoot& host) {
-        return rule_exclusion(rules, host.node, state_.nodes.at(host.node),
-                              node_declaration(state_, host.node), Detail::omit) ||
-               !(captures ? has_disks(vm, rules, host.node) : has_memory(vm, host.node));
+        return !(captures ? can_read(vm, rules, host.node) : can_test(vm, rules, host.node));
       });
       if (captures && vm.last_host) preferred = vm.last_host->node;
+      for (const NodeBoot& host : hosts) {
+        if (captures && disk_readiness(state_, vm, host.node) == Readiness::failed) {
+          lacking_disks.insert(host.node);
+        }
+      }
     }
     // A failure may be the node's own, such as a missing password file.
     const BackupSeries* series = series_of(state_, task);
     const auto failed = series && series->failure ? series->failure->node : std::nullopt;
     const auto rank = [&](const NodeBoot& host) {
-      return std::tuple(host.node == failed, host.node != preferred, host.node);
+      return std::tuple(lacking_disks.contains(host.node), host.node == failed,
+                        host.node != preferred, host.node);
     };
     std::sort(hosts.begin(), hosts.end(),
               [&](const NodeBoot& a, const NodeBoot& b) { return rank(a) < rank(b); });
     return hosts;
   }
 
-  // Another node may have an outdated disk under the same path, unless it has proven otherwise
-  // (R33).
-  bool has_disks(const VmState& vm, const ResolvedVm& rules, NodeId node) const {
-    const bool ran_here = !vm.last_host || vm.last_host->node == node;
-    return readiness_on(vm, node) <= (ran_here ? Readiness::unknown : Readiness::ready) &&
-           !storage_exclusion(state_, rules, node, Detail::omit);
+  Notice why_no_host(const BackupTask& task) const {
+    if (task.kind == BackupJobKind::backup && state_.vms.at(*task.vm).holders.empty()) {
+      if (auto blocker = disk_copy_blocker(state_, state_.vms.at(*task.vm))) return *blocker;
+    }
+    return notice::backup_no_node();
   }
 
-  bool has_memory(const VmState& vm, NodeId node) {
-    return capacity().of(node).memory_free() >= vm.size.memory;
+  // A node that cannot run the guest, for lack of a bridge or a CPU model, can still read its
+  // disks.
+  bool can_read(const VmState& vm, const ResolvedVm& rules, NodeId node) const {
+    return !declared_exclusion(rules.requires_, rules.placement, node, state_.nodes.at(node).name,
+                               node_declaration(state_, node), Detail::omit) &&
+           !disk_access_exclusion(state_, vm, node, DiskAccess::copy, Detail::omit);
+  }
+
+  // The copy reads the restore point, and never the disks of the VM.
+  bool can_test(const VmState& vm, const ResolvedVm& rules, NodeId node) {
+    return !rule_exclusion(rules, node, state_.nodes.at(node), node_declaration(state_, node),
+                           Detail::omit) &&
+           capacity().of(node).memory_free() >= vm.size.memory;
   }
 
   // Includes the copies of running tests.

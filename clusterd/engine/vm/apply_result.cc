@@ -14,6 +14,20 @@
 namespace clusterd {
 namespace {
 
+// Lets the backup of a stopped VM continue after an attempt that libvirt has refused, and in which
+// the guest has therefore not run (D2). A transient error may mean that another QEMU has the disks.
+void continue_backup(ClusterState& state, const VmOperationResult& body, const VmState& vm,
+                     const VmOperation& operation) {
+  if (operation.unknown || body.start_error == StartError::timeout ||
+      class_of(body.start_error) == StartErrorClass::transient) {
+    return;
+  }
+  for (auto& [id, job] : state.backups.jobs) {
+    if (job.task.kind != BackupJobKind::backup || job.task.vm != body.vm || !job.run) continue;
+    if (job.run->generation.next() == vm.generation) job.run->generation = vm.generation;
+  }
+}
+
 void close_start(ClusterState& state, const VmOperationResult& body, VmState& vm,
                  const VmOperation& operation) {
   const NodeBoot& host = operation.executor;
@@ -32,6 +46,7 @@ void close_start(ClusterState& state, const VmOperationResult& body, VmState& vm
     record(state, EventKind::vm_failed, host.node, body.vm,
            notice::vm_start_failed(vm.name, node, error, body.reason));
   }
+  continue_backup(state, body, vm, operation);
   // The VM has not run, so the waits that count from eligible_since must not begin again.
   const ClusterTime eligible_since = vm.eligible_since;
   const bool declared = !vm.tombstone;

@@ -3,6 +3,7 @@
 
 #include <algorithm>
 #include <filesystem>
+#include <nlohmann/json.hpp>
 #include <set>
 
 #include "clusterd/adapters/process/mounts.h"
@@ -62,6 +63,35 @@ std::optional<std::string> unfit_directory(const std::filesystem::path& location
   return std::nullopt;
 }
 
+Outcome<std::string> read_repository_id(const Restic& restic) {
+  const auto text = restic.run({.arguments = {"cat", "config", "--no-lock"}});
+  if (const auto* failed = std::get_if<Failure>(&text)) return *failed;
+  const auto config = nlohmann::json::parse(std::get<std::string>(text), nullptr, false);
+  const auto id = config.find("id");
+  if (id != config.end() && id->is_string()) return id->get<std::string>();
+  return Failure{FailureCode::internal, "restic has reported no id for the repository"};
+}
+
+// Returns the points that no earlier copy to this target has included, and sets `reply.until_ms`.
+PointSet points_to_copy(const Catalog& source, const Copy& request, Copied& reply) {
+  std::int64_t copied_until = reply.target_id == request.target_id ? request.until_ms : INT64_MIN;
+  reply.until_ms = request.until_ms;
+  std::vector<Point> points = source.points;
+  std::erase_if(points, [&](const Point& point) {
+    return !request.vms.empty() && std::ranges::count(request.vms, point.vm) == 0;
+  });
+  if (const auto newest = std::ranges::find(points, request.newest, &Point::id);
+      newest != points.end()) {
+    reply.until_ms = newest->time_ms;
+    copied_until = std::min(copied_until, newest->time_ms - 1);  // the clock may have gone back
+  }
+  PointSet wanted;
+  for (const Point& point : points) {
+    if (point.time_ms > copied_until) wanted.emplace(point.vm, point.id);
+  }
+  return wanted;
+}
+
 }  // namespace
 
 Reply perform(const Restic& restic, const Initialize&) {
@@ -107,7 +137,11 @@ Reply perform(const Restic& restic, const Delete& request) {
     if (snapshot.vm == point.vm && snapshot.point == point.id) ids.push_back(snapshot.id);
   }
   if (auto failure = run_on_snapshots(restic, "forget", ids)) return *failure;
-  return Removed{{point.id}};
+  Removed reply{{point.id}};
+  for (const Point& other : catalog.points) {
+    if (other.vm == point.vm && other.id != point.id) reply.remaining = other;
+  }
+  return reply;
 }
 
 Reply perform(const Restic& restic, const Prune& request) {
@@ -119,6 +153,7 @@ Reply perform(const Restic& restic, const Prune& request) {
   std::vector<Point> past = catalog.points;
   std::erase_if(past, [&](const Point& point) { return point.time_ms > request.now_ms; });
   for (const Point& point : expired_points(past, request.keep, request.utc_offsets)) {
+    if (std::ranges::count(request.kept_points, point.id) > 0) continue;
     expired.emplace(point.vm, point.id);
     reply.points.push_back(point.id);
   }
@@ -155,12 +190,10 @@ Reply perform(const Restic& restic, const Copy& request) {
   if (const auto* failed = std::get_if<Failure>(&copier)) return *failed;
   const auto source = read_catalog(restic);
   if (const auto* failed = std::get_if<Failure>(&source)) return *failed;
-  PointSet missing;
-  for (const Point& point : std::get<Catalog>(source).points) {
-    if (request.vms.empty() || std::count(request.vms.begin(), request.vms.end(), point.vm) > 0) {
-      missing.emplace(point.vm, point.id);
-    }
-  }
+  const auto target_id = read_repository_id(std::get<Restic>(target));
+  if (const auto* failed = std::get_if<Failure>(&target_id)) return in_target(*failed);
+  Copied reply{.target_id = std::get<std::string>(target_id)};
+  PointSet missing = points_to_copy(std::get<Catalog>(source), request, reply);
   const auto subtract_target = [&]() -> std::optional<Failure> {
     const auto catalog = read_catalog(std::get<Restic>(target));
     if (const auto* failed = std::get_if<Failure>(&catalog)) return in_target(*failed);
@@ -169,7 +202,6 @@ Reply perform(const Restic& restic, const Copy& request) {
     return std::nullopt;
   };
   if (auto failure = subtract_target()) return *failure;
-  Copied reply;
   for (const auto& point : missing) reply.points.push_back(point.second);
   // The readable points are copied in any case, but the copy cannot be called complete.
   const auto& unreadable = std::get<Catalog>(source).unreadable;

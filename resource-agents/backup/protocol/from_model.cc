@@ -12,6 +12,7 @@ Action repository_action(const RunBackupJob& job) {
     for (const auto& [vm, keep] : job.retention) prune.keep[vm.str()] = keep;
     prune.now_ms = job.date.ms;
     prune.utc_offsets = job.utc_offsets;
+    prune.kept_points.assign(job.kept_points.begin(), job.kept_points.end());
     return prune;
   }
   if (job.kind == BackupJobKind::check) {
@@ -20,7 +21,9 @@ Action repository_action(const RunBackupJob& job) {
     return Check{job.check_number, percent == 0 ? 0 : std::max(1U, 100 / percent)};
   }
   CLUSTERD_ASSERT(job.kind == BackupJobKind::copy && job.copy_to);
-  return Copy{repository_of(*job.copy_to), {job.vm.id.str()}};
+  const CopyMark mark = job.copied.value_or(CopyMark{});
+  return Copy{
+      repository_of(*job.copy_to), {job.vm.id.str()}, mark.repository_id, mark.until.ms, job.point};
 }
 
 }  // namespace
@@ -96,6 +99,13 @@ BackupResult run_repository_job(const RunBackupJob& job, MoverOptions options,
     if (job.kind == BackupJobKind::delete_point && !removed->points.empty()) {
       result.point = removed->points.front();
     }
+    if (const Point& point = removed->remaining; !point.id.empty()) {
+      result.remaining = RemainingPoint{point.id, ClusterTime{point.time_ms},
+                                        point.consistency != kCrashConsistent};
+    }
+  }
+  if (const auto* copied = std::get_if<Copied>(&reply)) {
+    result.copied = CopyMark{copied->target_id, ClusterTime{copied->until_ms}};
   }
   return result;
 }

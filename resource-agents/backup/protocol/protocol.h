@@ -152,6 +152,7 @@ struct ReadPoint {
 struct Removed {
   static constexpr const char* kKind = "removed";
   std::vector<std::string> points;  // ids
+  Point remaining;  // after a Delete, the newest point of that VM; its id is empty if there is none
 };
 // Removes one point. The next Prune frees its space. Needs the repository exclusively.
 struct Delete {
@@ -170,7 +171,8 @@ struct Prune {
   // A point with a later time comes from a wrong clock. It stays, and counts for no rule, because
   // it would otherwise displace the points that are really the newest.
   std::int64_t now_ms = INT64_MAX;
-  UtcOffsets utc_offsets = {};  // of the time zone in which days and longer periods begin
+  UtcOffsets utc_offsets = {};           // of the time zone in which days and longer periods begin
+  std::vector<std::string> kept_points;  // ids of points that stay even if they have expired
 };
 
 // Verifies the repository's structure and part of its data. Needs the repository exclusively.
@@ -185,13 +187,21 @@ struct Check {
 struct Copied {
   static constexpr const char* kKind = "copied";
   std::vector<std::string> points;  // ids
+  std::string target_id;            // with `until_ms`, for the next Copy
+  std::int64_t until_ms = 0;
 };
-// Copies the sealed points that `to` lacks.
+// Copies the sealed points that `to` lacks, except those that an earlier Copy has included.
 struct Copy {
   static constexpr const char* kKind = "copy";
   using Reply = Copied;
   Repository to;
   std::vector<std::string> vms;  // UUIDs; empty for all VMs
+  // From the last Copied of these VMs. If `to` has this id, only later points are copied.
+  std::string target_id;
+  std::int64_t until_ms = 0;
+  // The id of a point that no Copy has included yet, or empty. Its time becomes Copied::until_ms.
+  // The latest time in the repository would not do, because it may come from a wrong clock.
+  std::string newest;
 };
 
 // Removes stale locks, such as those that a killed mover has left on this host.
