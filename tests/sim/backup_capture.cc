@@ -67,7 +67,7 @@ void SimBackups::begin_capture(Serial serial, SimJob& job) {
   for (const auto& [point, name] : job.bases) {
     if (disk.bitmaps.contains(name)) job.dirty[point] = disk.bitmaps.at(name).dirty;
   }
-  job.point = {request.point, request.point_name, {}, 0, env_.queue.now(), request.time};
+  job.point = {request.point, request.point_name, {}, 0, env_.queue.now(), request.date};
   if (request.active) {
     world_.captures[vm] = {host_.id, job.disk, request.point};
     job.point.firmware = domain->firmware;

@@ -7,6 +7,7 @@
 
 #include "clusterd/engine/backup/policy.h"
 #include "clusterd/engine/backup/schedule.h"
+#include "clusterd/engine/calendar/calendar.h"
 #include "clusterd/engine/core/apply_context.h"
 #include "clusterd/notices/backup.h"
 
@@ -70,14 +71,16 @@ void update_series(ClusterState& state, const BackupOutcome& outcome) {
 }
 
 // After the deletion of the newest point, the one before it counts as the last backup.
-void fall_back_to_remaining_point(VmBackups& record, const BackupOutcome& deletion) {
+void fall_back_to_remaining_point(const ClusterState& state, VmBackups& record,
+                                  const BackupOutcome& deletion) {
   const auto& remaining = deletion.result.remaining;
   if (!remaining) {
     record.backup.success.reset();
     record.since = deletion.ended;
     return;
   }
-  const ClusterTime taken = std::min(remaining->time, record.backup.success->started);
+  const ClusterTime taken = std::clamp(remaining->time + -calendar_offset(state), ClusterTime{},
+                                       record.backup.success->started);
   record.backup.success = BackupOutcome{
       .task =
           {BackupJobKind::backup, deletion.task.vm, deletion.task.repository, {}, remaining->id},
@@ -89,12 +92,12 @@ void fall_back_to_remaining_point(VmBackups& record, const BackupOutcome& deleti
   if (copied && copied->task.point == deletion.result.point) copied->task.point = remaining->id;
 }
 
-void update_vm_record(VmBackups& record, const BackupOutcome& outcome) {
+void update_vm_record(const ClusterState& state, VmBackups& record, const BackupOutcome& outcome) {
   const BackupResult& result = outcome.result;
   const auto& newest = record.backup.success;
   if (outcome.task.kind == BackupJobKind::delete_point && !result.error && newest &&
       newest->task.repository == outcome.task.repository && newest->task.point == result.point) {
-    fall_back_to_remaining_point(record, outcome);
+    fall_back_to_remaining_point(state, record, outcome);
   }
   if (outcome.task.kind != BackupJobKind::backup) return;
   BackupTotals& totals = record.totals;
@@ -161,7 +164,7 @@ void close_job(ClusterState& state, OpId id, BackupResult result) {
     update_series(state, outcome);
     update_repository_records(state, outcome);
     const auto vm = job.task.vm ? backups.vms.find(*job.task.vm) : backups.vms.end();
-    if (vm != backups.vms.end()) update_vm_record(vm->second, outcome);
+    if (vm != backups.vms.end()) update_vm_record(state, vm->second, outcome);
   }
   // The restore module records the events of a restore.
   if (job.task.kind != BackupJobKind::restore) {
