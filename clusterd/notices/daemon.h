@@ -14,6 +14,8 @@ CLUSTERD_NOTICE(control_buffers_full, (),
 CLUSTERD_NOTICE(control_protocol_mismatch, (),
                 "The request does not use this daemon's control protocol. Use the clusterctl of "
                 "the same release");
+CLUSTERD_NOTICE(control_descriptor_passed, (),
+                "The request has file descriptors attached, which the daemon does not accept");
 CLUSTERD_NOTICE(control_request_undecodable, (),
                 "The request cannot be decoded. Use the clusterctl of the same release");
 CLUSTERD_NOTICE(control_request_too_large, (limit, uid, group),

@@ -63,11 +63,11 @@ struct ControlServer::Connection {
     flushing,   // the final reply is in the output
   };
 
-  Connection(ClientId client, Descriptor socket, const ControlPeer& from)
+  Connection(ClientId client, ClientSocket socket, const ControlPeer& from)
       : id(client), fd(std::move(socket)), peer(from), input(limits_of(from.role).request_bytes) {}
 
   const ClientId id;
-  const Descriptor fd;
+  ClientSocket fd;
   const ControlPeer peer;
   Phase phase = Phase::receiving;
   RequestKind kind = RequestKind::state_query;  // valid from Connection::Phase::handling on
@@ -94,7 +94,8 @@ Status ControlServer::start() {
   if (!address) return address.error();
   const char* path = options_.path.c_str();
   const gid_t group = options_.admin_only ? group_id(options_.group).value_or(0) : 0;
-  listener_.reset(::socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
+  listener_ =
+      ClientSocket(Descriptor(::socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0)));
   const auto* name = reinterpret_cast<const sockaddr*>(&address.value());
   // No client can connect before listen(), so the mode that bind() chooses does not matter.
   const bool listening = wake_fd_ && listener_ && (::unlink(path) == 0 || errno == ENOENT) &&
@@ -114,7 +115,7 @@ void ControlServer::stop() {
   stopping_ = true;
   wake();
   if (thread_.joinable()) thread_.join();
-  listener_.reset();
+  listener_.close();
 }
 
 void ControlServer::wake() const {
@@ -185,7 +186,8 @@ void ControlServer::wait_and_serve() {
 }
 
 void ControlServer::accept_one() {
-  Descriptor fd(::accept4(listener_.get(), nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC));
+  ClientSocket fd(
+      Descriptor(::accept4(listener_.get(), nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC)));
   if (!fd) {
     if (errno != EAGAIN && errno != ECONNABORTED) accept_after_ = Clock::now() + kAcceptRetry;
     return;
@@ -235,7 +237,11 @@ bool ControlServer::may_buffer(const Connection& connection, std::size_t more) c
 void ControlServer::read_from(Connection& connection) {
   std::array<char, kChunk> buffer;
   const std::size_t wanted = std::min(buffer.size(), connection.input.missing());
-  const ssize_t got = ::recv(connection.fd.get(), buffer.data(), wanted, 0);
+  const std::optional<ssize_t> received = connection.fd.receive({buffer.data(), wanted});
+  if (!received) {
+    return reject(connection, ClientFault::malformed, notice::control_descriptor_passed());
+  }
+  const ssize_t got = *received;
   if (got < 0 && errno == EAGAIN) return;
   if (got <= 0) {
     connection.closing = true;

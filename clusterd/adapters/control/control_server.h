@@ -17,6 +17,7 @@
 #include <thread>
 #include <vector>
 
+#include "clusterd/adapters/control/client_socket.h"
 #include "clusterd/adapters/control/protocol.h"
 #include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/model/api/permission.h"
@@ -109,7 +110,7 @@ class ControlServer final : public Control {
   const ControlServerOptions options_;
   const ControlHandlers handlers_;
   const Descriptor wake_fd_;
-  Descriptor listener_;
+  ClientSocket listener_;
   // The next three belong to the server's thread.
   std::map<ClientId, std::unique_ptr<Connection>> connections_;
   ClientId next_client_;
