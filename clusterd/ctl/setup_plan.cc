@@ -177,7 +177,8 @@ void read_inspection(Target& host, const std::string& output) {
     const std::string value = trimmed(line.substr(key.size()));
     if (key == "name") host.node.name = value;
     if (key == "machine") host.machine_id = value;
-    if (key == "reached") host.reached_at = value;
+    // This value can end up in corosync.conf, and a quorum server is not trusted.
+    if (key == "reached") host.reached_at = canonical_address(value);
     if (key == "address") host.addresses.insert(value);
     if (key == "has") host.features.insert(value);
     if (key == "manager") host.manager = value;

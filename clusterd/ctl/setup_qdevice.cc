@@ -1,5 +1,6 @@
 #include "clusterd/ctl/setup_qdevice.h"
 
+#include "clusterd/base/ip_address.h"
 #include "clusterd/notices/setup.h"
 
 namespace clusterd::ctl::setup {
@@ -67,7 +68,10 @@ std::optional<Target> inspect_qnetd(Plan& plan, const std::string& argument,
   read_inspection(*server, output.value());
   if (!server->node.addresses.empty()) return server;
   const std::string& reached = server->reached_at;
-  if (reached.empty() || reached.starts_with("127.") || reached == "::1") {
+  const auto address = IpAddress::parse(reached);
+  const std::string plain = address ? address->str() : "";  // IPv4 also if it is mapped to IPv6
+  if (!address || plain.starts_with("127.") || plain == "::1" || plain == "0.0.0.0" ||
+      plain == "::") {
     plan.reject(notice::setup_address_unknown(server->destination));
     return std::nullopt;
   }
