@@ -3,12 +3,17 @@
 // confirmation, and declares a new VM as stopped before it requests the restore.
 #include <fmt/core.h>
 
+#include <algorithm>
 #include <random>
 #include <tuple>
 
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/base/serialize.h"
+#include "clusterd/base/text.h"
+#include "clusterd/codec/json_notice.h"
+#include "clusterd/config/write_declarations.h"
 #include "clusterd/ctl/backup.h"
+#include "clusterd/ctl/format.h"
 #include "clusterd/ctl/restored_vm.h"
 #include "clusterd/domain/domain.h"
 #include "clusterd/domain/running_devices.h"
@@ -33,6 +38,9 @@ struct RestoreArguments {
   bool original_is_off = false;
   bool discard_writes = false;
   bool accept_disks = false;
+  bool dry_run = false;
+  bool trust_point = false;
+  std::set<std::string> bridges;
 };
 
 ControlReply refusal(Notice cause) {
@@ -48,9 +56,8 @@ Uuid random_uuid() {
   return uuid;
 }
 
-// Returns the facts of the domain with which the declared VM would start next.
-std::variant<DomainFacts, ControlReply> fetch_domain(const Options& options,
-                                                     const std::string& vm) {
+// Returns the domain XML with which the declared VM would start next.
+std::variant<std::string, ControlReply> fetch_xml(const Options& options, const std::string& vm) {
   const ControlReply reply = send_request(options, ExportDomain{vm});
   if (reply.code != ReplyCode::done) return reply;
   ExportedDomain exported;
@@ -59,7 +66,54 @@ std::variant<DomainFacts, ControlReply> fetch_domain(const Options& options,
   if (!reader.complete()) return refusal(notice::ctl_reply_unreadable());
   const auto xml = domain::apply_changes(exported.declared, exported.changes);
   if (!xml) return refusal(notice::ctl_vm_export_failed(vm, xml.error().message));
-  return domain::read(xml.value()).facts;
+  return xml.value();
+}
+
+ControlReply describe_order(const std::string& vm, const RestoreOrder& order,
+                            std::vector<Notice> notices = {}) {
+  for (const auto& [target, disk] : order.disks) {
+    notices.push_back(notice::ctl_restore_would_write(target, disk.source));
+  }
+  notices.push_back(notice::ctl_restore_dry_run(vm, order.point));
+  return {ReplyCode::done, std::move(notices)};
+}
+
+// Shows everything that the cluster would store. The text comes from the point.
+void describe_new_vm(const Options& options, const NewVm& vm, Json& details) {
+  Declarations declarations;
+  declarations.vms[vm.name] = vm.declaration;
+  const std::string yaml = write_vm_declaration(declarations);
+  details = {{"declaration", yaml}, {"domain", vm.xml}, {"dropped", vm.dropped}};
+  if (options.json) return;
+  std::string text = sanitize_text(yaml + "\n" + vm.xml + "\n", std::string::npos);
+  std::ranges::replace(text, '\r', '?');
+  print_text(text);
+}
+
+// Returns why the VM must not be declared. A VM adopts an undeclared domain that has its UUID, so a
+// forged point could stop any such domain.
+std::optional<ControlReply> review_declaration(const Options& options, const NewVm& vm,
+                                               const VmDeclaration& stopped, bool dry_run) {
+  ApplyConfiguration request;
+  request.upsert.vms[vm.name] = stopped;
+  request.upsert.domain_xml[stopped.domain.xml] = vm.xml;
+  request.dry_run = true;
+  const ControlReply reply = send_request(options, request);
+  if (reply.code != ReplyCode::done) return reply;
+  const Json review = Json::parse(reply.payload);
+  for (const Json& step : review.at("consequences")) {
+    const Json& reason = step.at("reason");
+    if (field(step, "vm") == vm.name && reason.is_object() &&
+        reason.at("code") == notice_json(notice::review_vm_adopted()).at("code")) {
+      return refusal(notice::ctl_restore_domain_exists(vm.name, field(step, "node")));
+    }
+  }
+  // Without --dry-run, the request that declares the VM reports such an error by its code.
+  for (const Json& finding : review.at("findings")) {
+    if (!dry_run || field(finding, "severity") != "error") continue;
+    return refusal(notice::ctl_restore_invalid_domain(vm.name, field(finding, "message")));
+  }
+  return std::nullopt;
 }
 
 bool confirm_overwrite(const Options& options, const std::string& vm, const mover::Point& point,
@@ -104,9 +158,9 @@ ControlReply restore_in_place(const Options& options, const RestoreArguments& ar
   const std::string& vm = arguments.vm;
   std::map<std::string, std::string> named;
   if (auto invalid = parse_sources(arguments, named)) return *invalid;
-  const auto fetched = fetch_domain(options, vm);
+  const auto fetched = fetch_xml(options, vm);
   if (const auto* failed = std::get_if<ControlReply>(&fetched)) return *failed;
-  const auto& domain = std::get<DomainFacts>(fetched);
+  const DomainFacts domain = domain::read(std::get<std::string>(fetched)).facts;
   if (domain.uuid != order.origin) {
     return refusal(notice::ctl_restore_other_uuid(vm, order.origin.str()));
   }
@@ -116,6 +170,7 @@ ControlReply restore_in_place(const Options& options, const RestoreArguments& ar
   if (auto problem = check_same_disks(content.manifest, order.disks, named, vm, domain)) {
     return refusal(*problem);
   }
+  if (arguments.dry_run) return describe_order(vm, order);
   if (!arguments.overwrite && !confirm_overwrite(options, vm, content.point, order, domain)) {
     return refusal(notice::ctl_restore_not_confirmed(vm));
   }
@@ -168,8 +223,17 @@ void undo_declaration(const Options& options, const NewVm& vm, const VmDeclarati
 
 ControlReply restore_new_vm(const Options& options, const RestoreArguments& arguments,
                             const Configuration& config, const mover::Manifest& manifest,
-                            RestoreOrder order) {
-  NewVmOptions wanted{.skip = arguments.skip, .overwrite = arguments.overwrite};
+                            RestoreOrder order, Json& details) {
+  NewVmOptions wanted{.skip = arguments.skip,
+                      .overwrite = arguments.overwrite,
+                      .trust_point = arguments.trust_point,
+                      .bridges = arguments.bridges,
+                      .selected = arguments.vm};
+  if (const std::string original = find_original(config, arguments.vm); !original.empty()) {
+    const auto fetched = fetch_xml(options, original);
+    if (const auto* failed = std::get_if<ControlReply>(&fetched)) return *failed;
+    wanted.original_xml = std::get<std::string>(fetched);
+  }
   if (!arguments.copy.empty()) wanted.copy = {arguments.copy, random_uuid()};
   if (auto invalid = parse_sources(arguments, wanted.sources)) return *invalid;
   auto planned = plan_new_vm(manifest, config, wanted);
@@ -183,6 +247,11 @@ ControlReply restore_new_vm(const Options& options, const RestoreArguments& argu
 
   VmDeclaration stopped = vm.declaration;
   stopped.policy.state = DesiredState::stopped;
+  if (auto refused = review_declaration(options, vm, stopped, arguments.dry_run)) return *refused;
+  if (arguments.dry_run) {
+    describe_new_vm(options, vm, details);
+    return describe_order(vm.name, order, vm.omissions);
+  }
   ControlReply reply = swap_declaration(options, vm, nullptr, &stopped);
   if (reply.code != ReplyCode::done) return reply;
   reply = follow_backup_job(options, RestoreRequest{vm.name, order, hold});
@@ -226,7 +295,7 @@ std::optional<std::string> declared_name(const Configuration& config,
   return std::nullopt;
 }
 
-ControlReply restore_vm(const Options& options, const RestoreArguments& arguments) {
+ControlReply restore_vm(const Options& options, const RestoreArguments& arguments, Json& details) {
   if (arguments.accept_disks) {
     return send_request(
         options, RestoreRequest{arguments.vm, std::nullopt, false, arguments.discard_writes});
@@ -254,7 +323,7 @@ ControlReply restore_vm(const Options& options, const RestoreArguments& argument
   if (arguments.copy.empty() && config.vms.contains(arguments.vm)) {
     return restore_in_place(options, arguments, content, order);
   }
-  return restore_new_vm(options, arguments, config, content.manifest, order);
+  return restore_new_vm(options, arguments, config, content.manifest, order, details);
 }
 
 }  // namespace
@@ -277,11 +346,20 @@ Command backup_restore_command() {
         .excludes = {"--as"}},
        {"--discard-writes", &given.discard_writes,
         "Give up what the guest has written during an unfinished instant restore"},
+       {"--dry-run", &given.dry_run, "Only show what would be declared, dropped and written"},
+       {"--allow-bridge", &given.bridges,
+        "Let a new VM use this bridge or libvirt network (repeatable)"},
+       {"--trust-point", &given.trust_point,
+        "Declare a new VM exactly as the point does, which can give its author root on the nodes"},
        {.name = "--accept-disks",
         .target = &given.accept_disks,
         .help = "Restore nothing, and confirm that partly restored disks were repaired otherwise",
-        .excludes = {"point", "--as", "--instant", "--disk", "--skip"}}},
-      [](const Options& options) { return finish(options, restore_vm(options, given)); }};
+        .excludes = {"point", "--as", "--instant", "--disk", "--skip", "--dry-run"}}},
+      [](const Options& options) {
+        Json details = Json::object();
+        const ControlReply reply = restore_vm(options, given, details);
+        return finish(options, reply, details);
+      }};
   add_repository_arguments(command, given.repository);
   return command;
 }

@@ -2,18 +2,33 @@
 
 #include "clusterd/config/declarations_file.h"
 #include "clusterd/domain/domain.h"
+#include "clusterd/domain/point_domain.h"
 #include "clusterd/domain/source.h"
 #include "clusterd/model/config/disk_identity.h"
+#include "clusterd/model/config/foreign_policy.h"
 #include "clusterd/model/config/labels.h"
+#include "clusterd/model/config/resolve.h"
 #include "clusterd/notices/restore.h"
 
 namespace clusterd::ctl {
 namespace {
 
+// Returns the VM's own settings, completed by those of its profile.
+VmPolicy with_inherited(const VmPolicy& own, const VmPolicy* profile) {
+  VmPolicy policy = own;
+  if (profile == nullptr) return policy;
+  schema::for_each_key(policy, *profile, [](const auto& key, const auto& inherited) {
+    if (!key.value) key.value = inherited;
+  });
+  policy.description = own.description;  // is not inherited
+  return policy;
+}
+
 // Returns the declaration in the point. The settings of its profile become its own, unless it
-// replaces the original and this cluster has a profile of that name.
+// replaces the original and this cluster has a profile of that name. A point that is not trusted
+// cannot select a profile that has a setting which the filter would drop.
 Result<VmDeclaration> saved_declaration(const mover::Manifest& manifest,
-                                        const Configuration& config, bool is_copy) {
+                                        const Configuration& config, const NewVmOptions& options) {
   const auto file = manifest.files.find(mover::kDeclarationFile);
   if (file == manifest.files.end()) return VmDeclaration{};
   const LoadedDeclarations loaded = parse_declarations("the point's declaration", file->second);
@@ -21,13 +36,12 @@ Result<VmDeclaration> saved_declaration(const mover::Manifest& manifest,
   const auto found = loaded.declarations.vms.find(manifest.vm_name);
   if (found == loaded.declarations.vms.end()) return Error{"its declaration lacks the VM"};
   VmDeclaration vm = found->second;
-  if (!is_copy && config.profiles.contains(vm.profile)) return vm;
+  if (const VmPolicy* declared = profile_of(config, vm); declared != nullptr && !options.copy) {
+    if (options.trust_point || dropped_keys(*declared, filter_policy(*declared)).empty()) return vm;
+  }
   const auto profile = loaded.declarations.profiles.find(vm.profile);
   if (profile != loaded.declarations.profiles.end()) {
-    schema::for_each_key(vm.policy, profile->second, [](const auto& key, const auto& inherited) {
-      if (!key.value) key.value = inherited;
-    });
-    vm.policy.description = found->second.policy.description;  // is not inherited
+    vm.policy = with_inherited(vm.policy, &profile->second);
   }
   vm.profile.clear();
   return vm;
@@ -98,23 +112,46 @@ void omit_unknown_names(const Configuration& config, VmPolicy& policy,
   if (is_unknown("backup.repository", policy.backup->repository)) policy.backup.reset();
 }
 
-Status adapt_saved_domain(const mover::Manifest& manifest, const NewVmOptions& options, NewVm& vm) {
+void filter_saved_policy(const Configuration& config, const NewVmOptions& options, NewVm& vm) {
+  VmPolicy trusted;
+  const auto original = config.vms.find(find_original(config, options.selected));
+  if (options.copy && original != config.vms.end()) {
+    trusted = with_inherited(original->second.policy, profile_of(config, original->second));
+  }
+  const VmPolicy saved = vm.declaration.policy;
+  vm.declaration.policy = filter_policy(saved, trusted);
+  vm.dropped.merge(dropped_keys(saved, vm.declaration.policy));
+}
+
+std::optional<Notice> adapt_saved_domain(const mover::Manifest& manifest,
+                                         const NewVmOptions& options, NewVm& vm) {
+  const auto invalid = [&](const std::string& reason) {
+    return notice::ctl_restore_invalid_domain(vm.name, reason);
+  };
   const auto saved = manifest.files.find(mover::kDomainFile);
-  if (saved == manifest.files.end()) return Error{"it has no domain XML"};
+  if (saved == manifest.files.end()) return invalid("it has no domain XML");
   domain::DomainAdaptation adaptation{{}, options.sources, options.copy};
   for (const mover::ManifestDisk& disk : manifest.disks) {
     if (!options.skip.contains(disk.target)) adaptation.restored.insert(disk.target);
   }
-  const auto adapted = domain::adapt_domain(saved->second, adaptation);
-  if (!adapted) return adapted.error();
+  std::string xml = saved->second;
+  if (!options.trust_point) {
+    domain::PointDomain filtered =
+        domain::point_domain(vm.name, xml, adaptation, {options.original_xml, options.bridges});
+    if (!filtered.problems.empty()) return filtered.problems.front();
+    xml = std::move(filtered.xml);
+    vm.dropped.merge(filtered.dropped);
+  }
+  const auto adapted = domain::adapt_domain(xml, adaptation);
+  if (!adapted) return invalid(adapted.error().message);
   vm.xml = adapted.value().xml;
   for (const std::string& device : adapted.value().omitted) {
     vm.omissions.push_back(notice::ctl_restore_device_omitted(device));
   }
   domain::Reading reading = domain::read(vm.xml, vm.name);
-  if (!reading.problems.empty()) return Error{reading.problems.front().message};
+  if (!reading.problems.empty()) return invalid(reading.problems.front().message);
   vm.declaration.domain = std::move(reading.facts);
-  return ok_status();
+  return std::nullopt;
 }
 
 }  // namespace
@@ -170,25 +207,38 @@ std::optional<Notice> check_same_disks(const mover::Manifest& manifest,
   return std::nullopt;
 }
 
+std::string find_original(const Configuration& config, const std::string& selected) {
+  if (config.vms.contains(selected)) return selected;
+  const auto uuid = Uuid::parse(selected);
+  for (const auto& [name, vm] : config.vms) {
+    if (uuid && vm.domain.uuid == VmId{*uuid}) return name;
+  }
+  return "";
+}
+
 std::variant<NewVm, Notice> plan_new_vm(const mover::Manifest& manifest,
                                         const Configuration& config, const NewVmOptions& options) {
   NewVm vm;
   vm.name = options.copy ? options.copy->name : manifest.vm_name;
   if (!is_name(vm.name)) return notice::ctl_restore_invalid_name(vm.name);
   if (config.vms.contains(vm.name)) return notice::ctl_restore_name_taken(vm.name);
-  const auto invalid = [&](const Error& error) {
-    return notice::ctl_restore_invalid_domain(vm.name, error.message);
-  };
-  auto saved = saved_declaration(manifest, config, options.copy.has_value());
-  if (!saved) return invalid(saved.error());
-  vm.declaration = std::move(saved).value();
-  if (const Status adapted = adapt_saved_domain(manifest, options, vm); !adapted) {
-    return invalid(adapted.error());
+  const auto selected_uuid = Uuid::parse(options.selected);
+  if (!options.copy && !options.selected.empty() && !selected_uuid && options.selected != vm.name) {
+    return notice::ctl_restore_other_name(options.selected, vm.name);
   }
+  auto saved = saved_declaration(manifest, config, options);
+  if (!saved) return notice::ctl_restore_invalid_domain(vm.name, saved.error().message);
+  vm.declaration = std::move(saved).value();
+  if (const auto problem = adapt_saved_domain(manifest, options, vm)) return *problem;
   const DomainFacts& domain = vm.declaration.domain;
   for (const auto& [name, other] : config.vms) {
     if (other.domain.uuid == domain.uuid) return notice::ctl_restore_uuid_taken(name);
   }
+  if (!options.copy && selected_uuid && domain.uuid != VmId{*selected_uuid}) {
+    return notice::ctl_restore_other_uuid(vm.name, domain.uuid.str());
+  }
+  if (!options.trust_point) filter_saved_policy(config, options, vm);
+  if (!vm.dropped.empty()) vm.omissions.push_back(notice::ctl_restore_dropped(vm.dropped));
   if (options.copy) detach_from_original(vm.declaration.policy);
   omit_unknown_names(config, vm.declaration.policy, vm.omissions);
 
@@ -198,8 +248,10 @@ std::variant<NewVm, Notice> plan_new_vm(const mover::Manifest& manifest,
   for (auto& [target, disk] : vm.disks) {
     disk.overwrite = options.overwrite && options.sources.contains(target);
   }
-  // libvirt names its default firmware files after the domain, so they belong to no other VM.
-  vm.overwrite_firmware = options.overwrite && !domain.devices.contains(std::string(kNvramKey));
+  // libvirt names its default firmware files after the name and the UUID of the domain. A forged
+  // point could choose those of a domain outside the cluster, except for a copy.
+  vm.overwrite_firmware = options.overwrite && (options.copy || options.trust_point) &&
+                          !domain.devices.contains(std::string(kNvramKey));
   return vm;
 }
 

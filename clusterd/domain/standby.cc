@@ -65,8 +65,10 @@ void add_standby_vm(const std::string& name, const PlanOffer& offer, RecoveryPla
   standby.declarations.vms[name] = {
       {}, std::move(reading.facts), standby_policy(offered->second.policy, plan, domain.omitted)};
   plan.files.merge(domain.files);
-  if (domain.omitted.empty() || standby.omissions.size() >= kMaxOfferNotices) return;
-  standby.omissions.push_back(notice::offer_omitted(name, domain.omitted));
+  // limit_notices() shortens the list later, and counts what it removes.
+  if (!domain.omitted.empty()) {
+    standby.omissions.push_back(notice::offer_omitted(name, domain.omitted));
+  }
 }
 
 StandbyPlan standby_plan(const std::string& peer, const Site& site, const PlanOffer& offer) {

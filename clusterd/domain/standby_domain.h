@@ -13,11 +13,11 @@ namespace clusterd::domain {
 struct StandbyDomain {
   std::string xml;
   std::vector<Notice> problems;   // the XML must not be used if there are any
-  std::set<std::string> omitted;  // the elements that it lacks, such as "hostdev"
+  std::set<std::string> omitted;  // see FilteredDomain::dropped
   std::set<std::string> files;    // the paths that it names, other than disks and firmware
 };
 
-// Returns a new domain with the disks and networks that `plan` maps. It has only known elements,
+// Returns a new domain with the disks and networks that `plan` maps. It has passed filter_domain(),
 // and names no resource of the host except those that `site` allows and the distribution's
 // firmware images. Accepts any input.
 [[nodiscard]] StandbyDomain standby_domain(const std::string& vm, const std::string& xml,

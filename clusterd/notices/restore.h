@@ -129,6 +129,32 @@ CLUSTERD_NOTICE(ctl_restore_needs_repository, (),
                 "and pass its name to --repository");
 CLUSTERD_NOTICE(ctl_restore_device_omitted, (device),
                 "The new VM is declared without the device {device} of the original");
+CLUSTERD_NOTICE(ctl_restore_dropped, (parts),
+                "A restore point can be forged, so the new VM is declared without these parts of "
+                "it: {parts}. Review them with --dry-run; --trust-point keeps them");
+CLUSTERD_NOTICE(ctl_restore_disk_unnamed, (target),
+                "A restore point can be forged, so it does not choose where the disk {target} is "
+                "written. Add --disk {target}=PATH, or review the point with --dry-run "
+                "--trust-point");
+CLUSTERD_NOTICE(ctl_restore_bridge_untrusted, (network),
+                "The restore point connects the VM to the network {network}. If that is intended, "
+                "add --allow-bridge {network}");
+CLUSTERD_NOTICE(ctl_restore_secret_untrusted, (device),
+                "{device} is encrypted with a secret that the restore point selects. Review the "
+                "point with --dry-run --trust-point");
+CLUSTERD_NOTICE(ctl_restore_format_untrusted, (target, format),
+                "The restore point gives the disk {target} the format {format}, which could make "
+                "QEMU open other files. Review the point with --dry-run --trust-point");
+CLUSTERD_NOTICE(ctl_restore_other_name, (vm, name),
+                "The point of {vm} declares a VM named {name}. Restore it with --as, or select it "
+                "by its UUID");
+CLUSTERD_NOTICE(ctl_restore_domain_exists, (vm, node),
+                "{node} has an undeclared domain with the UUID of {vm}, which the restore would "
+                "stop. Remove that domain, or restore a copy with --as");
+CLUSTERD_NOTICE(ctl_restore_would_write, (target, disk),
+                "The disk {target} would be written to {disk}");
+CLUSTERD_NOTICE(ctl_restore_dry_run, (vm, point),
+                "{vm} would be restored from the point {point}. Nothing was changed");
 CLUSTERD_NOTICE(ctl_restore_name_omitted, (key, name),
                 "The new VM is declared without {name} in `{key}`, because this cluster does not "
                 "declare {name}");

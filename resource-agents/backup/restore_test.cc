@@ -91,7 +91,7 @@ class RestoreTest {
       std::string detail =
           fmt::format("the check \"{}\" failed: {}", failed->name, std::string(failed->detail));
       if (!copy.omitted.empty())
-        detail += "; the copy lacks these devices: " + joined(copy.omitted);
+        detail += "; the copy lacks or has changed: " + joined(copy.omitted);
       result = failed_job(BackupError::test_failed, detail);
     } else if (first(TestOutcome::passed) != checks.end()) {
       result.healthy_after = took;

@@ -1,185 +1,153 @@
 #include "resource-agents/backup/test_copy.h"
 
-#include <algorithm>
 #include <initializer_list>
 #include <pugixml.hpp>
-#include <sstream>
+#include <set>
 #include <string_view>
+#include <utility>
 
+#include "clusterd/domain/foreign_domain.h"
 #include "clusterd/domain/restored_domain.h"
+#include "clusterd/domain/values.h"
 #include "resource-agents/backup/overlay.h"
 
 namespace clusterd::backup {
 namespace {
 
-using XmlNames = std::initializer_list<const char*>;
+class TestBindings final : public domain::HostBindings {
+ public:
+  using Node = pugi::xml_node;
 
-bool has_value(const pugi::xml_node& element, const char* attribute, std::string_view value) {
-  return element.attribute(attribute).value() == value;
-}
+  TestBindings(const TestCopyPlan& plan, const Node& declared, TestCopy& copy)
+      : plan_(plan), declared_(declared), copy_(copy) {}
 
-bool is_one_of(std::string_view name, XmlNames names) {
-  return std::find(names.begin(), names.end(), name) != names.end();
-}
-
-// Appends `from` to `parent` with only these attributes, and these children in full.
-pugi::xml_node append_allowed(pugi::xml_node parent, const pugi::xml_node& from,
-                              XmlNames attributes, XmlNames children) {
-  pugi::xml_node copy = parent.append_child(from.name());
-  for (const auto& attribute : from.attributes()) {
-    if (is_one_of(attribute.name(), attributes)) copy.append_copy(attribute);
-  }
-  for (const auto& child : from.children()) {
-    if (child.type() == pugi::node_pcdata || is_one_of(child.name(), children)) {
-      copy.append_copy(child);
-    }
-  }
-  return copy;
-}
-
-// Every element that names a file of the host comes from `declared`.
-Status append_os(pugi::xml_node domain, const pugi::xml_node& from, const pugi::xml_node& declared,
-                 const std::string& nvram) {
-  const auto loader = declared.child("loader");
-  const bool flash = has_value(loader, "type", "pflash");
-  if (Status shareable = clusterd::domain::check_shared_loader(declared.parent()); !shareable) {
-    return shareable;
-  }
-  auto os = append_allowed(domain, declared, {"firmware"},
-                           {"firmware", "loader", "kernel", "initrd", "cmdline", "dtb", "acpi"});
-  for (const auto& child : from.children()) {
-    if (is_one_of(child.name(), {"type", "boot", "bootmenu", "bios", "smbios"})) {
-      os.append_copy(child);
-    }
-  }
-  if ((flash || has_value(declared, "firmware", "efi")) && !has_value(loader, "stateless", "yes")) {
-    auto variables = os.append_child("nvram");
-    variables.append_copy(declared.child("nvram").attribute("template"));
-    variables.text() = nvram.c_str();
-  }
-  return ok_status();
-}
-
-// libvirt rejects a system UUID that differs from that of the domain.
-void append_smbios(pugi::xml_node domain, const pugi::xml_node& from) {
-  auto system = domain.append_copy(from).child("system");
-  system.remove_child(system.find_child_by_attribute("entry", "name", "uuid"));
-}
-
-// Returns false for a disk that the point does not contain. A drive for media stays, but is empty.
-bool append_disk(pugi::xml_node devices, const pugi::xml_node& from, const TestCopyPlan& plan) {
-  const auto stored = plan.disks.find(from.child("target").attribute("dev").value());
-  const bool drive = is_one_of(from.attribute("device").value(), {"cdrom", "floppy"});
-  if (stored == plan.disks.end() && !drive) return false;
-  auto disk = append_allowed(devices, from, {"model"},
-                             {"target", "address", "boot", "readonly", "serial", "wwn", "vendor",
-                              "product", "blockio", "geometry"});
-  disk.append_attribute("type") = "file";
-  disk.append_attribute("device") = drive ? from.attribute("device").value() : "disk";
-  if (stored != plan.disks.end()) {
+  bool attach_disk(Node disk, const Node& from, const domain::Device&) override {
+    const auto stored = plan_.disks.find(domain::attribute_of(from.child("target"), "dev"));
+    if (stored == plan_.disks.end()) return false;
     attach_overlay(disk, stored->second.overlay, stored->second.socket);
+    return true;
   }
-  return true;
-}
 
-void append_interface(pugi::xml_node devices, const pugi::xml_node& from, const std::string& tap) {
-  auto interface = append_allowed(devices, from, {}, {"mac", "model", "address", "acpi", "link"});
-  interface.append_attribute("type") = "ethernet";
-  interface.append_child("target").append_attribute("dev") = tap.c_str();
-  // A passed-through adapter has no model, and libvirt's default is one that few guests support.
-  if (!from.child("model") && has_value(from, "type", "hostdev")) {
-    interface.append_child("model").append_attribute("type") = "virtio";
+  bool attach_interface(Node interface, const Node& from) override {
+    copy_.taps.push_back(plan_.tap_prefix + std::to_string(copy_.taps.size()));
+    domain::add_attribute(interface, "type", "ethernet");
+    domain::add_attribute(interface.append_child("target"), "dev", copy_.taps.back());
+    // A passed-through adapter has no model, and libvirt's default is one that few guests support.
+    if (!from.child("model") && domain::attribute_of(from, "type") == "hostdev") {
+      domain::add_attribute(interface.append_child("model"), "type", "virtio");
+    }
+    return true;
   }
-}
 
-// Appends the harmless form of a device that needs nothing from the plan. Returns false if it has
-// none.
-bool append_emulated(pugi::xml_node devices, const pugi::xml_node& from) {
-  const std::string_view kind = from.name();
-  if (is_one_of(kind, {"controller", "memballoon", "iommu", "panic", "hub"})) {
-    append_allowed(devices, from, {"type", "index", "model", "ports"},
-                   {"model", "target", "master", "address"});
-  } else if (kind == "serial" || kind == "console") {
-    append_allowed(devices, from, {}, {"target", "address"}).append_attribute("type") = "null";
-  } else if (kind == "video") {
-    append_allowed(append_allowed(devices, from, {}, {"address"}), from.child("model"),
-                   {"type", "ram", "vram", "vgamem", "heads", "primary"}, {});
-  } else if (kind == "input" &&
-             is_one_of(from.attribute("type").value(), {"mouse", "tablet", "keyboard"})) {
-    append_allowed(devices, from, {"type", "bus"}, {"address"});
-  } else if (kind == "rng") {
-    auto rng = append_allowed(devices, from, {"model"}, {"address"});
-    rng.append_child("backend").append_attribute("model") = "builtin";
-  } else if (kind == "watchdog") {
-    append_allowed(devices, from, {"model"}, {"address"});  // its default action is a reset
-  } else if (kind == "memory" &&
-             is_one_of(from.attribute("model").value(), {"dimm", "virtio-mem"})) {
-    append_allowed(devices, from, {"model"}, {"target", "address"});
-  } else if (kind == "tpm" && has_value(from.child("backend"), "type", "emulator")) {
-    // libvirt keeps the state under the copy's UUID, and deletes it when the copy stops.
-    append_allowed(append_allowed(devices, from, {"model"}, {"address"}), from.child("backend"),
-                   {"type", "version"}, {"encryption", "active_pcr_banks"});
-  } else {
-    return false;
+  // finish() takes the files of <os> from the declared domain.
+  std::string resolve(domain::HostResource kind, const std::string&, const std::string&) override {
+    if (kind != domain::HostResource::tpm_secret) return "";
+    return domain::attribute_of(domain::emulated_tpm(declared_).child("encryption"), "secret");
   }
-  return true;
-}
 
-void append_device(pugi::xml_node devices, const pugi::xml_node& from, const TestCopyPlan& plan,
-                   TestCopy& copy) {
-  const std::string kind = from.name();
-  const auto target = from.child("target");
-  if (kind == "disk") {
-    if (append_disk(devices, from, plan)) return;
-    copy.omitted.push_back(kind + " " + target.attribute("dev").value());
-  } else if (kind == "interface") {
-    copy.taps.push_back(plan.tap_prefix + std::to_string(copy.taps.size()));
-    append_interface(devices, from, copy.taps.back());
-  } else if (kind == "channel" && has_value(target, "name", "org.qemu.guest_agent.0")) {
-    append_allowed(devices, from, {}, {"target", "address"}).append_attribute("type") = "unix";
-    copy.has_agent = true;
-  } else if (from.type() == pugi::node_element && kind != "emulator" &&
-             !append_emulated(devices, from)) {
-    copy.omitted.push_back(kind);
+  void finish(Node root) override {
+    replace_identity(root);
+    replace_boot_files(child_of(root, "os"));
+    // libvirt's defaults stop a copy that fails, and need nothing from the host.
+    remove_children(root, {"on_poweroff", "on_reboot", "on_crash", "launchSecurity", "seclabel"});
+    Node devices = child_of(root, "devices");
+    for (Node next = devices.first_child(); next;) {
+      const Node device = std::exchange(next, next.next_sibling());
+      if (!isolate(device)) devices.remove_child(device);
+    }
+    devices.prepend_copy(declared_.child("devices").child("emulator"));
   }
-}
+
+ private:
+  static Node child_of(Node parent, const char* name) {
+    return parent.child(name) ? parent.child(name) : parent.append_child(name);
+  }
+
+  static void remove_children(Node parent, std::initializer_list<const char*> names) {
+    for (const char* name : names) {
+      while (parent.remove_child(name)) {
+      }
+    }
+  }
+
+  void replace_identity(Node root) const {
+    if (!plan_.virt_type.empty()) root.attribute("type") = plan_.virt_type.c_str();
+    remove_children(root, {"name", "uuid"});
+    root.prepend_child("uuid").text() = plan_.uuid.str().c_str();
+    root.prepend_child("name").text() = plan_.name.c_str();
+    root.child("genid").remove_children();  // libvirt generates a new one
+    // libvirt rejects a system UUID that differs from that of the domain.
+    Node system = root.child("sysinfo").child("system");
+    system.remove_child(system.find_child_by_attribute("entry", "name", "uuid"));
+  }
+
+  void replace_boot_files(Node os) const {
+    const Node declared = declared_.child("os");
+    os.remove_attribute("firmware");
+    os.append_copy(declared.attribute("firmware"));
+    os.remove_child("nvram");
+    for (const char* name : {"firmware", "loader", "kernel", "initrd", "cmdline", "dtb", "acpi"}) {
+      os.remove_child(name);
+      os.append_copy(declared.child(name));
+    }
+    const Node loader = declared.child("loader");
+    const bool is_uefi = domain::attribute_of(loader, "type") == "pflash" ||
+                         domain::attribute_of(declared, "firmware") == "efi";
+    if (!is_uefi || domain::attribute_of(loader, "stateless") == "yes") return;
+    Node variables = os.append_child("nvram");
+    variables.append_copy(declared.child("nvram").attribute("template"));
+    variables.text() = plan_.nvram.c_str();
+  }
+
+  // Removes from a device what would let a user reach the copy, or outlive it. Returns whether the
+  // copy keeps the device.
+  bool isolate(Node device) {
+    const std::string_view kind = device.name();
+    if (kind == "graphics" || kind == "parallel") return false;
+    if (kind == "channel") {
+      const std::string name = domain::attribute_of(device.child("target"), "name");
+      if (name != "org.qemu.guest_agent.0") return false;
+      device.attribute("type") = "unix";
+      copy_.has_agent = true;
+    } else if (kind == "serial" || kind == "console") {
+      device.attribute("type") = "null";
+    } else if (kind == "disk") {
+      // The file system of the overlay may not support direct I/O.
+      for (const char* key : {"cache", "io", "iothread"})
+        device.child("driver").remove_attribute(key);
+    } else if (kind == "watchdog") {
+      device.remove_attribute("action");  // the default is a reset
+    } else if (kind == "tpm") {
+      // libvirt keeps the state under the copy's UUID, and deletes it when the copy stops.
+      device.child("backend").remove_attribute("persistent_state");
+    }
+    return true;
+  }
+
+  const TestCopyPlan& plan_;
+  const Node declared_;
+  TestCopy& copy_;
+};
 
 }  // namespace
 
 Result<TestCopy> make_test_copy(const std::string& xml, const TestCopyPlan& plan) {
-  pugi::xml_document original;
-  if (!original.load_buffer(xml.data(), xml.size()) || !original.child("domain")) {
-    return Error{"the restore point has no valid domain XML"};
-  }
   pugi::xml_document declaration;
   if (!declaration.load_string(plan.declared_xml.c_str())) {
     return Error{"the VM has no valid declared domain XML"};
   }
   const auto declared = declaration.child("domain");
-  const auto from = original.child("domain");
-  pugi::xml_document document;
-  auto domain = append_allowed(
-      document, from, {"type"},
-      {"memory", "currentMemory", "maxMemory", "vcpus", "cpu", "features", "clock", "pm"});
-  if (!plan.virt_type.empty()) domain.attribute("type") = plan.virt_type.c_str();
-  domain.append_child("name").text() = plan.name.c_str();
-  domain.append_child("uuid").text() = plan.uuid.str().c_str();
-  if (from.child("genid")) domain.append_child("genid");  // libvirt generates a new one
-  if (from.child("vcpu")) append_allowed(domain, from.child("vcpu"), {"current"}, {});
-  if (const auto smbios = from.find_child_by_attribute("sysinfo", "type", "smbios")) {
-    append_smbios(domain, smbios);
+  if (Status shareable = domain::check_shared_loader(declared); !shareable) {
+    return shareable.error();
   }
-  const Status os = append_os(domain, from.child("os"), declared.child("os"), plan.nvram);
-  if (!os) return os.error();
   TestCopy copy;
-  auto devices = domain.append_child("devices");
-  devices.append_copy(declared.child("devices").child("emulator"));
-  for (const auto& device : from.child("devices").children()) {
-    append_device(devices, device, plan, copy);
-  }
-  std::ostringstream text;
-  document.save(text, "", pugi::format_raw);
-  copy.xml = text.str();
+  TestBindings bindings(plan, declared, copy);
+  const auto filtered = domain::filter_domain(xml, bindings);
+  if (!filtered) return filtered.error().in("the restore point has no valid domain XML");
+  copy.xml = filtered.value().xml;
+  std::set<std::string> dropped = filtered.value().dropped;
+  for (const char* renewed : {"name", "uuid", "genid"}) dropped.erase(renewed);
+  copy.omitted.assign(dropped.begin(), dropped.end());
   return copy;
 }
 

@@ -1,8 +1,7 @@
 // Builds the domain XML of the copy that a restore test boots.
 //
-// The XML is built from a list of allowed elements. An element that is not on the list, including
-// one that a later libvirt introduces, is left out, so it cannot give the copy access to a resource
-// of the production VM.
+// The XML passes the filter for foreign domains (clusterd/domain/foreign_domain.h), so it cannot
+// give the copy access to a resource of the production VM or of the host.
 #pragma once
 
 #include <map>
@@ -33,7 +32,7 @@ struct TestCopy {
   std::string xml;
   std::vector<std::string> taps;  // libvirt creates them, and connects them to nothing
   bool has_agent = false;
-  std::vector<std::string> omitted;  // the devices that the copy lacks, such as "disk vdb"
+  std::vector<std::string> omitted;  // what the copy lacks or has changed, such as "disk/vdb"
 };
 
 // Returns the copy of the domain `xml`. It keeps the MAC and device addresses, so that the guest's

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <iterator>
 
-#include "clusterd/base/text.h"
+#include "clusterd/model/config/foreign_policy.h"
 
 namespace clusterd {
 namespace {
@@ -16,51 +16,34 @@ NameSet within_plan(const NameSet& names, const RecoveryPlan& plan) {
   return kept;
 }
 
-// The guest has other addresses here, which only its agent can report.
-HealthPolicy standby_health(const HealthPolicy& offered, NameSet& omitted) {
-  HealthPolicy health;
-  health.boot_grace = offered.boot_grace;
-  health.guest_agent = offered.guest_agent;
-  health.on_unhealthy = offered.on_unhealthy;
-  health.repair = offered.repair;
-  health.repair_timeout = offered.repair_timeout;
-  if (!offered.address.empty()) omitted.insert("health.address");
-  for (Probe probe : offered.probes) {
-    if (probe.kind == ProbeKind::script || !is_name(probe.name)) {
-      omitted.insert("health.probes.script");
-      continue;
-    }
-    // A guest without an agent would otherwise be restarted forever.
-    if (!offered.address.empty() && probe.kind != ProbeKind::exec) probe.required = false;
-    health.probes.push_back(std::move(probe));
-  }
-  return health;
+PlacementRules standby_placement(const PlacementRules& offered, const RecoveryPlan& plan) {
+  PlacementRules rules;
+  rules.affinity = within_plan(offered.affinity, plan);
+  rules.prefer.affinity = within_plan(offered.prefer.affinity, plan);
+  // A recovery site may have a single host, where a hard rule would keep a VM down.
+  rules.prefer.anti_affinity = within_plan(offered.anti_affinity, plan);
+  rules.prefer.anti_affinity.merge(within_plan(offered.prefer.anti_affinity, plan));
+  return rules;
 }
 
 }  // namespace
 
 VmPolicy standby_policy(const VmPolicy& offered, const RecoveryPlan& plan, NameSet& omitted) {
-  VmPolicy policy;
-  policy.priority = offered.priority;
-  if (offered.state == DesiredState::stopped) policy.state = DesiredState::stopped;
-  policy.restart = offered.restart;
-  policy.shutdown_timeout = offered.shutdown_timeout;
-  policy.migration = offered.migration;
-  policy.preemptible = offered.preemptible;
-  policy.on_io_error = offered.on_io_error;
-  policy.on_guest_shutdown = offered.on_guest_shutdown;
-  policy.start_timeout = offered.start_timeout;
-  policy.migration_timeout = offered.migration_timeout;
-  if (offered.start_after) policy.start_after = within_plan(*offered.start_after, plan);
-  if (offered.health) policy.health = standby_health(*offered.health, omitted);
-  if (offered.resources && !offered.resources->empty()) omitted.insert("resources");
-  if (!offered.placement) return policy;
-  PlacementRules& rules = policy.placement.emplace();
-  rules.affinity = within_plan(offered.placement->affinity, plan);
-  rules.prefer.affinity = within_plan(offered.placement->prefer.affinity, plan);
-  // A recovery site may have a single host, where a hard rule would keep a VM down.
-  rules.prefer.anti_affinity = within_plan(offered.placement->anti_affinity, plan);
-  rules.prefer.anti_affinity.merge(within_plan(offered.placement->prefer.anti_affinity, plan));
+  VmPolicy policy = filter_policy(offered);
+  // These settings refer to the nodes, groups, repositories and addresses of the other site.
+  policy.requires_.reset();
+  policy.failback.reset();
+  policy.rto.reset();
+  policy.group.reset();
+  policy.backup.reset();
+  policy.description.reset();
+  policy.labels.reset();
+  if (policy.health) policy.health->networks.clear();
+  if (policy.start_after) policy.start_after = within_plan(*policy.start_after, plan);
+  if (policy.placement) policy.placement = standby_placement(*policy.placement, plan);
+  if (policy.state == DesiredState::unmanaged) policy.state.reset();
+  omitted.merge(dropped_keys(offered, policy));
+  if (policy.state == DesiredState::running) policy.state.reset();  // the default
   return policy;
 }
 

@@ -171,7 +171,7 @@ class PlanTest {
   void finish(PlanCopy& copy, CopyOutcome checked) {
     const std::vector<std::string>& omitted = copy.domain.devices().omitted;
     if (checked.outcome == SiteTestOutcome::failed && !omitted.empty()) {
-      checked.detail += "; the copy lacks these devices: " + joined(omitted);
+      checked.detail += "; the copy lacks or has changed: " + joined(omitted);
     }
     copy.abandoned = true;
     copy.phase = PlanCopy::Phase::done;

@@ -1,0 +1,140 @@
+#include "clusterd/domain/point_domain.h"
+
+#include <pugixml.hpp>
+
+#include "clusterd/domain/foreign_domain.h"
+#include "clusterd/domain/values.h"
+#include "clusterd/notices/restore.h"
+
+namespace clusterd::domain {
+namespace {
+
+class PointBindings final : public HostBindings {
+ public:
+  using Node = pugi::xml_node;
+
+  PointBindings(const DomainAdaptation& adaptation, const PointAllowance& allowance,
+                std::vector<Notice>& problems)
+      : adaptation_(adaptation), bridges_(allowance.bridges), problems_(problems) {
+    // Only adapt_domain() for a copy moves the disks away from those of the original.
+    if (adaptation.copy) document_.load_string(allowance.original.c_str());
+    original_ = document_.child("domain");
+  }
+
+  bool attach_disk(Node disk, const Node& from, const Device& device) override {
+    const std::string target = target_of(from);
+    const Node own = original_.child("devices").find_child([&](const Node& other) {
+      return std::string_view(other.name()) == "disk" && target_of(other) == target;
+    });
+    if (device.facts.writes.empty()) {
+      const bool is_shared =
+          own.child("readonly") || own.child("transient") || attribute_of(own, "device") == "cdrom";
+      if (!is_shared || !own.child("source")) return false;
+      copy_storage(disk, own);
+      for (const char* name : {"backingStore", "transient"}) disk.append_copy(own.child(name));
+      return true;
+    }
+    const auto named = adaptation_.sources.find(target);
+    const bool restored = adaptation_.restored.contains(target);
+    if (!restored && named == adaptation_.sources.end()) return false;
+    if (const auto known = read_device(own); known && !known->facts.writes.empty()) {
+      copy_storage(disk, own);
+      return true;
+    }
+    if (named == adaptation_.sources.end() || !named->second.starts_with('/')) {
+      return refuse(notice::ctl_restore_disk_unnamed(target));
+    }
+    if (from.child("encryption") || from.child("source").child("encryption")) {
+      return refuse(notice::ctl_restore_secret_untrusted(device.key));
+    }
+    std::string format = attribute_of(from.child("driver"), "type");
+    if (format.empty()) format = "raw";
+    // A disk that is not restored keeps its content. If a guest wrote it as a raw disk, it may
+    // begin with a qcow2 header that names any file of the host.
+    const bool is_plausible = restored || has_qcow2_name(named->second) == (format == "qcow2");
+    if ((format != "raw" && format != "qcow2") || !is_plausible) {
+      return refuse(notice::ctl_restore_format_untrusted(target, format));
+    }
+    attach_path(disk, named->second, format);
+    return true;
+  }
+
+  bool attach_interface(Node interface, const Node& from) override {
+    const std::string network = network_of(from);
+    if (network.empty()) return false;
+    const Node own = original_.child("devices").find_child([&](const Node& other) {
+      return std::string_view(other.name()) == "interface" && network_of(other) == network;
+    });
+    if (own) {
+      add_attribute(interface, "type", attribute_of(own, "type"));
+      interface.append_copy(own.child("source")).remove_attribute("portgroup");
+      return true;
+    }
+    if (!bridges_.contains(network)) return refuse(notice::ctl_restore_bridge_untrusted(network));
+    const char* kind = from.child("source").attribute("network") ? "network" : "bridge";
+    add_attribute(interface, "type", kind);
+    add_attribute(interface.append_child("source"), kind, network);
+    return true;
+  }
+
+  std::string resolve(HostResource kind, const std::string& name,
+                      const std::string& value) override {
+    const Node element = original_.child("os").child(name.c_str());
+    switch (kind) {
+      case HostResource::boot_file:
+      case HostResource::firmware: {
+        const std::string own =
+            name == "nvram" ? attribute_of(element, "template") : text_of(element);
+        return own == value ? own : "";
+      }
+      case HostResource::tpm_secret: {
+        const std::string own = attribute_of(emulated_tpm(original_).child("encryption"), "secret");
+        if (own.empty()) refuse(notice::ctl_restore_secret_untrusted(name));
+        return own;
+      }
+      case HostResource::variables:
+      case HostResource::log_file:
+        break;
+    }
+    return "";
+  }
+
+ private:
+  static std::string target_of(const Node& disk) {
+    return attribute_of(disk.child("target"), "dev");
+  }
+
+  static void copy_storage(Node disk, const Node& own) {
+    disk.append_copy(own.attribute("type"));
+    disk.append_child("driver").append_copy(own.child("driver").attribute("type"));
+    for (const char* name : {"source", "auth", "encryption"}) disk.append_copy(own.child(name));
+  }
+
+  bool refuse(Notice problem) {
+    problems_.push_back(std::move(problem));
+    return false;
+  }
+
+  const DomainAdaptation& adaptation_;
+  const std::set<std::string>& bridges_;
+  std::vector<Notice>& problems_;
+  pugi::xml_document document_;
+  Node original_;
+};
+
+}  // namespace
+
+PointDomain point_domain(const std::string& vm, const std::string& xml,
+                         const DomainAdaptation& adaptation, const PointAllowance& allowance) {
+  PointDomain point;
+  PointBindings bindings(adaptation, allowance, point.problems);
+  if (const auto filtered = filter_domain(xml, bindings)) {
+    point.xml = filtered.value().xml;
+    point.dropped = filtered.value().dropped;
+  } else {
+    point.problems.push_back(notice::ctl_restore_invalid_domain(vm, filtered.error().message));
+  }
+  return point;
+}
+
+}  // namespace clusterd::domain
