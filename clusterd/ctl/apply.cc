@@ -10,6 +10,7 @@
 #include "clusterd/ctl/format.h"
 #include "clusterd/ctl/operator_commands.h"
 #include "clusterd/ctl/remote.h"
+#include "clusterd/ctl/root_commands.h"
 #include "clusterd/ctl/xml_changes.h"
 #include "clusterd/engine/admin/state_size.h"
 #include "clusterd/model/config/merge.h"
@@ -46,12 +47,28 @@ std::string format_consequence(const Json& consequence) {
   return fmt::format("{} will {} on {}\n", vm, step, node);
 }
 
+// The daemon hides these values, so they come from the operator's own files.
+Json root_commands_json(const Declarations& applied, const Json& changes) {
+  std::vector<std::string> changed;
+  for (const Json& change : changes) changed.push_back(field(change, "path"));
+  Json commands = Json::array();
+  for (const RootCommand& one : root_commands(applied, changed)) {
+    commands.push_back({{"path", one.path}, {"command", one.command}});
+  }
+  return commands;
+}
+
 std::string format_review(const Json& review) {
   if (review.at("changes").empty()) return "No changes\n";
   std::string text;
   for (const Json& change : review.at("changes")) text += format_change(change);
   for (const Json& vm : review.at("through_profile")) {
     text += fmt::format("~ {}: changed by profile {}\n", field(vm, "vm"), field(vm, "profile"));
+  }
+  for (const Json& one : review.value("runs_as_root", Json::array())) {
+    // JSON escapes the characters with which a command could hide itself on a terminal.
+    text += fmt::format("! {} runs as root: {}\n", field(one, "path"),
+                        one.at("command").dump(-1, ' ', true, Json::error_handler_t::replace));
   }
   for (const Json& consequence : review.at("consequences")) text += format_consequence(consequence);
   text += format_migrations(review.at("migrations"));
@@ -96,6 +113,9 @@ int review_and_apply(const Options& options, ApplyConfiguration request,
   if (reply.code != ReplyCode::done) return finish(options, reply);
   review["findings"] = findings;
   add_xml_diffs(options, request.upsert, review.at("changes"));
+  // A command may contain a password, so it is shown only to an operator who has asked for a
+  // review.
+  if (dry_run) review["runs_as_root"] = root_commands_json(request.upsert, review.at("changes"));
   if (!options.json) print_text(format_review(review));
   const bool idle = review.at("changes").empty() && request.force_vms.empty();
   if (dry_run || idle) return finish(options, {}, review);
