@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "clusterd/adapters/corosync/corosync_group.h"
+#include "clusterd/runtime/driver.h"
 #include "clusterd/runtime/ring_monitor.h"
 #include "fencing/watchdog/boottime.h"
 
@@ -17,7 +18,7 @@ namespace clusterd {
 // monitor's findings change.
 class CorosyncLink final : private GroupListener {
  public:
-  CorosyncLink(Loop& loop, NodeId self, GroupListener& driver, std::function<void()> wake,
+  CorosyncLink(Loop& loop, NodeId self, Driver& driver, std::function<void()> wake,
                const CorosyncGroup::Options& options)
       : loop_(loop),
         driver_(driver),
@@ -40,7 +41,7 @@ class CorosyncLink final : private GroupListener {
   }
   void probe() {
     // A probe that Corosync does not accept never comes back, which the monitor reports.
-    static_cast<void>(group_.multicast(ring_.probe(boottime())));
+    static_cast<void>(group_.multicast(ring_.probe(driver_.controller().state(), boottime())));
     probe_in(RingMonitor::kInterval);
     wake_on_new_findings();
   }
@@ -81,7 +82,7 @@ class CorosyncLink final : private GroupListener {
   using Findings = std::pair<bool, FlatSet<NodeId>>;
 
   Loop& loop_;
-  GroupListener& driver_;
+  Driver& driver_;
   std::function<void()> wake_;
   RingMonitor ring_;
   Findings findings_;

@@ -16,14 +16,25 @@ namespace {
 constexpr std::string_view kProbeMagic = "CLDP";
 constexpr std::size_t kProbeFlagAt = kProbeMagic.size();
 constexpr std::size_t kProbeTimeAt = kProbeFlagAt + 1;
+constexpr std::size_t kSmallProbeSize = kProbeTimeAt + sizeof(std::int64_t);
+
+// A large message that a link drops holds up all later messages, including the pings that renew the
+// watchdog leases (R20). A large probe would turn that fault into a reset of every host.
+std::size_t probe_size(const ClusterState& state) {
+  const bool self_fencing = std::ranges::any_of(state.nodes, [](const auto& node) {
+    return node.second.watchdog && node.second.watchdog->armed;
+  });
+  return self_fencing ? kSmallProbeSize : RingMonitor::kProbeSize;
+}
 
 }  // namespace
 
-std::string RingMonitor::probe(Instant now) const {
+std::string RingMonitor::probe(const ClusterState& state, Instant now) const {
+  const std::size_t size = probe_size(state);
   std::string bytes(kProbeMagic);
   bytes += now - proven_at_ < 3 * kInterval ? '\1' : '\0';
   // Constant padding would shrink to a small frame with knet's compression.
-  for (Prng padding(0); bytes.size() < kProbeSize;) bytes += static_cast<char>(padding.next());
+  for (Prng padding(0); bytes.size() < size;) bytes += static_cast<char>(padding.next());
   const std::int64_t sent = now.time_since_epoch().count();
   std::memcpy(bytes.data() + kProbeTimeAt, &sent, sizeof sent);
   return bytes;
@@ -32,7 +43,8 @@ std::string RingMonitor::probe(Instant now) const {
 // Corosync delivers in order, so a probe that comes back proves that this node has received all
 // earlier messages. It does not prove that any other node has: their own probes report that.
 bool RingMonitor::on_message(NodeId sender, std::string_view bytes, Instant now) {
-  if (bytes.size() != kProbeSize || !bytes.starts_with(kProbeMagic)) return false;
+  if (bytes.size() != kProbeSize && bytes.size() != kSmallProbeSize) return false;
+  if (!bytes.starts_with(kProbeMagic)) return false;
   if (sender != self_) {
     if (bytes[kProbeFlagAt] == '\1' && missed_.contains(sender)) missed_[sender] = 0;
     return true;

@@ -1,7 +1,7 @@
 // RingMonitor determines whether Corosync delivers messages, including large ones (decision 0080).
 //
 // Corosync reports nothing when a ring stops delivering or a new ring cannot finish its
-// synchronization. Every daemon therefore multicasts a large probe at a fixed interval. Probes
+// synchronization. Every daemon therefore multicasts a probe at a fixed interval. Probes
 // never reach the controller. The monitor reads no clock.
 #pragma once
 
@@ -11,6 +11,7 @@
 
 #include "clusterd/model/api/local_view.h"
 #include "clusterd/model/membership.h"
+#include "clusterd/model/state.h"
 
 namespace clusterd {
 
@@ -26,8 +27,9 @@ class RingMonitor {
   // The first probe has until `now` + kTimeout to come back.
   RingMonitor(NodeId self, Instant now) : self_(self), proven_at_(now) {}
 
-  // Returns the probe that the caller must multicast now. Call it every kInterval.
-  [[nodiscard]] std::string probe(Instant now) const;
+  // Returns the probe that the caller must multicast now. Call it every kInterval. The probe has
+  // kProbeSize bytes, unless a node of `state` has an armed watchdog.
+  [[nodiscard]] std::string probe(const ClusterState& state, Instant now) const;
   // Returns false, and does nothing, if `bytes` are not a probe. They may be untrusted.
   [[nodiscard]] bool on_message(NodeId sender, std::string_view bytes, Instant now);
   // Expects probes from the members of `view` from now on.

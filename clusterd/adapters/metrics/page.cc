@@ -280,8 +280,8 @@ void add_cluster(Page& page, const MetricsSnapshot& now) {
   add("clusterd_quorate", "1 if this node is quorate.", now.quorate);
   add("clusterd_synced", "1 if this node is synced; 0 if its cluster metrics may be outdated.",
       now.synced);
-  add("clusterd_ring_delivers",
-      "1 if Corosync has recently delivered large messages to all members.", now.ring_delivers);
+  add("clusterd_ring_delivers", "1 if Corosync has recently delivered messages to all members.",
+      now.ring_delivers);
   add("clusterd_armed", "1 if automatic recovery is enabled; 0 if the cluster is disarmed.",
       now.armed);
   add("clusterd_recording", "1 if this daemon records its inputs for replay.", now.recording);
