@@ -34,10 +34,7 @@ std::vector<Notice> unmet_conditions(const Json& status, const Json& objects,
     std::string state = field(object, "state");
     if ((state == "running" || state == "paused") && is_only_last_known(status, object))
       state = "unknown";
-    if (condition == "healthy" && state == "running") {
-      state = field(object, "health") == "none" ? "running without health checks"
-                                                : field(object, "health");
-    }
+    if (condition == "healthy" && state == "running") state = field(object, "health");
     if (state == condition) continue;
     unmet.push_back(
         notice::ctl_wait_pending(field(object, "name"), state, field(object, "reason")));

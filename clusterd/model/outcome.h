@@ -57,9 +57,10 @@ enum class Health : std::uint8_t {
   suspect,    // a check has failed, but not yet reached its failure threshold
   unhealthy,  // a check has reached its failure threshold
   unknown,    // a check was not run (CheckOutcome::unknown), and no other check fails
+  unchecked,  // only in reports, where it replaces `none` for an active VM
 };
 constexpr Health enum_last(Health) {
-  return Health::unknown;
+  return Health::unchecked;
 }
 
 }  // namespace clusterd

@@ -255,7 +255,8 @@ std::string operation_label(const Json& operation) {
 }  // namespace
 
 std::string vm_label(VmStatus state, Health health) {
-  if (health == Health::none || health == Health::healthy) return std::string(name_of(state));
+  if (health == Health::none || health == Health::healthy || health == Health::unchecked)
+    return std::string(name_of(state));
   if (health != Health::unknown) return fmt::format("{}, {}", name_of(state), name_of(health));
   return fmt::format("{}{}", name_of(state), state == VmStatus::unknown ? "" : ", health unknown");
 }

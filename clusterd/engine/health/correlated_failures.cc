@@ -44,6 +44,7 @@ void count_guest(Guests& guests, const ClusterState& state, const VmState& vm,
   if (in_operation || is_booting(state, vm, observed, now)) guests.restarting = true;
   switch (observed.health) {
     case Health::none:
+    case Health::unchecked:
     case Health::booting:
     case Health::unknown:
       return;

@@ -74,6 +74,7 @@ HealthStatus evaluate_check(const GuestWatch& watch, const Check& check, const C
 int severity(Health health) {
   switch (health) {
     case Health::none:
+    case Health::unchecked:
       return 0;
     case Health::healthy:
       return 1;

@@ -307,13 +307,13 @@ void report_progress(const LocalView& local, const VmId& id, const VmState& vm, 
   report.reason = join_reasons(report.reason, copy_notice(copy->second));
 }
 
-// A guest without health checks counts as healthy once its agent has responded.
+// A past reply of the guest agent is no evidence of health, because the guest may hang since.
 Health reported_health(const VmState& vm, VmStatus state) {
   const auto host = active_on(vm);
   if (!host) return Health::none;
   if (state == VmStatus::unknown) return Health::unknown;
   const ObservedState& observed = vm.holders.at(*host);
-  return observed.health == Health::none && observed.agent ? Health::healthy : observed.health;
+  return observed.health == Health::none ? Health::unchecked : observed.health;
 }
 
 // Returns what is wrong with the guest and what the cluster will do about it, or nullopt.

@@ -23,8 +23,8 @@ std::string_view name_of(VmStatus status) {
 }
 
 std::string_view name_of(Health health) {
-  return select_name(health,
-                     {"none", "booting", "healthy", "degraded", "suspect", "unhealthy", "unknown"});
+  return select_name(health, {"none", "booting", "healthy", "degraded", "suspect", "unhealthy",
+                              "unknown", "unchecked"});
 }
 
 std::string_view name_of(Power power) {

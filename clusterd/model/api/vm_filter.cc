@@ -9,7 +9,7 @@ bool has_problem(const VmRow& vm) {
     case VmStatus::running:
     case VmStatus::migrating:
       return vm.health != Health::none && vm.health != Health::booting &&
-             vm.health != Health::healthy;
+             vm.health != Health::healthy && vm.health != Health::unchecked;
     case VmStatus::starting:
     case VmStatus::stopping:
       return false;
