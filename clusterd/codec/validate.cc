@@ -291,6 +291,7 @@ class Validator {
   void rules(const DiskStatus& d) { text(d.problem, limits::kDetail); }
   void rules(const RbdClient& c) { name(c.address); }
   void rules(const ReportDisks& r) { at_most(r.disks.size(), kMaxWatchedDisks, "disks"); }
+  void rules(const GuestRebooted& r) { text(r.reason, limits::kDetail); }
   void rules(const LocksReleased& r) {
     at_most(r.blocklisted.size(), kMaxWatchedDisks, "clients");
     text(r.problem, limits::kDetail);

@@ -55,7 +55,8 @@ struct GuestChecked {
   }
 };
 
-// A guest rebooted, or was reset by its watchdog, within the same QEMU process.
+// A guest rebooted, or was reset by its watchdog, within the same QEMU process. It is also the log
+// entry for a guest that is not watched; the health status of a watched guest shows its reboots.
 struct GuestRebooted {
   VmId vm;
   std::string reason;

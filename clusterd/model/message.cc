@@ -66,6 +66,7 @@ auto vms(const DedupKey& by_type) {
       },
       [](const ReportDisks& b) { return row(logged, of_vm(disk_report, b.vm), b.vm); },
       [](const LocksReleased& b) { return row(logged, of_vm(lock_release, b.vm), b.vm); },
+      [](const GuestRebooted& b) { return row(logged, of_vm(reboot_report, b.vm), b.vm); },
       [](const ReportVm& b) { return row(logged, of_vm(vm_report, b.vm), b.vm); },
       [](const ReportAbsent& b) {
         return row(logged, of_vm(absence_report, b.vms.empty() ? VmId{} : *b.vms.begin()), kAny);

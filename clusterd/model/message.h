@@ -15,6 +15,7 @@
 #include "clusterd/model/disks.h"
 #include "clusterd/model/fencing.h"
 #include "clusterd/model/firmware.h"
+#include "clusterd/model/health.h"
 #include "clusterd/model/inventory.h"
 #include "clusterd/model/load.h"
 #include "clusterd/model/membership.h"
@@ -30,17 +31,19 @@
 namespace clusterd {
 
 // The index of an alternative is its tag on the wire and on disk, so append new types at the end.
-using Body = std::variant<
-    Hello, Ack, Snapshot, InstallView, Leave, SnapshotBarrier, Synced, Demote, Tick, ReportVm,
-    InventoryDone, StartVm, StopVm, OperatePower, VmOperationResult, PowerOperationResult,
-    ChangeConfiguration, VmCommandEntry, NodeCommandEntry, AcceptState, CommitView,
-    ClusterCommandEntry, FoundOff, NotifyFenced, MigrateVm, AdmitVm, Ping, ReportWatchdog,
-    WatchdogExpired, ReportStorage, CopyProgress, ReportResource, ReportFirmware, ReportReadiness,
-    ReportDisks, LocksReleased, ReportDevices, RestoreCommandEntry, BackupCommandEntry,
-    StartBackupJob, ReportBackupJob, EndBackupJob, ReportThawed, ShareReplication,
-    ReportSiteContact, ReportSiteSilent, ChangeReceivingNode, ReportPoints, ReportSiteTask,
-    AdvancePlan, SiteCommandEntry, ApplyOffer, ReportOfferStatus, ReportAfterStart, PairSiteEntry,
-    SiteTestCommand, StartSiteTest, ReportSiteTest, ShareLoad, ReportAbsent, ReportCalendar>;
+using Body =
+    std::variant<Hello, Ack, Snapshot, InstallView, Leave, SnapshotBarrier, Synced, Demote, Tick,
+                 ReportVm, InventoryDone, StartVm, StopVm, OperatePower, VmOperationResult,
+                 PowerOperationResult, ChangeConfiguration, VmCommandEntry, NodeCommandEntry,
+                 AcceptState, CommitView, ClusterCommandEntry, FoundOff, NotifyFenced, MigrateVm,
+                 AdmitVm, Ping, ReportWatchdog, WatchdogExpired, ReportStorage, CopyProgress,
+                 ReportResource, ReportFirmware, ReportReadiness, ReportDisks, LocksReleased,
+                 ReportDevices, RestoreCommandEntry, BackupCommandEntry, StartBackupJob,
+                 ReportBackupJob, EndBackupJob, ReportThawed, ShareReplication, ReportSiteContact,
+                 ReportSiteSilent, ChangeReceivingNode, ReportPoints, ReportSiteTask, AdvancePlan,
+                 SiteCommandEntry, ApplyOffer, ReportOfferStatus, ReportAfterStart, PairSiteEntry,
+                 SiteTestCommand, StartSiteTest, ReportSiteTest, ShareLoad, ReportAbsent,
+                 ReportCalendar, GuestRebooted>;
 
 struct Message {
   Epoch epoch;              // the sender's active epoch; an entry of another epoch is ignored (R4)
@@ -80,6 +83,7 @@ enum class DedupScope : std::uint8_t {
   resource_report,
   disk_report,
   lock_release,
+  reboot_report,
   backup_intent,
   backup_report,
   backup_result,

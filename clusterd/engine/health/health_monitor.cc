@@ -32,7 +32,7 @@ void HealthMonitor::on(StepContext& context, const GuestRepaired& event) {
 
 void HealthMonitor::on(StepContext& context, const GuestRebooted& event) {
   const auto found = watches_.find(event.vm);
-  if (found == watches_.end()) return;
+  if (found == watches_.end()) return log_reboot(context, event);
   GuestWatch& watch = found->second;
   watch.number = next_watch_++;  // discards the results of checks that began before the reboot
   record_reboot(watch, context.now());
@@ -40,6 +40,16 @@ void HealthMonitor::on(StepContext& context, const GuestRebooted& event) {
   std::string& reason = reboot_reasons_[event.vm];
   if (!event.reason.empty()) reason = event.reason;
   context.emit(WatchGuest{event.vm, watch.name, watch.number, watch.policy});
+}
+
+// One reboot causes several events, and a guest must not be able to flood the log. The entry is not
+// repeated if it is lost, because a reboot loop produces further ones.
+void HealthMonitor::log_reboot(StepContext& context, const GuestRebooted& event) {
+  constexpr Duration kRebootInterval{30000};
+  if (!context.synced() || !context.state().vms.contains(event.vm)) return;
+  std::erase_if(logged_reboots_,
+                [&](const auto& last) { return context.now() - last.second >= kRebootInterval; });
+  if (logged_reboots_.emplace(event.vm, context.now()).second) context.propose(event);
 }
 
 void HealthMonitor::on(StepContext&, const GuestResumed& event) {

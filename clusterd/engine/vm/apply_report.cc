@@ -122,6 +122,18 @@ std::optional<Notice> on(ApplyContext& entry, const ReportAbsent& body) {
   return std::nullopt;
 }
 
+std::optional<Notice> on(ApplyContext& entry, const GuestRebooted& body) {
+  const auto host = sending_member(entry);
+  if (!host) return notice::sender_not_member();
+  const auto found = entry.state.vms.find(body.vm);
+  if (found == entry.state.vms.end()) return notice::unknown_vm(body.vm.str());
+  const VmState& vm = found->second;
+  if (!vm.holders.contains(*host)) return {};  // the run has ended in the meantime
+  record(entry.state, EventKind::vm_rebooted, host->node, body.vm,
+         notice::vm_rebooting(vm.name, body.reason));
+  return {};
+}
+
 std::optional<Notice> on(ApplyContext& entry, const InventoryDone& body) {
   ClusterState& state = entry.state;
   if (!sending_member(entry)) return notice::sender_not_member();

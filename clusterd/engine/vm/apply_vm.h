@@ -11,6 +11,7 @@ namespace clusterd {
 
 [[nodiscard]] std::optional<Notice> on(ApplyContext& entry, const ReportVm& body);
 [[nodiscard]] std::optional<Notice> on(ApplyContext& entry, const ReportAbsent& body);
+[[nodiscard]] std::optional<Notice> on(ApplyContext& entry, const GuestRebooted& body);
 [[nodiscard]] std::optional<Notice> on(ApplyContext& entry, const InventoryDone& body);
 [[nodiscard]] std::optional<Notice> on(ApplyContext& entry, const StartVm& body);
 [[nodiscard]] std::optional<Notice> on(ApplyContext& entry, const StopVm& body);
