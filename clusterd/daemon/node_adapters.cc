@@ -8,6 +8,7 @@
 
 #include "clusterd/adapters/corosync/cmap_nodelist.h"
 #include "clusterd/adapters/corosync/corosync_settings.h"
+#include "clusterd/adapters/host/settings_file.h"
 #include "clusterd/adapters/host/virtual_machine.h"
 #include "clusterd/adapters/store/replay_guard.h"
 #include "clusterd/daemon/calendar_watch.h"
@@ -32,6 +33,7 @@ DiskWatcherOptions disk_options(const NodeSettings& settings, MetricsExporter& m
   DiskWatcherOptions options;
   options.uri = settings.libvirt_uri;
   options.detect_hung_io = settings.detect_hung_io;
+  options.exports_local_files = read_keys("/etc/libvirt/qemu.conf").contains("shared_filesystems");
   options.called = [&metrics](const char* function) { metrics.count_libvirt_call(function); };
   return options;
 }

@@ -61,10 +61,11 @@ struct DiskStatus {
   Duration lease{0};  // how long the lock would delay the next writer, from the host's failure
   std::optional<RbdClient> client{};
   std::string problem{};  // why the client is unidentified; empty while that may be temporary
+  bool local = false;     // a file on a local file system, so libvirt refuses a live migration
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.io, s.lock, s.lease, s.client, s.problem);
+    f(s.io, s.lock, s.lease, s.client, s.problem, s.local);
   }
   friend bool operator==(const DiskStatus&, const DiskStatus&) = default;
 };
@@ -77,10 +78,11 @@ struct ReportDisks {
   VmId vm;
   Generation generation;  // as given in WatchDisks
   DiskStatuses disks;
+  bool qemu_hung = false;  // QEMU's monitor does not reply, so the I/O status may be outdated
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.vm, s.generation, s.disks);
+    f(s.vm, s.generation, s.disks, s.qemu_hung);
   }
 };
 
@@ -106,10 +108,11 @@ struct VmDisks {
   OpId released_by;  // the start to which the last LocksReleased belongs
   ClusterTime released_at;
   std::string release_problem;
+  bool qemu_hung = false;  // see ReportDisks; current as long as `disks` is
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.host, s.generation, s.disks, s.released_by, s.released_at, s.release_problem);
+    f(s.host, s.generation, s.disks, s.released_by, s.released_at, s.release_problem, s.qemu_hung);
   }
   friend bool operator==(const VmDisks&, const VmDisks&) = default;
 };
@@ -118,11 +121,12 @@ struct VmDisks {
 struct WatchDisks {
   VmId vm;
   Generation generation;
-  DiskStatuses known;  // what the log has for this generation, from an earlier daemon
+  DiskStatuses known;      // what the log has for this generation, from an earlier daemon
+  bool qemu_hung = false;  // also from the log
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.vm, s.generation, s.known);
+    f(s.vm, s.generation, s.known, s.qemu_hung);
   }
 };
 

@@ -15,6 +15,10 @@ CLUSTERD_NOTICE(disk_io_hung, (vm, disk, node),
                 "{vm} waits for I/O on its disk {disk} that does not complete; check the storage "
                 "on {node}");
 CLUSTERD_NOTICE(disk_io_restored, (vm, disk), "The disk {disk} of {vm} works again");
+CLUSTERD_NOTICE(qemu_hung, (vm, node),
+                "The QEMU process of {vm} does not respond; check the process and its storage on "
+                "{node}");
+CLUSTERD_NOTICE(qemu_responds_again, (vm), "The QEMU process of {vm} responds again");
 CLUSTERD_NOTICE(rbd_lock_released, (vm, node, clients),
                 "{node} has blocklisted the Ceph client {clients} of the previous QEMU process of "
                 "{vm}, and removed its lock");

@@ -48,6 +48,19 @@ std::optional<std::uint64_t> read_writes(libvirt::Session& session, virDomainPtr
   return static_cast<std::uint64_t>(stats.wr_req);
 }
 
+std::optional<bool> is_monitor_hung(libvirt::Session& session, virDomainPtr domain,
+                                    Duration limit) {
+  virDomainControlInfo info{};
+  const int returned = session.call("virDomainGetControlInfo",
+                                    [&] { return virDomainGetControlInfo(domain, &info, 0); });
+  if (returned < 0) return std::nullopt;
+  if (info.state == VIR_DOMAIN_CONTROL_ERROR) {
+    return info.details == VIR_DOMAIN_CONTROL_ERROR_REASON_MONITOR;
+  }
+  return info.state == VIR_DOMAIN_CONTROL_OCCUPIED &&
+         info.stateTime >= static_cast<std::uint64_t>(limit.count());
+}
+
 std::vector<VirtioQueue> read_queues(libvirt::Session& session, virDomainPtr domain,
                                      const std::string& alias) {
   std::vector<VirtioQueue> queues;

@@ -12,10 +12,16 @@
 
 namespace clusterd::disks {
 
-// Returns the number of writes that have succeeded on the disk, or nullopt if libvirt fails.
+// Returns the number of writes that have succeeded on the disk, or nullopt if libvirt fails. An
+// empty `target` selects all disks.
 [[nodiscard]] std::optional<std::uint64_t> read_writes(libvirt::Session& session,
                                                        virDomainPtr domain,
                                                        const std::string& target);
+
+// Returns whether QEMU has left a command on its monitor without a reply for `limit`, or the
+// monitor has failed. Returns nullopt if libvirt fails. The call does not wait for QEMU.
+[[nodiscard]] std::optional<bool> is_monitor_hung(libvirt::Session& session, virDomainPtr domain,
+                                                  Duration limit);
 
 // Returns the queues of the virtio device `alias`. Returns none if the guest is not running,
 // because a paused guest keeps its requests, or if QEMU is older than 7.2. libvirt marks the domain

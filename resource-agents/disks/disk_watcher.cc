@@ -28,6 +28,7 @@ using libvirt::WorkKind;
 
 constexpr Duration kSampleInterval{30000};
 constexpr Duration kSuspectInterval{5000};  // also after a failed sample
+constexpr Duration kMonitorTimeout{15000};  // QEMU normally replies within milliseconds
 // One run of clusterd-rbd takes 0.15 s of processor time.
 constexpr Duration kInspectionInterval{15 * 60 * 1000};
 // An inspection that finds a problem is repeated after 2 s, 4 s and so on. The problem is reported
@@ -40,6 +41,7 @@ constexpr Duration kWorkTimeout{120000};
 constexpr WorkKind kRelease = WorkKind::start;
 constexpr WorkKind kInspection = WorkKind::dump;
 constexpr WorkKind kSample = WorkKind::faulty_guest;
+constexpr WorkKind kMonitorCheck = WorkKind::query;
 
 // Returns the next multiple of `interval`, so that the work for all VMs is done together.
 Clock::time_point next_multiple(Duration interval) {
@@ -76,7 +78,10 @@ struct WatchedVm {
   Digest xml;  // of the domain, when `disks` were read from it
   std::map<std::string, WatchedDisk> disks;
   std::set<std::string> unmatched_errors;  // aliases of disks that were not known yet
-  std::optional<DiskStatuses> posted;
+  bool sampling = false;                   // a sample is queued or running
+  bool checking_monitor = false;           // a check of this `run` is scheduled or running
+  bool qemu_hung = false;
+  std::optional<std::pair<DiskStatuses, bool>> posted;  // with `qemu_hung`
 };
 
 // One disk of one QEMU process.
@@ -111,6 +116,7 @@ class DiskWatcher::Core : public std::enable_shared_from_this<Core> {
     WatchedVm& watched = vms_[request.vm] = {};
     watched.generation = request.generation;
     watched.known = request.known;
+    watched.qemu_hung = request.qemu_hung;
     sample_now(request.vm, watched);
   }
 
@@ -165,15 +171,15 @@ class DiskWatcher::Core : public std::enable_shared_from_this<Core> {
   }
 
   void post_changes(VmId vm, WatchedVm& watched) {
-    DiskStatuses statuses;
+    DiskStatuses statuses = watched.known;  // empty once the disks have been read
     for (const auto& [target, disk] : watched.disks) {
       DiskStatus status = disk.status;
       status.io = disk.io.status();
       if (status != DiskStatus{}) statuses[target] = std::move(status);
     }
-    if (watched.posted == statuses) return;
-    watched.posted = statuses;
-    post(ReportDisks{vm, watched.generation, std::move(statuses)});
+    const std::pair current(statuses, watched.qemu_hung);
+    if (std::exchange(watched.posted, current) == current) return;
+    post(ReportDisks{vm, watched.generation, std::move(statuses), watched.qemu_hung});
   }
 
   WatchedVm* find(VmId vm, std::uint64_t run) {
@@ -191,7 +197,48 @@ class DiskWatcher::Core : public std::enable_shared_from_this<Core> {
 
   void sample_now(VmId vm, WatchedVm& watched) {
     watched.run = ++last_run_;
-    submit_sample(vm, watched.run);
+    watched.checking_monitor = false;
+    submit_sample(vm, watched);
+  }
+
+  void submit_sample(VmId vm, WatchedVm& watched) {
+    const auto core = shared_from_this();
+    const std::uint64_t run = watched.run;
+    const auto again = [core, vm, run](Duration interval) {
+      core->pool_.call_at(next_multiple(interval), [core, vm, run] {
+        const std::lock_guard lock(core->mutex_);
+        if (WatchedVm* current = core->find(vm, run)) core->submit_sample(vm, *current);
+      });
+    };
+    watched.sampling = true;
+    if (!std::exchange(watched.checking_monitor, true)) schedule_monitor_check(vm, run);
+    pool_.submit({kSample, vm, Clock::now() + kSampleInterval,
+                  [core, vm, run, again](Session& session, Ticket& ticket) {
+                    const Duration interval = core->sample(session, vm, run);
+                    if (!ticket.claim()) return;
+                    core->end_sample(vm, run);
+                    again(interval);
+                  },
+                  [again] { again(kSampleInterval); }});
+  }
+
+  // A late sample does not show that this VM's QEMU hangs: it may wait for a thread or for libvirt.
+  // So libvirt is queried for the state of the monitor until the sample ends and QEMU replies.
+  void schedule_monitor_check(VmId vm, std::uint64_t run) {
+    pool_.call_at(Clock::now() + kSuspectInterval, [core = shared_from_this(), vm, run] {
+      const std::lock_guard lock(core->mutex_);
+      WatchedVm* watched = core->find(vm, run);
+      if (watched == nullptr) return;
+      watched->checking_monitor = watched->sampling || watched->qemu_hung;
+      if (!watched->checking_monitor) return;
+      core->pool_.submit({kMonitorCheck, vm, Clock::now() + kSuspectInterval,
+                          [core, vm, run](Session& session, Ticket& ticket) {
+                            core->check_monitor(session, vm, run);
+                            (void)ticket.claim();
+                          },
+                          [] {}});  // the next check takes over
+      core->schedule_monitor_check(vm, run);
+    });
   }
 
   // Keeps what is known about the disks that QEMU has not opened again.
@@ -207,6 +254,7 @@ class DiskWatcher::Core : public std::enable_shared_from_this<Core> {
       disk = {one, disks::IoTracker(known.io)};
       if (const auto file = file_locks.find(one.target); file != file_locks.end()) {
         disk.status = {DiskIo::ok, file->second.lock, file->second.lease};
+        disk.status.local = file->second.local && !options_.exports_local_files;
       } else if (one.rbd) {
         const DiskStatus unidentified{DiskIo::ok, DiskLock::unidentified, kRbdLockTimeout};
         disk.status = known.client && known.client->disk == *one.rbd ? known : unidentified;
@@ -249,20 +297,21 @@ class DiskWatcher::Core : public std::enable_shared_from_this<Core> {
 
   // ---- These take the mutex, but never during a call to libvirt or to a storage. ----
 
-  void submit_sample(VmId vm, std::uint64_t run) {
-    const auto core = shared_from_this();
-    const auto again = [core, vm, run](Duration interval) {
-      core->pool_.call_at(next_multiple(interval), [core, vm, run] {
-        const std::lock_guard lock(core->mutex_);
-        if (core->find(vm, run) != nullptr) core->submit_sample(vm, run);
-      });
-    };
-    pool_.submit({kSample, vm, Clock::now() + kSampleInterval,
-                  [core, vm, run, again](Session& session, Ticket& ticket) {
-                    const Duration interval = core->sample(session, vm, run);
-                    if (ticket.claim()) again(interval);
-                  },
-                  [again] { again(kSampleInterval); }});
+  void end_sample(VmId vm, std::uint64_t run) {
+    const std::lock_guard lock(mutex_);
+    if (WatchedVm* watched = find(vm, run)) watched->sampling = false;
+  }
+
+  void check_monitor(Session& session, VmId vm, std::uint64_t run) {
+    if (!session.ensure(Clock::now() + kSuspectInterval)) return;
+    const libvirt::Domain domain = libvirt::find_domain(session, vm);
+    if (!domain) return;
+    const auto hung = disks::is_monitor_hung(session, domain.get(), kMonitorTimeout);
+    const std::lock_guard lock(mutex_);
+    WatchedVm* watched = find(vm, run);
+    if (watched == nullptr || !hung || *hung == watched->qemu_hung) return;
+    watched->qemu_hung = *hung;
+    post_changes(vm, *watched);
   }
 
   // Returns the current disks, or nullopt if libvirt fails or the watch has ended.
@@ -301,6 +350,8 @@ class DiskWatcher::Core : public std::enable_shared_from_this<Core> {
     const libvirt::Domain domain = libvirt::find_domain(session, vm);
     const auto current = domain ? refresh(session, domain.get(), vm, run) : std::nullopt;
     if (!current) return kSuspectInterval;
+    // Only a command shows whether QEMU hangs, so a VM without a writable disk receives one too.
+    if (current->empty()) (void)disks::read_writes(session, domain.get(), "");
     Duration interval = kSampleInterval;
     std::map<std::string, std::vector<disks::VirtioQueue>> queues;  // a controller has many disks
     for (const auto& [target, disk] : *current) {

@@ -25,6 +25,7 @@ struct DiskWatcherOptions {
   std::string rbd_program = installed_rbd_program();
   std::string secrets = "/etc/libvirt/secrets";
   bool detect_hung_io = true;
+  bool exports_local_files = false;  // qemu.conf has shared_filesystems, so no disk counts as local
   std::function<void(const char* function)> called;  // before each libvirt call, on any thread
 };
 

@@ -26,6 +26,10 @@ std::string unescape_path(std::string_view text) {
 
 FileLock lock_on(const std::string& type, const std::string& details) {
   const auto has = [&](const char* option) { return details.find(option) != details.npos; };
+  for (const char* local :
+       {"btrfs", "ext2", "ext3", "ext4", "f2fs", "overlay", "tmpfs", "xfs", "zfs"}) {
+    if (type == local) return {.local = true};
+  }
   if (type != "nfs" && type != "nfs4") return {};
   if (has(",nolock") || has("local_lock=all") || has("local_lock=posix")) return {};
   if (type == "nfs" && !has("vers=4")) return {DiskLock::permanent};

@@ -10,6 +10,7 @@ namespace clusterd::disks {
 struct FileLock {
   DiskLock lock = DiskLock::none;  // none, leased or permanent
   Duration lease{0};
+  bool local = false;  // the file system is of a type that only one host can mount
 
   friend bool operator==(const FileLock&, const FileLock&) = default;
 };

@@ -11,6 +11,7 @@ void DiskMonitor::on(StepContext&, const ReportDisks& event) {
   const auto watch = watches_.find(event.vm);
   if (watch == watches_.end() || watch->second.generation != event.generation) return;
   watch->second.observed = event.disks;
+  watch->second.qemu_hung = event.qemu_hung;
   unlogged_.add(event.vm);
 }
 
@@ -44,7 +45,8 @@ void DiskMonitor::update_watch(StepContext& context, const VmId& vm, Generation 
   if (!added && watch->second.generation == generation) return;
   watch->second = {generation, std::nullopt};
   releasing_.erase(vm);
-  context.emit(WatchDisks{vm, generation, current_disks(context.state(), vm)});
+  context.emit(WatchDisks{vm, generation, current_disks(context.state(), vm),
+                          is_qemu_hung(context.state(), vm)});
 }
 
 void DiskMonitor::report_statuses(StepContext& context, const VmId& vm) {
@@ -53,9 +55,10 @@ void DiskMonitor::report_statuses(StepContext& context, const VmId& vm) {
   if (!watch.observed) return;
   const auto logged = state.disks.find(vm);
   const bool nothing_logged = logged == state.disks.end() || logged->second.disks.empty();
-  if (nothing_logged && watch.observed->empty()) return;
-  if (!watch.observed->empty() && *watch.observed == current_disks(state, vm)) return;
-  context.propose(ReportDisks{vm, watch.generation, *watch.observed});
+  const bool disks_logged =
+      watch.observed->empty() ? nothing_logged : *watch.observed == current_disks(state, vm);
+  if (disks_logged && watch.qemu_hung == is_qemu_hung(state, vm)) return;
+  context.propose(ReportDisks{vm, watch.generation, *watch.observed, watch.qemu_hung});
   unlogged_.add(vm);
 }
 

@@ -28,10 +28,11 @@ class DiskMonitor {
   struct Watch {
     Generation generation;
     std::optional<DiskStatuses> observed;
+    bool qemu_hung = false;
 
     template <class Self, class F>
     static void fields(Self& s, F&& f) {
-      f(s.generation, s.observed);
+      f(s.generation, s.observed, s.qemu_hung);
     }
   };
 

@@ -46,6 +46,16 @@ DiskIo io_of(const DiskStatuses& disks, const std::string& name) {
   return found == disks.end() ? DiskIo::ok : found->second.io;
 }
 
+// Returns the record of the VM's current QEMU process, or nullptr if there is none.
+const VmDisks* current_record(const ClusterState& state, const VmId& id) {
+  const auto logged = state.disks.find(id);
+  if (logged == state.disks.end()) return nullptr;
+  const VmState& vm = state.vms.at(id);
+  const bool current =
+      logged->second.generation == vm.generation && active_on(vm) == logged->second.host;
+  return current ? &logged->second : nullptr;
+}
+
 }  // namespace
 
 std::optional<Notice> on(ApplyContext& entry, const ReportDisks& body) {
@@ -70,7 +80,14 @@ std::optional<Notice> on(ApplyContext& entry, const ReportDisks& body) {
     if (disk.io == DiskIo::ok || io_of(body.disks, name) != DiskIo::ok) continue;
     record(state, EventKind::storage, host->node, body.vm, notice::disk_io_restored(vm.name, name));
   }
+  if (body.qemu_hung != is_qemu_hung(state, body.vm)) {
+    record(state, body.qemu_hung ? EventKind::vm_unhealthy : EventKind::vm_healthy, host->node,
+           body.vm,
+           body.qemu_hung ? notice::qemu_hung(vm.name, node_name(state, host->node))
+                          : notice::qemu_responds_again(vm.name));
+  }
   VmDisks& logged = state.disks[body.vm];
+  logged.qemu_hung = body.qemu_hung;
   logged.host = *host;
   logged.generation = body.generation;
   logged.disks = body.disks;
@@ -112,12 +129,13 @@ bool may_report_disks(const VmState& vm, const NodeBoot& host) {
 
 const DiskStatuses& current_disks(const ClusterState& state, const VmId& id) {
   static const DiskStatuses kNone;
-  const auto logged = state.disks.find(id);
-  if (logged == state.disks.end()) return kNone;
-  const VmState& vm = state.vms.at(id);
-  const bool current =
-      logged->second.generation == vm.generation && active_on(vm) == logged->second.host;
-  return current ? logged->second.disks : kNone;
+  const VmDisks* logged = current_record(state, id);
+  return logged != nullptr ? logged->disks : kNone;
+}
+
+bool is_qemu_hung(const ClusterState& state, const VmId& id) {
+  const VmDisks* logged = current_record(state, id);
+  return logged != nullptr && logged->qemu_hung;
 }
 
 std::optional<Duration> lock_lease(const ClusterState& state, const VmId& id) {
@@ -143,9 +161,10 @@ void report_disks(const ClusterState& state, const VmId& id, ClusterTime now, Vm
   if (!failure.empty() && now - logged->second.released_at < kReleaseAlarm) {
     disks.lock_problems.push_back(notice::rbd_release_failed(report.name, failure));
   }
-  if (disks.io_problems.empty() || report.state != VmStatus::running) return;
-  report.health = Health::unhealthy;
   std::vector<Notice> reasons = disks.io_problems;
+  if (is_qemu_hung(state, id)) reasons.push_back(notice::qemu_hung(report.name, node));
+  if (reasons.empty() || report.state != VmStatus::running) return;
+  report.health = Health::unhealthy;
   if (report.reason) reasons.push_back(*report.reason);
   report.reason = reasons.size() == 1 ? reasons.front() : notice::several_reasons(reasons);
 }

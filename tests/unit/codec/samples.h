@@ -78,6 +78,13 @@ inline HostFacts sample_facts() {
   return facts;
 }
 
+inline std::vector<Message> sample_guest_messages(const VmId& vm, const OpId& op) {
+  return {
+      sample_of(ReportDisks{vm, Generation(6), {{"vda", {DiskIo::hung, DiskLock::denied}}}, true}),
+      sample_of(LocksReleased{vm, op, {"192.0.2.1:0/7"}, "Permission denied"}),
+      sample_of(GuestRebooted{vm, "its watchdog device triggered a reset"})};
+}
+
 inline std::vector<Message> sample_site_messages(const VmId& vm, const OpId& op) {
   return {sample_of(SiteTestCommand{{.plan = "shop", .keep = true}, 8}),
           sample_of(StartSiteTest{"shop"}),
@@ -181,9 +188,8 @@ inline std::vector<Message> sample_messages() {
           "too large",
           true}),
       sample_of(CopyProgress{op, vm, 1ULL << 30, 1ULL << 29}),
-      sample_of(ShareLoad{{120000, 0}, {500, 2048}, {{vm, {1900, 4096}}}}),
-      sample_of(ReportDisks{vm, Generation(6), {{"vda", {DiskIo::hung, DiskLock::denied}}}}),
-      sample_of(LocksReleased{vm, op, {"192.0.2.1:0/7"}, "Permission denied"})};
+      sample_of(ShareLoad{{120000, 0}, {500, 2048}, {{vm, {1900, 4096}}}})};
+  for (Message& message : sample_guest_messages(vm, op)) messages.push_back(std::move(message));
   for (Message& message : sample_site_messages(vm, op)) messages.push_back(std::move(message));
   return messages;
 }
