@@ -22,6 +22,14 @@ std::string format_open_operation(const Json& plan) {
   return open.is_null() ? "-" : fmt::format("{} ({})", field(open, "kind"), field(open, "phase"));
 }
 
+std::string format_plan_role(const Json& plan) {
+  const bool reachable = plan.at("peer_reachable").get<bool>();
+  const char* role = plan.at("role") != "owner" ? "standby for"
+                     : reachable                ? "replicated to"
+                                                : "not replicating to";
+  return fmt::format("{} {}{}", role, field(plan, "peer"), reachable ? "" : " (unreachable)");
+}
+
 std::string format_plan_test(const Json& plan) {
   if (plan.at("test_state").is_null()) return "see " + field(plan, "peer");
   const Json& last = plan.at("last_test");
@@ -144,9 +152,11 @@ std::string format_plan_summaries(const Json& status, bool colour) {
     });
     const std::string share = fmt::format("{} of {}", current, count_of(vms.size(), "VM"));
     text += fmt::format(
-        "Plan {}: {} {}, {} within the RPO{}. See `clusterctl site status`\n", field(plan, "name"),
-        plan.at("role") == "owner" ? "replicated to" : "standby for", field(plan, "peer"),
+        "Plan {}: {}, {} within the RPO{}{}. See `clusterctl site status`\n", field(plan, "name"),
+        format_plan_role(plan),
         colourize(share, Colour::yellow, colour && !plan.at("protected").get<bool>()),
+        plan.at("state") == yaml_value(ReplicaCondition::not_ready) ? ", not ready for a failover"
+                                                                    : "",
         plan.at("operation").is_null() ? "" : ", " + format_open_operation(plan));
   }
   return text;

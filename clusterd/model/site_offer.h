@@ -122,10 +122,12 @@ struct PlanRecords {
   std::map<std::string, OfferRecord> offers;    // by plan, at its recovery site
   std::map<std::string, OfferStatus> statuses;  // by plan, at its home site
   std::map<VmId, PendingAfterStart> after_start;
+  // By plan, at its home site: why a failback would not work. Valid while that site is the standby.
+  std::map<std::string, std::vector<Notice>> failback_problems{};
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.offers, s.statuses, s.after_start);
+    f(s.offers, s.statuses, s.after_start, s.failback_problems);
   }
   friend bool operator==(const PlanRecords&, const PlanRecords&) = default;
 };
@@ -145,10 +147,11 @@ struct ApplyOffer {
 struct ReportOfferStatus {
   std::string plan;
   OfferStatus status;
+  bool failback = false;  // `status.problems` are the home site's own; the rest is unused
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.plan, s.status);
+    f(s.plan, s.status, s.failback);
   }
 };
 

@@ -15,7 +15,7 @@ Tone replica_tone(const Json& replica) {
   using enum ReplicaCondition;
   if (is(ok)) return Tone::ok;
   if (is(copying) || is(switching)) return Tone::busy;
-  return is(unknown) ? Tone::warn : Tone::bad;
+  return is(unknown) || is(disconnected) ? Tone::warn : Tone::bad;
 }
 
 Json replica_view(const Json& replica) {
@@ -48,8 +48,10 @@ Json plan_test_view(const Json& plan) {
 
 std::string plan_role_text(const Json& plan) {
   return fmt::format("{} site {}, with an RPO of {}",
-                     plan.at("role") == "owner" ? "runs here and replicates to"
-                                                : "is on standby here and owned by",
+                     plan.at("role") != "owner" ? "is on standby here and owned by"
+                     : plan.at("peer_reachable") == true
+                         ? "runs here and replicates to"
+                         : "runs here and cannot replicate to the unreachable",
                      text_at(plan, "peer"), duration_text(plan.at("rpo_ms")));
 }
 

@@ -207,6 +207,8 @@ void update_plan_records(ClusterState& state, const Configuration& next) {
     const RecoveryPlan* plan = find_named(next.recovery_plans, status.first);
     return plan == nullptr || plan->site != before.recovery_plans.at(status.first).site;
   });
+  std::erase_if(records.failback_problems,
+                [&](const auto& plan) { return !next.recovery_plans.contains(plan.first); });
   std::erase_if(records.after_start, [&](const auto& pending) {
     const auto vm = state.vms.find(pending.first);
     return vm == state.vms.end() ||
@@ -234,6 +236,11 @@ std::optional<Notice> on(ApplyContext& entry, const ReportOfferStatus& body) {
   if (!sending_member(entry)) return notice::sender_not_member();
   const RecoveryPlan* plan = find_named(state.config.recovery_plans, body.plan);
   if (plan == nullptr) return notice::offer_outdated(body.plan);
+  if (body.failback) {
+    if (plan->received) return notice::offer_outdated(body.plan);
+    state.sites.records.failback_problems[body.plan] = body.status.problems;
+    return std::nullopt;
+  }
   if (!plan->received) {
     state.sites.records.statuses[body.plan] = body.status;
     return std::nullopt;

@@ -178,6 +178,12 @@ RecoveryPlanReport report_recovery_plan(const ClusterState& state, const LocalVi
     report.reason = replica_alarm(state, report);
   }
   report.problems = plan_problems(state, name);
+  if (report.state == ReplicaCondition::ok) {
+    const auto& failback = state.sites.records.failback_problems;
+    if (plan.home && !report.owner && failback.contains(name)) report.problems = failback.at(name);
+    if (!report.peer_reachable) report.state = ReplicaCondition::disconnected;
+    if (!report.problems.empty()) report.state = ReplicaCondition::not_ready;
+  }
   for (const auto& [id, member] : plan.vms) {
     if (auto error = after_start_problem(state, id)) report.after_start_errors.push_back(*error);
   }

@@ -149,21 +149,33 @@ PlanCheck check_plan(const ClusterState& state, const std::string& plan, Cluster
 
 void PlanAuditor::reconcile(StepContext& context) {
   const ClusterState& state = context.state();
-  const auto& offers = state.sites.records.offers;
-  if (offers.empty() || !context.is_coordinator() || state.position.index == audited_) return;
+  const PlanRecords& records = state.sites.records;
+  const auto is_standby = [](const auto& plan) { return !plan.second.is_owner(); };
+  if (std::ranges::none_of(state.sites.plans, is_standby)) return;
+  if (!context.is_coordinator() || state.position.index == audited_) return;
   if (context.now() < next_) return context.wake_at(next_);
   audited_ = state.position.index;
   next_ = context.now() + Duration(1000 + 20 * state.vms.size());
   std::map<std::string, std::map<std::string, FailoverFindings>> by_site;
-  for (const auto& [name, record] : offers) {
-    if (!record.status.accepted || owns_plan(state, name)) continue;
-    const auto [found, is_new] = by_site.try_emplace(record.site);
-    if (is_new) found->second = failover_findings(state, record.site, context.cluster_now());
-    OfferStatus status{record.status.offer, true, found->second[name].problems};
-    limit_notices(status.problems);
-    if (status.problems == record.status.problems) continue;
+  const auto audit = [&](ReportOfferStatus report, const std::string& site,
+                         const std::vector<Notice>& logged) {
+    const auto [found, is_new] = by_site.try_emplace(site);
+    if (is_new) found->second = failover_findings(state, site, context.cluster_now());
+    report.status.problems = found->second[report.plan].problems;
+    limit_notices(report.status.problems);
+    if (report.status.problems == logged) return;
     audited_ = {};  // until the entry has been applied
-    context.propose(ReportOfferStatus{name, std::move(status)});
+    context.propose(std::move(report));
+  };
+  for (const auto& [name, record] : records.offers) {
+    if (!record.status.accepted || owns_plan(state, name)) continue;
+    audit({name, {record.status.offer, true}}, record.site, record.status.problems);
+  }
+  for (const auto& [name, plan] : state.sites.plans) {
+    if (!plan.home || plan.is_owner() || !state.config.recovery_plans.contains(name)) continue;
+    const auto logged = records.failback_problems.find(name);
+    audit({name, {}, true}, plan.site,
+          logged == records.failback_problems.end() ? std::vector<Notice>() : logged->second);
   }
 }
 

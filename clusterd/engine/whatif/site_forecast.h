@@ -27,7 +27,8 @@ struct PlanCheck {
 [[nodiscard]] PlanCheck check_plan(const ClusterState& state, const std::string& plan,
                                    ClusterTime now);
 
-// On the coordinator of a recovery site, keeps OfferStatus::problems up to date.
+// On the coordinator of a standby site, keeps OfferStatus::problems and
+// PlanRecords::failback_problems up to date.
 class PlanAuditor {
  public:
   // Does nothing while the log is unchanged. The pause between two forecasts grows with their cost.

@@ -22,11 +22,15 @@ enum class ReplicaCondition : std::uint8_t {
   unknown,    // this node has no current report
   copying,    // the first recovery point is being transferred
   switching,  // the plan is moving to the other site
+  // The next two apply only to a plan, whose replicas are all `ok`.
+  not_ready,     // a failover would not work
+  disconnected,  // the other site is unreachable, so nothing is replicated
   ok,
 };
 constexpr auto yaml_values(ReplicaCondition) {
   return schema::values_up_to<ReplicaCondition::ok>("diverged", "missing", "late", "unknown",
-                                                    "copying", "switching", "ok");
+                                                    "copying", "switching", "not_ready",
+                                                    "disconnected", "ok");
 }
 
 struct ReplicaReport {
@@ -59,7 +63,7 @@ struct RecoveryPlanReport {
   bool peer_reachable = false;
   std::optional<Notice> blocked_by{};  // why the owner does not start the VMs (P1)
   Duration rpo{0};
-  ReplicaCondition state = ReplicaCondition::unknown;  // the worst of `vms`
+  ReplicaCondition state = ReplicaCondition::unknown;  // at best the worst of `vms`
   std::optional<Notice> reason{};                      // the alarm for that state
   std::string receiving_node{};                        // empty if this site has none
   std::optional<SiteOperationReport> operation{};
