@@ -12,17 +12,11 @@ namespace {
 enum class DomainOutput { xml, diff };
 
 int print_domain(const Options& options, const std::string& name, DomainOutput output) {
-  const ControlReply reply = send_request(options, ExportDomain{name});
-  if (reply.code != ReplyCode::done) return finish(options, reply);
-  ExportedDomain exported;
-  Reader reader(reply.payload);
-  reader.read(exported);
-  if (!reader.complete()) return reject(options, notice::ctl_reply_unreadable());
-  const auto running = domain::apply_changes(exported.declared, exported.changes);
-  if (!running) return reject(options, notice::ctl_vm_export_failed(name, running.error().message));
+  const auto fetched = fetch_vm_xml(options, name);
+  if (const auto* failed = std::get_if<ControlReply>(&fetched)) return finish(options, *failed);
+  const auto& xml = std::get<VmXml>(fetched);
   const bool is_diff = output == DomainOutput::diff;
-  const std::string text =
-      is_diff ? domain::xml_diff(exported.declared, running.value()) : running.value();
+  const std::string text = is_diff ? domain::xml_diff(xml.declared, xml.effective) : xml.effective;
   if (options.json) {
     print_json({{"vm", name}, {is_diff ? "diff" : "xml", text}});
   } else if (text.empty()) {
@@ -42,6 +36,17 @@ Command domain_command(const char* command, const char* help, DomainOutput outpu
 }
 
 }  // namespace
+
+std::variant<VmXml, ControlReply> fetch_vm_xml(const Options& options, const std::string& name) {
+  const ControlReply reply = send_request(options, ExportDomain{name});
+  if (reply.code != ReplyCode::done) return reply;
+  const auto exported = from_bytes<ExportedDomain>(reply.payload);
+  if (!exported) return ControlReply{ReplyCode::rejected, {notice::ctl_reply_unreadable()}};
+  const auto changed = domain::apply_changes(exported->declared, exported->changes);
+  if (changed) return VmXml{exported->declared, changed.value()};
+  return ControlReply{ReplyCode::rejected,
+                      {notice::ctl_vm_export_failed(name, changed.error().message)}};
+}
 
 Command vm_export_command() {
   return domain_command("export", "Print the domain XML with the changes made while the VM ran",

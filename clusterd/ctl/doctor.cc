@@ -6,7 +6,6 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <future>
 #include <map>
 
 #include "clusterd/adapters/corosync/corosync_settings.h"
@@ -23,7 +22,9 @@
 #include "clusterd/ctl/command.h"
 #include "clusterd/ctl/config_audit.h"
 #include "clusterd/ctl/corosync_conf.h"
+#include "clusterd/ctl/definition.h"
 #include "clusterd/ctl/format.h"
+#include "clusterd/domain/domain.h"
 #include "clusterd/model/api/names.h"
 #include "clusterd/model/config/resolve.h"
 #include "clusterd/model/cut_off.h"
@@ -33,6 +34,7 @@
 #include "clusterd/notices/daemon.h"
 #include "clusterd/notices/pairing.h"
 #include "clusterd/notices/readiness.h"
+#include "clusterd/notices/status.h"
 #include "resource-agents/backup/protocol/from_model.h"
 #include "resource-agents/backup/protocol/mover_process.h"
 #include "resource-agents/site/channel/channel.h"
@@ -251,6 +253,10 @@ void examine_node(const Json& node, Checks& checks) {
                  notice::doctor_heartbeats_missing(name, field(storage, "name"), missing));
     }
   }
+  // Only a declared node without a fence device raises this alarm.
+  if (!node.at("declared").get<bool>()) {
+    checks.add("cluster", CheckResult::problem, notice::alarm_no_fence_device(name));
+  }
   const Json& watchdog = node.at("watchdog");
   if (!watchdog.is_null() && watchdog.at("trusted").get<bool>() &&
       !watchdog.at("problem").is_null()) {
@@ -299,34 +305,40 @@ void examine_migration(const Json& status, const Configuration& config, NodeId s
     return resolve(config, vm.second).migration == MigrationPolicy::live;
   });
   if (!used || ::geteuid() != 0) return;
-  const MigrationTransport transport = config.cluster.migration.transport;
-  std::map<std::string, std::future<Status>> connections;
+  std::set<std::string> others;
   for (const Json& node : status.at("nodes")) {
-    const std::string name = field(node, "name");
-    const auto declared = config.nodes.find(name);
-    if (declared == config.nodes.end() || node.at("id") == self.value) continue;
-    if (field(node, "state") != name_of(NodeStatus::online)) continue;
-    const std::string& address = declared->second.address;
-    connections[name] = std::async(std::launch::async, check_libvirt_connection, transport,
-                                   address.empty() ? name : address);
+    if (node.at("id") == self.value || field(node, "state") != name_of(NodeStatus::online))
+      continue;
+    others.insert(field(node, "name"));
   }
-  if (transport == MigrationTransport::tls && !connections.empty()) {
-    if (const auto path = missing_certificate()) {
-      return checks.add("migration", CheckResult::warning,
-                        notice::doctor_migration_certificate_missing(*path));
+  const MigrationPaths paths = check_migration_paths(config, others);
+  if (!paths.reachable.empty()) {
+    checks.add("migration", CheckResult::ok, notice::doctor_migration_ok(paths.reachable));
+  }
+  for (const Notice& problem : paths.problems)
+    checks.add("migration", CheckResult::warning, problem);
+}
+
+// A disk that was switched or attached while its VM ran is not in the declared XML.
+void examine_disk_locks(const Options& options, const Json& vms, Configuration config,
+                        Checks& checks) {
+  for (const Json& vm : vms) {
+    const std::string name = field(vm, "name");
+    if (!config.vms.contains(name) || vm.at("definition").at("drift").empty()) continue;
+    const auto fetched = fetch_vm_xml(options, name);
+    if (const auto* failed = std::get_if<ControlReply>(&fetched)) {
+      checks.add("disks", CheckResult::warning,
+                 notice::doctor_locks_unchecked(name, failed->notices));
+      config.vms.erase(name);
+      continue;
     }
+    const std::string& xml = std::get<VmXml>(fetched).effective;
+    DomainFacts& facts = config.vms[name].domain = domain::read(xml).facts;
+    facts.xml = digest_of(std::string_view(xml));
+    config.domain_xml.insert_or_assign(facts.xml, CompressedText(xml));
   }
-  std::vector<std::string> reachable;
-  std::map<std::string, std::vector<std::string>> nodes_by_error;
-  for (auto& [name, connection] : connections) {
-    const Status connected = connection.get();
-    (connected ? reachable : nodes_by_error[connected.error().message]).push_back(name);
-  }
-  if (!reachable.empty())
-    checks.add("migration", CheckResult::ok, notice::doctor_migration_ok(reachable));
-  for (const auto& [error, nodes] : nodes_by_error) {
-    checks.add("migration", CheckResult::warning,
-               notice::doctor_migration_unreachable(nodes, error));
+  for (const LockFinding& finding : evaluate_disk_locks(read_disk_locks(), config)) {
+    checks.add("disks", finding.gap ? CheckResult::warning : CheckResult::ok, finding.notice);
   }
 }
 
@@ -397,9 +409,7 @@ void examine_configuration(const Options& options, const Json& status,
   }
   const auto& config = std::get<Configuration>(stored);
   examine_isolation(status, corosync, config.cluster.watchdog, checks);
-  for (const LockFinding& finding : evaluate_disk_locks(read_disk_locks(), config)) {
-    checks.add("disks", finding.gap ? CheckResult::warning : CheckResult::ok, finding.notice);
-  }
+  examine_disk_locks(options, status.at("vms"), config, checks);
   examine_migration(status, config, corosync.self, checks);
   for (const SharedTarget& shared : resolve_shared_targets(config)) {
     checks.add("fencing", CheckResult::problem, finding_of(shared).notice);

@@ -4,12 +4,15 @@
 
 #include <algorithm>
 #include <filesystem>
+#include <future>
+#include <map>
 #include <system_error>
 
 #include "clusterd/adapters/host/settings_file.h"
 #include "clusterd/adapters/process/tool.h"
 #include "clusterd/base/text.h"
 #include "clusterd/model/config/libvirt_uri.h"
+#include "clusterd/notices/ctl.h"
 
 namespace clusterd {
 namespace {
@@ -60,6 +63,32 @@ std::optional<std::string> missing_certificate(const std::string& etc) {
     if (!exists(folder + name)) return folder + name;
   }
   return std::nullopt;
+}
+
+MigrationPaths check_migration_paths(const Configuration& config,
+                                     const std::set<std::string>& targets) {
+  const MigrationTransport transport = config.cluster.migration.transport;
+  if (transport == MigrationTransport::tls && !targets.empty()) {
+    if (const auto path = missing_certificate()) {
+      return {{}, {notice::doctor_migration_certificate_missing(*path)}};
+    }
+  }
+  std::map<std::string, std::future<Status>> connections;
+  for (const auto& [name, node] : config.nodes) {
+    if (!targets.contains(name)) continue;
+    connections[name] = std::async(std::launch::async, check_libvirt_connection, transport,
+                                   node.address.empty() ? name : node.address);
+  }
+  MigrationPaths paths;
+  std::map<std::string, std::vector<std::string>> nodes_by_error;
+  for (auto& [name, connection] : connections) {
+    const Status connected = connection.get();
+    (connected ? paths.reachable : nodes_by_error[connected.error().message]).push_back(name);
+  }
+  for (const auto& [error, nodes] : nodes_by_error) {
+    paths.problems.push_back(notice::doctor_migration_unreachable(nodes, error));
+  }
+  return paths;
 }
 
 }  // namespace clusterd

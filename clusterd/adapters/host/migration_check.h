@@ -1,10 +1,13 @@
-// Checks the prerequisites of live migration for `clusterctl doctor`. The caller must be root,
-// because libvirtd uses root's certificates and SSH keys.
+// Checks the prerequisites of live migration for `doctor` and `node drain --dry-run`. The caller
+// must be root, because libvirtd uses root's certificates and SSH keys.
 #pragma once
 
 #include <optional>
+#include <set>
 #include <string>
+#include <vector>
 
+#include "clusterd/base/notice.h"
 #include "clusterd/base/result.h"
 #include "clusterd/model/config/declarations.h"
 
@@ -21,5 +24,15 @@ namespace clusterd {
 
 // Returns the first file in that folder that is missing, or nullopt.
 [[nodiscard]] std::optional<std::string> missing_certificate(const std::string& etc = "/etc");
+
+struct MigrationPaths {
+  std::vector<std::string> reachable;
+  std::vector<Notice> problems;
+};
+
+// Makes both checks for migrations from this host to the nodes `targets`, in parallel. Ignores a
+// node that is not declared.
+[[nodiscard]] MigrationPaths check_migration_paths(const Configuration& config,
+                                                   const std::set<std::string>& targets);
 
 }  // namespace clusterd
