@@ -85,6 +85,7 @@ Json json_of(const NodeReport& node) {
     devices.push_back({{"name", device.name},
                        {"power", name_of(device.power)},
                        {"verified", device.verified},
+                       {"fence_failed", device.fence_failed},
                        {"duration_ms", device.duration.count()},
                        {"unreachable_from", device.unreachable_from}});
   }
@@ -469,7 +470,8 @@ std::string to_json(const ForecastReport& report) {
                {"assumed", std::move(assumed)},
                {"reserve", json_of(report.reserve)},
                {"reserve_before", json_of(report.reserve_before)},
-               {"drain_rejected", notice_json(report.drain_rejected)}});
+               {"drain_rejected", notice_json(report.drain_rejected)},
+               {"drain_problems", notice_json(report.drain_problems)}});
 }
 
 std::string to_json(const RebalanceReport& report) {

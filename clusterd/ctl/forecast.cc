@@ -54,6 +54,11 @@ std::string format_feasibility(const Json& forecast, bool colour) {
                         field(limit, "reason"));
     if (guaranteed == 0) return text;
   }
+  if (const Json& problems = forecast.at("drain_problems"); !problems.empty()) {
+    text += failure("NOT FEASIBLE") + ": the drain would fail\n";
+    for (const Json& problem : problems) text += "  " + field(problem, "message") + "\n";
+    if (guaranteed == 0) return text;
+  }
   if (forecast.at("feasible").get<bool>()) {
     return text + colourize("Feasible", Colour::green, colour) +
            ": all guaranteed VMs can be placed\n";

@@ -1,8 +1,11 @@
 // `clusterctl node`.
 #include <fmt/core.h>
+#include <unistd.h>
 
 #include <utility>
 
+#include "clusterd/adapters/host/migration_check.h"
+#include "clusterd/codec/json_notice.h"
 #include "clusterd/ctl/command.h"
 #include "clusterd/ctl/forecast.h"
 #include "clusterd/ctl/format.h"
@@ -10,6 +13,8 @@
 #include "clusterd/ctl/setup.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/ctl_operator.h"
+#include "clusterd/notices/render.h"
+#include "clusterd/notices/whatif.h"
 
 namespace clusterd::ctl {
 namespace {
@@ -31,6 +36,24 @@ ControlReply command_each_node(const Options& options, NodeCommand request,
   return total;
 }
 
+// Checks the connections to the targets of the predicted migrations as `doctor` does. The daemon
+// does not know their state. Without root's keys they cannot be checked, which is reported.
+void add_transport_problems(const Options& options, Json& forecast) {
+  std::set<std::string> targets;
+  for (const Json& migration : forecast.at("migrations")) targets.insert(field(migration, "to"));
+  if (targets.empty()) return;
+  const auto stored = fetch_configuration(options);
+  const auto* config = std::get_if<Configuration>(&stored);
+  if (config == nullptr || ::geteuid() != 0) {
+    if (!options.json) print_text(render(notice::drain_transport_unchecked()) + "\n\n");
+    return;
+  }
+  for (const Notice& problem : check_migration_paths(*config, targets).problems) {
+    forecast.at("drain_problems").push_back(notice_json(problem));
+    forecast["feasible"] = false;
+  }
+}
+
 // Prints the forecast for the drain, and then drains the nodes.
 int drain_nodes(const Options& options, NodeCommand request, const std::set<std::string>& names,
                 bool dry_run) {
@@ -44,9 +67,14 @@ int drain_nodes(const Options& options, NodeCommand request, const std::set<std:
     Json forecast = Json::parse(predicted.payload);
     if (request.force) forecast["drain_rejected"] = nullptr;
     loses_quorum = !forecast.at("drain_rejected").is_null();
-    print_text(options.json ? predicted.payload + "\n"
-                            : format_forecast(forecast, options.terminal));
-    if (dry_run) return exit_code(predicted.code);
+    if (dry_run) add_transport_problems(options, forecast);
+    if (options.json) {
+      print_json(forecast);
+    } else {
+      print_text(format_forecast(forecast, options.terminal));
+    }
+    const bool succeeds = forecast.at("feasible").get<bool>() && !loses_quorum;
+    if (dry_run) return exit_code(succeeds ? ReplyCode::done : ReplyCode::rejected);
   }
   if (names.size() == 1) {
     request.name = *names.begin();
@@ -67,8 +95,8 @@ int drain_nodes(const Options& options, NodeCommand request, const std::set<std:
 int command_nodes(const Options& options, NodeCommand request, const NameSelection& selection,
                   bool dry_run) {
   const bool drains = request.kind == NodeCommandKind::drain;
-  // clusterd-drain.service omits the name during a host shutdown, where a forecast has no reader.
-  if (drains && !dry_run && !selection.is_set()) return run_command(options, request);
+  // clusterd-drain.service uses --this-node during a host shutdown, where a forecast has no reader.
+  if (request.this_node) return run_command(options, request);
   std::set<std::string> names = selection.names;
   if (names.size() != 1) {
     const auto selected = query_selected(options, Selectable::nodes, selection);
@@ -137,10 +165,14 @@ Commands node_commands() {
        send(NodeCommandKind::fence)},
       {"drain",
        "Put a node in maintenance mode and migrate its VMs to other nodes",
-       {{"name", &selection.names, "Names of one or more nodes (default: this node)"},
+       {{"name", &selection.names, "Names of one or more nodes"},
         selector_argument(selection),
         {"--until-boot", &request.until_boot, "End maintenance mode when the node has rebooted"},
         {"--dry-run", &dry_run, "Only show which VMs would leave and which would remain"},
+        {.name = "--this-node",
+         .target = &request.this_node,
+         .help = "Drain the node on which the daemon runs, instead of a named one",
+         .excludes = {"name", "--selector", "--dry-run"}},
         {"--no-wait", &no_wait, "Do not wait until the VMs have left"},
         {"--force", &request.force,
          "Drain even if powering off all drained nodes would lose quorum"},

@@ -48,8 +48,10 @@ std::string format_fence_methods(const Json& node) {
   std::string text;
   for (const Json& device : node.at("fence_devices")) {
     const bool verified = device.at("verified").get<bool>();
-    add_to_list(text, field(device, "name") + ":" + (verified ? "ok" : field(device, "power")),
-                " ");
+    const std::string state = device.value("fence_failed", false) ? "failed"
+                              : verified                          ? "ok"
+                                                                  : field(device, "power");
+    add_to_list(text, field(device, "name") + ":" + state, " ");
     for (const Json& other : device.at("unreachable_from")) {
       text += ",unreachable-from-" + other.get<std::string>();
     }

@@ -63,11 +63,14 @@ struct DeviceStatus {
   DeviceHistory history = DeviceHistory::none;
   FlatMap<NodeId, DisplayText> unreachable_from;  // nodes whose last query failed, with the error
   std::uint32_t recent_failures = 0;  // nodes added to `unreachable_from` since the last response
+  // Set if the last fence with this device did not end with "off": the status that it ended with.
+  // A reply to a query clears `unknown`, but not `on`. It does not affect the trust in "off".
+  std::optional<Power> failed_fence{};
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.boot, s.power, s.at, s.detail, s.query_duration, s.history, s.unreachable_from,
-      s.recent_failures);
+      s.recent_failures, s.failed_fence);
   }
   friend bool operator==(const DeviceStatus&, const DeviceStatus&) = default;
 };

@@ -39,6 +39,7 @@ CLUSTERD_NOTICE(node_never_seen, (),
                 "the node has never joined; start Corosync and clusterd there, or remove it from "
                 "corosync.conf");
 CLUSTERD_NOTICE(node_drained_and_empty, (), "drained; no VMs remain");
+CLUSTERD_NOTICE(node_drained_with_work, (work), "draining; waiting for {work}");
 CLUSTERD_NOTICE(node_drained_with_vms, (vms),
                 "draining; {vms:% VM remains|% VMs remain} (`clusterctl get vms` shows why)");
 CLUSTERD_NOTICE(node_in_quarantine, (remaining, failures),
@@ -180,6 +181,8 @@ CLUSTERD_NOTICE(alarm_device_reports_off, (device, node),
                 "Fence device {device} reports {node} as \"off\" although the node is running");
 CLUSTERD_NOTICE(alarm_device_not_responding, (device, node, error),
                 "Fence device {device} of {node} does not respond{error:?: %}");
+CLUSTERD_NOTICE(alarm_device_fence_failed, (device, node),
+                "Fence device {device} failed to power off {node} in its last fence");
 CLUSTERD_NOTICE(alarm_vm_duplicate, (vm, reason), "VM {vm} is {reason}");
 CLUSTERD_NOTICE(alarm_vm_held, (vm, reason), "VM {vm} is held: {reason}");
 CLUSTERD_NOTICE(alarm_vm_stuck, (vm, reason), "VM {vm} is stuck: {reason}");

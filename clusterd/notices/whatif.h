@@ -7,6 +7,19 @@ namespace clusterd::notice {
 
 CLUSTERD_NOTICE(death_assumed, (), "assumed for a forecast");
 
+// Why a drain would not empty its node.
+CLUSTERD_NOTICE(drain_disk_local, (vm, disk, node),
+                "{vm}: its disk {disk} is on a local file system of {node}, so libvirt refuses to "
+                "migrate it. Move the disk to shared storage");
+CLUSTERD_NOTICE(drain_target_unready, (vm, node, problems),
+                "{vm}: its target {node} is not ready: {problems}");
+CLUSTERD_NOTICE(drain_migrations_failed, (vm, count, cause),
+                "{vm}: its last {count} migrations failed: {cause}. If the cause is corrected, "
+                "verify that with `clusterctl vm migrate {vm}`");
+CLUSTERD_NOTICE(
+    drain_transport_unchecked, (),
+    "The connections for live migration were not checked. That requires root on a node");
+
 // Findings about the input of `clusterctl plan`.
 CLUSTERD_NOTICE(plan_nodes_only_in_status, (nodes, more),
                 "the saved status contains nodes that no file declares ({nodes}{more:? and % more}"

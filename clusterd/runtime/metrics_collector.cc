@@ -132,8 +132,8 @@ MetricsSnapshot snapshot_of(const ClusterState& state, const LocalView& local, C
       snapshot.storages.push_back({node.name, storage.name, !storage.lost});
     }
     for (const NodeReport::Device& device : node.fence_devices) {
-      snapshot.devices.push_back({node.name, device.name, device.verified, device.duration,
-                                  device.unreachable_from.size()});
+      snapshot.devices.push_back({node.name, device.name, device.verified && !device.fence_failed,
+                                  device.duration, device.unreachable_from.size()});
     }
   }
   for (const ResourceReport& resource : report.resources) {

@@ -47,6 +47,8 @@ constexpr Advice kAdvice[] = {
      "clusterctl fence-test {node}"},
     {"alarm_device_not_responding", "FenceDeviceBroken", "Test the fence devices",
      "clusterctl fence-test {node}"},
+    {"alarm_device_fence_failed", "FenceDeviceBroken", "Test the fence devices",
+     "clusterctl fence-test {node}"},
     {"alarm_pacemaker_running", "PacemakerRunning",
      "Only after Pacemaker is in maintenance mode, run on this node",
      "systemctl mask --now pacemaker"},

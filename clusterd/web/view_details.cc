@@ -100,6 +100,7 @@ std::pair<const char*, std::string> forecast_headline(const Json& forecast, bool
   if (const std::size_t staying = forecast.at("staying").size(); staying > 0) {
     return {"staying", vms(staying) + " would remain on a drained node"};
   }
+  if (!forecast.at("drain_problems").empty()) return {"drain_fails", "The drain would fail"};
   if (has_steps) return {"placed", "Every guaranteed VM would have a node"};
   return {"unaffected", "No VM would be affected"};
 }
@@ -125,6 +126,7 @@ Json forecast_view(const Json& forecast) {
           {"code", code},
           {"headline", headline},
           {"drain_rejected", forecast.at("drain_rejected")},
+          {"drain_problems", forecast.at("drain_problems")},
           {"blocked_by", forecast.at("blocked_by")},
           {"steps", steps},
           {"unplaced", unplaced_view(forecast.at("unplaced"))},

@@ -131,7 +131,11 @@ Json fence_device_view(Json device, bool current) {
   const std::string unreachable =
       joined(device.at("unreachable_from").get<std::vector<std::string>>());
   const bool works = device.at("power") == "on" && device.at("verified") && unreachable.empty();
-  device["tone"] = css_class(!current ? Tone::off : works ? Tone::ok : Tone::warn);
+  const bool failed = device.value("fence_failed", false);
+  device["tone"] = css_class(failed     ? Tone::bad
+                             : !current ? Tone::off
+                             : works    ? Tone::ok
+                                        : Tone::warn);
   device["unreachable"] = unreachable;
   device["took"] = device.at("duration_ms") == 0 ? "" : duration_text(device.at("duration_ms"));
   return device;

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "clusterd/base/overloaded.h"
+#include "clusterd/engine/admin/node_work.h"
 #include "clusterd/engine/backup/job_commands.h"
 #include "clusterd/engine/core/hold.h"
 #include "clusterd/engine/core/plan_queries.h"
@@ -22,6 +23,7 @@
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/requests.h"
 #include "clusterd/notices/restore.h"
+#include "clusterd/notices/scheduler.h"
 
 namespace clusterd {
 namespace {
@@ -228,39 +230,6 @@ WaitOutcome checks_outcome(const ClusterState& state) {
   return StillWaiting{notice::progress_resource_checks(checking)};
 }
 
-// Returns the VMs that run on the node and are not in `planned`. They would go down with it.
-std::vector<Notice> unplanned_vms(const ClusterState& state, NodeId node,
-                                  const std::set<VmId>& planned) {
-  std::vector<Notice> vms;
-  for (const auto& [id, vm] : state.vms.on(node)) {
-    const auto host = active_on(vm);
-    if (!host || host->node != node || planned.contains(id)) continue;
-    vms.push_back(vm.tombstone                             ? notice::remains_deleted(vm.name)
-                  : desired(vm) == DesiredState::unmanaged ? notice::remains_unmanaged(vm.name)
-                  : desired(vm) == DesiredState::stopped   ? notice::remains_stopping(vm.name)
-                                                         : notice::remains_not_migratable(vm.name));
-  }
-  for (const auto& [id, domain] : state.nodes.at(node).facts.undeclared) {
-    vms.push_back(notice::remains_undeclared(domain.name));
-  }
-  return vms;
-}
-
-// Returns the VMs that may be active on a node whose daemon is gone, so that a drain can neither
-// move them nor confirm that they have left.
-std::vector<Notice> unconfirmed_vms(const ClusterState& state, NodeId node) {
-  std::vector<Notice> vms;
-  if (synced_member(state, node) != nullptr) return vms;
-  for (const auto& [id, vm] : state.vms) {
-    const auto on_node = [&](const auto& holder) { return holder.first.node == node; };
-    if (std::ranges::any_of(vm.holders, on_node) ||
-        (vm.awaiting.contains(node) && may_run_unreported_vms(state, node))) {
-      vms.push_back(notice::remains_unconfirmed(vm.name));
-    }
-  }
-  return vms;
-}
-
 // The wait ends when no remaining VM can leave. It still succeeds if they stay for a reason of
 // their own, such as `migration: never`. It fails if no node can take one, or for unplanned_vms().
 WaitOutcome drain_outcome(const ClusterState& state, NodeId node, ClusterTime now) {
@@ -269,6 +238,7 @@ WaitOutcome drain_outcome(const ClusterState& state, NodeId node, ClusterTime no
   std::vector<std::string> leaving;
   std::vector<Notice> remaining;
   bool blocked = false;
+  std::optional<Notice> failing;
   std::set<VmId> planned;
   for (const auto& [id, vm] : state.vms.in(VmSet::busy)) {
     // A VM that has left the node is still in transit until it runs elsewhere.
@@ -295,6 +265,9 @@ WaitOutcome drain_outcome(const ClusterState& state, NodeId node, ClusterTime no
       remaining.push_back(notice::remains_no_target(vm, describe(state, *none)));
     } else {
       leaving.push_back(vm);
+      if (const auto& problem = state.vms.at(relocation.vm).migration.problem) {
+        failing = notice::remains_no_target(vm, notice::relocation_backoff(problem));
+      }
     }
   }
   for (Notice& vm : unplanned_vms(state, node, planned)) {
@@ -307,11 +280,16 @@ WaitOutcome drain_outcome(const ClusterState& state, NodeId node, ClusterTime no
   if (leaving.empty() && remaining.empty()) leaving = releases.stopping;
   if (!leaving.empty()) {
     if (auto disarmed = disarm_notice(state)) return failure_reply(std::move(*disarmed));
-    return StillWaiting{notice::progress_drain(name, leaving)};
+    const Notice progress = notice::progress_drain(name, leaving);
+    return StillWaiting{failing ? notice::progress_drain_failing(progress, *failing) : progress};
   }
   if (const auto unconfirmed = unconfirmed_vms(state, node); !blocked && !unconfirmed.empty()) {
     return failure_reply(notice::reply_drain_partial(name, unconfirmed));
   }
+  const NodeWork work = work_on(state, node);
+  if (!work.ending.empty()) return StillWaiting{notice::progress_drain_work(name, work.ending)};
+  remaining.insert(remaining.end(), work.kept.begin(), work.kept.end());
+  blocked = blocked || !work.kept.empty();
   if (remaining.empty()) return done_reply(notice::reply_drain_done(name));
   return (blocked ? failure_reply : done_reply)(notice::reply_drain_partial(name, remaining));
 }
@@ -384,6 +362,36 @@ WaitOutcome evaluate_wait(const ClusterState& state, const WaitCondition& condit
                    return shutdown_outcome(state);
                  }},
       condition);
+}
+
+std::vector<Notice> unplanned_vms(const ClusterState& state, NodeId node,
+                                  const std::set<VmId>& planned) {
+  std::vector<Notice> vms;
+  for (const auto& [id, vm] : state.vms.on(node)) {
+    const auto host = active_on(vm);
+    if (!host || host->node != node || planned.contains(id)) continue;
+    vms.push_back(vm.tombstone                             ? notice::remains_deleted(vm.name)
+                  : desired(vm) == DesiredState::unmanaged ? notice::remains_unmanaged(vm.name)
+                  : desired(vm) == DesiredState::stopped   ? notice::remains_stopping(vm.name)
+                                                         : notice::remains_not_migratable(vm.name));
+  }
+  for (const auto& [id, domain] : state.nodes.at(node).facts.undeclared) {
+    vms.push_back(notice::remains_undeclared(domain.name));
+  }
+  return vms;
+}
+
+std::vector<Notice> unconfirmed_vms(const ClusterState& state, NodeId node) {
+  std::vector<Notice> vms;
+  if (synced_member(state, node) != nullptr) return vms;
+  for (const auto& [id, vm] : state.vms) {
+    const auto on_node = [&](const auto& holder) { return holder.first.node == node; };
+    if (std::ranges::any_of(vm.holders, on_node) ||
+        (vm.awaiting.contains(node) && may_run_unreported_vms(state, node))) {
+      vms.push_back(notice::remains_unconfirmed(vm.name));
+    }
+  }
+  return vms;
 }
 
 }  // namespace clusterd

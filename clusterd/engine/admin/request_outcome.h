@@ -114,4 +114,12 @@ using WaitOutcome = std::variant<StillWaiting, ControlReply>;
 [[nodiscard]] WaitOutcome evaluate_wait(const ClusterState& state, const WaitCondition& condition,
                                         ClusterTime now, LogIndex& checked);
 
+// Returns a notice for each VM or undeclared domain that runs on the node and is not in `planned`.
+// They would go down with it.
+[[nodiscard]] std::vector<Notice> unplanned_vms(const ClusterState& state, NodeId node,
+                                                const std::set<VmId>& planned);
+// Returns the VMs that may be active on a node whose daemon is gone, so that a drain can neither
+// move them nor confirm that they have left.
+[[nodiscard]] std::vector<Notice> unconfirmed_vms(const ClusterState& state, NodeId node);
+
 }  // namespace clusterd

@@ -264,7 +264,7 @@ void RequestTracker::request_node(StepContext& context, const ClientRequest& eve
                                   const NodeCommand& request) {
   const ClusterState& state = context.state();
   const auto node =
-      request.name.empty() ? std::optional(context.self().node) : node_by_name(state, request.name);
+      request.this_node ? std::optional(context.self().node) : node_by_name(state, request.name);
   if (!node || !state.nodes.contains(*node)) {
     return reject_request(context, event.client, unknown_node_notice(state, request.name));
   }

@@ -194,6 +194,7 @@ void close_fence(ApplyContext& entry, const PowerOperationResult& body, NodeStat
   ClusterState& state = entry.state;
   const std::string name = node_name(state, target.node);
   const bool off = body.outcome == Outcome::done && all_off(body);
+  record_fence_statuses(node, body.statuses);
   std::optional<Notice> problem;
   if (!off) {
     problem = body.detail.empty() ? body.reason.value_or(notice::fence_off_not_reported())
@@ -264,6 +265,7 @@ void record_query_success(NodeState& node, NodeId executor, DeviceStatus& known)
     known.unreachable_from.clear();
   }
   known.recent_failures = 0;
+  if (known.failed_fence == Power::unknown) known.failed_fence.reset();
 }
 
 // Records the status that a device reported for a member.

@@ -20,7 +20,8 @@ struct DueQuery {
 // Returns when the device must be queried again. `executors` members are able to query it.
 ClusterTime next_query_time(const ClusterState& state, const NodeState& node,
                             const DeviceStatus& device, std::size_t executors) {
-  if (device.power != Power::on) return device.at + kUnverifiedInterval;
+  if (device.power != Power::on || device.failed_fence == Power::unknown)
+    return device.at + kUnverifiedInterval;
   const Duration interval = state.config.cluster.timers.fence_monitor_interval;
   const bool all_reach_it =
       device.unreachable_from.empty() && node.devices_polled_at.size() >= executors;
@@ -141,6 +142,15 @@ std::vector<NodeId> fence_executors(const ClusterState& state, NodeId target) {
   };
   std::stable_partition(able.begin(), able.end(), reaches_all);
   return able;
+}
+
+void record_fence_statuses(NodeState& node, const std::map<std::string, Power>& statuses) {
+  for (auto& [device, known] : node.device_status) {
+    const auto status = statuses.find(device);
+    if (status == statuses.end()) continue;
+    known.failed_fence = status->second;
+    if (status->second == Power::off) known.failed_fence.reset();
+  }
 }
 
 void plan_device_monitoring(const ClusterState& state, ClusterTime now, bool busy,

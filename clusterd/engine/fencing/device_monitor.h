@@ -21,4 +21,7 @@ namespace clusterd {
 // queried.
 void plan_device_monitoring(const ClusterState& state, ClusterTime now, bool busy, PowerPlan& plan);
 
+// Updates DeviceStatus::failed_fence from the final statuses of a fence of the node.
+void record_fence_statuses(NodeState& node, const std::map<std::string, Power>& statuses);
+
 }  // namespace clusterd

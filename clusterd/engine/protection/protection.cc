@@ -15,6 +15,7 @@ bool can_fence_by_device(const ClusterState& state, NodeId id, std::optional<Nod
   const auto usable = [&](const std::vector<std::string>& level) {
     return !level.empty() && std::all_of(level.begin(), level.end(), [&](const auto& device) {
       return is_device_verified(node, device, node.boot) &&
+             !node.device_status.at(device).failed_fence &&
              !(executor && node.device_status.at(device).unreachable_from.contains(*executor));
     });
   };

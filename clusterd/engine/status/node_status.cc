@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "clusterd/engine/admin/node_work.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/core/upgrade.h"
 #include "clusterd/engine/fencing/daemon_down.h"
@@ -25,7 +26,11 @@ Notice drain_progress(const ClusterState& state, NodeId id) {
     return std::any_of(vm.second.holders.begin(), vm.second.holders.end(),
                        [&](const auto& holder) { return holder.first.node == id; });
   });
-  return vms == 0 ? notice::node_drained_and_empty() : notice::node_drained_with_vms(vms);
+  if (vms > 0) return notice::node_drained_with_vms(vms);
+  const NodeWork work = work_on(state, id);
+  if (!work.ending.empty()) return notice::node_drained_with_work(work.ending);
+  if (!work.kept.empty()) return notice::node_drained_with_work(work.kept);
+  return notice::node_drained_and_empty();
 }
 
 NodeCondition member_condition(const ClusterState& state, NodeId id, const Member& member,
@@ -98,6 +103,8 @@ NodeReport::Device report_device(const ClusterState& state, const NodeState& nod
   const DeviceStatus& status = found->second;
   NodeReport::Device report{name, status.power, is_device_verified(node, name, node.boot),
                             status.query_duration};
+  report.fence_failed = status.failed_fence.has_value();
+  report.power = status.failed_fence.value_or(status.power);
   for (const auto& [from, error] : status.unreachable_from) {
     if (is_path_broken(state, status, from))
       report.unreachable_from.push_back(node_name(state, from));

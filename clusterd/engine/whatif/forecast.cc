@@ -4,18 +4,23 @@
 #include <map>
 
 #include "clusterd/base/text.h"
+#include "clusterd/engine/admin/request_outcome.h"
 #include "clusterd/engine/core/node_lifecycle.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/definition/devices.h"
+#include "clusterd/engine/disks/disk_state.h"
 #include "clusterd/engine/fencing/apply_fencing.h"
 #include "clusterd/engine/log/apply.h"
 #include "clusterd/engine/protection/protection.h"
 #include "clusterd/engine/protection/tolerance.h"
+#include "clusterd/engine/readiness/needs.h"
 #include "clusterd/engine/repair/repair_status.h"
 #include "clusterd/engine/resources/holders.h"
 #include "clusterd/engine/scheduler/make_room.h"
 #include "clusterd/engine/scheduler/plan_vms.h"
 #include "clusterd/model/config/labels.h"
+#include "clusterd/notices/disks.h"
+#include "clusterd/notices/requests.h"
 #include "clusterd/notices/scheduler.h"
 #include "clusterd/notices/whatif.h"
 
@@ -63,6 +68,7 @@ class Projection {
   }
 
   void drain(const FlatSet<NodeId>& nodes) {
+    drained_ = nodes;
     drain_rejected_ = drain_blocker(state_, nodes);
     for (const NodeId& id : nodes) {
       const auto found = state_.nodes.find(id);
@@ -107,6 +113,7 @@ class Projection {
     result.violations = report_violations(state_, plan_);
     result.staying = std::move(plan_.relocations);  // only the impossible ones are left
     std::erase_if(result.staying, [](auto& one) { return one.cause == Cause::placement_rule; });
+    collect_drain_problems(result);
     const Capacity capacity(state_);
     for (const auto& [id, node] : state_.nodes) {
       const NodeCapacity room = capacity.of(id);
@@ -225,7 +232,51 @@ class Projection {
   // Bypasses apply(), whose checks take O(VMs) for each start and repeat those of the planner.
   void start(const VmId& id, NodeId node) { arrive(id, node, ActionKind::start); }
 
+  // Returns why the migration is expected to fail. The planner attempts it nevertheless.
+  [[nodiscard]] std::optional<Notice> migration_problem(const Relocation& relocation,
+                                                        NodeId to) const {
+    const VmState& vm = state_.vms.at(relocation.vm);
+    for (const auto& [name, disk] : current_disks(state_, relocation.vm)) {
+      if (!disk.local) continue;
+      return notice::drain_disk_local(vm.name, name, node_name(state_, relocation.from.node));
+    }
+    if (is_qemu_hung(state_, relocation.vm)) {
+      return notice::qemu_hung(vm.name, node_name(state_, relocation.from.node));
+    }
+    if (readiness_on(vm, to) >= Readiness::failed) {
+      return notice::drain_target_unready(vm.name, node_name(state_, to),
+                                          describe_problems(state_, vm, to));
+    }
+    // A single failure may have been a cancellation, or the fault of a target that is gone.
+    if (vm.migration.failed < 2) return std::nullopt;
+    return notice::drain_migrations_failed(vm.name, vm.migration.failed, vm.migration.problem);
+  }
+
+  // A VM with `migration: never` remains by the operator's choice, which is no problem.
+  void collect_drain_problems(Forecast& result) {
+    result.drain_problems = std::move(drain_problems_);
+    std::set<VmId> planned;
+    for (const Relocation& one : result.staying) {
+      planned.insert(one.vm);
+      const auto* none = std::get_if<NoCandidate>(&one.result);
+      if (none == nullptr || !drained_.contains(one.from.node)) continue;
+      if (none->reason == notice::relocation_forbidden()) continue;
+      result.drain_problems.push_back(
+          notice::remains_no_target(state_.vms.at(one.vm).name, describe(state_, *none)));
+    }
+    for (const NodeId node : drained_) {
+      if (!state_.nodes.contains(node)) continue;
+      const auto vms = synced_member(state_, node) != nullptr ? unplanned_vms(state_, node, planned)
+                                                              : unconfirmed_vms(state_, node);
+      result.drain_problems.insert(result.drain_problems.end(), vms.begin(), vms.end());
+    }
+    if (!result.drain_problems.empty()) result.feasible = false;
+  }
+
   void migrate(const Relocation& relocation, NodeId to) {
+    if (drained_.contains(relocation.from.node)) {
+      if (auto problem = migration_problem(relocation, to)) drain_problems_.push_back(*problem);
+    }
     migrations_.push_back({state_.vms.at(relocation.vm).name,
                            node_name(state_, relocation.from.node), node_name(state_, to),
                            relocation.cause});
@@ -304,6 +355,8 @@ class Projection {
   std::optional<OpId> untrusted_after_;  // this and `disarm_` are restored in result()
   std::optional<Disarm> disarm_;
   FlatSet<NodeId> unconfirmed_;
+  FlatSet<NodeId> drained_;
+  std::vector<Notice> drain_problems_;
   VmPlan plan_;
   std::map<VmId, NodeId> origin_;
   std::vector<PlannedAction> actions_;
@@ -405,6 +458,7 @@ ForecastReport report_forecast(const ClusterState& state, const Forecast& foreca
   ForecastReport report;
   report.feasible = forecast.feasible;
   report.drain_rejected = forecast.drain_rejected;
+  report.drain_problems = forecast.drain_problems;
   report.migrations = forecast.migrations;
   report.violations = forecast.violations;
   for (const PlannedAction& action : forecast.actions) {

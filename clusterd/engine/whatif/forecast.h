@@ -42,6 +42,7 @@ struct Forecast {
   std::vector<Unplaced> unplaced;        // the most important first, then those with unsafe disks
   std::vector<Relocation> staying;       // VMs that would remain on a drained node
   std::optional<Notice> drain_rejected;  // the result of drain_blocker()
+  std::vector<Notice> drain_problems;    // why the drain would fail; any makes it infeasible
   std::vector<NodeId> degraded;          // nodes that would run on degraded_memory
   Reserve reserve;                       // after all actions
   ClusterState after;                    // after all actions
@@ -56,7 +57,8 @@ struct Forecast {
 
 // Returns the forecast if the nodes `down` fail at once and are confirmed dead, and the nodes
 // `drained` are drained. Unknown and dead nodes are ignored. All fences and operations are assumed
-// to succeed. Temporary blockers are ignored: back-offs, start_after, parallel_starts_per_node,
+// to succeed, but `drain_problems` lists the migrations of the drain that are known to fail.
+// Temporary blockers are ignored: back-offs, start_after, parallel_starts_per_node,
 // post_fence_delay, a missing quorum and `disarm`. Costs a copy of the state, usually two to four
 // calls of plan_vms(), and one of reserve_of().
 [[nodiscard]] Forecast forecast(const ClusterState& state, const FlatSet<NodeId>& down,

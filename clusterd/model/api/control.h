@@ -105,15 +105,16 @@ struct VmCommand {
   }
 };
 struct NodeCommand {
-  std::string name;  // empty: the local node
+  std::string name;
   NodeCommandKind kind = NodeCommandKind::fence;
   bool force = false;
   bool wait = false;        // drain: reply when every VM that can leave has left
   bool until_boot = false;  // drain: end the drain when the node has rebooted
   std::string reason;       // for the history; may be empty
+  bool this_node = false;   // the command applies to the node that receives it, instead of `name`
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.name, s.kind, s.force, s.wait, s.until_boot, s.reason);
+    f(s.name, s.kind, s.force, s.wait, s.until_boot, s.reason, s.this_node);
   }
 };
 struct ClusterCommand {

@@ -110,6 +110,7 @@ struct NodeReport {
     bool verified = false;  // it reported "on" during this boot, so "off" confirms a fence (R17)
     Duration duration{0};   // of the last status query; 0 if there was none
     std::vector<std::string> unreachable_from;  // nodes that get no reply, while others do
+    bool fence_failed = false;                  // its last fence did not end with "off"
   };
   std::vector<Device> fence_devices;
   std::string cpu_vendor;  // the three CPU fields are empty if unknown
@@ -378,7 +379,7 @@ constexpr ActionKind enum_last(ActionKind) {
 
 // The result of `plan` and `what-if`.
 struct ForecastReport {
-  bool feasible = true;  // every guaranteed VM has a node
+  bool feasible = true;  // every guaranteed VM has a node, and no drain would fail
   struct Action {
     std::string vm;
     ActionKind action = ActionKind::start;
@@ -412,6 +413,7 @@ struct ForecastReport {
   };
   std::vector<Staying> staying;  // VMs that would remain on a drained node
   std::optional<Notice> drain_rejected;
+  std::vector<Notice> drain_problems;  // why the drain would fail; any makes the result infeasible
   std::optional<ReserveReport> reserve_before;
   std::optional<ReserveReport> reserve;     // after all actions
   std::vector<MigrationReport> migrations;  // the live migrations among the actions, in order

@@ -34,9 +34,9 @@ Json status_of(Json vms) {
 
 Json empty_forecast() {
   const Json none = Json::array();
-  return {{"feasible", true},   {"actions", none},          {"staying", none},
-          {"unplaced", none},   {"unrecovered", none},      {"blocked_by", nullptr},
-          {"reserve", nullptr}, {"drain_rejected", nullptr}};
+  return {{"drain_problems", none}, {"feasible", true},   {"actions", none},
+          {"staying", none},        {"unplaced", none},   {"unrecovered", none},
+          {"blocked_by", nullptr},  {"reserve", nullptr}, {"drain_rejected", nullptr}};
 }
 
 // Returns [count, state, reason] for each group of the first node.

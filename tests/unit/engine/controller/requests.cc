@@ -168,7 +168,8 @@ TEST_CASE_METHOD(ControllerBench,
                  "controller: a client waits for a drain until the node is undrained") {
   const ControlReply& reply = request(kDrain);
   CHECK(reply.notices == Notices{notice::progress_drain("n2", std::vector<std::string>{"web"})});
-  request(NodeCommand{"", NodeCommandKind::undrain}, n2);  // an empty name means the local node
+  CHECK(request(NodeCommand{"", NodeCommandKind::undrain}, n2).code == ReplyCode::rejected);
+  request(NodeCommand{.kind = NodeCommandKind::undrain, .this_node = true}, n2);
   CHECK(reply.notices == Notices{notice::reply_drain_superseded("n2")});
 }
 

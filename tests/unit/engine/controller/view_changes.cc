@@ -159,7 +159,8 @@ TEST_CASE_METHOD(ControllerBench,
                  "controller: no cluster is created for a client that has disconnected") {
   for (const NodeId id : group) start(id, ClusterState{});
   form({n1, n2, n3});
-  CHECK(request(NodeCommand{"", NodeCommandKind::drain}).code == ReplyCode::rejected);
+  CHECK(request(NodeCommand{.kind = NodeCommandKind::drain, .this_node = true}).code ==
+        ReplyCode::rejected);
   const bool gone = GENERATE(true, false);
   step(n1, ClientRequest{ClientId(1), InitCluster{"new"}, "root"});
   post(n1, ClientGone{ClientId(gone ? 1 : 2)});
