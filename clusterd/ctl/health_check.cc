@@ -25,6 +25,7 @@ constexpr std::size_t kMaxPluginLines = 20;  // monitoring systems cut off long 
 // A unit test compares this list with etc/prometheus/clusterd.rules.yml.
 constexpr std::string_view kCriticalAlarms[] = {"after_start_failed",
                                                 "alarm_device_not_responding",
+                                                "alarm_device_fence_failed",
                                                 "alarm_device_reports_off",
                                                 "alarm_device_untrusted",
                                                 "alarm_node_daemon_down",

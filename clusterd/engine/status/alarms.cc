@@ -102,7 +102,7 @@ void add_device_alarms(const ClusterState& state, const NodeState& node, bool is
       alarms.push_back(notice::alarm_device_reports_off(device, node.name));
     } else if (is_member && status.power == Power::unknown) {
       alarms.push_back(notice::alarm_device_not_responding(device, node.name, status.detail));
-    } else if (is_member && status.failed_fence) {
+    } else if (is_member && status.boot == node.boot && status.failed_fence) {
       alarms.push_back(notice::alarm_device_fence_failed(device, node.name));
     }
   }

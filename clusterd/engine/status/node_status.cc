@@ -103,8 +103,8 @@ NodeReport::Device report_device(const ClusterState& state, const NodeState& nod
   const DeviceStatus& status = found->second;
   NodeReport::Device report{name, status.power, is_device_verified(node, name, node.boot),
                             status.query_duration};
-  report.fence_failed = status.failed_fence.has_value();
-  report.power = status.failed_fence.value_or(status.power);
+  report.fence_failed = status.boot == node.boot && status.failed_fence;
+  if (report.fence_failed) report.power = *status.failed_fence;
   for (const auto& [from, error] : status.unreachable_from) {
     if (is_path_broken(state, status, from))
       report.unreachable_from.push_back(node_name(state, from));
