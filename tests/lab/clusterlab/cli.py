@@ -207,6 +207,7 @@ def do_declare(options):
     path = declarations.write(
         cluster.topology, options.out, workers=workers, backup=options.backup,
         vms_per_node=options.vms_per_node, after_fence=options.after_fence,
+        migration=declarations.MIGRATION,
     )
     print(path)
 

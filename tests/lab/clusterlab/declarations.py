@@ -10,6 +10,7 @@ from .system import write_file
 
 STARTUP_WAIT = "20s"
 HOST_RESERVED_MIB = 64
+MIGRATION = "{ transport: tcp }"  # the nodes of a lab have no certificates
 
 
 def plan_guests(topology, workers, vms_per_node, migratable=False):

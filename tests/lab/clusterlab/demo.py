@@ -7,6 +7,7 @@ import time
 
 from . import capabilities
 from .cluster import Cluster, down
+from .declarations import MIGRATION
 from .notices import select
 from .sites import PLAN, Sites, accept_loss, recovery_name
 from .system import LabError, complete_path
@@ -37,6 +38,7 @@ The cluster is still running. Try these commands as root:
   tests/lab/lab exec n2 -- clusterctl status --watch
   tests/lab/lab exec n2 -- clusterctl explain vm vm1
   tests/lab/lab power-on n1          # n1 rejoins without VMs
+  tests/lab/lab exec n2 -- clusterctl vm migrate vm1 --to n1
   tests/lab/lab power-cut n3         # causes another failover
   tests/lab/lab down                 # removes the cluster"""
 
@@ -92,7 +94,7 @@ def run_demo(options):
     cluster.wait_formed()
     with WitnessProcess(cluster) as witness:
         announce(f"Booting three VMs each on n1, n2 and n3. {BACKUP} is the backup node")
-        cluster.initialize(via=VIA, workers=["n1", "n2", "n3"], backup=BACKUP)
+        cluster.initialize(via=VIA, workers=["n1", "n2", "n3"], backup=BACKUP, migration=MIGRATION)
         wait_online(cluster)
         wait_vms(cluster, VIA, HOMES)
         wait_agents(cluster, HOMES)
