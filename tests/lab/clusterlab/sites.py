@@ -221,7 +221,7 @@ class Sites:
         now = datetime.datetime.now(datetime.timezone.utc)
         plan = self.wait_plan(standby, lambda plan: plan["role"] == "standby" and all(
             vm["point_time"] and datetime.datetime.fromisoformat(vm["point_time"]) > now
-            for vm in plan["vms"]) and len(plan["vms"]) == len(self.vms) and plan["protected"],
+            and vm["state"] == "ok" for vm in plan["vms"]) and len(plan["vms"]) == len(self.vms),
             "every VM has a new recovery point", 90.0)
         return max((vm["point_time"] for vm in plan["vms"]), key=datetime.datetime.fromisoformat)
 

@@ -30,9 +30,17 @@ def body(scenario):
     expect(code == 1 and len(problems) == 1 and has(problems, "waiting_for_init"),
            f"exit code {code}: {problems}")
 
-    scenario.step("a working cluster has only warnings")
-    cluster.ctl("n1", "init", "lab")
+    scenario.step("nodes without a fence device are a problem")
+    cluster.ctl("n1", "init", cluster.topology.prefix)
     wait_online(cluster)
+    code, checks = doctor(cluster, "n1")
+    problems = [notice["code"] for notice in with_result(checks, "problem")]
+    expect(code == 1 and problems == ["alarm_no_fence_device"] * 4, f"exit code {code}: {checks}")
+
+    scenario.step("a working cluster has only warnings")
+    cluster.declare(workers=[])
+    wait_until(lambda: all(node["fenceable"] for node in status(cluster, "n1")["nodes"]), 60.0,
+               "every fence device has responded", 0.25)
     code, checks = doctor(cluster, "n1")
     expect(code == 0, f"doctor finds no problem: {checks}")
     warnings = with_result(checks, "warning", "corosync")

@@ -172,7 +172,7 @@ TEST_CASE("json: a forecast has the documented shape") {
             R"("nodes":["n1"],"ok":true,"limit":null,"vm":null}],"remedy":)" +
             why +
             "},"
-            R"("reserve_before":null,"drain_rejected":null})");
+            R"("reserve_before":null,"drain_rejected":null,"drain_problems":[]})");
 }
 
 }  // namespace json_report_test

@@ -245,7 +245,7 @@ TEST_CASE("metrics collector: a snapshot contains nodes, VMs and unprotected VM 
   CHECK(snapshot.vms[0].name == "db");
   CHECK(snapshot.vms[0].state == VmStatus::unknown);
   CHECK(snapshot.vms[1].state == VmStatus::running);
-  CHECK(snapshot.vms[1].health == Health::healthy);
+  CHECK(snapshot.vms[1].health == Health::unchecked);
 }
 
 }  // namespace metrics_collector_test

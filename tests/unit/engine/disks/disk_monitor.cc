@@ -124,4 +124,17 @@ TEST_CASE_METHOD(DiskBench, "disk monitor: a deleted VM leaves no record") {
   CHECK(state().disks.empty());
 }
 
+TEST_CASE_METHOD(DiskBench, "disk monitor: a hung QEMU is unhealthy until it responds again") {
+  step();
+  for (const bool hung : {true, false}) {
+    monitor.on(*this, ReportDisks{web, web_state().generation, {}, hung});
+    step();
+    cluster.must(only<ReportDisks>(), n1);
+    CHECK(status().health == (hung ? Health::unhealthy : Health::healthy));
+    CHECK(status().reason.has_value() == hung);
+    step();
+    CHECK(effects().empty());
+  }
+}
+
 }  // namespace disk_monitor_test

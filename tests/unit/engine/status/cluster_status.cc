@@ -255,9 +255,9 @@ TEST_CASE_METHOD(StatusBench, "status: the state of a VM on a node has its reaso
   SECTION("for each health") {
     const auto health = [&] { return status().vms.at(0).health; };
     observed().agent = false;
-    CHECK(health() == Health::none);
+    CHECK(health() == Health::unchecked);
     observed().agent = true;
-    CHECK(health() == Health::healthy);
+    CHECK(health() == Health::unchecked);
     cluster.declaration("web").policy.health.emplace().guest_agent.emplace();
     const Notice failure = external_message("probe web failed");
     observed().health = Health::unhealthy;

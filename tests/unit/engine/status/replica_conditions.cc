@@ -3,6 +3,7 @@
 #include "clusterd/engine/status/current_status.h"
 #include "clusterd/engine/status/site_status.h"
 #include "clusterd/notices/calendar.h"
+#include "clusterd/notices/plans.h"
 #include "clusterd/notices/site_operations.h"
 #include "clusterd/notices/site_status.h"
 #include "tests/support/catch.h"
@@ -168,6 +169,31 @@ TEST_CASE("site status: only a passed test that is not overdue is ok") {
   CHECK(site.plan().test_state == BackupStatus::incomplete);
   add_plan_test(site.state, SiteTestOutcome::failed);
   CHECK(site.has_alarm(notice::alarm_plan_test_failed));
+}
+
+TEST_CASE("site status: a plan with current replicas is not ok while the other site is down") {
+  Standby site;
+  if (GENERATE(false, true)) site.take_over(DiskRole::replica);
+  site.state.sites.peers.at("north").in_contact.clear();
+  CHECK(site.plan().vms.at(0).state == ReplicaCondition::ok);
+  CHECK(site.plan().state == ReplicaCondition::disconnected);
+}
+
+TEST_CASE("site status: a plan with current replicas is not ok if a failover would not work") {
+  Standby site;
+  const std::vector problems{notice::plan_no_journal("north")};
+  SECTION("at the recovery site") {
+    site.state.sites.records.offers["shop"].status = {Digest(1), true, problems};
+  }
+  SECTION("at the home site, before a failback") {
+    site.state.sites.records.failback_problems["shop"] = problems;
+    site.state.config.recovery_plans.at("shop").received = false;
+    site.record().home = true;
+    site.record().generation = site.record().generation.next();
+    REQUIRE_FALSE(site.record().is_owner());
+  }
+  CHECK(site.plan().state == ReplicaCondition::not_ready);
+  CHECK(site.has_alarm(notice::alarm_plan_not_ready));
 }
 
 }  // namespace replica_conditions_test

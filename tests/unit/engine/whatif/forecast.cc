@@ -3,7 +3,9 @@
 
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/model/api/names.h"
+#include "clusterd/notices/requests.h"
 #include "clusterd/notices/scheduler.h"
+#include "clusterd/notices/whatif.h"
 #include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
@@ -350,6 +352,35 @@ TEST_CASE("forecast: a node counts as failed until a requested fence is cancelle
   CHECK(unplaced_in(bench.cluster.build(), bench.down({"n1"})) == Lines{"a", "b"});
   n2.fence_requested.reset();
   CHECK(bench.actions({"n1"}) == Lines{"a start n1 n2"});
+}
+
+TEST_CASE("forecast: a drain is not feasible if a VM is known to be unable to leave") {
+  WhatIfBench bench = three_plus_one();
+  ClusterState& state = bench.cluster.state();
+  const NodeId n1 = bench.cluster.node_id("n1");
+  const auto drain = [&] { return forecast(state, {}, state.time, {n1}); };
+  bench.cluster.declaration("vm2").policy.migration = MigrationPolicy::never;
+  REQUIRE(drain().feasible);
+  SECTION("its disk is local") {
+    state.disks[bench.cluster.vm_id("vm1")] = {bench.cluster.host("n1"),
+                                               bench.cluster.vm_state("vm1").generation,
+                                               {{"vda", {.local = true}}}};
+    CHECK(drain().drain_problems == std::vector{notice::drain_disk_local("vm1", "vda", "n1")});
+  }
+  SECTION("its migrations keep failing") {
+    bench.cluster.vm_state("vm1").migration.failed = 2;
+    CHECK(drain().drain_problems.at(0) == notice::drain_migrations_failed);
+  }
+  SECTION("no node can take it") {
+    bench.cluster.declaration("vm1").policy.placement.emplace().allow = {"n1"};
+    CHECK(drain().drain_problems.at(0) == notice::remains_no_target);
+  }
+  SECTION("it is unmanaged") {
+    bench.cluster.command("vm1", DesiredState::unmanaged);
+    CHECK(drain().drain_problems == std::vector{notice::remains_unmanaged("vm1")});
+  }
+  CHECK_FALSE(drain().feasible);
+  CHECK(forecast(state, {}, state.time, {bench.cluster.node_id("n2")}).feasible);
 }
 
 }  // namespace forecast_test
