@@ -30,7 +30,7 @@ TEST_STATES = {state: colour for state, colour in BACKUP_STATES.items() if state
 REPLICA_STATES = {"ok": GOOD, "switching": INFO, "copying": INFO, "unknown": "gray", "late": WARN,
                   "missing": BAD, "diverged": SEVERE}
 HEALTHS = {"healthy": GOOD, "booting": INFO, "none": "gray", "unknown": "gray",
-           "degraded": WARN, "suspect": WARN, "unhealthy": BAD}
+           "degraded": WARN, "suspect": WARN, "unhealthy": BAD, "unchecked": "gray"}
 
 
 def reported(by, metric, *selectors, suffix=""):
