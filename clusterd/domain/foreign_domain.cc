@@ -334,12 +334,19 @@ class DomainFilter {
     }
     // A port group selects the VLAN and the bandwidth within a libvirt network.
     const Node source = interface.child("source");
-    if (source.attribute("network")) copy_attributes(source, from.child("source"), {"portgroup"});
+    if (source.attribute("network") && !source.attribute("portgroup")) {
+      copy_attributes(source, from.child("source"), {"portgroup"});
+    }
     if (attribute_of(from.child("virtualport"), "type") == "openvswitch") {
       open(interface, from.child("virtualport"), {"type"});
     }
     copy_children(interface, from,
                   {"driver", "mtu", "boot", "vlan", "bandwidth", "port", "filterref"});
+    // On a bridge, this is what keeps the guests of a private macvtap device apart.
+    if (attribute_of(from.child("source"), "mode") == "private" && source.attribute("bridge") &&
+        !interface.child("port")) {
+      add_attribute(interface.append_child("port"), "isolated", "yes");
+    }
   }
 
   // A device keeps its file if that is allowed. libvirt chooses the socket of a virtio channel, and

@@ -63,11 +63,14 @@ class PointBindings final : public HostBindings {
     const std::string network = network_of(from);
     if (network.empty()) return false;
     const Node own = original_.child("devices").find_child([&](const Node& other) {
-      return std::string_view(other.name()) == "interface" && network_of(other) == network;
+      return std::string_view(other.name()) == "interface" && segment_of(other) == segment_of(from);
     });
     if (own) {
       add_attribute(interface, "type", attribute_of(own, "type"));
-      interface.append_copy(own.child("source")).remove_attribute("portgroup");
+      // The point cannot lift a restriction of the original, because the filter keeps these.
+      for (const char* name : {"source", "port", "filterref", "vlan"}) {
+        interface.append_copy(own.child(name));
+      }
       return true;
     }
     if (!bridges_.contains(network)) return refuse(notice::ctl_restore_bridge_untrusted(network));
@@ -102,6 +105,17 @@ class PointBindings final : public HostBindings {
  private:
   static std::string target_of(const Node& disk) {
     return attribute_of(disk.child("target"), "dev");
+  }
+
+  // Another VLAN or port group on the same bridge is another network.
+  static std::vector<std::string> segment_of(const Node& interface) {
+    std::vector<std::string> segment{network_of(interface),
+                                     attribute_of(interface.child("source"), "portgroup"),
+                                     interface.child("vlan") ? "tagged" : ""};
+    for (const Node& tag : interface.child("vlan").children("tag")) {
+      segment.push_back(attribute_of(tag, "id"));
+    }
+    return segment;
   }
 
   static void copy_storage(Node disk, const Node& own) {
