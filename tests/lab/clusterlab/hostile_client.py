@@ -7,6 +7,7 @@ in ACTIONS.
 """
 
 import contextlib
+import errno
 import fcntl
 import json
 import os
@@ -97,6 +98,36 @@ def flood(_keep, threads, *names):
     return {}
 
 
+def linger(keep):
+    """Passes sockets whose last close blocks for an hour: one that the daemon reads, one behind an
+    invalid header, and one as out-of-band data. The daemon must be stopped meanwhile, so that it
+    holds the last reference to each."""
+    server = keep(socket.create_server(("127.0.0.1", 0)))
+    for before, flags in ((b"", 0), (bytes(HEADER.size), 0), (b"", socket.MSG_OOB)):
+        with socket.create_connection(server.getsockname()) as passed:
+            keep(server.accept()[0])
+            passed.setblocking(False)
+            with contextlib.suppress(BlockingIOError):
+                while True:
+                    passed.send(bytes(1 << 16))
+            passed.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 3600))
+            client = keep(connect())
+            client.sendall(before)
+            rights = (socket.SOL_SOCKET, socket.SCM_RIGHTS, struct.pack("i", passed.fileno()))
+            try:
+                client.sendmsg([b"C"], [rights], flags)
+            except OSError as error:
+                passed.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, bytes(8))
+                if error.errno != errno.EOPNOTSUPP:  # a kernel without out-of-band data
+                    raise
+    return {}
+
+
+def status(_keep):
+    """Reports the ReplyCode of a request for the status."""
+    return {"code": final_code(message(REQUESTS["status"]))}
+
+
 def occupy(keep, *ports):
     """Takes the TCP ports, an abstract socket name, and a lock on every file that it can open."""
     for port in ports:
@@ -151,7 +182,8 @@ def impersonate_corosync(keep):
 
 
 ACTIONS = {action.__name__: action
-           for action in (garbage, idle, flood, occupy, survey, impersonate, impersonate_corosync)}
+           for action in (garbage, idle, flood, linger, status, occupy, survey, impersonate,
+                          impersonate_corosync)}
 
 
 def main(uid, action, *arguments):

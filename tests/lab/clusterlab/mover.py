@@ -149,7 +149,8 @@ class Store:
         return [point["id"] for point in self.require("list")["points"]]
 
     @contextlib.contextmanager
-    def backing_up(self, point, images, settings=None, *, vm=VM, name="", **members):
+    def backing_up(self, point, images, settings=None, *, vm=VM, vm_name="web", name="",
+                   **members):
         """Exports the images, and yields the Job that stores them."""
         with contextlib.ExitStack() as stack:
             disks = []
@@ -158,7 +159,7 @@ class Store:
                 path = stack.enter_context(image.exported("--read-only", *bitmap))
                 disks.append({"target": image.target, "sockets": connect(stack, path),
                               "bitmaps": {image.since: image.since} if image.since else {}})
-            description = {"id": point, "vm": vm, "vm_name": "web", "name": name,
+            description = {"id": point, "vm": vm, "vm_name": vm_name, "name": name,
                            "time_ms": int(time.time() * 1000)}
             job = self.start("backup", settings, [fd for disk in disks for fd in disk["sockets"]],
                              point=description, disks=disks, **members)

@@ -101,15 +101,16 @@ def body(scenario):
 
     scenario.step("a file at the path of a disk is not overwritten")
     write_file(win.disk, "precious")
-    reply = restore(cluster, "win", "--overwrite")
+    reply = restore(cluster, "win", "--overwrite", "--trust-point")
     with open(win.disk, encoding="utf-8") as file:
         expect(reply.rejected("restore_failed") and file.read() == "precious", f"{reply}")
     expect("win" not in view.vms(cluster, "n1"), "the failed restore leaves no declaration")
     os.remove(win.disk)
 
     scenario.step("both VMs are restored from the repository")
-    backups.require(cluster, "n1", "restore", "win")
-    backups.require(cluster, "n1", "restore", "vm1", "--original-is-off", *vault.arguments)
+    backups.require(cluster, "n1", "restore", "win", "--trust-point")
+    backups.require(cluster, "n1", "restore", "vm1", "--original-is-off", "--trust-point",
+                    *vault.arguments)
     held = view.vms(cluster, "n1")["win"]
     expect(held["state"] == "held" and held["uuid"] == win.uuid, f"win is held: {held}")
     expect(held["firmware"]["state"] == "replicated", f"its firmware is replicated: {held}")

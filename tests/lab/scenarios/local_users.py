@@ -7,7 +7,6 @@ import contextlib
 import json
 import os
 import signal
-import subprocess
 import sys
 import time
 
@@ -15,6 +14,7 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
 from clusterlab import configs, hostile_client  # noqa: E402
+from clusterlab.hostile import hostile  # noqa: E402
 from clusterlab.notices import find  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.view import events, last_event, status, vms, wait_online, wait_vms  # noqa: E402
@@ -28,15 +28,6 @@ CLUSTERCTL = "/run/clusterctl"  # a copy, because the user may be unable to ente
 EXIT_REJECTED, EXIT_UNAVAILABLE = 1, 3
 LOG_LINES_PER_MINUTE = 10
 COROSYNC_SOCKETS = {"@cfg", "@cmap", "@cpg", "@quorum", "@votequorum"}
-
-
-@contextlib.contextmanager
-def hostile(node, uid, *arguments):
-    """Runs an action of hostile_client.py during the `with` block, and yields its report."""
-    argv = ["python3", "-B", hostile_client.__file__, *map(str, (uid, *arguments))]
-    with node.popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
-        yield json.loads(process.stdout.readline())
-        expect(process.poll() is None, f"{arguments} was still running at the end")
 
 
 def as_user(node, *arguments):

@@ -66,8 +66,9 @@ def lose_bridge(scenario, s1):
                 and reply.has("need_missing", kind="bridge", name=RECOVERY_BRIDGE))
     scenario.step("with the bridge, they pass, and the VM lacks no device at south")
     s1.shell(f"ip link set renamed name {RECOVERY_BRIDGE} up")
-    wait_checks(scenario.sites,
-                lambda reply: reply.returncode == 0 and not reply.has("offer_omitted"))
+    wait_checks(scenario.sites, lambda reply: reply.returncode == 0 and all(
+        notice["args"]["parts"] == ["placement.prefer.nodes"]
+        for notice in reply.find("offer_omitted")))
 
 
 def wait_checks(sites, condition):

@@ -1,4 +1,5 @@
 #include "clusterd/ctl/corosync_conf.h"
+#include "clusterd/ctl/setup_plan.h"
 #include "tests/support/catch.h"
 
 namespace corosync_conf_edits_test {
@@ -8,6 +9,21 @@ using namespace clusterd::ctl;
 const CorosyncNode kFirst{"n1", {"192.0.2.1"}};
 const CorosyncNode kSecond{"n2", {"192.0.2.2"}};
 const CorosyncNode kThird{"n3", {"192.0.2.3"}};
+
+TEST_CASE("corosync.conf: only an IP address in a host's answer can become part of it") {
+  const auto reached = [](const std::string& answer) {
+    setup::Target host;
+    setup::read_inspection(host, "reached " + answer + "\n");
+    return host.reached_at;
+  };
+  CHECK(reached("192.0.2.9") == "192.0.2.9");
+  CHECK(reached("2001:DB8::9") == "2001:db8::9");
+  for (const std::string& answer :
+       {std::string("192.0.2.9 }"), std::string("heuristics {"),
+        std::string("192.0.2.9\rexec_a: /bin/sh"), std::string("192.0.2.9\0 }", 12)}) {
+    CHECK(reached(answer).find_first_not_of("0123456789.") == std::string::npos);
+  }
+}
 
 TEST_CASE("corosync.conf: two_node is on for exactly two nodes") {
   const auto two = CorosyncConf::create("prod", {kFirst, kSecond}, {});

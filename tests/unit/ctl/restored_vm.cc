@@ -33,7 +33,7 @@ constexpr const char* kDomain = R"(<domain type='kvm'>
 struct SavedVm {
   mover::Manifest manifest{.vm_name = "web", .disks = {{"vda"}, {"vdb"}}};
   Configuration config;
-  NewVmOptions options;
+  NewVmOptions options{.trust_point = true};
   const DomainFacts original = domain::read(kDomain).facts;
 
   SavedVm() {
@@ -58,7 +58,106 @@ struct SavedVm {
   Notice refused() { return std::get<Notice>(plan_new_vm(manifest, config, options)); }
 };
 
+// Every value that the forger would like to choose contains EVIL.
+struct ForgedVm : SavedVm {
+  ForgedVm() {
+    options = {.selected = "web"};
+    manifest.disks = {{"vda"}};
+    forge(
+        "<interface type='bridge'><mac address='52:54:00:00:00:01'/><source bridge='br0'/>"
+        "<script path='/EVIL'/></interface>");
+    Declarations saved;
+    VmPolicy& policy = saved.vms["web"].policy;
+    policy.priority = 900;
+    policy.resources.emplace().push_back("EVIL");
+    policy.health.emplace().probes = {
+        {.name = "s", .kind = ProbeKind::script, .command = {"/EVIL"}}};
+    policy.backup = BackupPolicy{.repository = "vault", .keep = {.last = 1}};
+    manifest.files[mover::kDeclarationFile] = write_vm_declaration(saved);
+    config.repositories["vault"];
+  }
+  void forge(const std::string& devices) {
+    manifest.files[mover::kDomainFile] = R"(<domain type='kvm' xmlns:q='urn:q'><name>web</name>
+      <uuid>6f0c2bb4-9d0e-4d8f-8a52-3a3fbb1f7c11</uuid><memory unit='GiB'>1</memory>
+      <seclabel type='static'><label>EVIL</label></seclabel><q:commandline>EVIL</q:commandline>
+      <os><type>hvm</type><kernel>/EVIL</kernel><loader>/EVIL</loader>
+        <nvram template='/EVIL'>/EVIL</nvram></os>
+      <devices><emulator>/EVIL</emulator>
+        <disk type='file'><driver type='qcow2'/><source file='/EVIL/a'/><target dev='vda'/></disk>
+        <disk type='file'><source file='/EVIL/b'/><target dev='vdb'/><readonly/></disk>
+        <disk type='file' device='cdrom'><source file='/EVIL'/><target dev='sda'/></disk>
+        <tpm><backend type='emulator'><source type='dir' path='/EVIL'/></backend></tpm>
+        <serial type='file'><source path='/EVIL'/><log file='/EVIL'/></serial>
+        <filesystem><source dir='/EVIL'/><target dir='x'/></filesystem>)" +
+                                         devices + "</devices></domain>";
+  }
+  void declare_original(const std::string& xml) {
+    as_copy();
+    config.vms["web"].domain = original;
+    options.original_xml = xml;
+  }
+};
+
 }  // namespace
+
+TEST_CASE_METHOD(ForgedVm, "restored VM: a forged point chooses nothing on the host") {
+  CHECK(refused() == notice::ctl_restore_disk_unnamed("vda"));
+  options.sources["vda"] = "/san/new.qcow2";
+  CHECK(refused() == notice::ctl_restore_bridge_untrusted("br0"));
+  options.bridges = {"br0"};
+  options.overwrite = true;
+  const NewVm vm = planned();
+  CHECK_THAT(vm.xml, !Catch::Contains("EVIL"));
+  CHECK(vm.disks == RestoreDestinations{{"vda", {"/san/new.qcow2", true}}});
+  CHECK_FALSE(vm.overwrite_firmware);
+  const VmPolicy& policy = vm.declaration.policy;
+  CHECK(policy.priority == 900u);
+  CHECK((!policy.resources && policy.health->probes.empty() && policy.backup->keep.keeps_all()));
+  for (const char* part : {"resources", "health.probes[s]", "backup.keep", "os/nvram", "os/kernel",
+                           "disk/vdb", "disk/sda/source", "q:commandline", "seclabel"}) {
+    CAPTURE(part);
+    CHECK(vm.dropped.contains(part));
+  }
+}
+
+TEST_CASE_METHOD(ForgedVm, "restored VM: a copy uses only what the declared original uses") {
+  declare_original(kDomain);
+  config.vms["web"].policy.resources.emplace().push_back("EVIL");
+  const NewVm vm = planned();
+  CHECK_THAT(vm.xml, !Catch::Contains("EVIL") && Catch::Contains("br0"));
+  CHECK(vm.disks.at("vda").source == "/san/twin-vda.qcow2");
+  CHECK(vm.declaration.policy.resources);
+  CHECK(vm.declaration.policy.health->probes.empty());
+}
+
+TEST_CASE_METHOD(ForgedVm, "restored VM: a copy stays in the original's VLAN, and stays isolated") {
+  const auto in_vlan = [](const std::string& id, const std::string& more) {
+    return "<interface type='bridge'><mac address='52:54:00:00:00:01'/><source bridge='br0'/>"
+           "<vlan><tag id='" +
+           id + "'/></vlan>" + more + "</interface>";
+  };
+  declare_original("<domain><devices>" + in_vlan("7", "<port isolated='yes'/>") +
+                   "</devices></domain>");
+  options.sources["vda"] = "/san/new.qcow2";
+  CHECK(refused() == notice::ctl_restore_bridge_untrusted("br0"));
+  forge(in_vlan("8", ""));
+  CHECK(refused() == notice::ctl_restore_bridge_untrusted("br0"));
+  forge(in_vlan("7", "<port isolated='no'/>"));
+  CHECK_THAT(planned().xml, Catch::Contains("isolated=\"yes\""));
+}
+
+TEST_CASE_METHOD(ForgedVm, "restored VM: a point chooses no format, secret or name") {
+  options.sources = {{"vda", "/san/new.qcow2"}, {"vdc", "/san/existing.img"}};
+  const auto forge_disk = [&](const std::string& content) {
+    forge("<disk type='file'><source file='/x'/><target dev='vdc'/>" + content + "</disk>");
+  };
+  forge_disk("<driver type='qcow2'/>");
+  CHECK(refused() == notice::ctl_restore_format_untrusted("vdc", "qcow2"));
+  forge_disk("<encryption format='luks'/>");
+  CHECK(refused() == notice::ctl_restore_secret_untrusted("disk/vdc"));
+  options.selected = "shop";
+  CHECK(refused() == notice::ctl_restore_other_name("shop", "web"));
+}
 
 TEST_CASE_METHOD(SavedVm, "restored VM: it keeps its identity, and what this cluster knows") {
   const NewVm vm = planned();

@@ -94,6 +94,79 @@ TEST_CASE("standby: disks, UEFI variables and bridges are mapped") {
   CHECK((plan.received && plan.site == "north"));
 }
 
+TEST_CASE("standby: the elements that restrict a guest are kept") {
+  const StandbyPlan standby = Offered().accepted(domain_text(
+      'a',
+      nic("bridge",
+          "<source bridge='br0'/><port isolated='yes'/><filterref filter='clean-traffic'>"
+          "<parameter name='IP' value='192.0.2.9'/></filterref>") +
+          "<graphics type='spice'><clipboard copypaste='no'/></graphics>",
+      kMemory + "<cputune><quota>5000</quota></cputune><seclabel type='dynamic' model='dac'/>"
+                "<memoryBacking><nosharepages/></memoryBacking>"));
+  for (const char* kept : {"isolated=\"yes\"", "192.0.2.9", "copypaste=\"no\"", ">5000<",
+                           "\"dynamic\"", "nosharepages"}) {
+    CHECK_THAT(xml_of(standby), Catch::Contains(kept));
+  }
+  CHECK(devices_of(standby)
+            .at("interface/52:54:00:00:00:01")
+            .needs.contains({NeedKind::nwfilter, "clean-traffic"}));
+  CHECK(standby.omissions.empty());
+  const std::string macvtap = nic("direct", "<source dev='br0' mode='private'/>");
+  CHECK_THAT(xml_of(Offered().accepted(domain_text('a', macvtap))), Catch::Contains("isolated"));
+}
+
+TEST_CASE("standby: every dropped element, attribute and setting is reported") {
+  Offered offered;
+  offered.policy.requires_.emplace().insert("san");
+  offered.policy.health.emplace().networks = {"192.0.2.0/24"};
+  const StandbyPlan standby = offered.accepted(
+      domain_text('a',
+                  file_disk("/vms/a.img", "<driver type='raw' future='1'/><future/>") +
+                      nic("bridge", "<source bridge='br0'/><future/><mtu size='9000' path='x'/>") +
+                      "<graphics type='vnc' passwd='x'/><rng><backend "
+                      "model='random'>/dev/hwrng</backend></rng>",
+                  kMemory + "<future/>", "<future/>"));
+  const std::set<std::string> expected{"disk/vda/driver@future",
+                                       "disk/vda/future",
+                                       "future",
+                                       "graphics@passwd",
+                                       "health.networks",
+                                       "interface/52:54:00:00:00:01/future",
+                                       "interface/52:54:00:00:00:01/mtu@path",
+                                       "os/future",
+                                       "requires",
+                                       "rng//dev/hwrng/backend"};
+  CHECK(standby.omissions == std::vector{notice::offer_omitted("a", expected)});
+}
+
+TEST_CASE("standby: nothing is reported for a domain as libvirt prints it") {
+  const std::string address = "<address type='pci' domain='0x0000' bus='0x00' slot='0x03'/>";
+  const StandbyPlan standby = Offered().accepted(domain_text(
+      'a',
+      "<emulator>/usr/bin/qemu-system-x86_64</emulator>"
+      "<disk type='file' device='disk'><driver name='qemu' type='qcow2' cache='none'/>"
+      "<source file='/vms/a.qcow2'/><backingStore/><target dev='vda' bus='virtio'/>" +
+          address +
+          "</disk>"
+          "<disk type='file' device='cdrom'><driver name='qemu' type='raw'/>"
+          "<target dev='sda' bus='sata'/><readonly/></disk>"
+          "<controller type='pci' index='0' model='pci-root'/>" +
+          nic("bridge", "<source bridge='br0'/><model type='virtio'/>" + address) +
+          "<serial type='file'><source path='/vms/a.log'/><target type='isa-serial' port='0'>"
+          "<model name='isa-serial'/></target></serial>"
+          "<console type='file'><source path='/vms/a.log'/><target type='serial' "
+          "port='0'/></console>"
+          "<channel type='unix'><target type='virtio' name='org.qemu.guest_agent.0'/></channel>"
+          "<graphics type='vnc' port='-1' autoport='yes'><listen type='address'/></graphics>"
+          "<rng model='virtio'><backend model='random'>/dev/urandom</backend></rng>"
+          "<input type='mouse' bus='ps2'/><audio id='1' type='none'/><memballoon model='none'/>",
+      kMemory +
+          "<vcpu placement='static'>1</vcpu><resource><partition>/machine</partition></resource>",
+      "<loader readonly='yes' type='pflash'>/usr/share/OVMF/OVMF_CODE.fd</loader>"
+      "<nvram>/var/lib/libvirt/qemu/nvram/a_VARS.fd</nvram><boot dev='hd'/><boot dev='cdrom'/>"));
+  CHECK(standby.omissions == std::vector<Notice>{});
+}
+
 TEST_CASE("standby: a disk that was attached to the running VM is included") {
   Offered offered;
   pugi::xml_document running;

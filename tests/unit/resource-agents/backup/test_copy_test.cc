@@ -70,8 +70,8 @@ TEST_CASE("test copy: it keeps what the guest needs, and lists what it lacks") {
   }
   CHECK(copy.taps == std::vector<std::string>{"t0", "t1"});
   CHECK(copy.has_agent);
-  CHECK_THAT(copy.omitted, Catch::VectorContains(std::string("disk vdb")));
-  CHECK_THAT(copy.omitted, Catch::VectorContains(std::string("hostdev")));
+  CHECK_THAT(copy.omitted, Catch::VectorContains(std::string("disk/vdb")));
+  CHECK_THAT(copy.omitted, Catch::VectorContains(std::string("future")));
 }
 
 TEST_CASE("test copy: automatically selected firmware gets its own variables") {
@@ -82,9 +82,10 @@ TEST_CASE("test copy: automatically selected firmware gets its own variables") {
 
 TEST_CASE("test copy: a point cannot choose files of the host") {
   const auto copy = backup::make_test_copy(
-      "<domain><os><loader>/EVIL</loader><nvram template='/EVIL'/><kernel>/EVIL</kernel>"
+      "<domain type='kvm'><os><loader>/EVIL</loader><nvram template='/EVIL'/><kernel>/EVIL</kernel>"
       "<initrd>/EVIL</initrd><dtb>/EVIL</dtb><acpi><table>/EVIL</table></acpi></os>"
-      "<devices><emulator>/EVIL</emulator></devices></domain>",
+      "<devices><emulator>/EVIL</emulator><tpm><backend type='emulator'>"
+      "<encryption secret='EVIL'/></backend></tpm></devices></domain>",
       plan());
   CHECK_THAT(copy.value().xml, !Catch::Contains("EVIL"));
 }
