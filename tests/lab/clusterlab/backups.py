@@ -13,10 +13,13 @@
 `via` is the node on which clusterctl runs.
 """
 
+import base64
 import glob
+import hashlib
 import json
 import os
 import secrets
+import subprocess
 import tempfile
 
 from . import view
@@ -65,6 +68,20 @@ class Repository:
         self.cluster.ctl(via, "backup", "init", self.location,
                          "--password-file", self.password_file, timeout=JOB_TIMEOUT)
 
+    def weaken_key(self):
+        """Replaces the key file with one that saves each call of restic half a second of scrypt."""
+        with open(self.password_file, "rb") as file:
+            password = file.read().strip()
+        salt = secrets.token_bytes(64)
+        data = _seal(hashlib.scrypt(password, salt=salt, n=2, r=1, p=1, dklen=64),
+                     self.restic("cat", "masterkey").encode())
+        key = json.dumps({"kdf": "scrypt", "N": 2, "r": 1, "p": 1,
+                          "salt": base64.b64encode(salt).decode(),
+                          "data": base64.b64encode(data).decode()})
+        for path in glob.glob(os.path.join(self.location, "keys", "*")):
+            os.unlink(path)
+        write_file(os.path.join(self.location, "keys", hashlib.sha256(key.encode()).hexdigest()), key)
+
     def restic(self, *words):
         """Runs restic outside the nodes, and returns its output."""
         return run(["restic", "--no-cache", "--repo", self.location, "--password-file",
@@ -87,6 +104,24 @@ class Repository:
             with open(os.path.join(folder, "manifest.json"), encoding="utf-8") as file:
                 disks = json.load(file)["disks"]
             return {disk["target"]: _join_segments(folder, disk) for disk in disks}
+
+    def read_newest(self):
+        """Like read_disks(), for the point that was stored last. Needs no cluster."""
+        snapshots = json.loads(self.restic("--no-lock", "snapshots", "--json"))
+        return self.read_disks({"snapshot": [each["id"] for each in snapshots
+                                             if each["paths"][0].endswith("/point")][-1]})
+
+
+def _seal(key, text):
+    """Encrypts as restic does, with AES-256-CTR and Poly1305-AES."""
+    def openssl(data, *words):
+        return subprocess.run(["openssl", *words], input=data, capture_output=True,
+                              check=True).stdout
+    nonce = secrets.token_bytes(16)
+    data = openssl(text, "enc", "-aes-256-ctr", "-K", key[:32].hex(), "-iv", nonce.hex())
+    mask = openssl(nonce, "enc", "-aes-128-ecb", "-nopad", "-K", key[32:48].hex())
+    return nonce + data + openssl(data, "mac", "-binary", "-macopt",
+                                  "hexkey:" + (key[48:] + mask).hex(), "Poly1305")
 
 
 def _join_segments(folder, disk):
@@ -151,12 +186,13 @@ def is_frozen(cluster, vm):
 
 
 def bitmaps(cluster, vm):
-    """Returns the sorted names of the backup bitmaps of a running VM, once for each disk."""
+    """Returns the sorted names of the backup bitmaps of a running VM, once for each disk.
+    Their anchors are left out."""
     reply = virsh_of(cluster)(vm, "qemu-monitor-command", vm,
                               '{"execute":"query-named-block-nodes","arguments":{"flat":true}}')
     return sorted(bitmap["name"] for node in json.loads(reply)["return"]
                   for bitmap in node.get("dirty-bitmaps", ())
-                  if bitmap.get("name", "").startswith(BITMAP_PREFIX))
+                  if bitmap.get("name", "").startswith(BITMAP_PREFIX) and bitmap["recording"])
 
 
 def remaining_objects(cluster):

@@ -96,7 +96,8 @@ def body(scenario):
         wanted = content(home, target)
         wait_until(lambda target=target, wanted=wanted: wanted == (content(recovery, target) or 0),
                    60.0, f"the replica of {target} equals it", 2.0)
-    expect(0 < len(bitmaps(sites)) <= 2 * len(FORMATS), f"the bitmaps: {bitmaps(sites)}")
+    expect(0 < len(bitmaps(sites)) <= 4 * len(FORMATS),  # each has an anchor
+           f"the bitmaps: {bitmaps(sites)}")
 
     scenario.step("the end of the plan leaves no bitmap and no file")
     home.ctl("n1", "delete", "recovery-plan", PLAN)

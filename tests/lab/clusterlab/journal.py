@@ -1,0 +1,82 @@
+"""Reads the newest recovery point of a VM without clusterd, and without changing the replica.
+
+The formats are those of resource-agents/site/delta/delta.h and journal/files/delta_log.cc.
+"""
+
+import dataclasses
+import io
+import os
+import struct
+import subprocess
+
+FRAME_HEADER = 12
+
+
+class _Reader(io.BytesIO):
+    def take(self, layout):
+        return struct.unpack("<" + layout, self.read(struct.calcsize("<" + layout)))
+
+    def count(self):
+        return self.take("I")[0]
+
+    def string(self):
+        return self.read(self.count())
+
+
+@dataclasses.dataclass(frozen=True)
+class Delta:
+    time: float  # of the recovery point, as time.time() gives it; 0 if the delta is none
+    sizes: dict  # {target: bytes}
+    parts: bytes
+
+    @staticmethod
+    def read(path):
+        with open(path, "rb") as file:
+            content = file.read()
+        end = len(content) - 4 - int.from_bytes(content[-4:], "little")
+        trailer = _Reader(content[end + FRAME_HEADER:])
+        trailer.count()  # the length of the PointRecord
+        trailer.string()  # its name
+        time = trailer.take("q")[0] / 1000 if trailer.take("?")[0] else 0
+        sizes = {trailer.string().decode(): trailer.take("Q")[0] for _ in range(trailer.count())}
+        return Delta(time, sizes, content[:end])
+
+    def apply(self, disks):
+        """Changes {target: bytearray} from the previous point to this one."""
+        for target, size in self.sizes.items():
+            disk = disks.setdefault(target, bytearray())
+            disk[size:] = bytes(max(size - len(disk), 0))
+        parts = _Reader(self.parts)
+        while parts.tell() < len(self.parts):
+            part = _Reader(parts.string())
+            extents = [part.take("IQQ?") for _ in range(part.count())]
+            packed = part.string()
+            data = io.BytesIO(packed and subprocess.run(
+                ["zstd", "--decompress"], input=packed, capture_output=True, check=True).stdout)
+            for number, offset, length, zeros in extents:
+                disks[sorted(self.sizes)[number]][offset:offset + length] = (
+                    bytes(length) if zeros else data.read(length))
+
+
+class Journal:
+    """The journal of one VM. Its `history` must outlast the test, so that only the first delta is
+    applied to the replica disks."""
+
+    def __init__(self, site, vm_uuid):
+        self._folder = os.path.join(site.topology.directory, "journal", vm_uuid, "deltas")
+
+    def numbers(self):
+        """Returns the numbers of the stored deltas, in ascending order."""
+        return sorted(int(name) for name in os.listdir(self._folder) if name.isdigit())
+
+    def delta(self, number):
+        return Delta.read(os.path.join(self._folder, str(number)))
+
+    def first_after(self, time):
+        """Returns the number of the oldest delta whose point is later than `time`, or None."""
+        found = None
+        for number in reversed(self.numbers()):
+            if self.delta(number).time <= time:
+                break
+            found = number
+        return found
