@@ -377,16 +377,69 @@ TEST_CASE("A raw replica is never opened as qcow2") {
   CHECK(Bench::read(bench.path("vda")).find(secret) == std::string::npos);
 }
 
-TEST_CASE("A disk that moves is copied again, into a new directory if necessary") {
+TEST_CASE("A disk that moves keeps its recovery points, and can move back") {
   Bench bench;
   const History history(bench);
+  const std::string former = bench.path("vda");
   bench.prefix = "web/disks/";
+  bench.declare({"vda"}, GENERATE("raw", "qcow2"));
+  if (GENERATE(false, true)) bench.stop();
+  bench.configure();
+  REQUIRE(bench.ask(QueryReplica{}).code == DataCode::ok);
+  CHECK_FALSE(fs::exists(former));
+  bench.prefix = "";
+  bench.declare({"vda"}, "raw");
+  bench.configure();
+  bench.replicate({{"vda", history.disks[2]}});
+  CHECK(bench.blocks_sent == 0);
+  REQUIRE_FALSE(bench.activate(history.times[1]).error);
+  CHECK(history.matches(bench, 1));
+}
+
+TEST_CASE("A foreign file at a disk's new location costs neither that file nor a recovery point") {
+  Bench bench;
+  const History history(bench);
+  bench.prefix = "new-";
+  std::ofstream(bench.path("vda")) << "precious";
   bench.declare({"vda"}, "raw");
   bench.configure();
   CHECK(bench.activate().error);
-  bench.replicate({{"vda", history.disks[2]}});
+  CHECK(Bench::read(bench.path("vda")) == "precious");
+  fs::remove(bench.path("vda"));
+  REQUIRE_FALSE(bench.activate(history.times[0]).error);
+  CHECK(history.matches(bench, 0));
+}
+
+TEST_CASE("Two disks that exchange their locations keep their content") {
+  Bench bench;
+  bench.declare({"vda", "vdb"}, "raw");
+  const test::DiskContents disks{{"vda", bench.noise(kBlock)}, {"vdb", bench.noise(2 * kBlock)}};
+  bench.replicate(disks);
+  Bench::await([&] { return bench.content().record.applied == 1; });
+  std::string& xml = bench.kept().vm.xml;
+  std::swap(xml[xml.find("dev='vda") + 7], xml[xml.find("dev='vdb") + 7]);
+  bench.configure();
   REQUIRE_FALSE(bench.activate().error);
-  CHECK(history.matches(bench, 2));
+  CHECK(has(bench, "vdb", disks.at("vda")));
+  CHECK(has(bench, "vda", disks.at("vdb")));
+}
+
+TEST_CASE("The newest point stays when a disk that has missed a delta is declared again") {
+  Bench bench;
+  bench.declare({"vda", "vdb"}, "raw");
+  const std::string data = bench.noise(kBlock);
+  bench.replicate({{"vda", data}, {"vdb", bench.noise(kBlock)}});
+  bench.replicate({{"vda", data}, {"vdb", bench.noise(kBlock)}});
+  bench.declare({"vda"}, "raw");
+  bench.plan.declaration.history = Duration(30'000);
+  bench.configure();
+  bench.time = Bench::now() + Duration(-5000);
+  const ClusterTime newest = bench.replicate({{"vda", data}});
+  Bench::await([&] { return bench.content().record.applied == 2; });
+  bench.declare({"vda", "vdb"}, "raw");
+  bench.configure();
+  CHECK(bench.activate().point == newest);
+  CHECK(has(bench, "vda", data));
 }
 
 TEST_CASE("Disks that were live become a replica by their differences") {
