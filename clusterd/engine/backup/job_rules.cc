@@ -31,6 +31,12 @@ bool is_retrying_start(const VmState& vm, const BackupRun& run) {
          vm.holders.size() == 1 && vm.holders.begin()->second.state == DomainState::absent;
 }
 
+// Only the repository knows the names of points, so anything but another id may select the point.
+bool may_select(const std::string& selector, const std::string& point) {
+  return selector == point || selector.size() != point.size() ||
+         selector.find_first_not_of("0123456789abcdef") != std::string::npos;
+}
+
 bool must_stop_reading(const ClusterState& state, const VmId& id, const BackupRun& run) {
   const VmState& vm = state.vms.at(id);
   if (disk_access_exclusion(state, vm, run.executor.node, DiskAccess::use, Detail::omit)) {
@@ -144,10 +150,12 @@ std::optional<Notice> task_blocker(const ClusterState& state, const BackupTask& 
   if (const VmRestore* waiting = restore_waiting_for(state, task.repository)) {
     return notice::backup_vm_restoring(waiting->name);
   }
-  // A failed restore may be repeated, so the points of its origin stay (D8).
+  // A failed restore may be repeated, so its point stays, and so do all points of a VM that is
+  // restored in place (D8).
   for (const auto& [vm, unfinished] : state.restores) {
-    if (unfinished.order.origin == task.vm && unfinished.order.repository == task.repository &&
-        needs_its_point(state, vm)) {
+    const RestoreOrder& order = unfinished.order;
+    if (order.origin != task.vm || order.repository != task.repository) continue;
+    if ((order.origin == vm || may_select(task.point, order.point)) && needs_its_point(state, vm)) {
       return notice::backup_vm_restoring(unfinished.name);
     }
   }

@@ -88,6 +88,10 @@ std::vector<std::string> common_labels(const Point& point, const char* kind) {
 
 }  // namespace
 
+std::int64_t order_of(const Point& point) {
+  return point.order != 0 ? point.order : point.time_ms;
+}
+
 std::vector<std::string> data_labels(const Point& point) {
   return common_labels(point, kDataTag);
 }
@@ -145,9 +149,7 @@ Outcome<Catalog> parse_catalog(std::string_view text) {
     }
   }
   for (auto& entry : points) catalog.points.push_back(std::move(entry.second));
-  std::ranges::stable_sort(catalog.points, {}, [](const Point& point) {
-    return point.order != 0 ? point.order : point.time_ms;
-  });
+  std::ranges::stable_sort(catalog.points, {}, order_of);
   return catalog;
 }
 

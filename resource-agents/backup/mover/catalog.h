@@ -33,6 +33,9 @@ struct Catalog {
   [[nodiscard]] Outcome<Point> select(std::string_view vm, std::string_view selector) const;
 };
 
+// Returns the time by which points are sorted. It does not follow steps of the wall clock.
+[[nodiscard]] std::int64_t order_of(const Point& point);
+
 // Return the arguments of `restic backup` that mark the two snapshots of a point.
 [[nodiscard]] std::vector<std::string> data_labels(const Point& point);
 [[nodiscard]] std::vector<std::string> seal_labels(const Point& point);

@@ -82,12 +82,12 @@ PointSet points_to_copy(const Catalog& source, const Copy& request, Copied& repl
   });
   if (const auto newest = std::ranges::find(points, request.newest, &Point::id);
       newest != points.end()) {
-    reply.until_ms = newest->time_ms;
-    copied_until = std::min(copied_until, newest->time_ms - 1);  // the clock may have gone back
+    reply.until_ms = order_of(*newest);
+    copied_until = std::min(copied_until, reply.until_ms - 1);  // it is copied whatever its time
   }
   PointSet wanted;
   for (const Point& point : points) {
-    if (point.time_ms > copied_until) wanted.emplace(point.vm, point.id);
+    if (order_of(point) > copied_until) wanted.emplace(point.vm, point.id);
   }
   return wanted;
 }
