@@ -122,6 +122,17 @@ def cut_links(topology, triples):
     for first, second, link in triples:
         source, target = topology.plan(first).port(link), topology.plan(second).port(link)
         rules.append(f'  iifname "{source}" oifname "{target}" drop')
+    _replace_faults(topology, rules)
+
+
+def drop_large_frames(topology, name, link, size):
+    """Drops frames above `size` bytes to and from a node on one link, replacing earlier cuts."""
+    port = topology.plan(name).port(link)
+    _replace_faults(topology, [f'  {direction} "{port}" meta length > {size} drop'
+                               for direction in ("iifname", "oifname")])
+
+
+def _replace_faults(topology, rules):
     table = [
         f"table bridge {FAULT_TABLE}", f"delete table bridge {FAULT_TABLE}",
         f"table bridge {FAULT_TABLE} {{",

@@ -119,4 +119,19 @@ TEST_CASE("web view: a forecast lists the VMs that would leave a drained node or
   CHECK(steps[1].at("reason") == reason("x"));
 }
 
+TEST_CASE("web view: the advice of a limit appears only if the reserve is insufficient") {
+  const Json limit{{"code", "quorum"}, {"reason", {{"code", "x"}, {"message", "advice"}}}};
+  Json reserve = Json::parse(R"({"required": 1, "tolerated": 1, "at_least": false, "ok": true,
+    "proof": "exact", "capacity": {"tolerated": 2, "at_least": false, "ok": true},
+    "blocking": [], "failure_domains": [], "remedy": null})");
+  reserve["limit"] = limit;
+  CHECK(reserve_view(reserve).at("limit_text") == "quorum");
+  reserve["required"] = 2;
+  reserve["ok"] = false;
+  reserve["failure_domains"].push_back(
+      Json{{"label", "rack"}, {"value", "a"}, {"ok", false}, {"limit", limit}});
+  CHECK(reserve_view(reserve).at("limit_text") == "advice");
+  CHECK(reserve_view(reserve).at("blocking").size() == 1);
+}
+
 }  // namespace view_test
