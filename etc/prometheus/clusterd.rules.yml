@@ -33,6 +33,13 @@ groups:
           summary: "clusterd on {{ $labels.instance }} is not synced or has no quorum"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdNotSynced.html
 
+      - alert: ClusterdRingStalled
+        expr: max by (cluster, instance) (clusterd_ring_delivers) == 0
+        labels: { severity: critical }
+        annotations:
+          summary: "clusterd on {{ $labels.instance }} has no proof that Corosync delivers messages"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdRingStalled.html
+
       - alert: ClusterdMetricsAbsent
         expr: >
           (absent(clusterd_quorate) unless on () up{job="clusterd"})

@@ -12,6 +12,7 @@ baseline:
   'clusterd_quorate{instance="n2"}': 1
   'clusterd_synced{instance="n1"}': 1
   'clusterd_synced{instance="n2"}': 1
+  'clusterd_ring_delivers{instance="n1"}': 1
   'clusterd_armed{instance="n1"}': 1
   'clusterd_armed{instance="n2"}': 1
   'clusterd_build_info{instance="n1",version="0.1.0"}': 1
@@ -147,6 +148,11 @@ cases:
   ClusterdCertificateExpiring:
     when: { 'clusterd_expiring_certificates{instance="n1"}': 1 }
     not: { 'clusterd_expiring_certificates{instance="n1"}': "1 0x99" }
+  ClusterdRingStalled:
+    when: { 'clusterd_ring_delivers{instance="n1"}': 0, 'clusterd_synced{instance="n1"}': 0 }
+    not: { 'clusterd_synced{instance="n1"}': 0 }
+    labels: { instance: n1 }
+    summary: "clusterd on n1 has no proof that Corosync delivers messages"
   ClusterdPacemakerRunning:
     when: { 'clusterd_pacemaker_running{instance="n1"}': 1 }
     not: { 'clusterd_pacemaker_running{instance="n2"}': 0 }

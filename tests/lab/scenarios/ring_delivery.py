@@ -64,7 +64,7 @@ def large_frames_are_dropped(scenario, cluster):
 def corosync_hangs(scenario, cluster):
     scenario.step("Corosync hangs on n3, so that every call to it blocks")
     cluster.node("n3").kill_service("corosync", signal.SIGSTOP)
-    waited = wait_until(lambda: has_alarm(cluster, "n3"), REPORTED_WITHIN, "n3 raises an alarm", 0.5)
+    waited = wait_until(lambda: has_alarm(cluster, "n3"), REPORTED_WITHIN, "an alarm on n3", 0.5)
     scenario.measured("n3 reports it after", waited, REPORTED_WITHIN)
     expect_reported_everywhere(cluster, "n3")
     expect(vms(cluster, "n3")[VM]["state"] == "unknown", "n3 does not report the VM as running")
