@@ -73,7 +73,12 @@ class DomainReader {
   }
 
   void read_identity(const pugi::xml_node& root, const std::string& vm) {
-    if (!root.attribute("type")) fail(root, "<domain> has no type: expected kvm or qemu");
+    const std::string_view type = root.attribute("type").value();
+    if (!root.attribute("type")) {
+      fail(root, "<domain> has no type: expected kvm or qemu");
+    } else if (type != "kvm" && type != "qemu") {
+      invalid(root, "domain type", type, "kvm or qemu");
+    }
     const auto uuid = root.child("uuid");
     const auto id = Uuid::parse(trimmed(uuid.text().get()));
     if (!uuid) {

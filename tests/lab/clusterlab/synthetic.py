@@ -69,7 +69,7 @@ def _domain_xml(vm, number, disk):
     </controller>
 """ for port in range(1, 15))
     mac = ":".join(f"{byte:02x}" for byte in number.to_bytes(3, "big"))
-    head = f"""<domain type='test'>
+    head = f"""<domain type='kvm'>
   <name>{vm}</name>
   <uuid>5ca1e000-0000-4000-8000-{number:012x}</uuid>
   <memory unit='MiB'>64</memory>
