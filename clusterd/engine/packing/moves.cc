@@ -60,9 +60,12 @@ void Layout::pin(Index item) {
 }
 
 bool Layout::conflicts(const PackingSpread& rule, Index bin) const {
-  const std::vector<Index>& domains = partitions_[rule.partition];
   const Index other = bin_of_[rule.item];
-  return other != kNoBin && domains[other] == domains[bin];
+  return other != kNoBin && in_same_domain(rule.partition, other, bin);
+}
+
+bool Layout::in_same_domain(Index partition, Index a, Index b) const {
+  return partitions_[partition][a] == partitions_[partition][b];
 }
 
 namespace {
@@ -115,34 +118,55 @@ bool can_arrive(const Layout& layout, const Arrival& arrival) {
   return shortage(layout, arrival) == PackingSize{} && conflicting_items(layout, arrival).empty();
 }
 
+// Adds the goal to the one in `by_bin` that has the same target, which is its only one.
+void join(std::vector<MoveGoal>& by_bin, const MoveGoal& goal, const MoveGoal::Target& target) {
+  const auto same = std::ranges::find_if(
+      by_bin, [&](const MoveGoal& other) { return other.targets.front().bin == target.bin; });
+  if (same == by_bin.end()) return by_bin.push_back({goal.items, goal.size, {target}, goal.evicts});
+  same->items.insert(same->items.end(), goal.items.begin(), goal.items.end());
+  same->size = same->size + goal.size;
+  same->evicts = same->evicts && goal.evicts;
+  std::uint64_t& extra_memory = same->targets.front().extra_memory;
+  extra_memory = std::min(extra_memory, target.extra_memory);
+}
+
+// `by_bin` must outlive the result.
+std::vector<Arrival> arrivals_of(const std::vector<MoveGoal>& by_bin) {
+  std::vector<Arrival> arrivals;
+  for (const MoveGoal& goal : by_bin) arrivals.push_back(arrival_of(goal, goal.targets.front()));
+  return arrivals;
+}
+
+// Performs one search.
 class MoveSearch {
  public:
   using Index = Layout::Index;
 
-  MoveSearch(Layout& layout, const MoveGoal& goal, const Destinations& destinations)
-      : layout_(layout), goal_(goal), destinations_(destinations) {}
-
-  std::optional<MovePlan> run(std::uint64_t& steps) {
-    const std::uint64_t limit = steps / 2;
+  MoveSearch(Layout& layout, const Destinations& destinations)
+      : layout_(layout), destinations_(destinations) {
     for (Index item = 0; item < layout_.items(); ++item) {
       if (!layout_.item(item).movable) continue;
       max_vcpus_ = std::max(max_vcpus_, layout_.item(item).size.vcpus);
     }
+  }
+
+  std::optional<MovePlan> run(const MoveGoal& goal, std::uint64_t& steps) {
+    const std::uint64_t limit = steps / 2;
     std::vector<std::size_t> fewest;
-    for (const MoveGoal::Target& target : goal_.targets) {
-      fewest.push_back(departures(arrival_of(goal_, target), {}));
+    for (const MoveGoal::Target& target : goal.targets) {
+      fewest.push_back(departures(arrival_of(goal, target), {}));
     }
     for (std::size_t length = 0; length <= kMaxMoves && !best_; ++length) {
       std::vector<MoveGoal::Target> targets;
       for (std::size_t i = 0; i < fewest.size(); ++i) {
         if (fewest[i] <= length && length <= fewest[i] + kMaxDetours) {
-          targets.push_back(goal_.targets[i]);
+          targets.push_back(goal.targets[i]);
         }
       }
       // Each length gets half of what is left, so that one hopeless bin cannot use up everything.
       const std::uint64_t available = (limit - std::min(limit, steps_)) / 2;
       for (const MoveGoal::Target& target : targets) {
-        target_ = target;
+        arrivals_ = {arrival_of(goal, target)};
         deadline_ = steps_ + available / targets.size();
         extend(length);
       }
@@ -151,8 +175,62 @@ class MoveSearch {
     return std::move(best_);
   }
 
+  std::optional<JointPlan> run(const std::vector<JointGoal>& goals, std::size_t max_moves,
+                               std::uint64_t& steps) {
+    const std::uint64_t limit = steps / 2;
+    std::vector<MoveGoal> fitting;
+    for (const JointGoal& one : goals) {
+      if (one.fits) join(fitting, one.goal, one.goal.targets.front());
+    }
+    fallbacks_ = arrivals_of(fitting);
+    std::optional<JointPlan> plan;
+    for (std::size_t length = 0; length <= max_moves && !plan; ++length) {
+      deadline_ = steps_ + (limit - std::min(limit, steps_)) / 2;
+      std::vector<MoveGoal::Target> targets;
+      if (assign(goals, {}, targets, length)) plan = JointPlan{best_->moves, std::move(targets)};
+    }
+    steps -= std::min(limit, steps_);
+    return plan;
+  }
+
  private:
   static constexpr std::size_t kImpossible = kMaxMoves + 1;
+
+  // Extends `targets` to all goals, so that `length` moves let them arrive, and leaves these moves
+  // in best_. `by_bin` has the goals that have a target. It is searched before it is extended,
+  // because further goals cannot make it easier.
+  bool assign(const std::vector<JointGoal>& goals, const std::vector<MoveGoal>& by_bin,
+              std::vector<MoveGoal::Target>& targets, std::size_t length) {
+    arrivals_ = arrivals_of(by_bin);
+    best_.reset();
+    extend(length);
+    if (!best_ || targets.size() == goals.size()) return best_.has_value();
+    const MoveGoal& goal = goals[targets.size()].goal;
+    for (const MoveGoal::Target& target : goal.targets) {
+      steps_ += 8 * (1 + by_bin.size());
+      if (steps_ >= deadline_) break;
+      if (conflicts_with_goals(goal, target.bin, by_bin)) continue;
+      std::vector<MoveGoal> more = by_bin;
+      join(more, goal, target);
+      targets.push_back(target);
+      if (assign(goals, more, targets, length)) return true;
+      targets.pop_back();
+    }
+    return false;
+  }
+
+  [[nodiscard]] bool conflicts_with_goals(const MoveGoal& goal, Index bin,
+                                          const std::vector<MoveGoal>& by_bin) const {
+    for (const Index item : goal.items) {
+      for (const PackingSpread& rule : layout_.item(item).apart) {
+        for (const MoveGoal& other : by_bin) {
+          if (std::ranges::count(other.items, rule.item) == 0) continue;
+          if (layout_.in_same_domain(rule.partition, other.targets.front().bin, bin)) return true;
+        }
+      }
+    }
+    return false;
+  }
 
   // Returns a lower bound for the number of items that must move to allow the arrival, besides
   // those in `gone`.
@@ -185,9 +263,10 @@ class MoveSearch {
   void extend(std::size_t spare) {
     ++steps_;
     if (pending_.empty()) {
-      const Arrival arrival = arrival_of(goal_, target_);
-      if (!can_arrive(layout_, arrival)) return enable(arrival, spare);
-      best_ = MovePlan{moves_, target_};
+      for (const Arrival& arrival : arrivals_) {
+        if (!can_arrive(layout_, arrival)) return enable(arrival, spare);
+      }
+      best_ = MovePlan{moves_, arrivals_.empty() ? MoveGoal::Target{} : arrivals_.front().target};
       best_memory_ = memory_;
       return;
     }
@@ -196,6 +275,8 @@ class MoveSearch {
     if (from == move.to) return;
     const Arrival arrival = arrival_of(layout_, move);
     if (!can_arrive(layout_, arrival)) return enable(arrival, spare);
+    const auto is_lost = [&](const Arrival& fallback) { return !can_arrive(layout_, fallback); };
+    if (!moves_.empty() && std::ranges::any_of(fallbacks_, is_lost)) return;
     pending_.pop_back();
     moves_.push_back(move);
     layout_.put(move.item, move.to);
@@ -251,15 +332,16 @@ class MoveSearch {
     std::vector<Index> gone{item};
     if (departures(arrival, gone) > spare) return false;
     for (const Move& move : pending_) gone.push_back(move.item);
-    return pending_.empty() || departures(arrival_of(goal_, target_), gone) <= spare;
+    const auto is_near = [&](const Arrival& goal) { return departures(goal, gone) <= spare; };
+    return pending_.empty() || std::ranges::all_of(arrivals_, is_near);
   }
 
   Layout& layout_;
-  const MoveGoal& goal_;
   const Destinations& destinations_;
-  std::uint64_t max_vcpus_ = 1;  // of a movable item
-  MoveGoal::Target target_;
-  std::vector<Move> moves_;    // done
+  std::uint64_t max_vcpus_ = 1;     // of a movable item
+  std::vector<Arrival> arrivals_;   // of the goals, in different bins
+  std::vector<Arrival> fallbacks_;  // must be possible before each move
+  std::vector<Move> moves_;         // done
   std::vector<Move> pending_;  // each is needed for the one before it, and the first for the goal
   std::uint64_t memory_ = 0;   // of the items in both lists
   std::optional<MovePlan> best_;
@@ -268,24 +350,39 @@ class MoveSearch {
   std::uint64_t deadline_ = 0;  // in steps
 };
 
-}  // namespace
-
-std::optional<MovePlan> find_moves(Layout& layout, const MoveGoal& goal,
-                                   const Destinations& destinations, std::uint64_t& steps) {
-  return MoveSearch(layout, goal, destinations).run(steps);
-}
-
-bool is_feasible(Layout& layout, const MoveGoal& goal, const MovePlan& plan) {
+// Returns whether every move has room at its time, and `arrival`, if any, is possible afterwards.
+bool replay(Layout& layout, const std::vector<Move>& moves, const std::optional<Arrival>& arrival) {
   bool valid = true;
   std::vector<Move> undo;
-  for (const Move& move : plan.moves) {
+  for (const Move& move : moves) {
     valid = valid && can_arrive(layout, arrival_of(layout, move));
     undo.push_back({move.item, layout.bin_of(move.item)});
     layout.put(move.item, move.to);
   }
-  valid = valid && can_arrive(layout, arrival_of(goal, plan.target));
+  valid = valid && (!arrival || can_arrive(layout, *arrival));
   for (auto move = undo.rbegin(); move != undo.rend(); ++move) layout.put(move->item, move->to);
   return valid;
+}
+
+}  // namespace
+
+std::optional<MovePlan> find_moves(Layout& layout, const MoveGoal& goal,
+                                   const Destinations& destinations, std::uint64_t& steps) {
+  return MoveSearch(layout, destinations).run(goal, steps);
+}
+
+std::optional<JointPlan> find_joint_moves(Layout& layout, const std::vector<JointGoal>& goals,
+                                          std::size_t max_moves, const Destinations& destinations,
+                                          std::uint64_t& steps) {
+  return MoveSearch(layout, destinations).run(goals, max_moves, steps);
+}
+
+bool is_feasible(Layout& layout, const std::vector<Move>& moves) {
+  return replay(layout, moves, std::nullopt);
+}
+
+bool is_feasible(Layout& layout, const MoveGoal& goal, const MovePlan& plan) {
+  return replay(layout, plan.moves, arrival_of(goal, plan.target));
 }
 
 }  // namespace clusterd

@@ -68,6 +68,8 @@ class Layout {
   [[nodiscard]] const Bin& bin(Index bin) const { return bins_[bin]; }
   // Returns whether the other item of the rule is in the same domain as the bin.
   [[nodiscard]] bool conflicts(const PackingSpread& rule, Index bin) const;
+  // Returns whether the two bins are in the same domain of the partition.
+  [[nodiscard]] bool in_same_domain(Index partition, Index a, Index b) const;
 
  private:
   std::vector<LayoutItem> items_;
@@ -108,6 +110,31 @@ using Destinations = std::function<const std::vector<std::uint32_t>&(std::uint32
 [[nodiscard]] std::optional<MovePlan> find_moves(Layout& layout, const MoveGoal& goal,
                                                  const Destinations& destinations,
                                                  std::uint64_t& steps);
+
+// One of several goals that arrive after all moves.
+struct JointGoal {
+  MoveGoal goal;
+  // The goal already fits its first target. Only the last move may take that room, so the goal can
+  // still arrive there if any move fails.
+  bool fits = false;
+};
+
+struct JointPlan {
+  std::vector<Move> moves;                // in order; empty if the goals already fit together
+  std::vector<MoveGoal::Target> targets;  // by goal
+};
+
+// Returns a shortest sequence of at most `max_moves` after which all goals fit together. Earlier
+// goals get their earliest possible target. Limits its work as find_moves() does, and leaves the
+// layout as it was.
+[[nodiscard]] std::optional<JointPlan> find_joint_moves(Layout& layout,
+                                                        const std::vector<JointGoal>& goals,
+                                                        std::size_t max_moves,
+                                                        const Destinations& destinations,
+                                                        std::uint64_t& steps);
+
+// Returns whether every move has room at its time. Leaves the layout as it was.
+[[nodiscard]] bool is_feasible(Layout& layout, const std::vector<Move>& moves);
 
 // Returns whether every move has room at its time, and the goal fits afterwards. Leaves the layout
 // as it was.

@@ -1,12 +1,14 @@
 #include "clusterd/engine/scheduler/make_room.h"
 
 #include <algorithm>
+#include <functional>
 #include <memory>
 #include <set>
 #include <utility>
 
 #include "clusterd/engine/constraints/violations.h"
 #include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/resources/holders.h"
 #include "clusterd/engine/scheduler/room_model.h"
 #include "clusterd/notices/room.h"
 
@@ -17,6 +19,8 @@ namespace {
 constexpr std::uint64_t kRoomSteps = 400'000;
 // The number of VMs for which one plan searches. Less important ones follow in later plans.
 constexpr std::size_t kMaxRoomSearches = 32;
+// The number of starts without a node, and of starts with one, that a joint search places.
+constexpr std::size_t kMaxJointStarts = 8;
 
 std::uint32_t claimed_migrations(const VmState& vm, ClusterTime now) {
   return now < vm.migration.room.until ? vm.migration.room.migrations : 0;
@@ -33,6 +37,14 @@ struct RoomEntry {
 bool lacks_node(const std::variant<Chosen, Waits, NoCandidate>& result) {
   const auto* none = std::get_if<NoCandidate>(&result);
   return none != nullptr && !none->reason;
+}
+
+// Returns the node on which the VM fits without any migration.
+std::optional<NodeId> direct_node(const RoomEntry& entry) {
+  if (const auto* chosen = std::get_if<Chosen>(entry.result)) return chosen->node;
+  const auto* waits = std::get_if<Waits>(entry.result);
+  if (waits == nullptr || waits->kind == WaitKind::room) return std::nullopt;
+  return waits->node;
 }
 
 class RoomPlanner {
@@ -60,12 +72,15 @@ class RoomPlanner {
       while (!first && (claims || i == required_) && next <= i) first = search(entries_[next++]);
       if (!first && claims) first = search_beyond_outages(i);
       if (first) give_way(entries_[i], *first);
+      keep_fallbacks(entries_[i]);
       count(entries_[i]);
     }
     if (first) accept(*first);
     while (next < required_) {
       if (const auto found = search(entries_[next++])) accept(*found);
     }
+    // A displaced start is first placed again, because it may fit elsewhere at once.
+    if (plan_.displaced.empty()) plan_jointly();
     if (step_) {
       std::erase_if(relocations_, [&](const Relocation& one) { return one.vm == step_->vm; });
       relocations_.push_back(std::move(*step_));
@@ -172,6 +187,25 @@ class RoomPlanner {
     }
   }
 
+  // A start may have given up its node for the migration in progress. It gets that node back if the
+  // migration fails, so no less important start may take the rest of the node meanwhile.
+  void keep_fallbacks(RoomEntry& entry) {
+    const std::optional<Move> open = model_->open_move();
+    if (!open || entry.request.from) return;
+    Layout& layout = model_->layout();
+    const Layout::Index bin = layout.bin_of(open->item);
+    layout.put(open->item, kNoBin);
+    if (direct_node(entry) && fallback_) give_way(entry, *fallback_);
+    if (entry.needs_room && !fallback_) {
+      const MoveGoal goal = model_->goal(entry.request, blocked_);
+      const auto target = std::ranges::find(goal.targets, open->to, &MoveGoal::Target::bin);
+      if (target != goal.targets.end() && is_feasible(layout, goal, {{}, *target})) {
+        fallback_ = Found{&entry, goal, {{}, *target}};
+      }
+    }
+    layout.put(open->item, bin);
+  }
+
   std::optional<Found> search(RoomEntry& entry) {
     if (!entry.needs_room || !blocked_.contains(entry.request.vm)) return std::nullopt;
     if (searches_ == kMaxRoomSearches) return std::nullopt;
@@ -196,10 +230,20 @@ class RoomPlanner {
     auto found = search(entries_[entry]);
     if (found) {
       keep_earliest(plan_.next, end);
+      fallback_.reset();  // its items belong to the other model
     } else {
       model_ = std::move(present);
     }
     return found;
+  }
+
+  [[nodiscard]] Notice progress(const std::vector<Move>& moves) const {
+    std::vector<Notice> migrations;
+    for (const Move& move : moves) {
+      migrations.push_back(notice::room_migration(state_.vms.at(model_->vm_of(move.item)).name,
+                                                  node_name(state_, model_->node_of(move.to))));
+    }
+    return migrations.empty() ? notice::room_almost_made() : notice::room_planned(migrations);
   }
 
   // Carries the plan out in the model, so that the searches for less important VMs respect it.
@@ -209,17 +253,9 @@ class RoomPlanner {
     if (!std::exchange(planned_, true) && !found.plan.moves.empty()) {
       begin(found.plan.moves.front(), request.vm);
     }
-    std::vector<Notice> migrations;
-    for (const Move& move : found.plan.moves) {
-      migrations.push_back(notice::room_migration(state_.vms.at(model_->vm_of(move.item)).name,
-                                                  node_name(state_, model_->node_of(move.to))));
-      layout.put(move.item, move.to);
-    }
+    for (const Move& move : found.plan.moves) layout.put(move.item, move.to);
     const Waits waits{
-        model_->node_of(found.plan.target.bin),
-        WaitKind::room,
-        migrations.empty() ? notice::room_almost_made() : notice::room_planned(migrations),
-        {}};
+        model_->node_of(found.plan.target.bin), WaitKind::room, progress(found.plan.moves), {}};
     for (const Layout::Index item : found.goal.items) {
       const VmId& vm = model_->vm_of(item);
       model_->remove(vm);
@@ -240,6 +276,144 @@ class RoomPlanner {
       if (related && entry.request.cause == Cause::placement_rule) blocked_.erase(other);
     }
   }
+
+  // ---- the joint search ------------------------------------------------------------------------
+
+  // The starts that a joint search places, each list by importance.
+  struct JointStarts {
+    std::vector<RoomEntry*> unplaced;
+    std::vector<RoomEntry*> placed;  // directly, or after the migrations planned so far
+  };
+
+  // Returns no starts if the search would delay a recovery or a restart for a new VM.
+  JointStarts joint_starts() {
+    JointStarts starts;
+    std::vector<RoomEntry*> direct;
+    for (RoomEntry& entry : entries_) {
+      const VmState& vm = state_.vms.at(entry.request.vm);
+      if (entry.request.from || !is_served(entry.request, vm)) continue;
+      if (direct_node(entry)) {
+        if (!node_keeping_resources(state_, vm)) direct.push_back(&entry);
+      } else if (entry.needs_room) {
+        (lacks_node(*entry.result) ? starts.unplaced : starts.placed).push_back(&entry);
+      }
+    }
+    const auto is_new = [](const RoomEntry* one) { return one->request.cause == Cause::desired; };
+    if (starts.unplaced.empty() || starts.placed.size() > kMaxJointStarts) return {};
+    if (std::ranges::all_of(starts.unplaced, is_new)) {
+      if (!std::ranges::all_of(starts.placed, is_new)) return {};
+      std::erase_if(direct, std::not_fn(is_new));
+    } else {
+      std::erase_if(starts.unplaced, is_new);
+    }
+    starts.unplaced.resize(std::min(starts.unplaced.size(), kMaxJointStarts));
+    // The starts on the nodes that an unplaced VM can use are the most likely to be in its way.
+    std::set<NodeId> wanted;
+    for (const RoomEntry* entry : starts.unplaced) {
+      for (const MoveGoal::Target& target : model_->goal(entry->request, blocked_).targets) {
+        wanted.insert(model_->node_of(target.bin));
+      }
+    }
+    if (wanted.empty()) return {};
+    std::stable_partition(direct.begin(), direct.end(), [&](const RoomEntry* entry) {
+      return wanted.contains(*direct_node(*entry));
+    });
+    direct.resize(std::min(direct.size(), kMaxJointStarts - starts.placed.size()));
+    starts.placed.insert(starts.placed.end(), direct.begin(), direct.end());
+    return starts;
+  }
+
+  // Returns the goal of a start, with the node that it has first. Returns nullopt if one of `goals`
+  // already includes the VM, as a member of its affinity group.
+  std::optional<JointGoal> joint_goal(const RoomEntry& entry, const std::vector<JointGoal>& goals) {
+    for (const JointGoal& other : goals) {
+      if (includes(other.goal, entry)) return std::nullopt;
+    }
+    JointGoal one{model_->goal(entry.request, blocked_)};
+    const auto node = direct_node(entry);
+    if (!node) return one;
+    std::vector<MoveGoal::Target>& targets = one.goal.targets;
+    const Layout::Index bin = model_->bin_of(*node);
+    auto own = std::ranges::find(targets, bin, &MoveGoal::Target::bin);
+    if (own == targets.end()) own = targets.insert(own, {bin, 0});
+    std::rotate(targets.begin(), own, own + 1);
+    one.fits = true;
+    return one;
+  }
+
+  [[nodiscard]] bool includes(const MoveGoal& goal, const RoomEntry& entry) const {
+    return std::ranges::any_of(
+        goal.items, [&](Layout::Index item) { return model_->vm_of(item) == entry.request.vm; });
+  }
+
+  // Searches for migrations after which further starts fit together with all that have a node.
+  void plan_jointly() {
+    const JointStarts starts = joint_starts();
+    if (starts.placed.empty()) return;
+    model_ = std::make_unique<RoomModel>(input_, pinned_vms(), Outages::last);
+    for (RoomEntry& entry : entries_) {
+      if (std::ranges::count(starts.placed, &entry) == 0) count(entry);
+    }
+    std::vector<JointGoal> goals;
+    std::uint32_t used = 0;  // the migrations that have begun for the goals
+    const auto claims = [&](const RoomEntry* entry) {
+      return claimed_migrations(state_.vms.at(entry->request.vm), now_);
+    };
+    for (const RoomEntry* entry : starts.placed) {
+      if (auto one = joint_goal(*entry, goals)) goals.push_back(std::move(*one));
+      used += claims(entry);
+    }
+    std::optional<JointPlan> plan;
+    const RoomEntry* first = nullptr;
+    std::uint64_t steps = kRoomSteps;
+    for (const RoomEntry* entry : starts.unplaced) {
+      auto one = joint_goal(*entry, goals);
+      if (!one) continue;
+      // The goal without a node comes first, so that only the starts in its way change nodes.
+      goals.insert(goals.begin(), std::move(*one));
+      const auto left = saturating_sub(kMaxJointMigrations, used + claims(entry));
+      if (auto found = model_->search(goals, left, steps)) {
+        plan = std::move(found);
+        used += claims(entry);
+        if (first == nullptr) first = entry;
+      } else {
+        goals.erase(goals.begin());
+      }
+    }
+    if (plan) accept(goals, *plan, first->request.vm);
+  }
+
+  // Replaces the results of the starts, unless no migration runs or can begin now: a start that
+  // fits must not wait for anything else. Starts that do not disturb the plan go ahead.
+  void accept(const std::vector<JointGoal>& goals, const JointPlan& plan, const VmId& waiting) {
+    std::optional<Relocation> earlier = std::exchange(step_, std::nullopt);
+    if (!plan.moves.empty()) begin(plan.moves.front(), waiting);
+    if (!step_ && !model_->open_move()) {
+      step_ = std::move(earlier);
+      return;
+    }
+    Layout& layout = model_->layout();
+    for (std::size_t i = 0; i < goals.size(); ++i) {
+      const MoveGoal& goal = goals[i].goal;
+      const Layout::Index bin = plan.targets[i].bin;
+      if (goals[i].fits && bin == goal.targets.front().bin) {
+        for (const Layout::Index item : goal.items) layout.put(item, bin);
+        if (is_feasible(layout, plan.moves)) continue;
+        for (const Layout::Index item : goal.items) layout.put(item, kNoBin);
+      }
+      for (RoomEntry& entry : entries_) {
+        if (entry.request.from || !includes(goal, entry)) continue;
+        Notice reason = progress(plan.moves);
+        if (const auto node = direct_node(entry)) {
+          reason =
+              notice::room_shared(state_.vms.at(waiting).name, node_name(state_, *node), reason);
+        }
+        *entry.result = Waits{model_->node_of(bin), WaitKind::room, std::move(reason), {}};
+      }
+    }
+  }
+
+  // ---- beginning a migration -------------------------------------------------------------------
 
   // Returns whether another migration makes room, or uses one of the two nodes.
   [[nodiscard]] bool must_wait(NodeId from, NodeId to) const {
@@ -285,8 +459,9 @@ class RoomPlanner {
   std::unique_ptr<RoomModel> model_;
   std::uint64_t steps_ = kRoomSteps;
   std::size_t searches_ = 0;
-  bool recovery_due_ = false;  // a lost node holds VMs
-  bool planned_ = false;       // room is being made for at least one VM
+  bool recovery_due_ = false;      // a lost node holds VMs
+  bool planned_ = false;           // room is being made for at least one VM
+  std::optional<Found> fallback_;  // see keep_fallbacks()
   std::optional<Relocation> step_;
   RoomPlan plan_;
 };

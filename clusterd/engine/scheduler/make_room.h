@@ -4,6 +4,9 @@
 // serves the starts of guaranteed VMs, drains and the repair of placement rules. One migration runs
 // at a time, and the search is repeated after each. The only state is the RoomClaim of the waiting
 // VM, which keeps less important VMs out of the room, and limits the number of migrations.
+//
+// The VMs are served one after the other. If that leaves a start without a node, a joint search
+// also chooses the nodes of the other starts again (docs/decisions/0083).
 #pragma once
 
 #include <cstdint>
@@ -22,6 +25,9 @@ inline constexpr Duration kRoomClaimTimeout{3600000};
 // For this long after a migration began, room is also kept for a plan that cannot proceed until a
 // daemon or a hypervisor is back.
 inline constexpr Duration kRoomOutageTimeout{600000};
+// A start that fits directly waits for at most this many migrations, including failed ones, so that
+// another start fits too.
+inline constexpr std::uint32_t kMaxJointMigrations = 3;
 
 struct RoomPlan {
   // The starts that would have taken room from a more important VM, and the nodes that they must

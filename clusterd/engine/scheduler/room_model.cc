@@ -87,7 +87,8 @@ void RoomModel::read_vm(const VmId& id, const VmState& vm) {
     if (kind == VmOpKind::stop && (!should_run(vm) || operation.cause == Cause::preempted)) return;
     if (kind == VmOpKind::start || kind == VmOpKind::migrate || kind == VmOpKind::migrate_finish) {
       const NodeBoot& to = operation.migration ? operation.migration->target : operation.executor;
-      add(id, vm.size, bin_of(to.node), is_movable(id, vm));
+      const Index item = add(id, vm.size, bin_of(to.node), is_movable(id, vm));
+      if (operation.cause == Cause::make_room) open_move_ = Move{item, bin_of(to.node)};
       return;
     }
   }
@@ -252,18 +253,35 @@ MoveGoal RoomModel::goal(const RoomRequest& request, const std::set<VmId>& block
   return goal;
 }
 
+bool RoomModel::has_failed(Index item) const {
+  return input_.state.vms.at(vms_[item]).migration.failed != 0;
+}
+
+const std::vector<RoomModel::Index>& RoomModel::known_destinations(Index item) {
+  const auto [entry, is_new] = bins_.try_emplace(item);
+  if (is_new) entry->second = destinations(item);
+  return entry->second;
+}
+
+std::optional<JointPlan> RoomModel::search(const std::vector<JointGoal>& goals,
+                                           std::size_t max_moves, std::uint64_t& steps) {
+  const std::vector<Index> none;
+  const Destinations bins = [&](Index item) -> const std::vector<Index>& {
+    return has_failed(item) ? none : known_destinations(item);
+  };
+  return find_joint_moves(layout_, goals, max_moves, bins, steps);
+}
+
 std::optional<MovePlan> RoomModel::search(const MoveGoal& goal, std::uint64_t& steps) {
   const std::vector<Index> none;
   bool retry = false;
   bool skipped = false;
   const Destinations bins = [&](Index item) -> const std::vector<Index>& {
-    if (!retry && input_.state.vms.at(vms_[item]).migration.failed != 0) {
+    if (!retry && has_failed(item)) {
       skipped = true;
       return none;
     }
-    const auto [entry, is_new] = bins_.try_emplace(item);
-    if (is_new) entry->second = destinations(item);
-    return entry->second;
+    return known_destinations(item);
   };
   auto plan = find_moves(layout_, goal, bins, steps);
   if (plan || !skipped) return plan;

@@ -41,6 +41,9 @@ class RoomModel {
   [[nodiscard]] Layout& layout() { return layout_; }
   [[nodiscard]] const VmId& vm_of(Index item) const { return vms_[item]; }
   [[nodiscard]] NodeId node_of(Index bin) const { return input_.nodes[bin].id; }
+  [[nodiscard]] Index bin_of(NodeId node) const;
+  // Returns the VM that is migrating to make room, with the target on which the layout shows it.
+  [[nodiscard]] const std::optional<Move>& open_move() const { return open_move_; }
 
   // Counts the VM on a node on which the plan has placed it, and returns the new item. If it is
   // `imminent`, it no longer counts where it was. Otherwise it counts on both nodes, and is pinned.
@@ -54,9 +57,14 @@ class RoomModel {
   // Returns the migrations that make room for the goal; see find_moves(). It uses VMs whose last
   // migration has failed only if it finds no plan without them.
   [[nodiscard]] std::optional<MovePlan> search(const MoveGoal& goal, std::uint64_t& steps);
+  // Returns the migrations that make room for all goals together; see find_joint_moves(). It never
+  // uses a VM whose last migration has failed.
+  [[nodiscard]] std::optional<JointPlan> search(const std::vector<JointGoal>& goals,
+                                                std::size_t max_moves, std::uint64_t& steps);
 
  private:
-  [[nodiscard]] Index bin_of(NodeId node) const;
+  [[nodiscard]] bool has_failed(Index item) const;
+  [[nodiscard]] const std::vector<Index>& known_destinations(Index item);
   [[nodiscard]] bool is_available(const NodeBoot& host) const;
   [[nodiscard]] bool is_progressing(const VmOperation& operation) const;
   [[nodiscard]] bool is_movable(const VmId& id, const VmState& vm) const;
@@ -79,6 +87,7 @@ class RoomModel {
   std::multimap<VmId, Index> items_;          // a VM may count on several nodes
   std::map<std::string, Index> partitions_;   // by label
   std::map<Index, std::vector<Index>> bins_;  // the results of destinations()
+  std::optional<Move> open_move_;
 };
 
 }  // namespace clusterd

@@ -67,6 +67,15 @@ RoomBench fragmented() {
   return bench;
 }
 
+// `first` fits on n1, but `second` fits too only if `mover` migrates there and `first` takes n2.
+RoomBench contested() {
+  RoomBench bench({4, 12});
+  bench.vm("mover", {.on = "n2", .memory = gib(2)});
+  bench.vm("first", {.memory = gib(4), .placement = {.anti_affinity = {"mover"}}});
+  bench.vm("second", {.memory = gib(2), .placement = {.allow = {"n1"}}});
+  return bench;
+}
+
 }  // namespace
 
 TEST_CASE("the smallest VM migrates to make room for a VM that fits nowhere") {
@@ -122,6 +131,31 @@ TEST_CASE("a VM that fits directly does not wait for room that is yet to be made
   RoomBench bench = fragmented();
   bench.vm("small", {.memory = gib(1), .priority = 1});
   CHECK(bench.intents().at(0) == "small on n1");
+}
+
+TEST_CASE("a start that fits waits for a migration that lets another start fit too") {
+  RoomBench bench = contested();
+  CHECK(bench.intents() == Lines{"mover to n1"});
+  CHECK(std::get<Waits>(bench.plan().placements.at(0).result).reason == notice::room_shared);
+  CHECK(bench.actions() == Lines{"mover to n1", "first on n2", "second on n1"});
+  bench.vm("other", {.memory = gib(1), .placement = {.allow = {"n2"}}});
+  CHECK(bench.intents() == Lines{"other on n2", "mover to n1"});
+}
+
+TEST_CASE("a start that fits does not wait for a new VM, or for a migration that is doubtful") {
+  RoomBench bench = contested();
+  SECTION("it is a recovery") {
+    bench.vm_state("first").next_cause = Cause::node_lost;
+  }
+  SECTION("the migration has failed before") {
+    bench.vm_state("mover").migration.failed = 1;
+  }
+  SECTION("it has waited for enough migrations") {
+    for (std::uint32_t n = 0; n < kMaxJointMigrations; ++n) {
+      claim_room(bench.state(), bench.vm_state("second"));
+    }
+  }
+  CHECK(bench.intents() == Lines{"first on n1"});
 }
 
 TEST_CASE("a less important VM does not take the room that has been made so far") {
