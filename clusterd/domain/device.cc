@@ -9,6 +9,7 @@
 #include "clusterd/base/text.h"
 #include "clusterd/domain/source.h"
 #include "clusterd/domain/values.h"
+#include "clusterd/model/config/exclusive_needs.h"
 #include "clusterd/model/limits.h"
 
 namespace clusterd::domain {
@@ -24,6 +25,10 @@ void require(DeviceFacts& facts, NeedKind kind, const std::string& name) {
   if (!name.empty()) facts.needs.insert({kind, name});
 }
 
+void require_exclusively(DeviceFacts& facts, NeedKind kind, const std::string& name) {
+  if (!name.empty()) facts.needs.insert({kind, name, {{need_detail::kExclusive, "yes"}}});
+}
+
 std::uint64_t address_part(const Element& address, const char* name) {
   return parse_whole(attribute_of(address, name), true).value_or(0);
 }
@@ -34,14 +39,18 @@ std::string pci_address(const Element& address) {
                      address_part(address, "function"));
 }
 
-// The live XML has the address in addition to the vendor and the product.
-std::string usb_address(const Element& source) {
-  if (source.child("vendor")) {
-    return fmt::format("{:04x}:{:04x}", address_part(source.child("vendor"), "id"),
-                       address_part(source.child("product"), "id"));
-  }
-  return fmt::format("{:03}/{:03}", address_part(source.child("address"), "bus"),
-                     address_part(source.child("address"), "device"));
+// The live XML has the address in addition to the vendor and the product, so it is not part of the
+// name. It distinguishes two devices of one model.
+Need usb_need(const Element& source) {
+  const auto address = source.child("address");
+  const std::string place =
+      fmt::format("{:03}/{:03}", address_part(address, "bus"), address_part(address, "device"));
+  if (!source.child("vendor")) return {NeedKind::usb_device, place};
+  Need need{NeedKind::usb_device,
+            fmt::format("{:04x}:{:04x}", address_part(source.child("vendor"), "id"),
+                        address_part(source.child("product"), "id"))};
+  if (address) need.details[need_detail::kUsbAddress] = place;
+  return need;
 }
 
 void drop_optional_needs(const Element& source, DeviceFacts& facts) {
@@ -79,12 +88,14 @@ std::string read_interface(const Element& interface, DeviceFacts& facts) {
       bridge.details[need_detail::kSwitch] = "openvswitch";
     }
     if (!bridge.name.empty()) facts.needs.insert(std::move(bridge));
+  } else if (type == "direct" && attribute_of(source, "mode") == "passthrough") {
+    require_exclusively(facts, NeedKind::host_interface, attribute_of(source, "dev"));
   } else if (type == "direct") {
     require(facts, NeedKind::host_interface, attribute_of(source, "dev"));
   } else if (type == "hostdev" && attribute_of(source.child("address"), "type") == "pci") {
     require(facts, NeedKind::pci_device, pci_address(source.child("address")));
   } else if (type == "vdpa") {
-    require(facts, NeedKind::readable_path, attribute_of(source, "dev"));
+    require_exclusively(facts, NeedKind::readable_path, attribute_of(source, "dev"));
   } else if (type == "vhostuser" && attribute_of(source, "mode") == "client") {
     require(facts, NeedKind::readable_path, attribute_of(source, "path"));
   }
@@ -96,13 +107,13 @@ std::string read_hostdev(const Element& hostdev, DeviceFacts& facts) {
   const auto source = hostdev.child("source");
   const auto address = source.child("address");
   const std::string type = attribute_of(hostdev, "type");
+  if (type == "scsi") facts.shareable = hostdev.child("shareable");
   if (type == "scsi" && source.attribute("protocol")) {
-    facts.shareable = hostdev.child("shareable");
     add_source(hostdev, "network", !hostdev.child("readonly"), facts);
     return facts.reads.empty() ? facts.writes : facts.reads.front();
   }
   if (type == "pci") require(facts, NeedKind::pci_device, pci_address(address));
-  if (type == "usb") require(facts, NeedKind::usb_device, usb_address(source));
+  if (type == "usb") facts.needs.insert(usb_need(source));
   if (type == "mdev") {
     require(facts, NeedKind::mediated_device, lower_ascii(attribute_of(address, "uuid")));
   }
@@ -130,7 +141,13 @@ std::string read_tpm(const Element& tpm, DeviceFacts& facts) {
   if (attribute_of(backend, "type") == "emulator") require(facts, NeedKind::program, "swtpm");
   const std::string secret = attribute_of(backend.child("encryption"), "secret");
   require(facts, NeedKind::secret, lower_ascii(secret));
-  require(facts, NeedKind::readable_path, attribute_of(backend.child("device"), "path"));
+  // Only the kernel's resource manager can be opened more than once.
+  const std::string path = attribute_of(backend.child("device"), "path");
+  if (path.starts_with("/dev/tpmrm")) {
+    require(facts, NeedKind::readable_path, path);
+  } else {
+    require_exclusively(facts, NeedKind::readable_path, path);
+  }
   return attribute_of(backend, "type");
 }
 

@@ -36,6 +36,7 @@ struct Registration {
 #include "clusterd/notices/firmware.h"
 #include "clusterd/notices/health.h"
 #include "clusterd/notices/host.h"
+#include "clusterd/notices/host_devices.h"
 #include "clusterd/notices/import.h"
 #include "clusterd/notices/membership.h"
 #include "clusterd/notices/migration.h"

@@ -149,6 +149,10 @@ const VmSetters& vm_setters() {
        }},
       {"profile", [](auto& vm, auto& v) { vm.profile = v; }},
       {"disk", [](auto& vm, auto& v) { vm.domain.devices["disk/vda"] = {v}; }},
+      {"pci",
+       [](auto& vm, auto& v) {
+         vm.domain.devices["hostdev/pci"].needs = {Need{NeedKind::pci_device, v}};
+       }},
       {"group", [](auto& vm, auto& v) { vm.policy.group = v; }},
       {"uuid", [](auto& vm, auto& v) { vm.domain.uuid = sim::vm_id(vm_number(v)); }},
       {"shutdown",

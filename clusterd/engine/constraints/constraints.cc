@@ -8,6 +8,7 @@
 
 #include "clusterd/base/assert.h"
 #include "clusterd/engine/constraints/disk_access.h"
+#include "clusterd/engine/constraints/host_devices.h"
 #include "clusterd/engine/core/plan_queries.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/firmware/records.h"
@@ -339,8 +340,10 @@ std::optional<Exclusion> relation_exclusion(const ClusterState& state, const VmR
                                             NodeId node, Detail detail) {
   for (const VmId& other : relations.apart) {
     if (!assignments.on(other, node)) continue;
-    return exclude(node, ExclusionKind::anti_affinity, detail,
-                   [&] { return notice::excluded_anti_affinity(display_name(state, other)); });
+    return exclude(node, ExclusionKind::anti_affinity, detail, [&] {
+      return contested_need(state, vm, other)
+          .value_or(notice::excluded_anti_affinity(display_name(state, other)));
+    });
   }
   for (const auto& partner : relations.apart_by) {
     for (const auto& entry : state.nodes) {
@@ -433,7 +436,7 @@ std::optional<Exclusion> check_constraints(const ClusterState& state, const VmId
   if (auto no = disk_access_exclusion(state, known->second, node, DiskAccess::use, Detail::full)) {
     return no;
   }
-  const Relations relations(state.config);
+  const Relations relations = relations_on(state, vm, node);
   const Assignments assignments(state);
   if (auto no = relation_exclusion(state, relations.of(vm), assignments, vm, node, Detail::full)) {
     return no;

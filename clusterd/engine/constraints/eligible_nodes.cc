@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "clusterd/engine/constraints/host_devices.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/notices/scheduler.h"
 
@@ -114,7 +115,7 @@ std::optional<Notice> too_few_nodes(const ClusterState& state, const Relations& 
 }
 
 std::vector<Finding> too_few_nodes_findings(const ClusterState& state) {
-  const Relations relations(state.config);
+  const Relations relations = relations_of(state);
   std::vector<Finding> findings;
   // Without an affinity group, VMs with equal keys have the same eligible nodes.
   std::set<RuleKey> sufficient;

@@ -4,6 +4,7 @@
 #include <tuple>
 #include <utility>
 
+#include "clusterd/engine/constraints/host_devices.h"
 #include "clusterd/engine/core/hold.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/definition/partial_disks.h"
@@ -124,7 +125,7 @@ std::vector<VmId> conflicts_on(const ClusterState& state, const VmRelations& rel
 std::vector<Violation> find_violations(const ClusterState& state) {
   std::vector<Violation> found;
   add_node_violations(state, found);
-  const Relations relations(state.config);
+  const Relations relations = relations_of(state);
   const NodeOf node_of = [&](const VmId& vm) { return running_node(state, vm); };
   for (const auto& [vm, related] : relations.all()) {
     if (!related.group.empty() && related.group.front() == vm) {

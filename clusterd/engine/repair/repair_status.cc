@@ -4,6 +4,7 @@
 #include <map>
 #include <utility>
 
+#include "clusterd/engine/constraints/host_devices.h"
 #include "clusterd/engine/constraints/violations.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/notices/repair.h"
@@ -36,7 +37,7 @@ std::optional<NodeId> live_target(const Relocation& relocation) {
 class RepairAssessor {
  public:
   RepairAssessor(const ClusterState& state, const VmPlan& plan)
-      : state_(state), relations_(state.config), blocker_(start_blocker(state)) {
+      : state_(state), relations_(relations_of(state)), blocker_(start_blocker(state)) {
     for (const Relocation& one : plan.relocations) {
       relocations_[one.vm] = &one;
       changing_ = changing_ || (serves_repair(one.cause) && live_target(one));

@@ -5,6 +5,7 @@
 #include <limits>
 #include <tuple>
 
+#include "clusterd/engine/constraints/host_devices.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/packing/failure_sets.h"
 #include "clusterd/engine/scheduler/plan_vms.h"
@@ -369,7 +370,10 @@ Reserve ReserveProver::prove(const ClusterState& state, ClusterTime now) {
   }
   epoch_ = state.position.epoch;
   version_ = state.config.version;
-  const PackingModel model(state, now, ModelUse::proof, *rules_, planned);
+  // Devices change without a new version, so rules that depend on such changes are not kept.
+  const std::optional<Configuration> changed = with_changed_devices(state);
+  const auto current = changed ? std::optional<PackingRules>(*changed) : std::nullopt;
+  const PackingModel model(state, now, ModelUse::proof, current ? *current : *rules_, planned);
   renumber(model);
   ++round_;
   steps_ = 0;

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "clusterd/engine/constraints/host_devices.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/readiness/needs.h"
 #include "clusterd/engine/scheduler/packing_model.h"
@@ -20,7 +21,10 @@ class Search {
  public:
   Search(const PlacementInput& input, const std::vector<const PlacementGroup*>& groups, Mode mode,
          std::uint64_t steps, const std::map<VmId, NodeId>& taken)
-      : model_(input.state, input.now, ModelUse::plan, taken), mode_(mode), steps_(steps) {
+      : model_(input.state, input.now, ModelUse::plan,
+               PackingRules(with_changed_devices(input.state).value_or(input.state.config)), taken),
+        mode_(mode),
+        steps_(steps) {
     for (Index node = 0; node < model_.nodes().size(); ++node) {
       if (input.state.nodes.at(model_.nodes()[node].id).loss) lost_.push_back(node);
     }
@@ -150,7 +154,7 @@ PlacementInput::PlacementInput(const ClusterState& cluster, ClusterTime time)
     : state(cluster),
       now(time),
       capacity(cluster),
-      relations(cluster.config),
+      relations(relations_of(cluster)),
       assignments(cluster) {
   for (const auto& [id, node] : cluster.nodes) {
     nodes.push_back({id, &node, node_declaration(cluster, id), node_exclusion(cluster, id, time)});

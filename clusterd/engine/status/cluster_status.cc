@@ -6,6 +6,7 @@
 #include "clusterd/engine/balance/balance.h"
 #include "clusterd/engine/constraints/cpu_pools.h"
 #include "clusterd/engine/constraints/eligible_nodes.h"
+#include "clusterd/engine/constraints/host_devices.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/protection/downtime.h"
 #include "clusterd/engine/protection/readiness_report.h"
@@ -199,7 +200,7 @@ std::optional<ExplainReport> explain_vm(const ClusterState& state, const LocalVi
   if (const auto& firmware = report.vm.firmware; firmware && firmware->reason) {
     reasons.push_back(notice::explain_firmware(firmware->reason));
   }
-  if (auto few = too_few_nodes(state, Relations(state.config), id)) reasons.push_back(*few);
+  if (auto few = too_few_nodes(state, relations_of(state), id)) reasons.push_back(*few);
   if (active_on(vm) && state.config.cluster.balance.mode == BalanceMode::automatic) {
     if (const auto blocker = vm_balance_blocker(state, vm, now)) {
       reasons.push_back(notice::explain_not_balanced(blocker));

@@ -5,6 +5,7 @@
 
 #include "clusterd/base/text.h"
 #include "clusterd/engine/admin/request_outcome.h"
+#include "clusterd/engine/constraints/host_devices.h"
 #include "clusterd/engine/core/node_lifecycle.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/definition/devices.h"
@@ -325,7 +326,7 @@ class Projection {
   }
 
   void collect_unplaced(Forecast& result) {
-    const Relations relations(state_.config);
+    const Relations relations = relations_of(state_);
     for (Placement& placement : plan_.placements) {
       auto* none = std::get_if<NoCandidate>(&placement.result);
       if (none == nullptr) continue;
@@ -412,7 +413,7 @@ Forecast forecast_failure(const ClusterState& state, const FlatSet<NodeId>& down
   result.down = down;
   result.quorate = quorate;
   result.blocked_by = outcome.halted;
-  const Relations relations(state.config);
+  const Relations relations = relations_of(state);
   for (const auto& [id, vm] : state.vms) {
     for (const auto& [host, observed] : vm.holders) {
       if (!should_run(vm) || !stranded(host.node)) continue;

@@ -3,7 +3,9 @@
 #include <algorithm>
 
 #include "clusterd/model/config/disk_identity.h"
+#include "clusterd/model/config/exclusive_needs.h"
 #include "clusterd/notices/config.h"
+#include "clusterd/notices/host_devices.h"
 
 namespace clusterd {
 namespace {
@@ -75,23 +77,30 @@ bool is_pinning(const Need& need) {
   return need.kind == NeedKind::host_cpus || need.kind == NeedKind::host_numa_nodes;
 }
 
-// Warns if a VM needs a port or a host device of an earlier VM, and may be placed beside it.
-void warn_about_rivals(const VmDeclarations& vms, const std::map<std::string, ResolvedVm>& resolved,
-                       std::vector<Finding>& findings) {
+// Warns if a VM needs a port or a host device of an earlier VM. The scheduler keeps the two apart
+// (relations.h), which is a surprise unless a rule states it.
+void check_rivals(const VmDeclarations& vms, const std::map<std::string, ResolvedVm>& resolved,
+                  std::vector<Finding>& findings) {
   const auto avoids = [&](const std::string& one, const std::string& other) {
     return resolved.at(one).placement.anti_affinity.contains(other);
   };
-  std::map<Need, std::string> first_users;
+  using User = std::pair<std::string, Need>;
+  std::map<std::pair<NeedKind, std::string>, std::vector<User>> all_users;
   for (const auto& [name, vm] : vms) {
-    for (const auto& [key, device] : vm.domain.devices) {
-      for (const Need& need : device.needs) {
-        const bool is_port = need.kind == NeedKind::tcp_port;
-        if (!is_port && !is_host_device(need)) continue;
-        const std::string& first = first_users.emplace(need, name).first->second;
-        if (first == name || avoids(first, name) || avoids(name, first)) continue;
-        const auto& twice = is_port ? notice::config_port_twice : notice::config_host_device_twice;
-        findings.push_back({"vms." + name + ".domain", twice(need.name, first), Severity::warning});
+    for (const Need& need : exclusive_needs(vm.domain.devices)) {
+      const std::string path = "vms." + name + ".domain";
+      std::vector<User>& users = all_users[{need.kind, need.name}];
+      if (users.size() == kMaxExclusiveUsers) {
+        findings.push_back({path, notice::config_too_many_rivals(need.name, kMaxExclusiveUsers)});
+        continue;
       }
+      users.emplace_back(name, need);
+      const auto collides = [&](const User& user) { return needs_collide(user.second, need); };
+      const std::string& first = std::ranges::find_if(users, collides)->first;
+      if (first == name || avoids(first, name) || avoids(name, first)) continue;
+      const bool is_port = need.kind == NeedKind::tcp_port;
+      const auto& twice = is_port ? notice::config_port_twice : notice::config_host_device_twice;
+      findings.push_back({path, twice(need.name, first), Severity::warning});
     }
   }
 }
@@ -128,7 +137,7 @@ std::vector<Finding> check_domains(const VmDeclarations& vms,
                                    const std::map<std::string, ResolvedVm>& resolved) {
   std::vector<Finding> findings;
   check_disk_users(vms, findings);
-  warn_about_rivals(vms, resolved, findings);
+  check_rivals(vms, resolved, findings);
   for (const auto& [name, vm] : vms) {
     warn_about_domain(name, vm.domain, resolved.at(name), findings);
   }

@@ -9,6 +9,7 @@
 #include <utility>
 
 #include "clusterd/model/config/disk_identity.h"
+#include "clusterd/model/config/exclusive_needs.h"
 #include "clusterd/model/config/merge.h"
 #include "clusterd/model/config/resolve.h"
 #include "clusterd/model/config/resources.h"
@@ -53,10 +54,8 @@ void add_links(const Configuration& config, const std::string& name, const VmDec
     if (key.starts_with(kInterfaceKey)) claim(key);
     if (!device.writes.empty()) claim(without_servers(device.writes));
     for (const std::string& source : device.reads) mention(without_servers(source));
-    for (const Need& need : device.needs) {
-      if (need.kind == NeedKind::tcp_port || is_host_device(need)) claim(need.name);
-    }
   }
+  for (const Need& need : exclusive_needs(vm.domain.devices)) claim(need.name);
   for (const std::string& resource : resources_of(config, vm)) {
     if (has_exclusive(config, {resource})) claim(resource);
   }

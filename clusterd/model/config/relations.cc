@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <set>
 
+#include "clusterd/model/config/exclusive_needs.h"
 #include "clusterd/model/config/resolve.h"
 #include "clusterd/model/config/resources.h"
 
@@ -63,8 +64,26 @@ void add_rules(RelationMap& relations, const Configuration& config, const VmId& 
   }
 }
 
+// Keeps VMs apart that need the same host device or fixed port.
+void separate_rivals(RelationMap& relations, const Configuration& config) {
+  std::map<std::pair<NeedKind, std::string>, std::vector<std::pair<VmId, Need>>> all_users;
+  for (const auto& [name, vm] : config.vms) {
+    const VmId self = vm.domain.uuid;
+    for (const Need& need : exclusive_needs(vm.domain.devices)) {
+      auto& users = all_users[{need.kind, need.name}];
+      for (const auto& [other, theirs] : users) {
+        if (other == self || !needs_collide(need, theirs)) continue;
+        relations[self].apart.push_back(other);
+        relations[other].apart.push_back(self);
+      }
+      users.emplace_back(self, need);
+    }
+  }
+}
+
 RelationMap read_relations(const Configuration& config) {
   RelationMap relations;
+  separate_rivals(relations, config);
   for (const auto& [name, vm] : config.vms) {
     const PlacementRules* const rules = effective_value(config, vm, &VmPolicy::placement);
     if (rules != nullptr) add_rules(relations, config, vm.domain.uuid, *rules);
@@ -99,7 +118,8 @@ bool has_same_rules(const KnownRelations& known, const Configuration& config) {
   const auto compare = [&](const std::string&, const VmDeclaration* a, const VmDeclaration* b) {
     same = same && a != nullptr && b != nullptr && a->domain.uuid == b->domain.uuid &&
            a->profile == b->profile && a->policy.placement == b->policy.placement &&
-           a->policy.resources == b->policy.resources;
+           a->policy.resources == b->policy.resources &&
+           exclusive_needs(a->domain.devices) == exclusive_needs(b->domain.devices);
   };
   for_each_difference(known.vms, config.vms, compare);
   return same;

@@ -3,7 +3,9 @@
 
 #include "clusterd/domain/domain.h"
 #include "clusterd/model/config/check.h"
+#include "clusterd/model/config/exclusive_needs.h"
 #include "clusterd/notices/config.h"
+#include "clusterd/notices/host_devices.h"
 #include "tests/support/catch.h"
 #include "tests/support/domain_text.h"
 
@@ -161,6 +163,23 @@ TEST_CASE("domain warnings: pinning, and one fixed port in two VMs, are reported
   config.nodes["n2"];
   config.vms["a"].policy.placement.emplace().anti_affinity = {"b"};
   CHECK(std::ranges::count(check(config, Purpose::plan), "vms.b.domain", &Finding::path) == 0);
+}
+
+TEST_CASE("domain warnings: too many VMs with one fixed port are rejected") {
+  Configuration config = config_of({domain_text('a', "<graphics type='vnc' port='5901'/>")});
+  const VmDeclaration model = config.vms.at("a");
+  const auto is_rejected = [&] {
+    return std::ranges::any_of(check(config), [](const Finding& finding) {
+      return finding.notice == notice::config_too_many_rivals &&
+             finding.severity == Severity::error;
+    });
+  };
+  while (config.vms.size() < kMaxExclusiveUsers) {
+    config.vms["b" + std::to_string(config.vms.size())] = model;
+  }
+  CHECK_FALSE(is_rejected());
+  config.vms["c"] = model;
+  CHECK(is_rejected());
 }
 
 }  // namespace disk_conflicts_test

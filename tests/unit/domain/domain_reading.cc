@@ -2,6 +2,7 @@
 
 #include "clusterd/domain/domain.h"
 #include "clusterd/domain/xml_diff.h"
+#include "clusterd/model/config/exclusive_needs.h"
 #include "tests/support/catch.h"
 #include "tests/support/domain_text.h"
 
@@ -141,6 +142,52 @@ TEST_CASE("domain: each kind of device has its needs") {
   for (const auto& [device, needs] : cases) {
     INFO(device);
     CHECK(device_needs(device) == needs);
+  }
+}
+
+TEST_CASE("domain: only the types kvm and qemu are accepted") {
+  const auto problems = [](const std::string& type) {
+    std::string xml = domain_text('a', "");
+    return domain::read(xml.replace(xml.find("kvm"), 3, type)).problems.size();
+  };
+  for (const char* type : {"kvm", "qemu"}) CHECK(problems(type) == 0);
+  for (const char* type : {"test", "xen", "lxc", "KVM", ""}) CHECK(problems(type) == 1);
+}
+
+TEST_CASE("domain: devices collide if only one guest on a host can have them") {
+  const auto collide = [](const std::string& one, const std::string& other) {
+    const auto mine = exclusive_needs(facts_of(domain_text('a', one)).devices);
+    const auto theirs = exclusive_needs(facts_of(domain_text('b', other)).devices);
+    return !mine.empty() && !theirs.empty() && needs_collide(*mine.begin(), *theirs.begin());
+  };
+  const auto usb = [](const std::string& address) {
+    return "<hostdev type='usb'><source><vendor id='1'/><product id='2'/>" + address +
+           "</source></hostdev>";
+  };
+  const auto scsi = [](const std::string& more) {
+    return "<hostdev type='scsi'><source><adapter name='scsi_host2'/></source>" + more +
+           "</hostdev>";
+  };
+  const auto vnc = [](const std::string& address) {
+    return "<graphics type='vnc' port='5901' listen='" + address + "'/>";
+  };
+  const auto tpm = [](const std::string& path) {
+    return "<tpm><backend type='passthrough'><device path='" + path + "'/></backend></tpm>";
+  };
+  const std::string pci = "<source><address type='pci' bus='0x41'/></source>";
+  CHECK(collide("<hostdev type='pci'>" + pci + "</hostdev>", interface_text("hostdev", pci)));
+  CHECK(collide(usb(""), usb("<address bus='1' device='2'/>")));
+  CHECK_FALSE(collide(usb("<address bus='1' device='3'/>"), usb("<address bus='1' device='2'/>")));
+  CHECK(collide(vnc("0.0.0.0"), vnc("192.0.2.1")));
+  CHECK_FALSE(collide(vnc("192.0.2.2"), vnc("192.0.2.1")));
+  for (const std::string& device :
+       {scsi(""), tpm("/dev/tpm0"), interface_text("vdpa", "<source dev='/dev/vhost-vdpa-0'/>"),
+        interface_text("direct", "<source dev='eth0' mode='passthrough'/>")}) {
+    CHECK(collide(device, device));
+  }
+  for (const std::string& device : {scsi("<shareable/>"), tpm("/dev/tpmrm0"),
+                                    interface_text("direct", "<source dev='eth0'/>")}) {
+    CHECK_FALSE(collide(device, device));
   }
 }
 
