@@ -57,8 +57,13 @@ std::optional<bool> is_monitor_hung(libvirt::Session& session, virDomainPtr doma
   if (info.state == VIR_DOMAIN_CONTROL_ERROR) {
     return info.details == VIR_DOMAIN_CONTROL_ERROR_REASON_MONITOR;
   }
-  return info.state == VIR_DOMAIN_CONTROL_OCCUPIED &&
-         info.stateTime >= static_cast<std::uint64_t>(limit.count());
+  const bool late = info.stateTime >= static_cast<std::uint64_t>(limit.count());
+  if (info.state != VIR_DOMAIN_CONTROL_OCCUPIED || !late) return false;
+  // An internal snapshot occupies the monitor for minutes, and libvirt pauses the guest for it.
+  int state = 0;
+  const int read = session.call("virDomainGetState",
+                                [&] { return virDomainGetState(domain, &state, nullptr, 0); });
+  return read < 0 ? std::nullopt : std::optional(state == VIR_DOMAIN_RUNNING);
 }
 
 std::vector<VirtioQueue> read_queues(libvirt::Session& session, virDomainPtr domain,
