@@ -80,7 +80,8 @@ class Repository:
                           "data": base64.b64encode(data).decode()})
         for path in glob.glob(os.path.join(self.location, "keys", "*")):
             os.unlink(path)
-        write_file(os.path.join(self.location, "keys", hashlib.sha256(key.encode()).hexdigest()), key)
+        name = hashlib.sha256(key.encode()).hexdigest()
+        write_file(os.path.join(self.location, "keys", name), key)
 
     def restic(self, *words):
         """Runs restic outside the nodes, and returns its output."""

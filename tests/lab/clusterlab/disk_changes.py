@@ -90,8 +90,9 @@ class DiskChanges:
         disk = guests.disk_element(self.top.path, image_format="qcow2",
                                    driver="cache='none' discard='unmap'")
         write_file(path + ".xml", DOMAIN.format(name=VM, uuid=self.uuid, disk=disk))
+        policy = self.vault.policy(quiesce="never")
         write_file(path + ".yaml",
-                   f"vms:\n  {VM}:\n    domain: {VM}.xml\n    {self.vault.policy(quiesce='never')}\n"
+                   f"vms:\n  {VM}:\n    domain: {VM}.xml\n    {policy}\n"
                    + self.sites.plan_section(rpo=rpo, history="24h", after_start={}, bridges={}))
         self.home.ctl("n1", "apply", "-f", path + ".yaml")
         self._wait_running()

@@ -1,4 +1,4 @@
-"""Reads the newest recovery point of a VM without clusterd, and without changing the replica.
+"""Reads the recovery points of a VM without clusterd, and without changing the replica.
 
 The formats are those of resource-agents/site/delta/delta.h and journal/files/delta_log.cc.
 """
@@ -47,8 +47,8 @@ class Delta:
             disk = disks.setdefault(target, bytearray())
             disk[size:] = bytes(max(size - len(disk), 0))
         parts = _Reader(self.parts)
-        while parts.tell() < len(self.parts):
-            part = _Reader(parts.string())
+        while length := parts.read(4):
+            part = _Reader(parts.read(int.from_bytes(length, "little")))
             extents = [part.take("IQQ?") for _ in range(part.count())]
             packed = part.string()
             data = io.BytesIO(packed and subprocess.run(
@@ -59,8 +59,8 @@ class Delta:
 
 
 class Journal:
-    """The journal of one VM. Its `history` must outlast the test, so that only the first delta is
-    applied to the replica disks."""
+    """The journal of one VM. Its `history` must exceed the test's duration, so that only the first
+    delta is applied to the replica disks."""
 
     def __init__(self, site, vm_uuid):
         self._folder = os.path.join(site.topology.directory, "journal", vm_uuid, "deltas")

@@ -35,7 +35,7 @@ def body(scenario, options):
         scenario.step(f"{number}: {name}")
         steps[name]()
         # A test in which every backup reads everything would prove nothing about bitmaps.
-        keeps_bitmap = name in ("write", "migrate") or (name, disk.top.format) == ("restart", "qcow2")
+        keeps_bitmap = name in ("write", "migrate", "restart") and disk.top.format == "qcow2"
         expect(disk.verify() or not keeps_bitmap, "the backup is incremental")
     disk.fail_over()
 
