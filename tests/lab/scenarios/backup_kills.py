@@ -183,6 +183,10 @@ def body(scenario):
                        hardware={"vm1": {
                            "devices": guests.disk_element(bulk_path(cluster), "vdb")}},
                        keys={"vm1": vault.policy(quiesce="require")})
+    # A file with a second link is overwritten in place, so a failure leaves it partly written.
+    for path in (declarations.plan_guests(cluster.topology, ["n1"], 1)[0][1].disk,
+                 bulk_path(cluster)):
+        os.link(path, path + ".link")
     with Records.of(cluster) as records:
         records.wait_write("vm1")
         saved = backups.write_payload(cluster, "vm1", PAYLOAD_KIB)

@@ -241,4 +241,28 @@ TEST_CASE("restored VM: only the original keeps its labels, and neither a profil
   CHECK_FALSE(saved.planned().declaration.policy.labels);
 }
 
+TEST_CASE_METHOD(SavedVm, "restore in place: a disk must be that of the point, or be named (D8)") {
+  DomainFacts now = original;
+  std::map<std::string, std::string> named;
+  const auto check = [&] {
+    const auto disks = std::get<RestoreDestinations>(find_destinations(manifest, {}, "web", now));
+    return check_same_disks(manifest, disks, named, "web", now);
+  };
+  CHECK_FALSE(check());
+  const auto switch_to = [&](const std::string& disk, std::vector<std::string> chain) {
+    now.devices.erase("disk/vda");
+    now.devices.emplace("disk/vda", DeviceFacts{.writes = disk, .reads = std::move(chain)});
+  };
+  switch_to("/san/base", {});  // by a commit
+  CHECK_FALSE(check());
+  switch_to("/san/other", {"/san/web.qcow2", "/san/base"});  // by a snapshot
+  CHECK_FALSE(check());
+  switch_to("/san/other", {"/san/base"});  // another clone of the template
+  CHECK(check() == notice::ctl_restore_other_disk);
+  named["vda"] = "/san/web.qcow2";
+  CHECK(check() == notice::ctl_restore_declared);
+  named["vda"] = "/san//other";
+  CHECK_FALSE(check());
+}
+
 }  // namespace restored_vm_test

@@ -167,6 +167,16 @@ TEST_CASE("standby: nothing is reported for a domain as libvirt prints it") {
   CHECK(standby.omissions == std::vector<Notice>{});
 }
 
+TEST_CASE("standby: the VM starts without a CD-ROM image that this site lacks") {
+  const StandbyPlan standby = Offered().accepted(domain_text(
+      'a', file_disk("/vms/a.img") +
+               "<disk type='file' device='cdrom'><source file='/vms/a.iso'/><target dev='sda'/>"
+               "</disk>"));
+  const DeviceSignature& drive = standby.declarations.vms.at("a").domain.signatures.at("disk/sda");
+  CHECK(drive.source == "/replicas/a.iso");
+  CHECK(drive.optional);
+}
+
 TEST_CASE("standby: a disk that was attached to the running VM is included") {
   Offered offered;
   pugi::xml_document running;

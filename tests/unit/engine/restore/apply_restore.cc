@@ -279,4 +279,17 @@ TEST_CASE_METHOD(RestoreCluster, "restore: deleting the VM withdraws a waiting r
   CHECK(state().restores.empty());
 }
 
+TEST_CASE_METHOD(RestoreCluster, "restore: the next start has the devices that the job reports") {
+  declare("web", web,
+          {{"disk/vda", {"/san/a"}}, {"disk/vdb", {"/san/b"}}, {"disk/fda", {"/lost"}}});
+  begin();
+  BackupResult result;
+  result.devices["disk/fda"] = RunningDevice{.xml = "<disk/>"};
+  result.devices["disk/vdb"] = RunningDevice{{.source = "/san/other", .written = true}, {}, "<x/>"};
+  result.devices["disk/vdz"] = RunningDevice{.xml = "<disk/>"};
+  end_job(result);
+  CHECK(guest().definition.changes == DeviceChanges{{"disk/fda", result.devices["disk/fda"]}});
+  CHECK(state().backups.finished.back().result.devices.empty());
+}
+
 }  // namespace apply_restore_test

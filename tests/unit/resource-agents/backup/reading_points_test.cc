@@ -5,6 +5,7 @@
 #include "resource-agents/backup/instant_overlays.h"
 #include "resource-agents/backup/mover/segment_file.h"
 #include "resource-agents/backup/overlay.h"
+#include "resource-agents/backup/staged_disk.h"
 #include "resource-agents/libvirt/instant_disks.h"
 #include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
@@ -97,6 +98,40 @@ TEST_CASE_METHOD(Bench, "An image that another program has locked is not replace
   REQUIRE(user);
   CHECK(!prepare("qcow2", true, 2 * kSize));
   CHECK(backup::inspect_image(context, image).value().size == kSize);
+}
+
+TEST_CASE_METHOD(Bench, "A file is staged only if another file can take its place") {
+  CHECK(!backup::can_stage(destination("raw", true), kSize));
+  REQUIRE(prepare("raw", true, kSize));
+  const backup::Destination disk = destination("raw", true);
+  CHECK(backup::can_stage(disk, kSize));
+  CHECK(!backup::can_stage(disk, std::uint64_t{1} << 62));
+  std::filesystem::create_hard_link(disk_path(), disk_path() + ".link");
+  CHECK(!backup::can_stage(disk, kSize));
+}
+
+TEST_CASE_METHOD(Bench, "A staged file replaces the disk only when it is installed") {
+  REQUIRE(prepare("raw", true, kSize));
+  const backup::Destination disk = destination("raw", true);
+  const bool installs = GENERATE(false, true);
+  std::string path;
+  {
+    const backup::StagedDisk staged(disk, backup::StagedDisk::Kind::replacement);
+    path = staged.staged().image.path;
+    REQUIRE(staged.create(context, 2 * kSize));
+    if (installs) REQUIRE(staged.install(context));
+  }
+  CHECK(std::filesystem::file_size(disk_path()) == (installs ? 2 * kSize : kSize));
+  CHECK(!std::filesystem::exists(path));
+}
+
+TEST_CASE_METHOD(Bench, "The lock of another program is found without opening the image") {
+  REQUIRE(prepare("qcow2", true, kSize));
+  const backup::Destination disk = destination("qcow2", true);
+  CHECK(backup::check_unlocked(disk));
+  const auto user = backup::DiskServer::start(context, disk.image, {});
+  REQUIRE(user);
+  CHECK(!backup::check_unlocked(disk));
 }
 
 TEST_CASE_METHOD(Bench, "An overlay counts as merged only for its own restore and node") {
