@@ -112,7 +112,7 @@ void Checkers::on_start(const SimHost& host, const DispatchStart& request) {
   check_alone(host, request.vm, "is started");
   check_once(host, request.op, "starts " + name_of(request.vm));
   check_armed(host, request.op, "starts " + name_of(request.vm));
-  check_constraints(host, request.vm);
+  check_constraints(host, request.vm, request.op);
   check_current_rules(host, request.vm, host.id);
   check_resources(host, request.vm);
   check_firmware(host, request.vm);
@@ -120,30 +120,37 @@ void Checkers::on_start(const SimHost& host, const DispatchStart& request) {
   started_.insert(request.vm);
 }
 
+// The limit of a start applies at its position in the log (R6), but a node executes its starts in
+// any order. So this start, and each that was logged after it, counts only the earlier ones.
+void Checkers::check_memory(const SimHost& host, const std::map<VmId, OpId>& starts, OpId op) {
+  if (rules_.host_memory == 0) return;
+  for (const auto& [vm, logged] : starts) {
+    if (logged < op) continue;
+    std::uint64_t needed = 0;
+    for (const auto& [other, its] : starts) {
+      if (its <= logged && rules_.memory.contains(other)) needed += rules_.memory.at(other);
+    }
+    const std::uint64_t degraded = may_overcommit_.contains(logged) ? rules_.degraded_memory : 0;
+    if (needed <= std::max(rules_.host_memory, degraded)) continue;
+    fail("S4", name_of(vm) + " is started on " + name_of(host.id) + " without enough memory");
+  }
+}
+
 // Manually started VMs are not the cluster's decision and do not count.
-void Checkers::check_constraints(const SimHost& host, VmId vm) {
-  std::set<VmId> there;
+void Checkers::check_constraints(const SimHost& host, VmId vm, OpId start) {
+  std::map<VmId, OpId> there;
   for (const auto& [id, domain] : host.domains) {
-    if (domain.started_by != OpId{}) there.insert(id);
+    if (domain.started_by != OpId{}) there[id] = domain.started_by;
   }
   for (const auto& [id, op] : host.starting) {
     const auto grant = host.grants.find(id);
-    if (grant != host.grants.end() && grant->second == op) there.insert(id);
+    if (grant != host.grants.end() && grant->second == op) there[id] = op;
   }
+  there[vm] = start;
+  if (started_.contains(vm) && !rules_.preemptible.contains(vm)) may_overcommit_.insert(start);
+  check_memory(host, there, start);
   there.erase(vm);
   const std::string subject = name_of(vm) + " is started on " + name_of(host.id);
-  const auto size_of = [this](VmId id) {
-    const auto size = rules_.memory.find(id);
-    return size == rules_.memory.end() ? 0 : size->second;
-  };
-  std::uint64_t needed = size_of(vm);
-  for (const VmId id : there) needed += size_of(id);
-  const bool may_overcommit = started_.count(vm) != 0 && rules_.preemptible.count(vm) == 0;
-  const std::uint64_t offer =
-      may_overcommit ? std::max(rules_.host_memory, rules_.degraded_memory) : rules_.host_memory;
-  if (rules_.host_memory != 0 && needed > offer) {
-    fail("S4", subject + " beside " + std::to_string(there.size()) + " VMs: not enough memory");
-  }
   if (const auto barred = rules_.barred.find(vm); barred != rules_.barred.end()) {
     const auto why = barred->second.find(host.id);
     if (why != barred->second.end()) fail("S4", subject + ", which " + why->second);

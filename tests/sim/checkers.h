@@ -131,7 +131,8 @@ class Checkers final : public WorldObserver, public DispatchObserver {
   // An operation is executed once. A daemon that inherits it must query, not repeat it (R4).
   void check_once(const SimHost& host, OpId op, const std::string& what);
   void check_may_act(const SimHost& host, const std::string& what);
-  void check_constraints(const SimHost& host, VmId vm);
+  void check_constraints(const SimHost& host, VmId vm, OpId start);
+  void check_memory(const SimHost& host, const std::map<VmId, OpId>& starts, OpId op);
   // S4 for the rules that change during a run. Defined in rule_workload.cc.
   void check_current_rules(const SimHost& executor, VmId vm, NodeId target);
   void check_resources(const SimHost& host, VmId vm);
@@ -176,6 +177,7 @@ class Checkers final : public WorldObserver, public DispatchObserver {
   Activity activity_;
   std::set<std::pair<NodeBoot, OpId>> dispatched_;
   std::set<VmId> started_;                        // VMs that have ever been started
+  std::set<OpId> may_overcommit_;                 // the starts that may use degraded mode
   std::map<NodeId, std::deque<SimTime>> fenced_;  // the fences of each target in the last minute
   std::map<NodeId, Run> runs_;
   std::map<Digest, Digest> state_of_chain_;

@@ -162,6 +162,25 @@ TEST_CASE("checkers: S4 catches a start without memory, and one that violates an
   CHECK(apart.start_on(2, 3) == "S4");
 }
 
+TEST_CASE("checkers: S4 applies the memory limits in the order of the log") {
+  HardRules rules;
+  rules.host_memory = 10;
+  rules.degraded_memory = 15;
+  const auto [logged, memory, expected] = GENERATE(
+      table<std::uint32_t, std::uint64_t, std::string>({{4, 5, ""}, {6, 5, "S4"}, {4, 8, "S4"}}));
+  rules.memory = {{vm_id(1), memory}, {vm_id(2), 8}};
+  Bench bench;
+  bench.checkers.set_rules(rules);
+  // The second start of vm2 may use degraded mode. It is executed before the start of vm1.
+  for (const std::uint32_t index : {1U, 5U}) {
+    DispatchStart restart = bench.start(index);
+    restart.vm = vm_id(2);
+    bench.checkers.on_start(bench.host(2), restart);
+  }
+  bench.host(2).starting[vm_id(2)] = bench.host(2).grants[vm_id(2)] = bench.start(5).op;
+  CHECK(bench.start_on(2, logged) == expected);
+}
+
 TEST_CASE("checkers: S4 catches a start on a host that may never run the VM") {
   HardRules rules;
   rules.barred[vm_id(1)][NodeId(2)] = "lacks dmz";
