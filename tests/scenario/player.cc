@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "clusterd/codec/wire.h"
+#include "tests/sim/start_faults.h"
 
 namespace clusterd::scenario {
 namespace {
@@ -106,6 +107,10 @@ void Player::add_time() {
   commands_["wait"] = [this](const Words& w) { cluster().run_for(span(word(w, 1))); };
   commands_["settle"] = [this](const Words& w) {
     if (!cluster().settle(span(word(w, 1)))) throw Failure("{}", cluster().unsettled());
+  };
+  commands_["check-start-retries"] = [this](const Words& w) {
+    Prng prng(number(word(w, 1)));
+    sim::check_start_retries(cluster(), prng);
   };
   commands_["mark"] = [this](const Words&) { mark(); };
   // repeat 80 apply n1 vm vm1 priority=9

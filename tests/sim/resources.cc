@@ -50,6 +50,7 @@ void SimResources::begin(const RunResourceAgent& request, std::uint64_t number, 
 
   const SimTime usual = env_.between(milliseconds(20), milliseconds(300));
   if (hangs) {
+    hung_.insert(name);
     env_.on_host(host_, request.timeout(), [=] {
       post(ResourceAgentEnded{name, AgentResult::failed, "timeout"});
     });
@@ -57,6 +58,7 @@ void SimResources::begin(const RunResourceAgent& request, std::uint64_t number, 
   env_.on_host(host_, hangs ? request.timeout() + seconds(60) : usual, [=, this] {
     if (effective && (starts || stops)) take_effect(request);
     locked_.erase(name);
+    hung_.erase(name);
     if (hangs) return;
     const bool absent = !starts && !stops && !host_.resources.contains(name);
     if (fault == AgentFault::missing) {

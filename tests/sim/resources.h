@@ -31,7 +31,12 @@ class SimResources final : public ResourceAgents {
 
   // Returns the port for a daemon that is starting. Actions of earlier daemons continue.
   [[nodiscard]] ResourceAgents* connect(Post post);
-  void power_cut() { locked_.clear(); }
+  void power_cut() {
+    locked_.clear();
+    hung_.clear();
+  }
+  // Returns whether an agent hangs. Further actions on its resource wait for it (R35).
+  [[nodiscard]] bool has_hung_agent() const { return !hung_.empty(); }
 
   void run(const RunResourceAgent& request) override;
 
@@ -50,6 +55,7 @@ class SimResources final : public ResourceAgents {
   std::map<std::string, AgentFault> faults_;
   std::map<std::string, std::uint64_t> requests_;  // counts them; only the latest may begin
   std::set<std::string> locked_;                   // an action can still take effect
+  std::set<std::string> hung_;                     // a part of locked_
 };
 
 // Gives some VMs an exclusive resource on top of one that all hosts may use, and lets some share
