@@ -190,7 +190,7 @@ void Checkers::on_migrate(const SimHost& host, const DispatchMigration& request)
   check_may_act(host, what);
   check_once(host, request.op, what);
   check_armed(host, request.op, what);
-  check_constraints(env_.world.host(request.target), request.vm);
+  check_constraints(env_.world.host(request.target), request.vm, request.op);
   check_current_rules(host, request.vm, request.target);
   check_cooldown(host, request.vm);
   check_capture_cancelled(host, request.vm, "migrates");
