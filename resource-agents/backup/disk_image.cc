@@ -271,7 +271,9 @@ Result<nlohmann::json> query_qemu_img(const JobContext& context, const DiskImage
 }
 
 Result<BlockNode> inspect_image(const JobContext& context, const DiskImage& image) {
-  const auto output = query_qemu_img(context, image, "info", {"--force-share", image.name()});
+  DiskImage top = image;
+  top.options.erase("backing");  // this command opens no backing file, and rejects its options
+  const auto output = query_qemu_img(context, top, "info", {"--force-share", top.name()});
   if (!output) return output.error();
   const nlohmann::json& info = output.value();
   BlockNode node;

@@ -135,10 +135,12 @@ Result<PreparedDisk> reuse_image(const JobContext& context, const DiskImage& ima
                         (is_block_device(image) || image.options.at("file").at("driver") == "nbd");
   if (!done) return done.error();
   if (found.value().size == size || is_fixed) return PreparedDisk::kept;
+  DiskImage top = image;
+  top.options.erase("backing");  // `qemu-img bitmap` rejects the options of a backing file
   // If the disk grew back, a bitmap would show its discarded end as unchanged (D5).
   for (const DirtyBitmap& bitmap : found.value().bitmaps) {
     if (!is_own_bitmap(bitmap.name)) continue;
-    done = run_qemu_img(context, image, "bitmap", {"--remove", image.name(), bitmap.name});
+    done = run_qemu_img(context, image, "bitmap", {"--remove", top.name(), bitmap.name});
     if (!done) return done.error();
   }
   done = run_qemu_img(context, image, "resize",
