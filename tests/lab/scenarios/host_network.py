@@ -43,7 +43,9 @@ def body(scenario):
     install_certificates(cluster, f"max_clients = {MAX_CLIENTS}\n")
     for node in cluster.nodes.values():
         node.run(["ip", "link", "add", "isolated", "up", "type", "bridge"])
-    cluster.initialize(workers=["n1"], backup="n2", vms_per_node=0, vm_capacity={"n2": 1})
+    # Admission control would reject a `vm start` while no second node has an uplink.
+    cluster.initialize(workers=["n1"], backup="n2", vms_per_node=0, vm_capacity={"n2": 1},
+                       settings="admission: warn")
     wait_online(cluster)
     folder = os.path.join(cluster.topology.directory, "declarations")
     system.write_file(f"{folder}/silent.xml", DOMAIN)
