@@ -6,6 +6,7 @@ all nodes are up, and then Corosync hangs on the node that runs the VM.
 """
 
 import os
+import re
 import signal
 import sys
 import time
@@ -44,6 +45,9 @@ def body(scenario):
 
 
 def large_frames_are_dropped(scenario, cluster):
+    # Until its path MTU discovery has finished, knet sends only small frames, which would arrive.
+    wait_until(lambda: all(knet_mtu(cluster, name) > 1000 for name in cluster.nodes), DEADLINE,
+               "knet uses large frames", 0.5)
     scenario.step("the switch drops frames above 1,000 bytes on the first link of n2")
     network.drop_large_frames(cluster.topology, "n2", "a", 1000)
     waited = wait_until(lambda: all(has_alarm(cluster, name) for name in cluster.nodes),
@@ -79,6 +83,12 @@ def corosync_hangs(scenario, cluster):
         reply = cluster.ctl_json("n1", "--timeout", "1s", *words)
         expect(reply.returncode != 0, f"{words} does not succeed on n1: {reply}")
     cluster.node("n3").kill_service("corosync", signal.SIGCONT)
+
+
+def knet_mtu(cluster, name):
+    """Returns the size at which knet fragments messages. Corosync reports it only in its log."""
+    with open(cluster.node(name).disk("/var/log/corosync.log"), encoding="utf-8") as file:
+        return int([0, *re.findall(r"Global data MTU changed to: (\d+)", file.read())][-1])
 
 
 def has_alarm(cluster, name):
