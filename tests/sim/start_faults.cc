@@ -1,5 +1,7 @@
 #include "tests/sim/start_faults.h"
 
+#include <algorithm>
+
 #include "clusterd/engine/constraints/constraints.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/resources/holders.h"
@@ -72,6 +74,13 @@ void Nemesis::unstartable_vm(Prng& prng) {
 
 void check_start_retries(SimCluster& cluster, Prng& prng) {
   SimEnv& env = cluster.env();
+  // An agent that began to hang during the faults delays every start that needs its resource (R35).
+  const auto agents_have_ended = [&] {
+    return std::ranges::none_of(cluster.active_nodes(), [&](NodeId node) {
+      return cluster.node(node).resources().has_hung_agent();
+    });
+  };
+  if (!cluster.run_until(agents_have_ended, seconds(600))) return;
   const SimNode* authority = cluster.authority();
   const VmId id = vm_id(static_cast<std::uint32_t>(prng.below(cluster.options().vms) + 1));
   if (authority == nullptr || cluster.violated()) return;
