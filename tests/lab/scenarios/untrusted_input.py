@@ -61,14 +61,14 @@ class Lab:
         self.image = mover.Image.create(self.shared, "vda", 1 << 20)
         self.image.write(0, DATA)
 
-    def forge(self, name, number):
+    def forge(self, name, number, firmware=""):
         """Adds a point with nothing but the repository's password."""
         store = mover.Store(self.cluster.topology.bin_directory, self.shared, "forger",
                             location=self.vault.location, password_file=self.vault.password_file)
         devices = (disk(f"{self.evil}/{name}.qcow2") + interface(number) +
                    f"<serial type='file'><source path='{self.evil}/log'/></serial>")
         declaration = {"vms": {name: {"domain": "domain.xml", "health": HEALTH}}}
-        files = {"domain.xml": domain(name, devices, f"<nvram>{self.evil}/nvram</nvram>"),
+        files = {"domain.xml": domain(name, devices, firmware),
                  "declaration": json.dumps(declaration), "nvram": "* * * * * root id\n"}
         mover.succeeded(store.try_backup(
             f"forged-{name}", [self.image], vm=identity(name), vm_name=name,
@@ -105,7 +105,8 @@ def copy_is_filtered(lab):
     expect((os.listdir(lab.evil), lab.probes("twin")) == ([], []),
            f"the forger has gained {os.listdir(lab.evil)} and {lab.probes('twin')}")
     dropped, = reply.find("ctl_restore_dropped")
-    expect({"health.probes[evil]", "os/nvram"} <= set(dropped["args"]["parts"]), f"{dropped}")
+    expect({"health.probes[evil]", f"serial/{lab.evil}/source"} <= set(dropped["args"]["parts"]),
+           f"the probe and the log file are reported: {dropped}")
     expect(mover.Image(f"{lab.shared}/twin-vda.qcow2").content().startswith(DATA),
            "it has the data")
     lab.cluster.ctl("n1", "vm", "start", "twin")
@@ -115,7 +116,7 @@ def copy_is_filtered(lab):
 
 def new_vm_needs_the_operator(lab):
     lab.step("the operator names the disks and networks of an undeclared VM, or trusts the point")
-    lab.forge("lost", 2)
+    lab.forge("lost", 2, f"<nvram>{lab.evil}/nvram</nvram>")
     reply = lab.restore("lost")
     expect(not os.listdir(lab.evil), f"the forger has created {os.listdir(lab.evil)}")
     expect(reply.rejected("ctl_restore_disk_unnamed"), f"{reply}")
