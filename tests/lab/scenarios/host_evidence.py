@@ -97,16 +97,18 @@ def demo_vm_is_drained(scenario, cluster):
 
 
 def failed_fence_is_shown(scenario, cluster):
-    scenario.step("n1 and its BMC fail, and the status shows that the fence has failed")
+    scenario.step("a BMC that does not respond in a fence is shown as failed until it responds")
 
     def device():
         return status(cluster, "n2")["nodes"][0]["fence_devices"][0]
     wait_until(lambda: device()["verified"], DEADLINE, "the BMC has responded", 0.25)
     expect(not device()["fence_failed"], "no fence has failed")
     cluster.bmc("n1").stop()
-    cluster.node("n1").power_cut()
+    cluster.ctl("n2", "node", "fence", "n1", "--force")
     wait_until(lambda: device()["fence_failed"], DEADLINE, "the device has failed", 0.5)
     expect(device()["power"] == "unknown", f"the power is unknown: {device()}")
+    cluster.bmc("n1").start()
+    wait_until(lambda: not device()["fence_failed"], 2 * DEADLINE, "the device is queried", 0.5)
 
 
 def hung_qemu_raises_an_alarm(scenario, cluster, qemu):
