@@ -13,6 +13,7 @@
 #include "clusterd/engine/sites/receiving_node.h"
 #include "clusterd/model/node_name.h"
 #include "clusterd/notices/calendar.h"
+#include "clusterd/notices/readiness.h"
 #include "clusterd/notices/site_operations.h"
 #include "clusterd/notices/site_status.h"
 
@@ -38,7 +39,10 @@ ReplicaCondition replica_condition(const PlanState& plan, const PlanVm* standby,
   // After a failover, the last view of the lost site still shows its disks as live.
   if (!is_replica(standby->disks)) return diverged;
   if (replica.age) return *replica.age > rpo ? late : ok;
-  if (standby->has_point) return unknown;
+  // Without a node that may open the disks, the age would stay unknown and raise no alarm.
+  const bool out_of_reach = replica.reason == notice::disks_out_of_reach ||
+                            replica.reason == notice::replica_out_of_reach;
+  if (standby->has_point && !out_of_reach) return unknown;
   return replica.reason ? missing : copying;
 }
 

@@ -25,7 +25,8 @@ DEADLINE = 90.0
 SIZE = guests.DISK_BYTES
 WRITE_LOCK_BYTE = 201  # QEMU locks it to keep other writers from an image
 DEVICE = "/machine/peripheral/virtio-disk0/virtio-backend"
-MISSING_BRIDGE = "<interface type='bridge'><source bridge='absent0'/></interface>"
+MISSING_BRIDGE = ("<interface type='bridge'><mac address='52:54:00:00:00:02'/>"
+                  "<source bridge='absent0'/></interface>")
 DOMAIN = """<domain type='qemu'>
   <name>{name}</name>
   <uuid>{uuid}</uuid>
@@ -116,8 +117,10 @@ def switch_over_beside_an_old_copy(lab):
     lab.write(home, 2)
     home.ctl("n1", "vm", "stop", "vm1")
     home.ctl("n1", "node", "drain", "n2", "--force")
+    sites.wait_plan(home, lambda plan: not plan["problems"], "the plan has no problem", DEADLINE)
     sites.require(home, "switchover", PLAN)
     lab.require(recovery, 2, "the switchover has sent the current disk")
+    recovery.ctl("n1", "vm", "start", "vm1")
     lab.wait_running(recovery)
     lab.write(recovery, 3)
     sites.wait_protected(home)
@@ -193,9 +196,11 @@ def fail_over_during_a_restore(lab, meanwhile):
         expect(notices.has(view.events(home, "n1"), "restore_merge_failed"), "the merge has failed")
         meanwhile(lab)
         failover.result()
+        recovery.ctl("n1", "vm", "start", "vm1")
         lab.write(recovery, 4)
         sites.wan.heal()
-        wait_until(lambda: not sites.running(home), DEADLINE, "the home site has stopped vm1", 0.2)
+        wait_until(lambda: view.vms(home, "n1")["vm1"]["state"] == "stopped", DEADLINE,
+                   "the home site has stopped vm1", 0.2)
     sites.require(home, "failback", PLAN, "--yes")
     lab.wait_running(home)
     lab.require(home, 4, "the write at the recovery site has survived the failback")
