@@ -141,7 +141,8 @@ def restore_to_other_disk(scenario, vm, saved):
     other = make_image(f"{vm.storage}/pool/other.qcow2")
     system.run(["qemu-io", "-f", "qcow2", "-c", "write -P 9 1M 64k", other])
     precious = content(other)
-    vm.declare(vm.xml.replace("volume.qcow2", "other.qcow2"))
+    current = vm.cluster.ctl_result("n1", "vm", "export", vm.name).stdout
+    vm.declare(current.replace("volume.qcow2", "other.qcow2"))
     # The guest keeps its former disk until it restarts, so this point has none of the new one.
     backups.require(vm.cluster, "n1", "now", vm.name)
     reply = vm.restore("--overwrite")
