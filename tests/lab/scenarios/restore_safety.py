@@ -194,6 +194,7 @@ def body(scenario):
     web, db = vms = [Vm(cluster, vault, name, number) for number, name in enumerate(("web", "db"))]
     for vm in vms:
         vm.declare(vm.xml)
+    scenario.step("the VMs run, and their restore points are taken")
     web.prepare()
     packs = glob.glob(f"{vault.location}/data/*/*")
     db.prepare()
@@ -223,9 +224,10 @@ def body(scenario):
     restore_to_other_disk(scenario, web, saved[web])
 
     scenario.step("a VM is declared from its point, as at a second site with empty storage")
-    db.lose_storage()
-    cluster.ctl("n1", "delete", "vm", "db")
-    recover(db, saved[db], "--original-is-off", "--trust-point", "--repository", vault.name)
+    web.lose_storage()
+    cluster.ctl("n1", "delete", "vm", "web")
+    web.disks["vda"] = f"{web.storage}/pool/volume.qcow2"
+    recover(web, named, "named", "--original-is-off", "--trust-point", "--repository", vault.name)
     backups.wait_clean(cluster)
 
 
