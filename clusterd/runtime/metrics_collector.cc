@@ -108,11 +108,11 @@ MetricsSnapshot snapshot_of(const ClusterState& state, const LocalView& local, C
     }
     if (alarm == notice::alarm_pacemaker_running) snapshot.pacemaker_running = true;
     if (alarm == notice::alarm_clock_differs || alarm == notice::alarm_site_clock_differs) {
-      ++snapshot.differing_clocks;
+      ++snapshot.calendar.differing_clocks;
     }
     if (alarm == notice::alarm_certificate_expires || alarm == notice::alarm_certificate_expired ||
         alarm == notice::alarm_certificate_unreadable) {
-      ++snapshot.expiring_certificates;
+      ++snapshot.calendar.expiring_certificates;
     }
   }
   for (const auto& [exposure, count] : unprotected_vms(state, local.quorate)) {

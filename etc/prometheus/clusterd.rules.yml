@@ -204,7 +204,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} certificates expire soon, have expired or cannot be read"
+          summary: "A certificate expires soon, has expired or cannot be read"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdCertificateExpiring.html
 
       - alert: ClusterdPacemakerRunning

@@ -145,9 +145,11 @@ cases:
   ClusterdClocksDiffer:
     when: { 'clusterd_differing_clocks{instance="n1"}': 1 }
     not: { 'clusterd_differing_clocks{instance="n1"}': "1 0x99" }
+    summary: "The clocks of the nodes or sites differ"
   ClusterdCertificateExpiring:
     when: { 'clusterd_expiring_certificates{instance="n1"}': 1 }
     not: { 'clusterd_expiring_certificates{instance="n1"}': "1 0x99" }
+    summary: "A certificate expires soon, has expired or cannot be read"
   ClusterdRingStalled:
     when: { 'clusterd_ring_delivers{instance="n1"}': 0, 'clusterd_synced{instance="n1"}': 0 }
     not: { 'clusterd_synced{instance="n1"}': 0 }

@@ -289,10 +289,10 @@ void add_cluster(Page& page, const MetricsSnapshot& now) {
   add("clusterd_alarms", "Number of active alarms.", static_cast<double>(now.alarms));
   add("clusterd_pacemaker_running", "1 if Pacemaker runs on this node.", now.pacemaker_running);
   add("clusterd_differing_clocks", "Number of nodes and sites whose clock differs from the others.",
-      static_cast<double>(now.differing_clocks));
+      static_cast<double>(now.calendar.differing_clocks));
   add("clusterd_expiring_certificates",
       "Number of certificates that expire soon, have expired or cannot be read.",
-      static_cast<double>(now.expiring_certificates));
+      static_cast<double>(now.calendar.expiring_certificates));
   add("clusterd_renamed_nodes", "Number of nodes that corosync.conf lists under a new name.",
       static_cast<double>(now.renamed_nodes));
   add("clusterd_failovers_in_progress", "Number of failovers with VMs that are not yet recovered.",
