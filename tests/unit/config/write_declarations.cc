@@ -70,6 +70,8 @@ class Loadable {
         fitted.insert(fitted.end(), element);
       }
       value = fitted;
+    } else if constexpr (std::is_same_v<T, UtcOffsets>) {
+      value.clear();  // they follow from the name of the zone
     } else if constexpr (is_map<T>::value) {
       T fitted;
       for (const auto& [key, drawn] : value) {
