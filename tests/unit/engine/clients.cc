@@ -37,6 +37,17 @@ ApplyConfiguration one_vm(const DriverBench& bench) {
   return apply;
 }
 
+void list_no_domains(DriverBench& bench) {
+  bench.driver->post(HypervisorConnection{true, ""});
+  bench.settle();
+  DomainsListed listed;
+  listed.query_id = 1;
+  listed.ok = true;
+  listed.facts.total = {gib(64), 32};
+  bench.driver->post(listed);
+  bench.settle();
+}
+
 }  // namespace
 
 TEST_CASE("clients: a cluster is created once, and only when all nodes are present") {
@@ -140,8 +151,13 @@ TEST_CASE("clients: a wait for a VM ends when the VM reaches the state or is del
   DriverBench bench;
   bench.initialize();
   REQUIRE(code_of(bench, one_vm(bench)) == ReplyCode::done);
+  // The VM may be running until the node has listed its domains.
+  CHECK(code_of(bench, VmCommand{"web", VmCommandKind::stop, true}) == ReplyCode::unknown);
+  list_no_domains(bench);
   CHECK(notices_of(bench, VmCommand{"web", VmCommandKind::stop, true}) ==
         Notices{notice::reply_vm_stopped("web")});
+  // Without libvirt, the following starts stay pending.
+  bench.driver->post(HypervisorConnection{false, "stopped"});
   CHECK(code_of(bench, VmCommand{"web", VmCommandKind::unmanage, true}) == ReplyCode::done);
   CHECK(code_of(bench, VmCommand{"web", VmCommandKind::manage, true}) == ReplyCode::done);
   CHECK(bench.send_request(VmCommand{"web", VmCommandKind::restart, true}).code !=
@@ -166,14 +182,7 @@ TEST_CASE("clients: a wait for a start ends when the start has failed too often"
   REQUIRE(code_of(bench, apply) == ReplyCode::done);
   const ClientId client(95);
   bench.driver->post(ClientRequest{client, VmCommand{"web", VmCommandKind::start, true}, "me"});
-  bench.driver->post(HypervisorConnection{true, ""});
-  bench.settle();
-  DomainsListed listed;
-  listed.query_id = 1;
-  listed.ok = true;
-  listed.facts.total = {gib(64), 32};
-  bench.driver->post(listed);
-  bench.settle();
+  list_no_domains(bench);
   const VmId web = bench.state().vms.begin()->first;
   REQUIRE(bench.state().vms.at(web).operation);
   bench.driver->post(VmOperationEnded{bench.state().vms.at(web).operation->id, web,

@@ -61,8 +61,9 @@ TEST_CASE("disk watcher: the innermost mount determines the lock of a file") {
   CHECK(nfs_lock_of(kMounts, "/srv/v 4/a") == FileLock{DiskLock::leased, 45s});
   CHECK(nfs_lock_of(kMounts, "/srv/old/a") == FileLock{DiskLock::leased, 90s});
   CHECK(nfs_lock_of(kMounts, "/srv/v3/a") == FileLock{DiskLock::permanent});
-  for (const char* path : {"/srv/v 4/local/a", "/srv/v33/a", "/srv/free/a", "/a"}) {
-    CHECK(nfs_lock_of(kMounts, path) == FileLock{});
+  CHECK(nfs_lock_of(kMounts, "/srv/free/a") == FileLock{});
+  for (const char* path : {"/srv/v 4/local/a", "/srv/v33/a", "/a"}) {
+    CHECK(nfs_lock_of(kMounts, path) == FileLock{.local = true});
   }
 }
 
