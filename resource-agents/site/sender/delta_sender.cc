@@ -21,6 +21,8 @@ constexpr Duration kFirstBusyPause{25};
 constexpr Duration kLongestBusyPause{1000};
 // Within this time, the engine takes a VM away that another node has begun to start.
 constexpr Duration kStartNoticed{1000};
+// A transfer that begins again this often is reported as failed, so that its cause is shown.
+constexpr std::size_t kMaxRestarts = 3;
 
 std::string random_name() {
   std::random_device random;
@@ -66,7 +68,8 @@ Error rejection(const DataReply& reply) {
 
 Result<ClusterTime> DeltaSender::send() {
   has_read_ = false;
-  for (;;) {
+  std::set<std::string> unfinished;  // the points that this call has begun or continued
+  while (unfinished.size() <= kMaxRestarts) {
     Round round;
     const auto ended = run_round(round);
     if (!ended) {
@@ -74,7 +77,11 @@ Result<ClusterTime> DeltaSender::send() {
       return ended.error();
     }
     if (ended.value()) return round.put.manifest.time;
+    unfinished.insert(round.put.manifest.point);
   }
+  return Error{
+      "the transfer had to begin again several times, because the record of changed "
+      "blocks was lost. Check for repeated snapshots, and for writes to a backing file"};
 }
 
 void DeltaSender::require_final() {

@@ -10,6 +10,7 @@
 
 #include "clusterd/adapters/process/tool.h"
 #include "clusterd/model/capture_plan.h"
+#include "resource-agents/backup/bitmap_anchor.h"
 #include "resource-agents/backup/protocol/mover_process.h"
 #include "resource-agents/site/sender/domain_source.h"
 #include "tests/support/catch.h"
@@ -163,15 +164,35 @@ struct Bench final : VmSource {
   void remove_bitmaps(const std::set<std::string>& kept) {
     for (auto& disk : bitmaps) {
       std::erase_if(disk.second, [&](const std::string& point) {
-        if (!kept.contains(point)) change_bitmap("--remove", disk.first, point);
+        if (!kept.contains(point)) remove_bitmap(disk.first, point);
         return !kept.contains(point);
       });
     }
   }
 
-  void change_bitmap(const char* action, const std::string& target, const std::string& point) {
-    run({"qemu-img", "bitmap", action, path(target),
-         disk_bitmap_name(kReplicationBitmapPrefix, point, target)});
+  static std::string anchor_of(const std::string& bitmap) {
+    backup::BlockNode node;
+    node.backing_digest = backup::digest_backing_files({});
+    return backup::anchor_name(node, bitmap);
+  }
+
+  // Adds a bitmap and its anchor, as a capture does in a running QEMU.
+  void add_bitmap(const std::string& target, const std::string& point) {
+    const std::size_t size = disks.at(target).size();
+    const std::string marked = path("marked");
+    run({"qemu-img", "create", "-f", "qcow2", marked, std::to_string(size)});
+    run({"qemu-img", "bitmap", "--add", marked, "end"});
+    run({"qemu-io", "-t", "unsafe", "-c", fmt::format("write {} 1", size - 1), marked});
+    const std::string bitmap = disk_bitmap_name(kReplicationBitmapPrefix, point, target);
+    run({"qemu-img", "bitmap", "--add", path(target), bitmap});
+    run({"qemu-img", "bitmap", "--add", "--disable", "--merge", "end", "-b", marked, "-F", "qcow2",
+         path(target), anchor_of(bitmap)});
+  }
+
+  void remove_bitmap(const std::string& target, const std::string& point) {
+    const std::string bitmap = disk_bitmap_name(kReplicationBitmapPrefix, point, target);
+    run({"qemu-img", "bitmap", "--remove", path(target), bitmap});
+    run({"qemu-img", "bitmap", "--remove", path(target), anchor_of(bitmap)});
   }
 
   [[nodiscard]] bool active() const override { return running; }
@@ -187,7 +208,7 @@ struct Bench final : VmSource {
     if (!order.new_bitmap.empty()) {
       remove_bitmaps(order.kept_bitmaps);
       for (const auto& disk : disks) {
-        change_bitmap("--add", disk.first, order.new_bitmap);
+        add_bitmap(disk.first, order.new_bitmap);
         bitmaps[disk.first].insert(order.new_bitmap);
       }
       written = false;
@@ -292,6 +313,20 @@ TEST_CASE("a transfer begins again if the bitmap of its pass is lost") {
     bench.write("vda", 0, 4096);
   };
   CHECK(bench.replicate() == 17 * kMebi);
+}
+
+TEST_CASE("a transfer fails if it loses the bitmap of every pass") {
+  Bench bench;
+  bench.add_disk("vda", 9 * kMebi);
+  bench.write("vda", 0, 9 * kMebi);
+  bench.after_read = [&] {
+    REQUIRE(bench.reads < 10);
+    bench.remove_bitmaps({});
+  };
+  CHECK_FALSE(bench.sender->send().ok());
+  CHECK(bench.peer.disks.empty());
+  bench.after_read = [] {};
+  bench.replicate();
 }
 
 TEST_CASE("a lost confirmation and a new sender cost no comparison") {
