@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <random>
+#include <string_view>
 
 #include "clusterd/base/digest.h"
 #include "clusterd/base/serialize.h"
@@ -14,7 +15,8 @@ namespace {
 
 using SteadyClock = std::chrono::steady_clock;
 
-// A stopped VM gets no bitmap. Its point is named BITMAP.sRANDOM after one that it already has.
+// A stopped VM gets no bitmap. Its point is named BITMAP.sDISKS-RANDOM after one that it already
+// has. DISKS has a digit for each disk, which is 1 if that disk has the bitmap.
 constexpr const char* kStoppedMark = ".s";
 constexpr std::size_t kHashPagesPerRound = 4;  // 16 GiB of disk
 constexpr Duration kFirstBusyPause{25};
@@ -32,6 +34,15 @@ std::string random_name() {
 
 std::string bitmap_of_point(const std::string& point) {
   return point.substr(0, point.find(kStoppedMark));
+}
+
+// A disk without the bitmap may have been an overlay. If that is discarded, the bitmap of its
+// backing file reappears, but lacks the overlay's writes, which the point has (D5).
+bool bitmap_covers_disk(const std::string& point, std::size_t disk) {
+  const std::size_t mark = point.find(kStoppedMark);
+  if (mark == point.npos) return true;
+  const std::size_t digit = mark + std::string_view(kStoppedMark).size() + disk;
+  return digit < point.size() && point[digit] == '1';
 }
 
 bool all_disks_have(const SourceState& state, const std::string& bitmap) {
@@ -174,11 +185,11 @@ void DeltaSender::place_round(Round& round, const SourceState& state) {
     // A rollback of the storage can make a stopped VM's bitmap forget writes. The bitmap therefore
     // stands only for the first point after the stop, and a later change costs a comparison.
     const std::string bitmap = base_bitmap();
-    const bool is_held =
-        std::any_of(state.bitmaps.begin(), state.bitmaps.end(),
-                    [&](const auto& disk) { return disk.second.contains(bitmap); });
+    std::string digits;
+    for (const auto& disk : state.bitmaps) digits += disk.second.contains(bitmap) ? '1' : '0';
+    const bool is_held = digits.find('1') != digits.npos;
     if (!source_.active() && is_held && bitmap == replica_->base && !final_) {
-      point = bitmap + kStoppedMark + point;
+      point = fmt::format("{}{}{}-{}", bitmap, kStoppedMark, digits, point);
     }
   }
   bookmark.round = random_name();
@@ -198,9 +209,11 @@ Result<ReadOrder> DeltaSender::plan_read(const Round& round, const SourceState& 
   for (const auto& [target, size] : state.sizes) {
     PackedDisk& disk = order.pack.disks.emplace_back(PackedDisk{target, size});
     const auto known = replica_->disks.find(target);
+    const auto number = static_cast<std::size_t>(std::distance(replica_->disks.begin(), known));
     // The new end of a grown device need not be zeros, and no bitmap has recorded its content.
     const bool tracked = known != replica_->disks.end() && known->second == size &&
-                         state.bitmaps.at(target).contains(base);
+                         state.bitmaps.at(target).contains(base) &&
+                         bitmap_covers_disk(replica_->base, number);
     disk.bitmap = !bookmark.previous.empty() ? bookmark.previous : tracked ? base : "";
   }
   if (const Status added = add_hashes(order.pack); !added) return added.error();

@@ -393,6 +393,27 @@ TEST_CASE("a stopped VM is read once, again for its final delta, and keeps its b
   CHECK(bench.peer.hash_queries == 0);
 }
 
+TEST_CASE("a disk that returns to its former image after a stop is compared") {
+  Bench bench;
+  bench.add_disk("vda", kMebi);
+  bench.add_disk("vdb", kMebi);
+  bench.replicate();
+  const Contents before = bench.disks;
+  run({"mv", bench.path("vdb"), bench.path("former")});
+  bench.add_disk("vdb", kMebi);
+  bench.write("vdb", 0, 4096);
+  bench.running = false;
+  bench.restart();
+  bench.replicate();
+
+  run({"mv", bench.path("former"), bench.path("vdb")});
+  bench.disks = before;
+  bench.running = true;
+  bench.restart();
+  bench.replicate();
+  CHECK(bench.peer.hash_queries == 2);  // both are for vdb
+}
+
 TEST_CASE("a stopped VM that is written while it is read gives no point") {
   Bench bench;
   bench.running = false;
