@@ -43,6 +43,11 @@ Result<bool> has_marked_block(const JobContext& context, const DiskServer& serve
   });
 }
 
+bool has_modification_time(const std::string& file) {
+  struct stat status {};
+  return file.starts_with('/') && ::stat(file.c_str(), &status) == 0 && S_ISREG(status.st_mode);
+}
+
 }  // namespace
 
 std::string digest_backing_files(const std::vector<std::string>& files) {
@@ -74,13 +79,16 @@ void require_anchors(BlockNode& node) {
 Status add_anchored_bitmap(const Monitor& monitor, const BlockNode& node, const std::string& bitmap,
                            const std::string& helper) {
   using nlohmann::json;
+  // Nothing shows whether any other backing image has changed while QEMU did not have it open.
+  const bool persistent =
+      node.stores_bitmaps && std::ranges::all_of(node.backing_files, has_modification_time);
   const auto add = [&](const std::string& name, bool disabled) {
     return json{{"type", "block-dirty-bitmap-add"},
                 {"data",
                  {{"node", node.name},
                   {"name", name},
                   {"granularity", kBitmapGranularity},
-                  {"persistent", node.stores_bitmaps},
+                  {"persistent", persistent},
                   {"disabled", disabled}}}};
   };
   const std::string anchor = anchor_name(node, bitmap);

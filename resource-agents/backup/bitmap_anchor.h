@@ -6,6 +6,7 @@
 // - libvirt copies no disabled bitmap, so only the original image has the anchor.
 // - Shrinking the disk clears the mark, and nothing sets it again.
 // - A backing file that is modified or replaced changes the digest.
+// - Above a backing image without a modification time, such as a device, both end with QEMU.
 #pragma once
 
 #include <cstdint>

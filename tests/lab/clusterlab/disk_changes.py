@@ -75,6 +75,10 @@ class DiskChanges:
     def top(self):
         return self.chain[-1]
 
+    @property
+    def stores_bitmaps(self):
+        return self.top.format == "qcow2" and not any(image.device for image in self.chain[:-1])
+
     def _declare(self, rpo):
         self.vault.create()
         self.vault.weaken_key()
@@ -253,12 +257,21 @@ class DiskChanges:
         self._while_stopped(
             lambda: run(["qemu-io", "-f", self.top.format, "-c", self._request(), self.top.path]))
 
+    def _write_base(self):
+        base = self.chain[0]
+        run(["qemu-io", "-f", base.format, "-c",
+             f"write -P {self.random.randrange(2, 256)} 0 {SIZES[0]}", base.path])
+
     def write_backing_file(self):
-        def change():
-            base = self.chain[0]
-            run(["qemu-io", "-f", base.format, "-c",
-                 f"write -P {self.random.randrange(2, 256)} 0 {SIZES[0]}", base.path])
-        self._while_stopped(change)
+        self._while_stopped(self._write_base)
+
+    def write_backing_device(self):
+        self.copy(device=True)
+        self.snapshot()
+        self.verify()
+        self._stop()
+        self._write_base()
+        self._start()
 
     def shrink_and_grow_offline(self):
         def change():

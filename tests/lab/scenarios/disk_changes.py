@@ -26,6 +26,7 @@ def body(scenario):
             ("a snapshot that is committed at once", disk.commit, True),
             ("the disk shrinks and grows back", disk.shrink_and_grow, False),
             ("a snapshot before a stop", disk.snapshot_and_stop, False),
+            ("a write to a backing device", disk.write_backing_device, False),
             ("a copy to a raw file", lambda: disk.copy("raw"), False)):
         scenario.step(name)
         step()

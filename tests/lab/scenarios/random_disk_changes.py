@@ -23,7 +23,7 @@ def body(scenario, options):
         disk.write, disk.snapshot, disk.commit, disk.commit_below, disk.renew_overlay, disk.pull,
         disk.copy, disk.resize, disk.shrink_and_grow, disk.revert, disk.restart, disk.migrate,
         disk.snapshot_and_stop, disk.write_offline, disk.write_backing_file,
-        disk.shrink_and_grow_offline)}
+        disk.write_backing_device, disk.shrink_and_grow_offline)}
     steps["snapshot_on_device"] = lambda: disk.snapshot(device=True)
     steps["copy_to_device"] = lambda: disk.copy(device=True)
     steps["copy_to_raw"] = lambda: disk.copy("raw")
@@ -35,7 +35,7 @@ def body(scenario, options):
         scenario.step(f"{number}: {name}")
         steps[name]()
         # A test in which every backup reads everything would prove nothing about bitmaps.
-        keeps_bitmap = name in ("write", "migrate", "restart") and disk.top.format == "qcow2"
+        keeps_bitmap = name == "write" or (name in ("migrate", "restart") and disk.stores_bitmaps)
         expect(disk.verify() or not keeps_bitmap, "the backup is incremental")
     disk.fail_over()
 
