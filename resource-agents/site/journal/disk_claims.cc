@@ -162,8 +162,10 @@ Status DiskClaims::move(const std::string& target, const ReplicaDisk& to) const 
     if (!content.oldest_time()) return ok_status();
     return missing_replica_disk(from.identity.location, journal_.path);
   }
-  // At the VM's home site, the former disk is the operator's, and may have a backing file.
-  if (plan_.declaration.received && from.identity.format == to.identity.format &&
+  // At the VM's home site, the former disk is the operator's.
+  const bool is_overlay =
+      from.image.options.contains("backing") && !from.image.options.at("backing").is_null();
+  if (plan_.declaration.received && !is_overlay && from.identity.format == to.identity.format &&
       from.destination(true).is_file() && to.destination(true).is_file()) {
     if (Status made = check_allowed(plan_.site, to.identity.location, true); !made) return made;
     const auto linked = link_disk(from.image, to.image.path);

@@ -242,8 +242,9 @@ class VmReplica::Jobs {
     bool is_point = is_new_term && vm_.origin == ReplicaOrigin::handed_over;
     for (const auto& [target, disk] : disks_) {
       // The other site must not acquire a disk by naming it, nor have a raw one opened as qcow2.
-      const DiskClaim* claim =
-          were_live && !plan_.declaration.received ? &disk.identity : find_claim(old, disk);
+      // A recorded change, such as a snapshot, was made at this site.
+      const bool is_own = !plan_.declaration.received || vm_.vm.changes.contains("disk/" + target);
+      const DiskClaim* claim = were_live && is_own ? &disk.identity : find_claim(old, disk);
       if (claim != nullptr) {
         next.claims[target] = *claim;
         std::erase(next.spare, *claim);

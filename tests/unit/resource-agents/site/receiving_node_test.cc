@@ -443,7 +443,8 @@ TEST_CASE("The newest point stays when a disk that has missed a delta is declare
 }
 
 TEST_CASE("Disks that were live become a replica by their differences") {
-  Bench bench(GENERATE("raw", "qcow2"));
+  const std::string format = GENERATE("raw", "qcow2");
+  Bench bench(format);
   const History history(bench);
   REQUIRE_FALSE(bench.activate().error);
   if (GENERATE(false, true)) {  // at the home site, which has never had a journal
@@ -459,6 +460,23 @@ TEST_CASE("Disks that were live become a replica by their differences") {
     bench.configure();
     CHECK(bench.activate().point == bench.kept().since);
     CHECK(history.matches(bench, 2));
+  }
+  SECTION("so is an overlay that this site has added, and it moves with its backing file's data") {
+    const std::string base = bench.path("vda");
+    const std::string top = bench.path("top");
+    Bench::run({"qemu-img", "create", "-f", "qcow2", "-b", base, "-F", format, top});
+    bench.kept().vm.changes["disk/vda"].emplace().xml =
+        "<disk><driver type='qcow2'/><source file='" + top + "'/><backingStore><format type='" +
+        format + "'/><source file='" + base + "'/></backingStore><target dev='vda'/></disk>";
+    bench.kept().origin = ReplicaOrigin::handed_over;
+    bench.configure();
+    bench.replicate({{"vda", history.disks[1]}});
+    bench.kept().vm.changes.clear();
+    bench.prefix = "new-";
+    bench.declare({"vda"}, "qcow2");
+    bench.configure();
+    REQUIRE_FALSE(bench.activate(bench.kept().since).error);
+    CHECK((fs::remove(base) && history.matches(bench, 2)));
   }
   SECTION("after a failover, they are not") {
     bench.kept().origin = ReplicaOrigin::reprotected;
