@@ -83,7 +83,7 @@ def test_points(binaries, folder):
     second = store.back_up("p2", [disk, other], name="before patch, 100 %",
                            files={"nvram": "00ff0a"})
     expect(second["parent"] == "p1" and not second["full_reads"], second)
-    expect(second["point"]["bytes_read"] == 2 * MIB, second)
+    expect(second["point"]["bytes_read"] == 2 * MIB + 512, second)
     named = disk.content()
 
     # Another host has no cache, and finds the parent in the repository.
@@ -91,7 +91,8 @@ def test_points(binaries, folder):
     run(["qemu-img", "resize", other.path, "2M"])
     other_cache = {"cache_dir": os.path.join(folder, "other")}
     third = store.back_up("p3", [disk, other], other_cache)
-    expect(third["full_reads"] == {"vdb": "resized"} and third["point"]["bytes_read"] == MIB, third)
+    expect(third["full_reads"] == {"vdb": "resized"}, third)
+    expect(third["point"]["bytes_read"] == MIB + 512, third)
 
     expect(store.try_backup("torn", [disk], seal=False)["kind"] == "backed_up", "no backup")
     expect(store.require("prune", keep={VM: {"last": 1}})["points"] == ["p1"], "wrong retention")
@@ -145,7 +146,7 @@ def test_restore(binaries, folder):
     reply = store.restore("p1", disk, compare=True, changes={"p2": [[6 * MIB, 7 * MIB]]})
     expect(disk.content() == first, f"the rollback differs: {reply}")
     # The first block is always written.
-    expect((reply["bytes_read"], reply["bytes_written"]) == (3 * MIB, 3 * 65536), reply)
+    expect((reply["bytes_read"], reply["bytes_written"]) == (3 * MIB + 512, 3 * 65536), reply)
     disk.write(3 * MIB, b"unknown")
     reply = store.restore("p1", disk, compare=True, changes={"pruned": []})
     expect(disk.content() == first and reply["bytes_written"] == 2 * 65536, reply)

@@ -84,6 +84,8 @@ Outcome<std::vector<bool>> NbdSource::dirty_segments(const std::string& bitmap,
                          std::vector<bool>(dirty.size(), true), segment_size, begin, mark)) {
     return *failed;
   }
+  // Neither a bitmap nor its anchor shows that a disk has shrunk within its last block and regrown.
+  if (end >= size_ && !dirty.empty()) dirty.back() = true;
   return dirty;
 }
 

@@ -34,6 +34,7 @@ class NbdSource {
   [[nodiscard]] bool has_bitmap(const std::string& name) const;
 
   // Returns for each segment from the byte `begin` to `end` whether the bitmap has a change in it.
+  // The last segment of the disk always counts as changed.
   [[nodiscard]] Outcome<std::vector<bool>> dirty_segments(const std::string& bitmap,
                                                           std::uint64_t segment_size,
                                                           std::uint64_t begin = 0,

@@ -206,12 +206,16 @@ class DiskChanges:
         self.size = size
         self.write()
 
-    def shrink_and_grow(self):
+    def shrink_and_grow(self, length=MIB):
         """Discards the end of the disk without a write, and without a lasting change of size."""
         self._virsh(self._as_guest(f"write -P 255 -q {self.size - 65536} 65536"))
         self.verify()
-        self._virsh(f"blockresize {VM} vda {self.size - MIB}B")
+        self._virsh(f"blockresize {VM} vda {self.size - length}B")
         self._virsh(f"blockresize {VM} vda {self.size}B")
+
+    def shrink_last_block(self):
+        self.shrink_and_grow(4096)
+        self._virsh(self._as_guest("write -P 2 -q 0 512"))  # an idle VM is not captured
 
     def revert(self):
         if self.top.format != "qcow2":

@@ -139,7 +139,7 @@ def body(scenario):
         test.back_up()
         reply, point = test.back_up()
         expect(point["consistency"] == "quiesced", f"the guest was frozen: {point}")
-        expect(point["bytes_read"] <= 8 * MIB, f"only changed segments were read: {point}")
+        expect(point["bytes_read"] <= 12 * MIB, f"only changed segments were read: {point}")
         expect(not reply.has("backup_full_read"), "no full read is reported")
         scratch_runs_out(test, point)
         processes_die(test, point)

@@ -27,7 +27,8 @@ def body(scenario):
             ("the disk shrinks and grows back", disk.shrink_and_grow, False),
             ("a snapshot before a stop", disk.snapshot_and_stop, False),
             ("a write to a backing device", disk.write_backing_device, False),
-            ("a copy to a raw file", lambda: disk.copy("raw"), False)):
+            ("a copy to a raw file", lambda: disk.copy("raw"), False),
+            ("the last block shrinks and grows back", disk.shrink_last_block, True)):
         scenario.step(name)
         step()
         expect(disk.verify() == incremental, f"the backup is incremental: {incremental}")

@@ -23,7 +23,7 @@ def body(scenario, options):
         disk.write, disk.snapshot, disk.commit, disk.commit_below, disk.renew_overlay, disk.pull,
         disk.copy, disk.resize, disk.shrink_and_grow, disk.revert, disk.restart, disk.migrate,
         disk.snapshot_and_stop, disk.write_offline, disk.write_backing_file,
-        disk.write_backing_device, disk.shrink_and_grow_offline)}
+        disk.write_backing_device, disk.shrink_and_grow_offline, disk.shrink_last_block)}
     steps["snapshot_on_device"] = lambda: disk.snapshot(device=True)
     steps["copy_to_device"] = lambda: disk.copy(device=True)
     steps["copy_to_raw"] = lambda: disk.copy("raw")
