@@ -15,13 +15,13 @@ namespace clusterd {
 namespace {
 
 // Lets the backup of a stopped VM continue after an attempt that libvirt has refused, and in which
-// the guest has therefore not run (D2). A transient error may mean that another QEMU has the disks.
+// the guest has therefore not run (D2). Of the transient errors, only a busy resource qualifies.
+// The others leave the outcome open, or mean that another QEMU has the disks.
 void continue_backup(ClusterState& state, const VmOperationResult& body, const VmState& vm,
                      const VmOperation& operation) {
-  if (operation.unknown || body.start_error == StartError::timeout ||
-      class_of(body.start_error) == StartErrorClass::transient) {
-    return;
-  }
+  const StartError error = body.start_error;
+  if (operation.unknown || error == StartError::timeout) return;
+  if (class_of(error) == StartErrorClass::transient && error != StartError::resource_busy) return;
   for (auto& [id, job] : state.backups.jobs) {
     if (job.task.kind != BackupJobKind::backup || job.task.vm != body.vm || !job.run) continue;
     if (job.run->generation.next() == vm.generation) job.run->generation = vm.generation;
