@@ -8,6 +8,7 @@
 #include "clusterd/engine/restore/restore_records.h"
 #include "clusterd/engine/sites/operations.h"
 #include "clusterd/engine/sites/plan_records.h"
+#include "clusterd/engine/sites/receiving_node.h"
 #include "clusterd/model/config/abbreviated_list.h"
 #include "clusterd/notices/site_operations.h"
 
@@ -99,6 +100,12 @@ std::optional<Notice> reprotect_blocker(const ClusterState& state, const PlanSta
     return notice::plan_peer_not_ready(name, plan.site);
   }
   if (!is_vacated(state, plan)) return notice::plan_vms_not_vacated(name);
+  if (request.kind == SiteOpKind::failback) {
+    // The owner would stop its VMs for a final delta that this site cannot receive.
+    for (const auto& [id, member] : plan.vms) {
+      if (auto blocker = replica_blocker(state, plan, id)) return blocker;
+    }
+  }
   auto lost = members_where(state, plan, [&](const VmId& id, const PlanMember& member) {
     return member.disks == DiskRole::diverged && is_live_at(view, id);
   });
