@@ -113,11 +113,12 @@ std::optional<Notice> reprotect_blocker(const ClusterState& state, const PlanSta
   return notice::plan_overwrite_unconfirmed(name, abbreviated_list(std::move(lost)));
 }
 
-std::optional<Notice> cancel_blocker(const PlanState& plan, const std::string& name) {
+std::optional<Notice> cancel_blocker(const ClusterState& state, const PlanState& plan,
+                                     const std::string& name) {
   if (!plan.operation) return notice::plan_nothing_to_cancel(name);
   for (const auto& [id, member] : plan.vms) {
     if (member.disks != DiskRole::activating || plan.operation->errors.contains(id)) continue;
-    return notice::plan_activation_irreversible(name);
+    if (!replica_blocker(state, plan, id)) return notice::plan_activation_irreversible(name);
   }
   return std::nullopt;
 }
@@ -182,7 +183,7 @@ std::optional<Notice> site_command_blocker(const ClusterState& state, const Site
     return notice::plan_not_found(name);
   }
   if (auto blocker = view_blocker(state)) return blocker;
-  if (request.kind == SiteOpKind::cancel) return cancel_blocker(*plan, name);
+  if (request.kind == SiteOpKind::cancel) return cancel_blocker(state, *plan, name);
   if (is_repetition(*plan, request)) return std::nullopt;
   const auto declared = state.config.recovery_plans.find(name);
   if (request.point && declared != state.config.recovery_plans.end() &&

@@ -123,6 +123,11 @@ SiteOperationReport report_site_operation(const ClusterState& state, const std::
     report.errors.push_back(notice::alarm_site_operation_retrying(
         yaml_value(open.kind), plan, vm == state.vms.end() ? id.str() : vm->second.name, error));
   }
+  // No task begins for such a replica, so none reports an error.
+  const PlanState& record = state.sites.plans.at(plan);
+  for (const auto& [id, member] : record.vms) {
+    if (auto blocker = replica_blocker(state, record, id)) report.errors.push_back(*blocker);
+  }
   return report;
 }
 
