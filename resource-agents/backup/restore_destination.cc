@@ -3,8 +3,10 @@
 #include <fcntl.h>
 #include <fmt/core.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 
 #include <filesystem>
+#include <map>
 #include <pugixml.hpp>
 #include <sstream>
 #include <system_error>
@@ -226,6 +228,42 @@ Result<std::uint64_t> check_destination(const Destination& disk, std::uint64_t s
   if (capacity >= static_cast<off_t>(size)) return static_cast<std::uint64_t>(capacity);
   return Error{
       fmt::format("{} has {} bytes, but the restore point needs {}", path, capacity, size)};
+}
+
+Status check_room_in_place(const std::vector<Destination>& disks, const mover::Verified& data) {
+  constexpr std::uint64_t kDataPerMetadataByte = 4096;
+  struct Room {
+    std::string path;
+    std::uint64_t available = 0;
+    std::uint64_t needed = 0;
+  };
+  std::map<dev_t, Room> rooms;  // the disks may share one file system
+  for (const Destination& disk : disks) {
+    const auto bytes = data.allocated.find(disk.image.target);
+    if (disk.image.format == "raw" || bytes == data.allocated.end()) continue;
+    const ActingAs acting(disk.image.user);
+    const Descriptor file(::open(disk.image.path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
+    struct stat status {};
+    struct statvfs space {};
+    if (!file || ::fstat(file.get(), &status) != 0 || ::fstatvfs(file.get(), &space) != 0) continue;
+    Room& room = rooms[disk.is_file() ? status.st_dev : status.st_rdev];
+    if (disk.is_file()) {
+      if (room.path.empty()) room.available = space.f_bavail * space.f_frsize;
+      room.available += static_cast<std::uint64_t>(status.st_blocks) * 512;
+    } else {
+      room.available = static_cast<std::uint64_t>(::lseek(file.get(), 0, SEEK_END));
+    }
+    room.path = disk.image.path;
+    room.needed += bytes->second + bytes->second / kDataPerMetadataByte;
+  }
+  for (const auto& [device, room] : rooms) {
+    if (room.available >= room.needed) continue;
+    return Error{
+        fmt::format("the storage of {} has room for {} bytes, but the restore point needs {}. "
+                    "Provide more space, or restore to another disk",
+                    room.path, room.available, room.needed)};
+  }
+  return ok_status();
 }
 
 Result<PreparedDisk> prepare_destination(const JobContext& context, const Destination& disk,

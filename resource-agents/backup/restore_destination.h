@@ -41,6 +41,10 @@ struct Destination {
 // Returns the size that the disk will have after the restore of `size` bytes, which is more for a
 // larger raw device. Fails if the disk is not writable or too small. Writes nothing.
 [[nodiscard]] Result<std::uint64_t> check_destination(const Destination& disk, std::uint64_t size);
+// Fails if the existing images among `disks` have no room for `data` even after they were emptied.
+// Raw and network disks are not checked. Writes nothing.
+[[nodiscard]] Status check_room_in_place(const std::vector<Destination>& disks,
+                                         const mover::Verified& data);
 
 enum class PreparedDisk : std::uint8_t { kept, resized, created };
 

@@ -242,8 +242,11 @@ class RestoreJob {
     for (const Destination& disk : disks) request.targets.push_back(disk.image.target);
     const auto read =
         mover::run_mover(repository_, request, mover_options(context_), context_.cancelled);
-    const auto* failure = std::get_if<mover::Failure>(&read);
-    return failure != nullptr ? failed_job(*failure) : Failed();
+    if (const auto* failure = std::get_if<mover::Failure>(&read)) return failed_job(*failure);
+    // An image that is created again must also hold the data of its former backing files.
+    mover::Verified data = std::get<mover::Verified>(read);
+    for (const std::string& target : rolled_back_) data.allocated.erase(target);
+    return check(check_room_in_place(disks, data));
   }
 
   Failed stop_guest() {

@@ -42,10 +42,13 @@ std::optional<Failure> read_piece(const std::string& root, const ManifestDisk& d
                              index * disk.segment_size + within, disk.target)};
 }
 
-// Reads the segments that it takes from `next`, and adds their lengths to `done`.
+// Reads the segments that it takes from `next`, and adds their lengths to `done`. The blocks that
+// are not zeros are also added to `allocated`.
 std::optional<Failure> verify_segments(const std::string& root, const ManifestDisk& disk,
                                        std::atomic<std::uint64_t>& next,
-                                       std::atomic<std::uint64_t>& done) {
+                                       std::atomic<std::uint64_t>& done,
+                                       std::atomic<std::uint64_t>& allocated) {
+  const std::vector<char> zeros(kRestoreBlock);
   std::vector<char> buffer(kRestorePiece);
   for (std::uint64_t index = next++; index < disk.stamps.size(); index = next++) {
     if (disk.stamps[index] == kZeroSegment) continue;
@@ -54,6 +57,10 @@ std::optional<Failure> verify_segments(const std::string& root, const ManifestDi
       const std::size_t size = std::min<std::uint64_t>(kRestorePiece, length - within);
       if (auto failure = read_piece(root, disk, index, within, {buffer.data(), size})) {
         return failure;
+      }
+      for (std::size_t at = 0; at < size; at += kRestoreBlock) {
+        const std::size_t block = std::min(kRestoreBlock, size - at);
+        if (std::memcmp(&buffer[at], zeros.data(), block) != 0) allocated += block;
       }
       done += size;
     }
@@ -285,13 +292,16 @@ Reply perform(const Restic& restic, const Verify& request) {
     if (bytes < total) send_progress({bytes, total});
     return bytes;
   };
+  Verified verified;
   for (const ManifestDisk* disk : disks) {
+    std::atomic<std::uint64_t> allocated{0};
     std::atomic<std::uint64_t> next{0};
     work.tasks.assign(kVerifyThreads,
-                      [&] { return verify_segments(point.root(), *disk, next, done); });
+                      [&] { return verify_segments(point.root(), *disk, next, done, allocated); });
     if (auto failure = point.run(work)) return std::move(*failure);
+    verified.allocated[disk->target] = allocated.load();
   }
-  return Done{};
+  return verified;
 }
 
 }  // namespace clusterd::mover

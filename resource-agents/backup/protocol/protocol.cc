@@ -211,6 +211,7 @@ CLUSTERD_JSON(Changes, disks)
 CLUSTERD_JSON(TargetDisk, target, sockets, compare, changes)
 CLUSTERD_JSON(Restore, vm, point, disks)
 CLUSTERD_JSON(Verify, vm, point, targets)
+CLUSTERD_JSON(Verified, allocated)
 CLUSTERD_JSON(Restored, bytes_read, bytes_written)
 CLUSTERD_JSON(Progress, done, total)
 

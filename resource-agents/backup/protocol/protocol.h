@@ -266,10 +266,14 @@ struct Restore {
   std::vector<TargetDisk> disks;
 };
 
+struct Verified {
+  static constexpr const char* kKind = "verified";
+  std::map<std::string, std::uint64_t> allocated;  // by target, the bytes of a sparse restored disk
+};
 // Reads all data of these disks of a point, and so proves that they can be restored.
 struct Verify {
   static constexpr const char* kKind = "verify";
-  using Reply = Done;
+  using Reply = Verified;
   std::string vm;  // these two are as in ReadPoint
   std::string point;
   std::vector<std::string> targets;
@@ -278,7 +282,7 @@ struct Verify {
 using Action = std::variant<Initialize, Backup, Seal, List, ReadPoint, Delete, Prune, Check, Copy,
                             Unlock, Serve, ReadChanges, Restore, Verify>;
 using Reply = std::variant<Failure, Done, Initialized, BackedUp, Points, PointContent, Removed,
-                           Copied, Changes, Restored>;
+                           Copied, Changes, Restored, Verified>;
 
 struct Request {
   Repository repository;

@@ -134,6 +134,17 @@ TEST_CASE_METHOD(Bench, "The lock of another program is found without opening th
   CHECK(!backup::check_unlocked(disk));
 }
 
+TEST_CASE_METHOD(Bench, "An existing image is not emptied for data that does not fit") {
+  const std::vector<backup::Destination> disks(1, destination("qcow2", true));
+  mover::Verified data;
+  data.allocated["vda"] = std::uint64_t{1} << 60;
+  CHECK(backup::check_room_in_place(disks, data));
+  std::ofstream(disk_path()) << "a small overlay";
+  CHECK(!backup::check_room_in_place(disks, data));
+  data.allocated["vda"] = kSize;
+  CHECK(backup::check_room_in_place(disks, data));
+}
+
 TEST_CASE_METHOD(Bench, "An overlay counts as merged only for its own restore and node") {
   REQUIRE(prepare("raw", true, kSize));
   const backup::Destination disk = destination("raw", true);
