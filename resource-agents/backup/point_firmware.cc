@@ -2,6 +2,7 @@
 
 #include <filesystem>
 
+#include "resource-agents/backup/restore_destination.h"
 #include "resource-agents/libvirt/firmware_file.h"
 
 namespace clusterd::backup {
@@ -43,7 +44,9 @@ Status install_firmware(const mover::Manifest& manifest, const FirmwarePaths& pa
     const std::string* bytes = firmware_in(manifest, kind);
     if (bytes == nullptr) continue;
     Status done = ok_status();
-    if (kind != FirmwareKind::uefi) {
+    if (kind == FirmwareKind::uefi) {
+      done = provide_directory(std::filesystem::path(path).parent_path());
+    } else {
       // These are libvirt's modes. It gives the inner directory and its files to swtpm's user.
       const auto inner = std::filesystem::path(path).parent_path();
       done = make_directories(inner.parent_path(), 0711);

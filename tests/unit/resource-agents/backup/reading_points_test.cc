@@ -5,6 +5,7 @@
 #include "resource-agents/backup/instant_overlays.h"
 #include "resource-agents/backup/mover/segment_file.h"
 #include "resource-agents/backup/overlay.h"
+#include "resource-agents/backup/point_firmware.h"
 #include "resource-agents/backup/staged_disk.h"
 #include "resource-agents/libvirt/instant_disks.h"
 #include "tests/support/catch.h"
@@ -143,6 +144,15 @@ TEST_CASE_METHOD(Bench, "An existing image is not emptied for data that does not
   CHECK(!backup::check_room_in_place(disks, data));
   data.allocated["vda"] = kSize;
   CHECK(backup::check_room_in_place(disks, data));
+}
+
+TEST_CASE_METHOD(Bench, "UEFI variables are restored although their directory was lost") {
+  mover::Manifest point;
+  point.files[mover::kNvramFile] = "variables";
+  FirmwarePaths paths;
+  paths[FirmwareKind::uefi] = folder.path + "/lost/nvram/web.fd";
+  REQUIRE(backup::install_firmware(point, paths));
+  CHECK(std::filesystem::file_size(paths.at(FirmwareKind::uefi)) == 9U);
 }
 
 TEST_CASE_METHOD(Bench, "An overlay counts as merged only for its own restore and node") {
