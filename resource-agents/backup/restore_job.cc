@@ -315,7 +315,7 @@ class RestoreJob {
   // Returns what the next start must do differently because of this job, which has succeeded.
   DeviceChanges adapt_devices() {
     DeviceChanges changes;
-    if (!task_.resume) changes = eject_missing_media(context_.session, xml_);
+    if (!task_.resume) changes = eject_missing_media(context_, xml_);
     if (task_.order.instant && !task_.resume) return changes;
     std::set<std::string> complete;
     for (const Destination& disk : disks_) {

@@ -42,6 +42,13 @@ bool is_medium_missing(libvirt::Session& session, const pugi::xml_node& source) 
   return path.starts_with('/') && ::access(path.c_str(), F_OK) != 0 && errno == ENOENT;
 }
 
+// QEMU's tools do not distinguish a missing image from a lost server. Either prevents the start.
+bool is_network_medium_lost(const JobContext& context, const std::string& xml,
+                            const std::string& target) {
+  const auto image = find_disk_image(context.session, xml, target);
+  return image && !destination_exists(context, {image.value(), ""}) && !context.cancelled();
+}
+
 }  // namespace
 
 DeviceChanges drop_backing_chains(const std::string& xml, const std::set<std::string>& targets) {
@@ -53,15 +60,16 @@ DeviceChanges drop_backing_chains(const std::string& xml, const std::set<std::st
   });
 }
 
-DeviceChanges eject_missing_media(libvirt::Session& session, const std::string& xml) {
-  return edit_disks(xml, [&](pugi::xml_node disk, const std::string&) {
+DeviceChanges eject_missing_media(const JobContext& context, const std::string& xml) {
+  return edit_disks(xml, [&](pugi::xml_node disk, const std::string& target) {
     const std::string device = disk.attribute("device").value();
     const std::string policy = disk.child("source").attribute("startupPolicy").value();
-    if ((device != "cdrom" && device != "floppy") || policy == "optional" ||
-        !is_medium_missing(session, disk.child("source"))) {
-      return false;
-    }
-    for (const char* name : {"source", "backingStore"}) disk.remove_child(name);
+    if ((device != "cdrom" && device != "floppy") || policy == "optional") return false;
+    const bool is_lost = disk.child("source").attribute("protocol")
+                             ? is_network_medium_lost(context, xml, target)
+                             : is_medium_missing(context.session, disk.child("source"));
+    if (!is_lost) return false;
+    for (const char* name : {"source", "auth", "backingStore"}) disk.remove_child(name);
     disk.attribute("type") = "file";
     return true;
   });

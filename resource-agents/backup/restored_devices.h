@@ -15,7 +15,7 @@ namespace clusterd::backup {
                                                 const std::set<std::string>& targets);
 
 // Returns the CD-ROM and floppy drives of the domain whose media are missing, as empty drives.
-[[nodiscard]] DeviceChanges eject_missing_media(libvirt::Session& session, const std::string& xml);
+[[nodiscard]] DeviceChanges eject_missing_media(const JobContext& context, const std::string& xml);
 
 // Creates the missing directories of the files that the domain's character devices write. A failure
 // is logged, and does not concern the disks.

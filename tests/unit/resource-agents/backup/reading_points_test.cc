@@ -6,6 +6,7 @@
 #include "resource-agents/backup/mover/segment_file.h"
 #include "resource-agents/backup/overlay.h"
 #include "resource-agents/backup/point_firmware.h"
+#include "resource-agents/backup/restored_devices.h"
 #include "resource-agents/backup/staged_disk.h"
 #include "resource-agents/libvirt/instant_disks.h"
 #include "tests/support/catch.h"
@@ -153,6 +154,21 @@ TEST_CASE_METHOD(Bench, "UEFI variables are restored although their directory wa
   paths[FirmwareKind::uefi] = folder.path + "/lost/nvram/web.fd";
   REQUIRE(backup::install_firmware(point, paths));
   CHECK(std::filesystem::file_size(paths.at(FirmwareKind::uefi)) == 9U);
+}
+
+TEST_CASE_METHOD(Bench, "A drive is emptied if its medium on the network is lost") {
+  const auto ejects = [&](const std::string& socket) {
+    const std::string xml =
+        "<domain><devices><disk type='network' device='cdrom'><source protocol='nbd'>"
+        "<host transport='unix' socket='" +
+        socket + "'/></source><target dev='sda'/></disk></devices></domain>";
+    return backup::eject_missing_media(context, xml).contains("disk/sda");
+  };
+  REQUIRE(prepare("raw", true, kSize));
+  const auto server = backup::DiskServer::start(context, destination("raw", true).image, {});
+  REQUIRE(server);
+  CHECK(!ejects(server.value().socket()));
+  CHECK(ejects(folder.path + "/lost"));
 }
 
 TEST_CASE_METHOD(Bench, "An overlay counts as merged only for its own restore and node") {
