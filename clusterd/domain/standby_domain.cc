@@ -45,12 +45,13 @@ class StandbyBindings final : public HostBindings {
     } else if (plan_.storage_adapter.empty()) {
       bind_format_to_name(location, format);
     }
+    // Media are not replicated, and a missing one must not prevent a failover.
+    const bool is_medium = device.facts.writes.empty() && attribute_of(disk, "device") != "disk";
     if (location.starts_with('/')) {
       attach_path(disk, location, format);
-      // Media are not replicated, and a missing one must not prevent a failover.
-      if (attribute_of(from, "device") == "cdrom" && is_file_location(location)) {
-        add_attribute(disk.child("source"), "startupPolicy", "optional");
-      }
+      if (is_medium) add_attribute(disk.child("source"), "startupPolicy", "optional");
+    } else if (is_medium) {
+      return false;  // libvirt has no startup policy for network disks
     } else {
       attach_rbd(disk, location, format);
     }

@@ -177,6 +177,17 @@ TEST_CASE("standby: the VM starts without a CD-ROM image that this site lacks") 
   CHECK(drive.optional);
 }
 
+TEST_CASE("standby: the VM needs no medium on RBD, on a device or in a floppy drive") {
+  const std::string drive =
+      GENERATE(as<std::string>{},
+               "<disk type='network' device='cdrom'><source protocol='rbd' name='vms/iso'/>",
+               "<disk type='file' device='cdrom'><source file='/vms/fast/iso'/>",
+               "<disk type='file' device='floppy'><source file='/vms/drivers'/><readonly/>");
+  const StandbyPlan standby = Offered().accepted(
+      domain_text('a', file_disk("/vms/a.img") + drive + "<target dev='sda'/></disk>"));
+  CHECK(devices_of(standby).at("disk/sda").needs.empty());
+}
+
 TEST_CASE("standby: a disk that was attached to the running VM is included") {
   Offered offered;
   pugi::xml_document running;
