@@ -75,14 +75,21 @@ DeviceChanges eject_missing_media(const JobContext& context, const std::string& 
   });
 }
 
-void provide_log_directories(const JobContext& context, const std::string& xml) {
+std::set<std::string> log_files_of(const std::string& xml) {
   constexpr const char* kLogFiles =
       "/domain/devices/*/log/@file | /domain/devices/*[@type='file']/source/@path";
   pugi::xml_document document;
   document.load_buffer(xml.data(), xml.size());
+  std::set<std::string> files;
   for (const pugi::xpath_node& file : document.select_nodes(kLogFiles)) {
-    const Status provided =
-        provide_directory(std::filesystem::path(file.attribute().value()).parent_path());
+    files.insert(file.attribute().value());
+  }
+  return files;
+}
+
+void provide_log_directories(const JobContext& context, const std::string& xml) {
+  for (const std::string& file : log_files_of(xml)) {
+    const Status provided = provide_directory(std::filesystem::path(file).parent_path());
     if (!provided) context.log(provided.error().message);
   }
 }

@@ -17,8 +17,11 @@ namespace clusterd::backup {
 // Returns the CD-ROM and floppy drives of the domain whose media are missing, as empty drives.
 [[nodiscard]] DeviceChanges eject_missing_media(const JobContext& context, const std::string& xml);
 
-// Creates the missing directories of the files that the domain's character devices write. A failure
-// is logged, and does not concern the disks.
+// Returns the files that the domain's character devices write.
+[[nodiscard]] std::set<std::string> log_files_of(const std::string& xml);
+
+// Creates the missing directories of those files. A failure is logged, and does not concern the
+// disks.
 void provide_log_directories(const JobContext& context, const std::string& xml);
 
 }  // namespace clusterd::backup

@@ -106,9 +106,7 @@ Status DiskClaims::follow(const ReplicaDisks& declared) const {
 // Makes `disk` an image of `size` bytes with any content. Calls `claim` before it writes to a file.
 Status DiskClaims::prepare(const ReplicaDisk& disk, std::uint64_t size,
                            const std::function<Status()>& claim) const {
-  if (plan_.declaration.received) {
-    if (Status made = check_allowed(plan_.site, disk.identity.location, true); !made) return made;
-  }
+  if (Status made = provide_parent(plan_, disk.identity.location); !made) return made;
   if (const auto fits = backup::check_destination(disk.destination(true), size); !fits) {
     return fits.error();
   }

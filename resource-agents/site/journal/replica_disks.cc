@@ -85,6 +85,12 @@ Status check_allowed(const Site& site, const std::string& path, bool create) {
   return ok_status();
 }
 
+Status provide_parent(const KeptPlan& plan, const std::string& location) {
+  if (plan.declaration.received) return check_allowed(plan.site, location, true);
+  if (!location.starts_with('/') || location.starts_with("/dev/")) return ok_status();
+  return backup::provide_directory(std::filesystem::path(location).parent_path());
+}
+
 Result<ReplicaDisks> find_replica_disks(libvirt::Session& session, const KeptPlan& plan,
                                         const KeptVm& vm) {
   const auto xml = domain::apply_changes(vm.vm.xml, vm.vm.changes);

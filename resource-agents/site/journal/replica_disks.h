@@ -33,6 +33,10 @@ using ReplicaDisks = std::map<std::string, ReplicaDisk>;  // by target
 // With `create`, this also creates the missing directories below the allowed path.
 [[nodiscard]] Status check_allowed(const Site& site, const std::string& path, bool create);
 
+// Creates the missing directories above `location` if it is a file. If the other site has declared
+// the plan, this fails as check_allowed() does.
+[[nodiscard]] Status provide_parent(const KeptPlan& plan, const std::string& location);
+
 // Creates a disk that is not part of the replica yet, and calls `claim` to record that it is.
 // Fails if it exists, unless it is a block device that begins with 1 MiB of zeros.
 [[nodiscard]] Status create_replica_disk(const backup::JobContext& context, const ReplicaDisk& disk,

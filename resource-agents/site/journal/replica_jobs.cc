@@ -11,6 +11,7 @@
 #include "resource-agents/backup/mover_job.h"
 #include "resource-agents/backup/point_firmware.h"
 #include "resource-agents/backup/protocol/from_model.h"
+#include "resource-agents/backup/restored_devices.h"
 #include "resource-agents/libvirt/tpm_state.h"
 #include "resource-agents/site/journal/disk_claims.h"
 #include "resource-agents/site/journal/vm_replica.h"
@@ -48,6 +49,7 @@ class VmReplica::Jobs {
     if (Status followed = follow_declaration(); !followed) return followed;
     if (Status renewed = renew_journal(); !renewed) return renewed;
     if (Status present = check_disks_exist(); !present) return present;
+    provide_log_directories();
     if (record().awaits_seed && plan_.seed && orders_.tasks.empty()) {
       if (const Status seeded = seed(); !seeded)
         return seeded.error().in("cannot seed the replica");
@@ -221,6 +223,17 @@ class VmReplica::Jobs {
     if (missing == disks_.end()) return ok_status();
     return replica_.stored(missing_replica_disk(
         missing->second.image.path, journal_path(plan_.site.journal_dir, replica_.vm_)));
+  }
+
+  // The VM cannot start without them, but a failure must not stop the replication.
+  void provide_log_directories() {
+    const bool is_prepared = read_content(
+        [this](const JournalContent&) { return replica_.prepared_ == orders_.definition; });
+    if (is_prepared && orders_.tasks.empty()) return;
+    for (const std::string& file : backup::log_files_of(vm_.vm.xml)) {
+      if (const Status made = provide_parent(plan_, file); !made)
+        context_.log(made.error().message);
+    }
   }
 
   // A disk that no point has yet may have moved too. The caller holds the mutex.
