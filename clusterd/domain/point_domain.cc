@@ -51,7 +51,9 @@ class PointBindings final : public HostBindings {
     if (format.empty()) format = "raw";
     // A disk that is not restored keeps its content. If a guest wrote it as a raw disk, it may
     // begin with a qcow2 header that names any file of the host.
-    const bool is_plausible = restored || has_qcow2_name(named->second) == (format == "qcow2");
+    // A point can write such a header too, which a later declaration as qcow2 would follow.
+    const bool is_plausible =
+        has_qcow2_name(named->second) ? format == "qcow2" : restored || format == "raw";
     if ((format != "raw" && format != "qcow2") || !is_plausible) {
       return refuse(notice::ctl_restore_format_untrusted(target, format));
     }

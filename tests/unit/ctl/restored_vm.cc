@@ -155,6 +155,13 @@ TEST_CASE_METHOD(ForgedVm, "restored VM: a point chooses no format, secret or na
   CHECK(refused() == notice::ctl_restore_format_untrusted("vdc", "qcow2"));
   forge_disk("<encryption format='luks'/>");
   CHECK(refused() == notice::ctl_restore_secret_untrusted("disk/vdc"));
+  forge("");
+  std::string& forged = manifest.files[mover::kDomainFile];
+  forged.replace(forged.find("qcow2"), 5, "raw");
+  options.sources.erase("vdc");
+  CHECK(refused() == notice::ctl_restore_format_untrusted("vda", "raw"));
+  options.sources["vda"] = "/san/new.img";
+  CHECK(planned().disks.contains("vda"));
   options.selected = "shop";
   CHECK(refused() == notice::ctl_restore_other_name("shop", "web"));
 }
