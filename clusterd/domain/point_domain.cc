@@ -2,6 +2,7 @@
 
 #include <pugixml.hpp>
 
+#include "clusterd/base/text.h"
 #include "clusterd/domain/foreign_domain.h"
 #include "clusterd/domain/values.h"
 #include "clusterd/notices/restore.h"
@@ -64,13 +65,16 @@ class PointBindings final : public HostBindings {
   bool attach_interface(Node interface, const Node& from) override {
     const std::string network = network_of(from);
     if (network.empty()) return false;
-    const Node own = original_.child("devices").find_child([&](const Node& other) {
-      return std::string_view(other.name()) == "interface" && segment_of(other) == segment_of(from);
-    });
+    // Two interfaces in one segment can have different restrictions.
+    Node own;
+    for (const Node& other : original_.child("devices").children("interface")) {
+      if (segment_of(other) != segment_of(from)) continue;
+      if (!own || mac_of(other) == mac_of(from)) own = other;
+    }
     if (own) {
       add_attribute(interface, "type", attribute_of(own, "type"));
       // The point cannot lift a restriction of the original, because the filter keeps these.
-      for (const char* name : {"source", "port", "filterref", "vlan"}) {
+      for (const char* name : {"source", "port", "filterref", "vlan", "bandwidth", "link"}) {
         interface.append_copy(own.child(name));
       }
       return true;
@@ -107,6 +111,10 @@ class PointBindings final : public HostBindings {
  private:
   static std::string target_of(const Node& disk) {
     return attribute_of(disk.child("target"), "dev");
+  }
+
+  static std::string mac_of(const Node& interface) {
+    return lower_ascii(attribute_of(interface.child("mac"), "address"));
   }
 
   // Another VLAN or port group on the same bridge is another network.

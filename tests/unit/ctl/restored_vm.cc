@@ -146,6 +146,23 @@ TEST_CASE_METHOD(ForgedVm, "restored VM: a copy stays in the original's VLAN, an
   CHECK_THAT(planned().xml, Catch::Contains("isolated=\"yes\""));
 }
 
+TEST_CASE_METHOD(ForgedVm, "restored VM: a copy keeps the original's network restrictions") {
+  declare_original(R"(<domain><devices>
+    <interface type='bridge'><mac address='52:54:00:00:00:02'/><source bridge='br0'/>
+      <filterref filter='lax'/></interface>
+    <interface type='bridge'><mac address='52:54:00:00:00:01'/><source bridge='br0'/>
+      <filterref filter='strict'/><link state='down'/>
+      <bandwidth><outbound average='128'/></bandwidth></interface></devices></domain>)");
+  const std::vector<std::string> networks{"192.0.2.0/24"};
+  config.vms["web"].policy.health.emplace().networks = networks;
+  options.sources["vda"] = "/san/new.qcow2";
+  const NewVm vm = planned();
+  for (const char* kept : {"\"strict\"", "\"down\"", "\"128\""}) {
+    CHECK_THAT(vm.xml, Catch::Contains(kept));
+  }
+  CHECK(vm.declaration.policy.health->networks == networks);
+}
+
 TEST_CASE_METHOD(ForgedVm, "restored VM: a point chooses no format, secret or name") {
   options.sources = {{"vda", "/san/new.qcow2"}, {"vdc", "/san/existing.img"}};
   const auto forge_disk = [&](const std::string& content) {
