@@ -115,12 +115,13 @@ class DomainFilter {
       const bool harmless = key == "timezone"    ? is_time_zone(value)
                             : key == "placement" ? value == "static"
                                                  : is_inert(value);
-      if (is_name(key) && !element.attribute(attribute.name()) && harmless &&
+      // The parser accepts a repeated attribute, and the checks have read only the first one.
+      if (is_name(key) && from.attribute(attribute.name()) == attribute && harmless &&
           !is_listed_in(key, {"xmlns", "cpuset", "file", "path", "dir", "socket"})) {
         add_attribute(element, attribute.name(), value);
       }
     }
-    if (!text_of(from).empty()) {
+    if (!text_of(from).empty() || is_listed_in(name, {"name", "uuid", "on_crash"})) {
       // libvirt would append the text of any children, which clusterd does not read.
       element.text().set(text_of(from).c_str());
       return;

@@ -304,6 +304,10 @@ TEST_CASE("standby: a protected console gets no port, and a guest causes no dump
                   kMemory + "<on_crash>coredump-restart</on_crash>"));
   CHECK_THAT(xml_of(standby), Catch::Contains("<listen type=\"none\"") &&
                                   !Catch::Contains("127.0.0.1") && !Catch::Contains("dump"));
+  const StandbyPlan disguised =
+      Offered().accepted(domain_text('a', "<watchdog model='ib700' action='/' action='dump'/>",
+                                     kMemory + "<on_crash><a>coredump-restart</a></on_crash>"));
+  CHECK_THAT(xml_of(disguised), !Catch::Contains("dump"));
 }
 
 TEST_CASE("standby: deeply nested XML is refused before changes are applied to it") {
