@@ -328,6 +328,10 @@ class DomainFilter {
       return;
     }
     copy_children(interface, from, {"mac", "model", "link", "address", "alias", "acpi"});
+    // These attributes keep a guest from booting from the network.
+    if (const Node rom = from.child("rom"); rom.attribute("enabled") || rom.attribute("bar")) {
+      open(interface, rom, {"enabled", "bar"});
+    }
     // libvirt does not connect such an interface, so it could not apply the other settings.
     if (attribute_of(interface, "type") == "ethernet") return;
     if (attribute_of(from, "trustGuestRxFilters") == "no") {

@@ -99,12 +99,12 @@ TEST_CASE("standby: the elements that restrict a guest are kept") {
       'a',
       nic("bridge",
           "<source bridge='br0'/><port isolated='yes'/><filterref filter='clean-traffic'>"
-          "<parameter name='IP' value='192.0.2.9'/></filterref>") +
+          "<parameter name='IP' value='192.0.2.9'/></filterref><rom enabled='no'/>") +
           "<graphics type='spice'><clipboard copypaste='no'/></graphics>",
       kMemory + "<cputune><quota>5000</quota></cputune><seclabel type='dynamic' model='dac'/>"
                 "<memoryBacking><nosharepages/></memoryBacking>"));
   for (const char* kept : {"isolated=\"yes\"", "192.0.2.9", "copypaste=\"no\"", ">5000<",
-                           "\"dynamic\"", "nosharepages"}) {
+                           "\"dynamic\"", "nosharepages", "<rom enabled=\"no\""}) {
     CHECK_THAT(xml_of(standby), Catch::Contains(kept));
   }
   CHECK(devices_of(standby)
