@@ -57,6 +57,10 @@ std::vector<RootCommand> root_commands(const Declarations& declarations,
     found.push_back({"resources." + name, with_options(resource.agent, resource.parameters)});
   }
   for (const auto& [name, repository] : declarations.repositories) {
+    // A connection string of rclone can name a program.
+    if (repository.location.starts_with("rclone:")) {
+      found.push_back({"repositories." + name + ".location", {"restic", repository.location}});
+    }
     auto programs = repository.options;
     std::erase_if(programs, [](const auto& option) {
       const std::string& key = option.first;

@@ -23,6 +23,9 @@ TEST_CASE("root commands: those of the changed objects are listed with their arg
   CHECK(root_commands(all, {"vms.a"}) ==
         Commands{probe, {"vms.a.domain.xml", {"<script path=\"/x\"/>"}}});
   CHECK(root_commands(all, {"vms.a.health.probes[s].script.command"}) == Commands{probe});
+  all.repositories["cloud"].location = "rclone::sftp,ssh=id:";
+  CHECK(root_commands(all, {"repositories.cloud"}) ==
+        Commands{{"repositories.cloud.location", {"restic", "rclone::sftp,ssh=id:"}}});
   CHECK(root_commands(all, {"vms.a.priority", "vms.ab"}).empty());
   CHECK(
       root_commands(all, {"fence_devices.bmc", "resources.fs.parameters", "repositories.vault"}) ==
