@@ -282,10 +282,12 @@ def test_newest(binaries, folder):
     copy.require("initialize")
     disk = random_image(folder, 1)
     first = store.back_up("p1", [disk])["point"]
-    store.back_up("p2", [disk])
+    store.back_up("p2", [disk], order=2 * first["time_ms"])
     seal = max(glob.glob(store.location + "/snapshots/*"), key=os.path.getmtime)
     pruned = store.require("prune", keep={VM: {"last": 1}}, now_ms=first["time_ms"])
     expect(pruned["points"] == [], "a point from the future has displaced the newest one")
+    pruned = store.require("prune", keep={VM: {"last": 1}}, now_order=first["time_ms"])
+    expect(pruned["points"] == [], "a point with a later cluster time has displaced the newest one")
 
     with open(seal, "r+b") as file:
         file.write(b"damaged")

@@ -173,6 +173,9 @@ struct Prune {
   std::int64_t now_ms = INT64_MAX;
   UtcOffsets utc_offsets = {};           // of the time zone in which days and longer periods begin
   std::vector<std::string> kept_points;  // ids of points that stay even if they have expired
+  // The cluster time. A point with a later Point::order comes from another cluster, such as the one
+  // that this cluster has replaced. It is treated like a point after `now_ms`.
+  std::int64_t now_order = INT64_MAX;
 };
 
 // Verifies the repository's structure and part of its data. Needs the repository exclusively.
