@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "clusterd/engine/calendar/calendar.h"
 #include "clusterd/engine/protection/protection.h"
 #include "clusterd/engine/status/current_status.h"
 #include "clusterd/notices/calendar.h"
@@ -90,6 +91,28 @@ std::map<std::string, double> coverage_ratios(const CoverageReport& coverage) {
           {"replication", share(coverage.replicated)}};
 }
 
+// Alerts and dashboards compare the exported timestamps with the clock of Prometheus.
+void convert_timestamps_to_dates(const ClusterState& state, MetricsSnapshot& snapshot) {
+  const Duration offset = calendar_offset(state);
+  const auto convert = [&](ClusterTime& at) { at = at + offset; };
+  const auto convert_series = [&](BackupSeriesReport& series) {
+    if (!series.success) return;
+    convert(series.success->since);
+    if (series.success->ended) convert(*series.success->ended);
+  };
+  if (snapshot.last_failover) convert(*snapshot.last_failover);
+  for (VmBackupReport& vm : snapshot.backups.vms) {
+    for (BackupSeriesReport* series : {&vm.backup, &vm.test, &vm.copy}) convert_series(*series);
+  }
+  for (RepositoryReport& repository : snapshot.backups.repositories) {
+    convert_series(repository.prune);
+    convert_series(repository.check);
+  }
+  for (RecoveryPlanReport& plan : snapshot.disaster_recovery.plans) {
+    if (plan.last_test) convert(plan.last_test->ended);
+  }
+}
+
 }  // namespace
 
 MetricsSnapshot snapshot_of(const ClusterState& state, const LocalView& local, ClusterTime now,
@@ -155,6 +178,7 @@ MetricsSnapshot snapshot_of(const ClusterState& state, const LocalView& local, C
   snapshot.violations = std::move(report.scheduling.violations);
   snapshot.backups = std::move(report.backups);
   snapshot.disaster_recovery = std::move(report.disaster_recovery);
+  convert_timestamps_to_dates(state, snapshot);
   return snapshot;
 }
 

@@ -39,6 +39,11 @@ def back_up(cluster, vault, disk, ahead):
     backups.require(cluster, "n1", "now", "vm1")
     dated = datetime.datetime.fromisoformat(vault.points("vm1")[-1]["time"]).timestamp()
     expect(abs(dated - time.time() - ahead) < 120, f"the point has the date {dated}")
+
+    def exported():
+        return cluster.metrics("n1").value("clusterd_backup_last_success_timestamp_seconds",
+                                           kind="backup") or 0
+    wait_until(lambda: abs(exported() - dated) < 120, 30.0, "the metric has the same date", 0.3)
     return data
 
 
