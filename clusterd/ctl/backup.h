@@ -38,6 +38,7 @@ struct SelectedRepository {
   std::string name;  // empty if the repository was given by its location
   mover::Repository access;
   std::string vm;  // for the mover: the UUID of the VM if it is declared, and otherwise its name
+  UtcOffsets utc_offsets{};  // of cluster.time_zone; empty without one, and for a location
 };
 
 // Returns the repository of the arguments, or else that of the VM's policy, or else all declared

@@ -1,5 +1,8 @@
 // The subcommands of `clusterctl backup` that use a repository directly, through clusterd-mover.
+#include <fmt/core.h>
+
 #include <algorithm>
+#include <chrono>
 #include <filesystem>
 
 #include "clusterd/base/rfc3339.h"
@@ -59,13 +62,26 @@ Json point_json(const SelectedRepository& repository, const mover::Point& point)
           {"snapshot", point.snapshot}};
 }
 
-std::string format_points(const Json& points) {
+// Returns a time of format_time() as the local time of `zone`, with its offset from UTC.
+std::string format_in_zone(const std::string& utc, const UtcOffsets& zone) {
+  const auto at = parse_time(utc);
+  if (!at || zone.empty()) return utc;
+  const Duration offset = utc_offset_at(zone, *at);
+  const auto total_minutes = std::chrono::abs(offset) / std::chrono::minutes(1);
+  std::string local = format_time(*at + offset);
+  local.pop_back();  // the "Z"
+  return fmt::format("{}{}{:02}:{:02}", local, offset < Duration(0) ? '-' : '+', total_minutes / 60,
+                     total_minutes % 60);
+}
+
+std::string format_points(const Json& points, const UtcOffsets& zone) {
   Table table({"VM", "POINT", "TIME", "NAME", "CONSISTENCY", "SIZE", "ADDED", "REPOSITORY"});
   for (const Json& point : points) {
-    table.add(
-        {field(point, "vm"), field(point, "id"), field(point, "time"), field(point, "name", "-"),
-         field(point, "consistency"), format_size(point.at("size").get<std::uint64_t>()),
-         format_size(point.at("bytes_added").get<std::uint64_t>()), field(point, "repository")});
+    table.add({field(point, "vm"), field(point, "id"), format_in_zone(field(point, "time"), zone),
+               field(point, "name", "-"), field(point, "consistency"),
+               format_size(point.at("size").get<std::uint64_t>()),
+               format_size(point.at("bytes_added").get<std::uint64_t>()),
+               field(point, "repository")});
   }
   return table.empty() ? "There are no restore points\n" : table.str();
 }
@@ -100,7 +116,7 @@ int list_points(const Options& options, const RepositoryArguments& arguments,
     reply = check_known_names(options, vm).value_or(reply);
   }
   if (!options.json && (reply.code == ReplyCode::done || !points.empty())) {
-    print_text(format_points(points));
+    print_text(format_points(points, std::get<Selections>(found).front().utc_offsets));
   }
   return finish(options, reply, {{"points", points}});
 }
@@ -190,7 +206,8 @@ std::variant<Selections, ControlReply> find_repositories(const Options& options,
   for (const auto& [name, repository] : config.repositories) {
     names.push_back(name);
     if (!wanted.empty() && name != wanted) continue;
-    selected.push_back({name, mover::repository_of(repository), subject});
+    selected.push_back(
+        {name, mover::repository_of(repository), subject, config.cluster.utc_offsets});
   }
   if (!selected.empty()) return selected;
   return ControlReply{ReplyCode::rejected,

@@ -39,6 +39,10 @@ def back_up(cluster, vault, disk, ahead):
     backups.require(cluster, "n1", "now", "vm1")
     dated = datetime.datetime.fromisoformat(vault.points("vm1")[-1]["time"]).timestamp()
     expect(abs(dated - time.time() - ahead) < 120, f"the point has the date {dated}")
+    zone = datetime.timezone(datetime.timedelta(hours=5, minutes=30))
+    local = datetime.datetime.fromtimestamp(dated, zone).isoformat(timespec="milliseconds")
+    listed = cluster.node("n1").run(["clusterctl", "backup", "list", "vm1"]).stdout
+    expect(local in listed, f"the list has the local time {local}: {listed}")
 
     def exported():
         return cluster.metrics("n1").value("clusterd_backup_last_success_timestamp_seconds",
@@ -58,6 +62,7 @@ def body(scenario):
     vault = backups.Repository(cluster, ca_file=authority)
     vault.create()
     cluster.initialize(sections=backups.section([vault]), workers=["n1"], vms_per_node=1,
+                       settings="time_zone: Asia/Kolkata",
                        keys={"vm1": "state: stopped\n    " + vault.policy(every="0s")})
     view.wait_online(cluster)
     disk = declarations.plan_guests(cluster.topology, ["n1"], 1)[0][1].disk
