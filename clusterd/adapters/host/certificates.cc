@@ -18,6 +18,7 @@ namespace {
 struct Validity {
   ClusterTime from;
   ClusterTime until;
+  bool self_signed = false;
 };
 
 // Returns the validity of each certificate in PEM text, or nothing if the text is invalid.
@@ -30,11 +31,24 @@ std::vector<Validity> validities_of(std::string pem) {
   std::vector<Validity> validities;
   for (unsigned i = 0; i < count; ++i) {
     validities.push_back({{std::int64_t{gnutls_x509_crt_get_activation_time(list[i])} * 1000},
-                          {std::int64_t{gnutls_x509_crt_get_expiration_time(list[i])} * 1000}});
+                          {std::int64_t{gnutls_x509_crt_get_expiration_time(list[i])} * 1000},
+                          gnutls_x509_crt_check_issuer(list[i], list[i]) != 0});
     gnutls_x509_crt_deinit(list[i]);
   }
   gnutls_free(list);
   return validities;
+}
+
+// A later authority replaces an earlier one, but a root does not replace an intermediate.
+std::vector<Validity> without_replaced_authorities(const std::vector<Validity>& all) {
+  std::vector<Validity> current;
+  for (const Validity& one : all) {
+    const auto replaces = [&](const Validity& other) {
+      return other.self_signed == one.self_signed && other.until > one.until;
+    };
+    if (std::ranges::none_of(all, replaces)) current.push_back(one);
+  }
+  return current;
 }
 
 enum class PemContent { chain, authorities };
@@ -45,10 +59,10 @@ struct ExpiryScan {
 
   void add_text(const std::string& name, const std::string& pem, PemContent content) {
     constexpr Duration kMaxWarning = std::chrono::days(90);
-    const std::vector<Validity> all = validities_of(pem);
+    std::vector<Validity> all = validities_of(pem);
     if (all.empty()) return void(expiring.emplace(name, std::nullopt));
-    const auto [first, last] = std::ranges::minmax(all, {}, &Validity::until);
-    const Validity& decisive = content == PemContent::chain ? first : last;
+    if (content == PemContent::authorities) all = without_replaced_authorities(all);
+    const Validity decisive = std::ranges::min(all, {}, &Validity::until);
     const Duration warning = std::min(kMaxWarning, (decisive.until - decisive.from) / 4);
     if (decisive.until - now <= warning) expiring.emplace(name, decisive.until);
   }

@@ -21,8 +21,9 @@ struct CertificateSources {
 // Returns the certificates of `sources`, and those of the quorum device, that cannot be read, or
 // that expire within 90 days of the real time `now` and are in the last quarter of their life. The
 // second condition spares short-lived certificates that are renewed automatically. A chain expires
-// with its first certificate, and a list of authorities with its last one. Files that do not exist
-// are skipped, because `doctor` reports them. Blocks on files, and up to 10 s on certutil.
+// with its first certificate, and a list of authorities with its last root or its last
+// intermediate, whichever is earlier. Files that do not exist are skipped, because `doctor` reports
+// them. Blocks on files, and up to 10 s on certutil.
 [[nodiscard]] ExpiringCertificates expiring_certificates(const CertificateSources& sources,
                                                          ClusterTime now);
 

@@ -58,6 +58,16 @@ TEST_CASE_METHOD(CertificateBench, "certificates: a list of authorities lasts un
   CHECK(after(days(65)).size() == 1);
 }
 
+TEST_CASE_METHOD(CertificateBench, "certificates: a root does not hide an expiring intermediate") {
+  make_certificate("root.pem", 4000);
+  shell(R"(openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=issuing \
+             -keyout issuing.key -CA root.pem -CAkey key -days 400 >ca.pem
+           cat root.pem >>ca.pem)");
+  sources.authority_files = {root.path + "/ca.pem"};
+  CHECK(after(days(300)).empty());
+  CHECK(after(days(320)).size() == 1);
+}
+
 TEST_CASE_METHOD(CertificateBench, "certificates: those of the quorum device are read from NSS") {
   make_certificate("ca.pem", 4000);
   shell(R"(db=etc/corosync/qdevice/net/nssdb; mkdir -p $db; certutil -N -d $db --empty-password
