@@ -11,6 +11,9 @@ CLUSTERD_NOTICE(death_assumed, (), "assumed for a forecast");
 CLUSTERD_NOTICE(drain_disk_local, (vm, disk, node),
                 "{vm}: its disk {disk} is on a local file system of {node}, so libvirt refuses to "
                 "migrate it. Move the disk to shared storage");
+CLUSTERD_NOTICE(drain_pci_device, (vm, device),
+                "{vm}: it uses the host's PCI device {device}, which normally prevents a live "
+                "migration. Set `migration: restart` for it");
 CLUSTERD_NOTICE(drain_target_unready, (vm, node, problems),
                 "{vm}: its target {node} is not ready: {problems}");
 CLUSTERD_NOTICE(drain_migrations_failed, (vm, count, cause),

@@ -6,6 +6,7 @@
 #include "clusterd/base/text.h"
 #include "clusterd/engine/admin/request_outcome.h"
 #include "clusterd/engine/constraints/host_devices.h"
+#include "clusterd/engine/core/effective_domain.h"
 #include "clusterd/engine/core/node_lifecycle.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/definition/devices.h"
@@ -240,6 +241,16 @@ class Projection {
     for (const auto& [name, disk] : current_disks(state_, relocation.vm)) {
       if (!disk.local) continue;
       return notice::drain_disk_local(vm.name, name, node_name(state_, relocation.from.node));
+    }
+    if (const DomainFacts* facts = effective_domain(state_, vm)) {
+      for (const auto& [key, device] : facts->devices) {
+        // An <interface> may have a standby device, which lets QEMU unplug it for the migration.
+        if (key.starts_with(kInterfaceKey)) continue;
+        for (const Need& need : device.needs) {
+          if (need.kind == NeedKind::pci_device)
+            return notice::drain_pci_device(vm.name, need.name);
+        }
+      }
     }
     if (is_qemu_hung(state_, relocation.vm)) {
       return notice::qemu_hung(vm.name, node_name(state_, relocation.from.node));

@@ -367,6 +367,12 @@ TEST_CASE("forecast: a drain is not feasible if a VM is known to be unable to le
                                                {{"vda", {.local = true}}}};
     CHECK(drain().drain_problems == std::vector{notice::drain_disk_local("vm1", "vda", "n1")});
   }
+  SECTION("it uses a PCI device of the host") {
+    bench.cluster.declaration("vm1").domain.devices["hostdev/0000:41:00.0"].needs = {
+        Need{NeedKind::pci_device, "0000:41:00.0"}};
+    state.settle();
+    CHECK(drain().drain_problems.at(0) == notice::drain_pci_device);
+  }
   SECTION("its migrations keep failing") {
     bench.cluster.vm_state("vm1").migration.failed = 2;
     CHECK(drain().drain_problems.at(0) == notice::drain_migrations_failed);
