@@ -21,6 +21,7 @@
 #include "clusterd/engine/scheduler/make_room.h"
 #include "clusterd/engine/scheduler/plan_vms.h"
 #include "clusterd/model/config/labels.h"
+#include "clusterd/notices/core.h"
 #include "clusterd/notices/disks.h"
 #include "clusterd/notices/requests.h"
 #include "clusterd/notices/scheduler.h"
@@ -281,6 +282,12 @@ class Projection {
       const auto vms = synced_member(state_, node) != nullptr ? unplanned_vms(state_, node, planned)
                                                               : unconfirmed_vms(state_, node);
       result.drain_problems.insert(result.drain_problems.end(), vms.begin(), vms.end());
+    }
+    const auto leaves = [&](const PlannedAction& step) {
+      return step.from && drained_.contains(*step.from);
+    };
+    if (disarm_ && std::ranges::any_of(result.actions, leaves)) {
+      result.drain_problems.push_back(notice::cluster_disarmed(disarm_->reason));
     }
     if (!result.drain_problems.empty()) result.feasible = false;
   }

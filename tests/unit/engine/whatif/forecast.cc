@@ -389,4 +389,12 @@ TEST_CASE("forecast: a drain is not feasible if a VM is known to be unable to le
   CHECK(forecast(state, {}, state.time, {bench.cluster.node_id("n2")}).feasible);
 }
 
+TEST_CASE("forecast: a disarmed cluster can drain only an empty node") {
+  WhatIfBench bench = three_plus_one();
+  ClusterState& state = bench.cluster.state();
+  state.disarm = Disarm{};
+  CHECK_FALSE(forecast(state, {}, state.time, {bench.cluster.node_id("n1")}).feasible);
+  CHECK(forecast(state, {}, state.time, {bench.cluster.node_id("n4")}).feasible);
+}
+
 }  // namespace forecast_test
