@@ -156,10 +156,11 @@ struct ReplicationTaskEnded {
   std::optional<std::string> error;  // nullopt: the task has succeeded
   std::optional<ClusterTime> point;  // activate: the time of the data
   FirmwareFiles firmware{};          // activate: the installed files, as in FirmwareCaptured
+  DeviceChanges devices{};           // activate: changes for the next start, as in BackupResult
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.task, s.error, s.point, s.firmware);
+    f(s.task, s.error, s.point, s.firmware, s.devices);
   }
 };
 

@@ -8,6 +8,7 @@
 #include <string>
 
 #include "clusterd/base/notice.h"
+#include "clusterd/model/definition.h"
 #include "clusterd/model/replication.h"
 #include "clusterd/model/site.h"
 #include "clusterd/model/site_test.h"
@@ -212,10 +213,11 @@ struct ReportSiteTask {
   std::optional<std::string> error;
   std::optional<ClusterTime> point;
   FirmwareFiles firmware{};
+  DeviceChanges devices{};
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.plan, s.operation, s.kind, s.vm, s.run, s.error, s.point, s.firmware);
+    f(s.plan, s.operation, s.kind, s.vm, s.run, s.error, s.point, s.firmware, s.devices);
   }
 };
 

@@ -8,6 +8,7 @@
 #include "clusterd/engine/constraints/disk_access.h"
 #include "clusterd/engine/core/hold.h"
 #include "clusterd/engine/core/plan_queries.h"
+#include "clusterd/engine/definition/apply_devices.h"
 #include "clusterd/engine/definition/devices.h"
 #include "clusterd/engine/firmware/apply_firmware.h"
 #include "clusterd/engine/plans/plan_problems.h"
@@ -332,6 +333,7 @@ std::optional<Notice> on(ApplyContext& entry, const ReportSiteTask& body) {
   }
   make_live(state, plan, body.vm);
   note_replaced_disks(state, body.vm);
+  record_restored_devices(state, body.vm, entry.sender, body.devices);
   VmState& vm = state.vms.at(body.vm);
   // A point without firmware files, such as that of a handover, leaves this site's own in place.
   if (!body.firmware.empty()) replace_firmware(state, vm, entry.sender, body.firmware);

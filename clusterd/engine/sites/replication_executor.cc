@@ -48,6 +48,7 @@ void ReplicationExecutor::on(StepContext& context, const ReplicationTaskEnded& e
     task.report.error = event.error;
     task.report.point = event.point;
     task.report.firmware = event.firmware;
+    task.report.devices = event.devices;
     task.unreported = true;
     task.retry_at = context.now() + kSiteTaskRetry;
   }
