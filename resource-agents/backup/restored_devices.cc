@@ -6,6 +6,7 @@
 #include <filesystem>
 #include <functional>
 #include <pugixml.hpp>
+#include <sstream>
 
 #include "clusterd/domain/running_devices.h"
 #include "resource-agents/backup/restore_destination.h"
@@ -49,6 +50,11 @@ bool is_network_medium_lost(const JobContext& context, const std::string& xml,
   return image && !destination_exists(context, {image.value(), ""}) && !context.cancelled();
 }
 
+pugi::xml_node load_backing_store(pugi::xml_document& document, const std::string& xml) {
+  document.load_buffer(xml.data(), xml.size());
+  return document.child("domain").child("devices").child("disk").child("backingStore");
+}
+
 }  // namespace
 
 DeviceChanges drop_backing_chains(const std::string& xml, const std::set<std::string>& targets) {
@@ -58,6 +64,22 @@ DeviceChanges drop_backing_chains(const std::string& xml, const std::set<std::st
     disk.child("backingStore").remove_attributes();
     return true;
   });
+}
+
+std::string as_standalone_disk(const std::string& xml) {
+  pugi::xml_document document;
+  pugi::xml_node chain = load_backing_store(document, xml);
+  chain.remove_children();
+  chain.remove_attributes();
+  std::ostringstream text;
+  document.child("domain").print(text, "", pugi::format_raw);
+  return text.str();
+}
+
+bool is_standalone_disk(const std::string& xml) {
+  pugi::xml_document document;
+  const pugi::xml_node chain = load_backing_store(document, xml);
+  return !chain.empty() && chain.child("source").empty();
 }
 
 DeviceChanges eject_missing_media(const JobContext& context, const std::string& xml) {

@@ -14,6 +14,11 @@ namespace clusterd::backup {
 [[nodiscard]] DeviceChanges drop_backing_chains(const std::string& xml,
                                                 const std::set<std::string>& targets);
 
+// Both take a result of isolate_disk(). A standalone disk lists an empty backing chain, so it has
+// no backing file whatever its header names. Only a disk that lists a chain can be converted.
+[[nodiscard]] std::string as_standalone_disk(const std::string& xml);
+[[nodiscard]] bool is_standalone_disk(const std::string& xml);
+
 // Returns the CD-ROM and floppy drives of the domain whose media are missing, as empty drives.
 [[nodiscard]] DeviceChanges eject_missing_media(const JobContext& context, const std::string& xml);
 

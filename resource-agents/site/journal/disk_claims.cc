@@ -161,8 +161,7 @@ Status DiskClaims::move(const std::string& target, const ReplicaDisk& to) const 
     return missing_replica_disk(from.identity.location, journal_.path);
   }
   // At the VM's home site, the former disk is the operator's.
-  const bool is_overlay =
-      from.image.options.contains("backing") && !from.image.options.at("backing").is_null();
+  const bool is_overlay = from.lists_backing_chain();
   if (plan_.declaration.received && !is_overlay && from.identity.format == to.identity.format &&
       from.destination(true).is_file() && to.destination(true).is_file()) {
     if (Status made = check_allowed(plan_.site, to.identity.location, true); !made) return made;

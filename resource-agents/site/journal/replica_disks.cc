@@ -11,6 +11,7 @@
 
 #include "clusterd/adapters/process/trusted_path.h"
 #include "clusterd/domain/running_devices.h"
+#include "resource-agents/backup/restored_devices.h"
 
 namespace clusterd::site {
 namespace {
@@ -115,6 +116,19 @@ Result<ReplicaDisks> find_replica_disks(libvirt::Session& session, const KeptPla
                            backup::isolate_disk(xml.value(), disk.target)}};
   }
   return disks;
+}
+
+bool has_whole_chain(const backup::JobContext& context, const ReplicaDisk& disk) {
+  if (disk.image.format != "qcow2") return true;
+  const auto mapped = backup::run_qemu_img(
+      context, disk.image, "map",
+      {"--output=json", "--force-share", "--max-length=512", disk.image.name()});
+  return mapped.ok();
+}
+
+void drop_backing_chain(ReplicaDisk& disk) {
+  disk.identity.definition = backup::as_standalone_disk(disk.identity.definition);
+  disk.image.options["backing"] = nullptr;
 }
 
 Status create_replica_disk(const backup::JobContext& context, const ReplicaDisk& disk,

@@ -21,6 +21,9 @@ struct ReplicaDisk {
   [[nodiscard]] backup::Destination destination(bool overwrite) const {
     return {image, "", overwrite};
   }
+  [[nodiscard]] bool lists_backing_chain() const {
+    return image.options.contains("backing") && !image.options.at("backing").is_null();
+  }
 };
 using ReplicaDisks = std::map<std::string, ReplicaDisk>;  // by target
 
@@ -28,6 +31,11 @@ using ReplicaDisks = std::map<std::string, ReplicaDisk>;  // by target
 // for a disk outside of `allow_paths`, and for a symbolic link below them except to a device.
 [[nodiscard]] Result<ReplicaDisks> find_replica_disks(libvirt::Session& session,
                                                       const KeptPlan& plan, const KeptVm& vm);
+
+// Returns false for a qcow2 image that cannot be opened together with its backing files.
+[[nodiscard]] bool has_whole_chain(const backup::JobContext& context, const ReplicaDisk& disk);
+// Removes the listed backing chain from the disk's options and from its claim.
+void drop_backing_chain(ReplicaDisk& disk);
 
 // Fails unless the other site may write the file or device `path`, as find_replica_disks() does.
 // With `create`, this also creates the missing directories below the allowed path.

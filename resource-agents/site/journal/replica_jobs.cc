@@ -3,6 +3,7 @@
 #include <fmt/core.h>
 
 #include <algorithm>
+#include <set>
 #include <thread>
 #include <utility>
 
@@ -46,8 +47,10 @@ class VmReplica::Jobs {
     auto found = find_replica_disks(context_.session, plan_, vm_);
     if (!found) return found.error();
     disks_ = std::move(found).value();
+    omit_dropped_chains();
     if (Status followed = follow_declaration(); !followed) return followed;
     if (Status renewed = renew_journal(); !renewed) return renewed;
+    omit_dropped_chains();  // a new term can inherit claims
     if (Status present = check_disks_exist(); !present) return present;
     provide_log_directories();
     if (record().awaits_seed && plan_.seed && orders_.tasks.empty()) {
@@ -92,7 +95,10 @@ class VmReplica::Jobs {
     }
     const auto firmware = install_firmware();
     if (!firmware) return firmware.error().in("cannot install the firmware state");
-    return ReplicationTaskEnded{task.task, std::nullopt, record().base.time, firmware.value()};
+    const auto devices = adapt_devices();
+    if (!devices) return devices.error();
+    return ReplicationTaskEnded{task.task, std::nullopt, record().base.time, firmware.value(),
+                                devices.value()};
   }
 
  private:
@@ -148,6 +154,18 @@ class VmReplica::Jobs {
     replica_.log_.emplace(std::move(opened).value());
     was_opened_ = true;
     return ok_status();
+  }
+
+  // The VM lists the former backing chain of a recreated disk until the activation.
+  void omit_dropped_chains() {
+    const ReplicaRecord current = record();
+    if (!is_journal_of(current, vm_)) return;
+    for (auto& [target, disk] : disks_) {
+      if (disk.lists_backing_chain() && is_claimed_as(current, target, disk) &&
+          backup::is_standalone_disk(current.claims.at(target).definition)) {
+        drop_backing_chain(disk);
+      }
+    }
   }
 
   // Keeps the recovery points when the VM's disks are declared differently.
@@ -269,7 +287,9 @@ class VmReplica::Jobs {
       // A missing or damaged disk is created again when a delta has it.
       const auto image = backup::inspect_image(context_, disk.image);
       if (!image && (is_point || context_.cancelled())) return image.error();
-      if (image && image.value().size != 0) next.base.disks[target] = image.value().size;
+      const bool is_sound = image && (is_point || has_whole_chain(context_, disk));
+      if (!is_sound && context_.cancelled()) return Error{"the job was cancelled"};
+      if (is_sound && image.value().size != 0) next.base.disks[target] = image.value().size;
     }
     if (is_point) next.base.time = vm_.since;
     return ok_status();
@@ -277,9 +297,15 @@ class VmReplica::Jobs {
 
   // Creates a disk whose content is not needed. Deltas zero it before they write to it.
   Status provide_disk(const std::string& target, std::uint64_t size) {
-    const Status provided = claims().provide(target, disks_.at(target), size);
-    if (!provided || !record().outdated.contains(target)) return provided;
-    return change_record([&](ReplicaRecord& next) { next.outdated.erase(target); });
+    ReplicaDisk& disk = disks_.at(target);
+    const bool has_lost_layer = disk.lists_backing_chain() && !has_whole_chain(context_, disk);
+    const Status provided = claims().provide(target, disk, size);
+    if (!provided || (!has_lost_layer && !record().outdated.contains(target))) return provided;
+    if (has_lost_layer) drop_backing_chain(disk);  // the new image receives all data
+    return change_record([&](ReplicaRecord& next) {
+      next.claims[target] = disk.identity;
+      next.outdated.erase(target);
+    });
   }
 
   // Makes sure that a delta with these disks can be applied later.
@@ -467,6 +493,19 @@ class VmReplica::Jobs {
                                              {"-n", "-t", "writeback", "-O", disk.identity.format,
                                               "json:" + zeros.dump(), disk.image.name()});
     return erased ? ok_status() : erased.error();
+  }
+
+  // Returns what the next start must do differently, because this site has lost files.
+  Result<DeviceChanges> adapt_devices() {
+    const auto xml = domain::apply_changes(vm_.vm.xml, vm_.vm.changes);
+    if (!xml) return xml.error();
+    std::set<std::string> complete;
+    for (const auto& [target, disk] : disks_) {
+      if (!disk.lists_backing_chain()) complete.insert(target);
+    }
+    DeviceChanges changes = backup::eject_missing_media(context_, xml.value());
+    changes.merge(backup::drop_backing_chains(xml.value(), complete));
+    return changes;
   }
 
   Result<FirmwareFiles> install_firmware() {
