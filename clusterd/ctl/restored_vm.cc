@@ -130,7 +130,7 @@ std::optional<Notice> adapt_saved_domain(const mover::Manifest& manifest,
   };
   const auto saved = manifest.files.find(mover::kDomainFile);
   if (saved == manifest.files.end()) return invalid("it has no domain XML");
-  domain::DomainAdaptation adaptation{{}, options.sources, options.copy};
+  domain::DomainAdaptation adaptation{{}, options.sources, options.copy, options.overwrite};
   for (const mover::ManifestDisk& disk : manifest.disks) {
     if (!options.skip.contains(disk.target)) adaptation.restored.insert(disk.target);
   }

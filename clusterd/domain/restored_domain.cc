@@ -9,6 +9,7 @@
 
 #include "clusterd/base/digest.h"
 #include "clusterd/domain/device.h"
+#include "clusterd/domain/foreign_domain.h"
 #include "clusterd/domain/values.h"
 
 namespace clusterd::domain {
@@ -61,6 +62,19 @@ Status replace_source(pugi::xml_node disk, const std::string& value) {
   return ok_status();
 }
 
+// The VM is declared before its disks are written, and the restore may never happen. A start or a
+// backup would then follow a qcow2 header that the guest of a former raw disk has left in `source`.
+void avoid_former_header(pugi::xml_node disk, const std::string& source) {
+  auto driver = disk.child("driver");
+  if (attribute_of(driver, "type") != "qcow2" || has_qcow2_name(source)) return;
+  if (disk.child("encryption") || disk.child("source").child("encryption")) return;
+  put_attribute(driver, "type", "raw");
+  // libvirt accepts these only for qcow2.
+  driver.remove_attribute("discard_no_unref");
+  remove_all(driver, "metadata_cache");
+  remove_all(disk.child("source"), "dataStore");
+}
+
 // Returns whether the domain keeps the disk.
 Result<bool> adapt_disk(pugi::xml_node disk, const DomainAdaptation& adaptation) {
   const auto device = read_device(disk);
@@ -70,6 +84,7 @@ Result<bool> adapt_disk(pugi::xml_node disk, const DomainAdaptation& adaptation)
   std::optional<std::string> source;
   if (const auto named = adaptation.sources.find(target); named != adaptation.sources.end()) {
     source = named->second;
+    if (restored && adaptation.copy && adaptation.overwrite) avoid_former_header(disk, *source);
   } else if (!restored) {
     return false;
   } else if (adaptation.copy) {

@@ -23,6 +23,7 @@ struct DomainAdaptation {
   // New sources by target: an absolute path, the name of a network disk, or POOL/VOLUME.
   std::map<std::string, std::string> sources;
   std::optional<CopyIdentity> copy;  // unset: the VM replaces the original
+  bool overwrite = false;            // the new sources of restored disks may exist already
 };
 
 struct AdaptedDomain {
@@ -39,7 +40,8 @@ struct AdaptedDomain {
 // A copy shares nothing writable with the original. It gets its own MAC addresses, firmware files,
 // ports and sockets, and no host devices or QEMU arguments. A disk without a new source is placed
 // beside the original's, and named after the copy. Fails if that is impossible, as it is for a
-// block device, or if the firmware image is writable.
+// block device, or if the firmware image is writable. A source that a copy overwrites becomes a
+// raw disk, unless it is encrypted or its name ends in ".qcow2".
 [[nodiscard]] Result<AdaptedDomain> adapt_domain(const std::string& xml,
                                                  const DomainAdaptation& adaptation);
 

@@ -158,7 +158,7 @@ def restore_to_other_disk(scenario, vm, saved):
 
 def restore_over_forged_headers(scenario, vm, saved):
     scenario.step("a copy is restored over files whose headers name a file of the host")
-    forged = {target: f"{vm.storage}/former-{target}.raw" for target in ("vdb", "vdc")}
+    forged = {target: f"{vm.storage}/former-{target}.qcow2" for target in ("vdb", "vdc")}
     victims = [os.path.join(vm.cluster.topology.directory, f"victim-{name}") for name in forged]
     for path, victim in zip(forged.values(), victims):
         system.run(["qemu-img", "create", "-q", "-f", "qcow2", "-o",

@@ -208,6 +208,16 @@ TEST_CASE_METHOD(SavedVm, "restored VM: a path from the point is never overwritt
   CHECK(vm.overwrite_firmware == options.copy.has_value());
 }
 
+TEST_CASE_METHOD(ForgedVm, "restored VM: a copy does not declare a former raw disk as qcow2") {
+  declare_original(kDomain);
+  options.sources["vda"] = "/san/former.img";
+  CHECK_THAT(planned().xml, Catch::Contains("\"qcow2\""));
+  options.overwrite = true;
+  CHECK_THAT(planned().xml, !Catch::Contains("\"qcow2\""));
+  options.sources["vda"] = "/san/former.qcow2";
+  CHECK_THAT(planned().xml, Catch::Contains("\"qcow2\""));
+}
+
 TEST_CASE_METHOD(SavedVm, "restored VM: a copy shares nothing writable with the original") {
   as_copy();
   CHECK(refused() == notice::ctl_restore_invalid_domain);
