@@ -281,13 +281,13 @@ def test_newest(binaries, folder):
     store.require("initialize")
     copy.require("initialize")
     disk = random_image(folder, 1)
-    first = store.back_up("p1", [disk])["point"]
-    store.back_up("p2", [disk], order=2 * first["time_ms"])
+    first = store.back_up("p1", [disk], order=2000)["point"]
+    store.back_up("p2", [disk], order=1000)
+    expect(store.require("read_point", vm=VM)["point"]["id"] == "p2",
+           "the point of an earlier cluster passes for the newest one")
     seal = max(glob.glob(store.location + "/snapshots/*"), key=os.path.getmtime)
     pruned = store.require("prune", keep={VM: {"last": 1}}, now_ms=first["time_ms"])
     expect(pruned["points"] == [], "a point from the future has displaced the newest one")
-    pruned = store.require("prune", keep={VM: {"last": 1}}, now_order=first["time_ms"])
-    expect(pruned["points"] == [], "a point with a later cluster time has displaced the newest one")
 
     with open(seal, "r+b") as file:
         file.write(b"damaged")

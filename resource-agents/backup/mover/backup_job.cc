@@ -1,6 +1,7 @@
 // Stores a capture in the repository, and seals it (D2).
 #include <fmt/core.h>
 
+#include <algorithm>
 #include <chrono>
 #include <nlohmann/json.hpp>
 #include <random>
@@ -28,6 +29,17 @@ Stamp new_stamp() {
 
 bool is_valid_point(const Point& point) {
   return is_safe_name(point.id) && Uuid::parse(point.vm) && point.time_ms >= 0;
+}
+
+// Returns an order that sorts `point` after the VM's other points. The time of a rebuilt cluster
+// may be behind that of the cluster which has made them.
+std::int64_t order_as_newest(const Point& point, const Catalog& catalog) {
+  std::int64_t order = order_of(point);
+  for (const Point& other : catalog.points) {
+    if (other.vm != point.vm) continue;
+    order = std::max(order, std::min<std::int64_t>(order_of(other), INT64_MAX - 1) + 1);
+  }
+  return order;
 }
 
 // One attempt to store a capture with a given parent.
@@ -148,11 +160,19 @@ Reply perform(const Restic& restic, const Backup& request) {
   }
 
   BackupRun run(restic, request, sources, stop);
+  Catalog catalog;  // stays empty if the cache has the parent
   Outcome<BackedUp> stored = Failure{FailureCode::point_missing, ""};
   if (const auto parent = cached_parent(restic.repository(), request)) stored = run.store(parent);
   if (const auto* failed = std::get_if<Failure>(&stored);
       failed != nullptr && failed->code == FailureCode::point_missing) {
-    const auto parent = stored_parent(restic, request);
+    auto listed = read_catalog(restic);
+    if (const auto* unlisted = std::get_if<Failure>(&listed)) {
+      // Damaged points must not prevent a new one.
+      if (unlisted->code != FailureCode::repository_damaged) return *unlisted;
+    } else {
+      catalog = std::move(std::get<Catalog>(listed));
+    }
+    const auto parent = stored_parent(restic, catalog, request);
     if (const auto* no_parent = std::get_if<Failure>(&parent)) return *no_parent;
     stored = run.store(std::get<0>(parent));
   }
@@ -162,11 +182,12 @@ Reply perform(const Restic& restic, const Backup& request) {
     stored = run.store(std::nullopt);
   }
   if (const auto* failed = std::get_if<Failure>(&stored)) return *failed;
-  const BackedUp& reply = std::get<BackedUp>(stored);
+  BackedUp& reply = std::get<BackedUp>(stored);
+  reply.point.order = order_as_newest(reply.point, catalog);
   if (!request.seal) return reply;
   const Reply sealed = perform(restic, Seal{reply.point});
   if (std::holds_alternative<Failure>(sealed)) return sealed;
-  cache_parent(restic.repository(), {reply.point.snapshot, run.manifest()});
+  cache_parent(restic.repository(), {reply.point.snapshot, run.manifest()}, reply.point.order);
   return reply;
 }
 

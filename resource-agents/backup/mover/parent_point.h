@@ -7,6 +7,7 @@
 #include <optional>
 #include <string>
 
+#include "resource-agents/backup/mover/catalog.h"
 #include "resource-agents/backup/mover/restic.h"
 #include "resource-agents/backup/protocol/protocol.h"
 
@@ -17,13 +18,15 @@ struct ParentPoint {
   Manifest manifest;
 };
 
-// Returns the cached point if a bitmap of `backup` refers to it. It may have been deleted since.
+// Returns the cached point if a bitmap of `backup` refers to it, and if it is sorted before the new
+// point. It may have been deleted since.
 [[nodiscard]] std::optional<ParentPoint> cached_parent(const Repository& repository,
                                                        const Backup& backup);
 // Returns the newest point to which a bitmap refers, or nullopt if there is none.
 [[nodiscard]] Outcome<std::optional<ParentPoint>> stored_parent(const Restic& restic,
+                                                                const Catalog& catalog,
                                                                 const Backup& backup);
 // Replaces the VM's entry in the cache. A failure only makes the next backup slower.
-void cache_parent(const Repository& repository, ParentPoint sealed);
+void cache_parent(const Repository& repository, ParentPoint sealed, std::int64_t order);
 
 }  // namespace clusterd::mover

@@ -151,9 +151,7 @@ Reply perform(const Restic& restic, const Prune& request) {
   Removed reply;
   PointSet expired;
   std::vector<Point> past = catalog.points;
-  std::erase_if(past, [&](const Point& point) {
-    return point.time_ms > request.now_ms || point.order > request.now_order;
-  });
+  std::erase_if(past, [&](const Point& point) { return point.time_ms > request.now_ms; });
   for (const Point& point : expired_points(past, request.keep, request.utc_offsets)) {
     if (std::ranges::count(request.kept_points, point.id) > 0) continue;
     expired.emplace(point.vm, point.id);

@@ -11,7 +11,6 @@ Action repository_action(const RunBackupJob& job) {
     Prune prune;
     for (const auto& [vm, keep] : job.retention) prune.keep[vm.str()] = keep;
     prune.now_ms = job.date.ms;
-    prune.now_order = job.time.ms;
     prune.utc_offsets = job.utc_offsets;
     prune.kept_points.assign(job.kept_points.begin(), job.kept_points.end());
     return prune;

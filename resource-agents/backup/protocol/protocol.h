@@ -76,7 +76,8 @@ struct Point {
   std::uint64_t bytes_added = 0;  // to the repository, before compression
   std::string snapshot;           // restic's id of the snapshot with the data
   // The cluster time of the capture, which never goes back. It identifies the newest point even
-  // if the clocks were set back in between. With 0, time_ms is used instead.
+  // if the clocks were set back in between. With 0, time_ms is used instead. A Backup raises it
+  // above that of the VM's other points.
   std::int64_t order = 0;
 };
 
@@ -173,9 +174,6 @@ struct Prune {
   std::int64_t now_ms = INT64_MAX;
   UtcOffsets utc_offsets = {};           // of the time zone in which days and longer periods begin
   std::vector<std::string> kept_points;  // ids of points that stay even if they have expired
-  // The cluster time. A point with a later Point::order comes from another cluster, such as the one
-  // that this cluster has replaced. It is treated like a point after `now_ms`.
-  std::int64_t now_order = INT64_MAX;
 };
 
 // Verifies the repository's structure and part of its data. Needs the repository exclusively.
