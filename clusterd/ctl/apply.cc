@@ -1,6 +1,8 @@
 // `clusterctl apply` and `delete`. Both let the daemon review the change before they submit it.
 #include <fmt/core.h>
 
+#include <algorithm>
+
 #include "clusterd/base/serialize.h"
 #include "clusterd/ctl/command.h"
 #include "clusterd/ctl/config_errors.h"
@@ -45,6 +47,18 @@ std::string format_consequence(const Json& consequence) {
                        reason);
   }
   return fmt::format("{} will {} on {}\n", vm, step, node);
+}
+
+// Adds the stored profiles that `applied` lacks, if one of its VMs needs any. Returns a failure.
+std::optional<ControlReply> add_stored_profiles(const Options& options, Declarations& applied) {
+  const bool complete = std::ranges::all_of(applied.vms, [&](const auto& vm) {
+    return vm.second.profile.empty() || applied.profiles.contains(vm.second.profile);
+  });
+  if (complete) return std::nullopt;
+  auto stored = fetch_configuration(options);
+  if (const auto* failed = std::get_if<ControlReply>(&stored)) return *failed;
+  applied.profiles.merge(std::get<Configuration>(stored).profiles);
+  return std::nullopt;
 }
 
 // The daemon hides these values, so they come from the operator's own files.
@@ -115,7 +129,11 @@ int review_and_apply(const Options& options, ApplyConfiguration request,
   add_xml_diffs(options, request.upsert, review.at("changes"));
   // A command may contain a password, so it is shown only to an operator who has asked for a
   // review.
-  if (dry_run) review["runs_as_root"] = root_commands_json(request.upsert, review.at("changes"));
+  if (dry_run) {
+    if (const auto failed = add_stored_profiles(options, request.upsert))
+      return finish(options, *failed);
+    review["runs_as_root"] = root_commands_json(request.upsert, review.at("changes"));
+  }
   if (!options.json) print_text(format_review(review));
   const bool idle = review.at("changes").empty() && request.force_vms.empty();
   if (dry_run || idle) return finish(options, {}, review);

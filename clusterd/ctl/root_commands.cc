@@ -91,11 +91,19 @@ std::vector<RootCommand> root_commands(const Declarations& declarations,
     return path.starts_with(outer) &&
            (path.size() == outer.size() || path[outer.size()] == '.' || path[outer.size()] == '[');
   };
-  std::erase_if(found, [&](const RootCommand& one) {
-    return std::ranges::none_of(changed, [&](const std::string& path) {
-      return is_within(path, one.path) || is_within(one.path, path);
+  std::vector<std::string> affected = changed;
+  const auto is_affected = [&](const std::string& key) {
+    return std::ranges::any_of(affected, [&](const std::string& path) {
+      return is_within(path, key) || is_within(key, path);
     });
-  });
+  };
+  for (const auto& [name, vm] : declarations.vms) {
+    if (vm.profile.empty() || vm.policy.health) continue;
+    if (is_affected("vms." + name + ".profile") || is_affected("vms." + name + ".health")) {
+      affected.push_back("profiles." + vm.profile);
+    }
+  }
+  std::erase_if(found, [&](const RootCommand& one) { return !is_affected(one.path); });
   return found;
 }
 

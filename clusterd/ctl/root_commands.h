@@ -17,7 +17,8 @@ struct RootCommand {
 
 // Returns the script probes, fence agents, resource agents, storage adapters and programs of
 // repositories in `declarations`, and the elements of their domains that name a program or change
-// how QEMU runs. It returns only those at, above or below one of the paths in `changed`.
+// how QEMU runs. It returns only those at, above or below one of the paths in `changed`, and
+// the probes that a VM begins to inherit from a profile through such a change.
 [[nodiscard]] std::vector<RootCommand> root_commands(const Declarations& declarations,
                                                      const std::vector<std::string>& changed);
 

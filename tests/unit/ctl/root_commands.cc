@@ -34,4 +34,18 @@ TEST_CASE("root commands: those of the changed objects are listed with their arg
                {"repositories.vault.options", {"restic", "sftp.command=/x"}}});
 }
 
+TEST_CASE("root commands: a script that a VM begins to inherit is listed") {
+  Declarations all;
+  all.profiles["p"].health.emplace().probes = {
+      {.name = "s", .kind = ProbeKind::script, .command = {"/x"}}};
+  all.vms["a"].profile = "p";
+  const std::vector<RootCommand> inherited{{"profiles.p.health.probes[s]", {"/x"}}};
+  for (const char* path : {"vms.a", "vms.a.profile", "vms.a.health"}) {
+    CHECK(root_commands(all, {path}) == inherited);
+  }
+  CHECK(root_commands(all, {"vms.a.priority"}).empty());
+  all.vms["a"].policy.health.emplace();
+  CHECK(root_commands(all, {"vms.a"}).empty());
+}
+
 }  // namespace root_commands_test
