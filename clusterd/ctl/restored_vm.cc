@@ -121,6 +121,13 @@ void filter_saved_policy(const Configuration& config, const NewVmOptions& option
   const VmPolicy saved = vm.declaration.policy;
   vm.declaration.policy = filter_policy(saved, trusted);
   vm.dropped.merge(dropped_keys(saved, vm.declaration.policy));
+  // With a higher priority, its own or that of a profile, the VM could preempt others.
+  const std::uint32_t limit = trusted.priority.value_or(kDefaultPriority);
+  const std::uint32_t* priority = effective_value(config, vm.declaration, &VmPolicy::priority);
+  if ((priority != nullptr ? *priority : kDefaultPriority) > limit) {
+    vm.declaration.policy.priority = limit;
+    vm.dropped.insert("priority");
+  }
 }
 
 std::optional<Notice> adapt_saved_domain(const mover::Manifest& manifest,

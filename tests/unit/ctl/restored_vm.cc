@@ -111,7 +111,8 @@ TEST_CASE_METHOD(ForgedVm, "restored VM: a forged point chooses nothing on the h
   CHECK(vm.disks == RestoreDestinations{{"vda", {"/san/new.qcow2", true}}});
   CHECK_FALSE(vm.overwrite_firmware);
   const VmPolicy& policy = vm.declaration.policy;
-  CHECK(policy.priority == 900u);
+  CHECK(policy.priority == kDefaultPriority);
+  CHECK(vm.dropped.contains("priority"));
   CHECK((!policy.resources && policy.health->probes.empty() && policy.backup->keep.keeps_all()));
   for (const char* part : {"resources", "health.probes[s]", "backup.keep", "os/nvram", "os/kernel",
                            "disk/vdb", "disk/sda/source", "q:commandline", "seclabel"}) {
@@ -128,6 +129,20 @@ TEST_CASE_METHOD(ForgedVm, "restored VM: a copy uses only what the declared orig
   CHECK(vm.disks.at("vda").source == "/san/twin-vda.qcow2");
   CHECK(vm.declaration.policy.resources);
   CHECK(vm.declaration.policy.health->probes.empty());
+}
+
+TEST_CASE_METHOD(ForgedVm, "restored VM: a point cannot raise its priority through a profile") {
+  Declarations saved;
+  saved.profiles["gold"].priority = 900;
+  saved.vms["web"].profile = "gold";
+  manifest.files[mover::kDeclarationFile] = write_vm_declaration(saved);
+  config.profiles = saved.profiles;
+  options.sources["vda"] = "/san/new.qcow2";
+  options.bridges = {"br0"};
+  CHECK(planned().declaration.policy.priority == kDefaultPriority);
+  declare_original(kDomain);
+  config.vms["web"].policy.priority = 700;
+  CHECK(planned().declaration.policy.priority == 700u);
 }
 
 TEST_CASE_METHOD(ForgedVm, "restored VM: a copy stays in the original's VLAN, and stays isolated") {
