@@ -119,10 +119,41 @@ std::set<std::string> uplinks_of(const std::string& bridge, const std::string& d
   return external.empty() ? others : external;
 }
 
-ResourceResult check_uplink(const Need& need, const std::string& devices) {
+// The port of a container disappears when the container stops, which is no fault.
+bool is_permanent_port(const std::string& name, const std::string& devices) {
+  const std::string device = devices + "/" + name;
+  if (leads_off_host(device)) return true;
+  if (name.starts_with("veth") || name.starts_with("vnet") || name.starts_with("vb-")) return false;
+  // A tap that was deleted while the ports were listed has not been recognized as one.
+  return ::access(device.c_str(), F_OK) == 0;
+}
+
+// Records the uplinks of a bridge in the file `record`. If none is left, returns the recorded ones.
+std::string track_uplinks(std::set<std::string> uplinks, const std::string& devices,
+                          const std::filesystem::path& record) {
+  std::erase_if(uplinks,
+                [&](const std::string& name) { return !is_permanent_port(name, devices); });
+  std::string recorded = read_attribute(record.string());
+  if (uplinks.empty()) return recorded;
+  const std::string current = fmt::format("{}", fmt::join(uplinks, ", "));
+  if (current != recorded) {
+    std::error_code ignored;  // the next check tries again
+    std::filesystem::create_directory(record.parent_path(), ignored);
+    std::ofstream file(record);
+    file << current << "\n";
+  }
+  return {};
+}
+
+ResourceResult check_uplink(const Need& need, const std::string& devices,
+                            const std::string& records) {
   const auto is_down = [&](const std::string& name) { return is_link_down(devices + "/" + name); };
   const std::set<std::string> uplinks =
       need.kind == NeedKind::bridge ? uplinks_of(need.name, devices) : std::set{need.name};
+  if (need.kind == NeedKind::bridge && need.name.find('/') == std::string::npos) {
+    const std::string lost = track_uplinks(uplinks, devices, records + "/" + need.name);
+    if (!lost.empty()) return {CheckCause::no_uplink, need.name + " has lost its port " + lost};
+  }
   if (uplinks.empty()) return {};
   if (std::ranges::all_of(uplinks, is_down)) {
     return {CheckCause::no_uplink, fmt::format("no link on {}", fmt::join(uplinks, ", "))};
@@ -141,8 +172,9 @@ ResourceResult check_exists(const std::string& path) {
                          : path_failure(errno);
 }
 
-ResourceResult check_interface(const Need& need, const std::string& devices) {
-  if (::if_nametoindex(need.name.c_str()) != 0) return check_uplink(need, devices);
+ResourceResult check_interface(const Need& need, const std::string& devices,
+                               const std::string& records) {
+  if (::if_nametoindex(need.name.c_str()) != 0) return check_uplink(need, devices, records);
   return path_failure(errno == ENODEV ? ENOENT : errno);
 }
 

@@ -8,10 +8,12 @@
 namespace clusterd::readiness {
 
 [[nodiscard]] ResourceResult check_exists(const std::string& path);
-// Checks that a bridge or an interface exists, and that its uplink works. A bridge without any port
-// other than those of guests needs no uplink. `devices` is the kernel's directory of interfaces.
+// Checks that a bridge or an interface exists, and that its uplink works. A bridge needs no uplink
+// unless an earlier call has recorded one in the directory `records`. `devices` is the kernel's
+// directory of interfaces.
 [[nodiscard]] ResourceResult check_interface(const Need& need,
-                                             const std::string& devices = "/sys/class/net");
+                                             const std::string& devices = "/sys/class/net",
+                                             const std::string& records = "/run/clusterd-uplinks");
 [[nodiscard]] ResourceResult check_program(const Need& need);
 // Reports the free amount. Whether that is enough depends on the VM, and is left to the engine.
 [[nodiscard]] ResourceResult check_huge_pages(const Need& need);

@@ -130,11 +130,11 @@ TEST_CASE("host checks: pinned CPUs must be online") {
   CHECK(pinned("0-99999999") == CheckCause::undetermined);
 }
 
-TEST_CASE("resource checks: a bridge fails only if it has uplinks and all of them are down") {
+TEST_CASE("resource checks: a bridge fails only if all of its uplinks are down or gone") {
   const test::TemporaryFolder devices;
   // The bridge must also exist in the kernel, so it borrows the name of the loopback interface.
   const auto cause = [&](NeedKind kind = NeedKind::bridge) {
-    return check_interface({kind, "lo"}, devices.path).cause;
+    return check_interface({kind, "lo"}, devices.path, devices.path + "/records").cause;
   };
   const auto set = [&](const std::string& name, const char* file, const char* value) {
     fs::create_directories(devices.path + "/" + name);
@@ -162,6 +162,14 @@ TEST_CASE("resource checks: a bridge fails only if it has uplinks and all of the
   CHECK(cause() == CheckCause::none);
   set("bond0", "operstate", "lowerlayerdown");
   CHECK(cause() == CheckCause::no_uplink);
+
+  fs::remove(devices.path + "/lo/brif/eth0");
+  fs::remove(devices.path + "/lo/brif/bond0");
+  CHECK(cause() == CheckCause::no_uplink);
+  fs::remove(devices.path + "/records/lo");  // the operator accepts the change
+  CHECK(cause() == CheckCause::none);
+  fs::remove(devices.path + "/lo/brif/veth0");  // the container stops
+  CHECK(cause() == CheckCause::none);
 }
 
 }  // namespace resource_checks_test
