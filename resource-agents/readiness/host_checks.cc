@@ -178,6 +178,19 @@ ResourceResult check_interface(const Need& need, const std::string& devices,
   return path_failure(errno == ENODEV ? ENOENT : errno);
 }
 
+ResourceResult check_any_interface(const std::vector<std::string>& names,
+                                   const std::string& devices) {
+  ResourceResult result;
+  for (const std::string& name : names) {
+    ResourceResult one = check_interface({NeedKind::host_interface, name}, devices);
+    if (one.cause == CheckCause::none) return one;
+    if (one.cause == CheckCause::missing) one.detail = "the node lacks its interface " + name;
+    // A VM can still start with an interface that has no link.
+    if (result.cause != CheckCause::no_uplink) result = one;
+  }
+  return result;
+}
+
 ResourceResult check_program(const Need& need) {
   if (need.name.starts_with('/')) {
     return ::access(need.name.c_str(), X_OK) == 0 ? ResourceResult{} : path_failure(errno);

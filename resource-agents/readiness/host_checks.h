@@ -3,6 +3,9 @@
 // they may block.
 #pragma once
 
+#include <string>
+#include <vector>
+
 #include "clusterd/model/readiness.h"
 
 namespace clusterd::readiness {
@@ -14,6 +17,9 @@ namespace clusterd::readiness {
 [[nodiscard]] ResourceResult check_interface(const Need& need,
                                              const std::string& devices = "/sys/class/net",
                                              const std::string& records = "/run/clusterd-uplinks");
+// Succeeds if one of the interfaces works, or if `names` is empty.
+[[nodiscard]] ResourceResult check_any_interface(const std::vector<std::string>& names,
+                                                 const std::string& devices = "/sys/class/net");
 [[nodiscard]] ResourceResult check_program(const Need& need);
 // Reports the free amount. Whether that is enough depends on the VM, and is left to the engine.
 [[nodiscard]] ResourceResult check_huge_pages(const Need& need);

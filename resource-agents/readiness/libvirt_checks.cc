@@ -99,7 +99,16 @@ ResourceResult check_network(virConnect* libvirt, const Need& need) {
   }
   const std::string bridge =
       document.select_node("/network[forward/@mode='bridge']/bridge/@name").attribute().value();
-  if (bridge.empty()) return result;
+  if (bridge.empty()) {
+    // In the mode `passthrough`, an interface may be down until a guest uses it.
+    std::vector<std::string> interfaces;
+    for (const pugi::xpath_node& found :
+         document.select_nodes("/network/forward[@mode='bridge' or @mode='private' or "
+                               "@mode='vepa']/interface/@dev")) {
+      interfaces.emplace_back(found.attribute().value());
+    }
+    return check_any_interface(interfaces);
+  }
   result = check_interface({NeedKind::bridge, bridge});
   if (result.cause == CheckCause::missing) result.detail = "the node lacks its bridge " + bridge;
   return result;

@@ -172,4 +172,15 @@ TEST_CASE("resource checks: a bridge fails only if all of its uplinks are down o
   CHECK(cause() == CheckCause::none);
 }
 
+TEST_CASE("resource checks: a network that forwards to interfaces needs one that works") {
+  const test::TemporaryFolder devices;
+  const std::vector<std::string> names{"absent0", "lo", "absent1"};
+  CHECK(check_any_interface({}, devices.path).cause == CheckCause::none);
+  CHECK(check_any_interface({names.front()}, devices.path).cause == CheckCause::missing);
+  CHECK(check_any_interface(names, devices.path).cause == CheckCause::none);
+  fs::create_directory(devices.path + "/lo");
+  std::ofstream(devices.path + "/lo/operstate") << "down\n";
+  CHECK(check_any_interface(names, devices.path).cause == CheckCause::no_uplink);
+}
+
 }  // namespace resource_checks_test
