@@ -308,12 +308,14 @@ void report_progress(const LocalView& local, const VmId& id, const VmState& vm, 
 }
 
 // A past reply of the guest agent is no evidence of health, because the guest may hang since.
-Health reported_health(const VmState& vm, VmStatus state) {
+Health reported_health(const ClusterState& state, const VmState& vm, VmStatus status) {
   const auto host = active_on(vm);
   if (!host) return Health::none;
-  if (state == VmStatus::unknown) return Health::unknown;
+  if (status == VmStatus::unknown) return Health::unknown;
   const ObservedState& observed = vm.holders.at(*host);
-  return observed.health == Health::none ? Health::unchecked : observed.health;
+  if (observed.health == Health::none) return Health::unchecked;
+  const bool monitored = in_view(state, *host) && synced_member(state, host->node) != nullptr;
+  return monitored ? observed.health : Health::unknown;
 }
 
 // Returns what is wrong with the guest and what the cluster will do about it, or nullopt.
@@ -373,7 +375,7 @@ VmReport report_vm(const ClusterState& state, const LocalView& local, const VmId
   report.size = vm.size;
   report.state = condition.state;
   report.reason = std::move(condition.reason);
-  report.health = reported_health(vm, condition.state);
+  report.health = reported_health(state, vm, condition.state);
   if (vm.hold) report.hold = {vm.hold->cause, node_name(state, vm.hold->source), vm.hold->since};
   report_failed_starts(state, id, vm, outlook.plan, now, report);
   if (const auto policy = resolved(state, vm)) {
