@@ -57,9 +57,7 @@ class DomainComparison {
     compare(from, to, "");
     constexpr std::size_t kMaxListed = 32;
     if (dropped_.size() <= kMaxListed) return std::move(dropped_);
-    std::set<std::string> listed(dropped_.begin(), std::next(dropped_.begin(), kMaxListed));
-    listed.insert(fmt::format("({} more)", dropped_.size() - kMaxListed));
-    return listed;
+    return summarize_parts(dropped_);
   }
 
  private:
@@ -119,6 +117,26 @@ void remove_origins(pugi::xml_node element) {
 }
 
 }  // namespace
+
+std::set<std::string> summarize_parts(const std::set<std::string>& parts) {
+  constexpr std::size_t kMaxKinds = 64;
+  std::set<std::string> kinds;
+  for (const std::string& part : parts) {
+    const std::string type = part.substr(0, part.find('/') + 1);
+    const std::size_t rest = part.find_first_of("/@", type.size());
+    if (type == "hostdev/" || type == "filesystem/") {
+      kinds.insert(type + "*");
+    } else if ((type == "disk/" || type == "interface/") && rest != std::string::npos) {
+      kinds.insert(type + "*" + part.substr(rest));
+    } else {
+      kinds.insert(part);
+    }
+  }
+  if (kinds.size() <= kMaxKinds) return kinds;
+  std::set<std::string> listed(kinds.begin(), std::next(kinds.begin(), kMaxKinds));
+  listed.insert(fmt::format("({} more)", kinds.size() - kMaxKinds));
+  return listed;
+}
 
 std::set<std::string> dropped_parts(const pugi::xml_node& from, pugi::xml_node to,
                                     const std::vector<pugi::xml_node>& origins) {

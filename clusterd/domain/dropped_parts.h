@@ -12,6 +12,10 @@ namespace clusterd::domain {
 // Unlike a handle, it cannot dangle when an element is removed.
 inline constexpr const char* kOriginAttribute = "_origin";
 
+// Returns at most 65 entries for `parts`. The names of devices are replaced with "*", so that a
+// part that many devices have cannot displace the others. One entry counts what is still left out.
+[[nodiscard]] std::set<std::string> summarize_parts(const std::set<std::string>& parts);
+
 // Returns FilteredDomain::dropped for the <domain> elements `from` and `to`, and removes
 // kOriginAttribute from `to`. An element of `to` without that attribute stands for the first
 // element of `from` that has its name and its parent.

@@ -45,7 +45,7 @@ class HostBindings {
 struct FilteredDomain {
   std::string xml;
   // The elements and attributes of the input that `xml` lacks or has changed, such as
-  // "disk/vda/shareable" or "graphics@passwd". After 32 of them, one entry counts the others. The
+  // "disk/vda/shareable" or "graphics@passwd". More than 32 pass summarize_parts(). The
   // sources that the bindings have replaced are not listed.
   std::set<std::string> dropped;
 };

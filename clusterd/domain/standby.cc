@@ -6,6 +6,7 @@
 #include "clusterd/base/serialize.h"
 #include "clusterd/base/text.h"
 #include "clusterd/domain/domain.h"
+#include "clusterd/domain/dropped_parts.h"
 #include "clusterd/domain/running_devices.h"
 #include "clusterd/domain/standby_domain.h"
 #include "clusterd/model/config/annotations.h"
@@ -41,7 +42,7 @@ bool is_bounded(const std::string& xml, const DeviceChanges& changes) {
 }
 
 void add_standby_vm(const std::string& name, const PlanOffer& offer, RecoveryPlan& plan,
-                    const Site& site, StandbyPlan& standby) {
+                    const Site& site, StandbyPlan& standby, std::set<std::string>& omitted) {
   const auto invalid = [&](const std::string& reason) {
     standby.problems.push_back(
         notice::offer_domain_invalid(name, sanitize_line(reason, limits::kName)));
@@ -68,6 +69,7 @@ void add_standby_vm(const std::string& name, const PlanOffer& offer, RecoveryPla
   // limit_notices() shortens the list later, and counts what it removes.
   if (!domain.omitted.empty()) {
     standby.omissions.push_back(notice::offer_omitted(name, domain.omitted));
+    omitted.merge(domain.omitted);
   }
 }
 
@@ -84,9 +86,16 @@ StandbyPlan standby_plan(const std::string& peer, const Site& site, const PlanOf
   plan.site = peer;
   plan.received = true;
   plan.files.clear();
+  std::set<std::string> omitted;
   for (const std::string& name : plan.vms) {
     if (standby.problems.size() < kMaxOfferNotices)
-      add_standby_vm(name, offer, plan, site, standby);
+      add_standby_vm(name, offer, plan, site, standby, omitted);
+  }
+  // The summary comes first, because the end of a list of this length is cut off.
+  if (standby.omissions.size() > kMaxOfferNotices ||
+      encoded_size(standby.omissions) > kOfferNoticesSize) {
+    standby.omissions.insert(standby.omissions.begin(),
+                             notice::offer_omitted_summary(summarize_parts(omitted)));
   }
   standby.declarations.recovery_plans[offer.name] = std::move(plan);
   // The result can be much larger than the offer, and becomes one entry of the log.

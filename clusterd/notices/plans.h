@@ -63,6 +63,8 @@ CLUSTERD_NOTICE(offer_vm_taken, (vm),
 // ---- What a standby VM lacks ----
 
 CLUSTERD_NOTICE(offer_omitted, (vm, parts), "At the recovery site, {vm} runs without: {parts}");
+CLUSTERD_NOTICE(offer_omitted_summary, (parts),
+                "At the recovery site, one or more VMs run without: {parts}");
 
 // ---- History, and rejected entries ----
 

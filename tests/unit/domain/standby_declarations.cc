@@ -139,6 +139,32 @@ TEST_CASE("standby: every dropped element, attribute and setting is reported") {
   CHECK(standby.omissions == std::vector{notice::offer_omitted("a", expected)});
 }
 
+TEST_CASE("standby: the drops of many devices and VMs do not hide another one") {
+  Offered offered;
+  offered.plan.vms.clear();
+  std::string interfaces;
+  for (int number = 10; number < 50; ++number) {
+    interfaces +=
+        "<interface type='bridge'><mac address='52:54:00:00:00:" + std::to_string(number) +
+        "'/><source bridge='br0'/><future/></interface>";
+  }
+  PlanOffer offer{"shop", Digest(1), {}};
+  for (char letter = 'a'; letter <= 't'; ++letter) {
+    const std::string name(1, letter);
+    std::string xml = domain_text('a', interfaces, letter == 't' ? kMemory + "<rare/>" : kMemory);
+    xml.at(xml.find("</name>") - 1) = letter;
+    offered.plan.vms.insert(name);
+    offer.declarations.vms[name].domain.xml = digest_of(xml);
+    offer.declarations.domain_xml[digest_of(xml)] = xml;
+  }
+  offer.declarations.recovery_plans["shop"] = offered.plan;
+  const StandbyPlan standby =
+      domain::receive_offers("north", offered.site, {{}, offer}).offer.value();
+  REQUIRE(standby.problems == std::vector<Notice>{});
+  const std::set<std::string> expected{"interface/*/future", "rare"};
+  CHECK(standby.omissions.at(0) == notice::offer_omitted_summary(expected));
+}
+
 TEST_CASE("standby: nothing is reported for a domain as libvirt prints it") {
   const std::string address = "<address type='pci' domain='0x0000' bus='0x00' slot='0x03'/>";
   const StandbyPlan standby = Offered().accepted(domain_text(
