@@ -75,7 +75,8 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
                    VmOperationEnded ended = execute(session, context, request, until);
                    ended.diagnostics = set_name;
                    if constexpr (std::is_same_v<Request, DispatchStart>) {
-                     if (ended.outcome == Outcome::done) core->announce(request);
+                     // After an unknown outcome, the VM may run too.
+                     if (ended.outcome != Outcome::failed_without_effect) core->announce(request);
                    }
                    core->finish(libvirt::with_hook_records(session, std::move(ended)), ticket);
                  },

@@ -11,6 +11,7 @@
 #include <fstream>
 #include <future>
 #include <mutex>
+#include <thread>
 
 #include "clusterd/ports/sink.h"
 #include "resource-agents/libvirt/event_connection.h"
@@ -139,6 +140,24 @@ TEST_CASE("libvirt: a started domain is running with its operation, and absent a
   const auto gone = node.query(vm(1));
   REQUIRE((gone && gone->found));
   CHECK(gone->found->state == DomainState::absent);
+}
+
+TEST_CASE("libvirt: a running VM is announced although its start has ended as unknown") {
+  Node node;
+  node.hypervisor->start(start_request(vm(77), 10));  // it has no interface to announce
+  REQUIRE(node.ended().value().outcome == Outcome::done);
+  // The next grant can be neither written nor removed.
+  std::filesystem::create_directories(node.directory + "/run/grants/" + vm(77).str() + "/x");
+  auto request = start_request(vm(77), 11);
+  request.xml = "<domain type='test'><name>" + request.name +
+                "</name><devices><interface type='user'/></devices></domain>";
+  node.hypervisor->start(request);
+  CHECK(node.ended().value().outcome == Outcome::unknown);
+  const auto sent = [&] { return node.called.snapshot().contains("virDomainQemuMonitorCommand"); };
+  for (int round = 0; round < 500 && !sent(); ++round) std::this_thread::sleep_for(10ms);
+  CHECK(sent());
+  node.hypervisor->stop({op(12), vm(77), 0ms, 3000ms});
+  CHECK(node.ended());
 }
 
 TEST_CASE("libvirt: lifecycle events become DomainChanged with the cause") {
