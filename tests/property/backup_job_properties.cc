@@ -22,7 +22,13 @@ void check_jobs(const ClusterState& state) {
     exclusive = exclusive || is_exclusive(job.task.kind);
     if (job.task.kind != BackupJobKind::backup || job.run->cancelled || job.run->may_seal) continue;
     const VmState& vm = state.vms.at(*job.task.vm);
-    REQUIRE_FALSE(vm.operation);
+    if (vm.operation) {
+      // Only another attempt of a failing start may overlap, and only with a stopped VM's backup.
+      REQUIRE((vm.operation->kind == VmOpKind::start && vm.failures.starts.since));
+      REQUIRE_FALSE(job.run->active);
+      for (const auto& holder : vm.holders) REQUIRE(holder.second.state == DomainState::absent);
+      continue;
+    }
     REQUIRE(vm.holders.size() == (job.run->active ? 1U : 0U));
   }
   REQUIRE(nodes.size() <= (exclusive ? 1U : 2U));

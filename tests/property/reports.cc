@@ -32,6 +32,9 @@ void check_vm(const ClusterState& state, const VmReport& report) {
     REQUIRE(vm.hold);
   } else if (report.start_blocked && vm.operation) {  // a retry keeps the state of the failure
     REQUIRE((!gone || vm.operation->kind == VmOpKind::start));
+  } else if (report.state == VmStatus::unknown && vm.holders.empty() && !vm.operation) {
+    const auto is_absent = [&](NodeId node) { return !state.view.members.contains(node); };
+    REQUIRE(std::ranges::any_of(vm.awaiting, is_absent));
   } else {
     REQUIRE(gone == (vm.holders.empty() && !vm.operation));
   }
