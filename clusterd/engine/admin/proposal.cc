@@ -4,6 +4,7 @@
 
 #include "clusterd/engine/admin/apply_admin.h"
 #include "clusterd/engine/backup/apply_backups.h"
+#include "clusterd/engine/constraints/disk_access.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/repair/repair_status.h"
 #include "clusterd/engine/reserve/admission.h"
@@ -21,7 +22,14 @@ void project_instant_restores(ClusterState& copy) {
   std::erase_if(copy.restores, [&](const auto& restore) {
     const auto vm = copy.vms.find(restore.first);
     if (!restore.second.starts_vm || vm == copy.vms.end()) return false;
-    start_restored_vm(copy.vms.at(restore.first));
+    VmState& restored = copy.vms.at(restore.first);
+    start_restored_vm(restored);
+    // The restore creates lost disks again, so their absence must not prevent it.
+    for (const auto& node : copy.nodes) {
+      if (disk_readiness(copy, restored, node.first) != Readiness::failed) continue;
+      restored.readiness.unready.erase(node.first);
+      restored.readiness.ready.insert(node.first);
+    }
     return true;
   });
 }
