@@ -22,6 +22,7 @@ from clusterlab import document, hosts, system  # noqa: E402
 from clusterlab.capabilities import HOST_PROGRAMS  # noqa: E402
 from clusterlab.migrations import isolate_target_while_paused  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
+from clusterlab.topology import LINKS  # noqa: E402
 from clusterlab.tutorial import VM, Tutorial  # noqa: E402
 from clusterlab.view import (  # noqa: E402
     disruptions, is_settled, kinds, last_event, node_state, vms, wait_online)
@@ -49,7 +50,9 @@ def body(scenario):
     with scenario.witness() as witness:
         tutorial.prepare(migratable=True)
         # Setup then leaves libvirtd alone, which check_access and enable_migration depend on.
-        cluster.node("n1").shell("install -D -m 644 /dev/null /etc/pki/CA/cacert.pem")
+        cluster.node("n1").shell(
+            "mkdir -p /etc/pki/CA; openssl req -x509 -newkey rsa:2048 -nodes -days 365"
+            " -subj /CN=other -keyout /dev/null -out /etc/pki/CA/cacert.pem")
         tutorial.follow(until="Test the failover")
         check_access(scenario)
         upgrade(scenario, version_of(f"{shared}/old"), version_of(f"{shared}/packages"))
@@ -118,9 +121,12 @@ def upgrade(scenario, old, new):
 def enable_migration(scenario):
     certificates, sockets, check = document.blocks("how-to/migrate-vms.md", "Enable live migration")
     nodes = scenario.cluster.nodes
+    clients = "".join(f"{name} {node.plan.address(link)}\n"
+                      for name, node in nodes.items() for link in LINKS)
     with undisturbed(scenario, "live migration is enabled as the how-to describes it"):
         nodes["n1"].shell(certificates.text)
         for node in nodes.values():
+            node.write("/etc/clusterd/libvirt-clients", clients)
             node.shell(sockets.text)
     wait_until(lambda: nodes["n1"].shell(*check.commands).splitlines() == check.output, DEADLINE,
                f"doctor prints {check.output}", 1.0)
