@@ -67,7 +67,7 @@ def lose_bridge(scenario, s1):
     scenario.step("with the bridge, they pass, and the VM lacks no device at south")
     s1.shell(f"ip link set renamed name {RECOVERY_BRIDGE} up")
     wait_checks(scenario.sites, lambda reply: reply.returncode == 0 and all(
-        notice["args"]["parts"] == ["placement.prefer.nodes"]
+        notice["args"]["parts"] == ["placement.prefer"]
         for notice in reply.find("offer_omitted")))
 
 
