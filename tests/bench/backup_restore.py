@@ -8,7 +8,7 @@ import time
 
 from clusterlab import backups, view
 from clusterlab.cluster import Cluster
-from clusterlab.guests import Guest, disk_element
+from clusterlab.guests import disk_element
 from clusterlab.mover import TIMEOUT, Image, succeeded
 from clusterlab.system import LabError, run
 
@@ -48,8 +48,7 @@ def measure_instant(bin_directory, image, rounds):
     of one node. The peer is `clusterctl vm start`. Returns the medians.
 
     The guest has a copy of the Image `image` as a disk, but boots from an initramfs. The result
-    includes the copy that competes with the boot, but hardly any reads from the repository. The
-    disks are lost before each restore, which would otherwise read the whole point first."""
+    includes the copy that competes with the boot, but hardly any reads from the repository."""
     cluster = Cluster.up(LAB, 1, bin_directory=bin_directory)
     with contextlib.ExitStack() as stack:
         stack.callback(cluster.down)
@@ -62,10 +61,8 @@ def measure_instant(bin_directory, image, rounds):
                            hardware={"vm1": {"devices": disk_element(disk, "vdb")}})
         backups.require(cluster, "n1", "now", "vm1")
 
-        def boot(*words, lost=()):
+        def boot(*words):
             cluster.ctl("n1", "vm", "stop", "vm1")
-            for path in lost:
-                os.remove(path)
             begin = time.monotonic()
             with cluster.node("n1").popen(["clusterctl", *words], stdout=subprocess.DEVNULL,
                                           stderr=subprocess.DEVNULL) as command:
@@ -74,7 +71,6 @@ def measure_instant(bin_directory, image, rounds):
             if command.returncode != 0:
                 raise LabError(f"`clusterctl {' '.join(words)}` has failed")
             return seconds
-        disks = (Guest("vm1", 0, cluster.topology.shared_directory).disk, disk)
-        times = [(boot("backup", "restore", "vm1", "--instant", "--overwrite", lost=disks),
+        times = [(boot("backup", "restore", "vm1", "--instant", "--overwrite"),
                   boot("vm", "start", "vm1")) for _ in range(rounds)]
     return tuple(map(statistics.median, zip(*times)))
