@@ -188,12 +188,13 @@ def is_frozen(cluster, vm):
 
 def bitmaps(cluster, vm):
     """Returns the sorted names of the backup bitmaps of a running VM, once for each disk.
-    Their anchors are left out."""
+    An anchor is listed only if it has outlived its bitmap."""
     reply = virsh_of(cluster)(vm, "qemu-monitor-command", vm,
                               '{"execute":"query-named-block-nodes","arguments":{"flat":true}}')
-    return sorted(bitmap["name"] for node in json.loads(reply)["return"]
-                  for bitmap in node.get("dirty-bitmaps", ())
-                  if bitmap.get("name", "").startswith(BITMAP_PREFIX) and bitmap["recording"])
+    names = [bitmap["name"] for node in json.loads(reply)["return"]
+             for bitmap in node.get("dirty-bitmaps", ())
+             if bitmap.get("name", "").startswith(BITMAP_PREFIX)]
+    return sorted(name for name in names if name.rpartition("#")[0] not in names)
 
 
 def remaining_objects(cluster):
