@@ -502,14 +502,16 @@ TEST_CASE_METHOD(StatusBench, "explain: the report has reasons, candidates and r
   CHECK(report.reasons == std::vector{explain_not_synced(local.waiting),
                                       stale_not_synced("running"),
                                       explain_last_failure(web.failures.reason)});
-  CHECK(report.nodes.at(0).reason == explain_runs_here);
-  CHECK(report.nodes.at(0).fits);
+  CHECK(report.nodes.at(0).reason == explain_last_seen_here);
+  CHECK_FALSE(report.nodes.at(0).fits);
   CHECK_FALSE(report.nodes.at(1).reason);
   CHECK(report.nodes.at(1).fits);
   CHECK(report.history.size() == 20);
   CHECK(report.history.front().sequence == 5);
   CHECK(report.history.back().sequence == 25);
   CHECK_FALSE(explain_vm(state, local, "other", state.time));
+  local.active = true;
+  CHECK(explain_vm(state, local, "web", state.time)->nodes.at(0).reason == explain_runs_here);
 }
 
 TEST_CASE_METHOD(StatusBench, "explain: balancing is mentioned only while the VM is exempt") {
