@@ -168,6 +168,9 @@ void ReplicationExecutor::report_points(StepContext& context) {
     if (plan.is_owner() || observed.generation != plan.generation) continue;
     // A journal that cannot be read now may still have its points.
     if (!observed.newest && !observed.error.empty()) continue;
+    // The port may still have the journal of a VM that has left the plan and joined it again. It
+    // discards those points when it applies the configuration.
+    if (observed.newest && confirmed_ < revision_) continue;
     const PlanMember& member = plan.vms.at(id);
     const bool is_first = observed.newest && awaits_journal(context.state(), assigned.plan, member);
     if (!is_first && member.has_point == observed.newest.has_value()) continue;
