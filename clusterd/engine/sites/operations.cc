@@ -53,6 +53,13 @@ std::optional<Notice> member_blocker(const ClusterState& state, const std::strin
   return vm.holders.empty() ? disk_copy_blocker(state, vm) : std::nullopt;
 }
 
+// Returns whether a replica that the owner has not activated has the only data of its VM. A
+// handover would discard its recovery points.
+bool is_only_copy(const PlanMember& member, const PlanVm* theirs) {
+  if (!is_replica(member.disks) || !member.has_point) return false;
+  return theirs == nullptr || (theirs->disks == DiskRole::replica && !theirs->has_point);
+}
+
 // P4
 bool may_hand_over(const ClusterState& state, const PlanState& plan) {
   if (!plan.cleared || !is_vacated(state, plan)) return false;
@@ -229,8 +236,11 @@ std::optional<Notice> switchover_blocker(const ClusterState& state, const std::s
     return notice::plan_peer_not_ready(name, plan.site);
   }
   for (const auto& [id, member] : plan.vms) {
-    if (member.disks != DiskRole::live) continue;
-    if (auto blocker = member_blocker(state, name, id)) return blocker;
+    if (member.disks == DiskRole::live) {
+      if (auto blocker = member_blocker(state, name, id)) return blocker;
+    } else if (is_only_copy(member, peer_member(view, id))) {
+      return notice::plan_peer_lacks_replica(member_name(state, id), plan.site);
+    }
   }
   if (!plan.home) return std::nullopt;
   const std::vector<Notice> problems = plan_problems(state, name);

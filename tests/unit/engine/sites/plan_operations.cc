@@ -70,6 +70,17 @@ TEST_CASE_METHOD(TwoSites, "switchover: a replica without a point is refused") {
   CHECK(south.deliver(south.order(SiteOpKind::failover)).rejection == notice::plan_has_no_points);
 }
 
+TEST_CASE_METHOD(TwoSites, "switchover: the only recovery points of a VM are not discarded") {
+  south.must(ReportPoints{"shop", {}, {{south.web, false}}}, n1);
+  exchange();
+  // A cancelled failover leaves the owner with such a member.
+  PlanMember& member = north.state().sites.plans.at("shop").vms.at(north.web);
+  member.disks = DiskRole::replica;
+  member.has_point = true;
+  CHECK(north.deliver(north.order(SiteOpKind::switchover)).rejection ==
+        notice::plan_peer_lacks_replica);
+}
+
 TEST_CASE_METHOD(TwoSites, "failover: a failed recovery starts nothing and can be repeated") {
   south.lose_contact();
   south.must(south.order(SiteOpKind::failover));
