@@ -121,9 +121,11 @@ function(clusterd_seeds_tests)
   add_test(NAME sim.seeds COMMAND clusterd-sim --seed 1 --seeds 300)
   # In this seed, a VM rejoins its plan while the receiving node still has its former journal.
   add_test(NAME sim.former_journal COMMAND clusterd-sim --seed 4413457 --seeds 1)
+  # In this one, a snapshot revert follows a change of a disk that the node cannot log.
+  add_test(NAME sim.revert_unlogged COMMAND clusterd-sim --seed 4419517 --seeds 1)
   file(GLOB files CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/tests/scenario/cases/*.scn)
   add_test(NAME sim.scenarios_without_luck COMMAND scenario_tests --other-seeds ${files})
-  set_tests_properties(sim.seeds sim.former_journal sim.scenarios_without_luck
+  set_tests_properties(sim.seeds sim.former_journal sim.revert_unlogged sim.scenarios_without_luck
     PROPERTIES LABELS sim TIMEOUT 600)
 endfunction()
 

@@ -49,6 +49,8 @@ void DeviceTracker::track(StepContext& context, const VmId& id, const VmState& v
     return;
   }
   if (context.synced()) context.propose(std::move(report));
+  // A snapshot revert starts a new QEMU, for which the hook removes the saved devices.
+  if (domain.state == DomainState::paused_incoming && !domain.devices->saved) kept_.erase(id);
   if (!absent && (!kept_.contains(id) || kept_.at(id) != devices)) {
     kept_[id] = devices;
     context.emit(KeepDevices{id, devices});
