@@ -11,7 +11,6 @@ set(CMAKE_ARCHIVE_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/lib)
 set(CLUSTERD_SANITIZE "" CACHE STRING "The argument of -fsanitize= for the product, or empty")
 option(CLUSTERD_WERROR "Treat warnings as errors" OFF)
 option(CLUSTERD_COVERAGE "Instrument clusterd/engine for tests/coverage" OFF)
-option(CLUSTERD_MUTANTS "Make clusterd/engine quick to recompile, for tests/mutants/run" OFF)
 set(CLUSTERD_TESTS "unit;sim;ctl;seeds;speed;lint;web;packaging;lab" CACHE STRING
     "The kinds of tests to build: unit sim ctl seeds speed lint web packaging lab fuzz")
 set(CLUSTERD_UNIT_TESTS "" CACHE STRING
