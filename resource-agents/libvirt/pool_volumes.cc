@@ -44,8 +44,12 @@ Volume find_volume(virStoragePoolPtr pool, const std::string& name) {
 
 Result<std::string> volume_path(virConnectPtr connection, const std::string& pool,
                                 const std::string& name) {
+  const auto look_up = [&](virConnectPtr in) {
+    return virStoragePoolLookupByName(in, pool.c_str());
+  };
+  Connection spare;
   const std::unique_ptr<virStoragePool, decltype(&virStoragePoolFree)> found(
-      virStoragePoolLookupByName(connection, pool.c_str()), virStoragePoolFree);
+      look_up_with_retry(connection, spare, look_up), virStoragePoolFree);
   if (!found) return last_error("cannot find the storage pool");
   const Volume volume = find_volume(found.get(), name);
   const Text path(volume ? virStorageVolGetPath(volume.get()) : nullptr);

@@ -29,9 +29,12 @@ Result<std::string> base64_of(unsigned char* bytes, std::size_t size) {
 
 Result<std::string> read_secret(Session& session, const std::string& uuid, virSecretUsageType type,
                                 const std::string& usage, const std::string& directory) {
+  Connection spare;
   const std::unique_ptr<virSecret, FreeSecret> secret(session.call("virSecretLookup", [&] {
-    return uuid.empty() ? virSecretLookupByUsage(session.connection(), type, usage.c_str())
-                        : virSecretLookupByUUIDString(session.connection(), uuid.c_str());
+    return look_up_with_retry(session.connection(), spare, [&](virConnectPtr in) {
+      return uuid.empty() ? virSecretLookupByUsage(in, type, usage.c_str())
+                          : virSecretLookupByUUIDString(in, uuid.c_str());
+    });
   }));
   if (!secret) return last_error("cannot find the secret " + uuid + usage);
   std::size_t size = 0;

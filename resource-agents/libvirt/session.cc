@@ -54,6 +54,19 @@ Result<Connection> open_connection(const std::string& uri, CallCounter& calls) {
   return Result<Connection>(std::move(connection));
 }
 
+bool is_transport_error() {
+  return virGetLastErrorDomain() == VIR_FROM_RPC;
+}
+
+Connection reopen_connection(virConnectPtr connection) {
+  const Text uri(virConnectIsAlive(connection) == 1 ? virConnectGetURI(connection) : nullptr);
+  if (!uri) return nullptr;
+  CallCounter unreported;
+  Result<Connection> opened = open_connection(uri.get(), unreported);
+  if (!opened) return nullptr;
+  return std::move(opened).value();
+}
+
 Status Session::ensure(Clock::time_point deadline) {
   auto pause = kFirstRetryPause;
   for (;;) {

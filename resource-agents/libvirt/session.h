@@ -84,6 +84,25 @@ using Domain = std::unique_ptr<virDomain, FreeDomain>;
 // abandoned.
 [[nodiscard]] Result<Connection> open_connection(const std::string& uri, CallCounter& calls);
 
+// Returns whether this thread's last call failed in the transport to a libvirt daemon. virtqemud
+// forwards calls for networks, pools and secrets to other daemons. After one of those has
+// restarted, they fail in this way for as long as the client keeps its connection to virtqemud.
+[[nodiscard]] bool is_transport_error();
+
+// Opens a second connection to the daemon of `connection`, and blocks as open_connection() does.
+// Returns null if that fails, or if `connection` is no longer alive.
+[[nodiscard]] Connection reopen_connection(virConnectPtr connection);
+
+// Returns `look_up(connection)`, which is null on failure. After a transport error, it repeats the
+// call on a new connection, which it stores in `spare`: closing it would clear libvirt's error.
+template <class LookUp>
+auto look_up_with_retry(virConnectPtr connection, Connection& spare, const LookUp& look_up) {
+  auto* found = look_up(connection);
+  if (found != nullptr || !is_transport_error()) return found;
+  spare = reopen_connection(connection);
+  return look_up(spare ? spare.get() : connection);
+}
+
 class Session {
  public:
   // libvirt's hook keeps its records in `state_dir` and `run_dir`.

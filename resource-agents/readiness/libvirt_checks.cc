@@ -15,6 +15,7 @@
 #include <utility>
 
 #include "resource-agents/libvirt/pool_volumes.h"
+#include "resource-agents/libvirt/session.h"
 #include "resource-agents/readiness/host_checks.h"
 
 namespace clusterd::readiness {
@@ -157,6 +158,17 @@ ResourceResult check_firmware(virConnect* libvirt, const Need& need) {
   return {};
 }
 
+ResourceResult check_in_libvirt(virConnect* libvirt, const Need& need, std::string& volume_path) {
+  if (need.kind == NeedKind::secret) return check_secret(libvirt, need);
+  if (need.kind == NeedKind::pool_volume) return check_volume(libvirt, need, volume_path);
+  if (need.kind == NeedKind::firmware) return check_firmware(libvirt, need);
+  if (need.kind == NeedKind::nwfilter) {
+    const auto filter = owned(virNWFilterLookupByName(libvirt, need.name.c_str()), virNWFilterFree);
+    return filter ? ResourceResult{} : libvirt_failure();
+  }
+  return check_network(libvirt, need);
+}
+
 bool has_dynamic_ownership() {
   std::ifstream settings("/etc/libvirt/qemu.conf");
   int value = 1;
@@ -255,15 +267,17 @@ std::shared_ptr<virConnect> LibvirtChecks::connection() {
 ResourceResult LibvirtChecks::check(const Need& need, std::string& volume_path) {
   const auto libvirt = connection();
   if (!libvirt) return {CheckCause::undetermined, "libvirt is unavailable"};
-  if (need.kind == NeedKind::secret) return check_secret(libvirt.get(), need);
-  if (need.kind == NeedKind::pool_volume) return check_volume(libvirt.get(), need, volume_path);
-  if (need.kind == NeedKind::firmware) return check_firmware(libvirt.get(), need);
-  if (need.kind == NeedKind::nwfilter) {
-    const auto filter =
-        owned(virNWFilterLookupByName(libvirt.get(), need.name.c_str()), virNWFilterFree);
-    return filter ? ResourceResult{} : libvirt_failure();
+  ResourceResult result = check_in_libvirt(libvirt.get(), need, volume_path);
+  if (result.cause != CheckCause::undetermined || !clusterd::libvirt::is_transport_error()) {
+    return result;
   }
-  return check_network(libvirt.get(), need);
+  const auto spare = clusterd::libvirt::reopen_connection(libvirt.get());
+  if (spare) result = check_in_libvirt(spare.get(), need, volume_path);
+  // A modular daemon has restarted, so its events need a new subscription. While that daemon is
+  // down, the connection is kept, because each reconnection triggers all checks again.
+  const std::lock_guard lock(mutex_);
+  if (result.cause != CheckCause::undetermined && connection_ == libvirt) connection_.reset();
+  return result;
 }
 
 std::optional<QemuUser> LibvirtChecks::qemu_user() {
