@@ -41,6 +41,16 @@ install(CODE [[
 file(GLOB unit_files CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/etc/systemd/*.service)
 install(FILES ${unit_files} DESTINATION lib/systemd/system)
 install(DIRECTORY etc/systemd/ DESTINATION lib/systemd/system FILES_MATCHING PATTERN *.conf)
+# The drop-ins of libvirtd's sockets also apply to each modular daemon that a VM can depend on.
+foreach(daemon libvirtd virtproxyd virtqemud virtnetworkd virtnodedevd virtnwfilterd virtsecretd
+               virtstoraged)
+  foreach(socket ${daemon} ${daemon}-ro)
+    install(FILES etc/systemd/libvirtd.socket.d/clusterd.conf
+      DESTINATION lib/systemd/system/${socket}.socket.d)
+  endforeach()
+endforeach()
+install(FILES etc/systemd/libvirtd-tls.socket.d/clusterd.conf
+  DESTINATION lib/systemd/system/virtproxyd-tls.socket.d)
 install(FILES etc/sysusers.d/clusterd.conf DESTINATION lib/sysusers.d)
 install(FILES etc/tmpfiles.d/clusterd.conf DESTINATION lib/tmpfiles.d)
 # Installing again must not overwrite the settings of the node.

@@ -148,11 +148,15 @@ void examine_host(Checks& checks) {
     if (!has_permission_bit(directory, S_IRWXG | S_IRWXO)) continue;
     checks.add("host", CheckResult::warning, notice::doctor_directory_exposed(directory));
   }
-  // libvirtd stops accepting all clients, including clusterd, while 20 connections have not
-  // authenticated (max_anonymous_clients in libvirtd.conf).
-  for (const char* socket : {"/run/libvirt/libvirt-sock", "/run/libvirt/libvirt-sock-ro"}) {
-    if (!has_permission_bit(socket, S_IWOTH)) continue;
-    checks.add("libvirt", CheckResult::warning, notice::doctor_libvirt_socket_exposed(socket));
+  // A libvirt daemon stops accepting all clients while 20 connections have not authenticated
+  // (max_anonymous_clients). The start of a VM can depend on each of these daemons.
+  for (const char* prefix : {"libvirt", "virtqemud", "virtnetworkd", "virtnodedevd",
+                             "virtnwfilterd", "virtsecretd", "virtstoraged"}) {
+    for (const char* suffix : {"sock", "sock-ro"}) {
+      const std::string socket = fmt::format("/run/libvirt/{}-{}", prefix, suffix);
+      if (!has_permission_bit(socket.c_str(), S_IWOTH)) continue;
+      checks.add("libvirt", CheckResult::warning, notice::doctor_libvirt_socket_exposed(socket));
+    }
   }
 }
 
@@ -178,6 +182,8 @@ void examine_libvirt_port(Checks& checks) {
     checks.add("libvirt", CheckResult::warning,
                notice::doctor_libvirt_port_outdated(*admitted, nodes, kLibvirtClientsFile));
   }
+  // The limits of virtproxyd do not apply to clusterd, which connects to virtqemud.
+  if (has_modular_libvirt()) return;
   if (const auto key = shared_client_limit()) {
     checks.add("libvirt", CheckResult::warning, notice::doctor_libvirt_limit_shared(*key));
   }

@@ -103,8 +103,8 @@ CLUSTERD_NOTICE(locks_shareable_disks, (vms),
                 "The shareable disks of {vms} are not locked. Remove <shareable/> unless they hold "
                 "a cluster file system");
 CLUSTERD_NOTICE(locks_sanlock_watchdog_off, (),
-                "/etc/default/sanlock disables sanlock's watchdog (-w 0), so a host that loses its "
-                "leases may keep writing. Remove the option, unless clusterd uses this host's "
+                "sanlock's watchdog is disabled (-w 0 or use_watchdog = 0), so a host that loses "
+                "its leases may keep writing. Remove the option, unless clusterd uses this host's "
                 "watchdog (on_quorum_loss: self_fence)");
 
 }  // namespace clusterd::notice

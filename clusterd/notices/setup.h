@@ -101,7 +101,7 @@ CLUSTERD_NOTICE(setup_step_copy_keys, (node, source), "{node}: copy the keys fro
 CLUSTERD_NOTICE(setup_step_admit_nodes, (node),
                 "{node}: admit only the nodes to libvirt's TLS port");
 CLUSTERD_NOTICE(setup_step_migration, (node),
-                "{node}: install migration certificates and restart libvirtd");
+                "{node}: install migration certificates and restart libvirt with TLS");
 CLUSTERD_NOTICE(setup_step_write_conf, (node), "{node}: write corosync.conf");
 CLUSTERD_NOTICE(setup_step_start, (node, service), "{node}: enable and start {service}");
 CLUSTERD_NOTICE(setup_step_init, (node, cluster), "{node}: initialize cluster {cluster}");

@@ -8,6 +8,7 @@
 #include <sstream>
 #include <system_error>
 
+#include "clusterd/adapters/host/libvirt_port.h"
 #include "clusterd/adapters/host/migration_check.h"
 #include "clusterd/adapters/host/settings_file.h"
 #include "clusterd/adapters/process/tool.h"
@@ -76,8 +77,9 @@ struct ExpiryScan {
   }
 
   // The default paths and their keys are those of the comments in libvirtd.conf.
-  void add_migration(const std::string& etc) {
-    auto keys = read_keys(etc + "/libvirt/libvirtd.conf");
+  void add_migration(const std::string& etc, const std::string& run) {
+    const char* listener = has_modular_libvirt(run) ? "virtproxyd" : "libvirtd";
+    auto keys = read_keys(etc + "/libvirt/" + listener + ".conf");
     const auto path = [&](const char* key, const char* standard) {
       return keys[key].empty() ? etc + standard : keys[key];
     };
@@ -108,7 +110,7 @@ struct ExpiryScan {
 
 ExpiringCertificates expiring_certificates(const CertificateSources& sources, ClusterTime now) {
   ExpiryScan scan{now};
-  if (sources.migration) scan.add_migration(sources.etc);
+  if (sources.migration) scan.add_migration(sources.etc, sources.run);
   scan.add_quorum_device(sources.etc);
   for (const auto& path : sources.authority_files) scan.add_file(path, PemContent::authorities);
   for (const auto& [name, pem] : sources.chains) scan.add_text(name, pem, PemContent::chain);

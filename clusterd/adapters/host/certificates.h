@@ -16,6 +16,7 @@ struct CertificateSources {
   std::map<std::string, std::string> chains;  // PEM text that is in use, by a name for the alarm
   std::map<std::string, std::string> authorities;  // the same for trusted authorities
   std::string etc = "/etc";
+  std::string run = "/run";
 };
 
 // Returns the certificates of `sources`, and those of the quorum device, that cannot be read, or

@@ -74,8 +74,11 @@ DiskLocks read_disk_locks(const std::string& etc) {
   if (sanlock) {
     locks.lockspace = keys["disk_lease_dir"];
     if (locks.lockspace.empty()) locks.lockspace = "/var/lib/libvirt/sanlock";
-    for (const auto& [key, options] : read_keys(etc + "/default/sanlock")) {
-      if (options.find("-w 0") != std::string::npos) locks.sanlock_watchdog = false;
+    locks.sanlock_watchdog = read_keys(etc + "/sanlock/sanlock.conf")["use_watchdog"] != "0";
+    for (const char* file : {"/default/sanlock", "/sysconfig/sanlock"}) {
+      for (const auto& [key, options] : read_keys(etc + file)) {
+        if (options.find("-w 0") != std::string::npos) locks.sanlock_watchdog = false;
+      }
     }
   } else {
     for (const char* key : {"scsi_lockspace_dir", "lvm_lockspace_dir", "file_lockspace_dir"}) {

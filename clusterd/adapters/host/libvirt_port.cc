@@ -1,5 +1,7 @@
 #include "clusterd/adapters/host/libvirt_port.h"
 
+#include <unistd.h>
+
 #include <cstdlib>
 #include <fstream>
 #include <sstream>
@@ -23,6 +25,10 @@ Result<std::string> list_with_nft(const std::string& what) {
 }
 
 }  // namespace
+
+bool has_modular_libvirt(const std::string& run) {
+  return ::access((run + "/libvirt/virtqemud-sock").c_str(), F_OK) == 0;
+}
 
 bool is_libvirt_port_open() {
   for (const char* path : {"/proc/net/tcp", "/proc/net/tcp6"}) {

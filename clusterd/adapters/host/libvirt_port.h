@@ -12,6 +12,10 @@ namespace clusterd {
 
 inline constexpr const char* kLibvirtClientsFile = "/etc/clusterd/libvirt-clients";
 
+// Returns whether virtqemud runs the VMs of this host and virtproxyd serves the TLS port, instead
+// of libvirtd doing both. As in libvirt's clients, the presence of a socket below `run` decides.
+[[nodiscard]] bool has_modular_libvirt(const std::string& run = "/run");
+
 // Returns whether a process or a socket unit of this host listens on libvirt's TLS port.
 [[nodiscard]] bool is_libvirt_port_open();
 

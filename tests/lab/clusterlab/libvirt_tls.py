@@ -28,7 +28,7 @@ def install_certificates(cluster, settings=""):
     """Installs the certificates on every node, and restarts libvirtd with TLS enabled and with the
     additional lines `settings`."""
     folder = cluster.topology.directory
-    system.run(["sh", "-ec", 'cd "$1"; shift; "$@"', "sh", folder, PROGRAM, *cluster.nodes])
+    system.run(["env", "-C", folder, "QEMU_GROUP=libvirt-qemu", PROGRAM, *cluster.nodes])
     for name, node in cluster.nodes.items():
         node.run(["tar", "-C", "/", "-xf", f"{folder}/migration-certificates/{name}.tar"])
         with open(node.disk(SETTINGS), encoding="utf-8") as file:

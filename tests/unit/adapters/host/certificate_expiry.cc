@@ -39,7 +39,7 @@ struct CertificateBench {
 }  // namespace
 
 TEST_CASE_METHOD(CertificateBench, "certificates: those for migration are reported 90 days ahead") {
-  shell(test::source_file("etc/examples/migration-certificates") + " n1");
+  shell("QEMU_GROUP=root " + test::source_file("etc/examples/migration-certificates") + " n1");
   shell("tar --no-same-owner -xf migration-certificates/n1.tar");
   CHECK(after(days(3600)).empty());
   sources.migration = true;
@@ -48,6 +48,17 @@ TEST_CASE_METHOD(CertificateBench, "certificates: those for migration are report
   shell("echo damaged >etc/pki/qemu/server-cert.pem");
   CHECK(after(days(0)) ==
         ExpiringCertificates{{sources.etc + "/pki/qemu/server-cert.pem", std::nullopt}});
+}
+
+TEST_CASE_METHOD(CertificateBench, "certificates: virtproxyd.conf applies to modular daemons") {
+  make_certificate("proxy.pem", 10);
+  shell(R"(mkdir -p etc/libvirt run/libvirt
+           echo "cert_file = \"$PWD/proxy.pem\"" >etc/libvirt/virtproxyd.conf)");
+  sources.migration = true;
+  sources.run = root.path + "/run";
+  CHECK(after(days(9)).empty());
+  shell("touch run/libvirt/virtqemud-sock");
+  CHECK(after(days(9)).size() == 1);
 }
 
 TEST_CASE_METHOD(CertificateBench, "certificates: a list of authorities lasts until its last one") {

@@ -71,8 +71,13 @@ TEST_CASE("disk locks: sanlock without its watchdog is a gap") {
   etc.write("libvirt/qemu.conf", "lock_manager = \"sanlock\"\n");
   etc.write("libvirt/qemu-sanlock.conf", "auto_disk_leases = 1\nhost_id = 1\n");
   CHECK(gaps(read_disk_locks(etc.path), with_disk("/dev/san/web1")).empty());
-  etc.write("default/sanlock", "# Debian's default\nsanlock_opts=\"-w 0\"\n");
-  CHECK(gaps(read_disk_locks(etc.path), {}) == Notices{notice::locks_sanlock_watchdog_off()});
+  for (const auto& [file, text] : {std::pair{"default/sanlock", "sanlock_opts=\"-w 0\"\n"},
+                                   std::pair{"sysconfig/sanlock", "SANLOCKOPTS=\"-w 0\"\n"},
+                                   std::pair{"sanlock/sanlock.conf", "use_watchdog = 0\n"}}) {
+    etc.write(file, text);
+    CHECK(gaps(read_disk_locks(etc.path), {}) == Notices{notice::locks_sanlock_watchdog_off()});
+    etc.write(file, "");
+  }
 }
 
 TEST_CASE("disk locks: without automatic leases, only a lease in the domain XML protects a disk") {
