@@ -110,6 +110,8 @@ Result<StoredState> FileStore::load_initialised(Folder& folder) {
   if (const auto* damage = std::get_if<Damage>(&parsed_log)) return state_lost(damage->what);
   auto& log = std::get<LogFile>(parsed_log);
 
+  // The previous daemon may have died between the rename of the snapshot and its sync.
+  if (auto status = sync_folder(folder_); !status) return status.error();
   if (auto status = open_log(snapshot.generation, log, *log_bytes.value()); !status) {
     return status.error();
   }

@@ -163,6 +163,9 @@ Result<DeltaLog> DeltaLog::open(const std::string& path) {
   // The applier has no privileges, and gets a descriptor of this directory.
   if (done) done = make_journal_directory(log.delta_directory(), 0755);
   if (done) done = check_journal_trusted(log.delta_directory());
+  // The previous writer may have died before it synced a new directory or the record's rename.
+  if (done) done = sync_folder(parent);
+  if (done) done = sync_folder(path);
   const auto stored = done ? read_journal(path) : done.error();
   if (!stored) return stored.error();
   log.is_new_ = !stored.value().content;
