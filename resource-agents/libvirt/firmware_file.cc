@@ -29,6 +29,18 @@ struct Entry {
   struct stat status {};
 };
 
+// Opens the object behind an O_PATH descriptor for reading.
+Descriptor reopen(const Descriptor& located) {
+  const std::string self = "/proc/self/fd/" + std::to_string(located.get());
+  return Descriptor(::open(self.c_str(), O_RDONLY | O_CLOEXEC));
+}
+
+// Makes the creation, replacement or removal of `entry` durable.
+Status sync_parent(const Entry& entry, const std::string& path) {
+  const Descriptor directory = reopen(entry.directory);
+  return directory && ::fsync(directory.get()) == 0 ? ok_status() : failed("sync", path);
+}
+
 // Opens each component relative to the previous one, so that none can be replaced after its check.
 // Creates missing components as directories if `create` is set.
 Result<Entry> resolve(const std::string& path, std::optional<mode_t> create = std::nullopt) {
@@ -47,6 +59,7 @@ Result<Entry> resolve(const std::string& path, std::optional<mode_t> create = st
     if (!entry.file && errno == ENOENT && create) {
       const bool made = ::mkdirat(parent, entry.name.c_str(), *create) == 0;
       if (!made && errno != EEXIST) return failed("create", path);
+      if (const Status synced = sync_parent(entry, path); !synced) return synced.error();
       entry.file.reset(::openat(parent, entry.name.c_str(), kFlags));
     }
     if (!entry.file) {
@@ -70,12 +83,6 @@ Result<Entry> resolve(const std::string& path, std::optional<mode_t> create = st
     rest.insert(rest.begin(), next.begin(), next.end());
   }
   return Result<Entry>(std::move(entry));
-}
-
-// Opens the object behind an O_PATH descriptor for reading.
-Descriptor reopen(const Descriptor& located) {
-  const std::string self = "/proc/self/fd/" + std::to_string(located.get());
-  return Descriptor(::open(self.c_str(), O_RDONLY | O_CLOEXEC));
 }
 
 Result<FileContent> read_once(const Descriptor& file, const std::string& path) {
@@ -152,8 +159,7 @@ Status replace_file(const std::string& path, std::string_view bytes) {
   if (::renameat(directory, temporary.c_str(), directory, entry.name.c_str()) != 0) {
     return failed("replace", path);
   }
-  const Descriptor synced = reopen(entry.directory);
-  return synced && ::fsync(synced.get()) == 0 ? ok_status() : failed("sync", path);
+  return sync_parent(entry, path);
 }
 
 Status make_directories(const std::string& path, mode_t mode) {
@@ -165,10 +171,9 @@ Status remove_file(const std::string& path) {
   const auto found = resolve(path);
   if (!found) return found.error();
   const Entry& entry = found.value();
-  if (!entry.file || ::unlinkat(entry.directory.get(), entry.name.c_str(), 0) == 0) {
-    return ok_status();
-  }
-  return failed("remove", path);
+  if (!entry.file) return ok_status();
+  if (::unlinkat(entry.directory.get(), entry.name.c_str(), 0) != 0) return failed("remove", path);
+  return sync_parent(entry, path);
 }
 
 }  // namespace clusterd::libvirt::firmware

@@ -30,10 +30,10 @@ struct FileContent {
 // replaces, or else of its directory. Fails if the directory is missing.
 [[nodiscard]] Status replace_file(const std::string& path, std::string_view bytes);
 
-// Creates a directory and its missing parents with `mode`.
+// Creates a directory and its missing parents with `mode`, durably.
 [[nodiscard]] Status make_directories(const std::string& path, mode_t mode);
 
-// Removes the file, unless it is missing.
+// Removes the file durably, unless it is missing.
 [[nodiscard]] Status remove_file(const std::string& path);
 
 }  // namespace clusterd::libvirt::firmware

@@ -16,6 +16,13 @@ namespace fs = std::filesystem;
 
 enum class Existing { keep, replace };
 
+void sync_tpm_entry(const fs::path& path) {
+  const Descriptor entry(::open(path.c_str(), O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC));
+  if (!entry || ::fsync(entry.get()) != 0) {
+    throw fs::filesystem_error("fsync", path, {errno, std::generic_category()});
+  }
+}
+
 // swtpm's user can replace `from` at any time, and the hook runs as root. The file is therefore
 // opened once, without following a symbolic link, and skipped unless it is a regular file. It
 // appears under its new name only when it is complete.
@@ -33,13 +40,15 @@ void link_file(const fs::path& from, const fs::path& to) {
   if (::linkat(AT_FDCWD, opened.c_str(), AT_FDCWD, temporary.c_str(), AT_SYMLINK_FOLLOW) != 0) {
     // An operator may have put the state of one domain on another file system.
     fs::copy_file(opened, temporary);
+    sync_tpm_entry(temporary);
   }
   fs::rename(temporary, to);
   fs::remove(temporary);  // rename() does nothing if both names are links to one file
 }
 
 // libvirt's layout is UUID/tpm2/FILE or UUID/tpm1.2/FILE. Only root can write to the directory
-// UUID, so its entries cannot be replaced. The walk never goes deeper than that layout.
+// UUID, so its entries cannot be replaced. The walk never goes deeper than that layout. The new
+// tree is durable on return, because the old one is deleted next.
 void link_tree(const fs::path& from, const fs::path& to, Existing existing) {
   fs::create_directory(to, from);  // with the mode of `from`
   for (const fs::directory_entry& version : fs::directory_iterator(from)) {
@@ -52,7 +61,10 @@ void link_tree(const fs::path& from, const fs::path& to, Existing existing) {
         link_file(file.path(), target);
       }
     }
+    sync_tpm_entry(directory / ".");
   }
+  sync_tpm_entry(to / ".");  // the dot follows an operator's symbolic link
+  sync_tpm_entry(to.parent_path() / ".");
 }
 
 }  // namespace
