@@ -1,5 +1,6 @@
 #include "resource-agents/backup/disk_image.h"
 
+#include <fcntl.h>
 #include <fmt/core.h>
 #include <signal.h>
 #include <sys/mman.h>
@@ -289,6 +290,14 @@ Result<BlockNode> inspect_image(const JobContext& context, const DiskImage& imag
     return Error{error.what()}.in("qemu-img info has an invalid output");
   }
   return node;
+}
+
+Status sync_image(const DiskImage& image) {
+  if (image.path.empty()) return ok_status();
+  const ActingAs acting(image.user);
+  const Descriptor file(::open(image.path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
+  if (file && ::fsync(file.get()) == 0) return ok_status();
+  return Error{std::generic_category().message(errno)}.in("cannot sync " + image.path);
 }
 
 Result<Descriptor> connect_socket(const std::string& path) {

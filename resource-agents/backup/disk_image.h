@@ -61,6 +61,10 @@ struct DiskImage {
 // proven to be complete; see inspect_tracked_image().
 [[nodiscard]] Result<BlockNode> inspect_image(const JobContext& context, const DiskImage& image);
 
+// Makes this node's cached writes to the image's file or device durable. QEMU's tools skip a flush
+// unless they have written themselves. Does nothing for a network disk. Fails on an I/O error.
+[[nodiscard]] Status sync_image(const DiskImage& image);
+
 // Connects to a Unix socket. Fails if its server does not accept the connection within 10 s.
 [[nodiscard]] Result<Descriptor> connect_socket(const std::string& path);
 

@@ -109,7 +109,7 @@ Status create_image(const JobContext& context, const Destination& disk, std::uin
   arguments.push_back(disk.image.path.empty() ? rbd_file_name(storage) : disk.image.path);
   arguments.push_back(std::to_string(size));
   const auto created = run_qemu_img(context, disk.image, "create", arguments);
-  return created ? ok_status() : created.error();
+  return created ? sync_image(disk.image) : created.error();
 }
 
 Status replace_image(const JobContext& context, const Destination& disk, std::uint64_t size) {
@@ -119,9 +119,9 @@ Status replace_image(const JobContext& context, const Destination& disk, std::ui
   // `qemu-img create` cannot format an existing network disk.
   const Destination empty = disk.as_new_file(context.directory + "/empty-" + disk.image.target);
   if (Status created = create_image(context, empty, size); !created) return created;
-  const auto copied = run_qemu_img(
-      context, disk.image, "convert",
-      {"-n", "-f", "raw", "-O", "raw", empty.image.path, storage_of(disk.image).name()});
+  const auto copied = run_qemu_img(context, disk.image, "convert",
+                                   {"-n", "-t", "writeback", "-f", "raw", "-O", "raw",
+                                    empty.image.path, storage_of(disk.image).name()});
   return copied ? ok_status() : copied.error();
 }
 

@@ -152,6 +152,8 @@ Status with_served_disks(const backup::JobContext& context, const ReplicaDisks& 
   std::vector<backup::DiskServer> servers;
   DiskSockets sockets;
   for (const auto& [target, disk] : disks) {
+    // Blocks that already have their content are skipped, so that content must be durable.
+    if (Status synced = backup::sync_image(disk.image); !synced) return synced;
     auto server = backup::DiskServer::start(
         context, disk.image, {access == DiskAccess::write ? "--discard=unmap" : "--read-only"});
     if (!server) return server.error();

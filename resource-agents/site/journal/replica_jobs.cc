@@ -287,6 +287,7 @@ class VmReplica::Jobs {
       // A missing or damaged disk is created again when a delta has it.
       const auto image = backup::inspect_image(context_, disk.image);
       if (!image && (is_point || context_.cancelled())) return image.error();
+      if (Status done = is_point ? sync_image(disk.image) : ok_status(); !done) return done;
       const bool is_sound = image && (is_point || has_whole_chain(context_, disk));
       if (!is_sound && context_.cancelled()) return Error{"the job was cancelled"};
       if (is_sound && image.value().size != 0) next.base.disks[target] = image.value().size;
