@@ -18,16 +18,16 @@ def virsh_of(cluster):
     return virsh
 
 
-def run_in_guest(virsh, vm, command):
+def run_in_guest(virsh, vm, command, deadline=20.0):
     """Runs a shell command in a VM, and returns its output as bytes. For `virsh`, see virsh_of.
-    Raises LabError unless the command exits with 0."""
+    Raises LabError unless the command exits with 0, and WaitTimeout after `deadline` seconds."""
     pid = _start(virsh, vm, command)
     state = {}
 
     def exited():
         state.update(_send(virsh, vm, "guest-exec-status", pid=pid))
         return state["exited"]
-    wait_until(exited, 20.0, f"`{command}` exits in {vm}", 0.1)
+    wait_until(exited, deadline, f"`{command}` exits in {vm}", deadline / 200)
     if state.get("exitcode") != 0:
         errors = base64.b64decode(state.get("err-data", "")).decode(errors="replace")
         raise LabError(f"`{command}` in {vm}: {state}: {errors}")

@@ -1,6 +1,6 @@
-"""Builds and caches the guests' kernel and initramfs.
+"""Builds and caches the guests' kernel and initramfs, and the disk of the database guest.
 
-Both are uncompressed, which boots fastest under emulation. The cache key is the kernel version and
+The kernel and the initramfs are uncompressed, which boots fastest under emulation. The cache key is
 a hash of the inputs, so a change to guest_init.sh or qemu-ga causes a rebuild.
 """
 
@@ -19,8 +19,9 @@ from .system import LabError, file_lock, run
 CACHE_DIRECTORY = "/var/cache/clusterd-lab"
 CAPABILITY_CACHE = os.path.join(CACHE_DIRECTORY, "capabilities")
 CAPABILITIES = "/var/cache/libvirt/qemu/capabilities"
-IMAGES_KEPT = 3  # 60 MB each
+IMAGES_KEPT = 3  # of each kind
 GUEST_INIT = os.path.join(os.path.dirname(os.path.dirname(__file__)), "guest_init.sh")
+DATABASE_RECIPE = os.path.join(os.path.dirname(GUEST_INIT), "database")
 
 # guest_init.sh loads these modules in this order. Built-in modules are skipped.
 AGENT_MODULES = ["virtio_pci", "virtio_console"]
@@ -47,27 +48,52 @@ class GuestImage:
 def guest_image():
     """Returns the image for the newest installed kernel, and builds it if it is not cached."""
     version = newest_kernel()
-    name = f"{version}-{_recipe_hash(version)}"
-    folder = os.path.join(CACHE_DIRECTORY, name)
-    image = GuestImage(os.path.join(folder, "vmlinux"), os.path.join(folder, "initramfs.cpio"))
-    with file_lock(os.path.join(CACHE_DIRECTORY, "lock")):
+
+    def build(folder):
+        extract_kernel(f"/boot/vmlinuz-{version}", os.path.join(folder, "vmlinux"))
+        _build_initramfs(version, os.path.join(folder, "initramfs.cpio"))
+    folder = _cached("busybox", [*_boot_inputs(), GUEST_INIT, _agent_program()], build)
+    return GuestImage(os.path.join(folder, "vmlinux"), os.path.join(folder, "initramfs.cpio"))
+
+
+def database_image():
+    """Returns the folder of the database guest, and builds it if it is not cached. It has
+    disk.qcow2, database.cpio for the kernel of guest_image(), and the guest's own directory usr."""
+    bootstrap, configure, init = (os.path.join(DATABASE_RECIPE, name)
+                                  for name in ("bootstrap", "configure", "init"))
+
+    def build(folder):
+        packages = _cached("debian", [bootstrap], lambda root: run([bootstrap, root], timeout=1200))
+        with tempfile.TemporaryDirectory(dir=folder) as root:
+            run(["cp", "-aT", packages, root], timeout=300)
+            run([configure, root, os.path.join(folder, "disk.qcow2")], timeout=300)
+            shutil.move(os.path.join(root, "usr"), folder)
+        with tempfile.TemporaryDirectory() as root:
+            os.mkdir(os.path.join(root, "modules"))
+            _install(shutil.which("busybox"), root, "bin/busybox")
+            _install(init, root, "init")
+            _install_modules(newest_kernel(), AGENT_MODULES + OTHER_MODULES, root, "all")
+            _pack(root, os.path.join(folder, "database.cpio"))
+    return _cached("database", [*_boot_inputs(), bootstrap, configure, init], build)
+
+
+def _cached(kind, inputs, build):
+    """Returns the folder that `build(folder)` has filled for the contents of the files `inputs`."""
+    digest = hashlib.sha256()
+    for path in inputs:
+        with open(path, "rb") as file:
+            digest.update(hashlib.sha256(file.read()).digest())
+    prefix = os.path.join(CACHE_DIRECTORY, kind)
+    folder = f"{prefix}-{digest.hexdigest()[:12]}"
+    with file_lock(f"{prefix}.lock"):
         if not os.path.isdir(folder):
-            building = tempfile.mkdtemp(dir=CACHE_DIRECTORY, prefix="building-")
-            try:
-                extract_kernel(f"/boot/vmlinuz-{version}", os.path.join(building, "vmlinux"))
-                _build_initramfs(version, os.path.join(building, "initramfs.cpio"))
+            with tempfile.TemporaryDirectory(dir=CACHE_DIRECTORY, prefix="building-") as building:
                 os.chmod(building, 0o755)
+                build(building)
                 os.rename(building, folder)
-                _remove_old_images()
-            finally:
-                shutil.rmtree(building, ignore_errors=True)
-    return image
-
-
-def _remove_old_images():
-    images = glob.glob(os.path.join(CACHE_DIRECTORY, "*-amd64-*"))
-    for folder in sorted(images, key=os.path.getmtime)[:-IMAGES_KEPT]:
-        shutil.rmtree(folder, ignore_errors=True)
+            for old in sorted(glob.glob(f"{prefix}-*"), key=os.path.getmtime)[:-IMAGES_KEPT]:
+                shutil.rmtree(old, ignore_errors=True)
+    return folder
 
 
 def share_capabilities(cluster):
@@ -102,13 +128,8 @@ def newest_kernel():
     return max(versions, key=rank)
 
 
-def _recipe_hash(version):
-    digest = hashlib.sha256()
-    for path in (__file__, GUEST_INIT, shutil.which("busybox"), _agent_program(),
-                 f"/boot/vmlinuz-{version}"):
-        with open(path, "rb") as file:
-            digest.update(hashlib.sha256(file.read()).digest())
-    return digest.hexdigest()[:12]
+def _boot_inputs():
+    return [__file__, shutil.which("busybox"), f"/boot/vmlinuz-{newest_kernel()}"]
 
 
 def _agent_program():
@@ -152,7 +173,11 @@ def _build_initramfs(version, target):
         _install_modules(version, AGENT_MODULES, root, "agent")
         _install_modules(version, OTHER_MODULES, root, "other")
         _install_modules(version, UEFI_MODULES, root, "uefi")
-        run(["sh", "-c", f"cd {root} && find . | cpio --quiet -o -H newc > {target}"])
+        _pack(root, target)
+
+
+def _pack(root, target):
+    run(["sh", "-c", f"cd {root} && find . | cpio --quiet -o -H newc > {target}"])
 
 
 def _install_modules(version, names, root, list_name):
