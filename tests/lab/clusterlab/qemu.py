@@ -10,7 +10,7 @@ import glob
 import os
 
 from .network import NAMESPACE_ROOT
-from .system import TICKS, ProcessId, namespace_inode
+from .system import TICKS, ProcessId, all_pids, namespace_inode
 
 
 @dataclasses.dataclass(frozen=True)
@@ -52,33 +52,25 @@ def node_map(topology):
     }
 
 
-def scan(nodes, kernel_threads=None):
+def scan(nodes):
     """Returns the lab's QEMU processes. `nodes` is the result of node_map.
 
-    Every scan reads every command line, because a process can call exec at any time. Kernel threads
-    cannot, so the caller may pass the same set as `kernel_threads` each time to skip them.
+    Every scan reads every command line in the lab, because a process can call exec at any time. It
+    reads no other, because the read waits for a lock that a starved process may hold.
     """
-    known = kernel_threads if kernel_threads is not None else set()
-    found, present = [], set()
-    for entry in os.listdir("/proc"):
-        if not entry.isdigit():
-            continue
-        present.add(entry)
-        if entry in known:
+    found = []
+    for pid in all_pids():
+        if namespace_inode(pid, "net") not in nodes:
             continue
         try:
-            with open(f"/proc/{entry}/cmdline", "rb") as file:
+            with open(f"/proc/{pid}/cmdline", "rb", buffering=0) as file:
                 words = file.read().split(b"\0")
         except OSError:
             continue
-        if words == [b""]:
-            if _is_kernel_thread(entry):
-                known.add(entry)
-        elif b"-uuid" in words and b"qemu" in os.path.basename(words[0]):
-            process = _describe(int(entry), words, nodes)
+        if b"-uuid" in words and b"qemu" in os.path.basename(words[0]):
+            process = _describe(pid, words, nodes)
             if process:
                 found.append(process)
-    known &= present  # a pid can be reused
     return found
 
 
@@ -108,13 +100,3 @@ def _guest_name(words):
         if key == "guest":
             return value
     return ""
-
-
-def _is_kernel_thread(entry):
-    # An exiting process also has an empty command line, so check that the parent is kthreadd (pid
-    # 2) or that this is kthreadd.
-    try:
-        with open(f"/proc/{entry}/stat", encoding="ascii", errors="replace") as file:
-            return file.read().rpartition(")")[2].split()[1] in ("0", "2") and entry != "1"
-    except OSError:
-        return False

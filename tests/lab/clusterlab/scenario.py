@@ -8,6 +8,8 @@
     if __name__ == "__main__":
         run(body, node_count=4)
 
+A run in which a witness was paused is inconclusive, and is repeated once in a new lab.
+
 Exit codes: 0 passed, 1 failed, 77 skipped because this machine cannot run a lab. Every scenario
 accepts --keep, --bin DIR and --name PREFIX.
 """
@@ -25,13 +27,15 @@ from . import capabilities
 from .cluster import Cluster, down, remaining_resources
 from .configs import WATCHDOG_FILE
 from .sites import Sites, recovery_name
-from .system import LabError, complete_path
+from .system import LabError, complete_path, file_lock
 from .topology import DEFAULT_BIN, PREFIX_LENGTH, directory_of
-from .witness_process import WitnessProcess
+from .wait import NoLongerTrue, WaitTimeout
+from .witness_process import Inconclusive, WitnessProcess
 
 LOGS = ("nodes/*/disk/var/log", "nodes/*/disk/var/lib/clusterd", "nodes/*/control/state",
         "nodes/*/init.log", "bmc/*/*.log", "qnetd/*.log", "declarations", "*.jsonl", "lab.json",
         "shared/*.acks")
+LOCKS = "/run/clusterd-lab"
 
 
 class Failure(Exception):
@@ -46,6 +50,7 @@ class Scenario:
         self.cluster = cluster
         self.sites = sites
         self._begin = time.monotonic()
+        self._witnesses = []
 
     def step(self, text):
         """Prints a step, with the time since the lab was ready."""
@@ -61,13 +66,28 @@ class Scenario:
         """Returns a WitnessProcess: `with scenario.witness() as witness: ...`. With `data`, the end
         of that block also checks that no acknowledged write is lost."""
         path = os.path.join(self.cluster.topology.directory, f"{name}.jsonl")
-        return WitnessProcess(self.sites or self.cluster, path, data=data, **options)
+        witness = WitnessProcess(self.sites or self.cluster, path, data=data, **options)
+        self._witnesses.append(witness)
+        return witness
 
     def require_no_duplicates(self, witness):
-        """Raises LabError unless the finished witness found no violation."""
-        summary = witness.require_ok()
-        self.step(f"no VM ran twice: {summary['scans']} scans, longest gap"
-                  f" {summary['longest_gap']} s")
+        """Raises LabError if the finished witness found a violation. After a pause, the test goes
+        on, so that its remaining checks can still fail it."""
+        if witness.summary["result"] != "inconclusive":
+            summary = witness.require_ok()
+            self.step(f"no VM ran twice: {summary['scans']} scans, longest gap"
+                      f" {summary['longest_gap']} s")
+
+    def result(self, error):
+        """Returns "passed", "inconclusive" or "FAILED" for a body that has raised `error`, or None.
+        A pause of a witness excuses only a timeout, and only if no witness found a violation."""
+        if not any(each.events("end", result="inconclusive") for each in self._witnesses):
+            return "FAILED" if error else "passed"
+        if error and (not isinstance(error, (WaitTimeout, Inconclusive))
+                      or isinstance(error, NoLongerTrue)
+                      or any(each.found_violation() for each in self._witnesses)):
+            return "FAILED"
+        return "inconclusive"
 
 
 def expect(condition, text):
@@ -85,10 +105,9 @@ def run(body, *, node_count=4, guests=True, qdevice=False, last_host=False, toke
     options = _options()
     complete_path()
     capabilities.require(guests, qdevice, programs)
-    failed = True
-    cluster = sites = None
     names = [options.name] + [recovery_name(options.name)] * bool(recovery_nodes)
-    try:
+
+    def create():
         begin = time.monotonic()
         cluster = Cluster.up(
             options.name, node_count, guests=guests, qdevice=qdevice, last_host=last_host,
@@ -97,29 +116,46 @@ def run(body, *, node_count=4, guests=True, qdevice=False, last_host=False, toke
             own_folders=own_folders, services=services)
         if tier == "namespaces":
             cluster.wait_formed()
-        if recovery_nodes:
-            sites = Sites.add_recovery_site(cluster, recovery_nodes)
+        sites = Sites.add_recovery_site(cluster, recovery_nodes) if recovery_nodes else None
         scenario = Scenario(cluster, sites)
         scenario.step(f"lab {options.name}: {node_count} nodes are ready"
                       f" after {time.monotonic() - begin:.1f} s")
+        return scenario
+
+    # A second test with the same name would remove this lab. The name of the recovery site is
+    # truncated further, so its lock covers both names.
+    with file_lock(os.path.join(LOCKS, recovery_name(options.name))):
+        result = _attempt(create, body, names, options.keep)
+        if result == "inconclusive":
+            print("inconclusive: the witness was paused, so the test is repeated once", flush=True)
+            result = _attempt(create, body, names, options.keep)
+    print("FAILED: the witness was paused in both runs" if result == "inconclusive" else result)
+    sys.exit(0 if result == "passed" else 1)
+
+
+def _attempt(create, body, names, keep):
+    """Runs body(create()), and removes the labs `names` unless `keep`. See Scenario.result."""
+    scenario = None
+    try:
+        scenario = create()
         body(scenario)
-        failed = False
-    except Exception:
+        result = scenario.result(None)
+    except Exception as error:
         traceback.print_exc()
-        print(f"logs: {_keep_logs(options.name, cluster)}", file=sys.stderr)
-        if sites:
-            print(f"logs: {_keep_logs(names[1], sites.recovery)}", file=sys.stderr)
+        result = scenario.result(error) if scenario else "FAILED"
+        print(f"logs: {_keep_logs(names[0], scenario and scenario.cluster)}", file=sys.stderr)
+        if scenario and scenario.sites:
+            print(f"logs: {_keep_logs(names[1], scenario.sites.recovery)}", file=sys.stderr)
     finally:
-        if options.keep:
-            print(f"The lab is still running: tests/lab/lab status --name {options.name}")
+        if keep:
+            print(f"The lab is still running: tests/lab/lab status --name {names[0]}")
         else:
             for name in names:
                 down(name)
-    remaining = [] if options.keep else sum(map(remaining_resources, names), [])
+    remaining = [] if keep else sum(map(remaining_resources, names), [])
     for resource in remaining:
         print(f"not cleaned up: {resource}", file=sys.stderr)
-    print("FAILED" if failed or remaining else "passed")
-    sys.exit(1 if failed or remaining else 0)
+    return "FAILED" if remaining else result
 
 
 def _options():

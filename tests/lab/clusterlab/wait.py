@@ -9,6 +9,10 @@ class WaitTimeout(Exception):
     """A condition did not become true in time, or did not stay true."""
 
 
+class NoLongerTrue(WaitTimeout):
+    """A condition did not stay true. Unlike a timeout, a slow machine does not explain that."""
+
+
 def wait_until(condition, deadline, what=None, interval=POLL_INTERVAL):
     """Calls `condition()` until it returns a true value. Returns the elapsed seconds.
 
@@ -28,12 +32,12 @@ def wait_until(condition, deadline, what=None, interval=POLL_INTERVAL):
 
 
 def holds_for(condition, seconds, what=None, interval=POLL_INTERVAL):
-    """Raises WaitTimeout unless `condition()` stays true for `seconds`."""
+    """Raises NoLongerTrue unless `condition()` stays true for `seconds`."""
     begin = time.monotonic()
     while time.monotonic() - begin < seconds:
         value = condition()
         if not value:
-            raise WaitTimeout(
+            raise NoLongerTrue(
                 f"{what or 'condition'}: no longer true after {time.monotonic() - begin:.1f} s"
                 f" (last value: {value!r})"
             )

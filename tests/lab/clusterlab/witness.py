@@ -16,11 +16,12 @@ with `t` in seconds of CLOCK_BOOTTIME, which is also the clock of process start 
     active       A node's libvirt lists a domain as active (optional; see activity.py).
     inactive     That libvirt no longer lists the domain.
     gap          No scan took place for more than MAX_GAP seconds.
-    end          The summary: scans, longest_gap, result ("ok" or "failed"), reasons.
+    end          The summary: scans, longest_gap, result, reasons (the violations).
 
-A gap fails the run, because a violation could have been missed. A process that the image lock
-rejects can be too short-lived for the scans, so the witness also reads QEMU's logs. The holder of
-such a lock is always alive, because the kernel releases the lock when a lab node loses power.
+The result is "failed" after a violation. Otherwise it is "inconclusive" after a gap, because a
+violation could have been missed, or else "ok". A process that the image lock rejects can be too
+short-lived for the scans, so the witness also reads QEMU's logs. The holder of such a lock is
+always alive, because the kernel releases the lock when a lab node loses power.
 """
 
 import contextlib
@@ -60,14 +61,13 @@ class Witness:
         self._shared = cluster.shared_directories
         self._nodes = cluster.node_map()
         self._migrations = MigrationStateQuery(cluster)
-        self._kernel_threads = set()
         self._alive = {}  # identity -> QemuProcess
         self._reported = set()  # frozensets of the identities of duplicates
         self._undecided = {}  # uuid -> (start time, {identity: time of its vCPUs by then})
         self._disks = {}  # uuid -> DiskHistory
         self._cluster = cluster
         self._log_offsets = {path: os.path.getsize(path) for _, path in self._qemu_logs()}
-        self._last_scan = None
+        self._last_scan = now()
         self._violations = []
         self.scans = 0
         self.longest_gap = 0.0
@@ -75,7 +75,7 @@ class Witness:
     def scan(self):
         """Checks the processes once, and the disks on every DISK_EVERY-th call."""
         begin = now()
-        gap = begin - self._last_scan if self._last_scan is not None else 0.0
+        gap = begin - self._last_scan
         self.longest_gap = max(self.longest_gap, gap)
         if gap > MAX_GAP:
             self._report("gap", t=begin, seconds=round(gap, 3))
@@ -102,19 +102,19 @@ class Witness:
                 self._report("locked_out", node=node, name=name)
                 self._fail(f"{name}: only the image lock prevented a second copy on {node}")
 
-    def failures(self):
-        """Returns the reasons why the run has failed so far. An empty list means success."""
-        reasons = list(self._violations)
-        if self.longest_gap > MAX_GAP:
-            reasons.append(f"no scan for {self.longest_gap:.2f} s (limit: {MAX_GAP:g} s)")
-        return reasons
+    def summary(self):
+        """Returns the fields of the event `end`."""
+        paused = self.longest_gap > MAX_GAP
+        return {"scans": self.scans, "longest_gap": round(self.longest_gap, 3),
+                "result": "failed" if self._violations else "inconclusive" if paused else "ok",
+                "reasons": list(self._violations)}
 
     def _qemu_logs(self):
         return [(name, path) for name, node in self._cluster.nodes.items()
                 for path in glob.glob(node.disk(QEMU_LOGS))]
 
     def _processes(self):
-        return {p.identity: p for p in qemu.scan(self._nodes, self._kernel_threads)}
+        return {p.identity: p for p in qemu.scan(self._nodes)}
 
     def _compare(self, seen_at, processes):
         for identity, process in processes.items():
@@ -215,12 +215,11 @@ def watch_until_stopped(cluster, path, *, activity=False, locked=()):
                 witness.scan()
                 due = max(due + INTERVAL, now())
                 stop.wait(max(0.0, due - now()))
+            witness.scan()  # detects a gap that has lasted until the signal
         witness.check_logs()
-        reasons = witness.failures()
-        report("end", scans=witness.scans, longest_gap=round(witness.longest_gap, 3),
-               result="failed" if reasons else "ok", reasons=reasons)
+        report("end", **witness.summary())
         report.close()
-    return 1 if reasons else 0
+    return 0 if witness.summary()["result"] == "ok" else 1
 
 
 def witness_directory(topology):

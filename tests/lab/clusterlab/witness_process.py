@@ -14,6 +14,10 @@ from .wait import wait_until
 STOP_TIMEOUT = 10.0
 
 
+class Inconclusive(LabError):
+    """The witness found no violation, but was paused for long enough to have missed one."""
+
+
 class WitnessProcess:
     """A context manager that runs `lab witness`, and follows the guests' writes in `records`.
 
@@ -94,9 +98,23 @@ class WitnessProcess:
             raise LabError(f"the witness wrote no summary; see {self.path}")
         return ends[-1]
 
+    @property
+    def pid(self):
+        return self._process.pid
+
+    def found_violation(self):
+        """Returns whether the finished witness has seen a VM run twice or, with `data`, a write
+        being lost. Without a summary, a violation must be assumed."""
+        if not self.events("end") or self.summary["reasons"]:
+            return True
+        return self._data and any(map(self.records.overwritten, self.records.vms()))
+
     def require_ok(self):
-        """Returns the summary. Raises LabError with the reasons if the result is not ok."""
+        """Returns the summary. Raises LabError after a violation, or Inconclusive after a pause."""
         summary = self.summary
+        if summary["result"] == "inconclusive":
+            raise Inconclusive(f"the witness was paused for {summary['longest_gap']} s, so it could"
+                               " have missed a violation; repeat the run with less other load")
         if summary["result"] != "ok":
             raise LabError(f"witness: {'; '.join(summary['reasons'])} (see {self.path})")
         return summary

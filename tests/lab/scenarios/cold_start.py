@@ -36,7 +36,7 @@ def body(scenario):
         missing_node_is_on(scenario, cluster)
         wiped_and_missing(scenario, cluster)
         majority_is_wiped(scenario, cluster)
-    witness.require_ok()
+    scenario.require_no_duplicates(witness)
 
 
 def missing_node_is_off(scenario, cluster):

@@ -33,7 +33,7 @@ def body(scenario):
         qemu_is_killed(scenario, cluster)
         guest_shuts_itself_down(scenario, cluster)
         daemons_crash_in_a_loop(scenario, cluster)
-    witness.require_ok()
+    scenario.require_no_duplicates(witness)
 
 
 def daemon_is_killed(scenario, cluster):

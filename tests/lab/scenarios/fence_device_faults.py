@@ -42,7 +42,7 @@ def body(scenario):
         bmc_reports_false_off(scenario, cluster)
         agent_is_killed(scenario, cluster)
         password_is_wrong(scenario, cluster)
-    witness.require_ok()
+    scenario.require_no_duplicates(witness)
 
 
 def bmc_dies_with_its_host(scenario, cluster):

@@ -34,7 +34,7 @@ def body(scenario):
         disarmed_cluster_does_nothing(scenario, cluster)
         live_node_is_fenced_by_force(scenario, cluster)
         fence_is_cancelled(scenario, cluster)
-    witness.require_ok()
+    scenario.require_no_duplicates(witness)
     wrongly_confirmed_node_cleans_up(scenario, cluster)
 
 

@@ -32,7 +32,7 @@ def body(scenario):
         even_split_takes_no_action(scenario, cluster)
         frozen_node_keeps_its_vm(scenario, cluster)
         isolated_node_is_fenced(scenario, cluster)
-    witness.require_ok()
+    scenario.require_no_duplicates(witness)
 
 
 def even_split_takes_no_action(scenario, cluster):

@@ -37,7 +37,7 @@ def body(scenario):
         group_stops_and_starts(scenario, cluster)
         cluster_is_power_cycled(scenario, cluster)
         daemon_stays_down(scenario, cluster)
-    witness.require_ok()
+    scenario.require_no_duplicates(witness)
 
 
 def daemons_may_be_restarted(scenario, cluster):

@@ -45,7 +45,7 @@ def body(scenario):
         scenario.step(f"    confirmed dead {prechecked['ms']} ms after the ring changed with the"
                       f" pre-check, and {fenced['ms']} ms after it with a fence")
         expect(saved > 0, "the pre-check is faster than a fence")
-    witness.require_ok()
+    scenario.require_no_duplicates(witness)
 
 
 def failover(scenario, cluster, via, lost, vm, inject_fault):

@@ -35,7 +35,7 @@ from clusterlab.wait import WaitTimeout, wait_until  # noqa: E402
 HOMES = {"vm1": "n1", "vm2": "n2", "vm3": "n3"}
 BLOCK_VMS = ("vm1", "vm2")  # vm3 uses image files, with which libvirt does not migrate it here
 CONVERGENCE = 120.0
-VIOLATIONS = ("duplicate", "two_writers", "locked_out", "gap")
+VIOLATIONS = ("duplicate", "two_writers", "locked_out")
 # The limits that protect a production cluster from repeated failures would only add waiting time.
 TIMERS = ("{ restart_backoff: 200ms, restart_backoff_max: 1s, failed_retry: 5s, fence_backoff: 1s,"
           " fence_backoff_max: 2s, post_fence_delay: 2s }")

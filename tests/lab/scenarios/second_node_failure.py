@@ -27,7 +27,7 @@ def body(scenario):
     with scenario.witness() as witness:
         initialize_and_wait(cluster, HOMES, workers=["n1", "n2", "n3"], backup="n5", vms_per_node=1)
         two_nodes_fail(scenario, cluster)
-    witness.require_ok()
+    scenario.require_no_duplicates(witness)
 
 
 def two_nodes_fail(scenario, cluster):

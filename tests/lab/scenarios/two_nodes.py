@@ -41,7 +41,7 @@ def body(scenario):
         scenario.step(f"{winner}, which runs all VMs, loses power")
         cluster.node(winner).power_cut()
         expect_all_vms_on(scenario, cluster, loser)
-    witness.require_ok()
+    scenario.require_no_duplicates(witness)
 
 
 def powered(cluster):

@@ -30,7 +30,7 @@ def body(scenario):
                             fence_timeout="3s")
         no_vm_is_recovered(scenario, cluster)
         operator_confirms_death(scenario, cluster)
-    witness.require_ok()
+    scenario.require_no_duplicates(witness)
 
 
 def no_vm_is_recovered(scenario, cluster):

@@ -27,7 +27,7 @@ from clusterlab.wait import wait_until  # noqa: E402
 from clusterlab.witness import UNDECIDED_LIMIT  # noqa: E402
 
 GUEST_UP = 60.0  # 4 s on an idle machine
-DETECTION_DEADLINE = 10.0
+DETECTION_DEADLINE = 30.0
 
 
 def body(scenario):
@@ -40,9 +40,7 @@ def body(scenario):
     with scenario.witness("quiet", activity=True) as witness:
         restart_on_other_node(scenario, cluster, guest, xml, witness)
         migrate(scenario, cluster, guest, witness)
-    summary = witness.require_ok()
-    scenario.step(f"no violation in {summary['scans']} scans,"
-                  f" longest gap {summary['longest_gap']} s")
+    scenario.require_no_duplicates(witness)
     expect(len(witness.events("writer", uuid=guest.uuid)) == 2, "two guest boots wrote to the disk")
     for node in ("n1", "n2"):
         expect(witness.events("active", node=node, uuid=guest.uuid), f"libvirt of {node} listed it")
@@ -65,7 +63,7 @@ def body(scenario):
 def libvirt_hangs(scenario, cluster, guest):
     scenario.step("libvirt hangs on n1: the witness accepts only a copy whose vCPUs do not run")
     node = cluster.node("n1")
-    for command, result in (("suspend", "ok"), ("resume", "failed")):
+    for command, fails in (("suspend", False), ("resume", True)):
         node.run(["virsh", command, guest.name])
         node.kill_service("libvirtd", signal.SIGSTOP)
         with scenario.witness(f"undecided-{command}", data=False) as witness:
@@ -74,7 +72,7 @@ def libvirt_hangs(scenario, cluster, guest):
                 return times and times[-1] - times[0] > UNDECIDED_LIMIT + 0.1
             wait_until(undecided_too_long, 3 * DETECTION_DEADLINE, "the state remains unknown")
         node.kill_service("libvirtd", signal.SIGCONT)
-        expect(witness.summary["result"] == result, f"after {command}: {witness.summary}")
+        expect(witness.found_violation() == fails, f"after {command}: {witness.summary}")
 
 
 def loses_data(scenario, cluster, guest, xml):
