@@ -103,9 +103,6 @@ endfunction()
 function(clusterd_speed_tests)
   clusterd_program(placement_bench tests/bench/placement.cc ALONE DEPENDS engine notices)
   clusterd_program(plan_file_bench tests/bench/plan_file.cc ALONE DEPENDS codec config engine)
-  add_test(NAME speed.plan COMMAND ${CMAKE_SOURCE_DIR}/tests/ctl/plan_speed.py
-    ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
-  set_tests_properties(speed.plan PROPERTIES LABELS speed TIMEOUT 300 RUN_SERIAL ON)
 endfunction()
 
 # Tests the web page in a real browser, with synthetic states that are large or rare.

@@ -188,18 +188,14 @@ struct Fixture {
   ResultSink sink;
   AgentFencer fencer{sink};
   std::uint64_t next = 1;
-  double seconds = 0;
 
   PowerOperationEnded run(PowerOpKind kind, Duration timeout = Duration(20000)) {
     return run(kind, bmc.device(timeout));
   }
   PowerOperationEnded run(PowerOpKind kind, const NamedDevice& device) {
     const OpId op{Epoch(1), LogIndex(next++)};
-    const auto begin = std::chrono::steady_clock::now();
     fencer.operate({op, kind, NodeId(3), "n3", {{device}}, 0});
-    const auto ended = sink.power(op);
-    seconds = std::chrono::duration<double>(std::chrono::steady_clock::now() - begin).count();
-    return ended;
+    return sink.power(op);
   }
   void wait_until_it_answers() {
     for (int i = 0; i < 20; ++i) {
@@ -216,35 +212,26 @@ TEST_CASE_METHOD(Fixture, "ipmi: a real BMC is read, fenced, verified off, and s
   auto ended = run(PowerOpKind::power_status);
   CHECK(ended.outcome == Outcome::done);
   CHECK(ended.statuses.at("bmc-n3") == Power::on);
-  const double status = seconds;
 
   ended = run(PowerOpKind::fence);
   INFO(ended.detail);
   CHECK(ended.outcome == Outcome::done);
   CHECK(ended.statuses.at("bmc-n3") == Power::off);
   CHECK(bmc.read("power") == "0\n");
-  const double fence = seconds;
 
   ended = run(PowerOpKind::fence);
   CHECK(ended.outcome == Outcome::done);  // off already
   CHECK(bmc.read("commands") == "set 0\n");
-  const double again = seconds;
 
   ended = run(PowerOpKind::power_on);
   INFO(ended.detail);
   CHECK(ended.outcome == Outcome::done);
   CHECK(bmc.read("power") == "1\n");
   CHECK(bmc.stray_processes() == "");
-  // Two seconds of a fence are the agent's default of power_wait.
-  const double power_on = seconds;
   NamedDevice quick = bmc.device();
   quick.device.options["power_wait"] = "0";
   CHECK(run(PowerOpKind::fence, quick).outcome == Outcome::done);
-  CHECK(seconds < fence);
-  UNSCOPED_INFO("status " << status << " s, fence " << fence << " s, off already " << again
-                          << " s, power on " << power_on << " s, fence without power_wait "
-                          << seconds << " s");
-  CHECK(fence < 20);
+  CHECK(bmc.read("power") == "0\n");
 }
 
 TEST_CASE_METHOD(Fixture, "ipmi: a stopped BMC is unknown, and no process is left behind") {

@@ -340,9 +340,9 @@ def test_deaths(binaries, folder):
     expect(store.ids() == [], "a partial point is listed")
     # A lock that is listed but cannot be opened is like one that its owner has just removed.
     os.symlink("absent", os.path.join(store.location, "locks", "a" * 64))
-    begin = time.monotonic()
-    store.require("unlock")
-    expect(time.monotonic() - begin < 20.0, "the mover has waited for a lock that is gone")
+    job = store.start("unlock")
+    job.process.wait(20.0)  # expires if the mover waits for that lock
+    expect((reply := job.reply())["kind"] != "failure", f"the unlock has failed: {reply}")
 
 
 def test_sftp(binaries, folder):

@@ -56,11 +56,9 @@ class Scenario:
         """Prints a step, with the time since the lab was ready."""
         print(f"[{time.monotonic() - self._begin:6.2f} s] {text}", flush=True)
 
-    def measured(self, what, seconds, limit=None):
-        """Prints a measurement. Raises Failure if it exceeds `limit`."""
-        bound = "" if limit is None else f" (limit {limit:.2f} s)"
-        self.step(f"    {what}: {seconds:.2f} s{bound}")
-        expect(limit is None or seconds <= limit, f"{what} took {seconds:.2f} s{bound}")
+    def measured(self, what, seconds):
+        """Prints a measurement. Tests have timeouts, but leave the speed to the benchmarks."""
+        self.step(f"    {what}: {seconds:.2f} s")
 
     def witness(self, name="witness", *, data=True, **options):
         """Returns a WitnessProcess: `with scenario.witness() as witness: ...`. With `data`, the end

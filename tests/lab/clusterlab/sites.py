@@ -20,6 +20,7 @@ from . import declarations, network, qemu, view
 from .cluster import Cluster
 from .guest_exec import in_guest
 from .guests import share_image
+from .records import require_none
 from .system import LabError
 from .topology import PREFIX_LENGTH
 from .wait import WaitTimeout, wait_until
@@ -50,6 +51,7 @@ class Sites:
         self.wan = Wan(home.topology, recovery.topology)
         self.nodes = home.nodes | {f"r{node.plan.index}": node for node in recovery.nodes.values()}
         self.vms = []  # those of the plan
+        self._protected = None  # the time.monotonic() of the last wait_protected()
 
     @staticmethod
     def add_recovery_site(home, node_count, **link):
@@ -218,12 +220,19 @@ class Sites:
     def wait_protected(self, standby):
         """Waits until `standby` has a point of each VM that is younger than this call and within
         the RPO. Returns the time of the newest of these points as RFC 3339, for --point."""
+        self._protected = time.monotonic()
         now = datetime.datetime.now(datetime.timezone.utc)
         plan = self.wait_plan(standby, lambda plan: plan["role"] == "standby" and all(
             vm["point_time"] and datetime.datetime.fromisoformat(vm["point_time"]) > now
             and vm["state"] == "ok" for vm in plan["vms"]) and len(plan["vms"]) == len(self.vms),
             "every VM has a new recovery point", 90.0)
         return max((vm["point_time"] for vm in plan["vms"]), key=datetime.datetime.fromisoformat)
+
+    def accept_recent_loss(self, records, vm, disaster):
+        """Like accept_loss, but raises DataLoss for a write from before the last wait_protected().
+        Unlike a limit in seconds, that does not depend on the speed of the machine."""
+        require_none([ack for ack in records.lost(vm) if ack.time < self._protected])
+        return accept_loss(records, vm, disaster)
 
     def running(self, site):
         """Returns the names of the plan's VMs that have a QEMU process at `site`."""

@@ -58,7 +58,7 @@ def body(scenario):
         wait_until(lambda: node_state(cluster, "n2", "n1") == "lost", LATEST_RESET, "n1 is lost")
         set_clocks(scenario, {"n2": 3, "n3": 5})
         wait_until(watchdogs["n1"].resets, LATEST_RESET, "the watchdog of n1 fires")
-        scenario.measured("reset after", time.monotonic() - cut, LATEST_RESET)
+        expect(time.monotonic() - cut <= LATEST_RESET, "the reset is within the bound of R20")
         wait_vms(cluster, "n2", {"vm1": "n3"})
         waited = time.monotonic() - cut
         scenario.measured("vm1 runs on n3 after", waited)

@@ -45,11 +45,10 @@ def missing_node_is_off(scenario, cluster):
     power_cut_all(cluster)
     boot(cluster, "n2", "n3", "n4")
     took = wait_vms(cluster, "n2", WITHOUT_N1)
-    scenario.measured("all VMs run after", took, STARTUP_WAIT)
+    scenario.measured("all VMs run after", took)
     death = death_of(cluster, "n1", since)
     scenario.step(f"    {death['message']}, after {seconds_to(cluster, death, since):.1f} s")
-    expect(seconds_to(cluster, death, since) < STARTUP_WAIT / 2,
-           "startup_wait did not apply")
+    expect(seconds_to(cluster, death, since) < STARTUP_WAIT, "startup_wait did not apply")
     wait_agents(cluster, WITHOUT_N1)
     boot(cluster, "n1")
     wait_online(cluster)

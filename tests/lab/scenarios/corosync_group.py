@@ -20,6 +20,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.wait import holds_for, wait_until  # noqa: E402
 
+DEADLINE = 60.0
 BURST = 3000
 BURST_BYTES = 1000
 # knet multiplies the pong timeout of a new link by ten and reduces it with each pong
@@ -95,15 +96,15 @@ def body(scenario):
     corosync_dies(scenario, probes)
 
 
-def wait_all(scenario, probes, mark, what, deadline=15.0):
+def wait_all(scenario, probes, mark, what):
     for name, probe in probes.items():
-        _, took = probe.wait_view([1, 2, 3], [1, 2, 3], True, deadline, mark.get(name, 0))
-        scenario.measured(f"{name}: {what}", took, deadline)
+        _, took = probe.wait_view([1, 2, 3], [1, 2, 3], True, DEADLINE, mark.get(name, 0))
+        scenario.measured(f"{name}: {what}", took)
 
 
 def all_join(scenario, probes):
     scenario.step("three probes join")
-    wait_all(scenario, probes, {}, "full view", 5.0)
+    wait_all(scenario, probes, {}, "full view")
     votes = probes["n1"].events[-1]["votes"]
     expect(votes == {"n1": 1, "n2": 1, "n3": 1}, f"votes of the whole nodelist: {votes}")
 
@@ -113,11 +114,11 @@ def daemon_dies_in_the_ring(scenario, probes):
     mark = marks(probes)
     probes["n3"].kill()
     for name in ("n1", "n2"):
-        _, took = probes[name].wait_view([1, 2], [1, 2, 3], True, 5.0, mark[name])
-        scenario.measured(f"{name}: smaller view", took, 2.0)
+        _, took = probes[name].wait_view([1, 2], [1, 2, 3], True, DEADLINE, mark[name])
+        scenario.measured(f"{name}: smaller view", took)
     probes["n3"] = Probe(probes["n3"].node)
     mark["n3"] = 0
-    wait_all(scenario, probes, mark, "full view again", 5.0)
+    wait_all(scenario, probes, mark, "full view again")
 
 
 def daemon_leaves(scenario, probes):
@@ -125,12 +126,13 @@ def daemon_leaves(scenario, probes):
     mark = marks(probes)
     probes["n3"].send("leave")
     for name in ("n1", "n2"):
-        probes[name].wait_view([1, 2], [1, 2, 3], True, 5.0, mark[name])
-    probes["n3"].wait(lambda event: event["event"] == "lost", 5.0, "its own departure", mark["n3"])
+        probes[name].wait_view([1, 2], [1, 2, 3], True, DEADLINE, mark[name])
+    probes["n3"].wait(lambda event: event["event"] == "lost", DEADLINE, "its own departure",
+                      mark["n3"])
     probes["n3"].process.wait(5)
     probes["n3"] = Probe(probes["n3"].node)
     mark["n3"] = 0
-    wait_all(scenario, probes, mark, "full view again", 5.0)
+    wait_all(scenario, probes, mark, "full view again")
 
 
 def power_cut_in_a_burst(scenario, probes):
@@ -142,10 +144,10 @@ def power_cut_in_a_burst(scenario, probes):
         probe.send(f"burst {BURST} {BURST_BYTES}")
     node.power_cut()
     for name, probe in survivors.items():
-        probe.wait_view([1, 2], [1, 2], True, 20.0, mark[name])
+        probe.wait_view([1, 2], [1, 2], True, DEADLINE, mark[name])
         for sender in (1, 2):
             probe.wait(lambda event, sender=sender: event.get("from") == sender
-                       and event["text"].startswith(f"burst {BURST - 1} "), 60.0,
+                       and event["text"].startswith(f"burst {BURST - 1} "), DEADLINE,
                        f"all of {sender}'s messages", mark[name])
     sequences = [probe.sequence(mark[name]) for name, probe in survivors.items()]
     expect(sequences[0] == sequences[1],
@@ -159,7 +161,7 @@ def power_cut_in_a_burst(scenario, probes):
     node.boot()
     probes["n3"] = Probe(node)
     mark["n3"] = 0
-    wait_all(scenario, probes, mark, "full view again", 20.0)
+    wait_all(scenario, probes, mark, "full view again")
 
 
 def partition_and_heal(scenario, probes):
@@ -168,29 +170,29 @@ def partition_and_heal(scenario, probes):
     cluster = scenario.cluster
     mark = marks(probes)
     cluster.partition(["n1", "n2"], ["n3"])
-    bound = cluster.topology.detection_bound + 1.5
     for name in ("n1", "n2"):
-        view, took = probes[name].wait_view([1, 2], [1, 2], True, bound, mark[name])
-        scenario.measured(f"{name}: quorate view", took, bound)
+        view, took = probes[name].wait_view([1, 2], [1, 2], True, DEADLINE, mark[name])
+        scenario.measured(f"{name}: quorate view", took)
         silence = [event for event in probes[name].events[mark[name]:]
                    if event["event"] == "silent" and event["hosts"] == [3]]
         expect(silence and silence[0]["ms"] < view["ms"],
                f"{name} reports the link loss before the ring changes: {silence}")
         scenario.step(f"    {name}: the link loss came {view['ms'] - silence[0]['ms']} ms earlier")
-    alone, took = probes["n3"].wait_view([3], [3], False, bound, mark["n3"])
-    scenario.measured("n3: alone, not quorate", took, bound)
+    alone, took = probes["n3"].wait_view([3], [3], False, DEADLINE, mark["n3"])
+    scenario.measured("n3: alone, not quorate", took)
     earlier = [event for event in probes["n3"].events[mark["n3"]:] if event["ms"] < alone["ms"]]
     expect(all(not event["quorate"] for event in earlier if "quorate" in event),
            f"n3 never claims quorum after the cut: {earlier}")
     probes["n3"].send("alone")
-    probes["n3"].wait(lambda event: event.get("text") == "alone", 5.0, "its message", mark["n3"])
+    probes["n3"].wait(lambda event: event.get("text") == "alone", DEADLINE, "its message",
+                      mark["n3"])
 
     scenario.step("heal")
     mark = marks(probes)
     cluster.heal()
     wait_all(scenario, probes, mark, "full view again")
     for name, probe in probes.items():
-        probe.wait(lambda event: event["event"] == "silent" and event["hosts"] == [], 5.0,
+        probe.wait(lambda event: event["event"] == "silent" and event["hosts"] == [], DEADLINE,
                    "all links are up again", mark[name])
     time.sleep(0.5)
     received = [event for name in ("n1", "n2") for event in probes[name].events
@@ -205,13 +207,12 @@ def frozen_node_rejoins(scenario, probes):
     probes["n2"].kill()
     # n3 must receive this view before it freezes, or it could not be distinguished from the next.
     for name in ("n1", "n3"):
-        probes[name].wait_view([1, 3], [1, 2, 3], True, 5.0, mark[name])
+        probes[name].wait_view([1, 3], [1, 2, 3], True, DEADLINE, mark[name])
     node.freeze()
-    probes["n1"].wait_view([1], [1, 2], True, scenario.cluster.topology.detection_bound + 1.5,
-                           mark["n1"])
+    probes["n1"].wait_view([1], [1, 2], True, DEADLINE, mark["n1"])
     mark = marks(probes)
     node.thaw()
-    back = {name: probes[name].wait_view([1, 3], [1, 2, 3], True, 15.0, mark[name])[0]
+    back = {name: probes[name].wait_view([1, 3], [1, 2, 3], True, DEADLINE, mark[name])[0]
             for name in ("n1", "n3")}
     expect(back["n3"]["strangers"] == [1, 2], f"n1 and n2 are new to n3: {back['n3']}")
     expect(back["n1"]["strangers"] == [3], f"only n3 is new to n1: {back['n1']}")
@@ -224,17 +225,16 @@ def corosync_dies(scenario, probes):
     node = probes["n3"].node
     mark = marks(probes)
     node.hold_service("corosync")
-    _, took = probes["n3"].wait(lambda event: event["event"] == "lost", 5.0, "the loss",
+    _, took = probes["n3"].wait(lambda event: event["event"] == "lost", DEADLINE, "the loss",
                                 mark["n3"])
-    scenario.measured("n3: connection loss reported", took, 2.0)
+    scenario.measured("n3: connection loss reported", took)
     for name in ("n1", "n2"):
-        probes[name].wait_view([1, 2], [1, 2], True, scenario.cluster.topology.detection_bound,
-                               mark[name])
+        probes[name].wait_view([1, 2], [1, 2], True, DEADLINE, mark[name])
     lost = [event for event in probes["n3"].events[mark["n3"]:] if event["event"] == "lost"]
     holds_for(lambda: len(lost) == 1, 1.0, "the loss is reported once")
     mark = marks(probes)
     node.release_service("corosync")
-    wait_all(scenario, probes, mark, "full view again", 20.0)
+    wait_all(scenario, probes, mark, "full view again")
 
 
 if __name__ == "__main__":

@@ -79,7 +79,7 @@ def faults_are_reported(scenario, iscsi):
     scenario.step("the iSCSI target hangs, and n1 loses power")
     iscsi.process.signal(signal.SIGSTOP)
     cluster.node("n1").power_cut()
-    scenario.measured("vm1 runs on n3 after", wait_vms(cluster, "n2", {"vm1": "n3"}), 25.0)
+    scenario.measured("vm1 runs on n3 after", wait_vms(cluster, "n2", {"vm1": "n3"}))
     wait_agents(cluster, {"vm1": "n3"})
     processes = cluster.qemu_pids()
     wait_alarm(cluster, "rbd_release_failed", vm="vm1")

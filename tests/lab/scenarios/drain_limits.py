@@ -75,7 +75,7 @@ def start_after_times_out(scenario, cluster, begin):
                START_AFTER_TIMEOUT, "the status shows that vm4 waits for vm3", 0.1)
     wait_vms(cluster, "n1", HOMES)
     waited = time.monotonic() - begin
-    scenario.measured("vm4 runs after", waited, START_AFTER_TIMEOUT + 15)
+    scenario.measured("vm4 runs after", waited)
     expect(waited > START_AFTER_TIMEOUT, f"vm4 waited for {START_AFTER_TIMEOUT:g} s")
     health = vms(cluster, "n1")["vm3"]["health"]
     expect(health != "healthy", f"vm3 is not healthy: {health}")

@@ -80,8 +80,7 @@ def boot_never_ends(scenario, cluster):
     expect(len(starts) == len(detections) == 2,
            f"vm2 started twice and was unhealthy twice: {starts}, {detections}")
     for start, detection in zip(starts, detections):
-        # Detection may instead take four reboots, of about 6 s each on a busy machine.
-        scenario.measured("unhealthy after", (detection - start) / 1000, GRACE + 30.0)
+        scenario.measured("unhealthy after", (detection - start) / 1000)
         expect(detection - start >= GRACE * 1000, "boot_grace was honoured")
 
 

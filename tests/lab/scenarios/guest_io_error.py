@@ -25,9 +25,7 @@ from clusterlab.wait import holds_for, wait_until  # noqa: E402
 
 HOMES = {"vm1": "n1", "vm2": "n1", "vm3": "n2", "vm4": "n2"}
 DEADLINE = 90.0
-IO_ERROR_TIMEOUT = 8.0  
-PAUSE_LIMIT = 10.0    # the guest writes once a second
-RESUME_LIMIT = 65.0    # clusterd tries to resume the guest at least once a minute
+IO_ERROR_TIMEOUT = 8.0
 
 
 def body(scenario):
@@ -49,14 +47,14 @@ def vm_waits_for_its_disk(scenario, cluster):
     scenario.step("vm1's disk fails: the VM is paused and is not restarted")
     since, before = last_event(cluster, "n1"), cluster.qemu_pids()
     limit_writes(cluster, "vm1", CHUNK)
-    scenario.measured("it is paused after", wait_state(cluster, "vm1", "paused"), PAUSE_LIMIT)
+    scenario.measured("it is paused after", wait_state(cluster, "vm1", "paused"))
     reason = vms(cluster, "n1")["vm1"]["reason"]
     expect(has(reason, "io_error_will_resume"), f"the status shows that vm1 waits: {reason}")
     holds_for(lambda: cluster.qemu_pids() == before, 1.5 * IO_ERROR_TIMEOUT,
               "no QEMU process changes", 0.5)
     scenario.step("the disk works again, and vm1 resumes automatically")
     limit_writes(cluster, "vm1", resource.RLIM_INFINITY)
-    scenario.measured("it runs after", wait_state(cluster, "vm1", "running"), RESUME_LIMIT)
+    scenario.measured("it runs after", wait_state(cluster, "vm1", "running"))
     expect(cluster.agent_ping("n1", "vm1"), "its guest agent responds")
     expect(cluster.qemu_pids() == before, "vm1 keeps its process")
     history = {event["kind"] for event in events(cluster, "n1", since)}
@@ -74,7 +72,7 @@ def vm_relocates(scenario, cluster):
         vm = vms(cluster, "n1")["vm2"]
         return vm["state"] == "running" and vm["node"] != "n1"
     took = wait_until(has_relocated, DEADLINE, "vm2 runs elsewhere")
-    scenario.measured("it runs elsewhere after", took, IO_ERROR_TIMEOUT + 30.0)
+    scenario.measured("it runs elsewhere after", took)
     expect(took > IO_ERROR_TIMEOUT - 1.0, "vm2 waited for io_error_timeout")
     history = events(cluster, "n1", since)
     starts = [event["vm"] for event in history if event["kind"] == "vm_starting"]

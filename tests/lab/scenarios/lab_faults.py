@@ -56,7 +56,7 @@ def power_cut_is_silent(scenario, cluster):
     expect(listener.stdout.readline() == "connected\n", "n1 reaches libvirtd on n4")
     began = time.time()
     cluster.node("n4").power_cut()
-    scenario.measured("power_cut returned after", time.time() - began, 1.0)
+    scenario.measured("power_cut returned after", time.time() - began)
     expect(not cluster.node("n4").powered, "n4 is off")
     measure_detection(scenario, cluster, "n4", ["n1", "n2", "n3"], began)
     output = listener.communicate(timeout=10)[0].strip()
@@ -76,7 +76,7 @@ def node_returns_as_a_new_boot(scenario, cluster):
     wait_until(lambda: node.powered, 5.0, "n4 boots")
     cluster.wait_ready(["n4"])
     cluster.wait_formed(deadline=15.0)
-    scenario.measured("rejoined after", time.monotonic() - began, 15.0)
+    scenario.measured("rejoined after", time.monotonic() - began)
     output = node.run(["cat", "/etc/machine-id"]).stdout
     expect(output == before, "n4 keeps its machine id")
 
@@ -86,7 +86,7 @@ def power_cut_through_the_bmc(scenario, cluster):
     boot_id = cluster.node("n3").boot_id
     began = time.monotonic()
     fence(cluster, executor="n1", target="n3", action="off")
-    scenario.measured("fence_ipmilan off", time.monotonic() - began, 5.0)
+    scenario.measured("fence_ipmilan off", time.monotonic() - began)
     expect(not cluster.node("n3").powered, "n3 is off when the agent returns")
     cluster.node("n3").boot()
     cluster.wait_ready(["n3"])
@@ -136,7 +136,7 @@ def halves_have_no_quorum(scenario, cluster):
     halves = {"n1": {"n1", "n2"}, "n3": {"n3", "n4"}}
     for name, half in halves.items():
         took = wait_until(lambda n=name, h=half: cluster.membership(n) == (h, False),
-                          cluster.topology.detection_bound + 3.0,
+                          30.0,
                           f"{name} is in a ring with its half, without quorum", 0.25)
         scenario.measured(f"{name} formed a ring with its half after", took)
     for executor in ("n1", "n3"):
@@ -178,13 +178,12 @@ def second_lab_is_independent(scenario, cluster):
 
 
 def measure_detection(scenario, cluster, lost, others, began):
-    """Checks that the other nodes remove `lost` from the ring in time, using Corosync's log."""
+    """Checks that the other nodes remove `lost` from the ring, using Corosync's log."""
     for name in others:
         node = cluster.node(name)
         wait_until(lambda n=node: ring_without(n, lost, began),
-                   cluster.topology.detection_bound + 2.0, f"{name} detects the loss of {lost}")
-        scenario.measured(f"{name} detected it after", ring_without(node, lost, began).time - began,
-                          cluster.topology.detection_bound)
+                   30.0, f"{name} detects the loss of {lost}")
+        scenario.measured(f"{name} detected it after", ring_without(node, lost, began).time - began)
 
 
 def fence(cluster, *, executor, target, action, check=True):

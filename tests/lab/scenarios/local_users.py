@@ -104,7 +104,7 @@ def readers_cannot_starve_others(scenario, cluster):
             cluster.ctl("n1", "vm", command, "vm1")
             expect(vms(cluster, "n1")["vm1"]["desired"] == desired, "root reads its own change")
             slowest = max(slowest, time.monotonic() - begin)
-        scenario.measured("root's slowest change and query", slowest, 5.0)
+        scenario.measured("root's slowest change and query", slowest)
     expect(rejected(cluster, "n1", "too_many_clients") >= 500 - 16, "the limit was enforced")
     expect(status(cluster, "n1")["cluster"]["epoch"] == epoch, "the view did not change")
     caused = [event["kind"] for event in events(cluster, "n2", since)

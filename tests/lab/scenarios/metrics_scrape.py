@@ -27,8 +27,6 @@ SCRAPE_INTERVAL = 1.0
 FRAMES = 30
 RANDOM, BROKEN, FLIPPED, SEED = 600, 600, 300, 7
 REJECTED = "clusterd_rejected_messages_total"
-# A change may need a second to reach the daemon, and Prometheus scrapes every second.
-REPORTED_WITHIN = 2 * (1.0 + SCRAPE_INTERVAL)
 
 PASSWORD = "hunter2"
 WEB_CONFIG = """tls_server_config: { cert_file: web.pem, key_file: web.key }
@@ -148,8 +146,7 @@ def lost_node_is_reported(scenario, cluster, query):
     scenario.step("n3 loses power and has no fence device, so it stays lost")
     cluster.node("n3").power_cut()
     took = wait_until(lambda: query(state_of("n3", "lost")) == 1, DEADLINE, "n3 is lost")
-    scenario.measured("Prometheus reports the loss after", took,
-                      cluster.topology.detection_bound + REPORTED_WITHIN)
+    scenario.measured("Prometheus reports the loss after", took)
     expect(query(state_of("n3", "online")) == 0, "n3 is no longer online")
     expect(query(state_of("n2", "online")) == 1 and query("clusterd_quorate") == 1,
            "the other nodes stay online and quorate")

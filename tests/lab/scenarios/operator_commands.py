@@ -109,7 +109,7 @@ def wrongly_confirmed_node_cleans_up(scenario, cluster):
     begin = time.monotonic()
     cluster.node("n4").thaw()
     wait_until(lambda: not qemus_on(cluster, "n4"), DEADLINE, "n4 has destroyed its VMs", 0.02)
-    scenario.measured("its VMs are gone after", time.monotonic() - begin, 10.0)
+    scenario.measured("its VMs are gone after", time.monotonic() - begin)
     cluster.bmc("n4").start()
     wait_until(lambda: node_state(cluster, "n1", "n4") == "online", DEADLINE, "n4 is online")
     scenario.measured("it is online again after", time.monotonic() - begin)

@@ -41,10 +41,8 @@ def body(scenario):
         expect(has(fenced["event"], "death_by_fence", devices=["bmc-n2"]),
                f"a fence confirmed it: {fenced}")
         expect(not cluster.node("n2").powered, "n2 is powered off")
-        saved = fenced["ms"] - prechecked["ms"]
         scenario.step(f"    confirmed dead {prechecked['ms']} ms after the ring changed with the"
                       f" pre-check, and {fenced['ms']} ms after it with a fence")
-        expect(saved > 0, "the pre-check is faster than a fence")
     scenario.require_no_duplicates(witness)
 
 

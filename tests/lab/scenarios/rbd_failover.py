@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 # ctest: full
-"""VMs on Ceph RBD and on iSCSI fail over, and the first write on RBD does not wait for the lock.
+"""VMs on Ceph RBD and on iSCSI fail over, and clusterd releases the RBD lock of the old QEMU.
 
 Only the Ceph client of the ended QEMU is blocklisted. Other clients at the same address survive,
 even if one of them has the lock of the VM's image. The libvirt secret is private. A node with a
@@ -25,7 +25,6 @@ from clusterlab.storage_servers import (  # noqa: E402
 from clusterlab.view import events, initialize_and_wait, status, vms  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
-RBD_DELAY_LIMIT = 3.0  # after the first write on iSCSI
 DEADLINE = 90.0
 
 
@@ -123,7 +122,7 @@ def recover(scenario, ceph, records, what, fault):
     rbd, iscsi = (records.wait_write(vm, after=begin, new_boot=True, deadline=DEADLINE) - begin
                   for vm in ("vm1", "vm2"))
     scenario.measured("first write on iSCSI", iscsi)
-    scenario.measured("first write on RBD", rbd, iscsi + RBD_DELAY_LIMIT)
+    scenario.measured("first write on RBD", rbd)
     expect(ceph.blocklist() == blocklisted | {owner}, f"only {owner} is new: {ceph.blocklist()}")
     wait_until(lambda: find(events(cluster, "n2"), "rbd_lock_released", clients=[owner]), DEADLINE,
                "the history has the release")

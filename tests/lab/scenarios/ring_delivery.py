@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""A daemon reports within 30 s that Corosync does not deliver, and claims no state as reached.
+"""A daemon reports that Corosync does not deliver, and claims no state as reached.
 
 Corosync gives no notification in either case: the switch drops the large frames of one link while
 all nodes are up, and then Corosync hangs on the node that runs the VM.
@@ -22,7 +22,6 @@ from clusterlab.wait import holds_for, wait_until  # noqa: E402
 
 VM = f"{synthetic.PREFIX}00001"
 ALARMS = ("alarm_ring_stalled", "alarm_ring_unconfirmed")
-REPORTED_WITHIN = 30.0
 PROBE_TIMEOUT = 18.0  # RingMonitor::kTimeout
 DEADLINE = 90.0
 CRITICAL = 2
@@ -51,8 +50,8 @@ def large_frames_are_dropped(scenario, cluster):
     scenario.step("the switch drops frames above 1,000 bytes on the first link of n2")
     network.drop_large_frames(cluster.topology, "n2", "a", 1000)
     waited = wait_until(lambda: all(has_alarm(cluster, name) for name in cluster.nodes),
-                        REPORTED_WITHIN, "every node raises an alarm", 0.5)
-    scenario.measured("every node reports it after", waited, REPORTED_WITHIN)
+                        DEADLINE, "every node raises an alarm", 0.5)
+    scenario.measured("every node reports it after", waited)
     for name in cluster.nodes:
         expect_reported_everywhere(cluster, name)
 
@@ -68,8 +67,8 @@ def large_frames_are_dropped(scenario, cluster):
 def corosync_hangs(scenario, cluster):
     scenario.step("Corosync hangs on n3, so that every call to it blocks")
     cluster.node("n3").kill_service("corosync", signal.SIGSTOP)
-    waited = wait_until(lambda: has_alarm(cluster, "n3"), REPORTED_WITHIN, "an alarm on n3", 0.5)
-    scenario.measured("n3 reports it after", waited, REPORTED_WITHIN)
+    waited = wait_until(lambda: has_alarm(cluster, "n3"), DEADLINE, "an alarm on n3", 0.5)
+    scenario.measured("n3 reports it after", waited)
     expect_reported_everywhere(cluster, "n3")
     expect(vms(cluster, "n3")[VM]["state"] == "unknown", "n3 does not report the VM as running")
     for words in (("vm", "start", VM), ("node", "drain", "n1", "--dry-run"), ("rebalance",)):

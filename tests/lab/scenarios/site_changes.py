@@ -16,7 +16,7 @@ from clusterlab import backups, view  # noqa: E402
 from clusterlab.guest_exec import in_guest, virsh_of  # noqa: E402
 from clusterlab.guests import DISK_BYTES, make_image  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
-from clusterlab.sites import Payload, accept_loss  # noqa: E402
+from clusterlab.sites import Payload  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
 RPO = 5
@@ -84,7 +84,7 @@ def body(scenario):
         disaster = sites.power_cut(home)
         sites.fail_over(recovery)
         sites.wait_owner(recovery)
-        scenario.measured("lost writes", accept_loss(witness.records, "vm1", disaster), RPO)
+        scenario.measured("lost writes", sites.accept_recent_loss(witness.records, "vm1", disaster))
         for payload in payloads:
             expect(payload.is_in(sites, "vm1"), f"the disk lacks {payload}")
     scenario.require_no_duplicates(witness)

@@ -12,7 +12,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 from clusterlab import view  # noqa: E402
 from clusterlab.notices import select  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
-from clusterlab.sites import PLAN, READDRESS, accept_loss  # noqa: E402
+from clusterlab.sites import PLAN, READDRESS  # noqa: E402
 from clusterlab.wait import holds_for  # noqa: E402
 
 RPO = 15
@@ -62,7 +62,8 @@ def body(scenario):
         expect("dev" not in {process.name for process in recovery.qemu_processes()},
                "the preemptible VM is still running")
         for vm in HOMES:
-            scenario.measured(f"writes that {vm} has lost", accept_loss(records, vm, disaster), RPO)
+            scenario.measured(f"lost writes of {vm}",
+                              sites.accept_recent_loss(records, vm, disaster))
 
         scenario.step("the home site returns, and starts none of them")
         sites.wan.cut()

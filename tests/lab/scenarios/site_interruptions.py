@@ -20,7 +20,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 from clusterlab import view  # noqa: E402
 from clusterlab.scenario import Failure, expect, run  # noqa: E402
-from clusterlab.sites import PLAN, accept_loss  # noqa: E402
+from clusterlab.sites import PLAN  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
 RPO = 5
@@ -105,7 +105,8 @@ class Round:
         elif not plan["cleared"] and not home.node("n1").powered:
             sites.require(recovery, "resume", *words[1:])  # after a cold start (P1)
         sites.wait_owner(recovery)
-        self.scenario.measured("lost writes", accept_loss(self.records, "vm1", disaster), RPO)
+        self.scenario.measured("lost writes",
+                               sites.accept_recent_loss(self.records, "vm1", disaster))
         return True
 
     def disturb(self, name, owner, site, words):

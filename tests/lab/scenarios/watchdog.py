@@ -94,7 +94,7 @@ def hung_daemon(scenario, cluster, watchdog, witness):
     since = last_event(cluster, "n1")
     cluster.node("n3").hold_service("clusterd", signal.SIGSTOP)
     fired = wait_until(watchdog.resets, LATEST_RESET + 2, "the watchdog of n3 fires")
-    scenario.measured("reset after", fired, LATEST_RESET)
+    expect(fired <= LATEST_RESET, f"the reset is within the bound of R20: {fired:.1f} s")
     home = wait_recovered(scenario, cluster, witness, "vm3", "n3", "n1")["home"]
     expect(home == "n4", f"vm3 runs on the backup node: {home}")
     cluster.node("n3").release_service("clusterd")
@@ -110,7 +110,7 @@ def isolate(scenario, cluster, watchdogs, witness):
     cluster.partition([victim], [name for name in cluster.nodes if name != victim])
     fired = wait_until(lambda: len(watchdogs[victim].resets()) > resets, LATEST_RESET + 2,
                        f"the watchdog of {victim} fires")
-    scenario.measured("reset after", fired, LATEST_RESET)
+    expect(fired <= LATEST_RESET, f"the reset is within the bound of R20: {fired:.1f} s")
     margin = wait_recovered(scenario, cluster, witness, "vm1", victim, via)["margin"]
     cluster.heal()
     rejoin(cluster, victim, since, via)

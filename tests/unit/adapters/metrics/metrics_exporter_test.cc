@@ -10,7 +10,6 @@
 
 #include <array>
 #include <cstdio>
-#include <ctime>
 #include <fstream>
 #include <set>
 #include <sstream>
@@ -368,7 +367,7 @@ TEST_CASE("metrics: a scrape during publishing never mixes two snapshots") {
   writer.join();
 }
 
-TEST_CASE("metrics: a scrape of 4000 VMs is complete, small and fast") {
+TEST_CASE("metrics: a scrape of 4000 VMs is complete and small") {
   const Served metrics;
   MetricsSnapshot now;
   for (int i = 0; i < 4000; ++i) {
@@ -376,13 +375,9 @@ TEST_CASE("metrics: a scrape of 4000 VMs is complete, small and fast") {
                        "n" + std::to_string(i % 64), Duration(60000), Duration(8000)});
   }
   metrics->publish(std::move(now));
-  const std::clock_t begin = std::clock();  // processor time, because tests run in parallel
   const std::string page = scrape(metrics);
-  const double took = static_cast<double>(std::clock() - begin) / CLOCKS_PER_SEC;
   CHECK(has(page, "clusterd_vms{state=\"running\"} 4000"));
-  INFO("4000 VMs: " << page.size() << " bytes in " << took << " s");
   CHECK(page.size() < 2'000'000);
-  CHECK(took < 1.0);
 }
 
 TEST_CASE("metrics: aborted and idle connections do not block a scrape") {

@@ -148,7 +148,6 @@ TEST_CASE("workers: the number of threads is limited, and idle threads exit") {
 
 TEST_CASE("workers: the destructor does not wait for a blocked call") {
   Gate gate;
-  const auto begun = Clock::now();
   {
     WorkerOptions options;
     options.shutdown_timeout = 50ms;
@@ -159,8 +158,7 @@ TEST_CASE("workers: the destructor does not wait for a blocked call") {
     pool.submit(blocked(WorkKind::stop, vm(1), gate, 20s, reply()));
     while (pool.threads() == 0) std::this_thread::yield();
   }
-  CHECK(Clock::now() - begun < 10s);
-  gate.opener.set_value();
+  gate.opener.set_value();  // never reached if the destructor waits
 }
 
 TEST_CASE("workers: slow agents leave libvirtd's workers free and do not delay the other agents") {
