@@ -2,10 +2,12 @@
 // the rest.
 #include <sys/stat.h>
 
+#include <algorithm>
 #include <filesystem>
 #include <fstream>
 
 #include "clusterd/adapters/process/tool.h"
+#include "resource-agents/backup/bitmap_anchor.h"
 #include "resource-agents/backup/capture_record.h"
 #include "resource-agents/backup/disk_image.h"
 #include "resource-agents/backup/job_directory.h"
@@ -133,6 +135,39 @@ TEST_CASE("a stopped disk is served with its bitmaps, and does not lock out a wr
   REQUIRE(server);
   CHECK(succeeds({"qemu-img", "info", "nbd+unix:///?socket=" + server.value().socket()}));
   CHECK(succeeds({"qemu-io", "-c", "write 0 512", path}));
+}
+
+TEST_CASE("a bitmap is unusable after a change of the disk that it cannot record (D5)") {
+  Bench bench;
+  const std::string base = bench.folder.path + "/base";
+  const std::string path = bench.folder.path + "/top";
+  std::ofstream(base) << std::string(kMebibyte, 'a');
+  std::filesystem::last_write_time(base,
+                                   std::filesystem::last_write_time(base) - std::chrono::hours(1));
+  BlockNode anchored;
+  anchored.backing_digest = digest_backing_files({base});
+  const std::string anchor = anchor_name(anchored, "point");
+  REQUIRE(succeeds({"qemu-img", "create", "-f", "qcow2", "-F", "raw", "-b", base, path}));
+  REQUIRE(succeeds({"qemu-img", "bitmap", "--add", path, anchor}));
+  REQUIRE(succeeds({"qemu-io", "-c", "write 1023k 1k", path}));
+  REQUIRE(succeeds({"qemu-img", "bitmap", "--disable", path, anchor}));
+  REQUIRE(succeeds({"qemu-img", "bitmap", "--add", path, "point"}));
+  const std::string xml = "<domain><devices><disk><driver type='qcow2'/><source file='" + path +
+                          "'/><target dev='vda'/></disk></devices></domain>";
+  const auto is_usable = [&] {
+    const DiskImage image = find_disk_image(bench.session, xml, "vda").value();
+    const BlockNode node = inspect_tracked_image(bench.context, image, "point").value();
+    return std::ranges::any_of(node.bitmaps, &DirtyBitmap::usable);
+  };
+  REQUIRE(is_usable());
+
+  SECTION("the disk shrinks and regrows") {
+    REQUIRE(succeeds({"qemu-io", "-c", "truncate 512k", "-c", "truncate 1M", path}));
+  }
+  SECTION("the backing file is written") {
+    std::fstream(base) << 'b';
+  }
+  CHECK_FALSE(is_usable());
 }
 
 }  // namespace

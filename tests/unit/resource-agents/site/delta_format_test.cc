@@ -29,6 +29,18 @@ TEST_CASE("A part joins neighboring blocks, and stores no zeros") {
         std::string(kDeltaBlock, 'a') + std::string(kDeltaBlock, 'b') + "the end");
 }
 
+TEST_CASE("A block keeps its place after a gap, and its data if that is a single byte") {
+  std::string block(kDeltaBlock, '\0');
+  block.back() = 'x';
+  PartBuilder builder;
+  builder.add_block(0, 0, block);
+  builder.add_block(0, 2 * kDeltaBlock, block);
+  const DeltaPart part = builder.take();
+  REQUIRE(part.extents.size() == 2);
+  CHECK(part.extents[1].offset == 2 * kDeltaBlock);
+  CHECK((unpack_part(part, {{"vda", 3 * kDeltaBlock}}).value() == block + block));
+}
+
 TEST_CASE("A part with a changed bit does not match its checksum") {
   PutPart data = sound_part();
   data.part.packed[data.part.packed.size() - 2] ^= 1;
