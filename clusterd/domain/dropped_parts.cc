@@ -8,6 +8,7 @@
 #include "clusterd/base/text.h"
 #include "clusterd/domain/device.h"
 #include "clusterd/domain/foreign_domain.h"
+#include "clusterd/domain/source.h"
 #include "clusterd/domain/values.h"
 
 namespace clusterd::domain {
@@ -41,6 +42,8 @@ bool is_rebound(const std::string& part, const pugi::xml_node& to) {
       "os/kernel=", "os/initrd=", "os/dtb=", "os/loader=", "os/nvram="};
   return (kWithSource.contains(part) && to.child("source")) ||
          (kInSource.contains(part) && to.parent().child("source")) ||
+         (part == "disk/encryption" && encryption_of(to)) ||
+         (part == "source/encryption" && encryption_of(to.parent())) ||
          (kPaths.contains(part) && !to.text().empty()) ||
          (part == "os/nvram@template" && to.attribute("template"));
 }

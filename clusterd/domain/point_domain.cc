@@ -4,6 +4,7 @@
 
 #include "clusterd/base/text.h"
 #include "clusterd/domain/foreign_domain.h"
+#include "clusterd/domain/source.h"
 #include "clusterd/domain/values.h"
 #include "clusterd/notices/restore.h"
 
@@ -40,12 +41,13 @@ class PointBindings final : public HostBindings {
     if (!restored && named == adaptation_.sources.end()) return false;
     if (const auto known = read_device(own); known && !known->facts.writes.empty()) {
       copy_storage(disk, own);
+      if (restored && !encryption_of(own)) disk.append_copy(encryption_in_chain(own));
       return true;
     }
     if (named == adaptation_.sources.end() || !named->second.starts_with('/')) {
       return refuse(notice::ctl_restore_disk_unnamed(target));
     }
-    if (from.child("encryption") || from.child("source").child("encryption")) {
+    if (encryption_in_chain(from)) {
       return refuse(notice::ctl_restore_secret_untrusted(device.key));
     }
     std::string format = attribute_of(from.child("driver"), "type");

@@ -10,6 +10,7 @@
 #include "clusterd/base/digest.h"
 #include "clusterd/domain/device.h"
 #include "clusterd/domain/foreign_domain.h"
+#include "clusterd/domain/source.h"
 #include "clusterd/domain/values.h"
 
 namespace clusterd::domain {
@@ -67,7 +68,7 @@ Status replace_source(pugi::xml_node disk, const std::string& value) {
 void avoid_former_header(pugi::xml_node disk, const std::string& source) {
   auto driver = disk.child("driver");
   if (attribute_of(driver, "type") != "qcow2" || has_qcow2_name(source)) return;
-  if (disk.child("encryption") || disk.child("source").child("encryption")) return;
+  if (encryption_of(disk)) return;
   put_attribute(driver, "type", "raw");
   // libvirt accepts these only for qcow2.
   driver.remove_attribute("discard_no_unref");
@@ -81,6 +82,7 @@ Result<bool> adapt_disk(pugi::xml_node disk, const DomainAdaptation& adaptation)
   if (!device || device->facts.writes.empty()) return true;
   const std::string target = attribute_of(disk.child("target"), "dev");
   const bool restored = adaptation.restored.contains(target);
+  if (restored && !encryption_of(disk)) disk.append_copy(encryption_in_chain(disk));
   std::optional<std::string> source;
   if (const auto named = adaptation.sources.find(target); named != adaptation.sources.end()) {
     source = named->second;

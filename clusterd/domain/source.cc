@@ -195,9 +195,21 @@ void add_source(const pugi::xml_node& owner, std::string_view type, bool writabl
   if (const auto secret = inside_or_beside(source, "auth").child("secret")) {
     device.needs.insert(secret_need(secret, attribute_of(secret, "type")));
   }
-  for (const auto& secret : inside_or_beside(source, "encryption").children("secret")) {
-    device.needs.insert(secret_need(secret, "volume"));
+  for (const auto& secret : encryption_of(owner).children("secret")) {
+    Need key = secret_need(secret, "volume");
+    key.details[need_detail::kDecrypts] = "yes";
+    device.needs.insert(std::move(key));
   }
+}
+
+pugi::xml_node encryption_of(const pugi::xml_node& layer) {
+  return inside_or_beside(layer.child("source"), "encryption");
+}
+
+pugi::xml_node encryption_in_chain(const pugi::xml_node& disk) {
+  pugi::xml_node layer = disk;
+  while (layer && !encryption_of(layer)) layer = layer.child("backingStore");
+  return encryption_of(layer);
 }
 
 }  // namespace clusterd::domain

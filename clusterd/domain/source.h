@@ -18,4 +18,11 @@ namespace clusterd::domain {
 void add_source(const pugi::xml_node& owner, std::string_view type, bool writable,
                 DeviceFacts& device);
 
+// Returns the <encryption> of a <disk> or a <backingStore>, or an empty node if it has none.
+[[nodiscard]] pugi::xml_node encryption_of(const pugi::xml_node& layer);
+
+// Returns the topmost <encryption> of a <disk> and its backing chain, or an empty node. An image
+// that replaces the chain needs it, or else it would store encrypted data in the clear.
+[[nodiscard]] pugi::xml_node encryption_in_chain(const pugi::xml_node& disk);
+
 }  // namespace clusterd::domain

@@ -3,6 +3,7 @@
 #include <pugixml.hpp>
 
 #include "clusterd/domain/foreign_domain.h"
+#include "clusterd/domain/source.h"
 #include "clusterd/domain/values.h"
 #include "clusterd/model/config/disk_identity.h"
 #include "clusterd/notices/plans.h"
@@ -31,19 +32,21 @@ class StandbyBindings final : public HostBindings {
     std::string format = attribute_of(from.child("driver"), "type");
     if (format.empty()) format = "raw";
     const bool is_lun = attribute_of(from, "device") == "lun";
+    const bool is_encrypted = !encryption_in_chain(from).empty();
     if (device.facts.writes.empty()) {
       // This site does not create the image, so its header could name any file of the host.
-      if (!allows_path(site_, location) || format != "raw" || is_lun) return false;
+      if (!allows_path(site_, location) || format != "raw" || is_lun || is_encrypted) return false;
     } else if (!allows_path(site_, location)) {
       return refuse(notice::offer_path_not_allowed(vm_, device.key, location));
     } else if (format != "raw" && format != "qcow2") {
       return refuse(notice::offer_disk_format(vm_, device.key, format));
     } else if (device.facts.shareable || is_lun) {
       return refuse(notice::offer_disk_shareable(vm_, device.key));
-    } else if (from.child("encryption") || from.child("source").child("encryption")) {
-      return refuse(notice::offer_encrypted(vm_, device.key));
     } else if (plan_.storage_adapter.empty()) {
       bind_format_to_name(location, format);
+    } else if (is_encrypted) {
+      // The storage would mirror a header that only the key of the home site opens.
+      return refuse(notice::offer_encrypted(vm_, device.key));
     }
     // Media are not replicated, and a missing one must not prevent a failover.
     const bool is_medium = device.facts.writes.empty() && attribute_of(disk, "device") != "disk";
@@ -55,6 +58,7 @@ class StandbyBindings final : public HostBindings {
     } else {
       attach_rbd(disk, location, format);
     }
+    if (is_encrypted) attach_site_key(disk);
     return true;
   }
 
@@ -114,6 +118,15 @@ class StandbyBindings final : public HostBindings {
     }
     if (!facts.writes.empty()) return std::string(without_servers(facts.writes));
     return facts.reads.empty() ? "" : std::string(without_servers(facts.reads.front()));
+  }
+
+  // The peer cannot select a secret of this site, and its own passphrases never leave it.
+  void attach_site_key(const Node& disk) const {
+    Node encryption = disk.child("source").append_child("encryption");
+    add_attribute(encryption, "format", "luks");
+    const Node secret = encryption.append_child("secret");
+    add_attribute(secret, "type", "passphrase");
+    add_attribute(secret, "usage", "/clusterd/sites/" + plan_.site);
   }
 
   void attach_rbd(Node disk, const std::string& location, const std::string& format) const {

@@ -23,6 +23,10 @@ CLUSTERD_NOTICE(repository_copy_to_itself, (), "a repository cannot be copied to
 CLUSTERD_NOTICE(repository_in_use, (repository, job),
                 "job {job} uses the repository {repository}, so it cannot be deleted or moved. "
                 "Wait for the job, or run `clusterctl backup cancel {job}`");
+CLUSTERD_NOTICE(backup_scratch_decrypted, (vm, disk),
+                "the disk {disk} of {vm} is encrypted, but backups and restore tests write "
+                "decrypted blocks of it to scratch_dir, and only the repository's password "
+                "protects its restore points. Keep scratch_dir on an encrypted file system");
 CLUSTERD_NOTICE(backup_window_invalid, (window),
                 "invalid window \"{window}\": expected two different times and a time zone, such "
                 "as \"22:00-06:00 UTC\" or \"22:00-06:00 UTC+01:00\". For a named zone, set "

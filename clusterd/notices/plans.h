@@ -30,6 +30,10 @@ CLUSTERD_NOTICE(config_after_start_invalid, (),
 CLUSTERD_NOTICE(config_dependency_outside_plan, (vm, dependency),
                 "{vm} starts after {dependency}, which is not in this plan. At the recovery site, "
                 "it starts without waiting for {dependency}");
+CLUSTERD_NOTICE(config_journal_decrypted, (vm, disk),
+                "the disk {disk} of {vm} is encrypted, but replication writes decrypted blocks of "
+                "it to scratch_dir and journal_dir. Keep these directories on encrypted file "
+                "systems at both sites");
 CLUSTERD_NOTICE(config_not_allowed_for_site, (plan, name, key),
                 "the plan {plan} uses {name}, which is not in `{key}`");
 CLUSTERD_NOTICE(config_disk_is_plan_file, (file, plan),
@@ -53,7 +57,8 @@ CLUSTERD_NOTICE(offer_disk_format, (vm, device, format),
 CLUSTERD_NOTICE(offer_disk_shareable, (vm, device),
                 "{vm}: {device} is shareable or a passed-through LUN, and cannot be replicated");
 CLUSTERD_NOTICE(offer_encrypted, (vm, device),
-                "{vm}: {device} is encrypted by libvirt, which replication does not support");
+                "{vm}: {device} is encrypted by libvirt. Replication supports that only for "
+                "disks, in a plan without a storage adapter");
 CLUSTERD_NOTICE(offer_domain_invalid, (vm, reason), "{vm}: the domain XML is invalid: {reason}");
 CLUSTERD_NOTICE(offer_plan_name_taken, (plan),
                 "The recovery site has another recovery plan named {plan}");

@@ -45,6 +45,11 @@ class ImageReader {
       return Error{"slices and data stores are not supported"};
     }
     if (const pugi::xml_node encryption = child_of(element, "encryption")) {
+      // A restore would replace such a header with one that the declaration cannot open.
+      if (xml_value(encryption, "format") != "luks" ||
+          xml_value(encryption, "engine") == "librbd") {
+        return Error{"only encryption with format='luks' and engine='qemu' is supported"};
+      }
       const auto id = add_secret(encryption.child("secret"), VIR_SECRET_USAGE_TYPE_VOLUME);
       if (!id) return id.error();
       if (format == "raw") {
@@ -185,6 +190,10 @@ ChildProcess::OutputHandler append_to(std::string& output) {
 
 }  // namespace
 
+std::string DiskImage::passphrase_id() const {
+  return (options.contains("encrypt") ? options.at("encrypt") : options).value("key-secret", "");
+}
+
 std::vector<WritableDisk> writable_disks(const std::string& xml) {
   pugi::xml_document document;
   document.load_buffer(xml.data(), xml.size());
@@ -298,6 +307,12 @@ Status sync_image(const DiskImage& image) {
   const Descriptor file(::open(image.path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
   if (file && ::fsync(file.get()) == 0) return ok_status();
   return Error{std::generic_category().message(errno)}.in("cannot sync " + image.path);
+}
+
+Status check_readable(const JobContext& context, const DiskImage& image) {
+  const auto mapped = run_qemu_img(
+      context, image, "map", {"--output=json", "--force-share", "--max-length=512", image.name()});
+  return mapped ? ok_status() : mapped.error();
 }
 
 Result<Descriptor> connect_socket(const std::string& path) {

@@ -35,6 +35,12 @@ struct DiskImage {
 
   // Returns the name under which QEMU's tools open the image.
   [[nodiscard]] std::string name() const { return "json:" + options.dump(); }
+  // Returns the format as QEMU names it.
+  [[nodiscard]] std::string driver() const { return options.at("driver").get<std::string>(); }
+  // Returns the id of the secret that decrypts the top layer; empty if that is not encrypted.
+  [[nodiscard]] std::string passphrase_id() const;
+  // Returns whether this is a raw disk behind a LUKS header. It stores zeros like any other data.
+  [[nodiscard]] bool is_raw_luks() const { return driver() == "luks"; }
 };
 
 // Describes a file, a block device, a volume with a path, or an RBD or NBD disk, with its backing
@@ -64,6 +70,10 @@ struct DiskImage {
 // Makes this node's cached writes to the image's file or device durable. QEMU's tools skip a flush
 // unless they have written themselves. Does nothing for a network disk. Fails on an I/O error.
 [[nodiscard]] Status sync_image(const DiskImage& image);
+
+// Fails unless the image can be opened with its backing chain and its passphrases, neither of which
+// inspect_image() uses. Takes no lock.
+[[nodiscard]] Status check_readable(const JobContext& context, const DiskImage& image);
 
 // Connects to a Unix socket. Fails if its server does not accept the connection within 10 s.
 [[nodiscard]] Result<Descriptor> connect_socket(const std::string& path);

@@ -169,11 +169,8 @@ Status InstantOverlays::merge(const std::vector<Destination>& disks) const {
 
 Status InstantOverlays::merge_stopped(const std::vector<Destination>& disks) const {
   for (const Destination& disk : disks) {
-    const nlohmann::json chain = {{"driver", "qcow2"},
-                                  {"file", {{"driver", "file"}, {"filename", path(disk)}}},
-                                  {"backing", disk.image.options}};
-    const auto merged =
-        run_qemu_img(context_, disk.image, "commit", {"-q", "-d", "json:" + chain.dump()});
+    const DiskImage chain = disk.as_overlay(path(disk)).image;
+    const auto merged = run_qemu_img(context_, chain, "commit", {"-q", "-d", chain.name()});
     if (!merged) return merged.error();
   }
   // Until now, any node could repeat the work. This order keeps the remaining interval short.

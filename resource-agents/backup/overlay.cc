@@ -5,19 +5,15 @@
 #include <filesystem>
 #include <system_error>
 
+#include "clusterd/domain/source.h"
 #include "resource-agents/backup/scratch_file.h"
 #include "resource-agents/libvirt/qemu_users.h"
 
 namespace clusterd::backup {
 
-Status create_overlay(const std::string& path, std::uint64_t size, const StorageUser& user) {
-  const auto file = create_qcow2(path, size, user);
-  if (!file) return file.error();
-  const ActingAs acting(user);
-  if (::fsync(file.value().get()) != 0) {
-    return Error{std::generic_category().message(errno)}.in("cannot write " + path);
-  }
-  return sync_directory_of(path);
+Status create_overlay(const std::string& path, std::uint64_t size) {
+  const auto file = create_qcow2(path, size);
+  return file ? ok_status() : file.error();
 }
 
 void attach_overlay(pugi::xml_node disk, const std::string& overlay, const std::string& socket) {
@@ -25,6 +21,8 @@ void attach_overlay(pugi::xml_node disk, const std::string& overlay, const std::
     element.remove_attribute(name);
     element.append_attribute(name) = value;
   };
+  pugi::xml_document kept;
+  const pugi::xml_node encryption = kept.append_copy(domain::encryption_of(disk));
   for (const char* name : {"source", "backingStore", "auth", "encryption", "mirror"}) {
     disk.remove_child(name);
   }
@@ -32,6 +30,7 @@ void attach_overlay(pugi::xml_node disk, const std::string& overlay, const std::
   if (!disk.child("driver")) set(disk.prepend_child("driver"), "name", "qemu");
   set(disk.child("driver"), "type", "qcow2");
   set(disk.append_child("source"), "file", overlay.c_str());
+  disk.child("source").append_copy(encryption);
   pugi::xml_node backing = disk.append_child("backingStore");
   set(backing, "type", "network");
   set(backing.append_child("format"), "type", "raw");

@@ -13,11 +13,11 @@
 
 namespace clusterd::backup {
 
-// Creates an empty qcow2 image durably. Fails if the file exists.
-[[nodiscard]] Status create_overlay(const std::string& path, std::uint64_t size,
-                                    const StorageUser& user = {});
+// Creates an empty qcow2 image for a test copy, which is not encrypted. Fails if the file exists.
+[[nodiscard]] Status create_overlay(const std::string& path, std::uint64_t size);
 
 // Makes the <disk> element use `overlay`, with the NBD server at `socket` as its backing store.
+// If the disk is encrypted, the overlay must be encrypted with the same passphrase.
 void attach_overlay(pugi::xml_node disk, const std::string& overlay, const std::string& socket);
 
 // Returns the user that runs the QEMU of the domain `xml`. libvirt does not label NBD sockets, so

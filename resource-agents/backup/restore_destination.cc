@@ -1,10 +1,13 @@
 #include "resource-agents/backup/restore_destination.h"
 
+#include <endian.h>
 #include <fcntl.h>
 #include <fmt/core.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 
+#include <algorithm>
+#include <cstring>
 #include <filesystem>
 #include <map>
 #include <pugixml.hpp>
@@ -16,6 +19,7 @@
 #include "clusterd/domain/running_devices.h"
 #include "resource-agents/backup/mover_job.h"
 #include "resource-agents/backup/overlay.h"
+#include "resource-agents/backup/restored_devices.h"
 
 namespace clusterd::backup {
 namespace {
@@ -73,6 +77,21 @@ DiskImage storage_of(DiskImage image) {
   return image;
 }
 
+// Returns the bytes before the data of a LUKS device, by its own header or else by a new one.
+off_t luks_header_size(const Descriptor& device) {
+  constexpr off_t kCreatedByQemu = 2'068'480;
+  constexpr std::string_view kMagicAndVersion("LUKS\xba\xbe\0\1", 8);
+  constexpr std::size_t kPayloadOffsetField = 104;
+  std::string sector(512, '\0');
+  if (::pread(device.get(), sector.data(), sector.size(), 0) != std::ssize(sector) ||
+      !sector.starts_with(kMagicAndVersion)) {
+    return kCreatedByQemu;
+  }
+  std::uint32_t sectors = 0;
+  std::memcpy(&sectors, &sector[kPayloadOffsetField], sizeof sectors);
+  return off_t{be32toh(sectors)} * std::ssize(sector);
+}
+
 }  // namespace
 
 Destination Destination::as_new_file(const std::string& path) const {
@@ -81,6 +100,17 @@ Destination Destination::as_new_file(const std::string& path) const {
   file.image.path = path;
   file.image.options["file"] = {{"driver", "file"}, {"filename", path}};
   return file;
+}
+
+Destination Destination::as_overlay(const std::string& path) const {
+  Destination overlay = as_new_file(path);
+  nlohmann::json& options = overlay.image.options;
+  overlay.image.format = "qcow2";
+  options = {{"driver", "qcow2"}, {"file", options.at("file")}, {"backing", image.options}};
+  if (const std::string id = image.passphrase_id(); !id.empty()) {
+    options["encrypt"] = {{"format", "luks"}, {"key-secret", id}};
+  }
+  return overlay;
 }
 
 Status create_image(const JobContext& context, const Destination& disk, std::uint64_t size) {
@@ -132,6 +162,8 @@ Result<PreparedDisk> reuse_image(const JobContext& context, const DiskImage& ima
   Result<std::string> done = std::string();
   if (image.format == "qcow2") {
     done = run_qemu_img(context, image, "check", {"-q", "-r", "leaks", image.name()});
+  } else if (image.is_raw_luks()) {
+    if (const Status opened = check_readable(context, image); !opened) return opened.error();
   }
   const bool is_fixed = image.format == "raw" &&
                         (is_block_device(image) || image.options.at("file").at("driver") == "nbd");
@@ -170,15 +202,18 @@ Result<std::vector<Destination>> find_destinations(libvirt::Session& session,
     if (!device || signatures[device->key].source != ordered->second.source) {
       return Error{fmt::format("the disk {} is no longer {}", disk.target, ordered->second.source)};
     }
+    if (const Status safe = check_stays_encrypted(isolate_disk(xml, disk.target)); !safe) {
+      return Error{safe.error().message + ", or restore a copy with --as"};
+    }
     element.remove_child("backingStore");
     std::ostringstream unchained;
     root.print(unchained, "", pugi::format_raw);
     auto image = find_disk_image(session, unchained.str(), disk.target);
     if (!image) return image.error();
-    const bool encrypted =
-        element.child("encryption") || element.child("source").child("encryption");
-    found.push_back({image.value(), element_with_path(element, image.value()),
-                     ordered->second.overwrite, !disk.shared && !disk.passthrough && !encrypted});
+    found.push_back(
+        {image.value(), element_with_path(element, image.value()), ordered->second.overwrite});
+    found.back().takes_overlay = !disk.shared && !disk.passthrough &&
+                                 (found.back().is_file() || !image.value().is_raw_luks());
   }
   if (found.size() != order.disks.size()) return Error{"the VM no longer has all disks to restore"};
   return found;
@@ -224,7 +259,8 @@ Result<std::uint64_t> check_destination(const Destination& disk, std::uint64_t s
     if (const Status writable = check_writable(written); !writable) return writable.error();
   }
   if (disk.is_file() || disk.image.format != "raw") return size;
-  const off_t capacity = ::lseek(opened.get(), 0, SEEK_END);
+  const off_t header = disk.image.is_raw_luks() ? luks_header_size(opened) : 0;
+  const off_t capacity = std::max<off_t>(::lseek(opened.get(), 0, SEEK_END) - header, 0);
   if (capacity >= static_cast<off_t>(size)) return static_cast<std::uint64_t>(capacity);
   return Error{
       fmt::format("{} has {} bytes, but the restore point needs {}", path, capacity, size)};

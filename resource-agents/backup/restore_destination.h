@@ -17,16 +17,20 @@ struct Destination {
   DiskImage image;
   std::string xml;  // the <disk> element; a volume is replaced by its path
   bool overwrite = false;
-  bool takes_overlay = false;  // it is neither shared, nor passed through, nor encrypted
+  // It is neither shared, nor passed through, nor a raw LUKS disk outside a file, whose size
+  // depends on whether the restore can keep its header.
+  bool takes_overlay = false;
 
   [[nodiscard]] bool is_file() const { return image.options.at("file").at("driver") == "file"; }
   // Returns a new file with the format and the encryption of this disk.
   [[nodiscard]] Destination as_new_file(const std::string& path) const;
+  // Returns a new qcow2 file above this disk. It is encrypted with the disk's passphrase, if any.
+  [[nodiscard]] Destination as_overlay(const std::string& path) const;
 };
 
 // Returns the disks of the domain `xml` that `order` names, without their backing chains, because a
 // point has all data. Fails if one of them is not the disk that the operator saw, or cannot be
-// written by QEMU's tools.
+// written by QEMU's tools, or fails check_stays_encrypted().
 [[nodiscard]] Result<std::vector<Destination>> find_destinations(libvirt::Session& session,
                                                                  const std::string& xml,
                                                                  const RestoreOrder& order);

@@ -135,8 +135,8 @@ class RestoreJob {
       if (Failed failed = check(check_destination(disk, size_of(disk)))) return failed;
       if (task_.order.instant && !disk.takes_overlay) {
         return failed_job(BackupError::disk_failed,
-                          fmt::format("the disk {} is shareable, encrypted or passed through. "
-                                      "Restore the VM without --instant",
+                          fmt::format("the disk {} is shareable, passed through, or a raw LUKS "
+                                      "disk outside a file. Restore the VM without --instant",
                                       disk.image.target));
       }
     }
@@ -194,11 +194,13 @@ class RestoreJob {
     for (const char* option : {"driver", "file"}) {
       if (running.options.at(option) != disk.image.options.at(option)) return false;
     }
+    // The declaration may have a passphrase that the running image lacks.
+    if (running.passphrase_id() != disk.image.passphrase_id() ||
+        !std::ranges::includes(running.secrets, disk.image.secrets)) {
+      return false;
+    }
     const auto found = inspect_image(context_, running);
-    // Unlike `info`, `map` opens the whole chain, of which a file may have been lost.
-    return found && found.value().size == size_of(disk) &&
-           run_qemu_img(context_, running, "map",
-                        {"--force-share", "--output=json", "--max-length=512", running.name()});
+    return found && found.value().size == size_of(disk) && check_readable(context_, running);
   }
 
   [[nodiscard]] Disks unstaged(Disks disks) const {
@@ -218,7 +220,9 @@ class RestoreJob {
     for (const Destination& disk : disks) {
       if (rolled_back_.contains(disk.image.target) != overlay) continue;
       if (Failed failed = check(discard_staged(disk))) return failed;
-      const std::uint64_t data = point_.manifest.find_disk(disk.image.target)->data_bytes();
+      const std::uint64_t data = disk.image.is_raw_luks()
+                                     ? size_of(disk)
+                                     : point_.manifest.find_disk(disk.image.target)->data_bytes();
       if ((overlay && !disk.takes_overlay) || !can_stage(disk, bytes + data)) continue;
       bytes += data;
       const StagedDisk& staged = staged_.emplace_back(disk, kind);
@@ -343,9 +347,8 @@ class RestoreJob {
       // QEMU merges an overlay only into a disk of the same size.
       const auto size = check_destination(disk, size_of(disk));
       if (!failed) failed = check(size);
-      if (!failed) {
-        failed = check(create_overlay(overlays_.path(disk), size.value(), disk.image.user));
-      }
+      const Destination overlay = disk.as_overlay(overlays_.path(disk));
+      if (!failed) failed = check(create_image(context_, overlay, size.value()));
       if (failed) return failed;
       pugi::xml_document element;
       element.load_string(disk.xml.c_str());

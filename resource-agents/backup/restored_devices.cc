@@ -9,6 +9,7 @@
 #include <sstream>
 
 #include "clusterd/domain/running_devices.h"
+#include "clusterd/domain/source.h"
 #include "resource-agents/backup/restore_destination.h"
 #include "resource-agents/libvirt/pool_volumes.h"
 
@@ -80,6 +81,15 @@ bool is_standalone_disk(const std::string& xml) {
   pugi::xml_document document;
   const pugi::xml_node chain = load_backing_store(document, xml);
   return !chain.empty() && chain.child("source").empty();
+}
+
+Status check_stays_encrypted(const std::string& xml) {
+  pugi::xml_document document;
+  const pugi::xml_node disk = load_backing_store(document, xml).parent();
+  if (domain::encryption_of(disk) == domain::encryption_in_chain(disk)) return ok_status();
+  return Error{std::string("the disk ") + disk.child("target").attribute("dev").value() +
+               " is not encrypted, and would receive the data of its encrypted backing file. "
+               "Declare an encrypted disk in its place"};
 }
 
 DeviceChanges eject_missing_media(const JobContext& context, const std::string& xml) {

@@ -29,4 +29,8 @@ namespace clusterd::backup {
 // disks.
 void provide_log_directories(const JobContext& context, const std::string& xml);
 
+// Takes the result of isolate_disk(). Fails if the disk is not encrypted but one of its backing
+// files is, so that an image with all its data would store encrypted data in the clear.
+[[nodiscard]] Status check_stays_encrypted(const std::string& xml);
+
 }  // namespace clusterd::backup

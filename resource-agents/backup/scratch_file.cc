@@ -7,7 +7,6 @@
 
 #include <algorithm>
 #include <system_error>
-#include <vector>
 
 #include "clusterd/adapters/process/tool.h"
 
@@ -20,18 +19,12 @@ Error scratch_error(const std::string& context) {
 
 }  // namespace
 
-Result<Descriptor> create_qcow2(const std::string& path, std::uint64_t size,
-                                const StorageUser& user) {
-  Descriptor file;
-  {
-    const ActingAs acting(user);
-    file.reset(::open(path.c_str(), O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
-    if (!file) return scratch_error("cannot create " + path);
-  }
-  std::vector<std::string> command = command_prefix(user);
-  command.insert(command.end(),
-                 {"/usr/bin/qemu-img", "create", "-q", "-f", "qcow2", path, std::to_string(size)});
-  const auto created = run_tool(command, Duration(60'000), ToolStderr::captured);
+Result<Descriptor> create_qcow2(const std::string& path, std::uint64_t size) {
+  Descriptor file(::open(path.c_str(), O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
+  if (!file) return scratch_error("cannot create " + path);
+  const auto created =
+      run_tool({"/usr/bin/qemu-img", "create", "-q", "-f", "qcow2", path, std::to_string(size)},
+               Duration(60'000), ToolStderr::captured);
   if (!created) return created.error();
   if (!created.value().succeeded) return Error{created.value().output}.in("cannot create " + path);
   return Result<Descriptor>(std::move(file));

@@ -14,8 +14,7 @@
 namespace clusterd::backup {
 
 // Creates an empty qcow2 image with the mode 0600. Fails if the file exists.
-[[nodiscard]] Result<Descriptor> create_qcow2(const std::string& path, std::uint64_t size,
-                                              const StorageUser& user = {});
+[[nodiscard]] Result<Descriptor> create_qcow2(const std::string& path, std::uint64_t size);
 
 class ScratchFile {
  public:

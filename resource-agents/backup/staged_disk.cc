@@ -65,13 +65,10 @@ Status discard_staged(const Destination& disk) {
 }
 
 StagedDisk::StagedDisk(const Destination& disk, Kind kind)
-    : disk_(disk), kind_(kind), staged_(disk.as_new_file(disk.image.path + kStagedSuffix)) {
-  if (kind != Kind::overlay) return;
-  DiskImage& image = staged_.image;
-  image.format = "qcow2";
-  image.options = {
-      {"driver", "qcow2"}, {"file", image.options.at("file")}, {"backing", disk.image.options}};
-}
+    : disk_(disk),
+      kind_(kind),
+      staged_(kind == Kind::overlay ? disk.as_overlay(disk.image.path + kStagedSuffix)
+                                    : disk.as_new_file(disk.image.path + kStagedSuffix)) {}
 
 // The next restore of the disk repeats this, and reports a failure.
 StagedDisk::~StagedDisk() {
@@ -79,8 +76,7 @@ StagedDisk::~StagedDisk() {
 }
 
 Status StagedDisk::create(const JobContext& context, std::uint64_t size) const {
-  if (kind_ == Kind::replacement) return create_image(context, staged_, size);
-  return create_overlay(staged_.image.path, size, staged_.image.user);
+  return create_image(context, staged_, size);
 }
 
 Status StagedDisk::install(const JobContext& context) const {

@@ -20,6 +20,19 @@ std::set<std::string> exclusive_disks(const Devices& devices) {
   return disks;
 }
 
+std::set<std::string> encrypted_disks(const Devices& devices) {
+  std::set<std::string> targets;
+  for (const auto& [key, device] : devices) {
+    if (device.writes.empty() || !key.starts_with(kDiskKey)) continue;
+    for (const Need& need : device.needs) {
+      if (need.details.contains(need_detail::kDecrypts)) {
+        targets.insert(key.substr(kDiskKey.size()));
+      }
+    }
+  }
+  return targets;
+}
+
 bool is_host_device(const Need& need) {
   return need.kind == NeedKind::pci_device || need.kind == NeedKind::usb_device ||
          need.kind == NeedKind::scsi_device || need.kind == NeedKind::mediated_device;

@@ -62,6 +62,7 @@ inline constexpr const char* kSecretUuid = "secret_uuid";    // network_disk
 inline constexpr const char* kSecretUsage = "secret_usage";  // network_disk
 inline constexpr const char* kConfigFile = "config_file";    // network_disk
 inline constexpr const char* kUsage = "usage";               // secret: ceph, iscsi or volume
+inline constexpr const char* kDecrypts = "decrypts";         // secret: "yes" for a disk's key
 inline constexpr const char* kSwitch = "switch";             // bridge: "openvswitch"
 inline constexpr const char* kAddress = "address";           // tcp_port: the listen address
 inline constexpr const char* kArch = "arch";                 // firmware
@@ -122,5 +123,8 @@ inline constexpr std::string_view kNvramKey = "nvram";  // <os><nvram>, whose fi
 
 // Returns the identities of the writable disks that are not <shareable/>, without the NVRAM.
 [[nodiscard]] std::set<std::string> exclusive_disks(const Devices& devices);
+
+// Returns the targets of the writable disks that libvirt decrypts, in any layer of their chain.
+[[nodiscard]] std::set<std::string> encrypted_disks(const Devices& devices);
 
 }  // namespace clusterd

@@ -28,6 +28,11 @@ std::string location_of(const backup::DiskImage& image) {
                      storage.value("image", ""));
 }
 
+// An image cannot be reused or renamed for a disk that has gained or lost its encryption.
+std::string claimed_format(const backup::DiskImage& image) {
+  return image.driver() + (image.options.contains("encrypt") ? "+luks" : "");
+}
+
 Error foreign_disk(const std::string& location) {
   return Error{location + " exists and is not part of the replica. Move it away, or remove it"};
 }
@@ -111,19 +116,16 @@ Result<ReplicaDisks> find_replica_disks(libvirt::Session& session, const KeptPla
         image.value().options.at("file").at("driver") == "host_device") {
       return Error{location + " is a block device. Map the disk to its path below /dev"};
     }
-    disks[disk.target] = {image.value(),
-                          {location, image.value().options.at("driver"),
-                           backup::isolate_disk(xml.value(), disk.target)}};
+    disks[disk.target] = {
+        image.value(),
+        {location, claimed_format(image.value()), backup::isolate_disk(xml.value(), disk.target)}};
   }
   return disks;
 }
 
 bool has_whole_chain(const backup::JobContext& context, const ReplicaDisk& disk) {
-  if (disk.image.format != "qcow2") return true;
-  const auto mapped = backup::run_qemu_img(
-      context, disk.image, "map",
-      {"--output=json", "--force-share", "--max-length=512", disk.image.name()});
-  return mapped.ok();
+  if (disk.image.format != "qcow2" && !disk.image.is_raw_luks()) return true;
+  return backup::check_readable(context, disk.image).ok();
 }
 
 void drop_backing_chain(ReplicaDisk& disk) {

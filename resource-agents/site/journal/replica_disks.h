@@ -32,7 +32,7 @@ using ReplicaDisks = std::map<std::string, ReplicaDisk>;  // by target
 [[nodiscard]] Result<ReplicaDisks> find_replica_disks(libvirt::Session& session,
                                                       const KeptPlan& plan, const KeptVm& vm);
 
-// Returns false for a qcow2 image that cannot be opened together with its backing files.
+// Returns false for an image that cannot be opened with its backing files and its passphrase.
 [[nodiscard]] bool has_whole_chain(const backup::JobContext& context, const ReplicaDisk& disk);
 // Removes the listed backing chain from the disk's options and from its claim.
 void drop_backing_chain(ReplicaDisk& disk);

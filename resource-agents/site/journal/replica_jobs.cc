@@ -300,7 +300,8 @@ class VmReplica::Jobs {
   Status provide_disk(const std::string& target, std::uint64_t size) {
     ReplicaDisk& disk = disks_.at(target);
     const bool has_lost_layer = disk.lists_backing_chain() && !has_whole_chain(context_, disk);
-    const Status provided = claims().provide(target, disk, size);
+    const Status safe = backup::check_stays_encrypted(disk.identity.definition);
+    const Status provided = has_lost_layer && !safe ? safe : claims().provide(target, disk, size);
     if (!provided || (!has_lost_layer && !record().outdated.contains(target))) return provided;
     if (has_lost_layer) drop_backing_chain(disk);  // the new image receives all data
     return change_record([&](ReplicaRecord& next) {
@@ -487,12 +488,12 @@ class VmReplica::Jobs {
   // data of an earlier point, which the guest must not see.
   Status provide_placeholder(const std::string& target) {
     if (Status made = provide_disk(target, kPlaceholderDiskSize); !made) return made;
-    const ReplicaDisk& disk = disks_.at(target);
+    const backup::DiskImage& image = disks_.at(target).image;
     const nlohmann::json zeros = {
         {"driver", "null-co"}, {"size", kPlaceholderDiskSize}, {"read-zeroes", true}};
-    const auto erased = backup::run_qemu_img(context_, disk.image, "convert",
-                                             {"-n", "-t", "writeback", "-O", disk.identity.format,
-                                              "json:" + zeros.dump(), disk.image.name()});
+    const auto erased = backup::run_qemu_img(
+        context_, image, "convert",
+        {"-n", "-t", "writeback", "-O", image.driver(), "json:" + zeros.dump(), image.name()});
     return erased ? ok_status() : erased.error();
   }
 

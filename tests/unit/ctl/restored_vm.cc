@@ -178,6 +178,20 @@ TEST_CASE_METHOD(ForgedVm, "restored VM: a copy keeps the original's network res
   CHECK(vm.declaration.policy.health->networks == networks);
 }
 
+TEST_CASE_METHOD(ForgedVm, "restored VM: a copy has the encryption of a backing file") {
+  std::string xml = kDomain;
+  const std::string base = "<source file='/san/base'/>";
+  xml.replace(xml.find(base), base.size(),
+              "<source file='/san/base'><encryption format='luks'>"
+              "<secret type='passphrase' usage='key'/></encryption></source>");
+  declare_original(xml);
+  options.trust_point = GENERATE(false, true);
+  if (options.trust_point) manifest.files[mover::kDomainFile] = xml;
+  const NewVm vm = planned();
+  CHECK_THAT(vm.xml, !Catch::Contains("/san/base"));
+  CHECK(encrypted_disks(domain::read(vm.xml).facts.devices) == std::set<std::string>{"vda"});
+}
+
 TEST_CASE_METHOD(ForgedVm, "restored VM: a point chooses no format, secret or name") {
   options.sources = {{"vda", "/san/new.qcow2"}, {"vdc", "/san/existing.img"}};
   const auto forge_disk = [&](const std::string& content) {

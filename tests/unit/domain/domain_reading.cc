@@ -114,7 +114,9 @@ TEST_CASE("domain: a network disk has what is needed to open it") {
                          {need_detail::kSecretUuid, uuid},
                          {need_detail::kWritable, "yes"}}},
                        {NeedKind::secret, uuid},
-                       {NeedKind::secret, "key", {{need_detail::kUsage, "volume"}}}});
+                       {NeedKind::secret,
+                        "key",
+                        {{need_detail::kUsage, "volume"}, {need_detail::kDecrypts, "yes"}}}});
 }
 
 TEST_CASE("domain: each kind of device has its needs") {

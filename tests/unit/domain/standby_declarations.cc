@@ -94,6 +94,24 @@ TEST_CASE("standby: disks, UEFI variables and bridges are mapped") {
   CHECK((plan.received && plan.site == "north"));
 }
 
+TEST_CASE("standby: the replica of an encrypted disk has the key of this site") {
+  const std::string key = "<encryption format='luks'><secret usage='EVIL'/></encryption>";
+  const std::string plain = "<source file='/vms/a'/>";
+  const std::string inside = "<source file='/vms/b'>" + key + "</source>";
+  for (const std::string& content :
+       {inside, plain + key, plain + "<backingStore type='file'>" + inside + "</backingStore>"}) {
+    Offered offered;
+    const std::string xml = domain_text('a', disk_text("file", content));
+    const StandbyPlan standby = offered.accepted(xml);
+    CHECK(encrypted_disks(devices_of(standby)) == std::set<std::string>{"vda"});
+    CHECK_THAT(xml_of(standby), Catch::Contains("usage=\"/clusterd/sites/north\""));
+    CHECK_THAT(xml_of(standby), !Catch::Contains("EVIL"));
+    CHECK(standby.omissions.empty());
+    offered.plan.storage_adapter = "rbd-mirror";
+    CHECK(offered.refusal(xml) == notice::offer_encrypted("a", "disk/vda"));
+  }
+}
+
 TEST_CASE("standby: the elements that restrict a guest are kept") {
   const StandbyPlan standby = Offered().accepted(domain_text(
       'a',
@@ -240,7 +258,6 @@ TEST_CASE("standby: whatever cannot be replicated or is not allowed refuses the 
   };
   CHECK(with_disk("<shareable/>") == notice::offer_disk_shareable);
   CHECK(with_disk("<driver type='vmdk'/>") == notice::offer_disk_format);
-  CHECK(with_disk("<encryption format='luks'/>") == notice::offer_encrypted);
   CHECK(offered.refusal(domain_text('a', nic("bridge", "<source bridge='br-mgmt'/>"))) ==
         notice::offer_bridge_not_allowed("a", "br-mgmt"));
   for (const char* os : {"<kernel>/boot/vmlinuz</kernel>", "<loader>/etc/shadow</loader>",

@@ -189,6 +189,42 @@ TEST_CASE_METHOD(Bench, "An overlay counts as merged only for its own restore an
         InstantOverlays::State::missing);
 }
 
+TEST_CASE_METHOD(Bench, "A restore never flattens an encrypted backing file into a plain disk") {
+  const auto is_accepted = [&](const std::string& encryption) {
+    std::string xml = domain("qcow2");
+    xml.insert(xml.find("<target"), "<backingStore type='file'><source file='/base'>" + encryption +
+                                        "</source></backingStore>");
+    return backup::find_destinations(session, xml, {.disks = {{"vda", {disk_path(), true}}}}).ok();
+  };
+  CHECK(is_accepted(""));
+  CHECK(!is_accepted("<encryption format='luks'/>"));
+}
+
+TEST_CASE_METHOD(Bench, "A raw LUKS disk needs its passphrase, and room for its header") {
+  backup::Destination disk = destination("raw", true);
+  disk.image.options.update({{"driver", "luks"}, {"key-secret", "key"}});
+  disk.image.secrets["key"] = "b25l";
+  const auto create = [&](const std::string& cipher) {
+    REQUIRE(backup::run_qemu_img(context, disk.image, "create",
+                                 {"-f", "luks", "-o", "key-secret=key,iter-time=1" + cipher,
+                                  disk_path(), std::to_string(kSize)}));
+  };
+  backup::Destination device = disk;
+  device.image.options["file"]["driver"] = "host_device";
+  SECTION("a header that is kept") {
+    create(",cipher-alg=aes-128");  // this header is smaller than the default one
+    CHECK(backup::reuse_image(context, disk.image, kSize));
+    disk.image.secrets["key"] = "dHdv";
+    CHECK(!backup::reuse_image(context, disk.image, kSize));
+  }
+  SECTION("a header that is created again") {
+    create("");
+    std::fstream(disk_path()) << "damage";
+  }
+  CHECK(backup::check_destination(device, kSize));
+  CHECK(!backup::check_destination(device, kSize + 1));
+}
+
 TEST_CASE_METHOD(Bench, "A new restore discards the overlays of its own disks only") {
   const backup::Destination disk = destination("raw", true);
   const std::string own = InstantOverlays(context, vm, ClusterTime{1}).path(disk);
