@@ -14,14 +14,13 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 from clusterlab import hosts, network, system  # noqa: E402
 from clusterlab.capabilities import HOST_PROGRAMS  # noqa: E402
+from clusterlab.host_steps import check_access, drain_and_reboot, invocation, reboot  # noqa: E402
 from clusterlab.notices import find, has  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.topology import REPOSITORY  # noqa: E402
 from clusterlab.tutorial import VM, Tutorial  # noqa: E402
 from clusterlab.view import doctor, vms, wait_online, wait_vms  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
-from service_operations import check_access, drain_and_reboot, invocation  # noqa: E402
-from tutorial import reboot  # noqa: E402
 
 DEADLINE = 90.0
 DRIVERS = "qemu,network,nodedev,nwfilter,secret,storage"

@@ -20,12 +20,12 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 from clusterlab import document, hosts, system  # noqa: E402
 from clusterlab.capabilities import HOST_PROGRAMS  # noqa: E402
+from clusterlab.host_steps import check_access, drain_and_reboot, invocation  # noqa: E402
 from clusterlab.migrations import isolate_target_while_paused  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.topology import LINKS  # noqa: E402
 from clusterlab.tutorial import VM, Tutorial  # noqa: E402
-from clusterlab.view import (  # noqa: E402
-    disruptions, is_settled, kinds, last_event, node_state, vms, wait_online)
+from clusterlab.view import disruptions, is_settled, last_event, node_state, vms  # noqa: E402
 from clusterlab.wait import holds_for, wait_until  # noqa: E402
 
 DEADLINE = 60.0
@@ -82,26 +82,6 @@ def undisturbed(scenario, text):
     expect(not found, f"nothing was lost, fenced, started or stopped: {found}")
 
 
-def invocation(node, unit):
-    """Returns the id of the unit's current run, or None unless the unit is active."""
-    shown = node.shell(f"systemctl show -p ActiveState,InvocationID {unit}")
-    return re.search("InvocationID=(.*)", shown)[1] if "ActiveState=active" in shown else None
-
-
-def check_access(scenario):
-    scenario.step("a local user can read the status, but cannot reach libvirt")
-    node = scenario.cluster.node("n2")
-    node.shell("""as_user="setpriv --reuid=65534 --regid=65534 --clear-groups"
-        $as_user clusterctl status
-        for socket in /run/libvirt/libvirt-sock{,-ro}; do
-            test -S $socket; $as_user test ! -w $socket
-        done""")
-    scenario.step("the hook works in a libvirtd that was started before the installation")
-    refused = node.run(["virsh", "create", "/dev/stdin"], check=False,
-                       stdin_text=scenario.cluster.node("n1").shell("cat web1.xml"))
-    expect("hooks/qemu.d/clusterd" in refused.stderr, f"the hook refuses the VM: {refused}")
-
-
 def upgrade(scenario, old, new):
     cluster = scenario.cluster
     versions = dict.fromkeys(cluster.nodes, old)
@@ -140,20 +120,6 @@ def operate(scenario, command, unit):
         took = wait_until(lambda: invocation(node, unit) not in (None, before), DEADLINE,
                           f"{unit} runs again", 0.2)
         scenario.measured(f"{unit} runs again after", took)
-
-
-def drain_and_reboot(scenario, records):
-    """Returns the node to which the VM has migrated."""
-    scenario.step("with clusterd-drain, a reboot of n1 migrates the VM")
-    cluster = scenario.cluster
-    since = last_event(cluster, "n2")
-    cluster.node("n1").shell("systemctl enable --now clusterd-drain")
-    cluster.node("n1").reboot()
-    wait_online(cluster)
-    records.wait_write(VM)
-    expect(len({ack.boot for ack in records.acks(VM)}) == 1, "the guest has never been restarted")
-    expect("fence_started" not in kinds(cluster, "n2", since), "n1 was not fenced")
-    return cluster.node(vms(cluster, "n1")[VM]["node"])
 
 
 def power_off(scenario, node):

@@ -14,10 +14,10 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
 from clusterlab.capabilities import HOST_PROGRAMS  # noqa: E402
-from clusterlab.notices import select  # noqa: E402
+from clusterlab.host_steps import reboot  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.tutorial import VM, Tutorial  # noqa: E402
-from clusterlab.view import events, kinds, last_event, vms, wait_online, wait_vms  # noqa: E402
+from clusterlab.view import kinds, vms, wait_online  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
 
@@ -48,22 +48,6 @@ def body(scenario):
         expect(home in ("n2", "n3"), "the VM stays on its new node")
         reboot(scenario, cluster.node(home), witness.records)
     scenario.require_no_duplicates(witness)
-
-
-def reboot(scenario, node, records):
-    scenario.step(f"{node.name} is rebooted: the guest shuts down, and starts there again")
-    cluster = scenario.cluster
-    since, written = last_event(cluster, "n1"), records.wait_write(VM)
-    node.reboot()
-    log = node.shell(f"cat /var/log/libvirt/qemu/{VM}.log")
-    expect("shutting down, reason=shutdown" in log, f"the guest powered itself off: {log[-500:]}")
-    records.wait_write(VM, after=written, new_boot=True)
-    wait_vms(cluster, "n1", {VM: node.name})
-    found = select(events(cluster, "n1", since),
-                   "vm_failed", "vm_guest_off", "node_lost", "fence_started")
-    expect(not found, f"nothing has failed: {found}")
-    starts = cluster.metrics("n1").value("clusterd_vm_restarts_total", vm=VM, cause="node_rebooted")
-    expect(starts == 1, f"the start is counted as one after a reboot: {starts}")
 
 
 def completions(cluster, *line):
