@@ -11,8 +11,8 @@ set(CMAKE_ARCHIVE_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/lib)
 set(CLUSTERD_SANITIZE "" CACHE STRING "The argument of -fsanitize= for the product, or empty")
 option(CLUSTERD_WERROR "Treat warnings as errors" OFF)
 option(CLUSTERD_COVERAGE "Instrument clusterd/engine for tests/coverage" OFF)
-set(CLUSTERD_TESTS "unit;sim;ctl;seeds;speed;lint;web;packaging;lab" CACHE STRING
-    "The kinds of tests to build: unit sim ctl seeds speed lint web packaging lab fuzz")
+set(CLUSTERD_TESTS "unit;sim;ctl;seeds;lint;web;packaging;lab" CACHE STRING
+    "The kinds of tests to build: unit sim ctl seeds lint web packaging lab fuzz")
 set(CLUSTERD_UNIT_TESTS "" CACHE STRING
     "Build only the unit and property tests whose path below tests/ matches this expression")
 
@@ -128,7 +128,7 @@ clusterd_layer(backup_protocol resource-agents/backup/protocol DEPENDS base mode
 clusterd_layer(backup_files resource-agents/backup/files
   DEPENDS base adapters_process backup_protocol)
 # This layer uses the secret files of fencing/agent.
-clusterd_layer(backup_mover resource-agents/backup/mover
+clusterd_layer(backup_mover resource-agents/backup/mover HOT
   DEPENDS base adapters_process backup_protocol fencing_agent
   LIBS PkgConfig::nbd PkgConfig::fuse3 nlohmann_json::nlohmann_json Threads::Threads
   EXCLUDE main.cc)
@@ -141,12 +141,12 @@ clusterd_layer(site_pairing resource-agents/site/pairing DEPENDS base model LIBS
 clusterd_layer(site_https resource-agents/site/https DEPENDS base model site_pairing
   LIBS CURL::libcurl PkgConfig::microhttpd PkgConfig::gnutls Threads::Threads)
 clusterd_layer(site_channel resource-agents/site/channel DEPENDS base model)
-clusterd_layer(site_delta resource-agents/site/delta DEPENDS base model adapters_process
+clusterd_layer(site_delta resource-agents/site/delta HOT DEPENDS base model adapters_process
   LIBS PkgConfig::zstd PkgConfig::gnutls nlohmann_json::nlohmann_json)
 clusterd_layer(site_receiver resource-agents/site/receiver
   DEPENDS base model site_https site_channel site_delta
   LIBS nlohmann_json::nlohmann_json Threads::Threads EXCLUDE main.cc)
-clusterd_layer(site_replicator resource-agents/site/replicator
+clusterd_layer(site_replicator resource-agents/site/replicator HOT
   DEPENDS base model adapters_process backup_protocol backup_mover site_delta
   LIBS PkgConfig::nbd PkgConfig::zstd PkgConfig::gnutls nlohmann_json::nlohmann_json
        Threads::Threads

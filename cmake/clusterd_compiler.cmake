@@ -7,6 +7,8 @@ target_compile_options(clusterd_options INTERFACE
   -Wall -Wextra -Wpedantic -Wshadow -Wconversion -Wswitch -Wnon-virtual-dtor -Wold-style-cast
   # Designated initializers deliberately leave the other fields at their defaults.
   -Wno-missing-field-initializers
+  # Some libraries add this flag, and a precompiled header needs the same flags everywhere.
+  -pthread
   # Keeps the checkout's path out of __FILE__, so that objects are the same in every checkout.
   -fmacro-prefix-map=${CMAKE_SOURCE_DIR}/=)
 
@@ -14,6 +16,8 @@ if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
   # g++ 12 reports these inside the standard library when optimising (variant, optional, string).
   target_compile_options(clusterd_options INTERFACE
     -Wno-maybe-uninitialized -Wno-restrict -Wno-stringop-overflow -Wno-dangling-pointer)
+  # g++ starts to collect garbage at 1 GiB instead of 128 MiB, which most units never reach.
+  target_compile_options(clusterd_options INTERFACE --param=ggc-min-heapsize=1048576)
 endif()
 
 if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
@@ -68,7 +72,7 @@ if(CCACHE)
   set(CMAKE_CXX_COMPILER_LAUNCHER
     ${CMAKE_COMMAND} -E env
     "CCACHE_SLOPPINESS=pch_defines,time_macros,include_file_mtime,include_file_ctime"
-    CCACHE_BASEDIR=${CMAKE_SOURCE_DIR} CCACHE_NOHASHDIR=1
+    CCACHE_BASEDIR=${CMAKE_SOURCE_DIR} CCACHE_NOHASHDIR=1 CCACHE_INODECACHE=1
     ${CCACHE})
   if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
     target_compile_options(clusterd_options INTERFACE -fpch-preprocess)

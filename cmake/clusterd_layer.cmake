@@ -3,11 +3,43 @@
 # the compile time goes into templates that those files share. File-local names must therefore be
 # unique within a folder.
 
+# The optimization of each class of code. Hot code runs for every event or copies disks, and is
+# optimized even with the sanitizers. Cold code waits for other programs or for the user, and -Os
+# compiles it faster than -O2. Other build types, such as the demo's, use only their own flags.
+set(optimization_hot $<$<CONFIG:Debug>:-O1>)
+set(optimization_cold $<$<CONFIG:Release,None>:-Os>)
+
+# Parsing these headers takes longer than compiling a typical folder, so they are precompiled. The
+# paths are relative, so that ccache can share the result between checkouts.
+set(common_headers <algorithm> <deque> <functional> <ranges> <fmt/format.h>
+  [["clusterd/model/effect.h"]] [["clusterd/model/event.h"]] [["clusterd/model/state.h"]])
+set(system_headers <condition_variable> <filesystem> <fstream> <mutex> <thread> <nlohmann/json.hpp>)
+set(empty_main ${CMAKE_BINARY_DIR}/generated/empty_main.cc)
+file(CONFIGURE OUTPUT ${empty_main} CONTENT "int main() {}\n")
+
+# clusterd_compile_as(TARGET hot|cold)
+#
+# Gives the target the optimization of that class, and a precompiled header with the same flags.
+function(clusterd_compile_as target class)
+  set(headers headers_${class})
+  if(NOT TARGET ${headers})
+    add_library(${headers} OBJECT ${empty_main})
+    target_link_libraries(${headers} PRIVATE clusterd_options clusterd_sanitized fmt::fmt)
+    target_compile_options(${headers} PRIVATE ${optimization_${class}})
+    target_precompile_headers(${headers} PRIVATE ${common_headers})
+    if(class STREQUAL cold)
+      target_precompile_headers(${headers} PRIVATE ${system_headers})
+    endif()
+  endif()
+  target_link_libraries(${target} PRIVATE fmt::fmt)
+  target_compile_options(${target} PRIVATE ${optimization_${class}})
+  target_precompile_headers(${target} REUSE_FROM ${headers})
+endfunction()
+
 # clusterd_layer(NAME path [RECURSIVE] [HOT] [DEPENDS layer...] [LIBS target...] [EXCLUDE file...])
 #
 # Defines the static library `clusterd_NAME` from path/*.cc, or an interface library if the folder
-# has only headers. RECURSIVE includes subfolders. HOT marks code in which the simulator spends its
-# time, and which is therefore optimized even in a debug build.
+# has only headers. RECURSIVE includes subfolders. HOT marks hot code; see above.
 function(clusterd_layer name path)
   cmake_parse_arguments(PARSE_ARGV 2 arg "RECURSIVE;HOT" "" "DEPENDS;LIBS;EXCLUDE")
   set(glob GLOB)
@@ -24,7 +56,9 @@ function(clusterd_layer name path)
     target_link_libraries(clusterd_${name}
       PUBLIC clusterd_options ${arg_DEPENDS} PRIVATE clusterd_sanitized ${arg_LIBS})
     if(arg_HOT)
-      target_compile_options(clusterd_${name} PRIVATE $<$<CONFIG:Debug>:-O1>)
+      clusterd_compile_as(clusterd_${name} hot)
+    else()
+      clusterd_compile_as(clusterd_${name} cold)
     endif()
   else()
     add_library(clusterd_${name} INTERFACE)
@@ -48,6 +82,7 @@ function(clusterd_program name main)
   target_compile_definitions(${name} PRIVATE CLUSTERD_VERSION="${PROJECT_VERSION}")
   target_link_libraries(${name}
     PRIVATE clusterd_options clusterd_sanitized ${arg_DEPENDS} ${arg_LIBS})
+  clusterd_compile_as(${name} cold)
 endfunction()
 
 # clusterd_engine(module...)
@@ -56,9 +91,7 @@ endfunction()
 # With the lint tests, it also links each module into an empty program together with only the
 # modules before it. A call to a later module is then a link error.
 function(clusterd_engine)
-  set(empty ${CMAKE_BINARY_DIR}/generated/empty_main.cc)
-  file(CONFIGURE OUTPUT ${empty} CONTENT "int main() {}\n")
-  add_library(empty_main OBJECT EXCLUDE_FROM_ALL ${empty})
+  add_library(empty_main OBJECT EXCLUDE_FROM_ALL ${empty_main})
   set(earlier model)
   foreach(module ${ARGN})
     clusterd_layer(engine_${module} clusterd/engine/${module} HOT DEPENDS ${earlier})

@@ -10,10 +10,6 @@ function(clusterd_test_entries kind)
   foreach(file ${files})
     get_filename_component(stem ${file} NAME_WLE)
     file(RELATIVE_PATH name ${CMAKE_SOURCE_DIR}/tests/${kind} ${file})
-    # The tests of one folder are compiled together. Each file therefore has its own namespace.
-    get_filename_component(folder ${kind}/${name} DIRECTORY)
-    string(MAKE_C_IDENTIFIER ${folder} group)
-    set_source_files_properties(${file} PROPERTIES UNITY_GROUP ${group})
     string(REGEX REPLACE "(_test)?\\.cc$" "" name ${name})
     string(REPLACE "/" "." name ${name})
     add_test(NAME ${kind}.${name} COMMAND ${ARGN} "[#${stem}]")
@@ -40,9 +36,11 @@ function(clusterd_unit_tests)
   # Only this file depends on the checkout's path, so ccache can share all other objects.
   set_source_files_properties(${CMAKE_SOURCE_DIR}/tests/support/source_file.cc PROPERTIES
     COMPILE_DEFINITIONS CLUSTERD_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
-  set_target_properties(unit_tests PROPERTIES UNITY_BUILD_MODE GROUP)
-  target_precompile_headers(unit_tests PRIVATE [["tests/support/catch.h"]] <nlohmann/json.hpp>
-    <deque> <filesystem> <fstream> <mutex> <thread>)
+  # Many test files are compiled together, so each has its own namespace.
+  set_target_properties(unit_tests PROPERTIES UNITY_BUILD_BATCH_SIZE 20)
+  target_compile_options(unit_tests PRIVATE -O0)
+  target_precompile_headers(unit_tests PRIVATE
+    [["tests/support/catch.h"]] ${common_headers} ${system_headers})
   add_dependencies(unit_tests clusterd-ocf) # ocf_agents_test runs it
   add_dependencies(unit_tests clusterd-replicator) # the tests of replication run it
   clusterd_test_entries(unit ${run_file})
@@ -70,8 +68,8 @@ endfunction()
 
 function(clusterd_sim_tests)
   clusterd_program(replay_tests tests/replay/main.cc DEPENDS simlib)
-  add_test(NAME sim.seeds_sanitized COMMAND clusterd-sim --seed 1 --seeds 20 --check-replay)
-  set_tests_properties(sim.seeds_sanitized PROPERTIES LABELS sim TIMEOUT 600)
+  add_test(NAME sim.seeds_replayed COMMAND clusterd-sim --seed 1 --seeds 20 --check-replay)
+  set_tests_properties(sim.seeds_replayed PROPERTIES LABELS sim TIMEOUT 600)
   file(GLOB files CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/tests/scenario/cases/*.scn)
   foreach(file ${files})
     get_filename_component(name ${file} NAME_WLE)
@@ -99,11 +97,10 @@ function(clusterd_ctl_tests)
     PROPERTIES LABELS ctl TIMEOUT 300)
 endfunction()
 
-# Needs an optimized build. tests/bench/README.md describes the benchmarks.
-function(clusterd_speed_tests)
-  clusterd_program(placement_bench tests/bench/placement.cc ALONE DEPENDS engine notices)
-  clusterd_program(plan_file_bench tests/bench/plan_file.cc ALONE DEPENDS codec config engine)
-endfunction()
+# The benchmarks are built only on request. tests/bench/README.md describes them.
+clusterd_program(placement_bench tests/bench/placement.cc ALONE DEPENDS engine notices)
+clusterd_program(plan_file_bench tests/bench/plan_file.cc ALONE DEPENDS codec config engine)
+set_target_properties(placement_bench plan_file_bench PROPERTIES EXCLUDE_FROM_ALL ON)
 
 # Tests the web page in a real browser, with synthetic states that are large or rare.
 function(clusterd_web_tests)
@@ -225,6 +222,7 @@ function(clusterd_fuzz_tests)
     add_executable(fuzz_${name} ${file})
     target_link_libraries(fuzz_${name} PRIVATE fuzz_support)
     target_link_options(fuzz_${name} PRIVATE -fsanitize=fuzzer)
+    clusterd_compile_as(fuzz_${name} cold)
     add_dependencies(fuzz_targets fuzz_${name})
     file(STRINGS ${file} runs REGEX "^// runs: [0-9]+$" LIMIT_COUNT 1)
     string(REGEX REPLACE "[^0-9]" "" runs "${runs}")
@@ -249,6 +247,6 @@ if(CLUSTERD_COVERAGE)
     target_compile_options(${target} PRIVATE
       --coverage -fprofile-filter-files=clusterd/engine/ -O1 -fno-early-inlining -fno-exceptions)
     target_link_options(${target} INTERFACE --coverage)
+    set_target_properties(${target} PROPERTIES DISABLE_PRECOMPILE_HEADERS ON)
   endforeach()
-  target_compile_options(unit_tests PRIVATE -O0)
 endif()
