@@ -60,8 +60,10 @@ struct DiskStatus {
   DiskLock lock = DiskLock::none;
   Duration lease{0};  // how long the lock would delay the next writer, from the host's failure
   std::optional<RbdClient> client{};
-  std::string problem{};  // why the client is unidentified; empty while that may be temporary
-  bool local = false;     // a file on a local file system, so libvirt refuses a live migration
+  // Why the client is unidentified; empty while that may be temporary. With any other `lock`, why
+  // hung I/O cannot be detected.
+  std::string problem{};
+  bool local = false;  // a file on a local file system, so libvirt refuses a live migration
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {

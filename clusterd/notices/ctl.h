@@ -89,6 +89,10 @@ CLUSTERD_NOTICE(doctor_hook_installed, (),
 CLUSTERD_NOTICE(doctor_hook_missing, (path),
                 "The libvirt hook {path} is missing, so this node starts no VMs. Reinstall the "
                 "clusterd package");
+CLUSTERD_NOTICE(doctor_hook_not_called, (problem), "This node starts no VMs: {problem}");
+CLUSTERD_NOTICE(doctor_hook_unchecked, (error),
+                "The libvirt hook is installed, but was not tested, which needs root and virsh"
+                "{error:?: %}");
 CLUSTERD_NOTICE(doctor_pacemaker_enabled, (),
                 "Pacemaker will start when this host boots, and could then start a second copy of "
                 "a VM. Run `systemctl mask pacemaker`");

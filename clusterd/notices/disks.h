@@ -24,6 +24,9 @@ CLUSTERD_NOTICE(rbd_lock_released, (vm, node, clients),
                 "{vm}, and removed its lock");
 
 // Alarms.
+CLUSTERD_NOTICE(hung_io_undetectable, (vm, disk, error),
+                "Hung I/O on the disk {disk} of {vm} cannot be detected: {error}. Upgrade "
+                "clusterd, or set `detect_hung_io: false` in clusterd.yaml");
 CLUSTERD_NOTICE(rbd_release_failed, (vm, error),
                 "The RBD lock of the previous QEMU process of {vm} was not removed: {error}. Check "
                 "that the guest can write");
