@@ -65,6 +65,7 @@ AgentFailure::Kind agent_failure_kind(int code, const std::string& message) {
   using Kind = AgentFailure::Kind;
   if (code == VIR_ERR_AGENT_UNRESPONSIVE || code == VIR_ERR_AGENT_UNSYNCED)
     return Kind::unresponsive;
+  if (code == kAgentCommandTimeout) return Kind::unresponsive;
   if (contains(message, "agent is not configured")) return Kind::unresponsive;
   if (contains(message, "in frozen state")) return Kind::frozen;
   if (contains(message, "unable to execute QEMU agent command")) return Kind::rejected;

@@ -15,7 +15,7 @@ constexpr std::chrono::milliseconds kMaxRetryPause{1000};
 // A missing domain and an unresponsive agent are regular results, and do not count as errors.
 bool is_expected_error(int code) {
   return code == VIR_ERR_NO_DOMAIN || code == VIR_ERR_AGENT_UNRESPONSIVE ||
-         code == VIR_ERR_AGENT_UNSYNCED;
+         code == VIR_ERR_AGENT_UNSYNCED || code == kAgentCommandTimeout;
 }
 
 }  // namespace

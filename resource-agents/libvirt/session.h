@@ -29,6 +29,9 @@ namespace clusterd::libvirt {
 
 using Clock = std::chrono::steady_clock;
 
+// VIR_ERR_AGENT_COMMAND_TIMEOUT. A daemon since libvirt 11.2 sends it whichever headers we have.
+inline constexpr int kAgentCommandTimeout = 112;
+
 // Counts the calls of each libvirt function and reports them for the metrics. Thread-safe.
 class CallCounter {
  public:

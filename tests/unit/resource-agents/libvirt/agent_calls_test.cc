@@ -17,6 +17,7 @@ TEST_CASE("agent calls: an agent is unresponsive only if the guest is at fault")
         Kind::unresponsive);
   CHECK(agent_failure_kind(VIR_ERR_AGENT_UNSYNCED, "guest agent replied with wrong id") ==
         Kind::unresponsive);
+  CHECK(agent_failure_kind(112, "guest agent command timed out") == Kind::unresponsive);  // 11.2
   CHECK(agent_failure_kind(VIR_ERR_ARGUMENT_UNSUPPORTED,
                            "argument unsupported: QEMU guest agent is not configured") ==
         Kind::unresponsive);
