@@ -107,7 +107,12 @@ Status add_anchored_bitmap(const Monitor& monitor, const BlockNode& node, const 
       {"transaction",
        json{{"actions", json::array({add(bitmap, false), add(anchor, true), merge})}}}};
   for (const auto& [command, arguments] : commands) {
-    if (const auto done = monitor.run(command, arguments); !done) return done.error();
+    if (command == "human-monitor-command") {
+      // If QEMU lacks the command, the anchor stays empty and the next capture reads everything.
+      if (const auto sent = monitor.attempt(command, arguments); !sent) return sent.error();
+    } else if (const auto done = monitor.run(command, arguments); !done) {
+      return done.error();
+    }
   }
   return ok_status();
 }

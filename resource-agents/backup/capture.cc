@@ -217,7 +217,7 @@ Status close_detached_images(const Monitor& monitor, const std::string& xml,
   for (const auto& [target, chain] : image_indexes(xml)) in_use.insert(chain.begin(), chain.end());
   for (const std::string& index : record.images) {
     if (in_use.contains(index)) continue;
-    for (const char* layer : {"-format", "-slice-sto", "-storage"}) {
+    for (const char* layer : kNodeLayers) {
       const auto closed =
           monitor.attempt("blockdev-del", {{"node-name", "libvirt-" + index + layer}});
       if (!closed) return closed.error();
@@ -287,7 +287,7 @@ Status Capture::inspect() {
   for (const std::string& target : request_.targets) {
     const auto node = live.value().nodes.find(target);
     if (node == live.value().nodes.end()) {
-      return Error{"QEMU has no block node for the disk " + target};
+      return Error{"QEMU has no block nodes with known names for the disk " + target};
     }
     const std::vector<std::string>& chain = indexes.at(target);
     record_.images.insert(record_.images.end(), chain.begin(), chain.end());

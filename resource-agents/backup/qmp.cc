@@ -2,6 +2,8 @@
 
 #include <libvirt/libvirt-qemu.h>
 
+#include <algorithm>
+
 namespace clusterd::backup {
 namespace {
 
@@ -30,12 +32,15 @@ BlockNode read_block_node(const nlohmann::json& described) {
 }  // namespace
 
 const BlockNode* node_of_source(const BlockNodes& nodes, const std::string& index) {
-  // Since libvirt 10, a raw disk has no format node.
-  for (const char* layer : {"-format", "-storage"}) {
-    const auto found = nodes.find("libvirt-" + index + layer);
-    if (found != nodes.end()) return &found->second;
+  const std::string stem = "libvirt-" + index;
+  const BlockNode* top = nullptr;
+  std::ptrdiff_t known = 0;
+  for (const char* layer : kNodeLayers) {
+    const auto found = nodes.find(stem + layer);
+    if (found != nodes.end() && known++ == 0) top = &found->second;
   }
-  return nullptr;
+  const auto is_layer = [&](const auto& node) { return node.first.starts_with(stem + "-"); };
+  return std::count_if(nodes.begin(), nodes.end(), is_layer) == known ? top : nullptr;
 }
 
 Result<nlohmann::json> Monitor::exchange(const std::string& command,

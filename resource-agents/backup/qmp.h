@@ -1,6 +1,7 @@
 // Sends commands to QEMU's monitor through libvirt, which then marks the domain as tainted.
 #pragma once
 
+#include <array>
 #include <cstdint>
 #include <map>
 #include <nlohmann/json.hpp>
@@ -27,7 +28,12 @@ struct BlockNode {
 };
 using BlockNodes = std::map<std::string, BlockNode>;  // by name
 
-// Returns the node of the source that has this `index` in libvirt's XML, or null.
+// How the names of the nodes of one image end, from the top. Only the last node always exists:
+// since libvirt 10, a raw image has no format node.
+inline constexpr std::array kNodeLayers{"-format", "-slice-sto", "-storage"};
+
+// Returns the top node of the source that has this `index` in libvirt's XML. Returns null if there
+// is none, or if the source has an unknown layer, below which the data may not be the guest's.
 [[nodiscard]] const BlockNode* node_of_source(const BlockNodes& nodes, const std::string& index);
 
 class Monitor {

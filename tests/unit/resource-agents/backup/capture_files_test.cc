@@ -11,6 +11,7 @@
 #include "resource-agents/backup/capture_record.h"
 #include "resource-agents/backup/disk_image.h"
 #include "resource-agents/backup/job_directory.h"
+#include "resource-agents/backup/qmp.h"
 #include "resource-agents/backup/scratch_file.h"
 #include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
@@ -38,6 +39,17 @@ struct Bench {
   BackupOptions options;
   JobContext context{options, session, folder.path, -1, [] { return false; }};
 };
+
+TEST_CASE("block nodes: a capture reads the top layer of an image, and no unknown layer") {
+  BlockNodes nodes{{"libvirt-10-format", {}}};
+  CHECK(node_of_source(nodes, "1") == nullptr);
+  for (const char* name : {"libvirt-1-storage", "libvirt-1-slice-sto", "libvirt-1-format"}) {
+    const BlockNode* added = &nodes[name];
+    CHECK(node_of_source(nodes, "1") == added);
+  }
+  nodes["libvirt-1-crypt"] = {};
+  CHECK(node_of_source(nodes, "1") == nullptr);
+}
 
 TEST_CASE("a scratch file keeps its reserve allocated ahead of QEMU's writes") {
   const test::TemporaryFolder folder;
