@@ -2,6 +2,7 @@
 
 #include <fmt/core.h>
 #include <gnutls/gnutls.h>
+#include <unistd.h>
 
 #include <array>
 #include <cstring>
@@ -10,6 +11,8 @@
 
 namespace clusterd::libvirt {
 namespace {
+
+constexpr const char* kSystemTokenFile = "/run/libvirt/common/system.token";
 
 struct FreeSecret {
   void operator()(virSecretPtr secret) const { virSecretFree(secret); }
@@ -25,7 +28,59 @@ Result<std::string> base64_of(unsigned char* bytes, std::size_t size) {
   return text;
 }
 
+std::string secret_uuid(virSecretPtr secret) {
+  std::array<char, VIR_UUID_STRING_BUFLEN> uuid{};
+  virSecretGetUUIDString(secret, uuid.data());
+  return uuid.data();
+}
+
+Result<std::optional<std::string>> secret_value(virSecretPtr secret) {
+  std::size_t size = 0;
+  unsigned char* value = virSecretGetValue(secret, &size, 0);
+  if (value == nullptr) {
+    if (last_error_code() == VIR_ERR_NO_SECRET) return std::optional<std::string>();
+    return last_error("cannot read the value");
+  }
+  Result<std::string> text = base64_of(value, size);
+  ::explicit_bzero(value, size);
+  std::free(value);  // NOLINT: libvirt allocates with malloc
+  if (!text) return text.error();
+  return std::optional(std::move(text).value());
+}
+
+// The call replaces the whole identity, and libvirt's polkit driver needs the user and the process.
+Status present_system_token(virConnectPtr connection) {
+  std::string token;
+  if (!(std::ifstream(kSystemTokenFile) >> token)) {
+    return Error{fmt::format("a private secret needs {}, which is unreadable", kSystemTokenFile)};
+  }
+  virTypedParameter identity[] = {
+      {"system.token", VIR_TYPED_PARAM_STRING, {.s = token.data()}},
+      {VIR_CONNECT_IDENTITY_UNIX_USER_ID, VIR_TYPED_PARAM_ULLONG, {.ul = ::geteuid()}},
+      {VIR_CONNECT_IDENTITY_PROCESS_ID, VIR_TYPED_PARAM_LLONG, {.l = ::getpid()}},
+      {VIR_CONNECT_IDENTITY_PROCESS_TIME, VIR_TYPED_PARAM_ULLONG, {.ul = 0}}};
+  const auto count = static_cast<int>(std::size(identity));
+  const int set = virConnectSetIdentity(connection, identity, count, 0);
+  ::explicit_bzero(token.data(), token.size());
+  return set == 0 ? ok_status() : last_error("libvirt rejects the identity for private secrets");
+}
+
 }  // namespace
+
+// The connection is new, so that no other call has this identity, and because a modular daemon
+// passes an identity on to virtsecretd only with the first call that concerns a secret.
+Result<std::optional<std::string>> read_private_secret(virSecretPtr secret) {
+  const Text uri(virConnectGetURI(virSecretGetConnect(secret)));
+  if (!uri) return last_error("cannot read the URI of libvirt");
+  CallCounter uncounted;
+  const auto opened = open_connection(uri.get(), uncounted);
+  if (!opened) return opened.error();
+  if (const Status set = present_system_token(opened.value().get()); !set) return set.error();
+  const std::unique_ptr<virSecret, FreeSecret> readable(
+      virSecretLookupByUUIDString(opened.value().get(), secret_uuid(secret).c_str()));
+  if (!readable) return last_error("cannot find the secret again");
+  return secret_value(readable.get());
+}
 
 Result<std::string> read_secret(Session& session, const std::string& uuid, virSecretUsageType type,
                                 const std::string& usage, const std::string& directory) {
@@ -37,21 +92,17 @@ Result<std::string> read_secret(Session& session, const std::string& uuid, virSe
     });
   }));
   if (!secret) return last_error("cannot find the secret " + uuid + usage);
-  std::size_t size = 0;
   session.count("virSecretGetValue");
-  if (unsigned char* value = virSecretGetValue(secret.get(), &size, 0)) {
-    Result<std::string> key = base64_of(value, size);
-    ::explicit_bzero(value, size);
-    std::free(value);  // NOLINT: libvirt allocates with malloc
-    return key;
+  auto value = secret_value(secret.get());
+  if (!value && last_error_code() == VIR_ERR_INVALID_SECRET) {
+    // The secret is private. It has no such file if it is ephemeral or encrypted.
+    const std::string file = fmt::format("{}/{}.base64", directory, secret_uuid(secret.get()));
+    if (std::string key; std::ifstream(file) >> key) return key;
+    value = read_private_secret(secret.get());
   }
-  // libvirt does not return a private secret, even to root.
-  const Error refused = last_error("cannot read the secret " + uuid + usage);
-  std::array<char, VIR_UUID_STRING_BUFLEN> name{};
-  virSecretGetUUIDString(secret.get(), name.data());
-  std::string key;
-  if (std::ifstream(fmt::format("{}/{}.base64", directory, name.data())) >> key) return key;
-  return refused;
+  if (!value) return value.error().in("secret " + uuid + usage);
+  if (!value.value()) return Error{"the secret " + uuid + usage + " has no value"};
+  return *std::move(value).value();
 }
 
 }  // namespace clusterd::libvirt

@@ -15,6 +15,7 @@
 #include <utility>
 
 #include "resource-agents/libvirt/pool_volumes.h"
+#include "resource-agents/libvirt/secrets.h"
 #include "resource-agents/libvirt/session.h"
 #include "resource-agents/readiness/host_checks.h"
 
@@ -50,21 +51,13 @@ ResourceResult activity_result(int active) {
   return {active == 0 ? CheckCause::inactive : CheckCause::none};
 }
 
-// The API does not reveal whether a private secret has a value. libvirt stores the definition of a
-// persistent secret as UUID.xml, and its value in another file with the same stem.
 ResourceResult check_private_secret(virSecret* secret) {
-  std::array<char, VIR_UUID_STRING_BUFLEN> uuid{};
-  if (virSecretGetUUIDString(secret, uuid.data()) != 0) return libvirt_failure();
-  bool persistent = false;
-  std::error_code error;
-  for (std::filesystem::directory_iterator file("/etc/libvirt/secrets", error), end;
-       !error && file != end; file.increment(error)) {
-    if (file->path().stem() != uuid.data()) continue;
-    if (file->path().extension() != ".xml") return {};
-    persistent = true;
-  }
-  if (persistent && !error) return {CheckCause::missing, "it has no value"};
-  return {CheckCause::undetermined, "libvirt does not reveal whether it has a value"};
+  auto read = libvirt::read_private_secret(secret);
+  if (!read) return {CheckCause::undetermined, read.error().message};
+  auto value = std::move(read).value();
+  if (!value) return {CheckCause::missing, "it has no value"};
+  explicit_bzero(value->data(), value->size());
+  return {};
 }
 
 ResourceResult check_secret(virConnect* libvirt, const Need& need) {

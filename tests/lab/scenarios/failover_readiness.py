@@ -120,7 +120,8 @@ def check_libvirt_objects(scenario):
     node = cluster.node("n3")
     for name in ("n2", "n3"):
         cluster.node(name).run(["virsh", "secret-define", "/dev/stdin"],
-                               stdin_text=f"<secret private='yes'><uuid>{SECRET}</uuid></secret>")
+                               stdin_text="<secret private='yes' ephemeral='yes'>"  # has no file
+                                          f"<uuid>{SECRET}</uuid></secret>")
     node.run(["virsh", "secret-set-value", SECRET, "--file", "/dev/stdin", "--plain"],
              stdin_text="for the lab")
     node.run(["virsh", "net-define", "/dev/stdin"],
