@@ -45,7 +45,7 @@ class DomainReader {
       read_vcpus(root);
       facts_.virt_type = sanitize_text(root.attribute("type").value(), limits::kName);
       facts_.firmware_state =
-          root.select_node("os[@firmware='efi' or nvram or loader/@type='pflash']") ||
+          root.select_node("os[@firmware='efi' or nvram or varstore or loader/@type='pflash']") ||
           emulated_tpm(root);
       read_machine(root);
       read_cpu(root.child("cpu"));

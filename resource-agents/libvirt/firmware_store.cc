@@ -7,6 +7,7 @@
 #include <pugixml.hpp>
 #include <random>
 #include <set>
+#include <sstream>
 #include <string_view>
 
 #include "clusterd/base/text.h"
@@ -67,16 +68,50 @@ bool has_nvram_file(const pugi::xml_node& os) {
          (is(loader.attribute("type"), "pflash") && is(loader.attribute("readonly"), "yes"));
 }
 
+// Returns the format of the UEFI variables that the XML demands; empty if libvirt chooses it.
+std::string declared_variables_format(const pugi::xml_node& os) {
+  if (os.child("varstore")) return "json";  // since libvirt 12.1
+  for (const auto& format :
+       {os.child("nvram").attribute("format"), os.child("nvram").attribute("templateFormat"),
+        os.child("loader").attribute("format")}) {
+    if (format) return format.value();
+  }
+  return "";
+}
+
+std::string variables_format_of(const std::string& path) {
+  return path.ends_with(".json") ? "json" : path.ends_with(".qcow2") ? "qcow2" : "raw";
+}
+
+std::string explicit_variables(const pugi::xml_node& os) {
+  const auto varstore = os.child("varstore");
+  return varstore ? varstore.attribute("path").value() : explicit_nvram(os.child("nvram"));
+}
+
+// Returns the file of the UEFI variables, or an empty text. libvirt names it after the format of
+// the firmware that it selects, which only the XML or the name in `captured` can show.
+std::string variables_path(const std::filesystem::path& nvram_dir, const std::string& name,
+                           const pugi::xml_node& os, const FirmwareFiles& captured) {
+  if (!os.child("varstore") && !has_nvram_file(os)) return "";
+  if (std::string path = explicit_variables(os); !path.empty()) return path;
+  const auto file = captured.find(FirmwareKind::uefi);
+  const std::string last = file == captured.end() ? "" : file->second.path;
+  std::string format = declared_variables_format(os);
+  if (format.empty()) format = variables_format_of(last);
+  if (format == "json") return nvram_dir.parent_path() / "varstore" / (name + ".json");
+  const char* extension = format == "qcow2" ? ".qcow2" : last.ends_with(".raw") ? ".raw" : ".fd";
+  return nvram_dir / (name + "_VARS" + extension);
+}
+
 }  // namespace
 
 FirmwarePaths FirmwareStore::paths(VmId vm, const std::string& name, const std::string& xml) const {
   FirmwarePaths paths;
   pugi::xml_document document;
   if (!document.load_buffer(xml.data(), xml.size())) return paths;
-  if (const auto os = document.child("domain").child("os"); has_nvram_file(os)) {
-    const std::string path = explicit_nvram(os.child("nvram"));
-    paths[FirmwareKind::uefi] = path.empty() ? options_.nvram_dir + "/" + name + "_VARS.fd" : path;
-  }
+  const auto os = document.child("domain").child("os");
+  const std::string variables = variables_path(options_.nvram_dir, name, os, {});
+  if (!variables.empty()) paths[FirmwareKind::uefi] = variables;
   const auto backend = domain::emulated_tpm(document.child("domain"));
   if (!backend) return paths;
   const bool old = std::string_view(backend.attribute("version").value()) == "1.2";
@@ -134,22 +169,56 @@ Status FirmwareStore::restore(VmId vm, const std::string& name, const std::strin
   if (Status restored = restore_tpm_state(options_.swtpm_dir, vm.uuid); !restored) return restored;
   pugi::xml_document document;
   document.load_buffer(xml.data(), xml.size());  // paths() returns nothing for invalid XML
-  const auto nvram = document.child("domain").child("os").child("nvram");
+  const auto os = document.child("domain").child("os");
+  const auto nvram = os.child("nvram");
   for (const auto& [kind, declared] : paths(vm, name, xml)) {
     const auto file = files.find(kind);
     if (file == files.end()) continue;
     const bool uefi = kind == FirmwareKind::uefi;
-    std::filesystem::path path = declared;
-    // Newer versions of libvirt name the file after the format of the firmware that they select.
-    if (uefi && explicit_nvram(nvram).empty() && file->second.path.ends_with(".qcow2")) {
-      path.replace_extension(".qcow2");
-    }
+    const std::string path = uefi ? variables_path(options_.nvram_dir, name, os, files) : declared;
     const Status restored =
         restore_file(vm, kind, path, uefi ? nvram.attribute("template").value() : "", file->second);
     if (!restored)
       return restored.error().in(fmt::format("cannot restore the {}", firmware_name(kind)));
   }
   return ok_status();
+}
+
+Result<std::string> FirmwareStore::select_variables(const std::string& name, const std::string& xml,
+                                                    const FirmwareFiles& files) const {
+  pugi::xml_document document;
+  document.load_buffer(xml.data(), xml.size());
+  auto os = document.child("domain").child("os");
+  const std::string path = variables_path(options_.nvram_dir, name, os, files);
+  if (path.empty() || !explicit_variables(os).empty()) return xml;
+  const auto local = read_stable(path);
+  if (!local) return local.error();
+  if (!local.value()) return xml;
+  // The content must never choose the format: a guest could forge a header that names a host file.
+  const std::string format = variables_format_of(path);
+  const std::string& bytes = local.value()->bytes;
+  const char* found = bytes.starts_with("QFI\xfb") ? "qcow2"
+                      : bytes.starts_with('{')     ? "json"
+                                                   : "raw";
+  if (format != found) {
+    return Error{fmt::format(
+        "the UEFI variables in {} have the format {}; declare the file with <nvram format=...>, or "
+        "with <varstore> for json",
+        path, found)};
+  }
+  const char* const kind = format == "json" ? "varstore" : "nvram";
+  auto element = os.child(kind) ? os.child(kind) : os.append_child(kind);
+  element.remove_children();
+  for (const char* attribute : {"type", "format", "path"}) element.remove_attribute(attribute);
+  if (format == "json") {
+    element.append_attribute("path") = path.c_str();
+  } else {
+    element.append_attribute("format") = format.c_str();
+    element.text() = path.c_str();
+  }
+  std::ostringstream text;
+  document.save(text, "", pugi::format_raw);
+  return text.str();
 }
 
 Status FirmwareStore::restore_file(VmId vm, FirmwareKind kind, const std::string& path,

@@ -42,6 +42,13 @@ class FirmwareStore {
   [[nodiscard]] Status restore(VmId vm, const std::string& name, const std::string& xml,
                                const FirmwareFiles& files);
 
+  // Returns `xml` with the path and the format of the UEFI variables that restore() or a backup has
+  // left on this node. libvirt might otherwise select another format, and create new variables.
+  // Changes no explicit path. Fails if the file is unreadable or does not have that format.
+  [[nodiscard]] Result<std::string> select_variables(const std::string& name,
+                                                     const std::string& xml,
+                                                     const FirmwareFiles& files) const;
+
   // Saves the local files that an incoming migration is about to overwrite.
   [[nodiscard]] Status save_displaced(VmId vm, const FirmwareFiles& files);
 

@@ -167,9 +167,12 @@ VmOperationEnded perform_start(Session& session, const OperationContext& context
     return resolve_failed_start(session, context, request, StartError::invalid_definition,
                                 xml.error().message);
   }
-  if (const Status restored = restore_firmware(session, context, request, xml.value()); !restored) {
+  const Status restored = restore_firmware(session, context, request, xml.value());
+  xml = restored ? context.firmware.select_variables(request.name, xml.value(), request.firmware)
+                 : restored.error();
+  if (!xml) {
     return resolve_failed_start(session, context, request, StartError::firmware_state,
-                                restored.error().message);
+                                xml.error().message);
   }
   list_volumes_of(session.connection(), xml.value());
   // If the deadline has passed, the operation has been revoked and this fails.

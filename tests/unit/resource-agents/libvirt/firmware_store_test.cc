@@ -78,6 +78,32 @@ struct TwoHosts {
 
 }  // namespace
 
+TEST_CASE("firmware store: a VM starts with its variables whichever name libvirt has chosen") {
+  const auto [file, content, attribute] = GENERATE(table<std::string, std::string, std::string>({
+      {"/nvram/web_VARS.fd", "vars", "<nvram format=\"raw\">"},
+      {"/nvram/web_VARS.raw", "vars", "<nvram format=\"raw\">"},
+      {"/nvram/web_VARS.qcow2", "QFI\xfb", "<nvram format=\"qcow2\">"},
+      {"/varstore/web.json", "{}", "<varstore path=\""},
+  }));
+  Host a;
+  Host b;
+  fs::create_directory(b.path + "/varstore");
+  put(a.path + file, content);
+  const std::string live = attribute + a.path + file + (content == "{}" ? "\"/>" : "</nvram>");
+  const FirmwareFiles files = a.capture(with_nvram(live)).files;
+  CHECK(b.store.select_variables("web", kXml, {}).value() == kXml);
+  REQUIRE(b.restore(files).ok());
+  CHECK(get(b.path + file) == content);
+  const std::string started = b.store.select_variables("web", kXml, files).value();
+  CHECK(started.find(attribute + b.path + file) != std::string::npos);
+}
+
+TEST_CASE("firmware store: a qcow2 header does not change the format of raw variables") {
+  Host host;
+  put(host.vars, "QFI\xfb");
+  CHECK_FALSE(host.store.select_variables("web", kXml, {}).ok());
+}
+
 TEST_CASE_METHOD(TwoHosts, "firmware store: the files arrive, encrypted and private") {
   const FirmwareFiles files = a.run("one");
   CHECK(a.capture().files == files);
