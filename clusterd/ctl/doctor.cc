@@ -16,6 +16,9 @@
 #include "clusterd/adapters/host/pacemaker.h"
 #include "clusterd/adapters/host/sleep.h"
 #include "clusterd/adapters/host/systemd_units.h"
+#include "clusterd/adapters/process/memory_file.h"
+#include "clusterd/adapters/process/tool.h"
+#include "clusterd/base/text.h"
 #include "clusterd/codec/json_notice.h"
 #include "clusterd/config/node_settings.h"
 #include "clusterd/ctl/backup.h"
@@ -37,12 +40,12 @@
 #include "clusterd/notices/status.h"
 #include "resource-agents/backup/protocol/from_model.h"
 #include "resource-agents/backup/protocol/mover_process.h"
+#include "resource-agents/libvirt/hook_probe.h"
 #include "resource-agents/site/channel/channel.h"
 
 namespace clusterd::ctl {
 namespace {
 
-constexpr const char* kLibvirtHook = "/etc/libvirt/hooks/qemu.d/clusterd";
 constexpr const char* kNodeSettingsFile = "/etc/clusterd/clusterd.yaml";
 
 enum class CheckResult : std::uint8_t { ok, warning, problem };
@@ -128,17 +131,41 @@ bool has_permission_bit(const char* path, mode_t bits) {
   return ::stat(path, &info) == 0 && (info.st_mode & bits) != 0;
 }
 
+void examine_hook(Checks& checks) {
+  if (::access(libvirt::kHookPath, X_OK) != 0) {
+    return checks.add("host", CheckResult::problem,
+                      notice::doctor_hook_missing(libvirt::kHookPath));
+  }
+  if (::geteuid() != 0) {
+    return checks.add("host", CheckResult::warning, notice::doctor_hook_unchecked(""));
+  }
+  std::optional<Error> untested;
+  const Status called = libvirt::probe_hook(libvirt::Prober::doctor, [&](const std::string& xml) {
+    if (untested) return std::string();
+    const Descriptor file = file_in_memory(xml);
+    const auto virsh = run_tool({"virsh", "--connect", "qemu:///system", "create", "--autodestroy",
+                                 fmt::format("/proc/{}/fd/{}", ::getpid(), file.get())},
+                                Duration(15'000), ToolStderr::captured);
+    if (!virsh) untested = virsh.error();
+    return virsh ? last_lines(virsh.value().output, 4096) : std::string();
+  });
+  if (called) {
+    checks.add("host", CheckResult::ok, notice::doctor_hook_installed());
+  } else if (untested) {
+    checks.add("host", CheckResult::warning, notice::doctor_hook_unchecked(untested->message));
+  } else {
+    checks.add("host", CheckResult::problem,
+               notice::doctor_hook_not_called(called.error().message));
+  }
+}
+
 void examine_host(Checks& checks) {
   if (is_pacemaker_running()) {
     checks.add("host", CheckResult::problem, notice::alarm_pacemaker_running());
   } else if (unit_starts_at_boot("pacemaker.service")) {
     checks.add("host", CheckResult::warning, notice::doctor_pacemaker_enabled());
   }
-  if (::access(kLibvirtHook, X_OK) == 0) {
-    checks.add("host", CheckResult::ok, notice::doctor_hook_installed());
-  } else {
-    checks.add("host", CheckResult::problem, notice::doctor_hook_missing(kLibvirtHook));
-  }
+  examine_hook(checks);
   if (may_sleep()) {
     checks.add("host", CheckResult::problem, notice::doctor_suspend_enabled());
   } else {

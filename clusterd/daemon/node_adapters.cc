@@ -14,6 +14,7 @@
 #include "clusterd/daemon/calendar_watch.h"
 #include "clusterd/daemon/stopwatch.h"
 #include "resource-agents/backup/protocol/mover_process.h"
+#include "resource-agents/libvirt/hook_probe.h"
 
 namespace clusterd {
 namespace {
@@ -93,7 +94,7 @@ LibvirtOptions NodeAdapters::libvirt_options(bool may_sleep) {
   options.state_dir = settings_.state_dir;
   options.diagnostics_size = settings_.diagnostics_size;
   options.firmware = firmware_options();
-  options.hook = "/etc/libvirt/hooks/qemu.d/clusterd";
+  options.hook = libvirt::kHookPath;
   options.log = [this](const std::string& line) {
     loop_.post([this, line] { hooks_.log(LogLevel::info, line); });
   };

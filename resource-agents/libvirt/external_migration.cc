@@ -25,7 +25,10 @@ Result<bool> migrates_externally(const std::string& name, const std::string& dir
     return std::string_view(status.attribute("state").value()) == "paused" &&
            std::string_view(status.attribute("reason").value()) == "migration";
   }
-  if (kind != "migration out") return false;
+  for (const char* local : {"migration in", "save", "dump", "snapshot", "start", "backup"}) {
+    if (kind == local) return false;
+  }
+  if (kind != "migration out") return true;  // a job of a later libvirt may move the guest too
   return (job.attribute("flags").as_uint() & ~kOptionalMigrationFlags) != kOwnMigrationFlags;
 }
 

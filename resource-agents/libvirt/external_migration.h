@@ -23,8 +23,9 @@ inline constexpr unsigned kOptionalMigrationFlags = VIR_MIGRATE_AUTO_CONVERGE | 
 
 // Returns true if the domain `name` has an outgoing migration job with other flags than those of
 // clusterd, or is paused for a migration and has no job: libvirt leaves the source in that state if
-// the client disconnects before the confirmation, and the destination may be running. Returns false
-// otherwise, also if the domain is not active. Fails if the status file cannot be read.
+// the client disconnects before the confirmation, and the destination may be running. A job of an
+// unknown kind counts too. Returns false otherwise, also if the domain is not active. Fails if the
+// status file cannot be read.
 [[nodiscard]] Result<bool> migrates_externally(const std::string& name,
                                                const std::string& directory = kStatusDirectory);
 

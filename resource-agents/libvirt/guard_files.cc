@@ -266,4 +266,16 @@ Result<std::set<VmId>> RevertPermits::all() const {
   return vms_in(directory_);
 }
 
+Status UnknownStatusRecord::set() const {
+  return add_file(directory_, kName);
+}
+
+Status UnknownStatusRecord::clear() const {
+  return remove_file(path());
+}
+
+bool UnknownStatusRecord::is_set() const {
+  return !is_missing(path());
+}
+
 }  // namespace clusterd::libvirt

@@ -131,4 +131,20 @@ class RevertPermits {
   std::string directory_;
 };
 
+// `<run_dir>/hook/unknown-status` exists if the hook has not recognized a status file of libvirt.
+class UnknownStatusRecord {
+ public:
+  explicit UnknownStatusRecord(const std::string& run_dir) : directory_(run_dir + "/hook") {}
+
+  // These two fail on an I/O error.
+  [[nodiscard]] Status set() const;
+  [[nodiscard]] Status clear() const;
+  [[nodiscard]] bool is_set() const;
+  [[nodiscard]] std::string path() const { return directory_ + "/" + kName; }
+
+ private:
+  static constexpr const char* kName = "unknown-status";
+  std::string directory_;
+};
+
 }  // namespace clusterd::libvirt

@@ -41,6 +41,8 @@ void LibvirtHypervisor::Core::check_connections(Clock::time_point due) {
       if (!ticket.claim()) return;
       if (!opened) return fail(opened.error().message);
       core->set_refusal(std::nullopt);
+      // The engine responds to a changed definition with a listing, which checks the hook.
+      if (core->hook.is_due()) core->outbox.post(DomainChanged{VmId{}, StopCause::none, true});
       core->check_connections(Clock::now() + kConnectionCheckInterval);
     };
     core->pool.submit({WorkKind::connection_check, std::nullopt, deadline, run,

@@ -11,6 +11,7 @@
 #include "resource-agents/libvirt/event_connection.h"
 #include "resource-agents/libvirt/firmware_watch.h"
 #include "resource-agents/libvirt/guard_files.h"
+#include "resource-agents/libvirt/hook_check.h"
 #include "resource-agents/libvirt/libvirt_hypervisor.h"
 #include "resource-agents/libvirt/observe.h"
 #include "resource-agents/libvirt/observe_devices.h"
@@ -37,6 +38,7 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
         calls(options.called, options.returned),
         grants(options.run_dir),
         protection(options.state_dir),
+        hook(options.hook, options.uri, options.run_dir),
         diagnostics(options.state_dir, options.diagnostics_size),
         firmware(options.firmware, options.state_dir, [this](const auto& line) { log(line); }),
         firmware_watch(firmware, outbox),
@@ -53,7 +55,8 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
   // HypervisorConnection. It is `up` only while both are good.
   void set_event_connection(const HypervisorConnection& state);
   void set_refusal(const std::optional<std::string>& cause);
-  // Checks from `due` on, at intervals, that libvirt accepts a new connection.
+  // Checks from `due` on, at intervals, that libvirt accepts a new connection, and requests a
+  // listing if the hook has to be checked again.
   void check_connections(Clock::time_point due);
   void log(const std::string& line) {
     const std::lock_guard lock(log_mutex);
@@ -132,6 +135,7 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
   libvirt::CallCounter calls;
   libvirt::Grants grants;
   libvirt::Protection protection;
+  libvirt::HookCheck hook;
   libvirt::DiagnosticsStore diagnostics;
   std::atomic<bool> dumping{false};  // a memory dump is in progress
   libvirt::StopWaiter stops;

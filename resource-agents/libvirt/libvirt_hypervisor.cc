@@ -7,6 +7,7 @@
 #include <mutex>
 #include <utility>
 
+#include "clusterd/base/text.h"
 #include "clusterd/domain/running_devices.h"
 #include "resource-agents/libvirt/diagnostics.h"
 #include "resource-agents/libvirt/domain_xml.h"
@@ -40,6 +41,7 @@ void LibvirtHypervisor::Core::connect() {
   loop = std::make_unique<libvirt::EventLoop>();
   libvirt::EventHandlers handlers;
   handlers.up = [this] {
+    hook.on_reconnect();
     stops.all_may_have_changed();
     set_event_connection({true, ""});
   };
@@ -261,9 +263,12 @@ void LibvirtHypervisor::Core::run_listing(Session& session, Ticket& ticket,
   Status ready = protection.write();
   if (ready) ready = session.ensure(deadline);
   if (ready) {
+    // This comes first, so that a lost connection fails the listing and raises no false alarm.
+    const Status hooked = hook.run(session);
     listing =
         libvirt::list_domains(session, agents, {request, protection.all(), options.virt_type});
     if (!listing.note.empty()) log(listing.note);
+    if (!hooked) add_to_list(listing.reply.facts.problem, hooked.error().message, "; ");
   } else {
     listing.reply.query_id = request.query_id;
     listing.reply.facts.problem = "libvirt: " + ready.error().message;
@@ -275,7 +280,6 @@ void LibvirtHypervisor::Core::run_listing(Session& session, Ticket& ticket,
   } else {
     log("Cannot read the keys for firmware state: " + keys.error().message);
   }
-  if (!options.hook.empty()) libvirt::check_hook(options.hook, listing.reply.facts);
   if (!ticket.claim()) return;
   outbox.post(std::move(listing.reply));
   for (const auto& queried : listing.details) ping_if_new(queried);

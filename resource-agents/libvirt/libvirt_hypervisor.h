@@ -34,8 +34,8 @@ struct LibvirtOptions {
   // The hook has these two paths compiled in, and works only with the defaults.
   std::string run_dir = "/run/clusterd";
   std::string state_dir = "/var/lib/clusterd";
-  // The path of the libvirt hook. The node cannot start VMs unless it is an executable file. An
-  // empty path disables this check.
+  // The path of the libvirt hook. The node cannot start VMs unless libvirt calls it. An empty
+  // path disables this check.
   std::string hook;
   // These three may be empty. They are called from any thread and must not block.
   std::function<void(const std::string&)> log;

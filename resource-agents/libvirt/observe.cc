@@ -329,14 +329,6 @@ Listing list_domains(Session& session, const AgentCache& agents, const ListReque
   return listing;
 }
 
-void check_hook(const std::string& hook, HostFacts& facts) {
-  if (::access(hook.c_str(), X_OK) == 0) return;
-  facts.problem = fmt::format(
-      "the libvirt hook {} is not installed, so manual starts of cluster VMs cannot be blocked; "
-      "reinstall the clusterd package{}",
-      hook, facts.problem.empty() ? "" : "; " + facts.problem);
-}
-
 Result<std::string> definition_of(Session& session, const std::string& name) {
   const Domain domain(session.call("virDomainLookupByName", [&] {
     return virDomainLookupByName(session.connection(), name.c_str());

@@ -58,9 +58,6 @@ struct ListRequest {
 [[nodiscard]] Listing list_domains(Session& session, const AgentCache& agents,
                                    const ListRequest& request);
 
-// Adds a problem to `facts` unless `hook`, the path of libvirt's hook, is an executable file.
-void check_hook(const std::string& hook, HostFacts& facts);
-
 // Returns the XML, including secrets, with which an active domain can be declared. Fails if the
 // domain is not active on this node.
 [[nodiscard]] Result<std::string> definition_of(Session& session, const std::string& name);

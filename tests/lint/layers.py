@@ -106,6 +106,7 @@ LAYERS = {
                            "clusterd/adapters/process/trusted_path.h",
                            "resource-agents/backup/protocol",
                            "resource-agents/backup/files",
+                           "resource-agents/libvirt/hook_probe.h",
                            "resource-agents/site/channel/channel.h",
                            "resource-agents/site/journal/files",
                            "resource-agents/site/pairing",

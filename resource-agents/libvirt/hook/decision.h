@@ -21,6 +21,7 @@
 
 #include "clusterd/base/uuid.h"
 #include "resource-agents/libvirt/domain_xml.h"
+#include "resource-agents/libvirt/hook_probe.h"
 
 namespace clusterd::hook {
 
@@ -71,6 +72,10 @@ struct Decision {
     return {false, fmt::format("clusterd: start of domain {} rejected: its XML has no valid UUID, "
                                "and this node has protected VMs",
                                call.guest)};
+  }
+  if (call.guest.starts_with(libvirt::kProbeNamePrefix) &&
+      uuid->str().starts_with(libvirt::kProbeUuidPrefix)) {
+    return {false, libvirt::kProbeRejection};
   }
   const FilePresence protection = files.protection(*uuid);
   if (protection == FilePresence::absent) return {};

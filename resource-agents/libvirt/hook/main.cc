@@ -22,6 +22,7 @@
 #include "resource-agents/libvirt/hook/end_of_run.h"
 #include "resource-agents/libvirt/hook/records.h"
 #include "resource-agents/libvirt/hook/revert.h"
+#include "resource-agents/libvirt/hook/status_format.h"
 #include "resource-agents/libvirt/tpm_state.h"
 
 #ifndef CLUSTERD_STATE_DIR
@@ -121,6 +122,10 @@ int main(int argc, char** argv) {
         call, files, clusterd::libvirt::SavedDomains(CLUSTERD_STATE_DIR),
         clusterd::libvirt::RevertPermits(CLUSTERD_RUN_DIR), clusterd::libvirt::kStatusDirectory);
     if (recorded) recorded = ended;
+    const auto checked = clusterd::hook::check_status_format(
+        call, clusterd::libvirt::UnknownStatusRecord(CLUSTERD_RUN_DIR),
+        clusterd::libvirt::kStatusDirectory);
+    if (recorded) recorded = checked;
     if (!recorded) {
       std::fprintf(stderr, "clusterd: %s\n", recorded.error().message.c_str());
       // Fail only `stopped`, which libvirt just logs. Failing another call would end the domain.

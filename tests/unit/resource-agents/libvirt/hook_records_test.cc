@@ -40,6 +40,7 @@ TEST_CASE("hook records: only another program's outgoing migration is a departur
       {"<job async='migration out' phase='confirm3' flags='0x9023'/>", true},  // with post-copy
       {"<job async='migration in' phase='prepare' flags='0x1'/>", false},
       {"<job async='save' flags='0x0'/>", false},
+      {"<job async='not invented yet' flags='0x1023'/>", true},
   }));
   CAPTURE(job);
   HookedHost host;

@@ -1,0 +1,41 @@
+// HookCheck verifies that libvirt calls the hook, and that the hook recognizes libvirt's status
+// files. Without either, a VM could run twice, so the node must start none. Thread-safe.
+#pragma once
+
+#include <atomic>
+#include <mutex>
+#include <optional>
+#include <string>
+#include <utility>
+
+#include "resource-agents/libvirt/guard_files.h"
+#include "resource-agents/libvirt/session.h"
+
+namespace clusterd::libvirt {
+
+class HookCheck {
+ public:
+  // An empty `hook` path disables all checks. Of libvirt's drivers, only QEMU's calls the hook.
+  HookCheck(std::string hook, const std::string& uri, const std::string& run_dir)
+      : hook_(std::move(hook)), probes_(uri.starts_with("qemu")), unknown_status_(run_dir) {}
+
+  // Returns the problem, if there is one. Calls libvirt, and can block, only if is_due().
+  // Precondition: `session` is connected.
+  [[nodiscard]] Status run(Session& session);
+  // Returns true unless run() has succeeded, and nothing that it depends on has changed since.
+  [[nodiscard]] bool is_due() const;
+  // Records that libvirt may have been restarted. Does not block.
+  void on_reconnect() { ++connections_; }
+
+ private:
+  [[nodiscard]] std::string circumstances() const;
+
+  const std::string hook_;
+  const bool probes_;
+  const UnknownStatusRecord unknown_status_;
+  std::atomic<unsigned> connections_{0};
+  mutable std::mutex mutex_;
+  std::optional<std::string> verified_;  // guarded by mutex_: circumstances() of the last success
+};
+
+}  // namespace clusterd::libvirt
