@@ -97,6 +97,7 @@ constexpr Advice kAdvice[] = {
      "clusterctl vm restart {vm}"},
     {"nfs_lock_permanent", "DiskLockProblem", "Find the cause", "clusterctl explain vm {vm}"},
     {"rbd_blocklist_denied", "DiskLockProblem", "Find the cause", "clusterctl explain vm {vm}"},
+    {"hung_io_undetectable", "DiskLockProblem", "Find the cause", "clusterctl explain vm {vm}"},
     {"rbd_client_unidentified", "DiskLockProblem", "Find the cause", "clusterctl explain vm {vm}"},
     {"rbd_release_failed", "DiskLockProblem", "Find the cause", "clusterctl explain vm {vm}"},
     {"resource_failed", "ResourceFailed", "Read the agent's errors on the affected node",

@@ -12,8 +12,8 @@ namespace {
 constexpr std::size_t kMaxQueues = 1024;  // QEMU's limit
 
 // Returns nullopt if the device has no such queue.
-std::optional<VirtioQueue> read_queue(libvirt::Session& session, virDomainPtr domain,
-                                      const std::string& alias, std::size_t number) {
+Result<std::optional<VirtioQueue>> read_queue(libvirt::Session& session, virDomainPtr domain,
+                                              const std::string& alias, std::size_t number) {
   // libvirt allows only letters, digits, "-" and "_" in an alias.
   const std::string command =
       fmt::format(R"({{"execute":"x-query-virtio-queue-status","arguments":)"
@@ -24,16 +24,22 @@ std::optional<VirtioQueue> read_queue(libvirt::Session& session, virDomainPtr do
     return virDomainQemuMonitorCommand(domain, command.c_str(), &raw, 0);
   });
   const libvirt::Text text(raw);
-  if (returned < 0) return std::nullopt;
+  if (returned < 0) return std::optional<VirtioQueue>();
+  const Error unsupported{"QEMU does not support x-query-virtio-queue-status in its known form"};
   const auto reply = nlohmann::json::parse(text.get(), nullptr, false);
   const auto status = reply.find("return");
-  if (status == reply.end()) return std::nullopt;
+  if (status == reply.end()) {
+    const nlohmann::json::json_pointer kind("/error/class");
+    if (reply.contains(kind) && reply.at(kind) == "CommandNotFound") return unsupported;
+    return std::optional<VirtioQueue>();
+  }
   const auto in_flight = status->find("inuse");
   const auto completed = status->find("used-idx");
   for (const auto& field : {in_flight, completed}) {
-    if (field == status->end() || !field->is_number_unsigned()) return std::nullopt;
+    if (field == status->end() || !field->is_number_unsigned()) return unsupported;
   }
-  return VirtioQueue{in_flight->get<std::uint64_t>(), completed->get<std::uint64_t>()};
+  return std::optional(
+      VirtioQueue{in_flight->get<std::uint64_t>(), completed->get<std::uint64_t>()});
 }
 
 }  // namespace
@@ -66,13 +72,14 @@ std::optional<bool> is_monitor_hung(libvirt::Session& session, virDomainPtr doma
   return read < 0 ? std::nullopt : std::optional(state == VIR_DOMAIN_RUNNING);
 }
 
-std::vector<VirtioQueue> read_queues(libvirt::Session& session, virDomainPtr domain,
-                                     const std::string& alias) {
+Result<std::vector<VirtioQueue>> read_queues(libvirt::Session& session, virDomainPtr domain,
+                                             const std::string& alias) {
   std::vector<VirtioQueue> queues;
   while (queues.size() < kMaxQueues) {
     const auto queue = read_queue(session, domain, alias, queues.size());
-    if (!queue) break;
-    queues.push_back(*queue);
+    if (!queue) return queue.error();
+    if (!queue.value()) break;
+    queues.push_back(*queue.value());
   }
   if (std::ranges::all_of(queues, [](const auto& queue) { return queue.in_flight == 0; })) {
     return queues;

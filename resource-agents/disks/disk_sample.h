@@ -24,9 +24,10 @@ namespace clusterd::disks {
                                                   Duration limit);
 
 // Returns the queues of the virtio device `alias`. Returns none if the guest is not running,
-// because a paused guest keeps its requests, or if QEMU is older than 7.2. libvirt marks the domain
-// as tainted, although the query changes nothing.
-[[nodiscard]] std::vector<VirtioQueue> read_queues(libvirt::Session& session, virDomainPtr domain,
-                                                   const std::string& alias);
+// because a paused guest keeps its requests, or if libvirt fails. Fails if QEMU lacks the unstable
+// command or has changed its reply. libvirt marks the domain as tainted, although nothing changes.
+[[nodiscard]] Result<std::vector<VirtioQueue>> read_queues(libvirt::Session& session,
+                                                           virDomainPtr domain,
+                                                           const std::string& alias);
 
 }  // namespace clusterd::disks

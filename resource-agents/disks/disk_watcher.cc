@@ -68,6 +68,7 @@ struct WatchedDisk {
   DiskStatus status;  // without its member `io`
   Clock::time_point inspect_at = Clock::time_point::max();
   unsigned failed_inspections = 0;
+  std::string queue_problem{};  // why hung I/O cannot be detected
 };
 
 struct WatchedVm {
@@ -175,6 +176,7 @@ class DiskWatcher::Core : public std::enable_shared_from_this<Core> {
     for (const auto& [target, disk] : watched.disks) {
       DiskStatus status = disk.status;
       status.io = disk.io.status();
+      if (status.lock != DiskLock::unidentified) status.problem = disk.queue_problem;
       if (status != DiskStatus{}) statuses[target] = std::move(status);
     }
     const std::pair current(statuses, watched.qemu_hung);
@@ -354,6 +356,7 @@ class DiskWatcher::Core : public std::enable_shared_from_this<Core> {
     if (current->empty()) (void)disks::read_writes(session, domain.get(), "");
     Duration interval = kSampleInterval;
     std::map<std::string, std::vector<disks::VirtioQueue>> queues;  // a controller has many disks
+    std::string queue_problem;
     for (const auto& [target, disk] : *current) {
       const auto writes = disks::read_writes(session, domain.get(), target);
       if (!writes) continue;
@@ -361,12 +364,15 @@ class DiskWatcher::Core : public std::enable_shared_from_this<Core> {
       const bool quiet =
           options_.detect_hung_io && !device.empty() && disk.io.needs_queues(*writes);
       if (quiet && !queues.contains(device)) {
-        queues[device] = disks::read_queues(session, domain.get(), device);
+        const auto read = disks::read_queues(session, domain.get(), device);
+        queues[device] = read ? read.value() : std::vector<disks::VirtioQueue>();
+        if (!read) queue_problem = read.error().message;
       }
       const std::lock_guard lock(mutex_);
       WatchedVm* watched = find(vm, run);
       // After a timeout, a later sample may have found that the disk was detached.
       if (watched == nullptr || !watched->disks.contains(target)) break;
+      if (quiet) watched->disks.at(target).queue_problem = queue_problem;
       disks::IoTracker& io = watched->disks.at(target).io;
       const Instant now(std::chrono::duration_cast<Duration>(Clock::now().time_since_epoch()));
       io.record_sample(now, *writes, quiet ? queues[device] : std::vector<disks::VirtioQueue>());

@@ -29,7 +29,8 @@ std::optional<Notice> lock_notice(const std::string& vm, const std::string& disk
     case DiskLock::none:
     case DiskLock::removable:
     case DiskLock::leased:
-      break;
+      if (status.problem.empty()) break;
+      return notice::hung_io_undetectable(vm, disk, status.problem);
     case DiskLock::unidentified:
       if (status.problem.empty()) break;
       return notice::rbd_client_unidentified(vm, disk, status.problem);
