@@ -205,10 +205,18 @@ class DomainFilter {
     return host_.resolve(HostResource::firmware, name, path);
   }
 
+  // Newer versions of libvirt state the default format. The header of another could name a file.
+  static void keep_raw_formats(Node to, const Node& from) {
+    for (const char* name : {"format", "templateFormat"}) {
+      if (attribute_of(from, name) == "raw") to.append_attribute(name) = "raw";
+    }
+  }
+
   void add_loader(Node os, const Node& from) {
     const std::string path = firmware_image("loader", text_of(from));
     if (path.empty() && !text_of(from).empty()) return;
     Node loader = open(os, from, {"type", "secure", "stateless"});
+    keep_raw_formats(loader, from);
     if (path.empty()) return;
     add_attribute(loader, "readonly", "yes");
     loader.text().set(path.c_str());
@@ -218,6 +226,7 @@ class DomainFilter {
   void add_nvram(Node nvram, const Node& from) {
     const std::string image = firmware_image("nvram", attribute_of(from, "template"));
     if (!image.empty()) add_attribute(nvram, "template", image);
+    keep_raw_formats(nvram, from);
     const auto device = read_device(from);
     if (!device) return;
     const std::string path = host_.resolve(HostResource::variables, "nvram", device->facts.writes);
