@@ -21,12 +21,13 @@ namespace {
 std::set<std::string> alarm_codes() {
   // These reach the list through a variable, so the search below cannot find them.
   std::set<std::string> codes{
-      "after_start_failed",     "backup_failing",          "backup_job_overdue",
-      "backup_never_succeeded", "backup_overdue",          "cluster_disarmed",
-      "cluster_shut_down",      "disk_io_failing",         "disk_io_hung",
-      "http_listen_failed",     "nfs_lock_permanent",      "plan_awaits_site",
-      "rbd_blocklist_denied",   "rbd_client_unidentified", "rbd_release_failed",
-      "resource_failed",        "resource_stop_failed",    "site_listen_failed"};
+      "after_start_failed",     "backup_failing",       "backup_job_overdue",
+      "backup_never_succeeded", "backup_overdue",       "cluster_disarmed",
+      "cluster_shut_down",      "disk_io_failing",      "disk_io_hung",
+      "hung_io_undetectable",   "http_listen_failed",   "nfs_lock_permanent",
+      "plan_awaits_site",       "rbd_blocklist_denied", "rbd_client_unidentified",
+      "rbd_release_failed",     "resource_failed",      "resource_stop_failed",
+      "site_listen_failed"};
   for (const NoticeDefinition& notice : notice_catalog()) {
     if (notice.code.starts_with("alarm_")) codes.emplace(notice.code);
   }
