@@ -174,7 +174,7 @@ def measure_running_guest(binaries, image):
         # virtnbdbackup omits raw disks.
         run(["qemu-img", "convert", "-O", "qcow2", image.path, disk], timeout=TIMEOUT)
         element = disk_element(disk, "vdb", image_format="qcow2")
-        vault = backups.Repository(cluster)
+        vault = backups.Repository(cluster, slow_key=True)
         backups.initialize(cluster, {"vm1": "n1"}, [vault], workers=["n1"], vms_per_node=1,
                            keys={"vm1": vault.policy(quiesce="require")},
                            hardware={"vm1": {"devices": element}})

@@ -55,7 +55,7 @@ def measure_instant(bin_directory, image, rounds):
         cluster.wait_formed()
         disk = os.path.join(cluster.topology.shared_directory, "data.raw")
         run(["qemu-img", "convert", "-O", "raw", image.path, disk], timeout=TIMEOUT)
-        vault = backups.Repository(cluster)
+        vault = backups.Repository(cluster, slow_key=True)
         backups.initialize(cluster, {"vm1": "n1"}, [vault], workers=["n1"], vms_per_node=1,
                            keys={"vm1": vault.policy(quiesce="never")},
                            hardware={"vm1": {"devices": disk_element(disk, "vdb")}})

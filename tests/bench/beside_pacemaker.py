@@ -319,7 +319,7 @@ class Drain:
     def run(self):
         begin = time.monotonic()
         process = self.cluster.node(HOME).popen(self.command, stdout=subprocess.DEVNULL)
-        wait_until(self._elsewhere, TIMEOUT, f"all guests run, and none on {HOME}")
+        wait_until(self._elsewhere, TIMEOUT, f"all guests run, and none on {HOME}", 0.05)
         self.seconds.append(time.monotonic() - begin)
         if process.wait() != 0:
             raise PeerError(f"{' '.join(self.command)} exited with {process.returncode}")

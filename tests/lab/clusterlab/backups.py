@@ -37,9 +37,13 @@ PAYLOAD_MIB = 1  # the guests do not write beyond this offset
 
 class Repository:
     """A restic repository in the lab's directory, which every node reaches at the same path.
-    `settings` are further YAML keys. Scheduled prunes and checks are off unless they are given."""
+    `settings` are further YAML keys. Scheduled prunes and checks are off unless they are given.
 
-    def __init__(self, cluster, name="vault", location=None, **settings):
+    restic spends half a second of each call on the password, which a weak key saves. `slow_key`
+    keeps the real key, for benchmarks and for tests that must catch restic while it runs."""
+
+    def __init__(self, cluster, name="vault", location=None, slow_key=False, **settings):
+        self._slow_key = slow_key or location is not None
         self.cluster = cluster
         self.name = name
         folder = os.path.join(cluster.topology.directory, "repositories")
@@ -67,6 +71,8 @@ class Repository:
         """Creates the repository unless it exists. This needs no cluster."""
         self.cluster.ctl(via, "backup", "init", self.location,
                          "--password-file", self.password_file, timeout=JOB_TIMEOUT)
+        if not self._slow_key:
+            self.weaken_key()
 
     def weaken_key(self):
         """Replaces the key file with one that saves each call of restic half a second of scrypt."""

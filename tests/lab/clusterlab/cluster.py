@@ -105,7 +105,8 @@ class Cluster:
             topology = dataclasses.replace(topology, root=root)
         elif os.path.isdir(topology.bin_directory):
             # The daemon runs its helper programs only from a path that root alone can change.
-            copy = shutil.copytree(topology.bin_directory, f"{topology.directory}/bin")
+            copy = shutil.copytree(topology.bin_directory, f"{topology.directory}/bin",
+                                   ignore=shutil.ignore_patterns("*_tests", "*_bench", "web-*"))
             for name in ("", *os.listdir(copy)):
                 os.chmod(os.path.join(copy, name), 0o755)
             topology = dataclasses.replace(topology, bin_directory=copy)

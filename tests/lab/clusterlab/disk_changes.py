@@ -81,7 +81,6 @@ class DiskChanges:
 
     def _declare(self, rpo):
         self.vault.create()
-        self.vault.weaken_key()
         for site, sections in ((self.home, backups.section([self.vault]) + "\n"),
                                (self.recovery, "")):
             site.initialize(workers=[], vm_capacity=dict.fromkeys(site.nodes, 4),

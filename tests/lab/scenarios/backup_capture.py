@@ -43,7 +43,7 @@ class Test:
         self.step = scenario.step
         self.cluster = scenario.cluster
         self.node = self.cluster.node("n1")
-        self.vault = backups.Repository(self.cluster)
+        self.vault = backups.Repository(self.cluster, slow_key=True)
         self.records = Records.of(self.cluster)
         self.images = {}  # by target, as arguments of qemu-img
         self.payloads = {}

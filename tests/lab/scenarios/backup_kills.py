@@ -174,7 +174,7 @@ def cases(scenario, job, moments):
 
 def body(scenario):
     cluster = scenario.cluster
-    vault = backups.Repository(cluster)
+    vault = backups.Repository(cluster, slow_key=True)
     bulk = os.urandom(BULK_MIB * MIB)
     with open(bulk_path(cluster), "wb") as file:
         file.write(bytes(backups.PAYLOAD_MIB * MIB) + bulk)

@@ -72,7 +72,7 @@ def body(scenario):
     cluster = scenario.cluster
     homes = {guest.name: node for node, guest
              in declarations.plan_guests(cluster.topology, NODES, VMS_PER_NODE)}
-    vault = backups.Repository(cluster, parallel_jobs=REPOSITORY_LIMIT)
+    vault = backups.Repository(cluster, slow_key=True, parallel_jobs=REPOSITORY_LIMIT)
     vault.create()
     with Records.of(cluster) as records:
         cluster.initialize(**declaration(vault, homes))

@@ -31,7 +31,7 @@ class Test:
         self.step = scenario.step
         self.cluster = scenario.cluster
         self.node = self.cluster.node("n1")
-        self.vault = backups.Repository(self.cluster)
+        self.vault = backups.Repository(self.cluster, slow_key=True)
         self.records = Records.of(self.cluster)
         self.shared = self.cluster.topology.shared_directory
         self.images = {disk: guests.make_image(os.path.join(self.shared, f"{disk}.qcow2"))

@@ -80,7 +80,6 @@ class Steps:
     def adopt(self):
         """virt-install defines the VM, and the cluster adopts it"""
         self.vault.create()
-        self.vault.weaken_key()
         for site, more in ((self.home, backups.section([self.vault])), (self.recovery, "")):
             site.initialize(workers=[], vm_capacity=dict.fromkeys(site.nodes, 10),
                             migration=declarations.MIGRATION,

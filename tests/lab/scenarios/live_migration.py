@@ -119,11 +119,12 @@ def libvirtd_dies(scenario, cluster):
     source = start_migration(cluster, "vm1", "n1")
     before = processes(cluster)
     node = cluster.node(source)
-    wait_until(lambda: remaining_memory(node, "vm1") < 8, DEADLINE, "nearly all memory is copied")
+    wait_until(lambda: remaining_memory(node, "vm1") < 8, DEADLINE, "nearly all memory is copied",
+               0.02)
     cluster.node("n1").kill_service("libvirtd", signal.SIGSTOP)  # QEMU continues to copy
     state = ["virsh", "domstate", "--reason", "vm1"]
     wait_until(lambda: "paused" in node.run(state, check=False).stdout, DEADLINE,
-               "the guest is paused")
+               "the guest is paused", 0.05)
     time.sleep(0.8)  # for the last bytes; libvirt's keepalive would expire after 5 s
     node.kill_service("libvirtd")
     cluster.node("n1").kill_service("libvirtd", signal.SIGCONT)

@@ -64,7 +64,6 @@ class Lab:
         repositories = [self.vault, self.first, self.second]
         for repository in repositories:
             repository.create()
-            repository.weaken_key()
         for site, sections in ((self.home, backups.section(repositories) + "\n"),
                                (self.recovery, "")):
             os.mkdir(os.path.dirname(self.disk(site)))
