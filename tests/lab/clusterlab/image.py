@@ -105,14 +105,16 @@ def share_capabilities(cluster):
     nodes = list(cluster.nodes.values())
     nodes[0].run(["virsh", "domcapabilities", "--virttype", "qemu"], timeout=60)
     probed = nodes[0].disk(CAPABILITIES)
-    for folder in (*(node.disk(CAPABILITIES) for node in nodes[1:]), CAPABILITY_CACHE):
-        shutil.copytree(probed, folder, dirs_exist_ok=True)
+    with file_lock(CAPABILITY_CACHE + ".lock"):
+        for folder in (*(node.disk(CAPABILITIES) for node in nodes[1:]), CAPABILITY_CACHE):
+            shutil.copytree(probed, folder, dirs_exist_ok=True)
 
 
 def preload_capabilities(node):
     """Copies the capability cache of an earlier lab to a node before its first boot."""
-    if os.path.isdir(CAPABILITY_CACHE):
-        shutil.copytree(CAPABILITY_CACHE, node.disk(CAPABILITIES), dirs_exist_ok=True)
+    with file_lock(CAPABILITY_CACHE + ".lock"):
+        if os.path.isdir(CAPABILITY_CACHE):
+            shutil.copytree(CAPABILITY_CACHE, node.disk(CAPABILITIES), dirs_exist_ok=True)
 
 
 def newest_kernel():

@@ -61,9 +61,9 @@ def expect_tree(folder):
     expect(not os.path.lexists(f"{folder}/pipe"), "the pipe was created")
 
 
-def parsers():
-    """Returns the pids of the processes of the parsers' user."""
-    return system.run(["pgrep", "-r", "R,S,D", "-u", PARSER_ID], check=False).stdout.split()
+def parsers(node):
+    """Returns the node's pids of the processes of the parsers' user."""
+    return node.run(["pgrep", "-r", "R,S,D", "-u", PARSER_ID], check=False).stdout.split()
 
 
 def body(scenario):
@@ -108,12 +108,12 @@ def body(scenario):
     seen = {}
 
     def inspect():
-        for pid in parsers():
-            path = f"/proc/{pid}/status"
-            with contextlib.suppress(OSError), open(path, encoding="ascii") as file:
+        for pid in parsers(node):
+            path = node.live_path(f"/proc/{pid}")
+            with contextlib.suppress(OSError), open(f"{path}/status", encoding="ascii") as file:
                 status = dict(line.split(":", 1) for line in file)
                 if status["Name"].strip() == "guestfish":
-                    seen.update(status, network=os.readlink(f"/proc/{pid}/ns/net"))
+                    seen.update(status, network=os.readlink(f"{path}/ns/net"))
         return seen
     with node.popen(["sh", "-c", "echo $$; exec clusterctl backup files vm1 point /"],
                     stdout=subprocess.PIPE, text=True) as process:
@@ -124,7 +124,7 @@ def body(scenario):
             node.run(["kill", "-KILL", pid])
     expect(int(seen["CapPrm"], 16) == 0 and int(seen["NoNewPrivs"]) == 1, f"{seen}")
     expect(seen["network"] != os.readlink(f"/proc/{node.init.pid}/ns/net"), "it has a network")
-    wait_until(lambda: not parsers(), 30.0, "the parsers have ended")
+    wait_until(lambda: not parsers(node), 30.0, "the parsers have ended")
     backups.wait_clean(cluster)
 
 

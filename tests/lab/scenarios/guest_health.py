@@ -72,7 +72,7 @@ def diagnostics_are_saved(scenario, cluster):
            f"all files were saved: {names}")
     expect({"web", "3"} <= set(saved["reason"].split()),
            f"the reason names the probe and its failures: {saved['reason']}")
-    reply = cluster.ctl("n1", "vm", "diagnostics", "vm1", "--to", "/tmp/saved/vm1", "--json")
+    reply = cluster.ctl("n1", "vm", "diagnostics", "vm1", "--to", "/run/saved/vm1", "--json")
     written = find(reply, "ctl_diagnostics_saved")[0]["args"]["files"]
     files = {path.rpartition("-")[2]: node.run(["base64", "-w0", path]).stdout for path in written}
     files = {name: base64.b64decode(text) for name, text in files.items()}

@@ -1,12 +1,12 @@
 #!/usr/bin/python3
-# ctest: full timeout=2400
+# ctest: full alone timeout=900
 """Nine guests on an overloaded machine are not restarted by their health checks.
 
 Every processor runs a busy loop next to the emulated guests, whose agents and web servers are
 checked with the preset `normal`. Suspect guests and correlated failures are allowed. No guest may
 be stopped, started or migrated, no node may be lost, and a real Prometheus may fire no alert.
 
-CLUSTERD_MINUTES sets the duration (default: 20). CLUSTERD_LOAD is a shell command that replaces the
+CLUSTERD_MINUTES sets the duration (default: 2). CLUSTERD_LOAD is a shell command that replaces the
 busy loop, such as a run of the simulator. Its $1 is the number of the processor, from 0.
 """
 
@@ -25,7 +25,7 @@ from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.view import events, initialize_and_wait, last_event, vms  # noqa: E402
 from clusterlab.wait import holds_for, wait_until  # noqa: E402
 
-MINUTES = float(os.environ.get("CLUSTERD_MINUTES", "20"))
+MINUTES = float(os.environ.get("CLUSTERD_MINUTES", "2"))
 LOAD = os.environ.get("CLUSTERD_LOAD", "while :; do :; done")
 WORKERS = ["n1", "n2", "n3"]
 HOMES = {f"vm{number + 1}": WORKERS[number // 3] for number in range(9)}

@@ -1,10 +1,10 @@
 #!/usr/bin/python3
-# ctest: full
+# ctest: full alone
 """Balancing by measured load, with a real busy guest.
 
 vm1 and vm2 run on n1, which has one processor for guests. A short spike in vm1 causes no migration.
 A lasting load makes `rebalance` recommend one, and automatic balancing then carries it out. The
-nodes share one kernel, so they all report the same pressure.
+nodes share one kernel, so they all report the same pressure, which another lab would raise.
 """
 
 import os
