@@ -1,4 +1,5 @@
 #!/usr/bin/python3
+# ctest: full
 """`discover --adopt` declares the VMs of all nodes at once, and no QEMU process changes.
 
 n2 and n3 run Dropbear as their SSH server. The test also checks that nothing is written while one

@@ -1,4 +1,5 @@
 #!/usr/bin/python3
+# ctest: full
 """Restore points follow the wall clocks. Wrong clocks and expiring certificates raise alarms."""
 
 import datetime

@@ -1,4 +1,5 @@
 #!/usr/bin/python3
+# ctest: full
 """Unsafe configurations against real daemons.
 
 A power target that serves two nodes is rejected, whether it comes in one apply or in several. A

@@ -1,4 +1,5 @@
 #!/usr/bin/python3
+# ctest: full
 """fence_ipmilan and a simulated BMC satisfy the fence agent contract (fencing/contract).
 
 One node runs the contract test, which powers the other node off and on. Then the BMC reports a

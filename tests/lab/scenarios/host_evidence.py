@@ -1,4 +1,5 @@
 #!/usr/bin/python3
+# ctest: full
 """The status and the forecasts report what the hosts know without the help of a guest.
 
 vm1 is declared as in the demo, and can be migrated. vm2 has a local image file, and cannot. Neither

@@ -1,4 +1,5 @@
 #!/usr/bin/python3
+# ctest: full
 """Faults of a host's network and of libvirt's ports are reported, and do not stop a failover.
 
 The VM `silent` has no operating system and sends no packet, so the switch can learn its port only

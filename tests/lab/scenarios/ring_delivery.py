@@ -1,4 +1,5 @@
 #!/usr/bin/python3
+# ctest: full
 """A daemon reports that Corosync does not deliver, and claims no state as reached.
 
 Corosync gives no notification in either case: the switch drops the large frames of one link while

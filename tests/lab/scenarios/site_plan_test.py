@@ -1,4 +1,5 @@
 #!/usr/bin/python3
+# ctest: full
 """The copies in a plan's test start in order, reach each other, and reach nothing else.
 
 A broken guest fails the test, while an earlier point passes. A switchover removes kept copies.

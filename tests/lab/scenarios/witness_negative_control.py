@@ -1,4 +1,5 @@
 #!/usr/bin/python3
+# ctest: full
 """The witness detects a VM that runs twice and a lost write, and accepts the legitimate cases.
 
 The other scenarios rely on the witness to show that no VM ran twice. Here a VM really is started on
