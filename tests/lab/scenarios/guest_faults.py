@@ -23,7 +23,7 @@ GRACE = 10.0
 DEADLINE = 120.0
 AGENT = "{ preset: fast, boot_grace: 60s, guest_agent: {} }"
 REQUIRED = f"{{ preset: fast, boot_grace: {GRACE:g}s, guest_agent: {{ required: true }} }}"
-FLOOD_SECONDS = 20.0
+FLOOD_SECONDS = 5.0  # in addition to the time until the guest is degraded
 MAX_GROWTH_MIB = 16
 
 # The guests' kernel has no i6300esb driver, so this script programs the registers. See the
@@ -53,7 +53,7 @@ done
 def body(scenario):
     cluster = scenario.cluster
     with scenario.witness() as witness:
-        cluster.initialize(workers=["n1", "n2"], backup="n4", vms_per_node=2,
+        cluster.initialize(workers=["n1", "n2"], backup="n3", vms_per_node=2,
                            health={"vm1": AGENT, "vm2": REQUIRED, "vm3": AGENT, "vm4": AGENT},
                            hardware={"vm1": {"watchdog": True},
                                      "vm2": {"arguments": "rdinit=/bin/cat"}},
@@ -91,7 +91,7 @@ def watchdog_fires(scenario, cluster):
 
     def rebooted():
         return select(events(cluster, "n1", since), "vm_rebooted")
-    scenario.measured("it reboots after", wait_until(rebooted, 10.0, "vm1 reboots"))
+    scenario.measured("it reboots after", wait_until(rebooted, DEADLINE, "vm1 reboots"))
     event = rebooted()[0]
     scenario.step(f"    {event['message']}")
     causes = [notice["args"]["text"] for notice in find(event, "external_message")]
@@ -101,7 +101,7 @@ def watchdog_fires(scenario, cluster):
 
 
 def agent_floods(scenario, cluster):
-    scenario.step(f"vm3's guest agent sends invalid data for {FLOOD_SECONDS:g} s")
+    scenario.step("vm3's guest agent keeps sending invalid data")
     before, processes = resident_memory(cluster), cluster.qemu_pids()
     in_guest(cluster, "vm3", FLOOD_AGENT_PORT, wait=False)
     wait_until(lambda: vms(cluster, "n1")["vm3"]["health"] == "degraded", 30.0, "vm3 is degraded")
@@ -121,4 +121,4 @@ def resident_memory(cluster):
 
 
 if __name__ == "__main__":
-    run(body)
+    run(body, node_count=3)

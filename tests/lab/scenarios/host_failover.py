@@ -1,8 +1,8 @@
 #!/usr/bin/python3
-"""Failover after a power loss, with three worker nodes of three VMs each and one backup node.
+"""Failover after a power loss, with three worker nodes of two VMs each and one backup node.
 
 First n2 loses power, then the coordinator n1. Each time, the survivors must confirm the death
-through IPMI and start exactly the three affected VMs on n4. No other QEMU process may change, and
+through IPMI and start exactly the two affected VMs on n4. No other QEMU process may change, and
 no VM may run twice.
 """
 
@@ -18,18 +18,18 @@ from clusterlab.view import (  # noqa: E402
     events, last_event, node_state, status, vms, wait_agents, wait_online, wait_vms)
 from clusterlab.wait import wait_until  # noqa: E402
 
-HOMES = {f"vm{number}": f"n{(number + 2) // 3}" for number in range(1, 10)}
+HOMES = {f"vm{number}": f"n{(number + 1) // 2}" for number in range(1, 7)}
 PHASES = ("fenced", "planned", "first_active", "last_active", "agents")
 
 
 def body(scenario):
     cluster = scenario.cluster
     with scenario.witness() as witness:
-        scenario.step("nine VMs are declared and start on their preferred nodes")
-        cluster.initialize(workers=["n1", "n2", "n3"], backup="n4")
+        scenario.step("six VMs are declared and start on their preferred nodes")
+        cluster.initialize(workers=["n1", "n2", "n3"], backup="n4", vms_per_node=2)
         wait_online(cluster)
-        scenario.measured("all nine run after", wait_vms(cluster, "n1", HOMES))
-        scenario.measured("all nine guest agents respond after", wait_agents(cluster, HOMES))
+        scenario.measured("all six run after", wait_vms(cluster, "n1", HOMES))
+        scenario.measured("all six guest agents respond after", wait_agents(cluster, HOMES))
         loses_power(scenario, cluster, lost="n2", via="n3", others={"n1", "n3"})
         rejoins(scenario, cluster, "n2")
         expect(status(cluster, "n3")["cluster"]["coordinator"] == "n1", "n1 is the coordinator")
@@ -43,7 +43,7 @@ def loses_power(scenario, cluster, *, lost, via, others):
     affected = {name for name, vm in vms(cluster, via).items() if vm["node"] == lost}
     before = processes(cluster)
     since = last_event(cluster, via)
-    expect(len(affected) == 3, f"{lost} has three VMs: {affected}")
+    expect(len(affected) == 2, f"{lost} has two VMs: {affected}")
     homes = {name: "n4" for name in affected}
     forecast = cluster.ctl(via, "what-if", "--down", lost, "--json")
     expect({action["vm"]: action["to"] for action in forecast["actions"]} == homes,

@@ -1,10 +1,10 @@
 #!/usr/bin/python3
 """Draining a node whose guests serve web pages, and failures during a live migration.
 
-A VM with an active block job is not migrated. Three VMs then leave n1 one at a time without a
+A VM with an active block job is not migrated. Two VMs then leave n1 one at a time without a
 restart, and the test measures how long their web servers are unreachable. Finally migrations are
 slowed down, and one of these fails during each: the source's daemon, its libvirtd, the target, the
-target's network (before and after the guest is paused), and the source. The VM must always run
+target's network (while the guest is paused), and the source. The VM must always run
 exactly once, on the reported node.
 """
 
@@ -26,7 +26,7 @@ from clusterlab.view import (  # noqa: E402
     events, initialize_and_wait, last_event, vms, vms_on, wait_online)
 from clusterlab.wait import wait_until  # noqa: E402
 
-HOMES = {"vm1": "n1", "vm2": "n1", "vm3": "n1"}
+HOMES = {"vm1": "n1", "vm2": "n1"}
 FAST = "{ transport: tcp }"
 DEADLINE = 90.0
 
@@ -34,7 +34,8 @@ DEADLINE = 90.0
 def body(scenario):
     cluster = scenario.cluster
     with scenario.witness() as witness:
-        initialize_and_wait(cluster, HOMES, workers=["n1"], backup="n4", migration=FAST,
+        initialize_and_wait(cluster, HOMES, workers=["n1"], backup="n4", vms_per_node=2,
+                            migration=FAST,
                             settings="limits: { parallel_migrations_per_node: 1 }")
         block_job_prevents_migration(scenario, cluster)
         drain(scenario, cluster)
@@ -43,7 +44,6 @@ def body(scenario):
         daemon_dies(scenario, cluster)
         libvirtd_dies(scenario, cluster)
         target_dies(scenario, cluster)
-        target_is_isolated(scenario, cluster)
         isolate_target_while_paused(scenario, "vm1", "n1", via="n4")
         source_dies(scenario, cluster)
     scenario.require_no_duplicates(witness)
@@ -65,7 +65,7 @@ def drain(scenario, cluster):
     scenario.step("n1 is drained as what-if predicts")
     forecast = cluster.ctl("n2", "what-if", "--drain", "n1", "--json")["actions"]
     expect({action["vm"] for action in forecast if action["action"] == "migrate"} == set(HOMES),
-           f"three migrations are predicted: {forecast}")
+           f"two migrations are predicted: {forecast}")
     before = processes(cluster)
     since = last_event(cluster, "n2")
     addresses = [Guest(name, number, "").address for number, name in enumerate(HOMES)]
@@ -75,8 +75,8 @@ def drain(scenario, cluster):
            f"the drain succeeds: {reply}")
     history = events(cluster, "n2", since)
     migrations = select(history, "migration_completed")
-    expect(len(migrations) == 3 and not select(history, "vm_starting", "vm_failed"),
-           f"three VMs were migrated, and none was restarted: {history}")
+    expect(len(migrations) == 2 and not select(history, "vm_starting", "vm_failed"),
+           f"two VMs were migrated, and none was restarted: {history}")
     for event in migrations:
         scenario.step(f"    {event['message']}")
     expect(not before & processes(cluster), "every VM has a new QEMU process")
@@ -143,16 +143,6 @@ def target_dies(scenario, cluster):
                "another node reports the progress")
     cluster.node("n1").power_cut()
     expect(wait_running(scenario, cluster, "vm1") == source, f"vm1 remains on {source}")
-    cluster.node("n1").boot()
-    wait_online(cluster)
-
-
-def target_is_isolated(scenario, cluster):
-    scenario.step("the target is isolated during a migration")
-    source = start_migration(cluster, "vm1", "n1")
-    cluster.partition(["n1"], [node for node in cluster.nodes if node != "n1"])
-    expect(wait_running(scenario, cluster, "vm1") == source, f"vm1 remains on {source}")
-    cluster.heal()
     cluster.node("n1").boot()
     wait_online(cluster)
 

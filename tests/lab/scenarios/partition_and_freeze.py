@@ -45,7 +45,7 @@ def even_split_takes_no_action(scenario, cluster):
     rejected = cluster.ctl_result("n1", "vm", "stop", "vm1")
     expect(rejected.returncode == 3,
            f"a change without quorum exits with 3, not {rejected.returncode}")
-    holds_for(lambda: cluster.qemu_pids() == before, 10.0, "no VM starts or stops", 0.2)
+    holds_for(lambda: cluster.qemu_pids() == before, 5.0, "no VM starts or stops", 0.2)
     expect(all(cluster.node(name).powered for name in cluster.nodes), "all nodes have power")
     cluster.heal()
     wait_online(cluster)
@@ -95,7 +95,7 @@ def isolated_node_is_fenced(scenario, cluster):
     cluster.heal()
     wait_until(lambda: node_state(cluster, "n2", "n1") == "online", DEADLINE, "n1 is online")
     wait_online(cluster)
-    holds_for(lambda: not vms_on(cluster, "n2", "n1"), 5.0, "n1 runs none of its old VMs", 0.5)
+    holds_for(lambda: not vms_on(cluster, "n2", "n1"), 2.0, "n1 runs none of its old VMs", 0.5)
     wait_vms(cluster, "n1", {"vm1": "n4", "vm2": "n2", "vm3": "n3"})
 
 

@@ -19,14 +19,14 @@ from clusterlab.view import (  # noqa: E402
     disruptions, initialize_and_wait, is_settled, last_event, node_state, status, wait_agents)
 from clusterlab.wait import wait_until  # noqa: E402
 
-HOMES = {"vm1": "n1", "vm2": "n2", "vm3": "n3"}
+HOMES = {"vm1": "n1", "vm2": "n2"}
 DEADLINE = 60.0
 
 
 def body(scenario):
     cluster = scenario.cluster
     with scenario.witness() as witness:
-        initialize_and_wait(cluster, HOMES, workers=["n1", "n2", "n3"], backup="n4", vms_per_node=1)
+        initialize_and_wait(cluster, HOMES, workers=["n1", "n2"], backup="n3", vms_per_node=1)
         before, since = cluster.qemu_pids(), last_event(cluster, "n1")
         for name in cluster.nodes:
             scenario.step(f"clusterd of {name} is restarted")
@@ -50,7 +50,7 @@ def corosync_restarts(scenario, cluster):
     stop(scenario, cluster, "clusterd", "n2")
     stop(scenario, cluster, "corosync", "n2")
     wait_until(lambda: "n2" not in status(cluster, "n1")["cluster"]["members"]
-               and cluster.membership("n1")[0] == {"n1", "n3", "n4"}, DEADLINE,
+               and cluster.membership("n1")[0] == {"n1", "n3"}, DEADLINE,
                "n2 has left the ring", 0.25)
     scenario.step(f"    n1 reports n2 as {node_state(cluster, 'n1', 'n2')}")
     cluster.node("n2").release_service("corosync")
@@ -100,4 +100,4 @@ def expect_no_disruption(cluster, before, since):
 
 if __name__ == "__main__":
     # Corosync's default token. With the lab's 1 s, a crashed Corosync sometimes returns too late.
-    run(body, token_ms=3000)
+    run(body, node_count=3, token_ms=3000)

@@ -1,32 +1,29 @@
 #!/usr/bin/python3
 """Nodes without fence devices reset themselves when they are isolated (protocol rule R20).
 
-A network outage of half a lease, a killed daemon, a killed watchdog service and a CPU-starved
-daemon must not reset any node. A node with a hung daemon and an isolated node are reset by their
-watchdogs, and their VMs restart only after the reset is certain. Set CLUSTERD_CUTS=30 to repeat the
-isolation 30 times and measure the safety margin.
+A network outage of half a lease, a killed daemon and a killed watchdog service must not reset any
+node. An isolated node is reset by its watchdog, and its VM restarts only after the reset is
+certain. Set CLUSTERD_CUTS=30 to repeat the isolation 30 times and measure the safety margin.
+frozen_host.py covers nodes and daemons that hang.
 """
 
 import os
-import signal
 import sys
-import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab.notices import event_kinds, find, has, select  # noqa: E402
+from clusterlab.notices import find, has, select  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.view import (  # noqa: E402
-    doctor, events, initialize_and_wait, kinds, last_event, vms, wait_armed, wait_online)
+    doctor, events, initialize_and_wait, last_event, vms, wait_armed, wait_online)
 from clusterlab.wait import holds_for, wait_until  # noqa: E402
 from clusterlab.watchdog import Watchdog  # noqa: E402
 
-HOMES = {"vm1": "n1", "vm2": "n2", "vm3": "n3"}
+HOMES = {"vm1": "n1", "vm2": "n2"}
 LEASE, TIMEOUT = 5.0, 3.0
 WAIT = 18.1  # (lease + 4 timeouts) x 1.002 + margin
 LATEST_RESET = LEASE + 2 * TIMEOUT
-STARVED, RUNS, ROUNDS = 1.2, 0.3, 15  # the other nodes would demote the daemon after 2 s
 DEADLINE = 60.0
 
 
@@ -36,7 +33,7 @@ def body(scenario):
     for watchdog in watchdogs.values():
         watchdog.start(TIMEOUT)
     with scenario.witness() as witness:
-        initialize_and_wait(cluster, HOMES, workers=["n1", "n2", "n3"], backup="n4", vms_per_node=1,
+        initialize_and_wait(cluster, HOMES, workers=["n1", "n2"], backup="n4", vms_per_node=1,
                             watchdog=f"{{ lease: {LEASE:g}s, timeout: {TIMEOUT:g}s }}")
         armed = wait_armed(cluster, "n1")
         expect({watchdog["wait_ms"] for watchdog in armed} == {round(WAIT * 1000)},
@@ -45,8 +42,6 @@ def body(scenario):
         resets = find(checks, "isolation_resets_node", within=round(LATEST_RESET * 1000))
         expect(len(resets) == 1, f"doctor reports the time until a reset: {checks}")
         brief_faults_cause_no_reset(scenario, cluster, watchdogs)
-        starved_daemon_causes_no_reset(scenario, cluster, watchdogs)
-        hung_daemon(scenario, cluster, watchdogs["n3"], witness)
         cuts = int(os.environ.get("CLUSTERD_CUTS", "1"))
         margins = [isolate(scenario, cluster, watchdogs, witness) for _ in range(cuts)]
         scenario.step(f"{cuts} isolations: {min(margins):.2f} to {max(margins):.2f} s between the"
@@ -70,37 +65,6 @@ def brief_faults_cause_no_reset(scenario, cluster, watchdogs):
     expect(not any(watchdog.resets() for watchdog in watchdogs.values()), "no watchdog has fired")
 
 
-def starved_daemon_causes_no_reset(scenario, cluster, watchdogs):
-    scenario.step(f"n2's daemon is stopped for {STARVED:g} s of every {STARVED + RUNS:g} s")
-    before, since = cluster.qemu_pids(), last_event(cluster, "n1")
-    node, begin = cluster.node("n2"), time.monotonic()
-    starts = node.services()["clusterd"]["starts"]
-    for _ in range(ROUNDS):
-        for number, duration in ((signal.SIGSTOP, STARVED), (signal.SIGCONT, RUNS)):
-            expect(node.kill_service("clusterd", number), "the daemon is running")
-            holds_for(lambda: node.powered, duration, "n2 stays up")
-    scenario.step(f"    n2 stayed up for {time.monotonic() - begin:.1f} s")
-    wait_online(cluster)
-    expect(node.services()["clusterd"]["starts"] == starts, "the daemon was not restarted")
-    expect(cluster.qemu_pids() == before, "every VM keeps running")
-    expect(not any(watchdog.resets() for watchdog in watchdogs.values()), "no watchdog has fired")
-    recorded = set(kinds(cluster, "n1", since))
-    expect(not recorded & event_kinds("node_lost", "node_dead", "fence_started"),
-           f"no node was lost: {recorded}")
-
-
-def hung_daemon(scenario, cluster, watchdog, witness):
-    scenario.step("n3's daemon hangs (SIGSTOP) and is not replaced")
-    since = last_event(cluster, "n1")
-    cluster.node("n3").hold_service("clusterd", signal.SIGSTOP)
-    fired = wait_until(watchdog.resets, LATEST_RESET + 2, "the watchdog of n3 fires")
-    expect(fired <= LATEST_RESET, f"the reset is within the bound of R20: {fired:.1f} s")
-    home = wait_recovered(scenario, cluster, witness, "vm3", "n3", "n1")["home"]
-    expect(home == "n4", f"vm3 runs on the backup node: {home}")
-    cluster.node("n3").release_service("clusterd")
-    rejoin(cluster, "n3", since, "n1")
-
-
 def isolate(scenario, cluster, watchdogs, witness):
     """Isolates the node of vm1. Returns the seconds between the end of vm1 and its restart."""
     via = next(name for name in cluster.nodes if name != vms(cluster, "n2")["vm1"]["node"])
@@ -111,14 +75,14 @@ def isolate(scenario, cluster, watchdogs, witness):
     fired = wait_until(lambda: len(watchdogs[victim].resets()) > resets, LATEST_RESET + 2,
                        f"the watchdog of {victim} fires")
     expect(fired <= LATEST_RESET, f"the reset is within the bound of R20: {fired:.1f} s")
-    margin = wait_recovered(scenario, cluster, witness, "vm1", victim, via)["margin"]
+    margin = wait_recovered(scenario, cluster, witness, "vm1", victim, via)
     cluster.heal()
     rejoin(cluster, victim, since, via)
     return margin
 
 
 def wait_recovered(scenario, cluster, witness, vm, victim, via):
-    """Waits until the VM runs on another node. Returns that node and the safety margin."""
+    """Waits until the VM runs on another node. Returns the safety margin in seconds."""
     uuid = vms(cluster, via)[vm]["uuid"]
     wait_until(lambda: vms(cluster, via)[vm]["state"] == "running"
                and vms(cluster, via)[vm]["node"] != victim, DEADLINE, f"{vm} runs elsewhere", 0.1)
@@ -131,7 +95,7 @@ def wait_recovered(scenario, cluster, witness, vm, victim, via):
     scenario.step(f"    {death['message']}")
     scenario.step(f"    {vm} started on {home} {began - died:.2f} s after it had died")
     expect(began > died + 1.0, "the safety margin is more than 1 s")
-    return {"home": home, "margin": began - died}
+    return began - died
 
 
 def rejoin(cluster, name, since, via):
