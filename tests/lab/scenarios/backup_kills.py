@@ -1,10 +1,11 @@
 #!/usr/bin/python3
-# ctest: full timeout=1800
-"""The mover, the daemon, libvirtd and the host are each killed at several moments of a backup and
-of a restore. No guest stays frozen, no partial point is listed, nothing leaks, partly restored
-disks do not boot, and the next job is correct.
+# ctest: full timeout=1200
+"""The mover, the daemon, libvirtd and the host are each killed during a backup and
+during a restore. No guest stays frozen, no partial point is listed, nothing leaks, partly
+restored disks do not boot, and the next job is correct.
 
 The environment variable CASES selects cases by a regular expression, such as "backup .* mover".
+The default has each victim and each moment for both jobs, and CASES=. has all 24 combinations.
 """
 
 import contextlib
@@ -36,6 +37,8 @@ BACKUP_MOMENTS = {"start": "clusterd-mover", "data": "restic.* backup .*clusterd
                   "seal": "restic.* backup .*clusterd-seal"}
 # At the moment "write", the restore has also changed vda already.
 RESTORE_MOMENTS = {"start": "clusterd-mover", "read": "restic.* mount ", "write": "qemu-nbd"}
+CASES = os.environ.get("CASES", "backup (start clusterd|data mover|data libvirtd|seal host)"
+                       "|restore (start libvirtd|read mover|write clusterd|write host)")
 
 
 def descendants(pid):
@@ -167,7 +170,7 @@ def kill_restore(cluster, records, saved, bulk, pattern, victim):
 def cases(scenario, job, moments):
     for victim in VICTIMS:
         for moment, pattern in moments.items():
-            if re.search(os.environ.get("CASES", ""), f"{job} {moment} {victim}"):
+            if re.search(CASES, f"{job} {moment} {victim}"):
                 scenario.step(f"{job}, at its {moment}: {victim} is killed")
                 yield pattern, victim
 

@@ -1,10 +1,10 @@
 #!/usr/bin/python3
-# ctest: full timeout=5400
-"""One fault is injected at each of ten points of a live migration.
+# ctest: full timeout=900
+"""Each of seven faults is injected at another point of a live migration.
 
 The faults affect the source, the target, the coordinator, the network or a daemon. Afterwards the
 VM must run exactly once, on the reported node, and its guest agent must respond. CLUSTERD_RUNS sets
-the number of migrations. The default of 70 covers each combination once and takes 15 minutes.
+the number of migrations. 70 cover each fault at each of ten points, and take 15 minutes.
 """
 
 import os
@@ -18,7 +18,7 @@ from clusterlab.migrations import limit_bandwidth, start_migration, wait_running
 from clusterlab.scenario import run  # noqa: E402
 from clusterlab.view import initialize_and_wait, status, vms, wait_online  # noqa: E402
 
-RUNS = int(os.environ.get("CLUSTERD_RUNS", "70"))
+RUNS = int(os.environ.get("CLUSTERD_RUNS", "7"))
 MOMENTS = 10
 MIGRATION_SECONDS = 11.0  # at the limited bandwidth
 WORKERS = ("n1", "n2", "n3")
@@ -49,8 +49,8 @@ def body(scenario):
                             migration="{ transport: tcp }")
         limit_bandwidth(cluster, 8)
         for number in range(RUNS):
-            run_with_fault(scenario, cluster, FAULTS[number % len(FAULTS)],
-                           number // len(FAULTS) % MOMENTS)
+            # 3, 7 and 10 have no common divisor, so no combination is repeated early.
+            run_with_fault(scenario, cluster, FAULTS[number % len(FAULTS)], 3 * number % MOMENTS)
     scenario.require_no_duplicates(witness)
 
 

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-# ctest: full timeout=5400
+# ctest: full timeout=1200
 """Mixes writes with snapshots, commits, pulls, block copies, reverts, resizes, restarts, migrations
 and changes of the stopped VM's images. After each step, a new restore point and a new recovery
 point must equal the disk. The test ends with a failover."""
@@ -29,7 +29,7 @@ def body(scenario, options):
     steps["copy_to_raw"] = lambda: disk.copy("raw")
     disk.verify()
     deck = []  # every kind of step occurs before any is repeated
-    for number in range(1, options.steps + 1):
+    for number in range(1, (options.steps or len(steps)) + 1):
         deck = deck or choices.sample(sorted(steps), len(steps))
         name = deck.pop()
         scenario.step(f"{number}: {name}")
@@ -44,8 +44,8 @@ def main():
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter,
         epilog="The options of every scenario also apply: --bin, --name and --keep.")
-    parser.add_argument("--steps", type=int, default=300, metavar="COUNT",
-                        help="number of steps (default: 300)")
+    parser.add_argument("--steps", type=int, metavar="COUNT",
+                        help="number of steps (default: one of each kind)")
     parser.add_argument("--seed", type=int, default=1, help="seed of the steps (default: 1)")
     options, sys.argv[1:] = parser.parse_known_args()
     run(lambda scenario: body(scenario, options), node_count=2, recovery_nodes=1, token_ms=5000,

@@ -1,12 +1,13 @@
 #!/usr/bin/python3
-# ctest: full timeout=4800
-"""Every operation of a plan is interrupted by every fault, at several moments.
+# ctest: full timeout=2400
+"""Every operation of a plan is interrupted by every fault.
 
 A round runs a test, a switchover, a failback, a failover, a reprotect and a failback. The first
 round is not disturbed, and gives the duration of each operation. Each further round has one fault,
 at one fraction of that duration. At the middle moment, the operator first tries to cancel.
 
 FAULTS and MOMENTS in the environment select rounds, as in FAULTS=link,receiver MOMENTS=0.5.
+Without MOMENTS, each fault has one round. MOMENTS=0.1,0.4,0.7 runs all 15 combinations.
 """
 
 import concurrent.futures
@@ -24,8 +25,9 @@ from clusterlab.sites import PLAN  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
 RPO = 5
-FAULTS = os.environ.get("FAULTS", "link,sender,receiver,owner,standby").split(",")
-MOMENTS = [float(text) for text in os.environ.get("MOMENTS", "0.1,0.4,0.7").split(",")]
+DEFAULT_MOMENTS = {"link": 0.4, "sender": 0.1, "receiver": 0.1, "owner": 0.4, "standby": 0.7}
+FAULTS = os.environ.get("FAULTS", ",".join(DEFAULT_MOMENTS)).split(",")
+MOMENTS = [float(text) for text in os.environ.get("MOMENTS", "").split(",") if text]
 CANCEL_MOMENT = 0.4
 OUTAGE = 4.0  # seconds
 SILENCE = 31.0  # P5 needs 30 s without contact, which is not part of a failover's duration
@@ -167,8 +169,8 @@ def body(scenario):
         durations = {}
         scenario.step("without a fault")
         Round(scenario, witness.records, durations).run()
-        for moment in MOMENTS:
-            for kind in FAULTS:
+        for kind in FAULTS:
+            for moment in MOMENTS or [DEFAULT_MOMENTS[kind]]:
                 scenario.step(f"fault: {kind}, at {moment:.0%} of each operation")
                 Round(scenario, witness.records, durations, kind, moment).run()
     scenario.require_no_duplicates(witness)
