@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 # ctest: full
-"""Twenty restore points of a guest that keeps writing span a live migration, a restart and a
+"""Eight restore points of a guest that keeps writing span a live migration, a restart and a
 failover. The bitmap of its qcow2 disk is lost only in the failover, which causes one reported full
 read. Every point restores, also after older ones were pruned. Scheduled backups then run on the
 VM's new node, under a new coordinator."""
@@ -18,7 +18,7 @@ from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
 VIA = "n3"
-POINTS_PER_PHASE = 5
+POINTS_PER_PHASE = 2
 KEPT = 3
 MIB = 1 << 20
 

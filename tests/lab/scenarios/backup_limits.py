@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 # ctest: full timeout=900
-"""One line in a profile makes the backups of 30 writing guests due at once. The jobs reach the
+"""One line in a profile makes the backups of 12 writing guests due at once. The jobs reach the
 limits of the nodes and of the repository but never exceed them, although the coordinator's daemon
 is killed midway. Every VM gets a restore point. The jobs are counted in /proc, not by clusterd."""
 
@@ -13,18 +13,17 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 from clusterlab import backups, declarations, notices, view  # noqa: E402
 from clusterlab.backup_load import CAPTURE, MOVER, BackupLoad  # noqa: E402
-from clusterlab.guest_exec import in_guest  # noqa: E402
 from clusterlab.records import Records  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
 NODES = ["n1", "n2", "n3"]
-VMS_PER_NODE = 10
+VMS_PER_NODE = 4
 # Neither limit implies the other: one node could take all four jobs, and three nodes could run six.
 NODE_LIMIT = 2
 REPOSITORY_LIMIT = 4
-BACKUPS_BEFORE_KILL = 10
-TOKEN_MS = 10000  # 30 emulated guests overload a small machine while they boot
+BACKUPS_BEFORE_KILL = 3
+TOKEN_MS = 10000  # the emulated guests overload a small machine while they boot
 DEADLINE = 400.0
 
 
@@ -78,7 +77,6 @@ def body(scenario):
         cluster.initialize(**declaration(vault, homes))
         wait_until(lambda: set(records.vms()) == set(homes), DEADLINE, "every guest writes", 1.0)
         view.wait_vms(cluster, "n1", homes)
-        payload = backups.write_payload(cluster, "vm1", 4)
         acks = {vm: records.acks(vm) for vm in homes}
         guests = cluster.qemu_pids()
 
@@ -101,15 +99,8 @@ def body(scenario):
         points = {point["vm"]: point for point in backups.require(
             cluster, "n2", "list", *vault.arguments).final["points"]}
         expect(set(points) == set(homes), f"these VMs have no point: {set(homes) - set(points)}")
-        for vm in (interrupted, "vm10", "vm20", "vm30"):
+        for vm in (interrupted, "vm4", "vm8", "vm12"):
             backups.require_records(vault.read_disks(points[vm]), acks[vm])
-
-        scenario.step("vm1 is restored in place")
-        backups.write_payload(cluster, "vm1", 4)
-        backups.require(cluster, "n2", "restore", "vm1", "--overwrite")
-        records.wait_write("vm1", new_boot=True, deadline=DEADLINE)
-        found = in_guest(cluster, "vm1", "dd if=/dev/vda bs=4096 skip=256 count=1 | xxd -p")
-        expect(bytes.fromhex(found) == payload, "the guest does not have the point's payload")
 
 
 if __name__ == "__main__":

@@ -42,7 +42,7 @@ DUMPED = "{ preset: fast, boot_grace: 60s, guest_agent: {}, memory_dump: 30s }"
 def body(scenario):
     cluster = scenario.cluster
     with scenario.witness() as witness:
-        initialize_and_wait(cluster, HOMES, workers=["n1", "n2"], backup="n4", vms_per_node=2,
+        initialize_and_wait(cluster, HOMES, workers=["n1", "n2"], backup="n3", vms_per_node=2,
                             health={"vm1": WEB, "vm2": REPAIRED, "vm3": DUMPED, "vm4": AGENT},
                             hardware={"vm1": {"screen": True}}, timers="{ unhealthy_timeout: 5s }")
         scenario.measured("all are healthy after", wait_health(cluster, HOMES, "healthy"))
@@ -226,4 +226,4 @@ def uuid_of(cluster, name):
 
 
 if __name__ == "__main__":
-    run(body)
+    run(body, node_count=3)

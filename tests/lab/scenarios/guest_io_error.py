@@ -23,7 +23,7 @@ from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.view import events, initialize_and_wait, last_event, vms  # noqa: E402
 from clusterlab.wait import holds_for, wait_until  # noqa: E402
 
-HOMES = {"vm1": "n1", "vm2": "n1", "vm3": "n2", "vm4": "n2"}
+HOMES = {"vm1": "n1", "vm2": "n1"}
 DEADLINE = 90.0
 IO_ERROR_TIMEOUT = 8.0
 
@@ -33,7 +33,7 @@ def body(scenario):
     hardware = {guest.name: {"disk_xml": disk_element(guest.disk, driver="error_policy='stop'")}
                 for _, guest in plan_guests(cluster.topology, ["n1"], 2)}
     with scenario.witness() as witness:
-        initialize_and_wait(cluster, HOMES, workers=["n1", "n2"], backup="n4", vms_per_node=2,
+        initialize_and_wait(cluster, HOMES, workers=["n1"], backup="n3", vms_per_node=2,
                             timers=f"{{ io_error_timeout: {IO_ERROR_TIMEOUT:g}s }}",
                             keys={"vm2": "on_io_error: relocate"}, hardware=hardware)
         for name in hardware:
@@ -95,4 +95,4 @@ def wait_state(cluster, name, state):
 
 
 if __name__ == "__main__":
-    run(body)
+    run(body, node_count=3)

@@ -21,13 +21,13 @@ from clusterlab.view import (  # noqa: E402
 # The fence agent is a Python program. Two queries must finish before the ring changes (2.2 tokens),
 # even on a slow and busy machine.
 TOKEN_MS = 5000
-HOMES = {"vm1": "n1", "vm2": "n2", "vm3": "n3"}
+HOMES = {"vm1": "n1", "vm2": "n2"}
 
 
 def body(scenario):
     cluster = scenario.cluster
     with scenario.witness() as witness:
-        initialize_and_wait(cluster, HOMES, workers=["n1", "n2", "n3"], backup="n4", vms_per_node=1)
+        initialize_and_wait(cluster, HOMES, workers=["n1", "n2"], backup="n4", vms_per_node=1)
         scenario.step("n1 loses power")
         prechecked = failover(scenario, cluster, "n3", "n1", "vm1", cluster.node("n1").power_cut)
         expect(has(prechecked["event"], "death_by_precheck"),

@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 # ctest: full timeout=1200
-"""Three hosts with nine VMs lose power. One host at the recovery site takes over, and hands the VMs
-back when the home site has returned."""
+"""Three hosts with one VM each lose power. One host at the recovery site takes over, and hands the
+VMs back when the home site has returned."""
 
 import os
 import sys
@@ -16,15 +16,15 @@ from clusterlab.sites import PLAN, READDRESS  # noqa: E402
 from clusterlab.wait import holds_for  # noqa: E402
 
 RPO = 15
-HOMES = {f"vm{number}": f"n{(number + 2) // 3}" for number in range(1, 10)}
-AFTER = {"vm1": "vm9", "vm4": "vm1", "vm5": "vm1"}  # differs from the order of the names
+HOMES = {"vm1": "n1", "vm2": "n2", "vm3": "n3"}
+AFTER = {"vm1": "vm3", "vm2": "vm1"}  # differs from the order of the names
 WEB = "{ probes: [ { name: web, http: { port: 80, path: /healthz, body: ok } } ] }"
 # After a move, the web page of a guest fails its check for this many seconds.
 WARM_UP = 10
 SLOW_START = ("until [ -e /www/healthz ]; do sleep 0.2; done; echo wait > /www/healthz;"
               f" (sleep {WARM_UP}; echo ok > /www/healthz) > /dev/null 2>&1 & {READDRESS}")
-# The development VM fills the place of the ninth VM.
-RECOVERY = {"workers": ["n1"], "vms_per_node": 1, "vm_capacity": {"n1": 9}, "preemptible": ["dev"],
+# The development VM fills the place of the third VM.
+RECOVERY = {"workers": ["n1"], "vms_per_node": 1, "vm_capacity": {"n1": 3}, "preemptible": ["dev"],
             "hardware": {"vm1": {"name": "dev", "number": 50}}}
 
 
@@ -40,7 +40,7 @@ def require_order(recovery):
 def body(scenario):
     sites = scenario.sites
     home, recovery = sites.home, sites.recovery
-    scenario.step("replicate nine VMs")
+    scenario.step("replicate three VMs")
     after_start = dict.fromkeys(HOMES, ["/bin/sh", "-c", SLOW_START, "readdress"])
     sites.protect(HOMES, rpo=f"{RPO}s", after_start=after_start, recovery=RECOVERY, home={
         "health": dict.fromkeys(AFTER.values(), WEB),

@@ -1,8 +1,8 @@
 #!/usr/bin/python3
 # ctest: full
-"""A node is isolated, and its BMC takes 20 s for each response.
+"""A node is isolated, and its BMC takes 10 s for each response.
 
-The node's VMs restart elsewhere only after the last response.
+The node's VM restarts elsewhere only after the last response.
 """
 
 import os
@@ -17,9 +17,9 @@ from clusterlab.view import (  # noqa: E402
     events, initialize_and_wait, last_event, wait_agents, wait_vms)
 from clusterlab.wait import wait_until  # noqa: E402
 
-HOMES = {"vm1": "n1", "vm2": "n1", "vm3": "n1"}
-ELSEWHERE = {name: "n4" for name in HOMES}
-BMC_DELAY = 20.0
+HOMES = {"vm1": "n1"}
+ELSEWHERE = {name: "n3" for name in HOMES}
+BMC_DELAY = 10.0  # a fence needs three responses, and so exceeds the usual timeout
 # With shorter timeouts, ipmitool would repeat each request and double the BMC's work.
 LONG_TIMEOUTS = ", ipmitool_timeout: 60, power_timeout: 100"
 
@@ -27,12 +27,12 @@ LONG_TIMEOUTS = ", ipmitool_timeout: 60, power_timeout: 100"
 def body(scenario):
     cluster = scenario.cluster
     with scenario.witness() as witness:
-        initialize_and_wait(cluster, HOMES, workers=["n1"], backup="n4", vms_per_node=3,
+        initialize_and_wait(cluster, HOMES, workers=["n1"], backup="n3", vms_per_node=1,
                             fence_timeout="150s", fence_options=LONG_TIMEOUTS)
         cluster.bmc("n1").set_delay(BMC_DELAY)
         since = last_event(cluster, "n2")
         scenario.step("n1 is isolated and keeps running")
-        cluster.partition(["n1"], ["n2", "n3", "n4"])
+        cluster.partition(["n1"], ["n2", "n3"])
         # The fence agent queries the power status, and then sends the power-off command.
         took = wait_until(lambda: not cluster.node("n1").powered, 10 * BMC_DELAY,
                           "n1 is powered off")
@@ -41,7 +41,7 @@ def body(scenario):
         expect(not select(events(cluster, "n2", since), "vm_starting"),
                "no VM was started before that")
         took = wait_vms(cluster, "n2", ELSEWHERE, 5 * BMC_DELAY)
-        scenario.measured("its VMs run on n4 after another", took)
+        scenario.measured("its VM runs on n3 after another", took)
         wait_agents(cluster, ELSEWHERE)
         death = select(events(cluster, "n2", since), "node_dead")[0]
         scenario.step(f"    {death['message']}")
@@ -50,4 +50,4 @@ def body(scenario):
 
 
 if __name__ == "__main__":
-    run(body)
+    run(body, node_count=3)

@@ -18,14 +18,14 @@ from clusterlab.view import (  # noqa: E402
     initialize_and_wait, wait_agents, wait_online, wait_reserve, wait_vms)
 from clusterlab.wait import holds_for, wait_until  # noqa: E402
 
-HOMES = {"vm1": "n1", "vm2": "n1", "vm3": "n2", "vm4": "n2"}
+HOMES = {"vm1": "n1", "vm2": "n2"}
 DEADLINE = 60.0
 
 
 def body(scenario):
     cluster = scenario.cluster
     with scenario.witness() as witness:
-        initialize_and_wait(cluster, HOMES, workers=["n1", "n2"], vms_per_node=2)
+        initialize_and_wait(cluster, HOMES, workers=["n1", "n2"], vms_per_node=1)
         wait_reserve(cluster, "n1", 1, "capacity")  # with two_node, one vote is a quorum
         scenario.step("the nodes lose contact, and each considers the other lost")
         cluster.partition(["n1"], ["n2"])

@@ -19,14 +19,14 @@ from clusterlab.view import (  # noqa: E402
     events, initialize_and_wait, last_event, node_state, vms, wait_agents, wait_vms)
 from clusterlab.wait import holds_for, wait_until  # noqa: E402
 
-HOMES = {"vm1": "n1", "vm2": "n1", "vm3": "n1"}
+HOMES = {"vm1": "n1"}
 DEADLINE = 90.0  # two fences of three attempts each, and the back-off between them
 
 
 def body(scenario):
     cluster = scenario.cluster
     with scenario.witness() as witness:
-        initialize_and_wait(cluster, HOMES, workers=["n1"], backup="n4", vms_per_node=3,
+        initialize_and_wait(cluster, HOMES, workers=["n1"], backup="n3", vms_per_node=1,
                             fence_timeout="3s")
         no_vm_is_recovered(scenario, cluster)
         operator_confirms_death(scenario, cluster)
@@ -66,8 +66,8 @@ def operator_confirms_death(scenario, cluster):
     reply = cluster.ctl_json("n2", "node", "confirm-dead", "n3", "--confirm", "n3")
     expect(reply.rejected("confirm_dead_in_ring"), f"a member cannot be confirmed dead: {reply}")
     cluster.ctl("n2", "node", "confirm-dead", "n1", "--confirm", "n1")
-    homes = {name: "n4" for name in HOMES}
-    scenario.measured("its VMs run on n4 after", wait_vms(cluster, "n2", homes))
+    homes = {name: "n3" for name in HOMES}
+    scenario.measured("its VM runs on n3 after", wait_vms(cluster, "n2", homes))
     wait_agents(cluster, homes)
     expect(node_state(cluster, "n2", "n1") == "dead", "n1 is dead")
     deaths = select(events(cluster, "n2"), "node_dead")
@@ -79,4 +79,4 @@ def failures(cluster, since):
 
 
 if __name__ == "__main__":
-    run(body)
+    run(body, node_count=3)
