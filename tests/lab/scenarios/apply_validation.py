@@ -34,6 +34,8 @@ def body(scenario):
            f"apply is rejected before init: {early}")
     cluster.ctl("n1", "init", cluster.topology.prefix)
     wait_online(cluster)
+    again = cluster.ctl_json("n2", "init", "other")
+    expect(again.rejected("init_already_member"), f"a second init is rejected: {again}")
     invalid_files_are_rejected(scenario, cluster, folder)
     dry_run_changes_nothing(scenario, cluster, valid)
     valid_files_are_applied(scenario, cluster, folder, valid)

@@ -18,6 +18,7 @@ from clusterlab import capabilities, configs, system  # noqa: E402
 from clusterlab.cluster import METRICS_URL  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.system import LabError, write_file  # noqa: E402
+from clusterlab.view import kinds  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
 ALL = ("n1", "n2", "n3")
@@ -156,6 +157,9 @@ def lost_node_is_reported(scenario, cluster, query):
     wait_until(lambda: query(state_of("n3", "online")) == 1, DEADLINE, "n3 is online")
     wait_until(lambda: online_nodes(cluster, "n3") == set(ALL), DEADLINE,
                "n3 reports all nodes as online")
+    expect("node_dead" in kinds(cluster, "n1"), "the new boot has confirmed the old one as dead")
+    wait_until(lambda: kinds(cluster, "n3") == kinds(cluster, "n1"), DEADLINE,
+               "n3 has the same history as n1")
 
 
 def protected_page(scenario, cluster):
