@@ -12,7 +12,7 @@ import subprocess
 import sys
 import time
 
-from . import capabilities, declarations, network
+from . import capabilities, declarations, network, platforms
 from .cluster import Cluster, down
 from .sites import Sites, recovery_name
 from .system import LabError, complete_path
@@ -45,6 +45,7 @@ def do_up(options):
     cluster = Cluster.up(
         options.name, options.nodes, guests=guests, qdevice=options.qdevice,
         token_ms=options.token, bin_directory=options.bin, hold_clusterd=options.hold_clusterd,
+        platform=options.platform,
     )
     cluster.wait_formed()
     elapsed = time.monotonic() - begin
@@ -242,6 +243,7 @@ def _parser():
     up.add_argument("--qdevice", action="store_true", help="add a quorum device with one vote")
     up.add_argument("--token", type=int, default=1000, metavar="MS", help="Corosync token timeout")
     up.add_argument("--bin", default=DEFAULT_BIN, metavar="DIR", help="directory of clusterd")
+    platforms.add_option(up)
     up.add_argument("--hold-clusterd", action="store_true", help="do not start clusterd")
     command("down", do_down, "stop a lab and remove its files")
     show = command("status", do_status, "show nodes, services, guests and network faults")

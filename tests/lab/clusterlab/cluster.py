@@ -21,7 +21,7 @@ import shutil
 import signal
 import time
 
-from . import declarations, freezer, hosts, image, network, notices, qemu, witness
+from . import declarations, freezer, hosts, image, network, notices, platforms, qemu, witness
 from .qdevice import QuorumDevice
 from .bmc import Bmc
 from .metrics import Metrics
@@ -76,7 +76,7 @@ class Cluster:
     @staticmethod
     def up(prefix="lab", node_count=4, *, guests=True, qdevice=False, last_host=False,
            token_ms=1000, bin_directory=DEFAULT_BIN, hold_clusterd=False, own_folders=(),
-           services=(), tier="namespaces", full_root=False):
+           services=(), tier="namespaces", full_root=False, platform=""):
         """Creates a lab and boots its nodes, after removing any earlier lab with this name.
 
         Returns when Corosync and libvirtd are ready on every node. Use `wait_formed` to wait for
@@ -88,7 +88,10 @@ class Cluster:
         own_folders, services: additional per-node directories and services, such as Pacemaker's.
         tier: "containers" or "emulated" selects nodes from hosts.py, and returns when they have
             booted. With `full_root`, they have the optional software of tests/packaging/chroot.
+        platform: the Debian release whose software the nodes run; see platforms.py.
         """
+        if platform and tier != "namespaces":
+            raise LabError(f"the tier {tier} takes no platform; use tests/packaging/release")
         if not 1 <= node_count <= MAX_NODES:
             raise LabError(f"a lab has 1 to {MAX_NODES} nodes, not {node_count}")
         down(prefix)
@@ -97,6 +100,7 @@ class Cluster:
             bin_directory=os.path.abspath(bin_directory), guests=guests, qdevice=qdevice,
             last_host=last_host, token_ms=token_ms, bmc_password=secrets.token_hex(6),
             own_folders=tuple(own_folders), services=tuple(services), tier=tier,
+            platform=platform, root=platforms.root_of(platform) if platform else "",
         )
         os.makedirs(topology.shared_directory)
         with_systemd = tier != "namespaces"
@@ -110,6 +114,8 @@ class Cluster:
             for name in ("", *os.listdir(copy)):
                 os.chmod(os.path.join(copy, name), 0o755)
             topology = dataclasses.replace(topology, bin_directory=copy)
+        if platform:
+            platforms.add_libraries(topology)
         topology.save()
         cluster = Cluster(topology)
         network.build(topology)

@@ -106,15 +106,19 @@ def share_capabilities(cluster):
     nodes[0].run(["virsh", "domcapabilities", "--virttype", "qemu"], timeout=60)
     probed = nodes[0].disk(CAPABILITIES)
     with file_lock(CAPABILITY_CACHE + ".lock"):
-        for folder in (*(node.disk(CAPABILITIES) for node in nodes[1:]), CAPABILITY_CACHE):
+        for folder in (*(node.disk(CAPABILITIES) for node in nodes[1:]), _capabilities(nodes[0])):
             shutil.copytree(probed, folder, dirs_exist_ok=True)
 
 
 def preload_capabilities(node):
     """Copies the capability cache of an earlier lab to a node before its first boot."""
     with file_lock(CAPABILITY_CACHE + ".lock"):
-        if os.path.isdir(CAPABILITY_CACHE):
-            shutil.copytree(CAPABILITY_CACHE, node.disk(CAPABILITIES), dirs_exist_ok=True)
+        if os.path.isdir(_capabilities(node)):
+            shutil.copytree(_capabilities(node), node.disk(CAPABILITIES), dirs_exist_ok=True)
+
+
+def _capabilities(node):
+    return os.path.join(CAPABILITY_CACHE, node.topology.platform or "machine")
 
 
 def newest_kernel():

@@ -9,10 +9,9 @@ import os
 import shutil
 import signal
 import subprocess
-import sys
 import uuid
 
-from . import configs, network
+from . import configs, network, platforms
 from .freezer import Freezer, pids_in_namespace
 from .system import (
     LabError, ProcessId, file_lock, load_process, read_json, run, spawn_detached, write_file,
@@ -27,6 +26,8 @@ OWN_FOLDERS = (
     "/var/lib/clusterd-scratch", "/var/cache/clusterd",
 )
 OWN_FILES = ("/etc/machine-id", "/etc/hosts")
+# libvirt 12.1 encrypts stored secrets with a key that systemd passes to it in such a directory.
+CREDENTIALS = "/var/lib/libvirt/credentials"
 BOOT_TIMEOUT = 10.0
 SHUTDOWN_TIMEOUT = 60.0
 HOOK = "clusterd-qemu-hook"
@@ -66,7 +67,6 @@ class Node:
         """Writes the node's disk: configuration, machine id, secrets."""
         for folder in self._own_folders:
             os.makedirs(self.disk(folder), exist_ok=True)
-            os.makedirs(folder, exist_ok=True)  # the mount point
         for kind in ("held", "crash", "clock", "state"):
             os.makedirs(self.control(kind), exist_ok=True)
         machine_id = uuid.uuid4()
@@ -76,6 +76,7 @@ class Node:
         write_file(self.disk("/etc/corosync/authkey"), configs.corosync_key(self.topology), 0o400)
         write_file(self.disk("/etc/libvirt/libvirtd.conf"), configs.libvirtd_conf(machine_id))
         write_file(self.disk("/etc/libvirt/qemu.conf"), configs.QEMU_CONF)
+        write_file(self.disk(f"{CREDENTIALS}/secrets-encryption-key"), uuid.uuid4().hex, 0o400)
         write_file(self.disk("/etc/clusterd/clusterd.yaml"), configs.CLUSTERD_YAML)
         write_file(self.disk(configs.SECRET_FILE), self.topology.bmc_password + "\n", mode=0o600)
         os.chmod(os.path.dirname(self.disk(configs.SECRET_FILE)), 0o700)
@@ -113,7 +114,8 @@ class Node:
             launcher = spawn_detached(
                 [*network.enter(self.topology.namespace(self.name)), "unshare", "--pid", "--fork",
                  "--kill-child=KILL", "--mount", "--uts", "--ipc",
-                 sys.executable, "-B", "-E", "-s", script, self._init_plan_file],
+                 *platforms.enter(self.topology, self.name),
+                 "/usr/bin/python3", "-B", "-E", "-s", script, self._init_plan_file],
                 log=self.init_log, before_exec=self._freezer.adopt_self,
             )
             wait_until(lambda: self.powered or not launcher.alive(), BOOT_TIMEOUT, "boot", 0.005)
@@ -302,8 +304,8 @@ class Node:
                 "log": "/var/log/qdevice.log",
             })
         services.append({
-            "name": "libvirtd", "argv": ["libvirtd", "-l"], "first_delay": 0.1,
-            "log": "/var/log/libvirtd.log",
+            "name": "libvirtd", "first_delay": 0.1, "log": "/var/log/libvirtd.log",
+            "argv": ["env", f"CREDENTIALS_DIRECTORY={CREDENTIALS}", "libvirtd", "-l"],
         })
         watchdog = os.path.join(self.topology.bin_directory, "clusterd-watchdog")
         if os.access(watchdog, os.X_OK):

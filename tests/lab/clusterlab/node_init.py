@@ -39,6 +39,8 @@ def mount_all(binds):
     mount("tmpfs", "/run", "tmpfs", data="mode=0755")
     mount("tmpfs", "/dev/shm", "tmpfs", data="mode=1777")
     for source, target in binds:
+        if os.path.isdir(source):
+            os.makedirs(target, exist_ok=True)
         mount(source, target, None, MS_BIND)
     mount("proc", "/proc", "proc")
     mount("sysfs", "/sys", "sysfs")  # hides the machine's network devices

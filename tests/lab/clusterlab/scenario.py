@@ -11,7 +11,7 @@
 A run in which a witness was paused is inconclusive, and is repeated once in a new lab.
 
 Exit codes: 0 passed, 1 failed, 77 skipped because this machine cannot run a lab. Every scenario
-accepts --keep, --bin DIR and --name PREFIX.
+accepts --keep, --bin DIR, --platform NAME and --name PREFIX.
 """
 
 import argparse
@@ -23,7 +23,7 @@ import sys
 import time
 import traceback
 
-from . import capabilities
+from . import capabilities, platforms
 from .cluster import Cluster, down, remaining_resources
 from .configs import WATCHDOG_FILE
 from .sites import Sites, recovery_name
@@ -103,6 +103,8 @@ def run(body, *, node_count=4, guests=True, qdevice=False, last_host=False, toke
     options = _options()
     complete_path()
     capabilities.require(guests, qdevice, programs)
+    if options.platform and programs:
+        platforms.root_of(options.platform, programs.values())
     names = [options.name] + [recovery_name(options.name)] * bool(recovery_nodes)
 
     def create():
@@ -111,13 +113,15 @@ def run(body, *, node_count=4, guests=True, qdevice=False, last_host=False, toke
             options.name, node_count, guests=guests, qdevice=qdevice, last_host=last_host,
             token_ms=token_ms, bin_directory=bin_directory or options.bin,
             hold_clusterd=hold_clusterd, tier=tier, full_root=full_root,
-            own_folders=own_folders, services=services)
+            own_folders=own_folders, services=services, platform=options.platform)
         if tier == "namespaces":
             cluster.wait_formed()
         sites = Sites.add_recovery_site(cluster, recovery_nodes) if recovery_nodes else None
         scenario = Scenario(cluster, sites)
         scenario.step(f"lab {options.name}: {node_count} nodes are ready"
                       f" after {time.monotonic() - begin:.1f} s")
+        if options.platform:
+            print(f"platform: {platforms.versions(cluster.node('n1'))}")  # read by tests/report
         return scenario
 
     # A second test with the same name would remove this lab. The name of the recovery site is
@@ -164,6 +168,7 @@ def _options():
                         help="name of the lab")
     parser.add_argument("--bin", default=DEFAULT_BIN, metavar="DIR", help="directory of clusterd")
     parser.add_argument("--keep", action="store_true", help="leave the lab running")
+    platforms.add_option(parser)
     return parser.parse_args()
 
 

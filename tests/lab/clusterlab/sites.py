@@ -58,7 +58,8 @@ class Sites:
         """Creates a second lab of the same tier, and connects it to the Cluster `home`. For
         `link`, see Wan.build."""
         recovery = Cluster.up(recovery_name(home.topology.prefix), node_count,
-                              bin_directory=home.topology.bin_directory, tier=home.topology.tier)
+                              bin_directory=home.topology.bin_directory, tier=home.topology.tier,
+                              platform=home.topology.platform)
         if home.topology.tier == "namespaces":
             recovery.wait_formed()
         sites = Sites(home, recovery)

@@ -75,7 +75,8 @@ class Topology:
     own_folders: tuple = ()  # in addition to node.OWN_FOLDERS
     services: tuple = ()  # additional services, as fields of supervisor.Service
     tier: str = "namespaces"  # or "containers" or "emulated"; see hosts.py
-    root: str = ""  # the Debian system that the nodes of those two tiers boot
+    platform: str = ""  # one of platforms.RELEASES, or empty for the machine's own software
+    root: str = ""  # the Debian system of the platform, or of those two tiers
 
     @property
     def nodes(self):

@@ -1,5 +1,6 @@
 #!/usr/bin/python3
-"""A writing guest is backed up on schedule and on request, tested, and rolled back."""
+"""A writing guest is backed up on schedule and on request, tested, and rolled back after a
+failover."""
 
 import os
 import sys
@@ -64,6 +65,15 @@ def body(scenario):
         scenario.step("a restore test passes, and does not disturb the VM")
         backups.require(cluster, "n2", "test", "vm1")
         records.verify("vm1")
+
+        scenario.step("n1 loses power, and vm1 continues on n2 with all its data")
+        cluster.node("n1").power_cut()
+        records.wait_write("vm1", new_boot=True)
+        view.wait_vms(cluster, "n2", {"vm1": "n2"}, 60.0)
+        view.wait_agents(cluster, {"vm1": "n2"})
+        records.verify("vm1")
+        cluster.node("n1").boot()
+        view.wait_online(cluster)
 
         scenario.step("a restore needs a confirmation, and then undoes the later writes")
         backups.write_payload(cluster, "vm1", 64)

@@ -71,7 +71,8 @@ def replace_cluster(scenario, kept):
     folder = os.path.join(old.directory, "repositories")
     shutil.move(folder, kept)
     binaries = shutil.move(old.bin_directory, kept)
-    scenario.cluster = Cluster.up(old.prefix, old.node_count, bin_directory=binaries)
+    scenario.cluster = Cluster.up(old.prefix, old.node_count, bin_directory=binaries,
+                                  platform=old.platform)
     shutil.move(os.path.join(kept, "repositories"), folder)
     scenario.cluster.wait_formed()
     return scenario.cluster

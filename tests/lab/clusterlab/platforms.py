@@ -1,0 +1,73 @@
+"""Runs the nodes of a lab with the software of another Debian release.
+
+Such a node has the directories /usr and /etc of a cached system, which tests/packaging/chroot
+makes. The lab's tools, the storage servers and the guests' kernel remain those of the machine.
+"""
+
+import glob
+import os
+import re
+import shutil
+
+from .system import run
+from .topology import REPOSITORY
+
+RELEASES = {"debian12": "bookworm", "debian13": "trixie", "debian13-backports": "trixie-backports"}
+OPTIONAL_PACKAGES = ("swtpm", "swtpm-tools", "ovmf", "qemu-block-extra")
+LIBRARIES = "lib/x86_64-linux-gnu"
+
+# Runs in the node's mount namespace. The arguments are the root, the lab's directory, the node's
+# directory and the command. /usr comes last, because it replaces the program `mount`.
+ENTER = """
+mkdir -p "$3/etc"
+work=$(mktemp -d "$3/work.XXXXXX")
+mount -t overlay none -o "lowerdir=$1/etc,upperdir=$3/etc,workdir=$work,index=off,volatile" /etc
+mount -t overlay none -o "lowerdir=$1/usr:$2/usr" /usr
+shift 3
+exec "$@"
+"""
+
+
+def add_option(parser):
+    """Adds --platform to an ArgumentParser."""
+    parser.add_argument("--platform", choices=RELEASES, default="",
+                        help="the software that the nodes run (default: that of this machine)")
+
+
+def root_of(platform, packages=()):
+    """Returns the root directory of a platform, with the software of a node and these further
+    Debian packages. The first call takes about two minutes. Raises CommandFailed if it fails."""
+    with open(f"{REPOSITORY}/tests/lab/packages-node", encoding="ascii") as file:
+        wanted = {*re.sub("#.*", "", file.read()).split(), *OPTIONAL_PACKAGES, *packages}
+    if platform != "debian12":  # the whole set would install the clients of several clouds
+        wanted = wanted - {"fence-agents"} | {"fence-agents-ipmilan"}
+    return run(["env", f"CLUSTERD_DEBIAN_RELEASE={RELEASES[platform]}",
+                f"{REPOSITORY}/tests/packaging/chroot", "--lab", *sorted(wanted)],
+               timeout=1200).stdout.strip()
+
+
+def add_libraries(topology):
+    """Gives the nodes those libraries of clusterd's programs that the platform lacks, because the
+    programs were built for the machine. libvirt, Corosync and glibc are always the platform's."""
+    folder = f"{topology.directory}/usr/{LIBRARIES}"
+    os.makedirs(folder)
+    # ldd fails for a script, but still lists the libraries of the other files.
+    listing = run(["ldd", *glob.glob(f"{topology.bin_directory}/*")], check=False).stdout
+    for name, path in set(re.findall(r"(\S+) => (/\S+)", listing)):
+        if not os.path.lexists(f"{topology.root}/usr/{LIBRARIES}/{name}"):
+            shutil.copy(path, f"{folder}/{name}")
+
+
+def enter(topology, name):
+    """Returns the prefix that runs a command with the software of the node `name`. The command
+    must be in a private mount namespace."""
+    if not topology.platform:
+        return []
+    return ["sh", "-ec", ENTER, "sh", topology.root, topology.directory,
+            topology.node_directory(name)]
+
+
+def versions(node):
+    """Returns the versions that a running node reports, as "libvirt 9.0.0, QEMU 7.2.22"."""
+    numbers = re.findall(r"\d+\.\d+\.\d+", node.run(["virsh", "version", "--daemon"]).stdout)
+    return f"libvirt {numbers[-1]}, QEMU {numbers[-2]}"
