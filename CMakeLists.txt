@@ -62,6 +62,8 @@ clusterd_layer(base clusterd/base HOT LIBS PkgConfig::xxhash PkgConfig::zstd)
 target_link_libraries(clusterd_base PUBLIC fmt::fmt)
 clusterd_layer(model clusterd/model RECURSIVE HOT DEPENDS base)
 clusterd_layer(notices clusterd/notices DEPENDS base)
+# catalog.cc defines a macro before it includes any header.
+set_target_properties(clusterd_notices PROPERTIES DISABLE_PRECOMPILE_HEADERS ON)
 # A module may use only the modules that are listed before it.
 clusterd_engine(core calendar plans resources packing inventory definition firmware storage disks
   health watchdog readiness

@@ -107,7 +107,7 @@ function(clusterd_web_tests)
   clusterd_program(web-states tests/web/states.cc ALONE
     DEPENDS runtime web adapters_http adapters_qb LIBS Threads::Threads)
   add_test(NAME web.page COMMAND ${CMAKE_SOURCE_DIR}/tests/web/page.mjs $<TARGET_FILE:web-states>)
-  set_tests_properties(web.page PROPERTIES LABELS web TIMEOUT 300 RUN_SERIAL ON)
+  set_tests_properties(web.page PROPERTIES LABELS web TIMEOUT 600 COST 300)
 endfunction()
 
 # Needs an optimized build.
@@ -120,7 +120,7 @@ function(clusterd_seeds_tests)
   file(GLOB files CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/tests/scenario/cases/*.scn)
   add_test(NAME sim.scenarios_without_luck COMMAND scenario_tests --other-seeds ${files})
   set_tests_properties(sim.seeds sim.former_journal sim.revert_unlogged sim.scenarios_without_luck
-    PROPERTIES LABELS sim TIMEOUT 600)
+    PROPERTIES LABELS sim TIMEOUT 600 COST 300)
 endfunction()
 
 function(clusterd_lint_tests)
@@ -137,7 +137,8 @@ function(clusterd_lint_tests)
   add_test(NAME lint.alerts_selftest COMMAND ${CMAKE_SOURCE_DIR}/tests/alerts/check.py --selftest)
   set_tests_properties(lint.alerts lint.alerts_selftest PROPERTIES LABELS lint TIMEOUT 300)
   add_test(NAME lint.mutants COMMAND ${CMAKE_SOURCE_DIR}/tests/mutants/run --fits)
-  set_tests_properties(lint.mutants PROPERTIES LABELS lint TIMEOUT 60)
+  add_test(NAME lint.report COMMAND ${CMAKE_SOURCE_DIR}/tests/report --check)
+  set_tests_properties(lint.mutants lint.report PROPERTIES LABELS lint TIMEOUT 60)
 endfunction()
 
 # Installs the packages in a clean Debian system, and compares the manuals with the programs.
@@ -162,9 +163,41 @@ function(clusterd_packaging_tests)
   endforeach()
 endfunction()
 
-# Every executable tests/lab/scenarios/*.py is a test. The line `# ctest: full` among its first ten
-# lines restricts it to `tests/run --full`, and `# ctest: full timeout=2400` also sets a timeout in
-# seconds.
+# Registers one file of tests/lab/scenarios. docs/development/lab.md describes the comments
+# `# ctest:` and `# capability:` among its first ten lines.
+function(clusterd_lab_scenario file)
+  set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${file})
+  execute_process(COMMAND head -n 10 ${file} OUTPUT_VARIABLE top)
+  get_filename_component(name ${file} NAME_WLE)
+  set(tests "")
+  if(top MATCHES "# capability:")
+    foreach(platform debian12 debian13 debian13-backports)
+      add_test(NAME platform.${platform}.${name} COMMAND ${file} --platform ${platform})
+      list(APPEND tests platform.${platform}.${name})
+    endforeach()
+  endif()
+  # A long test that runs on the platforms would show nothing new with the machine's software.
+  if(NOT (tests AND top MATCHES "# ctest: full"))
+    add_test(NAME lab.${name} COMMAND ${file})
+    list(APPEND tests lab.${name})
+  endif()
+  set(timeout 600)
+  if(top MATCHES "# ctest:[^\n]* timeout=([0-9]+)")
+    set(timeout ${CMAKE_MATCH_1})
+  endif()
+  # COST starts the longest tests first. The lock is for the name of the lab.
+  set_tests_properties(${tests} PROPERTIES
+    LABELS full TIMEOUT ${timeout} COST ${timeout} RESOURCE_LOCK ${name} SKIP_RETURN_CODE 77
+    WORKING_DIRECTORY ${CMAKE_SOURCE_DIR}
+    ENVIRONMENT "CLUSTERD_BIN_DIR=${CMAKE_RUNTIME_OUTPUT_DIRECTORY}")
+  if(NOT top MATCHES "# ctest: full")
+    set_tests_properties(lab.${name} PROPERTIES LABELS lab)
+  endif()
+  if(top MATCHES "# ctest:[^\n]* alone")
+    set_tests_properties(${tests} PROPERTIES RUN_SERIAL ON)
+  endif()
+endfunction()
+
 function(clusterd_lab_tests)
   # These programs run inside a lab node, and test one adapter against the real service.
   clusterd_program(corosync-probe tests/integration/corosync_group.cc ALONE
@@ -187,25 +220,11 @@ function(clusterd_lab_tests)
   file(GLOB files CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/tests/lab/scenarios/*.py)
   foreach(file ${files})
     execute_process(COMMAND test -x ${file} RESULT_VARIABLE not_executable)
-    if(not_executable)
-      continue()
+    if(NOT not_executable)
+      clusterd_lab_scenario(${file})
     endif()
-    set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${file}) # for its label
-    execute_process(COMMAND head -n 10 ${file} OUTPUT_VARIABLE top)
-    set(label lab)
-    if(top MATCHES "# ctest: full")
-      set(label full)
-    endif()
-    set(timeout 420)
-    if(top MATCHES "# ctest:[^\n]* timeout=([0-9]+)")
-      set(timeout ${CMAKE_MATCH_1})
-    endif()
-    get_filename_component(name ${file} NAME_WLE)
-    add_test(NAME lab.${name} COMMAND ${file} WORKING_DIRECTORY ${CMAKE_SOURCE_DIR})
-    set_tests_properties(lab.${name} PROPERTIES
-      LABELS ${label} RUN_SERIAL ON TIMEOUT ${timeout} SKIP_RETURN_CODE 77
-      ENVIRONMENT "CLUSTERD_BIN_DIR=${CMAKE_RUNTIME_OUTPUT_DIRECTORY}")
   endforeach()
+  set_tests_properties(platform.debian13.backup_basic PROPERTIES LABELS lab)
 endfunction()
 
 # Every tests/fuzz/NAME.cc is a libFuzzer target `fuzz_NAME`. Its line `// runs: N` sets the number

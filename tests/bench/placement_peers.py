@@ -94,7 +94,7 @@ def require_programs(options):
             raise PeerError(f"{name} is missing; run as root to install tests/bench/packages")
     for name in ("clusterctl", "plan_file_bench"):
         if not os.access(os.path.join(options.bin, name), os.X_OK):
-            raise PeerError(f"{name} is not in {options.bin}; run tests/run --build")
+            raise PeerError(f"{name} is not in {options.bin}; run tests/run --build={name}")
 
 
 class Files:

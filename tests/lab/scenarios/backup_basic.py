@@ -1,4 +1,5 @@
 #!/usr/bin/python3
+# capability: Backup, and restore after a failover
 """A writing guest is backed up on schedule and on request, tested, and rolled back after a
 failover."""
 

@@ -1,4 +1,5 @@
 #!/usr/bin/python3
+# capability: Instant restore
 # ctest: full
 """A rollback writes only changed blocks. Instantly restored guests survive a restart of the daemon,
 and lose no acknowledged write when their host dies before the copy has finished.

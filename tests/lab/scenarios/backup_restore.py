@@ -1,4 +1,5 @@
 #!/usr/bin/python3
+# capability: Restore in place, as a copy and in a new cluster
 # ctest: full
 """VMs are restored in place and as a copy. The whole cluster and its storage are then deleted, and
 its VMs, one with UEFI and a TPM, run again in a new cluster from the repository alone."""

@@ -1,4 +1,5 @@
 #!/usr/bin/python3
+# capability: Backup and replication across snapshots
 """Restore points and recovery points equal the disk after operations that defeat a dirty bitmap.
 The earlier recovery points stay while the disk's path and format change."""
 

@@ -1,4 +1,5 @@
 #!/usr/bin/python3
+# capability: Migration with virsh
 """`virsh migrate` takes VMs to n4, a libvirt host outside the cluster of n1, n2 and n3.
 
 Each VM is held: with the daemon up, with the daemon down, and when the source dies during the

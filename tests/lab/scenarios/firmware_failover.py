@@ -1,4 +1,5 @@
 #!/usr/bin/python3
+# capability: UEFI and TPM state
 """UEFI variables and TPM state follow an adopted VM through a migration and a power cut.
 
 The nodes share only the VM's disk. The guest itself writes and reads a variable and an NV index.

@@ -1,4 +1,5 @@
 #!/usr/bin/python3
+# capability: Failover
 """Failover after a power loss, with three worker nodes of two VMs each and one backup node.
 
 First n2 loses power, then the coordinator n1. Each time, the survivors must confirm the death

@@ -1,4 +1,5 @@
 #!/usr/bin/python3
+# capability: Live migration
 """Draining a node whose guests serve web pages, and failures during a live migration.
 
 A VM with an active block job is not migrated. Two VMs then leave n1 one at a time without a

@@ -1,4 +1,5 @@
 #!/usr/bin/python3
+# capability: Failover on Ceph
 # ctest: full
 """VMs on Ceph RBD and on iSCSI fail over, and clusterd releases the RBD lock of the old QEMU.
 

@@ -1,4 +1,5 @@
 #!/usr/bin/python3
+# capability: Live changes
 """virsh changes a running VM, and the VM keeps those changes and its data after a power cut.
 
 The guest writes to a disk-only snapshot and to an attached disk. The test also measures how soon a

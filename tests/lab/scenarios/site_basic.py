@@ -1,4 +1,5 @@
 #!/usr/bin/python3
+# capability: Replication and site recovery
 """A plan is replicated, tested, switched over to the recovery site and failed back."""
 
 import os
