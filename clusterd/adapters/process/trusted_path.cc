@@ -14,7 +14,7 @@ namespace clusterd {
 namespace {
 
 namespace fs = std::filesystem;
-using Cause = UntrustedPath::Cause;
+using PathCause = UntrustedPath::Cause;
 
 constexpr int kMaxLinks = 40;              // Linux follows no more (path_resolution(7))
 constexpr std::size_t kShebangSize = 256;  // Linux reads no more (execve(2))
@@ -82,11 +82,11 @@ std::string UntrustedPath::message() const {
   const std::string subject =
       component == path ? path : path + " depends on " + component + ", which";
   switch (cause) {
-    case Cause::owner:
+    case PathCause::owner:
       return subject + " is not owned by root: run `chown -h root " + component + "`";
-    case Cause::writable:
+    case PathCause::writable:
       return subject + " is writable by users other than root: run `chmod go-w " + component + "`";
-    case Cause::creatable:
+    case PathCause::creatable:
       break;
   }
   return subject + " does not exist and can be created by any user: use another directory";
@@ -103,14 +103,14 @@ std::optional<UntrustedPath> check_path(const std::string& path, uid_t user) {
     struct stat info {};
     if (::lstat(here.c_str(), &info) != 0) {
       if (errno != ENOENT || !in_shared_directory) return std::nullopt;
-      return UntrustedPath{path, here, Cause::creatable};
+      return UntrustedPath{path, here, PathCause::creatable};
     }
-    if (info.st_uid != 0 && info.st_uid != user) return UntrustedPath{path, here, Cause::owner};
+    if (info.st_uid != 0 && info.st_uid != user) return UntrustedPath{path, here, PathCause::owner};
     const bool sticky = S_ISDIR(info.st_mode) && (info.st_mode & S_ISVTX) != 0;
     // writing to a device such as /dev/null is harmless
     const bool has_content = !S_ISCHR(info.st_mode);
     if (is_shared(info) && !sticky && has_content) {
-      return UntrustedPath{path, here, Cause::writable};
+      return UntrustedPath{path, here, PathCause::writable};
     }
     if (S_ISLNK(info.st_mode)) {
       std::error_code error;
