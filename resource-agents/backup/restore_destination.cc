@@ -121,8 +121,11 @@ Status create_image(const JobContext& context, const Destination& disk, std::uin
     if (!owner.contains("key-secret")) return;
     arguments.insert(arguments.end(), {"-o", option + owner.at("key-secret").get<std::string>()});
   };
-  add_secret("key-secret=", options);
-  add_secret("encrypt.format=luks,encrypt.key-secret=", options.value("encrypt", nlohmann::json()));
+  // QEMU times the key derivation, and fails if its first round ends within one tick of the kernel.
+  // That happens with the default, SHA-256, on processors that have instructions for it.
+  add_secret("hash-alg=sha512,key-secret=", options);
+  add_secret("encrypt.format=luks,encrypt.hash-alg=sha512,encrypt.key-secret=",
+             options.value("encrypt", nlohmann::json()));
   add_secret("password-secret=", storage);
   if (disk.image.path.empty() && storage.at("driver") != "rbd") {
     return Error{"the disk " + disk.image.target + " is missing and cannot be created"};

@@ -205,9 +205,10 @@ TEST_CASE_METHOD(Bench, "A raw LUKS disk needs its passphrase, and room for its 
   disk.image.options.update({{"driver", "luks"}, {"key-secret", "key"}});
   disk.image.secrets["key"] = "b25l";
   const auto create = [&](const std::string& cipher) {
-    REQUIRE(backup::run_qemu_img(context, disk.image, "create",
-                                 {"-f", "luks", "-o", "key-secret=key,iter-time=1" + cipher,
-                                  disk_path(), std::to_string(kSize)}));
+    REQUIRE(backup::run_qemu_img(
+        context, disk.image, "create",
+        {"-f", "luks", "-o", "key-secret=key,hash-alg=sha512,iter-time=1" + cipher, disk_path(),
+         std::to_string(kSize)}));
   };
   backup::Destination device = disk;
   device.image.options["file"]["driver"] = "host_device";
