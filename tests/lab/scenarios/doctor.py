@@ -4,9 +4,12 @@
 Four nodes without a quorum device cause only a warning. When n4 boots with last_man_standing,
 `doctor` reports a problem, clusterd exits there, and the other nodes continue. Finally all nodes
 boot without authentication: the cluster works, and `doctor` reports a problem.
+
+In between, the daemon and `doctor` must notice a libvirt that does not call the hook (rule R23).
 """
 
 import os
+import signal
 import sys
 
 sys.dont_write_bytecode = True
@@ -17,9 +20,12 @@ from clusterlab.notices import find, has  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.system import write_file  # noqa: E402
 from clusterlab.view import doctor, status, wait_online  # noqa: E402
-from clusterlab.wait import wait_until  # noqa: E402
+from clusterlab.wait import holds_for, wait_until  # noqa: E402
 
 CONF = "/etc/corosync/corosync.conf"
+HOOKS = "/etc/libvirt/hooks/qemu.d"
+DOMAIN = ("<domain type='qemu'><name>bare</name><memory unit='MiB'>16</memory>"
+          "<os><type>hvm</type></os></domain>")
 
 
 def body(scenario):
@@ -56,6 +62,9 @@ def body(scenario):
     exposed = find(doctor(cluster, "n1")[1], "doctor_libvirt_socket_exposed")
     expect([check["result"] for check in exposed] == ["warning"], f"one warning: {exposed}")
 
+    check_hook(scenario)
+    check_status_files(scenario)
+
     scenario.step("n4 boots with last_man_standing: clusterd does not run there")
     node = cluster.node("n4")
     node.shutdown()
@@ -85,6 +94,73 @@ def body(scenario):
     code, checks = doctor(cluster, "n1")
     problems = [notice["code"] for notice in with_result(checks, "problem", "corosync")]
     expect(code == 1 and problems == ["corosync_not_authenticated"], f"exit code {code}: {checks}")
+
+
+def check_hook(scenario):
+    cluster = scenario.cluster
+    node = cluster.node("n1")
+    scenario.step("another hook that rejects the probe does not hide that of clusterd")
+    add_hook(node, "zz-picky", "cat >/dev/null; exit 1")
+    expect_check(cluster, "ok", "doctor_hook_installed")
+    node.run(["rm", f"{HOOKS}/zz-picky"])
+
+    scenario.step("a hook that is installed after libvirt has started counts only after a reload")
+    node.run(["mv", f"{HOOKS}/clusterd", "/etc/libvirt/real-hook"])
+    wait_excluded(cluster, True)
+    restart_libvirt(node)
+    add_hook(node, "clusterd", '[ -e /run/bypass ] || exec /etc/libvirt/real-hook "$@"; cat >&2')
+    expect_check(cluster, "problem", "doctor_hook_not_called")
+    wait_excluded(cluster, True)
+    holds_for(lambda: is_excluded(cluster), 11.0, "n1 stays excluded for two checks", 1.0)
+    node.kill_service("libvirtd", signal.SIGHUP)
+    wait_excluded(cluster, False)
+    expect_check(cluster, "ok", "doctor_hook_installed")
+
+    scenario.step("a restart of libvirt repeats the check, although the hook's file is unchanged")
+    node.run(["touch", "/run/bypass"])
+    restart_libvirt(node)
+    # The restart itself excludes n1 briefly. Only the probe's error names its missing disk.
+    wait_until(lambda: "clusterd-hook-was-not-called" in str(status(cluster, "n2")["alarms"]),
+               60.0, "the probe of n1 has failed", 0.5)
+    node.run(["rm", "/run/bypass"])
+    wait_excluded(cluster, False)
+
+
+def check_status_files(scenario):
+    scenario.step("a status file of an unknown form excludes the node, and a known one does not")
+    node = scenario.cluster.node("n1")
+    for job, excluded in (("task", True), ("job", False)):
+        add_hook(node, "aa-future", "cat >/dev/null; [ $2 != started ] || "
+                 f"sed -i 's/<job /<{job} /' /run/libvirt/qemu/$1.xml")
+        node.run(["virsh", "create", "--paused", "/dev/stdin"], stdin_text=DOMAIN, timeout=60.0)
+        node.run(["virsh", "destroy", "bare"])
+        wait_excluded(scenario.cluster, excluded)
+
+
+def add_hook(node, name, script):
+    node.run(["install", "/dev/stdin", f"{HOOKS}/{name}"], stdin_text=f"#!/bin/sh\n{script}\n")
+
+
+def restart_libvirt(node):
+    starts = node.services()["libvirtd"]["starts"]
+    node.kill_service("libvirtd")
+    wait_until(lambda: node.services()["libvirtd"]["starts"] > starts
+               and node.run(["virsh", "version"], check=False).returncode == 0,
+               60.0, "libvirt has restarted", 0.25)
+
+
+def expect_check(cluster, result, code):
+    checks = doctor(cluster, "n1")[1]
+    expect(has(with_result(checks, result), code), f"doctor reports {code}: {checks}")
+
+
+def is_excluded(cluster):
+    return has(status(cluster, "n2")["alarms"], "alarm_node_cannot_start_vms", node="n1")
+
+
+def wait_excluded(cluster, excluded):
+    wait_until(lambda: is_excluded(cluster) == excluded, 60.0,
+               "n1 starts no VMs" if excluded else "n1 can start VMs", 0.5)
 
 
 def with_result(checks, wanted_result, wanted_category=None):
