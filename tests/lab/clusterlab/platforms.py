@@ -19,7 +19,8 @@ LIBRARIES = "lib/x86_64-linux-gnu"
 # Runs in the node's mount namespace. The arguments are the root, the lab's directory, the node's
 # directory and the command. /usr comes last, because it replaces the program `mount`.
 ENTER = """
-mkdir -p "$3/etc"
+mkdir -p "$3/etc" /var/lib/swtpm-localca
+mount --bind "$1/var/lib/swtpm-localca" /var/lib/swtpm-localca  # its owner's id differs
 work=$(mktemp -d "$3/work.XXXXXX")
 mount -t overlay none -o "lowerdir=$1/etc,upperdir=$3/etc,workdir=$work,index=off,volatile" /etc
 mount -t overlay none -o "lowerdir=$1/usr:$2/usr" /usr
