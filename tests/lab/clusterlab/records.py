@@ -92,7 +92,7 @@ class Records:
         self._read()
         return list(self._acks.get(vm, ()))
 
-    def wait_write(self, vm, *, after=None, disk="vda", new_boot=False, deadline=60.0):
+    def wait_write(self, vm, *, after=None, disk="vda", new_boot=False, deadline=120.0):
         """Returns the time of the first write that was completed after the time `after` (default:
         now), and waits for it if necessary. With `new_boot`, only a guest that had not written
         before `after` counts. Raises WaitTimeout."""

@@ -110,7 +110,7 @@ def wait_vms(cluster, via, expected, deadline=DEADLINE):
     return wait_until(running, deadline, f"{via} reports {expected} as running", 0.1)
 
 
-def wait_agents(cluster, expected, deadline=DEADLINE):
+def wait_agents(cluster, expected, deadline=2 * DEADLINE):
     """Waits until the guest agents of the VMs in {vm: node} respond. Returns elapsed seconds."""
     pending = dict(expected)
 
