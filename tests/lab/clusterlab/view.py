@@ -126,7 +126,7 @@ def initialize_and_wait(cluster, homes, **declaration):
     """Calls Cluster.initialize, then waits for the VMs in {vm: node} and their guest agents."""
     cluster.initialize(**declaration)
     wait_online(cluster)
-    wait_vms(cluster, min(cluster.nodes), homes)
+    wait_vms(cluster, min(cluster.nodes), homes, 3 * DEADLINE)  # a VM may wait for others to boot
     wait_agents(cluster, homes)
 
 
