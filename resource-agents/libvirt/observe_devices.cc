@@ -28,12 +28,12 @@ Result<std::optional<ObservedDevices>> devices_in(const char* xml, const std::st
 }  // namespace
 
 Result<std::optional<ObservedDevices>> active_devices(Session& session, virDomainPtr domain) {
+  const VmId vm = id_of(domain);  // first, because it clears libvirt's last error
   // The plain XML shows what a libvirt network has selected on this host. The inactive XML misses
   // all changes if the domain is persistent or was reverted to a snapshot.
   const Text xml(session.call("virDomainGetXMLDesc", [&] {
     return virDomainGetXMLDesc(domain, VIR_DOMAIN_XML_MIGRATABLE);
   }));
-  const VmId vm = id_of(domain);
   if (!xml) {
     if (last_error_code() == VIR_ERR_NO_DOMAIN) return std::optional<ObservedDevices>();
     return last_error("cannot read the devices of domain " + vm.str());

@@ -102,4 +102,18 @@ TEST_CASE_METHOD(StoppingHost, "end of a run: a revert may restart QEMU until an
   CHECK_FALSE(allows("prepare"));
 }
 
+TEST_CASE("end of a run: a domain that ends during a query has no devices") {
+  libvirt::CallCounter calls;
+  libvirt::Session session("test:///default", calls);
+  REQUIRE(session.ensure(libvirt::Clock::now() + std::chrono::seconds(30)).ok());
+  const char* const xml =
+      "<domain type='test'><name>ends</name><memory>8192</memory><os><type>hvm</type></os>"
+      "</domain>";
+  const libvirt::Domain ended(virDomainCreateXML(session.connection(), xml, 0));
+  REQUIRE(virDomainDestroy(ended.get()) == 0);
+  const auto devices = libvirt::active_devices(session, ended.get());
+  REQUIRE(devices.ok());
+  CHECK_FALSE(devices.value().has_value());
+}
+
 }  // namespace end_of_run_test
