@@ -84,7 +84,11 @@ void observe_vm(ClusterState& state, VmId id, VmState& vm, const NodeBoot& host,
     }
     // A stop may pause the guest to dump its memory.
     const bool stopping = vm.operation && vm.operation->kind == VmOpKind::stop;
-    if (const auto paused = pause_reason(current.state); paused && !stopping && recorded) {
+    // A restore pauses the guest to read its bitmaps, or to switch its disks.
+    const bool restoring =
+        vm.operation && is_restore(vm.operation->kind) && current.state == DomainState::paused;
+    const auto paused = pause_reason(current.state);
+    if (paused && !stopping && !restoring && recorded) {
       record(state, EventKind::alarm, host.node, id, notice::vm_paused(vm.name, node, *paused));
     }
   }

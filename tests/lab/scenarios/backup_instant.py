@@ -21,6 +21,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 from clusterlab import backups, system, view  # noqa: E402
 from clusterlab.guest_exec import in_guest, virsh_of  # noqa: E402
 from clusterlab.guests import DISK_BYTES, Guest, disk_element, make_image  # noqa: E402
+from clusterlab.notices import has  # noqa: E402
 from clusterlab.records import Records  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
@@ -158,6 +159,7 @@ def body(scenario):
         os.truncate(Guest("vm2", 1, cluster.topology.shared_directory).disk, 2 * DISK_BYTES)
         system.run(["losetup", "--set-capacity", paths[-1]])
         restart_daemon(scenario, records, saved, paths)
+        expect(not has(view.events(cluster, "n2"), "vm_paused"), "a restore has raised an alarm")
         scenario.step("the host dies during instant restores")
         cut_power(scenario, records, saved, paths)
 
