@@ -27,16 +27,18 @@ DRIVERS = "qemu,network,nodedev,nwfilter,secret,storage"
 SOCKETS = f"/run/libvirt/{{libvirt,virt{{{DRIVERS}}}d}}-sock{{,-ro}}"
 NETWORK = (f"<network><name>tenant</name><forward mode='bridge'/>"
            f"<bridge name='{network.GUEST_BRIDGE}'/></network>")
-# QEMU gets a group with a name and a number that are not Debian's.
+# QEMU gets a group with a name and a number that are not Debian's. Without a default URI, Debian's
+# library would connect libvirt-guests to virtproxyd, which cannot start during a shutdown.
 CONVERT = f"""
 systemctl disable --now libvirtd.service libvirtd{{,-ro,-admin}}.socket
 tar -C / -xf {hosts.SHARED}/modular.tar
 useradd --system --user-group qemu
 printf 'user = "qemu"\\ngroup = "qemu"\\n' >>/etc/libvirt/qemu.conf
+echo 'uri_default = "qemu:///system"' >>/etc/libvirt/libvirt.conf
 systemctl daemon-reload
 systemctl enable --now virt{{proxy,{DRIVERS}}}d{{,-ro,-admin}}.socket
 echo "{NETWORK}" >tenant.xml
-virsh -c qemu:///system 'net-define tenant.xml; net-autostart tenant; net-start tenant'
+virsh 'net-define tenant.xml; net-autostart tenant; net-start tenant'
 """
 
 
