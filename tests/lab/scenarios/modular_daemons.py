@@ -56,7 +56,9 @@ def body(scenario):
         check_access(scenario)
         check_host(scenario, first)
         restart_network_daemon(scenario)
-        reboot(scenario, drain_and_reboot(scenario, witness.records), witness.records)
+        second = drain_and_reboot(scenario, witness.records)
+        reboot(scenario, second, witness.records)
+        check_shutdown_order(second)
         wait_online(cluster)
         check_host(scenario, first)
 
@@ -100,6 +102,15 @@ def check_host(scenario, node):
     exposed = find(doctor(cluster, node.name)[1], "doctor_libvirt_socket_exposed")
     expect({one["args"]["path"] for one in exposed} == set(opened), f"doctor finds all: {exposed}")
     node.shell(f"chmod o= {SOCKETS}")
+
+
+def check_shutdown_order(node):
+    stopped = node.shell(
+        "journalctl -b -1 -o cat --output-fields=UNIT JOB_TYPE=stop JOB_RESULT=done").split()
+    stopped.reverse()  # only the last stop of a unit counts
+    clusterd, guests, *daemons = (stopped.index(f"{unit}.service") for unit in (
+        "clusterd", "libvirt-guests", "virtqemud", "virtnetworkd"))
+    expect(clusterd > guests > max(daemons), f"the guests stop before libvirt: {stopped[::-1]}")
 
 
 def restart_network_daemon(scenario):
