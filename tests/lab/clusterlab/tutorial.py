@@ -48,6 +48,8 @@ def start_vm(cluster, migratable=False, portable=False):
         device = os.stat(guest.device)
         os.unlink(guest.device)
         os.mknod(guest.device, device.st_mode, device.st_rdev)
+        # Unlike real hosts, they share this inode, whose owner a migration's source resets.
+        os.chmod(guest.device, 0o666)
     home = cluster.node("n1")
     home.write("/root/web1.xml", hosts.domain_xml(guest))
     home.shell(f"virsh define web1.xml; virsh start {VM}")
