@@ -8,18 +8,18 @@
 
 namespace clusterd {
 
-Layout::Layout(const std::vector<PackingSize>& capacities) {
+BinLayout::BinLayout(const std::vector<PackingSize>& capacities) {
   for (const PackingSize& capacity : capacities) bins_.push_back({capacity, {}, {}, {}});
   std::vector<Index>& own = partitions_.emplace_back(bins_.size());
   std::iota(own.begin(), own.end(), Index{0});
 }
 
-Layout::Index Layout::add_partition(std::vector<Index> domains) {
+BinLayout::Index BinLayout::add_partition(std::vector<Index> domains) {
   partitions_.push_back(std::move(domains));
   return static_cast<Index>(partitions_.size() - 1);
 }
 
-Layout::Index Layout::add(LayoutItem item, Index bin) {
+BinLayout::Index BinLayout::add(LayoutItem item, Index bin) {
   const auto index = static_cast<Index>(items_.size());
   items_.push_back(std::move(item));
   bin_of_.push_back(kNoBin);
@@ -27,12 +27,12 @@ Layout::Index Layout::add(LayoutItem item, Index bin) {
   return index;
 }
 
-void Layout::separate(Index a, Index b, Index partition) {
+void BinLayout::separate(Index a, Index b, Index partition) {
   items_[a].apart.push_back({b, partition});
   items_[b].apart.push_back({a, partition});
 }
 
-void Layout::put(Index item, Index bin) {
+void BinLayout::put(Index item, Index bin) {
   const LayoutItem& moved = items_[item];
   const auto position = [&](std::vector<Index>& list) {
     return std::lower_bound(list.begin(), list.end(), item, [&](Index a, Index b) {
@@ -52,19 +52,19 @@ void Layout::put(Index item, Index bin) {
   if (moved.movable) to.movable.insert(position(to.movable), item);
 }
 
-void Layout::pin(Index item) {
+void BinLayout::pin(Index item) {
   const Index bin = bin_of_[item];
   put(item, kNoBin);
   items_[item].movable = items_[item].evictable = false;
   put(item, bin);
 }
 
-bool Layout::conflicts(const PackingSpread& rule, Index bin) const {
+bool BinLayout::conflicts(const PackingSpread& rule, Index bin) const {
   const Index other = bin_of_[rule.item];
   return other != kNoBin && in_same_domain(rule.partition, other, bin);
 }
 
-bool Layout::in_same_domain(Index partition, Index a, Index b) const {
+bool BinLayout::in_same_domain(Index partition, Index a, Index b) const {
   return partitions_[partition][a] == partitions_[partition][b];
 }
 
@@ -84,23 +84,23 @@ Arrival arrival_of(const MoveGoal& goal, const MoveGoal::Target& target) {
 }
 
 // The move must outlive the result.
-Arrival arrival_of(const Layout& layout, const Move& move) {
+Arrival arrival_of(const BinLayout& layout, const Move& move) {
   return {&move.item, 1, layout.item(move.item).size, {move.to, 0}, false};
 }
 
 // Returns how much has to leave the bin.
-PackingSize shortage(const Layout& layout, const Arrival& arrival) {
-  const Layout::Bin& bin = layout.bin(arrival.target.bin);
+PackingSize shortage(const BinLayout& layout, const Arrival& arrival) {
+  const BinLayout::Bin& bin = layout.bin(arrival.target.bin);
   const PackingSize used = arrival.evicts ? bin.used - bin.evictable : bin.used;
   return excess(used + arrival.size, bin.capacity + PackingSize{arrival.target.extra_memory, 0});
 }
 
-bool is_evicted(const Layout& layout, const Arrival& arrival, std::uint32_t item) {
+bool is_evicted(const BinLayout& layout, const Arrival& arrival, std::uint32_t item) {
   return arrival.evicts && layout.item(item).evictable && layout.bin_of(item) == arrival.target.bin;
 }
 
 // Returns the items that anti-affinity puts in the way, sorted.
-std::vector<std::uint32_t> conflicting_items(const Layout& layout, const Arrival& arrival) {
+std::vector<std::uint32_t> conflicting_items(const BinLayout& layout, const Arrival& arrival) {
   std::vector<std::uint32_t> items;
   for (std::size_t i = 0; i < arrival.count; ++i) {
     for (const PackingSpread& rule : layout.item(arrival.items[i]).apart) {
@@ -114,7 +114,7 @@ std::vector<std::uint32_t> conflicting_items(const Layout& layout, const Arrival
   return items;
 }
 
-bool can_arrive(const Layout& layout, const Arrival& arrival) {
+bool can_arrive(const BinLayout& layout, const Arrival& arrival) {
   return shortage(layout, arrival) == PackingSize{} && conflicting_items(layout, arrival).empty();
 }
 
@@ -140,9 +140,9 @@ std::vector<Arrival> arrivals_of(const std::vector<MoveGoal>& by_bin) {
 // Performs one search.
 class MoveSearch {
  public:
-  using Index = Layout::Index;
+  using Index = BinLayout::Index;
 
-  MoveSearch(Layout& layout, const Destinations& destinations)
+  MoveSearch(BinLayout& layout, const Destinations& destinations)
       : layout_(layout), destinations_(destinations) {
     for (Index item = 0; item < layout_.items(); ++item) {
       if (!layout_.item(item).movable) continue;
@@ -336,7 +336,7 @@ class MoveSearch {
     return pending_.empty() || std::ranges::all_of(arrivals_, is_near);
   }
 
-  Layout& layout_;
+  BinLayout& layout_;
   const Destinations& destinations_;
   std::uint64_t max_vcpus_ = 1;     // of a movable item
   std::vector<Arrival> arrivals_;   // of the goals, in different bins
@@ -351,7 +351,8 @@ class MoveSearch {
 };
 
 // Returns whether every move has room at its time, and `arrival`, if any, is possible afterwards.
-bool replay(Layout& layout, const std::vector<Move>& moves, const std::optional<Arrival>& arrival) {
+bool replay(BinLayout& layout, const std::vector<Move>& moves,
+            const std::optional<Arrival>& arrival) {
   bool valid = true;
   std::vector<Move> undo;
   for (const Move& move : moves) {
@@ -366,22 +367,22 @@ bool replay(Layout& layout, const std::vector<Move>& moves, const std::optional<
 
 }  // namespace
 
-std::optional<MovePlan> find_moves(Layout& layout, const MoveGoal& goal,
+std::optional<MovePlan> find_moves(BinLayout& layout, const MoveGoal& goal,
                                    const Destinations& destinations, std::uint64_t& steps) {
   return MoveSearch(layout, destinations).run(goal, steps);
 }
 
-std::optional<JointPlan> find_joint_moves(Layout& layout, const std::vector<JointGoal>& goals,
+std::optional<JointPlan> find_joint_moves(BinLayout& layout, const std::vector<JointGoal>& goals,
                                           std::size_t max_moves, const Destinations& destinations,
                                           std::uint64_t& steps) {
   return MoveSearch(layout, destinations).run(goals, max_moves, steps);
 }
 
-bool is_feasible(Layout& layout, const std::vector<Move>& moves) {
+bool is_feasible(BinLayout& layout, const std::vector<Move>& moves) {
   return replay(layout, moves, std::nullopt);
 }
 
-bool is_feasible(Layout& layout, const MoveGoal& goal, const MovePlan& plan) {
+bool is_feasible(BinLayout& layout, const MoveGoal& goal, const MovePlan& plan) {
   return replay(layout, plan.moves, arrival_of(goal, plan.target));
 }
 

@@ -36,12 +36,12 @@ struct LayoutItem {
 };
 
 // Items in bins. A bin may be overfull.
-class Layout {
+class BinLayout {
  public:
   using Index = std::uint32_t;
 
   // Partition 0 has one domain for each bin.
-  explicit Layout(const std::vector<PackingSize>& capacities);
+  explicit BinLayout(const std::vector<PackingSize>& capacities);
 
   // Adds a partition with the domain of each bin, and returns its number.
   Index add_partition(std::vector<Index> domains);
@@ -107,7 +107,7 @@ using Destinations = std::function<const std::vector<std::uint32_t>&(std::uint32
 // Returns a shortest sequence after which the goal fits, and of those the one that moves the least
 // memory. Deducts its work from `steps`, of which it uses at most half. If that is not enough, the
 // sequence may not be the best, or be missed. Leaves the layout as it was.
-[[nodiscard]] std::optional<MovePlan> find_moves(Layout& layout, const MoveGoal& goal,
+[[nodiscard]] std::optional<MovePlan> find_moves(BinLayout& layout, const MoveGoal& goal,
                                                  const Destinations& destinations,
                                                  std::uint64_t& steps);
 
@@ -127,17 +127,17 @@ struct JointPlan {
 // Returns a shortest sequence of at most `max_moves` after which all goals fit together. Earlier
 // goals get their earliest possible target. Limits its work as find_moves() does, and leaves the
 // layout as it was.
-[[nodiscard]] std::optional<JointPlan> find_joint_moves(Layout& layout,
+[[nodiscard]] std::optional<JointPlan> find_joint_moves(BinLayout& layout,
                                                         const std::vector<JointGoal>& goals,
                                                         std::size_t max_moves,
                                                         const Destinations& destinations,
                                                         std::uint64_t& steps);
 
 // Returns whether every move has room at its time. Leaves the layout as it was.
-[[nodiscard]] bool is_feasible(Layout& layout, const std::vector<Move>& moves);
+[[nodiscard]] bool is_feasible(BinLayout& layout, const std::vector<Move>& moves);
 
 // Returns whether every move has room at its time, and the goal fits afterwards. Leaves the layout
 // as it was.
-[[nodiscard]] bool is_feasible(Layout& layout, const MoveGoal& goal, const MovePlan& plan);
+[[nodiscard]] bool is_feasible(BinLayout& layout, const MoveGoal& goal, const MovePlan& plan);
 
 }  // namespace clusterd

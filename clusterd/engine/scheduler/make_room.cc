@@ -163,8 +163,8 @@ class RoomPlanner {
   }
 
   [[nodiscard]] bool would_spoil(const RoomRequest& request, NodeId node, const Found& found) {
-    Layout& layout = model_->layout();
-    const Layout::Index item = model_->arrive(request, node, false);
+    BinLayout& layout = model_->layout();
+    const BinLayout::Index item = model_->arrive(request, node, false);
     const bool spoils = !is_feasible(layout, found.goal, found.plan);
     layout.put(item, kNoBin);
     return spoils;
@@ -192,8 +192,8 @@ class RoomPlanner {
   void keep_fallbacks(RoomEntry& entry) {
     const std::optional<Move> open = model_->open_move();
     if (!open || entry.request.from) return;
-    Layout& layout = model_->layout();
-    const Layout::Index bin = layout.bin_of(open->item);
+    BinLayout& layout = model_->layout();
+    const BinLayout::Index bin = layout.bin_of(open->item);
     layout.put(open->item, kNoBin);
     if (direct_node(entry) && fallback_) give_way(entry, *fallback_);
     if (entry.needs_room && !fallback_) {
@@ -248,7 +248,7 @@ class RoomPlanner {
 
   // Carries the plan out in the model, so that the searches for less important VMs respect it.
   void accept(const Found& found) {
-    Layout& layout = model_->layout();
+    BinLayout& layout = model_->layout();
     const RoomRequest& request = found.entry->request;
     if (!std::exchange(planned_, true) && !found.plan.moves.empty()) {
       begin(found.plan.moves.front(), request.vm);
@@ -256,7 +256,7 @@ class RoomPlanner {
     for (const Move& move : found.plan.moves) layout.put(move.item, move.to);
     const Waits waits{
         model_->node_of(found.plan.target.bin), WaitKind::room, progress(found.plan.moves), {}};
-    for (const Layout::Index item : found.goal.items) {
+    for (const BinLayout::Index item : found.goal.items) {
       const VmId& vm = model_->vm_of(item);
       model_->remove(vm);
       layout.put(item, found.plan.target.bin);
@@ -333,7 +333,7 @@ class RoomPlanner {
     const auto node = direct_node(entry);
     if (!node) return one;
     std::vector<MoveGoal::Target>& targets = one.goal.targets;
-    const Layout::Index bin = model_->bin_of(*node);
+    const BinLayout::Index bin = model_->bin_of(*node);
     auto own = std::ranges::find(targets, bin, &MoveGoal::Target::bin);
     if (own == targets.end()) own = targets.insert(own, {bin, 0});
     std::rotate(targets.begin(), own, own + 1);
@@ -343,7 +343,7 @@ class RoomPlanner {
 
   [[nodiscard]] bool includes(const MoveGoal& goal, const RoomEntry& entry) const {
     return std::ranges::any_of(
-        goal.items, [&](Layout::Index item) { return model_->vm_of(item) == entry.request.vm; });
+        goal.items, [&](BinLayout::Index item) { return model_->vm_of(item) == entry.request.vm; });
   }
 
   // Searches for migrations after which further starts fit together with all that have a node.
@@ -392,14 +392,14 @@ class RoomPlanner {
       step_ = std::move(earlier);
       return;
     }
-    Layout& layout = model_->layout();
+    BinLayout& layout = model_->layout();
     for (std::size_t i = 0; i < goals.size(); ++i) {
       const MoveGoal& goal = goals[i].goal;
-      const Layout::Index bin = plan.targets[i].bin;
+      const BinLayout::Index bin = plan.targets[i].bin;
       if (goals[i].fits && bin == goal.targets.front().bin) {
-        for (const Layout::Index item : goal.items) layout.put(item, bin);
+        for (const BinLayout::Index item : goal.items) layout.put(item, bin);
         if (is_feasible(layout, plan.moves)) continue;
-        for (const Layout::Index item : goal.items) layout.put(item, kNoBin);
+        for (const BinLayout::Index item : goal.items) layout.put(item, kNoBin);
       }
       for (RoomEntry& entry : entries_) {
         if (entry.request.from || !includes(goal, entry)) continue;

@@ -33,12 +33,12 @@ enum class Outages : std::uint8_t { last, pass };
 
 class RoomModel {
  public:
-  using Index = Layout::Index;
+  using Index = BinLayout::Index;
 
   // The VMs in `pinned` are never migrated. The input must outlive the model. Takes O(VMs).
   RoomModel(const PlacementInput& input, std::set<VmId> pinned, Outages outages);
 
-  [[nodiscard]] Layout& layout() { return layout_; }
+  [[nodiscard]] BinLayout& layout() { return layout_; }
   [[nodiscard]] const VmId& vm_of(Index item) const { return vms_[item]; }
   [[nodiscard]] NodeId node_of(Index bin) const { return input_.nodes[bin].id; }
   [[nodiscard]] Index bin_of(NodeId node) const;
@@ -82,7 +82,7 @@ class RoomModel {
   const PlacementInput& input_;
   const std::set<VmId> pinned_;
   const Outages outages_;
-  Layout layout_;
+  BinLayout layout_;
   std::vector<VmId> vms_;                     // by item
   std::multimap<VmId, Index> items_;          // a VM may count on several nodes
   std::map<std::string, Index> partitions_;   // by label

@@ -73,7 +73,7 @@ struct Puzzle {
 
   // Returns the result of the search, after checking each of its moves.
   [[nodiscard]] std::optional<std::vector<Move>> solve(std::uint64_t steps = 400'000) const {
-    Layout layout(bins);
+    BinLayout layout(bins);
     std::vector<Index> racks;
     for (Index bin = 0; bin < bins.size(); ++bin) racks.push_back(bin / 2);
     const Index by_rack = layout.add_partition(racks);

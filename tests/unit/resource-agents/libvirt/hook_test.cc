@@ -29,8 +29,8 @@ struct World {
   static std::string domain(const std::string& uuid) {
     return "<domain><name>g</name><uuid>" + uuid + "</uuid></domain>";
   }
-  [[nodiscard]] Decision call(const std::string& operation, const std::string& xml,
-                              const std::string& suboperation = "begin") const {
+  [[nodiscard]] hook::Decision call(const std::string& operation, const std::string& xml,
+                                    const std::string& suboperation = "begin") const {
     const auto in = [](const std::set<std::string>& set, const Uuid& id) {
       return set.count(id.str()) != 0 ? FilePresence::present : FilePresence::absent;
     };
@@ -73,7 +73,7 @@ TEST_CASE("hook: a protected domain runs only with a grant") {
 
 TEST_CASE("hook: an incoming migration is tagged with the granted operation") {
   const World world{{kOurs}, {{kOurs, kOp}}};
-  const Decision incoming = world.call("migrate", World::domain(kOurs));
+  const hook::Decision incoming = world.call("migrate", World::domain(kOurs));
   CHECK(incoming.allowed);
   CHECK(world.call("prepare", incoming.xml).allowed);
   CHECK(world.call("start", incoming.xml).allowed);
