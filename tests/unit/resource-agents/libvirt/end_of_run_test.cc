@@ -63,12 +63,12 @@ TEST_CASE_METHOD(StoppingHost, "end of a run: the hook's devices replace those o
 }
 
 TEST_CASE_METHOD(StoppingHost, "end of a run: a failed start saves and permits nothing") {
-  const bool reverts = GENERATE(false, true);
-  call("stopped", reverts ? kReverting : kRunning);
+  const bool is_revert = GENERATE(false, true);
+  call("stopped", is_revert ? kReverting : kRunning);
   call("prepare", "");
   call("stopped",
        GENERATE("", "<domstatus state='paused' reason='starting up'><job async='start'/>"));
-  CHECK(devices().has_value() == reverts);  // those of the guest that the revert has stopped
+  CHECK(devices().has_value() == is_revert);  // those of the guest that the revert has stopped
   CHECK_FALSE(allows("prepare"));
 }
 
