@@ -96,6 +96,8 @@ Status rename_durably(const std::string& from, const std::string& to) {
 }
 
 Status make_journal_directory(const std::string& path, mode_t mode) {
+  // On NFS, mkdir() of an existing directory fails with EACCES if its parent is not writable.
+  if (::access(path.c_str(), F_OK) == 0) return ok_status();
   if (::mkdir(path.c_str(), mode) != 0) {
     return errno == EEXIST ? ok_status() : system_error("cannot create " + path, errno);
   }
