@@ -105,7 +105,8 @@ class Cluster:
         os.makedirs(topology.shared_directory)
         with_systemd = tier != "namespaces"
         if with_systemd:
-            root = hosts.prepare(topology.directory, topology.bin_directory, full_root)
+            root = hosts.prepare(topology.directory, topology.bin_directory,
+                                 full_root or tier == "emulated")
             topology = dataclasses.replace(topology, root=root)
         elif os.path.isdir(topology.bin_directory):
             # The daemon runs its helper programs only from a path that root alone can change.

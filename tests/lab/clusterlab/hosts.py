@@ -62,6 +62,7 @@ unshare --pid --fork --mount-proc="$root/proc" \\
   dpkg --root="$root" --no-triggers --force-confold --install "$lab"/shared/packages/*.deb
 unshare --pid --fork --net --root="$root" --mount-proc sh -ec '
   mount -t sysfs none /sys; mount -t tmpfs none /run; libvirtd --daemon; virsh capabilities'
+echo Optimize=no-expr-simplify >>"$root/etc/apparmor/parser.conf" # compiles twice as fast
 systemctl --root="$root" enable lab-network
 systemctl --root="$root" disable nfs-server corosync
 systemctl --root="$root" mask serial-getty@ttyS0 systemd-udev-trigger systemd-binfmt logd \\
@@ -80,7 +81,8 @@ WantedBy=multi-user.target
 """
 KERNEL_ARGUMENTS = (
     "root=/dev/vda rw console=ttyS0 quiet net.ifnames=0 mitigations=off nokaslr cryptomgr.notests"
-    " no_timer_check fsck.mode=skip systemd.default_timeout_start_sec=600")
+    " no_timer_check fsck.mode=skip systemd.default_timeout_start_sec=600"
+    " sysctl.kernel.printk_ratelimit=0")  # the limit would drop denials of AppArmor
 
 
 class Host(Node):
@@ -205,6 +207,9 @@ class EmulatedHost(Host):
              "-o", "ServerAliveInterval=15", f"root@{self.plan.address('c')}",
              shlex.join(map(str, argv))],
             check=check, timeout=5 * timeout, stdin_text=stdin_text)
+
+    def configure_network(self, lines):
+        self.run(["ip", "-batch", "-"], stdin_text="\n".join(lines) + "\n")
 
     def _launcher(self):
         lab, index = self.topology.directory, self.plan.index

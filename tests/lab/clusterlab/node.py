@@ -193,6 +193,10 @@ class Node:
         """Starts a command in the node and returns its Popen. A power cut kills the command."""
         return subprocess.Popen([*self.enter(), *argv], env=self.environment(), **options)
 
+    def configure_network(self, lines):
+        """Runs commands of `ip` on the node's interfaces. Raises CommandFailed if one fails."""
+        network.batch(self.topology.namespace(self.name), lines)
+
     # --- Services ---
 
     def services(self):

@@ -64,8 +64,8 @@ class Sites:
             recovery.wait_formed()
         sites = Sites(home, recovery)
         sites.wan.build(**link)
-        for name in recovery.nodes:
-            network.batch(recovery.topology.namespace(name), [
+        for node in recovery.nodes.values():
+            node.configure_network([
                 f"link add {RECOVERY_BRIDGE} address 52:54:00:97:00:01 up type bridge",
                 f"address add {RECOVERY_NETWORK}.1/24 dev {RECOVERY_BRIDGE}"])
         for site in (home, recovery):
@@ -226,7 +226,7 @@ class Sites:
         plan = self.wait_plan(standby, lambda plan: plan["role"] == "standby" and all(
             vm["point_time"] and datetime.datetime.fromisoformat(vm["point_time"]) > now
             and vm["state"] == "ok" for vm in plan["vms"]) and len(plan["vms"]) == len(self.vms),
-            "every VM has a new recovery point", 90.0)
+            "every VM has a new recovery point")
         return max((vm["point_time"] for vm in plan["vms"]), key=datetime.datetime.fromisoformat)
 
     def accept_recent_loss(self, records, vm, disaster):

@@ -6,7 +6,7 @@ Each node has an address of its site's range on link c. Nothing else crosses the
 import json
 import os
 
-from . import network
+from . import hosts, network
 from .system import run, spawn_detached
 from .wait import wait_until
 
@@ -42,7 +42,7 @@ class Wan:
                 run(["tc", "-n", topology.switch_namespace, "qdisc", "add", "dev", INTERFACE,
                      "root", "tbf", "rate", f"{megabits}mbit", "burst", "64kb", "latency", "100ms"])
             for node, address in zip(topology.nodes, self.addresses(topology)):
-                network.batch(topology.namespace(node.name), [
+                hosts.node_of(topology, node.name).configure_network([
                     f"address add {address}/24 dev {network.GUEST_BRIDGE}",
                     f"route add 10.98.{other}.0/24 via 10.98.{number}.1"])
         self.heal()

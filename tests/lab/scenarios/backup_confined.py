@@ -1,10 +1,11 @@
 #!/usr/bin/python3
 # ctest: full timeout=3000
-"""Backups, restores and restore tests work under AppArmor, and on NFS with root_squash.
+"""Backups, restores and replication work under AppArmor, and on NFS with root_squash.
 
 One emulated host has the packages, no local AppArmor rule, and mounts its own NFS export for the
 disks and the repository. Linux would need many minutes to boot there, so the guest is a boot sector
-that halts. Its memory shows what it has read, and the test writes through its QEMU.
+that halts. Its memory shows what it has read, and the test writes through its QEMU. A second host
+is the recovery site.
 """
 
 import json
@@ -14,15 +15,17 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab import backups, view  # noqa: E402
+from clusterlab import apparmor, backups, bare_guest, firmware, hosts, view  # noqa: E402
 from clusterlab.capabilities import HOST_PROGRAMS  # noqa: E402
 from clusterlab.guests import disk_element  # noqa: E402
 from clusterlab.scenario import Failure, expect, run  # noqa: E402
+from clusterlab.sites import PLAN  # noqa: E402
 from clusterlab.system import LabError  # noqa: E402
 from clusterlab.wait import WaitTimeout, wait_until  # noqa: E402
 
 DEADLINE = 300.0
 COPY = "clusterd-test-vm1"
+PLAN_COPY = "clusterd-site-test-vm1"
 POINTS = "/run/clusterd/points"
 PASSWORD = "/etc/clusterd/secrets/vault"
 MARK = 16  # the offset of the byte in each disk that the test changes
@@ -31,28 +34,20 @@ FORMATS = {"vda": "raw", "vdb": "qcow2"}
 DRIVERS = {"vda": "cache='none'", "vdb": "cache='none' iothread='1'"}
 DISKS = "".join(
     disk_element(f"/srv/nfs/disks/{target}", target, image_format=image_format,
-                 driver=DRIVERS[target], extra=f"<alias name='ua-{target}'/>")
+                 driver=DRIVERS[target])
     for target, image_format in FORMATS.items())
-DOMAIN = f"""<domain type='qemu'>
-  <name>vm1</name>
-  <uuid>0c6381da-3dc8-55c3-a042-8c763657860d</uuid>
-  <memory unit='MiB'>32</memory>
-  <iothreads>1</iothreads>
-  <os><type arch='x86_64' machine='pc'>hvm</type></os>
-  <devices>
-    {DISKS}
-    <interface type='user'><mac address='52:54:00:00:00:01'/><model type='ne2k_pci'/></interface>
-    <controller type='usb' model='none'/>
-    <memballoon model='none'/>
-  </devices>
-</domain>
+DOMAIN = bare_guest.domain_xml(
+    DISKS + bare_guest.TPM +
+    "<interface type='user'><mac address='52:54:00:00:00:01'/><model type='ne2k_pci'/></interface>")
+CLUSTER = """
+cluster:
+  name: %s
+  timers: { start_timeout: 300s, destroy_timeout: 120s }
+  reserve: { host_failures: 0 }
+nodes:
+  n1: { host_reserved: { memory: 512MiB, vcpus: 0 } }
 """
 CONFIGURATION = f"""
-cluster:
-  name: confined
-  timers: {{ start_timeout: 300s }}
-nodes:
-  n1: {{ host_reserved: {{ memory: 512MiB, vcpus: 0 }} }}
 repositories:
   vault:
     location: /srv/nfs/vault
@@ -71,7 +66,7 @@ vms:
 """
 # The boot sector has the instructions cli and hlt.
 SET_UP = f"""
-install -d -o libvirt-qemu /export/disks; install -d -o 65534 /export/vault
+install -d -o libvirt-qemu /export/disks; install -d -o 65534 /export/vault /export/journal
 cd /export/disks
 printf '\\xfa\\xf4' >vda; truncate -s 510 vda; printf '\\x55\\xaa' >>vda; truncate -s 4M vda
 qemu-img create -q -f qcow2 vdb 4M; chown libvirt-qemu vd?; chmod 600 vd?
@@ -85,17 +80,26 @@ clusterctl backup init /srv/nfs/vault --password-file {PASSWORD}
 """
 
 
+def apply(cluster, text):
+    cluster.node("n1").write("/root/cluster.yaml", text)
+    cluster.ctl("n1", "apply", "-f", "/root/cluster.yaml")
+
+
+def initialize(cluster, sections):
+    name = cluster.topology.prefix
+    wait_until(lambda: cluster.ctl_result("n1", "init", name).returncode == 0, DEADLINE,
+               "`clusterctl init` succeeds", 2)
+    apply(cluster, CLUSTER % name + sections)
+
+
 def set_up(cluster):
     node = cluster.node("n1")
     node.shell(SET_UP)
     node.write("/root/vm1.xml", DOMAIN)
-    node.write("/root/cluster.yaml", CONFIGURATION)
-    wait_until(lambda: cluster.ctl_result("n1", "init", "confined").returncode == 0, DEADLINE,
-               "`clusterctl init` succeeds", 2)
-    cluster.ctl("n1", "apply", "-f", "/root/cluster.yaml")
+    bare_guest.create_tpm(node)
+    initialize(cluster, CONFIGURATION)
     wait_state(cluster, "running")
-    labels = node.shell("ps -o label= -C libvirtd,qemu-system-x86").splitlines()
-    expect(len(labels) >= 2 and all("(enforce)" in label for label in labels), f"labels: {labels}")
+    apparmor.expect_confined(node)
     node.shell("[ ! -r /srv/nfs/disks/vda ]")  # root is squashed
 
 
@@ -105,9 +109,7 @@ def wait_state(cluster, state):
 
 
 def write_mark(cluster, mark, targets=FORMATS):
-    cluster.node("n1").run(["virsh", "; ".join(
-        f"qemu-monitor-command vm1 --hmp 'qemu-io -d ua-{target}/virtio-backend \"{request}\"'"
-        for target in targets for request in (f"write -P {mark} {MARK} 1", "flush"))])
+    bare_guest.fill(cluster.node("n1"), targets, mark, MARK, 1)
 
 
 def wait_booted(cluster, domain, mark):
@@ -184,16 +186,42 @@ def wait_clean(cluster):
                "the jobs have left nothing behind", 2)
 
 
-def denials(cluster):
-    """Returns the denials of AppArmor since the last call."""
-    lines = cluster.node("n1").shell("dmesg --read-clear").splitlines()
-    # On such an export, libvirt's helper tries in vain to change its user at every start of a VM.
-    return [line for line in lines if "DENIED" in line and 'profile="virt-aa-helper"' not in line]
+def replicate(sites):
+    home, recovery = sites.home, sites.recovery
+    recovery.node("n1").shell("mkdir /srv/replicas; virsh capabilities; systemctl start clusterd")
+    initialize(recovery, sites.site_section(recovery, journal_dir="/srv/journal",
+                                            allow_paths=["/srv/replicas/"]))
+    apply(home, sites.site_section(home, journal_dir="/srv/nfs/journal", allow_paths=[]) +
+          "vms: { vm1: { domain: vm1.xml, shutdown_timeout: 1s } }\n")
+    sites.require(home, "pair", sites.name(recovery), "--output", f"{hosts.SHARED}/pairing")
+    os.rename(*(f"{directory}/pairing" for directory in sites.shared_directories))
+    sites.require(recovery, "join", f"{hosts.SHARED}/pairing")
+    sites.vms = ["vm1"]
+    apply(home, sites.plan_section(rpo="60s", disks={"/srv/nfs/disks/": "/srv/replicas/"},
+                                   bridges={}, after_start={}))
+    sites.wait_protected(recovery)
+    write_mark(home, 7)
+    sites.wait_protected(recovery)
 
 
-def expect_no_denials(cluster):
-    found = denials(cluster)
-    expect(not found, "AppArmor has denied:\n" + "\n".join(found))
+def test_plan(sites):
+    # The VM has no health check, so only its memory shows that the copy works.
+    result = sites.command(sites.recovery, "test", PLAN, "--keep").final["test"]
+    expect(result["outcome"] == "incomplete", f"the test: {result}")
+    wait_booted(sites.recovery, PLAN_COPY, 7)
+    apparmor.expect_confined(sites.recovery.node("n1"))
+    sites.require(sites.recovery, "end-test", PLAN)
+
+
+def move_there_and_back(sites):
+    for site, mark, words in ((sites.recovery, 8, ["switchover"]),
+                              (sites.home, 9, ["failback", "--yes"])):
+        write_mark(sites.other(site), mark)
+        sites.require(sites.home, *words, PLAN)
+        wait_booted(site, "vm1", mark)
+        apparmor.expect_confined(site.node("n1"))
+        expect(bare_guest.has_tpm(site.node("n1")), "the TPM has its secret")
+    expect_marks(sites.home, 9, 9)
 
 
 STEPS = [("the host exports and mounts NFS, and starts vm1", set_up),
@@ -203,27 +231,32 @@ STEPS = [("the host exports and mounts NFS, and starts vm1", set_up),
          ("an instant restore", restore_instantly),
          ("a restore test, whose point no other QEMU can open", test_point),
          ("the stopped VM is backed up, loses its disks, and is restored", replace_lost_disks)]
+SITE_STEPS = [("the running VM is replicated to the second host", replicate),
+              ("a test of the plan boots the newest point", test_plan),
+              ("a switchover and a failback", move_there_and_back)]
 
 
 def run_step(scenario, text, action, *arguments):
-    cluster = scenario.cluster
+    nodes = scenario.sites.nodes.values()
     scenario.step(text)
     try:
-        action(cluster, *arguments)
-        wait_clean(cluster)
+        action(*arguments)
     except (Failure, LabError, WaitTimeout):
-        journal = cluster.node("n1").shell("journalctl --lines=40 --unit=clusterd --unit=libvirtd")
-        print(journal, *denials(cluster), sep="\n", flush=True)
+        for node in nodes:
+            journal = node.shell("journalctl --lines=40 --unit=clusterd --unit=libvirtd")
+            print(journal, *apparmor.denials(node), sep="\n", flush=True)
         raise
-    expect_no_denials(cluster)
+    apparmor.expect_no_denials(*nodes)
 
 
 def body(scenario):
-    # The kernel would otherwise drop denials that follow the messages about loaded profiles.
-    scenario.cluster.node("n1").shell("sysctl kernel.printk_ratelimit=0")
-    for step in STEPS:
-        run_step(scenario, *step)
+    for text, action, *arguments in STEPS:
+        run_step(scenario, text, action, scenario.cluster, *arguments)
+        wait_clean(scenario.cluster)
+    for text, action in SITE_STEPS:
+        run_step(scenario, text, action, scenario.sites)
 
 
 if __name__ == "__main__":
-    run(body, node_count=1, token_ms=5000, tier="emulated", full_root=True, programs=HOST_PROGRAMS)
+    run(body, node_count=1, recovery_nodes=1, token_ms=5000, tier="emulated",
+        programs=HOST_PROGRAMS | firmware.PROGRAMS)

@@ -1,9 +1,10 @@
 #!/usr/bin/python3
 # ctest: full timeout=3000
-"""On Debian's kernel, a watchdog resets an isolated host, and its VM restarts from NFS 4.2.
+"""Under AppArmor, a VM with a TPM is adopted, migrates, and restarts from NFS 4.2 after a watchdog
+has reset its isolated host.
 
 The hosts are emulated, so that they have AppArmor, an NFS client and server, and a watchdog device
-of their own. One failover tests all three, because everything is slow there. n3 is the NFS server.
+of their own. One cluster tests all three, because everything is slow there. n3 is the NFS server.
 Linux would need many minutes to boot in an emulator inside an emulator, so the VM has no operating
 system, and the test writes to the disk through the VM's QEMU.
 """
@@ -16,46 +17,34 @@ import time
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab import hosts  # noqa: E402
+from clusterlab import apparmor, bare_guest, firmware, hosts, libvirt_tls, system  # noqa: E402
 from clusterlab.capabilities import HOST_PROGRAMS  # noqa: E402
 from clusterlab.guests import disk_element  # noqa: E402
 from clusterlab.notices import select  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
-from clusterlab.system import write_file  # noqa: E402
-from clusterlab.view import events, vms, wait_armed, wait_online  # noqa: E402
+from clusterlab.view import events, last_event, vms, wait_armed, wait_online  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 from clusterlab.witness import LOCK_REFUSED  # noqa: E402
 
 DEADLINE = 600.0
-NFS_LEASE = 120  # seconds; long enough for a start to be attempted after the watchdog wait
+NFS_LEASE = 180  # seconds; long enough for a start to be attempted after the watchdog wait
 DISK = "/srv/nfs/vm1.img"
 BLOCK = 4096
-DOMAIN = f"""<domain type='qemu'>
-  <name>vm1</name>
-  <uuid>0c6381da-3dc8-55c3-a042-8c763657860d</uuid>
-  <memory unit='MiB'>32</memory>
-  <os><type arch='x86_64' machine='pc'>hvm</type></os>
-  <devices>
-    {disk_element(DISK, extra="<alias name='ua-disk'/>")}
-    <controller type='usb' model='none'/>
-    <memballoon model='none'/>
-  </devices>
-</domain>
-"""
+DOMAIN = bare_guest.domain_xml(disk_element(DISK) + bare_guest.TPM)
 # The unit must allow both names of the device.
 WATCHDOGS = {"n1": "/dev/watchdog", "n2": "/dev/watchdog0", "n3": "/dev/watchdog"}
 CONFIGURATION = """
 cluster:
   name: emulated
-  timers: { start_timeout: 300s }
+  timers: { start_timeout: 300s, destroy_timeout: 120s, hello_timeout: 5s, ack_timeout: 10s }
   on_quorum_loss: self_fence
-  fencing: { watchdog: { lease: 30s }, allow_unsafe_watchdog: true }
+  fencing: { watchdog: { lease: 45s }, allow_unsafe_watchdog: true }
 nodes:
   n1: { host_reserved: { memory: 512MiB, vcpus: 0 } }
   n2: { host_reserved: { memory: 512MiB, vcpus: 0 } }
   n3: { host_reserved: { memory: 512MiB, vcpus: 0 } }
 vms:
-  vm1: { domain: vm1.xml, placement: { prefer: [n1, n2] } }
+  vm1: { domain: vm1.xml, shutdown_timeout: 1s, placement: { prefer: [n2, n1] } }
 """
 # A server without earlier clients needs no grace period.
 NFS_SERVER = f"""
@@ -69,12 +58,10 @@ systemctl start nfs-server
 def body(scenario):
     cluster = scenario.cluster
     start_cluster(scenario)
-    cluster.ctl("n1", "apply", "-f", f"{hosts.SHARED}/cluster.yaml")
-    wait_until(lambda: running_on(cluster) == "n1", DEADLINE, "vm1 runs on n1", 2)
+    adopt(scenario)
     check_watchdogs(scenario)
-    check_apparmor(scenario, "n1")
     check_nfs(scenario)
-    write_blocks(cluster.node("n1"), range(0, 8))
+    migrate(scenario)
 
     scenario.step("n1 is isolated")
     isolated = time.monotonic()
@@ -90,11 +77,43 @@ def body(scenario):
     expect(LOCK_REFUSED.search(logs.encode()), "the server has kept the lock of n1 for its lease")
 
     home = cluster.node(running_on(cluster))
-    scenario.step(f"the disk has the writes from n1 and from {home.name}")
-    write_blocks(home, range(8, 16))
-    found = home.shell(f"dd if={DISK} iflag=direct bs={BLOCK} count=16 status=none")
-    expect(found == "".join(chr(65 + number) * BLOCK for number in range(16)), "the data is intact")
+    scenario.step("the disk has the writes from before and after the migration and the failover")
+    write_block(home, 2)
+    found = home.shell(f"dd if={DISK} iflag=direct bs={BLOCK} count=3 status=none")
+    expect(found == "".join(chr(65 + number) * BLOCK for number in range(3)), "the data is intact")
     check_apparmor(scenario, home.name)
+
+
+def adopt(scenario):
+    scenario.step("vm1 is adopted on n2, and the hook saves the TPM state that libvirt deletes")
+    cluster = scenario.cluster
+    node = cluster.node("n2")
+    # The cluster does not replicate this file, so only the hook can bring it back.
+    unreplicated = f"{bare_guest.TPM_DIRECTORY}/unreplicated"
+    bare_guest.create_tpm(node)
+    node.shell(f"touch {unreplicated}; virsh create {hosts.SHARED}/vm1.xml")
+    cluster.ctl("n1", "apply", "-f", f"{hosts.SHARED}/cluster.yaml")
+    wait_until(lambda: running_on(cluster) == "n2", DEADLINE, "vm1 is adopted", 2)
+    firmware.wait_state(cluster, "n2", "vm1", "replicated", DEADLINE)
+    cluster.ctl("n2", "vm", "stop", "vm1")
+    node.shell(f"[ ! -e {unreplicated} ]")
+    cluster.ctl("n2", "vm", "start", "vm1")
+    wait_until(lambda: running_on(cluster) == "n2", DEADLINE, "vm1 runs on n2", 2)
+    node.shell(f"[ -e {unreplicated} ]")
+
+
+def migrate(scenario):
+    scenario.step("vm1 migrates to n1 with TLS")
+    cluster = scenario.cluster
+    write_block(cluster.node("n2"), 0)
+    since = last_event(cluster, "n2")
+    cluster.ctl("n2", "vm", "migrate", "vm1", "--to", "n1")
+    expect(running_on(cluster) == "n1" and not select(events(cluster, "n2", since), "vm_starting"),
+           "vm1 runs on n1 without a restart")
+    write_block(cluster.node("n1"), 1)
+    check_apparmor(scenario, "n1")
+    # The failover must take the TPM from the cluster state.
+    cluster.node("n2").shell(f"rm -rf {os.path.dirname(bare_guest.TPM_DIRECTORY)}*")
 
 
 def running_on(cluster):
@@ -103,19 +122,18 @@ def running_on(cluster):
     return vm.get("state") == "running" and vm["node"]
 
 
-def write_blocks(node, numbers):
-    """Makes the VM's QEMU fill each of these blocks with its own letter, and flush the disk."""
-    requests = [f"write -P {65 + number} {number * BLOCK} {BLOCK}" for number in numbers]
-    node.run(["virsh", "; ".join(
-        f"qemu-monitor-command vm1 --hmp 'qemu-io -d ua-disk/virtio-backend \"{request}\"'"
-        for request in [*requests, "flush"])])
+def write_block(node, number):
+    """Makes the VM's QEMU fill a block with its own letter."""
+    bare_guest.fill(node, ["vda"], 65 + number, number * BLOCK, BLOCK)
 
 
 def start_cluster(scenario):
     cluster = scenario.cluster
     shared = cluster.topology.shared_directory
-    write_file(f"{shared}/vm1.xml", DOMAIN)
-    write_file(f"{shared}/cluster.yaml", CONFIGURATION)
+    system.write_file(f"{shared}/vm1.xml", DOMAIN)
+    system.write_file(f"{shared}/cluster.yaml", CONFIGURATION)
+    system.run(["env", "-C", shared, "QEMU_GROUP=libvirt-qemu", libvirt_tls.PROGRAM,
+                *cluster.nodes])
     scenario.step("n3 starts the NFS server; all hosts mount it and start the cluster")
     cluster.node("n3").shell(NFS_SERVER)
 
@@ -124,13 +142,14 @@ def start_cluster(scenario):
         cluster.node(name).shell(
             f"mkdir /srv/nfs; mount -t nfs -o vers=4.2 n3:/export /srv/nfs;"
             f" echo 'watchdog_device: {WATCHDOGS[name]}' >>/etc/clusterd/clusterd.yaml;"
+            f" tar -C / -xf {hosts.SHARED}/migration-certificates/{name}.tar;"
+            " systemctl stop libvirtd.service; systemctl start libvirtd-tls.socket;"
             " virsh capabilities; systemctl start clusterd-watchdog; modprobe i6300esb;"
             " systemctl start clusterd")
     with concurrent.futures.ThreadPoolExecutor() as pool:
         list(pool.map(start, cluster.nodes))
     wait_until(lambda: cluster.ctl_result("n1", "init", "emulated").returncode == 0, DEADLINE,
                "`clusterctl init` succeeds", 2)
-    scenario.step("the cluster exists; vm1 is declared")
 
 
 def check_watchdogs(scenario):
@@ -146,17 +165,15 @@ def check_watchdogs(scenario):
 
 
 def check_apparmor(scenario, home):
-    scenario.step(f"libvirtd and QEMU are confined on {home}, and the hook works on n3")
+    scenario.step(f"vm1 is confined on {home} and has its TPM, and the hook rejects a second copy")
     cluster = scenario.cluster
-    labels = cluster.node(home).shell("ps -o label= -C libvirtd,qemu-system-x86").splitlines()
-    expect(len(labels) >= 2 and all("(enforce)" in label for label in labels), f"labels: {labels}")
+    apparmor.expect_confined(cluster.node(home))
+    expect(bare_guest.has_tpm(cluster.node(home)), "the TPM has its secret")
     other = cluster.node("n3" if home != "n3" else "n2")
     refused = other.run(["virsh", "create", f"{hosts.SHARED}/vm1.xml"], check=False, timeout=60)
     expect(refused.returncode != 0 and "hooks/qemu.d/clusterd" in refused.stderr,
            f"the hook refuses a second copy: {refused.stderr}")
-    for node in (cluster.node(home), other):
-        denied = [line for line in node.shell("dmesg").splitlines() if "DENIED" in line]
-        expect(not denied, f"AppArmor denies nothing on {node.name}: {denied}")
+    apparmor.expect_no_denials(*(node for node in cluster.nodes.values() if node.powered))
 
 
 def check_nfs(scenario):
@@ -171,4 +188,5 @@ def check_nfs(scenario):
 
 
 if __name__ == "__main__":
-    run(body, node_count=3, token_ms=5000, tier="emulated", full_root=True, programs=HOST_PROGRAMS)
+    run(body, node_count=3, token_ms=5000, tier="emulated",
+        programs=HOST_PROGRAMS | firmware.PROGRAMS)
