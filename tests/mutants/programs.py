@@ -17,19 +17,13 @@ from pathlib import Path
 from sources import ROOT, Failure, edits_of, mutated_unit
 
 PRECOMPILED = """
-#include <fmt/format.h>
-#include <algorithm>
-#include <filesystem>
-#include <functional>
-#include <nlohmann/json.hpp>
-#include <thread>
+#include "../CMakeFiles/headers_cold.dir/cmake_pch.hxx"
 #include "clusterd/engine/core/apply_context.h"
 #include "clusterd/engine/core/queries.h"
 #include "clusterd/engine/core/step_context.h"
 """
 PRECOMPILED_LIKE = "clusterd/engine/core/queries.cc"  # its flags are those of the header
-# g++ is faster if it collects no garbage below 1 GiB.
-QUICK = ["-O0", "-g0", "-w", "--param=ggc-min-heapsize=1048576"]
+QUICK = ["-O0", "-g0", "-w"]
 
 
 def digest(*values):
