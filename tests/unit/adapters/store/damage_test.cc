@@ -136,13 +136,14 @@ TEST_CASE("store damage: a truncated tail never reappears after new records") {
     SyncSink sink;
     FileStore store(folder.path, sink);
     REQUIRE(store.load().value().records.size() == 3);
-    REQUIRE(store.append("FOURTH").ok());  // as long as the damaged one
+    // The checksums are chained, so only the same record would make the fifth valid again.
+    REQUIRE(store.append(made.torn.front()).ok());
     store.sync(LogIndex(4));
     REQUIRE(sink.wait(LogIndex(4)).ok);
   }
   const StoredState state = loaded(folder.path);
   REQUIRE(state.records.size() == 4);
-  CHECK(state.records.back() == "FOURTH");
+  CHECK(state.records.back() == made.torn.front());
 }
 
 TEST_CASE("store damage: a log of another generation is rejected") {
