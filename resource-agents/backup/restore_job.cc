@@ -145,7 +145,10 @@ class RestoreJob {
       if (replaces && !task_.order.overwrite_firmware) return exists(path);
       if (Failed failed = check(check_writable(path), BackupError::other)) return failed;
     }
-    return std::nullopt;
+    const std::string* variables = firmware_in(point_.manifest, FirmwareKind::uefi);
+    if (variables == nullptr) return std::nullopt;
+    return check(firmware_.check_new_variables(vm_.name, xml_, task_.firmware, *variables),
+                 BackupError::other);
   }
 
   // The guest stops, and a disk changes, only after all data of the point has been read (D8).

@@ -83,6 +83,18 @@ std::string variables_format_of(const std::string& path) {
   return path.ends_with(".json") ? "json" : path.ends_with(".qcow2") ? "qcow2" : "raw";
 }
 
+// The content must never choose the format: a guest could forge a header that names a host file.
+Status check_variables_format(const std::string& path, const std::string& bytes) {
+  const char* found = bytes.starts_with("QFI\xfb") ? "qcow2"
+                      : bytes.starts_with('{')     ? "json"
+                                                   : "raw";
+  if (variables_format_of(path) == found) return ok_status();
+  return Error{fmt::format(
+      "the UEFI variables for {} have the format {}; declare the file with <nvram format=...>, or "
+      "with <varstore> for json",
+      path, found)};
+}
+
 std::string explicit_variables(const pugi::xml_node& os) {
   const auto varstore = os.child("varstore");
   return varstore ? varstore.attribute("path").value() : explicit_nvram(os.child("nvram"));
@@ -194,18 +206,10 @@ Result<std::string> FirmwareStore::select_variables(const std::string& name, con
   const auto local = read_stable(path);
   if (!local) return local.error();
   if (!local.value()) return xml;
-  // The content must never choose the format: a guest could forge a header that names a host file.
-  const std::string format = variables_format_of(path);
-  const std::string& bytes = local.value()->bytes;
-  const char* found = bytes.starts_with("QFI\xfb") ? "qcow2"
-                      : bytes.starts_with('{')     ? "json"
-                                                   : "raw";
-  if (format != found) {
-    return Error{fmt::format(
-        "the UEFI variables in {} have the format {}; declare the file with <nvram format=...>, or "
-        "with <varstore> for json",
-        path, found)};
+  if (const Status fits = check_variables_format(path, local.value()->bytes); !fits) {
+    return fits.error();
   }
+  const std::string format = variables_format_of(path);
   const char* const kind = format == "json" ? "varstore" : "nvram";
   auto element = os.child(kind) ? os.child(kind) : os.append_child(kind);
   element.remove_children();
@@ -219,6 +223,19 @@ Result<std::string> FirmwareStore::select_variables(const std::string& name, con
   std::ostringstream text;
   document.save(text, "", pugi::format_raw);
   return text.str();
+}
+
+Status FirmwareStore::check_new_variables(const std::string& name, const std::string& xml,
+                                          const FirmwareFiles& files,
+                                          const std::string& bytes) const {
+  pugi::xml_document document;
+  document.load_buffer(xml.data(), xml.size());
+  const auto os = document.child("domain").child("os");
+  const std::string written = variables_path(options_.nvram_dir, name, os, {});
+  if (written.empty() || !explicit_variables(os).empty()) return ok_status();
+  const std::string used = variables_path(options_.nvram_dir, name, os, files);
+  if (used == written) return check_variables_format(written, bytes);
+  return Error{"libvirt keeps the UEFI variables in " + used + "; declare that file in the XML"};
 }
 
 Status FirmwareStore::restore_file(VmId vm, FirmwareKind kind, const std::string& path,

@@ -49,6 +49,12 @@ class FirmwareStore {
                                                      const std::string& xml,
                                                      const FirmwareFiles& files) const;
 
+  // Fails if the VM would not start with the UEFI variables `bytes` after they are written to the
+  // file that paths() names. `files` is the VM's last capture. Accesses no file.
+  [[nodiscard]] Status check_new_variables(const std::string& name, const std::string& xml,
+                                           const FirmwareFiles& files,
+                                           const std::string& bytes) const;
+
   // Saves the local files that an incoming migration is about to overwrite.
   [[nodiscard]] Status save_displaced(VmId vm, const FirmwareFiles& files);
 

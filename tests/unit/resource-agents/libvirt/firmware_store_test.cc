@@ -96,6 +96,10 @@ TEST_CASE("firmware store: a VM starts with its variables whichever name libvirt
   CHECK(get(b.path + file) == content);
   const std::string started = b.store.select_variables("web", kXml, files).value();
   CHECK(started.find(attribute + b.path + file) != std::string::npos);
+  // A restore point is written to the default file, so it is rejected if the VM uses another one.
+  CHECK(b.store.check_new_variables("web", kXml, files, content).ok() == file.ends_with(".fd"));
+  CHECK(b.store.check_new_variables("web", kXml, {}, content).ok() == (content == "vars"));
+  CHECK(b.store.check_new_variables("web", with_nvram(live), files, content).ok());
 }
 
 TEST_CASE("firmware store: a qcow2 header does not change the format of raw variables") {
