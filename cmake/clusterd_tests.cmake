@@ -224,7 +224,8 @@ function(clusterd_lab_tests)
       clusterd_lab_scenario(${file})
     endif()
   endforeach()
-  set_tests_properties(platform.debian13.backup_basic PROPERTIES LABELS lab)
+  # The first run on a machine creates the platform's root directory.
+  set_tests_properties(platform.debian13.backup_basic PROPERTIES LABELS lab TIMEOUT 1800)
 endfunction()
 
 # Every tests/fuzz/NAME.cc is a libFuzzer target `fuzz_NAME`. Its line `// runs: N` sets the number

@@ -35,11 +35,11 @@ def add_option(parser):
                         help="the software that the nodes run (default: that of this machine)")
 
 
-def root_of(platform, packages=()):
-    """Returns the root directory of a platform, with the software of a node and these further
-    Debian packages. The first call takes about two minutes. Raises CommandFailed if it fails."""
+def root_of(platform):
+    """Returns the root directory of a platform, with the software of a node. The first call takes
+    about two minutes. Raises CommandFailed if it fails."""
     with open(f"{REPOSITORY}/tests/lab/packages-node", encoding="ascii") as file:
-        wanted = {*re.sub("#.*", "", file.read()).split(), *OPTIONAL_PACKAGES, *packages}
+        wanted = {*re.sub("#.*", "", file.read()).split(), *OPTIONAL_PACKAGES}
     if platform != "debian12":  # the whole set would install the clients of several clouds
         wanted = wanted - {"fence-agents"} | {"fence-agents-ipmilan"}
     return run(["env", f"CLUSTERD_DEBIAN_RELEASE={RELEASES[platform]}",

@@ -103,8 +103,6 @@ def run(body, *, node_count=4, guests=True, qdevice=False, last_host=False, toke
     options = _options()
     complete_path()
     capabilities.require(guests, qdevice, programs)
-    if options.platform and programs:
-        platforms.root_of(options.platform, programs.values())
     names = [options.name] + [recovery_name(options.name)] * bool(recovery_nodes)
 
     def create():

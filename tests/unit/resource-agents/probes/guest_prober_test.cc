@@ -193,10 +193,10 @@ TEST_CASE("probes: four thousand checks are spread out and repeated beside hung 
     tcp.interval = kInterval;
     bench.prober->watch(watch_request(vm(10000 + i), 1, {tcp}));
   }
-  Probe exec = probe(ProbeKind::exec);
+  Probe exec = probe(ProbeKind::exec, 0, 600s);  // longer than the waits below
   exec.command = {"/bin/true"};
   bench.prober->watch(watch_request(vm(20000), 1, {exec}));
-  bench.prober->watch(watch_request(vm(20001), 1, {probe(ProbeKind::http, hung.port)}));
+  bench.prober->watch(watch_request(vm(20001), 1, {probe(ProbeKind::http, hung.port, 600s)}));
   for (unsigned i = 0; i < kGuests; ++i) {
     REQUIRE(eventually([&] { return bench.agent.pinged(vm(i)) >= 2; }));
   }
