@@ -103,7 +103,7 @@ def share_capabilities(cluster):
     measurements. One node probes, or validates an earlier lab's cache, and the others get a copy.
     """
     nodes = list(cluster.nodes.values())
-    nodes[0].run(["virsh", "domcapabilities", "--virttype", "qemu"], timeout=60)
+    nodes[0].run(["virsh", "capabilities"], timeout=60)  # probes every emulator, as clusterd does
     probed = nodes[0].disk(CAPABILITIES)
     with file_lock(CAPABILITY_CACHE + ".lock"):
         for folder in (*(node.disk(CAPABILITIES) for node in nodes[1:]), _capabilities(nodes[0])):

@@ -110,7 +110,7 @@ def wait_vms(cluster, via, expected, deadline=DEADLINE):
     return wait_until(running, deadline, f"{via} reports {expected} as running", 0.1)
 
 
-def wait_agents(cluster, expected, deadline=2 * DEADLINE):
+def wait_agents(cluster, expected, deadline=2 * DEADLINE, interval=0.2):
     """Waits until the guest agents of the VMs in {vm: node} respond. Returns elapsed seconds."""
     pending = dict(expected)
 
@@ -119,7 +119,8 @@ def wait_agents(cluster, expected, deadline=2 * DEADLINE):
             if cluster.agent_ping(node, name):
                 del pending[name]
         return not pending
-    return wait_until(responded, deadline, f"the guest agents of {sorted(pending)} respond", 0.2)
+    return wait_until(responded, deadline, f"the guest agents of {sorted(pending)} respond",
+                      interval)
 
 
 def initialize_and_wait(cluster, homes, **declaration):
@@ -127,7 +128,7 @@ def initialize_and_wait(cluster, homes, **declaration):
     cluster.initialize(**declaration)
     wait_online(cluster)
     wait_vms(cluster, min(cluster.nodes), homes, 3 * DEADLINE)  # a VM may wait for others to boot
-    wait_agents(cluster, homes)
+    wait_agents(cluster, homes, interval=1.0)  # frequent calls of virsh would slow the boot
 
 
 def doctor(cluster, via):
