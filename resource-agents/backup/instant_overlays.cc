@@ -192,7 +192,13 @@ Status InstantOverlays::mirror(virDomainPtr domain, const std::vector<Destinatio
       ready = ready && use.value() == DiskUse::mirrored;
       if (use.value() == DiskUse::mirroring || use.value() == DiskUse::mirrored) continue;
       const std::string& target = disk.image.target;
-      if (!first) return Error{"the merge of " + target + " has failed; see QEMU's log"};
+      if (!first) {
+        // libvirt neither returns nor logs the error of a block job.
+        return Error{fmt::format(
+            "QEMU has aborted the merge of {}. Check its storage; `virsh qemu-monitor-event {} "
+            "--loop` shows the error of the next attempt",
+            target, virDomainGetName(domain))};
+      }
       const int started = context_.session.call("virDomainBlockCopy", [&] {
         return virDomainBlockCopy(domain, target.c_str(), disk.xml.c_str(), nullptr, 0, kFlags);
       });

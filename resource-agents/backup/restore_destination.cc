@@ -17,6 +17,7 @@
 #include "clusterd/adapters/process/mounts.h"
 #include "clusterd/domain/device.h"
 #include "clusterd/domain/running_devices.h"
+#include "clusterd/domain/source.h"
 #include "resource-agents/backup/mover_job.h"
 #include "resource-agents/backup/overlay.h"
 #include "resource-agents/backup/restored_devices.h"
@@ -30,8 +31,11 @@ bool is_block_device(const DiskImage& image) {
   return image.options.at("file").at("driver") == "host_device";
 }
 
-// libvirt's block copy does not accept a volume.
-std::string element_with_path(pugi::xml_node disk, const DiskImage& image) {
+// Returns the <disk> as the destination of libvirt's block copy, which does not accept a volume.
+std::string copy_destination(pugi::xml_node disk, const DiskImage& image) {
+  // Unless the engine is named, libvirt 11.3 and 12.9 open a raw LUKS image without its cipher.
+  pugi::xml_node encryption = domain::encryption_of(disk);
+  if (!encryption.attribute("engine")) encryption.append_attribute("engine") = "qemu";
   if (std::string_view(disk.attribute("type").value()) == "volume") {
     disk.attribute("type") = is_block_device(image) ? "block" : "file";
     disk.child("source").remove_attributes();
@@ -214,7 +218,7 @@ Result<std::vector<Destination>> find_destinations(libvirt::Session& session,
     auto image = find_disk_image(session, unchained.str(), disk.target);
     if (!image) return image.error();
     found.push_back(
-        {image.value(), element_with_path(element, image.value()), ordered->second.overwrite});
+        {image.value(), copy_destination(element, image.value()), ordered->second.overwrite});
     found.back().takes_overlay = !disk.shared && !disk.passthrough &&
                                  (found.back().is_file() || !image.value().is_raw_luks());
   }
