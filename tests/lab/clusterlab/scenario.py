@@ -171,9 +171,10 @@ def _options():
 
 
 def _keep_logs(name, cluster):
-    """Saves the logs, state files, recordings and status of each node in NAME.failed, replacing
-    those of an earlier failure. Returns that directory."""
-    source, target = directory_of(name), directory_of(name) + ".failed"
+    """Saves the logs, state files, recordings and status of each node in NAME.failed or
+    NAME.PLATFORM.failed, replacing those of an earlier failure. Returns that directory."""
+    source = directory_of(name)
+    target = ".".join(filter(None, (source, cluster and cluster.topology.platform, "failed")))
     shutil.rmtree(target, ignore_errors=True)
     os.makedirs(target)
     for node in cluster.nodes if cluster else ():

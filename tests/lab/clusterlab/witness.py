@@ -43,6 +43,9 @@ INTERVAL = 0.05
 MAX_GAP = 1.0
 DISK_EVERY = 4  # scans
 UNDECIDED_LIMIT = 3.0  # seconds after which the vCPUs decide the unknown state of a migration
+# The vCPU thread of a migration's paused target runs for about 1 ms, to be created and to load its
+# registers. That of an idle lab guest runs for about 100 ms in UNDECIDED_LIMIT.
+RUNNING_VCPU = 10_000_000  # nanoseconds
 QEMU_LOGS = "/var/log/libvirt/qemu/*.log"
 LOCK_REFUSED = re.compile(rb'Failed to get (shared )?"[a-z ]+" lock')
 
@@ -163,8 +166,9 @@ class Witness:
         times = {process.identity: process.guest_time() for process in copies}
         since, before = self._undecided.setdefault(uuid, (now(), times))
         if now() - since > UNDECIDED_LIMIT:
-            if sum(spent > before.get(identity, 0) for identity, spent in times.items()) >= 2:
-                self._fail(f"{uuid}: cannot confirm that only one copy ran during a migration")
+            spent = sorted(total - before.get(identity, 0) for identity, total in times.items())
+            if spent[-2] >= RUNNING_VCPU:
+                self._fail(f"{uuid}: the vCPUs of two copies ran during a migration, for {spent} ns")
             self._undecided[uuid] = (now(), times)
 
     def _report_duplicate(self, key, uuid, copies, detected_by):
