@@ -77,6 +77,20 @@ void keep_tpm_state(pugi::xml_document& document) {
   }
 }
 
+// Sets whether libvirt must ignore that QEMU can activate the disks of a paused guest. An older
+// libvirt would reject the name of that capability. libvirt always prints the prefix `qemu`.
+void hide_disk_activation(pugi::xml_node domain, bool hidden) {
+  constexpr const char* kCapability = "blockdev-set-active";
+  pugi::xml_node list = domain.child("qemu:capabilities");
+  list.remove_child(list.find_child_by_attribute("qemu:del", "capability", kCapability));
+  if (!hidden) return;
+  if (!domain.attribute("xmlns:qemu")) {
+    domain.append_attribute("xmlns:qemu") = "http://libvirt.org/schemas/domain/qemu/1.0";
+  }
+  list = child_or_new(domain, "qemu:capabilities");
+  list.append_child("qemu:del").append_attribute("capability") = kCapability;
+}
+
 std::string xml_text(const pugi::xml_document& document) {
   std::ostringstream out;
   document.save(out, "", pugi::format_raw);
@@ -131,15 +145,17 @@ Result<std::string> prepare_domain_xml(const std::string& declared, const StartT
     if (std::strcmp(io.value(), "io_uring") == 0) io.set_value("threads");
   }
   keep_tpm_state(document);
+  hide_disk_activation(domain, false);
   write_operation(domain, tag.op).append_attribute("generation") =
       std::to_string(tag.generation.value).c_str();
   return xml_text(document);
 }
 
-std::string tag_operation(const std::string& xml, OpId op) {
+std::string prepare_incoming_xml(const std::string& xml, OpId op, bool activates_early) {
   pugi::xml_document document;
   if (!document.load_buffer(xml.data(), xml.size()) || !document.child("domain")) return {};
   keep_tpm_state(document);
+  hide_disk_activation(document.child("domain"), activates_early);
   write_operation(document.child("domain"), op);
   return xml_text(document);
 }

@@ -29,13 +29,22 @@ struct StartTag {
 // - on_crash never restarts the guest, because that would bypass the restart policy.
 // - io_uring, whose writes can land undetected after a killed QEMU has exited, becomes 'threads'.
 // - Emulated TPMs get persistent_state='yes', because libvirt otherwise deletes their state.
+// - The capability that prepare_incoming_xml() may have hidden from an adopted domain is restored.
 // Fails if the XML is not a domain or has a different UUID.
 [[nodiscard]] Result<std::string> prepare_domain_xml(const std::string& declared,
                                                      const StartTag& tag);
 
-// Returns the XML with `op` in its metadata and with persistent TPM state, or an empty string if
-// the XML is not a domain.
-[[nodiscard]] std::string tag_operation(const std::string& xml, OpId op);
+// Returns whether this version of libvirt, as virConnectGetLibVersion() encodes it, lets the paused
+// copy on a migration's target open its disks for writing (decision 0089).
+[[nodiscard]] constexpr bool activates_disks_early(unsigned long version) {
+  return version >= 11'001'000 && version < 12'000'000;
+}
+
+// Returns the XML of an incoming migration with `op` in its metadata and with persistent TPM state.
+// If the target `activates_early`, the XML also keeps it from the disks until the guest is resumed.
+// Returns an empty string if the XML is not a domain.
+[[nodiscard]] std::string prepare_incoming_xml(const std::string& xml, OpId op,
+                                               bool activates_early);
 
 // Returns true if the domain has an emulated TPM without persistent_state='yes', and false
 // otherwise or if the XML is invalid.

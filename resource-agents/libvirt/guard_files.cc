@@ -266,15 +266,15 @@ Result<std::set<VmId>> RevertPermits::all() const {
   return vms_in(directory_);
 }
 
-Status UnknownStatusRecord::set() const {
-  return add_file(directory_, kName);
+Status HookFlag::set() const {
+  return add_file(directory_, name_);
 }
 
-Status UnknownStatusRecord::clear() const {
+Status HookFlag::clear() const {
   return remove_file(path());
 }
 
-bool UnknownStatusRecord::is_set() const {
+bool HookFlag::is_set() const {
   return !is_missing(path());
 }
 

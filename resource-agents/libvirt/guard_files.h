@@ -131,20 +131,30 @@ class RevertPermits {
   std::string directory_;
 };
 
-// `<run_dir>/hook/unknown-status` exists if the hook has not recognized a status file of libvirt.
-class UnknownStatusRecord {
+// A fact about this host's libvirt, which holds while a file in `<run_dir>/hook` exists.
+class HookFlag {
  public:
-  explicit UnknownStatusRecord(const std::string& run_dir) : directory_(run_dir + "/hook") {}
+  // The hook has not recognized a status file of libvirt.
+  [[nodiscard]] static HookFlag unknown_status(const std::string& run_dir) {
+    return {run_dir, "unknown-status"};
+  }
+  // The daemon has found a libvirt for which activates_disks_early() holds.
+  [[nodiscard]] static HookFlag early_activation(const std::string& run_dir) {
+    return {run_dir, "early-activation"};
+  }
 
   // These two fail on an I/O error.
   [[nodiscard]] Status set() const;
   [[nodiscard]] Status clear() const;
   [[nodiscard]] bool is_set() const;
-  [[nodiscard]] std::string path() const { return directory_ + "/" + kName; }
+  [[nodiscard]] std::string path() const { return directory_ + "/" + name_; }
 
  private:
-  static constexpr const char* kName = "unknown-status";
+  HookFlag(const std::string& run_dir, const char* name)
+      : directory_(run_dir + "/hook"), name_(name) {}
+
   std::string directory_;
+  std::string name_;
 };
 
 }  // namespace clusterd::libvirt

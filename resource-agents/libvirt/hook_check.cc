@@ -4,6 +4,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "resource-agents/libvirt/domain_xml.h"
 #include "resource-agents/libvirt/hook_probe.h"
 
 namespace clusterd::libvirt {
@@ -33,10 +34,20 @@ Status HookCheck::run(Session& session) {
         virDomainCreateXML(session.connection(), xml.c_str(), VIR_DOMAIN_START_AUTODESTROY));
     return std::string(virGetLastErrorMessage());
   };
-  Status called = probes_ ? probe_hook(Prober::daemon, create) : ok_status();
+  Status called = probes_ ? describe_libvirt(session) : ok_status();
+  if (called && probes_) called = probe_hook(Prober::daemon, create);
   const std::lock_guard lock(mutex_);
   if (called) verified_ = before;
   return called;
+}
+
+Status HookCheck::describe_libvirt(Session& session) const {
+  unsigned long version = 0;
+  if (session.call("virConnectGetLibVersion",
+                   [&] { return virConnectGetLibVersion(session.connection(), &version); }) < 0) {
+    return last_error("cannot read the version of libvirt");
+  }
+  return activates_disks_early(version) ? early_activation_.set() : early_activation_.clear();
 }
 
 bool HookCheck::is_due() const {

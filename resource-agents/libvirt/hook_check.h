@@ -1,5 +1,6 @@
 // HookCheck verifies that libvirt calls the hook, and that the hook recognizes libvirt's status
-// files. Without either, a VM could run twice, so the node must start none. Thread-safe.
+// files. Without either, a VM could run twice, so the node must start none. It also tells
+// the hook what depends on libvirt's version, because a hook must not call libvirt. Thread-safe.
 #pragma once
 
 #include <atomic>
@@ -17,7 +18,10 @@ class HookCheck {
  public:
   // An empty `hook` path disables all checks. Of libvirt's drivers, only QEMU's calls the hook.
   HookCheck(std::string hook, const std::string& uri, const std::string& run_dir)
-      : hook_(std::move(hook)), probes_(uri.starts_with("qemu")), unknown_status_(run_dir) {}
+      : hook_(std::move(hook)),
+        probes_(uri.starts_with("qemu")),
+        unknown_status_(HookFlag::unknown_status(run_dir)),
+        early_activation_(HookFlag::early_activation(run_dir)) {}
 
   // Returns the problem, if there is one. Calls libvirt, and can block, only if is_due().
   // Precondition: `session` is connected.
@@ -29,10 +33,12 @@ class HookCheck {
 
  private:
   [[nodiscard]] std::string circumstances() const;
+  [[nodiscard]] Status describe_libvirt(Session& session) const;
 
   const std::string hook_;
   const bool probes_;
-  const UnknownStatusRecord unknown_status_;
+  const HookFlag unknown_status_;
+  const HookFlag early_activation_;
   std::atomic<unsigned> connections_{0};
   mutable std::mutex mutex_;
   std::optional<std::string> verified_;  // guarded by mutex_: circumstances() of the last success

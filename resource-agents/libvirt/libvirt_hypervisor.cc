@@ -336,6 +336,8 @@ void LibvirtHypervisor::resume(const ResumeGuest& request) {
 }
 
 Status LibvirtHypervisor::admit(const AdmitMigration& request) {
+  // libvirt may just have been upgraded to a version for which the hook must change the domain.
+  if (core_->hook.is_due()) return Error{"the libvirt hook has not passed its check yet"};
   core_->save_displaced_firmware(request);
   return core_->grants.issue(request.vm, request.op);
 }

@@ -33,6 +33,7 @@ struct GuardFiles {
   std::function<std::optional<OpId>(const Uuid&)> grant;  // nullopt: absent or unreadable
   std::function<FilePresence()> any_protection;
   std::function<FilePresence(const Uuid&)> revert_permit{};
+  bool activates_disks_early = false;
 };
 
 struct Call {
@@ -81,7 +82,9 @@ struct Decision {
   if (protection == FilePresence::absent) return {};
   const std::string xml(call.xml);
   const auto grant = files.grant(*uuid);
-  if (grant && call.operation == "migrate") return {true, "", libvirt::tag_operation(xml, *grant)};
+  if (grant && call.operation == "migrate") {
+    return {true, "", libvirt::prepare_incoming_xml(xml, *grant, files.activates_disks_early)};
+  }
   if (grant && libvirt::read_domain_facts(xml).started_by == grant) return {};
   // The XML of a snapshot has the metadata of the run in which it was taken, which proves nothing.
   const bool restarts = call.operation == "prepare" || call.operation == "start";

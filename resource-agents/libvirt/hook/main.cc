@@ -112,7 +112,8 @@ int main(int argc, char** argv) {
       [](const Uuid& uuid) { return presence_of(std::string(kProtected) + "/" + uuid.str()); },
       [](const Uuid& uuid) { return read_grant(std::string(kGrants) + "/" + uuid.str()); },
       any_protection,
-      [](const Uuid& uuid) { return presence_of(std::string(kReverts) + "/" + uuid.str()); }};
+      [](const Uuid& uuid) { return presence_of(std::string(kReverts) + "/" + uuid.str()); },
+      clusterd::libvirt::HookFlag::early_activation(CLUSTERD_RUN_DIR).is_set()};
   const auto decision = clusterd::hook::decide(call, files);
   if (decision.allowed) {
     auto recorded = clusterd::hook::update_records(
@@ -123,7 +124,7 @@ int main(int argc, char** argv) {
         clusterd::libvirt::RevertPermits(CLUSTERD_RUN_DIR), clusterd::libvirt::kStatusDirectory);
     if (recorded) recorded = ended;
     const auto checked = clusterd::hook::check_status_format(
-        call, clusterd::libvirt::UnknownStatusRecord(CLUSTERD_RUN_DIR),
+        call, clusterd::libvirt::HookFlag::unknown_status(CLUSTERD_RUN_DIR),
         clusterd::libvirt::kStatusDirectory);
     if (recorded) recorded = checked;
     if (!recorded) {

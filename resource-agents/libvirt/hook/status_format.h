@@ -13,8 +13,7 @@ namespace clusterd::hook {
 
 // Updates `record` after a domain has started. After a restart of libvirt it can only set the
 // record, because the file then shows no job. Fails on an I/O error.
-[[nodiscard]] inline Status check_status_format(const Call& call,
-                                                const libvirt::UnknownStatusRecord& record,
+[[nodiscard]] inline Status check_status_format(const Call& call, const libvirt::HookFlag& record,
                                                 const std::string& status_directory) {
   const bool started = call.operation == "started";
   if (!started && call.operation != "reconnect") return ok_status();

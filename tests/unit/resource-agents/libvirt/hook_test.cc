@@ -21,6 +21,7 @@ struct World {
   std::map<std::string, OpId> grants;
   FilePresence fault = FilePresence::absent;  // returned for a VM that is not in `protections`
   std::set<std::string> reverts{};
+  bool activates_early = false;
 
   [[nodiscard]] bool allows(const std::string& operation, const std::string& uuid,
                             const std::string& suboperation = "begin") const {
@@ -44,7 +45,7 @@ struct World {
                                                           : std::optional(found->second);
                            },
                            [&] { return protections.empty() ? fault : FilePresence::present; },
-                           [&](const Uuid& id) { return in(reverts, id); }};
+                           [&](const Uuid& id) { return in(reverts, id); }, activates_early};
     auto decision = decide({"g", operation, suboperation, xml}, files);
     CHECK(decision.allowed == decision.reason.empty());
     return decision;
@@ -60,9 +61,9 @@ TEST_CASE("hook: a protected domain runs only with a grant") {
     CHECK(world.allows(operation, kForeign));
   }
   world.grants[kOurs] = kOp;
-  const std::string ours = libvirt::tag_operation(World::domain(kOurs), kOp);
+  const std::string ours = libvirt::prepare_incoming_xml(World::domain(kOurs), kOp, false);
   const std::string earlier =
-      libvirt::tag_operation(World::domain(kOurs), {Epoch(3), LogIndex(40)});
+      libvirt::prepare_incoming_xml(World::domain(kOurs), {Epoch(3), LogIndex(40)}, false);
   for (const char* operation : {"prepare", "start", "restore"}) {
     CHECK(world.call(operation, ours).allowed);
     // A concurrent manual start is rejected, with or without the XML of an earlier run.
@@ -78,6 +79,23 @@ TEST_CASE("hook: an incoming migration is tagged with the granted operation") {
   CHECK(world.call("prepare", incoming.xml).allowed);
   CHECK(world.call("start", incoming.xml).allowed);
   CHECK(world.call("migrate", World::domain(kForeign)).xml.empty());
+}
+
+TEST_CASE("hook: only a libvirt that activates disks early gets a domain without that capability") {
+  const auto hidden = [](const std::string& xml) {
+    pugi::xml_document document;
+    REQUIRE(document.load_string(xml.c_str()));
+    return document.select_nodes("/domain/*/*[@capability='blockdev-set-active']").size();
+  };
+  const World older{{kOurs}, {{kOurs, kOp}}};
+  World newer = older;
+  newer.activates_early = true;
+  const std::string arrived = newer.call("migrate", World::domain(kOurs)).xml;
+  CHECK(hidden(arrived) == 1);
+  CHECK(hidden(newer.call("migrate", arrived).xml) == 1);
+  CHECK(hidden(older.call("migrate", arrived).xml) == 0);
+  const libvirt::StartTag start{kOp, VmId{Uuid::parse(kOurs).value()}, "g"};
+  CHECK(hidden(libvirt::prepare_domain_xml(arrived, start).value()) == 0);
 }
 
 TEST_CASE("hook: calls for a domain that is already running are always allowed") {

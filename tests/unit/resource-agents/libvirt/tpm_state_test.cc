@@ -47,13 +47,14 @@ TEST_CASE("tpm: started and migrated domains keep the state of an emulated TPM")
     CHECK(has_volatile_tpm(xml));
     for (const std::string& changed :
          {prepare_domain_xml(xml, {{}, VmId{kDomain}, "web", {}}).value(),
-          tag_operation(xml, {})}) {
+          prepare_incoming_xml(xml, {}, false)}) {
       CHECK(changed.find(R"(<backend type="emulator" persistent_state="yes"/>)") != changed.npos);
       CHECK_FALSE(has_volatile_tpm(changed));
     }
   }
-  CHECK(tag_operation(domain_with("type='passthrough'"), {}).find("persistent_state") ==
-        std::string::npos);
+  CHECK(
+      prepare_incoming_xml(domain_with("type='passthrough'"), {}, false).find("persistent_state") ==
+      std::string::npos);
 }
 
 TEST_CASE("tpm: the hook saves the state only for a protected VM, if libvirt would delete it") {
