@@ -71,6 +71,9 @@ class Scenario:
     def require_no_duplicates(self, witness):
         """Raises LabError if the finished witness found a violation. After a pause, the test goes
         on, so that its remaining checks can still fail it."""
+        for gap in witness.events("gap"):
+            ago = time.clock_gettime(time.CLOCK_BOOTTIME) - gap["t"]
+            self.step(f"the witness was paused for {gap['seconds']} s, until {ago:.0f} s ago")
         if witness.summary["result"] != "inconclusive":
             summary = witness.require_ok()
             self.step(f"no VM ran twice: {summary['scans']} scans, longest gap"

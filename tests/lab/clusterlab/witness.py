@@ -203,8 +203,11 @@ def watch_until_stopped(cluster, path, *, activity=False, locked=()):
     stop = threading.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda *_: stop.set())
-    with contextlib.suppress(OSError):  # real-time priority prevents gaps on a busy machine
-        os.sched_setscheduler(0, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(1))
+    # Real-time priority prevents gaps on a busy machine. On hosts with systemd, Corosync has the
+    # highest one, and can keep a processor busy for seconds when it restarts.
+    with contextlib.suppress(OSError):
+        os.sched_setscheduler(0, os.SCHED_RR | os.SCHED_RESET_ON_FORK,
+                              os.sched_param(os.sched_get_priority_max(os.SCHED_RR)))
     # `down` uses this file to find the witness.
     identity = ProcessId.of(os.getpid())
     save_process(os.path.join(witness_directory(cluster.topology), str(identity.pid)), identity)
