@@ -217,6 +217,10 @@ function(clusterd_lab_tests)
     endif()
     set_tests_properties(lab.mover_${name} PROPERTIES LABELS ${label} TIMEOUT 300)
   endforeach()
+  # Some mutants are detected by the tests of the mover.
+  add_test(NAME mutants
+    COMMAND ${CMAKE_SOURCE_DIR}/tests/mutants/run --build-dir ${CMAKE_BINARY_DIR} --no-build)
+  set_tests_properties(mutants PROPERTIES LABELS full RUN_SERIAL ON TIMEOUT 5400)
   file(GLOB files CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/tests/lab/scenarios/*.py)
   foreach(file ${files})
     execute_process(COMMAND test -x ${file} RESULT_VARIABLE not_executable)
