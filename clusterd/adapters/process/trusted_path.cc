@@ -8,7 +8,7 @@
 #include <deque>
 #include <filesystem>
 #include <fstream>
-#include <set>
+#include <string_view>
 
 namespace clusterd {
 namespace {
@@ -37,11 +37,12 @@ bool is_shared(const struct stat& info) {
 
 // Returns true for programs that run the file named in their arguments.
 bool runs_argument(const std::string& program) {
-  static const std::set<std::string> kNames{
+  // A detached worker may run this while the process exits, so the table has no destructor.
+  static constexpr std::string_view kNames[] = {
       "ash",  "bash",  "dash", "env", "exec",   "sudo", "expect", "ksh",   "lua",     "nice",
       "node", "nohup", "perl", "php", "python", "ruby", "sh",     "tclsh", "timeout", "zsh"};
   const std::string name = fs::path(program).filename();
-  return kNames.contains(name.substr(0, name.find_last_not_of("0123456789.") + 1));
+  return std::ranges::count(kNames, name.substr(0, name.find_last_not_of("0123456789.") + 1)) != 0;
 }
 
 // Returns the words of the "#!" line, or none if the file is not a readable script.
