@@ -1,6 +1,6 @@
 // HookCheck verifies that libvirt calls the hook, and that the hook recognizes libvirt's status
-// files. Without either, a VM could run twice, so the node must start none. It also tells
-// the hook what depends on libvirt's version, because a hook must not call libvirt. Thread-safe.
+// files. Without either, a VM could run twice, so the node must start none. It also
+// records what depends on libvirt's version, because the hook must not call libvirt. Thread-safe.
 #pragma once
 
 #include <atomic>

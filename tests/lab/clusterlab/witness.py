@@ -168,7 +168,7 @@ class Witness:
         if now() - since > UNDECIDED_LIMIT:
             spent = sorted(total - before.get(identity, 0) for identity, total in times.items())
             if spent[-2] >= RUNNING_VCPU:
-                self._fail(f"{uuid}: the vCPUs of two copies ran during a migration, for {spent} ns")
+                self._fail(f"{uuid}: two copies ran during a migration, for {spent} ns")
             self._undecided[uuid] = (now(), times)
 
     def _report_duplicate(self, key, uuid, copies, detected_by):
