@@ -3,6 +3,7 @@
 
 #include <csignal>
 #include <cstdio>
+#include <cstdlib>
 #include <cstring>
 #include <string>
 
@@ -65,9 +66,9 @@ int main(int argc, char** argv) {
   }
   if (check_only) return 0;
   const auto ended = clusterd::run_daemon(node);
-  if (!ended) {
-    std::fprintf(stderr, "clusterd: %s\n", ended.error().message.c_str());
-    return 1;
-  }
-  return ended.value();
+  if (!ended) std::fprintf(stderr, "clusterd: %s\n", ended.error().message.c_str());
+  // Workers whose calls have not returned are still running. A return from main() would destroy
+  // the static objects that they use, in this program and in its libraries.
+  std::fflush(nullptr);
+  std::_Exit(ended ? ended.value() : 1);
 }
