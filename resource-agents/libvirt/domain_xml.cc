@@ -77,18 +77,20 @@ void keep_tpm_state(pugi::xml_document& document) {
   }
 }
 
+constexpr const char* kDiskActivation = "blockdev-set-active";
+
 // Sets whether libvirt must ignore that QEMU can activate the disks of a paused guest. An older
 // libvirt would reject the name of that capability. libvirt always prints the prefix `qemu`.
 void hide_disk_activation(pugi::xml_node domain, bool hidden) {
-  constexpr const char* kCapability = "blockdev-set-active";
   pugi::xml_node list = domain.child("qemu:capabilities");
-  list.remove_child(list.find_child_by_attribute("qemu:del", "capability", kCapability));
+  list.remove_child(list.find_child_by_attribute("qemu:del", "capability", kDiskActivation));
+  if (!list.first_child()) domain.remove_child(list);
   if (!hidden) return;
   if (!domain.attribute("xmlns:qemu")) {
     domain.append_attribute("xmlns:qemu") = "http://libvirt.org/schemas/domain/qemu/1.0";
   }
   list = child_or_new(domain, "qemu:capabilities");
-  list.append_child("qemu:del").append_attribute("capability") = kCapability;
+  list.append_child("qemu:del").append_attribute("capability") = kDiskActivation;
 }
 
 std::string xml_text(const pugi::xml_document& document) {
@@ -158,6 +160,19 @@ std::string prepare_incoming_xml(const std::string& xml, OpId op, bool activates
   hide_disk_activation(document.child("domain"), activates_early);
   write_operation(document.child("domain"), op);
   return xml_text(document);
+}
+
+std::string adoptable_xml(const std::string& xml) {
+  pugi::xml_document document;
+  if (xml.find(kDiskActivation) == std::string::npos || !document.load_string(xml.c_str())) {
+    return xml;
+  }
+  hide_disk_activation(document.child("domain"), false);
+  std::ostringstream out;
+  document.save(out, "  ",
+                pugi::format_indent | pugi::format_no_declaration |
+                    pugi::format_attribute_single_quote);
+  return out.str();
 }
 
 bool has_volatile_tpm(std::string_view xml) {

@@ -46,6 +46,10 @@ struct StartTag {
 [[nodiscard]] std::string prepare_incoming_xml(const std::string& xml, OpId op,
                                                bool activates_early);
 
+// Returns the XML of a running domain without the element with which prepare_incoming_xml() hides
+// a capability, so that it can be declared. Other XML, even invalid XML, is returned unchanged.
+[[nodiscard]] std::string adoptable_xml(const std::string& xml);
+
 // Returns true if the domain has an emulated TPM without persistent_state='yes', and false
 // otherwise or if the XML is invalid.
 [[nodiscard]] bool has_volatile_tpm(std::string_view xml);

@@ -342,7 +342,7 @@ Result<std::string> definition_of(Session& session, const std::string& name) {
   const Text xml(session.call("virDomainGetXMLDesc",
                               [&] { return virDomainGetXMLDesc(domain.get(), kFlags); }));
   if (!xml) return last_error("cannot read the XML of domain " + name);
-  return std::string(xml.get());
+  return adoptable_xml(xml.get());
 }
 
 }  // namespace clusterd::libvirt

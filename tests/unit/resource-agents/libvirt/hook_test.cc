@@ -96,6 +96,8 @@ TEST_CASE("hook: only a libvirt that activates disks early gets a domain without
   CHECK(hidden(older.call("migrate", arrived).xml) == 0);
   const libvirt::StartTag start{kOp, VmId{Uuid::parse(kOurs).value()}, "g"};
   CHECK(hidden(libvirt::prepare_domain_xml(arrived, start).value()) == 0);
+  CHECK(hidden(libvirt::adoptable_xml(arrived)) == 0);
+  CHECK(libvirt::adoptable_xml(arrived).find("qemu:capabilities") == std::string::npos);
 }
 
 TEST_CASE("hook: calls for a domain that is already running are always allowed") {
