@@ -43,6 +43,10 @@ void DomainCache::on(StepContext& context, const DomainsListed& event) {
   if (!event.ok) {
     listing_needed_ = true;
     next_listing_ = context.now() + kListingRetryDelay;
+    // The node stays unusable, but the cause may no longer be a lost connection.
+    if (connected_ && !facts_.problem.empty() && !event.facts.problem.empty()) {
+      facts_.problem = event.facts.problem;
+    }
     return;
   }
   for (const auto& [id, generation] : generations) {
@@ -71,8 +75,12 @@ void DomainCache::on(StepContext& context, const DomainsListed& event) {
 
 void DomainCache::on(StepContext&, const HypervisorConnection& event) {
   connected_ = event.up;
-  if (event.up) listing_needed_ = true;
-  facts_.problem = event.up ? "" : "libvirt is not reachable: " + event.problem;
+  if (event.up) {
+    // Only a listing clears the problem, because it also checks the hook of the new libvirt.
+    listing_needed_ = true;
+  } else {
+    facts_.problem = "libvirt is not reachable: " + event.problem;
+  }
 }
 
 void DomainCache::reconcile(StepContext& context) {

@@ -86,4 +86,21 @@ TEST_CASE_METHOD(CacheBench,
   CHECK_FALSE(domains.facts().problem.empty());
 }
 
+TEST_CASE_METHOD(CacheBench, "domain cache: after a reconnection, only a listing ends a problem") {
+  domains.on(*this, HypervisorConnection{false, "refused"});
+  domains.on(*this, HypervisorConnection{true});
+  CHECK_FALSE(domains.facts().problem.empty());
+
+  domains.reconcile(*this);
+  DomainsListed failed{only<ListDomains>().query_id, false};
+  failed.facts.problem = "timeout";
+  domains.on(*this, failed);
+  CHECK(domains.facts().problem == failed.facts.problem);
+
+  next_step(Duration(10000));
+  domains.reconcile(*this);
+  domains.on(*this, DomainsListed{only<ListDomains>().query_id, true});
+  CHECK(domains.facts().problem.empty());
+}
+
 }  // namespace domain_cache_test
