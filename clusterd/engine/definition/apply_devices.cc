@@ -6,10 +6,14 @@
 
 #include "clusterd/base/serialize.h"
 #include "clusterd/engine/core/effective_domain.h"
+#include "clusterd/engine/core/plan_queries.h"
 #include "clusterd/engine/definition/devices.h"
 #include "clusterd/model/config/disk_identity.h"
+#include "clusterd/model/config/resolve.h"
 #include "clusterd/model/limits.h"
+#include "clusterd/notices/backup.h"
 #include "clusterd/notices/definition.h"
+#include "clusterd/notices/plans.h"
 #include "clusterd/notices/restore.h"
 #include "clusterd/notices/vm.h"
 
@@ -114,6 +118,23 @@ void update_running(ClusterState& state, const VmId& id, VmState& vm, const std:
   if (device) definition.running.emplace(key, device->signature);
 }
 
+// `apply` gives these warnings only for declared disks.
+void warn_of_decryption(ClusterState& state, NodeId node, const ReportDevices& report,
+                        const VmDeclaration& declaration) {
+  const VmState& vm = std::as_const(state).vms.at(report.vm);
+  const BackupPolicy* policy = effective_value(state.config, declaration, &VmPolicy::backup);
+  const auto warn = [&](Notice warning) {
+    record(state, EventKind::configuration, node, report.vm, std::move(warning));
+  };
+  for (const std::string& disk : encrypted_disks(effective_domain(vm, declaration).devices)) {
+    if (!report.changes.contains(std::string(kDiskKey) + disk)) continue;
+    if (policy != nullptr && !policy->repository.empty() && !policy->exclude_disks.contains(disk)) {
+      warn(notice::backup_scratch_decrypted(vm.name, disk));
+    }
+    if (plan_of(state, report.vm)) warn(notice::config_journal_decrypted(vm.name, disk));
+  }
+}
+
 void record_changes(ClusterState& state, NodeId node, const ReportDevices& report, VmState& vm) {
   VmDefinition& definition = vm.definition;
   const VmDeclaration* declaration = vm_declaration(state, vm);
@@ -143,6 +164,7 @@ void record_changes(ClusterState& state, NodeId node, const ReportDevices& repor
   if (declaration != nullptr) update_effective_domain(vm, declaration->domain);
   find_shared_disks(state);
   if (declaration == nullptr) return;
+  warn_of_decryption(state, node, report, *declaration);
   const Resources now = size_of(state.config, *declaration, definition.started_with);
   const Resources next =
       size_of(state.config, *declaration, effective_domain(vm, *declaration).size);

@@ -7,7 +7,9 @@
 #include "clusterd/engine/definition/devices.h"
 #include "clusterd/engine/scheduler/plan_vms.h"
 #include "clusterd/notices/admin.h"
+#include "clusterd/notices/backup.h"
 #include "clusterd/notices/definition.h"
+#include "clusterd/notices/plans.h"
 #include "clusterd/notices/vm.h"
 #include "tests/support/component_bench.h"
 
@@ -104,6 +106,27 @@ TEST_CASE_METHOD(DeviceBench, "devices: hot-plugged vCPUs and memory count in th
   CHECK(effective().size == Resources{gib(3), 3});
   CHECK(web_state().size == Resources{gib(3), 3});
   CHECK(resolved(state(), web_state())->size == Resources{gib(3), 3});
+}
+
+TEST_CASE_METHOD(DeviceBench, "devices: an attached LUKS disk warns where it would be decrypted") {
+  const bool backed_up = GENERATE(false, true);
+  const bool replicated = GENERATE(false, true);
+  if (backed_up) cluster.state().config.vms.at("web").policy.backup.emplace().repository = "vault";
+  if (replicated) cluster.state().sites.plans["shop"].vms[web];
+  RunningDevice encrypted = disk("/san/luks");
+  Need key;
+  key.details[need_detail::kDecrypts] = "yes";
+  encrypted.facts->needs = {key};
+  report({{"disk/vdb", encrypted}});
+  report({{"disk/vdc", disk("/san/plain")}});
+
+  const auto warnings = [&](const Notice& warning) {
+    return std::ranges::count(state().history, warning,
+                              [](const auto& event) { return event.second.notice; });
+  };
+  CHECK(warnings(notice::backup_scratch_decrypted("web", "vdb")) == (backed_up ? 1 : 0));
+  CHECK(warnings(notice::config_journal_decrypted("web", "vdb")) == (replicated ? 1 : 0));
+  CHECK(warnings(notice::backup_scratch_decrypted("web", "vdc")) == 0);
 }
 
 TEST_CASE_METHOD(DeviceBench, "devices: a declared change is pending, and is not drift") {
