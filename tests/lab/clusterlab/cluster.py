@@ -88,7 +88,8 @@ class Cluster:
         own_folders, services: additional per-node directories and services, such as Pacemaker's.
         tier: "containers" or "emulated" selects nodes from hosts.py, and returns when they have
             booted. With `full_root`, they have the optional software of tests/packaging/chroot.
-        platform: the Debian release whose software the nodes run; see platforms.py.
+        platform: the Debian release whose software the nodes run; see platforms.py. Several, joined
+            by "+", go to the nodes in turn.
         """
         if platform and tier != "namespaces":
             raise LabError(f"the tier {tier} takes no platform; use tests/packaging/release")
@@ -100,7 +101,8 @@ class Cluster:
             bin_directory=os.path.abspath(bin_directory), guests=guests, qdevice=qdevice,
             last_host=last_host, token_ms=token_ms, bmc_password=secrets.token_hex(6),
             own_folders=tuple(own_folders), services=tuple(services), tier=tier,
-            platform=platform, root=platforms.root_of(platform) if platform else "",
+            platform=platform,
+            platform_roots={one: platforms.root_of(one) for one in platform.split("+") if one},
         )
         os.makedirs(topology.shared_directory)
         with_systemd = tier != "namespaces"
@@ -115,8 +117,8 @@ class Cluster:
             for name in ("", *os.listdir(copy)):
                 os.chmod(os.path.join(copy, name), 0o755)
             topology = dataclasses.replace(topology, bin_directory=copy)
-        if platform:
-            platforms.add_libraries(topology)
+        for one in topology.platform_roots:
+            platforms.add_libraries(topology, one)
         topology.save()
         cluster = Cluster(topology)
         network.build(topology)

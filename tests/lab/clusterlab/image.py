@@ -100,14 +100,17 @@ def share_capabilities(cluster):
     """Fills libvirt's QEMU capability cache on all nodes, as on a host that has run for a while.
 
     Otherwise each libvirtd would probe QEMU at its first guest start, which adds 0.8 s to the
-    measurements. One node probes, or validates an earlier lab's cache, and the others get a copy.
+    measurements. One node of each platform probes, or validates an earlier lab's cache, and the
+    others get a copy.
     """
-    nodes = list(cluster.nodes.values())
-    nodes[0].run(["virsh", "capabilities"], timeout=60)  # probes every emulator, as clusterd does
-    probed = nodes[0].disk(CAPABILITIES)
-    with file_lock(CAPABILITY_CACHE + ".lock"):
-        for folder in (*(node.disk(CAPABILITIES) for node in nodes[1:]), _capabilities(nodes[0])):
-            shutil.copytree(probed, folder, dirs_exist_ok=True)
+    by_cache = {}
+    for node in cluster.nodes.values():
+        by_cache.setdefault(_capabilities(node), []).append(node)
+    for cache, (first, *others) in by_cache.items():
+        first.run(["virsh", "capabilities"], timeout=60)  # probes every emulator, as clusterd does
+        with file_lock(CAPABILITY_CACHE + ".lock"):
+            for folder in (*(node.disk(CAPABILITIES) for node in others), cache):
+                shutil.copytree(first.disk(CAPABILITIES), folder, dirs_exist_ok=True)
 
 
 def preload_capabilities(node):
@@ -118,7 +121,7 @@ def preload_capabilities(node):
 
 
 def _capabilities(node):
-    return os.path.join(CAPABILITY_CACHE, node.topology.platform or "machine")
+    return os.path.join(CAPABILITY_CACHE, node.topology.platform_of(node.name) or "machine")
 
 
 def newest_kernel():

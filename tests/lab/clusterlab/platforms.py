@@ -16,8 +16,8 @@ RELEASES = {"debian12": "bookworm", "debian13": "trixie", "debian13-backports": 
 OPTIONAL_PACKAGES = ("swtpm", "swtpm-tools", "ovmf", "qemu-block-extra")
 LIBRARIES = "lib/x86_64-linux-gnu"
 
-# Runs in the node's mount namespace. The arguments are the root, the lab's directory, the node's
-# directory and the command. /usr comes last, because it replaces the program `mount`.
+# Runs in the node's mount namespace. The arguments are the root, the directory with the added
+# libraries, the node's directory and the command. /usr comes last, because it replaces `mount`.
 ENTER = """
 mkdir -p "$3/etc" /var/lib/swtpm-localca
 mount --bind "$1/var/lib/swtpm-localca" /var/lib/swtpm-localca  # its owner's id differs
@@ -47,25 +47,26 @@ def root_of(platform):
                timeout=1200).stdout.strip()
 
 
-def add_libraries(topology):
+def add_libraries(topology, platform):
     """Gives the nodes those libraries of clusterd's programs that the platform lacks, because the
     programs were built for the machine. libvirt, Corosync and glibc are always the platform's."""
-    folder = f"{topology.directory}/usr/{LIBRARIES}"
+    folder = f"{topology.directory}/{platform}/usr/{LIBRARIES}"
     os.makedirs(folder)
     # ldd fails for a script, but still lists the libraries of the other files.
     listing = run(["ldd", *glob.glob(f"{topology.bin_directory}/*")], check=False).stdout
     for name, path in set(re.findall(r"(\S+) => (/\S+)", listing)):
-        if not os.path.lexists(f"{topology.root}/usr/{LIBRARIES}/{name}"):
+        if not os.path.lexists(f"{topology.platform_roots[platform]}/usr/{LIBRARIES}/{name}"):
             shutil.copy(path, f"{folder}/{name}")
 
 
 def enter(topology, name):
     """Returns the prefix that runs a command with the software of the node `name`. The command
     must be in a private mount namespace."""
-    if not topology.platform:
+    platform = topology.platform_of(name)
+    if not platform:
         return []
-    return ["sh", "-ec", ENTER, "sh", topology.root, topology.directory,
-            topology.node_directory(name)]
+    return ["sh", "-ec", ENTER, "sh", topology.platform_roots[platform],
+            f"{topology.directory}/{platform}", topology.node_directory(name)]
 
 
 def versions(node):

@@ -99,10 +99,10 @@ def expect(condition, text):
 
 def run(body, *, node_count=4, guests=True, qdevice=False, last_host=False, token_ms=1000,
         hold_clusterd=False, bin_directory=None, programs=None, tier="namespaces",
-        full_root=False, recovery_nodes=0, own_folders=(), services=()):
-    """Runs a scenario and exits. `bin_directory` overrides --bin. `recovery_nodes` adds a second
-    site with that many nodes. For `programs`, see capabilities.require, and for the other
-    parameters, see Cluster.up."""
+        full_root=False, recovery_nodes=0, own_folders=(), services=(), platform=""):
+    """Runs a scenario and exits. `bin_directory` and `platform` override their options.
+    `recovery_nodes` adds a second site with that many nodes. For `programs`, see
+    capabilities.require, and for the other parameters, see Cluster.up."""
     options = _options()
     complete_path()
     capabilities.require(guests, qdevice, programs)
@@ -114,7 +114,7 @@ def run(body, *, node_count=4, guests=True, qdevice=False, last_host=False, toke
             options.name, node_count, guests=guests, qdevice=qdevice, last_host=last_host,
             token_ms=token_ms, bin_directory=bin_directory or options.bin,
             hold_clusterd=hold_clusterd, tier=tier, full_root=full_root,
-            own_folders=own_folders, services=services, platform=options.platform)
+            own_folders=own_folders, services=services, platform=platform or options.platform)
         if tier == "namespaces":
             cluster.wait_formed()
         sites = Sites.add_recovery_site(cluster, recovery_nodes) if recovery_nodes else None

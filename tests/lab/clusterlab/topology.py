@@ -75,8 +75,9 @@ class Topology:
     own_folders: tuple = ()  # in addition to node.OWN_FOLDERS
     services: tuple = ()  # additional services, as fields of supervisor.Service
     tier: str = "namespaces"  # or "containers" or "emulated"; see hosts.py
-    platform: str = ""  # one of platforms.RELEASES, or empty for the machine's own software
-    root: str = ""  # the Debian system of the platform, or of those two tiers
+    platform: str = ""  # see Cluster.up
+    platform_roots: dict = None  # the Debian system of each platform
+    root: str = ""  # the Debian system of the other two tiers
 
     @property
     def nodes(self):
@@ -88,6 +89,11 @@ class Topology:
                 return node
         known = ", ".join(node.name for node in self.nodes)
         raise LabError(f"lab {self.prefix!r} has no node {name!r} (its nodes are {known})")
+
+    def platform_of(self, name):
+        """Returns the platform of a node, or "" if it runs the machine's own software."""
+        listed = self.platform.split("+")
+        return listed[(self.plan(name).index - 1) % len(listed)]
 
     @property
     def switch_namespace(self):
