@@ -1,5 +1,6 @@
 // Configuration changes and commands for the whole cluster.
 
+#include "clusterd/engine/admin/validate_change.h"
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/membership.h"
@@ -202,6 +203,18 @@ TEST_CASE(
   if (booted) lab.joins(n1, another_boot(), lab.node_state("n1").machine);
   lab.leaves_ring(n1);
   CHECK(lab.deliver(ClusterCommandEntry{ClusterCommandKind::disarm}).note.has_value() == !booted);
+}
+
+TEST_CASE_METHOD(LoggedCluster, "config: a deletion names each object that is not declared") {
+  ChangeConfiguration body = change();
+  body.delete_resources = body.delete_repositories = body.delete_sites =
+      body.delete_recovery_plans = {"typo"};
+  std::set<std::string> paths;
+  for (const Finding& finding : validate_change(state(), body).findings) {
+    if (finding.notice == notice::delete_not_declared) paths.insert(finding.path);
+  }
+  CHECK(paths == std::set<std::string>{"recovery_plans.typo", "repositories.typo",
+                                       "resources.typo", "sites.typo"});
 }
 
 }  // namespace apply_config_test

@@ -6,6 +6,7 @@
 
 #include "clusterd/engine/admin/apply_admin.h"
 #include "clusterd/engine/admin/proposal.h"
+#include "clusterd/engine/admin/request_outcome.h"
 #include "clusterd/engine/log/apply.h"
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/requests.h"
@@ -303,6 +304,19 @@ TEST_CASE_METHOD(Proposers,
       CHECK(apply_as_is(migrate) == notice::proposal_stale);
     }
   }
+}
+
+TEST_CASE_METHOD(LoggedCluster, "requests: a new check of resources waits only for members") {
+  LogIndex checked;
+  const auto is_done = [&] {
+    return std::holds_alternative<ControlReply>(
+        evaluate_wait(state(), WaitForChecks{}, now(), checked));
+  };
+  node_state("n2").checks.requested = node_state("n3").checks.requested = 1;
+  node_state("n2").checks.completed = 1;
+  CHECK_FALSE(is_done());
+  lose("n3");
+  CHECK(is_done());
 }
 
 }  // namespace request_tracker_test

@@ -2,7 +2,9 @@
 
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/config/time_zone.h"
+#include "clusterd/engine/backup/job_commands.h"
 #include "clusterd/engine/backup/job_request.h"
+#include "clusterd/engine/backup/job_rules.h"
 #include "clusterd/engine/backup/schedule.h"
 #include "clusterd/model/config/check_backups.h"
 #include "clusterd/model/config/time_window.h"
@@ -265,6 +267,110 @@ TEST_CASE("Mistakes in repositories and backup policies are errors") {
   CHECK(error() == notice::repository_location_secret);
   bench.vault().location = "relative/path";
   CHECK(error() == notice::repository_location_invalid);
+}
+
+TEST_CASE_METHOD(BackupBench, "A request for a job that can never run is rejected with its cause") {
+  using enum BackupJobKind;
+  const auto rejection = [&](const auto& command) -> std::optional<Notice> {
+    const auto entry = entry_for(state(), command);
+    if (const auto* notice = std::get_if<Notice>(&entry)) return *notice;
+    return task_problem(state(), std::get<BackupCommandEntry>(entry).task);
+  };
+  cluster.vm("plain", {.on = "n2"});
+  const std::string deleted = VmId{numbered_uuid(3, 77)}.str();
+  CHECK(rejection(BackupCommand{backup, "mail"}) == notice::unknown_vm);
+  CHECK(rejection(CancelBackup{{}, "mail"}) == notice::unknown_vm);
+  CHECK(rejection(BackupCommand{backup, "plain"}) == notice::backup_no_policy);
+  CHECK(rejection(BackupCommand{copy, "plain", "vault"}) == notice::backup_no_copy_target);
+  CHECK(rejection(BackupCommand{copy, "web"}) == notice::backup_no_copy_target);
+  CHECK(rejection(BackupCommand{backup, "web", "cellar"}) == notice::repository_unknown);
+  CHECK(rejection(BackupCommand{prune, "web"}) == notice::backup_task_invalid);
+  CHECK(rejection(BackupCommand{delete_point, "web"}) == notice::backup_task_invalid);
+  CHECK(task_problem(state(), {copy, web, "vault", "cellar"}) == notice::repository_unknown);
+  CHECK(task_problem(state(), {copy, web, "vault", "vault"}) == notice::backup_task_invalid);
+  CHECK(task_problem(state(), {backup, web, "vault", "cellar"}) == notice::backup_task_invalid);
+  // Only a deletion accepts the UUID of a VM that is no longer declared.
+  CHECK(rejection(BackupCommand{backup, deleted, "vault"}) == notice::unknown_vm);
+  CHECK_FALSE(rejection(BackupCommand{delete_point, deleted, "vault", "old"}));
+  CHECK_FALSE(rejection(BackupCommand{backup, "plain", "vault"}));
+}
+
+TEST_CASE_METHOD(BackupBench, "A client learns why its job waits, and then how it has ended") {
+  policy().every = Duration(0);
+  const BackupTask task{BackupJobKind::backup, web, "vault"};
+  const OpId first = request(task);
+  REQUIRE(begin_job() == first);
+  const OpId second = request(task);
+  CHECK(job_of_command(state(), backups().jobs.at(second).command) == second);
+  CHECK(job_of_command(state(), 999) == OpId{});
+  CHECK_FALSE(job_reply(state(), second, true));
+  CHECK(job_reply(state(), second, false).value().code == ReplyCode::done);
+  CHECK(job_progress(state(), first) == notice::backup_job_progress);
+  CHECK(job_progress(state(), second).contains(notice::backup_vm_has_job));
+
+  cluster.must(EndBackupJob{first, {.detail = "silent", .full_read = FullRead::disk_changed}}, n1);
+  const ControlReply stored = job_reply(state(), first, true).value();
+  CHECK(stored.code == ReplyCode::done);
+  REQUIRE(stored.notices.size() == 3);
+  CHECK(stored.notices[1] == notice::backup_full_read);
+  CHECK(stored.notices[2] == notice::backup_not_quiesced);
+
+  cluster.must(std::get<BackupCommandEntry>(entry_for(state(), CancelBackup{{}, "web"})));
+  CHECK(job_reply(state(), second, true).value().code == ReplyCode::rejected);
+  CHECK(job_reply(state(), OpId{Epoch(9), LogIndex(9)}, true).value().code == ReplyCode::unknown);
+}
+
+TEST_CASE_METHOD(BackupBench, "If the newest point is deleted, its predecessor dates the backup") {
+  const ClusterTime earlier = cluster_now();
+  next_step(std::chrono::minutes(10));
+  end_job(begin_job());
+  VmBackups& record = cluster.state().backups.vms.at(web);
+  const std::string newest = record.backup.success.value().task.point;
+  record.copy.success = record.backup.success;
+  const auto remove = [&](const std::string& point, std::optional<RemainingPoint> remaining) {
+    const OpId job = request({BackupJobKind::delete_point, web, "vault", {}, point});
+    REQUIRE(begin_job() == job);
+    cluster.must(EndBackupJob{job, {.point = point, .remaining = remaining}},
+                 backups().jobs.at(job).run->executor.node);
+  };
+  remove("oldest", RemainingPoint{newest, cluster_now()});
+  CHECK(record.backup.success.value().task.point == newest);
+  remove(newest, RemainingPoint{"older", earlier});
+  CHECK(record.backup.success.value().task.point == "older");
+  CHECK(record.backup.success.value().started == earlier);
+  CHECK(record.copy.success.value().task.point == "older");
+  remove("older", std::nullopt);
+  CHECK_FALSE(record.backup.success);
+}
+
+TEST_CASE_METHOD(BackupBench, "The test of an older point counts only if it finds damage") {
+  const auto test = [&](const std::string& point, std::optional<BackupError> error) {
+    const OpId job = request({BackupJobKind::test, web, "vault", {}, point});
+    REQUIRE(begin_job() == job);
+    cluster.must(EndBackupJob{job, {.error = error, .point = point}},
+                 backups().jobs.at(job).run->executor.node);
+  };
+  policy().every = Duration(0);
+  const BackupSeries& tests = backups().vms.at(web).test;
+  test("older", std::nullopt);
+  request({BackupJobKind::backup, web, "vault"});
+  end_job(begin_job());
+  test("older", std::nullopt);
+  test("older", BackupError::test_failed);
+  CHECK_FALSE(tests.success);
+  CHECK_FALSE(tests.failure);
+  test(backups().vms.at(web).backup.success.value().task.point, std::nullopt);
+  CHECK(tests.success);
+  test("older", BackupError::repository_damaged);
+  CHECK(tests.failure);
+}
+
+TEST_CASE_METHOD(BackupBench, "Jobs share the bandwidth of a repository, but a restore is free") {
+  vault().bandwidth = 8;
+  vault().parallel_jobs = 4;
+  CHECK(access_to(state(), "vault", BackupJobKind::backup).bandwidth == 2048);
+  CHECK(access_to(state(), "vault", BackupJobKind::prune).bandwidth == 8192);
+  CHECK(access_to(state(), "vault", BackupJobKind::restore).bandwidth == 0);
 }
 
 }  // namespace backup_schedule_test

@@ -111,7 +111,7 @@ TEST_CASE_METHOD(DeviceBench, "devices: hot-plugged vCPUs and memory count in th
 TEST_CASE_METHOD(DeviceBench, "devices: an attached LUKS disk warns where it would be decrypted") {
   const bool backed_up = GENERATE(false, true);
   const bool replicated = GENERATE(false, true);
-  if (backed_up) cluster.state().config.vms.at("web").policy.backup.emplace().repository = "vault";
+  if (backed_up) cluster.declaration("web").policy.backup.emplace().repository = "vault";
   if (replicated) cluster.state().sites.plans["shop"].vms[web];
   RunningDevice encrypted = disk("/san/luks");
   Need key;

@@ -137,4 +137,16 @@ TEST_CASE_METHOD(DiskBench, "disk monitor: a hung QEMU is unhealthy until it res
   }
 }
 
+TEST_CASE_METHOD(DiskBench, "disk monitor: a disk that cannot be watched or unlocked is an alarm") {
+  const auto alarms = [&](DiskLock lock, const std::string& problem) {
+    cluster.must(report({{"vda", {.lock = lock, .problem = problem}}}), n1);
+    return status().disks.lock_problems;
+  };
+  CHECK(alarms(DiskLock::none, "no statistics").at(0) == notice::hung_io_undetectable);
+  CHECK(alarms(DiskLock::unidentified, "no watcher").at(0) == notice::rbd_client_unidentified);
+  CHECK(alarms(DiskLock::unidentified, "").empty());
+  CHECK(alarms(DiskLock::permanent, "").at(0) == notice::nfs_lock_permanent);
+  CHECK_FALSE(lock_lease(state(), web));
+}
+
 }  // namespace disk_monitor_test

@@ -338,4 +338,41 @@ TEST_CASE_METHOD(TwoSites, "after_start: the command waits for the guest agent, 
   CHECK(all<RunInGuest>().size() == 1);
 }
 
+TEST_CASE_METHOD(TwoSites, "offers: a VM is offered with its profile's keys, except `backup`") {
+  VmPolicy& profile = home.state().config.profiles["gold"];
+  profile.priority = 900;
+  profile.preemptible = true;
+  profile.backup.emplace().repository = "vault";
+  home.declaration("db").profile = "gold";
+  home.declaration("db").policy.preemptible = false;
+  const VmPolicy offered = offer().offer.declarations.vms.at("db").policy;
+  CHECK(offered.priority == 900U);
+  CHECK(offered.preemptible == false);
+  CHECK_FALSE(offered.backup);
+}
+
+TEST_CASE_METHOD(TwoSites, "offers: a plan of this site, or of a third one, keeps its name") {
+  const bool is_home = GENERATE(false, true);
+  cluster.state().sites.plans["shop"] = {.site = is_home ? "north" : "west", .home = is_home};
+  CHECK(offer_conflict(state(), "north", offer().offer) == notice::offer_plan_name_taken);
+}
+
+TEST_CASE_METHOD(TwoSites, "offers: an operator can neither change nor forge a received plan") {
+  receive();
+  ChangeConfiguration change = cluster.change();
+  const bool forged = GENERATE(false, true);
+  change.upsert.recovery_plans[forged ? "mail" : "shop"] = {.site = "north", .received = forged};
+  CHECK(check_received_plans(state(), change).at(0).notice == notice::config_plan_is_received);
+}
+
+TEST_CASE_METHOD(TwoSites, "plan check: a plan that this site cannot check does not pass") {
+  take_over();
+  const PlanCheck unknown = check_plan(state(), "mail", cluster_now());
+  CHECK_FALSE(unknown.passed);
+  CHECK(unknown.findings.at(0) == notice::plan_not_declared);
+  const PlanCheck owned = check_plan(state(), "shop", cluster_now());
+  CHECK_FALSE(owned.passed);
+  CHECK(owned.findings.at(0) == notice::plan_check_elsewhere);
+}
+
 }  // namespace plan_offers_test

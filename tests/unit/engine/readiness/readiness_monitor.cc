@@ -6,6 +6,7 @@
 #include "clusterd/engine/log/apply.h"
 #include "clusterd/engine/protection/coverage.h"
 #include "clusterd/engine/readiness/apply_readiness.h"
+#include "clusterd/engine/readiness/needs.h"
 #include "clusterd/engine/reserve/reserve.h"
 #include "clusterd/engine/scheduler/relocations.h"
 #include "clusterd/engine/status/cluster_status.h"
@@ -373,6 +374,16 @@ TEST_CASE_METHOD(Cluster, "readiness: a node without an uplink raises an alarm a
   builder.lose("n1").record_death("n1");
   const auto plan = plan_starts(state(), {{builder.vm_id("web"), Cause::node_lost}}, state().time);
   CHECK(std::holds_alternative<Chosen>(plan.at(0).result));
+}
+
+TEST_CASE("readiness: an operator can distinguish all causes of a failed check") {
+  const Needs needs{{Digest(1), Need{}}};
+  std::set<std::string> codes;
+  for (int number = 1; number <= static_cast<int>(CheckCause::different_storage); ++number) {
+    const auto cause = static_cast<CheckCause>(number);
+    CAPTURE(yaml_value(cause));
+    CHECK(codes.emplace(describe(NeedProblem{Digest(1), cause}, needs, VmState{}).code()).second);
+  }
 }
 
 }  // namespace readiness_monitor_test

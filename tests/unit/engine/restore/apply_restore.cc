@@ -1,10 +1,13 @@
 #include "clusterd/engine/restore/apply_restore.h"
 #include "clusterd/engine/admin/request_outcome.h"
 
+#include "clusterd/engine/backup/apply_backups.h"
+#include "clusterd/engine/backup/job_rules.h"
 #include "clusterd/engine/definition/apply_devices.h"
 #include "clusterd/engine/definition/devices.h"
 #include "clusterd/engine/restore/restore_job.h"
 #include "clusterd/engine/restore/restore_status.h"
+#include "clusterd/notices/backup.h"
 #include "clusterd/notices/restore.h"
 #include "clusterd/notices/vm.h"
 #include "tests/support/logged_cluster.h"
@@ -290,6 +293,56 @@ TEST_CASE_METHOD(RestoreCluster, "restore: the next start has the devices that t
   end_job(result);
   CHECK(guest().definition.changes == DeviceChanges{{"disk/fda", result.devices["disk/fda"]}});
   CHECK(state().backups.finished.back().result.devices.empty());
+}
+
+TEST_CASE_METHOD(RestoreCluster, "restore: the point of a failed restore cannot be deleted (D8)") {
+  const std::string point = order.point = "00000000000000aa";
+  const bool in_place = GENERATE(true, false);
+  if (!in_place) order.origin = kOther;
+  fail_partly();
+  const auto is_kept = [&](const std::string& selector) {
+    const BackupTask task{BackupJobKind::delete_point, order.origin, "vault", {}, selector};
+    return task_blocker(state(), task) == notice::backup_vm_restoring;
+  };
+  CHECK(is_kept(point));
+  // Only the repository knows which point has a name.
+  CHECK(is_kept("monday"));
+  CHECK(is_kept("before-the-patch"));
+  CHECK(is_kept("00000000000000bb") == in_place);
+  declare("web", web, {{"disk/vda", {"/san/new"}}});
+  CHECK_FALSE(is_kept(point));
+}
+
+TEST_CASE_METHOD(RestoreCluster, "restore: its repository can be moved but not deleted meanwhile") {
+  REQUIRE_FALSE(request({"web", order}));
+  Configuration next = state().config;
+  next.repositories.at("vault").location = "/srv/moved";
+  CHECK(check_repositories_in_use(state(), next).empty());
+  next.repositories.clear();
+  CHECK(check_repositories_in_use(state(), next).at(0).notice == notice::backup_vm_restoring);
+}
+
+TEST_CASE_METHOD(RestoreCluster, "restore: an order that cannot be carried out is rejected") {
+  SECTION("The repository is unknown") {
+    order.repository = "cellar";
+    CHECK(request({"web", order}) == notice::restore_repository_unknown);
+  }
+  SECTION("An instant restore would start a VM that must be held") {
+    order.instant = true;
+    CHECK(request({"web", order, true}) == notice::restore_instant_while_held);
+  }
+  CHECK(state().restores.empty());
+}
+
+TEST_CASE_METHOD(RestoreCluster, "restore: a guest that appears before the last step fails it") {
+  begin();
+  end_job();
+  const OpId operation = guest().operation.value().id;
+  must(VmOperationResult{operation, web, Outcome::unknown, DomainState::unknown, {}}, n1);
+  CHECK(request({"web", order}) == notice::restore_in_progress);
+  REQUIRE_FALSE(report(DomainState::running));
+  CHECK(state().restores.at(web).failure == notice::restore_guest_appeared);
+  CHECK(state().restores.at(web).partial.size() == 2);
 }
 
 }  // namespace apply_restore_test

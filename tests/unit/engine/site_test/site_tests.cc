@@ -192,5 +192,13 @@ TEST_CASE_METHOD(TestBench, "test_every repeats a test, and an aborted one stays
   CHECK_FALSE(none<StartSiteTest>());
 }
 
+TEST_CASE_METHOD(TestBench, "A dry run is rejected exactly like a real test") {
+  const ControlReply possible = preview_site_test(state(), {"shop"});
+  CHECK(possible.code == ReplyCode::done);
+  CHECK(possible.notices.at(0) == notice::site_test_possible);
+  plan().receiving_node.reset();
+  CHECK(preview_site_test(state(), {"shop"}).notices.at(0) == command({"shop"}));
+}
+
 }  // namespace
 }  // namespace clusterd::test::site_test_rules

@@ -1,3 +1,5 @@
+#include "clusterd/engine/sites/assignment.h"
+#include "clusterd/engine/sites/plan_members.h"
 #include "clusterd/notices/site_operations.h"
 #include "tests/support/catch.h"
 #include "tests/support/two_sites.h"
@@ -157,6 +159,73 @@ TEST_CASE_METHOD(TwoSites, "resume: diverged disks start only with their own opt
   north.must(order);
   north.advance();
   CHECK(north.may_start_web());
+}
+
+TEST_CASE_METHOD(TwoSites, "failover: the firmware state of the recovery point replaces the old") {
+  FirmwareState& firmware = south.vm_state("web").firmware;
+  firmware.files[FirmwareKind::tpm2] = {};
+  south.lose_contact();
+  south.must(south.order(SiteOpKind::failover));
+  south.claim_receiving_node();
+  ReportSiteTask activated = south.task(ReplicationTaskKind::activate);
+  activated.firmware[FirmwareKind::uefi] = {};
+  south.must(activated, n1);
+  CHECK(firmware.files == activated.firmware);
+  CHECK(firmware.node == n1);
+}
+
+TEST_CASE_METHOD(TwoSites, "switchover: a VM whose stopped disks cannot be read prevents it") {
+  north.state().config.resources["volume"];
+  north.declaration("web").policy.resources.emplace().push_back("volume");
+  CHECK(north.deliver(north.order(SiteOpKind::switchover)).rejection ==
+        notice::plan_vm_uses_resources);
+}
+
+TEST_CASE_METHOD(TwoSites, "failover: a plan with a storage adapter has no earlier points") {
+  SiteCommand request = south.request(SiteOpKind::failover);
+  request.point = south.now();
+  CHECK_FALSE(site_command_blocker(south.state(), request) == notice::plan_has_no_history);
+  south.state().config.recovery_plans.at("shop").storage_adapter = "rbd-mirror";
+  CHECK(site_command_blocker(south.state(), request) == notice::plan_has_no_history);
+}
+
+TEST_CASE_METHOD(TwoSites, "plans: a plan keeps its site, and a VM leaves one plan at a time") {
+  Configuration next = north.state().config;
+  const auto first_error = [&] { return check_plan_changes(north.state(), next).at(0).notice; };
+  SECTION("another site") {
+    next.recovery_plans.at("shop").site = "west";
+    CHECK(first_error() == notice::plan_site_fixed);
+  }
+  SECTION("another plan") {
+    next.recovery_plans["mail"] = next.recovery_plans.at("shop");
+    next.recovery_plans.at("shop").vms.clear();
+    CHECK(first_error() == notice::plan_vm_still_member);
+  }
+}
+
+TEST_CASE_METHOD(TwoSites, "replication: the sending nodes share the bandwidth of the link") {
+  north.vm("db", {.on = "n2"});
+  south.vm("db");
+  for (PlanSite* site : {&north, &south}) {
+    site->state().config.recovery_plans.at("shop").vms.insert("db");
+    update_plans(site->state());
+  }
+  exchange();
+  north.state().config.sites.at("south").bandwidth = 8;
+  CHECK(assignment_of(north.state(), north.host("n1")).bandwidth.at("south") == 4096);
+  CHECK(assignment_of(north.state(), north.host("n3")).bandwidth.empty());
+}
+
+TEST_CASE_METHOD(TwoSites, "replication: a first copy reads only a repository that is allowed") {
+  Configuration& config = south.state().config;
+  config.recovery_plans.at("shop").seed_from = "vault";
+  const bool allowed = GENERATE(false, true);
+  const bool declared = GENERATE(false, true);
+  if (allowed) config.sites.at("north").allow_repositories = {"vault"};
+  if (declared) config.repositories["vault"].location = "/srv/vault";
+  const ConfigureReplication request =
+      replication_request(south.state(), assignment_of(south.state(), south.host("n1")));
+  CHECK(request.kept.at("shop").seed.has_value() == (allowed && declared));
 }
 
 }  // namespace plan_operations_test
