@@ -7,6 +7,7 @@
 #include <algorithm>
 #include <deque>
 #include <memory>
+#include <span>
 #include <vector>
 
 #include "clusterd/base/overloaded.h"
@@ -85,6 +86,7 @@ class Group {
   void step(Daemon& daemon, const Event& event);
   void perform(Daemon& daemon, const Effect& effect);
   void check_dispatch(const Daemon& daemon, const OpId& op);
+  bool was_notified_of_death(const Daemon& daemon) const;
   void check_position(const Daemon& daemon);
   void deliver(Daemon& daemon);
   void send_next(Daemon& daemon);
@@ -219,6 +221,15 @@ void Group::check_dispatch(const Daemon& daemon, const OpId& op) {
   }
 }
 
+// Only such a node may destroy its VMs without an intent in the log.
+bool Group::was_notified_of_death(const Daemon& daemon) const {
+  return std::ranges::any_of(std::span(stream_).first(daemon.next), [&](const Item& item) {
+    const auto* packet = std::get_if<Packet>(&item);
+    const auto* fenced = packet ? std::get_if<NotifyFenced>(&packet->message.body) : nullptr;
+    return fenced != nullptr && fenced->host == NodeBoot{daemon.self.node, daemon.self.boot};
+  });
+}
+
 Event Group::power_result(const DispatchPower& what) {
   PowerOperationEnded ended{what.op, what.target, Outcome::unknown, {}, {}, "silent"};
   const bool acts = what.kind == PowerOpKind::fence && isolated_ == what.target;
@@ -277,7 +288,11 @@ void Group::perform(Daemon& daemon, const Effect& effect) {
                                    there ? DomainState::running : DomainState::absent, ""});
           },
           [&](const DispatchStop& what) {
-            check_dispatch(daemon, what.op);
+            if (what.op.epoch == kCleanupEpoch) {
+              REQUIRE(was_notified_of_death(daemon));
+            } else {
+              check_dispatch(daemon, what.op);
+            }
             later(VmOperationEnded{what.op, what.vm, Outcome::done, DomainState::absent, ""});
           },
           [&](const DispatchPower& what) {
