@@ -485,4 +485,10 @@ TEST_CASE("libvirt: the error for a blocked migration names the job and how to a
   CHECK_THAT(guest_job_text("web1", 99), Contains("a job"));
 }
 
+TEST_CASE("libvirt: no migration is admitted before the hook has passed its check") {
+  const AdmitMigration request{op(10), vm(1)};
+  CHECK(Node().hypervisor->admit(request).ok());
+  CHECK_FALSE(Node("test:///default", 5000ms, "/nonexistent/hook").hypervisor->admit(request).ok());
+}
+
 }  // namespace libvirt_hypervisor_test
