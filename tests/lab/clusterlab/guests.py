@@ -172,6 +172,14 @@ def make_image(path, image_format="qcow2", backing=None):
     return path
 
 
+def qcow2_device(topology):
+    """Returns the XML of a new qcow2 disk on a block device, with which libvirt allows a migration.
+    A lab can have one such disk."""
+    path = make_image(os.path.join(topology.shared_directory, "device.qcow2"))
+    os.truncate(path, 4 * DISK_BYTES)
+    return disk_element(attach_loop(path), kind="block", image_format="qcow2")
+
+
 def attach_loop(path):
     """Returns the path of a new loop device for a file of the lab. `down` detaches the device."""
     return run(["losetup", "-f", "--show", "--direct-io=on", path]).stdout.strip()

@@ -70,14 +70,6 @@ def report(cluster):
     return view.status(cluster, VIA)["backups"]["vms"][0]
 
 
-def qcow2_device(cluster):
-    """Returns the XML of a qcow2 disk on a block device, with which libvirt allows a migration."""
-    path = os.path.join(cluster.topology.shared_directory, "vm1.qcow2")
-    guests.make_image(path)
-    os.truncate(path, 4 * guests.DISK_BYTES)
-    return guests.disk_element(guests.attach_loop(path), kind="block", image_format="qcow2")
-
-
 def wait_booted(cluster):
     """Waits until vm1 runs and its agent responds, and returns its node."""
     def home():
@@ -94,7 +86,7 @@ def body(scenario):
     vault = backups.Repository(cluster)
     declaration = {"workers": ["n1"], "vms_per_node": 1, "migration": "{ transport: tcp }",
                    "vm_capacity": {"n1": 2, "n2": 2, "n3": 2},
-                   "hardware": {"vm1": {"disk_xml": qcow2_device(cluster)}}}
+                   "hardware": {"vm1": {"disk_xml": guests.qcow2_device(cluster.topology)}}}
     with Records.of(cluster) as records:
         backups.initialize(cluster, {"vm1": "n1"}, [vault], **declaration,
                            keys={"vm1": vault.policy(keep={"last": KEPT})})

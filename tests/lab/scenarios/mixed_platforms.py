@@ -48,13 +48,12 @@ def body(scenario):
     versions = {platforms.versions(node) for node in cluster.nodes.values()}
     expect(len(versions) == len(cluster.nodes), f"the nodes must differ: {versions}")
     vault = backups.Repository(cluster)
-    image = guests.make_image(os.path.join(cluster.topology.shared_directory, "vm1.qcow2"))
+    disk = guests.qcow2_device(cluster.topology)
     with scenario.witness(data=False) as witness, Records.of(cluster) as records:
         backups.initialize(
             cluster, {"vm1": "n1"}, [vault], workers=["n1"], vms_per_node=1,
             vm_capacity=dict.fromkeys(cluster.nodes, 1), migration="{ transport: tcp }",
-            keys={"vm1": vault.policy()},
-            hardware={"vm1": {"disk_xml": guests.disk_element(image, image_format="qcow2")}})
+            keys={"vm1": vault.policy()}, hardware={"vm1": {"disk_xml": disk}})
         back_up(cluster, vault, records)
 
         migrate(scenario, records, "n2")
