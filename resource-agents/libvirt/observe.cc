@@ -325,7 +325,7 @@ Listing list_domains(Session& session, const AgentCache& agents, const ListReque
   listing.reply.query_id = request.query.query_id;
   const Status filled = fill_listing(session, agents, request, listing);
   listing.reply.ok = filled.ok();
-  if (!filled) listing.note = listing.reply.facts.problem = "libvirt: " + filled.error().message;
+  if (!filled) listing.note = "libvirt: " + filled.error().message;
   return listing;
 }
 

@@ -3,6 +3,11 @@
 #include <utility>
 
 namespace clusterd {
+namespace {
+
+constexpr const char* kUnreachable = "libvirt is not reachable: ";
+
+}  // namespace
 
 void DomainCache::on(StepContext& context, const DomainChanged& event) {
   if (event.definition) listing_needed_ = true;
@@ -43,8 +48,8 @@ void DomainCache::on(StepContext& context, const DomainsListed& event) {
   if (!event.ok) {
     listing_needed_ = true;
     next_listing_ = context.now() + kListingRetryDelay;
-    // The node stays unusable, but the cause may no longer be a lost connection.
-    if (connected_ && !facts_.problem.empty() && !event.facts.problem.empty()) {
+    // One domain can fail every listing. The reply still has the result of the hook's check.
+    if (connected_ && facts_.problem.starts_with(kUnreachable)) {
       facts_.problem = event.facts.problem;
     }
     return;
@@ -76,10 +81,11 @@ void DomainCache::on(StepContext& context, const DomainsListed& event) {
 void DomainCache::on(StepContext&, const HypervisorConnection& event) {
   connected_ = event.up;
   if (event.up) {
-    // Only a listing clears the problem, because it also checks the hook of the new libvirt.
+    // Only a new listing clears the problem, because it checks the hook of the new libvirt.
+    listing_.reset();
     listing_needed_ = true;
   } else {
-    facts_.problem = "libvirt is not reachable: " + event.problem;
+    facts_.problem = kUnreachable + event.problem;
   }
 }
 

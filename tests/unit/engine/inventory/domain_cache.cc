@@ -86,21 +86,31 @@ TEST_CASE_METHOD(CacheBench,
   CHECK_FALSE(domains.facts().problem.empty());
 }
 
-TEST_CASE_METHOD(CacheBench, "domain cache: after a reconnection, only a listing ends a problem") {
+TEST_CASE_METHOD(CacheBench, "domain cache: a reconnection counts once a new listing has replied") {
+  domains.on(*this, HypervisorConnection{true});
+  domains.reconcile(*this);
+  const DomainsListed earlier{only<ListDomains>().query_id, true};
   domains.on(*this, HypervisorConnection{false, "refused"});
   domains.on(*this, HypervisorConnection{true});
+  domains.on(*this, earlier);
   CHECK_FALSE(domains.facts().problem.empty());
 
-  domains.reconcile(*this);
-  DomainsListed failed{only<ListDomains>().query_id, false};
-  failed.facts.problem = "timeout";
-  domains.on(*this, failed);
-  CHECK(domains.facts().problem == failed.facts.problem);
-
-  next_step(Duration(10000));
-  domains.reconcile(*this);
-  domains.on(*this, DomainsListed{only<ListDomains>().query_id, true});
-  CHECK(domains.facts().problem.empty());
+  const auto reply = [&](bool ok, const std::string& problem) {
+    next_step(Duration(10000));
+    domains.reconcile(*this);
+    DomainsListed listed{only<ListDomains>().query_id, ok};
+    listed.facts.problem = problem;
+    domains.on(*this, listed);
+    return domains.facts().problem;
+  };
+  SECTION("One domain fails the listing, but the hook works") {
+    CHECK(reply(false, "").empty());
+  }
+  SECTION("The problem of the hook stays until a listing succeeds") {
+    CHECK(reply(false, "hook") == "hook");
+    CHECK(reply(false, "timeout") == "hook");
+    CHECK(reply(true, "").empty());
+  }
 }
 
 }  // namespace domain_cache_test
