@@ -64,12 +64,8 @@ clusterd_layer(model clusterd/model RECURSIVE HOT DEPENDS base)
 clusterd_layer(notices clusterd/notices DEPENDS base)
 # catalog.cc defines a macro before it includes any header.
 set_target_properties(clusterd_notices PROPERTIES DISABLE_PRECOMPILE_HEADERS ON)
-# A module may use only the modules that are listed before it.
-clusterd_engine(core calendar plans resources packing inventory definition firmware storage disks
-  health watchdog readiness
-  constraints scheduler repair reserve balance vm restore backup sites
-  site_test
-  migration fencing membership protection admin status log replica whatif)
+# An area of the engine may use only the areas that are listed before it.
+clusterd_engine(kernel cluster vm placement data admin log whatif)
 clusterd_layer(codec clusterd/codec HOT DEPENDS base model notices
   LIBS nlohmann_json::nlohmann_json)
 clusterd_layer(domain clusterd/domain DEPENDS base model notices LIBS PkgConfig::pugixml)
@@ -190,7 +186,7 @@ clusterd_program(clusterd clusterd/daemon/main.cc
           fencing_agent fencing_watchdog fencing_storage
   LIBS PkgConfig::systemd Threads::Threads)
 # clusterctl without main(), so that the unit tests can link it.
-clusterd_layer(ctl clusterd/ctl
+clusterd_layer(ctl clusterd/ctl RECURSIVE
   DEPENDS ${edge} codec config engine fencing_agent backup_files backup_protocol site_pairing
           adapters_control adapters_corosync adapters_host adapters_process site_journal_files
   LIBS nlohmann_json::nlohmann_json yaml-cpp CLI11::CLI11 PkgConfig::xml2 PkgConfig::pugixml

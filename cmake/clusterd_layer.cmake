@@ -1,7 +1,7 @@
 # Functions that define the libraries and programs. They find source files by glob, so adding a file
-# needs no edit. The presets compile the files of a folder together (a unity build), because most of
-# the compile time goes into templates that those files share. File-local names must therefore be
-# unique within a folder.
+# needs no edit. The presets compile the files of a library together (a unity build), because most
+# of the compile time goes into templates that those files share. File-local names must therefore be
+# unique within a library.
 
 # The optimization of each class of code. Hot code runs for every event or copies disks, and is
 # optimized even with the sanitizers. Cold code waits for other programs or for the user, and -Os
@@ -85,23 +85,23 @@ function(clusterd_program name main)
   clusterd_compile_as(${name} cold)
 endfunction()
 
-# clusterd_engine(module...)
+# clusterd_engine(area...)
 #
 # Defines one library for each folder of clusterd/engine, and `clusterd_engine` for the controller.
-# With the lint tests, it also links each module into an empty program together with only the
-# modules before it. A call to a later module is then a link error.
+# With the lint tests, it also links each area into an empty program together with only the
+# areas before it. A call to a later area is then a link error.
 function(clusterd_engine)
   add_library(empty_main OBJECT EXCLUDE_FROM_ALL ${empty_main})
   set(earlier model)
-  foreach(module ${ARGN})
-    clusterd_layer(engine_${module} clusterd/engine/${module} HOT DEPENDS ${earlier})
+  foreach(area ${ARGN})
+    clusterd_layer(engine_${area} clusterd/engine/${area} RECURSIVE HOT DEPENDS ${earlier})
     if("lint" IN_LIST CLUSTERD_TESTS)
-      add_executable(order_${module} $<TARGET_OBJECTS:clusterd_engine_${module}>)
-      target_link_libraries(order_${module} PRIVATE empty_main clusterd_${earlier})
-      set_target_properties(order_${module} PROPERTIES
-        RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/module_order)
+      add_executable(order_${area} $<TARGET_OBJECTS:clusterd_engine_${area}>)
+      target_link_libraries(order_${area} PRIVATE empty_main clusterd_${earlier})
+      set_target_properties(order_${area} PROPERTIES
+        RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/area_order)
     endif()
-    set(earlier engine_${module})
+    set(earlier engine_${area})
   endforeach()
   clusterd_layer(engine clusterd/engine HOT DEPENDS ${earlier})
 endfunction()

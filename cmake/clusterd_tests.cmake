@@ -1,5 +1,5 @@
 # Registers the tests with CTest. Each source file in tests/unit and tests/property is one CTest
-# entry, such as `unit.engine.scheduler.placement`, which runs `unit_tests` with Catch's file
+# entry, such as `unit.engine.log.apply`, which runs `unit_tests` with Catch's file
 # filter. The filter ignores folders, so test files must have distinct names.
 
 # clusterd_test_entries(KIND command...)
@@ -70,7 +70,7 @@ function(clusterd_sim_tests)
   clusterd_program(replay_tests tests/replay/main.cc DEPENDS simlib)
   add_test(NAME sim.seeds_replayed COMMAND clusterd-sim --seed 1 --seeds 20 --check-replay)
   set_tests_properties(sim.seeds_replayed PROPERTIES LABELS sim TIMEOUT 600)
-  file(GLOB files CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/tests/scenario/cases/*.scn)
+  file(GLOB files CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/tests/scenario/*/*.scn)
   foreach(file ${files})
     get_filename_component(name ${file} NAME_WLE)
     add_test(NAME scenario.${name} COMMAND scenario_tests ${file})
@@ -117,7 +117,7 @@ function(clusterd_seeds_tests)
   add_test(NAME sim.former_journal COMMAND clusterd-sim --seed 4413457 --seeds 1)
   # In this one, a snapshot revert follows a change of a disk that the node cannot log.
   add_test(NAME sim.revert_unlogged COMMAND clusterd-sim --seed 4419517 --seeds 1)
-  file(GLOB files CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/tests/scenario/cases/*.scn)
+  file(GLOB files CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/tests/scenario/*/*.scn)
   add_test(NAME sim.scenarios_without_luck COMMAND scenario_tests --other-seeds ${files})
   set_tests_properties(sim.seeds sim.former_journal sim.revert_unlogged sim.scenarios_without_luck
     PROPERTIES LABELS sim TIMEOUT 600 COST 300)

@@ -13,7 +13,7 @@
 #include "clusterd/codec/json_sites.h"
 #include "clusterd/model/api/failover_phases.h"
 #include "clusterd/model/api/names.h"
-#include "clusterd/model/node_name.h"
+#include "clusterd/model/cluster/node_name.h"
 
 namespace clusterd {
 namespace {

@@ -9,7 +9,7 @@
 #include "clusterd/model/api/control.h"
 #include "clusterd/model/api/history_line.h"
 #include "clusterd/model/api/report.h"
-#include "clusterd/model/health.h"
+#include "clusterd/model/vm/health.h"
 
 namespace clusterd {
 

@@ -6,7 +6,7 @@
 #include <string_view>
 
 #include "clusterd/base/result.h"
-#include "clusterd/model/site.h"
+#include "clusterd/model/data/site.h"
 
 namespace clusterd {
 

@@ -34,7 +34,7 @@
 #include "clusterd/daemon/node_adapters.h"
 #include "clusterd/daemon/stopwatch.h"
 #include "clusterd/daemon/web_frontend.h"
-#include "clusterd/model/node_name.h"
+#include "clusterd/model/cluster/node_name.h"
 #include "clusterd/notices/daemon.h"
 #include "clusterd/notices/pairing.h"
 #include "clusterd/notices/render.h"

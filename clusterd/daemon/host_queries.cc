@@ -2,7 +2,7 @@
 
 #include "clusterd/codec/json_report.h"
 #include "clusterd/codec/validate.h"
-#include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/kernel/queries.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/daemon.h"
 

@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "clusterd/daemon/stopwatch.h"
-#include "clusterd/engine/status/site_status.h"
+#include "clusterd/engine/admin/status/site_status.h"
 #include "clusterd/runtime/metrics_collector.h"
 
 namespace clusterd {

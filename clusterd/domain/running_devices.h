@@ -1,12 +1,12 @@
 // Reads the devices that can change while a domain runs, and applies such changes to a declared
-// domain (model/definition.h).
+// domain (model/vm/definition.h).
 #pragma once
 
 #include <pugixml.hpp>
 #include <string>
 
 #include "clusterd/base/result.h"
-#include "clusterd/model/definition.h"
+#include "clusterd/model/vm/definition.h"
 
 namespace clusterd::domain {
 

@@ -1,9 +1,10 @@
-// Derives the declarations of a recovery site from the offer of a home site (model/site_offer.h).
+// Derives the declarations of a recovery site from the offer of a home site
+// (model/data/site_offer.h).
 #pragma once
 
 #include <string>
 
-#include "clusterd/model/site_offer.h"
+#include "clusterd/model/data/site_offer.h"
 
 namespace clusterd::domain {
 

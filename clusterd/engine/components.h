@@ -1,60 +1,47 @@
 // The node-local components of a controller. Each one owns its state, and refers only to its own
-// engine folder or to those that CMakeLists.txt lists before it. Together with the StepContext,
-// they form a checkpoint (Controller::checkpoint).
+// area of the engine or to those that CMakeLists.txt lists before it. Together with the
+// StepContext, they form a checkpoint (Controller::checkpoint).
 #pragma once
 
 #include <string>
 #include <string_view>
 
-#include "clusterd/engine/admin/request_tracker.h"
-#include "clusterd/engine/backup/backup_executor.h"
-#include "clusterd/engine/balance/load_monitor.h"
-#include "clusterd/engine/calendar/calendar_monitor.h"
+#include "clusterd/engine/admin/commands/request_tracker.h"
+#include "clusterd/engine/cluster/fencing/fence_executor.h"
+#include "clusterd/engine/cluster/fencing/power_precheck.h"
+#include "clusterd/engine/cluster/heartbeats/heartbeat_monitor.h"
+#include "clusterd/engine/cluster/watchdog/watchdog_lease.h"
 #include "clusterd/engine/coordinator.h"
-#include "clusterd/engine/disks/disk_monitor.h"
-#include "clusterd/engine/fencing/fence_executor.h"
-#include "clusterd/engine/fencing/local_cleanup.h"
-#include "clusterd/engine/fencing/power_precheck.h"
-#include "clusterd/engine/firmware/firmware_tracker.h"
-#include "clusterd/engine/health/health_monitor.h"
-#include "clusterd/engine/inventory/domain_cache.h"
-#include "clusterd/engine/inventory/hook_guards.h"
-#include "clusterd/engine/migration/migration_handler.h"
-#include "clusterd/engine/plans/after_start.h"
-#include "clusterd/engine/plans/offer_receiver.h"
-#include "clusterd/engine/readiness/readiness_monitor.h"
-#include "clusterd/engine/replica/ack_tracker.h"
-#include "clusterd/engine/replica/digest_checker.h"
-#include "clusterd/engine/replica/graceful_exit.h"
-#include "clusterd/engine/replica/replica.h"
-#include "clusterd/engine/replica/snapshot_sender.h"
-#include "clusterd/engine/replica/view_protocol.h"
-#include "clusterd/engine/resources/resource_manager.h"
-#include "clusterd/engine/site_test/site_test_executor.h"
-#include "clusterd/engine/sites/replication_executor.h"
-#include "clusterd/engine/sites/site_messenger.h"
-#include "clusterd/engine/storage/heartbeat_monitor.h"
-#include "clusterd/engine/vm/vm_executor.h"
-#include "clusterd/engine/vm/vm_reporter.h"
-#include "clusterd/engine/watchdog/watchdog_lease.h"
+#include "clusterd/engine/data/backup/backup_executor.h"
+#include "clusterd/engine/data/offers/after_start.h"
+#include "clusterd/engine/data/offers/offer_receiver.h"
+#include "clusterd/engine/data/plan_tests/site_test_executor.h"
+#include "clusterd/engine/data/sites/replication_executor.h"
+#include "clusterd/engine/data/sites/site_messenger.h"
+#include "clusterd/engine/kernel/calendar_monitor.h"
+#include "clusterd/engine/log/ack_tracker.h"
+#include "clusterd/engine/log/digest_checker.h"
+#include "clusterd/engine/log/graceful_exit.h"
+#include "clusterd/engine/log/replica.h"
+#include "clusterd/engine/log/snapshot_sender.h"
+#include "clusterd/engine/log/view_protocol.h"
+#include "clusterd/engine/placement/balance/load_monitor.h"
+#include "clusterd/engine/placement/migration/migration_handler.h"
+#include "clusterd/engine/vm/disks/disk_monitor.h"
+#include "clusterd/engine/vm/firmware/firmware_tracker.h"
+#include "clusterd/engine/vm/health/health_monitor.h"
+#include "clusterd/engine/vm/inventory/domain_cache.h"
+#include "clusterd/engine/vm/inventory/hook_guards.h"
+#include "clusterd/engine/vm/lifecycle/local_cleanup.h"
+#include "clusterd/engine/vm/lifecycle/vm_executor.h"
+#include "clusterd/engine/vm/lifecycle/vm_reporter.h"
+#include "clusterd/engine/vm/readiness/readiness_monitor.h"
+#include "clusterd/engine/vm/resources/resource_manager.h"
 #include "clusterd/engine/whatif/site_forecast.h"
 
 namespace clusterd {
 
-// The components of backups and of disaster recovery, and those that observe the load and the time.
-struct DataComponents {
-  BackupExecutor backups;
-  SiteMessenger messenger;
-  ReplicationExecutor replication;
-  SiteTestExecutor site_tests;
-  OfferReceiver offers;
-  AfterStartRunner after_start;
-  PlanAuditor auditor;
-  LoadMonitor load;
-  CalendarMonitor calendar;
-};
-
-struct Components : DataComponents {
+struct Components {
   DomainCache domains;
   HookGuards guards;
   FirmwareTracker firmware;
@@ -78,6 +65,15 @@ struct Components : DataComponents {
   GracefulExit shutdown;
   Coordinator coordinator;
   ResourceManager resources;
+  BackupExecutor backups;
+  SiteMessenger messenger;
+  ReplicationExecutor replication;
+  SiteTestExecutor site_tests;
+  OfferReceiver offers;
+  AfterStartRunner after_start;
+  PlanAuditor auditor;
+  LoadMonitor load;
+  CalendarMonitor calendar;
   // Since the last reconcile(), only pings and load samples have arrived, and Acks that were not
   // the last missing one for any entry. The next round can then be skipped until the deadline.
   bool quiet = false;

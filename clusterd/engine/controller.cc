@@ -7,7 +7,7 @@
 
 #include "clusterd/base/assert.h"
 #include "clusterd/engine/components.h"
-#include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/kernel/queries.h"
 #include "clusterd/notices/replica.h"
 
 namespace clusterd {

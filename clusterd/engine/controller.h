@@ -9,7 +9,7 @@
 #include <string_view>
 
 #include "clusterd/base/time.h"
-#include "clusterd/engine/core/step_context.h"
+#include "clusterd/engine/kernel/step_context.h"
 #include "clusterd/engine/log/apply.h"
 #include "clusterd/model/api/local_view.h"
 #include "clusterd/model/effect.h"

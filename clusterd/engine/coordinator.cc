@@ -3,9 +3,9 @@
 #include <algorithm>
 #include <utility>
 
-#include "clusterd/engine/balance/balance.h"
-#include "clusterd/engine/fencing/plan_fencing.h"
+#include "clusterd/engine/cluster/fencing/plan_fencing.h"
 #include "clusterd/engine/log/plan.h"
+#include "clusterd/engine/placement/balance/balance.h"
 
 namespace clusterd {
 namespace {

@@ -4,10 +4,10 @@
 
 #include <optional>
 
-#include "clusterd/engine/balance/load_monitor.h"
-#include "clusterd/engine/core/step_context.h"
-#include "clusterd/engine/fencing/local_cleanup.h"
+#include "clusterd/engine/kernel/step_context.h"
 #include "clusterd/engine/log/start_queue.h"
+#include "clusterd/engine/placement/balance/load_monitor.h"
+#include "clusterd/engine/vm/lifecycle/local_cleanup.h"
 
 namespace clusterd {
 

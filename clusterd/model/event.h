@@ -5,9 +5,9 @@
 #include <variant>
 
 #include "clusterd/model/api/control.h"
+#include "clusterd/model/cluster/store.h"
 #include "clusterd/model/message.h"
 #include "clusterd/model/state.h"
-#include "clusterd/model/store.h"
 
 namespace clusterd {
 

@@ -2,7 +2,7 @@
 //
 // A level defines the encoding and the meaning of the log. A daemon supports its own level and all
 // lower ones. The cluster uses a level that every node supports, raises it when the last node has
-// been upgraded (common_level in engine/membership), and never lowers it.
+// been upgraded (common_level in engine/cluster/membership), and never lowers it.
 //
 // To extend the replicated data, append the new members, declare their first level with `known_at`
 // (base/serialize.h), and raise kFeatureLevel once per release. New messages, new enumerators and
@@ -10,7 +10,7 @@
 // and DisplayText may change freely. Hello, Ping, InstallView and NotifyFenced must not grow,
 // because daemons that are too old receive them too. A daemon omits members above the cluster's
 // level from its messages (codec/wire.h), and rejects a command that needs them
-// (engine/core/upgrade.h).
+// (engine/kernel/upgrade.h).
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,4 @@
-// Notices that several modules share, and those of the queries in engine/core.
+// Notices that several modules share, and those of the queries in engine/kernel.
 #pragma once
 
 #include "clusterd/base/notice.h"

@@ -1,4 +1,4 @@
-// Notices about the devices with which VMs run (engine/definition).
+// Notices about the devices with which VMs run (engine/vm/devices).
 #pragma once
 
 #include "clusterd/base/notice.h"

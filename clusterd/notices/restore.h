@@ -1,4 +1,4 @@
-// Notices about restores (engine/restore, and `clusterctl backup restore`).
+// Notices about restores (engine/data/restore, and `clusterctl backup restore`).
 #pragma once
 
 #include "clusterd/base/notice.h"

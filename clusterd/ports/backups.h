@@ -4,7 +4,7 @@
 
 #include <variant>
 
-#include "clusterd/model/backup.h"
+#include "clusterd/model/data/backup.h"
 
 namespace clusterd {
 

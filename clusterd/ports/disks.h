@@ -4,7 +4,7 @@
 
 #include <variant>
 
-#include "clusterd/model/disks.h"
+#include "clusterd/model/vm/disks.h"
 
 namespace clusterd {
 

@@ -3,7 +3,7 @@
 
 #include <variant>
 
-#include "clusterd/model/fencing.h"
+#include "clusterd/model/cluster/fencing.h"
 
 namespace clusterd {
 

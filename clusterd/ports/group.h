@@ -4,7 +4,7 @@
 #include <string>
 #include <string_view>
 
-#include "clusterd/model/membership.h"
+#include "clusterd/model/cluster/membership.h"
 
 namespace clusterd {
 

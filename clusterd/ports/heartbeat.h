@@ -4,7 +4,7 @@
 
 #include <variant>
 
-#include "clusterd/model/storage.h"
+#include "clusterd/model/cluster/storage.h"
 
 namespace clusterd {
 

@@ -6,11 +6,11 @@
 #include <variant>
 
 #include "clusterd/base/result.h"
-#include "clusterd/model/firmware.h"
-#include "clusterd/model/health.h"
-#include "clusterd/model/inventory.h"
-#include "clusterd/model/migration.h"
-#include "clusterd/model/vm.h"
+#include "clusterd/model/placement/migration.h"
+#include "clusterd/model/vm/firmware.h"
+#include "clusterd/model/vm/health.h"
+#include "clusterd/model/vm/inventory.h"
+#include "clusterd/model/vm/vm.h"
 
 namespace clusterd {
 

@@ -39,7 +39,7 @@ struct MetricsSnapshot {
     std::optional<Duration> rto;
     std::optional<Duration> measured_failover;
     std::optional<StartError> start_blocked{};  // the error that prevents its start
-    std::optional<HoldCause> held{};            // may run outside the cluster (model/hold.h)
+    std::optional<HoldCause> held{};            // may run outside the cluster (model/vm/hold.h)
     std::set<std::string> disk_io_problems{};   // the codes of their notices
     std::set<std::string> disk_lock_problems{};
     std::vector<ReadinessReport::Problem> unready{};

@@ -1,10 +1,10 @@
 // Prober: runs the health checks of the guests on this node. No call blocks; results arrive as
-// events, and engine/health evaluates them.
+// events, and engine/vm/health evaluates them.
 #pragma once
 
 #include <variant>
 
-#include "clusterd/model/health.h"
+#include "clusterd/model/vm/health.h"
 
 namespace clusterd {
 

@@ -4,8 +4,8 @@
 
 #include <variant>
 
-#include "clusterd/model/replication.h"
-#include "clusterd/model/site_test.h"
+#include "clusterd/model/data/replication.h"
+#include "clusterd/model/data/site_test.h"
 
 namespace clusterd {
 

@@ -3,7 +3,7 @@
 
 #include <variant>
 
-#include "clusterd/model/resource.h"
+#include "clusterd/model/vm/resource.h"
 
 namespace clusterd {
 

@@ -4,7 +4,7 @@
 
 #include <variant>
 
-#include "clusterd/model/readiness.h"
+#include "clusterd/model/vm/readiness.h"
 
 namespace clusterd {
 

@@ -8,7 +8,7 @@
 
 #include <variant>
 
-#include "clusterd/model/site.h"
+#include "clusterd/model/data/site.h"
 
 namespace clusterd {
 

@@ -8,8 +8,8 @@
 #include <vector>
 
 #include "clusterd/base/result.h"
-#include "clusterd/model/membership.h"
-#include "clusterd/model/store.h"
+#include "clusterd/model/cluster/membership.h"
+#include "clusterd/model/cluster/store.h"
 
 namespace clusterd {
 

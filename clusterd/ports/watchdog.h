@@ -3,7 +3,7 @@
 
 #include <variant>
 
-#include "clusterd/model/watchdog.h"
+#include "clusterd/model/cluster/watchdog.h"
 
 namespace clusterd {
 

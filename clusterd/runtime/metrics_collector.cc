@@ -3,9 +3,9 @@
 #include <algorithm>
 #include <utility>
 
-#include "clusterd/engine/calendar/calendar.h"
-#include "clusterd/engine/protection/protection.h"
-#include "clusterd/engine/status/current_status.h"
+#include "clusterd/engine/admin/status/current_status.h"
+#include "clusterd/engine/kernel/calendar.h"
+#include "clusterd/engine/placement/protection/protection.h"
 #include "clusterd/notices/calendar.h"
 #include "clusterd/notices/daemon.h"
 #include "clusterd/notices/status.h"

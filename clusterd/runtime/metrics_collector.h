@@ -13,7 +13,7 @@
 #include <tuple>
 
 #include "clusterd/engine/controller.h"
-#include "clusterd/engine/reserve/reserve.h"
+#include "clusterd/engine/placement/reserve/reserve.h"
 #include "clusterd/model/api/failover_phases.h"
 #include "clusterd/ports/metrics.h"
 

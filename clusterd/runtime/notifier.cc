@@ -3,7 +3,7 @@
 #include <utility>
 
 #include "clusterd/base/rfc3339.h"
-#include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/kernel/queries.h"
 #include "clusterd/model/api/names.h"
 #include "clusterd/notices/render.h"
 

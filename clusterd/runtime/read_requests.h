@@ -1,7 +1,7 @@
 // Serves read-only requests from a replica of the cluster state.
 #pragma once
 
-#include "clusterd/engine/admin/state_copy.h"
+#include "clusterd/engine/admin/commands/state_copy.h"
 #include "clusterd/engine/controller.h"
 #include "clusterd/model/api/control.h"
 #include "clusterd/ports/archive.h"

@@ -7,7 +7,7 @@
 
 #include <optional>
 
-#include "clusterd/engine/reserve/reserve.h"
+#include "clusterd/engine/placement/reserve/reserve.h"
 
 namespace clusterd {
 

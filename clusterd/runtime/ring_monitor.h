@@ -10,7 +10,7 @@
 #include <string_view>
 
 #include "clusterd/model/api/local_view.h"
-#include "clusterd/model/membership.h"
+#include "clusterd/model/cluster/membership.h"
 #include "clusterd/model/state.h"
 
 namespace clusterd {

@@ -6,7 +6,7 @@
 #include "clusterd/base/overloaded.h"
 #include "clusterd/base/text.h"
 #include "clusterd/codec/validate.h"
-#include "clusterd/engine/plans/offers.h"
+#include "clusterd/engine/data/offers/offers.h"
 #include "clusterd/notices/plans.h"
 
 namespace clusterd {

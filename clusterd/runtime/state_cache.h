@@ -11,7 +11,7 @@
 #include <mutex>
 #include <optional>
 
-#include "clusterd/engine/admin/state_copy.h"
+#include "clusterd/engine/admin/commands/state_copy.h"
 #include "clusterd/engine/controller.h"
 #include "clusterd/model/api/control.h"
 #include "clusterd/ports/archive.h"

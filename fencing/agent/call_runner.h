@@ -15,7 +15,7 @@
 #include <variant>
 #include <vector>
 
-#include "clusterd/model/fencing.h"
+#include "clusterd/model/cluster/fencing.h"
 #include "fencing/agent/agent_process.h"
 
 namespace clusterd {

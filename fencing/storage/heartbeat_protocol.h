@@ -9,7 +9,7 @@
 #include <string_view>
 
 #include "clusterd/base/serialize.h"
-#include "clusterd/model/heartbeat_tracker.h"
+#include "clusterd/model/cluster/heartbeat_tracker.h"
 
 namespace clusterd {
 

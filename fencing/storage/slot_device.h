@@ -9,7 +9,7 @@
 #include <variant>
 
 #include "clusterd/adapters/process/descriptor.h"
-#include "clusterd/model/heartbeat_tracker.h"
+#include "clusterd/model/cluster/heartbeat_tracker.h"
 #include "fencing/storage/slots.h"
 
 namespace clusterd {

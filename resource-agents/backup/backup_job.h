@@ -1,7 +1,7 @@
 // The job that stores a restore point.
 #pragma once
 
-#include "clusterd/model/backup.h"
+#include "clusterd/model/data/backup.h"
 #include "resource-agents/backup/job_context.h"
 
 namespace clusterd::backup {

@@ -3,7 +3,7 @@
 
 #include <string>
 
-#include "clusterd/model/backup.h"
+#include "clusterd/model/data/backup.h"
 #include "resource-agents/backup/job_context.h"
 #include "resource-agents/backup/protocol/mover_process.h"
 

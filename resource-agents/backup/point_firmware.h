@@ -5,7 +5,7 @@
 #include <string>
 
 #include "clusterd/base/result.h"
-#include "clusterd/model/firmware.h"
+#include "clusterd/model/vm/firmware.h"
 #include "resource-agents/backup/protocol/manifest.h"
 #include "resource-agents/libvirt/firmware_store.h"
 

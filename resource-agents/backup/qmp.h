@@ -10,7 +10,7 @@
 #include <vector>
 
 #include "clusterd/base/result.h"
-#include "clusterd/model/capture_plan.h"
+#include "clusterd/model/data/capture_plan.h"
 #include "resource-agents/libvirt/session.h"
 
 namespace clusterd::backup {

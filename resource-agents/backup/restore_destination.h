@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "clusterd/base/result.h"
-#include "clusterd/model/restore.h"
+#include "clusterd/model/data/restore.h"
 #include "resource-agents/backup/disk_image.h"
 #include "resource-agents/backup/job_context.h"
 #include "resource-agents/backup/protocol/protocol.h"

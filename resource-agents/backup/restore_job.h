@@ -1,8 +1,8 @@
 // The restore job: a whole restore, a rollback, or one of the two steps of an instant restore
-// (model/restore.h and decision 0049).
+// (model/data/restore.h and decision 0049).
 #pragma once
 
-#include "clusterd/model/backup.h"
+#include "clusterd/model/data/backup.h"
 #include "resource-agents/backup/job_context.h"
 
 namespace clusterd::backup {

@@ -2,7 +2,7 @@
 // against it (docs/decisions/0050).
 #pragma once
 
-#include "clusterd/model/backup.h"
+#include "clusterd/model/data/backup.h"
 #include "resource-agents/backup/job_context.h"
 
 namespace clusterd::backup {

@@ -5,7 +5,7 @@
 #include <set>
 #include <string>
 
-#include "clusterd/model/definition.h"
+#include "clusterd/model/vm/definition.h"
 #include "resource-agents/backup/job_context.h"
 
 namespace clusterd::backup {

@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "clusterd/base/result.h"
-#include "clusterd/model/backup.h"
+#include "clusterd/model/data/backup.h"
 #include "resource-agents/backup/test_network.h"
 #include "resource-agents/libvirt/guest_agent.h"
 

@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "clusterd/base/time.h"
-#include "clusterd/model/disks.h"
+#include "clusterd/model/vm/disks.h"
 
 namespace clusterd::disks {
 

@@ -3,7 +3,7 @@
 #include <pugixml.hpp>
 
 #include "clusterd/domain/device.h"
-#include "clusterd/model/disks.h"
+#include "clusterd/model/vm/disks.h"
 
 namespace clusterd::disks {
 namespace {

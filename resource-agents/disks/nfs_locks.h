@@ -3,7 +3,7 @@
 
 #include <string_view>
 
-#include "clusterd/model/disks.h"
+#include "clusterd/model/vm/disks.h"
 
 namespace clusterd::disks {
 

@@ -6,8 +6,8 @@
 #include <vector>
 
 #include "clusterd/base/result.h"
-#include "clusterd/model/disks.h"
-#include "clusterd/model/readiness.h"
+#include "clusterd/model/vm/disks.h"
+#include "clusterd/model/vm/readiness.h"
 #include "resource-agents/libvirt/session.h"
 
 namespace clusterd::disks {

@@ -3,7 +3,7 @@
 
 #include <string_view>
 
-#include "clusterd/model/start_error.h"
+#include "clusterd/model/vm/start_error.h"
 
 namespace clusterd::libvirt {
 

@@ -4,7 +4,7 @@
 
 #include <string>
 
-#include "clusterd/model/vm.h"
+#include "clusterd/model/vm/vm.h"
 #include "resource-agents/libvirt/diagnostics_store.h"
 #include "resource-agents/libvirt/session.h"
 #include "resource-agents/libvirt/worker_pool.h"

@@ -11,8 +11,8 @@
 #include <vector>
 
 #include "clusterd/base/result.h"
-#include "clusterd/model/health.h"
 #include "clusterd/model/ids.h"
+#include "clusterd/model/vm/health.h"
 
 namespace clusterd::libvirt {
 

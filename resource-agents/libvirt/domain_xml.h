@@ -9,7 +9,7 @@
 
 #include "clusterd/base/result.h"
 #include "clusterd/model/ids.h"
-#include "clusterd/model/inventory.h"
+#include "clusterd/model/vm/inventory.h"
 
 namespace clusterd::libvirt {
 

@@ -10,7 +10,7 @@
 #include <string_view>
 
 #include "clusterd/base/result.h"
-#include "clusterd/model/firmware.h"
+#include "clusterd/model/vm/firmware.h"
 
 namespace clusterd::libvirt::firmware {
 

@@ -9,7 +9,7 @@
 #include <utility>
 
 #include "clusterd/base/result.h"
-#include "clusterd/model/firmware.h"
+#include "clusterd/model/vm/firmware.h"
 #include "resource-agents/libvirt/firmware_file.h"
 #include "resource-agents/libvirt/firmware_keys.h"
 

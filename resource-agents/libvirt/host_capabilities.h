@@ -6,7 +6,7 @@
 
 #include <string>
 
-#include "clusterd/model/inventory.h"
+#include "clusterd/model/vm/inventory.h"
 
 namespace clusterd::libvirt {
 

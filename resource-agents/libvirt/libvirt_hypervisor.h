@@ -18,7 +18,7 @@
 #include <string>
 #include <vector>
 
-#include "clusterd/model/health.h"
+#include "clusterd/model/vm/health.h"
 #include "clusterd/ports/hypervisor.h"
 #include "clusterd/ports/sink.h"
 #include "resource-agents/libvirt/firmware_store.h"

@@ -5,8 +5,8 @@
 #include <memory>
 #include <string>
 
-#include "clusterd/model/migration.h"
-#include "clusterd/model/vm.h"
+#include "clusterd/model/placement/migration.h"
+#include "clusterd/model/vm/vm.h"
 #include "resource-agents/libvirt/operations.h"
 
 namespace clusterd::libvirt {

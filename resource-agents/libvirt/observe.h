@@ -9,8 +9,8 @@
 #include <string>
 #include <vector>
 
-#include "clusterd/model/inventory.h"
-#include "clusterd/model/vm.h"
+#include "clusterd/model/vm/inventory.h"
+#include "clusterd/model/vm/vm.h"
 #include "resource-agents/libvirt/session.h"
 #include "resource-agents/libvirt/shared_state.h"
 

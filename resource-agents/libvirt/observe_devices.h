@@ -9,7 +9,7 @@
 #include <string>
 
 #include "clusterd/adapters/watch/directory_watcher.h"
-#include "clusterd/model/definition.h"
+#include "clusterd/model/vm/definition.h"
 #include "resource-agents/libvirt/session.h"
 
 namespace clusterd::libvirt {

@@ -1,7 +1,7 @@
 // Starts and stops a domain, on a worker thread. The caller handles a result that comes too late.
 #pragma once
 
-#include "clusterd/model/vm.h"
+#include "clusterd/model/vm/vm.h"
 #include "resource-agents/libvirt/firmware_store.h"
 #include "resource-agents/libvirt/guard_files.h"
 #include "resource-agents/libvirt/shared_state.h"

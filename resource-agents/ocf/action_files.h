@@ -10,7 +10,7 @@
 #include <string>
 
 #include "clusterd/base/result.h"
-#include "clusterd/model/resource.h"
+#include "clusterd/model/vm/resource.h"
 
 namespace clusterd {
 

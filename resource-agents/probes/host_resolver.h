@@ -13,7 +13,7 @@
 
 #include "clusterd/base/ip_address.h"
 #include "clusterd/base/result.h"
-#include "clusterd/model/health.h"
+#include "clusterd/model/vm/health.h"
 
 namespace clusterd::probes {
 

@@ -10,7 +10,7 @@
 #include <vector>
 
 #include "clusterd/base/prng.h"
-#include "clusterd/model/health.h"
+#include "clusterd/model/vm/health.h"
 #include "resource-agents/libvirt/guest_agent.h"
 #include "resource-agents/probes/address_filter.h"
 #include "resource-agents/probes/guest_exec.h"

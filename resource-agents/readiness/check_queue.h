@@ -14,7 +14,7 @@
 #include <utility>
 #include <vector>
 
-#include "clusterd/model/readiness.h"
+#include "clusterd/model/vm/readiness.h"
 
 namespace clusterd::readiness {
 

@@ -9,7 +9,7 @@
 #include <optional>
 #include <string>
 
-#include "clusterd/model/readiness.h"
+#include "clusterd/model/vm/readiness.h"
 #include "resource-agents/readiness/path_checks.h"
 
 namespace clusterd::readiness {

@@ -11,7 +11,7 @@
 #include <string>
 #include <vector>
 
-#include "clusterd/model/readiness.h"
+#include "clusterd/model/vm/readiness.h"
 
 namespace clusterd::readiness {
 

@@ -11,7 +11,7 @@
 #include <optional>
 #include <string>
 
-#include "clusterd/model/site.h"
+#include "clusterd/model/data/site.h"
 #include "resource-agents/site/delta/data_protocol.h"
 #include "resource-agents/site/https/client.h"
 #include "resource-agents/site/sealed_credentials.h"

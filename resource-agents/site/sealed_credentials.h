@@ -6,7 +6,7 @@
 #include <string>
 
 #include "clusterd/base/result.h"
-#include "clusterd/model/site_pairing.h"
+#include "clusterd/model/data/site_pairing.h"
 
 namespace clusterd::site {
 

@@ -13,8 +13,8 @@
 #include <string>
 #include <vector>
 
-#include "clusterd/engine/reserve/reserve.h"
-#include "clusterd/engine/scheduler/placement.h"
+#include "clusterd/engine/placement/reserve/reserve.h"
+#include "clusterd/engine/placement/scheduler/placement.h"
 #include "tests/support/cluster_builder.h"
 
 // ---- memory in use, counted at every allocation ------------------------------------------------

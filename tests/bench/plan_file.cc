@@ -16,10 +16,11 @@
 
 #include "clusterd/codec/json_status.h"
 #include "clusterd/config/declarations_file.h"
-#include "clusterd/engine/core/queries.h"
-#include "clusterd/engine/fencing/apply_fencing.h"
-#include "clusterd/engine/reserve/reserve.h"
-#include "clusterd/engine/scheduler/plan_vms.h"
+#include "clusterd/engine/admin/commands/node_observer.h"
+#include "clusterd/engine/cluster/fencing/apply_fencing.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/placement/reserve/reserve.h"
+#include "clusterd/engine/placement/scheduler/plan_vms.h"
 #include "clusterd/engine/whatif/offline.h"
 #include "clusterd/model/api/names.h"
 #include "clusterd/model/config/merge.h"
@@ -75,7 +76,7 @@ std::optional<ClusterState> read_cluster(const std::string& declarations, std::i
 void fail_node(ClusterState& state, NodeId id) {
   const NodeBoot host{id, state.nodes.at(id).boot};
   state.view.members.erase(id);
-  record_death(state, host, DeathCause::fenced, notice::death_assumed());
+  record_death(state, kNodeObserver, host, DeathCause::fenced, notice::death_assumed());
 }
 
 }  // namespace

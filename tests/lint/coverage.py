@@ -11,7 +11,7 @@ import sys
 
 REPOSITORY = pathlib.Path(__file__).resolve().parents[2]
 TABLE = "tests/scenario/coverage.md"
-CASES = "tests/scenario/cases"
+CASES = "tests/scenario"
 WAITING_HEADING = "## Scenarios that wait for a capability"
 
 
@@ -67,7 +67,7 @@ def main():
     if sys.argv[1:] == ["--selftest"]:
         return selftest()
     root = pathlib.Path(sys.argv[1]) if len(sys.argv) > 1 else REPOSITORY
-    cases = {path.stem for path in (root / CASES).glob("*.scn")}
+    cases = {path.stem for path in (root / CASES).glob("*/*.scn")}
     found = list(problems(root, (root / TABLE).read_text(encoding="utf-8"), cases))
     for problem in found:
         print(f"{TABLE}: {problem}")

@@ -1,4 +1,4 @@
-"""A minimal C++ scanner for the lint tests. It finds comments, functions and fields."""
+"""A minimal C++ scanner for the lint tests. It finds comments and functions."""
 
 import re
 
@@ -80,22 +80,3 @@ def function_bodies(code):
             if kind == "function":
                 begin = head + len(code[head:]) - len(code[head:].lstrip())
                 yield code.count("\n", 0, begin) + 1, code.count("\n", 0, at) + 1
-
-
-def class_fields(code):
-    """Yields (line, name, number of non-static data members) for every class and struct."""
-    code = without_preprocessor(code)
-    for head in re.finditer(r"(?<!enum )\b(?:class|struct) ([\w:]+)[\w\s:,<>]*\{", code):
-        depth, members = 1, ""
-        for char in code[head.end():]:
-            depth += {"{": 1, "}": -1}.get(char, 0)
-            if depth == 0:
-                break
-            if depth == 1:
-                members += ";" if char == "}" else char
-        count = 0
-        for member in ACCESS.sub(" ", members).split(";"):
-            declaration = re.sub(r"<.*>", " ", member.split("=")[0], flags=re.DOTALL)
-            other = r"[()]|\b(using|static|friend|struct|class|enum|template|operator)\b"
-            count += len(declaration.split()) > 1 and not re.search(other, declaration)
-        yield code.count("\n", 0, head.start()) + 1, head[1], count

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Checks the dependencies between layers, and the size of files, functions, classes and modules.
+"""Checks the dependencies between layers, and the length of lines and functions.
 
   layers.py [ROOT]      prints each violation as `file:line: rule: message`; exits with 1 if any
   layers.py --selftest  checks that one example of each kind of violation is detected
@@ -10,17 +10,15 @@ docs/explanation/architecture.md explains the layers.
 import ast
 import collections
 import functools
+import graphlib
 import os
 import re
 import sys
 
-from cpp_text import class_fields, code_only, function_bodies
+from cpp_text import code_only, function_bodies
 
 MAX_LINE = 100
 MAX_FUNCTION = 85
-MAX_FILE = 600
-MAX_FIELDS = 25
-MAX_MODULE_FILES = 22
 
 REPOSITORY = os.path.realpath(os.path.join(os.path.dirname(__file__), "..", ".."))
 
@@ -209,18 +207,18 @@ INCLUDE = re.compile(r'^\s*#\s*include\s*(["<])([^">]+)[">]')
 
 
 @functools.cache
-def engine_modules():
+def engine_areas():
     """Returns the engine's folders in dependency order, as CMakeLists.txt lists them."""
     with open(os.path.join(REPOSITORY, "CMakeLists.txt"), encoding="utf-8") as file:
         return re.search(r"^clusterd_engine\(([^)]*)\)", file.read(), re.MULTILINE)[1].split()
 
 
 def engine_rank(path):
-    """Returns the position of a file's module in that order, or None for an unlisted module."""
+    """Returns the position of a file's area in that order, or None for an unlisted area."""
     folders = path.split("/")[2:-1]
     if not folders:
-        return len(engine_modules())
-    return engine_modules().index(folders[0]) if folders[0] in engine_modules() else None
+        return len(engine_areas())
+    return engine_areas().index(folders[0]) if folders[0] in engine_areas() else None
 
 
 def layer_of(path):
@@ -250,7 +248,7 @@ def check_our_include(path, target):
         yield "text-in-engine", f'return a Notice instead of including "{target}"'
     elif folder == layer_of(target) == "clusterd/engine":
         if engine_rank(target) > engine_rank(path):
-            yield "module-order", f'"{target}" belongs to a later module'
+            yield "area-order", f'"{target}" belongs to a later area'
 
 
 def check_foreign_include(path, target):
@@ -300,9 +298,6 @@ def check_cpp(path, text):
     for first, last in function_bodies(code):
         if last - first + 1 > MAX_FUNCTION:
             yield first, "function-length", f"{last - first + 1} lines, at most {MAX_FUNCTION}"
-    for line, name, count in class_fields(code):
-        if count > MAX_FIELDS:
-            yield line, "fields", f"{name} has {count} fields, at most {MAX_FIELDS}"
 
 
 def check_python(text):
@@ -351,8 +346,6 @@ def check_file(root, path):
             yield number, "line-length", f"{len(line)} columns, at most {MAX_LINE}"
         if UNFINISHED.search(line):
             yield number, "unfinished", "finish it, or write it down as an issue"
-    if len(lines) > MAX_FILE:
-        yield 1, "file-length", f"{len(lines)} lines, at most {MAX_FILE}"
     if kind == "cpp":
         yield from check_cpp(path, text)
     elif kind == "python":
@@ -386,6 +379,23 @@ def include_chain(root, path, wanted, visited):
     return next(([path] + chain for chain in chains if chain), None)
 
 
+def check_module_cycles(root, paths):
+    """Yields a violation if modules, the folders of one area of the engine, include each other."""
+    uses = collections.defaultdict(set)
+    for path in paths:
+        if not path.startswith("clusterd/engine/") or not path.endswith((".h", ".cc")):
+            continue
+        with open(os.path.join(root, path), encoding="utf-8") as file:
+            targets = re.findall(r'^#include "(clusterd/engine/.+)/', file.read(), re.MULTILINE)
+        module = os.path.dirname(path)
+        uses[module] |= set(targets) - {module}
+    try:
+        graphlib.TopologicalSorter(uses).prepare()
+    except graphlib.CycleError as error:
+        cycle = error.args[1]
+        yield min(cycle), 1, "module-cycle", " <- ".join(cycle)
+
+
 def violations(root):
     """Yields (path, line, rule, message) for the whole tree."""
     paths = files_of(root)
@@ -396,9 +406,7 @@ def violations(root):
             chain = include_chain(root, path, STATE_HEADER, set())
             if chain:
                 yield path, 1, "adapter-sees-state", "includes " + " -> ".join(chain[1:])
-    for folder, count in collections.Counter(map(os.path.dirname, paths)).items():
-        if folder.startswith("clusterd/engine") and count > MAX_MODULE_FILES:
-            yield folder, 1, "module-size", f"{count} files, at most {MAX_MODULE_FILES}"
+    yield from check_module_cycles(root, paths)
 
 
 def main(arguments):

@@ -25,11 +25,10 @@ VIOLATIONS = [
     ("layer", "resource-agents/libvirt/hook/a.cc", '#include "clusterd/codec/wire.h"\n'),
     ("layer", "fencing/agent/a.cc", '#include "resource-agents/libvirt/link.h"\n'),
     ("layer", "tests/sim/a.cc", '#include "clusterd/adapters/store/file.h"\n'),
-    ("module-order", "clusterd/engine/core/a.cc", '#include "clusterd/engine/vm/a.h"\n'),
-    ("module-order", "clusterd/engine/vm/a.cc", '#include "clusterd/engine/controller.h"\n'),
+    ("area-order", "clusterd/engine/kernel/a.cc", '#include "clusterd/engine/vm/a.h"\n'),
+    ("area-order", "clusterd/engine/vm/a.cc", '#include "clusterd/engine/controller.h"\n'),
     ("text-in-engine", "clusterd/engine/vm/a.cc", '#include "clusterd/notices/render.h"\n'),
     ("adapter-sees-state", "fencing/agent/a.cc", '#include "clusterd/model/state.h"\n'),
-    ("fields", "clusterd/model/a.cc", "struct A {\n" + "  std::map<int, B> b{};\n" * 26 + "};\n"),
     ("no-layer", "clusterd/engine/surprise/a.cc", "int x;\n"),
     ("no-layer", "clusterd/surprise/a.cc", "int x;\n"),
     ("include-from-root", "clusterd/model/a.cc", '#include "ids.h"\n'),
@@ -59,7 +58,6 @@ VIOLATIONS = [
     ("function-length", "tests/unit/a.cc", 'TEST_CASE("a: b") {\n' + LONG_BODY + "}\n"),
     ("function-length", "tests/lab/a.py", "def g():\n" + "    f()\n" * 90),
     ("python-syntax", "tests/lab/a.py", "def g(:\n"),
-    ("file-length", "clusterd/model/a.cc", "int f();\n" * 601),
     ("scenario-mode", "tests/lab/scenarios/a.py", "#!/usr/bin/python3\n"),
 ]
 VIOLATIONS += [("forbidden-header", f"clusterd/{layer}/a.cc", f"#include <{header}>\n")
@@ -81,7 +79,7 @@ CLEAN = [
     ("clusterd/engine/c.cc", "void g() {\n" + "  f();\n" * 50 + "}\n"
                              "void h() {\n" + "  f();\n" * 50 + "}\n"),
     ("clusterd/engine/d.cc", "const std::map<int, int> table{\n" + "    {1, 2},\n" * 90 + "};\n"),
-    ("clusterd/engine/vm/a.cc", '#include "clusterd/engine/core/a.h"\n#include <fmt/core.h>\n'),
+    ("clusterd/engine/vm/a.cc", '#include "clusterd/engine/kernel/a.h"\n#include <fmt/core.h>\n'),
     ("clusterd/codec/json_text.cc", "#include <nlohmann/json.hpp>\n"),
     ("clusterd/adapters/qb/a.cc", "#include <qb/qbloop.h>\n#include <unistd.h>\n"),
     ("clusterd/ctl/a.cc", '#include "clusterd/adapters/control/control_client.h"\n'),
@@ -117,10 +115,11 @@ def run(violations):
         if found:
             failures += 1
             print(f"clean {path}: {text[:60]!r}: found {found}")
-    crowded = [(f"clusterd/engine/vm/a{number}.cc", "int x;\n") for number in range(23)]
-    if rules_in(violations, crowded) != [("clusterd/engine/vm", "module-size")]:
+    cycle = [(f"clusterd/engine/vm/{one}/a.cc", f'#include "clusterd/engine/vm/{other}/a.h"\n')
+             for one, other in (("disks", "health"), ("health", "disks"))]
+    if rules_in(violations, cycle) != [("clusterd/engine/vm/disks", "module-cycle")]:
         failures += 1
-        print("a module with too many files was not reported")
+        print("two modules that include each other were not reported")
     base = ("clusterd/base/a.cc", '#include "clusterd/model/ids.h"\n')
     ports = ("clusterd/ports/a.h", "int x;\n")
     together = rules_in(violations, [base, CLEAN[0], ports])

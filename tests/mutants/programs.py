@@ -18,11 +18,11 @@ from sources import ROOT, Failure, edits_of, mutated_unit
 
 PRECOMPILED = """
 #include "../CMakeFiles/headers_cold.dir/cmake_pch.hxx"
-#include "clusterd/engine/core/apply_context.h"
-#include "clusterd/engine/core/queries.h"
-#include "clusterd/engine/core/step_context.h"
+#include "clusterd/engine/kernel/apply_context.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/kernel/step_context.h"
 """
-PRECOMPILED_LIKE = "clusterd/engine/core/queries.cc"  # its flags are those of the header
+PRECOMPILED_LIKE = "clusterd/engine/kernel/queries.cc"  # its flags are those of the header
 QUICK = ["-O0", "-g0", "-w"]
 
 

@@ -1,5 +1,5 @@
 // Compares pack() with an exhaustive search on small random problems.
-#include "clusterd/engine/packing/packing.h"
+#include "clusterd/engine/placement/packing/packing.h"
 
 #include <algorithm>
 #include <numeric>

@@ -5,8 +5,8 @@
 #include <set>
 
 #include "clusterd/base/prng.h"
-#include "clusterd/engine/core/queries.h"
-#include "clusterd/engine/scheduler/placement.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/placement/scheduler/placement.h"
 #include "clusterd/notices/scheduler.h"
 #include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"

@@ -1,5 +1,5 @@
 // Checks on random clusters that recommended migrations are valid and never oscillate.
-#include "clusterd/engine/balance/rebalance.h"
+#include "clusterd/engine/placement/balance/rebalance.h"
 
 #include <map>
 #include <optional>
@@ -8,9 +8,9 @@
 #include <vector>
 
 #include "clusterd/base/prng.h"
-#include "clusterd/engine/balance/balance.h"
-#include "clusterd/engine/constraints/constraints.h"
-#include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/placement/balance/balance.h"
+#include "clusterd/engine/vm/constraints/constraints.h"
 #include "tests/support/cases.h"
 #include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"

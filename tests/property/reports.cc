@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "clusterd/codec/json_report.h"
-#include "clusterd/engine/status/cluster_status.h"
+#include "clusterd/engine/admin/status/cluster_status.h"
 #include "clusterd/model/api/names.h"
 #include "tests/support/catch.h"
 #include "tests/support/random_cluster.h"

@@ -1,14 +1,14 @@
 // Compares the reserve proof with an exhaustive search on small random clusters. The reference uses
 // no packing model: it tries every node for every VM and evaluates every rule each time.
-#include "clusterd/engine/reserve/reserve.h"
+#include "clusterd/engine/placement/reserve/reserve.h"
 
 #include <algorithm>
 #include <map>
 #include <set>
 
 #include "clusterd/base/prng.h"
-#include "clusterd/engine/core/queries.h"
-#include "clusterd/engine/scheduler/plan_vms.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/placement/scheduler/plan_vms.h"
 #include "tests/support/cases.h"
 #include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"

@@ -1,7 +1,7 @@
 // Compares the reported reserve and what-if with the behaviour of a simulated cluster.
 #include <bit>
 
-#include "clusterd/engine/protection/tolerance.h"
+#include "clusterd/engine/placement/protection/tolerance.h"
 #include "clusterd/engine/whatif/forecast.h"
 #include "tests/sim/cluster.h"
 #include "tests/support/catch.h"

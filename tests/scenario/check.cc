@@ -1,8 +1,8 @@
 // Evaluates the conditions of `expect` and `until`.
 #include <algorithm>
 
-#include "clusterd/engine/reserve/reserve.h"
-#include "clusterd/engine/status/current_status.h"
+#include "clusterd/engine/admin/status/current_status.h"
+#include "clusterd/engine/placement/reserve/reserve.h"
 #include "clusterd/model/api/names.h"
 #include "tests/scenario/pattern.h"
 #include "tests/scenario/player.h"

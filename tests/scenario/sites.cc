@@ -2,7 +2,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "clusterd/engine/site_test/site_tests.h"
+#include "clusterd/engine/data/plan_tests/site_tests.h"
 #include "tests/scenario/player.h"
 
 namespace clusterd::scenario {

@@ -4,13 +4,13 @@
 #include <iterator>
 #include <utility>
 
-#include "clusterd/engine/backup/job_rules.h"
-#include "clusterd/engine/backup/plan_backups.h"
-#include "clusterd/engine/backup/policy.h"
-#include "clusterd/engine/core/queries.h"
-#include "clusterd/engine/definition/partial_disks.h"
-#include "clusterd/engine/resources/holders.h"
-#include "clusterd/engine/restore/restore_checks.h"
+#include "clusterd/engine/data/backup/job_rules.h"
+#include "clusterd/engine/data/backup/plan_backups.h"
+#include "clusterd/engine/data/backup/policy.h"
+#include "clusterd/engine/data/restore/restore_checks.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/devices/partial_disks.h"
+#include "clusterd/engine/vm/resources/holders.h"
 #include "clusterd/notices/backup.h"
 #include "tests/sim/devices.h"
 

@@ -12,8 +12,8 @@
 #include <vector>
 
 #include "clusterd/base/prng.h"
-#include "clusterd/model/backup.h"
-#include "clusterd/model/capture_plan.h"
+#include "clusterd/model/data/backup.h"
+#include "clusterd/model/data/capture_plan.h"
 #include "tests/sim/queue.h"
 
 namespace clusterd::sim {

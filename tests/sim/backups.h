@@ -1,5 +1,6 @@
 // Simulates the Backups port of one host: captures, freezes, movers and restores. The ground truth
-// is in SimBackupWorld. The rules for bitmaps are those of the real adapter (model/capture_plan.h).
+// is in SimBackupWorld. The rules for bitmaps are those of the real adapter
+// (model/data/capture_plan.h).
 #pragma once
 
 #include <cstdint>

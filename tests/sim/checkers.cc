@@ -7,8 +7,8 @@
 #include <utility>
 
 #include "clusterd/base/serialize.h"
-#include "clusterd/engine/core/queries.h"
-#include "clusterd/engine/watchdog/lease.h"
+#include "clusterd/engine/cluster/watchdog/lease.h"
+#include "clusterd/engine/kernel/queries.h"
 #include "clusterd/model/api/names.h"
 #include "clusterd/model/state_digest.h"
 #include "tests/sim/site_replication.h"

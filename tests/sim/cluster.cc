@@ -6,9 +6,9 @@
 #include <set>
 #include <utility>
 
-#include "clusterd/engine/balance/balance.h"
-#include "clusterd/engine/core/queries.h"
-#include "clusterd/engine/status/vm_status.h"
+#include "clusterd/engine/admin/status/vm_status.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/placement/balance/balance.h"
 #include "clusterd/notices/render.h"
 #include "clusterd/notices/reserve.h"
 #include "tests/sim/describe.h"

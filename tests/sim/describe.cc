@@ -5,7 +5,7 @@
 #include <array>
 
 #include "clusterd/model/api/names.h"
-#include "clusterd/model/node_name.h"
+#include "clusterd/model/cluster/node_name.h"
 #include "clusterd/notices/render.h"
 #include "tests/sim/describe_sites.h"
 

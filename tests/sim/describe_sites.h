@@ -3,7 +3,7 @@
 
 #include <string>
 
-#include "clusterd/model/site_state.h"
+#include "clusterd/model/data/site_state.h"
 
 namespace clusterd::sim {
 

@@ -2,7 +2,7 @@
 
 #include <utility>
 
-#include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/kernel/queries.h"
 #include "clusterd/notices/definition.h"
 #include "tests/sim/nemesis.h"
 

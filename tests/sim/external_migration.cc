@@ -1,5 +1,5 @@
 // Simulates `virsh migrate` to a host outside the cluster (R30), in libvirt and as a fault.
-#include "clusterd/engine/core/hold.h"
+#include "clusterd/engine/kernel/hold.h"
 #include "tests/sim/hypervisor.h"
 #include "tests/sim/nemesis.h"
 

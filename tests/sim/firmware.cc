@@ -3,8 +3,8 @@
 #include <string>
 #include <utility>
 
-#include "clusterd/engine/core/queries.h"
-#include "clusterd/engine/firmware/records.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/firmware/records.h"
 #include "tests/sim/nemesis.h"
 
 namespace clusterd::sim {

@@ -6,7 +6,7 @@
 #include <optional>
 #include <string>
 
-#include "clusterd/model/heartbeat_tracker.h"
+#include "clusterd/model/cluster/heartbeat_tracker.h"
 #include "clusterd/ports/heartbeat.h"
 #include "tests/sim/world.h"
 

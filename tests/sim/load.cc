@@ -5,7 +5,7 @@
 #include <set>
 #include <vector>
 
-#include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/kernel/queries.h"
 #include "tests/sim/nemesis.h"
 
 namespace clusterd::sim {

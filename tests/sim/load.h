@@ -7,7 +7,7 @@
 #include <optional>
 #include <utility>
 
-#include "clusterd/engine/balance/measured_load.h"
+#include "clusterd/engine/placement/balance/measured_load.h"
 #include "clusterd/model/message.h"
 #include "clusterd/ports/load_sampler.h"
 #include "tests/sim/world.h"

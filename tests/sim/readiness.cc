@@ -4,9 +4,9 @@
 
 #include <algorithm>
 
-#include "clusterd/engine/core/queries.h"
-#include "clusterd/engine/readiness/needs.h"
-#include "clusterd/engine/scheduler/relocations.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/placement/scheduler/relocations.h"
+#include "clusterd/engine/vm/readiness/needs.h"
 #include "tests/sim/nemesis.h"
 
 namespace clusterd::sim {

@@ -2,14 +2,14 @@
 
 #include <algorithm>
 
-#include "clusterd/engine/core/queries.h"
-#include "clusterd/engine/health/correlated_failures.h"
-#include "clusterd/engine/health/guest_health.h"
-#include "clusterd/engine/health/io_errors.h"
-#include "clusterd/engine/scheduler/start_retry.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/constraints/start_retry.h"
+#include "clusterd/engine/vm/health/correlated_failures.h"
+#include "clusterd/engine/vm/health/guest_health.h"
+#include "clusterd/engine/vm/health/io_errors.h"
+#include "clusterd/model/cluster/watchdog_timing.h"
 #include "clusterd/model/config/resolve.h"
 #include "clusterd/model/limits.h"
-#include "clusterd/model/watchdog_timing.h"
 
 namespace clusterd {
 namespace {

@@ -4,10 +4,10 @@
 #include <iterator>
 #include <utility>
 
-#include "clusterd/engine/constraints/violations.h"
-#include "clusterd/engine/core/queries.h"
-#include "clusterd/engine/repair/repair_status.h"
-#include "clusterd/engine/scheduler/relocations.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/placement/scheduler/relocations.h"
+#include "clusterd/engine/placement/scheduler/repair_status.h"
+#include "clusterd/engine/vm/constraints/violations.h"
 #include "tests/sim/nemesis.h"
 
 namespace clusterd::sim {

@@ -5,9 +5,9 @@
 #include <vector>
 
 #include "clusterd/base/serialize.h"
-#include "clusterd/engine/balance/balance.h"
+#include "clusterd/engine/placement/balance/balance.h"
+#include "clusterd/model/cluster/watchdog_timing.h"
 #include "clusterd/model/config/merge.h"
-#include "clusterd/model/watchdog_timing.h"
 #include "tests/sim/backup_workload.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/devices.h"

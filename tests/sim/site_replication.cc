@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "clusterd/engine/backup/backup_executor.h"
+#include "clusterd/engine/data/backup/backup_executor.h"
 #include "tests/sim/cluster.h"
 
 namespace clusterd::sim {

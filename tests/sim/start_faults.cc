@@ -2,10 +2,10 @@
 
 #include <algorithm>
 
-#include "clusterd/engine/constraints/constraints.h"
-#include "clusterd/engine/core/queries.h"
-#include "clusterd/engine/resources/holders.h"
-#include "clusterd/engine/scheduler/relocations.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/placement/scheduler/relocations.h"
+#include "clusterd/engine/vm/constraints/constraints.h"
+#include "clusterd/engine/vm/resources/holders.h"
 #include "tests/sim/nemesis.h"
 
 namespace clusterd::sim {

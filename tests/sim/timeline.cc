@@ -7,7 +7,7 @@
 #include <utility>
 
 #include "clusterd/base/rfc3339.h"
-#include "clusterd/engine/status/cluster_status.h"
+#include "clusterd/engine/admin/status/cluster_status.h"
 #include "clusterd/model/api/names.h"
 #include "clusterd/notices/render.h"
 #include "tests/sim/describe.h"

@@ -10,8 +10,8 @@
 #include <vector>
 
 #include "clusterd/base/prng.h"
+#include "clusterd/model/cluster/heartbeat_tracker.h"
 #include "clusterd/model/effect.h"
-#include "clusterd/model/heartbeat_tracker.h"
 #include "tests/sim/backup_world.h"
 #include "tests/sim/queue.h"
 #include "tests/sim/trace.h"

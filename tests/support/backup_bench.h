@@ -2,8 +2,8 @@
 // has a guest agent, and is backed up every hour.
 #pragma once
 
-#include "clusterd/engine/backup/outcomes.h"
-#include "clusterd/engine/backup/plan_backups.h"
+#include "clusterd/engine/data/backup/outcomes.h"
+#include "clusterd/engine/data/backup/plan_backups.h"
 #include "tests/support/component_bench.h"
 
 namespace clusterd::test {

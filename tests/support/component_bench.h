@@ -5,8 +5,8 @@
 #include <deque>
 #include <vector>
 
-#include "clusterd/engine/core/step_context.h"
-#include "clusterd/engine/inventory/domain_cache.h"
+#include "clusterd/engine/kernel/step_context.h"
+#include "clusterd/engine/vm/inventory/domain_cache.h"
 #include "tests/support/catch.h"
 #include "tests/support/logged_cluster.h"
 

@@ -2,8 +2,8 @@
 // n1, n2 and n3, each with a BMC that has reported "on", and with the VM web on n1.
 #pragma once
 
-#include "clusterd/engine/admin/proposal.h"
-#include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/admin/commands/proposal.h"
+#include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/log/apply.h"
 #include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"

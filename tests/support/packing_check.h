@@ -5,7 +5,7 @@
 #include <cstdint>
 #include <vector>
 
-#include "clusterd/engine/packing/packing.h"
+#include "clusterd/engine/placement/packing/packing.h"
 
 namespace clusterd::test {
 

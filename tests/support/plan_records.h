@@ -4,7 +4,7 @@
 #include <map>
 #include <string>
 
-#include "clusterd/engine/core/plan_queries.h"
+#include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/model/api/local_view.h"
 #include "tests/support/cluster_builder.h"
 

@@ -4,9 +4,9 @@
 #include <vector>
 
 #include "clusterd/codec/record.h"
-#include "clusterd/engine/admin/proposal.h"
-#include "clusterd/engine/backup/outcomes.h"
-#include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/admin/commands/proposal.h"
+#include "clusterd/engine/data/backup/outcomes.h"
+#include "clusterd/engine/kernel/queries.h"
 #include "tests/support/cluster_builder.h"
 #include "tests/support/random_cluster_util.h"
 #include "tests/support/random_value.h"

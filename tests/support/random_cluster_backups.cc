@@ -1,5 +1,5 @@
 // The log entries of backup jobs: those of the planner, and arbitrary ones.
-#include "clusterd/engine/backup/plan_backups.h"
+#include "clusterd/engine/data/backup/plan_backups.h"
 #include "tests/support/random_cluster.h"
 #include "tests/support/random_cluster_util.h"
 #include "tests/support/random_value.h"

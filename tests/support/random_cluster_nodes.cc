@@ -1,5 +1,5 @@
 // The actions and reports of the nodes of RandomCluster.
-#include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/kernel/queries.h"
 #include "tests/support/cluster_builder.h"
 #include "tests/support/random_cluster.h"
 #include "tests/support/random_cluster_util.h"

@@ -1,10 +1,10 @@
 // The log entries of disaster recovery. The cluster is the recovery site of one plan, and the views
 // of its home site are arbitrary.
-#include "clusterd/engine/core/plan_queries.h"
-#include "clusterd/engine/site_test/site_tests.h"
-#include "clusterd/engine/sites/operations.h"
-#include "clusterd/engine/sites/ownership.h"
-#include "clusterd/engine/sites/site_commands.h"
+#include "clusterd/engine/data/plan_tests/site_tests.h"
+#include "clusterd/engine/data/sites/operations.h"
+#include "clusterd/engine/data/sites/ownership.h"
+#include "clusterd/engine/data/sites/site_commands.h"
+#include "clusterd/engine/kernel/plan_queries.h"
 #include "tests/support/random_cluster.h"
 #include "tests/support/random_cluster_util.h"
 #include "tests/support/random_value.h"

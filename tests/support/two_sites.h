@@ -4,11 +4,11 @@
 
 #include <string>
 
-#include "clusterd/engine/core/plan_queries.h"
-#include "clusterd/engine/plans/offers.h"
-#include "clusterd/engine/sites/operations.h"
-#include "clusterd/engine/sites/ownership.h"
-#include "clusterd/engine/sites/site_commands.h"
+#include "clusterd/engine/data/offers/offers.h"
+#include "clusterd/engine/data/sites/operations.h"
+#include "clusterd/engine/data/sites/ownership.h"
+#include "clusterd/engine/data/sites/site_commands.h"
+#include "clusterd/engine/kernel/plan_queries.h"
 #include "tests/support/catch.h"
 #include "tests/support/logged_cluster.h"
 

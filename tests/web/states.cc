@@ -10,7 +10,7 @@
 
 #include "clusterd/adapters/http/http_server.h"
 #include "clusterd/adapters/qb/main_loop.h"
-#include "clusterd/engine/protection/protection.h"
+#include "clusterd/engine/placement/protection/protection.h"
 #include "clusterd/notices/fencing.h"
 #include "clusterd/notices/health.h"
 #include "clusterd/notices/membership.h"

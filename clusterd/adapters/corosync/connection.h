@@ -13,7 +13,7 @@
 #include <string>
 
 #include "clusterd/base/result.h"
-#include "clusterd/model/membership.h"
+#include "clusterd/model/cluster/membership.h"
 #include "clusterd/ports/ring_snapshot.h"
 
 namespace clusterd {

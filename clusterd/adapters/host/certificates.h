@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "clusterd/base/time.h"
-#include "clusterd/model/calendar.h"
+#include "clusterd/model/cluster/calendar.h"
 
 namespace clusterd {
 

@@ -33,8 +33,8 @@ struct Applied {
 
 // Applies one entry and advances position.index and position.chain. Cannot fail: an invalid entry
 // is rejected. The body must be a log entry. An InstallView must be valid for the current
-// membership (engine/membership), and any other entry must have been delivered in an installed
-// view.
+// membership (engine/cluster/membership), and any other entry must have been delivered in an
+// installed view.
 Applied apply(ClusterState& state, const LogEntry& entry);
 
 }  // namespace clusterd

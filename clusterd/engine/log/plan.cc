@@ -2,11 +2,11 @@
 
 #include <utility>
 
-#include "clusterd/engine/backup/plan_backups.h"
-#include "clusterd/engine/core/queries.h"
-#include "clusterd/engine/fencing/plan_fencing.h"
-#include "clusterd/engine/scheduler/plan_vms.h"
-#include "clusterd/engine/sites/operations.h"
+#include "clusterd/engine/cluster/fencing/plan_fencing.h"
+#include "clusterd/engine/data/backup/plan_backups.h"
+#include "clusterd/engine/data/sites/operations.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/placement/scheduler/plan_vms.h"
 
 namespace clusterd {
 namespace {

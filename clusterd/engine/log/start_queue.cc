@@ -1,6 +1,6 @@
 #include "clusterd/engine/log/start_queue.h"
 
-#include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/kernel/queries.h"
 
 namespace clusterd {
 namespace {

@@ -9,7 +9,7 @@
 #include <map>
 #include <vector>
 
-#include "clusterd/engine/scheduler/plan_vms.h"
+#include "clusterd/engine/placement/scheduler/plan_vms.h"
 
 namespace clusterd {
 

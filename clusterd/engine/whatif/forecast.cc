@@ -4,22 +4,23 @@
 #include <map>
 
 #include "clusterd/base/text.h"
-#include "clusterd/engine/admin/request_outcome.h"
-#include "clusterd/engine/constraints/host_devices.h"
-#include "clusterd/engine/core/effective_domain.h"
-#include "clusterd/engine/core/node_lifecycle.h"
-#include "clusterd/engine/core/queries.h"
-#include "clusterd/engine/definition/devices.h"
-#include "clusterd/engine/disks/disk_state.h"
-#include "clusterd/engine/fencing/apply_fencing.h"
+#include "clusterd/engine/admin/commands/node_observer.h"
+#include "clusterd/engine/admin/commands/request_outcome.h"
+#include "clusterd/engine/cluster/fencing/apply_fencing.h"
+#include "clusterd/engine/kernel/effective_domain.h"
+#include "clusterd/engine/kernel/node_lifecycle.h"
+#include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/log/apply.h"
-#include "clusterd/engine/protection/protection.h"
-#include "clusterd/engine/protection/tolerance.h"
-#include "clusterd/engine/readiness/needs.h"
-#include "clusterd/engine/repair/repair_status.h"
-#include "clusterd/engine/resources/holders.h"
-#include "clusterd/engine/scheduler/make_room.h"
-#include "clusterd/engine/scheduler/plan_vms.h"
+#include "clusterd/engine/placement/protection/protection.h"
+#include "clusterd/engine/placement/protection/tolerance.h"
+#include "clusterd/engine/placement/scheduler/make_room.h"
+#include "clusterd/engine/placement/scheduler/plan_vms.h"
+#include "clusterd/engine/placement/scheduler/repair_status.h"
+#include "clusterd/engine/vm/constraints/host_devices.h"
+#include "clusterd/engine/vm/devices/devices.h"
+#include "clusterd/engine/vm/disks/disk_state.h"
+#include "clusterd/engine/vm/readiness/needs.h"
+#include "clusterd/engine/vm/resources/holders.h"
 #include "clusterd/model/config/labels.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/disks.h"
@@ -52,7 +53,7 @@ class Projection {
       found->second.clean_shutdown.reset();
       for (const BootId& boot : boots) {
         if (boot == BootId{} || is_dead(state_, {id, boot})) continue;
-        record_death(state_, {id, boot}, cause, notice::death_assumed());
+        record_death(state_, kNodeObserver, {id, boot}, cause, notice::death_assumed());
       }
     }
   }

@@ -10,10 +10,10 @@
 #include <variant>
 #include <vector>
 
-#include "clusterd/engine/protection/failure_model.h"
-#include "clusterd/engine/reserve/reserve.h"
-#include "clusterd/engine/scheduler/placement.h"
-#include "clusterd/engine/scheduler/relocations.h"
+#include "clusterd/engine/placement/protection/failure_model.h"
+#include "clusterd/engine/placement/reserve/reserve.h"
+#include "clusterd/engine/placement/scheduler/placement.h"
+#include "clusterd/engine/placement/scheduler/relocations.h"
 #include "clusterd/model/api/report.h"
 
 namespace clusterd {

@@ -3,9 +3,9 @@
 #include <algorithm>
 
 #include "clusterd/base/digest.h"
-#include "clusterd/engine/admin/state_size.h"
-#include "clusterd/engine/protection/protection.h"
-#include "clusterd/engine/watchdog/lease.h"
+#include "clusterd/engine/admin/commands/state_size.h"
+#include "clusterd/engine/cluster/watchdog/lease.h"
+#include "clusterd/engine/placement/protection/protection.h"
 #include "clusterd/model/config/resolve.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/whatif.h"

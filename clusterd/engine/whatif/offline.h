@@ -7,7 +7,7 @@
 
 #include <vector>
 
-#include "clusterd/engine/balance/measured_load.h"
+#include "clusterd/engine/placement/balance/measured_load.h"
 #include "clusterd/model/api/report.h"
 #include "clusterd/model/config/check.h"
 #include "clusterd/model/state.h"

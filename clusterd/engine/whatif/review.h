@@ -2,7 +2,7 @@
 // change, and the daemon uses the same checks.
 #pragma once
 
-#include "clusterd/engine/admin/state_copy.h"
+#include "clusterd/engine/admin/commands/state_copy.h"
 #include "clusterd/model/api/review.h"
 #include "clusterd/model/message.h"
 #include "clusterd/model/state.h"

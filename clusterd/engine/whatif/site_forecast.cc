@@ -3,11 +3,11 @@
 #include <algorithm>
 #include <map>
 
-#include "clusterd/engine/core/plan_queries.h"
-#include "clusterd/engine/core/queries.h"
-#include "clusterd/engine/plans/offers.h"
-#include "clusterd/engine/plans/plan_problems.h"
-#include "clusterd/engine/readiness/needs.h"
+#include "clusterd/engine/data/offers/offers.h"
+#include "clusterd/engine/data/offers/plan_problems.h"
+#include "clusterd/engine/kernel/plan_queries.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/notices/plans.h"
 #include "clusterd/notices/readiness.h"
 

@@ -5,7 +5,7 @@
 #include <string>
 #include <vector>
 
-#include "clusterd/engine/core/step_context.h"
+#include "clusterd/engine/kernel/step_context.h"
 #include "clusterd/engine/whatif/forecast.h"
 
 namespace clusterd {

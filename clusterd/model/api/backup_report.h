@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "clusterd/base/notice.h"
-#include "clusterd/model/backup_state.h"
+#include "clusterd/model/data/backup_state.h"
 
 namespace clusterd {
 

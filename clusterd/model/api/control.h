@@ -13,9 +13,9 @@
 
 #include "clusterd/base/notice.h"
 #include "clusterd/model/admin.h"
-#include "clusterd/model/backup.h"
-#include "clusterd/model/restore.h"
-#include "clusterd/model/site_state.h"
+#include "clusterd/model/data/backup.h"
+#include "clusterd/model/data/restore.h"
+#include "clusterd/model/data/site_state.h"
 
 namespace clusterd {
 
@@ -189,7 +189,8 @@ struct ExportConfiguration {
   }
 };
 
-// Returns the encoding of an ExportedDomain (model/definition.h). It is restricted like the above.
+// Returns the encoding of an ExportedDomain (model/vm/definition.h). It is restricted like the
+// above.
 struct ExportDomain {
   std::string name;
   template <class Self, class F>
@@ -229,7 +230,7 @@ using ControlRequest =
                  RestoreRequest, BackupCommand, CancelBackup, SiteCommand, CheckPlan, PairSite,
                  SiteTestRequest>;
 
-// Returns the log entry for a request, without its Decision (see engine/admin/proposal.h).
+// Returns the log entry for a request, without its Decision (see engine/admin/commands/proposal.h).
 [[nodiscard]] inline ChangeConfiguration change_of(const ApplyConfiguration& apply) {
   ChangeConfiguration change;
   change.base = apply.base;

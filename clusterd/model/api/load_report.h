@@ -4,7 +4,7 @@
 #include <string>
 #include <vector>
 
-#include "clusterd/model/load.h"
+#include "clusterd/model/placement/load.h"
 
 namespace clusterd {
 

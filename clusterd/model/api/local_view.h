@@ -9,10 +9,10 @@
 #include "clusterd/base/flat_map.h"
 #include "clusterd/base/notice.h"
 #include "clusterd/base/time.h"
+#include "clusterd/model/data/replication.h"
 #include "clusterd/model/ids.h"
-#include "clusterd/model/load.h"
-#include "clusterd/model/migration.h"
-#include "clusterd/model/replication.h"
+#include "clusterd/model/placement/load.h"
+#include "clusterd/model/placement/migration.h"
 
 namespace clusterd {
 

@@ -1,6 +1,6 @@
-// The reports that users see. engine/status and engine/whatif build them, and codec/json_report
-// encodes them as docs/reference/api.md describes. names.h has the public names of the enumerators.
-// Adapters include this header, so it must not include model/state.h.
+// The reports that users see. engine/admin/status and engine/whatif build them, and
+// codec/json_report encodes them as docs/reference/api.md describes. names.h has the public names
+// of the enumerators. Adapters include this header, so it must not include model/state.h.
 #pragma once
 
 #include <cstdint>
@@ -16,12 +16,12 @@
 #include "clusterd/model/api/site_report.h"
 #include "clusterd/model/config/declarations.h"
 #include "clusterd/model/history.h"
-#include "clusterd/model/hold.h"
-#include "clusterd/model/inventory.h"
 #include "clusterd/model/outcome.h"
-#include "clusterd/model/readiness.h"
-#include "clusterd/model/resource.h"
-#include "clusterd/model/start_error.h"
+#include "clusterd/model/vm/hold.h"
+#include "clusterd/model/vm/inventory.h"
+#include "clusterd/model/vm/readiness.h"
+#include "clusterd/model/vm/resource.h"
+#include "clusterd/model/vm/start_error.h"
 
 namespace clusterd {
 
@@ -166,7 +166,7 @@ struct StartBlockedReport {
   std::uint32_t attempts = 0;  // failed starts from then on
 };
 
-// Why no node starts a VM that may have migrated out of the cluster (model/hold.h).
+// Why no node starts a VM that may have migrated out of the cluster (model/vm/hold.h).
 struct HoldReport {
   HoldCause cause = HoldCause::migrated;
   std::string node;  // the node that the VM left
@@ -224,7 +224,7 @@ struct FirmwareReport {
   std::optional<ClusterTime> changed{};  // the last change to its files that the cluster knows
 };
 
-// How a VM differs from its declaration (model/definition.h).
+// How a VM differs from its declaration (model/vm/definition.h).
 struct DefinitionReport {
   struct Difference {
     std::string device;                   // its key, such as disk/vda

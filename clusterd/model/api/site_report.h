@@ -10,7 +10,7 @@
 
 #include "clusterd/base/notice.h"
 #include "clusterd/model/api/backup_report.h"
-#include "clusterd/model/site_state.h"
+#include "clusterd/model/data/site_state.h"
 
 namespace clusterd {
 

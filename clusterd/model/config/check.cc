@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "clusterd/model/cluster/watchdog_timing.h"
 #include "clusterd/model/config/abbreviated_list.h"
 #include "clusterd/model/config/annotations.h"
 #include "clusterd/model/config/check_backups.h"
@@ -14,7 +15,6 @@
 #include "clusterd/model/config/labels.h"
 #include "clusterd/model/config/resolve.h"
 #include "clusterd/model/config/resources.h"
-#include "clusterd/model/watchdog_timing.h"
 #include "clusterd/notices/backup.h"
 #include "clusterd/notices/config.h"
 

@@ -5,7 +5,7 @@
 #include <string_view>
 
 #include "clusterd/model/config/resolve.h"
-#include "clusterd/model/site_offer.h"
+#include "clusterd/model/data/site_offer.h"
 #include "clusterd/notices/backup.h"
 #include "clusterd/notices/config.h"
 #include "clusterd/notices/plans.h"

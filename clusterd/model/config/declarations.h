@@ -179,7 +179,8 @@ struct BalanceSettings {
   friend bool operator==(const BalanceSettings&, const BalanceSettings&) = default;
 };
 
-// The timing of self-fencing. model/watchdog_timing.h derives the unset values from the lease.
+// The timing of self-fencing. model/cluster/watchdog_timing.h derives the unset values from the
+// lease.
 struct WatchdogSettings {
   Duration lease{20000};            // how long a node keeps running without replies to its pings
   std::optional<Duration> timeout;  // the hardware timeout; nullopt: a quarter of the lease
@@ -214,7 +215,7 @@ struct ClusterSettings {
   // Maps a shared storage, by its name in `provides`, to the device or file for its heartbeats.
   std::map<std::string, std::string> storage_heartbeats;
   BalanceSettings balance;
-  std::uint32_t parallel_backups_per_node = 1;  // jobs of all kinds (model/backup.h)
+  std::uint32_t parallel_backups_per_node = 1;  // jobs of all kinds (model/data/backup.h)
   // Node labels. The reserve also covers the loss of all nodes that share a value of one of them.
   std::set<std::string> reserve_failure_domains;
   std::string description{};
@@ -504,7 +505,7 @@ struct DomainFacts {
   std::string virt_type;  // kvm or qemu
   DomainCpu cpu;
   Signatures signatures{};
-  bool firmware_state = false;  // it has UEFI variables or an emulated TPM (model/firmware.h)
+  bool firmware_state = false;  // it has UEFI variables or an emulated TPM (model/vm/firmware.h)
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
@@ -551,7 +552,7 @@ struct Declarations {
 struct KnownRelations;
 
 struct CheckedVms;    // check_scope.h
-struct DeclaredSize;  // engine/admin/state_size.cc
+struct DeclaredSize;  // engine/admin/commands/state_size.cc
 
 // A copy shares the VMs and their XML, so its cost does not depend on their number.
 struct Configuration {

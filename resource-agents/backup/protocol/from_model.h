@@ -3,7 +3,7 @@
 
 #include <functional>
 
-#include "clusterd/model/backup.h"
+#include "clusterd/model/data/backup.h"
 #include "resource-agents/backup/protocol/mover_process.h"
 
 namespace clusterd::mover {

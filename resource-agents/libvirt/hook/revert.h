@@ -8,7 +8,7 @@
 #include <string>
 
 #include "clusterd/adapters/process/tool.h"
-#include "clusterd/model/capture_plan.h"
+#include "clusterd/model/data/capture_plan.h"
 #include "resource-agents/libvirt/hook/decision.h"
 
 namespace clusterd::hook {

@@ -11,7 +11,7 @@
 #include <string>
 #include <string_view>
 
-#include "clusterd/model/site_pairing.h"
+#include "clusterd/model/data/site_pairing.h"
 
 namespace clusterd::site {
 

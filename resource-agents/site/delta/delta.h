@@ -13,7 +13,7 @@
 
 #include "clusterd/base/result.h"
 #include "clusterd/base/time.h"
-#include "clusterd/model/firmware.h"
+#include "clusterd/model/vm/firmware.h"
 
 namespace clusterd::site {
 

@@ -13,7 +13,7 @@
 #include <variant>
 
 #include "clusterd/base/time.h"
-#include "clusterd/model/site_pairing.h"
+#include "clusterd/model/data/site_pairing.h"
 
 namespace clusterd::site {
 

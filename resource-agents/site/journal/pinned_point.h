@@ -8,7 +8,7 @@
 
 #include "clusterd/base/result.h"
 #include "clusterd/base/time.h"
-#include "clusterd/model/firmware.h"
+#include "clusterd/model/vm/firmware.h"
 #include "resource-agents/backup/disk_image.h"
 #include "resource-agents/site/journal/delta_range.h"
 

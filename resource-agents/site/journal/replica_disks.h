@@ -7,7 +7,7 @@
 #include <string>
 
 #include "clusterd/base/result.h"
-#include "clusterd/model/replication.h"
+#include "clusterd/model/data/replication.h"
 #include "resource-agents/backup/restore_destination.h"
 #include "resource-agents/site/journal/delta_range.h"
 #include "resource-agents/site/journal/files/delta_log.h"

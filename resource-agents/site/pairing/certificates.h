@@ -5,7 +5,7 @@
 
 #include "clusterd/base/result.h"
 #include "clusterd/base/time.h"
-#include "clusterd/model/site_pairing.h"
+#include "clusterd/model/data/site_pairing.h"
 
 namespace clusterd::site {
 

@@ -8,7 +8,7 @@
 #include <type_traits>
 
 #include "clusterd/base/result.h"
-#include "clusterd/model/site_pairing.h"
+#include "clusterd/model/data/site_pairing.h"
 
 namespace clusterd::site {
 

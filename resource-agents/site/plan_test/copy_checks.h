@@ -4,7 +4,7 @@
 #include <string>
 #include <vector>
 
-#include "clusterd/model/site_test.h"
+#include "clusterd/model/data/site_test.h"
 #include "resource-agents/backup/test_checks.h"
 
 namespace clusterd::site {

@@ -8,7 +8,7 @@
 #include <string>
 #include <vector>
 
-#include "clusterd/model/site_test.h"
+#include "clusterd/model/data/site_test.h"
 #include "resource-agents/backup/disk_image.h"
 #include "resource-agents/backup/protocol/manifest.h"
 #include "resource-agents/backup/test_copy.h"

@@ -11,7 +11,7 @@
 
 #include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/result.h"
-#include "clusterd/model/replication.h"
+#include "clusterd/model/data/replication.h"
 #include "resource-agents/site/delta/pack_request.h"
 
 namespace clusterd::site {

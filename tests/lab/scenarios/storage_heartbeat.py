@@ -22,7 +22,7 @@ from clusterlab.wait import holds_for, wait_until  # noqa: E402
 
 HOMES = {"vm1": "n1", "vm2": "n2", "vm3": "n3"}
 DETECTION = 20.0  # until a change of the heartbeats is reported, on a busy machine
-HEARTBEAT_TIMEOUT = 10.0  # kHeartbeatTimeout in clusterd/model/heartbeat_tracker.h
+HEARTBEAT_TIMEOUT = 10.0  # kHeartbeatTimeout in clusterd/model/cluster/heartbeat_tracker.h
 DEADLINE = 60.0
 
 

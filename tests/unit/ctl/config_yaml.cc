@@ -1,4 +1,4 @@
-#include "clusterd/ctl/config_yaml.h"
+#include "clusterd/ctl/config/config_yaml.h"
 
 #include "clusterd/base/text.h"
 #include "clusterd/codec/json_config.h"

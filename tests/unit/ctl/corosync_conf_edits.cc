@@ -1,5 +1,5 @@
-#include "clusterd/ctl/corosync_conf.h"
-#include "clusterd/ctl/setup_plan.h"
+#include "clusterd/ctl/setup/corosync_conf.h"
+#include "clusterd/ctl/setup/setup_plan.h"
 #include "tests/support/catch.h"
 
 namespace corosync_conf_edits_test {

@@ -1,7 +1,7 @@
-#include "clusterd/ctl/failover.h"
+#include "clusterd/ctl/cluster/failover.h"
 
-#include "clusterd/ctl/failover_costs.h"
-#include "clusterd/ctl/format.h"
+#include "clusterd/ctl/cluster/failover_costs.h"
+#include "clusterd/ctl/core/format.h"
 #include "tests/support/catch.h"
 
 namespace failover_test {

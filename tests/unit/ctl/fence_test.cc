@@ -1,4 +1,4 @@
-#include "clusterd/ctl/fence_test.h"
+#include "clusterd/ctl/cluster/fence_test.h"
 
 #include "clusterd/codec/json_notice.h"
 #include "clusterd/notices/ctl.h"

@@ -1,4 +1,4 @@
-#include "clusterd/ctl/health_check.h"
+#include "clusterd/ctl/status/health_check.h"
 
 #include <yaml-cpp/yaml.h>
 

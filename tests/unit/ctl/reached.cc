@@ -1,4 +1,4 @@
-#include "clusterd/ctl/reached.h"
+#include "clusterd/ctl/core/reached.h"
 
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/core.h"

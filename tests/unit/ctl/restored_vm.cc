@@ -1,4 +1,4 @@
-#include "clusterd/ctl/restored_vm.h"
+#include "clusterd/ctl/backup/restored_vm.h"
 
 #include "clusterd/config/write_declarations.h"
 #include "clusterd/domain/domain.h"

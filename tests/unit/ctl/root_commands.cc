@@ -1,4 +1,4 @@
-#include "clusterd/ctl/root_commands.h"
+#include "clusterd/ctl/core/root_commands.h"
 
 #include "tests/support/catch.h"
 #include "tests/support/domain_text.h"

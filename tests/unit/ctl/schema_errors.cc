@@ -1,6 +1,6 @@
 // Validates domains against the schema of the installed libvirt.
 
-#include "clusterd/ctl/domain_schema.h"
+#include "clusterd/ctl/config/domain_schema.h"
 #include "clusterd/notices/config.h"
 #include "tests/support/catch.h"
 #include "tests/support/domain_text.h"

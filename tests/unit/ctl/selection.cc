@@ -1,4 +1,4 @@
-#include "clusterd/ctl/selection.h"
+#include "clusterd/ctl/core/selection.h"
 
 #include "clusterd/codec/json_config.h"
 #include "clusterd/config/declarations_file.h"

@@ -1,7 +1,7 @@
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/codec/json_report.h"
-#include "clusterd/ctl/site_status.h"
-#include "clusterd/engine/status/current_status.h"
+#include "clusterd/ctl/site/site_status.h"
+#include "clusterd/engine/admin/status/current_status.h"
 #include "tests/support/catch.h"
 #include "tests/support/plan_records.h"
 

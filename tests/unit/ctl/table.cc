@@ -1,4 +1,4 @@
-#include "clusterd/ctl/table.h"
+#include "clusterd/ctl/core/table.h"
 #include "tests/support/catch.h"
 
 namespace table_test {

@@ -1,7 +1,7 @@
 // A long list of VMs shows its problems, and a filter selects VMs.
 #include <string>
 
-#include "clusterd/ctl/vm_list.h"
+#include "clusterd/ctl/vm/vm_list.h"
 #include "tests/support/catch.h"
 
 namespace vm_list_output_test {

@@ -1,4 +1,4 @@
-#include "clusterd/ctl/watch.h"
+#include "clusterd/ctl/status/watch.h"
 #include "tests/support/catch.h"
 
 namespace watch_test {

@@ -1,7 +1,7 @@
 #include "clusterd/domain/running_devices.h"
 
 #include "clusterd/domain/domain.h"
-#include "clusterd/engine/definition/devices.h"
+#include "clusterd/engine/vm/devices/devices.h"
 #include "tests/support/catch.h"
 
 namespace running_devices_test {

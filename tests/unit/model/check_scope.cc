@@ -4,7 +4,7 @@
 #include <string>
 
 #include "clusterd/base/prng.h"
-#include "clusterd/engine/admin/state_size.h"
+#include "clusterd/engine/admin/commands/state_size.h"
 #include "clusterd/model/config/merge.h"
 #include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"

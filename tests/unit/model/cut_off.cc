@@ -1,4 +1,4 @@
-#include "clusterd/model/cut_off.h"
+#include "clusterd/model/cluster/cut_off.h"
 
 #include "clusterd/notices/fencing.h"
 #include "tests/support/catch.h"

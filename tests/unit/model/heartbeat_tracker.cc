@@ -1,5 +1,5 @@
 // What the heartbeats on one shared storage prove (R26).
-#include "clusterd/model/heartbeat_tracker.h"
+#include "clusterd/model/cluster/heartbeat_tracker.h"
 
 #include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"

@@ -4,7 +4,7 @@
 
 #include "clusterd/base/prng.h"
 #include "clusterd/model/state_digest.h"
-#include "clusterd/model/vm_table.h"
+#include "clusterd/model/vm/vm_table.h"
 #include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 

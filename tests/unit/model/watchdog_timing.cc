@@ -1,5 +1,5 @@
 // The two bounds of self-fencing (R20), and the settings that they reject.
-#include "clusterd/model/watchdog_timing.h"
+#include "clusterd/model/cluster/watchdog_timing.h"
 
 #include "clusterd/model/config/check.h"
 #include "clusterd/notices/config.h"

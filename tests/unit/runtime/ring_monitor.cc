@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <vector>
 
-#include "clusterd/engine/status/current_status.h"
+#include "clusterd/engine/admin/status/current_status.h"
 #include "clusterd/notices/status.h"
 #include "clusterd/runtime/metrics_collector.h"
 #include "clusterd/runtime/read_requests.h"

@@ -1,8 +1,8 @@
 // Negative controls: each of the simulator's checkers detects the violation that it exists for.
 #include "tests/sim/checkers.h"
 
-#include "clusterd/engine/balance/balance.h"
-#include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/placement/balance/balance.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/disks.h"
 #include "tests/sim/load.h"

@@ -1,7 +1,7 @@
 // Tests forecasts of failures and drains.
 #include "clusterd/engine/whatif/forecast.h"
 
-#include "clusterd/engine/core/queries.h"
+#include "clusterd/engine/kernel/queries.h"
 #include "clusterd/model/api/names.h"
 #include "clusterd/notices/requests.h"
 #include "clusterd/notices/scheduler.h"

@@ -1,9 +1,9 @@
 // Tests building a cluster state from files and a saved status.
 #include "clusterd/engine/whatif/offline.h"
 
-#include "clusterd/engine/constraints/constraints.h"
-#include "clusterd/engine/core/queries.h"
-#include "clusterd/engine/status/cluster_status.h"
+#include "clusterd/engine/admin/status/cluster_status.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/constraints/constraints.h"
 #include "clusterd/model/api/names.h"
 #include "clusterd/notices/config.h"
 #include "clusterd/notices/whatif.h"

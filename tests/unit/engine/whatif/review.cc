@@ -3,7 +3,7 @@
 
 #include <algorithm>
 
-#include "clusterd/engine/admin/validate_change.h"
+#include "clusterd/engine/admin/commands/validate_change.h"
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/config.h"
 #include "clusterd/notices/core.h"

@@ -1,0 +1,56 @@
+// The parts that the subcommands of `clusterctl backup` share.
+#pragma once
+
+#include <set>
+#include <string>
+#include <variant>
+#include <vector>
+
+#include "clusterd/ctl/core/command.h"
+#include "resource-agents/backup/protocol/protocol.h"
+
+namespace clusterd::ctl {
+
+[[nodiscard]] Command backup_init_command();
+[[nodiscard]] Command backup_list_command();
+[[nodiscard]] Command backup_status_command();
+[[nodiscard]] Command backup_restore_command();
+[[nodiscard]] Command backup_files_command();
+
+// Sends a request that waits for a job, and returns the final reply. Meanwhile it draws a progress
+// bar on a terminal, or prints each progress reply with --json. The bar uses the arguments `done`
+// and `total` of a notice. A job may run for hours, so the timeout counts from the latest reply.
+[[nodiscard]] ControlReply follow_backup_job(const Options& options, const ControlRequest& request);
+// Calls follow_backup_job(), prints the result and returns the exit code. If the reply's payload is
+// the id of a job, the result includes that job.
+[[nodiscard]] int run_backup_job(const Options& options, const ControlRequest& request);
+
+// The options that select a repository for a command that reads it directly.
+struct RepositoryArguments {
+  std::string repository;  // a declared name or, with `password_file`, a location
+  std::string password_file;
+  std::set<std::string> secrets;  // each is VARIABLE=FILE
+};
+// Appends --repository, --password-file and --secret. `target` must have static storage duration.
+void add_repository_arguments(Command& command, RepositoryArguments& target);
+
+struct SelectedRepository {
+  std::string name;  // empty if the repository was given by its location
+  mover::Repository access;
+  std::string vm;  // for the mover: the UUID of the VM if it is declared, and otherwise its name
+  UtcOffsets utc_offsets{};  // of cluster.time_zone; empty without one, and for a location
+};
+
+// Returns the repository of the arguments, or else that of the VM's policy, or else all declared
+// ones. The list is never empty. `vm` may be empty. A location needs no daemon.
+[[nodiscard]] std::variant<std::vector<SelectedRepository>, ControlReply> find_repositories(
+    const Options& options, const RepositoryArguments& arguments, const std::string& vm);
+// Like find_repositories(), but fails if there is more than one.
+[[nodiscard]] std::variant<SelectedRepository, ControlReply> find_repository(
+    const Options& options, const RepositoryArguments& arguments, const std::string& vm);
+
+// Returns the notice for a failure of the mover in this repository.
+[[nodiscard]] Notice describe_failure(const SelectedRepository& repository,
+                                      const mover::Failure& failure);
+
+}  // namespace clusterd::ctl

@@ -1,0 +1,259 @@
+// The subcommands of `clusterctl backup` that use a repository directly, through clusterd-mover.
+#include <fmt/core.h>
+
+#include <algorithm>
+#include <chrono>
+#include <filesystem>
+
+#include "clusterd/base/rfc3339.h"
+#include "clusterd/base/units.h"
+#include "clusterd/ctl/backup/backup.h"
+#include "clusterd/ctl/core/format.h"
+#include "clusterd/ctl/core/known_names.h"
+#include "clusterd/ctl/core/table.h"
+#include "clusterd/engine/data/backup/policy.h"
+#include "clusterd/notices/backup_status.h"
+#include "clusterd/notices/render.h"
+#include "resource-agents/backup/protocol/from_model.h"
+#include "resource-agents/backup/protocol/mover_process.h"
+
+namespace clusterd::ctl {
+namespace {
+
+using Selections = std::vector<SelectedRepository>;
+
+// The mover has another working directory. It reports an empty path as unreadable.
+std::string absolute_file(const std::string& path) {
+  std::error_code error;
+  return std::filesystem::absolute(path, error);
+}
+
+std::variant<Selections, ControlReply> select_location(const RepositoryArguments& arguments,
+                                                       const std::string& vm) {
+  const std::string& location = arguments.repository;
+  mover::Repository access;
+  access.location = location.find(':') == location.npos ? absolute_file(location) : location;
+  access.password_file = absolute_file(arguments.password_file);
+  for (const std::string& secret : arguments.secrets) {
+    const std::size_t equals = secret.find('=');
+    if (equals == secret.npos) {
+      return ControlReply{ReplyCode::usage, {notice::ctl_repository_secret_invalid()}};
+    }
+    access.secret_files[secret.substr(0, equals)] = absolute_file(secret.substr(equals + 1));
+  }
+  return Selections{{"", std::move(access), vm}};
+}
+
+const std::string& label_of(const SelectedRepository& repository) {
+  return repository.name.empty() ? repository.access.location : repository.name;
+}
+
+Json point_json(const SelectedRepository& repository, const mover::Point& point) {
+  return {{"repository", label_of(repository)},
+          {"id", point.id},
+          {"vm", point.vm_name},
+          {"uuid", point.vm},
+          {"name", point.name.empty() ? Json() : Json(point.name)},
+          {"time", format_time(ClusterTime{point.time_ms})},
+          {"consistency", point.consistency},
+          {"size", point.size},
+          {"bytes_read", point.bytes_read},
+          {"bytes_added", point.bytes_added},
+          {"snapshot", point.snapshot}};
+}
+
+// Returns a time of format_time() as the local time of `zone`, with its offset from UTC.
+std::string format_in_zone(const std::string& utc, const UtcOffsets& zone) {
+  const auto at = parse_time(utc);
+  if (!at || zone.empty()) return utc;
+  const Duration offset = utc_offset_at(zone, *at);
+  const auto total_minutes = std::chrono::abs(offset) / std::chrono::minutes(1);
+  std::string local = format_time(*at + offset);
+  local.pop_back();  // the "Z"
+  return fmt::format("{}{}{:02}:{:02}", local, offset < Duration(0) ? '-' : '+', total_minutes / 60,
+                     total_minutes % 60);
+}
+
+std::string format_points(const Json& points, const UtcOffsets& zone) {
+  Table table({"VM", "POINT", "TIME", "NAME", "CONSISTENCY", "SIZE", "ADDED", "REPOSITORY"});
+  for (const Json& point : points) {
+    table.add({field(point, "vm"), field(point, "id"), format_in_zone(field(point, "time"), zone),
+               field(point, "name", "-"), field(point, "consistency"),
+               format_size(point.at("size").get<std::uint64_t>()),
+               format_size(point.at("bytes_added").get<std::uint64_t>()),
+               field(point, "repository")});
+  }
+  return table.empty() ? "There are no restore points\n" : table.str();
+}
+
+// A repository that fails does not hide the points of the others, but makes the command fail.
+int list_points(const Options& options, const RepositoryArguments& arguments,
+                const std::string& vm) {
+  const auto found = find_repositories(options, arguments, vm);
+  if (const auto* failed = std::get_if<ControlReply>(&found)) return finish(options, *failed);
+  ControlReply reply;
+  Json points = Json::array();
+  for (const SelectedRepository& repository : std::get<Selections>(found)) {
+    const auto listed = mover::run_mover(repository.access, mover::List{});
+    if (const auto* failure = std::get_if<mover::Failure>(&listed)) {
+      reply.code = ReplyCode::rejected;
+      reply.notices.push_back(describe_failure(repository, *failure));
+      continue;
+    }
+    if (const std::string& cause = std::get<mover::Points>(listed).unreadable; !cause.empty()) {
+      reply.code = ReplyCode::rejected;
+      reply.notices.push_back(
+          describe_failure(repository, {mover::FailureCode::repository_damaged, cause}));
+    }
+    // The name also finds the points of a VM that was deleted and declared with another UUID.
+    for (const mover::Point& point : std::get<mover::Points>(listed).points) {
+      if (!vm.empty() && point.vm != repository.vm && point.vm_name != vm) continue;
+      points.push_back(point_json(repository, point));
+    }
+  }
+  // A location is read without a cluster, so its names cannot be checked.
+  if (points.empty() && reply.code == ReplyCode::done && arguments.password_file.empty()) {
+    reply = check_known_names(options, vm).value_or(reply);
+  }
+  if (!options.json && (reply.code == ReplyCode::done || !points.empty())) {
+    print_text(format_points(points, std::get<Selections>(found).front().utc_offsets));
+  }
+  return finish(options, reply, {{"points", points}});
+}
+
+// Returns whether the status has a successful backup or copy into the repository.
+bool has_stored_points(const Json& status, const std::string& repository) {
+  for (const Json& vm : status.at("backups").at("vms")) {
+    for (const auto& [series, target] : {std::pair{"backup", "repository"}, {"copy", "copy_to"}}) {
+      const Json& job = vm.at(series).at("success");
+      if (!job.is_null() && job.at(target) == repository) return true;
+    }
+  }
+  return false;
+}
+
+// Fails if the cluster has used a declared repository that this node does not find. A new one in
+// the empty mount point would receive this node's backups, and they would count as successful.
+std::optional<ControlReply> check_not_hidden(const Options& options,
+                                             const SelectedRepository& repository) {
+  if (repository.name.empty()) return std::nullopt;
+  const ControlReply status = send_request(options, GetStatus{});
+  if (status.code != ReplyCode::done) return status;
+  if (!has_stored_points(Json::parse(status.payload), repository.name)) return std::nullopt;
+  const auto listed = mover::run_mover(repository.access, mover::List{});
+  const auto* failure = std::get_if<mover::Failure>(&listed);
+  if (failure == nullptr) return std::nullopt;
+  return ControlReply{ReplyCode::rejected,
+                      {failure->code == mover::FailureCode::repository_missing
+                           ? notice::ctl_repository_has_points(repository.name)
+                           : describe_failure(repository, *failure)}};
+}
+
+int initialize_repository(const Options& options, const RepositoryArguments& arguments,
+                          bool force) {
+  const auto found = find_repository(options, arguments, "");
+  if (const auto* failed = std::get_if<ControlReply>(&found)) return finish(options, *failed);
+  const auto& repository = std::get<SelectedRepository>(found);
+  if (const auto hidden = force ? std::nullopt : check_not_hidden(options, repository)) {
+    return finish(options, *hidden);
+  }
+  const auto outcome = mover::run_mover(repository.access, mover::Initialize{});
+  if (const auto* failure = std::get_if<mover::Failure>(&outcome)) {
+    return reject(options, describe_failure(repository, *failure));
+  }
+  const bool created = std::get<mover::Initialized>(outcome).created;
+  const auto& result = created ? notice::ctl_repository_created : notice::ctl_repository_exists;
+  return finish(options, {ReplyCode::done, {result(label_of(repository))}});
+}
+
+Argument secret_argument(RepositoryArguments& target) {
+  return {.name = "--secret",
+          .target = &target.secrets,
+          .help = "VARIABLE=FILE: a credential for that location, such as AWS_ACCESS_KEY_ID",
+          .needs = "--password-file"};
+}
+
+}  // namespace
+
+void add_repository_arguments(Command& command, RepositoryArguments& target) {
+  command.arguments.insert(
+      command.arguments.end(),
+      {{"--repository", &target.repository,
+        "A declared repository, or a location (default: that of the VM's policy)"},
+       {.name = "--password-file",
+        .target = &target.password_file,
+        .help = "File with the password of the repository at that location",
+        .needs = "--repository"},
+       secret_argument(target)});
+}
+
+std::variant<Selections, ControlReply> find_repositories(const Options& options,
+                                                         const RepositoryArguments& arguments,
+                                                         const std::string& vm) {
+  if (!arguments.password_file.empty()) return select_location(arguments, vm);
+  const auto stored = fetch_configuration(options);
+  if (const auto* failed = std::get_if<ControlReply>(&stored)) return *failed;
+  const auto& config = std::get<Configuration>(stored);
+  std::string wanted = arguments.repository;
+  std::string subject = vm;
+  if (const auto declared = config.vms.find(vm); declared != config.vms.end()) {
+    subject = declared->second.domain.uuid.str();
+    const BackupPolicy* policy = backup_policy(config, declared->second);
+    if (wanted.empty() && policy != nullptr) wanted = policy->repository;
+  }
+  Selections selected;
+  std::vector<std::string> names;
+  for (const auto& [name, repository] : config.repositories) {
+    names.push_back(name);
+    if (!wanted.empty() && name != wanted) continue;
+    selected.push_back(
+        {name, mover::repository_of(repository), subject, config.cluster.utc_offsets});
+  }
+  if (!selected.empty()) return selected;
+  return ControlReply{ReplyCode::rejected,
+                      {wanted.empty() ? notice::ctl_repository_none()
+                                      : notice::ctl_repository_unknown(wanted, names)}};
+}
+
+std::variant<SelectedRepository, ControlReply> find_repository(const Options& options,
+                                                               const RepositoryArguments& arguments,
+                                                               const std::string& vm) {
+  const auto found = find_repositories(options, arguments, vm);
+  if (const auto* failed = std::get_if<ControlReply>(&found)) return *failed;
+  const auto& candidates = std::get<Selections>(found);
+  if (candidates.size() == 1) return candidates.front();
+  std::vector<std::string> names;
+  for (const SelectedRepository& candidate : candidates) names.push_back(candidate.name);
+  return ControlReply{ReplyCode::rejected, {notice::ctl_repository_ambiguous(names)}};
+}
+
+Notice describe_failure(const SelectedRepository& repository, const mover::Failure& failure) {
+  return notice::ctl_repository_failed(label_of(repository),
+                                       yaml_value(mover::error_of(failure.code)), failure.message);
+}
+
+Command backup_list_command() {
+  static std::string vm;
+  static RepositoryArguments repository;
+  Command command{"list",
+                  "List the restore points in a repository",
+                  {{"vm", &vm, "List only the points of this VM, which need not be declared"}},
+                  [](const Options& options) { return list_points(options, repository, vm); }};
+  add_repository_arguments(command, repository);
+  return command;
+}
+
+Command backup_init_command() {
+  static RepositoryArguments repository;
+  static bool force = false;
+  return {"init",
+          "Create a repository, unless it exists",
+          {{"repository", &repository.repository, "A declared repository, or a location", true},
+           {"--password-file", &repository.password_file,
+            "File with the password for the repository at that location"},
+           secret_argument(repository),
+           {"--force", &force, "Create it even if the cluster has stored restore points there"}},
+          [](const Options& options) { return initialize_repository(options, repository, force); }};
+}
+
+}  // namespace clusterd::ctl

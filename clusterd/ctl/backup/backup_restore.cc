@@ -1,0 +1,367 @@
+// `clusterctl backup restore`: in place, as a copy, or into a cluster that does not declare the VM.
+// The cluster writes the disks. This command reads the point's manifest, obtains the operator's
+// confirmation, and declares a new VM as stopped before it requests the restore.
+#include <fmt/core.h>
+
+#include <algorithm>
+#include <random>
+#include <tuple>
+
+#include "clusterd/base/rfc3339.h"
+#include "clusterd/base/serialize.h"
+#include "clusterd/base/text.h"
+#include "clusterd/codec/json_notice.h"
+#include "clusterd/config/write_declarations.h"
+#include "clusterd/ctl/backup/backup.h"
+#include "clusterd/ctl/backup/restored_vm.h"
+#include "clusterd/ctl/core/format.h"
+#include "clusterd/domain/domain.h"
+#include "clusterd/domain/running_devices.h"
+#include "clusterd/notices/admin.h"
+#include "clusterd/notices/ctl.h"
+#include "clusterd/notices/definition.h"
+#include "clusterd/notices/restore.h"
+#include "resource-agents/backup/protocol/mover_process.h"
+
+namespace clusterd::ctl {
+namespace {
+
+struct RestoreArguments {
+  std::string vm;
+  std::string point;
+  RepositoryArguments repository;
+  std::string copy;
+  std::set<std::string> disks;  // each is TARGET=SOURCE
+  std::set<std::string> skip;
+  bool instant = false;
+  bool overwrite = false;
+  bool original_is_off = false;
+  bool discard_writes = false;
+  bool accept_disks = false;
+  bool dry_run = false;
+  bool trust_point = false;
+  std::set<std::string> bridges;
+};
+
+ControlReply refusal(Notice cause) {
+  return {ReplyCode::rejected, {std::move(cause)}};
+}
+
+Uuid random_uuid() {
+  std::random_device random;
+  Uuid uuid;
+  for (std::uint8_t& byte : uuid.bytes) byte = static_cast<std::uint8_t>(random());
+  uuid.bytes[6] = static_cast<std::uint8_t>((uuid.bytes[6] & 0x0f) | 0x40);  // version 4
+  uuid.bytes[8] = static_cast<std::uint8_t>((uuid.bytes[8] & 0x3f) | 0x80);
+  return uuid;
+}
+
+// Returns the domain XML with which the declared VM would start next.
+std::variant<std::string, ControlReply> fetch_xml(const Options& options, const std::string& vm) {
+  const ControlReply reply = send_request(options, ExportDomain{vm});
+  if (reply.code != ReplyCode::done) return reply;
+  ExportedDomain exported;
+  Reader reader(reply.payload);
+  reader.read(exported);
+  if (!reader.complete()) return refusal(notice::ctl_reply_unreadable());
+  const auto xml = domain::apply_changes(exported.declared, exported.changes);
+  if (!xml) return refusal(notice::ctl_vm_export_failed(vm, xml.error().message));
+  return xml.value();
+}
+
+ControlReply describe_order(const std::string& vm, const RestoreOrder& order,
+                            std::vector<Notice> notices = {}) {
+  for (const auto& [target, disk] : order.disks) {
+    notices.push_back(notice::ctl_restore_would_write(target, disk.source));
+  }
+  notices.push_back(notice::ctl_restore_dry_run(vm, order.point));
+  return {ReplyCode::done, std::move(notices)};
+}
+
+// Shows everything that the cluster would store. The text comes from the point.
+void describe_new_vm(const Options& options, const NewVm& vm, Json& details) {
+  Declarations declarations;
+  declarations.vms[vm.name] = vm.declaration;
+  const std::string yaml = write_vm_declaration(declarations);
+  details = {{"declaration", yaml}, {"domain", vm.xml}, {"dropped", vm.dropped}};
+  if (options.json) return;
+  std::string text = sanitize_text(yaml + "\n" + vm.xml + "\n", std::string::npos);
+  std::ranges::replace(text, '\r', '?');
+  print_text(text);
+}
+
+// Returns why the VM must not be declared. A VM adopts an undeclared domain that has its UUID, so a
+// forged point could stop any such domain.
+std::optional<ControlReply> review_declaration(const Options& options, const NewVm& vm,
+                                               const VmDeclaration& stopped, bool dry_run) {
+  ApplyConfiguration request;
+  request.upsert.vms[vm.name] = stopped;
+  request.upsert.domain_xml[stopped.domain.xml] = vm.xml;
+  request.dry_run = true;
+  const ControlReply reply = send_request(options, request);
+  if (reply.code != ReplyCode::done) return reply;
+  const Json review = Json::parse(reply.payload);
+  for (const Json& step : review.at("consequences")) {
+    const Json& reason = step.at("reason");
+    if (field(step, "vm") == vm.name && reason.is_object() &&
+        reason.at("code") == notice_json(notice::review_vm_adopted()).at("code")) {
+      return refusal(notice::ctl_restore_domain_exists(vm.name, field(step, "node")));
+    }
+  }
+  // Without --dry-run, the request that declares the VM reports such an error by its code.
+  for (const Json& finding : review.at("findings")) {
+    if (!dry_run || field(finding, "severity") != "error") continue;
+    return refusal(notice::ctl_restore_invalid_domain(vm.name, field(finding, "message")));
+  }
+  return std::nullopt;
+}
+
+bool confirm_overwrite(const Options& options, const std::string& vm, const mover::Point& point,
+                       const RestoreOrder& order, const DomainFacts& domain) {
+  std::string text =
+      fmt::format("This replaces the following data of {} with the point {} of {}:\n", vm, point.id,
+                  format_time(ClusterTime{point.time_ms}));
+  for (const auto& [target, disk] : order.disks) text += fmt::format("  {}\n", disk.source);
+  if (domain.firmware_state) text += "  its UEFI variables and its TPM state\n";
+  text += "Everything written since then is lost, and a running guest is powered off.\n";
+  return prompt(options, text + "Enter the name of the VM to continue: ") == vm;
+}
+
+void append_notices(ControlReply& reply, const ControlReply& other) {
+  reply.notices.insert(reply.notices.end(), other.notices.begin(), other.notices.end());
+}
+
+// Admission control rejects the start of a restored VM until the other nodes have found its disks.
+// The node that wrote them records their storage in the first round, and the others compare theirs
+// in the second one (R33).
+void await_readiness(const Options& options, ControlReply& reply) {
+  for (int round = 0; round < 2; ++round) {
+    const ControlReply checked = send_request(options, ClusterCommand{ClusterCommandKind::recheck});
+    if (checked.code != ReplyCode::done) return append_notices(reply, checked);
+  }
+}
+
+// Fills `sources` from the values of --disk. Returns a reply if one of them is invalid.
+std::optional<ControlReply> parse_sources(const RestoreArguments& arguments,
+                                          std::map<std::string, std::string>& sources) {
+  for (const std::string& disk : arguments.disks) {
+    const std::size_t equals = disk.find('=');
+    const bool valid = equals != std::string::npos && equals + 1 < disk.size() &&
+                       sources.emplace(disk.substr(0, equals), disk.substr(equals + 1)).second;
+    if (!valid) return ControlReply{ReplyCode::usage, {notice::ctl_restore_invalid_disk(disk)}};
+  }
+  return std::nullopt;
+}
+
+ControlReply restore_in_place(const Options& options, const RestoreArguments& arguments,
+                              const mover::PointContent& content, RestoreOrder order) {
+  const std::string& vm = arguments.vm;
+  std::map<std::string, std::string> named;
+  if (auto invalid = parse_sources(arguments, named)) return *invalid;
+  const auto fetched = fetch_xml(options, vm);
+  if (const auto* failed = std::get_if<ControlReply>(&fetched)) return *failed;
+  const DomainFacts domain = domain::read(std::get<std::string>(fetched)).facts;
+  if (domain.uuid != order.origin) {
+    return refusal(notice::ctl_restore_other_uuid(vm, order.origin.str()));
+  }
+  auto disks = find_destinations(content.manifest, arguments.skip, vm, domain);
+  if (const auto* problem = std::get_if<Notice>(&disks)) return refusal(*problem);
+  order.disks = std::get<RestoreDestinations>(std::move(disks));
+  if (auto problem = check_same_disks(content.manifest, order.disks, named, vm, domain)) {
+    return refusal(*problem);
+  }
+  if (arguments.dry_run) return describe_order(vm, order);
+  if (!arguments.overwrite && !confirm_overwrite(options, vm, content.point, order, domain)) {
+    return refusal(notice::ctl_restore_not_confirmed(vm));
+  }
+  for (auto& [target, disk] : order.disks) disk.overwrite = true;
+  order.overwrite_firmware = true;
+  ControlReply reply =
+      follow_backup_job(options, RestoreRequest{vm, order, false, arguments.discard_writes});
+  if (reply.code == ReplyCode::done) await_readiness(options, reply);
+  return reply;
+}
+
+// Replaces the declaration `before` of the VM with `after`; nullptr stands for none. Fails if the
+// VM is declared differently. Other changes, such as those of parallel restores, cause a retry.
+ControlReply swap_declaration(const Options& options, const NewVm& vm, const VmDeclaration* before,
+                              const VmDeclaration* after) {
+  constexpr int kAttempts = 50;
+  ApplyConfiguration request;
+  if (after == nullptr) {
+    request.delete_vms.insert(vm.name);
+  } else {
+    request.upsert.vms[vm.name] = *after;
+    request.upsert.domain_xml[after->domain.xml] = vm.xml;
+  }
+  for (int attempt = 1;; ++attempt) {
+    const auto stored = fetch_configuration(options);
+    if (const auto* failed = std::get_if<ControlReply>(&stored)) return *failed;
+    const auto& config = std::get<Configuration>(stored);
+    const auto found = config.vms.find(vm.name);
+    const bool expected = found == config.vms.end() ? before == nullptr
+                                                    : before != nullptr && found->second == *before;
+    if (!expected) return refusal(notice::ctl_restore_redeclared(vm.name));
+    request.base = config.version;
+    ControlReply reply = send_request(options, request);
+    const bool conflict =
+        !reply.notices.empty() && reply.notices.front() == notice::config_version_conflict;
+    if (!conflict || attempt == kAttempts) return reply;
+  }
+}
+
+// Deletes the VM of a restore that has changed no disk. If it stayed declared, repeating the
+// command would be a restore in place, which may overwrite the paths that came from the point.
+void undo_declaration(const Options& options, const NewVm& vm, const VmDeclaration& stopped,
+                      bool held, ControlReply& reply) {
+  if (held) std::ignore = send_request(options, VmCommand{vm.name, VmCommandKind::release, false});
+  const ControlReply deleted = swap_declaration(options, vm, &stopped, nullptr);
+  if (deleted.code == ReplyCode::done) return;
+  append_notices(reply, deleted);
+  reply.notices.push_back(notice::ctl_restore_left_declared(vm.name));
+}
+
+ControlReply restore_new_vm(const Options& options, const RestoreArguments& arguments,
+                            const Configuration& config, const mover::Manifest& manifest,
+                            RestoreOrder order, Json& details) {
+  NewVmOptions wanted{.skip = arguments.skip,
+                      .overwrite = arguments.overwrite,
+                      .trust_point = arguments.trust_point,
+                      .bridges = arguments.bridges,
+                      .selected = arguments.vm};
+  if (const std::string original = find_original(config, arguments.vm); !original.empty()) {
+    const auto fetched = fetch_xml(options, original);
+    if (const auto* failed = std::get_if<ControlReply>(&fetched)) return *failed;
+    wanted.original_xml = std::get<std::string>(fetched);
+  }
+  if (!arguments.copy.empty()) wanted.copy = {arguments.copy, random_uuid()};
+  if (auto invalid = parse_sources(arguments, wanted.sources)) return *invalid;
+  auto planned = plan_new_vm(manifest, config, wanted);
+  if (const auto* problem = std::get_if<Notice>(&planned)) return refusal(*problem);
+  NewVm& vm = std::get<NewVm>(planned);
+  const bool hold = !wanted.copy && !arguments.original_is_off;
+  if (hold && order.instant) return refusal(notice::restore_instant_while_held(vm.name));
+  if (order.instant) vm.declaration.policy.state = DesiredState::running;
+  order.disks = vm.disks;
+  order.overwrite_firmware = vm.overwrite_firmware;
+
+  VmDeclaration stopped = vm.declaration;
+  stopped.policy.state = DesiredState::stopped;
+  if (auto refused = review_declaration(options, vm, stopped, arguments.dry_run)) return *refused;
+  if (arguments.dry_run) {
+    describe_new_vm(options, vm, details);
+    return describe_order(vm.name, order, vm.omissions);
+  }
+  ControlReply reply = swap_declaration(options, vm, nullptr, &stopped);
+  if (reply.code != ReplyCode::done) return reply;
+  reply = follow_backup_job(options, RestoreRequest{vm.name, order, hold});
+  if (reply.code != ReplyCode::done) {
+    const bool may_have_written = reply.code != ReplyCode::rejected || reply.notices.empty() ||
+                                  reply.notices.front() == notice::restore_failed_partly ||
+                                  reply.notices.front() == notice::restore_merge_failed ||
+                                  reply.notices.front() == notice::progress_restore;
+    if (may_have_written) {
+      reply.notices.push_back(notice::ctl_restore_left_declared(vm.name));
+    } else {
+      undo_declaration(options, vm, stopped,
+                       hold && reply.notices.front() == notice::restore_failed, reply);
+    }
+    return reply;
+  }
+  reply.notices.insert(reply.notices.end(), vm.omissions.begin(), vm.omissions.end());
+  await_readiness(options, reply);
+  if (vm.declaration != stopped) {
+    const ControlReply declared = swap_declaration(options, vm, &stopped, &vm.declaration);
+    append_notices(reply, declared);
+    reply.code = declared.code;
+    if (reply.code != ReplyCode::done) {
+      reply.notices.push_back(notice::ctl_restore_left_declared(vm.name));
+    }
+  }
+  if (hold) reply.notices.push_back(notice::ctl_restore_held(vm.name));
+  if (wanted.copy && !order.instant) {
+    reply.notices.push_back(notice::ctl_restore_copy_stopped(vm.name));
+  }
+  return reply;
+}
+
+// Returns the declared name of the repository, which the operator may have given by its location.
+std::optional<std::string> declared_name(const Configuration& config,
+                                         const SelectedRepository& selected) {
+  if (!selected.name.empty()) return selected.name;
+  for (const auto& [name, repository] : config.repositories) {
+    if (repository.location == selected.access.location) return name;
+  }
+  return std::nullopt;
+}
+
+ControlReply restore_vm(const Options& options, const RestoreArguments& arguments, Json& details) {
+  if (arguments.accept_disks) {
+    return send_request(
+        options, RestoreRequest{arguments.vm, std::nullopt, false, arguments.discard_writes});
+  }
+  const auto stored = fetch_configuration(options);
+  if (const auto* failed = std::get_if<ControlReply>(&stored)) return *failed;
+  const auto& config = std::get<Configuration>(stored);
+  const auto found = find_repository(options, arguments.repository, arguments.vm);
+  if (const auto* failed = std::get_if<ControlReply>(&found)) return *failed;
+  const auto& repository = std::get<SelectedRepository>(found);
+  const auto name = declared_name(config, repository);
+  if (!name) return refusal(notice::ctl_restore_needs_repository());
+  const auto read =
+      mover::run_mover(repository.access, mover::ReadPoint{repository.vm, arguments.point});
+  if (const auto* failure = std::get_if<mover::Failure>(&read)) {
+    return refusal(describe_failure(repository, *failure));
+  }
+  const auto& content = std::get<mover::PointContent>(read);
+  const auto origin = Uuid::parse(content.point.vm);
+  if (!origin) return refusal(notice::ctl_restore_invalid_name(content.point.vm));
+  const RestoreOrder order{.repository = *name,
+                           .origin = VmId{*origin},
+                           .point = content.point.id,
+                           .instant = arguments.instant};
+  if (arguments.copy.empty() && config.vms.contains(arguments.vm)) {
+    return restore_in_place(options, arguments, content, order);
+  }
+  return restore_new_vm(options, arguments, config, content.manifest, order, details);
+}
+
+}  // namespace
+
+Command backup_restore_command() {
+  static RestoreArguments given;
+  Command command{
+      "restore",
+      "Restore a VM in place or as a copy, or declare it from a restore point",
+      {{.name = "vm", .target = &given.vm, .help = "Name or UUID of the VM", .required = true},
+       {"point", &given.point, "Id or name of the restore point (default: the newest one)"},
+       {"--as", &given.copy, "Restore a copy with this name, a new UUID, MAC addresses and disks"},
+       {"--instant", &given.instant, "Start the VM from the repository while its disks are copied"},
+       {"--overwrite", &given.overwrite, "Confirm that the existing disks may be overwritten"},
+       {"--disk", &given.disks, "TARGET=SOURCE: the disk to write for this target (repeatable)"},
+       {"--skip", &given.skip, "Do not restore the disk with this target (repeatable)"},
+       {.name = "--original-is-off",
+        .target = &given.original_is_off,
+        .help = "Confirm that the VM does not run outside this cluster, so that it is not held",
+        .excludes = {"--as"}},
+       {"--discard-writes", &given.discard_writes,
+        "Give up what the guest has written during an unfinished instant restore"},
+       {"--dry-run", &given.dry_run, "Only show what would be declared, dropped and written"},
+       {"--allow-bridge", &given.bridges,
+        "Let a new VM use this bridge or libvirt network (repeatable)"},
+       {"--trust-point", &given.trust_point,
+        "Declare a new VM exactly as the point does, which can give its author root on the nodes"},
+       {.name = "--accept-disks",
+        .target = &given.accept_disks,
+        .help = "Restore nothing, and confirm that partly restored disks were repaired otherwise",
+        .excludes = {"point", "--as", "--instant", "--disk", "--skip", "--dry-run"}}},
+      [](const Options& options) {
+        Json details = Json::object();
+        const ControlReply reply = restore_vm(options, given, details);
+        return finish(options, reply, details);
+      }};
+  add_repository_arguments(command, given.repository);
+  return command;
+}
+
+}  // namespace clusterd::ctl

@@ -1,0 +1,22 @@
+// Formats the predictions that `plan`, `what-if`, `node drain` and `rebalance` print.
+#pragma once
+
+#include <string>
+
+#include "clusterd/ctl/core/session.h"
+
+namespace clusterd::ctl {
+
+// Formats the JSON of a ForecastReport: the actions, the VMs that fit nowhere, and the N+k reserve.
+[[nodiscard]] std::string format_forecast(const Json& forecast, bool colour);
+
+// Formats a list of planned migrations, one on each line.
+[[nodiscard]] std::string format_migrations(const Json& migrations);
+
+// Formats a list of violated rules as a table and a blank line. Returns "" for an empty list.
+[[nodiscard]] std::string format_violations(const Json& violations);
+
+// Formats the JSON of a RebalanceReport.
+[[nodiscard]] std::string format_rebalance(const Json& rebalance);
+
+}  // namespace clusterd::ctl

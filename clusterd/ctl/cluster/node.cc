@@ -1,0 +1,202 @@
+// `clusterctl node`.
+#include <fmt/core.h>
+#include <unistd.h>
+
+#include <utility>
+
+#include "clusterd/adapters/host/migration_check.h"
+#include "clusterd/codec/json_notice.h"
+#include "clusterd/ctl/cluster/forecast.h"
+#include "clusterd/ctl/core/command.h"
+#include "clusterd/ctl/core/format.h"
+#include "clusterd/ctl/core/selection.h"
+#include "clusterd/ctl/setup/setup.h"
+#include "clusterd/notices/ctl.h"
+#include "clusterd/notices/ctl_operator.h"
+#include "clusterd/notices/render.h"
+#include "clusterd/notices/whatif.h"
+
+namespace clusterd::ctl {
+namespace {
+
+// Sends `request` for one node after another, and stops at the first that does not succeed.
+ControlReply command_each_node(const Options& options, NodeCommand request,
+                               std::set<std::string> names) {
+  ControlReply total;
+  while (!names.empty() && total.code == ReplyCode::done) {
+    request.name = names.extract(names.begin()).value();
+    const ControlReply reply = send_request(options, request);
+    total.code = reply.code;
+    total.notices.insert(total.notices.end(), reply.notices.begin(), reply.notices.end());
+  }
+  if (total.code != ReplyCode::done)
+    total.notices.push_back(notice::ctl_batch_failed(request.name));
+  // A request that waits only repeats one that was already sent.
+  if (!names.empty() && !request.wait) total.notices.push_back(notice::ctl_batch_not_sent(names));
+  return total;
+}
+
+// Checks the connections to the targets of the predicted migrations as `doctor` does. The daemon
+// does not know their state. Without root's keys they cannot be checked, which is reported.
+void add_transport_problems(const Options& options, Json& forecast) {
+  std::set<std::string> targets;
+  for (const Json& migration : forecast.at("migrations")) targets.insert(field(migration, "to"));
+  if (targets.empty()) return;
+  const auto stored = fetch_configuration(options);
+  const auto* config = std::get_if<Configuration>(&stored);
+  if (config == nullptr || ::geteuid() != 0) {
+    if (!options.json) print_text(render(notice::drain_transport_unchecked()) + "\n\n");
+    return;
+  }
+  for (const Notice& problem : check_migration_paths(*config, targets).problems) {
+    forecast.at("drain_problems").push_back(notice_json(problem));
+    forecast["feasible"] = false;
+  }
+}
+
+// Prints the forecast for the drain, and then drains the nodes.
+int drain_nodes(const Options& options, NodeCommand request, const std::set<std::string>& names,
+                bool dry_run) {
+  bool loses_quorum = false;
+  // The forecast is printed as in run_query(), but is also needed with --json.
+  const ControlReply predicted = send_request(options, WhatIf{.drain = names});
+  if (predicted.payload.empty()) {
+    const int code = finish(options, predicted);
+    if (dry_run || names.size() > 1 || predicted.code == ReplyCode::unavailable) return code;
+  } else {
+    Json forecast = Json::parse(predicted.payload);
+    if (request.force) forecast["drain_rejected"] = nullptr;
+    loses_quorum = !forecast.at("drain_rejected").is_null();
+    if (dry_run) add_transport_problems(options, forecast);
+    if (options.json) {
+      print_json(forecast);
+    } else {
+      print_text(format_forecast(forecast, options.terminal));
+    }
+    const bool succeeds = forecast.at("feasible").get<bool>() && !loses_quorum;
+    if (dry_run) return exit_code(succeeds ? ReplyCode::done : ReplyCode::rejected);
+  }
+  if (names.size() == 1) {
+    request.name = *names.begin();
+    return run_command(options, request);
+  }
+  if (loses_quorum) return reject(options, notice::ctl_batch_not_sent(names));
+  // All drains are admitted before the wait, so that few VMs move to a node that is drained next.
+  const bool waits = std::exchange(request.wait, false);
+  const ControlReply admitted = command_each_node(options, request, names);
+  if (!waits || admitted.code != ReplyCode::done) return finish(options, admitted);
+  request.wait = true;
+  ControlReply drained = command_each_node(options, request, names);
+  drained.notices.insert(drained.notices.begin(), admitted.notices.begin(), admitted.notices.end());
+  return finish(options, drained);
+}
+
+// Drains or undrains the selected nodes. Nothing is sent if the selection is invalid.
+int command_nodes(const Options& options, NodeCommand request, const NameSelection& selection,
+                  bool dry_run) {
+  const bool drains = request.kind == NodeCommandKind::drain;
+  // clusterd-drain.service uses --this-node during a host shutdown, where a forecast has no reader.
+  if (request.this_node) return run_command(options, request);
+  std::set<std::string> names = selection.names;
+  if (names.size() != 1) {
+    const auto selected = query_selected(options, Selectable::nodes, selection);
+    if (const auto* failed = std::get_if<ControlReply>(&selected)) return finish(options, *failed);
+    for (const Json& node : std::get<Json>(selected).at("nodes")) names.insert(field(node, "name"));
+    if (names.empty()) return reject(options, notice::ctl_selector_no_match(selection.selector));
+  }
+  if (drains) return drain_nodes(options, request, names, dry_run);
+  if (names.size() > 1) return finish(options, command_each_node(options, request, names));
+  request.name = *names.begin();
+  return run_command(options, request);
+}
+
+// The operator must repeat the node's name, either with --confirm or at the prompt.
+int confirm_node_dead(const Options& options, const NodeCommand& request,
+                      std::string repeated_name) {
+  if (repeated_name.empty()) {
+    repeated_name = prompt(
+        options, fmt::format("If {0} is still running, its VMs will run twice and corrupt their "
+                             "disks.\nType the node's name to confirm that {0} is powered off: ",
+                             request.name));
+  }
+  if (repeated_name.empty() || repeated_name != request.name) {
+    return reject(options, notice::ctl_death_not_confirmed(request.name));
+  }
+  return run_command(options, request);
+}
+
+}  // namespace
+
+Commands node_commands() {
+  static NodeCommand request;
+  static std::string repeated_name;
+  static NameSelection selection;
+  static bool dry_run = false;
+  static bool no_wait = false;
+  const auto send = [](NodeCommandKind kind) {
+    return [kind](const Options& options) {
+      request.kind = kind;
+      return run_command(options, request);
+    };
+  };
+  const auto drain = [](const Options& options) {
+    request.kind = NodeCommandKind::drain;
+    request.wait = !no_wait;
+    return command_nodes(options, request, selection, dry_run);
+  };
+  const auto undrain = [](const Options& options) {
+    request.kind = NodeCommandKind::undrain;
+    return command_nodes(options, request, selection, false);
+  };
+  const auto confirm_dead = [](const Options& options) {
+    request.kind = NodeCommandKind::confirm_dead;
+    return confirm_node_dead(options, request, repeated_name);
+  };
+  const Argument name{
+      .name = "name", .target = &request.name, .help = "Name of the node", .required = true};
+  const Argument reason{"--reason", &request.reason, "Reason to record in the history"};
+  const Commands node{
+      {"fence",
+       "Fence a lost node now, even if automatic fencing is suspended",
+       {name,
+        {"--force", &request.force,
+         "Fence the node even if it is online; its VMs crash and are recovered"},
+        reason},
+       send(NodeCommandKind::fence)},
+      {"drain",
+       "Put a node in maintenance mode and migrate its VMs to other nodes",
+       {{"name", &selection.names, "Names of one or more nodes"},
+        selector_argument(selection),
+        {"--until-boot", &request.until_boot, "End maintenance mode when the node has rebooted"},
+        {"--dry-run", &dry_run, "Only show which VMs would leave and which would remain"},
+        {.name = "--this-node",
+         .target = &request.this_node,
+         .help = "Drain the node on which the daemon runs, instead of a named one",
+         .excludes = {"name", "--selector", "--dry-run"}},
+        {"--no-wait", &no_wait, "Do not wait until the VMs have left"},
+        {"--force", &request.force,
+         "Drain even if powering off all drained nodes would lose quorum"},
+        reason},
+       drain},
+      {"undrain",
+       "Take a node out of maintenance mode",
+       {{"name", &selection.names, "Names of one or more nodes"}, selector_argument(selection)},
+       undrain},
+      {"cancel-fence",
+       "Cancel the fencing of a node, and do not retry it automatically",
+       {name, reason},
+       send(NodeCommandKind::cancel_fence)},
+      {"confirm-dead",
+       "Confirm that a lost node is powered off, so that its VMs can be recovered",
+       {name,
+        {"--confirm", &repeated_name, "Repeat the name of the node here instead of at the prompt"},
+        {"--force", &request.force,
+         "Confirm even if there are signs that the node is still running"},
+        reason},
+       confirm_dead},
+      node_add_command(),
+      node_remove_command()};
+  return {{.name = "node", .help = "Add, remove, drain or fence a node", .subcommands = node}};
+}
+
+}  // namespace clusterd::ctl

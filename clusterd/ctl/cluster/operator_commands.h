@@ -1,0 +1,36 @@
+// The commands that select, wait for, edit and inspect objects.
+#pragma once
+
+#include "clusterd/config/write_declarations.h"
+#include "clusterd/ctl/core/command.h"
+#include "clusterd/ctl/core/selection.h"
+
+namespace clusterd::ctl {
+
+[[nodiscard]] Commands wait_commands();            // wait
+[[nodiscard]] Commands edit_commands();            // edit
+[[nodiscard]] Commands support_bundle_commands();  // support-bundle
+
+// Polls until a synced and quorate node reports all selected objects in the state `condition` or,
+// for "healthy", running with passing health checks. Returns a rejection after `options.timeout`,
+// or the failure of query_selected(). An unreachable daemon is retried until the timeout.
+[[nodiscard]] ControlReply wait_for_state(const Options& options, Selectable kind,
+                                          NameSelection selection, const std::string& condition);
+// Returns the files of write_declarations() for a part of `config`. Fails with a rejection if an
+// object of `scope` is not declared in this cluster.
+[[nodiscard]] std::variant<std::map<std::string, std::string>, ControlReply> export_scope(
+    const Configuration& config, const ExportScope& scope);
+
+// Prints a part of the stored configuration as YAML, and returns the exit code.
+[[nodiscard]] int print_declarations(const Options& options, const ExportScope& scope);
+// Does what `apply -f` does, but rejects the change unless the stored configuration still has the
+// version `base`. Returns the exit code.
+[[nodiscard]] int apply_edited_file(const Options& options, const std::string& file,
+                                    ConfigVersion base, bool skip_schema);
+// Sends `request` for each selected VM, and returns the exit code. Nothing is sent if the selection
+// is invalid.
+[[nodiscard]] int command_vms(const Options& options, VmCommand request,
+                              const NameSelection& selection);
+[[nodiscard]] Command vm_console_command();  // vm console
+
+}  // namespace clusterd::ctl

@@ -1,0 +1,214 @@
+// `clusterctl apply` and `delete`. Both let the daemon review the change before they submit it.
+#include <fmt/core.h>
+
+#include <algorithm>
+
+#include "clusterd/base/serialize.h"
+#include "clusterd/ctl/cluster/forecast.h"
+#include "clusterd/ctl/cluster/operator_commands.h"
+#include "clusterd/ctl/config/config_yaml.h"
+#include "clusterd/ctl/config/domain_schema.h"
+#include "clusterd/ctl/core/command.h"
+#include "clusterd/ctl/core/config_errors.h"
+#include "clusterd/ctl/core/format.h"
+#include "clusterd/ctl/core/remote.h"
+#include "clusterd/ctl/core/root_commands.h"
+#include "clusterd/ctl/vm/xml_changes.h"
+#include "clusterd/engine/admin/commands/state_size.h"
+#include "clusterd/model/config/merge.h"
+#include "clusterd/model/limits.h"
+#include "clusterd/notices/ctl.h"
+#include "clusterd/notices/ctl_operator.h"
+
+namespace clusterd::ctl {
+namespace {
+
+std::string format_change(const Json& change) {
+  const std::string path = field(change, "path");
+  const std::string op = field(change, "op");
+  if (change.contains("diff")) return format_xml_change(change);
+  if (op == "replace") {
+    return fmt::format("~ {}: {} -> {}\n", path, inline_yaml(change.at("before")),
+                       inline_yaml(change.at("after")));
+  }
+  const Json& value = change.at(op == "add" ? "after" : "before");
+  return fmt::format("{} {}{}\n", op == "add" ? '+' : '-', path,
+                     value.is_object() ? "" : ": " + inline_yaml(value));
+}
+
+std::string format_consequence(const Json& consequence) {
+  const std::string step = field(consequence, "step");
+  const std::string vm = field(consequence, "vm");
+  const std::string node = field(consequence, "node");
+  const std::string reason = field(consequence, "reason");
+  if (step == "resize") return fmt::format("{} will keep running: {}\n", vm, reason);
+  if (step == "wait") {
+    return fmt::format("{} will be pending{}: {}\n", vm, node.empty() ? "" : " for " + node,
+                       reason);
+  }
+  return fmt::format("{} will {} on {}\n", vm, step, node);
+}
+
+// Adds the stored profiles that `applied` lacks, if one of its VMs needs any. Returns a failure.
+std::optional<ControlReply> add_stored_profiles(const Options& options, Declarations& applied) {
+  const bool complete = std::ranges::all_of(applied.vms, [&](const auto& vm) {
+    return vm.second.profile.empty() || applied.profiles.contains(vm.second.profile);
+  });
+  if (complete) return std::nullopt;
+  auto stored = fetch_configuration(options);
+  if (const auto* failed = std::get_if<ControlReply>(&stored)) return *failed;
+  applied.profiles.merge(std::get<Configuration>(stored).profiles);
+  return std::nullopt;
+}
+
+// The daemon hides these values, so they come from the operator's own files.
+Json root_commands_json(const Declarations& applied, const Json& changes) {
+  std::vector<std::string> changed;
+  for (const Json& change : changes) changed.push_back(field(change, "path"));
+  Json commands = Json::array();
+  for (const RootCommand& one : root_commands(applied, changed)) {
+    commands.push_back({{"path", one.path}, {"command", one.command}});
+  }
+  return commands;
+}
+
+std::string format_review(const Json& review) {
+  if (review.at("changes").empty()) return "No changes\n";
+  std::string text;
+  for (const Json& change : review.at("changes")) text += format_change(change);
+  for (const Json& vm : review.at("through_profile")) {
+    text += fmt::format("~ {}: changed by profile {}\n", field(vm, "vm"), field(vm, "profile"));
+  }
+  for (const Json& one : review.value("runs_as_root", Json::array())) {
+    // JSON escapes the characters with which a command could hide itself on a terminal.
+    text += fmt::format("! {} runs as root: {}\n", field(one, "path"),
+                        one.at("command").dump(-1, ' ', true, Json::error_handler_t::replace));
+  }
+  for (const Json& consequence : review.at("consequences")) text += format_consequence(consequence);
+  text += format_migrations(review.at("migrations"));
+  for (const Json& one : review.at("violations")) {
+    text += fmt::format("{} will keep violating a placement rule on {}: {}\n", field(one, "vm"),
+                        field(one, "node"), field(one, "reason"));
+  }
+  text += format_reserve("Reserve afterwards", review.at("reserve"), false);
+  if (const std::string blocker = field(review, "blocked_by"); !blocker.empty()) {
+    text += fmt::format("No VM can start at present: {}\n", blocker);
+  }
+  return text;
+}
+
+// Prints all errors at once, or the difference and its consequences. Applies the change unless
+// there is an error, `dry_run` is set, or the stored version differs from a given `base`.
+int review_and_apply(const Options& options, ApplyConfiguration request,
+                     const LoadedDeclarations& loaded, bool dry_run,
+                     const std::vector<Finding>& warnings = {},
+                     std::optional<ConfigVersion> base = {}) {
+  request.dry_run = true;
+  // The daemon would close the connection instead of reviewing a request of this size.
+  const bool too_large = encoded_size(request.upsert) > limits::kDeclarations;
+  const ControlReply reply =
+      too_large ? ControlReply{ReplyCode::rejected} : send_request(options, request);
+  Json review;
+  Json findings = Json::array();
+  if (too_large) findings = findings_json(check_state_limits({}, merge({}, request.upsert)));
+  if (reply.code == ReplyCode::done) {
+    review = Json::parse(reply.payload);
+    if (base && review.at("version") != base->value) {
+      return reject(options, notice::ctl_edit_conflict());
+    }
+    findings = review.at("findings");
+  }
+  for (const Json& warning : findings_json(warnings)) findings.push_back(warning);
+  findings = print_findings(findings, loaded, "stored configuration");
+  if (contains_error(findings)) {
+    return finish(options, {ReplyCode::rejected, {notice::ctl_apply_invalid()}},
+                  {{"findings", findings}});
+  }
+  if (reply.code != ReplyCode::done) return finish(options, reply);
+  review["findings"] = findings;
+  add_xml_diffs(options, request.upsert, review.at("changes"));
+  // A command may contain a password, so it is shown only to an operator who has asked for a
+  // review.
+  if (dry_run) {
+    if (const auto failed = add_stored_profiles(options, request.upsert))
+      return finish(options, *failed);
+    review["runs_as_root"] = root_commands_json(request.upsert, review.at("changes"));
+  }
+  if (!options.json) print_text(format_review(review));
+  const bool idle = review.at("changes").empty() && request.force_vms.empty();
+  if (dry_run || idle) return finish(options, {}, review);
+
+  request.dry_run = false;
+  request.base = ConfigVersion(review.at("version").get<std::uint64_t>());
+  ControlReply applied = send_request(options, request);
+  if (applied.code != ReplyCode::done) return finish(options, applied);
+  applied.notices.insert(applied.notices.begin(), notice::ctl_apply_done(request.base.value + 1));
+  return finish(options, applied, review);
+}
+
+}  // namespace
+
+int apply_edited_file(const Options& options, const std::string& file, ConfigVersion base,
+                      bool skip_schema) {
+  LoadedDeclarations loaded =
+      load_declarations(file, std::bind_front(cluster_agent_metadata, options));
+  const auto warnings = skip_schema ? std::vector<Finding>() : check_domain_schema(loaded);
+  ApplyConfiguration request;
+  request.upsert = std::move(loaded.declarations);
+  return review_and_apply(options, std::move(request), loaded, false, warnings, base);
+}
+
+Commands apply_commands() {
+  static std::set<std::string> paths;
+  static std::string kind;
+  static std::set<std::string> names;
+  static bool dry_run = false;
+  static std::set<std::string> force_vms;
+  static bool skip_schema = false;
+  const auto apply_files = [](const Options& options) {
+    if (const auto failed = check_host_reachable(options)) return finish(options, *failed);
+    LoadedDeclarations loaded =
+        load_declarations(paths, std::bind_front(cluster_agent_metadata, options));
+    const auto warnings = skip_schema ? std::vector<Finding>() : check_domain_schema(loaded);
+    ApplyConfiguration request;
+    request.upsert = std::move(loaded.declarations);
+    request.force_vms = force_vms;
+    return review_and_apply(options, std::move(request), loaded, dry_run, warnings);
+  };
+  const auto delete_object = [](const Options& options) {
+    ApplyConfiguration request;
+    if (kind == "vm") request.delete_vms = names;
+    if (kind == "node") request.delete_nodes = names;
+    if (kind == "fence-device") request.delete_fence_devices = names;
+    if (kind == "profile") request.delete_profiles = names;
+    if (kind == "resource") request.delete_resources = names;
+    if (kind == "repository") request.delete_repositories = names;
+    if (kind == "site") request.delete_sites = names;
+    if (kind == "recovery-plan") request.delete_recovery_plans = names;
+    return review_and_apply(options, std::move(request), {}, dry_run);
+  };
+  const Argument preview{"--dry-run", &dry_run, "Only show the changes and their consequences"};
+  return {
+      {"apply",
+       "Create or update the objects that configuration files declare",
+       {{.name = "-f,--file", .target = &paths, .help = kDeclarationPathsHelp, .required = true},
+        {"--skip-schema", &skip_schema, kSkipSchemaHelp},
+        {"--force", &force_vms,
+         "Discard the changes made to this VM while it ran, even if it returns to an outdated "
+         "disk (repeatable)"},
+        preview},
+       apply_files},
+      {"delete",
+       "Remove a VM, node, or other object from the configuration",
+       {{.name = "kind",
+         .target = &kind,
+         .help = "Kind of object",
+         .required = true,
+         .choices = {"vm", "node", "fence-device", "profile", "resource", "repository", "site",
+                     "recovery-plan"}},
+        {.name = "name", .target = &names, .help = "One or more names", .required = true},
+        preview},
+       delete_object}};
+}
+
+}  // namespace clusterd::ctl

@@ -1,0 +1,48 @@
+// `clusterctl config export`: writes the stored configuration as files that `apply` reads.
+#include "clusterd/config/write_declarations.h"
+#include "clusterd/ctl/config/config_check.h"
+#include "clusterd/ctl/config/config_schema.h"
+#include "clusterd/ctl/core/command.h"
+#include "clusterd/ctl/core/config_errors.h"
+#include "clusterd/ctl/core/file_set.h"
+#include "clusterd/notices/ctl.h"
+
+namespace clusterd::ctl {
+namespace {
+
+int export_to(const Options& options, const std::string& directory) {
+  const auto stored = fetch_configuration(options);
+  if (const auto* failed = std::get_if<ControlReply>(&stored)) return finish(options, *failed);
+  const auto& config = std::get<Configuration>(stored);
+  // VM names become file names, and a client other than clusterctl may have declared them.
+  for (const auto& [name, vm] : config.vms) {
+    if (!is_name(name)) return reject(options, notice::ctl_export_invalid_name(name));
+  }
+  if (const Status written = write_new_files(directory, write_declarations(config)); !written) {
+    return reject(options, notice::ctl_export_failed(written.error().message));
+  }
+  // Read the files back, so that a problem such as their size shows now and not during a restore.
+  const std::string file = directory + "/cluster.yaml";
+  const Json findings = print_findings(Json::array(), load_declarations(file, {}), "");
+  const ReplyCode code = findings.empty() ? ReplyCode::done : ReplyCode::rejected;
+  return finish(options, {code, {notice::ctl_export_done(file, config.vms.size())}},
+                {{"findings", findings}});
+}
+
+}  // namespace
+
+Commands export_commands() {
+  static std::string directory;
+  const Command export_files{"export",
+                             "Write the stored configuration as files that `apply` can read",
+                             {{.name = "--to",
+                               .target = &directory,
+                               .help = "Output directory, created if necessary",
+                               .required = true}},
+                             [](const Options& options) { return export_to(options, directory); }};
+  return {{.name = "config",
+           .help = "Export the stored configuration, check files, or print their schema",
+           .subcommands = {export_files, config_check_command(), config_schema_command()}}};
+}
+
+}  // namespace clusterd::ctl

@@ -1,0 +1,60 @@
+// The commands of clusterctl, described as data. Each command is defined in the file that
+// implements it. Only main.cc includes the command line parser, which is slow to compile.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <optional>
+#include <set>
+#include <string>
+#include <variant>
+#include <vector>
+
+#include "clusterd/ctl/core/session.h"
+
+namespace clusterd::ctl {
+
+// A positional argument such as "name", or an option such as "-f,--file".
+struct Argument {
+  // A bool makes the option a flag, and a set makes it repeatable.
+  using Target = std::variant<bool*, std::string*, std::set<std::string>*,
+                              std::optional<std::uint64_t>*, std::optional<ClusterTime>*>;
+
+  std::string name;
+  Target target;  // receives the value, so it must have static storage duration
+  std::string help;
+  bool required = false;
+  std::vector<std::string> choices = {};   // the valid values; empty: any
+  std::uint64_t max = 0;                   // if not 0, a number must be from 1 to this
+  std::string needs = {};                  // an earlier argument that must also be given
+  std::vector<std::string> excludes = {};  // earlier arguments that must not be given
+};
+
+// A command has either `run`, which returns the exit code, or subcommands.
+struct Command {
+  std::string name;
+  std::string help;
+  std::vector<Argument> arguments = {};
+  std::function<int(const Options&)> run = {};
+  std::vector<Command> subcommands = {};
+};
+
+using Commands = std::vector<Command>;
+
+[[nodiscard]] Commands status_commands();      // status, get, explain
+[[nodiscard]] Commands apply_commands();       // apply, delete
+[[nodiscard]] Commands export_commands();      // config export
+[[nodiscard]] Commands plan_commands();        // plan, what-if
+[[nodiscard]] Commands rebalance_commands();   // rebalance
+[[nodiscard]] Commands doctor_commands();      // doctor
+[[nodiscard]] Commands discover_commands();    // discover
+[[nodiscard]] Commands history_commands();     // history
+[[nodiscard]] Commands failover_commands();    // failover
+[[nodiscard]] Commands vm_commands();          // vm, group
+[[nodiscard]] Commands backup_commands();      // backup
+[[nodiscard]] Commands site_commands();        // site
+[[nodiscard]] Commands node_commands();        // node
+[[nodiscard]] Commands cluster_commands();     // init, recover, disarm, arm, cluster
+[[nodiscard]] Commands fence_test_commands();  // fence-test
+
+}  // namespace clusterd::ctl

@@ -1,0 +1,98 @@
+#include "clusterd/ctl/core/config_errors.h"
+
+#include <fmt/core.h>
+
+#include <algorithm>
+#include <map>
+
+#include "clusterd/base/text.h"
+#include "clusterd/codec/json_notice.h"
+#include "clusterd/ctl/core/format.h"
+#include "clusterd/notices/config.h"
+#include "clusterd/notices/ctl.h"
+
+namespace clusterd::ctl {
+namespace {
+
+// Returns the file position of `path` or of its nearest parent, such as "vms.web1". Returns nullopt
+// if the files contain at most the top-level section, such as "vms".
+std::optional<Place> place_of_object(const Places& places, std::string path) {
+  for (; path.find('.') != path.npos; path.resize(path.find_last_of(".["))) {
+    const auto found = places.find(path);
+    if (found != places.end()) return found->second;
+  }
+  return std::nullopt;
+}
+
+// A finding with several causes is reported at the first one that is in the files.
+std::optional<Place> place_of_finding(const Places& places, const Json& finding) {
+  if (finding.at("related").empty()) return find_place(places, field(finding, "path"));
+  std::optional<Place> place = place_of_object(places, field(finding, "path"));
+  for (const Json& path : finding.at("related")) {
+    if (!place) place = place_of_object(places, path.get<std::string>());
+  }
+  return place;
+}
+
+std::string format_finding(const Places& places, const Json& finding, std::string_view origin) {
+  std::string related;
+  for (const std::string& other : finding.at("related").get<std::vector<std::string>>()) {
+    const auto place = place_of_object(places, other);
+    add_to_list(related, place ? fmt::format("{} ({}:{})", other, place->file, place->line)
+                               : fmt::format("{} ({})", other, origin));
+  }
+  const std::string path = field(finding, "path");
+  return fmt::format("{}{}{}{}", finding.at("severity") == "error" ? "" : "warning: ",
+                     path.empty() ? "" : path + ": ", field(finding, "message"),
+                     related.empty() ? "" : ". See also " + related);
+}
+
+Json finding_json(const Finding& finding) {
+  Json json = notice_json(finding.notice);
+  json["path"] = finding.path;
+  json["related"] = finding.related;
+  json["severity"] = finding.severity == Severity::error ? "error" : "warning";
+  return json;
+}
+
+}  // namespace
+
+Json findings_json(const std::vector<Finding>& findings) {
+  Json json = Json::array();
+  for (const Finding& finding : findings) json.push_back(finding_json(finding));
+  return json;
+}
+
+Json print_findings(const Json& findings, const LoadedDeclarations& loaded,
+                    std::string_view origin) {
+  Json printed = Json::array();
+  std::map<ConfigError, Json> in_files;  // sorts by position and removes duplicates
+  for (const ConfigError& error : loaded.errors) {
+    in_files[error] = finding_json({"", notice::ctl_file_invalid(error.message)});
+  }
+  for (const Json& finding : findings) {
+    // Unreadable domain XML causes both an error of the loader and this finding.
+    const bool no_domain = field(finding, "code") == notice::config_domain_missing.name;
+    if (no_domain && !loaded.errors.empty()) continue;
+    const std::string text = format_finding(loaded.places, finding, origin);
+    if (const auto place = place_of_finding(loaded.places, finding)) {
+      in_files[{*place, text}] = finding;
+    } else {
+      print_error(fmt::format("{}: {}", origin, text));
+      printed.emplace_back(finding)["location"] = nullptr;
+    }
+  }
+  for (const auto& [error, finding] : in_files) {
+    print_error(error.str());
+    printed.emplace_back(finding)["location"] = {
+        {"file", error.place.file}, {"line", error.place.line}, {"column", error.place.column}};
+  }
+  return printed;
+}
+
+bool contains_error(const Json& findings) {
+  return std::any_of(findings.begin(), findings.end(),
+                     [](const Json& finding) { return finding.at("severity") == "error"; });
+}
+
+}  // namespace clusterd::ctl

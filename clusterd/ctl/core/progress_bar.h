@@ -1,0 +1,35 @@
+// Shows the progress of a long transfer.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <string>
+#include <string_view>
+
+#include "clusterd/ctl/core/session.h"
+
+namespace clusterd::ctl {
+
+// Returns one line of at most `columns` characters with a bar, the percentage and the label. It has
+// only the label if `total` is 0. It shows 100% only if `done` has reached `total`.
+[[nodiscard]] std::string format_progress(std::string_view label, std::uint64_t done,
+                                          std::uint64_t total, std::size_t columns);
+
+// Redraws one line on standard error. Does nothing with --json or without a terminal.
+class ProgressBar {
+ public:
+  explicit ProgressBar(const Options& options);
+  ~ProgressBar() { clear(); }
+  ProgressBar(const ProgressBar&) = delete;
+  ProgressBar& operator=(const ProgressBar&) = delete;
+
+  void show(std::string_view label, std::uint64_t done, std::uint64_t total);
+  // Erases the line, so that other output can follow.
+  void clear();
+
+ private:
+  const bool enabled_;
+  bool visible_ = false;
+};
+
+}  // namespace clusterd::ctl

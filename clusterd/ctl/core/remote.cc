@@ -1,0 +1,191 @@
+#include "clusterd/ctl/core/remote.h"
+
+#include <fcntl.h>
+#include <sys/prctl.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <csignal>
+#include <cstdlib>
+#include <cstring>
+#include <iostream>
+#include <map>
+#include <sstream>
+
+#include "clusterd/adapters/control/protocol.h"
+#include "clusterd/base/text.h"
+#include "clusterd/ctl/core/ssh.h"
+#include "clusterd/model/api/permission.h"
+#include "clusterd/notices/ctl.h"
+#include "clusterd/notices/render.h"
+#include "clusterd/notices/scripting.h"
+#include "fencing/agent/agent_metadata.h"
+
+namespace clusterd::ctl {
+namespace {
+
+constexpr const char* kRelayCall = "--ssh-request";      // followed by RUN_DIR and MILLISECONDS
+constexpr const char* kMetadataCall = "--ssh-metadata";  // followed by AGENT
+constexpr const char* kProbeCall = "--ssh-probe";
+constexpr Duration kSshAllowance{20'000};  // for the login, in addition to the remote work
+constexpr int kShellCommandNotFound = 127;
+
+// Returns whether the command runs on this host. `health` does, to report a failure of ssh in the
+// form of a plugin. None of these commands may inspect the host on which it runs.
+bool runs_on_this_host(const Command& command, const std::string& path) {
+  static const std::set<std::string> kLocal{"config export", "discover",  "edit",
+                                            "health",        "help",      "import pacemaker",
+                                            "site join",     "site pair", "vm diagnostics"};
+  return kLocal.contains(path) ||
+         std::ranges::count(command.arguments, "-f,--file", &Argument::name) != 0;
+}
+
+// These commands need the host's storage or show progress, so their output files are on the host.
+void announce_remote_output(const Options& options, const Command& command,
+                            const std::string& path) {
+  static const std::map<std::string, std::string> kOutputs{
+      {"backup files", "--to"}, {"site test", "--report"}, {"support-bundle", "-o,--output"}};
+  const auto output = kOutputs.find(path);
+  if (output == kOutputs.end()) return;
+  for (const Argument& argument : command.arguments) {
+    if (argument.name == output->second && !std::get<std::string*>(argument.target)->empty()) {
+      print_error(render(notice::remote_path_on_host(argument.name, options.host)));
+    }
+  }
+}
+
+Notice remote_failure(const Options& options, const SshResult& result) {
+  return notice::remote_program_failed(options.host, last_lines(result.errors, 500));
+}
+
+// Reads one message of the control protocol. Returns nullopt if it is invalid or incomplete.
+std::optional<std::string> read_relayed_message(std::istream& stream) {
+  control::MessageReader reader(control::kMaxBody);
+  while (true) {
+    std::string bytes(reader.missing(), '\0');
+    if (!stream.read(bytes.data(), std::ssize(bytes))) return std::nullopt;
+    auto progress = reader.append(bytes);
+    if (auto* message = std::get_if<control::MessageReader::Complete>(&progress)) {
+      return std::move(message->body);
+    }
+    if (std::holds_alternative<control::FramingError>(progress)) return std::nullopt;
+  }
+}
+
+// Runs ssh with this process's output, and returns its exit status. ChildProcess would detach it
+// from the terminal. Without `with_input`, ssh must not consume the input of a calling script.
+Result<int> run_attached_ssh(std::vector<std::string> line, bool with_input) {
+  std::vector<char*> words;
+  for (std::string& word : line) words.push_back(word.data());
+  words.push_back(nullptr);
+  const pid_t child = ::fork();
+  if (child == 0) {
+    ::prctl(PR_SET_PDEATHSIG, SIGTERM);
+    if (with_input || ::dup2(::open("/dev/null", O_RDONLY), STDIN_FILENO) == STDIN_FILENO) {
+      ::execvp(words.front(), words.data());
+    }
+    ::_exit(kSshFailed);
+  }
+  int status = 0;
+  if (child < 0 || ::waitpid(child, &status, 0) < 0) return Error{std::strerror(errno)};
+  if (!WIFEXITED(status) || WEXITSTATUS(status) == kSshFailed) return Error{"ssh has failed"};
+  return WEXITSTATUS(status);
+}
+
+int serve_relayed_request(const std::string& run_dir, const std::string& milliseconds) {
+  const Options options{run_dir, Duration(std::strtoll(milliseconds.c_str(), nullptr, 10))};
+  const auto body = read_relayed_message(std::cin);
+  const auto request = body ? control::decode_request(*body) : std::nullopt;
+  if (!request) {
+    print_error("the request is too large, or is from another version");
+    return exit_code(ReplyCode::usage);
+  }
+  print_text(control::encode(send_request(options, *request)));
+  return 0;
+}
+
+}  // namespace
+
+std::optional<ControlReply> check_host_reachable(const Options& options) {
+  if (options.host.empty()) return std::nullopt;
+  const auto unavailable = [](const Notice& cause) {
+    return ControlReply{ReplyCode::unavailable, {cause}};
+  };
+  const auto probe = run_over_ssh(options.host, {"clusterctl", kProbeCall}, kSshAllowance);
+  if (!probe) return unavailable(notice::ctl_connection_failed(probe.error().message));
+  if (probe.value().status != 0) return unavailable(remote_failure(options, probe.value()));
+  if (!probe.value().output.empty()) return unavailable(notice::remote_shell_prints(options.host));
+  return std::nullopt;
+}
+
+int run_against_host(const Options& options, const Command& command, const std::string& path,
+                     std::vector<std::string> arguments) {
+  if (runs_on_this_host(command, path)) return command.run(options);
+  // A remote terminal merges standard error into the output, so scripts never get one.
+  const bool interactive = options.terminal && !options.json && ::isatty(STDIN_FILENO) == 1;
+  arguments.insert(arguments.begin(), {"clusterctl", kOnHostOption});
+  if (const char* plain = std::getenv("NO_COLOR")) {
+    arguments.insert(arguments.begin(), {"env", std::string("NO_COLOR=") + plain});
+  }
+  const auto line = ssh_command_line(options.host, arguments, interactive);
+  if (!line)
+    return finish(options, {ReplyCode::usage, {notice::ctl_usage_invalid(line.error().message)}});
+
+  // ssh has one exit status for a failed login and for a connection that is lost later.
+  if (const auto failed = check_host_reachable(options)) return finish(options, *failed);
+  announce_remote_output(options, command, path);
+  // Without a remote terminal, a secret that is typed here would be echoed.
+  const bool pipes_secret = path == "cluster set-secret" && ::isatty(STDIN_FILENO) != 1;
+  const Result<int> status = run_attached_ssh(line.value(), interactive || pipes_secret);
+  if (status) return status.value();
+  return finish(options,
+                {ReplyCode::unknown, {notice::ctl_connection_lost(status.error().message)}});
+}
+
+ControlReply relay_request(const Options& options, const ControlRequest& request) {
+  const bool is_change = classify(request).kind == RequestKind::change;
+  const auto lost = [&](const std::string& cause) {
+    return is_change ? ControlReply{ReplyCode::unknown, {notice::ctl_connection_lost(cause)}}
+                     : ControlReply{ReplyCode::unavailable, {notice::ctl_connection_failed(cause)}};
+  };
+  const auto ran = run_over_ssh(
+      options.host,
+      {"clusterctl", kRelayCall, options.run_dir, std::to_string(options.timeout.count())},
+      options.timeout + kSshAllowance, control::encode(request));
+  if (!ran) return lost(ran.error().message);
+  const SshResult& result = ran.value();
+  if (result.status == kShellCommandNotFound || result.status == exit_code(ReplyCode::usage)) {
+    return {ReplyCode::unavailable, {remote_failure(options, result)}};
+  }
+  if (result.status != 0) return lost(render(remote_failure(options, result)));
+  std::istringstream output(result.output);
+  const auto body = read_relayed_message(output);
+  if (!body) return lost(render(notice::remote_shell_prints(options.host)));
+  const auto reply = control::decode_reply(*body);
+  return reply ? *reply : lost(render(notice::ctl_reply_unreadable()));
+}
+
+Result<std::string> cluster_agent_metadata(const Options& options, const std::string& agent) {
+  if (options.host.empty()) return agent_metadata(agent);
+  const auto ran =
+      run_over_ssh(options.host, {"clusterctl", kMetadataCall, agent}, 2 * kSshAllowance);
+  if (!ran) return ran.error();
+  if (ran.value().status == 0) return ran.value().output;
+  return Error{last_lines(ran.value().errors, 500)}.in(options.host);
+}
+
+std::optional<int> serve_remote_call(const std::vector<std::string>& arguments) {
+  const auto is_call = [&](const char* name, std::size_t size) {
+    return arguments.size() == size && arguments.front() == name;
+  };
+  if (is_call(kProbeCall, 1)) return 0;
+  if (is_call(kRelayCall, 3)) return serve_relayed_request(arguments[1], arguments[2]);
+  if (!is_call(kMetadataCall, 2)) return std::nullopt;
+  const auto metadata = agent_metadata(arguments[1]);
+  metadata ? print_text(metadata.value()) : print_error(metadata.error().message);
+  return exit_code(metadata ? ReplyCode::done : ReplyCode::rejected);
+}
+
+}  // namespace clusterd::ctl

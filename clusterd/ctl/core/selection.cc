@@ -1,0 +1,155 @@
+#include "clusterd/ctl/core/selection.h"
+
+#include <algorithm>
+#include <map>
+#include <sstream>
+
+#include "clusterd/base/text.h"
+#include "clusterd/ctl/core/format.h"
+#include "clusterd/model/config/annotations.h"
+#include "clusterd/notices/core.h"
+#include "clusterd/notices/ctl_operator.h"
+
+namespace clusterd::ctl {
+namespace {
+
+std::optional<std::vector<SelectorTerm>> parse_selector(const std::string& text) {
+  std::vector<SelectorTerm> terms;
+  std::istringstream parts(text + ",");
+  for (std::string part; std::getline(parts, part, ',');) {
+    const std::size_t equals = part.find('=');
+    if (equals == std::string::npos || equals == 0) return std::nullopt;
+    const bool negated = part[equals - 1] == '!';
+    const bool doubled = !negated && part[equals + 1] == '=';
+    terms.push_back({trimmed(part.substr(0, equals - (negated ? 1 : 0))),
+                     trimmed(part.substr(equals + (doubled ? 2 : 1))), negated});
+    // An empty value is usually an unset shell variable, and `group!=` would select every VM.
+    if (terms.back().key.empty() || terms.back().value.empty()) return std::nullopt;
+  }
+  return terms;
+}
+
+// Returns the member, or an empty object if there is none.
+const Json& member_or_empty(const Json& object, const std::string& key) {
+  static const Json kEmpty = Json::object();
+  const auto found = object.find(key);
+  return found == object.end() ? kEmpty : *found;
+}
+
+// Returns the labels of a declared VM, including those of its profile.
+Json labels_of_vm(const Json& config, const Json& vm) {
+  const Json& profiles = member_or_empty(config, "profiles");
+  Json labels = member_or_empty(member_or_empty(profiles, vm.value("profile", "")), "labels");
+  labels.update(member_or_empty(vm, "labels"));
+  return labels;
+}
+
+// Returns the keys that a selector may use, each with its unambiguous form. That is empty for a key
+// that is a label of both VMs and nodes.
+std::map<std::string, std::string> selector_keys(const Json& config, Selectable kind) {
+  std::map<std::string, std::string> keys;
+  const auto add = [&](const std::string& prefix, const Json& labels) {
+    for (const auto& label : labels.items()) {
+      const std::string qualified = prefix + label.key();
+      keys[qualified] = qualified;
+      std::string& known = keys.emplace(label.key(), qualified).first->second;
+      if (known != qualified) known.clear();
+    }
+  };
+  for (const Json& node : member_or_empty(config, "nodes")) {
+    add("node/", member_or_empty(node, "labels"));
+  }
+  if (kind == Selectable::nodes) return keys;
+  for (const Json& vm : member_or_empty(config, "vms")) add("vm/", labels_of_vm(config, vm));
+  for (const char* key : kBuiltInVmLabels) keys[key] = key;
+  return keys;
+}
+
+// `key` has its unambiguous form. Returns an empty string if the object does not have the label.
+std::string selector_value(const Json& config, Selectable kind, const Json& object,
+                           const std::string& key) {
+  if (key == "group" || key == "node") return field(object, key.c_str());
+  const std::string label = key.substr(key.find('/') + 1);
+  if (key.starts_with("node/")) {
+    const std::string name = field(object, kind == Selectable::vms ? "node" : "name");
+    const Json& node = member_or_empty(member_or_empty(config, "nodes"), name);
+    return member_or_empty(node, "labels").value(label, "");
+  }
+  const Json& vm = member_or_empty(member_or_empty(config, "vms"), field(object, "name"));
+  return (key == "profile" ? vm : labels_of_vm(config, vm)).value(label, "");
+}
+
+}  // namespace
+
+std::variant<std::set<std::string>, Notice> match_selector(const Json& config, Selectable kind,
+                                                           const Json& objects,
+                                                           std::vector<SelectorTerm> terms) {
+  const auto keys = selector_keys(config, kind);
+  for (SelectorTerm& term : terms) {
+    // With `!=`, a mistyped label would select everything.
+    if (!keys.contains(term.key)) {
+      std::set<std::string> known;
+      for (const auto& entry : keys) known.insert(entry.first.substr(entry.first.find('/') + 1));
+      return notice::ctl_selector_unknown_label(term.key, known);
+    }
+    if (keys.at(term.key).empty()) return notice::ctl_selector_ambiguous_label(term.key);
+    term.key = keys.at(term.key);
+  }
+  std::set<std::string> names;
+  for (const Json& object : objects) {
+    const auto holds = [&](const SelectorTerm& term) {
+      return (selector_value(config, kind, object, term.key) == term.value) != term.negated;
+    };
+    if (std::ranges::all_of(terms, holds)) names.insert(field(object, "name"));
+  }
+  return names;
+}
+
+Argument selector_argument(NameSelection& selection) {
+  return {.name = "-l,--selector",
+          .target = &selection.selector,
+          .help = "Select by labels instead of names, such as group=shop,rack!=a",
+          .excludes = {"name"}};
+}
+
+Json& objects_in(Json& status, Selectable kind) {
+  return status.at(kind == Selectable::vms ? "vms" : "nodes");
+}
+
+std::variant<Json, ControlReply> query_selected(const Options& options, Selectable kind,
+                                                const NameSelection& selection) {
+  if (!selection.is_set()) return ControlReply{ReplyCode::usage, {notice::ctl_selection_missing()}};
+  const auto terms = parse_selector(selection.selector);
+  if (!terms && !selection.selector.empty()) {
+    return ControlReply{ReplyCode::usage, {notice::ctl_selector_invalid(selection.selector)}};
+  }
+  const ControlReply reply = send_request(options, GetStatus{});
+  if (reply.code != ReplyCode::done) return reply;
+  Json status = Json::parse(reply.payload);
+  Json& objects = objects_in(status, kind);
+  std::set<std::string> known;
+  for (const Json& object : objects) known.insert(field(object, "name"));
+  ControlReply result;
+  for (const std::string& name : selection.names) {
+    if (known.contains(name)) continue;
+    result.code = ReplyCode::rejected;
+    result.notices.push_back(kind == Selectable::vms ? notice::unknown_vm(name)
+                                                     : notice::unknown_node(name, known));
+  }
+  if (result.code != ReplyCode::done) return result;
+  std::set<std::string> names = selection.names;
+  if (terms) {
+    const ControlReply config = send_request(options, GetConfiguration{});
+    if (config.code != ReplyCode::done) return config;
+    const auto matched = match_selector(Json::parse(config.payload), kind, objects, *terms);
+    if (const auto* problem = std::get_if<Notice>(&matched)) {
+      return ControlReply{ReplyCode::rejected, {*problem}};
+    }
+    names = std::get<0>(matched);
+  }
+  std::erase_if(objects.get_ref<Json::array_t&>(),
+                [&](const Json& object) { return !names.contains(field(object, "name")); });
+  return std::variant<Json, ControlReply>(std::in_place_type<Json>, std::move(status));
+}
+
+}  // namespace clusterd::ctl

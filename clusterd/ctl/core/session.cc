@@ -1,0 +1,166 @@
+#include "clusterd/ctl/core/session.h"
+
+#include <chrono>
+#include <cstdio>
+#include <iostream>
+
+#include "clusterd/adapters/control/control_client.h"
+#include "clusterd/base/text.h"
+#include "clusterd/codec/json_notice.h"
+#include "clusterd/ctl/core/reached.h"
+#include "clusterd/ctl/core/remote.h"
+#include "clusterd/model/api/permission.h"
+#include "clusterd/model/serialization.h"
+#include "clusterd/notices/ctl.h"
+#include "clusterd/notices/render.h"
+
+namespace clusterd::ctl {
+namespace {
+
+constexpr Duration kSendTimeout{10000};
+
+std::string_view result_name(const ControlReply& reply) {
+  if (reply.more) return "in_progress";
+  switch (reply.code) {
+    case ReplyCode::done:
+      return "done";
+    case ReplyCode::rejected:
+      return "rejected";
+    case ReplyCode::usage:
+      return "usage";
+    case ReplyCode::unavailable:
+      return "unavailable";
+    case ReplyCode::unknown:
+      break;
+  }
+  return "unknown";
+}
+
+Json result_json(const ControlReply& reply) {
+  return {{"result", result_name(reply)}, {"notices", notice_json(reply.notices)}};
+}
+
+void print_progress(const Options& options, const ControlReply& reply) {
+  if (options.json) {
+    print_json(result_json(reply));
+  } else if (options.terminal) {
+    for (const Notice& progress : reply.notices) print_error(render(progress));
+  }
+}
+
+ControlReply send_to_local_daemon(const Options& options, const ControlRequest& request,
+                                  const std::function<void(const ControlReply&)>& on_progress) {
+  const bool is_change = classify(request).kind == RequestKind::change;
+  const auto unavailable = [](const Error& error) {
+    return ControlReply{ReplyCode::unavailable, {notice::ctl_connection_failed(error.message)}};
+  };
+  const auto disconnected = [&](const Error& error) {
+    if (!is_change) return unavailable(error);
+    return ControlReply{ReplyCode::unknown, {notice::ctl_connection_lost(error.message)}};
+  };
+  auto connected = ControlClient::connect(options.run_dir);
+  if (!connected) return unavailable(connected.error());
+  const auto client = std::move(connected).value();
+  if (const Status sent = client->send(request, kSendTimeout); !sent) {
+    return disconnected(sent.error());
+  }
+  using Clock = std::chrono::steady_clock;
+  auto deadline = Clock::now() + options.timeout;
+  while (true) {
+    const auto remaining = std::chrono::duration_cast<Duration>(deadline - Clock::now());
+    if (remaining.count() <= 0) break;
+    const auto received = client->receive(remaining);
+    if (!received) return disconnected(received.error());
+    const auto& reply = received.value();
+    if (!reply) break;
+    if (!reply->more) return *reply;
+    if (options.json || !on_progress) print_progress(options, *reply);
+    if (!on_progress) continue;
+    on_progress(*reply);
+    deadline = Clock::now() + options.timeout;
+  }
+  if (is_change) return {ReplyCode::unknown, {notice::ctl_command_timed_out(options.timeout)}};
+  return {ReplyCode::unavailable, {notice::ctl_query_timed_out()}};
+}
+
+}  // namespace
+
+void print_text(std::string_view text) {
+  std::fwrite(text.data(), 1, text.size(), stdout);
+  std::fflush(stdout);
+}
+
+void print_json(const Json& json) {
+  std::string text = json.dump(-1, ' ', false, Json::error_handler_t::replace);
+  if (needs_escaping(text)) text = json.dump(-1, ' ', true, Json::error_handler_t::replace);
+  print_text(text + "\n");
+}
+
+void print_error(std::string_view line) {
+  std::cerr << line << '\n';
+}
+
+ControlReply send_request(const Options& options, const ControlRequest& request,
+                          const std::function<void(const ControlReply&)>& on_progress) {
+  ControlReply reply = options.host.empty() ? send_to_local_daemon(options, request, on_progress)
+                                            : relay_request(options, request);
+  if (is_already_reached(options, request, reply)) reply.code = ReplyCode::done;
+  return reply;
+}
+
+int finish(const Options& options, const ControlReply& reply, const Json& details) {
+  for (const Notice& result : reply.notices) {
+    if (reply.code != ReplyCode::done) {
+      print_error(render(result));
+    } else if (!options.json) {
+      print_text(render(result) + "\n");
+    }
+  }
+  if (options.json) {
+    Json json = result_json(reply);
+    json.update(details);
+    print_json(json);
+  }
+  return exit_code(reply.code);
+}
+
+int reject(const Options& options, const Notice& cause) {
+  return finish(options, {ReplyCode::rejected, {cause}});
+}
+
+int run_command(const Options& options, const ControlRequest& request) {
+  return finish(options, send_request(options, request));
+}
+
+int run_query(const Options& options, const ControlRequest& request,
+              const std::function<std::string(const Json&)>& format) {
+  const ControlReply reply = send_request(options, request);
+  // A negative result, such as an infeasible `what-if`, is a rejection that has a payload.
+  if (reply.payload.empty()) return finish(options, reply);
+  if (options.json && needs_escaping(reply.payload)) {
+    print_json(Json::parse(reply.payload));
+  } else {
+    print_text(options.json ? reply.payload + "\n" : format(Json::parse(reply.payload)));
+  }
+  return exit_code(reply.code);
+}
+
+std::variant<Configuration, ControlReply> fetch_configuration(const Options& options) {
+  ControlReply reply = send_request(options, ExportConfiguration{});
+  if (reply.code != ReplyCode::done) return reply;
+  Configuration config;
+  Reader reader(reply.payload);
+  reader.read(config);
+  if (reader.complete()) return config;
+  return ControlReply{ReplyCode::rejected, {notice::ctl_reply_unreadable()}};
+}
+
+std::string prompt(const Options& options, std::string_view question) {
+  std::string line;
+  if (!options.terminal) return line;
+  std::cerr << question;
+  std::getline(std::cin, line);
+  return line;
+}
+
+}  // namespace clusterd::ctl

@@ -1,0 +1,141 @@
+// `clusterctl import pacemaker`: writes the declarations that correspond to a Pacemaker cluster.
+#include "clusterd/ctl/import/import.h"
+
+#include "clusterd/config/write_declarations.h"
+#include "clusterd/ctl/config/domain_schema.h"
+#include "clusterd/ctl/core/config_errors.h"
+#include "clusterd/ctl/core/file_set.h"
+#include "clusterd/ctl/import/pacemaker_translation.h"
+#include "clusterd/model/config/merge.h"
+#include "clusterd/model/config/quantity.h"
+#include "clusterd/model/limits.h"
+#include "clusterd/notices/ctl.h"
+#include "clusterd/notices/import.h"
+#include "clusterd/notices/render.h"
+
+namespace clusterd::ctl {
+namespace pacemaker {
+namespace {
+
+constexpr std::size_t kMaxCibBytes = 64 * 1024 * 1024;
+
+struct ImportArguments {
+  std::string cib;
+  std::string directory = ".";
+  std::string domains;
+  std::string capacity;  // empty: as reported by libvirt
+};
+
+// Parses "MEMORY,VCPUS".
+std::optional<Resources> parse_node_capacity(const std::string& text) {
+  const Ids parts = split_at(text, ",");
+  if (parts.size() != 2) return std::nullopt;
+  const auto memory = parse_quantity(parts[0], schema::Kind::size).value_or(0);
+  const auto vcpus = parse_quantity(parts[1], schema::Kind::count).value_or(0);
+  if (memory == 0 || memory > limits::kMemory || vcpus == 0 || vcpus > limits::kVcpus) return {};
+  return Resources{memory, static_cast<std::uint32_t>(vcpus)};
+}
+
+void translate_cluster(Cib& cib, Translation& out) {
+  Settings& properties = cib.properties;
+  // Pacemaker writes these itself.
+  for (const char* name :
+       {"dc-version", "cluster-infrastructure", "cluster-name", "last-lrm-refresh"}) {
+    properties.take(name);
+  }
+  properties.take_if("have-watchdog", "false");
+  properties.take_if("stonith-enabled", "true");
+  properties.take_if("no-quorum-policy", "freeze");
+  properties.take_if("stonith-action", "reboot");
+  if (properties.take_if("stonith-action", "off")) out.cluster.after_fence = AfterFence::stay_off;
+  for (const auto& [name, node] : cib.nodes) {
+    out.declarations.nodes[name].description = description_of(node.element);
+    auto& labels = out.declarations.nodes[name].labels = node.attributes;
+    std::erase_if(labels, [](const auto& label) { return label.first.starts_with('#'); });
+  }
+}
+
+// Reads the written files back, and checks them as `plan` does.
+Json check_imported(const std::string& file) {
+  LoadedDeclarations loaded = load_declarations(file, {});
+  std::vector<Finding> findings = check(merge(Configuration{}, loaded.declarations), Purpose::plan);
+  for (Finding& finding : check_domain_schema(loaded)) findings.push_back(std::move(finding));
+  return print_findings(findings_json(findings), loaded, file);
+}
+
+int write_import(const Options& options, const ImportArguments& arguments, const Cib& cib,
+                 Translation translation) {
+  translation.declarations.cluster = translation.cluster;
+  const Declarations& declarations = translation.declarations;
+  auto files = write_declarations(merge(Configuration{}, declarations));
+  std::erase_if(translation.secrets, [](const auto& secret) { return secret.second.empty(); });
+  for (const auto& [name, content] : translation.secrets) files["secrets/" + name] = content;
+  ControlReply result{ReplyCode::done};
+  std::string& report = files["not-translated.txt"];
+  for (const auto& [line, omission] : cib.omissions()) {
+    result.notices.push_back(
+        notice::import_omitted(arguments.cib, line, omission.id, omission.reason));
+    report += render(result.notices.back()) + "\n";
+  }
+  if (const Status written = write_new_files(arguments.directory, files); !written) {
+    return reject(options, notice::ctl_write_failed(written.error().message));
+  }
+  const std::string file = arguments.directory + "/cluster.yaml";
+  result.notices.push_back(notice::import_done(
+      file, declarations.vms.size(), declarations.fence_devices.size(), cib.omissions().size()));
+  if (!translation.secrets.empty()) {
+    result.notices.push_back(notice::import_copy_secrets(arguments.directory + "/secrets"));
+  }
+  const Json findings = check_imported(file);
+  if (contains_error(findings)) {
+    result.code = ReplyCode::rejected;
+    result.notices.push_back(notice::import_result_invalid(file));
+  }
+  return finish(options, result, {{"findings", findings}});
+}
+
+int import_cib(const Options& options, const ImportArguments& arguments) {
+  const auto capacity = parse_node_capacity(arguments.capacity);
+  if (!capacity && !arguments.capacity.empty()) {
+    return finish(options, {ReplyCode::usage, {notice::import_capacity_invalid()}});
+  }
+  LoadedDeclarations input;
+  if (const auto text = read_text_file(arguments.cib, kMaxCibBytes, input.errors)) {
+    Cib cib(arguments.cib, *text, input.errors);
+    Translation translation;
+    if (input.errors.empty()) {
+      translate_cluster(cib, translation);
+      for (auto& [name, node] : translation.declarations.nodes) node.capacity = capacity;
+      translate_fencing(cib, translation);
+      translate_vms(cib, arguments.domains, translation, input.errors);
+      cib.omit_remaining(cib.properties);
+    }
+    if (input.errors.empty()) return write_import(options, arguments, cib, std::move(translation));
+  }
+  return finish(options, {ReplyCode::rejected, {notice::import_failed()}},
+                {{"findings", print_findings(Json::array(), input, "")}});
+}
+
+}  // namespace
+}  // namespace pacemaker
+
+Commands import_commands() {
+  static pacemaker::ImportArguments arguments;
+  const Command from_pacemaker{
+      "pacemaker",
+      "Write configuration files for the VMs and fence devices of a Pacemaker cluster",
+      {{.name = "cib",
+        .target = &arguments.cib,
+        .help = "File with the output of `cibadmin --query`",
+        .required = true},
+       {"--to", &arguments.directory, "Output directory (default: the current directory)"},
+       {"--domains", &arguments.domains, "Search this directory for domain XML first"},
+       {"--capacity", &arguments.capacity,
+        "Declare this memory and these vCPUs for each node, as in 256GiB,64; `plan` needs it"}},
+      [](const Options& options) { return pacemaker::import_cib(options, arguments); }};
+  return {{.name = "import",
+           .help = "Translate the configuration of another cluster manager",
+           .subcommands = {from_pacemaker}}};
+}
+
+}  // namespace clusterd::ctl

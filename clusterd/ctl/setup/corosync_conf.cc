@@ -1,0 +1,197 @@
+#include "clusterd/ctl/setup/corosync_conf.h"
+
+#include <fmt/core.h>
+
+#include <algorithm>
+#include <charconv>
+#include <fstream>
+#include <sstream>
+
+#include "clusterd/base/text.h"
+
+namespace clusterd::ctl {
+namespace {
+
+// The cluster state keeps the id and the name of a removed node. This comment, which continues with
+// "ID NAME", ensures that the two are only ever used together.
+constexpr std::string_view kRetiredNodeId = "# Reserved nodeid of a removed node: ";
+
+std::uint32_t parse_corosync_id(std::string_view text) {
+  std::uint32_t id = 0;
+  return std::from_chars(text.data(), text.data() + text.size(), id).ec == std::errc{} ? id : 0;
+}
+
+std::string corosync_node_section(const CorosyncNode& node, std::size_t id) {
+  std::string text =
+      fmt::format("    node {{\n        nodeid: {}\n        name: {}\n", id, node.name);
+  for (std::size_t link = 0; link < node.addresses.size(); ++link) {
+    text += fmt::format("        ring{}_addr: {}\n", link, node.addresses[link]);
+  }
+  return text + "    }\n";
+}
+
+}  // namespace
+
+CorosyncConf::CorosyncConf(const std::string& text) {
+  std::istringstream stream(text);
+  std::vector<std::string> sections;
+  for (Line line; std::getline(stream, line.text); line = {}) {
+    const std::string content = trimmed(line.text);
+    const std::size_t colon = content.find(':');
+    if (content.starts_with('#')) {
+      if (content.starts_with(kRetiredNodeId)) line.value = content.substr(kRetiredNodeId.size());
+    } else if (content.ends_with('{')) {
+      sections.push_back(trimmed(content.substr(0, content.size() - 1)));
+      line.path = joined(sections, ".") + "{";
+    } else if (content == "}" && !sections.empty()) {
+      line.path = joined(sections, ".") + "}";
+      sections.pop_back();
+    } else if (colon != content.npos) {
+      line.path = joined(sections, ".") + "." + trimmed(content.substr(0, colon));
+      line.value = trimmed(content.substr(colon + 1));
+    }
+    lines_.push_back(line);
+  }
+}
+
+CorosyncConf CorosyncConf::create(const std::string& cluster,
+                                  const std::vector<CorosyncNode>& nodes,
+                                  std::optional<std::uint64_t> token_ms, const std::string& qnetd) {
+  std::string list;
+  for (std::size_t i = 0; i < nodes.size(); ++i) list += corosync_node_section(nodes[i], i + 1);
+  // Corosync adds token_coefficient only from the third node on.
+  const std::uint64_t token = token_ms.value_or(nodes.size() > 2 ? 1000 : 3000);
+  std::string device;
+  if (!qnetd.empty()) {
+    // With this timeout, the device detects a failed node before Corosync has removed it.
+    const std::uint64_t effective = token + 650 * (std::max<std::size_t>(nodes.size(), 2) - 2);
+    device = fmt::format(
+        "    device {{\n        model: net\n        votes: 1\n        timeout: {}\n"
+        "        net {{\n            host: {}\n            algorithm: ffsplit\n"
+        "            tls: required\n        }}\n    }}\n",
+        effective * 3 / 2, qnetd);
+  }
+  const std::string text = fmt::format(
+      "# Written by `clusterctl cluster setup`. Keep this file identical on all nodes.\n"
+      "totem {{\n    version: 2\n    cluster_name: {}\n    transport: knet\n"
+      "    crypto_cipher: aes256\n    crypto_hash: sha256\n"
+      "    token: {}\n    token_coefficient: 650\n}}\n"
+      "nodelist {{\n{}}}\n"
+      "quorum {{\n    provider: corosync_votequorum\n{}}}\n"
+      "logging {{\n    to_syslog: yes\n    timestamp: hires\n}}\n",
+      cluster, token, list, device);
+  return CorosyncConf(text).with_matching_quorum();
+}
+
+CorosyncConf CorosyncConf::of_this_host() {
+  std::ifstream file("/etc/corosync/corosync.conf");
+  std::ostringstream text;
+  text << file.rdbuf();
+  return CorosyncConf(text.str());
+}
+
+std::string CorosyncConf::text() const {
+  std::string text;
+  for (const Line& line : lines_) text += line.text + "\n";
+  return text;
+}
+
+std::string CorosyncConf::value(const std::string& path) const {
+  const std::size_t at = find(path);
+  return at < lines_.size() ? lines_[at].value : "";
+}
+
+std::vector<CorosyncNode> CorosyncConf::nodes() const {
+  std::vector<CorosyncNode> all;
+  for (const Line& line : lines_) {
+    if (line.path == "nodelist.node{") all.emplace_back();
+    if (all.empty()) continue;
+    if (line.path == "nodelist.node.name") all.back().name = line.value;
+    if (line.path == "nodelist.node.nodeid") all.back().id = parse_corosync_id(line.value);
+    if (line.path.starts_with("nodelist.node.ring")) all.back().addresses.push_back(line.value);
+  }
+  return all;
+}
+
+std::optional<CorosyncNode> CorosyncConf::node(const std::string& name) const {
+  for (const CorosyncNode& listed : nodes()) {
+    if (listed.name == name) return listed;
+  }
+  return std::nullopt;
+}
+
+bool CorosyncConf::is_unconfigured() const {
+  return trimmed(text()).empty() ||
+         (value("totem.cluster_name") == "debian" && nodes().size() == 1 &&
+          value("nodelist.node.ring0_addr") == "127.0.0.1");
+}
+
+bool CorosyncConf::lists_nodes() const {
+  const auto all = nodes();
+  const auto is_complete = [](const CorosyncNode& listed) {
+    return is_name(listed.name) && listed.id != 0 && !listed.addresses.empty();
+  };
+  return !all.empty() && !is_unconfigured() && std::all_of(all.begin(), all.end(), is_complete) &&
+         find("nodelist}") < lines_.size() && find("quorum}") < lines_.size();
+}
+
+CorosyncConf CorosyncConf::with_node(const CorosyncNode& added) const {
+  if (node(added.name)) return *this;
+  std::size_t highest = 0;
+  for (std::size_t i = 0; i < lines_.size(); ++i) {
+    const Line& line = lines_[i];
+    if (line.path.empty() && line.value.ends_with(" " + added.name)) {
+      return replace(i, 1, corosync_node_section(added, parse_corosync_id(line.value)))
+          .with_matching_quorum();
+    }
+    if (!line.path.empty() && line.path != "nodelist.node.nodeid") continue;
+    highest = std::max<std::size_t>(highest, parse_corosync_id(line.value));
+  }
+  return replace(find("nodelist}"), 0, corosync_node_section(added, highest + 1))
+      .with_matching_quorum();
+}
+
+CorosyncConf CorosyncConf::without_node(const std::string& name) const {
+  std::size_t end = 0;
+  for (const CorosyncNode& listed : nodes()) {
+    const std::size_t begin = find("nodelist.node{", end);
+    end = find("nodelist.node}", begin) + 1;
+    if (listed.name != name) continue;
+    return replace(begin, end - begin,
+                   fmt::format("    {}{} {}\n", kRetiredNodeId, listed.id, name))
+        .with_matching_quorum();
+  }
+  return *this;
+}
+
+std::size_t CorosyncConf::find(const std::string& path, std::size_t from) const {
+  while (from < lines_.size() && lines_[from].path != path) ++from;
+  return from;
+}
+
+CorosyncConf CorosyncConf::replace(std::size_t from, std::size_t count,
+                                   const std::string& with) const {
+  std::string text;
+  for (std::size_t i = 0; i < lines_.size(); ++i) {
+    if (i == from) text += with;
+    if (i < from || i >= from + count) text += lines_[i].text + "\n";
+  }
+  return CorosyncConf(text);
+}
+
+CorosyncConf CorosyncConf::with_quorum_key(const std::string& key, const std::string& to) const {
+  const std::string line = fmt::format("    {}: {}\n", key, to);
+  const std::size_t at = find("quorum." + key);
+  return at < lines_.size() ? replace(at, 1, line) : replace(find("quorum}"), 0, line);
+}
+
+CorosyncConf CorosyncConf::with_matching_quorum() const {
+  const bool two_node = nodes().size() == 2 && !has_qdevice();
+  if (!two_node && value("quorum.two_node") != "1") return *this;
+  // A reload keeps the old value of a key that is missing from the file, so "0" is written.
+  const CorosyncConf conf = with_quorum_key("two_node", two_node ? "1" : "0");
+  // Corosync reads wait_for_all only when it starts. Without the key, it follows two_node.
+  return conf.replace(conf.find("quorum.wait_for_all"), 1, "");
+}
+
+}  // namespace clusterd::ctl

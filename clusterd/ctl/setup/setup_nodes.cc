@@ -1,0 +1,315 @@
+// `clusterctl node add` and `node remove`.
+#include <fmt/core.h>
+
+#include <algorithm>
+#include <fstream>
+
+#include "clusterd/ctl/core/config_errors.h"
+#include "clusterd/ctl/core/format.h"
+#include "clusterd/ctl/core/known_names.h"
+#include "clusterd/ctl/setup/setup.h"
+#include "clusterd/ctl/setup/setup_plan.h"
+#include "clusterd/ctl/setup/setup_qdevice.h"
+#include "clusterd/notices/admin.h"
+#include "clusterd/notices/core.h"
+#include "clusterd/notices/setup.h"
+
+namespace clusterd::ctl::setup {
+namespace {
+
+// Returns the entry of the node in the status, or null.
+Json status_of_node(const Json& status, const std::string& name) {
+  for (const Json& node : status.at("nodes")) {
+    if (field(node, "name") == name) return node;
+  }
+  return {};
+}
+
+std::string state_of_node(const Json& status, const std::string& name) {
+  const Json node = status_of_node(status, name);
+  return node.is_null() ? "unknown" : field(node, "state");
+}
+
+bool is_member_state(const std::string& state) {
+  return state == "online" || state == "maintenance";
+}
+
+// Returns the status. Adds a rejection unless it is current and all `members` are up.
+Json check_members(Plan& plan, const Options& options, const Targets& members) {
+  const ControlReply reply = send_request(options, GetStatus{});
+  if (reply.code != ReplyCode::done) {
+    plan.reject(notice::setup_host_unusable("this node", reply_status(reply).error().message));
+    return {};
+  }
+  Json status = Json::parse(reply.payload);
+  if (!status.at("cluster").at("synced").get<bool>()) plan.reject(notice::setup_not_synced());
+  for (const Target& member : members) {
+    const std::string state = state_of_node(status, member.node.name);
+    if (!is_member_state(state)) {
+      plan.reject(notice::setup_node_not_online(member.node.name, state));
+    }
+  }
+  for (const char* key : {"quorum.expected_votes", "totem.keyfile"}) {
+    if (!members.front().conf.value(key).empty()) plan.reject(notice::setup_custom_quorum(key));
+  }
+  check_qdevice(plan, members);
+  return status;
+}
+
+// Returns the file that `edit` makes of each member's corosync.conf, and adds a rejection if the
+// results differ. After an interruption, only some of the members have the new file.
+CorosyncConf edit_conf(Plan& plan, const Targets& members,
+                       const std::function<CorosyncConf(const CorosyncConf&)>& edit) {
+  const Target& first = members.front();
+  CorosyncConf conf = edit(first.conf);
+  for (const Target& member : members) {
+    if (edit(member.conf).text() == conf.text() && member.key_digest == first.key_digest) continue;
+    plan.reject(notice::setup_nodes_differ(first.node.name, member.node.name));
+  }
+  return conf;
+}
+
+// The last member makes Corosync reload the file on all nodes.
+void add_reload(Plan& plan, const Targets& members, const CorosyncConf& conf) {
+  for (const Target& member : members) {
+    plan.add(notice::setup_step_write_conf(member.node.name), member,
+             {"write_conf", member.conf_digest, &member == &members.back() ? "reload" : ""},
+             conf.text());
+  }
+}
+
+Plan plan_addition(const Options& options, const std::string& argument) {
+  Plan plan;
+  auto host = inspect_argument(plan, argument);
+  if (!host) return plan;
+  const std::string name = host->node.name;
+  const Targets members = inspect_members(plan, name);
+  if (members.empty() && !plan.rejected()) plan.reject(notice::setup_same_host(name, "this node"));
+  if (plan.rejected()) return plan;
+  check_members(plan, options, members);
+  const Target& source = members.front();
+  if (host->addresses.contains(source.conf.value("quorum.device.net.host"))) {
+    plan.reject(notice::setup_qdevice_as_node(name));
+  }
+  // The node is already listed after an interruption, and if its host was reinstalled.
+  if (const auto listed = source.conf.node(name)) {
+    const auto& given = host->node.addresses;
+    if (!given.empty() && given != listed->addresses) {
+      plan.reject(notice::setup_node_listed(name, listed->addresses));
+    }
+    host->node = *listed;
+  }
+  choose_addresses(plan, *host, members);
+  if (plan.rejected()) return plan;
+  Targets all = members;
+  all.push_back(*host);
+  check_distinct(plan, all);
+  const CorosyncConf conf =
+      edit_conf(plan, members, [&](const CorosyncConf& old) { return old.with_node(host->node); });
+  check_available(plan, *host, conf);
+  const bool certificates =
+      source.features.contains("authority") && !host->features.contains("other-certificates");
+  add_libvirt_filter(plan, all, certificates);
+  if (host->conf.is_unconfigured()) {
+    if (!certificates) plan.note(notice::setup_certificates_skipped());
+    std::vector<std::string> keys{"etc/corosync/authkey", "etc/clusterd/secrets"};
+    if (source.features.contains("qdevice-keys")) keys.emplace_back(kQdeviceKeys);
+    add_configuration(plan, *host, source, keys, certificates, conf);
+  } else if (!plan.rejected() && host->key_digest != source.key_digest) {
+    plan.reject(notice::setup_nodes_differ(source.node.name, name));
+  }
+  add_reload(plan, members, conf);
+  add_start(plan, {*host}, conf);
+  plan.add(notice::setup_step_join(name), [=] { return retry([&] { return has_joined(*host); }); });
+  plan.set_outcome(conf, all);
+  plan.note(notice::setup_node_added(name));
+  return plan;
+}
+
+Status evacuate(const Options& options, const std::string& name) {
+  NodeCommand drain;
+  drain.kind = NodeCommandKind::drain;
+  drain.name = name;
+  drain.wait = true;
+  drain.reason = "node remove";
+  return reply_status(send_request(options, drain));
+}
+
+// Once the node counts as dead, other nodes may start an exclusive resource that it has held.
+Status wait_for_release(const Options& options, const std::string& name) {
+  return retry([&]() -> Status {
+    const ControlReply reply = send_request(options, GetStatus{});
+    if (reply.code != ReplyCode::done) return reply_status(reply);
+    const Json status = Json::parse(reply.payload);
+    for (const Json& resource : status.at("resources")) {
+      for (const Json& holder : resource.at("holders")) {
+        if (!resource.at("exclusive").get<bool>() || field(holder, "node") != name) continue;
+        return Error{fmt::format("the node still holds the resource {}", field(resource, "name"))};
+      }
+    }
+    return ok_status();
+  });
+}
+
+// The host is powered on, so this needs `force`. It is safe only after the action `leave`, which
+// has verified that the host runs no VM, and has made it unable to rejoin.
+Status confirm_departure(const Options& options, const std::string& name) {
+  NodeCommand confirm;
+  confirm.kind = NodeCommandKind::confirm_dead;
+  confirm.name = name;
+  confirm.force = true;
+  confirm.reason = "node remove";
+  return retry([&] {
+    const ControlReply reply = send_request(options, confirm);
+    const bool is_repeated =
+        !reply.notices.empty() && reply.notices.front().contains(notice::confirm_dead_already);
+    return is_repeated ? ok_status() : reply_status(reply);
+  });
+}
+
+ControlReply review_deletion(const Options& options, const std::string& name) {
+  ApplyConfiguration request;
+  request.delete_nodes.insert(name);
+  request.dry_run = true;
+  return send_request(options, request);
+}
+
+// After a clean shutdown, a node remains `offline` when it is confirmed dead. The daemon allows its
+// deletion only after that confirmation.
+bool is_deletable(const Options& options, const std::string& name) {
+  const ControlReply reply = review_deletion(options, name);
+  return reply.code == ReplyCode::done &&
+         !contains_error(Json::parse(reply.payload).at("findings"));
+}
+
+// The deletion is the last step, so anything else that prevents it must be found before the first.
+void check_deletion(Plan& plan, const Options& options, const std::string& name) {
+  const ControlReply reply = review_deletion(options, name);
+  if (reply.code != ReplyCode::done) {
+    return plan.reject(notice::setup_remove_blocked(name, reply_status(reply).error().message));
+  }
+  const Json review = Json::parse(reply.payload);
+  for (const Json& finding : review.at("findings")) {
+    const std::string code = field(finding, "code");
+    if (field(finding, "severity") != "error" || code == notice::delete_node_member.name ||
+        code == notice::delete_node_not_dead.name) {
+      continue;
+    }
+    plan.reject(notice::setup_remove_blocked(name, field(finding, "message")));
+  }
+}
+
+// Adds the steps after which the node is confirmed dead.
+void add_departure(Plan& plan, const Options& options, const Json& status, const CorosyncNode& node,
+                   const CorosyncConf& conf, const std::string& key_digest) {
+  const std::string name = node.name;
+  const Json entry = status_of_node(status, name);
+  const std::string state = state_of_node(status, name);
+  const bool is_gone =
+      entry.is_null() || state == "dead" || (state == "offline" && is_deletable(options, name));
+  if (!is_gone && !is_member_state(state) && (state != "offline" || entry.at("vms") != 0)) {
+    return plan.reject(notice::setup_remove_not_dead(name, state));
+  }
+  const auto inspected = inspect_node(node);
+  if (const auto* failure = std::get_if<Notice>(&inspected)) {
+    if (!is_gone) return plan.reject(*failure);
+    // With ffsplit, the device casts no vote while its clients have different node lists.
+    if (conf.has_qdevice()) return plan.reject(notice::setup_qdevice_unreachable_node(name));
+    return plan.note(notice::setup_removed_host_unchanged(name));
+  }
+  const Target& host = std::get<Target>(inspected);
+  // The host of a dead node may have been reinstalled for another purpose.
+  const bool has_other_key = !host.key_digest.empty() && host.key_digest != key_digest;
+  const bool is_ours = host.conf.value("totem.cluster_name") == conf.value("totem.cluster_name");
+  if (is_gone && (!is_ours || has_other_key)) return;
+  if (has_other_key) return plan.reject(notice::setup_nodes_differ("This host", name));
+  if (!is_ours) check_available(plan, host, conf);
+  for (const Json& vm : status.at("undeclared")) {
+    if (field(vm, "node") != name) continue;
+    plan.reject(notice::setup_remove_undeclared_vm(name, field(vm, "name")));
+  }
+  if (is_member_state(state)) {
+    plan.add(notice::setup_step_drain(name), [=] { return evacuate(options, name); });
+  }
+  if (!is_gone) {
+    plan.add(notice::setup_step_release(name), [=] { return wait_for_release(options, name); });
+  }
+  plan.add(notice::setup_step_leave(name), host, {"leave"});
+  if (is_gone) return;
+  plan.add(notice::setup_step_confirm(name), [=] { return confirm_departure(options, name); });
+}
+
+Plan plan_removal(const Options& options, const std::string& name) {
+  Plan plan;
+  const Targets members = inspect_members(plan, name);
+  std::string own_id;
+  std::getline(std::ifstream("/etc/machine-id"), own_id);
+  const auto is_self = [&](const Target& member) { return member.machine_id == own_id; };
+  if (!plan.rejected() && std::none_of(members.begin(), members.end(), is_self)) {
+    plan.reject(notice::setup_remove_self(name));
+  }
+  if (plan.rejected()) return plan;
+  const Json status = check_members(plan, options, members);
+  if (plan.rejected()) return plan;
+  const CorosyncConf conf =
+      edit_conf(plan, members, [&](const CorosyncConf& old) { return old.without_node(name); });
+  const Json entry = status_of_node(status, name);
+  if (conf.has_qdevice() && members.size() < 2) plan.reject(notice::setup_qdevice_last_node(name));
+  // The last member is the last to receive the new file.
+  if (const auto listed = members.back().conf.node(name)) {
+    add_departure(plan, options, status, *listed, conf, members.back().key_digest);
+  } else if (const auto unknown = check_known_names(options, "", name)) {
+    // The status omits a node whose removal is complete, but the history still has it.
+    for (const Notice& cause : unknown->notices) plan.reject(cause);
+  }
+  add_libvirt_filter(plan, members, false);
+  add_reload(plan, members, conf);
+  if (!entry.is_null() && entry.at("declared").get<bool>()) {
+    check_deletion(plan, options, name);
+    plan.add(notice::setup_step_delete(name), members.front(),
+             {"clusterctl", "delete", "node", name});
+  }
+  // The cluster state takes over Corosync's nodelist only with a new view (protocol rule R8).
+  // Until then, the reserve would count the removed node as a missing vote.
+  if (!entry.is_null()) {
+    plan.add(notice::setup_step_restart(members.back().node.name), members.back(),
+             {"restart_daemon"});
+  }
+  plan.set_outcome(conf, members);
+  plan.note(notice::setup_node_removed(name));
+  return plan;
+}
+
+}  // namespace
+}  // namespace clusterd::ctl::setup
+
+namespace clusterd::ctl {
+
+Command node_add_command() {
+  static std::string host;
+  static bool dry_run = false;
+  return {"add",
+          "Join a host to this cluster, over SSH",
+          {{.name = "host",
+            .target = &host,
+            .help = "The host as HOST, or as HOST=ADDRESS,ADDRESS to choose its Corosync links",
+            .required = true},
+           {"--dry-run", &dry_run, "Only check the hosts, and show corosync.conf and the steps"}},
+          [](const Options& options) {
+            return setup::plan_addition(options, host).run(options, dry_run);
+          }};
+}
+
+Command node_remove_command() {
+  static std::string name;
+  static bool dry_run = false;
+  return {"remove",
+          "Drain a node and take it out of this cluster, over SSH",
+          {{.name = "name", .target = &name, .help = "Name of the node", .required = true},
+           {"--dry-run", &dry_run, "Only check the hosts, and show corosync.conf and the steps"}},
+          [](const Options& options) {
+            return setup::plan_removal(options, name).run(options, dry_run);
+          }};
+}
+
+}  // namespace clusterd::ctl

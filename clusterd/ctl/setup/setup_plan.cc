@@ -1,0 +1,376 @@
+#include "clusterd/ctl/setup/setup_plan.h"
+
+#include <arpa/inet.h>
+#include <fmt/core.h>
+
+#include <algorithm>
+#include <chrono>
+#include <map>
+#include <sstream>
+#include <thread>
+
+#include "clusterd/base/text.h"
+#include "clusterd/codec/json_notice.h"
+#include "clusterd/ctl/core/format.h"
+#include "clusterd/ctl/core/ssh.h"
+#include "clusterd/notices/render.h"
+#include "clusterd/notices/setup.h"
+
+namespace clusterd::ctl::setup {
+namespace {
+
+constexpr std::string_view kOutputMarker = "setup-host output:\n";
+constexpr Duration kActionTimeout{240000};
+constexpr int kCommandNotFound = 127;
+constexpr std::size_t kMaxLinks = 8;
+
+Result<SshResult> call_script(const Target& host, std::vector<std::string> action,
+                              const std::string& input) {
+  action.insert(action.begin(), host.script.begin(), host.script.end());
+  auto called = run_over_ssh("root@" + host.destination, action, kActionTimeout,
+                             fmt::format("{}\n{}", input.size(), input));
+  if (!called) return called;
+  SshResult result = std::move(called).value();
+  if (const std::size_t at = result.output.find(kOutputMarker); at != std::string::npos) {
+    result.output.erase(0, at + kOutputMarker.size());
+    return result;
+  }
+  if (result.status != kCommandNotFound) return Error{last_lines(result.errors, 500)};
+  return Error{"the package clusterd is not installed, or is too old"};
+}
+
+// Returns the address as `ip` prints it, or an empty string if the text is not an IP address.
+std::string canonical_address(const std::string& text) {
+  const int family = text.find(':') == text.npos ? AF_INET : AF_INET6;
+  in6_addr binary{};
+  char printed[INET6_ADDRSTRLEN] = {};
+  if (::inet_pton(family, text.c_str(), &binary) != 1) return "";
+  return ::inet_ntop(family, &binary, printed, sizeof printed);
+}
+
+Result<Target> inspect(const std::string& destination) {
+  Target host;
+  host.destination = destination;
+  const auto output = run_action(host, {"inspect"});
+  if (!output) return output.error();
+  read_inspection(host, output.value());
+  if (is_name(host.node.name) && host.node.name != "localhost") return host;
+  return Error{fmt::format("its host name \"{}\" cannot name a node. Set one with hostnamectl",
+                           sanitize_line(host.node.name))};
+}
+
+bool have_matching_links(const CorosyncNode& a, const CorosyncNode& b) {
+  const auto same_version = [](const std::string& x, const std::string& y) {
+    return (x.find(':') == x.npos) == (y.find(':') == y.npos);
+  };
+  return std::equal(a.addresses.begin(), a.addresses.end(), b.addresses.begin(), b.addresses.end(),
+                    same_version);
+}
+
+// Appends the findings of doctor to the reply. A problem of a host fails the command. An alarm of
+// the cluster does not, because it may be unrelated, such as a late backup.
+void examine(const Targets& hosts, ControlReply& reply) {
+  std::map<std::pair<std::string, std::string>, std::vector<std::string>> findings;
+  for (const Target& host : hosts) {
+    const auto called = call_script(host, {"clusterctl", "doctor", "--json"}, "");
+    const Json report = Json::parse(called ? called.value().output : "", nullptr, false);
+    if (!report.contains("checks")) {
+      reply.code = ReplyCode::rejected;
+      reply.notices.push_back(notice::setup_doctor_failed(
+          host.node.name,
+          called ? last_lines(called.value().errors, 500) : called.error().message));
+      continue;
+    }
+    for (const Json& check : report.at("checks")) {
+      const std::string result = field(check, "result");
+      if (result != "ok") findings[{result, field(check, "message")}].push_back(host.node.name);
+      if (result == "problem" && field(check, "category") != "cluster") {
+        reply.code = ReplyCode::rejected;
+      }
+    }
+  }
+  for (const auto& [finding, nodes] : findings) {
+    reply.notices.push_back(notice::setup_doctor_finding(nodes, finding.first, finding.second));
+  }
+}
+
+}  // namespace
+
+Result<std::string> run_action(const Target& host, std::vector<std::string> action,
+                               const std::string& input) {
+  const auto called = call_script(host, std::move(action), input);
+  if (!called) return called.error();
+  const SshResult& result = called.value();
+  if (result.status == 0) return result.output;
+  if (result.errors.empty()) return Error{fmt::format("exit status {}", result.status)};
+  return Error{last_lines(result.errors, 500)};
+}
+
+Status retry(const std::function<Status()>& attempt) {
+  const auto deadline = std::chrono::steady_clock::now() + std::chrono::minutes(1);
+  while (true) {
+    Status status = attempt();
+    if (status || std::chrono::steady_clock::now() > deadline) return status;
+    std::this_thread::sleep_for(std::chrono::milliseconds(500));
+  }
+}
+
+Status reply_status(const ControlReply& reply) {
+  if (reply.code == ReplyCode::done) return ok_status();
+  std::string text;
+  for (const Notice& cause : reply.notices) add_to_list(text, render(cause), "; ");
+  return Error{text};
+}
+
+void Plan::add(Notice description, std::function<Status()> step) {
+  steps_.emplace_back(std::move(description), std::move(step));
+}
+
+void Plan::add(Notice description, const Target& host, const std::vector<std::string>& action,
+               const std::string& input) {
+  add(std::move(description), [=]() -> Status {
+    const auto output = run_action(host, action, input);
+    return output ? ok_status() : output.error();
+  });
+}
+
+void Plan::set_outcome(const CorosyncConf& conf, const Targets& hosts) {
+  conf_ = conf.text();
+  examined_ = hosts;
+}
+
+int Plan::run(const Options& options, bool dry_run) const {
+  if (rejected()) {
+    ControlReply reply{ReplyCode::rejected, rejections_};
+    reply.notices.push_back(notice::setup_nothing_changed());
+    return finish(options, reply);
+  }
+  if (dry_run) {
+    ControlReply reply{ReplyCode::done, {}};
+    for (const auto& step : steps_) reply.notices.push_back(step.first);
+    reply.notices.push_back(notice::setup_nothing_changed());
+    if (!options.json) print_text(conf_);
+    return finish(options, reply, {{"corosync_conf", conf_.empty() ? Json() : Json(conf_)}});
+  }
+  for (const auto& [description, step] : steps_) {
+    if (options.json) {
+      print_json({{"result", "in_progress"}, {"notices", Json::array({notice_json(description)})}});
+    } else {
+      print_text(render(description) + "\n");
+    }
+    if (const Status status = step(); !status) {
+      // Earlier steps have taken effect, and this one may have.
+      return finish(options, {ReplyCode::unknown,
+                              {notice::setup_step_failed(description, status.error().message)}});
+    }
+  }
+  ControlReply reply{ReplyCode::done, {}};
+  examine(examined_, reply);
+  reply.notices.insert(reply.notices.end(), notes_.begin(), notes_.end());
+  return finish(options, reply);
+}
+
+void read_inspection(Target& host, const std::string& output) {
+  std::istringstream lines(output);
+  for (std::string line; std::getline(lines, line) && !line.empty();) {
+    const std::string key = line.substr(0, line.find(' '));
+    const std::string value = trimmed(line.substr(key.size()));
+    if (key == "name") host.node.name = value;
+    if (key == "machine") host.machine_id = value;
+    // This value can end up in corosync.conf, and a quorum server is not trusted.
+    if (key == "reached") host.reached_at = canonical_address(value);
+    if (key == "address") host.addresses.insert(value);
+    if (key == "has") host.features.insert(value);
+    if (key == "manager") host.manager = value;
+    if (key == "conf") host.conf_digest = value;
+    if (key == "key") host.key_digest = value;
+  }
+  host.conf = CorosyncConf(std::string(std::istreambuf_iterator<char>(lines), {}));
+}
+
+std::optional<Target> parse_argument(const std::string& argument) {
+  const std::size_t equals = argument.find('=');
+  std::string destination = argument.substr(0, equals);
+  if (destination.starts_with("root@")) destination.erase(0, destination.find('@') + 1);
+  std::vector<std::string> links;
+  if (equals != argument.npos) {
+    std::istringstream list(argument.substr(equals + 1) + ",");
+    for (std::string text; std::getline(list, text, ',');) links.push_back(canonical_address(text));
+  }
+  const std::set<std::string> distinct(links.begin(), links.end());
+  if (distinct.contains("") || distinct.size() != links.size() || links.size() > kMaxLinks ||
+      destination.empty() || destination.find('@') != destination.npos) {
+    return std::nullopt;
+  }
+  Target host;
+  host.destination = destination;
+  host.node.addresses = links;
+  return host;
+}
+
+std::optional<Target> inspect_argument(Plan& plan, const std::string& argument) {
+  const auto named = parse_argument(argument);
+  if (!named) {
+    plan.reject(notice::setup_invalid_host(argument));
+    return std::nullopt;
+  }
+  auto inspected = inspect(named->destination);
+  if (!inspected) {
+    plan.reject(notice::setup_host_unusable(named->destination, inspected.error().message));
+    return std::nullopt;
+  }
+  Target host = std::move(inspected).value();
+  host.node.addresses = named->node.addresses;
+  return host;
+}
+
+std::variant<Target, Notice> inspect_node(const CorosyncNode& node) {
+  const std::string& first = node.addresses.front();
+  auto inspected = inspect(node.name);
+  if (!inspected) {
+    auto by_address = inspect(first);
+    if (!by_address) return notice::setup_host_unusable(node.name, inspected.error().message);
+    inspected = std::move(by_address);
+  }
+  Target host = std::move(inspected).value();
+  // A file that was written by hand may contain host names instead of addresses.
+  const std::string address = canonical_address(first);
+  if (address.empty() ? host.node.name != node.name : !host.addresses.contains(address)) {
+    return notice::setup_wrong_host(node.name, host.node.name);
+  }
+  host.node = node;
+  return host;
+}
+
+Targets inspect_members(Plan& plan, const std::string& except) {
+  const CorosyncConf conf = CorosyncConf::of_this_host();
+  if (!conf.lists_nodes()) {
+    plan.reject(notice::setup_no_cluster());
+    return {};
+  }
+  Targets members;
+  for (const CorosyncNode& node : conf.nodes()) {
+    if (node.name == except) continue;
+    const auto inspected = inspect_node(node);
+    if (const auto* failure = std::get_if<Notice>(&inspected)) {
+      plan.reject(*failure);
+      continue;
+    }
+    const Target& member = members.emplace_back(std::get<Target>(inspected));
+    if (!member.conf.lists_nodes() ||
+        member.conf.value("totem.cluster_name") != conf.value("totem.cluster_name")) {
+      plan.reject(notice::setup_nodes_differ("This host", node.name));
+    }
+  }
+  return members;
+}
+
+void choose_addresses(Plan& plan, Target& host, const Targets& peers) {
+  std::vector<std::string>& links = host.node.addresses;
+  if (links.empty() && host.addresses.contains(host.reached_at)) links = {host.reached_at};
+  // Debian resolves a host's own name to a loopback address, so only its peers know the real one.
+  for (auto peer = peers.begin(); links.empty() && peer != peers.end(); ++peer) {
+    const auto resolved = run_action(*peer, {"resolve", host.node.name});
+    if (!resolved) {
+      return plan.reject(notice::setup_host_unusable(peer->destination, resolved.error().message));
+    }
+    if (host.addresses.contains(trimmed(resolved.value()))) links = {trimmed(resolved.value())};
+  }
+  if (links.empty()) plan.reject(notice::setup_address_unknown(host.destination));
+  for (const std::string& address : links) {
+    if (host.addresses.contains(address)) continue;
+    plan.reject(notice::setup_address_missing(host.destination, address, host.addresses));
+  }
+}
+
+void check_distinct(Plan& plan, const Targets& hosts) {
+  for (auto host = hosts.begin(); host != hosts.end(); ++host) {
+    const auto& links = host->node.addresses;
+    for (auto other = hosts.begin(); other != host; ++other) {
+      const auto& taken = other->node.addresses;
+      if (host->node.name == other->node.name || host->machine_id == other->machine_id ||
+          std::find_first_of(links.begin(), links.end(), taken.begin(), taken.end()) !=
+              links.end()) {
+        plan.reject(notice::setup_same_host(other->destination, host->destination));
+      }
+    }
+    if (!have_matching_links(host->node, hosts.front().node)) {
+      plan.reject(notice::setup_links_differ(host->destination, hosts.front().destination));
+    }
+  }
+}
+
+void check_available(Plan& plan, const Target& host, const CorosyncConf& conf) {
+  if (conf.has_qdevice() && !host.features.contains("qdevice")) {
+    plan.reject(notice::setup_qdevice_missing(host.destination));
+  }
+  if (!host.manager.empty()) {
+    plan.reject(notice::setup_other_manager(host.destination, host.manager));
+  } else if (host.conf.is_unconfigured()) {
+    if (host.features.contains("state")) plan.reject(notice::setup_other_state(host.destination));
+  } else if (host.conf.text() != conf.text()) {
+    plan.reject(
+        notice::setup_other_cluster(host.destination, host.conf.value("totem.cluster_name")));
+  }
+}
+
+void add_libvirt_filter(Plan& plan, const Targets& nodes, bool certificates) {
+  // The routes decide from which address a migration connects, so Corosync's links do not suffice.
+  std::string clients;
+  for (const Target& host : nodes) {
+    for (const std::string& address : host.addresses) {
+      clients += fmt::format("{} {}\n", host.node.name, address);
+    }
+  }
+  for (const Target& host : nodes) {
+    const bool opens_port = certificates && host.conf.is_unconfigured();
+    if (!opens_port && !host.features.contains("libvirt-port")) continue;
+    plan.add(notice::setup_step_admit_nodes(host.node.name), host, {"admit_nodes"}, clients);
+  }
+}
+
+void add_configuration(Plan& plan, const Target& host, const Target& source,
+                       const std::vector<std::string>& keys, bool certificates,
+                       const CorosyncConf& conf) {
+  const std::string& name = host.node.name;
+  if (name != source.node.name) {
+    plan.add(notice::setup_step_copy_keys(name, source.node.name), [=]() -> Status {
+      std::vector<std::string> action = keys;
+      action.insert(action.begin(), "export_keys");
+      const auto archive = run_action(source, action);
+      if (!archive) return archive.error();
+      const auto imported = run_action(host, {"import_keys"}, archive.value());
+      return imported ? ok_status() : imported.error();
+    });
+  }
+  if (certificates) plan.add(notice::setup_step_migration(name), host, {"enable_migration", name});
+  plan.add(notice::setup_step_write_conf(name), host, {"write_conf", host.conf_digest, "stop"},
+           conf.text());
+}
+
+void add_start(Plan& plan, const Targets& hosts, const CorosyncConf& conf) {
+  for (const Target& host : hosts) {
+    plan.add(notice::setup_step_start(host.node.name, "Corosync"), host, {"start_corosync"});
+    if (!conf.has_qdevice()) continue;
+    plan.add(notice::setup_step_start(host.node.name, "corosync-qdevice"), host, {"start_qdevice"});
+  }
+  for (const Target& host : hosts) {
+    plan.add(notice::setup_step_start(host.node.name, "clusterd"), host,
+             {"start_clusterd", std::to_string(conf.nodes().size())});
+  }
+}
+
+Status has_joined(const Target& host) {
+  const auto output = run_action(host, {"clusterctl", "status", "--json"});
+  if (!output) return output.error();
+  const Json status = Json::parse(output.value());
+  std::string state = "not a member";
+  for (const Json& node : status.at("nodes")) {
+    if (field(node, "name") == host.node.name) state = field(node, "state");
+  }
+  const bool is_up = state == "online" || state == "maintenance";
+  if (is_up && status.at("cluster").at("synced").get<bool>()) return ok_status();
+  return Error{fmt::format("the node is {}, as `clusterctl status` shows there", state)};
+}
+
+}  // namespace clusterd::ctl::setup

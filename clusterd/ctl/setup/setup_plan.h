@@ -1,0 +1,115 @@
+// What the commands that change hosts over SSH have in common. Each command inspects all hosts, and
+// then builds a plan whose steps are actions of the script etc/setup/setup-host.
+#pragma once
+
+#include <functional>
+#include <optional>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "clusterd/base/result.h"
+#include "clusterd/ctl/core/session.h"
+#include "clusterd/ctl/setup/corosync_conf.h"
+
+namespace clusterd::ctl::setup {
+
+// A host as it was before the first change.
+struct Target {
+  std::string destination;  // for ssh
+  CorosyncNode node;        // the short host name, and the addresses that the user has given
+  std::string machine_id;
+  std::string reached_at;  // the address on which sshd has accepted the connection
+  std::set<std::string> addresses;
+  std::set<std::string> features;  // the `has` lines of setup-host
+  std::string manager;             // another cluster manager that is set up, or empty
+  CorosyncConf conf;
+  std::string conf_digest;
+  std::string key_digest;
+  std::vector<std::string> script{"/usr/share/clusterd/setup-host"};  // runs the actions
+};
+using Targets = std::vector<Target>;
+
+// Runs an action of setup-host as root, and returns its output. Fails with the text of its standard
+// error, or if ssh fails, in which case the action may or may not have run.
+[[nodiscard]] Result<std::string> run_action(const Target& host, std::vector<std::string> action,
+                                             const std::string& input = "");
+
+// Calls `attempt` until it succeeds. Returns its last error after one minute.
+[[nodiscard]] Status retry(const std::function<Status()>& attempt);
+
+// Returns an error with the text of the reply's notices, unless the request was carried out.
+[[nodiscard]] Status reply_status(const ControlReply& reply);
+
+// Collects rejections and steps. No step runs if there is a rejection.
+class Plan {
+ public:
+  void reject(Notice cause) { rejections_.push_back(std::move(cause)); }
+  [[nodiscard]] bool rejected() const { return !rejections_.empty(); }
+  // Adds a notice to the result of a successful run.
+  void note(Notice result) { notes_.push_back(std::move(result)); }
+
+  void add(Notice description, std::function<Status()> step);
+  void add(Notice description, const Target& host, const std::vector<std::string>& action,
+           const std::string& input = "");
+  // Sets the corosync.conf that a dry run shows, and the hosts on which doctor runs at the end.
+  void set_outcome(const CorosyncConf& conf, const Targets& hosts);
+
+  // Runs the steps in order until one fails, or only prints them. Returns the exit code.
+  [[nodiscard]] int run(const Options& options, bool dry_run) const;
+
+ private:
+  std::vector<Notice> rejections_;
+  std::vector<Notice> notes_;
+  std::vector<std::pair<Notice, std::function<Status()>>> steps_;
+  std::string conf_;
+  Targets examined_;
+};
+
+// Returns the destination and the addresses in HOST or HOST=ADDRESS,..., or nullopt if invalid.
+[[nodiscard]] std::optional<Target> parse_argument(const std::string& argument);
+
+// Fills in the host from the output of the action `inspect`.
+void read_inspection(Target& host, const std::string& output);
+
+// Inspects the host that the user has named as HOST or HOST=ADDRESS,... Adds a rejection and
+// returns nullopt if the argument is invalid or the host cannot be inspected.
+[[nodiscard]] std::optional<Target> inspect_argument(Plan& plan, const std::string& argument);
+
+// Inspects a node of corosync.conf, which it reaches by its name or else by its first address.
+// Returns a rejection if that fails or reaches another host.
+[[nodiscard]] std::variant<Target, Notice> inspect_node(const CorosyncNode& node);
+
+// Inspects all nodes of this host's corosync.conf but `except`, and adds a rejection for each
+// failure.
+[[nodiscard]] Targets inspect_members(Plan& plan, const std::string& except = "");
+
+// Chooses an address for a host that has none, with the name resolution of `peers` if necessary.
+// Adds a rejection if there is none, or if the host does not have one of its addresses.
+void choose_addresses(Plan& plan, Target& host, const Targets& peers);
+
+// Adds a rejection if two of the hosts are the same, or if their Corosync links do not match.
+void check_distinct(Plan& plan, const Targets& hosts);
+
+// Adds a rejection if the host belongs to a cluster other than the one that `conf` describes, or
+// lacks the program for its quorum device.
+void check_available(Plan& plan, const Target& host, const CorosyncConf& conf);
+
+// Adds the steps that admit only the addresses of `nodes` to libvirt's TLS port, on each node on
+// which setup has opened that port. With `certificates`, that includes the unconfigured nodes, so
+// call this before add_configuration().
+void add_libvirt_filter(Plan& plan, const Targets& nodes, bool certificates);
+
+// Adds the steps that give an unconfigured host the files in `keys` from `source`, certificates and
+// `conf`. corosync.conf comes last, so a host that has it needs none of these steps again.
+void add_configuration(Plan& plan, const Target& host, const Target& source,
+                       const std::vector<std::string>& keys, bool certificates,
+                       const CorosyncConf& conf);
+
+// Adds the steps that start the services on `hosts`, in the cluster that `conf` describes.
+void add_start(Plan& plan, const Targets& hosts, const CorosyncConf& conf);
+
+// Succeeds if the host's daemon has the current state of a cluster, and is online in it.
+[[nodiscard]] Status has_joined(const Target& host);
+
+}  // namespace clusterd::ctl::setup

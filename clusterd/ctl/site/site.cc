@@ -1,0 +1,180 @@
+// `clusterctl site`, and its subcommands that change the owner or the direction of a plan.
+#include "clusterd/ctl/site/site.h"
+
+#include <fmt/core.h>
+
+#include <set>
+
+#include "clusterd/codec/json_notice.h"
+#include "clusterd/ctl/core/format.h"
+#include "clusterd/ctl/core/reached.h"
+#include "clusterd/ctl/site/site_status.h"
+#include "clusterd/model/api/site_report.h"
+#include "clusterd/notices/site_status.h"
+
+namespace clusterd::ctl {
+namespace {
+
+// Only one command runs, so the subcommands share the storage of their arguments.
+SiteCommand site_request;
+
+// Returns the names of the VMs whose disks a reprotect at this site would overwrite.
+std::string diverged_vms(const Json& plan) {
+  Json names = Json::array();
+  for (const Json& vm : plan.at("vms")) {
+    if (vm.at("state") == yaml_value(ReplicaCondition::diverged)) names.push_back(vm.at("name"));
+  }
+  return join_names(names);
+}
+
+// Describes a failover or a resume at a site that is not cleared.
+std::string describe_claim(const SiteCommand& request, const Json& plan) {
+  const std::string peer = field(plan, "peer");
+  const bool from_replicas = request.kind == SiteOpKind::failover && plan.at("role") == "standby";
+  const std::string text =
+      from_replicas ? format_data_loss(plan, request.point)
+                    : fmt::format(
+                          "The VMs start from this site's disks. If {} has taken the plan "
+                          "over, they lack all that was written there.\n",
+                          peer);
+  if (!plan.at("peer_reachable").get<bool>()) return text;
+  return text + fmt::format(
+                    "Site {} was in contact a few seconds ago. The operation is rejected if "
+                    "it responds again.\n",
+                    peer);
+}
+
+// Returns what the operation would do and destroy. It is empty if the command only follows an
+// operation that an earlier command has begun.
+std::string describe_consequences(const SiteCommand& request, const Json& plan) {
+  using enum SiteOpKind;
+  if (request.kind == failover || request.kind == resume) {
+    return plan.at("cleared").get<bool>() ? "" : describe_claim(request, plan);
+  }
+  const bool owner = plan.at("role") == "owner";
+  if (!plan.at("operation").is_null() || owner != (request.kind == switchover)) return "";
+  const std::string peer = field(plan, "peer");
+  const std::string vms = join_names(plan.at("vms"), "name");
+  if (owner) return fmt::format("Stop here, and start at {} with all data: {}\n", peer, vms);
+  std::string text;
+  if (const std::string diverged = diverged_vms(plan); !diverged.empty()) {
+    text = fmt::format(
+        "Overwrite this site's disks with those of {0}: {1}\nAll writes that never "
+        "reached {0} are lost, unless you copy these disks first.\n",
+        peer, diverged);
+  }
+  if (request.kind != failback) return text;
+  return text + fmt::format("Stop at {}, and start here with all data: {}\n", peer, vms);
+}
+
+// Asks for the confirmation that the request lacks, and adds it. If the operator does not give it,
+// the daemon rejects the request and names the missing option.
+void ask_for_confirmation(const Options& options, const Json& plan, SiteCommand& request) {
+  const SiteOpKind kind = request.kind;
+  if (kind == SiteOpKind::failover || kind == SiteOpKind::resume) {
+    if (!request.confirm_down.empty() || plan.at("cleared").get<bool>()) return;
+    request.confirm_down =
+        prompt(options, fmt::format("If a host of {0} is still running, the VMs will run twice.\n"
+                                    "Type {0} to confirm that all of its hosts are off: ",
+                                    field(plan, "peer")));
+  } else if (kind == SiteOpKind::reprotect || kind == SiteOpKind::failback) {
+    if (request.overwrite || plan.at("role") == "owner" || diverged_vms(plan).empty()) return;
+    request.overwrite = prompt(options, fmt::format("Type {} to overwrite its disks: ",
+                                                    request.plan)) == request.plan;
+  }
+}
+
+int run_site_operation(const Options& options, SiteCommand request) {
+  const auto fetched = fetch_plan(options, request.plan);
+  if (const auto* failure = std::get_if<ControlReply>(&fetched)) return finish(options, *failure);
+  const Json& plan = std::get<Json>(fetched);
+  const Json details{{"plan", plan}};
+  // The operator is not asked to confirm an operation that would be rejected anyway.
+  SiteCommand trial = request;
+  trial.dry_run = true;
+  const ControlReply checked = send_request(options, trial);
+  if (checked.code != ReplyCode::done) return finish(options, checked, details);
+  if (is_already_reached(options, trial, {ReplyCode::rejected, checked.notices})) {
+    return finish(options, checked, details);
+  }
+  if (!options.json) print_text(describe_consequences(request, plan));
+  if (request.dry_run) return finish(options, checked, details);
+  if (!options.json) ask_for_confirmation(options, plan, request);
+  return finish(options, follow_site_operation(options, request), details);
+}
+
+// `arguments` fill in `site_request`.
+Command operation_command(const char* name, SiteOpKind kind, const char* help,
+                          std::vector<Argument> arguments = {}) {
+  arguments.insert(arguments.begin(), plan_argument(site_request.plan));
+  arguments.push_back(
+      {"--dry-run", &site_request.dry_run, "Run the checks and show the consequences only"});
+  return {name, help, std::move(arguments), [kind](const Options& options) {
+            site_request.kind = kind;
+            return run_site_operation(options, site_request);
+          }};
+}
+
+Commands operation_commands() {
+  using Kind = SiteOpKind;
+  SiteCommand& request = site_request;
+  const Argument down{"--confirm-down", &request.confirm_down,
+                      "Name the other site to confirm that all of its hosts are off"};
+  const Argument yes{"--yes", &request.overwrite, "Overwrite diverged disks without a prompt"};
+  return {
+      operation_command("switchover", Kind::switchover,
+                        "Move a plan's VMs to the other site without losing data"),
+      operation_command("failover", Kind::failover,
+                        "Start a plan's VMs here after the loss of the other site",
+                        {{"--point", &request.point,
+                          "Use the newest recovery points that are not later than this"},
+                         down}),
+      operation_command("resume", Kind::resume,
+                        "Start a plan's VMs although the other site cannot confirm the owner",
+                        {down,
+                         {"--use-old-disks", &request.use_old_disks,
+                          "Take the plan back, and give up all that the other site has written"}}),
+      operation_command("reprotect", Kind::reprotect,
+                        "Turn this site's diverged disks into replicas of the owner's", {yes}),
+      operation_command("failback", Kind::failback,
+                        "Reprotect, and then move a plan's VMs back to this site", {yes}),
+      operation_command("cancel", Kind::cancel, "Cancel the open operation of a plan")};
+}
+
+}  // namespace
+
+Argument plan_argument(std::string& target) {
+  return {.name = "plan", .target = &target, .help = "Name of the recovery plan", .required = true};
+}
+
+ControlReply follow_site_operation(const Options& options, const ControlRequest& request) {
+  std::set<std::string> shown;  // the daemon repeats its progress
+  ControlReply reply = send_request(options, request, [&](const ControlReply& progress) {
+    if (options.json) return;
+    std::set<std::string> lines;
+    for (const Json& step : notice_json(progress.notices)) {
+      // A phase lists no VMs during the moment before the next one begins.
+      const Json& args = step.at("args");
+      if (args.contains("vms") && field(args, "vms").empty()) continue;
+      const std::string line = field(step, "message");
+      if (lines.insert(line).second && !shown.contains(line)) print_error(line);
+    }
+    shown = std::move(lines);
+  });
+  if (reply.code == ReplyCode::unknown) {
+    reply.notices.push_back(notice::ctl_site_operation_detached());
+  }
+  return reply;
+}
+
+Commands site_commands() {
+  Commands site{site_status_command(), site_points_command(), site_check_command()};
+  for (const auto define : {site_test_commands, operation_commands, site_pairing_commands}) {
+    for (Command& command : define()) site.push_back(std::move(command));
+  }
+  return {{.name = "site",
+           .help = "Replicate VMs to another site, and recover them there",
+           .subcommands = site}};
+}
+
+}  // namespace clusterd::ctl

@@ -1,0 +1,512 @@
+// `clusterctl doctor`: checks this host, Corosync and the cluster for problems that would prevent a
+// failover. It also works without a daemon, because the daemon may be the problem.
+#include <fmt/core.h>
+#include <pwd.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <map>
+
+#include "clusterd/adapters/corosync/corosync_settings.h"
+#include "clusterd/adapters/corosync/qdevice_status.h"
+#include "clusterd/adapters/host/disk_locks.h"
+#include "clusterd/adapters/host/libvirt_port.h"
+#include "clusterd/adapters/host/migration_check.h"
+#include "clusterd/adapters/host/pacemaker.h"
+#include "clusterd/adapters/host/sleep.h"
+#include "clusterd/adapters/host/systemd_units.h"
+#include "clusterd/adapters/process/memory_file.h"
+#include "clusterd/adapters/process/tool.h"
+#include "clusterd/base/text.h"
+#include "clusterd/codec/json_notice.h"
+#include "clusterd/config/node_settings.h"
+#include "clusterd/ctl/backup/backup.h"
+#include "clusterd/ctl/config/config_audit.h"
+#include "clusterd/ctl/core/command.h"
+#include "clusterd/ctl/core/format.h"
+#include "clusterd/ctl/setup/corosync_conf.h"
+#include "clusterd/ctl/vm/definition.h"
+#include "clusterd/domain/domain.h"
+#include "clusterd/model/api/names.h"
+#include "clusterd/model/cluster/cut_off.h"
+#include "clusterd/model/cluster/watchdog_timing.h"
+#include "clusterd/model/config/resolve.h"
+#include "clusterd/notices/backup_status.h"
+#include "clusterd/notices/ctl.h"
+#include "clusterd/notices/daemon.h"
+#include "clusterd/notices/pairing.h"
+#include "clusterd/notices/readiness.h"
+#include "clusterd/notices/status.h"
+#include "resource-agents/backup/protocol/from_model.h"
+#include "resource-agents/backup/protocol/mover_process.h"
+#include "resource-agents/libvirt/hook_probe.h"
+#include "resource-agents/site/channel/channel.h"
+
+namespace clusterd::ctl {
+namespace {
+
+constexpr const char* kNodeSettingsFile = "/etc/clusterd/clusterd.yaml";
+
+enum class CheckResult : std::uint8_t { ok, warning, problem };
+
+// The results of all checks, in the order in which they ran.
+class Checks {
+ public:
+  // `category` is public (docs/reference/api.md). `notice` is the JSON form of a notice.
+  void add(const char* category, CheckResult result, Json notice) {
+    checks_.push_back({category, result, std::move(notice)});
+  }
+  void add(const char* category, CheckResult result, const Notice& notice) {
+    add(category, result, notice_json(notice));
+  }
+
+  [[nodiscard]] bool has_problem() const {
+    return std::any_of(checks_.begin(), checks_.end(),
+                       [](const Check& check) { return check.result == CheckResult::problem; });
+  }
+
+  [[nodiscard]] Json json() const {
+    Json all = Json::array();
+    for (const Check& check : checks_) {
+      all.push_back({{"category", check.category}, {"result", style(check.result).first}});
+      all.back().update(check.notice);
+    }
+    return {{"checks", std::move(all)}};
+  }
+
+  // Returns one line for each check, with the problems first.
+  [[nodiscard]] std::string text(bool colour) const {
+    std::string lines;
+    for (const auto result : {CheckResult::problem, CheckResult::warning, CheckResult::ok}) {
+      const std::string label = colourize(style(result).first, style(result).second, colour);
+      for (const Check& check : checks_) {
+        if (check.result != result) continue;
+        lines += fmt::format("{} {}: {}\n", label, check.category, field(check.notice, "message"));
+      }
+    }
+    return lines;
+  }
+
+ private:
+  struct Check {
+    const char* category;
+    CheckResult result;
+    Json notice;
+  };
+
+  static std::pair<const char*, Colour> style(CheckResult result) {
+    if (result == CheckResult::ok) return {"ok", Colour::green};
+    if (result == CheckResult::warning) return {"warning", Colour::yellow};
+    return {"problem", Colour::red};
+  }
+
+  std::vector<Check> checks_;
+};
+
+// Returns the settings of Corosync, or the defaults if it is not running.
+CorosyncSettings examine_corosync(Checks& checks) {
+  const auto read = read_corosync_settings();
+  if (!read) {
+    checks.add("corosync", CheckResult::problem,
+               notice::doctor_corosync_unavailable(read.error().message));
+    return {};
+  }
+  CorosyncSettings settings = read.value();
+  if (settings.qdevice) settings.qdevice->connected = qdevice_connected();
+  for (const SettingFinding& finding : evaluate_corosync(settings)) {
+    const CheckResult result = finding.rating == SettingRating::good   ? CheckResult::ok
+                               : finding.rating == SettingRating::weak ? CheckResult::warning
+                                                                       : CheckResult::problem;
+    checks.add("corosync", result, finding.notice);
+  }
+  checks.add("corosync", CheckResult::ok,
+             notice::doctor_minimum_lease(lease_formula(settings.ring_change)));
+  return settings;
+}
+
+// Returns whether the path exists and has one of the permission bits.
+bool has_permission_bit(const char* path, mode_t bits) {
+  struct stat info {};
+  return ::stat(path, &info) == 0 && (info.st_mode & bits) != 0;
+}
+
+void examine_hook(Checks& checks) {
+  if (::access(libvirt::kHookPath, X_OK) != 0) {
+    return checks.add("host", CheckResult::problem,
+                      notice::doctor_hook_missing(libvirt::kHookPath));
+  }
+  if (::geteuid() != 0) {
+    return checks.add("host", CheckResult::warning, notice::doctor_hook_unchecked(""));
+  }
+  std::optional<Error> untested;
+  const Status called = libvirt::probe_hook(libvirt::Prober::doctor, [&](const std::string& xml) {
+    if (untested) return std::string();
+    const Descriptor file = file_in_memory(xml);
+    const auto virsh = run_tool({"virsh", "--connect", "qemu:///system", "create", "--autodestroy",
+                                 fmt::format("/proc/{}/fd/{}", ::getpid(), file.get())},
+                                Duration(15'000), ToolStderr::captured);
+    if (!virsh) untested = virsh.error();
+    return virsh ? last_lines(virsh.value().output, 4096) : std::string();
+  });
+  if (called) {
+    checks.add("host", CheckResult::ok, notice::doctor_hook_installed());
+  } else if (untested) {
+    checks.add("host", CheckResult::warning, notice::doctor_hook_unchecked(untested->message));
+  } else {
+    checks.add("host", CheckResult::problem,
+               notice::doctor_hook_not_called(called.error().message));
+  }
+}
+
+void examine_host(Checks& checks) {
+  if (is_pacemaker_running()) {
+    checks.add("host", CheckResult::problem, notice::alarm_pacemaker_running());
+  } else if (unit_starts_at_boot("pacemaker.service")) {
+    checks.add("host", CheckResult::warning, notice::doctor_pacemaker_enabled());
+  }
+  examine_hook(checks);
+  if (may_sleep()) {
+    checks.add("host", CheckResult::problem, notice::doctor_suspend_enabled());
+  } else {
+    checks.add("host", CheckResult::ok, notice::doctor_suspend_disabled());
+  }
+  for (const char* directory : {"/var/lib/clusterd", "/etc/clusterd/secrets"}) {
+    if (!has_permission_bit(directory, S_IRWXG | S_IRWXO)) continue;
+    checks.add("host", CheckResult::warning, notice::doctor_directory_exposed(directory));
+  }
+  // A libvirt daemon stops accepting all clients while 20 connections have not authenticated
+  // (max_anonymous_clients). The start of a VM can depend on each of these daemons.
+  for (const char* prefix : {"libvirt", "virtqemud", "virtnetworkd", "virtnodedevd",
+                             "virtnwfilterd", "virtsecretd", "virtstoraged"}) {
+    for (const char* suffix : {"sock", "sock-ro"}) {
+      const std::string socket = fmt::format("/run/libvirt/{}-{}", prefix, suffix);
+      if (!has_permission_bit(socket.c_str(), S_IWOTH)) continue;
+      checks.add("libvirt", CheckResult::warning, notice::doctor_libvirt_socket_exposed(socket));
+    }
+  }
+}
+
+void examine_libvirt_port(Checks& checks) {
+  if (!is_libvirt_port_open()) return;
+  const auto read = read_admitted_nodes();
+  if (!read) {
+    return checks.add("libvirt", CheckResult::warning,
+                      notice::doctor_libvirt_port_unchecked(read.error().message));
+  }
+  const auto& admitted = read.value();
+  if (!admitted) {
+    // Without the file, the operator has opened the port, and another firewall may protect it.
+    const bool expected = ::access(kLibvirtClientsFile, F_OK) == 0;
+    return checks.add("libvirt", expected ? CheckResult::problem : CheckResult::warning,
+                      notice::doctor_libvirt_port_exposed(kLibvirtClientsFile));
+  }
+  std::set<std::string> nodes;
+  for (const CorosyncNode& node : CorosyncConf::of_this_host().nodes()) nodes.insert(node.name);
+  if (*admitted == nodes) {
+    checks.add("libvirt", CheckResult::ok, notice::doctor_libvirt_port_ok(nodes));
+  } else {
+    checks.add("libvirt", CheckResult::warning,
+               notice::doctor_libvirt_port_outdated(*admitted, nodes, kLibvirtClientsFile));
+  }
+  // The limits of virtproxyd do not apply to clusterd, which connects to virtqemud.
+  if (has_modular_libvirt()) return;
+  if (const auto key = shared_client_limit()) {
+    checks.add("libvirt", CheckResult::warning, notice::doctor_libvirt_limit_shared(*key));
+  }
+}
+
+std::optional<Duration> predicted_downtime(const Json& vm) {
+  const Json& phases = vm.at("downtime_ms");
+  return phases.is_null() ? std::nullopt : duration_field(phases, "total");
+}
+
+Notice downtime_phases(const Json& vm) {
+  const auto phase = [&](const char* key) { return duration_field(vm.at("downtime_ms"), key); };
+  return notice::doctor_downtime_phases(phase("total"), phase("detected"), phase("agreed"),
+                                        phase("fenced"), phase("started"), phase("locked"));
+}
+
+// Reports every VM that exceeds its rto, and the VM with the longest downtime on each node.
+void examine_downtime(const Json& vms, Checks& checks) {
+  std::map<std::string, const Json*> slowest;
+  for (const Json& vm : vms) {
+    const auto predicted = predicted_downtime(vm);
+    const auto measured = duration_field(vm, "measured_downtime_ms");
+    const auto rto = duration_field(vm, "rto_ms");
+    if (predicted) {
+      const Json*& slowest_vm = slowest[field(vm, "node")];
+      if (slowest_vm == nullptr || predicted_downtime(*slowest_vm) < predicted) slowest_vm = &vm;
+    }
+    if (rto && predicted && *predicted > *rto) {
+      checks.add("downtime", CheckResult::warning,
+                 notice::doctor_rto_at_risk(field(vm, "name"), rto, downtime_phases(vm)));
+    }
+    if (rto && measured && *measured > *rto) {
+      checks.add("downtime", CheckResult::warning,
+                 notice::doctor_rto_missed(field(vm, "name"), rto, measured));
+    }
+  }
+  for (const auto& [node, vm] : slowest) {
+    checks.add("downtime", CheckResult::ok,
+               notice::doctor_longest_downtime(node, field(*vm, "name"), downtime_phases(*vm)));
+  }
+}
+
+// Reports what would happen to this node and its VMs if it were isolated from the other nodes.
+void examine_isolation(const Json& status, const CorosyncSettings& corosync,
+                       const WatchdogSettings& settings, Checks& checks) {
+  const Json& nodes = status.at("nodes");
+  const auto self = std::find_if(nodes.begin(), nodes.end(), [&](const Json& node) {
+    return node.at("id") == corosync.self.value;
+  });
+  if (self == nodes.end()) return;
+  CutOff isolation{.two_node = corosync.two_node, .fenceable = self->at("fenceable").get<bool>()};
+  const Json& watchdog = self->at("watchdog");
+  if (!watchdog.is_null() && watchdog.at("armed").get<bool>())
+    isolation.reset = latest_reset(settings);
+  for (const Json& vm : status.at("vms")) {
+    if (vm.at("node") != self->at("name")) continue;
+    isolation.elsewhere = std::max(isolation.elsewhere, predicted_downtime(vm));
+  }
+  checks.add("downtime", CheckResult::ok, describe_cut_off(isolation));
+}
+
+// Skips storage that the node has lost and watchdogs that are not trusted: both raise an alarm.
+void examine_node(const Json& node, Checks& checks) {
+  const std::string name = field(node, "name");
+  for (const Json& storage : node.at("storages")) {
+    if (!storage.at("problem").is_null()) continue;
+    const auto missing = storage.at("missing_heartbeats").get<std::vector<std::string>>();
+    if (missing.empty()) {
+      checks.add("storage", CheckResult::ok,
+                 notice::doctor_heartbeats_ok(name, field(storage, "name")));
+    } else {
+      checks.add("storage", CheckResult::warning,
+                 notice::doctor_heartbeats_missing(name, field(storage, "name"), missing));
+    }
+  }
+  // Only a declared node without a fence device raises this alarm.
+  if (!node.at("declared").get<bool>()) {
+    checks.add("cluster", CheckResult::problem, notice::alarm_no_fence_device(name));
+  }
+  const Json& watchdog = node.at("watchdog");
+  if (!watchdog.is_null() && watchdog.at("trusted").get<bool>() &&
+      !watchdog.at("problem").is_null()) {
+    checks.add("cluster", CheckResult::warning,
+               notice::doctor_watchdog_unsafe(name, field(watchdog, "problem")));
+  }
+}
+
+// Has all nodes check the resources of the VMs again, which only an administrator may request.
+std::optional<Notice> repeat_resource_checks(Options options) {
+  options.timeout = std::min(options.timeout, 4 * kResourceCheckTimeout);
+  options.terminal = false;  // no progress lines
+  const ControlReply reply = send_request(options, ClusterCommand{ClusterCommandKind::recheck});
+  if (reply.code == ReplyCode::done) return std::nullopt;
+  return notice::doctor_recheck_failed(reply.notices);
+}
+
+// A VM for which no other node is ready also raises an alarm, which counts as a problem.
+void examine_readiness(const Json& vms, const std::optional<Notice>& outdated, Checks& checks) {
+  std::map<std::pair<std::string, std::string>, std::vector<std::string>> affected;
+  std::size_t verified = 0;
+  for (const Json& vm : vms) {
+    const Json& readiness = vm.at("readiness");
+    if (readiness.is_null() || field(vm, "desired") != name_of(DesiredState::running)) continue;
+    if (field(readiness, "best") == yaml_value(Readiness::ready)) ++verified;
+    for (const Json& problem : readiness.at("problems")) {
+      affected[{field(problem, "node"), field(problem, "reason")}].push_back(field(vm, "name"));
+    }
+  }
+  for (const auto& [where, names] : affected) {
+    checks.add("readiness", CheckResult::warning,
+               notice::doctor_node_not_ready(where.first, names, where.second));
+  }
+  if (verified > 0) {
+    checks.add("readiness", CheckResult::ok, notice::doctor_readiness_verified(verified));
+  }
+  if (outdated && (verified > 0 || !affected.empty())) {
+    checks.add("readiness", CheckResult::warning, *outdated);
+  }
+}
+
+// Checks live migration from this node, which a drain depends on. Needs root's keys.
+void examine_migration(const Json& status, const Configuration& config, NodeId self,
+                       Checks& checks) {
+  const bool used = std::any_of(config.vms.begin(), config.vms.end(), [&](const auto& vm) {
+    return resolve(config, vm.second).migration == MigrationPolicy::live;
+  });
+  if (!used || ::geteuid() != 0) return;
+  std::set<std::string> others;
+  for (const Json& node : status.at("nodes")) {
+    if (node.at("id") == self.value || field(node, "state") != name_of(NodeStatus::online))
+      continue;
+    others.insert(field(node, "name"));
+  }
+  const MigrationPaths paths = check_migration_paths(config, others);
+  if (!paths.reachable.empty()) {
+    checks.add("migration", CheckResult::ok, notice::doctor_migration_ok(paths.reachable));
+  }
+  for (const Notice& problem : paths.problems)
+    checks.add("migration", CheckResult::warning, problem);
+}
+
+// A disk that was switched or attached while its VM ran is not in the declared XML.
+void examine_disk_locks(const Options& options, const Json& vms, Configuration config,
+                        Checks& checks) {
+  for (const Json& vm : vms) {
+    const std::string name = field(vm, "name");
+    if (!config.vms.contains(name) || vm.at("definition").at("drift").empty()) continue;
+    const auto fetched = fetch_vm_xml(options, name);
+    if (const auto* failed = std::get_if<ControlReply>(&fetched)) {
+      checks.add("disks", CheckResult::warning,
+                 notice::doctor_locks_unchecked(name, failed->notices));
+      config.vms.erase(name);
+      continue;
+    }
+    const std::string& xml = std::get<VmXml>(fetched).effective;
+    DomainFacts& facts = config.vms[name].domain = domain::read(xml).facts;
+    facts.xml = digest_of(std::string_view(xml));
+    config.domain_xml.insert_or_assign(facts.xml, CompressedText(xml));
+  }
+  for (const LockFinding& finding : evaluate_disk_locks(read_disk_locks(), config)) {
+    checks.add("disks", finding.gap ? CheckResult::warning : CheckResult::ok, finding.notice);
+  }
+}
+
+void examine_programs(const Configuration& config, Checks& checks) {
+  const auto loaded = load_node_settings(kNodeSettingsFile);
+  const auto* settings = std::get_if<NodeSettings>(&loaded);
+  if (settings == nullptr) {
+    checks.add("programs", CheckResult::warning,
+               notice::doctor_notify_unchecked(std::get<ConfigErrors>(loaded).front().str()));
+  }
+  for (const Notice& program : find_untrusted_programs(config, settings ? settings->notify : "")) {
+    checks.add("programs", CheckResult::problem, program);
+  }
+}
+
+// A directory that is not shared works on every node, but lacks the points that other nodes stored.
+void examine_repository(const SelectedRepository& repository, const Json& vms, Checks& checks) {
+  const auto listed = mover::run_mover(repository.access, mover::List{});
+  if (const auto* failure = std::get_if<mover::Failure>(&listed)) {
+    return checks.add("backup", CheckResult::problem, describe_failure(repository, *failure));
+  }
+  if (const std::string& cause = std::get<mover::Points>(listed).unreadable; !cause.empty()) {
+    const mover::Failure damage{mover::FailureCode::repository_damaged, cause};
+    return checks.add("backup", CheckResult::problem, describe_failure(repository, damage));
+  }
+  std::set<std::string> ids;
+  for (const mover::Point& point : std::get<mover::Points>(listed).points) ids.insert(point.id);
+  checks.add("backup", CheckResult::ok, notice::doctor_repository_ok(repository.name, ids.size()));
+  for (const Json& vm : vms) {
+    const Json& newest = vm.at("backup").at("success");
+    if (newest.is_null()) continue;
+    const bool is_original = newest.at("repository") == repository.name;
+    // In the other states, the copy of the newest point is either not due yet or raises an alarm.
+    const bool is_copy = vm.at("copy_to") == repository.name &&
+                         vm.at("copy").at("state") == yaml_value(BackupStatus::ok);
+    const std::string point = field(newest.at("result"), "point");
+    if ((!is_original && !is_copy) || ids.contains(point)) continue;
+    const auto& missing = is_original ? notice::doctor_point_missing : notice::doctor_copy_missing;
+    checks.add("backup", CheckResult::problem, missing(field(vm, "name"), point, repository.name));
+  }
+}
+
+// Late and failed backups raise alarms, which count as problems.
+void examine_backups(const Json& vms, const Configuration& config, Checks& checks) {
+  if (config.repositories.empty()) return;
+  std::vector<std::string> without;
+  for (const Json& vm : vms) {
+    if (vm.at("backup").at("state") != yaml_value(BackupStatus::no_policy)) continue;
+    without.push_back(field(vm, "name"));
+  }
+  if (!without.empty()) {
+    checks.add("backup", CheckResult::warning, notice::doctor_no_backup_policy(without));
+  }
+  if (::geteuid() != 0) {
+    return checks.add("backup", CheckResult::warning, notice::doctor_repositories_unchecked());
+  }
+  for (const auto& [name, declaration] : config.repositories) {
+    examine_repository({name, mover::repository_of(declaration), ""}, vms, checks);
+  }
+}
+
+void examine_configuration(const Options& options, const Json& status,
+                           const CorosyncSettings& corosync, Checks& checks) {
+  const auto stored = fetch_configuration(options);
+  if (const auto* failed = std::get_if<ControlReply>(&stored)) {
+    return checks.add("cluster", CheckResult::warning,
+                      notice::doctor_configuration_unchecked(failed->notices));
+  }
+  const auto& config = std::get<Configuration>(stored);
+  examine_isolation(status, corosync, config.cluster.watchdog, checks);
+  examine_disk_locks(options, status.at("vms"), config, checks);
+  examine_migration(status, config, corosync.self, checks);
+  for (const SharedTarget& shared : resolve_shared_targets(config)) {
+    checks.add("fencing", CheckResult::problem, finding_of(shared).notice);
+  }
+  examine_programs(config, checks);
+  if (!config.sites.empty() && ::getpwnam(site::kReceiverUser) == nullptr) {
+    checks.add("host", CheckResult::warning,
+               notice::doctor_receiver_user_missing(site::kReceiverUser));
+  }
+  examine_backups(status.at("backups").at("vms"), config, checks);
+}
+
+void examine_cluster(const Options& options, const CorosyncSettings& corosync, Checks& checks) {
+  const auto outdated = repeat_resource_checks(options);
+  const ControlReply reply = send_request(options, GetStatus{});
+  if (reply.code != ReplyCode::done) {
+    return checks.add("cluster", CheckResult::problem,
+                      notice::doctor_status_unavailable(reply.notices));
+  }
+  const Json status = Json::parse(reply.payload);
+  const Json& blocker = status.at("cluster").at("blocked_by");
+  if (!blocker.is_null()) checks.add("cluster", CheckResult::problem, blocker);
+  for (const Json& alarm : status.at("alarms")) checks.add("cluster", CheckResult::problem, alarm);
+  examine_downtime(status.at("vms"), checks);
+  examine_readiness(status.at("vms"), outdated, checks);
+  examine_configuration(options, status, corosync, checks);
+  for (const Json& node : status.at("nodes")) examine_node(node, checks);
+  const Json& reserve = status.at("cluster").at("reserve");
+  if (!reserve.is_null() && !reserve.at("ok").get<bool>()) {
+    const auto warn = [&](const Json& limit) {
+      checks.add("cluster", CheckResult::warning,
+                 notice::doctor_reserve_insufficient(field(limit, "code"), field(limit, "reason")));
+    };
+    if (reserve.at("tolerated") < reserve.at("required")) warn(reserve.at("limit"));
+    for (const Json& domain : reserve.at("failure_domains")) {
+      if (!domain.at("limit").is_null()) warn(domain.at("limit"));
+    }
+  }
+  if (blocker.is_null() && status.at("alarms").empty()) {
+    checks.add("cluster", CheckResult::ok, notice::doctor_cluster_ok());
+  }
+}
+
+int run_doctor(const Options& options) {
+  Checks checks;
+  const CorosyncSettings corosync = examine_corosync(checks);
+  examine_host(checks);
+  examine_libvirt_port(checks);
+  examine_cluster(options, corosync, checks);
+  if (options.json) {
+    print_json(checks.json());
+  } else {
+    print_text(checks.text(options.terminal));
+  }
+  return checks.has_problem() ? exit_code(ReplyCode::rejected) : 0;
+}
+
+}  // namespace
+
+Commands doctor_commands() {
+  return {{"doctor",
+           "Check this node and the cluster for problems that would prevent a failover",
+           {},
+           run_doctor}};
+}
+
+}  // namespace clusterd::ctl

@@ -1,0 +1,214 @@
+#include "clusterd/ctl/status/health_check.h"
+
+#include <fmt/core.h>
+
+#include <algorithm>
+#include <array>
+
+#include "clusterd/base/text.h"
+#include "clusterd/codec/json_notice.h"
+#include "clusterd/ctl/core/format.h"
+#include "clusterd/ctl/vm/vm_list.h"
+#include "clusterd/model/api/names.h"
+#include "clusterd/notices/backup_status.h"
+#include "clusterd/notices/ctl.h"
+#include "clusterd/notices/scripting.h"
+#include "clusterd/notices/status.h"
+
+namespace clusterd::ctl {
+namespace {
+
+constexpr std::array<std::string_view, 4> kPluginStatusNames{"OK", "WARNING", "CRITICAL",
+                                                             "UNKNOWN"};
+constexpr std::size_t kMaxPluginLines = 20;  // monitoring systems cut off long output
+
+// A unit test compares this list with etc/prometheus/clusterd.rules.yml.
+constexpr std::string_view kCriticalAlarms[] = {"after_start_failed",
+                                                "alarm_device_not_responding",
+                                                "alarm_device_fence_failed",
+                                                "alarm_device_reports_off",
+                                                "alarm_device_untrusted",
+                                                "alarm_node_daemon_down",
+                                                "alarm_node_fenced_but_alive",
+                                                "alarm_node_fencing",
+                                                "alarm_node_lost",
+                                                "alarm_node_replaced",
+                                                "alarm_pacemaker_running",
+                                                "alarm_ring_stalled",
+                                                "alarm_ring_unconfirmed",
+                                                "alarm_site_not_paired",
+                                                "alarm_site_operation_retrying",
+                                                "alarm_site_unreachable",
+                                                "alarm_vm_disks_unsafe",
+                                                "alarm_vm_down",
+                                                "alarm_vm_duplicate",
+                                                "alarm_vm_failed",
+                                                "alarm_vm_held",
+                                                "alarm_vm_paused",
+                                                "alarm_vm_unknown_process",
+                                                "backup_guest_frozen",
+                                                "backup_never_succeeded",
+                                                "backup_overdue",
+                                                "disk_io_failing",
+                                                "disk_io_hung",
+                                                "plan_awaits_site",
+                                                "resource_duplicate",
+                                                "resource_failed",
+                                                "resource_stop_failed",
+                                                "storage_lost"};
+
+struct HealthProblem {
+  PluginStatus status;
+  Json cause;  // a notice
+};
+
+struct HealthResult {
+  std::vector<HealthProblem> problems;
+  Json counts = Json::object();
+
+  void add(PluginStatus status, const Notice& cause) {
+    problems.push_back({status, notice_json(cause)});
+  }
+};
+
+void add_node_health(const Json& nodes, HealthResult& result) {
+  using enum NodeStatus;
+  std::size_t online_nodes = 0;
+  for (const Json& node : nodes) {
+    const NodeStatus state = value_named<NodeStatus>(field(node, "state")).value_or(unknown);
+    if (state == online) {
+      ++online_nodes;
+      continue;
+    }
+    const bool settled = state == joining || state == maintenance || state == offline;
+    result.add(settled ? PluginStatus::warning : PluginStatus::critical,
+               notice::monitor_node_state(field(node, "name"), field(node, "state")));
+  }
+  result.counts["nodes"] = nodes.size();
+  result.counts["nodes_online"] = online_nodes;
+}
+
+void add_vm_health(const Json& vms, HealthResult& result) {
+  std::size_t running_vms = 0;
+  for (const Json& vm : vms) {
+    const VmRow row = vm_row(vm);
+    const bool runs = row.state == VmStatus::running || row.state == VmStatus::migrating;
+    if (runs) ++running_vms;
+    if (!has_problem(row)) continue;
+    result.add(
+        runs && row.health != Health::unhealthy ? PluginStatus::warning : PluginStatus::critical,
+        notice::monitor_vm_state(row.name, field(vm, "state"), field(vm, "health")));
+  }
+  result.counts["vms"] = vms.size();
+  result.counts["vms_running"] = running_vms;
+}
+
+HealthResult assess_cluster_health(const Json& status) {
+  const auto only = [](PluginStatus level, const Notice& cause) {
+    return HealthResult{{{level, notice_json(cause)}}};
+  };
+  const Json& cluster = status.at("cluster");
+  if (!cluster.at("quorate").get<bool>()) {
+    return only(PluginStatus::critical, notice::monitor_no_quorum());
+  }
+  if (!cluster.at("initialized").get<bool>()) {
+    return only(PluginStatus::critical, notice::monitor_not_initialized());
+  }
+  if (!cluster.at("synced").get<bool>()) {
+    for (const Json& alarm : status.at("alarms")) {
+      if (field(alarm, "code") != notice::alarm_ring_stalled.name) continue;
+      return only(PluginStatus::critical, notice::alarm_ring_stalled());
+    }
+    return only(PluginStatus::unknown, notice::monitor_not_synced());
+  }
+  HealthResult result;
+  add_node_health(status.at("nodes"), result);
+  add_vm_health(status.at("vms"), result);
+  const Json& alarms = status.at("alarms");
+  for (const Json& alarm : alarms) result.problems.push_back({rate_alarm(alarm), alarm});
+  const Json& blocker = cluster.at("blocked_by");
+  if (!blocker.is_null() && std::find(alarms.begin(), alarms.end(), blocker) == alarms.end()) {
+    result.problems.push_back({PluginStatus::warning, blocker});
+  }
+  if (const Json& reserve = cluster.at("reserve"); !reserve.is_null() && reserve.at("ok") != true) {
+    result.add(PluginStatus::warning, notice::monitor_reserve_insufficient());
+  }
+  result.counts["alarms"] = alarms.size();
+  std::stable_sort(result.problems.begin(), result.problems.end(),
+                   [](const auto& a, const auto& b) { return a.status > b.status; });
+  return result;
+}
+
+HealthResult query_cluster_health(const Options& options) {
+  const ControlReply reply = send_request(options, GetStatus{});
+  Notice cause = reply.notices.empty() ? notice::ctl_reply_unreadable() : reply.notices.front();
+  try {
+    if (reply.code == ReplyCode::done) return assess_cluster_health(Json::parse(reply.payload));
+  } catch (const Json::exception&) {
+    cause = notice::ctl_reply_unreadable();
+  }
+  return {{{PluginStatus::unknown, notice_json(cause)}}};
+}
+
+std::string_view plugin_status_name(PluginStatus status) {
+  return kPluginStatusNames.at(static_cast<std::size_t>(status));
+}
+
+// Returns the summary and the performance data on the first line, and then the other problems.
+std::string format_plugin_output(PluginStatus status, const HealthResult& result) {
+  const auto message = [&](std::size_t index) {
+    std::string text = sanitize_line(field(result.problems.at(index).cause, "message"));
+    std::replace(text.begin(), text.end(), '|', '/');  // '|' begins the performance data
+    return text;
+  };
+  const Json& counts = result.counts;
+  const std::size_t total = result.problems.size();
+  std::string text = fmt::format("CLUSTERD {} - ", plugin_status_name(status));
+  text += total != 0 ? message(0)
+                     : fmt::format("{} of {} nodes online, {} of {} VMs running",
+                                   field(counts, "nodes_online"), field(counts, "nodes"),
+                                   field(counts, "vms_running"), field(counts, "vms"));
+  if (total > 1) text += fmt::format(" (and {} more)", total - 1);
+  if (!counts.empty()) text += " |";
+  for (const auto& count : counts.items()) text += " " + count.key() + "=" + count.value().dump();
+  for (std::size_t i = 1; i < std::min(total, kMaxPluginLines); ++i) text += "\n" + message(i);
+  return text + "\n";
+}
+
+int run_health_check(const Options& options) {
+  const HealthResult result = query_cluster_health(options);
+  const PluginStatus status =
+      result.problems.empty() ? PluginStatus::ok : result.problems.front().status;
+  if (options.json) {
+    Json problems = Json::array();
+    for (const HealthProblem& problem : result.problems) {
+      problems.emplace_back(problem.cause)["status"] =
+          lower_ascii(plugin_status_name(problem.status));
+    }
+    print_json({{"status", lower_ascii(plugin_status_name(status))},
+                {"problems", problems},
+                {"counts", result.counts}});
+  } else {
+    print_text(format_plugin_output(status, result));
+  }
+  return static_cast<int>(status);
+}
+
+}  // namespace
+
+PluginStatus rate_alarm(const Json& alarm) {
+  const Json advice = alarm.at("args").value("advice", Json());
+  const bool damaged =
+      advice.is_object() && field(advice, "code") == notice::backup_advice_damaged.name;
+  const bool listed = std::ranges::count(kCriticalAlarms, field(alarm, "code")) != 0;
+  return listed || damaged ? PluginStatus::critical : PluginStatus::warning;
+}
+
+Commands health_commands() {
+  return {{"health",
+           "Check the cluster, and exit like a monitoring plugin (0 to 3)",
+           {},
+           run_health_check}};
+}
+
+}  // namespace clusterd::ctl

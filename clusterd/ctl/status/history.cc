@@ -1,0 +1,107 @@
+// `clusterctl history`.
+#include <algorithm>
+#include <chrono>
+#include <thread>
+
+#include "clusterd/base/rfc3339.h"
+#include "clusterd/ctl/core/command.h"
+#include "clusterd/ctl/core/format.h"
+#include "clusterd/ctl/core/known_names.h"
+#include "clusterd/model/config/quantity.h"
+#include "clusterd/notices/ctl_operator.h"
+#include "clusterd/notices/render.h"
+
+namespace clusterd::ctl {
+namespace {
+
+// Parses a time, or a duration that is counted back from now. Returns nullopt for other text.
+std::optional<ClusterTime> parse_time_or_age(const std::string& text) {
+  const auto age = parse_quantity(text, schema::Kind::duration);
+  if (!age) return parse_time(text);
+  const auto now = std::chrono::system_clock::now().time_since_epoch();
+  const auto now_ms = static_cast<std::uint64_t>(std::chrono::duration_cast<Duration>(now).count());
+  return ClusterTime{static_cast<std::int64_t>(now_ms - std::min(*age, now_ms))};
+}
+
+// Prints the matching events, and advances `query` past them. If `query.newest` is 0, this requests
+// further pages until it has all of them. Returns the reply of the last request.
+ControlReply print_history(const Options& options, GetHistory& query, bool skip_empty) {
+  Json events = Json::array();
+  GetHistory next = query;
+  bool more = false;
+  do {
+    const ControlReply reply = send_request(options, next);
+    if (reply.code != ReplyCode::done) return reply;
+    const Json page = Json::parse(reply.payload);
+    for (const Json& event : page.at("events")) events.push_back(event);
+    more = page.at("more").get<bool>();
+    if (!events.empty()) next.after_sequence = events.back().at("sequence").get<std::uint64_t>();
+  } while (next.newest == 0 && more);
+  query = next;
+  if (!options.json) {
+    print_text(format_events(events));
+  } else if (!skip_empty || !events.empty()) {
+    print_json({{"events", std::move(events)}, {"more", more}});
+  }
+  return {};
+}
+
+// Prints new events until a signal ends the program, also across a restart of the daemon.
+int follow_history(const Options& options, GetHistory query) {
+  query.newest = 0;
+  for (bool connected = true;;) {
+    std::this_thread::sleep_for(std::chrono::seconds(1));
+    const ControlReply reply = print_history(options, query, true);
+    const bool done = reply.code == ReplyCode::done;
+    if (!done && reply.code != ReplyCode::unavailable) return finish(options, reply);
+    if (!done && connected) print_error(render(notice::ctl_history_interrupted(reply.notices)));
+    connected = done;
+  }
+}
+
+}  // namespace
+
+Commands history_commands() {
+  static GetHistory query;
+  static std::optional<std::uint64_t> after;
+  static std::optional<std::uint64_t> newest;
+  static std::string since;
+  static std::string until;
+  static bool follow = false;
+  const auto history = [](const Options& options) {
+    for (const auto& [text, time] : {std::pair(since, &query.since), {until, &query.until}}) {
+      *time = parse_time_or_age(text);
+      if (*time || text.empty()) continue;
+      return finish(options, {ReplyCode::usage, {notice::ctl_history_time_invalid(text)}});
+    }
+    if (const auto failed = check_known_names(options, query.vm, query.node)) {
+      return finish(options, *failed);
+    }
+    query.after_sequence = after.value_or(0);
+    query.newest = after ? 0 : newest.value_or(GetHistory::kMaxEvents);
+    const ControlReply reply = print_history(options, query, false);
+    if (reply.code != ReplyCode::done) return finish(options, reply);
+    return follow ? follow_history(options, query) : 0;
+  };
+  return {
+      {"history",
+       "Show the event history of the cluster",
+       {{"--after", &after, "Show all events after this sequence number (0: the whole history)"},
+        {.name = "--newest",
+         .target = &newest,
+         .help = "Show only this many of the newest events",
+         .max = GetHistory::kMaxEvents,
+         .excludes = {"--after"}},
+        {"--since", &since,
+         "Show events from this time on, such as 2026-12-17T03:00:00Z or 1h (ago)"},
+        {"--until", &until, "Show events up to this time"},
+        {.name = "-f,--follow",
+         .target = &follow,
+         .help = "Keep printing new events",
+         .excludes = {"--until"}},
+        {"--vm", &query.vm, "Show only the events of this VM"},
+        {"--node", &query.node, "Show only the events of this node"}},
+       history}};
+}
+
+}  // namespace clusterd::ctl

@@ -1,0 +1,15 @@
+// `clusterctl status`, `get` and `explain`.
+#pragma once
+
+#include <string>
+
+#include "clusterd/ctl/core/session.h"
+#include "clusterd/ctl/vm/vm_list.h"
+
+namespace clusterd::ctl {
+
+// Returns the output of `status` for the daemon's status JSON.
+[[nodiscard]] std::string format_status(const Json& status, bool colour,
+                                        const VmSelection& selection = {});
+
+}  // namespace clusterd::ctl

@@ -1,0 +1,108 @@
+// `clusterctl wait`.
+#include <algorithm>
+#include <chrono>
+#include <thread>
+
+#include "clusterd/ctl/cluster/operator_commands.h"
+#include "clusterd/ctl/core/format.h"
+#include "clusterd/model/api/names.h"
+#include "clusterd/notices/ctl_operator.h"
+
+namespace clusterd::ctl {
+namespace {
+
+constexpr Duration kWaitPollInterval{500};
+
+// While the daemon of a node is down, the status has only the last known state of its VMs.
+bool is_only_last_known(const Json& status, const Json& vm) {
+  const Json host = vm.value("node", Json());
+  return std::ranges::any_of(status.at("nodes"), [&](const Json& node) {
+    return node.at("name") == host && node.at("state") != "online" &&
+           node.at("state") != "maintenance";
+  });
+}
+
+// Returns one notice for each reason why the condition is not known to hold.
+std::vector<Notice> unmet_conditions(const Json& status, const Json& objects,
+                                     const std::string& condition) {
+  const Json& cluster = status.at("cluster");
+  if (!cluster.at("synced").get<bool>() || !cluster.at("quorate").get<bool>()) {
+    return {notice::ctl_wait_state_outdated()};
+  }
+  std::vector<Notice> unmet;
+  for (const Json& object : objects) {
+    std::string state = field(object, "state");
+    if ((state == "running" || state == "paused") && is_only_last_known(status, object))
+      state = "unknown";
+    if (condition == "healthy" && state == "running") state = field(object, "health");
+    if (state == condition) continue;
+    unmet.push_back(
+        notice::ctl_wait_pending(field(object, "name"), state, field(object, "reason")));
+  }
+  return unmet;
+}
+
+template <class State>
+Command wait_command(const char* name, const char* help, Selectable kind, State usual) {
+  static NameSelection selection;
+  static std::string condition(name_of(usual));
+  std::vector<std::string> conditions;
+  for (const State state : all_values<State>()) conditions.emplace_back(name_of(state));
+  if (kind == Selectable::vms) conditions.emplace_back("healthy");
+  return {name,
+          help,
+          {{"name", &selection.names, "One or more names"},
+           selector_argument(selection),
+           {.name = "--for",
+            .target = &condition,
+            .help = "State to wait for (default: " + condition + ")",
+            .choices = conditions}},
+          [kind](const Options& options) {
+            return finish(options, wait_for_state(options, kind, selection, condition));
+          }};
+}
+
+}  // namespace
+
+ControlReply wait_for_state(const Options& options, Selectable kind, NameSelection selection,
+                            const std::string& condition) {
+  using Clock = std::chrono::steady_clock;
+  const auto deadline = Clock::now() + options.timeout;
+  for (Options attempt = options;; std::this_thread::sleep_for(kWaitPollInterval)) {
+    attempt.timeout = std::max(std::chrono::duration_cast<Duration>(deadline - Clock::now()),
+                               4 * kWaitPollInterval);
+    auto selected = query_selected(attempt, kind, selection);
+    ControlReply result{ReplyCode::rejected};
+    if (auto* failed = std::get_if<ControlReply>(&selected)) {
+      if (failed->code != ReplyCode::unavailable) return *failed;
+      result = *failed;
+    } else {
+      Json& status = std::get<Json>(selected);
+      const Json& objects = objects_in(status, kind);
+      if (objects.empty()) {
+        return {ReplyCode::rejected, {notice::ctl_selector_no_match(selection.selector)}};
+      }
+      // A VM that leaves its node must not drop out of the selection and so count as done.
+      selection = {};
+      for (const Json& object : objects) selection.names.insert(field(object, "name"));
+      result.notices = unmet_conditions(status, objects, condition);
+      if (result.notices.empty()) {
+        return {ReplyCode::done, {notice::ctl_wait_done(selection.names, condition)}};
+      }
+    }
+    if (Clock::now() < deadline) continue;
+    result.notices.push_back(notice::ctl_wait_timed_out(condition, options.timeout));
+    return result;
+  }
+}
+
+Commands wait_commands() {
+  return {{.name = "wait",
+           .help = "Wait until VMs or nodes have reached a state",
+           .subcommands = {wait_command("vm", "Wait until VMs have reached a state",
+                                        Selectable::vms, VmStatus::running),
+                           wait_command("node", "Wait until nodes have reached a state",
+                                        Selectable::nodes, NodeStatus::online)}}};
+}
+
+}  // namespace clusterd::ctl

@@ -1,0 +1,64 @@
+// `clusterctl vm console`: runs `virsh console` against the node on which the VM is active.
+#include <unistd.h>
+
+#include <cerrno>
+#include <cstring>
+
+#include "clusterd/adapters/process/tool.h"
+#include "clusterd/config/node_settings.h"
+#include "clusterd/ctl/cluster/operator_commands.h"
+#include "clusterd/ctl/core/format.h"
+#include "clusterd/model/config/libvirt_uri.h"
+#include "clusterd/notices/ctl_operator.h"
+
+namespace clusterd::ctl {
+namespace {
+
+// Returns the URI of this host's libvirt if the domain is known to be active there.
+std::optional<std::string> local_uri_of_domain(const Options& options, const std::string& uuid) {
+  const auto loaded = load_node_settings("/etc/clusterd/clusterd.yaml");
+  const auto* settings = std::get_if<NodeSettings>(&loaded);
+  const std::string uri = settings != nullptr ? settings->libvirt_uri : NodeSettings{}.libvirt_uri;
+  const auto active = run_tool({"virsh", "--readonly", "--connect", uri, "list", "--uuid"},
+                               options.timeout, ToolStderr::discarded);
+  if (active && active.value().output.find(uuid) != std::string::npos) return uri;
+  return std::nullopt;
+}
+
+int open_console(const Options& options, const std::string& name, bool force) {
+  const auto selected = query_selected(options, Selectable::vms, {{name}, ""});
+  if (const auto* failed = std::get_if<ControlReply>(&selected)) return finish(options, *failed);
+  const Json& vm = std::get<Json>(selected).at("vms").at(0);
+  const std::string node = field(vm, "node");
+  if (node.empty()) return reject(options, notice::ctl_console_inactive(name, field(vm, "state")));
+  if (options.json || ::isatty(STDIN_FILENO) != 1) {
+    return finish(options, {ReplyCode::usage, {notice::ctl_console_needs_terminal()}});
+  }
+  auto uri = local_uri_of_domain(options, field(vm, "uuid"));
+  if (!uri) {
+    const auto stored = fetch_configuration(options);
+    if (const auto* failed = std::get_if<ControlReply>(&stored)) return finish(options, *failed);
+    const auto& config = std::get<Configuration>(stored);
+    const auto declared = config.nodes.find(node);
+    const bool has_address = declared != config.nodes.end() && !declared->second.address.empty();
+    uri = libvirt_uri(config.cluster.migration.transport,
+                      has_address ? declared->second.address : node);
+  }
+  ::execlp("virsh", "virsh", "--connect", uri->c_str(), "console", field(vm, "uuid").c_str(),
+           force ? "--force" : "--safe", static_cast<char*>(nullptr));
+  return reject(options, notice::ctl_console_no_virsh(std::string(std::strerror(errno))));
+}
+
+}  // namespace
+
+Command vm_console_command() {
+  static std::string name;
+  static bool force = false;
+  return {"console",
+          "Connect to the serial console of a VM, on whichever node it runs",
+          {{.name = "name", .target = &name, .help = "Name of the VM", .required = true},
+           {"--force", &force, "Disconnect another user of the console"}},
+          [](const Options& options) { return open_console(options, name, force); }};
+}
+
+}  // namespace clusterd::ctl

@@ -1,0 +1,172 @@
+// `clusterctl vm` and `clusterctl group`.
+#include <fmt/core.h>
+
+#include <map>
+
+#include "clusterd/base/text.h"
+#include "clusterd/ctl/cluster/operator_commands.h"
+#include "clusterd/ctl/core/command.h"
+#include "clusterd/ctl/core/format.h"
+#include "clusterd/ctl/core/new_file.h"
+#include "clusterd/ctl/core/table.h"
+#include "clusterd/ctl/vm/definition.h"
+#include "clusterd/notices/ctl.h"
+
+namespace clusterd::ctl {
+namespace {
+
+std::string format_diagnostics(const Json& list) {
+  Table table({"NAME", "FILES", "REASON"});
+  for (const Json& record : list.at("diagnostics")) {
+    table.add(
+        {field(record, "name"), join_names(record.at("files"), "name"), field(record, "reason")});
+  }
+  return (table.empty() ? "This node has no diagnostics for the VM\n" : table.str()) +
+         format_events(list.at("elsewhere"));
+}
+
+// Copies the files of one set of diagnostics to `directory`. An empty `name` selects the newest.
+int save_diagnostics(const Options& options, const std::string& vm, const std::string& name,
+                     const std::string& directory) {
+  const ControlReply reply = send_request(options, GetDiagnostics{vm, {}, {}});
+  if (reply.code != ReplyCode::done) return finish(options, reply);
+  const Json list = Json::parse(reply.payload);
+  const Json* selected = nullptr;
+  for (const Json& record : list.at("diagnostics")) {
+    if (name.empty() || record.at("name") == name) selected = &record;
+  }
+  if (selected == nullptr) {
+    std::set<std::string> other_nodes;
+    for (const Json& event : list.at("elsewhere")) other_nodes.insert(field(event, "node", "?"));
+    return reject(options, notice::ctl_diagnostics_not_found(vm, name, other_nodes));
+  }
+  if (const Status created = create_private_directory(directory); !created) {
+    return reject(options, notice::ctl_write_failed(created.error().message));
+  }
+  const std::string record = field(*selected, "name");
+  std::vector<std::string> paths;
+  for (const Json& file : selected->at("files")) {
+    if (!file.at("path").is_null()) {  // a memory dump, which is too large to copy
+      paths.push_back(field(file, "path"));
+      continue;
+    }
+    const ControlReply content =
+        send_request(options, GetDiagnostics{vm, record, field(file, "name")});
+    if (content.code != ReplyCode::done) return finish(options, content);
+    paths.push_back(fmt::format("{}/{}-{}-{}", directory, vm, record, field(file, "name")));
+    if (const Status written = write_new_file(paths.back(), content.payload); !written) {
+      return reject(options, notice::ctl_write_failed(written.error().message));
+    }
+  }
+  return finish(options, {ReplyCode::done, {notice::ctl_diagnostics_saved(paths)}});
+}
+
+Command diagnostics_command() {
+  static std::string vm;
+  static std::string directory;
+  static std::string record;
+  return {"diagnostics",
+          "List or copy the diagnostics saved before an unhealthy VM was stopped",
+          {{.name = "name", .target = &vm, .help = "Name of the VM", .required = true},
+           {"--to", &directory, "Copy the newest diagnostics to this directory"},
+           {.name = "--from",
+            .target = &record,
+            .help = "Copy the diagnostics with this name instead of the newest",
+            .needs = "--to"}},
+          [](const Options& options) {
+            if (!directory.empty()) return save_diagnostics(options, vm, record, directory);
+            return run_query(options, GetDiagnostics{vm, {}, {}}, format_diagnostics);
+          }};
+}
+
+std::string format_groups(const Json& status) {
+  std::map<std::string, std::string> members;
+  for (const Json& vm : status.at("vms")) {
+    if (vm.at("group").is_null()) continue;
+    add_to_list(members[field(vm, "group")],
+                fmt::format("{} ({})", field(vm, "name"), field(vm, "state")));
+  }
+  Table table({"GROUP", "VMS"});
+  for (const auto& [group, vms] : members) table.add({group, vms});
+  return table.empty() ? "No VM belongs to a group\n" : table.str();
+}
+
+enum class Scope : std::uint8_t { vm, group };
+
+// Defines a command that sends a VmCommand. `node_option` sets VmCommand::to, if it is given.
+Command vm_action(Scope scope, const char* name, VmCommandKind kind, const char* help,
+                  const char* node_option = nullptr, const char* node_help = nullptr) {
+  static VmCommand request;
+  static bool no_wait = false;
+  static bool force = false;
+  const bool is_group = scope == Scope::group;
+  Command command{name,
+                  help,
+                  {{.name = "name",
+                    .target = &request.name,
+                    .help = is_group ? "Name of the group" : "Name of the VM",
+                    .required = true},
+                   {"--no-wait", &no_wait, "Return as soon as the command is accepted"}},
+                  [kind, is_group](const Options& options) {
+                    request.kind = force ? VmCommandKind::force_stop : kind;
+                    request.group = is_group;
+                    request.wait = !no_wait;
+                    return run_command(options, request);
+                  }};
+  // These two commands are confirmations, which an operator must give for each VM.
+  if (!is_group && kind != VmCommandKind::release && kind != VmCommandKind::accept_storage) {
+    static NameSelection selection;
+    command.arguments.front() = {"name", &selection.names, "Names of one or more VMs"};
+    command.arguments.push_back(selector_argument(selection));
+    command.run = [kind](const Options& options) {
+      request.kind = force ? VmCommandKind::force_stop : kind;
+      request.wait = !no_wait;
+      return command_vms(options, request, selection);
+    };
+  }
+  if (kind == VmCommandKind::stop) {
+    command.arguments.push_back(
+        {"--force", &force, "Power off at once, without a shutdown; unsaved data is lost"});
+  }
+  if (node_option != nullptr) command.arguments.push_back({node_option, &request.to, node_help});
+  return command;
+}
+
+}  // namespace
+
+Commands vm_commands() {
+  using Kind = VmCommandKind;
+  const Commands vm{
+      vm_action(Scope::vm, "start", Kind::start, "Start a VM and keep it running", "--not-on",
+                "Confirm that you have verified that the VM is not running on this node"),
+      vm_action(Scope::vm, "stop", Kind::stop, "Shut down a VM and keep it stopped"),
+      vm_action(Scope::vm, "restart", Kind::restart, "Shut down a VM and start it again"),
+      vm_action(Scope::vm, "manage", Kind::manage, "Return an unmanaged VM to cluster control"),
+      vm_action(Scope::vm, "unmanage", Kind::unmanage,
+                "Leave a VM in its current state, without starting, stopping or recovering it"),
+      vm_action(Scope::vm, "migrate", Kind::migrate, "Live-migrate a VM to another node", "--to",
+                "Target node (default: chosen by the scheduler)"),
+      vm_action(Scope::vm, "migrate-cancel", Kind::migrate_cancel,
+                "Cancel the live migration of a VM, unless it has already been handed over"),
+      vm_action(Scope::vm, "release", Kind::release,
+                "Release a held VM by confirming that no copy runs outside the cluster"),
+      vm_action(Scope::vm, "accept-storage", Kind::accept_storage,
+                "Confirm that the disks of a VM were moved to the storage that a node has now",
+                "--node", "A node that has the current disks"),
+      vm_console_command(),
+      vm_export_command(),
+      vm_diff_command(),
+      diagnostics_command()};
+  const Commands group{
+      {"list",
+       "List the groups and the states of their VMs",
+       {},
+       [](const Options& options) { return run_query(options, GetStatus{}, format_groups); }},
+      vm_action(Scope::group, "start", Kind::start, "Start the VMs of a group in dependency order"),
+      vm_action(Scope::group, "stop", Kind::stop,
+                "Stop the VMs of a group in reverse dependency order")};
+  return {{.name = "vm", .help = "Start, stop, migrate or unmanage a VM", .subcommands = vm},
+          {.name = "group", .help = "List, start or stop groups of VMs", .subcommands = group}};
+}
+
+}  // namespace clusterd::ctl

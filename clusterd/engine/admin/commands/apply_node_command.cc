@@ -1,0 +1,200 @@
+// Applies `clusterctl node` commands: manual fencing, confirmation of a death, and drains.
+#include <algorithm>
+#include <utility>
+
+#include "clusterd/engine/admin/commands/apply_admin.h"
+#include "clusterd/engine/cluster/fencing/apply_fencing.h"
+#include "clusterd/engine/cluster/fencing/daemon_down.h"
+#include "clusterd/engine/cluster/heartbeats/heartbeats.h"
+#include "clusterd/engine/kernel/node_lifecycle.h"
+#include "clusterd/model/cluster/heartbeat_tracker.h"
+#include "clusterd/notices/admin.h"
+
+namespace clusterd {
+namespace {
+
+void record_node_command(ClusterState& state, NodeId node, Notice what) {
+  record(state, EventKind::command, node, std::nullopt, std::move(what));
+  demand_durable(state);
+}
+
+bool declares_fencing(const ClusterState& state, NodeId node) {
+  const NodeDeclaration* declaration = node_declaration(state, node);
+  return declaration != nullptr && !declaration->fencing.empty();
+}
+
+// Checks a fence of a node that is still in the ring.
+std::optional<Notice> check_fence_alive(const ClusterState& state, const NodeCommandEntry& body) {
+  const NodeId id = body.host.node;
+  const std::string name = node_name(state, id);
+  if (!body.force) {
+    const auto vms = std::ranges::count_if(state.vms, [&](const auto& vm) {
+      const auto holder = vm.second.holders.find(body.host);
+      return holder != vm.second.holders.end() && is_active(holder->second.state);
+    });
+    return notice::manual_fence_node_alive(name, vms);
+  }
+  if (state.nodes.at(id).boot != body.host.boot) return notice::command_node_rebooted(name);
+  if (!declares_fencing(state, id)) return notice::manual_fence_no_device(name);
+  const bool has_executor = std::ranges::any_of(state.view.members, [&](const auto& member) {
+    return member.first != id && member.second.phase == MemberPhase::synced;
+  });
+  if (!has_executor) return notice::manual_fence_no_executor(name);
+  return std::nullopt;
+}
+
+std::optional<Notice> request_fence(ApplyContext& entry, const NodeCommandEntry& body) {
+  ClusterState& state = entry.state;
+  const NodeId id = body.host.node;
+  NodeState& node = state.nodes.at(id);
+  const std::string name = node_name(state, id);
+  if (is_replaced(state, id)) return notice::manual_fence_node_replaced(name);
+  const bool alive = in_view(state, body.host) || state.view.daemon_down.contains(id);
+  if (alive) {
+    if (auto rejection = check_fence_alive(state, body)) return rejection;
+    node.fence_requested = body.host.boot;
+  } else if (node.clean_shutdown) {
+    return notice::manual_fence_clean_shutdown(name);
+  } else if (!node.loss || node.loss->boot != body.host.boot) {
+    return notice::command_node_not_lost(name);
+  }
+  // `loss` can be set for a live node too, if it is back in Corosync's ring without its daemon.
+  if (node.loss) {
+    node.loss->manual = ManualFence::requested;
+    node.loss->next_attempt = state.time;
+  }
+  record_node_command(state, id,
+                      alive ? notice::command_fence_alive(name, body.reason)
+                            : notice::command_fence(name, body.reason));
+  entry.note = notice::manual_fence_accepted(name);
+  return std::nullopt;
+}
+
+// The node that executes the fence kills its fence agent. A late result cannot confirm the death,
+// because the operation is closed here.
+std::optional<Notice> cancel_fence(ApplyContext& entry, const NodeCommandEntry& body) {
+  ClusterState& state = entry.state;
+  const NodeId id = body.host.node;
+  NodeState& node = state.nodes.at(id);
+  const std::string name = node_name(state, id);
+  const bool alive = node.fence_requested == body.host.boot ||
+                     daemon_down_fence(state, id, state.time).has_value();
+  if (!alive && (!node.loss || node.loss->boot != body.host.boot)) {
+    return notice::command_node_not_lost(name);
+  }
+  node.fence_requested.reset();
+  if (node.daemon_down_since) node.daemon_down_since = state.time;  // restarts the grace period
+  if (node.loss) node.loss->manual = ManualFence::cancelled;
+  cancel_power_on(node);
+  if (node.power && node.power->kind == PowerOpKind::fence) {
+    if (node.loss) ++node.loss->attempts;  // the agent may already have cut the power
+    node.power.reset();
+    node.settle_until = state.time + state.config.cluster.timers.post_fence_delay;
+  }
+  record_node_command(state, id, notice::command_cancel_fence(name, body.reason));
+  entry.note = notice::manual_fence_cancelled(name);
+  return std::nullopt;
+}
+
+// Returns a sign that the node may be alive, which the operator can override with --force (R26).
+std::optional<Notice> confirm_dead_blocker(const ClusterState& state, const NodeBoot& host) {
+  const NodeState& node = state.nodes.at(host.node);
+  const std::string name = node_name(state, host.node);
+  const bool replaced = is_replaced(state, host.node);
+  // A node whose power status was not queried may be on: a clean shutdown of the daemon leaves VMs
+  // running, and no query is made after one or while fencing is blocked. A replaced machine is
+  // exempt, because the fence devices now refer to its successor.
+  const bool queried =
+      node.power || (node.loss && node.loss->attempts + node.loss->status_queries > 0);
+  if (declares_fencing(state, host.node) && !queried && holds_vms(state, host) && !replaced) {
+    return notice::confirm_dead_not_queried(name);
+  }
+  if (node.loss && node.loss->last_status == Power::on) {
+    return replaced ? notice::confirm_dead_replaced_power_on(name)
+                    : notice::confirm_dead_power_on(name);
+  }
+  if (const auto heartbeat = sign_of_life(state, host.node)) {
+    return notice::confirm_dead_heartbeat_seen(name, *heartbeat);
+  }
+  if (is_heartbeat_check_pending(state, host.node)) {
+    return notice::confirm_dead_heartbeat_pending(name, kHeartbeatTimeout);
+  }
+  return std::nullopt;
+}
+
+std::optional<Notice> confirm_dead(ApplyContext& entry, const NodeCommandEntry& body) {
+  ClusterState& state = entry.state;
+  const NodeState& node = state.nodes.at(body.host.node);
+  const std::string name = node_name(state, body.host.node);
+  if (may_be_in_ring(state, body.host)) return notice::confirm_dead_in_ring(name);
+  if (node.boot != body.host.boot) return notice::command_node_rebooted(name);
+  if (counts_as_dead(state, node)) return notice::confirm_dead_already(name);
+  if (!body.force) {
+    if (auto rejection = confirm_dead_blocker(state, body.host)) return rejection;
+  }
+  record_death(state, entry.observer, body.host, DeathCause::operator_confirmation,
+               notice::command_confirm_dead(body.reason));
+  entry.note = notice::confirm_dead_accepted(name);
+  return std::nullopt;
+}
+
+std::optional<Notice> drain_node(ApplyContext& entry, const NodeCommandEntry& body) {
+  ClusterState& state = entry.state;
+  const NodeId id = body.host.node;
+  NodeState& node = state.nodes.at(id);
+  const std::string name = node_name(state, id);
+  if (node.maintenance) {
+    // A repeated drain can extend the first one beyond the reboot, but never shortens it. The
+    // shutdown of a host drains it `until_boot`, even if an operator has already drained it.
+    if (body.until_boot || !node.drained_boot) return std::nullopt;
+    node.drained_boot.reset();
+    record_node_command(state, id, notice::command_drain_extended(name, body.reason));
+    return std::nullopt;
+  }
+  if (!body.force) {
+    if (auto rejection = drain_blocker(state, {id})) return rejection;
+  }
+  if (auto rejection = check_decision(state, body.decision)) return rejection;
+  count_admission(state, body.command);
+  entry.note = body.decision->warning;
+  node.maintenance = true;
+  cancel_power_on(node);
+  if (body.until_boot) node.drained_boot = node.boot;
+  record_node_command(state, id,
+                      body.until_boot ? notice::command_drain_until_boot(name, body.reason)
+                                      : notice::command_drain(name, body.reason));
+  return std::nullopt;
+}
+
+std::optional<Notice> undrain_node(ClusterState& state, const NodeCommandEntry& body) {
+  const NodeId id = body.host.node;
+  if (!state.nodes.at(id).maintenance) return notice::undrain_not_drained(node_name(state, id));
+  record_node_command(state, id, notice::command_undrain(node_name(state, id), body.reason));
+  end_maintenance(state, id);
+  return std::nullopt;
+}
+
+}  // namespace
+
+std::optional<Notice> on(ApplyContext& entry, const NodeCommandEntry& body) {
+  ClusterState& state = entry.state;
+  if (!state.nodes.contains(body.host.node)) {
+    return unknown_node_notice(state, node_name(state, body.host.node));
+  }
+  if (synced_member(state, entry.sender) == nullptr) return notice::command_sender_not_synced();
+  switch (body.kind) {
+    case NodeCommandKind::fence:
+      return request_fence(entry, body);
+    case NodeCommandKind::confirm_dead:
+      return confirm_dead(entry, body);
+    case NodeCommandKind::cancel_fence:
+      return cancel_fence(entry, body);
+    case NodeCommandKind::drain:
+      return drain_node(entry, body);
+    case NodeCommandKind::undrain:
+      return undrain_node(state, body);
+  }
+  return std::nullopt;
+}
+
+}  // namespace clusterd

@@ -1,0 +1,146 @@
+// RequestTracker turns the requests of local clients into log entries, and replies when the result
+// is durable on every synced member (R11).
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <string>
+#include <variant>
+
+#include "clusterd/engine/admin/commands/request_outcome.h"
+#include "clusterd/engine/admin/commands/state_copy.h"
+#include "clusterd/engine/cluster/membership/membership.h"
+#include "clusterd/engine/kernel/step_context.h"
+
+namespace clusterd {
+
+// A command is proposed again if its Decision (proposal.h) is stale, usually because a competing
+// change was admitted first. It is rejected after this many such attempts.
+inline constexpr std::uint32_t kMaxStaleProposals = 64;
+
+namespace command_phase {
+
+// The entry has not been applied yet.
+struct Proposing {
+  bool prepared = false;  // prepare_proposal() has run since the last stale rejection
+  bool sent = false;
+  std::uint32_t stale_count = 0;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.prepared, s.sent, s.stale_count);
+  }
+};
+
+struct Rejected {
+  Notice reason;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.reason);
+  }
+};
+
+// The entry took effect on this replica.
+struct Accepted {
+  LogIndex index;
+  std::optional<Notice> note;
+  bool durable = false;                 // on every synced member
+  LogIndex checked = {};                // see evaluate_wait()
+  std::optional<Notice> progress = {};  // the last one that the client received
+  Instant progress_at = {};
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.index, s.note, s.durable, s.checked, s.progress, s.progress_at);
+  }
+};
+
+}  // namespace command_phase
+
+class RequestTracker {
+ public:
+  // `hellos` has each daemon's Hello in the current membership; they show whether `init` may run.
+  void on(StepContext& context, const ClientRequest& event, const Hellos& hellos);
+  void on(StepContext& context, const ClientGone& event);
+  void on(StepContext& context, const FenceTestEnded& event);
+  void on(StepContext& context, const SiteContacted& event);
+  // Forwards the progress of a migration in the state to the clients that wait for its VM or for
+  // the drain of `source`.
+  void on(StepContext& context, NodeId source, const CopyProgress& progress);
+
+  // Call this right after an entry that this daemon sent was applied, with the result of apply().
+  void on_applied(StepContext& context, const Body& body, const std::optional<Notice>& rejection,
+                  const std::optional<Notice>& note);
+  // Call this before a snapshot replaces the replica. The snapshot may lack entries that only this
+  // node had applied, so their clients receive ReplyCode::unknown.
+  void on_state_replaced(StepContext& context);
+
+  // Proposes pending commands and replies to finished ones. Call it once no input is queued.
+  void reconcile(StepContext& context);
+
+  // Returns the name of the cluster that a client is waiting to create, or nullptr.
+  [[nodiscard]] const std::string* bootstrap_name() const {
+    return bootstrap_ ? &bootstrap_->name : nullptr;
+  }
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.commands_, s.next_command_, s.bootstrap_, s.deciding_since_);
+  }
+
+ private:
+  using Proposing = command_phase::Proposing;
+  using Rejected = command_phase::Rejected;
+  using Accepted = command_phase::Accepted;
+
+  struct Command {
+    ClientId client;
+    Body body;
+    WaitCondition condition;
+    std::variant<Proposing, Rejected, Accepted> phase;
+    ControlReply earlier;  // the merged results of the same client's finished commands
+
+    template <class Self, class F>
+    static void fields(Self& s, F&& f) {
+      f(s.client, s.body, s.condition, s.phase, s.earlier);
+    }
+  };
+  struct BootstrapRequest {
+    ClientId client;
+    std::string name;
+
+    template <class Self, class F>
+    static void fields(Self& s, F&& f) {
+      f(s.client, s.name);
+    }
+  };
+
+  void request_bootstrap(StepContext& context, ClientId client, const InitCluster& request,
+                         const Hellos& hellos);
+  void request_vms(StepContext& context, const ClientRequest& event, const VmCommand& request);
+  void request_node(StepContext& context, const ClientRequest& event, const NodeCommand& request);
+  void request_job(StepContext& context, const ClientRequest& event,
+                   std::variant<BackupCommandEntry, Notice> entry, WaitCondition condition);
+  void request_plan(StepContext& context, const ClientRequest& event, const SiteCommand& request);
+  // Returns whether a command that has not been applied must not be proposed yet (order_delay).
+  [[nodiscard]] static bool holds_back(StepContext& context, Command& command);
+  // Returns nullptr, after replying, if this node cannot accept commands now.
+  Command* enqueue(StepContext& context, const ClientRequest& event, Body body,
+                   WaitCondition condition = {});
+  // Decides the next batch of commands. Returns the id below which commands may be sent.
+  [[nodiscard]] std::uint64_t prepare_pending(StepContext& context);
+  // Returns the final reply, or nullopt if the client must keep waiting.
+  [[nodiscard]] static std::optional<ControlReply> poll(StepContext& context, Command& command,
+                                                        Accepted& accepted);
+  void finish(StepContext& context, std::uint64_t id, const ControlReply& reply);
+
+  std::map<std::uint64_t, Command> commands_;  // by command id
+  std::uint64_t next_command_ = 1;
+  std::optional<BootstrapRequest> bootstrap_;
+  std::optional<Instant> deciding_since_;  // set while a batch needs several steps to decide
+  ScratchState scratch_;                   // not part of a checkpoint
+};
+
+}  // namespace clusterd

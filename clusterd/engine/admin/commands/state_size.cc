@@ -1,0 +1,245 @@
+#include "clusterd/engine/admin/commands/state_size.h"
+
+#include <algorithm>
+
+#include "clusterd/base/serialize.h"
+#include "clusterd/engine/data/backup/policy.h"
+#include "clusterd/engine/kernel/failover_records.h"
+#include "clusterd/engine/vm/firmware/records.h"
+#include "clusterd/model/config/merge.h"
+#include "clusterd/model/config/resolve.h"
+#include "clusterd/model/config/resources.h"
+#include "clusterd/model/limits.h"
+#include "clusterd/notices/admin.h"
+
+namespace clusterd {
+
+// The part of the budget that is a sum over the declarations of the VMs and their XML.
+struct DeclaredSize {
+  Configuration config;      // that it was computed for
+  std::size_t encoded = 0;   // the declarations and the XML themselves
+  std::size_t bytes = 0;     // the run-time state, for any number of nodes
+  std::size_t per_node = 0;  // the conclusions of one node about their readiness
+};
+
+namespace {
+
+constexpr std::size_t kMiB = 1024 * 1024;
+
+// All allowances are in bytes. They leave little room for display text, because encode_state() can
+// shorten that. tests/unit/engine/admin/commands/state_size.cc checks them against the encoding.
+constexpr std::size_t kHistoryAllowance = kHistoryLimit * 512;
+constexpr std::size_t kClusterAllowance = kMiB;    // the view, and failover records without VMs
+constexpr std::size_t kNodeAllowance = 64 * 1024;  // host facts, undeclared domains, power status
+constexpr std::size_t kVmAllowance = 1280;         // two holders, an operation, a health reason
+constexpr std::size_t kVmAllowancePerNode = 72;    // a failed start, and a time to avoid the node
+constexpr std::size_t kDiskAllowance = 160;     // VmDisks, and a DiskStatus without its credentials
+constexpr std::size_t kOutcomeAllowance = 384;  // of a backup job, without repository names
+// A VM is assumed to have a failed start on at most this many nodes at a time.
+constexpr std::size_t kMaxFailedNodes = 32;
+
+std::size_t vm_allowance(std::size_t nodes) {
+  return kVmAllowance + kVmAllowancePerNode * std::min(nodes, kMaxFailedNodes) + kFailoverEntry;
+}
+
+// The part of a declaration that the run-time state repeats.
+std::size_t repeated_size(const Configuration& config, const VmDeclaration& vm) {
+  std::size_t size =
+      encoded_size(exclusive_disks(vm.domain.devices)) + encoded_size(vm.domain.signatures);
+  for (const auto& [key, device] : vm.domain.devices) {
+    if (!device.writes.empty()) size += kDiskAllowance + encoded_size(device.needs);
+  }
+  if (const auto* needs = effective_value(config, vm, &VmPolicy::requires_)) {
+    size += encoded_size(*needs) + needs->size() * encoded_size(CorrelatedFailure{});
+  }
+  if (const auto* health = effective_value(config, vm, &VmPolicy::health)) {
+    for (const Probe& probe : health->probes) size += encoded_size(probe.name);
+  }
+  return size;
+}
+
+// Returns the contribution of one VM to DeclaredSize::bytes and DeclaredSize::per_node.
+std::pair<std::size_t, std::size_t> size_of_vm(const Configuration& config, const std::string& name,
+                                               const VmDeclaration& vm) {
+  std::size_t bytes = 2 * name.size() + repeated_size(config, vm);
+  std::size_t needs = vm.domain.needs.size();
+  for (const auto& [key, device] : vm.domain.devices) needs += device.needs.size();
+  if (needs == 0) return {bytes, 0};
+  // Its storage reference, and the conclusions of each node without their details.
+  bytes += vm.domain.devices.size() * (sizeof(Digest) + encoded_size(StorageIdentity{}));
+  return {bytes, 8 + std::min(needs, kMaxNeedProblems) * encoded_size(NeedProblem{})};
+}
+
+// Starts from the memo of `config`, if that is for the same profiles.
+DeclaredSize declared_size(const Configuration& config) {
+  const auto& last = config.measured.last;
+  DeclaredSize size = last && last->config.profiles == config.profiles ? *last : DeclaredSize();
+  for_each_difference(size.config.vms, config.vms, [&](const auto& name, auto* old, auto* now) {
+    const std::pair<std::size_t, std::size_t> none;
+    const auto before = old == nullptr ? none : size_of_vm(config, name, *old);
+    const auto after = now == nullptr ? none : size_of_vm(config, name, *now);
+    if (old != nullptr) size.encoded -= encoded_size(name) + encoded_size(*old);
+    if (now != nullptr) size.encoded += encoded_size(name) + encoded_size(*now);
+    size.bytes += after.first - before.first;
+    size.per_node += after.second - before.second;
+  });
+  for_each_difference(size.config.domain_xml, config.domain_xml, [&](Digest, auto* old, auto* now) {
+    if (old != nullptr) size.encoded -= sizeof(Digest) + encoded_size(*old);
+    if (now != nullptr) size.encoded += sizeof(Digest) + encoded_size(*now);
+  });
+  size.config = without_memos(config);
+  return size;
+}
+
+// Returns encoded_size(config).
+std::size_t stored_size(Configuration config) {
+  const std::size_t vms = declared_size(config).encoded;
+  config.vms.clear();
+  config.domain_xml.clear();
+  return encoded_size(config) + vms;
+}
+
+// A VM that may be active keeps its old disks, and its record (tombstone) if it is deleted.
+std::size_t retained_size(const ClusterState& state, const Configuration& config,
+                          std::size_t nodes) {
+  std::map<VmId, const VmDeclaration*> declared;
+  for (const auto& [name, vm] : config.vms) declared.emplace(vm.domain.uuid, &vm);
+  std::size_t size = 0;
+  for (const auto& [id, vm] : state.vms) {
+    if (!vm.definition.changes.empty()) size += encoded_size(vm.definition);
+    if (vm.holders.empty() && !vm.stale_target && !vm.hold) continue;
+    const auto found = declared.find(id);
+    if (found == declared.end()) size += vm_allowance(nodes) + 2 * vm.name.size();
+    const auto counted = found == declared.end() ? std::set<std::string>()
+                                                 : exclusive_disks(found->second->domain.devices);
+    for (const std::string& disk : vm.definition.disks) {
+      if (!counted.contains(disk)) size += encoded_size(disk);
+    }
+  }
+  return size;
+}
+
+// An upper bound for retained_size() that needs no declaration of an unchanged VM.
+std::size_t retained_bound(const ClusterState& state, const Configuration& config,
+                           std::size_t nodes) {
+  const std::size_t tombstone = vm_allowance(nodes) + 2 * limits::kName;
+  std::size_t size = 0;
+  for_each_difference(state.config.vms, config.vms, [&](const std::string&, auto* old, auto*) {
+    if (old != nullptr) size += tombstone;
+  });
+  for (const auto& [id, vm] : state.vms) {
+    if (!vm.definition.changes.empty()) size += encoded_size(vm.definition);
+    size += encoded_size(vm.definition.disks) + (vm.tombstone ? tombstone : 0);
+  }
+  return size;
+}
+
+// The outcomes of each VM and repository, the open jobs and the finished ones.
+std::size_t backup_allowance(const Configuration& config) {
+  if (config.repositories.empty()) return 0;
+  std::size_t longest = 0;
+  for (const auto& [name, repository] : config.repositories) {
+    longest = std::max(longest, name.size());
+  }
+  const std::size_t outcome = kOutcomeAllowance + 2 * longest;
+  std::size_t size = (kQueuedJobLimit + kFinishedJobLimit) * outcome +
+                     encoded_size(config.repositories) + config.repositories.size() * 5 * outcome;
+  std::size_t most_names = 0;
+  for (const auto& [name, vm] : config.vms) {
+    std::size_t names = 64;  // the checks of the boot and of the guest agent
+    if (const auto* health = effective_value(config, vm, &VmPolicy::health)) {
+      for (const Probe& probe : health->probes) names += probe.name.size() + 16;
+    }
+    most_names = std::max(most_names, names);
+    if (backup_policy(config, vm) != nullptr) size += 6 * outcome + 2 * names;
+  }
+  return size + kFinishedJobLimit * most_names;
+}
+
+// The view of each site, which that site can make as large as validation allows, and the plans.
+std::size_t ownership_allowance(const Configuration& config) {
+  constexpr std::size_t kViewAllowance =
+      2 * kMaxRecoveryPlans * (limits::kName + 64) + kMaxSiteViewVms * 18 + 2 * kSiteDetailLimit;
+  constexpr std::size_t kPlanAllowance = 4096;   // with two notices that name VMs
+  constexpr std::size_t kMemberAllowance = 128;  // with an error, which is display text
+  std::size_t size = config.sites.size() * kViewAllowance;
+  for (const auto& [name, plan] : config.recovery_plans) {
+    size += kPlanAllowance + plan.vms.size() * kMemberAllowance;
+  }
+  return size;
+}
+
+// `retained` is retained_size() or retained_bound().
+std::size_t budget_with(const ClusterState& state, const Configuration& config,
+                        decltype(retained_size)& retained) {
+  const std::size_t nodes = std::max(state.nodes.size(), config.nodes.size());
+  std::size_t size = kClusterAllowance + kHistoryAllowance + kOldFailoversAllowance +
+                     kRecordedXmlLimit + kFormerDisksLimit + kRestoresLimit +
+                     nodes * kNodeAllowance + stored_size(config);
+  size += config.sites.size() * (3 * kMaxPemBytes + limits::kName + 64);  // their credentials
+  size += firmware_budget(state, config) + backup_allowance(config) + ownership_allowance(config);
+  size += (config.recovery_plans.size() + config.sites.size() * kMaxRefusedOffers) * 2 *
+          kOfferNoticesSize;
+  for (const auto& [name, plan] : config.recovery_plans) {
+    size += plan.after_start.size() * (kSiteDetailLimit + 64);
+    // Two results of tests, each with the names of the VMs and of their copies.
+    size += 2 * (kOutcomeAllowance + 2 * encoded_size(plan.vms) + plan.vms.size() * 128);
+  }
+  // Every node may hold every resource, and each list of a VM adds to their order.
+  std::set<std::vector<std::string>> lists;
+  for (auto vm = config.vms.begin(); vm != config.vms.end() && !config.resources.empty(); ++vm) {
+    const auto& names = resources_of(config, vm->second);
+    if (names.empty()) continue;
+    size += encoded_size(names);
+    if (lists.insert(names).second) size += nodes * (names.size() - 1) * encoded_size(names);
+  }
+  for (const auto& [name, resource] : config.resources) {
+    size += nodes * (encoded_size(name) + encoded_size(HeldResource{}) + kResourceProblemLimit);
+  }
+  const DeclaredSize declared = declared_size(config);
+  size += declared.bytes + nodes * declared.per_node + config.vms.size() * vm_allowance(nodes);
+  return size + retained(state, config, nodes);
+}
+
+}  // namespace
+
+void measure_declarations(Configuration& config) {
+  config.measured.last = std::make_shared<const DeclaredSize>(declared_size(config));
+}
+
+std::size_t snapshot_budget(const ClusterState& state, const Configuration& config) {
+  return budget_with(state, config, retained_size);
+}
+
+std::vector<Finding> check_state_limits(const ClusterState& state, const Configuration& next) {
+  std::vector<Finding> findings;
+  const auto count = [&](const char* section, auto objects, std::size_t limit) {
+    const std::size_t after = (next.*objects).size();
+    if (after <= std::max(limit, (state.config.*objects).size())) return;
+    findings.push_back({section, notice::state_entry_limit(after, limit)});
+  };
+  // The size limit is reached long before there are too many VMs.
+  count("nodes", &Configuration::nodes, limits::kNodes);
+  count("fence_devices", &Configuration::fence_devices, limits::kElements);
+  count("repositories", &Configuration::repositories, limits::kElements);
+  count("sites", &Configuration::sites, kMaxSites);
+  count("recovery_plans", &Configuration::recovery_plans, kMaxRecoveryPlans);
+  count("profiles", &Configuration::profiles, limits::kElements);
+  const std::size_t stored = stored_size(next);
+  if (stored > limits::kDeclarations && stored > stored_size(state.config)) {
+    findings.push_back(
+        {"vms", notice::state_size_limit(Bytes{stored}, Bytes{stored}, next.vms.size(),
+                                         Bytes{limits::kDeclarations})});
+    return findings;
+  }
+  if (budget_with(state, next, retained_bound) <= limits::kSnapshot) return findings;
+  const std::size_t needed = snapshot_budget(state, next);
+  if (needed > limits::kSnapshot && needed > snapshot_budget(state, state.config)) {
+    findings.push_back(
+        {"vms", notice::state_size_limit(Bytes{needed}, Bytes{encoded_size(next)}, next.vms.size(),
+                                         Bytes{limits::kSnapshot})});
+  }
+  return findings;
+}
+
+}  // namespace clusterd

@@ -1,0 +1,150 @@
+#include "clusterd/engine/admin/status/alarms.h"
+
+#include <map>
+
+#include "clusterd/engine/admin/status/firmware_status.h"
+#include "clusterd/engine/admin/status/node_status.h"
+#include "clusterd/engine/cluster/heartbeats/storage_status.h"
+#include "clusterd/engine/kernel/calendar.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/placement/protection/readiness_report.h"
+#include "clusterd/engine/vm/devices/definition_status.h"
+#include "clusterd/engine/vm/disks/disk_state.h"
+#include "clusterd/engine/vm/resources/resource_status.h"
+#include "clusterd/notices/repair.h"
+#include "clusterd/notices/status.h"
+
+namespace clusterd {
+namespace {
+
+using Alarms = std::vector<Notice>;
+
+// Adds the alarms about VMs that may run twice, which can destroy their data.
+void add_integrity_alarms(const StatusReport& report, Alarms& alarms) {
+  for (const NodeReport& node : report.nodes) {
+    if (node.state == NodeStatus::fenced_but_alive) {
+      alarms.push_back(notice::alarm_node_fenced_but_alive(node.name, node.reason));
+    } else if (node.state == NodeStatus::replaced) {
+      alarms.push_back(notice::alarm_node_replaced(node.name, node.reason));
+    }
+  }
+  for (const VmReport& vm : report.vms) {
+    if (vm.state == VmStatus::duplicate) {
+      alarms.push_back(notice::alarm_vm_duplicate(vm.name, vm.reason));
+    } else if (vm.state == VmStatus::held && vm.desired != DesiredState::unmanaged) {
+      alarms.push_back(notice::alarm_vm_held(vm.name, vm.reason));
+    }
+  }
+}
+
+void add_node_alarms(const ClusterState& state, const NodeReport& node, ClusterTime now,
+                     Alarms& alarms) {
+  if (node.state == NodeStatus::daemon_down) {
+    alarms.push_back(notice::alarm_node_daemon_down(node.name, node.reason));
+  } else if (node.state == NodeStatus::lost) {
+    alarms.push_back(notice::alarm_node_lost(node.name, node.reason));
+  } else if (node.state == NodeStatus::fencing) {
+    alarms.push_back(notice::alarm_node_fencing(node.name, node.reason));
+  }
+  if (const auto quarantine = quarantine_notice(state.nodes.at(node.id), now)) {
+    alarms.push_back(notice::alarm_node_quarantined(node.name, quarantine));
+  }
+  const std::string& listed = state.nodes.at(node.id).listed_name;
+  if (!listed.empty()) alarms.push_back(notice::alarm_node_renamed(node.name, listed));
+  if (node.degraded) alarms.push_back(notice::alarm_node_degraded(node.name));
+  const auto& watchdog = node.watchdog;
+  if (watchdog && !watchdog->armed) {
+    alarms.push_back(notice::alarm_watchdog_not_armed(node.name, watchdog->problem));
+  }
+  if (node.declared && node.fence_devices.empty() && !(watchdog && watchdog->trusted)) {
+    alarms.push_back(notice::alarm_no_fence_device(node.name));
+  }
+}
+
+void add_vm_alarms(const VmReport& vm, bool overdue, Alarms& alarms) {
+  if (vm.state == VmStatus::stuck) alarms.push_back(notice::alarm_vm_stuck(vm.name, vm.reason));
+  if (vm.state == VmStatus::failed) alarms.push_back(notice::alarm_vm_failed(vm.name, vm.reason));
+  if (vm.state == VmStatus::paused) alarms.push_back(notice::alarm_vm_paused(vm.name, vm.reason));
+  if (auto alarm = readiness_alarm(vm)) alarms.push_back(std::move(*alarm));
+  if (is_shut_down_by_guest(vm)) alarms.push_back(notice::alarm_vm_shut_down(vm.name));
+  if (overdue) alarms.push_back(notice::alarm_vm_down(vm.name, vm.reason));
+  if (vm.state == VmStatus::running && vm.health == Health::unhealthy) {
+    alarms.push_back(notice::alarm_vm_unhealthy(vm.name, vm.reason));
+  }
+}
+
+// Three reboots within an hour are more than an administrator normally causes.
+void add_reboot_alarms(const ClusterState& state, ClusterTime now, Alarms& alarms) {
+  std::map<VmId, std::size_t> reboots;
+  for (auto entry = state.history.rbegin(); entry != state.history.rend(); ++entry) {
+    const HistoryEvent& event = entry->second;
+    if (event.at + std::chrono::hours(1) <= now) break;
+    if (event.kind == EventKind::vm_rebooted && event.vm && state.vms.contains(*event.vm)) {
+      ++reboots[*event.vm];
+    }
+  }
+  for (const auto& [vm, count] : reboots) {
+    if (count >= 3) alarms.push_back(notice::alarm_vm_rebooting(state.vms.at(vm).name, count));
+  }
+}
+
+void add_device_alarms(const ClusterState& state, const NodeState& node, bool is_member,
+                       Alarms& alarms) {
+  for (const auto& [device, status] : node.device_status) {
+    for (const auto& [from, error] : status.unreachable_from) {
+      if (!is_member || !is_path_broken(state, status, from)) continue;
+      alarms.push_back(
+          notice::alarm_device_unreachable(device, node.name, node_name(state, from), error));
+    }
+    if (is_device_untrusted(node, device, node.boot)) {
+      alarms.push_back(notice::alarm_device_untrusted(device, node.name));
+    } else if (is_member && status.power == Power::off) {
+      alarms.push_back(notice::alarm_device_reports_off(device, node.name));
+    } else if (is_member && status.power == Power::unknown) {
+      alarms.push_back(notice::alarm_device_not_responding(device, node.name, status.detail));
+    } else if (is_member && status.boot == node.boot && status.failed_fence) {
+      alarms.push_back(notice::alarm_device_fence_failed(device, node.name));
+    }
+  }
+}
+
+}  // namespace
+
+void report_alarms(const ClusterState& state, const std::set<std::string>& overdue, ClusterTime now,
+                   StatusReport& report) {
+  Alarms& alarms = report.alarms;
+  add_integrity_alarms(report, alarms);
+  if (auto disarmed = disarm_notice(state)) alarms.push_back(std::move(*disarmed));
+  if (auto shut_down = shutdown_notice(state)) alarms.push_back(std::move(*shut_down));
+  for (const NodeReport& node : report.nodes) add_node_alarms(state, node, now, alarms);
+  for (Notice& alarm : ReadyNodes(state, now).uplink_alarms()) alarms.push_back(std::move(alarm));
+  report_storage_alarms(state, report);
+  report_definition_alarms(report);
+  report_disk_alarms(report);
+  report_resources(state, report);
+  for (const VmReport& vm : report.vms) add_vm_alarms(vm, overdue.contains(vm.name), alarms);
+  for (const auto& [id, vm] : state.vms) {
+    for (const auto& [host, observed] : vm.holders) {
+      if (observed.state != DomainState::unknown) continue;
+      alarms.push_back(
+          notice::alarm_vm_unknown_process(vm.name, node_name(state, host.node), id.str()));
+    }
+  }
+  for (const ViolationReport& one : report.scheduling.violations) {
+    if (one.alarm) alarms.push_back(notice::alarm_rule_violated(one.vm, one.node, one.reason));
+  }
+  report_firmware_alarms(state, report);
+  add_reboot_alarms(state, now, alarms);
+  report_calendar_alarms(state, now, alarms);
+  if (!state.config.cluster.name.empty() && state.config.nodes.empty()) return;
+  for (const auto& [id, node] : state.nodes) {
+    if (is_removed_node(state, id)) continue;
+    const bool is_member = member_of(state, id) != nullptr;
+    if (const auto problem = node_problem(state, id); is_member && problem) {
+      alarms.push_back(notice::alarm_node_cannot_start_vms(node.name, problem));
+    }
+    add_device_alarms(state, node, is_member, alarms);
+  }
+}
+
+}  // namespace clusterd

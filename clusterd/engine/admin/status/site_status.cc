@@ -1,0 +1,320 @@
+#include "clusterd/engine/admin/status/site_status.h"
+
+#include <algorithm>
+#include <iterator>
+#include <map>
+#include <set>
+
+#include "clusterd/engine/data/offers/plan_problems.h"
+#include "clusterd/engine/data/plan_tests/site_tests.h"
+#include "clusterd/engine/data/sites/receiving_node.h"
+#include "clusterd/engine/kernel/calendar.h"
+#include "clusterd/engine/kernel/plan_queries.h"
+#include "clusterd/engine/vm/constraints/disk_access.h"
+#include "clusterd/model/cluster/node_name.h"
+#include "clusterd/notices/calendar.h"
+#include "clusterd/notices/readiness.h"
+#include "clusterd/notices/site_operations.h"
+#include "clusterd/notices/site_status.h"
+
+namespace clusterd {
+namespace {
+
+constexpr Duration kMinPlanTestGrace = std::chrono::minutes(2);
+
+// Returns what the standby has of a VM, or nullptr if it does not list the VM.
+const PlanVm* standby_disks(const ClusterState& state, const std::string& name,
+                            const PlanState& plan, const VmId& id) {
+  if (!plan.is_owner()) return plan.vms.contains(id) ? &plan.vms.at(id) : nullptr;
+  const PlanView* peer = peer_view(state, name);
+  return peer != nullptr && peer->vms.contains(id) ? &peer->vms.at(id) : nullptr;
+}
+
+ReplicaCondition replica_condition(const PlanState& plan, const PlanVm* standby,
+                                   const ReplicaReport& replica, Duration rpo) {
+  using enum ReplicaCondition;
+  if (plan.operation && plan.operation->phase != SitePhase::resyncing) return switching;
+  if (standby == nullptr) return missing;
+  if (standby->disks == DiskRole::activating) return switching;
+  // After a failover, the last view of the lost site still shows its disks as live.
+  if (!is_replica(standby->disks)) return diverged;
+  if (replica.age) return *replica.age > rpo ? late : ok;
+  // Without a node that may open the disks, the age would stay unknown and raise no alarm.
+  const bool out_of_reach = replica.reason == notice::disks_out_of_reach ||
+                            replica.reason == notice::replica_out_of_reach;
+  if (standby->has_point && !out_of_reach) return unknown;
+  return replica.reason ? missing : copying;
+}
+
+// Returns why no node of this site may open the disks that it has to send or to keep, or nullopt.
+std::optional<Notice> access_problem(const ClusterState& state, const PlanState& plan,
+                                     const VmId& id) {
+  const auto vm = state.vms.find(id);
+  if (vm == state.vms.end() || !plan.vms.contains(id) || !vm->second.holders.empty()) return {};
+  if (plan.vms.at(id).disks == DiskRole::live) return disk_copy_blocker(state, vm->second);
+  return replica_blocker(state, plan, id);
+}
+
+std::vector<ReplicaReport> replicas_of(const ClusterState& state, const LocalView& local,
+                                       const std::string& name, const PlanState& plan,
+                                       ClusterTime now) {
+  std::vector<ReplicaReport> replicas;
+  const RecoveryPlan& declaration = state.config.recovery_plans.at(name);
+  const bool reachable = site_reachable(state, plan.site);
+  const ClusterTime date = date_of(state, now);
+  for (const std::string& vm : declaration.vms) {
+    const auto declared = state.config.vms.find(vm);
+    if (declared == state.config.vms.end()) continue;
+    const VmId& id = declared->second.domain.uuid;
+    const PlanVm* standby = standby_disks(state, name, plan, id);
+    ReplicaReport& replica = replicas.emplace_back(ReplicaReport{name, vm});
+    const auto observed = local.replication.find(id);
+    if (observed != local.replication.end() && standby != nullptr && is_replica(standby->disks)) {
+      const VmReplication& latest = observed->second;
+      replica.newest = latest.newest;
+      replica.oldest = latest.oldest;
+      // Points are dated by wall clocks, and those of the sites may differ.
+      if (latest.newest) replica.age = std::max(date - *latest.newest, Duration(0));
+      replica.bytes = latest.bytes;
+      replica.transfer = latest.transfer;
+      if (!std::string_view(latest.error).empty()) {
+        replica.reason = notice::replica_cycle_failed(latest.error);
+      }
+    }
+    if (!reachable) {
+      replica.reason = notice::replica_link_down(plan.site);
+    } else if (standby == nullptr) {
+      replica.reason = notice::replica_not_accepted(plan.site);
+    } else if (auto problem = access_problem(state, plan, id)) {
+      replica.reason = std::move(problem);
+    }
+    replica.state = replica_condition(plan, standby, replica, declaration.rpo);
+    if (!local.active) replica.state = std::min(replica.state, ReplicaCondition::unknown);
+  }
+  return replicas;
+}
+
+// Returns one notice for the worst condition, however many VMs the plan has, or nullopt if that
+// condition needs no operator. Precondition: the plan has a VM.
+std::optional<Notice> replica_alarm(const ClusterState& state, const RecoveryPlanReport& plan) {
+  const auto count =
+      static_cast<std::size_t>(std::ranges::count(plan.vms, plan.state, &ReplicaReport::state));
+  const auto total = count > 1 ? std::optional(count) : std::nullopt;
+  const ReplicaReport& oldest = *std::max_element(
+      plan.vms.begin(), plan.vms.end(), [&](const ReplicaReport& a, const ReplicaReport& b) {
+        return std::pair(a.state == plan.state, a.age) < std::pair(b.state == plan.state, b.age);
+      });
+  if (plan.state == ReplicaCondition::diverged) {
+    return notice::alarm_plan_diverged(plan.name, plan.owner ? plan.peer : state.name);
+  }
+  if (plan.state == ReplicaCondition::missing) {
+    return notice::alarm_replica_missing(plan.name, oldest.vm, total, oldest.reason);
+  }
+  if (plan.state != ReplicaCondition::late) return std::nullopt;
+  return notice::alarm_replica_late(plan.name, oldest.vm, *oldest.age, plan.rpo, total,
+                                    oldest.reason);
+}
+
+SiteOperationReport report_site_operation(const ClusterState& state, const std::string& plan,
+                                          const SiteOperation& open) {
+  SiteOperationReport report{open.id.str(), open.kind, open.phase, open.since};
+  for (const auto& [id, error] : open.errors) {
+    const auto vm = state.vms.find(id);
+    report.errors.push_back(notice::alarm_site_operation_retrying(
+        yaml_value(open.kind), plan, vm == state.vms.end() ? id.str() : vm->second.name, error));
+  }
+  // No task begins for such a replica, so none reports an error.
+  const PlanState& record = state.sites.plans.at(plan);
+  for (const auto& [id, member] : record.vms) {
+    if (auto blocker = replica_blocker(state, record, id)) report.errors.push_back(*blocker);
+  }
+  return report;
+}
+
+// Precondition: this site is the plan's standby.
+void report_plan_test(const ClusterState& state, bool synced, ClusterTime now,
+                      RecoveryPlanReport& report) {
+  const RecoveryPlan& declaration = state.config.recovery_plans.at(report.name);
+  const SiteTests none;
+  const SiteTests* found = site_tests(state, report.name);
+  const SiteTests& tests = found == nullptr ? none : *found;
+  report.last_test = tests.last;
+  if (tests.open) report.test_since = tests.open->since;
+  const auto ended_as = [&](SiteTestOutcome outcome) {
+    return tests.last && tests.last->result.outcome == outcome;
+  };
+  const auto due = site_test_due(state, report.name);
+  const Duration grace =
+      declaration.test_timeout + std::max(declaration.test_every / 2, kMinPlanTestGrace);
+  if (ended_as(SiteTestOutcome::failed)) {
+    report.test_state = BackupStatus::failing;
+    report.test_reason = notice::alarm_plan_test_failed(report.name, tests.last->result.detail);
+  } else if (due && now > *due + grace) {
+    report.test_state = BackupStatus::overdue;
+    report.test_reason = notice::alarm_plan_test_overdue(
+        report.name, *due, tests.uncounted ? tests.uncounted->result.detail : DisplayText());
+  } else if (ended_as(SiteTestOutcome::incomplete)) {
+    report.test_state = BackupStatus::incomplete;
+    report.test_reason = notice::plan_test_not_complete(report.name, tests.last->result.detail);
+  } else if (!synced) {
+    report.test_state = BackupStatus::unknown;
+  } else if (tests.last) {
+    report.test_state = BackupStatus::ok;
+  } else {
+    report.test_state =
+        declaration.test_every == Duration(0) ? BackupStatus::off : BackupStatus::pending;
+  }
+}
+
+RecoveryPlanReport report_recovery_plan(const ClusterState& state, const LocalView& local,
+                                        const std::string& name, const PlanState& plan,
+                                        ClusterTime now) {
+  RecoveryPlanReport report{name, plan.site, plan.home, plan.is_owner(), plan.generation.value};
+  report.cleared = plan.cleared;
+  report.peer_reachable = local.active && site_reachable(state, plan.site);
+  if (report.owner && !plan.cleared) {
+    report.blocked_by = notice::plan_awaits_site(name, plan.site);
+  }
+  if (plan.receiving_node) report.receiving_node = node_name(state, plan.receiving_node->node);
+  if (plan.operation) report.operation = report_site_operation(state, name, *plan.operation);
+  report.last_operation = plan.last;
+  // A deleted plan stays until the other site has confirmed its end.
+  if (!state.config.recovery_plans.contains(name)) return report;
+  report.rpo = state.config.recovery_plans.at(name).rpo;
+  report.vms = replicas_of(state, local, name, plan, now);
+  if (!report.vms.empty()) {
+    report.state = std::ranges::min_element(report.vms, {}, &ReplicaReport::state)->state;
+    report.reason = replica_alarm(state, report);
+  }
+  report.problems = plan_problems(state, name);
+  if (report.state == ReplicaCondition::ok) {
+    const auto& failback = state.sites.records.failback_problems;
+    if (plan.home && !report.owner && failback.contains(name)) report.problems = failback.at(name);
+    if (!report.peer_reachable) report.state = ReplicaCondition::disconnected;
+    if (!report.problems.empty()) report.state = ReplicaCondition::not_ready;
+  }
+  for (const auto& [id, member] : plan.vms) {
+    if (auto error = after_start_problem(state, id)) report.after_start_errors.push_back(*error);
+  }
+  if (!report.owner) report_plan_test(state, local.active, now, report);
+  return report;
+}
+
+// Returns the sites whose clocks differ too much from those of this site, and by how much.
+std::map<std::string, Duration> clock_differences(const ClusterState& state,
+                                                  const LocalView& local) {
+  std::map<std::string, Duration> differences;
+  for (const auto& [vm, observed] : local.replication) {
+    if (observed.clock_difference <= kMaxClockDifference) continue;
+    const std::string* name = plan_of(state, vm);
+    const PlanState* plan = name != nullptr ? plan_state(state, *name) : nullptr;
+    if (plan != nullptr) differences[plan->site] = observed.clock_difference;
+  }
+  return differences;
+}
+
+PeerSiteReport report_peer_site(const ClusterState& state, const std::string& name, bool synced,
+                                ClusterTime now) {
+  PeerSiteReport report{name};
+  for (const auto& [plan, offer] : state.sites.records.offers) {
+    if (offer.site != name || state.sites.plans.contains(plan)) continue;
+    const std::vector<Notice> problems = plan_problems(state, plan);
+    if (problems.empty()) continue;
+    report.refused_plans.push_back(notice::alarm_plan_refused(plan, name, problems.front()));
+  }
+  const auto credentials = state.sites.credentials.find(name);
+  if (credentials == state.sites.credentials.end()) {
+    report.reason = notice::alarm_site_not_paired(name);
+    return report;
+  }
+  report.certificate_expires = credentials->second.expires;
+  if (site_reachable(state, name)) {
+    report.reachable = synced;
+    return report;
+  }
+  const auto peer = state.sites.peers.find(name);
+  const bool known = peer != state.sites.peers.end();
+  if (known && peer->second.last_contact != ClusterTime{})
+    report.last_contact = peer->second.last_contact;
+  report.reason = date_of(state, now) >= *report.certificate_expires
+                      ? notice::alarm_site_certificate_expired(name, *report.certificate_expires)
+                      : notice::alarm_site_unreachable(name, report.last_contact,
+                                                       known ? peer->second.error : DisplayText());
+  return report;
+}
+
+}  // namespace
+
+std::vector<ReplicaReport> report_replicas(const ClusterState& state, const LocalView& local,
+                                           ClusterTime now) {
+  std::vector<ReplicaReport> all;
+  for (const auto& [name, plan] : state.sites.plans) {
+    if (!state.config.recovery_plans.contains(name)) continue;
+    std::vector<ReplicaReport> replicas = replicas_of(state, local, name, plan, now);
+    std::move(replicas.begin(), replicas.end(), std::back_inserter(all));
+  }
+  return all;
+}
+
+DisasterRecoveryReport report_disaster_recovery(const ClusterState& state, const LocalView& local,
+                                                ClusterTime now) {
+  DisasterRecoveryReport report;
+  for (const auto& [name, site] : state.config.sites) {
+    report.sites.push_back(report_peer_site(state, name, local.active, now));
+  }
+  for (const auto& [name, plan] : state.sites.plans) {
+    report.plans.push_back(report_recovery_plan(state, local, name, plan, now));
+  }
+  return report;
+}
+
+void report_site_alarms(const ClusterState& state, const LocalView& local, StatusReport& report) {
+  std::vector<Notice>& alarms = report.alarms;
+  const ClusterTime date = date_of(state, report.time);
+  for (const auto& [site, difference] : clock_differences(state, local)) {
+    alarms.push_back(notice::alarm_site_clock_differs(site, difference));
+  }
+  const DisasterRecoveryReport& recovery = report.disaster_recovery;
+  for (const RecoveryPlanReport& plan : recovery.plans) {
+    if (plan.blocked_by) alarms.push_back(*plan.blocked_by);
+    if (plan.operation && !plan.operation->errors.empty()) {
+      alarms.push_back(plan.operation->errors.front());
+    }
+    alarms.insert(alarms.end(), plan.after_start_errors.begin(), plan.after_start_errors.end());
+  }
+  for (const PeerSiteReport& site : recovery.sites) {
+    if (site.reason) alarms.push_back(*site.reason);
+    alarms.insert(alarms.end(), site.refused_plans.begin(), site.refused_plans.end());
+    const auto& expires = site.certificate_expires;
+    if (!expires || *expires - date > kCertificateWarning) continue;
+    if (*expires > date) {
+      alarms.push_back(notice::alarm_site_certificate_expires(site.name, *expires));
+    } else if (!site.reason) {
+      alarms.push_back(notice::alarm_site_certificate_expired(site.name, *expires));
+    }
+  }
+  for (const RecoveryPlanReport& plan : recovery.plans) {
+    if (plan.reason) alarms.push_back(*plan.reason);
+    if (const std::size_t count = plan.problems.size(); count > 0) {
+      alarms.push_back(notice::alarm_plan_not_ready(
+          plan.name, plan.problems.front(), count > 1 ? std::optional(count - 1) : std::nullopt));
+    }
+    if (plan.test_state == BackupStatus::failing || plan.test_state == BackupStatus::overdue) {
+      alarms.push_back(*plan.test_reason);
+    }
+  }
+}
+
+void report_replica_coverage(StatusReport& report) {
+  std::set<std::string_view> current;
+  for (const RecoveryPlanReport& plan : report.disaster_recovery.plans) {
+    for (const ReplicaReport& replica : plan.vms) {
+      if (replica.state == ReplicaCondition::ok) current.insert(replica.vm);
+    }
+  }
+  for (const VmReport& vm : report.vms) {
+    if (!vm.node.empty() && current.contains(vm.name)) ++report.coverage.replicated;
+  }
+}
+
+}  // namespace clusterd

@@ -1,0 +1,146 @@
+#include "clusterd/engine/cluster/fencing/fence_executor.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "clusterd/engine/cluster/fencing/fence_levels.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/notices/fencing.h"
+
+namespace clusterd {
+namespace {
+
+FenceLevels levels_for_operation(const ClusterState& state, NodeId target, const NodeState& node) {
+  const PowerOperation& operation = *node.power;
+  FenceLevels levels = fence_levels(state, target);
+  // The device monitor queries all devices of a member at once. A lost node is queried by level.
+  if (operation.kind == PowerOpKind::power_status && in_view(state, operation.target)) {
+    for (; levels.size() > 1; levels.erase(levels.begin() + 1)) {
+      levels[0].insert(levels[0].end(), levels[1].begin(), levels[1].end());
+    }
+  }
+  if (operation.kind == PowerOpKind::power_on) return levels;
+  // Fencing levels are tried until one succeeds. A level whose "off" confirms nothing (R17) comes
+  // last, or its success would keep a trusted level from being tried.
+  std::stable_partition(levels.begin(), levels.end(), [&](const std::vector<NamedDevice>& level) {
+    return std::all_of(level.begin(), level.end(), [&](const NamedDevice& device) {
+      return is_off_trusted(node, device.name, operation.target.boot);
+    });
+  });
+  return levels;
+}
+
+}  // namespace
+
+void FenceExecutor::on(StepContext& context, const PowerOperationEnded& event) {
+  const auto found = operations_.find(event.op);
+  if (found == operations_.end() || found->second.result) return;
+  found->second.ended_at = context.now();
+  found->second.result = PowerOperationResult{event.op,       event.target, event.outcome,
+                                              event.statuses, event.level,  event.detail};
+}
+
+void FenceExecutor::on_applied(StepContext& context, const Tick& tick) {
+  const auto found = operations_.find(tick.fence);
+  if (found != operations_.end()) found->second.barrier = context.state().position.index;
+}
+
+void FenceExecutor::cancel_closed(StepContext& context) {
+  if (!context.follows_log()) return;
+  const auto& nodes = context.state().nodes;
+  for (auto local = operations_.begin(); local != operations_.end();) {
+    const bool open = std::any_of(nodes.begin(), nodes.end(), [&](const auto& node) {
+      return node.second.power && node.second.power->id == local->first;
+    });
+    if (open) {
+      ++local;
+      continue;
+    }
+    if (!local->second.result) context.emit(CancelPower{local->first});
+    local = operations_.erase(local);
+  }
+}
+
+void FenceExecutor::report_results(StepContext& context) {
+  if (!context.follows_log()) return;
+  for (const auto& [op, local] : operations_) {
+    if (local.result && may_report(context, local)) context.propose(*local.result);
+  }
+}
+
+// A miswired device may power off the wrong node. The result of a fence is therefore reported only
+// after all synced members have acknowledged a barrier, which is a Tick entry. A powered-off node
+// cannot do that, so its loss is logged first (R17). Without the barrier, a delayed Corosync token
+// could still deliver the result in the old view.
+bool FenceExecutor::may_report(StepContext& context, const LocalOperation& local) {
+  constexpr Duration kPowerOffDelay{2000};
+  const PowerOperationResult& result = *local.result;
+  const auto& open = context.state().nodes.at(result.target).power;
+  const bool is_fence = open && open->id == result.op && open->kind == PowerOpKind::fence;
+  if (!is_fence || result.outcome != Outcome::done) return true;
+  if (local.barrier != LogIndex{}) return context.stable(local.barrier);
+  // If the target still acknowledges the barrier, its devices become untrusted. A relay may open
+  // only after its device has reported "off", so wait before sending the barrier.
+  const Instant powered_off = local.ended_at + kPowerOffDelay;
+  if (context.view()->ring.contains(result.target) && context.now() < powered_off) {
+    context.wake_at(powered_off);
+  } else {
+    context.propose(Tick{result.op});
+  }
+  return false;
+}
+
+void FenceExecutor::dispatch(StepContext& context) {
+  if (context.may_execute()) {
+    for (const NodeId id : context.index().under_power_operation) {
+      begin(context, id, context.state().nodes.at(id));
+    }
+  } else if (context.must_decline_operations()) {
+    return_unstarted(context);
+  }
+}
+
+void FenceExecutor::begin(StepContext& context, NodeId target, const NodeState& node) {
+  const ClusterState& state = context.state();
+  const PowerOperation& operation = *node.power;
+  if (operation.executor != context.self_boot() || operations_.contains(operation.id)) return;
+  if (!context.may_begin(operation.id)) return;
+  LocalOperation& local = operations_[operation.id];
+  if (!context.begin_once(operation.id)) {
+    local.result = PowerOperationResult{operation.id,
+                                        target,
+                                        Outcome::unknown,
+                                        {},
+                                        {},
+                                        {},
+                                        notice::power_operation_already_executed()};
+    return;
+  }
+  // Disarming cancels an operation that has not begun, unless an operator requested it (R28).
+  const bool requested =
+      node.fence_requested || (node.loss && node.loss->manual == ManualFence::requested);
+  if (!state.is_armed() && !requested && operation.kind != PowerOpKind::power_status) {
+    local.result = PowerOperationResult{
+        operation.id, target, Outcome::failed_without_effect, {}, {}, {}, disarm_notice(state)};
+    context.wake_at(context.now());  // the next step reports it
+    return;
+  }
+  context.emit(DispatchPower{operation.id, operation.kind, target, node_name(state, target),
+                             levels_for_operation(state, target, node),
+                             context.timers().fence_retries});
+}
+
+void FenceExecutor::return_unstarted(StepContext& context) {
+  for (const auto& [id, node] : context.state().nodes) {
+    if (!node.power || node.power->executor != context.self_boot()) continue;
+    const OpId& op = node.power->id;
+    if (operations_.contains(op)) continue;
+    const Outcome outcome =
+        context.begin_once(op) ? Outcome::failed_without_effect : Outcome::unknown;
+    operations_[op].result =
+        PowerOperationResult{op, id, outcome, {}, {}, {}, notice::executor_lost_quorum()};
+    context.wake_at(context.now());  // the next step reports it
+  }
+}
+
+}  // namespace clusterd

@@ -1,0 +1,54 @@
+// FenceExecutor carries out the power operations that the log assigns to this node: fencing,
+// status queries and power-on (R17, R19).
+#pragma once
+
+#include <map>
+#include <optional>
+
+#include "clusterd/engine/kernel/step_context.h"
+
+namespace clusterd {
+
+class FenceExecutor {
+ public:
+  // Ignores an operation that is not in progress here.
+  void on(StepContext& context, const PowerOperationEnded& event);
+  // Call this for each Tick, right after it was applied.
+  void on_applied(StepContext& context, const Tick& tick);
+
+  // Cancels and forgets the operations that the log has closed, for example because the target has
+  // rejoined or was confirmed dead by other means.
+  void cancel_closed(StepContext& context);
+  // Proposes the result of each finished operation, until the log has closed the operation.
+  void report_results(StepContext& context);
+  // Begins the operations for which StepContext::may_begin() holds. If must_return_operations()
+  // holds instead, it reports them as not executed, so that the coordinator picks another node.
+  void dispatch(StepContext& context);
+
+  [[nodiscard]] bool is_idle() const { return operations_.empty(); }
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.operations_);
+  }
+
+ private:
+  struct LocalOperation {
+    std::optional<PowerOperationResult> result;  // empty while the fence agents run
+    Instant ended_at;
+    LogIndex barrier;  // of the Tick that follows a successful fence; {} until it is applied
+
+    template <class Self, class F>
+    static void fields(Self& s, F&& f) {
+      f(s.result, s.ended_at, s.barrier);
+    }
+  };
+
+  void begin(StepContext& context, NodeId target, const NodeState& node);
+  void return_unstarted(StepContext& context);
+  [[nodiscard]] static bool may_report(StepContext& context, const LocalOperation& local);
+
+  std::map<OpId, LocalOperation> operations_;
+};
+
+}  // namespace clusterd

@@ -1,0 +1,96 @@
+#include "clusterd/engine/cluster/heartbeats/heartbeats.h"
+
+#include <algorithm>
+#include <optional>
+
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/model/cluster/heartbeat_tracker.h"
+#include "clusterd/notices/storage.h"
+
+namespace clusterd {
+namespace {
+
+// Returns nullopt if no boot of the node is known.
+std::optional<WatchedPeer> watched_peer(const ClusterState& state, NodeId id) {
+  const auto found = state.nodes.find(id);
+  if (found == state.nodes.end()) return std::nullopt;
+  const NodeState& node = found->second;
+  const Member* member = member_of(state, id);
+  const BootId boot = member != nullptr ? member->boot : node.boot;
+  if (boot == BootId{}) return std::nullopt;
+  if (member != nullptr || state.view.daemon_down.contains(id)) {
+    return WatchedPeer{boot, Presence::in_ring};
+  }
+  return WatchedPeer{boot, node.dead.contains(boot) ? Presence::dead : Presence::absent};
+}
+
+bool provides(const ClusterState& state, NodeId id, const std::string& storage) {
+  const NodeDeclaration* declaration = node_declaration(state, id);
+  return declaration != nullptr && declaration->provides.contains(storage);
+}
+
+}  // namespace
+
+ConfigureHeartbeat heartbeat_configuration(const ClusterState& state, const NodeBoot& self) {
+  ConfigureHeartbeat request{state.cluster, self, {}};
+  for (const auto& [name, path] : state.config.cluster.storage_heartbeats) {
+    if (!provides(state, self.node, name)) continue;
+    WatchedStorage& storage = request.storages[name];
+    storage.path = path;
+    for (const auto& [id, node] : state.nodes) {
+      if (id == self.node || !provides(state, id, name)) continue;
+      if (const auto peer = watched_peer(state, id)) storage.others[id] = *peer;
+    }
+  }
+  return request;
+}
+
+bool is_current(const ClusterState& state, NodeId node, const WatchedPeer& seen) {
+  return watched_peer(state, node) == seen;
+}
+
+std::optional<Notice> sign_of_life(const ClusterState& state, NodeId node) {
+  for (const auto& [id, observer] : state.nodes) {
+    if (synced_member(state, id) == nullptr) continue;
+    for (const auto& [storage, status] : observer.storages) {
+      const auto alive = status.alive.find(node);
+      if (alive == status.alive.end() || !is_current(state, node, alive->second)) continue;
+      return notice::heartbeat_seen(node_name(state, id), storage);
+    }
+  }
+  return {};
+}
+
+bool is_heartbeat_check_pending(const ClusterState& state, NodeId node) {
+  const auto& loss = state.nodes.at(node).loss;
+  if (!loss || state.time - loss->since >= kHeartbeatTimeout) return false;
+  const auto& storages = state.config.cluster.storage_heartbeats;
+  return std::any_of(storages.begin(), storages.end(), [&](const auto& storage) {
+    if (!provides(state, node, storage.first)) return false;
+    return std::any_of(state.view.members.begin(), state.view.members.end(), [&](const auto& m) {
+      const auto& reported = state.nodes.at(m.first).storages;
+      const auto status = reported.find(storage.first);
+      return m.second.phase == MemberPhase::synced && status != reported.end() &&
+             status->second.problem.empty();
+    });
+  });
+}
+
+const std::string* storage_problem(const ClusterState& state, NodeId node,
+                                   const std::string& storage) {
+  const auto lost = [&](NodeId id) -> const std::string* {
+    const auto& reported = state.nodes.at(id).storages;
+    const auto status = reported.find(storage);
+    return status == reported.end() || !status->second.lost ? nullptr : &status->second.problem;
+  };
+  const std::string* const problem = lost(node);
+  if (problem == nullptr) return nullptr;
+  const auto& members = state.view.members;
+  const bool elsewhere = std::any_of(members.begin(), members.end(), [&](const auto& member) {
+    return member.second.phase == MemberPhase::synced && provides(state, member.first, storage) &&
+           lost(member.first) == nullptr;
+  });
+  return elsewhere ? problem : nullptr;
+}
+
+}  // namespace clusterd

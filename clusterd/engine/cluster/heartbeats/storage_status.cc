@@ -1,0 +1,39 @@
+#include "clusterd/engine/cluster/heartbeats/storage_status.h"
+
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/notices/core.h"
+#include "clusterd/notices/storage.h"
+
+namespace clusterd {
+
+std::vector<NodeReport::Storage> report_storages(const ClusterState& state, const NodeState& node,
+                                                 const NodeDeclaration& declaration) {
+  std::vector<NodeReport::Storage> report;
+  for (const auto& [name, path] : state.config.cluster.storage_heartbeats) {
+    if (!declaration.provides.contains(name)) continue;
+    NodeReport::Storage& storage = report.emplace_back();
+    storage.name = name;
+    const auto found = node.storages.find(name);
+    if (found == node.storages.end()) continue;
+    const StorageStatus& status = found->second;
+    storage.lost = status.lost;
+    if (!status.problem.empty()) storage.problem = notice::external_message(status.problem);
+    for (const NodeId id : status.unseen)
+      storage.missing_heartbeats.push_back(node_name(state, id));
+  }
+  return report;
+}
+
+void report_storage_alarms(const ClusterState& state, StatusReport& report) {
+  for (const NodeReport& node : report.nodes) {
+    if (synced_member(state, node.id) == nullptr) continue;
+    for (const NodeReport::Storage& storage : node.storages) {
+      if (!storage.problem) continue;
+      report.alarms.push_back(
+          storage.lost ? notice::storage_lost(node.name, storage.name, *storage.problem)
+                       : notice::heartbeat_write_failed(node.name, storage.name, *storage.problem));
+    }
+  }
+}
+
+}  // namespace clusterd

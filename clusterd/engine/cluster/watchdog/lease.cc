@@ -1,0 +1,149 @@
+#include "clusterd/engine/cluster/watchdog/lease.h"
+
+#include <algorithm>
+#include <vector>
+
+#include "clusterd/engine/cluster/heartbeats/heartbeats.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/model/cluster/watchdog_timing.h"
+#include "clusterd/notices/fencing.h"
+#include "clusterd/notices/watchdog.h"
+
+namespace clusterd {
+namespace {
+
+// Returns how many other nodes must acknowledge a ping, so that they and its sender make up half.
+std::size_t required_peers(std::size_t nodes) {
+  return nodes == 0 ? 0 : (nodes - 1) / 2;
+}
+
+bool is_reliable(const ClusterState& state, const WatchdogStatus& watchdog) {
+  return watchdog.unsafe.empty() || state.config.cluster.watchdog.allow_unsafe;
+}
+
+}  // namespace
+
+void LeaseTracker::receive(NodeId sender, const Ping& ping, const NodeBoot& self, Instant now) {
+  const auto before = peers.find(sender);
+  const bool known = before != peers.end() && before->second.boot == ping.boot;
+  peers[sender] = PingSource{ping.boot, ping.sent, now, true, known ? before->second.first : now};
+  const auto ours = ping.received.find(self.node);
+  // Only the acknowledgement of a ping that this boot has really sent may extend the lease.
+  if (ours == ping.received.end() || ours->second.boot != self.boot || ours->second.sent > sent) {
+    return;
+  }
+  std::uint64_t& newest = acknowledged[sender];
+  newest = std::max(newest, ours->second.sent);
+}
+
+void LeaseTracker::advance_clock(Instant now) {
+  for (auto& [id, peer] : peers) {
+    if (!peer.provisional || now <= peer.at) continue;
+    peer.at = now;
+    peer.provisional = false;
+  }
+}
+
+std::optional<Instant> LeaseTracker::renewed(const FlatMap<NodeId, std::uint32_t>& votes) const {
+  std::vector<std::uint64_t> others;
+  others.reserve(acknowledged.size());
+  for (const auto& [id, newest] : acknowledged) {
+    if (votes.contains(id)) others.push_back(newest);
+  }
+  const std::size_t needed = required_peers(nodes);
+  if (needed == 0 || others.size() < needed) return std::nullopt;
+  std::sort(others.rbegin(), others.rend());
+  return Instant(Duration(others[needed - 1]));
+}
+
+std::optional<Instant> LeaseTracker::silent_since(const NodeBoot& host, Instant started) const {
+  const auto last = peers.find(host.node);
+  if (last == peers.end()) return started;
+  if (last->second.boot != host.boot) return std::max(started, last->second.first);
+  if (last->second.provisional) return std::nullopt;
+  return last->second.at;
+}
+
+bool self_fences(const ClusterState& state) {
+  return state.config.cluster.on_quorum_loss == OnQuorumLoss::self_fence;
+}
+
+// Members that are still armed after a configuration change need acknowledgements too.
+std::optional<Duration> cluster_ping_interval(const ClusterState& state) {
+  std::optional<Duration> lease;
+  if (self_fences(state)) lease = state.config.cluster.watchdog.lease;
+  for (const auto& [id, node] : state.nodes) {
+    if (!node.watchdog || !node.watchdog->armed || member_of(state, id) == nullptr) continue;
+    lease = std::min(lease.value_or(node.watchdog->lease), node.watchdog->lease);
+  }
+  return lease ? std::optional(ping_interval(*lease)) : std::nullopt;
+}
+
+bool needs_watchdog(const ClusterState& state, NodeId node) {
+  if (!self_fences(state) || !state.is_armed() || !state.is_accepted()) return false;
+  if (node_declaration(state, node) == nullptr || state.vms.empty()) return false;
+  if (!state.nodes.at(node).maintenance && !state.shut_down) return true;
+  return !state.vms.on(node).empty();
+}
+
+bool has_trusted_watchdog(const ClusterState& state, const NodeState& node) {
+  const auto& watchdog = node.watchdog;
+  return watchdog && watchdog->armed && watchdog->boot == node.boot &&
+         is_reliable(state, *watchdog);
+}
+
+Notice daemon_loss_outlook(const ClusterState& state, NodeId id) {
+  const NodeState& node = state.nodes.at(id);
+  const bool armed = node.watchdog && node.watchdog->armed && node.watchdog->boot == node.boot;
+  return armed ? notice::watchdog_resets_without_daemon(node.watchdog->lease)
+               : notice::vms_run_unmonitored();
+}
+
+Duration watchdog_expiry_wait(const ClusterState& state, const WatchdogStatus& watchdog) {
+  const Duration shortest = shortest_wait(watchdog.lease, watchdog.timeout);
+  return std::max(shortest, state.config.cluster.watchdog.wait.value_or(shortest));
+}
+
+std::optional<Notice> watchdog_fencing_blocker(const ClusterState& state, const NodeBoot& host) {
+  const std::string name = node_name(state, host.node);
+  const auto found = state.nodes.find(host.node);
+  if (found == state.nodes.end()) return unknown_node_notice(state, name);
+  const NodeState& node = found->second;
+  if (in_view(state, host) || state.view.daemon_down.contains(host.node)) {
+    return notice::fence_target_in_ring(name);
+  }
+  if (!node.loss || node.loss->boot != host.boot) return notice::fence_target_not_lost(name);
+  const auto& watchdog = node.watchdog;
+  if (!watchdog || watchdog->boot != host.boot || !watchdog->armed) {
+    return notice::watchdog_not_armed(name);
+  }
+  // The watchdog stops while a host is suspended (Linux, drivers/watchdog/iTCO_wdt.c).
+  if (node.facts.may_sleep) return notice::watchdog_may_be_suspended(name);
+  if (!is_reliable(state, *watchdog)) return notice::watchdog_unsafe(watchdog->unsafe);
+  return {};
+}
+
+bool is_watchdog_expiry_confirmed(const ClusterState& state, NodeId node) {
+  // A storage heartbeat shows that the watchdog has failed to reset the node.
+  if (sign_of_life(state, node)) return false;
+  const FlatSet<NodeId>& by = state.nodes.at(node).loss->watchdog_expired_on;
+  const auto count = std::count_if(by.begin(), by.end(),
+                                   [&](NodeId id) { return synced_member(state, id) != nullptr; });
+  // The members that reported the expiry must overlap every set of peers that could renew the
+  // lease. Nodes may have been added or removed since the lost node last counted them, so the total
+  // is the largest known count.
+  const std::size_t theirs = state.nodes.at(node).watchdog->nodes;
+  const std::size_t nodes = std::max({state.view.votes.size(), state.config.nodes.size(), theirs});
+  return static_cast<std::size_t>(count) + required_peers(theirs) > nodes - 1;
+}
+
+std::optional<Notice> describe_watchdog_wait(const ClusterState& state, NodeId id,
+                                             ClusterTime now) {
+  const NodeState& node = state.nodes.at(id);
+  if (!node.loss || watchdog_fencing_blocker(state, {id, node.loss->boot})) return {};
+  const ClusterTime due = node.loss->since + watchdog_expiry_wait(state, *node.watchdog);
+  if (due <= now) return notice::watchdog_wait_for_majority();
+  return notice::watchdog_wait_remaining(std::chrono::seconds((due - now).count() / 1000 + 1));
+}
+
+}  // namespace clusterd

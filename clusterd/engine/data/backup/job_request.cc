@@ -1,0 +1,132 @@
+#include "clusterd/engine/data/backup/job_request.h"
+
+#include <algorithm>
+
+#include "clusterd/engine/data/backup/job_rules.h"
+#include "clusterd/engine/data/backup/outcomes.h"
+#include "clusterd/engine/data/backup/policy.h"
+#include "clusterd/engine/kernel/calendar.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/model/config/resources.h"
+
+namespace clusterd {
+
+RepositoryAccess access_to(const ClusterState& state, const std::string& name, BackupJobKind kind) {
+  RepositoryAccess access{name, state.config.repositories.at(name)};
+  const Repository& repository = access.declaration;
+  // restic cannot change its limit while it runs, so each slot has a fixed share. A VM is down
+  // while it is restored, and is not kept waiting.
+  if (repository.bandwidth && kind != BackupJobKind::restore) {
+    const std::uint32_t shares = is_exclusive(kind) ? 1 : repository.parallel_jobs;
+    access.bandwidth = std::uint64_t{*repository.bandwidth} * 1024 / shares;
+  }
+  for (const auto& [id, node] : state.nodes) {
+    if (counts_as_dead(state, node)) access.dead_nodes.insert(node.name);
+  }
+  return access;
+}
+
+namespace {
+
+BackupSubject backup_subject(const ClusterState& state, const VmId& id) {
+  const Configuration& config = state.config;
+  const auto found = state.vms.find(id);
+  if (found == state.vms.end() || found->second.tombstone) return {id};
+  const VmState& vm = found->second;
+  const VmDeclaration& declaration = *vm_declaration(state, vm);
+  BackupSubject subject{id, vm.name, config.domain_xml.at(declaration.domain.xml).text(),
+                        vm.definition.changes, vm.firmware.files};
+  Declarations& declared = subject.declarations;
+  declared.vms[vm.name] = declaration;
+  declared.domain_xml[declaration.domain.xml] = config.domain_xml.at(declaration.domain.xml);
+  if (const VmPolicy* profile = profile_of(config, declaration)) {
+    declared.profiles[declaration.profile] = *profile;
+  }
+  for (const std::string& name : resources_of(config, declaration)) {
+    declared.resources[name] = config.resources.at(name);
+  }
+  if (const BackupPolicy* policy = backup_policy(config, declaration)) {
+    for (const std::string& name : {policy->repository, copy_target(config, *policy)}) {
+      if (!name.empty()) declared.repositories[name] = config.repositories.at(name);
+    }
+  }
+  return subject;
+}
+
+std::map<VmId, Retention> retention_in(const ClusterState& state, const std::string& repository) {
+  std::map<VmId, Retention> rules;
+  for (const auto& [name, vm] : state.config.vms) {
+    const BackupPolicy* policy = backup_policy(state.config, vm);
+    // A VM without rules is included, so that the data of its interrupted backups is removed.
+    if (policy == nullptr) continue;
+    if (policy->repository == repository || copy_target(state.config, *policy) == repository) {
+      rules[vm.domain.uuid] = policy->keep;
+    }
+  }
+  // While a restored VM is held, the cluster of its original may still own its points (D8).
+  for (const auto& [id, vm] : state.vms) {
+    if (vm.hold && vm.hold->cause == HoldCause::restored) rules.erase(id);
+  }
+  return rules;
+}
+
+// The point of an unfinished restore may be the only copy of the VM's data (D8). If that point is
+// damaged, a VM that is restored in place needs another one, and it gets no new ones meanwhile.
+void keep_points_of_restores(const ClusterState& state, RunBackupJob& prune) {
+  for (const auto& [vm, restore] : state.restores) {
+    if (!needs_its_point(state, vm)) continue;
+    prune.kept_points.insert(restore.order.point);
+    if (restore.order.origin == vm) prune.retention.erase(vm);
+  }
+}
+
+void prepare_copy(const ClusterState& state, const BackupTask& task, RunBackupJob& request) {
+  request.copy_to = access_to(state, task.copy_to, task.kind);
+  const BackupSeries* series = series_of(state, task);
+  if (series == nullptr || !series->success) return;
+  request.copied = series->success->result.copied;
+  if (series->success->task.point == task.point) request.point.clear();
+}
+
+}  // namespace
+
+RunBackupJob job_request(const ClusterState& state, const OpId& id) {
+  const BackupJob& job = state.backups.jobs.at(id);
+  const BackupTask& task = job.task;
+  RunBackupJob request{id, task.kind, access_to(state, task.repository, task.kind)};
+  request.point = task.point;
+  request.point_name = task.point_name;
+  request.time = job.run->since;
+  request.date = date_of(state, request.time);
+  if (task.kind == BackupJobKind::prune) request.utc_offsets = state.config.cluster.utc_offsets;
+  if (!task.vm) {
+    if (task.kind == BackupJobKind::prune) {
+      request.retention = retention_in(state, task.repository);
+      keep_points_of_restores(state, request);
+    }
+    const auto record = state.backups.repositories.find(task.repository);
+    if (record != state.backups.repositories.end()) {
+      request.check_number = record->second.checks_passed;
+    }
+    return request;
+  }
+  request.vm = backup_subject(state, *task.vm);
+  const BackupPolicy* declared = backup_policy(state, *task.vm);
+  const BackupPolicy policy = declared != nullptr ? *declared : BackupPolicy{};
+  if (task.kind == BackupJobKind::copy) prepare_copy(state, task, request);
+  if (task.kind == BackupJobKind::test) {
+    request.health = resolved(state, state.vms.at(*task.vm))->health;
+    request.test_timeout = policy.test_timeout;
+  }
+  if (task.kind == BackupJobKind::backup) {
+    request.active = job.run->active;
+    request.exclude_disks = policy.exclude_disks;
+    const auto intent = state.backups.freezes.find(*task.vm);
+    if (intent != state.backups.freezes.end() && intent->second.job == id) {
+      request.quiesce = policy.quiesce == Quiesce::require ? Quiesce::require : Quiesce::attempt;
+    }
+  }
+  return request;
+}
+
+}  // namespace clusterd

@@ -1,0 +1,186 @@
+#include "clusterd/engine/data/backup/job_rules.h"
+
+#include "clusterd/engine/data/backup/policy.h"
+#include "clusterd/engine/data/restore/restore_checks.h"
+#include "clusterd/engine/kernel/hold.h"
+#include "clusterd/engine/kernel/plan_queries.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/constraints/disk_access.h"
+#include "clusterd/engine/vm/devices/devices.h"
+#include "clusterd/engine/vm/devices/partial_disks.h"
+#include "clusterd/model/config/resources.h"
+#include "clusterd/notices/backup.h"
+
+namespace clusterd {
+namespace {
+
+// Returns whether the VM has exactly one copy, which is active and stays where it is.
+bool runs_steadily(const VmState& vm) {
+  if (vm.holders.size() != 1) return false;
+  const ObservedState& observed = vm.holders.begin()->second;
+  return !observed.migrating_out &&
+         (observed.state == DomainState::running || observed.state == DomainState::paused);
+}
+
+// Returns whether the VM's only change since the job began is another attempt of a start that keeps
+// failing. If each attempt ended the backup, a long one would never complete. The reader holds no
+// lock, so the attempt is not delayed (D7).
+bool is_retrying_start(const VmState& vm, const BackupRun& run) {
+  return vm.failures.starts.since && vm.generation == run.generation.next() && vm.operation &&
+         vm.operation->kind == VmOpKind::start && !vm.operation->unknown &&
+         vm.holders.size() == 1 && vm.holders.begin()->second.state == DomainState::absent;
+}
+
+// Only the repository knows the names of points, so anything but another id may select the point.
+bool may_select(const std::string& selector, const std::string& point) {
+  return selector == point || selector.size() != point.size() ||
+         selector.find_first_not_of("0123456789abcdef") != std::string::npos;
+}
+
+bool must_stop_reading(const ClusterState& state, const VmId& id, const BackupRun& run) {
+  const VmState& vm = state.vms.at(id);
+  if (disk_access_exclusion(state, vm, run.executor.node, DiskAccess::use, Detail::omit)) {
+    return true;
+  }
+  if (is_retrying_start(vm, run)) return false;
+  // A start with virsh adds a holder, but leaves the generation unchanged.
+  return vm.generation != run.generation || !vm.holders.empty() || read_blocker(state, id);
+}
+
+}  // namespace
+
+std::optional<Notice> read_blocker(const ClusterState& state, const VmId& id) {
+  const VmState& vm = state.vms.at(id);
+  if (vm.restraints.plan == PlanGate::evicted) return plan_blocker(state, id);
+  if (restore_blocker(state, id, vm)) return notice::backup_vm_restoring(vm.name);
+  if (vm.operation) return notice::backup_vm_busy(vm.name);
+  if (vm.holders.empty()) {
+    if (vm.hold) return notice::vm_held(vm.name, hold_reason(state, vm));
+    // A reader would keep the resources from stopping, and so delay a start on another node (D7).
+    if (!resources_of(state.config, *vm_declaration(state, vm)).empty()) {
+      return notice::backup_resources_inactive(vm.name);
+    }
+    if (auto blocker = disk_blocker(state, id, vm)) return blocker;
+    return missing_report(state, id, vm);
+  }
+  if (!runs_steadily(vm)) return notice::backup_vm_busy(vm.name);
+  return std::nullopt;
+}
+
+namespace {
+
+std::optional<Notice> capture_blocker(const ClusterState& state, const VmId& id) {
+  if (auto blocker = read_blocker(state, id)) return blocker;
+  const VmState& vm = state.vms.at(id);
+  const BackupPolicy* policy = backup_policy(state, id);
+  if (!vm.holders.empty() && policy != nullptr && policy->quiesce == Quiesce::require &&
+      state.backups.freezes.contains(id)) {
+    return notice::backup_vm_maybe_frozen(vm.name);
+  }
+  return std::nullopt;
+}
+
+}  // namespace
+
+std::optional<Notice> stopped_vm_problem(const ClusterState& state, const VmState& vm) {
+  const VmDeclaration* declaration = vm_declaration(state, vm);
+  const bool stays_down =
+      should_run(vm) ? vm.failures.starts.since.has_value() : vm.holders.empty();
+  if (declaration == nullptr || !stays_down || resources_of(state.config, *declaration).empty()) {
+    return std::nullopt;
+  }
+  return notice::backup_resources_inactive(vm.name);
+}
+
+const VmRestore* restore_waiting_for(const ClusterState& state, const std::string& repository) {
+  for (const auto& [vm, restore] : state.restores) {
+    if (restore.order.repository != repository || !state.vms.contains(vm)) continue;
+    if (restore.waiting || restore.overlay_node) return &restore;
+  }
+  return nullptr;
+}
+
+bool needs_its_point(const ClusterState& state, const VmId& id) {
+  const auto vm = state.vms.find(id);
+  if (vm == state.vms.end()) return false;
+  const auto& operation = vm->second.operation;
+  return (operation && is_restore(operation->kind)) || restore_blocker(state, id, vm->second) ||
+         state.restores.at(id).waiting;
+}
+
+bool has_stayed_stopped(const ClusterState& state, const BackupJob& job) {
+  if (job.task.kind != BackupJobKind::backup || job.run->cancelled) return false;
+  // settle_backups() has cancelled the job if the VM may have been active at any earlier time.
+  const auto vm = state.vms.find(*job.task.vm);
+  return vm != state.vms.end() && vm->second.generation == job.run->generation;
+}
+
+std::optional<Notice> task_problem(const ClusterState& state, const BackupTask& task) {
+  using enum BackupJobKind;
+  const bool needs_vm = task.kind != prune && task.kind != check;
+  if (task.vm.has_value() != needs_vm || (task.kind == copy) == task.copy_to.empty() ||
+      task.copy_to == task.repository || (task.kind == delete_point && task.point.empty())) {
+    return notice::backup_task_invalid(yaml_value(task.kind));
+  }
+  const auto& repositories = state.config.repositories;
+  if (!repositories.contains(task.repository)) return notice::repository_unknown(task.repository);
+  if (task.kind == copy && !repositories.contains(task.copy_to)) {
+    return notice::repository_unknown(task.copy_to);
+  }
+  // The points of a deleted VM stay until an operator deletes them.
+  if (!task.vm || task.kind == delete_point) return std::nullopt;
+  const auto vm = state.vms.find(*task.vm);
+  if (vm == state.vms.end() || vm->second.tombstone) {
+    return notice::unknown_vm(subject_of(state, task));
+  }
+  return std::nullopt;
+}
+
+std::optional<Notice> task_blocker(const ClusterState& state, const BackupTask& task) {
+  using enum BackupJobKind;
+  if (auto blocker = view_blocker(state)) return blocker;
+  for (const auto& [id, job] : state.backups.jobs) {
+    if (!job.run || !task.vm || job.task.vm != task.vm) continue;
+    if (job.task.kind == task.kind || (job.task.kind == backup && task.kind == restore)) {
+      return notice::backup_vm_has_job(subject_of(state, task), id.str());
+    }
+  }
+  if (task.kind == backup) return capture_blocker(state, *task.vm);
+  if (!is_exclusive(task.kind)) return std::nullopt;
+  if (const VmRestore* waiting = restore_waiting_for(state, task.repository)) {
+    return notice::backup_vm_restoring(waiting->name);
+  }
+  // A failed restore may be repeated, so its point stays, and so do all points of a VM that is
+  // restored in place (D8).
+  for (const auto& [vm, unfinished] : state.restores) {
+    const RestoreOrder& order = unfinished.order;
+    if (order.origin != task.vm || order.repository != task.repository) continue;
+    if ((order.origin == vm || may_select(task.point, order.point)) && needs_its_point(state, vm)) {
+      return notice::backup_vm_restoring(unfinished.name);
+    }
+  }
+  return std::nullopt;
+}
+
+bool can_take_jobs(const ClusterState& state, const NodeBoot& host) {
+  const Member* member = synced_member(state, host.node);
+  return member != nullptr && member->boot == host.boot && member->inventory_done &&
+         !is_dead(state, host) && !state.nodes.at(host.node).clean_shutdown &&
+         !node_problem(state, host.node);
+}
+
+bool must_yield(const ClusterState& state, const BackupJob& job) {
+  const BackupTask& task = job.task;
+  if (task.kind == BackupJobKind::restore) return must_end_restore(state.vms.at(*task.vm));
+  if (task.kind == BackupJobKind::delete_point) return false;
+  if (is_exclusive(task.kind)) return restore_waiting_for(state, task.repository) != nullptr;
+  if (task_problem(state, task)) return true;
+  if (task.kind != BackupJobKind::backup || job.run->may_seal) return false;
+  const VmState& vm = state.vms.at(*task.vm);
+  if (!job.run->active) return must_stop_reading(state, *task.vm, *job.run);
+  if (vm.generation != job.run->generation || restore_blocker(state, *task.vm, vm)) return true;
+  // A guest that shuts down, or has lost its storage, must not be kept waiting by its capture.
+  return !runs_steadily(vm) || !vm.holders.contains(job.run->executor);
+}
+
+}  // namespace clusterd

@@ -1,0 +1,251 @@
+#include "clusterd/engine/data/backup/outcomes.h"
+
+#include <algorithm>
+#include <set>
+#include <string>
+#include <utility>
+
+#include "clusterd/engine/data/backup/policy.h"
+#include "clusterd/engine/data/backup/schedule.h"
+#include "clusterd/engine/kernel/apply_context.h"
+#include "clusterd/engine/kernel/calendar.h"
+#include "clusterd/notices/backup.h"
+
+namespace clusterd {
+namespace {
+
+bool follows_policy(const ClusterState& state, const BackupTask& task) {
+  const BackupPolicy* policy = backup_policy(state, *task.vm);
+  if (policy == nullptr) return true;
+  return task.repository == policy->repository &&
+         (task.kind != BackupJobKind::copy || task.copy_to == copy_target(state.config, *policy));
+}
+
+template <class State>
+auto find_series(State& state, const BackupTask& task) {
+  using enum BackupJobKind;
+  auto& backups = state.backups;
+  decltype(&backups.vms.begin()->second.backup) series = nullptr;
+  if (!task.vm) {
+    const auto record = backups.repositories.find(task.repository);
+    if (record == backups.repositories.end()) return series;
+    return task.kind == prune ? &record->second.prune : &record->second.check;
+  }
+  const auto record = backups.vms.find(*task.vm);
+  if (record == backups.vms.end() || !follows_policy(state, task)) return series;
+  if (task.kind == backup) series = &record->second.backup;
+  if (task.kind == test) series = &record->second.test;
+  if (task.kind == copy) series = &record->second.copy;
+  return series;
+}
+
+// The test of an older point, or of a mistyped one, is no evidence about the current backups.
+bool tests_other_point(const ClusterState& state, const BackupOutcome& outcome) {
+  const BackupTask& task = outcome.task;
+  if (task.kind != BackupJobKind::test || task.point.empty()) return false;
+  if (outcome.result.error == BackupError::repository_damaged) return false;
+  const auto& newest = state.backups.vms.at(*task.vm).backup.success;
+  return !newest || newest->task.point != outcome.result.point;
+}
+
+void update_series(ClusterState& state, const BackupOutcome& outcome) {
+  BackupSeries* series = find_series(state, outcome.task);
+  if (series == nullptr || tests_other_point(state, outcome)) return;
+  const BackupResult& result = outcome.result;
+  if (!result.error) {
+    if (outcome.task.kind == BackupJobKind::backup && !series->success) {
+      // Tests and copies become possible only with the first point.
+      VmBackups& record = state.backups.vms.at(*outcome.task.vm);
+      for (BackupSeries* later : {&record.test, &record.copy}) {
+        if (later->scheduled_since) later->scheduled_since = state.time;
+      }
+    }
+    *series = BackupSeries{.success = outcome, .scheduled_since = series->scheduled_since};
+    return;
+  }
+  if (is_job_failure(result)) {
+    series->failure = outcome;
+    ++series->failures;
+  }
+  series->retry_at = state.time + retry_delay(state, outcome.task, *result.error, series->failures);
+}
+
+// After the deletion of the newest point, the one before it counts as the last backup.
+void fall_back_to_remaining_point(const ClusterState& state, VmBackups& record,
+                                  const BackupOutcome& deletion) {
+  const auto& remaining = deletion.result.remaining;
+  if (!remaining) {
+    record.backup.success.reset();
+    record.since = deletion.ended;
+    return;
+  }
+  const ClusterTime taken = std::clamp(remaining->time + -calendar_offset(state), ClusterTime{},
+                                       record.backup.success->started);
+  record.backup.success = BackupOutcome{
+      .task =
+          {BackupJobKind::backup, deletion.task.vm, deletion.task.repository, {}, remaining->id},
+      .started = taken,
+      .ended = taken,
+      .result = {.point = remaining->id, .quiesced = remaining->quiesced}};
+  // The copy of the deleted point has included all earlier ones.
+  auto& copied = record.copy.success;
+  if (copied && copied->task.point == deletion.result.point) copied->task.point = remaining->id;
+}
+
+void update_vm_record(const ClusterState& state, VmBackups& record, const BackupOutcome& outcome) {
+  const BackupResult& result = outcome.result;
+  const auto& newest = record.backup.success;
+  if (outcome.task.kind == BackupJobKind::delete_point && !result.error && newest &&
+      newest->task.repository == outcome.task.repository && newest->task.point == result.point) {
+    fall_back_to_remaining_point(state, record, outcome);
+  }
+  if (outcome.task.kind != BackupJobKind::backup) return;
+  BackupTotals& totals = record.totals;
+  if (is_job_failure(result)) ++totals.failures;
+  if (result.error) return;
+  ++totals.backups;
+  if (result.full_read) ++totals.full_reads;
+  totals.bytes_read += result.bytes_read;
+  totals.bytes_written += result.bytes_written;
+}
+
+void update_repository_records(ClusterState& state, const BackupOutcome& outcome) {
+  if (outcome.result.error) return;
+  for (auto& [name, record] : state.backups.repositories) {
+    if (!uses_repository(outcome.task, name)) continue;
+    if (!record.used_since) record.used_since = state.time;
+    if (outcome.task.kind == BackupJobKind::check) ++record.checks_passed;
+  }
+}
+
+void update_scheduled_since(ClusterState& state) {
+  const auto update = [&](BackupSeries& series, bool scheduled) {
+    if (scheduled == series.scheduled_since.has_value()) return;
+    series.scheduled_since = scheduled ? std::optional(state.time) : std::nullopt;
+  };
+  for (const auto& [name, declaration] : state.config.vms) {
+    const BackupPolicy* policy = backup_policy(state.config, declaration);
+    if (policy == nullptr) continue;
+    VmBackups& record = state.backups.vms.at(declaration.domain.uuid);
+    update(record.backup, policy->every != Duration(0));
+    update(record.test, policy->test_every != Duration(0));
+    update(record.copy, !copy_target(state.config, *policy).empty());
+  }
+  for (const auto& [name, repository] : state.config.repositories) {
+    RepositoryState& record = state.backups.repositories.at(name);
+    update(record.prune, repository.prune_every != Duration(0));
+    update(record.check, repository.check_every != Duration(0));
+  }
+}
+
+}  // namespace
+
+bool is_job_failure(const BackupResult& result) {
+  return result.error && result.error != BackupError::cancelled &&
+         result.error != BackupError::preempted;
+}
+
+const BackupSeries* series_of(const ClusterState& state, const BackupTask& task) {
+  return find_series(state, task);
+}
+
+void close_job(ClusterState& state, OpId id, BackupResult result) {
+  BackupState& backups = state.backups;
+  const BackupJob job = std::move(backups.jobs.extract(id).mapped());
+  BackupOutcome outcome{id, job.task, std::nullopt, job.created, state.time, std::move(result)};
+  if (job.run) {
+    outcome.node = job.run->executor.node;
+    outcome.started = job.run->since;
+    // The executor cannot distinguish a lost bitmap from one that has never existed.
+    const BackupSeries* earlier = find_series(state, job.task);
+    if (outcome.result.full_read == FullRead::bitmap_lost && (!earlier || !earlier->success)) {
+      outcome.result.full_read = FullRead::first_backup;
+    }
+    update_series(state, outcome);
+    update_repository_records(state, outcome);
+    const auto vm = job.task.vm ? backups.vms.find(*job.task.vm) : backups.vms.end();
+    if (vm != backups.vms.end()) update_vm_record(state, vm->second, outcome);
+  }
+  // The restore module records the events of a restore.
+  if (job.task.kind != BackupJobKind::restore) {
+    const EventKind kind =
+        is_job_failure(outcome.result) ? EventKind::backup_failed : EventKind::backup;
+    for (Notice& notice : describe_outcome(state, outcome)) {
+      record(state, kind, outcome.node, job.task.vm, std::move(notice));
+    }
+  }
+  if (backups.finished.size() >= kFinishedJobLimit) {
+    backups.finished.erase(backups.finished.begin());
+  }
+  backups.finished.push_back(std::move(outcome));
+}
+
+std::vector<Notice> describe_outcome(const ClusterState& state, const BackupOutcome& outcome) {
+  const BackupTask& task = outcome.task;
+  const BackupResult& result = outcome.result;
+  const std::string subject = subject_of(state, task);
+  const std::string_view kind = yaml_value(task.kind);
+  if (is_job_failure(result)) {
+    return {notice::backup_job_failed(kind, subject, yaml_value(*result.error), result.detail)};
+  }
+  if (result.error) return {notice::backup_job_abandoned(kind, subject, yaml_value(*result.error))};
+  if (task.kind != BackupJobKind::backup) {
+    std::vector<std::string> skipped;
+    for (const TestedCheck& check : result.checks) {
+      if (check.outcome == TestOutcome::not_run) skipped.push_back(check.name);
+    }
+    if (!skipped.empty()) return {notice::backup_checks_not_run(subject, skipped)};
+    return {
+        notice::backup_job_done(kind, subject, node_name(state, outcome.node.value_or(NodeId{})))};
+  }
+  std::vector notices{notice::backup_point_stored(
+      subject, task.point, task.repository, Bytes{result.bytes_read}, Bytes{result.bytes_written})};
+  if (result.full_read && result.full_read != FullRead::first_backup) {
+    notices.push_back(notice::backup_full_read(subject, yaml_value(*result.full_read)));
+  }
+  if (!result.quiesced && !result.detail.empty()) {
+    notices.push_back(notice::backup_not_quiesced(subject, result.detail));
+  }
+  return notices;
+}
+
+void update_backup_records(ClusterState& state) {
+  BackupState& backups = state.backups;
+  const Configuration& config = state.config;
+  if (config.repositories.empty() && backups.repositories.empty()) return;
+  std::erase_if(backups.repositories, [&](const auto& record) {
+    const auto declared = config.repositories.find(record.first);
+    return declared == config.repositories.end() ||
+           declared->second.location != record.second.location;
+  });
+  const auto is_outdated = [&](const std::optional<BackupOutcome>& outcome) {
+    if (!outcome) return false;
+    const BackupTask& task = outcome->task;
+    return !follows_policy(state, task) || !backups.repositories.contains(task.repository) ||
+           (!task.copy_to.empty() && !backups.repositories.contains(task.copy_to));
+  };
+  std::map<VmId, VmBackups> kept;
+  for (const auto& [name, declaration] : config.vms) {
+    const VmId& id = declaration.domain.uuid;
+    const bool has_policy = backup_policy(config, declaration) != nullptr;
+    const auto known = backups.vms.find(id);
+    if (known == backups.vms.end()) {
+      if (has_policy) kept[id].since = state.time;
+      continue;
+    }
+    VmBackups& record = known->second;
+    for (BackupSeries* series : {&record.backup, &record.test, &record.copy}) {
+      if (!is_outdated(series->success) && !is_outdated(series->failure)) continue;
+      *series = {};
+      if (series == &record.backup) record.since = state.time;
+    }
+    if (has_policy) kept[id] = std::move(record);
+  }
+  backups.vms = std::move(kept);
+  for (const auto& [name, repository] : config.repositories) {
+    backups.repositories[name].location = repository.location;
+  }
+  update_scheduled_since(state);
+}
+
+}  // namespace clusterd

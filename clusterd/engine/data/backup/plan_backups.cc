@@ -1,0 +1,236 @@
+#include "clusterd/engine/data/backup/plan_backups.h"
+
+#include <algorithm>
+#include <set>
+#include <tuple>
+#include <utility>
+
+#include "clusterd/engine/data/backup/job_rules.h"
+#include "clusterd/engine/data/backup/outcomes.h"
+#include "clusterd/engine/data/backup/policy.h"
+#include "clusterd/engine/data/backup/schedule.h"
+#include "clusterd/engine/data/backup/slots.h"
+#include "clusterd/engine/data/restore/restore_job.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/constraints/constraints.h"
+#include "clusterd/engine/vm/constraints/disk_access.h"
+#include "clusterd/notices/backup.h"
+
+namespace clusterd {
+namespace {
+
+// How long a scheduled backup waits for a VM that is about to start, or for its guest agent.
+constexpr Duration kGuestSettleTime{60000};
+
+// A scheduled prune or check first waits for its repository to become idle. Draining the repository
+// at once would keep all backups waiting behind the longest running one.
+ClusterTime turn_of(const ScheduledJob& job) {
+  if (!is_exclusive(job.task.kind)) return job.due;
+  return job.due + std::min<Duration>(job.interval / 4, std::chrono::hours(2));
+}
+
+class BackupPlanner {
+ public:
+  BackupPlanner(const ClusterState& state, ClusterTime now)
+      : state_(state), now_(now), slots_(state) {
+    for (const auto& [node, member] : state.view.members) {
+      const NodeBoot host{node, member.boot};
+      if (can_take_jobs(state, host) && !node_exclusion(state, node, now)) hosts_.push_back(host);
+    }
+  }
+
+  BackupPlan run() && {
+    plan_restores();
+    for (const auto& [id, job] : state_.backups.jobs) {
+      if (job.run) continue;
+      if (auto reason = try_begin(id, job.task, true)) plan_.waiting.emplace(id, *reason);
+    }
+    // The nodes of a cluster that is shut down are about to be powered off.
+    if (!state_.shut_down) plan_scheduled();
+    return std::move(plan_);
+  }
+
+ private:
+  void plan_restores() {
+    for (const auto& [vm, restore] : state_.restores) {
+      if (!restore.waiting) continue;
+      if (restore.next_try > now_) keep_earliest(plan_.next, restore.next_try);
+      const BackupTask task{
+          BackupJobKind::restore, vm, restore.order.repository, {}, restore.order.point};
+      if (task_problem(state_, task) || task_blocker(state_, task)) continue;
+      const auto host = restore_executor(state_, vm, now_);
+      if (host && !slots_.repository_blocker(task) && slots_.has_room(task, host->node)) {
+        begin(std::nullopt, task, *host);
+      }
+    }
+  }
+
+  void plan_scheduled() {
+    std::vector<ScheduledJob> due;
+    for (ScheduledJob& job : scheduled_jobs(state_)) {
+      const ClusterTime earliest = std::max(job.earliest(now_), settled_at(job.task));
+      if (earliest > now_) {
+        keep_earliest(plan_.next, earliest);
+      } else if (!has_open_job(job.task)) {
+        due.push_back(std::move(job));
+      }
+    }
+    std::stable_sort(due.begin(), due.end(),
+                     [](const auto& a, const auto& b) { return turn_of(a) < turn_of(b); });
+    for (ScheduledJob& job : due) {
+      auto reason = try_begin(std::nullopt, job.task, turn_of(job) <= now_);
+      if (reason) plan_.delayed.emplace_back(std::move(job.task), std::move(*reason));
+    }
+  }
+
+  bool has_open_job(const BackupTask& task) const {
+    const auto& jobs = state_.backups.jobs;
+    return std::any_of(jobs.begin(), jobs.end(), [&](const auto& open) {
+      const BackupTask& other = open.second.task;
+      return other.kind == task.kind && other.vm == task.vm && other.repository == task.repository;
+    });
+  }
+
+  // A backup of a VM that is about to start would be preempted, and one of a booting guest would
+  // not be quiesced.
+  ClusterTime settled_at(const BackupTask& task) const {
+    if (task.kind != BackupJobKind::backup) return {};
+    const VmState& vm = state_.vms.at(*task.vm);
+    if (vm.holders.empty()) {
+      return should_run(vm) ? vm.eligible_since + kGuestSettleTime : ClusterTime{};
+    }
+    const ObservedState& observed = vm.holders.begin()->second;
+    if (observed.agent || backup_policy(state_, *task.vm)->quiesce == Quiesce::never) return {};
+    // The limit keeps a guest whose health changes often from postponing its backups forever.
+    return std::min(observed.at, vm.eligible_since + 5 * kGuestSettleTime) + kGuestSettleTime;
+  }
+
+  // Returns why the job does not begin. If it `has_turn`, later jobs do not overtake it.
+  std::optional<Notice> try_begin(std::optional<OpId> queued, const BackupTask& task,
+                                  bool has_turn) {
+    const bool exclusive = is_exclusive(task.kind);
+    auto full = slots_.repository_blocker(task);
+    if (full && !exclusive) return full;
+    if (auto blocker = task_blocker(state_, task)) return blocker;
+    if (task.vm && planned_.contains({task.kind, *task.vm})) {
+      return notice::backup_vm_busy(subject_of(state_, task));
+    }
+    const std::vector<NodeBoot> hosts = hosts_for(task);
+    if (hosts.empty()) return why_no_host(task);
+    const auto free = std::find_if(hosts.begin(), hosts.end(), [&](const NodeBoot& host) {
+      return slots_.has_room(task, host.node);
+    });
+    if (!full && free != hosts.end()) {
+      begin(queued, task, *free);
+      return std::nullopt;
+    }
+    if (exclusive && has_turn) slots_.drain(task.repository);
+    if (full) return full;
+    if (!exclusive) slots_.keep_for(hosts.front().node, task.repository);
+    return notice::backup_node_busy(node_name(state_, hosts.front().node));
+  }
+
+  void begin(std::optional<OpId> queued, const BackupTask& task, const NodeBoot& host) {
+    slots_.take(task, host.node);
+    Generation generation;
+    if (task.vm && task.kind != BackupJobKind::delete_point) {
+      const VmState& vm = state_.vms.at(*task.vm);
+      planned_.emplace(task.kind, *task.vm);
+      generation = vm.generation;
+      if (task.kind == BackupJobKind::test) capacity().reserve(vm.size, host.node);
+    }
+    plan_.intents.push_back({queued, task, host, generation});
+  }
+
+  // Returns the nodes that can run the job, the best one first.
+  std::vector<NodeBoot> hosts_for(const BackupTask& task) {
+    const bool captures = task.kind == BackupJobKind::backup;
+    std::vector<NodeBoot> hosts = hosts_;
+    std::optional<NodeId> preferred;
+    std::set<NodeId> lacking_disks;
+    if (captures || task.kind == BackupJobKind::test) {
+      const VmState& vm = state_.vms.at(*task.vm);
+      if (captures && !vm.holders.empty()) {
+        const NodeBoot& holder = vm.holders.begin()->first;
+        return can_take_jobs(state_, holder) ? std::vector{holder} : std::vector<NodeBoot>();
+      }
+      const ResolvedVm rules = *resolved(state_, vm);
+      std::erase_if(hosts, [&](const NodeBoot& host) {
+        return !(captures ? can_read(vm, rules, host.node) : can_test(vm, rules, host.node));
+      });
+      if (captures && vm.last_host) preferred = vm.last_host->node;
+      for (const NodeBoot& host : hosts) {
+        if (captures && disk_readiness(state_, vm, host.node) == Readiness::failed) {
+          lacking_disks.insert(host.node);
+        }
+      }
+    }
+    // A failure may be the node's own, such as a missing password file.
+    const BackupSeries* series = series_of(state_, task);
+    const auto failed = series && series->failure ? series->failure->node : std::nullopt;
+    const auto rank = [&](const NodeBoot& host) {
+      return std::tuple(lacking_disks.contains(host.node), host.node == failed,
+                        host.node != preferred, host.node);
+    };
+    std::sort(hosts.begin(), hosts.end(),
+              [&](const NodeBoot& a, const NodeBoot& b) { return rank(a) < rank(b); });
+    return hosts;
+  }
+
+  Notice why_no_host(const BackupTask& task) const {
+    if (task.kind == BackupJobKind::backup && state_.vms.at(*task.vm).holders.empty()) {
+      if (auto blocker = disk_copy_blocker(state_, state_.vms.at(*task.vm))) return *blocker;
+    }
+    return notice::backup_no_node();
+  }
+
+  // A node that cannot run the guest, for lack of a bridge or a CPU model, can still read its
+  // disks.
+  bool can_read(const VmState& vm, const ResolvedVm& rules, NodeId node) const {
+    return !declared_exclusion(rules.requires_, rules.placement, node, state_.nodes.at(node).name,
+                               node_declaration(state_, node), Detail::omit) &&
+           !disk_access_exclusion(state_, vm, node, DiskAccess::copy, Detail::omit);
+  }
+
+  // The copy reads the restore point, and never the disks of the VM.
+  bool can_test(const VmState& vm, const ResolvedVm& rules, NodeId node) {
+    return !rule_exclusion(rules, node, state_.nodes.at(node), node_declaration(state_, node),
+                           Detail::omit) &&
+           capacity().of(node).memory_free() >= vm.size.memory;
+  }
+
+  // Includes the copies of running tests.
+  Capacity& capacity() {
+    if (capacity_) return *capacity_;
+    capacity_.emplace(state_);
+    for (const auto& [id, job] : state_.backups.jobs) {
+      if (!job.run || job.task.kind != BackupJobKind::test) continue;
+      const auto vm = state_.vms.find(*job.task.vm);
+      if (vm != state_.vms.end()) capacity_->reserve(vm->second.size, job.run->executor.node);
+    }
+    return *capacity_;
+  }
+
+  const ClusterState& state_;
+  const ClusterTime now_;
+  Slots slots_;
+  std::vector<NodeBoot> hosts_;  // that accept jobs which could also run elsewhere
+  std::set<std::pair<BackupJobKind, VmId>> planned_;
+  std::optional<Capacity> capacity_;
+  BackupPlan plan_;
+};
+
+}  // namespace
+
+BackupPlan plan_backups(const ClusterState& state, ClusterTime now) {
+  if (state.config.repositories.empty()) return {};
+  return BackupPlanner(state, now).run();
+}
+
+std::optional<Notice> why_waiting(const ClusterState& state, const OpId& job) {
+  const BackupPlan plan = plan_backups(state, state.time);
+  const auto reason = plan.waiting.find(job);
+  return reason == plan.waiting.end() ? std::nullopt : std::optional(reason->second);
+}
+
+}  // namespace clusterd

@@ -1,0 +1,31 @@
+#include "clusterd/engine/data/backup/policy.h"
+
+#include "clusterd/engine/kernel/queries.h"
+
+namespace clusterd {
+
+const BackupPolicy* backup_policy(const Configuration& config, const VmDeclaration& vm) {
+  const BackupPolicy* policy = effective_value(config, vm, &VmPolicy::backup);
+  return policy != nullptr && !policy->repository.empty() ? policy : nullptr;
+}
+
+const BackupPolicy* backup_policy(const ClusterState& state, const VmId& vm) {
+  const auto found = state.vms.find(vm);
+  if (found == state.vms.end()) return nullptr;
+  const VmDeclaration* declaration = vm_declaration(state, found->second);
+  return declaration == nullptr ? nullptr : backup_policy(state.config, *declaration);
+}
+
+std::string copy_target(const Configuration& config, const BackupPolicy& policy) {
+  if (!policy.copy_to.empty()) return policy.copy_to;
+  const auto repository = config.repositories.find(policy.repository);
+  return repository == config.repositories.end() ? std::string() : repository->second.copy_to;
+}
+
+std::string subject_of(const ClusterState& state, const BackupTask& task) {
+  if (!task.vm) return task.repository;
+  const auto vm = state.vms.find(*task.vm);
+  return vm == state.vms.end() ? task.vm->str() : vm->second.name;
+}
+
+}  // namespace clusterd

@@ -1,0 +1,67 @@
+#include "clusterd/engine/data/backup/slots.h"
+
+#include "clusterd/notices/backup.h"
+
+namespace clusterd {
+namespace {
+
+bool is_instant_restore(const ClusterState& state, const BackupTask& task) {
+  if (task.kind != BackupJobKind::restore) return false;
+  const auto restore = state.restores.find(*task.vm);
+  return restore != state.restores.end() && restore->second.order.instant;
+}
+
+}  // namespace
+
+Slots::Slots(const ClusterState& state) : state_(state) {
+  for (const auto& [id, job] : state.backups.jobs) {
+    if (job.run) take(job.task, job.run->executor.node);
+  }
+}
+
+bool Slots::has_room(const Use& use, const BackupTask& task, std::uint32_t limit) const {
+  if (use.exclusive) return false;
+  if (task.kind != BackupJobKind::restore) return !use.draining && use.jobs < limit;
+  return is_instant_restore(state_, task) || use.restores < limit;
+}
+
+std::optional<Notice> Slots::repository_blocker(const BackupTask& task) const {
+  for (const std::string* name : {&task.repository, &task.copy_to}) {
+    const auto use = repositories_.find(*name);
+    if (use == repositories_.end()) continue;
+    const std::uint32_t limit =
+        is_exclusive(task.kind) ? 1 : state_.config.repositories.at(*name).parallel_jobs;
+    if (!has_room(use->second, task, limit)) return notice::backup_repository_busy(*name);
+  }
+  return std::nullopt;
+}
+
+bool Slots::has_room(const BackupTask& task, NodeId node) const {
+  const auto use = nodes_.find(node);
+  return use == nodes_.end() ||
+         has_room(use->second, task, state_.config.cluster.parallel_backups_per_node);
+}
+
+void Slots::take(const BackupTask& task, NodeId node) {
+  const auto count = [&](Use& use) {
+    ++use.jobs;
+    if (task.kind == BackupJobKind::restore && !is_instant_restore(state_, task)) ++use.restores;
+  };
+  count(nodes_[node]);
+  for (const std::string* name : {&task.repository, &task.copy_to}) {
+    if (name->empty()) continue;
+    count(repositories_[*name]);
+    if (is_exclusive(task.kind)) repositories_[*name].exclusive = true;
+    pairs_.emplace(node, *name);
+  }
+}
+
+void Slots::drain(const std::string& repository) {
+  repositories_[repository].draining = true;
+}
+
+void Slots::keep_for(NodeId node, const std::string& repository) {
+  if (pairs_.emplace(node, repository).second) ++repositories_[repository].jobs;
+}
+
+}  // namespace clusterd

@@ -1,0 +1,41 @@
+// SiteTestExecutor begins the scheduled tests of the plans that this node receives, runs the tests
+// that the log assigns to this daemon, and reports their results.
+#pragma once
+
+#include <map>
+#include <string>
+
+#include "clusterd/engine/kernel/step_context.h"
+
+namespace clusterd {
+
+class SiteTestExecutor {
+ public:
+  void on(StepContext& context, const SiteTestProgressed& event);
+  void reconcile(StepContext& context);
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.tests_);
+  }
+
+ private:
+  struct LocalTest {
+    OpId id;
+    SiteTestProgress progress{};
+    bool ending = false;  // EndSiteTest has been emitted
+
+    template <class Self, class F>
+    static void fields(Self& s, F&& f) {
+      f(s.id, s.progress, s.ending);
+    }
+  };
+
+  void begin(StepContext& context, const std::string& plan, const OpenSiteTest& open);
+  static void supervise(StepContext& context, const std::string& plan, LocalTest& local);
+  static void schedule(StepContext& context);
+
+  std::map<std::string, LocalTest> tests_;  // by plan
+};
+
+}  // namespace clusterd

@@ -1,0 +1,220 @@
+#include "clusterd/engine/data/plan_tests/site_tests.h"
+
+#include <algorithm>
+#include <set>
+#include <vector>
+
+#include "clusterd/base/serialize.h"
+#include "clusterd/engine/data/sites/receiving_node.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/constraints/capacity.h"
+#include "clusterd/notices/site_test.h"
+
+namespace clusterd {
+namespace {
+
+constexpr Duration kLongestPauseAfterAbort = std::chrono::hours(1);
+
+// Returns the VMs that a failover would start, the most important one first.
+std::vector<VmId> vms_under_test(const ClusterState& state, const std::string& plan) {
+  std::vector<std::pair<std::int64_t, VmId>> ranked;
+  for (const auto& [id, member] : state.sites.plans.at(plan).vms) {
+    const auto vm = state.vms.find(id);
+    if (vm == state.vms.end() || vm->second.tombstone) continue;
+    if (vm->second.commanded.value_or(vm->second.declared) != DesiredState::running) continue;
+    const auto* priority =
+        effective_value(state.config, *vm_declaration(state, vm->second), &VmPolicy::priority);
+    ranked.emplace_back(-std::int64_t{priority ? *priority : kDefaultPriority}, id);
+  }
+  std::sort(ranked.begin(), ranked.end());
+  std::vector<VmId> vms;
+  for (const auto& [rank, id] : ranked) vms.push_back(id);
+  return vms;
+}
+
+std::uint64_t memory_of_copies(const ClusterState& state, const std::string& plan) {
+  Demand copies;
+  for (const VmId& id : vms_under_test(state, plan)) copies.add(state.vms.at(id).size);
+  return copies.memory;
+}
+
+VmToTest vm_to_test(const ClusterState& state, const RecoveryPlan& plan, const VmId& id) {
+  const VmState& vm = state.vms.at(id);
+  const VmDeclaration& declaration = *vm_declaration(state, vm);
+  VmToTest tested{id, vm.name, state.config.domain_xml.at(declaration.domain.xml).text()};
+  if (const HealthPolicy* health = health_policy(state, vm)) tested.health = *health;
+  if (const auto command = plan.after_start.find(vm.name); command != plan.after_start.end()) {
+    tested.after_start = command->second;
+    tested.after_start.push_back(state.name);
+  }
+  if (const auto* first = effective_value(state.config, declaration, &VmPolicy::start_after)) {
+    tested.start_after.assign(first->begin(), first->end());
+  }
+  return tested;
+}
+
+}  // namespace
+
+const SiteTests* site_tests(const ClusterState& state, const std::string& plan) {
+  const auto found = state.sites.tests.find(plan);
+  return found == state.sites.tests.end() ? nullptr : &found->second;
+}
+
+const OpenSiteTest* open_site_test(const ClusterState& state, const std::string& plan) {
+  const SiteTests* tests = site_tests(state, plan);
+  return tests != nullptr && tests->open ? &*tests->open : nullptr;
+}
+
+const FinishedSiteTest* finished_site_test(const SiteTests& tests, const OpId& id) {
+  if (tests.last && tests.last->id == id) return &*tests.last;
+  return tests.uncounted && tests.uncounted->id == id ? &*tests.uncounted : nullptr;
+}
+
+std::optional<ClusterTime> site_test_due(const ClusterState& state, const std::string& plan) {
+  const auto declared = state.config.recovery_plans.find(plan);
+  const auto record = state.sites.plans.find(plan);
+  if (declared == state.config.recovery_plans.end() || record == state.sites.plans.end() ||
+      declared->second.test_every == Duration(0) || record->second.is_owner()) {
+    return std::nullopt;
+  }
+  const SiteTests* tests = site_tests(state, plan);
+  ClusterTime due;
+  if (tests != nullptr && tests->last) due = tests->last->ended + declared->second.test_every;
+  // No test was possible before the disks became a replica.
+  const auto& vms = record->second.vms;
+  const auto first = std::min_element(vms.begin(), vms.end(), [](const auto& a, const auto& b) {
+    return a.second.since < b.second.since;
+  });
+  return first == vms.end() ? std::nullopt : std::optional(std::max(due, first->second.since));
+}
+
+std::optional<ClusterTime> next_site_test(const ClusterState& state, const std::string& plan) {
+  const auto due = site_test_due(state, plan);
+  if (!due || state.shut_down || !state.is_armed() || open_site_test(state, plan)) return {};
+  const SiteTests* tests = site_tests(state, plan);
+  if (tests == nullptr || !tests->uncounted) return due;
+  const Duration every = state.config.recovery_plans.at(plan).test_every;
+  return std::max(*due, tests->uncounted->ended + std::min(every, kLongestPauseAfterAbort));
+}
+
+std::variant<NodeBoot, Notice> site_test_host(const ClusterState& state, const std::string& plan) {
+  const auto found = state.sites.plans.find(plan);
+  if (found == state.sites.plans.end() || !state.config.recovery_plans.contains(plan)) {
+    return notice::site_test_unknown_plan(plan);
+  }
+  const PlanState& record = found->second;
+  if (record.is_owner()) return notice::site_test_at_owner(plan, record.site);
+  if (record.operation) {
+    return notice::site_test_during_operation(plan, yaml_value(record.operation->kind));
+  }
+  if (auto notice = shutdown_notice(state)) return *notice;
+  const auto& host = record.receiving_node;
+  if (!host || !in_view(state, *host)) return notice::site_test_no_node(plan);
+  for (const auto& [id, member] : record.vms) {
+    if (auto blocker = replica_blocker(state, record, id)) return *blocker;
+  }
+  return *host;
+}
+
+std::optional<Notice> site_test_memory_blocker(const ClusterState& state, const std::string& plan,
+                                               NodeId node) {
+  std::uint64_t free = capacity_of(state, node).memory_free();
+  for (const auto& [other, tests] : state.sites.tests) {
+    if (other == plan || !tests.open || tests.open->executor.node != node) continue;
+    if (state.sites.plans.contains(other)) {
+      free = saturating_sub(free, memory_of_copies(state, other));
+    }
+  }
+  const std::uint64_t needed = memory_of_copies(state, plan);
+  if (needed <= free) return std::nullopt;
+  return notice::site_test_no_memory(plan, node_name(state, node), Bytes{needed}, Bytes{free});
+}
+
+std::optional<Notice> site_test_blocker(const ClusterState& state, const std::string& plan,
+                                        bool has_point) {
+  const auto host = site_test_host(state, plan);
+  if (const auto* reason = std::get_if<Notice>(&host)) return *reason;
+  if (auto blocker = view_blocker(state)) return blocker;
+  if (open_site_test(state, plan)) return notice::site_test_open(plan);
+  if (has_point && !state.config.recovery_plans.at(plan).storage_adapter.empty()) {
+    return notice::site_test_no_history(plan);
+  }
+  const std::vector<VmId> vms = vms_under_test(state, plan);
+  if (vms.empty()) return notice::site_test_no_vms(plan);
+  std::vector<std::string> lacking;
+  for (const VmId& id : vms) {
+    const PlanMember& member = state.sites.plans.at(plan).vms.at(id);
+    if (!is_replica(member.disks) || !member.has_point) lacking.push_back(state.vms.at(id).name);
+  }
+  if (!lacking.empty()) return notice::site_test_no_point(plan, lacking);
+  return site_test_memory_blocker(state, plan, std::get<NodeBoot>(host).node);
+}
+
+RunSiteTest site_test_request(const ClusterState& state, const std::string& plan) {
+  const OpenSiteTest& open = *open_site_test(state, plan);
+  const RecoveryPlan& declared = state.config.recovery_plans.at(plan);
+  RunSiteTest request{open.id,    plan,      declared.storage_adapter,
+                      open.point, open.keep, declared.test_timeout};
+  std::set<std::string> names;
+  for (const VmId& id : vms_under_test(state, plan)) {
+    names.insert(request.vms.emplace_back(vm_to_test(state, declared, id)).name);
+  }
+  for (VmToTest& vm : request.vms) {
+    std::erase_if(vm.start_after, [&](const std::string& name) { return !names.contains(name); });
+  }
+  return request;
+}
+
+Notice describe_site_test(const std::string& plan, const FinishedSiteTest& test) {
+  const std::string& detail = test.result.detail;
+  switch (test.result.outcome) {
+    case SiteTestOutcome::passed:
+      return notice::site_test_passed(plan, test.ended - test.started);
+    case SiteTestOutcome::incomplete:
+      return notice::site_test_incomplete(plan, detail);
+    case SiteTestOutcome::failed:
+      return notice::site_test_failed(plan, detail);
+    case SiteTestOutcome::aborted:
+      break;
+  }
+  return notice::site_test_aborted(plan, detail);
+}
+
+ControlReply preview_site_test(const ClusterState& state, const SiteTestRequest& request) {
+  const std::string& plan = request.plan;
+  if (auto blocker = site_test_blocker(state, plan, request.point.has_value())) {
+    return {ReplyCode::rejected, {std::move(*blocker)}};
+  }
+  std::vector<std::string> names;
+  for (const VmId& id : vms_under_test(state, plan)) names.push_back(state.vms.at(id).name);
+  const NodeId node = std::get<NodeBoot>(site_test_host(state, plan)).node;
+  return {ReplyCode::done, {notice::site_test_possible(plan, node_name(state, node), names)}};
+}
+
+std::variant<ControlReply, Notice> site_test_reply(const ClusterState& state,
+                                                   const std::string& plan, const OpId& test,
+                                                   bool end) {
+  const SiteTests* tests = site_tests(state, plan);
+  const OpenSiteTest* open = open_site_test(state, plan);
+  if (open != nullptr && open->id != test) open = nullptr;
+  const FinishedSiteTest* finished = tests ? finished_site_test(*tests, test) : nullptr;
+  if (open != nullptr && (open->ending || (finished && !open->keep))) {
+    return notice::site_test_ending(plan);
+  }
+  if (end) return ControlReply{ReplyCode::done, {notice::site_test_none_open(plan)}};
+  if (open != nullptr && finished == nullptr) {
+    return notice::site_test_progress(plan, open->vms_done, vms_under_test(state, plan).size());
+  }
+  if (finished == nullptr) return ControlReply{ReplyCode::unknown, {notice::site_test_stale(plan)}};
+  const bool passed = finished->result.outcome == SiteTestOutcome::passed;
+  ControlReply reply{passed ? ReplyCode::done : ReplyCode::rejected,
+                     {describe_site_test(plan, *finished)}};
+  if (open != nullptr) {
+    reply.notices.push_back(
+        notice::site_test_kept(plan, node_name(state, finished->node), finished->result.network));
+  }
+  reply.payload = to_bytes(*finished);
+  return reply;
+}
+
+}  // namespace clusterd

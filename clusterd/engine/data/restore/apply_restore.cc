@@ -1,0 +1,239 @@
+#include "clusterd/engine/data/restore/apply_restore.h"
+
+#include <algorithm>
+#include <tuple>
+#include <utility>
+#include <vector>
+
+#include "clusterd/base/serialize.h"
+#include "clusterd/engine/data/restore/restore_job.h"
+#include "clusterd/engine/data/restore/restore_records.h"
+#include "clusterd/engine/kernel/hold.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/placement/reserve/decision.h"
+#include "clusterd/engine/vm/devices/partial_disks.h"
+#include "clusterd/engine/vm/lifecycle/apply_vm.h"
+#include "clusterd/engine/vm/lifecycle/observation.h"
+#include "clusterd/notices/core.h"
+#include "clusterd/notices/restore.h"
+#include "clusterd/notices/vm.h"
+
+namespace clusterd {
+namespace {
+
+// Returns the largest size that the record can reach: its order, two lists of disks and a failure.
+std::size_t restore_allowance(const RestoreOrder& order, const std::set<std::string>& partial) {
+  constexpr std::size_t kNameAndFailure = 2048;
+  return 3 * encoded_size(order) + 2 * encoded_size(partial) + kNameAndFailure;
+}
+
+bool has_room_for(const ClusterState& state, const RestoreOrder& order) {
+  std::size_t size = restore_allowance(order, {});
+  for (const auto& [id, restore] : state.restores) {
+    size += restore_allowance(restore.order, restore.partial);
+  }
+  return size <= kRestoresLimit;
+}
+
+// Rejects a command that would replace a restore that is in progress, or lose a guest's writes.
+std::optional<Notice> check_replaceable(const ClusterState& state, const VmId& id,
+                                        const RestoreRequest& request) {
+  const VmState& vm = state.vms.at(id);
+  const VmRestore* restore = find_restore(state, id);
+  if (restore == nullptr) return std::nullopt;
+  const bool busy = vm.operation && (vm.operation->kind == VmOpKind::restore ||
+                                     vm.operation->kind == VmOpKind::restore_finish ||
+                                     vm.operation->id == restore->boot);
+  if (busy || (restore->waiting && !restore->overlay_node)) {
+    return notice::restore_in_progress(vm.name);
+  }
+  if (restore->overlay_node && !request.discard_writes) {
+    return notice::restore_would_lose_writes(vm.name);
+  }
+  // Without the record, the cluster would let a guest on overlays migrate and be backed up.
+  if (restore->overlay_node && !vm.holders.empty()) return notice::restore_stop_first(vm.name);
+  return std::nullopt;
+}
+
+std::optional<Notice> accept_partial_disks(ClusterState& state, const VmId& id) {
+  const VmState& vm = state.vms.at(id);
+  std::set<std::string> disks;
+  for (const auto& [owner, restore] : state.restores) {
+    for (const std::string& disk : restore.partial) {
+      if (owner != id && !uses_disk(state, vm, disk)) continue;
+      // The disk belongs to a restore of another VM, which may still be writing to it.
+      const auto other = state.vms.find(owner);
+      const bool in_use = other != state.vms.end() && !other->second.holders.empty();
+      if (owner != id && (in_use || restore.overlay_node)) {
+        return notice::restore_disk_of_other_vm(disk, restore.name);
+      }
+      disks.insert(disk);
+    }
+  }
+  if (disks.empty()) return notice::restore_nothing_to_accept(vm.name);
+  if (const auto own = state.restores.find(id); own != state.restores.end()) {
+    own->second.waiting = false;
+  }
+  forget_partial_disks(state, disks);
+  record(state, EventKind::command, std::nullopt, id, notice::restore_disks_accepted(vm.name));
+  demand_durable(state);
+  return std::nullopt;
+}
+
+// Logs the start of an instant restore as part of this entry, so that no other start can precede
+// it. The usual guards apply. Returns false if they reject it.
+bool boot_from_overlays(ApplyContext& entry, const VmId& id, const NodeBoot& host) {
+  ClusterState& state = entry.state;
+  const VmState& vm = state.vms.at(id);
+  VmRestore& restore = state.restores.at(id);
+  restore.overlay_node = host.node;
+  restore.waiting = true;
+  restore.boot = entry.id;
+  demand_durable(state);
+  const auto rejection = on(entry, StartVm{id, vm.generation, host, Cause::desired});
+  if (!rejection) return true;
+  restore.boot.reset();
+  record(state, EventKind::alarm, host.node, id, notice::restore_boot_skipped(vm.name, *rejection));
+  return false;
+}
+
+// A merge overwrites the disks, which is right only while nothing else can have written them. The
+// disks of a deleted VM are free for any use, and another restore marks a disk as whole.
+void abandon_outdated_merges(ClusterState& state) {
+  std::vector<std::pair<VmId, Notice>> outdated;
+  for (const auto& [id, restore] : state.restores) {
+    if (!restore.overlay_node) continue;
+    const auto vm = state.vms.find(id);
+    if (vm == state.vms.end()) {
+      outdated.emplace_back(id, notice::restore_vm_deleted());
+    } else if (vm->second.holders.empty() &&
+               !std::ranges::includes(restore.partial, destinations_of(restore.order))) {
+      outdated.emplace_back(id, notice::restore_disks_replaced());
+    }
+  }
+  for (const auto& [id, reason] : outdated) {
+    if (state.restores.contains(id)) abandon_merge(state, id, reason);
+  }
+}
+
+}  // namespace
+
+bool restore_adds_demand(const VmState& vm, const RestoreRequest& request) {
+  return request.order && request.order->instant && !should_run(vm);
+}
+
+void start_restored_vm(VmState& vm) {
+  if (desired(vm) == DesiredState::stopped) vm.commanded = DesiredState::running;
+  vm.restraints.forced_off = false;
+  vm.guest_off = false;
+}
+
+std::optional<Notice> on(ApplyContext& entry, const RestoreCommandEntry& body) {
+  ClusterState& state = entry.state;
+  const RestoreRequest& request = body.request;
+  const auto id = vm_by_name(state, request.vm);
+  if (!id || state.vms.at(*id).tombstone) return notice::unknown_vm(request.vm);
+  VmState& vm = state.vms.at(*id);
+  if (auto rejection = check_replaceable(state, *id, request)) return rejection;
+  if (!request.order) return accept_partial_disks(state, *id);
+  const RestoreOrder& order = *request.order;
+  if (auto rejection = check_order(state, *id, order)) return rejection;
+  if (order.instant && (request.hold || vm.hold)) {
+    return notice::restore_instant_while_held(vm.name);
+  }
+  if (!has_room_for(state, order)) return notice::restore_no_room();
+  const bool starts_vm = restore_adds_demand(vm, request);
+  if (starts_vm) {
+    if (auto rejection = check_decision(state, body.decision)) return rejection;
+    count_admission(state, body.command);
+    entry.note = body.decision->warning;
+  }
+
+  VmRestore& restore = state.restores[*id];
+  restore = {.name = vm.name,
+             .order = order,
+             .since = state.time,
+             .waiting = true,
+             .partial = restore.partial,
+             .starts_vm = starts_vm};
+  record(state, EventKind::command, std::nullopt, *id,
+         notice::restore_requested(vm.name, order.point, order.repository));
+  if (entry.note) record(state, EventKind::alarm, std::nullopt, *id, *entry.note);
+  if (request.hold && !vm.hold) place_hold(state, *id, vm, entry.sender, HoldCause::restored);
+  demand_durable(state);
+  return std::nullopt;
+}
+
+bool is_restore_result(const ClusterState& state, const VmOperationResult& result) {
+  const VmOperation* operation = operation_of(state, result);
+  return operation != nullptr && is_restore(operation->kind);
+}
+
+std::optional<Notice> on_restore_result(ApplyContext& entry, const VmOperationResult& body) {
+  if (auto rejection = check_result(entry, body)) return rejection;
+  ClusterState& state = entry.state;
+  VmState& vm = state.vms.at(body.vm);
+  // Only the result of the job proves that nothing writes to the disks anymore.
+  if (vm.operation->kind == VmOpKind::restore) return notice::restore_in_progress(vm.name);
+  if (body.outcome == Outcome::unknown) {
+    mark_unknown(*vm.operation, body);
+    return std::nullopt;
+  }
+  const VmOperation operation = *std::exchange(vm.operation, std::nullopt);
+  const NodeBoot& host = operation.executor;
+  const bool written = operation.kind == VmOpKind::restore_finish;
+  if (body.state != DomainState::absent) {
+    observe_domain_state(state, body.vm, vm, host, body.state);
+    if (written) {
+      fail_restore(state, body.vm, notice::restore_guest_appeared(), false);
+    } else if (is_active(body.state)) {
+      note_surviving_guest(state, body.vm);
+    }
+    return std::nullopt;
+  }
+  std::ignore = hold_if_departed(state, body.vm, vm, host, body.external, StopCause::none);
+  vm.holders.at(host) = ObservedState{};
+  if (written && state.restores.at(body.vm).order.instant) {
+    // Only now, so that a restore that fails early leaves a stopped VM stopped.
+    if (std::exchange(state.restores.at(body.vm).starts_vm, false)) start_restored_vm(vm);
+    vm.guest_off = false;
+    if (boot_from_overlays(entry, body.vm, host)) return std::nullopt;
+  } else if (written) {
+    complete_restore(state, body.vm, host.node);
+  }
+  release_holder(state, body.vm, host);
+  return std::nullopt;
+}
+
+bool abort_restore(ClusterState& state, const VmId& id, const NodeBoot& dead) {
+  VmState& vm = state.vms.at(id);
+  if (!vm.operation || !is_restore(vm.operation->kind) || vm.operation->executor != dead) {
+    return false;
+  }
+  const bool ended = vm.operation->kind == VmOpKind::restore_cleanup;
+  vm.operation.reset();
+  if (!ended) {
+    fail_restore(state, id, notice::restore_node_died(node_name(state, dead.node)), false);
+  }
+  if (is_active(vm.holders.at(dead).state)) return false;
+  release_holder(state, id, dead);
+  return true;
+}
+
+void withdraw_impossible_restores(ClusterState& state) {
+  abandon_outdated_merges(state);
+  std::vector<std::pair<VmId, Notice>> impossible;
+  for (const auto& [id, restore] : state.restores) {
+    if (!restore.waiting || restore.overlay_node) continue;
+    auto problem = state.vms.contains(id) ? check_order_fits_vm(state, id, restore.order)
+                                          : std::optional(notice::unknown_vm(restore.name));
+    if (problem) impossible.emplace_back(id, std::move(*problem));
+  }
+  for (const auto& [id, problem] : impossible) {
+    VmRestore& restore = state.restores.at(id);
+    restore.partial_before = restore.partial;
+    fail_restore(state, id, problem, true);
+  }
+}
+
+}  // namespace clusterd

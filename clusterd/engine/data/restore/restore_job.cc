@@ -1,0 +1,108 @@
+#include "clusterd/engine/data/restore/restore_job.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "clusterd/engine/data/restore/restore_records.h"
+#include "clusterd/engine/kernel/effective_domain.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/devices/devices.h"
+#include "clusterd/engine/vm/devices/partial_disks.h"
+#include "clusterd/engine/vm/lifecycle/apply_vm.h"
+#include "clusterd/engine/vm/resources/apply_resources.h"
+#include "clusterd/engine/vm/resources/holders.h"
+#include "clusterd/notices/restore.h"
+#include "clusterd/notices/vm.h"
+
+namespace clusterd {
+namespace {
+
+// Returns whether the running guest has other disks than the destinations, because its declaration
+// has changed since its start. Its bitmaps then do not describe the destinations.
+bool runs_on_other_disks(const VmState& vm, const RestoreOrder& order) {
+  return active_on(vm) && std::ranges::any_of(order.disks, [&](const auto& disk) {
+           const auto* running =
+               find_device(vm.definition.running, std::string(kDiskKey) + disk.first);
+           return running == nullptr || running->source != disk.second.source;
+         });
+}
+
+}  // namespace
+
+std::optional<NodeBoot> restore_executor(const ClusterState& state, const VmId& id,
+                                         ClusterTime now) {
+  if (now < state.restores.at(id).next_try) return std::nullopt;
+  const auto chosen = choose_restore_executor(state, id, now);
+  const auto* host = std::get_if<NodeBoot>(&chosen);
+  return host == nullptr ? std::nullopt : std::optional(*host);
+}
+
+void begin_restore(ApplyContext& entry, const VmId& id, const NodeBoot& executor) {
+  ClusterState& state = entry.state;
+  VmState& vm = state.vms.at(id);
+  VmRestore& restore = state.restores.at(id);
+  const std::set<std::string> disks = destinations_of(restore.order);
+  restore.waiting = false;
+  restore.boot.reset();
+  restore.partial_before = restore.partial;
+  restore.found_guest = active_on(vm) && !restore.overlay_node;
+  restore.partial.insert(disks.begin(), disks.end());
+  vm.generation = vm.generation.next();
+  vm.holders.try_emplace(executor);
+  vm.definition.disks.insert(disks.begin(), disks.end());
+  claim_resources(state, vm, executor.node);
+  // The time that a job takes depends on the size of the disks, so this operation has no deadline.
+  vm.operation = new_operation(entry, VmOpKind::restore, executor, Cause::desired, Duration(0));
+  // The writer and the partial disks must be known even after all other nodes crash.
+  demand_durable(state);
+}
+
+RestoreDispatch restore_dispatch(const ClusterState& state, const VmId& id) {
+  const VmState& vm = state.vms.at(id);
+  const VmRestore& restore = state.restores.at(id);
+  const NodeId node = vm.operation->executor.node;
+  // Otherwise a majority that has never seen this restore could form, and start the VM (R8).
+  if (view_blocker(state)) return std::monostate{};
+  if (vm.holders.size() != 1) return notice::start_found_other_holder();
+  if (auto problem = check_order(state, id, restore.order)) return std::move(*problem);
+  if (auto blocker = resource_blocker(state, vm.definition.resources, node)) {
+    return std::move(*blocker);
+  }
+  const Activation activation = activation_of(state, vm, node);
+  if (activation.phase == Activation::Phase::pending) return std::monostate{};
+  if (activation.phase == Activation::Phase::failed) {
+    return notice::restore_resource_failed(activation.resource, activation.problem);
+  }
+  return RestoreTask{
+      .order = restore.order,
+      .firmware = vm.firmware.files,
+      .was_partial = !restore.partial_before.empty() || runs_on_other_disks(vm, restore.order),
+      .resume = restore.overlay_node.has_value(),
+      .since = restore.since};
+}
+
+void end_restore(ClusterState& state, const VmId& id, std::optional<Notice> failure,
+                 bool untouched) {
+  VmOperation& operation = *state.vms.at(id).operation;
+  operation.kind = VmOpKind::restore_cleanup;
+  if (failure) {
+    fail_restore(state, id, *failure, untouched);
+  } else if (state.restores.at(id).overlay_node) {
+    complete_restore(state, id, operation.executor.node);
+  } else {
+    // The disks stay partial until the firmware files that belong to them are in the log (R32).
+    operation.kind = VmOpKind::restore_finish;
+  }
+}
+
+bool withdraw_restore(ClusterState& state, const VmId& id) {
+  const auto found = state.restores.find(id);
+  if (found == state.restores.end() || !found->second.waiting || found->second.overlay_node) {
+    return false;
+  }
+  found->second.partial_before = found->second.partial;
+  fail_restore(state, id, notice::restore_withdrawn(), true);
+  return true;
+}
+
+}  // namespace clusterd

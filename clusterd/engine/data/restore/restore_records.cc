@@ -1,0 +1,106 @@
+#include "clusterd/engine/data/restore/restore_records.h"
+
+#include <algorithm>
+
+#include "clusterd/engine/kernel/effective_domain.h"
+#include "clusterd/engine/vm/devices/partial_disks.h"
+#include "clusterd/engine/vm/readiness/apply_readiness.h"
+#include "clusterd/model/config/disk_identity.h"
+#include "clusterd/notices/restore.h"
+
+namespace clusterd {
+namespace {
+
+constexpr Duration kFirstMergeRetry{5000};
+constexpr Duration kLastMergeRetry{300000};
+
+void erase_obsolete_restores(ClusterState& state) {
+  std::erase_if(state.restores, [&](const auto& entry) {
+    const auto vm = state.vms.find(entry.first);
+    const bool writing = vm != state.vms.end() && vm->second.operation &&
+                         is_restore(vm->second.operation->kind) &&
+                         vm->second.operation->kind != VmOpKind::restore_cleanup;
+    const bool waiting = entry.second.waiting && !entry.second.overlay_node;
+    return entry.second.partial.empty() && !waiting && !writing;
+  });
+}
+
+}  // namespace
+
+void forget_partial_disks(ClusterState& state, const std::set<std::string>& disks) {
+  for (auto& [id, restore] : state.restores) {
+    std::erase_if(restore.partial, [&](const std::string& partial) {
+      return std::ranges::any_of(
+          disks, [&](const std::string& disk) { return is_same_disk(disk, partial); });
+    });
+  }
+  erase_obsolete_restores(state);
+}
+
+void complete_restore(ClusterState& state, const VmId& id, NodeId node) {
+  VmState& vm = state.vms.at(id);
+  VmRestore& restore = state.restores.at(id);
+  record(state, EventKind::restore_completed, node, id,
+         notice::restore_completed(vm.name, restore.order.point));
+  restore.overlay_node.reset();
+  restore.failure.reset();
+  // The earlier failures, such as a missing disk, must not delay the next start.
+  vm.failures = FailureRecord{};
+  vm.guest_off = false;
+  // Another node may have an outdated disk of the same name on other storage (R33).
+  if (!active_on(vm)) adopt_storage(state, id, node);
+  forget_partial_disks(state, destinations_of(restore.order));
+  demand_durable(state);
+}
+
+void fail_restore(ClusterState& state, const VmId& id, const Notice& reason, bool untouched) {
+  VmRestore& restore = state.restores.at(id);
+  restore.failure = reason;
+  restore.starts_vm = false;
+  restore.waiting = restore.overlay_node.has_value();
+  if (restore.waiting) {
+    const Duration delay = backoff(kFirstMergeRetry, kLastMergeRetry, ++restore.attempts);
+    restore.next_try = state.time + delay;
+    record(state, EventKind::restore_failed, std::nullopt, id,
+           notice::restore_merge_failed(restore.name, reason, delay));
+    return;
+  }
+  if (untouched) restore.partial = restore.partial_before;
+  const auto& failed =
+      restore.partial.empty() ? notice::restore_failed : notice::restore_failed_partly;
+  record(state, EventKind::restore_failed, std::nullopt, id, failed(restore.name, reason));
+  erase_obsolete_restores(state);
+  demand_durable(state);
+}
+
+void abandon_merge(ClusterState& state, const VmId& id, const Notice& reason) {
+  VmRestore& restore = state.restores.at(id);
+  restore.overlay_node.reset();
+  restore.boot.reset();
+  restore.waiting = restore.starts_vm = restore.found_guest = false;
+  restore.failure = reason;
+  record(state, EventKind::restore_failed, std::nullopt, id,
+         notice::restore_abandoned(restore.name, reason));
+  erase_obsolete_restores(state);
+  demand_durable(state);
+}
+
+void note_replaced_disks(ClusterState& state, const VmId& id) {
+  if (overlay_blocker(state, id)) abandon_merge(state, id, notice::restore_disks_replaced());
+  const auto vm = state.vms.find(id);
+  const DomainFacts* domain = vm == state.vms.end() ? nullptr : effective_domain(state, vm->second);
+  if (domain != nullptr) forget_partial_disks(state, exclusive_disks(domain->devices));
+}
+
+void note_surviving_guest(ClusterState& state, const VmId& id) {
+  const auto found = state.restores.find(id);
+  if (found == state.restores.end() || !found->second.found_guest) return;
+  VmRestore& restore = found->second;
+  if (restore.partial == restore.partial_before) return;
+  restore.partial = restore.partial_before;
+  record(state, EventKind::backup, std::nullopt, id,
+         notice::restore_guest_survived(restore.name, restore.failure));
+  erase_obsolete_restores(state);
+}
+
+}  // namespace clusterd

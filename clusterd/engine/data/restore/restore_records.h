@@ -1,0 +1,34 @@
+// The changes to ClusterState::restores when a restore ends. Each function records the outcome in
+// the history, and may erase the VM's record.
+#pragma once
+
+#include <set>
+#include <string>
+
+#include "clusterd/engine/kernel/apply_context.h"
+
+namespace clusterd {
+
+// Marks the disks as whole, in the records of all VMs, and erases the records that become obsolete.
+void forget_partial_disks(ClusterState& state, const std::set<std::string>& disks);
+
+// Records that `node` has written all destinations, so that the VM may start again.
+void complete_restore(ClusterState& state, const VmId& id, NodeId node);
+
+// Records a failure. The disks stay partial unless they are `untouched`. The second part of an
+// instant restore waits for another attempt instead.
+void fail_restore(ClusterState& state, const VmId& id, const Notice& reason, bool untouched);
+
+// Ends an instant restore that waits for its merge, so that its point and its overlays are never
+// written to the disks. The disks stay partial. Precondition: the VM has no holder.
+void abandon_merge(ClusterState& state, const VmId& id, const Notice& reason);
+
+// Call this when replication takes over the disks of a VM that has no holder. No restore of their
+// former content continues, and they no longer count as partly restored.
+void note_replaced_disks(ClusterState& state, const VmId& id);
+
+// Is called if the guest runs after a restore job has ended. A job writes only after it has ended
+// the guest, so a guest that was running before the job proves that the disks are untouched.
+void note_surviving_guest(ClusterState& state, const VmId& id);
+
+}  // namespace clusterd

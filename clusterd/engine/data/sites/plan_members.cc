@@ -1,0 +1,131 @@
+#include "clusterd/engine/data/sites/plan_members.h"
+
+#include <algorithm>
+#include <set>
+
+#include "clusterd/engine/data/sites/plan_records.h"
+#include "clusterd/engine/kernel/plan_queries.h"
+#include "clusterd/notices/site_operations.h"
+
+namespace clusterd {
+namespace {
+
+std::set<VmId> declared_members(const Configuration& config, const std::string& name) {
+  std::set<VmId> members;
+  const auto plan = config.recovery_plans.find(name);
+  if (plan == config.recovery_plans.end()) return members;
+  for (const std::string& vm : plan->second.vms) {
+    const auto declared = config.vms.find(vm);
+    if (declared != config.vms.end()) members.insert(declared->second.domain.uuid);
+  }
+  return members;
+}
+
+// A VM whose disks are not the current ones starts again only on an operator's command.
+void release_member(ClusterState& state, const std::string& name, const VmId& id,
+                    const PlanMember& member) {
+  const auto found = state.vms.find(id);
+  if (found == state.vms.end()) return;
+  VmState& vm = found->second;
+  const bool unconfirmed = vm.restraints.plan == PlanGate::waiting && vm.holders.empty();
+  if (!vm.tombstone && (member.disks != DiskRole::live || unconfirmed)) {
+    vm.commanded = DesiredState::stopped;
+    record_site_event(state, notice::plan_vm_left_stopped(vm.name, name), id);
+  }
+  vm.restraints.plan = PlanGate::open;
+}
+
+// While the VMs are away from home, or on their way, the sites could not agree on a change. A VM
+// that the home site has not recovered is on its way: the plan has its only current data.
+bool changes_members_too_early(const ClusterState& state, const Configuration& next,
+                               const std::string& name, const PlanState& plan) {
+  const auto is_live = [](const auto& vm) { return vm.second.disks == DiskRole::live; };
+  const bool unrecovered = plan.home && !std::ranges::all_of(plan.vms, is_live);
+  if (!plan.operation && plan.is_owner() == plan.home && !unrecovered) return false;
+  // A reprotect of a withdrawn plan would never end, so it must not prevent the deletion.
+  const bool dissolves = !is_paired(state, plan.site) || is_withdrawn(state, name);
+  if (!next.recovery_plans.contains(name) && dissolves) return false;
+  const std::set<VmId> before = declared_members(state.config, name);
+  const std::set<VmId> after = declared_members(next, name);
+  // A member that was removed while the other site took over must be declared again.
+  return !std::ranges::includes(after, before) ||
+         std::ranges::any_of(after, [&](const VmId& id) { return !plan.vms.contains(id); });
+}
+
+}  // namespace
+
+void add_declared_members(ClusterState& state) {
+  for (const auto& [name, declaration] : state.config.recovery_plans) {
+    const auto [found, is_new] = state.sites.plans.try_emplace(name);
+    PlanState& plan = found->second;
+    if (is_new) {
+      plan.site = declaration.site;
+      plan.home = plan.cleared = !declaration.received;
+    }
+    for (const VmId& id : declared_members(state.config, name)) {
+      PlanMember member;
+      member.disks = plan.home ? DiskRole::live : DiskRole::replica;
+      member.term = plan.generation;
+      member.since = state.time;
+      plan.vms.try_emplace(id, member);
+    }
+  }
+}
+
+void remove_undeclared_members(ClusterState& state, const std::string& name, bool answered) {
+  PlanState& plan = state.sites.plans.at(name);
+  const bool deleted = !state.config.recovery_plans.contains(name);
+  const bool dissolved = !plan.home || !plan.shared || (deleted && !is_paired(state, plan.site));
+  const bool confirmed = answered && plan.cleared;
+  const PlanView* view = peer_view(state, name);
+  const std::set<VmId> declared = declared_members(state.config, name);
+  std::erase_if(plan.vms, [&](const auto& member) {
+    if (declared.contains(member.first)) return false;
+    if (!dissolved && (!confirmed || peer_member(view, member.first) != nullptr)) return false;
+    release_member(state, name, member.first, member.second);
+    return true;
+  });
+  if (!deleted || !(dissolved || (confirmed && view == nullptr))) return;
+  if (plan.operation) end_operation(state, name, notice::plan_cancelled());
+  if (!plan.receiving_node) state.sites.plans.erase(std::string(name));
+}
+
+std::vector<Finding> check_plan_changes(const ClusterState& state, const Configuration& next) {
+  std::vector<Finding> findings;
+  for (const auto& [name, plan] : state.sites.plans) {
+    const std::string path = "recovery_plans." + name;
+    const auto after = next.recovery_plans.find(name);
+    const bool moves = after != next.recovery_plans.end() &&
+                       (after->second.site != plan.site || after->second.received == plan.home);
+    if (moves) {
+      findings.push_back({path + ".site", notice::plan_site_fixed(name, plan.site)});
+    } else if (changes_members_too_early(state, next, name, plan)) {
+      findings.push_back({path, notice::plan_change_needs_home(name, plan.site)});
+    }
+  }
+  for (const auto& [name, declaration] : next.recovery_plans) {
+    for (const VmId& id : declared_members(next, name)) {
+      const std::string* other = plan_of(state, id);
+      if (other == nullptr || *other == name) continue;
+      findings.push_back({"recovery_plans." + name + ".vms",
+                          notice::plan_vm_still_member(member_name(state, id), *other)});
+    }
+  }
+  return findings;
+}
+
+bool is_withdrawn(const ClusterState& state, const std::string& name) {
+  const PlanState& plan = state.sites.plans.at(name);
+  if (plan.home || plan.is_owner() || !state.config.recovery_plans.contains(name)) return false;
+  const PlanView* view = peer_view(state, name);
+  if (view != nullptr) return view->withdrawn && view->generation == plan.generation;
+  // The home site may have forgotten the plan while its first offer was in transit. It may also
+  // have lost its state, so a plan with any data stays.
+  const auto peer = state.sites.peers.find(plan.site);
+  return peer != state.sites.peers.end() && is_answered(peer->second) &&
+         std::ranges::all_of(plan.vms, [](const auto& member) {
+           return member.second.disks == DiskRole::replica && !member.second.has_point;
+         });
+}
+
+}  // namespace clusterd

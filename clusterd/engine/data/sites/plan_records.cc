@@ -1,0 +1,92 @@
+#include "clusterd/engine/data/sites/plan_records.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "clusterd/engine/kernel/apply_context.h"
+#include "clusterd/engine/kernel/plan_queries.h"
+#include "clusterd/model/limits.h"
+#include "clusterd/notices/site_operations.h"
+
+namespace clusterd {
+
+std::string member_name(const ClusterState& state, const VmId& id) {
+  const auto vm = state.vms.find(id);
+  return vm == state.vms.end() ? id.str() : vm->second.name;
+}
+
+const PlanVm* peer_member(const PlanView* view, const VmId& id) {
+  if (view == nullptr) return nullptr;
+  const auto found = view->vms.find(id);
+  return found == view->vms.end() ? nullptr : &found->second;
+}
+
+bool is_answered(const PeerState& peer) {
+  return peer.view && peer.view->answers == peer.question;
+}
+
+bool is_live_at(const PlanView* view, const VmId& id) {
+  const PlanVm* member = peer_member(view, id);
+  return member != nullptr && member->disks == DiskRole::live;
+}
+
+PlanGeneration next_own_generation(const PlanState& plan, PlanGeneration other) {
+  const PlanGeneration next = std::max(plan.generation, other).next();
+  return (next.value % 2 == 0) == plan.home ? next : next.next();
+}
+
+void note_acquisition(const ClusterState& state, PlanState& plan, const PlanView* view) {
+  const ClusterTime known = std::max(plan.acquired, view ? view->acquired : ClusterTime{});
+  plan.acquired = std::min(std::max(state.time, known + Duration(1)), limits::kLatest);
+}
+
+void restart_replica(const ClusterState& state, const PlanState& plan, PlanMember& member) {
+  const bool created = member.origin == ReplicaOrigin::created;
+  member = {{DiskRole::replica, false},
+            created ? ReplicaOrigin::created : ReplicaOrigin::reprotected,
+            plan.generation,
+            state.time};
+}
+
+void record_site_event(ClusterState& state, Notice what, std::optional<VmId> vm) {
+  record(state, EventKind::site, std::nullopt, vm, std::move(what));
+}
+
+SiteOperation& open_operation(ClusterState& state, const std::string& name, SiteOpKind kind,
+                              SitePhase phase) {
+  PlanState& plan = state.sites.plans.at(name);
+  if (plan.operation) end_operation(state, name, notice::plan_superseded());
+  record_site_event(state, notice::plan_operation_begun(operation_name(kind), name));
+  const OpId id{state.position.epoch, state.position.index};
+  plan.operation = SiteOperation{id, kind, phase, state.time, state.time};
+  return *plan.operation;
+}
+
+void enter_phase(ClusterState& state, PlanState& plan, SitePhase phase) {
+  plan.operation->phase = phase;
+  plan.operation->phase_since = state.time;
+}
+
+void end_operation(ClusterState& state, const std::string& name, std::optional<Notice> failure) {
+  PlanState& plan = state.sites.plans.at(name);
+  const SiteOperation ended = *std::exchange(plan.operation, std::nullopt);
+  const std::string kind = operation_name(ended.kind);
+  record_site_event(state, failure ? notice::plan_operation_failed(kind, name, *failure)
+                                   : notice::plan_operation_done(kind, name));
+  if (failure && ended.request) plan.refused = ended.request;
+  plan.last = EndedSiteOperation{ended.id, ended.kind, ended.since, state.time, std::move(failure)};
+}
+
+void make_live(ClusterState& state, PlanState& plan, const VmId& id) {
+  PlanMember& member = plan.vms.at(id);
+  member.disks = DiskRole::live;
+  member.has_point = false;
+  const auto found = state.vms.find(id);
+  if (found == state.vms.end()) return;
+  VmState& vm = found->second;
+  vm.guest_off = false;
+  vm.restart_requested = false;
+  vm.failures = FailureRecord{};
+}
+
+}  // namespace clusterd

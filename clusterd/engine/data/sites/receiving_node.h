@@ -1,0 +1,36 @@
+// The receiving node is the one boot that may write the replica disks of a plan. It changes only
+// when it has stopped writing or is confirmed dead (D6).
+#pragma once
+
+#include <optional>
+#include <string>
+
+#include "clusterd/engine/kernel/apply_context.h"
+
+namespace clusterd {
+
+// Returns whether the receiving node may write the disks of this member.
+[[nodiscard]] bool is_kept(const PlanState& plan, const PlanMember& member);
+// Returns whether any member is kept.
+[[nodiscard]] bool needs_receiving_node(const PlanState& plan);
+// Returns whether the disks are a recovery point by the handover alone. That ends with the first
+// report of their journal: once deltas may have been applied, they are no point without it.
+[[nodiscard]] bool awaits_journal(const ClusterState& state, const std::string& plan,
+                                  const PlanMember& member);
+// Returns whether a synced member is fit for work with disks: it is neither drained nor leaving,
+// and has no problem.
+[[nodiscard]] bool is_fit_for_replication(const ClusterState& state, NodeId node);
+// Returns whether `node` is to take the role of the plan's receiving node, or to keep it if it has
+// it. The role goes to a synced member that can open the most replicas, and preferably a fit one.
+[[nodiscard]] bool should_receive(const ClusterState& state, const PlanState& plan, NodeId node);
+// Returns why the receiving node must not open the replica of this member, or nullopt (R33).
+[[nodiscard]] std::optional<Notice> replica_blocker(const ClusterState& state,
+                                                    const PlanState& plan, const VmId& id);
+
+// Call this when a boot is confirmed dead.
+void release_plans_of(ClusterState& state, const NodeBoot& host);
+
+std::optional<Notice> on(ApplyContext& entry, const ChangeReceivingNode& body);
+std::optional<Notice> on(ApplyContext& entry, const ReportPoints& body);
+
+}  // namespace clusterd

@@ -1,0 +1,134 @@
+#include "clusterd/engine/data/sites/site_messenger.h"
+
+#include <utility>
+
+#include "clusterd/base/serialize.h"
+#include "clusterd/engine/data/offers/offers.h"
+#include "clusterd/engine/data/sites/ownership.h"
+#include "clusterd/engine/kernel/plan_queries.h"
+#include "clusterd/model/config/annotations.h"
+
+namespace clusterd {
+namespace {
+
+// Limits the rate at which a hostile site can cause log entries.
+constexpr Duration kViewReportInterval{100};
+constexpr Duration kViewDurabilityPoll{250};
+
+}  // namespace
+
+std::map<std::string, PeerSite> paired_sites(const ClusterState& state) {
+  std::map<std::string, PeerSite> peers;
+  for (const auto& [site, credentials] : state.sites.credentials) {
+    if (!is_paired(state, site)) continue;
+    peers[site] = {without_annotations(state.config.sites.at(site)), credentials};
+  }
+  return peers;
+}
+
+void SiteMessenger::on(StepContext& context, const SiteContacted& event) {
+  const auto found = links_.find(event.site);
+  if (found == links_.end()) return;
+  Link& link = found->second;
+  link.contact_at = context.now();
+  link.last_contact = context.cluster_now();
+  link.error.clear();
+  link.error_reported = false;
+  if (!event.view) return;
+  const bool late = link.unlogged && link.unlogged->life == event.view->life &&
+                    link.unlogged->index >= event.view->index;
+  if (!late) link.unlogged = event.view;
+}
+
+void SiteMessenger::on(StepContext&, const SiteUnreachable& event) {
+  const auto found = links_.find(event.site);
+  if (found != links_.end()) found->second.error = event.error;
+}
+
+// A view is logged only once. Two nodes that have received different lives of a site would
+// otherwise replace each other's view forever.
+void SiteMessenger::on_applied(const Body& body) {
+  if (const auto* contact = std::get_if<ReportSiteContact>(&body)) {
+    const auto link = links_.find(contact->site);
+    if (link != links_.end() && link->second.unlogged == contact->view) {
+      link->second.unlogged.reset();
+    }
+  } else if (const auto* silent = std::get_if<ReportSiteSilent>(&body)) {
+    const auto link = links_.find(silent->site);
+    if (link != links_.end()) link->second.error_reported = !silent->error.empty();
+  }
+}
+
+void SiteMessenger::reconcile(StepContext& context) {
+  const Position& position = context.state().position;
+  const bool changed = std::exchange(current_at_, position) != position;
+  if (changed) configure(context);
+  for (auto& [site, link] : links_) {
+    if (context.may_act()) report(context, site, link);
+    publish(context, site, link, changed);
+  }
+}
+
+void SiteMessenger::configure(StepContext& context) {
+  ConfigureSiteLink wanted{context.state().name, paired_sites(context.state())};
+  if (wanted.peers == configured_.peers) return;
+  std::erase_if(links_, [&](const auto& link) { return !wanted.peers.contains(link.first); });
+  for (const auto& [site, peer] : wanted.peers) {
+    // New credentials or addresses may fail for another reason.
+    links_.try_emplace(site, Link{context.now()}).first->second.error_reported = false;
+  }
+  configured_ = wanted;
+  context.emit(std::move(wanted));
+}
+
+void SiteMessenger::report(StepContext& context, const std::string& site, Link& link) {
+  const PeerState& peer = context.state().sites.peers.at(site);
+  const bool listed = peer.in_contact.contains(context.self().node);
+  const Instant timeout = link.contact_at + kSiteContactTimeout;
+  if (context.now() >= timeout) {
+    link.unlogged.reset();
+    const ClusterTime last = link.last_contact.value_or(ClusterTime{});
+    const bool explains = peer.in_contact.empty() && !link.error.empty() && !link.error_reported;
+    // A contact that this node could not log at the time still delays a confirmation (P5).
+    const bool missed = last > peer.last_contact && last <= context.state().time;
+    if (listed || explains || missed) context.propose(ReportSiteSilent{site, last, link.error});
+    return;
+  }
+  context.wake_at(timeout);
+  if (link.unlogged && !supersedes_known_view(peer, *link.unlogged)) link.unlogged.reset();
+  if (!link.last_contact || (listed && !link.unlogged)) return;
+  if (listed && context.now() < link.next_report) return context.wake_at(link.next_report);
+  if (context.propose(ReportSiteContact{site, link.unlogged})) {
+    link.next_report = context.now() + kViewReportInterval;
+  }
+}
+
+void SiteMessenger::publish(StepContext& context, const std::string& site, Link& link,
+                            bool changed) {
+  const ClusterState& state = context.state();
+  // Only a committed view is certain to be known to every later view (R8).
+  if (!context.may_act() || view_blocker(state)) {
+    link.content = {};
+    link.pending.reset();
+    if (std::exchange(link.published, false)) context.emit(PublishSiteView{site, std::nullopt});
+    return;
+  }
+  if (changed || link.content == Digest{}) {
+    PublishSiteView message{site, own_view(state, site), offer_exchange(state, site)};
+    const LogIndex index = std::exchange(message.view->index, LogIndex{});
+    Hasher hasher;
+    write(hasher, message);
+    message.view->index = index;
+    if (std::exchange(link.content, hasher.digest()) != hasher.digest()) {
+      link.pending = std::move(message);
+    }
+  }
+  if (!link.pending) return;
+  if (!context.durable_everywhere(link.pending->view->index)) {
+    return context.wake_at(context.now() + kViewDurabilityPoll);
+  }
+  context.emit(*std::exchange(link.pending, std::nullopt));
+  link.published = true;
+}
+
+}  // namespace clusterd

@@ -1,0 +1,58 @@
+// SiteMessenger publishes this site's durable view to other sites, and logs their views.
+#pragma once
+
+#include <map>
+#include <optional>
+#include <string>
+
+#include "clusterd/engine/kernel/step_context.h"
+
+namespace clusterd {
+
+class SiteMessenger {
+ public:
+  void on(StepContext& context, const SiteContacted& event);
+  void on(StepContext& context, const SiteUnreachable& event);
+  // Call this when an entry of this daemon has been applied.
+  void on_applied(const Body& body);
+
+  // Takes O(sites), and O(members of all plans) after a log entry.
+  void reconcile(StepContext& context);
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.links_, s.configured_, s.current_at_);
+  }
+
+ private:
+  struct Link {
+    Instant contact_at;  // or when this daemon began to wait for the site
+    std::optional<ClusterTime> last_contact{};
+    std::optional<SiteView> unlogged{};
+    Instant next_report{};
+    std::string error{};
+    bool error_reported = false;
+    Digest content{};  // of the newest message, without its index; zero: there is none
+    std::optional<PublishSiteView> pending{};  // that message, until its state is durable
+    bool published = false;
+
+    template <class Self, class F>
+    static void fields(Self& s, F&& f) {
+      f(s.contact_at, s.last_contact, s.unlogged, s.next_report, s.error, s.error_reported,
+        s.content, s.pending, s.published);
+    }
+  };
+
+  void configure(StepContext& context);
+  static void report(StepContext& context, const std::string& site, Link& link);
+  static void publish(StepContext& context, const std::string& site, Link& link, bool changed);
+
+  std::map<std::string, Link> links_;  // for each paired site
+  ConfigureSiteLink configured_;
+  Position current_at_;
+};
+
+// Returns the sites that are declared and paired.
+[[nodiscard]] std::map<std::string, PeerSite> paired_sites(const ClusterState& state);
+
+}  // namespace clusterd

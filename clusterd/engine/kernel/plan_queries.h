@@ -1,0 +1,43 @@
+// Pure queries on the ownership of recovery plans (rules P1-P5).
+#pragma once
+
+#include <optional>
+#include <string>
+
+#include "clusterd/model/state.h"
+
+namespace clusterd {
+
+// Returns nullptr for an unknown plan. A deleted plan is known until the other site has removed it.
+[[nodiscard]] const PlanState* plan_state(const ClusterState& state, const std::string& name);
+// Returns whether this site is the owner of the plan, cleared or not.
+[[nodiscard]] bool owns_plan(const ClusterState& state, const std::string& name);
+// Returns the name of the plan of which the VM is a member, or nullptr. Takes O(plans).
+[[nodiscard]] const std::string* plan_of(const ClusterState& state, const VmId& vm);
+
+// Returns whether the site is declared and has credentials.
+[[nodiscard]] bool is_paired(const ClusterState& state, const std::string& site);
+// Returns whether a node of this site had contact with that site within about kSiteContactTimeout.
+[[nodiscard]] bool site_reachable(const ClusterState& state, const std::string& site);
+// Returns the other site's last known view of the plan, or nullptr if it has none.
+[[nodiscard]] const PlanView* peer_view(const ClusterState& state, const std::string& name);
+
+// Returns whether none of the plan's VMs may be active at this site, or is being started (P4).
+[[nodiscard]] bool is_vacated(const ClusterState& state, const PlanState& plan);
+// Returns what the plan allows one of its members.
+[[nodiscard]] PlanGate gate_of(const PlanState& plan, const PlanMember& member);
+// Returns why its recovery plan keeps the VM from starting at this site, or nullopt.
+[[nodiscard]] std::optional<Notice> plan_blocker(const ClusterState& state, const VmId& id);
+// Returns whether the VM should run, and its plan's `after_start` command has not succeeded yet.
+[[nodiscard]] bool after_start_pending(const ClusterState& state, const VmId& vm);
+
+// Copies gate_of() to the plan's VMs. Call it after every change of the plan.
+void update_gates(ClusterState& state, const PlanState& plan);
+// Changes a copy of the state, for a forecast, as if a failover of the plan had recovered all
+// disks.
+void assume_ownership(ClusterState& state, const std::string& name);
+
+// Returns the name of the operation, as in `clusterctl site`.
+[[nodiscard]] std::string operation_name(SiteOpKind kind);
+
+}  // namespace clusterd

@@ -1,0 +1,212 @@
+#include "clusterd/engine/placement/migration/migration_handler.h"
+
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/firmware/records.h"
+#include "clusterd/engine/vm/resources/holders.h"
+#include "clusterd/notices/migration.h"
+#include "clusterd/notices/resources.h"
+
+namespace clusterd {
+namespace {
+
+// Returns why the source must not begin or continue the copy.
+std::optional<Notice> copy_blocker(const StepContext& context, const VmState& vm) {
+  const ClusterState& state = context.state();
+  const MigrationOperation& migration = *vm.operation->migration;
+  const NodeId target = migration.target.node;
+  if (migration.cancelled) return notice::migration_abort_by_operator();
+  // No daemon would report the end of the copy, and the target would wait for that report.
+  if (context.stopping()) return notice::migration_abort_source_stopping();
+  if (!should_run(vm)) return notice::migration_abort_vm_not_wanted();
+  // A restricted view may not act on VMs (R8), so the target could not resume the copy.
+  if (state.view.authority == Authority::restricted) return view_blocker(state);
+  const NodeState& node = state.nodes.at(target);
+  if (node.clean_shutdown) return notice::migration_abort_target_stopping(node_name(state, target));
+  const Member* member = synced_member(state, target);
+  if (member == nullptr || member->boot != migration.target.boot) {
+    return notice::migration_abort_target_not_synced(node_name(state, target));
+  }
+  if (node.facts.no_quorum) return notice::migration_abort_quorum_lost(node_name(state, target));
+  const Activation activation = activation_of(state, vm, target);
+  if (activation.phase == Activation::Phase::failed) {
+    return notice::resource_not_started(activation.resource, node_name(state, target),
+                                        activation.problem);
+  }
+  return std::nullopt;
+}
+
+// Repeats the request every second, because libvirt may not have begun the migration yet.
+void cancel_copy(StepContext& context, const OpId& op, LocalVmOperation& local,
+                 const Notice& reason) {
+  constexpr Duration kInterval{1000};
+  if (local.phase == LocalPhase::finished || local.query) return;
+  if (!local.cancel_reason) {
+    local.cancel_reason = reason;
+    local.cancel_at = context.now();
+  }
+  if (context.now() >= local.cancel_at) {
+    local.cancel_at = context.now() + kInterval;
+    context.emit(CancelMigration{op, local.vm});
+  }
+  context.wake_at(local.cancel_at);
+}
+
+void supervise_copy(StepContext& context, const VmState& vm, LocalVmOperation& local) {
+  std::optional<Notice> reason =
+      local.cancel_reason ? local.cancel_reason : copy_blocker(context, vm);
+  if (!reason && context.now() >= local.cancel_at) {
+    reason = notice::migration_abort_timed_out(migration_timeout(context.state(), vm));
+  }
+  if (reason) {
+    cancel_copy(context, vm.operation->id, local, *reason);
+  } else {
+    context.wake_at(local.cancel_at);
+  }
+}
+
+// A copy that libvirt cannot resume before the deadline is destroyed, and the VM is restarted.
+void resume_or_destroy_copy(StepContext& context, const VmId& vm, const VmOperation& operation,
+                            VmOpKind kind) {
+  if (kind == VmOpKind::migrate_finish && context.cluster_now() <= operation.deadline) {
+    const ClusterState& state = context.state();
+    context.emit(FinishMigration{operation.id, vm, start_timeout(state, state.vms.at(vm))});
+  } else {
+    context.emit(DispatchStop{operation.id, vm, Duration(0), context.timers().destroy_timeout});
+  }
+}
+
+}  // namespace
+
+MigrationHandler::MigrationHandler(VmExecutor& executor, const DomainCache& domains,
+                                   const HealthMonitor& health)
+    : executor_(executor), domains_(domains), health_(health) {
+  using enum VmOpKind;
+  for (const VmOpKind kind : {migrate, migrate_finish, migrate_cleanup}) {
+    executor.set_handler(kind, *this);
+  }
+}
+
+void MigrationHandler::on(StepContext& context, const CopyProgress& event) {
+  if (context.synced() && executor_.has_begun(event.op)) context.multicast(event);
+}
+
+bool MigrationHandler::on(StepContext& context, NodeId sender, const CopyProgress& progress) {
+  const VmOperation* open = find_open_operation(context.state(), progress.vm, progress.op);
+  if (open == nullptr || open->executor.node != sender) return false;
+  std::erase_if(progress_, [&](const auto& old) {
+    return find_open_operation(context.state(), old.first, old.second.op) == nullptr;
+  });
+  progress_[progress.vm] = progress;
+  return true;
+}
+
+void MigrationHandler::cancel_without_quorum(StepContext& context) {
+  if (context.view() == nullptr || context.quorate()) return;
+  const ClusterState& state = context.state();
+  for (const auto& [op, local] : executor_.operations()) {
+    const auto vm = state.vms.find(local.vm);
+    const bool outgoing = local.kind == VmOpKind::migrate && vm != state.vms.end() &&
+                          vm->second.operation &&
+                          vm->second.operation->executor == context.self_boot();
+    if (!outgoing) continue;
+    cancel_copy(context, op, executor_.at(op),
+                notice::migration_abort_quorum_lost(node_name(state, context.self().node)));
+  }
+}
+
+void MigrationHandler::dispatch(StepContext& context, const VmId& id, const VmState& vm,
+                                const VmOperation& operation) {
+  if (!takes_part(operation, context.self_boot())) return;
+  const bool begun = executor_.has_begun(operation.id);
+  if (operation.kind == VmOpKind::migrate && operation.executor == context.self_boot()) {
+    if (begun) {
+      supervise_copy(context, vm, executor_.at(operation.id));
+    } else if (context.may_begin(operation.id) && !view_blocker(context.state())) {
+      begin_copy(context, id, vm);
+    }
+    return;
+  }
+  // The guest is paused until migrate_finish runs, so that phase waits for no acknowledgement. This
+  // is safe: all members have known the target as a holder since before the copy began, and the
+  // guest is gone from the source.
+  if (operation.kind != VmOpKind::migrate_finish && !context.may_begin(operation.id)) return;
+  if (operation.kind == VmOpKind::migrate) return admit(context, id, operation);
+  if (begun) return;
+  if (operation.kind != VmOpKind::migrate_cleanup && view_blocker(context.state())) return;
+  LocalVmOperation& local = executor_.begin(context, id, operation);
+  if (context.begin_once(operation.id)) {
+    resume_or_destroy_copy(context, id, operation, local.kind);
+  } else {
+    VmExecutor::revoke_and_query(context, operation.id, local);
+  }
+}
+
+void MigrationHandler::begin_copy(StepContext& context, const VmId& id, const VmState& vm) {
+  constexpr Duration kAdmissionTimeout{10000};
+  const ClusterState& state = context.state();
+  const VmOperation& operation = *vm.operation;
+  const NodeId target = operation.migration->target.node;
+  std::optional<Notice> blocker = copy_blocker(context, vm);
+  if (!blocker && !operation.migration->admitted) {
+    const ClusterTime limit = operation.since + kAdmissionTimeout + activation_timeout(state, vm);
+    if (context.cluster_now() < limit) return context.wake_at(limit);
+    blocker = notice::migration_abort_not_admitted(node_name(state, target));
+  }
+  LocalVmOperation& local = executor_.begin(context, id, operation);
+  const bool this_daemon = operation.executor_incarnation == context.self().incarnation;
+  if (!blocker && context.begin_once(operation.id) && this_daemon) {
+    const NodeDeclaration* declaration = node_declaration(state, target);
+    const bool has_address = declaration != nullptr && !declaration->address.empty();
+    MigrationSettings settings = state.config.cluster.migration;
+    settings.timeout = migration_timeout(state, vm);
+    local.cancel_at = context.now() + settings.timeout;
+    context.wake_at(local.cancel_at);
+    context.emit(DispatchMigration{operation.id, id, target,
+                                   has_address ? declaration->address : node_name(state, target),
+                                   settings});
+    return;
+  }
+  // An earlier daemon may have begun the copy. RevokeAndQuery ends it before the query.
+  local.result.reason = blocker;
+  VmExecutor::revoke_and_query(context, operation.id, local);
+}
+
+void MigrationHandler::admit(StepContext& context, const VmId& id, const VmOperation& operation) {
+  if (operation.migration->admitted || view_blocker(context.state())) return;
+  // A ResumeGuest from the VM's earlier run on this node must not reach the incoming copy.
+  if (health_.is_resuming(id)) return;
+  const Activation activation =
+      activation_of(context.state(), context.state().vms.at(id), context.self().node);
+  if (activation.phase != Activation::Phase::done) return;
+  if (!executor_.has_begun(operation.id)) {
+    executor_.begin(context, id, operation);
+    const FirmwareFiles& firmware = context.state().vms.at(id).firmware.files;
+    context.emit(AdmitMigration{operation.id, id, without_content(firmware)});
+  }
+  context.propose(AdmitVm{operation.id, id});
+}
+
+std::optional<Outcome> MigrationHandler::outcome_of(const LocalVmOperation& local,
+                                                    DomainState found) const {
+  const bool absent = found == DomainState::absent;
+  if (local.kind == VmOpKind::migrate) {
+    if (found == DomainState::paused_incoming) return std::nullopt;  // it is between the nodes
+    const bool copied = absent && domains_.stop_cause(local.vm) == StopCause::migrated;
+    return copied ? Outcome::done : Outcome::failed_without_effect;
+  }
+  if (local.kind == VmOpKind::migrate_finish) {
+    if (absent) return Outcome::failed_without_effect;
+    const bool paused = found == DomainState::paused || found == DomainState::paused_incoming;
+    return paused ? std::nullopt : std::optional(Outcome::done);
+  }
+  return absent ? std::optional(Outcome::done) : std::nullopt;  // migrate_cleanup
+}
+
+bool MigrationHandler::retry(StepContext& context, const OpId& op, const LocalVmOperation& local) {
+  const VmOperation* open = find_open_operation(context.state(), local.vm, op);
+  if (local.kind == VmOpKind::migrate || open == nullptr || !context.may_execute()) return false;
+  resume_or_destroy_copy(context, local.vm, *open, local.kind);
+  return true;
+}
+
+}  // namespace clusterd

@@ -1,0 +1,52 @@
+// MigrationHandler executes this node's part in a live migration (R24, docs/decisions/0015). The
+// target first admits the guest: it makes its libvirt hook accept the domain, and logs AdmitVm. The
+// source then copies the guest, and the target resumes or destroys its copy.
+#pragma once
+
+#include <map>
+#include <optional>
+
+#include "clusterd/engine/vm/lifecycle/vm_executor.h"
+
+namespace clusterd {
+
+class MigrationHandler final : public VmOperationHandler {
+ public:
+  // Registers itself with the executor for all phases of a migration.
+  MigrationHandler(VmExecutor& executor, const DomainCache& domains, const HealthMonitor& health);
+  MigrationHandler(const MigrationHandler&) = delete;
+  MigrationHandler& operator=(const MigrationHandler&) = delete;
+
+  // Forwards the progress that the local libvirt reports to the group. It is not a log entry,
+  // because no decision depends on it.
+  void on(StepContext& context, const CopyProgress& event);
+  // Stores progress from the group. Returns false unless `sender` is executing that migration.
+  [[nodiscard]] bool on(StepContext& context, NodeId sender, const CopyProgress& progress);
+  // Cancels the outgoing migrations of a node without quorum. Their copies could not be resumed, so
+  // the guests keep running here.
+  void cancel_without_quorum(StepContext& context);
+
+  [[nodiscard]] const std::map<VmId, CopyProgress>& progress() const { return progress_; }
+
+  void dispatch(StepContext& context, const VmId& id, const VmState& vm,
+                const VmOperation& operation) override;
+  [[nodiscard]] std::optional<Outcome> outcome_of(const LocalVmOperation& local,
+                                                  DomainState found) const override;
+  bool retry(StepContext& context, const OpId& op, const LocalVmOperation& local) override;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.progress_);
+  }
+
+ private:
+  void begin_copy(StepContext& context, const VmId& id, const VmState& vm);
+  void admit(StepContext& context, const VmId& id, const VmOperation& operation);
+
+  VmExecutor& executor_;
+  const DomainCache& domains_;
+  const HealthMonitor& health_;
+  std::map<VmId, CopyProgress> progress_;
+};
+
+}  // namespace clusterd

@@ -1,0 +1,82 @@
+#include "clusterd/engine/placement/protection/protection.h"
+
+#include <algorithm>
+
+#include "clusterd/engine/cluster/watchdog/lease.h"
+#include "clusterd/engine/placement/protection/failure_model.h"
+#include "clusterd/engine/placement/protection/readiness_report.h"
+
+namespace clusterd {
+
+bool can_fence_by_device(const ClusterState& state, NodeId id, std::optional<NodeId> executor) {
+  const NodeDeclaration* declaration = node_declaration(state, id);
+  const NodeState& node = state.nodes.at(id);
+  if (declaration == nullptr || node.facts.may_sleep) return false;
+  const auto usable = [&](const std::vector<std::string>& level) {
+    return !level.empty() && std::all_of(level.begin(), level.end(), [&](const auto& device) {
+      return is_device_verified(node, device, node.boot) &&
+             !node.device_status.at(device).failed_fence &&
+             !(executor && node.device_status.at(device).unreachable_from.contains(*executor));
+    });
+  };
+  return std::any_of(declaration->fencing.begin(), declaration->fencing.end(), usable);
+}
+
+bool can_be_fenced(const ClusterState& state, NodeId id) {
+  if (node_declaration(state, id) == nullptr) return false;
+  const NodeState& node = state.nodes.at(id);
+  if (node.facts.may_sleep) return false;
+  return has_trusted_watchdog(state, node) || can_fence_by_device(state, id, std::nullopt);
+}
+
+void assume_devices_work(ClusterState& state, NodeId id) {
+  const NodeDeclaration* declaration = node_declaration(state, id);
+  if (declaration == nullptr) return;
+  NodeState& node = state.nodes.at(id);
+  DeviceStatus verified;
+  verified.boot = node.boot;
+  verified.power = Power::on;
+  for (const auto& level : declaration->fencing) {
+    for (const std::string& device : level) node.device_status.try_emplace(device, verified);
+  }
+}
+
+std::map<Exposure, std::size_t> unprotected_vms(const ClusterState& state, bool quorate) {
+  const FailureModel model(state, state.time);
+  FlatMap<NodeId, Exposure> exposed;
+  for (const auto& [id, node] : state.nodes) {
+    if (!can_be_fenced(state, id)) {
+      exposed[id] = Exposure::unfenceable;
+    } else if (const auto blocker = model.blocker({id})) {
+      exposed[id] = blocker->node ? Exposure::unfenceable : Exposure::no_quorum;
+    }
+  }
+  const auto synced =
+      std::count_if(state.view.members.begin(), state.view.members.end(),
+                    [](const auto& member) { return member.second.phase == MemberPhase::synced; });
+  const bool blocked = !quorate || !may_start(state);
+  std::map<Exposure, std::size_t> counts{{Exposure::blocked, 0},
+                                         {Exposure::alone, 0},
+                                         {Exposure::unfenceable, 0},
+                                         {Exposure::no_quorum, 0},
+                                         {Exposure::undeclared, undeclared_domains(state).size()}};
+  counts[Exposure::not_ready] = counts[Exposure::unverified] = 0;
+  const ReadyNodes ready_nodes(state, state.time);
+  for (const auto& [id, vm] : state.vms) {
+    const auto host = active_on(vm);
+    if (!host || !should_run(vm)) continue;
+    const bool alone = synced - (synced_member(state, host->node) == nullptr ? 0 : 1) == 0;
+    if (blocked) {
+      ++counts[Exposure::blocked];
+    } else if (alone) {
+      ++counts[Exposure::alone];
+    } else if (const auto found = exposed.find(host->node); found != exposed.end()) {
+      ++counts[found->second];
+    } else if (const Readiness best = ready_nodes.best(vm); best != Readiness::ready) {
+      ++counts[best == Readiness::unknown ? Exposure::unverified : Exposure::not_ready];
+    }
+  }
+  return counts;
+}
+
+}  // namespace clusterd

@@ -1,0 +1,125 @@
+#include "clusterd/engine/placement/protection/readiness_report.h"
+
+#include <algorithm>
+#include <map>
+#include <utility>
+
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/constraints/constraints.h"
+#include "clusterd/engine/vm/devices/devices.h"
+#include "clusterd/engine/vm/readiness/needs.h"
+#include "clusterd/notices/readiness.h"
+
+namespace clusterd {
+namespace {
+
+Readiness best_of(const VmState& vm, const std::vector<NodeId>& nodes) {
+  const auto host = active_on(vm);
+  std::optional<Readiness> best;
+  for (const NodeId node : nodes) {
+    if (host && host->node == node) continue;
+    best = std::min(readiness_on(vm, node), best.value_or(Readiness::different_storage));
+  }
+  return best.value_or(Readiness::failed);
+}
+
+}  // namespace
+
+ReadyNodes::ReadyNodes(const ClusterState& state, ClusterTime now) : state_(state) {
+  for (const auto& [id, node] : state.nodes) {
+    if (!node_exclusion(state, id, std::max(now, node.settle_until))) accepting_.push_back(id);
+  }
+}
+
+std::vector<NodeId> ReadyNodes::candidates(const VmState& vm) const {
+  std::vector<NodeId> nodes;
+  const auto rules = resolved(state_, vm);
+  if (!rules) return nodes;
+  const VmId& vm_id = vm_declaration(state_, vm)->domain.uuid;
+  for (const NodeId id : accepting_) {
+    if (host_exclusion(vm_id, vm, id, state_.nodes.at(id), Detail::omit)) continue;
+    const NodeDeclaration* declaration = node_declaration(state_, id);
+    if (rule_exclusion(*rules, id, state_.nodes.at(id), declaration, Detail::omit)) continue;
+    nodes.push_back(id);
+  }
+  return nodes;
+}
+
+Readiness ReadyNodes::best(const VmState& vm) const {
+  bool restricted = vm.readiness.needs != Digest{};
+  if (const VmDeclaration* declaration = vm_declaration(state_, vm)) {
+    const VmId& id = declaration->domain.uuid;
+    if (disk_blocker(state_, id, vm)) return Readiness::failed;
+    restricted =
+        restricted || std::ranges::any_of(accepting_, [&](NodeId node) {
+          return host_exclusion(id, vm, node, state_.nodes.at(node), Detail::omit).has_value();
+        });
+  }
+  return restricted ? best_of(vm, candidates(vm)) : Readiness::ready;
+}
+
+std::optional<ReadinessReport> ReadyNodes::report(const VmState& vm) const {
+  if (vm.readiness.needs == Digest{}) return std::nullopt;
+  const std::vector<NodeId> nodes = candidates(vm);
+  const Needs needs = vm.readiness.unready.empty() ? Needs{} : needs_of(state_, vm);
+  ReadinessReport report{best_of(vm, nodes)};
+  for (const NodeId id : nodes) {
+    const std::string& name = state_.nodes.at(id).name;
+    const auto problems = vm.readiness.unready.find(id);
+    if (problems != vm.readiness.unready.end()) {
+      for (const NeedProblem& problem : problems->second) {
+        auto& added = report.problems.emplace_back(
+            ReadinessReport::Problem{name, problem.cause, {}, {}, describe(problem, needs, vm)});
+        const auto need = needs.find(problem.need);
+        if (need == needs.end()) continue;
+        added.kind = yaml_value(need->second.kind);
+        added.resource = need->second.name;
+      }
+    } else if (is_check_pending(vm, id)) {
+      report.problems.push_back(
+          {name, CheckCause::undetermined, {}, {}, notice::need_not_checked()});
+    } else {
+      report.ready.push_back(name);
+    }
+  }
+  return report;
+}
+
+std::vector<Notice> ReadyNodes::uplink_alarms() const {
+  std::map<std::pair<NodeId, Digest>, Notice> found;
+  for (const auto& [id, vm] : state_.vms) {
+    const auto host = active_on(vm);
+    for (const auto& [node, problems] : vm.readiness.unready) {
+      if (member_of(state_, node) == nullptr) continue;
+      for (const NeedProblem& problem : problems) {
+        const std::pair key(node, problem.need);
+        if (problem.cause != CheckCause::no_uplink || found.contains(key)) continue;
+        const bool runs_here = host && host->node == node;
+        if (!runs_here && (!should_run(vm) || std::ranges::count(candidates(vm), node) == 0)) {
+          continue;
+        }
+        const Notice reason = describe(problem, needs_of(state_, vm), vm);
+        found.emplace(key, notice::alarm_uplink_down(node_name(state_, node), reason));
+      }
+    }
+  }
+  std::vector<Notice> alarms;
+  for (auto& [key, alarm] : found) alarms.push_back(std::move(alarm));
+  return alarms;
+}
+
+std::optional<Notice> readiness_alarm(const VmReport& vm) {
+  constexpr std::size_t kShown = 4;
+  if (!vm.readiness || vm.readiness->best < Readiness::failed) return std::nullopt;
+  if (vm.desired != DesiredState::running) return std::nullopt;
+  std::vector<Notice> problems;
+  for (const ReadinessReport::Problem& problem : vm.readiness->problems) {
+    if (problem.node == vm.node || readiness_of(problem.cause) < Readiness::failed) continue;
+    if (problems.size() == kShown) break;
+    problems.push_back(notice::node_not_ready(problem.node, problem.reason));
+  }
+  if (problems.empty()) return std::nullopt;  // there is no other node, for reasons of its own
+  return notice::alarm_vm_no_ready_node(vm.name, problems);
+}
+
+}  // namespace clusterd

@@ -1,0 +1,163 @@
+#include "clusterd/engine/placement/protection/tolerance.h"
+
+#include <algorithm>
+
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/notices/protection.h"
+
+namespace clusterd {
+namespace {
+
+// Searches the sets of one size for a blocked one. Nodes of one group are interchangeable, so only
+// the number taken from each group varies: a uniform cluster has one set of each size.
+class ToleranceSearch {
+ public:
+  ToleranceSearch(const FailureModel& model, std::uint64_t steps)
+      : model_(model), groups_(model.equivalent_nodes()), steps_(steps) {
+    for (const auto& group : groups_) nodes_ += group.size();
+  }
+
+  [[nodiscard]] std::size_t nodes() const { return nodes_; }
+
+  // Returns the blocker of a set of `size` nodes and leaves that set in `down`, which must be
+  // empty. Returns nullopt if no set is blocked, and search_limit if the steps are used up.
+  std::optional<Blocker> find(std::size_t size, FlatSet<NodeId>& down) {
+    return extend(0, nodes_, size, down);
+  }
+
+ private:
+  std::optional<Blocker> extend(std::size_t group, std::size_t available, std::size_t missing,
+                                FlatSet<NodeId>& down) {
+    if (missing == 0) {
+      if (steps_ < nodes_) return Blocker{LimitCause::search_limit};
+      steps_ -= nodes_;
+      return model_.blocker(down);
+    }
+    if (available < missing) return std::nullopt;
+    const std::vector<NodeId>& nodes = groups_[group];
+    std::size_t taken = std::min(missing, nodes.size());
+    for (std::size_t i = 0; i < taken; ++i) down.insert(nodes[i]);
+    while (true) {
+      if (auto found = extend(group + 1, available - nodes.size(), missing - taken, down)) {
+        return found;
+      }
+      if (taken == 0) return std::nullopt;
+      down.erase(nodes[--taken]);
+    }
+  }
+
+  const FailureModel& model_;
+  std::vector<std::vector<NodeId>> groups_;
+  std::uint64_t steps_;
+  std::size_t nodes_ = 0;
+};
+
+Notice describe_limit(const LimitReport& limit) {
+  switch (limit.cause) {
+    case LimitCause::no_placement:
+      return notice::limit_no_placement(limit.down);
+    case LimitCause::too_few_votes:
+      if (limit.down.empty()) return notice::limit_no_quorum();
+      return notice::limit_too_few_votes(limit.down);
+    case LimitCause::too_few_daemons:
+      return notice::limit_too_few_daemons(limit.down);
+    case LimitCause::untrusted_state:
+      return notice::limit_untrusted_state();
+    case LimitCause::watchdog_lease:
+      return notice::limit_watchdog_lease(limit.down);
+    case LimitCause::no_fence_method:
+      return notice::limit_no_fence_method(limit.node);
+    case LimitCause::watchdog_majority:
+      return notice::limit_watchdog_majority(limit.down, limit.node);
+    case LimitCause::min_healthy:
+      return notice::limit_min_healthy(limit.down, limit.node);
+    case LimitCause::max_fences_per_hour:
+      return notice::limit_fence_rate(limit.down, limit.node);
+    case LimitCause::disarmed:
+      return notice::limit_disarmed();
+    case LimitCause::search_limit:
+      break;
+  }
+  return notice::limit_search_incomplete();
+}
+
+// A quorum or fencing limit takes precedence, because more capacity would not lift it.
+ReserveReport::Domain report_domain(const ClusterState& state, const FailureModel& model,
+                                    const DomainReserve& capacity) {
+  ReserveReport::Domain report{capacity.label, capacity.value, {}};
+  FlatSet<NodeId> down;
+  for (const NodeId id : capacity.down) {
+    down.insert(id);
+    report.nodes.push_back(node_name(state, id));
+  }
+  std::optional<Blocker> blocker = model.blocker(down);
+  if (!blocker && capacity.status != PackingStatus::fits) {
+    blocker = Blocker{capacity.vm ? LimitCause::no_placement : LimitCause::search_limit};
+  }
+  if (blocker) report.limit = report_limit(state, *blocker, down);
+  const auto vm = capacity.vm ? state.vms.find(*capacity.vm) : state.vms.end();
+  if (vm != state.vms.end()) report.vm = vm->second.name;
+  return report;
+}
+
+}  // namespace
+
+Tolerance tolerance_of(const FailureModel& model, const Reserve& capacity, std::uint64_t steps) {
+  ToleranceSearch search(model, steps);
+  for (std::uint32_t size = 0; size <= capacity.tolerated + 1; ++size) {
+    FlatSet<NodeId> down;
+    const auto blocker = search.find(size, down);
+    if (!blocker) continue;
+    const bool undecided = blocker->cause == LimitCause::search_limit;
+    // If capacity runs out at the same size, the quorum or fencing limit is reported, because more
+    // capacity would not lift it. The loss of all nodes is the exception: no quorum setting helps.
+    const bool tied = size > capacity.tolerated && !capacity.blocking.empty();
+    if (tied && (undecided || size == search.nodes())) break;
+    return {size == 0 ? 0 : size - 1, undecided, *blocker, undecided ? FlatSet<NodeId>{} : down};
+  }
+  Tolerance result{capacity.tolerated, capacity.at_least, {LimitCause::no_placement}, {}};
+  if (!capacity.blocking.empty()) {
+    const std::vector<NodeId>& down = capacity.blocking.front().down;
+    result.down.insert(down.begin(), down.end());
+  }
+  return result;
+}
+
+LimitReport report_limit(const ClusterState& state, const Blocker& blocker,
+                         const FlatSet<NodeId>& down) {
+  LimitReport report;
+  report.cause = blocker.cause;
+  for (const NodeId id : down) report.down.push_back(node_name(state, id));
+  if (blocker.node) report.node = node_name(state, *blocker.node);
+  report.reason = describe_limit(report);
+  return report;
+}
+
+ReserveReport report_reserve(const ClusterState& state, const Reserve& capacity, ClusterTime now,
+                             bool quorate) {
+  const FailureModel model(state, now, quorate);
+  const Tolerance tolerance = tolerance_of(model, capacity);
+  ReserveReport report;
+  report.required = capacity.required;
+  report.tolerated = tolerance.tolerated;
+  report.at_least = tolerance.at_least;
+  report.ok = tolerance.tolerated >= capacity.required;
+  report.proof = tolerance.at_least && !report.ok ? Proof::unknown : Proof::exact;
+  report.limit = report_limit(state, tolerance.limit, tolerance.down);
+  report.capacity = {capacity.tolerated, capacity.at_least, capacity.covers_hosts()};
+  for (const Blocking& blocking : capacity.blocking) {
+    ReserveReport::Blocking named;
+    for (const NodeId& id : blocking.down) named.down.push_back(node_name(state, id));
+    const auto vm = blocking.vm ? state.vms.find(*blocking.vm) : state.vms.end();
+    if (vm != state.vms.end()) named.vm = vm->second.name;
+    report.blocking.push_back(std::move(named));
+  }
+  for (const DomainReserve& domain : capacity.domains) {
+    report.domains.push_back(report_domain(state, model, domain));
+    if (report.domains.back().limit) report.ok = false;
+  }
+  if (capacity.remedy) report.remedy = capacity.remedy->advice;
+  return report;
+}
+
+}  // namespace clusterd

@@ -1,0 +1,480 @@
+#include "clusterd/engine/placement/scheduler/relocations.h"
+
+#include <algorithm>
+#include <tuple>
+#include <utility>
+
+#include "clusterd/engine/kernel/hold.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/placement/scheduler/repairs.h"
+#include "clusterd/engine/vm/constraints/cpu_pools.h"
+#include "clusterd/engine/vm/devices/devices.h"
+#include "clusterd/engine/vm/devices/partial_disks.h"
+#include "clusterd/engine/vm/health/io_errors.h"
+#include "clusterd/notices/scheduler.h"
+
+namespace clusterd {
+namespace {
+
+struct RelocationRequest {
+  Relocation relocation;
+  ResolvedVm rules;
+  std::optional<NodeId> to;    // the only acceptable target, if there is one
+  FlatSet<NodeId> among = {};  // the acceptable targets; empty: all
+};
+
+// Members of the affinity group that leave the same node must not tie the VM to that node.
+void release_group(PlacementInput& input, const VmId& vm, NodeId from,
+                   const std::set<VmId>& leaving) {
+  for (const VmId& other : input.relations.of(vm).group) {
+    if (!leaving.contains(other)) continue;
+    if (input.state.vms.at(other).holders.begin()->first.node == from) {
+      input.assignments.leaves(other);
+    }
+  }
+}
+
+// Excludes the nodes that the VM may not relocate to, and returns the demand for placing it.
+// `leaving` has all VMs that are leaving any node.
+StartDemand restrict_targets(PlacementInput& input, const RelocationRequest& request,
+                             const std::set<VmId>& leaving, IoErrorBlockers& disks) {
+  const Relocation& relocation = request.relocation;
+  const HostFacts& here = input.state.nodes.at(relocation.from.node).facts;
+  FlatSet<NodeId> failing;
+  if (relocation.cause == Cause::io_error) {
+    failing = disks.failing(relocation.vm, relocation.from.node);
+  }
+  for (PlacementNode& node : input.nodes) {
+    const bool unwanted = !request.among.empty() && !request.among.contains(node.id);
+    if (node.id == relocation.from.node || (request.to && node.id != *request.to) || unwanted) {
+      // These need no notice, because find_place() removes them from its result.
+      node.excluded = Exclusion{node.id, ExclusionKind::migration, std::nullopt};
+    } else if (!node.excluded && failing.contains(node.id)) {
+      node.excluded = Exclusion{node.id, ExclusionKind::requires_, notice::excluded_io_errors()};
+    } else if (!node.excluded && relocation.live &&
+               !is_cpu_compatible(request.rules, here, node.state->facts)) {
+      node.excluded =
+          Exclusion{node.id, ExclusionKind::cpu,
+                    notice::excluded_cpu_pool(node_name(input.state, relocation.from.node))};
+    }
+  }
+  release_group(input, relocation.vm, relocation.from.node, leaving);
+  StartDemand demand;
+  demand.vm = relocation.vm;
+  demand.cause = relocation.cause;
+  return demand;
+}
+
+std::variant<Chosen, NoCandidate> find_place(PlacementInput& input,
+                                             const RelocationRequest& request,
+                                             const std::set<VmId>& leaving,
+                                             IoErrorBlockers& disks) {
+  const std::vector<PlacementNode> nodes = input.nodes;
+  auto place = clusterd::place(input, restrict_targets(input, request, leaving, disks));
+  input.nodes = nodes;
+  if (auto* none = std::get_if<NoCandidate>(&place)) {
+    std::erase_if(none->excluded,
+                  [](const Exclusion& one) { return one.kind == ExclusionKind::migration; });
+  }
+  return place;
+}
+
+// ---- which VMs leave ---------------------------------------------------------------------------
+
+// Returns the healthy nodes to which a displaced VM with `failback: auto` may return: those in a
+// better tier of `prefer` than `from`, and its original node unless `prefer` lists `from`.
+FlatSet<NodeId> failback_nodes(const ClusterState& state, const VmState& vm, NodeId from,
+                               ClusterTime now) {
+  FlatSet<NodeId> nodes;
+  const auto& home = vm.migration.home;
+  const VmDeclaration* declaration = home ? vm_declaration(state, vm) : nullptr;
+  if (declaration == nullptr) return nodes;
+  const Failback* failback = effective_value(state.config, *declaration, &VmPolicy::failback);
+  if (failback == nullptr || *failback != Failback::automatic) return nodes;
+  const auto* rules = effective_value(state.config, *declaration, &VmPolicy::placement);
+  const auto rank = [&](const NodeState& node) {
+    return rules == nullptr ? 0 : prefer_rank(*rules, node.name);
+  };
+  const std::uint64_t current = rank(state.nodes.at(from));
+  const bool unlisted = rules == nullptr || current == rules->prefer.nodes.size();
+  for (const auto& [id, node] : state.nodes) {
+    if (id == from || (rank(node) >= current && !(unlisted && id == *home))) continue;
+    if (node_exclusion(state, id, now) || quarantined_until(node, now)) continue;
+    if (!avoids(vm, id, now)) nodes.insert(id);
+  }
+  return nodes;
+}
+
+// Keeps only the nodes to which the other members of the VM's affinity group would follow. A repair
+// would otherwise take the VM back to them. A member without any such node ties the VM anyway.
+FlatSet<NodeId> group_failback_nodes(const ClusterState& state, const VmId& id,
+                                     const NodeBoot& from, ClusterTime now) {
+  FlatSet<NodeId> nodes = failback_nodes(state, state.vms.at(id), from.node, now);
+  if (nodes.empty()) return nodes;
+  const Relations relations(state.config);
+  for (const VmId& other : relations.of(id).group) {
+    const auto member = state.vms.find(other);
+    if (member == state.vms.end() || !member->second.holders.contains(from)) continue;
+    const FlatSet<NodeId> theirs = failback_nodes(state, member->second, from.node, now);
+    if (!theirs.empty()) erase_if(nodes, [&](NodeId node) { return !theirs.contains(node); });
+  }
+  return nodes;
+}
+
+// Returns whether the VM is paused on an I/O error and should be restarted on another node.
+bool relocates_for_io_error(IoErrorBlockers& disks, const VmId& id, const VmState& vm,
+                            const NodeBoot& host, ClusterTime now, std::optional<ClusterTime>& next,
+                            bool& trial_chosen) {
+  if (vm.holders.at(host).state != DomainState::paused_io_error || vm.next_stop > now) return false;
+  const IoErrorBlocker blocker = disks.of(id, host);
+  if (blocker.next) keep_earliest(next, *blocker.next);
+  if (blocker.reason || (blocker.alone && trial_chosen)) return false;
+  trial_chosen = trial_chosen || blocker.alone;
+  return true;
+}
+
+// Returns the request if the VM has to leave its node. `alone` is set once a VM with an I/O error
+// has been chosen to test the storage on another node; others that need this test then wait.
+std::optional<RelocationRequest> relocation_request(const ClusterState& state, const VmId& id,
+                                                    const VmState& vm, ClusterTime now,
+                                                    IoErrorBlockers& disks,
+                                                    std::optional<ClusterTime>& next,
+                                                    bool& trial_chosen) {
+  if (vm.operation || vm.stale_target || vm.restart_requested || !should_run(vm) ||
+      vm.holders.size() != 1 || is_migrating_out(vm)) {
+    return std::nullopt;
+  }
+  const auto& [host, observed] = *vm.holders.begin();
+  const Member* member = synced_member(state, host.node);
+  const bool here = member != nullptr && member->boot == host.boot && member->inventory_done &&
+                    is_active(observed.state);
+  const bool drained = state.nodes.at(host.node).maintenance;
+  const bool io_error =
+      here && relocates_for_io_error(disks, id, vm, host, now, next, trial_chosen);
+  FlatSet<NodeId> better = group_failback_nodes(state, id, host, now);
+  const bool home = !better.empty();
+  if (!here || !(vm.migration.requested || drained || home || io_error)) return std::nullopt;
+  auto rules = resolved(state, vm);
+  if (!rules) return std::nullopt;
+  if (io_error)
+    return RelocationRequest{{id, host, Cause::io_error, false, {}}, std::move(*rules), {}};
+  RelocationRequest result{
+      {id, host, Cause::maintenance, rules->migration != MigrationPolicy::restart, {}},
+      std::move(*rules),
+      {}};
+  if (vm.migration.requested) {
+    result.relocation.cause = Cause::migrate_command;
+    result.to = vm.migration.requested->to;
+    // A VM on a drained node does not wait for a requested target that is unavailable.
+    if (drained && result.to && node_exclusion(state, *result.to, now)) result.to.reset();
+  } else if (!drained) {
+    if (result.rules.migration != MigrationPolicy::live) return std::nullopt;
+    result.among = std::move(better);
+    result.relocation.cause = Cause::failback;
+  }
+  return result;
+}
+
+// Returns every VM for which relocation_request() may return a request.
+std::set<VmId> relocation_candidates(const ClusterState& state) {
+  std::set<VmId> candidates;
+  for (const auto& [id, vm] : state.vms.in(VmSet::misplaced)) candidates.insert(id);
+  for (const auto& [node_id, node] : state.nodes) {
+    if (!node.maintenance) continue;
+    for (const auto& [id, vm] : state.vms.on(node_id)) candidates.insert(id);
+  }
+  return candidates;
+}
+
+// Returns why the VM cannot relocate, regardless of the target.
+std::optional<Notice> relocation_blocker(const ClusterState& cluster, const VmId& id,
+                                         const RelocationRequest& request) {
+  const VmState& vm = cluster.vms.at(id);
+  if (auto pinned = overlay_blocker(cluster, id)) return pinned;
+  // A VM is not stopped for a move if it could not start again (R31).
+  if (request.relocation.cause == Cause::io_error ||
+      request.rules.migration == MigrationPolicy::restart) {
+    if (auto unsafe = disk_blocker(cluster, id, vm)) return unsafe;
+  }
+  if (request.relocation.cause == Cause::io_error)
+    return std::nullopt;  // a paused VM can still be stopped
+  if (request.rules.migration == MigrationPolicy::never) return notice::relocation_forbidden();
+  const DomainState state = vm.holders.begin()->second.state;
+  if (state == DomainState::running) return std::nullopt;
+  if (auto paused = pause_reason(state)) return paused;
+  return notice::relocation_guest_shutting_down();
+}
+
+// ---- the plan ----------------------------------------------------------------------------------
+
+// Smaller keys relocate first.
+auto relocation_key(const RelocationRequest& one) {
+  return std::tuple(one.relocation.cause != Cause::migrate_command,
+                    ~std::uint64_t{one.rules.priority}, ~one.rules.size.memory, one.relocation.vm);
+}
+
+class RelocationPlanner {
+ public:
+  RelocationPlanner(const ClusterState& state, ClusterTime now)
+      : state_(state), now_(now), disks_(state, now) {}
+
+  RelocationPlan run(const std::vector<Placement>& starts) {
+    bool trial_chosen = false;
+    for (const auto& [id, vm] : state_.vms.in(VmSet::busy)) count(vm);
+    for (const VmId& id : relocation_candidates(state_)) {
+      const VmState& vm = state_.vms.at(id);
+      if (auto one = relocation_request(state_, id, vm, now_, disks_, plan_.next, trial_chosen)) {
+        requests_.push_back(std::move(*one));
+      }
+    }
+    const std::vector<Violation> violations = find_violations(state_);
+    if (requests_.empty() && violations.empty()) return std::move(plan_);
+    std::sort(requests_.begin(), requests_.end(),
+              [](const RelocationRequest& a, const RelocationRequest& b) {
+                return relocation_key(a) < relocation_key(b);
+              });
+    for (const RelocationRequest& one : requests_) {
+      if (!relocation_blocker(state_, one.relocation.vm, one)) leaving_.insert(one.relocation.vm);
+    }
+    PlacementInput input(state_, now_);
+    for (RelocationRequest& one : requests_) {
+      if (one.relocation.cause == Cause::failback) continue;
+      decide(input, one);
+      plan_.relocations.push_back(one.relocation);
+    }
+    for (const Placement& start : starts) reserve(input, start);
+    continue_failbacks(input, violations);
+    const std::vector<Relocation> repairs = plan_repairs(input, violations);
+    add_repairs(repairs);
+    // A failback comes last, so that it cannot take the room that was made for another VM.
+    for (RelocationRequest& one : requests_) {
+      if (one.relocation.cause != Cause::failback) continue;
+      if (input.assignments.is_planned(one.relocation.vm)) continue;
+      if (std::ranges::count(repairs, one.relocation.vm, &Relocation::vm) != 0) continue;
+      decide(input, one);
+      plan_.relocations.push_back(std::move(one.relocation));
+    }
+    return std::move(plan_);
+  }
+
+ private:
+  // Counts a migration in progress on both of its nodes. If its outcome is unknown or its daemon is
+  // gone, it may never end, so it does not use a slot.
+  void count(const VmState& vm) {
+    if (!vm.operation || !is_migration(vm.operation->kind) || vm.operation->unknown) return;
+    if (synced_member(state_, vm.operation->executor.node) == nullptr) return;
+    ++busy_[vm.operation->executor.node];
+    if (vm.operation->migration->target != vm.operation->executor)
+      ++busy_[vm.operation->migration->target.node];
+  }
+
+  [[nodiscard]] std::optional<Notice> slot_blocker(NodeId node) const {
+    const auto& limit = state_.config.cluster.parallel_migrations_per_node;
+    const auto busy = busy_.find(node);
+    if (!limit || busy == busy_.end() || busy->second < *limit) return std::nullopt;
+    return notice::relocation_waits_for_slot(node_name(state_, node), busy->second);
+  }
+
+  void decide(PlacementInput& input, RelocationRequest& one) {
+    if (auto reason = relocation_blocker(state_, one.relocation.vm, one)) {
+      one.relocation.result = NoCandidate{std::move(reason), {}};
+      return;
+    }
+    auto place = find_place(input, one, leaving_, disks_);
+    if (auto* none = std::get_if<NoCandidate>(&place)) {
+      one.relocation.result = std::move(*none);
+      return;
+    }
+    const NodeId to = std::get<Chosen>(place).node;
+    input.take(one.relocation.vm, one.rules.size, to);
+    schedule(one.relocation, to);
+  }
+
+  // Keeps the room of a guaranteed VM that ran before, and may still wait for a slot or a delay.
+  // The VMs of a lost node are left to recovery_blocker().
+  void reserve(PlacementInput& input, const Placement& start) const {
+    const auto* chosen = std::get_if<Chosen>(&start.result);
+    const auto* waits = std::get_if<Waits>(&start.result);
+    if (chosen == nullptr && (waits == nullptr || waits->kind == WaitKind::fencing)) return;
+    if (start.cause == Cause::desired || is_preemptible(state_, input.relations, start.vm)) return;
+    input.take(start.vm, resolved(state_, state_.vms.at(start.vm))->size,
+               chosen != nullptr ? chosen->node : waits->node);
+  }
+
+  // The rest of an affinity group follows the members that have already failed back. A repair
+  // might fetch those instead, and the failback would then begin again.
+  void continue_failbacks(PlacementInput& input, const std::vector<Violation>& violations) {
+    std::set<VmId> split;
+    for (const Violation& violation : violations) {
+      if (violation.rule == HardRule::affinity) split.insert(violation.vm);
+    }
+    for (RelocationRequest& one : requests_) {
+      if (one.relocation.cause != Cause::failback || !split.contains(one.relocation.vm)) continue;
+      decide(input, one);
+      if (std::holds_alternative<NoCandidate>(one.relocation.result)) continue;
+      plan_.relocations.push_back(one.relocation);
+    }
+  }
+
+  // A repair replaces a relocation of the same VM that has no target. If the repair has none
+  // either, it replaces only a failback, because other causes are more urgent.
+  void add_repairs(std::vector<Relocation> repairs) {
+    std::vector<Relocation>& all = plan_.relocations;
+    const auto others = std::ssize(all);
+    for (Relocation& repair : repairs) {
+      const bool has_target = std::holds_alternative<Chosen>(repair.result);
+      if (has_target) schedule(repair, std::get<Chosen>(repair.result).node);
+      const auto end = all.begin() + others;
+      const auto same = std::ranges::find(all.begin(), end, repair.vm, &Relocation::vm);
+      if (same == end) {
+        all.push_back(std::move(repair));
+      } else if (has_target) {
+        *same = std::move(repair);
+      }
+    }
+  }
+
+  // A repair must not take the capacity that the VMs of a lost node are about to need (R27).
+  [[nodiscard]] std::optional<Notice> recovery_blocker() const {
+    for (const auto& [id, node] : state_.nodes) {
+      if (!node.loss || !is_lost(state_, {id, node.loss->boot})) continue;
+      for (const auto& [vm_id, vm] : state_.vms.on(id)) {
+        if (should_run(vm)) return notice::start_waits_for_fencing(node.name);
+      }
+    }
+    return std::nullopt;
+  }
+
+  // Lets the relocation begin, or wait for a slot or for the end of a delay.
+  void schedule(Relocation& relocation, NodeId to) {
+    const VmState& vm = state_.vms.at(relocation.vm);
+    const bool repairs = relocation.cause == Cause::placement_rule;
+    auto wait = slot_blocker(relocation.from.node);
+    if (!wait) wait = slot_blocker(to);
+    if (!wait && repairs) wait = recovery_blocker();
+    // Without a failed migration, `next` is the delay of a failback, which a repair ignores.
+    const bool urgent =
+        relocation.cause == Cause::io_error || (repairs && vm.migration.failed == 0);
+    if (vm.migration.next > now_ && !urgent) {
+      keep_earliest(plan_.next, vm.migration.next);
+      wait = vm.migration.problem ? notice::relocation_backoff(vm.migration.problem)
+                                  : notice::relocation_waits_for_stability();
+    }
+    if (wait) {
+      relocation.result = Waits{to, WaitKind::delayed, std::move(*wait), {}};
+      return;
+    }
+    ++busy_[relocation.from.node];
+    ++busy_[to];
+    relocation.result = Chosen{to};
+  }
+
+  const ClusterState& state_;
+  ClusterTime now_;
+  IoErrorBlockers disks_;
+  std::vector<RelocationRequest> requests_;
+  std::set<VmId> leaving_;
+  FlatMap<NodeId, std::uint32_t> busy_;
+  RelocationPlan plan_;
+};
+
+// Returns the members of the affinity group that can follow an operator's migration of one VM.
+std::set<VmId> movable_group_members(const PlacementInput& input, const RelocationRequest& first) {
+  std::set<VmId> all;
+  for (const VmId& id : input.relations.of(first.relocation.vm).group) {
+    const auto known = input.state.vms.find(id);
+    if (known == input.state.vms.end()) continue;
+    const VmState& vm = known->second;
+    auto rules = resolved(input.state, vm);
+    if (!rules || !should_run(vm) || vm.holders.size() != 1) continue;
+    const RelocationRequest member{first.relocation, std::move(*rules), {}};
+    if (!relocation_blocker(input.state, id, member)) all.insert(id);
+  }
+  return all;
+}
+
+// Returns the request for migrating an active VM, or why it cannot leave its node at all.
+std::variant<RelocationRequest, NoCandidate> command_request(const ClusterState& state,
+                                                             const VmId& vm,
+                                                             std::optional<NodeId> to) {
+  const VmState& known = state.vms.at(vm);
+  auto rules = resolved(state, known);
+  if (!rules) return NoCandidate{notice::placement_vm_undeclared(), {}};
+  const bool live = rules->migration != MigrationPolicy::restart;
+  RelocationRequest one{
+      {vm, *active_on(known), Cause::migrate_command, live, {}}, std::move(*rules), to};
+  if (auto reason = relocation_blocker(state, vm, one)) return NoCandidate{std::move(reason), {}};
+  return one;
+}
+
+}  // namespace
+
+// A running guest keeps the CPU that it was started with. A CPU derived from the host's requires a
+// target in the same pool. A named model is already covered by the constraints of a start.
+bool is_cpu_compatible(const ResolvedVm& rules, const HostFacts& from, const HostFacts& to) {
+  switch (rules.cpu.mode) {
+    case CpuMode::none:
+    case CpuMode::custom:
+      return true;
+    case CpuMode::host_model:
+    case CpuMode::host_passthrough:
+    case CpuMode::maximum:
+      return may_share_pool(from, to);
+  }
+  return false;
+}
+
+RelocationPlan plan_relocations(const ClusterState& state, ClusterTime now,
+                                const std::vector<Placement>& starts) {
+  return RelocationPlanner(state, now).run(starts);
+}
+
+std::variant<Chosen, NoCandidate> find_destination(const ClusterState& state, const VmId& vm,
+                                                   std::optional<NodeId> to, ClusterTime now) {
+  const auto request = command_request(state, vm, to);
+  if (const auto* none = std::get_if<NoCandidate>(&request)) return *none;
+  const auto& one = std::get<RelocationRequest>(request);
+  PlacementInput input(state, now);
+  IoErrorBlockers disks(state, now);
+  return find_place(input, one, movable_group_members(input, one), disks);
+}
+
+std::variant<Chosen, NoCandidate> find_live_target(PlacementInput& input, const VmId& vm,
+                                                   std::optional<NodeId> to) {
+  auto request = command_request(input.state, vm, to);
+  if (const auto* none = std::get_if<NoCandidate>(&request)) return *none;
+  auto& one = std::get<RelocationRequest>(request);
+  for (const PlacementNode& node : input.nodes) one.among.insert(node.id);
+  IoErrorBlockers disks(input.state, input.now);
+  const std::uint32_t failed = input.state.vms.at(vm).migration.failed;
+  std::vector<Chosen> better;
+  for (;;) {
+    auto place = find_place(input, one, {}, disks);
+    const auto* chosen = std::get_if<Chosen>(&place);
+    if (chosen == nullptr && !better.empty()) return better[failed % better.size()];
+    if (chosen == nullptr || better.size() == failed) return place;
+    better.push_back(*chosen);
+    one.among.erase(chosen->node);
+  }
+}
+
+std::optional<NoCandidate> check_destination(const ClusterState& state, const VmId& vm, NodeId to,
+                                             ClusterTime now, Cause cause) {
+  const auto request = command_request(state, vm, to);
+  if (const auto* none = std::get_if<NoCandidate>(&request)) return *none;
+  const auto& one = std::get<RelocationRequest>(request);
+  if (to == one.relocation.from.node) return NoCandidate{};
+  PlacementInput input(state, now);
+  IoErrorBlockers disks(state, now);
+  const StartDemand demand = restrict_targets(input, one, movable_group_members(input, one), disks);
+  // A repair may gather a split affinity group on a node that has none of its members yet.
+  for (const VmId& member : input.relations.of(vm).group) {
+    const auto node = cause == Cause::placement_rule ? running_node(state, member) : std::nullopt;
+    if (node && *node != to && !live_migration_blocker(state, member)) {
+      input.assignments.leaves(member);
+    }
+  }
+  return check_place(input, demand, to);
+}
+
+}  // namespace clusterd

@@ -1,0 +1,505 @@
+#include "clusterd/engine/vm/constraints/constraints.h"
+
+#include <algorithm>
+#include <charconv>
+#include <iterator>
+#include <set>
+#include <tuple>
+
+#include "clusterd/base/assert.h"
+#include "clusterd/engine/cluster/heartbeats/heartbeats.h"
+#include "clusterd/engine/kernel/plan_queries.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/constraints/disk_access.h"
+#include "clusterd/engine/vm/constraints/host_devices.h"
+#include "clusterd/engine/vm/firmware/records.h"
+#include "clusterd/engine/vm/readiness/needs.h"
+#include "clusterd/model/config/labels.h"
+#include "clusterd/notices/firmware.h"
+#include "clusterd/notices/plans.h"
+#include "clusterd/notices/readiness.h"
+#include "clusterd/notices/scheduler.h"
+
+namespace clusterd {
+
+namespace {
+
+std::string display_name(const ClusterState& state, const VmId& vm) {
+  const auto found = state.vms.find(vm);
+  return found == state.vms.end() ? vm.str() : found->second.name;
+}
+
+// Calls `make_notice` only if the detail is needed.
+template <class MakeNotice>
+Exclusion exclude(NodeId node, ExclusionKind kind, Detail detail, MakeNotice make_notice) {
+  if (detail == Detail::omit) return {node, kind, std::nullopt};
+  return {node, kind, make_notice()};
+}
+
+Exclusion non_member_exclusion(const ClusterState& state, NodeId id, const NodeState& node) {
+  if (state.view.daemon_down.contains(id)) {
+    return {id, ExclusionKind::daemon_down, notice::excluded_daemon_down()};
+  }
+  if (node.loss) return {id, ExclusionKind::lost, notice::excluded_lost()};
+  if (node.clean_shutdown) return {id, ExclusionKind::offline, notice::excluded_offline()};
+  return {id, ExclusionKind::not_a_member, notice::excluded_not_member()};
+}
+
+// Before the first configuration is applied, no node counts as undeclared.
+bool is_undeclared(const ClusterState& state, const NodeState& node) {
+  return state.config.version.value != 0 && state.config.nodes.count(node.name) == 0;
+}
+
+}  // namespace
+
+Notice describe(const Exclusion& exclusion) {
+  CLUSTERD_ASSERT(exclusion.detail.has_value());
+  return *exclusion.detail;
+}
+
+std::optional<Exclusion> node_exclusion(const ClusterState& state, NodeId id, ClusterTime now) {
+  const auto found = state.nodes.find(id);
+  if (found == state.nodes.end()) {
+    return Exclusion{id, ExclusionKind::not_a_member, notice::excluded_never_joined()};
+  }
+  const NodeState& node = found->second;
+  const auto member = state.view.members.find(id);
+  if (member == state.view.members.end()) return non_member_exclusion(state, id, node);
+  if (node.dead.count(member->second.boot) != 0) {
+    return Exclusion{id, ExclusionKind::fenced_but_alive, notice::excluded_fenced_but_alive()};
+  }
+  if (node.clean_shutdown && node.clean_shutdown->boot == member->second.boot) {
+    return Exclusion{id, ExclusionKind::not_a_member, notice::excluded_shutting_down()};
+  }
+  switch (member->second.phase) {
+    case MemberPhase::synced:
+      break;
+    case MemberPhase::joining:
+      return Exclusion{id, ExclusionKind::not_synced, notice::excluded_joining()};
+    case MemberPhase::demoted:
+      return Exclusion{id, ExclusionKind::not_synced, notice::excluded_demoted()};
+  }
+  if (!member->second.inventory_done) {
+    return Exclusion{id, ExclusionKind::inventory, notice::excluded_inventory_pending()};
+  }
+  if (is_undeclared(state, node)) {
+    return Exclusion{id, ExclusionKind::undeclared, notice::excluded_undeclared()};
+  }
+  // A node that has rejoined can still be hit by a power-off request that is in flight (R19).
+  if (node.power && node.power->kind == PowerOpKind::fence) {
+    return Exclusion{id, ExclusionKind::fencing, notice::excluded_fencing()};
+  }
+  if (node.settle_until > now) {
+    return Exclusion{id, ExclusionKind::settling, notice::excluded_post_fence_delay()};
+  }
+  if (node.maintenance) {
+    return Exclusion{id, ExclusionKind::maintenance, notice::excluded_maintenance()};
+  }
+  if (const auto problem = node_problem(state, id)) {
+    return Exclusion{id, ExclusionKind::hypervisor, notice::excluded_hypervisor(*problem)};
+  }
+  return std::nullopt;
+}
+
+namespace {
+
+// ---- rules between a VM and a node -------------------------------------------------------------
+
+// "pc-i440fx-7.2" has the family "pc-i440fx" and the version {7, 2}. Other forms have no version.
+struct MachineType {
+  std::string_view family;
+  std::vector<std::uint64_t> version;
+};
+
+MachineType machine_type(std::string_view name) {
+  MachineType type;
+  const auto dash = name.rfind('-');
+  if (dash == std::string_view::npos) return type;
+  type.family = name.substr(0, dash);
+  const char* at = name.data() + dash + 1;
+  const char* const end = name.data() + name.size();
+  while (at != end) {
+    std::uint64_t number = 0;
+    const auto [rest, problem] = std::from_chars(at, end, number);
+    const bool more = rest != end;
+    if (problem != std::errc() || (more && (*rest != '.' || rest + 1 == end))) return {};
+    type.version.push_back(number);
+    at = more ? rest + 1 : end;
+  }
+  return type;
+}
+
+// Names the node's newest version of the machine type, if the required version is even newer.
+Notice describe_missing_machine(const std::string& wanted, const std::set<std::string>& has) {
+  const MachineType type = machine_type(wanted);
+  std::optional<std::string> newest;
+  std::vector<std::uint64_t> version;
+  for (const std::string& name : has) {
+    MachineType one = machine_type(name);
+    if (one.version.empty() || one.family != type.family || one.version <= version) continue;
+    newest = name;
+    version = std::move(one.version);
+  }
+  if (version >= type.version) newest.reset();
+  return notice::excluded_machine_type(wanted, newest);
+}
+
+bool is_other_vendor(const DomainCpu& cpu, const HostFacts& facts) {
+  return !cpu.vendor.empty() && !facts.cpu_vendor.empty() && cpu.vendor != facts.cpu_vendor;
+}
+
+bool cpu_fits(const DomainCpu& cpu, const HostFacts& facts) {
+  if (cpu.mode != CpuMode::custom || !cpu.checked) return true;
+  if (is_other_vendor(cpu, facts)) return false;
+  return cpu.model.empty() || facts.cpu_models.empty() || facts.cpu_models.count(cpu.model) != 0;
+}
+
+// Checks the machine type and the CPU. The node's facts apply to one virtualization type only: the
+// capabilities of KVM imply nothing about emulation.
+std::optional<Exclusion> host_exclusion(const ResolvedVm& vm, NodeId node, const HostFacts& facts,
+                                        Detail detail) {
+  if (facts.virt_type.empty() || facts.virt_type != vm.virt_type) return std::nullopt;
+  const std::set<std::string>& machines = facts.machines;
+  if (!vm.machine.empty() && !machines.empty() && machines.count(vm.machine) == 0) {
+    return exclude(node, ExclusionKind::machine, detail,
+                   [&] { return describe_missing_machine(vm.machine, machines); });
+  }
+  if (cpu_fits(vm.cpu, facts)) return std::nullopt;
+  return exclude(node, ExclusionKind::cpu, detail, [&] {
+    return is_other_vendor(vm.cpu, facts)
+               ? notice::excluded_cpu_vendor(vm.cpu.vendor, facts.cpu_vendor)
+               : notice::excluded_cpu_model(vm.cpu.model);
+  });
+}
+
+}  // namespace
+
+RuleKey::RuleKey(const Configuration& config, const VmDeclaration& vm)
+    : requires_(effective_value(config, vm, &VmPolicy::requires_)),
+      placement_(effective_value(config, vm, &VmPolicy::placement)),
+      domain_(&vm.domain) {
+  if (requires_ != nullptr && requires_->empty()) requires_ = nullptr;
+  if (placement_ != nullptr && placement_->allow.empty() && placement_->avoid.empty() &&
+      placement_->node_selector.empty()) {
+    placement_ = nullptr;
+  }
+}
+
+bool RuleKey::operator<(const RuleKey& other) const {
+  static const std::set<std::string> nothing;
+  const auto or_empty = [](const std::set<std::string>* set) -> const std::set<std::string>& {
+    return set == nullptr ? nothing : *set;
+  };
+  const auto rules_of = [&](const RuleKey& rule) {
+    static const PlacementRules no_rules;
+    const PlacementRules& rules = rule.placement_ == nullptr ? no_rules : *rule.placement_;
+    return std::tie(or_empty(rule.requires_), rules.allow, rules.avoid, rules.node_selector);
+  };
+  const auto hardware_of = [](const DomainFacts& domain) {
+    return std::tie(domain.virt_type, domain.machine, domain.cpu.mode, domain.cpu.model,
+                    domain.cpu.vendor, domain.cpu.checked);
+  };
+  // Most VMs have no such rules, or those of one profile.
+  const bool shared = requires_ == other.requires_ && placement_ == other.placement_;
+  if (!shared && rules_of(*this) != rules_of(other)) return rules_of(*this) < rules_of(other);
+  return hardware_of(*domain_) < hardware_of(*other.domain_);
+}
+
+std::optional<Exclusion> storage_exclusion(const ClusterState& state, const ResolvedVm& vm,
+                                           NodeId node, Detail detail) {
+  if (state.nodes.at(node).storages.empty()) return std::nullopt;
+  for (const std::string& need : vm.requires_) {
+    const auto* const problem = storage_problem(state, node, need);
+    if (problem == nullptr) continue;
+    return exclude(node, ExclusionKind::requires_, detail,
+                   [&] { return notice::excluded_storage_lost(need, *problem); });
+  }
+  return std::nullopt;
+}
+
+std::optional<Exclusion> declared_exclusion(const std::set<std::string>& needs,
+                                            const PlacementRules& rules, NodeId node,
+                                            const std::string& name,
+                                            const NodeDeclaration* declaration, Detail detail) {
+  const std::set<std::string> nothing;
+  const std::set<std::string>& provides = declaration ? declaration->provides : nothing;
+  if (!std::includes(provides.begin(), provides.end(), needs.begin(), needs.end())) {
+    return exclude(node, ExclusionKind::requires_, detail, [&] {
+      std::vector<std::string> missing;
+      std::ranges::set_difference(needs, provides, std::back_inserter(missing));
+      return notice::excluded_requires(missing);
+    });
+  }
+  if (!rules.allow.empty() && rules.allow.count(name) == 0) {
+    return exclude(node, ExclusionKind::allow, detail,
+                   [&] { return notice::excluded_allow(rules.allow); });
+  }
+  if (rules.avoid.count(name) != 0) {
+    return exclude(node, ExclusionKind::avoid, detail, notice::excluded_avoid);
+  }
+  if (declaration != nullptr && declaration->exclusive && rules.allow.count(name) == 0) {
+    return exclude(node, ExclusionKind::exclusive, detail, notice::excluded_exclusive);
+  }
+  if (const std::string* const label = unmatched_label(rules, declaration)) {
+    return exclude(node, ExclusionKind::node_selector, detail, [&] {
+      return notice::excluded_node_selector(*label, rules.node_selector.at(*label));
+    });
+  }
+  return std::nullopt;
+}
+
+std::optional<Exclusion> rule_exclusion(const ResolvedVm& vm, NodeId node, const NodeState& state,
+                                        const NodeDeclaration* declaration, Detail detail) {
+  auto no = declared_exclusion(vm.requires_, vm.placement, node, state.name, declaration, detail);
+  return no ? std::move(no) : host_exclusion(vm, node, state.facts, detail);
+}
+
+std::optional<Exclusion> room_exclusion(NodeId node, const NodeCapacity& capacity,
+                                        const Demand& need, Detail detail, Mode mode) {
+  const std::uint64_t memory_free = capacity.memory_free(mode);
+  const auto group_size = [&] { return need.vms > 1 ? std::optional(need.vms) : std::nullopt; };
+  if (need.memory > memory_free) {
+    // The difference is stated because the two sizes may be equal after rounding.
+    return exclude(node, ExclusionKind::memory, detail, [&] {
+      return notice::excluded_memory(Bytes{need.memory}, Bytes{memory_free},
+                                     Bytes{need.memory - memory_free}, group_size());
+    });
+  }
+  if (need.vcpus > capacity.vcpus_free()) {
+    return exclude(node, ExclusionKind::vcpus, detail, [&] {
+      return notice::excluded_vcpus(need.vcpus, capacity.vcpus_free(), group_size());
+    });
+  }
+  return std::nullopt;
+}
+
+// ---- rules between VMs ---------------------------------------------------------------------
+
+namespace {
+
+bool declared_preemptible(const ClusterState& state, const VmId& id) {
+  const auto known = state.vms.find(id);
+  if (known == state.vms.end()) return false;
+  const VmDeclaration* vm = vm_declaration(state, known->second);
+  if (vm == nullptr) return false;
+  const bool* preemptible = effective_value(state.config, *vm, &VmPolicy::preemptible);
+  return preemptible != nullptr && *preemptible;
+}
+
+}  // namespace
+
+bool is_preemptible(const ClusterState& state, const Relations& relations, const VmId& vm) {
+  const std::vector<VmId>& group = relations.of(vm).group;
+  return declared_preemptible(state, vm) &&
+         std::all_of(group.begin(), group.end(),
+                     [&](const VmId& other) { return declared_preemptible(state, other); });
+}
+
+Mode mode_of(const ClusterState& state, const Relations& relations, const VmId& vm) {
+  const auto known = state.vms.find(vm);
+  const bool ran = known != state.vms.end() && ran_before(known->second);
+  return ran && !is_preemptible(state, relations, vm) ? Mode::degraded : Mode::normal;
+}
+
+bool Assignments::on(const VmId& vm, NodeId node) const {
+  const auto planned = planned_.find(vm);
+  if (planned != planned_.end() && planned->second == node) return true;
+  const auto known = state_.vms.find(vm);
+  return known != state_.vms.end() && may_be_active_on(state_, known->second, node);
+}
+
+std::vector<NodeId> Assignments::stays_on(const VmId& vm) const {
+  const auto planned = planned_.find(vm);
+  if (planned != planned_.end()) return {planned->second};
+  std::vector<NodeId> nodes;
+  const auto known = state_.vms.find(vm);
+  if (known == state_.vms.end() || leaving_.count(vm) != 0) return nodes;
+  // A VM that is being stopped for a relocation no longer ties its affinity group to the node.
+  const auto& operation = known->second.operation;
+  const bool leaves =
+      operation && operation->kind == VmOpKind::stop &&
+      (operation->cause == Cause::io_error || operation->cause == Cause::maintenance);
+  if (leaves) return nodes;
+  for (const auto& [host, observed] : known->second.holders) {
+    if (is_lost(state_, host) || !may_be_active_on(state_, known->second, host.node)) continue;
+    if (nodes.empty() || nodes.back() != host.node) nodes.push_back(host.node);
+  }
+  return nodes;
+}
+
+bool in_same_domain(const ClusterState& state, const std::string& label, NodeId a, NodeId b) {
+  if (a == b) return true;
+  const std::string* const one = label_value(node_declaration(state, a), label);
+  const std::string* const other = label_value(node_declaration(state, b), label);
+  return one != nullptr && other != nullptr && *one == *other;
+}
+
+std::optional<Exclusion> relation_exclusion(const ClusterState& state, const VmRelations& relations,
+                                            const Assignments& assignments, const VmId& vm,
+                                            NodeId node, Detail detail) {
+  for (const VmId& other : relations.apart) {
+    if (!assignments.on(other, node)) continue;
+    return exclude(node, ExclusionKind::anti_affinity, detail, [&] {
+      return contested_need(state, vm, other)
+          .value_or(notice::excluded_anti_affinity(display_name(state, other)));
+    });
+  }
+  for (const auto& partner : relations.apart_by) {
+    for (const auto& entry : state.nodes) {
+      if (!assignments.on(partner.first, entry.first)) continue;
+      if (!in_same_domain(state, partner.second, node, entry.first)) continue;
+      return exclude(node, ExclusionKind::anti_affinity, detail, [&] {
+        return notice::excluded_anti_affinity_domain(display_name(state, partner.first),
+                                                     entry.second.name, partner.second);
+      });
+    }
+  }
+  // If the group is already split, starting next to any member is better than staying down.
+  std::optional<Exclusion> elsewhere;
+  for (const VmId& other : relations.group) {
+    if (other == vm) continue;
+    const std::vector<NodeId> stays = assignments.stays_on(other);
+    if (std::find(stays.begin(), stays.end(), node) != stays.end()) return std::nullopt;
+    if (stays.empty() || elsewhere) continue;
+    elsewhere = exclude(node, ExclusionKind::affinity, detail, [&] {
+      return notice::excluded_affinity(display_name(state, other), node_name(state, stays.front()));
+    });
+  }
+  return elsewhere;
+}
+
+// ---- soft rules, and the checks for one start --------------------------------------------------
+
+std::uint64_t violated_preferences(const VmRelations& relations, const Assignments& assignments,
+                                   NodeId node) {
+  std::uint64_t broken = 0;
+  for (const VmId& other : relations.prefer_anti_affinity) {
+    if (assignments.on(other, node)) ++broken;
+  }
+  for (const VmId& other : relations.prefer_affinity) {
+    const std::vector<NodeId> stays = assignments.stays_on(other);
+    if (!stays.empty() && std::find(stays.begin(), stays.end(), node) == stays.end()) ++broken;
+  }
+  return broken;
+}
+
+std::uint64_t prefer_rank(const PlacementRules& rules, const std::string& node) {
+  const auto& tiers = rules.prefer.nodes;
+  const auto has_node = [&](const auto& tier) { return std::ranges::count(tier, node) != 0; };
+  return static_cast<std::uint64_t>(std::ranges::find_if(tiers, has_node) - tiers.begin());
+}
+
+bool avoids(const VmState& vm, NodeId node, ClusterTime now) {
+  const auto until = vm.failures.avoid_until.find(node);
+  return until != vm.failures.avoid_until.end() && until->second > now;
+}
+
+std::optional<Exclusion> readiness_exclusion(const ClusterState& state, const VmState& vm,
+                                             NodeId node, Readiness tolerated, Detail detail) {
+  if (readiness_on(vm, node) <= tolerated) return std::nullopt;
+  return exclude(node, ExclusionKind::not_ready, detail,
+                 [&] { return notice::excluded_not_ready(describe_problems(state, vm, node)); });
+}
+
+std::optional<Exclusion> host_exclusion(const VmId& id, const VmState& vm, NodeId node,
+                                        const NodeState& state, Detail detail) {
+  const auto& strays = state.facts.stray_definitions;
+  if (const auto stray = strays.find(id); stray != strays.end()) {
+    return exclude(node, ExclusionKind::not_ready, detail,
+                   [&] { return notice::excluded_stray_definition(stray->second.str()); });
+  }
+  if (!lacks_firmware_key(vm, node, state.facts)) return std::nullopt;
+  return exclude(node, ExclusionKind::not_ready, detail,
+                 [] { return notice::excluded_firmware_key(); });
+}
+
+std::optional<Exclusion> stale_target_exclusion(const VmState& vm, NodeId node) {
+  if (!vm.stale_target || vm.stale_target->executor.node != node) return std::nullopt;
+  return Exclusion{node, ExclusionKind::migration, notice::excluded_stale_target()};
+}
+
+std::optional<Exclusion> check_constraints(const ClusterState& state, const VmId& vm, NodeId node,
+                                           ClusterTime now) {
+  if (auto no = node_exclusion(state, node, now)) return no;
+  const auto known = state.vms.find(vm);
+  const auto rules = known == state.vms.end() ? std::nullopt : resolved(state, known->second);
+  if (!rules) return Exclusion{node, ExclusionKind::undeclared, notice::placement_vm_undeclared()};
+  if (auto no = stale_target_exclusion(known->second, node)) return no;
+  if (auto no = host_exclusion(vm, known->second, node, state.nodes.at(node), Detail::full)) {
+    return no;
+  }
+  const NodeDeclaration* declaration = node_declaration(state, node);
+  if (auto no = rule_exclusion(*rules, node, state.nodes.at(node), declaration, Detail::full)) {
+    return no;
+  }
+  if (auto no = disk_access_exclusion(state, known->second, node, DiskAccess::use, Detail::full)) {
+    return no;
+  }
+  const Relations relations = relations_on(state, vm, node);
+  const Assignments assignments(state);
+  if (auto no = relation_exclusion(state, relations.of(vm), assignments, vm, node, Detail::full)) {
+    return no;
+  }
+  NodeCapacity capacity = capacity_of(state, node);
+  if (may_be_active_on(state, known->second, node)) capacity.give_back(known->second.size);
+  Demand need;
+  need.add(rules->size);
+  return room_exclusion(node, capacity, need, Detail::full, mode_of(state, relations, vm));
+}
+
+namespace {
+
+// Returns whether a live node reports the VM as running, and no operation is in progress.
+bool is_running(const ClusterState& state, const VmState& vm) {
+  if (vm.operation) return false;
+  return std::any_of(vm.holders.begin(), vm.holders.end(), [&](const auto& holder) {
+    return holder.second.state == DomainState::running && !is_dead(state, holder.first) &&
+           !is_lost(state, holder.first);
+  });
+}
+
+// A VM is up if it is healthy, has no health checks, or has checks that have never succeeded.
+bool is_up(const ClusterState& state, const VmState& vm) {
+  if (health_policy(state, vm) == nullptr) return true;
+  return std::any_of(vm.holders.begin(), vm.holders.end(), [](const auto& holder) {
+    const ObservedState& observed = holder.second;
+    const bool never = observed.health == Health::none && observed.health_reason.has_value();
+    return observed.health == Health::healthy || observed.health == Health::degraded || never;
+  });
+}
+
+// Returns whether the VM is meant to run as soon as its recovery plan has activated its disks.
+bool awaits_activation(const ClusterState& state, const VmId& id, const VmState& vm) {
+  if (vm.restraints.plan != PlanGate::evicted) return false;
+  if (vm.commanded.value_or(vm.declared) != DesiredState::running) return false;
+  const std::string* plan = plan_of(state, id);
+  return plan != nullptr && state.sites.plans.at(*plan).vms.at(id).disks == DiskRole::activating;
+}
+
+}  // namespace
+
+std::optional<Notice> start_after_blocker(const ClusterState& state, const VmId& vm,
+                                          ClusterTime since, ClusterTime now) {
+  const auto known = state.vms.find(vm);
+  const auto* declared_vm =
+      known == state.vms.end() ? nullptr : vm_declaration(state, known->second);
+  if (declared_vm == nullptr) return std::nullopt;
+  const auto* first = effective_value(state.config, *declared_vm, &VmPolicy::start_after);
+  const bool late = now - since >= state.config.cluster.timers.start_after_timeout;
+  if (first == nullptr || late) return std::nullopt;
+  for (const std::string& name : *first) {
+    const auto declared = state.config.vms.find(name);
+    if (declared == state.config.vms.end()) continue;
+    const auto other = state.vms.find(declared->second.domain.uuid);
+    if (other == state.vms.end()) continue;
+    if (!should_run(other->second) && !awaits_activation(state, other->first, other->second)) {
+      continue;
+    }
+    if (!is_running(state, other->second)) return notice::start_after_not_running(name);
+    if (!is_up(state, other->second)) return notice::start_after_not_healthy(name);
+    if (after_start_pending(state, other->first)) return notice::start_after_command_pending(name);
+  }
+  return std::nullopt;
+}
+
+}  // namespace clusterd

@@ -1,0 +1,330 @@
+#include "clusterd/engine/vm/devices/apply_devices.h"
+
+#include <algorithm>
+#include <utility>
+#include <variant>
+
+#include "clusterd/base/serialize.h"
+#include "clusterd/engine/kernel/effective_domain.h"
+#include "clusterd/engine/kernel/plan_queries.h"
+#include "clusterd/engine/vm/devices/devices.h"
+#include "clusterd/model/config/disk_identity.h"
+#include "clusterd/model/config/resolve.h"
+#include "clusterd/model/limits.h"
+#include "clusterd/notices/backup.h"
+#include "clusterd/notices/definition.h"
+#include "clusterd/notices/plans.h"
+#include "clusterd/notices/restore.h"
+#include "clusterd/notices/vm.h"
+
+namespace clusterd {
+namespace {
+
+const DeviceSignature* signature_of(const std::optional<RunningDevice>& device) {
+  return device ? &device->signature : nullptr;
+}
+
+// ---- Former disks ------------------------------------------------------------------------------
+
+template <class Predicate>
+void erase_former_if(ClusterState& state, const VmId& id, Predicate predicate) {
+  const auto former = state.former_disks.find(id);
+  if (former == state.former_disks.end()) return;
+  std::erase_if(former->second, predicate);
+  if (former->second.empty()) state.former_disks.erase(former);
+}
+
+// The record of a declared disk is kept longest, because an old copy of the XML will name it.
+void drop_oldest_former(ClusterState& state, FormerDisks::iterator former) {
+  const auto vm = state.vms.find(former->first);
+  const VmDeclaration* declaration =
+      vm == state.vms.end() ? nullptr : vm_declaration(state, vm->second);
+  std::vector<FormerDisk>& disks = former->second;
+  const auto undeclared = std::ranges::find_if(disks, [&](const FormerDisk& disk) {
+    return declaration == nullptr || !writes_disk(declaration->domain.signatures, disk.source);
+  });
+  disks.erase(undeclared == disks.end() ? disks.begin() : undeclared);
+  if (disks.empty()) state.former_disks.erase(former);
+}
+
+void add_former(ClusterState& state, const VmId& id, const std::string& disk,
+                const std::string& successor) {
+  erase_former_if(state, id, [&](const FormerDisk& one) { return is_same_disk(one.source, disk); });
+  const auto former = state.former_disks.try_emplace(id).first;
+  former->second.push_back({disk, successor, state.time});
+  if (former->second.size() > kFormerDisksPerVm) drop_oldest_former(state, former);
+  const auto rank = [&](const FormerDisks::value_type& entry) {
+    return std::tuple(state.vms.contains(entry.first), ~entry.second.size(),
+                      entry.second.front().since);
+  };
+  while (encoded_size(state.former_disks) > kFormerDisksLimit) {
+    drop_oldest_former(state, std::ranges::min_element(state.former_disks, {}, rank));
+  }
+}
+
+// ---- The effective domain ----------------------------------------------------------------------
+
+// Replaces the part of `size` that the device `before` contributes by that of `after`.
+void resize(Resources& size, const DeviceSignature* before, const DeviceSignature* after) {
+  if (before != nullptr) size.memory -= std::min(size.memory, before->memory);
+  if (after == nullptr) return;
+  size.memory = std::min(size.memory + after->memory, limits::kMemory);
+  if (after->vcpus != 0) size.vcpus = after->vcpus;
+}
+
+DomainFacts with_changes(DomainFacts domain, const DeviceChanges& changes) {
+  for (const auto& [key, device] : changes) {
+    // A start omits a change whose XML is missing. For a writable disk, disk_blocker() prevents it.
+    if (device && device->xml.empty() && !device->signature.written) continue;
+    resize(domain.size, find_device(domain.signatures, key), signature_of(device));
+    domain.signatures.erase(key);
+    domain.devices.erase(key);
+    if (device) domain.signatures.emplace(key, device->signature);
+    if (device && device->facts) domain.devices.emplace(key, *device->facts);
+  }
+  return domain;
+}
+
+// ---- Reports -----------------------------------------------------------------------------------
+
+std::size_t recorded_xml_size(const ClusterState& state) {
+  std::size_t size = 0;
+  for (const auto& [id, vm] : state.vms) {
+    for (const auto& [key, device] : vm.definition.changes) size += device ? device->xml.size() : 0;
+  }
+  return size;
+}
+
+Notice change_notice(const std::string& vm, const std::string& key, const DeviceSignature* before,
+                     const DeviceSignature* after) {
+  if (after == nullptr) return notice::vm_device_detached(vm, key);
+  return (before == nullptr ? notice::vm_device_attached : notice::vm_device_changed)(
+      vm, key, after->source);
+}
+
+void update_running(ClusterState& state, const VmId& id, VmState& vm, const std::string& key,
+                    const std::optional<RunningDevice>& device) {
+  VmDefinition& definition = vm.definition;
+  const DeviceSignature* before = find_device(definition.running, key);
+  if (before != nullptr && before->written) {
+    const bool switched = device && device->signature.written;
+    add_former(state, id, before->source, switched ? device->signature.source : "");
+    definition.disks.erase(before->source);
+  }
+  if (definition.started_with != Resources{}) {
+    resize(definition.started_with, before, signature_of(device));
+  }
+  definition.running.erase(key);
+  if (device) definition.running.emplace(key, device->signature);
+}
+
+// `apply` gives these warnings only for declared disks.
+void warn_of_decryption(ClusterState& state, NodeId node, const ReportDevices& report,
+                        const VmDeclaration& declaration) {
+  const VmState& vm = std::as_const(state).vms.at(report.vm);
+  const BackupPolicy* policy = effective_value(state.config, declaration, &VmPolicy::backup);
+  const auto warn = [&](Notice warning) {
+    record(state, EventKind::configuration, node, report.vm, std::move(warning));
+  };
+  for (const std::string& disk : encrypted_disks(effective_domain(vm, declaration).devices)) {
+    if (!report.changes.contains(std::string(kDiskKey) + disk)) continue;
+    if (policy != nullptr && !policy->repository.empty() && !policy->exclude_disks.contains(disk)) {
+      warn(notice::backup_scratch_decrypted(vm.name, disk));
+    }
+    if (plan_of(state, report.vm)) warn(notice::config_journal_decrypted(vm.name, disk));
+  }
+}
+
+void record_changes(ClusterState& state, NodeId node, const ReportDevices& report, VmState& vm) {
+  VmDefinition& definition = vm.definition;
+  const VmDeclaration* declaration = vm_declaration(state, vm);
+  for (const auto& [key, device] : report.changes) definition.changes.erase(key);
+  std::size_t recorded = recorded_xml_size(state);
+  for (const auto& [key, device] : report.changes) {
+    const DeviceSignature* before = find_device(definition.running, key);
+    record(state, EventKind::configuration, node, report.vm,
+           change_notice(vm.name, key, before, signature_of(device)));
+    update_running(state, report.vm, vm, key, device);
+    const bool as_declared =
+        declaration != nullptr &&
+        is_same_device(find_device(declaration->domain.signatures, key), signature_of(device));
+    if (as_declared) continue;
+    std::optional<RunningDevice>& change = definition.changes[key] = device;
+    if (change && recorded + change->xml.size() > kRecordedXmlLimit) change->xml.clear();
+    if (change) recorded += change->xml.size();
+  }
+  for (const auto& [key, device] : report.changes) {
+    if (device && device->signature.written && !(device->facts && device->facts->shareable)) {
+      definition.disks.insert(device->signature.source);
+    }
+  }
+  erase_former_if(state, report.vm, [&](const FormerDisk& former) {
+    return writes_disk(definition.running, former.source);
+  });
+  if (declaration != nullptr) update_effective_domain(vm, declaration->domain);
+  find_shared_disks(state);
+  if (declaration == nullptr) return;
+  warn_of_decryption(state, node, report, *declaration);
+  const Resources now = size_of(state.config, *declaration, definition.started_with);
+  const Resources next =
+      size_of(state.config, *declaration, effective_domain(vm, *declaration).size);
+  vm.size = {std::max(now.memory, next.memory), std::max(now.vcpus, next.vcpus)};
+}
+
+// The guest has written to both the missed disk and its predecessor, so only an operator can
+// choose.
+void record_missed(ClusterState& state, NodeId node, const ReportDevices& report, VmState& vm) {
+  RunningDevices saved;
+  for (const auto& [key, device] : report.changes) {
+    if (device) saved[key] = *device;
+  }
+  for (const auto& [key, device] : late_changes(state, report.vm, node, saved)) {
+    const std::string& disk = device->signature.source;
+    vm.definition.missed[key] = {node, disk};
+    // An outdated disk stays outdated, so that only a forced declaration returns to it.
+    const FormerDisk* outdated = find_outdated(state, report.vm, disk);
+    const std::string successor = outdated == nullptr ? "" : outdated->successor;
+    add_former(state, report.vm, disk, successor);
+    record(state, EventKind::alarm, node, report.vm,
+           notice::alarm_vm_disks_unsafe(
+               vm.name, notice::disk_missed(disk, node_name(state, node), vm.name)));
+  }
+}
+
+}  // namespace
+
+std::optional<Notice> on(ApplyContext& entry, const ReportDevices& body) {
+  ClusterState& state = entry.state;
+  const auto sender = reporting_host(entry, body.vm);
+  if (const auto* rejection = std::get_if<Notice>(&sender)) return *rejection;
+  const NodeBoot& host = std::get<NodeBoot>(sender);
+  VmState& vm = state.vms.at(body.vm);
+  // A report about an earlier run must not replace the devices of a later one.
+  if (body.generation != vm.generation) return notice::stale_generation(vm.name);
+  if (!body.late && !may_report_devices(vm, host)) {
+    return notice::node_not_holder(vm.name, node_name(state, host.node));
+  }
+  if (!body.late || last_ran_on_lost_boot(vm, host.node)) {
+    record_changes(state, host.node, body, vm);
+  } else {
+    record_missed(state, host.node, body, vm);
+  }
+  demand_durable(state);
+  return std::nullopt;
+}
+
+void record_restored_devices(ClusterState& state, const VmId& id, NodeId node,
+                             const DeviceChanges& devices) {
+  VmState& vm = state.vms.at(id);
+  const VmDeclaration* declaration = vm_declaration(state, vm);
+  if (declaration == nullptr) return;
+  for (const auto& [key, device] : devices) {
+    const DeviceSignature* next = find_device(effective_domain(vm, *declaration).signatures, key);
+    if (!device || next == nullptr || is_same_device(*next, device->signature)) continue;
+    const bool is_disk = device->signature.written;
+    if (is_disk && !is_same_disk(next->source, device->signature.source)) continue;
+    record(state, EventKind::configuration, node, id,
+           is_disk ? notice::restore_chain_dropped(vm.name, next->source)
+                   : notice::restore_medium_ejected(vm.name, next->source));
+    vm.definition.changes.erase(key);
+    if (!is_same_device(find_device(declaration->domain.signatures, key), &device->signature)) {
+      const bool fits = recorded_xml_size(state) + device->xml.size() <= kRecordedXmlLimit;
+      std::optional<RunningDevice>& change = vm.definition.changes[key] = device;
+      if (!fits) change->xml.clear();
+    }
+    update_effective_domain(vm, declaration->domain);
+  }
+}
+
+void begin_run(ClusterState& state, const VmId& id, VmState& vm) {
+  const VmDeclaration& declaration = *vm_declaration(state, vm);
+  const DomainFacts& domain = effective_domain(vm, declaration);
+  VmDefinition& definition = vm.definition;
+  for (const auto& [key, device] : definition.running) {
+    if (device.written && !writes_disk(domain.signatures, device.source)) {
+      add_former(state, id, device.source, "");
+    }
+  }
+  definition.running = domain.signatures;
+  definition.disks = exclusive_disks(domain.devices);
+  definition.started_with = domain.size;
+  vm.size = size_of(state.config, declaration, domain.size);
+}
+
+void merge_declaration(const ClusterState& state, VmState& vm, const DomainFacts& after) {
+  const VmDeclaration* before = vm_declaration(state, vm);
+  if (before != nullptr && before->domain.xml == after.xml) return;
+  std::erase_if(vm.definition.changes, [&](const auto& change) {
+    const DeviceSignature* declared = find_device(after.signatures, change.first);
+    const DeviceSignature* running = signature_of(change.second);
+    const bool redeclared =
+        before != nullptr &&
+        !is_same_device(find_device(before->domain.signatures, change.first), declared);
+    const bool moved = running != nullptr && running->written &&
+                       !(declared != nullptr && is_same_disk(declared->source, running->source)) &&
+                       writes_disk(after.signatures, running->source);
+    return redeclared || moved || is_same_device(declared, running);
+  });
+  std::erase_if(vm.definition.missed, [&](const auto& missed) {
+    return writes_disk(after.signatures, missed.second.source);
+  });
+}
+
+void discard_changes(ClusterState& state, const std::string& name, const DomainFacts& declared) {
+  erase_former_if(state, declared.uuid, [&](const FormerDisk& former) {
+    return writes_disk(declared.signatures, former.source);
+  });
+  record(state, EventKind::configuration, std::nullopt, declared.uuid,
+         notice::vm_devices_discarded(name));
+  const auto vm = state.vms.find(declared.uuid);
+  if (vm == state.vms.end()) return;
+  vm->second.definition.changes.clear();
+  vm->second.definition.missed.clear();
+}
+
+void update_effective_domain(VmState& vm, const DomainFacts& declared) {
+  VmDefinition& definition = vm.definition;
+  definition.effective.reset();
+  if (!definition.changes.empty())
+    definition.effective = with_changes(declared, definition.changes);
+}
+
+// `apply` rejects declarations that share a disk, so only a recorded change can cause that.
+void find_shared_disks(ClusterState& state) {
+  std::vector<VmId> changed;
+  std::set<std::string, std::less<>> attached;
+  for (const auto& [id, vm] : state.vms) {
+    if (!vm.definition.shared_with.empty()) state.vms.at(id).definition.shared_with.clear();
+    if (!vm.definition.changes.empty()) changed.push_back(id);
+    for (const auto& [key, device] : vm.definition.changes) {
+      if (!device || !device->signature.written) continue;
+      attached.emplace(without_servers(device->signature.source));
+    }
+  }
+  if (attached.empty()) return;
+  DiskIndex<VmId> writers;
+  for (const auto& [id, vm] : state.vms) {
+    const DomainFacts* domain = effective_domain(state, vm);
+    std::set<std::string> disks = vm.definition.disks;
+    if (domain != nullptr) disks.merge(exclusive_disks(domain->devices));
+    for (const std::string& disk : disks) {
+      if (attached.contains(without_servers(disk))) writers.add(disk, id);
+    }
+  }
+  for (const VmId& own : changed) {
+    VmDefinition& definition = state.vms.at(own).definition;
+    for (const auto& [key, device] : definition.changes) {
+      if (!device || !device->signature.written) continue;
+      const std::string& disk = device->signature.source;
+      const auto is_new = [&](const VmId& id) {
+        return id != own && !definition.shared_with.contains(id);
+      };
+      while (const VmId* other = writers.find(disk, is_new)) {
+        definition.shared_with[*other] = disk;
+        state.vms.at(*other).definition.shared_with[own] = disk;
+      }
+    }
+  }
+}
+
+}  // namespace clusterd

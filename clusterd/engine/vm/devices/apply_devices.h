@@ -1,0 +1,32 @@
+// Keeps VmState::definition and ClusterState::former_disks up to date (R31).
+#pragma once
+
+#include "clusterd/engine/kernel/apply_context.h"
+
+namespace clusterd {
+
+std::optional<Notice> on(ApplyContext& entry, const ReportDevices& body);
+
+// Records the disks and drives that a restore on `node` has changed, so that the next start uses
+// them. It ignores a device that the VM no longer has, or that writes to another disk now.
+void record_restored_devices(ClusterState& state, const VmId& id, NodeId node,
+                             const DeviceChanges& devices);
+
+// Records that a run of the declared VM begins with its effective domain.
+void begin_run(ClusterState& state, const VmId& id, VmState& vm);
+
+// Call this before `after` replaces the VM's declared domain. It drops the recorded changes that
+// `after` includes, and those of devices that it changes itself.
+void merge_declaration(const ClusterState& state, VmState& vm, const DomainFacts& after);
+
+// Call this before `declared` is installed, so that it alone defines the next start of its VM, even
+// if its disks are outdated.
+void discard_changes(ClusterState& state, const std::string& name, const DomainFacts& declared);
+
+// Recomputes VmDefinition::effective.
+void update_effective_domain(VmState& vm, const DomainFacts& declared);
+
+// Recomputes VmDefinition::shared_with of all VMs.
+void find_shared_disks(ClusterState& state);
+
+}  // namespace clusterd

@@ -1,0 +1,49 @@
+#include "clusterd/engine/vm/devices/definition_status.h"
+
+#include "clusterd/engine/kernel/effective_domain.h"
+#include "clusterd/engine/vm/devices/devices.h"
+#include "clusterd/notices/definition.h"
+
+namespace clusterd {
+
+DefinitionReport report_definition(const ClusterState& state, const VmId& id) {
+  const VmState& vm = state.vms.at(id);
+  const VmDeclaration* declaration = vm_declaration(state, vm);
+  DefinitionReport report;
+  if (declaration == nullptr) return report;
+  report.start_blocked_by = disk_blocker(state, id, vm);
+  const Signatures& declared = declaration->domain.signatures;
+  const VmDefinition& definition = vm.definition;
+  const auto source_of = [](const DeviceSignature* device) {
+    return device == nullptr ? std::nullopt : std::optional(device->source);
+  };
+  for (const auto& [key, device] : definition.changes) {
+    report.drift.push_back({key, source_of(find_device(declared, key)),
+                            source_of(device ? &device->signature : nullptr)});
+  }
+  if (!active_on(vm)) return report;
+  const auto add_if_pending = [&](const std::string& key) {
+    const DeviceSignature* next = find_device(declared, key);
+    const DeviceSignature* running = find_device(definition.running, key);
+    if (definition.changes.contains(key) || is_same_device(next, running)) return;
+    report.pending.push_back({key, source_of(next), source_of(running)});
+  };
+  for (const auto& [key, device] : declared) add_if_pending(key);
+  for (const auto& [key, device] : definition.running) {
+    if (!declared.contains(key)) add_if_pending(key);
+  }
+  return report;
+}
+
+void report_definition_alarms(StatusReport& report) {
+  for (const VmReport& vm : report.vms) {
+    if (const auto& blocker = vm.definition.start_blocked_by) {
+      report.alarms.push_back(notice::alarm_vm_disks_unsafe(vm.name, *blocker));
+    }
+    std::vector<std::string> devices;
+    for (const auto& difference : vm.definition.drift) devices.push_back(difference.device);
+    if (!devices.empty()) report.alarms.push_back(notice::alarm_vm_drift(vm.name, devices));
+  }
+}
+
+}  // namespace clusterd

@@ -1,0 +1,98 @@
+#include "clusterd/engine/vm/disks/disk_monitor.h"
+
+#include <utility>
+
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/disks/disk_state.h"
+
+namespace clusterd {
+
+void DiskMonitor::on(StepContext&, const ReportDisks& event) {
+  const auto watch = watches_.find(event.vm);
+  if (watch == watches_.end() || watch->second.generation != event.generation) return;
+  watch->second.observed = event.disks;
+  watch->second.qemu_hung = event.qemu_hung;
+  unlogged_.add(event.vm);
+}
+
+void DiskMonitor::on(StepContext&, const LocksReleased& event) {
+  if (!event.problem.empty()) releasing_.erase(event.vm);  // a later start tries again
+  if (!event.problem.empty() || !event.blocklisted.empty()) results_[event.vm] = event;
+}
+
+void DiskMonitor::reconcile(StepContext& context, const VmScope& changed) {
+  if (!context.synced()) return;
+  const VmTable& vms = context.state().vms;
+  VmScope scope = unlogged_.take();
+  scope.add(changed);
+  for (const VmId& id : scope.deleted(vms, watches_)) unwatch(context, id);
+  scope.for_each(vms, [&](const VmId& id, const VmState& vm) {
+    if (!may_report_disks(vm, context.self_boot())) return unwatch(context, id);
+    update_watch(context, id, vm.generation);
+    // If a VM is active twice, its nodes must not overwrite each other's report in turn.
+    if (active_on(vm) == context.self_boot()) report_statuses(context, id);
+  });
+  release_locks(context);
+  report_releases(context);
+}
+
+void DiskMonitor::unwatch(StepContext& context, const VmId& vm) {
+  if (watches_.erase(vm) > 0) context.emit(UnwatchDisks{vm});
+}
+
+void DiskMonitor::update_watch(StepContext& context, const VmId& vm, Generation generation) {
+  const auto [watch, added] = watches_.try_emplace(vm);
+  if (!added && watch->second.generation == generation) return;
+  watch->second = {generation, std::nullopt};
+  releasing_.erase(vm);
+  context.emit(WatchDisks{vm, generation, current_disks(context.state(), vm),
+                          is_qemu_hung(context.state(), vm)});
+}
+
+void DiskMonitor::report_statuses(StepContext& context, const VmId& vm) {
+  const ClusterState& state = context.state();
+  const auto& watch = watches_.at(vm);
+  if (!watch.observed) return;
+  const auto logged = state.disks.find(vm);
+  const bool nothing_logged = logged == state.disks.end() || logged->second.disks.empty();
+  const bool disks_logged =
+      watch.observed->empty() ? nothing_logged : *watch.observed == current_disks(state, vm);
+  if (disks_logged && watch.qemu_hung == is_qemu_hung(state, vm)) return;
+  context.propose(ReportDisks{vm, watch.generation, *watch.observed, watch.qemu_hung});
+  unlogged_.add(vm);
+}
+
+// A start is logged only while the VM has no other holder (R5), and ReportDisks is rejected while
+// it is open. Every recorded client therefore belongs to a QEMU process that has ended.
+void DiskMonitor::release_locks(StepContext& context) {
+  for (const ReplicaIndex::Vm& vm : context.index().busy) {
+    const auto& operation = vm.state->operation;
+    if (!operation || operation->executor != context.self_boot()) continue;
+    if (operation->kind != VmOpKind::start) continue;
+    const auto logged = context.state().disks.find(vm.id);
+    if (logged == context.state().disks.end()) continue;
+    const VmDisks& previous = logged->second;
+    const auto requested = releasing_.find(vm.id);
+    if (requested != releasing_.end() && requested->second == previous.generation) continue;
+    if (results_.contains(vm.id) || previous.released_by == operation->id) continue;
+    if (!context.may_execute() || !context.may_begin(operation->id)) continue;
+    ReleaseLocks request{vm.id, operation->id, {}};
+    for (const auto& [name, disk] : previous.disks) {
+      if (disk.client) request.clients.push_back(*disk.client);
+    }
+    if (request.clients.empty()) continue;
+    releasing_[vm.id] = previous.generation;
+    context.emit(std::move(request));
+  }
+}
+
+void DiskMonitor::report_releases(StepContext& context) {
+  const ClusterState& state = context.state();
+  std::erase_if(results_, [&](const auto& result) {
+    const auto logged = state.disks.find(result.first);
+    return logged == state.disks.end() || logged->second.released_by >= result.second.op;
+  });
+  for (const auto& [vm, result] : results_) context.propose(result);
+}
+
+}  // namespace clusterd

@@ -1,0 +1,51 @@
+// DiskMonitor logs the status of the disks of the VMs on this node, and has the RBD locks of a VM's
+// previous QEMU process removed when this node starts that VM (protocol rule R34).
+#pragma once
+
+#include <map>
+#include <optional>
+
+#include "clusterd/engine/kernel/step_context.h"
+#include "clusterd/engine/kernel/vm_scope.h"
+
+namespace clusterd {
+
+class DiskMonitor {
+ public:
+  // Ignores the result of a watch that has ended.
+  void on(StepContext& context, const ReportDisks& event);
+  void on(StepContext& context, const LocksReleased& event);
+  // `changed` must contain the VMs that have changed in the replica since the last call. The cost
+  // depends on them, on the open operations and on the entries that are not yet logged.
+  void reconcile(StepContext& context, const VmScope& changed);
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.watches_, s.unlogged_, s.releasing_, s.results_);
+  }
+
+ private:
+  struct Watch {
+    Generation generation;
+    std::optional<DiskStatuses> observed;
+    bool qemu_hung = false;
+
+    template <class Self, class F>
+    static void fields(Self& s, F&& f) {
+      f(s.generation, s.observed, s.qemu_hung);
+    }
+  };
+
+  void unwatch(StepContext& context, const VmId& vm);
+  void update_watch(StepContext& context, const VmId& vm, Generation generation);
+  void report_statuses(StepContext& context, const VmId& vm);
+  void release_locks(StepContext& context);
+  void report_releases(StepContext& context);
+
+  std::map<VmId, Watch> watches_;
+  VmScope unlogged_;                       // their observation may differ from the log
+  std::map<VmId, Generation> releasing_;   // the VmDisks::generation whose locks were requested
+  std::map<VmId, LocksReleased> results_;  // not yet logged
+};
+
+}  // namespace clusterd

@@ -1,0 +1,34 @@
+// The log entry handlers for the disks of running VMs, and pure queries on their result.
+#pragma once
+
+#include <optional>
+
+#include "clusterd/engine/kernel/apply_context.h"
+#include "clusterd/model/api/report.h"
+
+namespace clusterd {
+
+std::optional<Notice> on(ApplyContext& entry, const ReportDisks& body);
+std::optional<Notice> on(ApplyContext& entry, const LocksReleased& body);
+
+// Returns true if the VM is active on `host` and has no open operation.
+[[nodiscard]] bool may_report_disks(const VmState& vm, const NodeBoot& host);
+// Returns the status of the disks of the VM's current QEMU process. It is empty if the VM is not
+// active, or if nothing has been reported since its last operation began. The VM must exist.
+[[nodiscard]] const DiskStatuses& current_disks(const ClusterState& state, const VmId& id);
+// Returns whether the VM's current QEMU process was reported as hung. The VM must exist.
+[[nodiscard]] bool is_qemu_hung(const ClusterState& state, const VmId& id);
+// Returns how long after a failure of its host the VM's locks would delay it, or nullopt if they
+// would not expire. The VM must exist.
+[[nodiscard]] std::optional<Duration> lock_lease(const ClusterState& state, const VmId& id);
+
+// A failure to remove a lock is reported for this long.
+inline constexpr Duration kReleaseAlarm{15 * 60 * 1000};
+
+// Adds the problems of the VM's disks to its report. A running guest whose I/O fails or hangs, or
+// whose QEMU hangs, is shown as unhealthy. That affects only the report and causes no restart.
+void report_disks(const ClusterState& state, const VmId& id, ClusterTime now, VmReport& report);
+// Adds an alarm for each problem of a lock. The alarm for an unhealthy VM covers the others.
+void report_disk_alarms(StatusReport& report);
+
+}  // namespace clusterd

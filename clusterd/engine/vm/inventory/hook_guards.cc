@@ -1,0 +1,26 @@
+#include "clusterd/engine/vm/inventory/hook_guards.h"
+
+#include <utility>
+
+namespace clusterd {
+
+HookGuards::HookGuards(std::set<VmId> on_disk, const ClusterState& state)
+    : protected_(on_disk), ever_protected_(std::move(on_disk)) {
+  for (const auto& [id, vm] : state.vms) ever_protected_.insert(id);
+}
+
+void HookGuards::protect_new_vms(StepContext& context, const VmScope& changed) {
+  const auto& vms = context.state().vms;
+  unexamined_.add(changed);
+  const VmScope scope = unexamined_.take();
+  scope.for_each(vms, [&](const VmId& id, const VmState&) {
+    if (!protected_.insert(id).second) return;
+    ever_protected_.insert(id);
+    context.emit(Protect{id});
+  });
+  // An operator may remove the file of a deleted VM, so create it again if the VM is declared
+  // again.
+  scope.erase_deleted(vms, protected_);
+}
+
+}  // namespace clusterd

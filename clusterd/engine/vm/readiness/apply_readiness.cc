@@ -1,0 +1,191 @@
+#include "clusterd/engine/vm/readiness/apply_readiness.h"
+
+#include <algorithm>
+#include <concepts>
+
+#include "clusterd/base/serialize.h"
+#include "clusterd/engine/vm/readiness/needs.h"
+#include "clusterd/notices/readiness.h"
+
+namespace clusterd {
+namespace {
+
+// Keeps only the findings of different storage that `keep` accepts, in the entry of one node or of
+// all nodes.
+template <class Keep>
+void forget_conclusions(VmReadiness& known, std::optional<NodeId> only, Keep keep) {
+  if (only) {
+    known.ready.erase(*only);
+  } else {
+    known.ready.clear();
+  }
+  for (auto& [node, problems] : known.unready) {
+    if (only && node != *only) continue;
+    std::erase_if(problems, [&](const NeedProblem& problem) {
+      return problem.cause != CheckCause::different_storage || !keep(problem.need);
+    });
+  }
+  erase_if(known.unready, [](const auto& entry) { return entry.second.empty(); });
+}
+
+void follow_needs(const ClusterState& state, VmState& vm) {
+  const Needs needs = needs_of(state, vm);
+  Digest all;
+  if (!needs.empty()) {
+    Hasher hasher;
+    for (const auto& [key, need] : needs) write(hasher, key);
+    all = hasher.digest();
+  }
+  VmReadiness& known = vm.readiness;
+  if (known.needs == all) return;
+  known.needs = all;
+  ++known.version;
+  forget_conclusions(known, std::nullopt, [&](Digest need) { return needs.contains(need); });
+}
+
+void follow_boots(ClusterState& state) {
+  for (auto& [id, node] : state.nodes) {
+    if (node.checks.boot == node.boot) continue;
+    node.checks.boot = node.boot;
+    for (const auto& [vm_id, vm] : state.vms) {
+      if (!vm.readiness.ready.contains(id) && !vm.readiness.unready.contains(id)) continue;
+      forget_conclusions(state.vms.at(vm_id).readiness, id, [](Digest) { return true; });
+    }
+  }
+}
+
+std::optional<VmId> vm_named_by(const Body& body) {
+  return std::visit(
+      []<class T>(const T& entry) -> std::optional<VmId> {
+        if constexpr (requires { requires std::same_as<decltype(T::vm), VmId>; }) {
+          return entry.vm;
+        } else {
+          return std::nullopt;
+        }
+      },
+      body);
+}
+
+// Only the node that runs the VM, or else the node on which it last ran, may describe its storage.
+bool may_keep_storage(const VmState& vm, const NodeBoot& host) {
+  if (vm.holders.empty()) return vm.readiness.storage.recorder.node == host.node;
+  return vm.holders.size() == 1 && active_on(vm) == host;
+}
+
+void replace_reference(ClusterState& state, const VmId& id, NodeId sender,
+                       const StorageReference& next) {
+  VmState& vm = state.vms.at(id);
+  VmReadiness& known = vm.readiness;
+  CheckCause change = CheckCause::none;
+  for (const auto& [disk, identity] : next.disks) {
+    const auto before = known.storage.disks.find(disk);
+    if (before == known.storage.disks.end() || before->second.place == identity.place) continue;
+    change = std::max(change, compare_storage(before->second, identity));
+  }
+  if (change != CheckCause::none) known.ready.clear();
+  if (change == CheckCause::different_storage) {
+    record(state, EventKind::alarm, sender, id,
+           notice::vm_runs_on_different_storage(vm.name, node_name(state, sender)));
+  }
+  known.storage = next;
+  known.accepted = false;
+  ++known.version;
+}
+
+}  // namespace
+
+std::optional<Notice> on(ApplyContext& entry, const ReportReadiness& body) {
+  ClusterState& state = entry.state;
+  const Member* member = synced_member(state, entry.sender);
+  if (member == nullptr) return notice::sender_not_synced();
+  if (member->incarnation != entry.message.incarnation) return notice::sender_not_member();
+  state.nodes.at(entry.sender).checks.completed = body.completed;
+  for (const auto& [id, report] : body.vms) {
+    const auto vm = state.vms.find(id);
+    if (vm == state.vms.end() || vm->second.readiness.version != report.version) continue;
+    if (report.storage) {
+      if (!may_keep_storage(vm->second, {entry.sender, member->boot})) continue;
+      replace_reference(state, id, entry.sender, *report.storage);
+    }
+    // A node that has just been repaired need not wait for the back-off of its failed start.
+    auto& failed = vm->second.failures.starts.nodes;
+    if (report.problems.empty() && failed.contains(entry.sender) &&
+        readiness_on(vm->second, entry.sender) == Readiness::failed) {
+      failed.at(entry.sender).retry_at = std::min(failed.at(entry.sender).retry_at, state.time);
+    }
+    VmReadiness& known = vm->second.readiness;
+    if (report.problems.empty()) {
+      known.unready.erase(entry.sender);
+      known.ready.insert(entry.sender);
+    } else {
+      known.ready.erase(entry.sender);
+      known.unready[entry.sender] = report.problems;
+    }
+  }
+  return std::nullopt;
+}
+
+void adopt_storage(ClusterState& state, const VmId& id, NodeId node) {
+  VmState& vm = state.vms.at(id);
+  // The other nodes are barred until they have compared their storage with the new reference.
+  NeedProblems barred;
+  for (const auto& [key, need] : needs_of(state, vm)) {
+    if (needs_same_storage(need) && barred.size() < kMaxNeedProblems) {
+      barred.push_back({key, CheckCause::different_storage});
+    }
+  }
+  VmReadiness& known = vm.readiness;
+  known = {known.needs, known.version + 1, {{node, BootId{}}, {}}, !barred.empty(), {}, {}};
+  for (const auto& [other, unused] : state.nodes) {
+    if (other != node && known.accepted) known.unready[other] = barred;
+  }
+}
+
+std::optional<Notice> accept_storage(ClusterState& state, const VmId& id,
+                                     std::optional<NodeId> node) {
+  VmState& vm = state.vms.at(id);
+  if (!node || !state.nodes.contains(*node)) return notice::accept_storage_needs_node(vm.name);
+  for (const auto& [host, observed] : vm.holders) {
+    if (host.node == *node) continue;
+    return notice::accept_storage_vm_active(vm.name, node_name(state, host.node));
+  }
+  adopt_storage(state, id, *node);
+  record(state, EventKind::command, node, id,
+         notice::command_accept_storage(vm.name, node_name(state, *node)));
+  demand_durable(state);
+  return std::nullopt;
+}
+
+void follow_configuration(ClusterState& state, const Configuration& before) {
+  Configuration same_vms = state.config;
+  same_vms.version = before.version;
+  same_vms.vms = before.vms;
+  same_vms.domain_xml = before.domain_xml;
+  if (same_vms != before) {
+    for (auto& [id, vm] : state.vms.edit_all()) follow_needs(state, vm);
+    return;
+  }
+  const auto follow = [&](const std::string&, const VmDeclaration* old, const VmDeclaration* now) {
+    if (old != nullptr && (now == nullptr || now->domain.uuid != old->domain.uuid)) {
+      const auto vm = state.vms.find(old->domain.uuid);
+      if (vm != state.vms.end()) follow_needs(state, vm->second);
+    }
+    if (now != nullptr) follow_needs(state, state.vms.at(now->domain.uuid));
+  };
+  for_each_difference(before.vms, state.config.vms, follow);
+}
+
+void expire_readiness(ClusterState& state, const Body& body) {
+  if (std::holds_alternative<InstallView>(body)) {
+    follow_boots(state);
+  } else if (const auto* change = std::get_if<ChangeConfiguration>(&body)) {
+    // Their recorded devices are discarded, even if their declarations stay the same.
+    for (const std::string& name : change->force_vms) {
+      if (const auto id = vm_by_name(state, name)) follow_needs(state, state.vms.at(*id));
+    }
+  } else if (const auto id = vm_named_by(body)) {
+    if (const auto vm = state.vms.find(*id); vm != state.vms.end()) follow_needs(state, vm->second);
+  }
+}
+
+}  // namespace clusterd

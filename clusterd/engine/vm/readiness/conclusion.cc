@@ -1,0 +1,104 @@
+#include "clusterd/engine/vm/readiness/conclusion.h"
+
+#include <algorithm>
+
+#include "clusterd/engine/kernel/queries.h"
+
+namespace clusterd {
+namespace {
+
+using Results = std::map<Digest, ResourceResult>;
+
+// Returns the reference as this node would record it. After the first record of a run, the path may
+// lead elsewhere while QEMU keeps the old storage open, so only the same disk is followed.
+StorageReference next_reference(const VmState& vm, const NodeBoot& self, const Needs& needs,
+                                const Results& results) {
+  const StorageReference& before = vm.readiness.storage;
+  const bool runs_here = vm.holders.size() == 1 && active_on(vm) == self && !vm.operation;
+  const bool ran_here = vm.holders.empty() && before.recorder.node == self.node;
+  if (!runs_here && !ran_here) return before;
+  const bool adopts = runs_here ? before.recorder != self : vm.readiness.accepted;
+  StorageReference next{runs_here ? self : before.recorder, {}};
+  // A stopped VM may be declared with its former disks again, so their identities are kept.
+  if (!runs_here) next.disks = before.disks;
+  bool has_disk = false;
+  for (const auto& [key, need] : needs) {
+    if (!needs_same_storage(need)) continue;
+    has_disk = true;
+    const ResourceResult& result = results.at(key);
+    if (result.cause == CheckCause::timeout) return before;
+    const Digest disk = digest_of(need.name);
+    const auto old = before.disks.find(disk);
+    if (old == before.disks.end()) {
+      if (result.identity && (runs_here || adopts)) next.disks[disk] = *result.identity;
+      continue;
+    }
+    const bool follows =
+        result.identity && (adopts || result.identity->place == old->second.place ||
+                            compare_storage(*result.identity, old->second) == CheckCause::none);
+    next.disks[disk] = follows ? *result.identity : old->second;
+  }
+  return has_disk ? next : before;
+}
+
+bool was_different(const VmState& vm, NodeId self, Digest need) {
+  const auto problems = vm.readiness.unready.find(self);
+  return problems != vm.readiness.unready.end() &&
+         std::ranges::any_of(problems->second, [&](const NeedProblem& problem) {
+           return problem.need == need && problem.cause == CheckCause::different_storage;
+         });
+}
+
+CheckCause storage_cause(const VmState& vm, NodeId self, const StorageReference& reference,
+                         const Need& need, const ResourceResult& result) {
+  const auto expected = reference.disks.find(digest_of(need.name));
+  const bool recorded = expected != reference.disks.end();
+  if (recorded && result.identity) {
+    const CheckCause comparison = compare_storage(*result.identity, expected->second);
+    return std::max(comparison, result.cause);
+  }
+  // A check that hangs, or that cannot read the marker, does not disprove an earlier finding.
+  const bool undecided =
+      recorded ? readiness_of(result.cause) != Readiness::failed : vm.readiness.accepted;
+  if (undecided && was_different(vm, self, key_of(need))) return CheckCause::different_storage;
+  return std::max(CheckCause::storage_unproven, result.cause);
+}
+
+}  // namespace
+
+ReportReadiness::Vm conclude(const VmState& vm, const NodeBoot& self, const Needs& needs,
+                             const Results& results, std::uint64_t huge_pages_ahead) {
+  ReportReadiness::Vm conclusion{vm.readiness.version};
+  const StorageReference reference = next_reference(vm, self, needs, results);
+  if (reference != vm.readiness.storage) conclusion.storage = reference;
+  const bool held = vm.holders.contains(self);
+  for (const auto& [key, need] : needs) {
+    const ResourceResult& result = results.at(key);
+    CheckCause cause = result.cause;
+    if (needs_same_storage(need)) {
+      cause = storage_cause(vm, self.node, reference, need, result);
+    } else if (need.kind == NeedKind::huge_pages && cause == CheckCause::none && !held) {
+      if (result.available < need.bytes + huge_pages_ahead) cause = CheckCause::contended;
+      if (result.available < need.bytes) cause = CheckCause::insufficient;
+    } else if (cause == CheckCause::in_use && held) {
+      cause = CheckCause::none;  // by the VM itself
+    }
+    if (cause == CheckCause::missing && may_be_activated(need)) cause = CheckCause::undetermined;
+    if (cause != CheckCause::none) conclusion.problems.push_back({key, cause, result.detail});
+  }
+  std::ranges::stable_sort(conclusion.problems, std::greater{}, &NeedProblem::cause);
+  if (conclusion.problems.size() > kMaxNeedProblems) conclusion.problems.resize(kMaxNeedProblems);
+  return conclusion;
+}
+
+bool is_reported(const ReportReadiness::Vm& conclusion, const VmState& vm, NodeId self) {
+  if (conclusion.storage) return false;
+  if (conclusion.problems.empty()) return readiness_on(vm, self) == Readiness::ready;
+  const auto logged = vm.readiness.unready.find(self);
+  return logged != vm.readiness.unready.end() &&
+         std::ranges::equal(conclusion.problems, logged->second, [](const auto& a, const auto& b) {
+           return a.need == b.need && a.cause == b.cause;
+         });
+}
+
+}  // namespace clusterd

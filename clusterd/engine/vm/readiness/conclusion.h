@@ -1,0 +1,22 @@
+// Derives one node's conclusion about one VM from the results of its checks (R33).
+#pragma once
+
+#include <cstdint>
+#include <map>
+
+#include "clusterd/engine/vm/readiness/needs.h"
+
+namespace clusterd {
+
+// Returns what `self` has to report about the VM. `results` has an entry for each of `needs`.
+// `huge_pages_ahead` is the memory in huge pages that other VMs of the same node would take first.
+[[nodiscard]] ReportReadiness::Vm conclude(const VmState& vm, const NodeBoot& self,
+                                           const Needs& needs,
+                                           const std::map<Digest, ResourceResult>& results,
+                                           std::uint64_t huge_pages_ahead);
+
+// Returns whether the state already has this conclusion. Details alone do not justify an entry.
+[[nodiscard]] bool is_reported(const ReportReadiness::Vm& conclusion, const VmState& vm,
+                               NodeId self);
+
+}  // namespace clusterd

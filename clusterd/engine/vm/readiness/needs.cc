@@ -1,0 +1,111 @@
+#include "clusterd/engine/vm/readiness/needs.h"
+
+#include <algorithm>
+
+#include "clusterd/engine/kernel/effective_domain.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/model/config/resources.h"
+#include "clusterd/notices/readiness.h"
+
+namespace clusterd {
+namespace {
+
+constexpr const char* kMayBeActivated = "may_be_activated";
+
+}  // namespace
+
+bool may_be_activated(const Need& need) {
+  return need.details.contains(kMayBeActivated);
+}
+
+Needs needs_of(const ClusterState& state, const VmState& vm) {
+  Needs needs;
+  const VmDeclaration* declaration = vm_declaration(state, vm);
+  if (declaration == nullptr) return needs;
+  const Configuration& config = state.config;
+  const auto add = [&](Need need) {
+    if (need.name.starts_with('/')) {
+      const PathActivation activation = path_activation(config, *declaration, need.name);
+      if (activation == PathActivation::yes) return;
+      if (activation == PathActivation::maybe) need.details[kMayBeActivated] = "yes";
+    }
+    needs.emplace(key_of(need), need);
+  };
+  const DomainFacts& domain = effective_domain(vm, *declaration);
+  std::ranges::for_each(domain.needs, add);
+  for (const auto& [key, device] : domain.devices) std::ranges::for_each(device.needs, add);
+  for (const std::string& name : resources_of(config, *declaration)) {
+    const auto resource = config.resources.find(name);
+    if (resource == config.resources.end()) continue;
+    if (const auto agent = parse_ocf_agent(resource->second.agent)) {
+      const Need program{NeedKind::program, agent->path()};
+      needs.emplace(key_of(program), program);
+    }
+  }
+  return needs;
+}
+
+Readiness readiness_on(const VmState& vm, NodeId node) {
+  const VmReadiness& known = vm.readiness;
+  if (known.needs == Digest{} || known.ready.contains(node)) return Readiness::ready;
+  const auto problems = known.unready.find(node);
+  if (problems == known.unready.end() || problems->second.empty()) return Readiness::unknown;
+  return readiness_of(problems->second.front().cause);
+}
+
+bool is_check_pending(const VmState& vm, NodeId node) {
+  const VmReadiness& known = vm.readiness;
+  return known.needs != Digest{} && !known.ready.contains(node) && !known.unready.contains(node);
+}
+
+Notice describe(const NeedProblem& problem, const Needs& needs, const VmState& vm) {
+  const std::string& detail = problem.detail;
+  const auto found = needs.find(problem.need);
+  if (found == needs.end()) return notice::external_message(detail);  // from a saved status
+  const Need& need = found->second;
+  std::string kind(yaml_value(need.kind));
+  switch (problem.cause) {
+    case CheckCause::none:
+    case CheckCause::undetermined:
+      break;
+    case CheckCause::storage_unproven:
+      return notice::need_storage_unproven(need.name, detail);
+    case CheckCause::contended:
+      return notice::need_contended();
+    case CheckCause::timeout:
+      return notice::need_check_timeout(kind, need.name);
+    case CheckCause::in_use:
+      return notice::need_in_use(kind, need.name, detail);
+    case CheckCause::insufficient:
+      return notice::need_insufficient(Bytes{need.bytes}, need.name);
+    case CheckCause::unreachable:
+      return notice::need_unreachable(kind, need.name, detail);
+    case CheckCause::read_only:
+      return notice::need_read_only(kind, need.name, detail);
+    case CheckCause::no_access:
+      return notice::need_no_access(kind, need.name, detail);
+    case CheckCause::inactive:
+      return notice::need_inactive(kind, need.name, detail);
+    case CheckCause::missing:
+      return notice::need_missing(kind, need.name, detail);
+    case CheckCause::no_uplink:
+      return notice::need_no_uplink(kind, need.name, detail);
+    case CheckCause::different_storage:
+      return notice::need_different_storage(need.name, vm.name);
+  }
+  return notice::need_undetermined(kind, need.name, detail);
+}
+
+std::vector<Notice> describe_problems(const ClusterState& state, const VmState& vm, NodeId node) {
+  if (is_check_pending(vm, node)) return {notice::need_not_checked()};
+  std::vector<Notice> notices;
+  const auto problems = vm.readiness.unready.find(node);
+  if (problems == vm.readiness.unready.end()) return notices;
+  const Needs needs = needs_of(state, vm);
+  for (const NeedProblem& problem : problems->second) {
+    notices.push_back(describe(problem, needs, vm));
+  }
+  return notices;
+}
+
+}  // namespace clusterd

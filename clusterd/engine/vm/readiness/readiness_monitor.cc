@@ -1,0 +1,257 @@
+#include "clusterd/engine/vm/readiness/readiness_monitor.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/readiness/conclusion.h"
+
+namespace clusterd {
+namespace {
+
+constexpr std::size_t kVmsPerReport = 500;
+constexpr std::size_t kVmsPerRound = 1000;  // more would stall the main loop
+
+// Each start makes every other node confirm the VM's storage. In a large cluster, a node therefore
+// pauses after a report and collects such conclusions, which keeps their entries rare.
+Duration pause_after_report(const ClusterState& state) {
+  const auto hundreds = static_cast<Duration::rep>(state.vms.size() / 100);
+  return std::min(Duration(200) * hundreds, Duration(1000));
+}
+
+// A delay is safe if the state is no more optimistic than the conclusion. A node without any
+// conclusion counts as `unknown`, and may receive the VM.
+bool may_be_deferred(const ReportReadiness::Vm& conclusion, const VmState& vm, NodeId self) {
+  if (conclusion.storage) return false;
+  if (conclusion.problems.empty()) return true;
+  return is_check_pending(vm, self) &&
+         readiness_of(conclusion.problems.front().cause) == Readiness::unknown;
+}
+
+bool doubts_storage(const NeedProblem& problem) {
+  return problem.cause == CheckCause::storage_unproven ||
+         problem.cause == CheckCause::different_storage;
+}
+
+}  // namespace
+
+void ReadinessMonitor::on(StepContext&, const ResourcesChecked& event) {
+  for (const auto& [key, result] : event.results) {
+    const auto users = users_.find(key);
+    if (users == users_.end()) continue;
+    awaited_.erase(key);
+    // Thousands of VMs may share a need, which is checked again whenever one of them starts.
+    const auto [known, is_new] = results_.try_emplace(key);
+    if (std::exchange(known->second, result) != result || is_new) {
+      unreported_.insert(users->second.begin(), users->second.end());
+    }
+    if (auto blocked = blocked_.extract(key)) unreported_.merge(blocked.mapped());
+  }
+}
+
+void ReadinessMonitor::on_applied(StepContext& context, NodeId sender, const Body& body,
+                                  const VmScope& changed) {
+  const ClusterState& state = context.state();
+  const NodeId self = context.self().node;
+  if (const auto* report = std::get_if<ReportReadiness>(&body)) {
+    if (sender == self) resend_at_.reset();
+    for (const auto& [id, conclusion] : report->vms) {
+      if (conclusion.storage) changed_.add(id);
+      // A report that took longer than kProposalTimeout may have replaced a newer conclusion.
+      if (sender == self && vms_.contains(id)) unreported_.insert(id);
+      const auto vm = state.vms.find(id);
+      if (sender == self || vm == state.vms.end()) continue;
+      // The other node may have renewed the marker file, which makes the reference outdated.
+      if (vm->second.readiness.storage.recorder.node == self &&
+          std::ranges::any_of(conclusion.problems, doubts_storage)) {
+        doubted_.insert(id);
+        changed_.add(id);
+      }
+    }
+  } else {
+    changed_.add(changed);
+    if (std::holds_alternative<InstallView>(body)) resend_at_.reset();
+  }
+}
+
+bool ReadinessMonitor::reconcile(StepContext& context) {
+  if (!context.synced()) return false;
+  follow_changes(context);
+  if (context.now() >= defer_until_) unreported_.merge(std::exchange(deferred_, {}));
+  if (!queued_.empty()) {
+    context.wake_at(context.now());
+  } else if (!resend_at_ || context.now() >= *resend_at_) {
+    report(context);
+  }
+  if (!deferred_.empty()) context.wake_at(defer_until_);
+  if (resend_at_) context.wake_at(*resend_at_);
+  if (has_first_results_) return false;
+  if (!first_results_due_)
+    first_results_due_ = context.now() + kResourceCheckTimeout + Duration(1000);
+  has_first_results_ = (is_idle() && unreported_.empty()) || context.now() >= *first_results_due_;
+  if (!has_first_results_) context.wake_at(*first_results_due_);
+  return has_first_results_;
+}
+
+bool ReadinessMonitor::is_idle() const {
+  return awaited_.empty() && queued_.empty() && deferred_.empty();
+}
+
+void ReadinessMonitor::follow_changes(StepContext& context) {
+  const ClusterState& state = context.state();
+  const std::uint32_t requested = state.nodes.at(context.self().node).checks.requested;
+  const bool check_all = std::exchange(requested_, requested) != requested;
+  if (check_all) changed_ = VmScope::all();
+  const VmScope scope = changed_.take();
+  for (const VmId& id : scope.deleted(state.vms, vms_)) queued_[id] = false;
+  scope.for_each(state.vms, [&](const VmId& id, const VmState& vm) {
+    if (vm.readiness.needs != Digest{} || vms_.contains(id)) queued_[id] |= check_all;
+  });
+  if (queued_.empty()) return;
+  CheckResources request;
+  bool pages_changed = false;
+  bool pages_concerned = false;
+  const auto uses_pages = [&](const VmId& id) {
+    return vms_.contains(id) && vms_.at(id).huge_pages;
+  };
+  for (std::size_t done = 0; done < kVmsPerRound && !queued_.empty(); ++done) {
+    const auto [id, everything] = *queued_.begin();
+    queued_.erase(queued_.begin());
+    const bool used_pages = uses_pages(id);
+    pages_changed = follow_vm(context, id, everything, request) || pages_changed;
+    doubted_.erase(id);
+    pages_concerned = pages_concerned || used_pages || uses_pages(id);
+  }
+  for (auto vm = vms_.begin(); pages_concerned && vm != vms_.end(); ++vm) {
+    if (!vm->second.huge_pages || !state.vms.contains(vm->first)) continue;
+    unreported_.insert(vm->first);
+    if (!pages_changed) continue;
+    for (const auto& [key, need] : needs_of(state, state.vms.at(vm->first))) {
+      if (need.kind == NeedKind::huge_pages) request.check.insert(need);
+    }
+  }
+  std::erase_if(request.forget, [&](Digest key) { return !users_.at(key).empty(); });
+  for (const Digest key : request.forget) {
+    users_.erase(key);
+    results_.erase(key);
+    awaited_.erase(key);
+    blocked_.erase(key);
+  }
+  for (const Need& need : request.check) awaited_.insert(key_of(need));
+  if (!request.check.empty() || !request.forget.empty()) context.emit(std::move(request));
+}
+
+bool ReadinessMonitor::follow_vm(StepContext& context, const VmId& id, bool check_all,
+                                 CheckResources& request) {
+  const ClusterState& state = context.state();
+  const NodeBoot self = context.self_boot();
+  const auto found = state.vms.find(id);
+  const bool has_needs = found != state.vms.end() && found->second.readiness.needs != Digest{};
+  const Needs needs = has_needs ? needs_of(state, found->second) : Needs{};
+  const Watched before = std::exchange(vms_[id], {});
+  for (const Digest key : before.needs) {
+    if (needs.contains(key)) continue;
+    users_.at(key).erase(id);
+    if (const auto blocked = blocked_.find(key); blocked != blocked_.end())
+      blocked->second.erase(id);
+    request.forget.insert(key);
+  }
+  if (needs.empty()) {
+    vms_.erase(id);
+    unreported_.erase(id);
+    deferred_.erase(id);
+    return false;
+  }
+  const VmState& vm = found->second;
+  Watched& now = vms_.at(id);
+  now.version = vm.readiness.version;
+  now.recorder = vm.readiness.storage.recorder;
+  now.failed_starts = vm.failures.starts.attempts;
+  now.held = vm.holders.contains(self);
+  now.active = active_on(vm) == self;
+  now.waiting = should_run(vm) && vm.holders.empty();
+  const bool moved = now.held != before.held || now.active != before.active;
+  const bool failed = now.failed_starts > before.failed_starts;
+  const bool second_chance = (failed || (now.waiting && !before.waiting)) &&
+                             readiness_on(vm, self.node) != Readiness::ready;
+  const bool everything =
+      check_all || moved || second_chance || (failed && vm.failures.starts.last == self.node);
+  // The recorder skips its own updates, or a file system with unstable attributes would cause a
+  // loop.
+  const bool own_update = now.recorder == before.recorder && now.recorder.node == self.node;
+  const bool storage = doubted_.contains(id) ||
+                       (now.version != before.version && (!own_update || vm.readiness.accepted));
+  for (const auto& [key, need] : needs) {
+    now.needs.insert(key);
+    now.huge_pages = now.huge_pages || need.kind == NeedKind::huge_pages;
+    const bool is_new = users_[key].insert(id).second;
+    // Replication or a restore may just have created a network disk, which has no reference.
+    const auto result = results_.find(key);
+    const bool created = now.version != before.version && need.kind == NeedKind::network_disk &&
+                         result != results_.end() && result->second.cause == CheckCause::missing;
+    if (is_new || everything || created || (storage && needs_same_storage(need))) {
+      request.check.insert(need);
+    }
+  }
+  unreported_.insert(id);
+  return moved && now.huge_pages;
+}
+
+// The VMs of one node fail together, and then compete for the pages of this node.
+std::map<VmId, std::uint64_t> ReadinessMonitor::huge_pages_ahead(const ClusterState& state) const {
+  std::map<VmId, std::uint64_t> ahead;
+  if (std::ranges::none_of(unreported_, [&](const VmId& id) { return vms_.at(id).huge_pages; })) {
+    return ahead;
+  }
+  std::map<std::pair<NodeId, std::string>, std::uint64_t> taken;  // by node and page size
+  for (const auto& [id, watched] : vms_) {
+    const auto host = watched.huge_pages ? active_on(state.vms.at(id)) : std::nullopt;
+    if (!host) continue;
+    for (const auto& [key, need] : needs_of(state, state.vms.at(id))) {
+      if (need.kind != NeedKind::huge_pages) continue;
+      std::uint64_t& sum = taken[{host->node, need.name}];
+      ahead[id] = std::max(ahead[id], std::exchange(sum, sum + need.bytes));
+    }
+  }
+  return ahead;
+}
+
+void ReadinessMonitor::report(StepContext& context) {
+  const ClusterState& state = context.state();
+  const NodeBoot self = context.self_boot();
+  resend_at_.reset();
+  const std::uint32_t completed = state.nodes.at(self.node).checks.completed;
+  ReportReadiness entry{{}, completed};
+  auto ahead = huge_pages_ahead(state);
+  auto id = unreported_.begin();
+  const auto is_awaited = [&](Digest key) { return awaited_.contains(key); };
+  for (std::size_t done = 0; id != unreported_.end() && entry.vms.size() < kVmsPerReport; ++done) {
+    if (done == kVmsPerRound) {
+      if (entry.vms.empty()) context.wake_at(context.now());
+      break;
+    }
+    const VmState& vm = state.vms.at(*id);
+    const std::set<Digest>& needs = vms_.at(*id).needs;
+    if (const auto awaited = std::ranges::find_if(needs, is_awaited); awaited != needs.end()) {
+      blocked_[*awaited].insert(*id);
+    } else if (auto conclusion = conclude(vm, self, needs_of(state, vm), results_, ahead[*id]);
+               !is_reported(conclusion, vm, self.node)) {
+      if (context.now() >= defer_until_ || !may_be_deferred(conclusion, vm, self.node)) {
+        entry.vms.emplace(*id++, std::move(conclusion));
+        continue;
+      }
+      deferred_.insert(*id);
+    }
+    id = unreported_.erase(id);
+  }
+  const bool examined_all = id == unreported_.end();
+  if (is_idle() && examined_all) entry.completed = requested_;
+  if (entry.vms.empty() && entry.completed == completed) return;
+  if (examined_all && context.now() >= defer_until_) {
+    defer_until_ = context.now() + pause_after_report(state);
+  }
+  context.propose(std::move(entry));
+  resend_at_ = context.now() + kProposalTimeout;
+}
+
+}  // namespace clusterd

@@ -1,0 +1,79 @@
+// ReadinessMonitor has this node check the needs of all VMs, and reports its conclusions (R33). Its
+// work depends on the VMs and results that have changed, and not on the number of VMs.
+#pragma once
+
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+
+#include "clusterd/engine/kernel/step_context.h"
+#include "clusterd/engine/kernel/vm_scope.h"
+#include "clusterd/engine/vm/readiness/needs.h"
+
+namespace clusterd {
+
+class ReadinessMonitor {
+ public:
+  void on(StepContext& context, const ResourcesChecked& event);
+  // Call these after each applied entry, with the VMs that it has changed, and after the whole
+  // state was replaced.
+  void on_applied(StepContext& context, NodeId sender, const Body& body, const VmScope& changed);
+  void on_state_replaced() { changed_ = VmScope::all(); }
+  // Returns true in the round in which has_first_results() becomes true.
+  [[nodiscard]] bool reconcile(StepContext& context);
+
+  // Returns whether this daemon's first conclusions are in the state, or are overdue. The node must
+  // not accept VMs earlier, because it may have booted without its shared storage.
+  [[nodiscard]] bool has_first_results() const { return has_first_results_; }
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.vms_, s.users_, s.results_, s.awaited_, s.changed_, s.queued_, s.doubted_, s.unreported_,
+      s.resend_at_, s.requested_, s.first_results_due_, s.has_first_results_, s.blocked_,
+      s.deferred_, s.defer_until_);
+  }
+
+ private:
+  // The facts about a VM whose change calls for a new check.
+  struct Watched {
+    std::set<Digest> needs;
+    std::uint32_t version = 0;
+    NodeBoot recorder;
+    std::uint32_t failed_starts = 0;
+    bool held = false;     // this node is a holder
+    bool active = false;   // on this node
+    bool waiting = false;  // for a node
+    bool huge_pages = false;
+
+    template <class Self, class F>
+    static void fields(Self& s, F&& f) {
+      f(s.needs, s.version, s.recorder, s.failed_starts, s.held, s.active, s.waiting, s.huge_pages);
+    }
+  };
+
+  void follow_changes(StepContext& context);
+  // Returns whether the VM uses huge pages and has arrived on this node or left it.
+  bool follow_vm(StepContext& context, const VmId& id, bool check_all, CheckResources& request);
+  void report(StepContext& context);
+  [[nodiscard]] bool is_idle() const;
+  [[nodiscard]] std::map<VmId, std::uint64_t> huge_pages_ahead(const ClusterState& state) const;
+
+  std::map<VmId, Watched> vms_;             // those that have needs
+  std::map<Digest, std::set<VmId>> users_;  // by need
+  std::map<Digest, ResourceResult> results_;
+  std::set<Digest> awaited_;  // a VM's conclusion stays as it is until these results arrive
+  std::map<Digest, std::set<VmId>> blocked_;  // the VMs whose conclusion awaits each result
+  VmScope changed_ = VmScope::all();
+  std::map<VmId, bool> queued_;  // to be followed; true: all of its needs are to be checked again
+  std::set<VmId> doubted_;       // another node cannot confirm the storage that this node recorded
+  std::set<VmId> unreported_;    // their conclusions may differ from the state
+  std::set<VmId> deferred_;      // their conclusions are not urgent, and wait until defer_until_
+  Instant defer_until_;
+  std::optional<Instant> resend_at_;  // set while a report is in flight
+  std::uint32_t requested_ = 0;       // NodeChecks::requested, when the checks were last repeated
+  std::optional<Instant> first_results_due_;
+  bool has_first_results_ = false;
+};
+
+}  // namespace clusterd

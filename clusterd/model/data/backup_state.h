@@ -1,0 +1,238 @@
+// Backups: the replicated jobs and outcomes, and the log entries that change them. Restore points
+// are not replicated, because the repository is the truth about them.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "clusterd/model/data/backup.h"
+
+namespace clusterd {
+
+// What a job is to do.
+struct BackupTask {
+  BackupJobKind kind = BackupJobKind::backup;
+  std::optional<VmId> vm;  // nullopt for a prune and a check
+  std::string repository;
+  std::string copy_to;     // for a copy
+  std::string point;       // see RunBackupJob; the state machine chooses that of a backup
+  std::string point_name;  // for a backup
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.kind, s.vm, s.repository, s.copy_to, s.point, s.point_name);
+  }
+  friend bool operator==(const BackupTask&, const BackupTask&) = default;
+};
+
+// The part of a job that exists once it has an executor and occupies slots.
+struct BackupRun {
+  OpId intent;  // the StartBackupJob entry
+  NodeBoot executor;
+  Incarnation incarnation;
+  ClusterTime since;
+  // Of the VM. A backup is void once that has changed (D7), except by a start that was refused.
+  Generation generation;
+  bool active = false;    // backup: the VM was active on the executor
+  bool may_seal = false;  // backup of a stopped VM: its disks were read while it stayed stopped
+  std::optional<BackupError> cancelled;  // the executor must end the job, for this reason
+  BackupProgress progress;
+  LogIndex seal_index;  // the entry that has set `may_seal`
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.intent, s.executor, s.incarnation, s.since, s.generation, s.active, s.may_seal, s.cancelled,
+      s.progress, s.seal_index);
+  }
+  friend bool operator==(const BackupRun&, const BackupRun&) = default;
+};
+
+// An open job. Its id is the position of the entry that created it.
+struct BackupJob {
+  BackupTask task;
+  bool requested = false;  // by an operator; otherwise it is scheduled
+  ClusterTime created;
+  std::optional<BackupRun> run;  // nullopt: a requested job that waits for its turn
+  std::uint64_t command = 0;     // of the BackupCommandEntry
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.task, s.requested, s.created, s.run, s.command);
+  }
+  friend bool operator==(const BackupJob&, const BackupJob&) = default;
+};
+
+// A job that has ended.
+struct BackupOutcome {
+  OpId job;
+  BackupTask task;
+  std::optional<NodeId> node;  // nullopt: it has never run
+  ClusterTime started;         // for a backup, the time of its point
+  ClusterTime ended;
+  BackupResult result;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.job, s.task, s.node, s.started, s.ended, s.result);
+  }
+  friend bool operator==(const BackupOutcome&, const BackupOutcome&) = default;
+};
+
+// The record of one kind of job for one VM or repository.
+struct BackupSeries {
+  std::optional<BackupOutcome> success;  // the latest one
+  // The latest failure since that success. A cancelled or preempted job is not a failure.
+  std::optional<BackupOutcome> failure;
+  std::uint32_t failures = 0;  // consecutive
+  ClusterTime retry_at;        // no scheduled job begins before this time
+  // Since when such jobs are scheduled and possible; nullopt while the declarations schedule none.
+  std::optional<ClusterTime> scheduled_since = {};
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.success, s.failure, s.failures, s.retry_at, s.scheduled_since);
+  }
+  friend bool operator==(const BackupSeries&, const BackupSeries&) = default;
+};
+
+// Counters for the metrics. They never decrease.
+struct BackupTotals {
+  std::uint64_t backups = 0;
+  std::uint64_t failures = 0;
+  std::uint64_t full_reads = 0;
+  std::uint64_t bytes_read = 0;
+  std::uint64_t bytes_written = 0;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.backups, s.failures, s.full_reads, s.bytes_read, s.bytes_written);
+  }
+  friend bool operator==(const BackupTotals&, const BackupTotals&) = default;
+};
+
+struct VmBackups {
+  ClusterTime since;  // when the VM got its policy or its current repository
+  BackupSeries backup;
+  BackupSeries test;
+  BackupSeries copy;
+  BackupTotals totals;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.since, s.backup, s.test, s.copy, s.totals);
+  }
+  friend bool operator==(const VmBackups&, const VmBackups&) = default;
+};
+
+struct RepositoryState {
+  std::string location;                   // the record starts afresh when this changes
+  std::optional<ClusterTime> used_since;  // the first successful job; prunes and checks follow it
+  BackupSeries prune;
+  BackupSeries check;
+  std::uint32_t checks_passed = 0;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.location, s.used_since, s.prune, s.check, s.checks_passed);
+  }
+  friend bool operator==(const RepositoryState&, const RepositoryState&) = default;
+};
+
+// A guest may be frozen (D3). The record outlives its job and follows the VM through migrations.
+// Only evidence removes it: the guest agent has reported `thawed`, or the VM has no holder left.
+struct FreezeIntent {
+  OpId job;
+  ClusterTime since;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.job, s.since);
+  }
+  friend bool operator==(const FreezeIntent&, const FreezeIntent&) = default;
+};
+
+inline constexpr std::size_t kPointNameLimit = 64;  // bytes of the id or the name of a point
+inline constexpr std::size_t kQueuedJobLimit = 1024;
+inline constexpr std::size_t kFinishedJobLimit = 100;
+
+struct BackupState {
+  std::map<OpId, BackupJob> jobs;
+  std::vector<BackupOutcome> finished;  // the newest kFinishedJobLimit, oldest first
+  std::map<VmId, VmBackups> vms;        // one for each declared VM that has a policy
+  std::map<std::string, RepositoryState> repositories;  // one for each declared repository
+  std::map<VmId, FreezeIntent> freezes;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.jobs, s.finished, s.vms, s.repositories, s.freezes);
+  }
+  friend bool operator==(const BackupState&, const BackupState&) = default;
+};
+
+// Log entry: an operator queues a job, or cancels one. See model/admin.h for `command` and `by`.
+struct BackupCommandEntry {
+  BackupTask task;
+  std::optional<OpId> cancel;  // the job to cancel; with `task.vm`, all jobs of that VM instead
+  std::uint64_t command = 0;
+  std::string by;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.task, s.cancel, s.command, s.by);
+  }
+};
+
+// Log entry: the coordinator gives a job its executor. For a backup that may freeze the guest, it
+// is also the freeze intent.
+struct StartBackupJob {
+  std::optional<OpId> queued;  // a requested job; nullopt: the scheduled job `task`
+  BackupTask task;
+  NodeBoot on;
+  Generation generation;  // of the VM, on which the job was planned (R6)
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.queued, s.task, s.on, s.generation);
+  }
+};
+
+// Log entry from the executor of a job.
+struct ReportBackupJob {
+  OpId job;
+  BackupProgress progress;
+  bool disks_read = false;  // asks for BackupRun::may_seal
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.job, s.progress, s.disks_read);
+  }
+};
+
+// Log entry that ends a job. Its executor sends it, or a later daemon on the same boot.
+struct EndBackupJob {
+  OpId job;
+  BackupResult result;
+  std::optional<Notice> reason = {};  // why the engine has refused a restore
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.job, s.result, s.reason);
+  }
+};
+
+// Log entry from the VM's node: the freeze of this job is over.
+struct ReportThawed {
+  VmId vm;
+  OpId job;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.vm, s.job);
+  }
+};
+
+}  // namespace clusterd

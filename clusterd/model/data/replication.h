@@ -1,0 +1,206 @@
+// Replication to another site: the values that the engine exchanges with the Replication port
+// (ports/replication.h).
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <string>
+
+#include "clusterd/base/display_text.h"
+#include "clusterd/base/time.h"
+#include "clusterd/model/data/backup.h"
+#include "clusterd/model/data/site.h"
+
+namespace clusterd {
+
+// A VM at this site. `xml`, `changes` and `firmware` are those of DispatchStart.
+struct ReplicatedVm {
+  std::string name;
+  std::string xml;
+  DeviceChanges changes;
+  FirmwareFiles firmware;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.name, s.xml, s.changes, s.firmware);
+  }
+  friend bool operator==(const ReplicatedVm&, const ReplicatedVm&) = default;
+};
+
+struct SentVm {
+  ReplicatedVm vm;
+  // Whether the VM is active on this node. A stopped VM is read without locks, because any node may
+  // start it. What was read counts only if the VM has stayed in the set with the same `run`.
+  bool active = false;
+  Generation run;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.vm, s.active, s.run);
+  }
+  friend bool operator==(const SentVm&, const SentVm&) = default;
+};
+
+struct SentPlan {
+  RecoveryPlan declaration;  // `site` is a key of ConfigureReplication::peers
+  PlanGeneration generation;
+  std::uint64_t bandwidth = 0;  // this node's share for all plans of that site, in KiB/s; 0: all
+  std::map<VmId, SentVm> vms;   // those that this node sends
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.declaration, s.generation, s.bandwidth, s.vms);
+  }
+  friend bool operator==(const SentPlan&, const SentPlan&) = default;
+};
+
+// How the disks of a VM became a replica.
+enum class ReplicaOrigin : std::uint8_t {
+  created,      // they have never been live here; an existing file that is not ours is foreign
+  handed_over,  // they are a recovery point as they are, of the time KeptVm::since
+  reprotected,  // an operator has agreed to overwrite them (D8); they are no recovery point
+};
+constexpr ReplicaOrigin enum_last(ReplicaOrigin) {
+  return ReplicaOrigin::reprotected;
+}
+
+struct KeptVm {
+  ReplicatedVm vm;
+  ReplicaOrigin origin = ReplicaOrigin::created;
+  // The plan's generation when the disks became a replica. A journal of an earlier term is
+  // obsolete. Disks that were activated in this term or a later one must not be written.
+  PlanGeneration term;
+  ClusterTime since;
+  bool receives = true;  // false: deltas are refused, and the VM waits for its activation
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.vm, s.origin, s.term, s.since, s.receives);
+  }
+  friend bool operator==(const KeptVm&, const KeptVm&) = default;
+};
+
+struct KeptPlan {
+  RecoveryPlan declaration;
+  Site site;                  // also if that site is not paired
+  PlanGeneration generation;  // deltas of another generation are refused
+  std::optional<RepositoryAccess> seed;
+  std::map<VmId, KeptVm> vms;  // the only disks that this node may write
+  std::uint32_t sharing = 1;   // the number of plans that share `site.journal_size`
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.declaration, s.site, s.generation, s.seed, s.vms, s.sharing);
+  }
+};
+
+// Replaces the standing work of this node. The reply is ReplicationConfigured.
+struct ConfigureReplication {
+  std::uint64_t revision = 0;  // ascending
+  std::string name;            // of this site
+  std::map<std::string, PeerSite> peers;
+  std::map<std::string, SentPlan> sent;
+  std::map<std::string, KeptPlan> kept;
+  // All VMs of all plans, with their plans. The bitmaps and journals of other VMs may be removed.
+  // nullopt: this node does not have the current state, and removes nothing.
+  std::optional<std::map<VmId, std::string>> members;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.revision, s.name, s.peers, s.sent, s.kept, s.members);
+  }
+};
+
+// Event: no capture is open and no disk or journal is written, except for the VMs of this revision
+// or a later one. That includes the work of earlier daemons, and tasks.
+struct ReplicationConfigured {
+  std::uint64_t revision = 0;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.revision);
+  }
+};
+
+enum class ReplicationTaskKind : std::uint8_t {
+  // For a stopped VM in `sent`: succeeds when the other site has confirmed a point whose data was
+  // read after this request. A storage adapter demotes only after the handover.
+  final_delta,
+  // For a VM in `kept`: applies the journal up to the point, syncs the disks, installs the firmware
+  // files, and never writes the disks again in this term. A storage adapter promotes.
+  activate,
+};
+constexpr ReplicationTaskKind enum_last(ReplicationTaskKind) {
+  return ReplicationTaskKind::activate;
+}
+
+// Runs a task, which may be repeated after any interruption or success. The reply is
+// ReplicationTaskEnded. The task fails when its VM leaves the standing work.
+struct RunReplicationTask {
+  std::uint64_t task = 0;
+  ReplicationTaskKind kind = ReplicationTaskKind::final_delta;
+  std::string plan;
+  VmId vm;
+  std::optional<ClusterTime> point;  // activate: the newest point that is not later; nullopt: any
+  bool planned = false;              // activate: the other site has handed the plan over
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.task, s.kind, s.plan, s.vm, s.point, s.planned);
+  }
+};
+
+struct ReplicationTaskEnded {
+  std::uint64_t task = 0;
+  std::optional<std::string> error;  // nullopt: the task has succeeded
+  std::optional<ClusterTime> point;  // activate: the time of the data
+  FirmwareFiles firmware{};          // activate: the installed files, as in FirmwareCaptured
+  DeviceChanges devices{};           // activate: changes for the next start, as in BackupResult
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.task, s.error, s.point, s.firmware, s.devices);
+  }
+};
+
+// The replication of one VM, as its sender or its receiving node sees it.
+struct VmReplication {
+  PlanGeneration generation;
+  std::optional<ClusterTime> newest;  // the time of the newest confirmed recovery point
+  std::optional<ClusterTime> oldest;  // known to the receiving node only
+  std::uint64_t bytes = 0;            // on the link, since this node began to send or keep the VM
+  BackupProgress transfer{};          // of a delta in several parts
+  DisplayText error{};                // why the last cycle has failed; empty if it has not
+  Duration clock_difference{0};       // between the sites, at least; known to the sender only
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.generation, s.newest, s.oldest, s.bytes, s.transfer, s.error, s.clock_difference);
+  }
+  friend bool operator==(const VmReplication&, const VmReplication&) = default;
+};
+
+// Event: the replication of a VM has changed. The receiving node also posts it when it has read the
+// journal of a VM that is new in `kept`.
+struct ReplicationObserved {
+  VmId vm;
+  VmReplication replication;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.vm, s.replication);
+  }
+};
+
+// A message that is not logged: a node shares its observations with the other nodes.
+struct ShareReplication {
+  std::map<VmId, VmReplication> vms;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.vms);
+  }
+};
+
+}  // namespace clusterd

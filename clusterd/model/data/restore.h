@@ -1,0 +1,134 @@
+// Restoring the disks of a VM from a restore point (docs/decisions/0047).
+//
+// The node that writes the disks is a holder of the VM, and the restore is the VM's open operation
+// (D6). From the intent until the restore has succeeded, the disks are recorded as partial, and no
+// VM that uses one of them starts.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+#include <string_view>
+
+#include "clusterd/base/notice.h"
+#include "clusterd/base/time.h"
+#include "clusterd/model/admin.h"
+#include "clusterd/model/ids.h"
+#include "clusterd/model/vm/firmware.h"
+
+namespace clusterd {
+
+inline constexpr std::size_t kRestoreDiskLimit = 64;       // disks of one VM
+inline constexpr std::size_t kRestoresLimit = 512 * 1024;  // bytes of ClusterState::restores
+// Ends the path of every overlay of an instant restore. Such a disk is never recorded (R31).
+inline constexpr std::string_view kOverlaySuffix = ".clusterd-overlay";
+
+struct RestoreDestination {
+  std::string source;      // DeviceSignature::source of the VM's disk, as the operator saw it
+  bool overwrite = false;  // otherwise the restore creates the disk, and fails if it exists (D8)
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.source, s.overwrite);
+  }
+  friend bool operator==(const RestoreDestination&, const RestoreDestination&) = default;
+};
+
+// What an operator has asked to restore, and has agreed to lose.
+struct RestoreOrder {
+  std::string repository;  // the name of a declared repository
+  VmId origin;             // the VM of which the point was taken; another one for a copy
+  std::string point;       // its exact id
+  std::map<std::string, RestoreDestination> disks;  // by target, such as "vda"
+  bool overwrite_firmware = false;                  // existing UEFI and TPM files may be replaced
+  bool instant = false;  // the guest boots from the repository during the copy
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.repository, s.origin, s.point, s.disks, s.overwrite_firmware, s.instant);
+  }
+  friend bool operator==(const RestoreOrder&, const RestoreOrder&) = default;
+};
+
+// A restore that has not succeeded yet. The record outlives its VM while `partial` is not empty,
+// because the disks may be declared again.
+struct VmRestore {
+  std::string name;  // of the VM
+  RestoreOrder order;
+  ClusterTime since;     // of the request
+  bool waiting = false;  // for its job to begin
+  // The sources of the disks that may be partly written, now and before the current job.
+  std::set<std::string> partial;
+  std::set<std::string> partial_before;
+  bool found_guest = false;       // the guest was running when the current job began
+  std::optional<Notice> failure;  // of the last job
+  // Set when the overlays of an instant restore exist. The guest may have written to them.
+  std::optional<NodeId> overlay_node;
+  std::optional<OpId> boot;    // the only start that may use the overlays
+  std::uint32_t attempts = 0;  // failed jobs to merge them
+  ClusterTime next_try;
+  // Admission control has let this instant restore start a VM that was not meant to run. It is
+  // cleared by that start, by a failure and by `vm stop`.
+  bool starts_vm = false;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.name, s.order, s.since, s.waiting, s.partial, s.partial_before, s.failure, s.overlay_node,
+      s.boot, s.attempts, s.next_try, s.found_guest, s.starts_vm);
+  }
+  friend bool operator==(const VmRestore&, const VmRestore&) = default;
+};
+
+// A request on the control socket, and part of its log entry.
+struct RestoreRequest {
+  std::string vm;
+  // Without an order, the operator confirms that the partial disks were repaired by other means.
+  std::optional<RestoreOrder> order;
+  bool hold = false;  // the original may still run outside the cluster, so the VM is held (R30)
+  bool discard_writes = false;  // those of a guest whose instant restore is unfinished (D8)
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.vm, s.order, s.hold, s.discard_writes);
+  }
+};
+
+// Log entry for `clusterctl backup restore`.
+struct RestoreCommandEntry {
+  RestoreRequest request;
+  std::uint64_t command = 0;
+  std::string by;
+  std::optional<Decision> decision = {};  // if an instant restore starts a stopped VM
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.request, s.command, s.by, s.decision);
+  }
+};
+
+// The part of a request to the backup port that only a restore has. The destinations are the disks
+// of the job's domain XML, with its recorded changes, that `order.disks` names.
+struct RestoreTask {
+  RestoreOrder order;
+  // The replicated firmware state. It is installed as for a start, and the files of the point then
+  // replace it, so that no outdated file remains on the node.
+  FirmwareFiles firmware;
+  bool was_partial = false;  // an earlier restore was interrupted, so bitmaps prove nothing
+  // An instant restore has two jobs. The first prepares the overlays from which the guest boots.
+  // The second has this flag: it copies the point to the disks and merges the overlays into them,
+  // whether or not the guest runs. It is repeated until it succeeds.
+  bool resume = false;
+  // VmRestore::since. It is part of the overlays' names, so that those of an earlier restore, which
+  // a failed node may have kept, are never merged.
+  ClusterTime since;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.order, s.firmware, s.was_partial, s.resume, s.since);
+  }
+};
+
+}  // namespace clusterd

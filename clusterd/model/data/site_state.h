@@ -1,0 +1,266 @@
+// Disaster recovery: the replicated state, the log entries and the request for operations.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+
+#include "clusterd/base/notice.h"
+#include "clusterd/model/data/replication.h"
+#include "clusterd/model/data/site.h"
+#include "clusterd/model/data/site_test.h"
+#include "clusterd/model/vm/definition.h"
+
+namespace clusterd {
+
+// What the recovery plan of a VM allows at this site. It is derived from the PlanState.
+enum class PlanGate : std::uint8_t {
+  open,     // also for a VM without a plan
+  waiting,  // the site is not cleared: the VM may keep running, but does not start (P1)
+  closed,   // the VM is shut down, and does not start
+  evicted,  // the other site owns the plan: the VM is destroyed, and does not start (P3)
+};
+constexpr PlanGate enum_last(PlanGate) {
+  return PlanGate::evicted;
+}
+
+// `resume` and `cancel` take effect at once. `takeover` is the other site's half of a switchover,
+// and is not a command.
+enum class SiteOpKind : std::uint8_t {
+  switchover,
+  failover,
+  resume,
+  reprotect,
+  failback,
+  cancel,
+  takeover,
+};
+constexpr auto yaml_values(SiteOpKind) {
+  return schema::values_up_to<SiteOpKind::takeover>("switchover", "failover", "resume", "reprotect",
+                                                    "failback", "cancel", "takeover");
+}
+
+enum class SitePhase : std::uint8_t {
+  stopping,     // switchover: the guests shut down
+  sending,      // switchover: the final deltas are sent
+  handed_over,  // switchover: the other site owns the plan, and starts the VMs
+  resyncing,    // reprotect, failback: the differences are transferred
+  requesting,   // failback: the owner performs a switchover
+  activating,   // the journal is applied
+  starting,     // the VMs start
+};
+constexpr auto yaml_values(SitePhase) {
+  return schema::values_up_to<SitePhase::starting>(
+      "stopping", "sending", "handed_over", "resyncing", "requesting", "activating", "starting");
+}
+
+struct SiteOperation {
+  OpId id;
+  SiteOpKind kind = SiteOpKind::switchover;
+  SitePhase phase = SitePhase::stopping;
+  ClusterTime since;
+  ClusterTime phase_since;
+  std::optional<ClusterTime> point{};    // failover: the operator's choice
+  std::optional<OpId> request{};         // switchover: the failback that has asked for it
+  std::map<VmId, Generation> sent{};     // switchover: the runs whose final delta is confirmed
+  std::map<VmId, DisplayText> errors{};  // of tasks, which are being retried
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.id, s.kind, s.phase, s.since, s.phase_since, s.point, s.request, s.sent, s.errors);
+  }
+  friend bool operator==(const SiteOperation&, const SiteOperation&) = default;
+};
+
+struct EndedSiteOperation {
+  OpId id;
+  SiteOpKind kind = SiteOpKind::switchover;
+  ClusterTime since;
+  ClusterTime ended;
+  std::optional<Notice> failure{};  // nullopt: it has succeeded
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.id, s.kind, s.since, s.ended, s.failure);
+  }
+  friend bool operator==(const EndedSiteOperation&, const EndedSiteOperation&) = default;
+};
+
+struct PlanMember : PlanVm {
+  ReplicaOrigin origin = ReplicaOrigin::created;  // with `term` and `since`, as in KeptVm
+  PlanGeneration term{};
+  ClusterTime since{};
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.disks, s.has_point, s.origin, s.term, s.since);
+  }
+  friend bool operator==(const PlanMember&, const PlanMember&) = default;
+};
+
+// A plan outlives its declaration, and a member its removal from the plan, until the other site has
+// confirmed that it can no longer start them.
+struct PlanState {
+  std::string site;  // the other one
+  bool home = false;
+  PlanGeneration generation;
+  ClusterTime acquired;  // as in PlanView; later than every confirmation known at that time
+  bool cleared = false;  // this site is the owner, and the other one runs none of the VMs
+  bool shared = false;   // the sites have been paired, so the other one may know the plan
+  std::map<VmId, PlanMember> vms;
+  std::optional<NodeBoot> receiving_node;  // the only boot that may write the replica disks (D6)
+  std::optional<SiteOperation> operation;
+  std::optional<EndedSiteOperation> last;
+  std::optional<OpId> refused;  // as in PlanView
+
+  [[nodiscard]] bool is_owner() const { return (generation.value % 2 == 0) == home; }
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.site, s.home, s.generation, s.acquired, s.cleared, s.shared, s.vms, s.receiving_node,
+      s.operation, s.last, s.refused);
+  }
+  friend bool operator==(const PlanState&, const PlanState&) = default;
+};
+
+// What this site knows about another one.
+struct PeerState {
+  Digest life;  // with `question`, as in this site's SiteView
+  Digest question;
+  std::optional<SiteView> view;  // the other site's last one
+  std::set<NodeId> in_contact;   // the nodes that had contact within kSiteContactTimeout
+  ClusterTime last_contact;      // the last one that was logged
+  ClusterTime quiet_since;       // no node outside `in_contact` can have had contact later (P5)
+  std::uint64_t contacts = 0;    // counts the logged contacts (P5)
+  DisplayText error;             // why a node cannot reach it
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.life, s.question, s.view, s.in_contact, s.last_contact, s.quiet_since, s.contacts, s.error);
+  }
+  friend bool operator==(const PeerState&, const PeerState&) = default;
+};
+
+struct SiteState {
+  std::map<std::string, PeerState> peers;  // for each declared site
+  std::map<std::string, PlanState> plans;
+  std::map<std::string, SiteCredentials> credentials;  // by site
+  PlanRecords records;
+  std::map<std::string, SiteTests> tests;  // by plan
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.peers, s.plans, s.credentials, s.records, s.tests);
+  }
+  friend bool operator==(const SiteState&, const SiteState&) = default;
+};
+
+// Log entry: the sender is in contact with a site. `view` is set if it differs from the known one.
+struct ReportSiteContact {
+  std::string site;
+  std::optional<SiteView> view;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.site, s.view);
+  }
+};
+
+// Log entry: the sender has had no contact with a site since `last_contact`.
+struct ReportSiteSilent {
+  std::string site;
+  ClusterTime last_contact;
+  std::string error;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.site, s.last_contact, s.error);
+  }
+};
+
+// Log entry: the sender becomes the receiving node of a plan, or has stopped writing for it.
+struct ChangeReceivingNode {
+  std::string plan;
+  bool keeps = true;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.plan, s.keeps);
+  }
+};
+
+// Log entry: the receiving node has found that these replicas have a recovery point, or have none.
+struct ReportPoints {
+  std::string plan;
+  PlanGeneration generation;
+  std::map<VmId, bool> has_point;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.plan, s.generation, s.has_point);
+  }
+};
+
+// Log entry: a task of the open operation has ended.
+struct ReportSiteTask {
+  std::string plan;
+  OpId operation;
+  ReplicationTaskKind kind = ReplicationTaskKind::final_delta;
+  VmId vm;
+  Generation run;  // the VM's generation when the task began
+  std::optional<std::string> error;
+  std::optional<ClusterTime> point;
+  FirmwareFiles firmware{};
+  DeviceChanges devices{};
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.plan, s.operation, s.kind, s.vm, s.run, s.error, s.point, s.firmware, s.devices);
+  }
+};
+
+// Log entry: the coordinator has found that a plan can take its next step. Every member derives
+// that step from the state.
+struct AdvancePlan {
+  std::string plan;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.plan);
+  }
+};
+
+// The request for an operation. If an operation of the same kind is open, the request attaches to
+// it. With `wait`, progress is reported until the operation has ended.
+struct SiteCommand {
+  std::string plan;
+  SiteOpKind kind = SiteOpKind::switchover;
+  std::string confirm_down{};          // failover, resume: the site whose hosts are all off (P5)
+  std::optional<ClusterTime> point{};  // failover
+  bool overwrite = false;              // reprotect, failback: diverged disks may be lost (D8)
+  bool use_old_disks = false;          // resume: a standby may start from its diverged disks
+  bool dry_run = false;                // only checks, except for the confirmations
+  bool wait = true;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.plan, s.kind, s.confirm_down, s.point, s.overwrite, s.use_old_disks, s.dry_run, s.wait);
+  }
+};
+
+struct SiteCommandEntry {
+  SiteCommand request;
+  ClusterTime ordered{};       // when the operator gave the order (P5)
+  std::uint64_t contacts = 0;  // PeerState::contacts at that time
+  std::uint64_t command = 0;
+  std::string by{};
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.request, s.ordered, s.contacts, s.command, s.by);
+  }
+};
+
+}  // namespace clusterd

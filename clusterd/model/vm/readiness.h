@@ -1,0 +1,210 @@
+// Failover readiness (protocol rule R33): state, log entry, event and request.
+//
+// Each node checks the needs of all VMs (model/config/devices.h) and evaluates the results itself.
+// Only its conclusion for each VM is replicated.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <set>
+#include <vector>
+
+#include "clusterd/base/digest.h"
+#include "clusterd/base/display_text.h"
+#include "clusterd/model/cluster/calendar.h"
+#include "clusterd/model/config/devices.h"
+#include "clusterd/model/ids.h"
+
+namespace clusterd {
+
+// A check that has taken this long has the result CheckCause::timeout until it returns.
+inline constexpr Duration kResourceCheckTimeout{3000};
+inline constexpr Duration kResourceCheckInterval{30000};
+inline constexpr std::size_t kMaxNeedProblems = 3;  // that a node reports for one VM
+inline constexpr std::size_t kNeedDetail = 200;     // bytes
+
+// Whether a node could start a VM, from the best to the worst.
+enum class Readiness : std::uint8_t {
+  ready,
+  unknown,            // the node ranks last
+  failed,             // the node is tried only if no other node can take the VM
+  different_storage,  // the VM never starts on the node
+};
+constexpr auto yaml_values(Readiness) {
+  return schema::values_up_to<Readiness::different_storage>("ready", "unknown", "failed",
+                                                            "different_storage");
+}
+
+// Why a node is not ready, in the order of Readiness.
+enum class CheckCause : std::uint8_t {
+  none,
+  // unknown
+  storage_unproven,
+  contended,  // the huge pages suffice for this VM, but not for all VMs of its node
+  undetermined,
+  timeout,
+  // failed
+  in_use,
+  insufficient,
+  unreachable,
+  read_only,
+  no_access,
+  inactive,
+  missing,
+  no_uplink,  // the VM would start, but could not reach the network
+  // different_storage
+  different_storage,
+};
+constexpr auto yaml_values(CheckCause) {
+  return schema::values_up_to<CheckCause::different_storage>(
+      "none", "storage_unproven", "contended", "undetermined", "timeout", "in_use", "insufficient",
+      "unreachable", "read_only", "no_access", "inactive", "missing", "no_uplink",
+      "different_storage");
+}
+[[nodiscard]] Readiness readiness_of(CheckCause cause);
+
+// Identifies a need in results and in the state.
+[[nodiscard]] Digest key_of(const Need& need);
+// Returns whether the guest writes to a file, device or volume that each host resolves by itself.
+[[nodiscard]] bool needs_same_storage(const Need& need);
+
+// What identifies the storage below a writable disk. Identities of two schemes are not comparable.
+enum class IdentityScheme : std::uint8_t { marker_file, wwid, device_mapper, volume_key };
+constexpr IdentityScheme enum_last(IdentityScheme) {
+  return IdentityScheme::volume_key;
+}
+
+struct StorageIdentity {
+  IdentityScheme scheme = IdentityScheme::marker_file;
+  Digest name;  // of the marker file's random content, the WWID, the UUID or the key
+  // Attributes of the marker file that a copy does not preserve; 0 if there is no reliable value.
+  std::uint64_t inode = 0;
+  std::uint64_t born = 0;
+  // The marker's change time. Each daemon renews it once, so equal values prove that a write of one
+  // node has reached the other.
+  std::uint64_t changed = 0;
+  Digest place{};  // of the disk on one node; it stays equal if only the marker is replaced
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.scheme, s.name, s.inode, s.born, s.changed, s.place);
+  }
+  friend bool operator==(const StorageIdentity&, const StorageIdentity&) = default;
+};
+
+// Returns `none` for the same storage, `different_storage`, or else `storage_unproven`.
+[[nodiscard]] CheckCause compare_storage(const StorageIdentity& a, const StorageIdentity& b);
+
+struct NeedProblem {
+  Digest need;
+  CheckCause cause = CheckCause::undetermined;
+  DisplayText detail{};  // may be empty
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.need, s.cause, s.detail);
+  }
+  friend bool operator==(const NeedProblem&, const NeedProblem&) = default;
+};
+using NeedProblems = std::vector<NeedProblem>;  // the worst first; empty if the node is ready
+
+// The storage on which a VM last ran. It remains when the VM stops and when its node dies.
+struct StorageReference {
+  // The node that keeps the identities current. The boot is nil until that node has recorded them
+  // for the VM's present run.
+  NodeBoot recorder;
+  FlatMap<Digest, StorageIdentity> disks;  // by the digest of Need::name
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.recorder, s.disks);
+  }
+  friend bool operator==(const StorageReference&, const StorageReference&) = default;
+};
+
+// A node that is in neither `ready` nor `unready` has not reported on these needs since it booted.
+struct VmReadiness {
+  Digest needs;               // of all needs; zero if there are none, so that every node is ready
+  std::uint32_t version = 0;  // counts the changes of `needs` and `storage`
+  StorageReference storage;
+  bool accepted = false;  // by `vm accept-storage`: the recorder is to record its present storage
+  FlatSet<NodeId> ready;
+  FlatMap<NodeId, NeedProblems> unready;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.needs, s.version, s.storage, s.accepted, s.ready, s.unready);
+  }
+  friend bool operator==(const VmReadiness&, const VmReadiness&) = default;
+};
+
+struct NodeChecks {
+  BootId boot;                  // to which the node's entries in VmReadiness belong
+  std::uint32_t requested = 0;  // counts the requests to check everything again
+  std::uint32_t completed = 0;  // the last one whose results the node has reported
+  ReportCalendar calendar{};    // the latest report of its clock and certificates
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.boot, s.requested, s.completed, s.calendar);
+  }
+  friend bool operator==(const NodeChecks&, const NodeChecks&) = default;
+};
+
+// Log entry with those conclusions of the sender that differ from the state.
+struct ReportReadiness {
+  struct Vm {
+    std::uint32_t version = 0;  // VmReadiness::version; an outdated conclusion is ignored
+    NeedProblems problems{};
+    std::optional<StorageReference> storage{};  // set if the sender changes the reference
+
+    template <class Self, class F>
+    static void fields(Self& s, F&& f) {
+      f(s.version, s.problems, s.storage);
+    }
+  };
+  std::map<VmId, Vm> vms;
+  std::uint32_t completed = 0;  // see NodeChecks
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.vms, s.completed);
+  }
+};
+
+struct ResourceResult {
+  CheckCause cause = CheckCause::none;
+  std::string detail{};
+  std::optional<StorageIdentity> identity{};  // see needs_same_storage
+  std::uint64_t available = 0;                // bytes of free huge pages
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.cause, s.detail, s.identity, s.available);
+  }
+  friend bool operator==(const ResourceResult&, const ResourceResult&) = default;
+};
+
+// Event with requested results, and with results that have changed.
+struct ResourcesChecked {
+  std::map<Digest, ResourceResult> results;  // by need
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.results);
+  }
+};
+
+// Checks the needs in `check` now, and then repeatedly until they are listed in `forget`.
+struct CheckResources {
+  std::set<Need> check;
+  std::set<Digest> forget;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.check, s.forget);
+  }
+};
+
+}  // namespace clusterd

@@ -1,0 +1,311 @@
+// Starting and stopping VMs: state, log entries, events and requests.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <optional>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "clusterd/base/notice.h"
+#include "clusterd/base/time.h"
+#include "clusterd/model/cause.h"
+#include "clusterd/model/ids.h"
+#include "clusterd/model/outcome.h"
+#include "clusterd/model/vm/definition.h"
+#include "clusterd/model/vm/firmware.h"
+#include "clusterd/model/vm/hold.h"
+#include "clusterd/model/vm/start_error.h"
+
+namespace clusterd {
+
+// A live migration is one operation with two phases (R24, docs/decisions/0015). In `migrate`, the
+// source copies the guest. The target then resumes its copy if the transfer is complete
+// (`migrate_finish`), and destroys it otherwise (`migrate_cleanup`).
+//
+// In `restore`, a job writes the disks (model/data/restore.h). Afterwards, the executor reports the
+// state of the domain (`restore_cleanup`), and also new firmware files (`restore_finish`).
+enum class VmOpKind : std::uint8_t {
+  start,
+  stop,
+  migrate,
+  migrate_finish,
+  migrate_cleanup,
+  restore,
+  restore_finish,
+  restore_cleanup,
+};
+constexpr VmOpKind enum_last(VmOpKind) {
+  return VmOpKind::restore_cleanup;
+}
+[[nodiscard]] constexpr bool is_restore(VmOpKind kind) {
+  return kind == VmOpKind::restore || kind == VmOpKind::restore_finish ||
+         kind == VmOpKind::restore_cleanup;
+}
+
+// The part of an operation that only a migration has.
+struct MigrationOperation {
+  NodeBoot target;
+  bool admitted = false;   // the target is ready to receive the guest
+  bool cancelled = false;  // by `vm migrate-cancel`
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.target, s.admitted, s.cancelled);
+  }
+  friend bool operator==(const MigrationOperation&, const MigrationOperation&) = default;
+};
+
+// An open operation on a VM.
+struct VmOperation {
+  OpId id;
+  VmOpKind kind = VmOpKind::start;
+  NodeBoot executor;
+  Incarnation executor_incarnation;
+  Cause cause = Cause::desired;
+  ClusterTime since;
+  ClusterTime deadline;  // after this time the VM is shown as stuck; the operation stays open
+  bool unknown = false;  // the executor could not determine the outcome and keeps querying
+  std::optional<Notice> detail;                 // why the outcome is unknown
+  std::optional<MigrationOperation> migration;  // set in all phases of a migration, and only then
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.id, s.kind, s.executor, s.executor_incarnation, s.cause, s.since, s.deadline, s.unknown,
+      s.detail, s.migration);
+  }
+  friend bool operator==(const VmOperation&, const VmOperation&) = default;
+};
+
+// The last report about a VM from one holder, a boot on which the VM may be active.
+struct ObservedState {
+  DomainState state = DomainState::absent;
+  bool agent = false;  // the guest agent has responded since this start
+  ClusterTime at;
+  Health health = Health::none;
+  std::optional<Notice> health_reason;  // which check failed, and how
+  std::set<std::string> passed_checks;  // since the guest booted
+  bool migrating_out = false;           // an external migration is in progress (model/vm/hold.h)
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.state, s.agent, s.at, s.health, s.health_reason, s.passed_checks, s.migrating_out);
+  }
+  friend bool operator==(const ObservedState&, const ObservedState&) = default;
+};
+
+// The failures that count against a VM's restart policy.
+struct FailureRecord {
+  std::vector<ClusterTime> recent;           // failures within the restart window
+  std::uint32_t relocations = 0;             // made within the restart window
+  FlatMap<NodeId, ClusterTime> avoid_until;  // nodes where it failed too often
+  std::uint32_t backoff = 0;                 // doublings of the delay before the next try
+  ClusterTime next_try;                      // the earliest time of the next start
+  bool given_up = false;                     // shown as `failed`, and retried slowly
+  std::optional<Notice> reason;              // of the last failure
+  StartFailures starts;                      // counted separately from all of the above
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.recent, s.relocations, s.avoid_until, s.backoff, s.next_try, s.given_up, s.reason,
+      s.starts);
+  }
+  friend bool operator==(const FailureRecord&, const FailureRecord&) = default;
+};
+
+// The sender's observation of one VM. `generation` is the VM's when the libvirt query began, so
+// that a delayed "absent" is ignored if the VM has been started since (R7).
+struct ReportVm {
+  VmId vm;
+  Generation generation;
+  DomainState state = DomainState::absent;
+  StopCause cause = StopCause::none;
+  bool agent = false;
+  Health health = Health::none;
+  std::optional<Notice> health_reason;
+  std::set<std::string> passed_checks;  // since the guest booted
+  ExternalMigration external = ExternalMigration::none;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.vm, s.generation, s.state, s.cause, s.agent, s.health, s.health_reason, s.passed_checks,
+      s.external);
+  }
+};
+
+// Log entry: the sender has no domain for any of these VMs, which await its report. It stands for
+// one ReportVm for each, but never removes a holder.
+struct ReportAbsent {
+  std::set<VmId> vms;  // at most kAbsentLimit
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.vms);
+  }
+};
+inline constexpr std::size_t kAbsentLimit = 2000;
+
+struct StartVm {
+  VmId vm;
+  Generation generation;  // on which the start was planned (R6)
+  NodeBoot on;
+  Cause cause = Cause::desired;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.vm, s.generation, s.on, s.cause);
+  }
+};
+
+struct StopVm {
+  VmId vm;
+  Generation generation;
+  NodeBoot on;
+  Cause cause = Cause::desired;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.vm, s.generation, s.on, s.cause);
+  }
+};
+
+// The outcome of an operation. Its executor sends it, or a later daemon on the same boot.
+struct VmOperationResult {
+  OpId op;
+  VmId vm;
+  Outcome outcome = Outcome::unknown;
+  DomainState state = DomainState::absent;  // found by the final query; valid unless unknown
+  std::string detail;                       // the hypervisor's message; may be empty
+  StopCause cause = StopCause::none;        // why the guest is gone from the source of a migration
+  std::string diagnostics{};  // the name of the diagnostics saved before a stop; empty: none
+  StartError start_error = StartError::interrupted;      // valid for a start that ended as absent
+  ExternalMigration external = ExternalMigration::none;  // valid unless unknown
+  std::optional<Notice>
+      reason{};  // the daemon's own explanation, which is shown instead of `detail`
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.op, s.vm, s.outcome, s.state, s.detail, s.cause, s.diagnostics, s.start_error, s.external,
+      s.reason);
+  }
+};
+
+// The hypervisor has finished an operation. After `unknown` it takes no further action, and the
+// engine settles the operation with RevokeAndQuery.
+struct VmOperationEnded {
+  OpId op;
+  VmId vm;
+  Outcome outcome = Outcome::unknown;
+  DomainState state = DomainState::absent;
+  std::string detail;
+  std::string diagnostics{};  // see VmOperationResult
+  // For a start that is not `done`: the error that libvirt returned, if it returned in time.
+  StartError start_error = StartError::timeout;
+  ExternalMigration external = ExternalMigration::none;  // valid unless unknown
+  std::optional<ObservedDevices> devices{};  // those that were saved, if the domain is absent
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.op, s.vm, s.outcome, s.state, s.detail, s.diagnostics, s.start_error, s.external,
+      s.devices);
+  }
+};
+
+// The reply to ResumeGuest: the call has returned or will never be made. Only a query shows whether
+// the guest runs.
+struct GuestResumed {
+  VmId vm;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.vm);
+  }
+};
+
+struct DispatchStart {
+  OpId op;
+  VmId vm;
+  std::string name;
+  Generation generation;
+  std::string xml;      // as declared; the hypervisor adds metadata and creates a transient domain
+  Duration timeout{0};  // after this time the outcome is unknown
+  FirmwareFiles firmware{};  // restored first; the start fails if that is impossible
+  DeviceChanges changes{};   // the hypervisor applies them to `xml`
+  bool instant = false;      // the guest boots from the overlays of an instant restore
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.op, s.vm, s.name, s.generation, s.xml, s.timeout, s.firmware, s.changes, s.instant);
+  }
+};
+
+// Why a guest is being stopped. Its node saves this together with the guest's diagnostics.
+struct DiagnosticsRequest {
+  std::string name;  // of the VM
+  std::optional<Notice> summary;
+  std::vector<Notice> checks;  // the failing checks, each with its last result
+  bool agent = false;          // the guest agent is believed to respond
+  Duration memory_dump{0};     // the time limit for a memory dump; 0: no dump
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.name, s.summary, s.checks, s.agent, s.memory_dump);
+  }
+};
+
+struct DispatchStop {
+  OpId op;
+  VmId vm;
+  Duration shutdown_timeout{0};  // for a graceful shutdown; 0: destroy immediately
+  Duration destroy_timeout{0};
+  Cause cause = Cause::desired;
+  std::optional<DiagnosticsRequest> diagnostics{};  // if set, they are saved before the stop
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.op, s.vm, s.shutdown_timeout, s.destroy_timeout, s.cause, s.diagnostics);
+  }
+};
+
+// Makes the stop `op` destroy the guest now, instead of waiting for the rest of its shutdown
+// timeout. It has no reply of its own, and no effect if that stop has ended.
+struct SkipShutdown {
+  OpId op;
+  VmId vm;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.op, s.vm);
+  }
+};
+
+// Resumes a guest that was paused by an I/O error, and ignores a guest that is paused for another
+// reason. The reply is GuestResumed.
+struct ResumeGuest {
+  VmId vm;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.vm);
+  }
+};
+
+// Revokes the start grant, aborts an outgoing migration, and then queries the domain. The operation
+// can no longer take effect afterwards, so the reply, DomainQueried, decides its outcome (R23).
+struct RevokeAndQuery {
+  OpId op;
+  VmId vm;
+  std::uint64_t query_id = 0;  // repeated in the reply
+  // The operation is a migration from this node. If libvirtd died during the transfer, the guest
+  // would stay paused forever, so this flag resumes it here. That is safe because the copy on the
+  // target runs only after this node has logged a complete transfer.
+  bool outgoing_migration = false;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.op, s.vm, s.query_id, s.outgoing_migration);
+  }
+};
+
+}  // namespace clusterd

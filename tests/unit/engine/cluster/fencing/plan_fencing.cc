@@ -1,0 +1,89 @@
+#include "clusterd/engine/cluster/fencing/plan_fencing.h"
+
+#include "clusterd/notices/fencing.h"
+#include "clusterd/notices/watchdog.h"
+#include "tests/support/catch.h"
+#include "tests/support/logged_cluster.h"
+
+namespace plan_fencing_test {
+
+using namespace clusterd;
+using namespace clusterd::test;
+
+namespace {
+
+std::size_t planned(LoggedCluster& lab, PowerOpKind kind) {
+  std::size_t count = 0;
+  for (const OperatePower& intent : plan_power(lab.state(), lab.now()).intents) {
+    if (intent.kind == kind && intent.target.node == n1) ++count;
+  }
+  return count;
+}
+
+void daemon_stays_down(LoggedCluster& lab) {
+  lab.state().config.cluster.on_daemon_death = OnDaemonDeath::fence;
+  lab.in_ring_without_daemon(n1);
+  lab.wait(lab.state().config.cluster.timers.rejoin_timeout);
+}
+
+}  // namespace
+
+TEST_CASE("fencing plan: a node is fenced once, and only if another node has quorum") {
+  LoggedCluster lab;
+  SECTION("it is lost") {
+    lab.leaves_ring(n1);
+  }
+  SECTION("an operator requests it") {
+    lab.must(lab.forced(NodeCommandKind::fence, "n1"));
+  }
+  SECTION("its daemon stays down") {
+    daemon_stays_down(lab);
+  }
+  SECTION("its daemon stays down and an operator requests it") {
+    daemon_stays_down(lab);
+    lab.must(lab.forced(NodeCommandKind::fence, "n1"));
+  }
+  CHECK(planned(lab, PowerOpKind::fence) == 1);
+  for (const char* name : {"n2", "n3"}) lab.node_state(name).facts.no_quorum = true;
+  CHECK(planned(lab, PowerOpKind::fence) == 0);
+}
+
+TEST_CASE("fencing plan: a node whose daemon has rejoined is not powered on") {
+  LoggedCluster lab;
+  lab.leaves_ring(n1);
+  lab.must(FoundOff{lab.host("n1"), {"bmc-n1"}});
+  CHECK(planned(lab, PowerOpKind::power_on) == 1);
+  lab.joins(n1, {}, {});
+  CHECK(planned(lab, PowerOpKind::power_on) == 0);
+}
+
+TEST_CASE("fencing plan: the reason for waiting is reported for a lost node") {
+  LoggedCluster lab;
+  lab.leaves_ring(n1);
+  const auto why = [&] { return describe_fence_wait(lab.state(), n1, lab.now()); };
+  SECTION("it has rejoined Corosync without its daemon") {
+    lab.in_ring_without_daemon(n1);
+    CHECK(why() == notice::fence_waits_for_daemon);
+  }
+  SECTION("it may be booting, until its device reports it as off") {
+    lab.node_state("n1").loss->cold_start = true;
+    CHECK(why() == notice::fence_waits_for_boot);
+    lab.must(lab.power(PowerOpKind::power_status, "n1"));
+    lab.must(lab.bmc_reports("n1", Power::off));
+    CHECK(why() == notice::fence_attempt_pending(1));
+  }
+  SECTION("it is undeclared, so only its watchdog can fence it") {
+    lab.state().config.nodes.erase("n1");
+    lab.node_state("n1").watchdog = {lab.host("n1").boot, true, Duration(5000), Duration(5000), 3};
+    CHECK(why() == notice::watchdog_wait_remaining);
+  }
+}
+
+TEST_CASE("fencing plan: the lower-priority node of a pair delays fencing only while it is alone") {
+  ClusterBuilder pair;
+  pair.node("n1").node("n2").vm("web", {.on = "n2"});
+  CHECK(fence_delay(pair.state(), n2) == Duration(0));
+  CHECK(fence_delay(pair.lose("n2").state(), n2) > Duration(0));
+}
+
+}  // namespace plan_fencing_test

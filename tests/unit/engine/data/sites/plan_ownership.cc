@@ -1,0 +1,124 @@
+#include "clusterd/engine/data/sites/plan_members.h"
+#include "clusterd/notices/site_operations.h"
+#include "tests/support/catch.h"
+#include "tests/support/two_sites.h"
+
+namespace plan_ownership_test {
+
+using namespace clusterd;
+using namespace clusterd::test;
+
+TEST_CASE_METHOD(TwoSites, "plan ownership: only the owner can start a VM") {
+  CHECK(north.may_start_web());
+  CHECK_FALSE(south.may_start_web());
+  CHECK(south.deliver(VmCommandEntry{south.web, VmCommandKind::start}).rejection ==
+        notice::plan_owned_elsewhere("shop", "north"));
+  south.must(VmCommandEntry{south.web, VmCommandKind::unmanage});
+  CHECK(desired(south.vm_state("web")) == DesiredState::stopped);
+}
+
+TEST_CASE_METHOD(TwoSites, "plan ownership: a cold start needs a new answer (P1, P2)") {
+  const SiteView late = south.message();
+  north.cold_start();
+  CHECK(should_run(north.vm_state("web")));
+  CHECK_FALSE(north.may_start_web());
+  north.receive(late);
+  CHECK(plan_blocker(north.state(), north.web) == notice::plan_awaits_site("shop", "south"));
+  exchange();
+  CHECK(north.may_start_web());
+}
+
+TEST_CASE_METHOD(TwoSites,
+                 "plan ownership: a site that may still run a VM does not clear the other") {
+  south.run("web", "n1");
+  north.power_cycle();
+  exchange();
+  CHECK_FALSE(north.plan().cleared);
+  south.vm_state("web").holders.clear();
+  south.must(Tick{});
+  exchange();
+  CHECK(north.plan().cleared);
+}
+
+TEST_CASE_METHOD(TwoSites, "plan ownership: a superseded owner destroys its copies (P3)") {
+  fail_over();
+  exchange();
+  CHECK(north.disks() == DiskRole::diverged);
+  CHECK(desired(north.vm_state("web")) == DesiredState::stopped);
+  CHECK(effective_shutdown_timeout(north.state(), north.vm_state("web"), Cause::desired) ==
+        Duration(0));
+  CHECK(north.deliver(ChangeReceivingNode{"shop", true}).rejection == notice::plan_step_not_due);
+}
+
+TEST_CASE_METHOD(TwoSites, "plan ownership: the later of two confirmations prevails") {
+  north.power_cycle();
+  north.lose_contact();
+  north.must(north.order(SiteOpKind::resume));
+  south.power_cycle();
+  south.wait(std::chrono::hours(1));
+  fail_over();
+  REQUIRE(south.plan().generation < north.plan().generation);
+  if (GENERATE(false, true)) south.cold_start();
+  north.power_cycle();
+  exchange();
+  CHECK(south.may_start_web());
+  CHECK(north.disks() == DiskRole::diverged);
+}
+
+TEST_CASE_METHOD(TwoSites, "plan ownership: a forgotten handover does not clear both sites") {
+  const ClusterState older = north.state();
+  north.must(north.order(SiteOpKind::switchover));
+  hand_over(north);
+  const SiteView late = north.message();
+  north.state() = older;
+  north.power_cycle();
+  exchange();
+  REQUIRE(north.plan().cleared);
+  south.receive(late);
+  CHECK_FALSE(south.plan().cleared);
+  exchange();
+  CHECK(north.plan().cleared != south.plan().cleared);
+}
+
+TEST_CASE_METHOD(TwoSites, "plan ownership: a contact voids a confirmation (P5)") {
+  CHECK(south.deliver(south.order(SiteOpKind::failover)).rejection ==
+        notice::site_confirmation_void);
+  south.must(ReportSiteSilent{"north", south.now(), ""}, n1);
+  const SiteCommandEntry order = south.order(SiteOpKind::failover);
+  CHECK(order_delay(south.state(), order).until == south.now() + kSiteSilence);
+  CHECK(south.deliver(order).rejection == notice::site_confirmation_void);
+  const bool contacted = GENERATE(false, true);
+  if (contacted) south.must(ReportSiteContact{"north", std::nullopt}, n1);
+  south.lose_contact();
+  CHECK(south.deliver(order).rejection.has_value() == contacted);
+}
+
+TEST_CASE_METHOD(TwoSites, "plan ownership: a deleted plan lasts until the other site drops it") {
+  north.state().config.recovery_plans.clear();
+  update_plans(north.state());
+  north.power_cycle();
+  CHECK_FALSE(north.may_start_web());
+  south.must(ChangeReceivingNode{"shop", false}, n1);
+  exchange();
+  CHECK(south.state().config.recovery_plans.empty());
+  CHECK(south.state().vms.empty());
+  CHECK(north.state().sites.plans.empty());
+  CHECK(north.may_start_web());
+}
+
+TEST_CASE_METHOD(TwoSites, "plan ownership: stale disks stay stopped when a plan is dissolved") {
+  fail_over();
+  north.power_cycle();
+  exchange();
+  Configuration next = north.state().config;
+  next.recovery_plans.clear();
+  REQUIRE(check_plan_changes(north.state(), next).size() == 1);
+  north.state().sites.credentials.clear();
+  CHECK(check_plan_changes(north.state(), next).empty());
+  north.state().config = next;
+  update_plans(north.state());
+  CHECK(north.state().sites.plans.empty());
+  CHECK(north.vm_state("web").commanded == DesiredState::stopped);
+}
+
+}  // namespace plan_ownership_test

@@ -1,0 +1,59 @@
+#include "clusterd/engine/kernel/calendar_monitor.h"
+
+#include "clusterd/engine/kernel/calendar.h"
+#include "clusterd/notices/calendar.h"
+#include "tests/support/component_bench.h"
+
+namespace calendar_monitor_test {
+
+using namespace clusterd;
+using namespace clusterd::test;
+using namespace std::chrono_literals;
+
+namespace {
+
+struct CalendarBench : ComponentBench {
+  CalendarMonitor monitor;
+
+  void set_clock(const char* node, Duration ahead) {
+    cluster.node_state(node).checks.calendar.clock_offset_ms = ahead.count();
+  }
+  [[nodiscard]] std::vector<Notice> alarms() const {
+    std::vector<Notice> found;
+    report_calendar_alarms(state(), state().time, found);
+    return found;
+  }
+};
+
+}  // namespace
+
+TEST_CASE_METHOD(CalendarBench, "calendar: only a clock that has moved is logged") {
+  monitor.on(WallClockRead{cluster_now() + 2s, now()});
+  monitor.on(CertificatesRead{});
+  monitor.reconcile(*this);
+  CHECK(none<ReportCalendar>());
+  monitor.on(WallClockRead{cluster_now() + -1min, now()});
+  monitor.reconcile(*this);
+  CHECK(only<ReportCalendar>().clock_offset_ms == -60'000);
+}
+
+TEST_CASE_METHOD(CalendarBench, "calendar: the majority of the clocks gives the date") {
+  set_clock("n1", 3h);
+  CHECK(calendar_offset(state()) == 0h);
+  CHECK(alarms() == std::vector{notice::alarm_clock_differs("n1", Duration(3h))});
+  set_clock("n2", 3h);
+  CHECK(calendar_offset(state()) == 3h);
+  CHECK(alarms() == std::vector{notice::alarm_clock_differs("n3", Duration(3h))});
+  cluster.lose("n2");
+  CHECK(calendar_offset(state()) == 0h);
+}
+
+TEST_CASE_METHOD(CalendarBench, "calendar: a certificate expires by the wall clocks") {
+  const ClusterTime expires = state().time + 1h;
+  cluster.node_state("n2").checks.calendar.expiring = {{"/ca.pem", expires}};
+  CHECK(alarms() == std::vector{notice::alarm_certificate_expires("n2", "/ca.pem", expires)});
+  for (const char* node : {"n1", "n2", "n3"}) set_clock(node, 2h);
+  CHECK(alarms() == std::vector{notice::alarm_certificate_expired("n2", "/ca.pem", expires)});
+}
+
+}  // namespace calendar_monitor_test

@@ -1,0 +1,389 @@
+// Runs the monitors of three nodes on one state, and checks what scheduling and reports make of it.
+#include "clusterd/engine/vm/readiness/readiness_monitor.h"
+
+#include "clusterd/codec/json_report.h"
+#include "clusterd/codec/json_status.h"
+#include "clusterd/engine/admin/status/cluster_status.h"
+#include "clusterd/engine/log/apply.h"
+#include "clusterd/engine/placement/protection/coverage.h"
+#include "clusterd/engine/placement/reserve/reserve.h"
+#include "clusterd/engine/placement/scheduler/relocations.h"
+#include "clusterd/engine/vm/readiness/apply_readiness.h"
+#include "clusterd/engine/vm/readiness/needs.h"
+#include "clusterd/engine/whatif/forecast.h"
+#include "clusterd/engine/whatif/offline.h"
+#include "clusterd/notices/readiness.h"
+#include "tests/support/component_bench.h"
+
+namespace readiness_monitor_test {
+
+using namespace clusterd;
+using namespace clusterd::test;
+
+namespace {
+
+const Need kBridge{NeedKind::bridge, "br0"};
+const Need kDisk{NeedKind::writable_file, "/srv/web.img"};
+const Need kPort{NeedKind::tcp_port, "5901"};
+const Need kPages{NeedKind::huge_pages, "2048", {}, 4096};
+
+ResourceResult stored_on(std::uint64_t marker, std::uint64_t place = 0, std::uint64_t changed = 1) {
+  return {.identity = StorageIdentity{
+              .name = Digest(marker), .changed = changed, .place = Digest(place ? place : marker)}};
+}
+
+struct Daemon : FakeContext {
+  using FakeContext::FakeContext;
+  ReadinessMonitor monitor;
+  std::map<Need, ResourceResult> host;  // a need without an entry passes
+  std::size_t checks = 0;
+};
+
+// web runs on n1.
+struct Cluster {
+  ClusterBuilder builder;
+  std::deque<Daemon> daemons;
+  std::size_t entries = 0;
+
+  Cluster() {
+    builder.node("n1").node("n2").node("n3").vm("web", {.on = "n1"});
+    for (const auto& [id, node] : state().nodes) {
+      daemons.emplace_back(state(),
+                           NodeIdentity{id, node.machine, node.boot, Incarnation(id.value)});
+    }
+  }
+  ClusterState& state() { return builder.state(); }
+  VmState& web() { return builder.vm_state("web"); }
+  Readiness on(NodeId node) { return readiness_on(web(), node); }
+
+  void declare(const std::string& vm, std::set<Need> needs) {
+    builder.declaration(vm).domain.needs = std::move(needs);
+    follow_configuration(state(), Configuration{});
+    for (Daemon& daemon : daemons) daemon.monitor.on_state_replaced();
+  }
+  void set(NodeId node, const Need& need, const ResourceResult& result) {
+    Daemon& daemon = daemons.at(node.value - 1);
+    daemon.host[need] = result;
+    daemon.monitor.on(daemon, ResourcesChecked{{{key_of(need), result}}});
+  }
+  void share_disk() {
+    declare("web", {kDisk});
+    for (const NodeId node : {n1, n2, n3}) set(node, kDisk, stored_on(1));
+    settle();
+  }
+  std::optional<Notice> submit(NodeId sender, const Body& body) {
+    const Message message{state().position.epoch, Incarnation(sender.value), state().time, body};
+    const Applied applied = apply(state(), {sender, message, Digest(1)});
+    ++entries;
+    daemons.at(sender.value - 1).proposal_delivered(body);
+    for (Daemon& daemon : daemons) daemon.monitor.on_applied(daemon, sender, body, VmScope::all());
+    return applied.rejection;
+  }
+  void settle() {
+    for (int round = 0; round < 12; ++round) {
+      for (Daemon& daemon : daemons) {
+        daemon.next_step();
+        std::ignore = daemon.monitor.reconcile(daemon);
+        for (const auto& report : daemon.all<ReportReadiness>()) submit(daemon.self().node, report);
+        for (const auto& request : daemon.all<CheckResources>()) {
+          daemon.checks += request.check.size();
+          for (const Need& need : request.check) set(daemon.self().node, need, daemon.host[need]);
+        }
+      }
+    }
+  }
+  Forecast without_n1() { return forecast(state(), {n1}, state().time); }
+  StatusReport status() { return report_status(state(), LocalView{}, state().time); }
+};
+
+}  // namespace
+
+TEST_CASE_METHOD(Cluster, "readiness: a shared need is checked once, and silence costs no entry") {
+  builder.vm("db", {.on = "n2"});
+  declare("web", {kBridge});
+  declare("db", {kBridge});
+  CHECK(on(n3) == Readiness::unknown);
+  settle();
+  CHECK(on(n3) == Readiness::ready);
+  CHECK(daemons[2].checks == 1);
+  CHECK(entries == 3);
+  set(n3, kBridge, {});
+  settle();
+  CHECK(entries == 3);
+}
+
+TEST_CASE_METHOD(Cluster, "readiness: a large cluster collects good results, but not failures") {
+  for (int i = 0; i < 100; ++i) builder.vm("vm" + std::to_string(i));
+  declare("web", {kBridge});
+  settle();
+  set(n2, kBridge, {CheckCause::missing});
+  settle();
+  CHECK(on(n2) == Readiness::failed);
+  set(n2, kBridge, {});
+  settle();
+  CHECK(on(n2) == Readiness::failed);
+  daemons[1].next_step(Duration(1000));
+  settle();
+  CHECK(on(n2) == Readiness::ready);
+}
+
+TEST_CASE_METHOD(Cluster, "readiness: a large cluster does not collect a first result that fails") {
+  for (int i = 0; i < 100; ++i) builder.vm("vm" + std::to_string(i));
+  declare("web", {kBridge});
+  settle();
+  daemons[1].host[kPort] = {CheckCause::in_use};
+  declare("vm0", {kPort});
+  settle();
+  CHECK(readiness_on(builder.vm_state("vm0"), n2) == Readiness::failed);
+  CHECK(is_check_pending(builder.vm_state("vm0"), n3));
+}
+
+TEST_CASE_METHOD(Cluster, "readiness: a delayed report does not replace a newer result") {
+  Daemon& daemon = daemons[1];
+  daemon.host[kBridge] = {CheckCause::missing};
+  declare("web", {kBridge});
+  settle();
+  set(n2, kBridge, {});
+  daemon.next_step();
+  std::ignore = daemon.monitor.reconcile(daemon);
+  const ReportReadiness delayed = daemon.all<ReportReadiness>().at(0);
+  set(n2, kBridge, {CheckCause::missing});
+  daemon.next_step(kProposalTimeout);
+  settle();
+  submit(n2, delayed);
+  REQUIRE(on(n2) == Readiness::ready);
+  settle();
+  CHECK(on(n2) == Readiness::failed);
+}
+
+TEST_CASE_METHOD(Cluster, "readiness: pages that a VM no longer needs count for the others") {
+  builder.vm("db", {.on = "n1"});
+  daemons[2].host[kPages] = {.available = 4096};
+  declare("web", {kPages});
+  declare("db", {kPages});
+  settle();
+  const std::string first = on(n3) == Readiness::ready ? "web" : "db";
+  const std::string second = first == "web" ? "db" : "web";
+  REQUIRE(readiness_on(builder.vm_state(second), n3) == Readiness::unknown);
+  builder.declaration(first).domain.needs = {};
+  follow_configuration(state(), Configuration{});
+  daemons[2].monitor.on_applied(daemons[2], n1, Tick{}, VmScope(builder.vm_id(first)));
+  settle();
+  CHECK(readiness_on(builder.vm_state(second), n3) == Readiness::ready);
+}
+
+TEST_CASE_METHOD(Cluster, "readiness: a configuration change touches the VMs that it may concern") {
+  builder.vm("db");
+  state().settle();
+  const Configuration before = state().config;
+  builder.declaration("db").policy.priority = 7;
+  follow_configuration(state(), before);
+  CHECK(state().vms.changed_since(state().position) == std::vector{builder.vm_id("db")});
+  state().config.profiles["new"];
+  follow_configuration(state(), before);
+  CHECK_FALSE(state().vms.changed_since(state().position));
+}
+
+TEST_CASE_METHOD(Cluster, "readiness: a change that exceeds one round is completed") {
+  for (int i = 0; i < 1100; ++i) {
+    builder.vm("vm" + std::to_string(i)).declaration("vm" + std::to_string(i)).domain.needs = {
+        kBridge};
+  }
+  daemons.pop_back();
+  daemons.pop_back();
+  declare("web", {kBridge});
+  settle();
+  CHECK(daemons[0].monitor.has_first_results());
+  CHECK(std::ranges::all_of(
+      state().vms, [](const auto& vm) { return readiness_on(vm.second, n1) == Readiness::ready; }));
+  CHECK(entries == 3);
+}
+
+TEST_CASE_METHOD(Cluster, "readiness: unknown ranks last, and is not reported as verified") {
+  declare("web", {kBridge});
+  set(n2, kBridge, {CheckCause::timeout});
+  settle();
+  CHECK(without_n1().actions.at(0).to == n3);
+  set(n3, kBridge, {CheckCause::missing});
+  settle();
+  CHECK(without_n1().actions.at(0).to == n2);
+  const Reserve reserve = reserve_of(state(), state().time);
+  CHECK(reserve.ok);
+  CHECK(coverage_of(state(), &reserve, true).placed == 0);
+  CHECK(status().vms.at(0).readiness->best == Readiness::unknown);
+}
+
+TEST_CASE_METHOD(Cluster, "readiness: failed nodes count in all forecasts, but are still tried") {
+  declare("web", {kBridge});
+  for (const NodeId node : {n2, n3}) set(node, kBridge, {CheckCause::missing});
+  settle();
+  CHECK_FALSE(reserve_of(state(), state().time).ok);
+  CHECK_FALSE(without_n1().feasible);
+  CHECK(std::ranges::any_of(
+      status().alarms, [](const Notice& one) { return one == notice::alarm_vm_no_ready_node; }));
+  CHECK_FALSE(explain_vm(state(), LocalView{}, "web", state().time)->nodes.at(1).fits);
+
+  const auto saved = std::get<StatusReport>(read_status(to_json(status())));
+  const ClusterState offline = offline_state(state().config, &saved).state;
+  CHECK_FALSE(forecast(offline, {n1}, offline.time).feasible);
+
+  builder.lose("n1").record_death("n1");
+  const auto plan = plan_starts(state(), {{builder.vm_id("web"), Cause::node_lost}}, state().time);
+  CHECK(std::holds_alternative<Chosen>(plan.at(0).result));
+}
+
+TEST_CASE_METHOD(Cluster, "readiness: no start or migration reaches different storage") {
+  share_disk();
+  set(n2, kDisk, stored_on(2));
+  settle();
+  CHECK(on(n2) == Readiness::different_storage);
+  CHECK(on(n3) == Readiness::ready);
+  const VmId id = builder.vm_id("web");
+  CHECK(check_destination(state(), id, n2, state().time));
+  CHECK_FALSE(check_destination(state(), id, n3, state().time));
+  set(n2, kDisk, {CheckCause::timeout});
+  settle();
+  web().holders.clear();
+  CHECK(submit(n1, StartVm{id, web().generation, builder.host("n2")}));
+  CHECK_FALSE(submit(n1, StartVm{id, web().generation, builder.host("n3")}));
+}
+
+TEST_CASE_METHOD(Cluster, "readiness: the reference does not follow a mount under a running VM") {
+  share_disk();
+  set(n1, kDisk, stored_on(2));
+  settle();
+  CHECK(on(n1) == Readiness::different_storage);
+  CHECK(on(n2) == Readiness::ready);
+}
+
+TEST_CASE_METHOD(Cluster, "readiness: the reference follows a replaced or renewed marker") {
+  share_disk();
+  if (GENERATE(false, true)) web().holders.clear();
+  const ResourceResult now = GENERATE(stored_on(2, 1), stored_on(1, 1, 2));
+  for (Daemon& daemon : daemons) daemon.host[kDisk] = now;
+  set(n3, kDisk, now);  // only this node has noticed it
+  settle();
+  for (const NodeId node : {n1, n2, n3}) CHECK(on(node) == Readiness::ready);
+}
+
+TEST_CASE_METHOD(Cluster, "readiness: a clone that a renewal has not reached is not verified") {
+  share_disk();
+  set(n2, kDisk, stored_on(1, 1, 2));
+  settle();
+  CHECK(on(n2) == Readiness::unknown);
+}
+
+TEST_CASE_METHOD(Cluster, "readiness: a VM's own port and pages do not fail its node") {
+  declare("web", {kPort, kPages});
+  for (const NodeId node : {n1, n2}) set(node, kPort, {CheckCause::in_use});
+  for (const NodeId node : {n2, n3}) set(node, kPages, {.available = 4096});
+  settle();
+  CHECK(on(n1) == Readiness::ready);
+  CHECK(on(n2) == Readiness::failed);
+  CHECK(on(n3) == Readiness::ready);
+
+  builder.vm("db", {.on = "n1"});
+  declare("db", {kPages});
+  settle();
+  const std::set both{on(n3), readiness_on(builder.vm_state("db"), n3)};
+  CHECK(both == std::set{Readiness::ready, Readiness::unknown});
+}
+
+TEST_CASE_METHOD(Cluster, "readiness: a missing network disk is checked after it was written") {
+  const Need image{NeedKind::network_disk, "rbd:vms/web"};
+  declare("web", {image});
+  daemons[1].host[image] = {CheckCause::missing};
+  settle();
+  REQUIRE(on(n2) != Readiness::ready);
+  daemons[1].host.clear();
+  adopt_storage(state(), builder.vm_id("web"), n2);
+  daemons[1].monitor.on_state_replaced();
+  settle();
+  CHECK(on(n2) == Readiness::ready);
+}
+
+TEST_CASE_METHOD(Cluster, "readiness: a request to check again finds a silent change") {
+  declare("web", {kBridge});
+  settle();
+  daemons[1].host[kBridge] = {CheckCause::missing};
+  REQUIRE_FALSE(submit(n1, ClusterCommandEntry{ClusterCommandKind::recheck}));
+  settle();
+  CHECK(on(n2) == Readiness::failed);
+  for (const auto& [id, node] : state().nodes) CHECK(node.checks.completed == 1);
+}
+
+TEST_CASE_METHOD(Cluster, "readiness: an agent that is not known leaves the disk checks in force") {
+  state().config.resources["ip"] = {.agent = "ocf:heartbeat:IPaddr2"};
+  builder.declaration("web").policy.resources = {"ip"};
+  declare("web", {kDisk});
+  Need disk;
+  for (const auto& [key, need] : needs_of(state(), web())) {
+    if (need.name == kDisk.name) disk = need;
+  }
+  set(n1, disk, stored_on(1));
+  set(n2, disk, stored_on(2));
+  set(n3, disk, {CheckCause::missing});
+  settle();
+  CHECK(on(n2) == Readiness::different_storage);
+  CHECK(on(n3) == Readiness::unknown);
+  set(n3, disk, stored_on(1));
+  settle();
+  CHECK(on(n3) == Readiness::ready);
+}
+
+TEST_CASE_METHOD(Cluster, "readiness: a path that a resource activates is skipped") {
+  state().config.resources["fs"] = {.agent = "ocf:heartbeat:Filesystem",
+                                    .parameters = {{"directory", "/srv"}}};
+  builder.declaration("web").policy.resources = {"fs"};
+  declare("web", {kDisk});
+  settle();
+  CHECK(daemons[1].checks == 1);  // of the agent's program
+  CHECK(on(n2) == Readiness::ready);
+  CHECK(without_n1().feasible);
+}
+
+TEST_CASE_METHOD(Cluster, "readiness: unsafe disks break the reserve and the offline plan (R31)") {
+  state().config.cluster.reserve_host_failures = 1;
+  REQUIRE(reserve_of(state(), state().time).ok);
+  web().definition.missed["disk/vda"] = {n2, "/san/overlay"};
+  CHECK_FALSE(reserve_of(state(), state().time).ok);
+  CHECK_FALSE(without_n1().feasible);
+  const auto saved = std::get<StatusReport>(read_status(to_json(status())));
+  const ClusterState offline = offline_state(state().config, &saved).state;
+  CHECK_FALSE(forecast(offline, {n1}, offline.time).feasible);
+}
+
+TEST_CASE_METHOD(Cluster, "readiness: a node without an uplink raises an alarm and ranks last") {
+  const auto alarms = [&] {
+    return std::ranges::count_if(
+        status().alarms, [](const Notice& one) { return one == notice::alarm_uplink_down; });
+  };
+  builder.vm("db", {.on = "n1"});
+  declare("web", {kBridge});
+  declare("db", {kBridge});
+  set(n1, kBridge, {CheckCause::no_uplink});
+  settle();
+  CHECK(alarms() == 1);  // for the node that runs both VMs
+  set(n2, kBridge, {CheckCause::no_uplink});
+  settle();
+  CHECK(alarms() == 2);
+  CHECK(without_n1().actions.at(0).to == n3);
+
+  set(n3, kBridge, {CheckCause::no_uplink});
+  settle();
+  builder.lose("n1").record_death("n1");
+  const auto plan = plan_starts(state(), {{builder.vm_id("web"), Cause::node_lost}}, state().time);
+  CHECK(std::holds_alternative<Chosen>(plan.at(0).result));
+}
+
+TEST_CASE("readiness: an operator can distinguish all causes of a failed check") {
+  const Needs needs{{Digest(1), Need{}}};
+  std::set<std::string> codes;
+  for (int number = 1; number <= static_cast<int>(CheckCause::different_storage); ++number) {
+    const auto cause = static_cast<CheckCause>(number);
+    CAPTURE(yaml_value(cause));
+    CHECK(codes.emplace(describe(NeedProblem{Digest(1), cause}, needs, VmState{}).code()).second);
+  }
+}
+
+}  // namespace readiness_monitor_test
