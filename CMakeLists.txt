@@ -63,7 +63,7 @@ target_link_libraries(clusterd_base PUBLIC fmt::fmt)
 clusterd_layer(model clusterd/model RECURSIVE HOT DEPENDS base)
 clusterd_layer(notices clusterd/notices DEPENDS base)
 # catalog.cc defines a macro before it includes any header.
-set_target_properties(clusterd_notices PROPERTIES DISABLE_PRECOMPILE_HEADERS ON)
+set_target_properties(clusterd_notices PROPERTIES DISABLE_PRECOMPILE_HEADERS ON UNITY_BUILD OFF)
 # An area of the engine may use only the areas that are listed before it.
 clusterd_engine(kernel cluster vm placement data admin log whatif)
 clusterd_layer(codec clusterd/codec HOT DEPENDS base model notices

@@ -11,9 +11,11 @@
 #include "clusterd/codec/json_migrations.h"
 #include "clusterd/codec/json_notice.h"
 #include "clusterd/codec/json_sites.h"
+#include "clusterd/codec/json_tasks.h"
 #include "clusterd/model/api/failover_phases.h"
 #include "clusterd/model/api/names.h"
 #include "clusterd/model/cluster/node_name.h"
+#include "clusterd/notices/alarms.h"
 
 namespace clusterd {
 namespace {
@@ -27,6 +29,17 @@ std::string dump(const Json& json) {
 
 Json text_or_null(const std::string& text) {
   return text.empty() ? Json(nullptr) : Json(text);
+}
+
+Json alarms_json(const std::vector<Notice>& alarms) {
+  Json all = Json::array();
+  for (const Notice& alarm : alarms) {
+    const AlarmType type = alarm_type(alarm);
+    Json& json = all.emplace_back(notice_json(alarm));
+    json["severity"] = name_of(type.severity);
+    json["runbook"] = *type.runbook == 0 ? Json() : Json(std::string("Clusterd") + type.runbook);
+  }
+  return all;
 }
 
 Json ms_or_null(const std::optional<Duration>& span) {
@@ -385,7 +398,7 @@ std::string to_json(const StatusReport& report) {
   Json undeclared = Json::array();
   for (const UndeclaredReport& vm : report.undeclared) undeclared.push_back(json_of(vm));
   std::string text =
-      dump({{"cluster", cluster}, {"alarms", notice_json(report.alarms)}, {"nodes", nodes}});
+      dump({{"cluster", cluster}, {"alarms", alarms_json(report.alarms)}, {"nodes", nodes}});
   text.back() = ',';
   text.append(R"("vms":[)").append(vms).append("],");
   const std::string rest =
@@ -394,6 +407,7 @@ std::string to_json(const StatusReport& report) {
             {"undeclared", undeclared},
             {"resources", json_of(report.resources)},
             {"backups", backups_json(report.backups)},
+            {"tasks", tasks_json(report.tasks)},
             {"disaster_recovery", disaster_recovery_json(report.disaster_recovery)},
             {"load", load_json(report.scheduling.load)},
             {"coverage",
@@ -425,6 +439,10 @@ std::string to_json(const ExplainReport& report) {
 
 std::string to_json(const ReserveReport& report) {
   return dump(json_of(std::optional(report)));
+}
+
+std::string to_json(const std::vector<TaskReport>& tasks, bool synced) {
+  return dump({{"synced", synced}, {"tasks", tasks_json(tasks)}});
 }
 
 std::string to_json(const ForecastReport& report) {

@@ -20,6 +20,8 @@ struct ClusterState;
 [[nodiscard]] std::string to_json(const ForecastReport& report);
 [[nodiscard]] std::string to_json(const RebalanceReport& report);
 [[nodiscard]] std::string to_json(const ReserveReport& report);
+// `synced` is false if the replica of the reporting node may be outdated.
+[[nodiscard]] std::string to_json(const std::vector<TaskReport>& tasks, bool synced);
 [[nodiscard]] HistoryLine history_line(const ClusterState& state, const HistoryEvent& event);
 // Returns the matching events of the state, oldest first. Returns wanted.limit() + 1 events if
 // there are more matches than requested.

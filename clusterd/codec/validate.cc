@@ -171,6 +171,8 @@ class Validator {
   void rules(const ClusterState& s) {
     level(s.feature_level);
     for (const auto& [vm, disks] : s.former_disks) not_empty(disks.empty(), "former_disks");
+    for (const auto& [id, task] : s.tasks.open) not_empty(!task.status, "status");
+    for (const Task& task : s.tasks.ended) not_empty(!task.result || !task.ended, "result");
   }
   void rules(const Bootstrap& f) {
     name(f.name);
@@ -245,6 +247,7 @@ class Validator {
     text(vm.copy, limits::kName + kCopyPrefixLimit);
     text(vm.detail, kSiteDetailLimit);
   }
+  void rules(const EndDrain& e) { at_most(e.result.notices.size(), 1, "notices"); }
   void rules(const StartBackupJob& s) { node(s.on.node); }
   void rules(const BackupCommand& c) {
     for (const auto* part : {&c.vm, &c.repository, &c.point, &c.point_name}) {

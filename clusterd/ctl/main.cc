@@ -22,11 +22,12 @@ namespace {
 Commands all_commands() {
   Commands all;
   for (const auto define :
-       {status_commands,    apply_commands,   export_commands,         plan_commands,
-        rebalance_commands, doctor_commands,  discover_commands,       history_commands,
-        failover_commands,  vm_commands,      backup_commands,         site_commands,
-        node_commands,      cluster_commands, fence_test_commands,     health_commands,
-        wait_commands,      edit_commands,    support_bundle_commands, import_commands}) {
+       {status_commands,    apply_commands,  export_commands,   plan_commands,
+        rebalance_commands, doctor_commands, discover_commands, history_commands,
+        failover_commands,  vm_commands,     backup_commands,   site_commands,
+        task_commands,      node_commands,   cluster_commands,  fence_test_commands,
+        health_commands,    wait_commands,   edit_commands,     support_bundle_commands,
+        import_commands}) {
     for (Command& command : define()) all.push_back(std::move(command));
   }
   return all;

@@ -300,7 +300,7 @@ class Controller::Impl final : public StepContext, public Components {
     VmScope changed;
     const Applied applied = replica.apply_entry(*this, entry, changed);
     if (entry.message.incarnation == self().incarnation) {
-      requests.on_applied(*this, body, applied.rejection, applied.note);
+      requests.on_applied(*this, body, applied.rejection, applied.note, applied.task);
       messenger.on_applied(body);
       replication.on_applied(*this, body);
     }

@@ -140,6 +140,17 @@ auto fencing(const DedupKey& by_type) {
   };
 }
 
+auto tasks() {
+  const auto ends = [](const TaskId& task) {
+    return row(awaited, {task_end, task.part, {}, task.entry}, kAny);
+  };
+  return overloaded{
+      [](const CancelTaskEntry& b) { return by_operator(b.command); },
+      [ends](const ExpireTask& b) { return ends(b.task); },
+      [ends](const EndDrain& b) { return ends(b.task); },
+  };
+}
+
 auto commands() {
   return overloaded{
       [](const ChangeConfiguration& b) { return by_operator(b.command); },
@@ -159,7 +170,7 @@ MessageProperties properties_of(const Body& body) {
   using namespace message_rows;
   const DedupKey by_type{DedupScope::message_type, body.index()};
   return std::visit(overloaded{group(by_type), vms(by_type), backups(), sites(by_type),
-                               fencing(by_type), commands()},
+                               fencing(by_type), tasks(), commands()},
                     body);
 }
 

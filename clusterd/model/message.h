@@ -19,6 +19,7 @@
 #include "clusterd/model/data/site_state.h"
 #include "clusterd/model/placement/load.h"
 #include "clusterd/model/placement/migration.h"
+#include "clusterd/model/task.h"
 #include "clusterd/model/vm/definition.h"
 #include "clusterd/model/vm/disks.h"
 #include "clusterd/model/vm/firmware.h"
@@ -43,7 +44,7 @@ using Body =
                  ReportSiteSilent, ChangeReceivingNode, ReportPoints, ReportSiteTask, AdvancePlan,
                  SiteCommandEntry, ApplyOffer, ReportOfferStatus, ReportAfterStart, PairSiteEntry,
                  SiteTestCommand, StartSiteTest, ReportSiteTest, ShareLoad, ReportAbsent,
-                 ReportCalendar, GuestRebooted>;
+                 ReportCalendar, GuestRebooted, CancelTaskEntry, ExpireTask, EndDrain>;
 
 struct Message {
   Epoch epoch;              // the sender's active epoch; an entry of another epoch is ignored (R4)
@@ -100,9 +101,10 @@ enum class DedupScope : std::uint8_t {
   after_start_report,
   absence_report,
   command,
+  task_end,
 };
 constexpr DedupScope enum_last(DedupScope) {
-  return DedupScope::command;
+  return DedupScope::task_end;
 }
 
 // A daemon does not send a message while another one with an equal key is in flight.

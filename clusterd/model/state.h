@@ -27,6 +27,7 @@
 #include "clusterd/model/data/site_state.h"
 #include "clusterd/model/history.h"
 #include "clusterd/model/placement/migration.h"
+#include "clusterd/model/task.h"
 #include "clusterd/model/vm/definition.h"
 #include "clusterd/model/vm/disks.h"
 #include "clusterd/model/vm/firmware.h"
@@ -105,6 +106,7 @@ struct ClusterState {
   std::map<VmId, VmRestore> restores;
   BackupState backups;
   SiteState sites;
+  TaskTable tasks;
 
   [[nodiscard]] bool is_accepted() const { return !untrusted_after; }
   [[nodiscard]] bool is_armed() const { return !disarm; }
@@ -119,7 +121,7 @@ struct ClusterState {
     f(s.feature_level, s.cluster, s.name, s.position, s.time, s.view, s.untrusted_after,
       s.untrusted_since, s.disarm, s.shut_down, s.config, s.nodes, s.vms, s.next_event, s.history,
       s.failovers, s.durable_floor, s.correlated_failures, s.admitted, s.former_disks, s.disks,
-      s.restores, s.backups, s.sites);
+      s.restores, s.backups, s.sites, s.tasks);
   }
   friend bool operator==(const ClusterState&, const ClusterState&) = default;
 };

@@ -68,8 +68,6 @@ CLUSTERD_NOTICE(backup_job_cancelling, (kind, subject), "Cancelling the {kind} o
 CLUSTERD_NOTICE(backup_job_waiting, (job, reason), "Job {job} is waiting{reason:?: %}");
 CLUSTERD_NOTICE(backup_job_progress, (job, kind, subject, done, total),
                 "Job {job} ({kind} of {subject}): {done} of {total}");
-CLUSTERD_NOTICE(backup_job_forgotten, (job),
-                "Job {job} has ended. See `clusterctl history` for its result");
 CLUSTERD_NOTICE(backup_checks_not_run, (vm, checks),
                 "The restore test of {vm} is incomplete. These checks were not run: {checks}");
 CLUSTERD_NOTICE(backup_job_done, (kind, subject, node),

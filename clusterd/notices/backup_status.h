@@ -63,7 +63,7 @@ CLUSTERD_NOTICE(ctl_repository_has_points, (repository),
 CLUSTERD_NOTICE(ctl_delete_point_not_confirmed, (vm, point),
                 "The restore point {point} was not deleted. Confirm with --confirm {vm}");
 CLUSTERD_NOTICE(ctl_backup_job_detached, (job),
-                "Job {job} may continue. Follow it with `clusterctl backup status`");
+                "Job {job} may continue. Follow it with `clusterctl task wait {job}`");
 CLUSTERD_NOTICE(doctor_repository_ok, (repository, points),
                 "This node can read the repository {repository}, which has {points:% restore "
                 "point|% restore points}");

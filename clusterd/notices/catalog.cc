@@ -61,6 +61,7 @@ struct Registration {
 #include "clusterd/notices/site_test.h"
 #include "clusterd/notices/status.h"
 #include "clusterd/notices/storage.h"
+#include "clusterd/notices/tasks.h"
 #include "clusterd/notices/vm.h"
 #include "clusterd/notices/watchdog.h"
 #include "clusterd/notices/web.h"

@@ -84,12 +84,13 @@ CLUSTERD_NOTICE(reply_domain_on_node, (vm, node), "{vm}{node:? on %}");
 CLUSTERD_NOTICE(progress_drain, (node, vms), "Draining {node}; remaining VMs: {vms}");
 CLUSTERD_NOTICE(progress_drain_failing, (progress, cause), "{progress}. {cause}");
 CLUSTERD_NOTICE(progress_drain_work, (node, work), "Draining {node}; waiting for {work}");
-CLUSTERD_NOTICE(drain_work_job, (job, kind, subject), "the {kind} job {job} of {subject}");
-CLUSTERD_NOTICE(drain_work_plan_test, (plan), "the test of plan {plan}");
+CLUSTERD_NOTICE(drain_work_task, (task, kind, subject), "task {task} ({kind} of {subject})");
 CLUSTERD_NOTICE(remains_test_copies, (plan),
                 "the test copies of plan {plan}: run `clusterctl site end-test {plan}`");
 CLUSTERD_NOTICE(reply_drain_done, (node), "{node} is drained: no VMs remain");
 CLUSTERD_NOTICE(reply_drain_partial, (node, vms), "These VMs remain on {node}:\n  {vms:*\n  }");
+CLUSTERD_NOTICE(reply_drain_timed_out, (node),
+                "VMs or tasks remain on {node}. It stays drained, and they leave when they can");
 CLUSTERD_NOTICE(reply_drain_superseded, (node), "{node} is no longer drained");
 CLUSTERD_NOTICE(remains_no_target, (vm, cause), "{vm}: {cause}");
 CLUSTERD_NOTICE(remains_not_migratable, (vm), "{vm}: it cannot be migrated in its current state");

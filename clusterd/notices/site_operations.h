@@ -104,6 +104,7 @@ CLUSTERD_NOTICE(plan_operation_possible, (operation, plan),
 CLUSTERD_NOTICE(plan_operation_failed, (operation, plan, reason),
                 "The {operation} of {plan} is incomplete: {reason}");
 CLUSTERD_NOTICE(plan_cancelled, (), "it was cancelled");
+CLUSTERD_NOTICE(plan_timed_out, (cause), "it made no progress until its deadline. {cause}");
 CLUSTERD_NOTICE(plan_cancelled_late, (site),
                 "it was cancelled after the handover, so site {site} remains the owner");
 CLUSTERD_NOTICE(plan_superseded, (), "the owner of the plan has changed meanwhile");

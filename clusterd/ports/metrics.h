@@ -70,9 +70,12 @@ struct MetricsSnapshot {
     std::string node;
     std::string vm;
   };
-  struct Calendar {
-    std::size_t differing_clocks = 0;       // of nodes and of other sites
-    std::size_t expiring_certificates = 0;  // on all nodes, including expired and unreadable ones
+  // A row of the table of alarms (notices/alarms.h).
+  struct Alarm {
+    std::string code;
+    std::string severity;
+    std::string runbook;
+    friend auto operator<=>(const Alarm&, const Alarm&) = default;
   };
   struct Reserve {
     std::uint32_t required = 0;
@@ -92,9 +95,7 @@ struct MetricsSnapshot {
   bool recording = false;  // the controller's inputs are being recorded for replay
   std::uint64_t epoch = 0;
   std::size_t alarms = 0;
-  bool pacemaker_running = false;  // on this node
-  std::size_t renamed_nodes = 0;   // with another name in corosync.conf than in the configuration
-  Calendar calendar;
+  std::map<Alarm, std::size_t> active_alarms;
   std::map<std::string, std::size_t> unprotected_vms;  // VMs that would not be recovered, by reason
   std::map<std::string, double> coverage;  // the fraction of active VMs, by kind of protection
   std::size_t failovers_in_progress = 0;

@@ -6,6 +6,7 @@
 #include "clusterd/engine/admin/status/current_status.h"
 #include "clusterd/engine/kernel/calendar.h"
 #include "clusterd/engine/placement/protection/protection.h"
+#include "clusterd/notices/alarms.h"
 #include "clusterd/notices/calendar.h"
 #include "clusterd/notices/daemon.h"
 #include "clusterd/notices/status.h"
@@ -125,17 +126,11 @@ MetricsSnapshot snapshot_of(const ClusterState& state, const LocalView& local, C
   snapshot.epoch = report.epoch;
   snapshot.alarms = report.alarms.size();
   for (const Notice& alarm : report.alarms) {
-    if (alarm == notice::alarm_node_renamed) ++snapshot.renamed_nodes;
+    const AlarmType type = alarm_type(alarm);
+    ++snapshot.active_alarms[{std::string(type.code), std::string(name_of(type.severity)),
+                              type.runbook}];
     if (alarm == notice::alarm_ring_stalled || alarm == notice::alarm_ring_unconfirmed) {
       snapshot.ring_delivers = false;
-    }
-    if (alarm == notice::alarm_pacemaker_running) snapshot.pacemaker_running = true;
-    if (alarm == notice::alarm_clock_differs || alarm == notice::alarm_site_clock_differs) {
-      ++snapshot.calendar.differing_clocks;
-    }
-    if (alarm == notice::alarm_certificate_expires || alarm == notice::alarm_certificate_expired ||
-        alarm == notice::alarm_certificate_unreadable) {
-      ++snapshot.calendar.expiring_certificates;
     }
   }
   for (const auto& [exposure, count] : unprotected_vms(state, local.quorate)) {

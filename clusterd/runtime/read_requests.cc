@@ -7,7 +7,9 @@
 #include "clusterd/codec/validate.h"
 #include "clusterd/engine/admin/status/cluster_status.h"
 #include "clusterd/engine/admin/status/current_status.h"
+#include "clusterd/engine/admin/tasks/task_status.h"
 #include "clusterd/engine/kernel/plan_queries.h"
+#include "clusterd/engine/kernel/tasks.h"
 #include "clusterd/engine/placement/protection/tolerance.h"
 #include "clusterd/engine/whatif/forecast.h"
 #include "clusterd/engine/whatif/review.h"
@@ -18,6 +20,7 @@
 #include "clusterd/notices/plans.h"
 #include "clusterd/notices/requests.h"
 #include "clusterd/notices/runtime.h"
+#include "clusterd/notices/tasks.h"
 
 namespace clusterd {
 namespace {
@@ -48,6 +51,20 @@ ControlReply status_reply(const ClusterState& state, const LocalView& local, Clu
   const auto& known = reserve.current(state, now);
   const StatusReport report = report_current_status(state, local, now, known ? &*known : nullptr);
   return payload_reply(to_json(report));
+}
+
+ControlReply tasks_reply(const GetTasks& request, const ClusterState& state, const LocalView& local,
+                         ClusterTime now) {
+  if (!request.id) {
+    return payload_reply(to_json(report_tasks(state, local, now, kEndedTaskLimit), local.active));
+  }
+  const Task* task = find_task(state, *request.id);
+  if (task != nullptr) {
+    return payload_reply(to_json({report_task(state, local, *task, now)}, local.active));
+  }
+  // An outdated replica may not have the task yet.
+  if (local.active) return {ReplyCode::rejected, {notice::task_unknown(request.id->str())}};
+  return {ReplyCode::unavailable, {local.waiting.value_or(notice::request_node_unavailable())}};
 }
 
 ControlReply plan_check_reply(const ClusterState& state, const std::vector<std::string>& plans,
@@ -147,6 +164,7 @@ ControlReply serve_query(const ControlRequest& request, const ClusterState& stat
           [&](const GetFailovers& query) {
             return payload_reply(failovers_json(state, query.id, local.detection));
           },
+          [&](const GetTasks& query) { return tasks_reply(query, state, local, now); },
           [&](const ApplyConfiguration& query) {
             return payload_reply(
                 review_json(state.config, review(state, change_of(query), now, scratch)));

@@ -1,22 +1,12 @@
-// The runbook and the next command for each problem that the page shows.
+// The runbook and the next command for each problem that the page shows (notices/alarms.h).
 #pragma once
 
-#include <span>
 #include <string>
 #include <string_view>
 
 #include "clusterd/web/view.h"
 
 namespace clusterd::web {
-
-struct Advice {
-  std::string_view code;  // of an alarm, or of a condition that the page derives from the status
-  const char* runbook;    // the name of a file in docs/runbooks, without "Clusterd" and ".md"
-  const char* when;       // the purpose or the precondition of the command
-  const char* command;    // "{vm}" stands for the argument `vm` of the alarm
-};
-
-[[nodiscard]] std::span<const Advice> all_advice();
 
 // Returns the variables of assets/advice.html, or null if `code` has no advice. An argument that
 // `arguments` lacks, or that is not a plain name, becomes a placeholder such as VM. A command is

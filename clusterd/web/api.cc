@@ -7,6 +7,7 @@
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/render.h"
+#include "clusterd/notices/tasks.h"
 #include "clusterd/notices/web.h"
 
 namespace clusterd::web {
@@ -84,6 +85,12 @@ std::optional<ClusterTime> Arguments::time(const char* name) {
   return time;
 }
 
+std::optional<TaskId> Arguments::task(const char* name) {
+  const auto id = TaskId::parse(text(name));
+  if (!id) rejection_ = notice::task_id_invalid(text(name));
+  return id;
+}
+
 const std::vector<Route>& routes() {
   static const std::vector<Route> kRoutes = {
       {"/api/v1/status", {}, [](Arguments&) -> ControlRequest { return GetStatus{}; }},
@@ -102,6 +109,10 @@ const std::vector<Route>& routes() {
       {"/api/v1/failovers/{id}",
        {},
        [](Arguments& given) -> ControlRequest { return GetFailovers{given.number("id")}; }},
+      {"/api/v1/tasks", {}, [](Arguments&) -> ControlRequest { return GetTasks{}; }},
+      {"/api/v1/tasks/{task}",
+       {},
+       [](Arguments& given) -> ControlRequest { return GetTasks{given.task("task")}; }},
       {"/api/v1/vms/{name}/explain",
        {},
        [](Arguments& given) -> ControlRequest { return ExplainVm{given.text("name")}; }},

@@ -25,6 +25,7 @@ class Arguments {
   // Return nullopt if the parameter is absent or invalid. An invalid value also sets rejection().
   [[nodiscard]] std::optional<std::uint64_t> number(const char* name);
   [[nodiscard]] std::optional<ClusterTime> time(const char* name);
+  [[nodiscard]] std::optional<TaskId> task(const char* name);
 
   [[nodiscard]] const std::optional<Notice>& rejection() const { return rejection_; }
 

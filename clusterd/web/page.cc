@@ -200,6 +200,7 @@ const char* add_overview(const Json& status, const Selection& selection, const Q
   view["totals"] = filter_view(status, {}).at("totals");
   view["unassigned"] = unassigned_view(status);
   view["has_unassigned"] = !view["unassigned"].empty();
+  view["tasks"] = tasks_view(status);
   view["backups"] = backups_view(status);
   view["disaster_recovery"] = disaster_recovery_view(status);
   view["choices"] = node_choices(status, selection);

@@ -62,6 +62,7 @@ struct VmOrder {
 [[nodiscard]] Json vm_replica_view(const Json& status, const std::string& name);
 [[nodiscard]] Json violations_view(const Json& status);         // null if no rule is violated
 [[nodiscard]] Json reserve_view(const Json& reserve);           // null if `reserve` is null
+[[nodiscard]] Json tasks_view(const Json& status);              // null if there is no task
 [[nodiscard]] Json backups_view(const Json& status);            // null if no repository is declared
 [[nodiscard]] Json disaster_recovery_view(const Json& status);  // null without another site
 

@@ -12,7 +12,6 @@ namespace clusterd::web {
 namespace {
 
 constexpr std::size_t kMaxBackupRows = 30;  // further VMs are listed only by name
-constexpr std::size_t kMaxBackupJobs = 20;
 
 // A successful backup has a detail only if the guest should have been frozen, but was not.
 bool has_failed_freeze(const Json& job) {
@@ -73,18 +72,6 @@ Json backup_row(const Json& owner, std::initializer_list<const char*> kinds, Clu
   return row;
 }
 
-Json backup_job_view(const Json& job) {
-  const double done = job.at("progress").at("done");
-  const std::uint64_t total = job.at("progress").at("total");
-  Json view = job;
-  view["subject"] = job.at(job.at("vm").is_null() ? "repository" : "vm");
-  view["clock"] = clock_of(text_at(job, "since"));
-  view["total"] = total == 0 ? "" : format_size(total);
-  view["percent"] =
-      total == 0 ? 0 : static_cast<int>(std::min(100.0, 100 * done / static_cast<double>(total)));
-  return view;
-}
-
 }  // namespace
 
 Json vm_backup_view(const Json& status, const std::string& name) {
@@ -138,14 +125,6 @@ Json backups_view(const Json& status) {
   for (const Json& repository : backups.at("repositories")) {
     repositories.push_back(backup_row(repository, {"check", "prune"}, now));
   }
-  Json jobs = Json::array();
-  for (const bool queued : {false, true}) {
-    for (const Json& job : backups.at("jobs")) {
-      if ((job.at("state") == yaml_value(BackupJobStatus::queued)) != queued) continue;
-      if (jobs.size() < kMaxBackupJobs) jobs.push_back(backup_job_view(job));
-    }
-  }
-  const std::size_t omitted = backups.at("jobs").size() - jobs.size();
   const std::size_t all = status.at("vms").size();
   return {{"text", fmt::format("{} of {} backed up on schedule.",
                                all - status.at("coverage").at("without_backup").size(),
@@ -153,9 +132,7 @@ Json backups_view(const Json& status) {
           {"has_rows", !rows.empty()},
           {"rows", rows},
           {"groups", groups},
-          {"repositories", repositories},
-          {"jobs", jobs},
-          {"omitted_jobs", omitted == 0 ? "" : count_text(omitted, "more job", "more jobs")}};
+          {"repositories", repositories}};
 }
 
 }  // namespace clusterd::web

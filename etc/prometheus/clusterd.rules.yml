@@ -81,6 +81,15 @@ groups:
           summary: "Cluster {{ $labels.cluster }} would not recover from the loss of {{ $labels.label }}={{ $labels.value }}"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdFailureDomainAtRisk.html
 
+      - alert: ClusterdTaskOverdue
+        expr: >
+          max by (cluster) (clusterd_alarm{runbook="TaskOverdue"} and on (instance) clusterd:authoritative) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "A task has missed its deadline and cannot be ended"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdTaskOverdue.html
+
       - alert: ClusterdVersionSkew
         expr: count by (cluster) (count by (cluster, version) (clusterd_build_info)) > 1
         for: 1h
@@ -184,7 +193,8 @@ groups:
           runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdNodeFlapping.html
 
       - alert: ClusterdNodeRenamed
-        expr: max by (cluster) (clusterd_renamed_nodes and on (instance) clusterd:authoritative) > 0
+        expr: >
+          max by (cluster) (clusterd_alarm{runbook="NodeRenamed"} and on (instance) clusterd:authoritative) > 0
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -192,7 +202,7 @@ groups:
           runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdNodeRenamed.html
 
       - alert: ClusterdClocksDiffer
-        expr: max by (cluster) (clusterd_differing_clocks) > 0
+        expr: max by (cluster) (clusterd_alarm{runbook="ClocksDiffer"}) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -200,7 +210,7 @@ groups:
           runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdClocksDiffer.html
 
       - alert: ClusterdCertificateExpiring
-        expr: max by (cluster) (clusterd_expiring_certificates) > 0
+        expr: max by (cluster) (clusterd_alarm{runbook="CertificateExpiring"}) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -208,7 +218,7 @@ groups:
           runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdCertificateExpiring.html
 
       - alert: ClusterdPacemakerRunning
-        expr: max by (cluster, instance) (clusterd_pacemaker_running) == 1
+        expr: max by (cluster, instance) (clusterd_alarm{runbook="PacemakerRunning"}) == 1
         labels: { severity: critical }
         annotations:
           summary: "Pacemaker runs beside clusterd on {{ $labels.instance }}"

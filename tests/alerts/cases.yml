@@ -29,10 +29,6 @@ baseline:
   'clusterd_node_state{instance="n1",node="n2",state="fenced_but_alive"}': 0
   'clusterd_node_state{instance="n1",node="n2",state="daemon_down"}': 0
   'clusterd_node_quarantined{instance="n1",node="n2"}': 0
-  'clusterd_renamed_nodes{instance="n1"}': 0
-  'clusterd_pacemaker_running{instance="n1"}': 0
-  'clusterd_differing_clocks{instance="n1"}': 0
-  'clusterd_expiring_certificates{instance="n1"}': 0
   'clusterd_node_fenceable{instance="n1",node="n2"}': 1
   'clusterd_fence_device_up{instance="n1",node="n2",device="bmc-n2"}': 1
   'clusterd_fence_device_unreachable_nodes{instance="n1",node="n2",device="bmc-n2"}': 0
@@ -138,17 +134,21 @@ cases:
     not: { 'clusterd_node_state{instance="n1",node="n2",state="dead"}': 1 }
     labels: { node: n2 }
     summary: "Node n2 failed three times within an hour and is quarantined"
+  ClusterdTaskOverdue:
+    when: { 'clusterd_alarm{runbook="TaskOverdue",instance="n1"}': 1 }
+    not: { 'clusterd_alarm{runbook="VmDrift",instance="n1"}': 1 }
+    summary: "A task has missed its deadline and cannot be ended"
   ClusterdNodeRenamed:
-    when: { 'clusterd_renamed_nodes{instance="n1"}': 3 }
-    not: { 'clusterd_renamed_nodes{instance="n1"}': 3x2 0x2000 }  # a rename that is completed
+    when: { 'clusterd_alarm{runbook="NodeRenamed",instance="n1"}': 3 }
+    not: { 'clusterd_alarm{runbook="NodeRenamed",instance="n1"}': 3x2 0x2000 }  # a rename that is completed
     summary: "corosync.conf and the cluster configuration have different names for a node"
   ClusterdClocksDiffer:
-    when: { 'clusterd_differing_clocks{instance="n1"}': 1 }
-    not: { 'clusterd_differing_clocks{instance="n1"}': "1 0x99" }
+    when: { 'clusterd_alarm{runbook="ClocksDiffer",instance="n1"}': 1 }
+    not: { 'clusterd_alarm{runbook="ClocksDiffer",instance="n1"}': "1 0x99" }
     summary: "The clocks of the nodes or sites differ"
   ClusterdCertificateExpiring:
-    when: { 'clusterd_expiring_certificates{instance="n1"}': 1 }
-    not: { 'clusterd_expiring_certificates{instance="n1"}': "1 0x99" }
+    when: { 'clusterd_alarm{runbook="CertificateExpiring",instance="n1"}': 1 }
+    not: { 'clusterd_alarm{runbook="CertificateExpiring",instance="n1"}': "1 0x99" }
     summary: "A certificate expires soon, has expired or cannot be read"
   ClusterdRingStalled:
     when: { 'clusterd_ring_delivers{instance="n1"}': 0, 'clusterd_synced{instance="n1"}': 0 }
@@ -156,8 +156,8 @@ cases:
     labels: { instance: n1 }
     summary: "clusterd on n1 has no proof that Corosync delivers messages"
   ClusterdPacemakerRunning:
-    when: { 'clusterd_pacemaker_running{instance="n1"}': 1 }
-    not: { 'clusterd_pacemaker_running{instance="n2"}': 0 }
+    when: { 'clusterd_alarm{runbook="PacemakerRunning",instance="n1"}': 1 }
+    not: { 'clusterd_alarm{runbook="PacemakerRunning",instance="n2"}': 0 }
     labels: { instance: n1 }
     summary: "Pacemaker runs beside clusterd on n1"
   ClusterdLinkDown:

@@ -3,6 +3,7 @@
 
 #include "tests/sim/backups.h"
 #include "tests/sim/devices.h"
+#include "tests/sim/site.h"
 
 namespace clusterd::sim {
 
@@ -68,6 +69,11 @@ void SimBackups::begin_capture(Serial serial, SimJob& job) {
     if (disk.bitmaps.contains(name)) job.dirty[point] = disk.bitmaps.at(name).dirty;
   }
   job.point = {request.point, request.point_name, {}, 0, env_.queue.now(), request.date};
+  if (SimSite* site = env_.site) {
+    if (request.active) site->write(host_.id, vm);
+    job.point.version = site->read(host_.id, vm);
+    job.point.was_current = site->is_current(vm, job.point.version);
+  }
   if (request.active) {
     world_.captures[vm] = {host_.id, job.disk, request.point};
     job.point.firmware = domain->firmware;
@@ -107,6 +113,10 @@ void SimBackups::read_block(Serial serial, SimJob& job) {
   if (world_.prng.chance(world_.faults.scratch_fills))
     return end(serial, BackupError::scratch_full);
   if (!reaches_repository(serial, job, &SimBackups::read_block)) return;
+  if (env_.site != nullptr && !request.active && env_.site->disk(request.vm.id).replica) {
+    job.point.version = kStaleVersion;
+    job.point.was_current = false;
+  }
   if (job.to_read.test(job.next_block)) {
     const SimContent& source = request.active ? job.instant : world_.disks[job.disk].content;
     job.point.content.at(job.next_block) = source.at(job.next_block);
@@ -127,7 +137,12 @@ void SimBackups::store_point(Serial serial, SimJob& job) {
   if (!job.result.point.empty()) return end(serial, std::nullopt);
   if (!reaches_repository(serial, job, &SimBackups::store_point)) return;
   observer_.on_point_sealed(job);
-  world_.repositories[job.request.repository.name].points[job.request.vm.id].push_back(job.point);
+  auto& points = world_.repositories[job.request.repository.name].points[job.request.vm.id];
+  if (env_.site != nullptr && !points.empty() && points.back().taken < job.point.taken) {
+    env_.site->check_not_older("the restore point " + job.point.id, job.point.version,
+                               job.point.was_current, points.back().version);
+  }
+  points.push_back(job.point);
   job.result.point = job.point.id;
   next(serial, moment(), &SimBackups::store_point);
 }

@@ -1,5 +1,6 @@
 // The part of SimBackups that restores a disk, directly or through an overlay.
 #include "tests/sim/backups.h"
+#include "tests/sim/site.h"
 
 namespace clusterd::sim {
 
@@ -24,6 +25,7 @@ void SimBackups::begin_restore(Serial serial, SimJob& job) {
   job.result.untouched = false;
   libvirt_.manual_destroy(vm);
   observer_.on_restore_begins(host_, job);
+  if (env_.site != nullptr) env_.site->restore(host_.id, vm);
   SimDisk& disk = world_.disks[job.disk];
   disk = {.content = disk.content, .partial = true};
   env_.world.firmware_promises.erase(vm);
@@ -50,6 +52,7 @@ void SimBackups::write_block(Serial serial, SimJob& job) {
   if (!reaches_repository(serial, job, &SimBackups::write_block)) return;
   let_guest_write(job.request.vm.id);
   observer_.on_restore_write(host_, job);
+  if (env_.site != nullptr) env_.site->restore(host_.id, job.request.vm.id);
   world_.disks[job.disk].content.at(job.next_block) = job.point.content.at(job.next_block);
   ++job.result.bytes_written;
   advance(job);

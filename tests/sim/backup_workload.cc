@@ -86,8 +86,8 @@ void declare_restorable_image(Declarations& all, const std::string& name) {
   all.vms[name].domain.devices["disk/vda"].writes = "/san/" + name;
 }
 
-void draw_backups(SimOptions& sim, std::uint64_t seed) {
-  if (!Prng(seed).chance(300)) return;
+void draw_backups(SimOptions& sim, std::uint64_t seed, std::uint32_t share) {
+  if (!Prng(seed).chance(share)) return;
   sim.adjust = [before = std::move(sim.adjust), seed](Declarations& all) {
     if (before) before(all);
     Prng prng(seed + 1);
@@ -285,6 +285,7 @@ std::string BackupWorkload::missing_backup(SimTime since) const {
     // The disks of a stopped VM cannot be read without its resources.
     const VmState& known = state.vms.at(vm);
     if (known.holders.empty() && !known.definition.resources.empty()) continue;
+    if (known.restraints.plan != PlanGate::open) continue;
     // The cluster does not resume an unmanaged guest after an I/O error.
     const auto host = active_on(known);
     if (host && known.holders.at(*host).state == DomainState::paused_io_error) continue;

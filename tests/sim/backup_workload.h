@@ -13,8 +13,8 @@ namespace clusterd::sim {
 [[nodiscard]] Repository simulated_repository(const std::string& name);
 // Gives the VM `name`, which must be in `all`, the writable disk /san/NAME.
 void declare_restorable_image(Declarations& all, const std::string& name);
-// Gives some runs two repositories, and most of their VMs a backup policy.
-void draw_backups(SimOptions& sim, std::uint64_t seed);
+// Gives `share` thousandths of the runs two repositories, and most of their VMs a backup policy.
+void draw_backups(SimOptions& sim, std::uint64_t seed, std::uint32_t share = 300);
 
 // Returns the request to restore the VM's disk in place, as the node knows that disk. The request
 // counts as the operator's confirmation (D8).

@@ -51,6 +51,8 @@ struct SimPoint {
   std::uint64_t firmware = 0;
   SimTime taken{0};
   ClusterTime time{};  // as in its request
+  std::uint64_t version = 0;  // with two sites: the SimVersion that was read
+  bool was_current = false;   // the VM might have booted from that version
 };
 
 struct SimRepository {

@@ -12,6 +12,7 @@
 #include "clusterd/notices/render.h"
 #include "clusterd/notices/reserve.h"
 #include "tests/sim/describe.h"
+#include "tests/sim/tasks.h"
 
 namespace clusterd::sim {
 
@@ -322,6 +323,7 @@ std::string SimCluster::unanswered() const {
 }
 
 void SimCluster::read_reports() {
+  check_tasks(*this);
   const SimNode* best = authority();
   if (best == nullptr) return;
   const ClusterState& state = best->state();

@@ -225,6 +225,11 @@ class Describer {
   std::string operator()(const EndBackupJob& b) const {
     return "result of job " + b.job.str() + ": " + outcome(b.result);
   }
+  std::string operator()(const CancelTaskEntry& b) const {
+    return "command: cancel task " + b.task.str();
+  }
+  std::string operator()(const ExpireTask& b) const { return "ExpireTask " + b.task.str(); }
+  std::string operator()(const EndDrain& b) const { return "EndDrain " + b.task.str(); }
   std::string operator()(const ReportThawed& b) const { return "ReportThawed " + vm(b.vm); }
 
   // ---- events ----------------------------------------------------------------------------------
@@ -501,6 +506,7 @@ class Describer {
     return fmt::format("{} of {}", yaml_value(r.kind), r.vm.empty() ? r.repository : r.vm);
   }
   std::string request(const CancelBackup&) const { return "cancel backup jobs"; }
+  std::string request(const CancelTask& r) const { return "cancel task " + r.id.str(); }
   template <class ReadRequest>
   std::string request([[maybe_unused]] const ReadRequest& r) const {
     if constexpr (SiteValue<ReadRequest>) return describe_site(r);

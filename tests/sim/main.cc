@@ -14,6 +14,7 @@
 
 #include "tests/sim/replay_command.h"
 #include "tests/sim/run.h"
+#include "tests/sim/tasks.h"
 
 namespace {
 
@@ -193,9 +194,20 @@ int main(int argc, char** argv) {
   app.add_flag("--shrink", job.shrink, "Omit faults and commands while the violation remains");
   app.add_flag("--throughput", throughput, "Measure the simulator's speed with 5 nodes and 20 VMs");
   app.add_flag("--echo", run.echo, "Print the trace while running");
+  std::string pairs;
+  const CLI::Option* task_pairs =
+      app.add_option("--task-pairs", pairs, "Run the pairs of tasks whose name contains this text")
+          ->expected(0, 1);
+  bool conflicts = false;
+  app.add_flag("--conflicts", conflicts, "Print the table of conflicts between tasks");
   ReplayCommand recordings;
   recordings.add_to(app);
   CLI11_PARSE(app, argc, argv);
+  if (*task_pairs) return run_task_pairs(pairs) == 0 ? kClean : kSafety;
+  if (conflicts) {
+    fmt::print("{}", conflict_table());
+    return kClean;
+  }
   if (recordings.alone()) return recordings.run();
   run.record = recordings.records();
   if (run.echo) run.trace_lines = job.lines;

@@ -24,6 +24,7 @@ void Nemesis::unhang_guests(SimNode& node) {
 void Nemesis::limit_to_site(Prng& prng, std::uint32_t share) {
   for (const Drawn& drawn : std::exchange(drawn_, {})) {
     if (drawn.kind.inject == &Nemesis::external_migration) continue;
+    if (drawn.kind.inject == &Nemesis::need_faults) continue;  // see outdate_spare_node()
     if (prng.chance(share)) drawn_.push_back(drawn);
   }
 }

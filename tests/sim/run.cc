@@ -13,6 +13,7 @@
 #include "tests/sim/devices.h"
 #include "tests/sim/firmware.h"
 #include "tests/sim/nemesis.h"
+#include "tests/sim/readiness.h"
 #include "tests/sim/recovery_bound.h"
 #include "tests/sim/rule_workload.h"
 #include "tests/sim/site_workload.h"
@@ -365,7 +366,10 @@ SimOptions draw_site(const RunOptions& options, Prng& prng, std::uint32_t vms) {
 // The faults and commands within one of two sites. Most runs have few, so that operations get far.
 struct SiteRun {
   SiteRun(SimCluster& site, Prng& prng, bool every_kind)
-      : cluster(site), nemesis(site, prng.next(), every_kind), workload(site, prng.next()) {
+      : cluster(site),
+        nemesis(site, prng.next(), every_kind),
+        workload(site, prng.next()),
+        backups(site, prng.next()) {
     static constexpr std::uint32_t kShares[] = {0, 100, 250, 600};
     const std::uint32_t share = kShares[prng.below(std::size(kShares))];
     nemesis.limit_to_site(prng, every_kind ? 1000 : share);
@@ -374,8 +378,17 @@ struct SiteRun {
   SimCluster& cluster;
   Nemesis nemesis;
   Workload workload;
+  BackupWorkload backups;
   bool has_commands = false;
 };
+
+// Gives a node without VMs an outdated copy of the storage, until the faults end.
+void outdate_spare_node(SimCluster& cluster) {
+  const std::uint32_t last = cluster.options().nodes;
+  if (cluster.env().needs.empty() || !cluster.vms_of(last).empty()) return;
+  cluster.node(last).checker().set_fault(NeedKind::writable_file, SimNeedFault::copy);
+  cluster.run_for(seconds(10));
+}
 
 bool sites_converge(SimSitePair& sites, std::span<SiteRun> runs, SiteWorkload& workload) {
   SimCluster& home = sites.home().cluster();
@@ -386,6 +399,8 @@ bool sites_converge(SimSitePair& sites, std::span<SiteRun> runs, SiteWorkload& w
     for (SiteRun& run : runs) {
       run.cluster.read_reports();
       run.workload.unblock();
+      run.backups.unblock();
+      accept_shared_storage(run.cluster);
     }
     workload.unblock();
     home.run_for(seconds(30));
@@ -403,6 +418,7 @@ void run_site_phases(SimSitePair& sites, const RunOptions& options, RunResult& r
   const bool every_kind = options.faults == Faults::every;
   SiteRun runs[] = {{home, seeds, every_kind}, {sites.recovery().cluster(), seeds, every_kind}};
   SiteWorkload workload(sites, seeds.next());
+  if (options.faults != Faults::none) outdate_spare_node(home);
   Schedule schedule;
   const SimTime end = home.now() + options.duration;
   if (options.faults != Faults::none) {
@@ -410,6 +426,7 @@ void run_site_phases(SimSitePair& sites, const RunOptions& options, RunResult& r
       result.faults += run.cluster.options().name + ": " + run.nemesis.kinds() + "; ";
       run.nemesis.plan(schedule, home.now(), end);
       if (run.has_commands) run.workload.plan(schedule, home.now(), end);
+      run.backups.plan(schedule, home.now(), end);
     }
     workload.plan(schedule, home.now(), end);
     schedule.start(home.env(), options.only);
@@ -419,11 +436,13 @@ void run_site_phases(SimSitePair& sites, const RunOptions& options, RunResult& r
   for (SiteRun& run : runs) {
     run.nemesis.quiet();
     run.workload.quiet();
+    run.backups.quiet();
   }
   workload.quiet();
   // Late messages still arrive, and commands that are in progress still take effect.
   home.run_for(minutes(4));
   if (!sites_converge(sites, runs, workload)) return;
+  runs[0].backups.check_backups();
   workload.check_switchovers();
   home.run_for(minutes(1));
   for (SiteRun& run : runs) check_idle(run.cluster);
@@ -460,9 +479,19 @@ RunResult run_two_sites(const RunOptions& options) {
   const std::uint32_t vms = options.vms != 0 ? options.vms : drawn_vms;
   SimOptions home_options = draw_site(options, prng, vms);
   draw_plans(home_options, prng.next());
+  SimOptions recovery_options = draw_site(options, prng, vms);
+  const std::uint64_t backups = prng.next();
+  for (SimOptions* site : {&home_options, &recovery_options}) draw_backups(*site, backups, 600);
+  if (home_options.nodes > 1 && prng.chance(400)) {
+    home_options.backups = 1;
+    home_options.adjust = [before = std::move(home_options.adjust)](Declarations& all) {
+      before(all);
+      for (auto& [name, vm] : all.vms.edit_all()) add_need(vm, NeedKind::writable_file);
+    };
+  }
   make_home_site(home_options);
   SimCluster home(std::move(home_options));
-  SimSitePair sites(home, draw_site(options, prng, vms));
+  SimSitePair sites(home, std::move(recovery_options));
   RunResult result;
   run_site_phases(sites, options, result);
   collect_result(home, result);

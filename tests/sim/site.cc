@@ -100,8 +100,42 @@ void SimSite::fail(const char* rule, const std::string& detail) {
   cluster_.checkers().fail(rule, detail);
 }
 
-void SimSite::write(VmId vm) {
+NodeId SimSite::storage_of(NodeId node) const {
+  const auto fault = env_.need_faults.find({node, NeedKind::writable_file});
+  return fault != env_.need_faults.end() && fault->second == SimNeedFault::copy ? node : NodeId();
+}
+
+SimVersion SimSite::read(NodeId node, VmId vm) {
+  const SimSiteDisk& own = disk(vm);
+  const auto& restored = env_.world.backups.disks;
+  const auto image = restored.find("/san/" + name_of(vm));
+  if (image != restored.end() && image->second.partial) return kStaleVersion;
+  return storage_of(node) == storage_of(own.storage) ? own.content : kStaleVersion;
+}
+
+bool SimSite::is_current(VmId vm, SimVersion version) const {
+  const auto current = truth_.current.find(vm);
+  return current == truth_.current.end() || current->second.contains(version);
+}
+
+void SimSite::restore(NodeId node, VmId vm) {
   SimSiteDisk& own = disk(vm);
+  if (own.replica || own.writer) {
+    fail("D6", name_of(node) + " restores " + name_of(vm) + " into the disks of a replica");
+  }
+  // Disks that have diverged stay so, and the other site's remain the current ones.
+  if (is_current(vm, own.content)) write(node, vm);
+}
+
+void SimSite::check_not_older(const std::string& point, SimVersion version, bool was_current,
+                              SimVersion newest) {
+  if (version >= newest || was_current) return;
+  fail("V5", point + " is older than the one before it, and no operator has ordered that");
+}
+
+void SimSite::write(NodeId node, VmId vm) {
+  SimSiteDisk& own = disk(vm);
+  own.storage = node;
   own.content = new_number();
   own.expendable = false;
   truth_.current[vm] = {own.content};
@@ -116,11 +150,16 @@ void SimSite::claim_replica(NodeId node, VmId vm) {
   if (!env_.world.active_on(vm).empty()) fail("D6", subject + " while the VM is active");
   if (!own.replica && !own.expendable) fail("D8", subject + ", which are the only copy of a write");
   own.writer = node;
+  own.storage = node;
   own.replica = true;
 }
 
 void SimSite::add_point(VmId vm, const SimRecoveryPoint& point) {
   auto& journal = disk(vm).journal;
+  if (!journal.empty()) {
+    check_not_older("a recovery point of " + name_of(vm), point.content,
+                    is_current(vm, point.content), journal.back().content);
+  }
   const auto current = truth_.current.find(vm);
   if (current != truth_.current.end() && !journal.empty() &&
       current->second.contains(journal.back().content) && point.content > journal.back().content) {
@@ -156,15 +195,14 @@ void SimSite::on_active(const SimHost& host, VmId vm) {
   const SimSiteDisk& own = disk(vm);
   if (own.writer) fail("D6", subject + " while " + name_of(*own.writer) + " may write its disks");
   if (own.replica) fail("D6", subject + " from a replica that has not been activated");
-  const auto current = truth_.current.find(vm);
-  if (current != truth_.current.end() && !current->second.contains(own.content)) {
+  if (!is_current(vm, own.content)) {
     fail("D9", subject + " without its last write, and no operator has accepted that");
   }
-  write(vm);
+  write(host.id, vm);
 }
 
-void SimSite::on_gone(const SimHost&, VmId vm) {
-  write(vm);
+void SimSite::on_gone(const SimHost& host, VmId vm) {
+  write(host.id, vm);
 }
 
 void SimSite::on_power(const SimHost& host) {

@@ -25,6 +25,9 @@ class SimSiteLink;
 // The content of all disks of a VM. Each write stores a number that no other write has used.
 using SimVersion = std::uint64_t;
 
+// What a node reads from disks that are incomplete, or from an outdated copy of them.
+inline constexpr SimVersion kStaleVersion = 0;
+
 struct SimRecoveryPoint {
   std::uint64_t id = 0;
   ClusterTime time;
@@ -41,6 +44,7 @@ struct SimSiteDisk {
   ClusterTime since;
   bool activated = false;
   std::optional<NodeId> writer;  // the node whose adapter may write the disks
+  NodeId storage;  // the node that has written them last, which may have a copy of its own
 };
 
 // Probabilities in thousandths.
@@ -96,7 +100,18 @@ class SimSite final : public WorldObserver {
 
   // ---- the disks ----
   // Lets the guest write. A guest has no timer; it writes whenever that could matter.
-  void write(VmId vm);
+  void write(NodeId node, VmId vm);
+  // Returns the version that a reader on the node gets.
+  [[nodiscard]] SimVersion read(NodeId node, VmId vm);
+  // Returns whether the VM may boot from this version: it has the last write, or an operator has
+  // accepted the loss of the later ones.
+  [[nodiscard]] bool is_current(VmId vm, SimVersion version) const;
+  // Records that a restore has replaced the content. D6: the disks are not a replica.
+  void restore(NodeId node, VmId vm);
+  // V5: a new restore or recovery point must not be older than the newest one before it, unless the
+  // disks themselves have gone back by an operator's order.
+  void check_not_older(const std::string& point, SimVersion version, bool was_current,
+                       SimVersion newest);
   // Makes the node the writer of a replica. D6: no guest and no other node uses the disks. D8: they
   // do not hold the only copy of a write.
   void claim_replica(NodeId node, VmId vm);
@@ -113,6 +128,7 @@ class SimSite final : public WorldObserver {
 
  private:
   void deliver_after(SimTime delay, NodeId to, const std::function<void()>& deliver);
+  [[nodiscard]] NodeId storage_of(NodeId node) const;
   void check_only_site(const std::string& subject, VmId vm);
   void fail(const char* rule, const std::string& detail);
 

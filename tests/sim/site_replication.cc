@@ -174,10 +174,15 @@ void SimReplication::send_delta(VmId vm, Sender& sender) {
   if (sender.active != host_.active(vm) || env_.prng.chance(site_.faults().task_fails)) {
     return end_cycle(vm, sender, "the capture has failed");
   }
-  if (sender.active) site_.write(vm);
+  // As in DeltaSender::check_still_stopped(), a write during the read fails the cycle.
+  const bool is_written = std::ranges::any_of(env_.world.backups.jobs, [&](const auto& job) {
+    return job.second.request.vm.id == vm && job.second.request.restore;
+  });
+  if (!sender.active && is_written) return end_cycle(vm, sender, "the disk is being written");
+  if (sender.active) site_.write(host_.id, vm);
   SimSite& peer = site_.peer();
   const SimRecoveryPoint point{*sender.cycle, site_.cluster().node(host_.id).wall_clock(),
-                               site_.disk(vm).content};
+                               site_.read(host_.id, vm)};
   const Delta delta{vm,    sender.generation, newest_point_id(peer.disk(vm)),
                     point, host_.id,          site_.disk(vm).replica};
   for (std::uint32_t number = 1; number <= peer.cluster().options().nodes; ++number) {

@@ -251,6 +251,12 @@ void SiteWorkload::declare_members(const SimNode& via, const std::string& name) 
   const auto stored = state.config.recovery_plans.find(name);
   if (stored != state.config.recovery_plans.end() && stored->second.vms == declared.vms) return;
   ApplyConfiguration change{.base = state.config.version};
+  const Declarations original = home_.declarations();
+  for (const std::string& vm : declared.vms) {
+    if (state.config.vms.contains(vm)) continue;
+    const Digest xml = (change.upsert.vms[vm] = original.vms.at(vm)).domain.xml;
+    change.upsert.domain_xml[xml] = original.domain_xml.at(xml);
+  }
   change.upsert.recovery_plans[name] = std::move(declared);
   home_.send(via.id(), std::move(change));
 }

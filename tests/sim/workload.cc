@@ -21,9 +21,9 @@ void Workload::plan(Schedule& schedule, SimTime begin, SimTime end) {
   };
   // In half of the runs, a second operator migrates VMs and drains nodes.
   static constexpr WeightedAction kMaintenance[] = {
-      {"migrate_vm", 60, &Workload::migrate_vm}, {"drain", 18, &Workload::drain},
-      {"undrain", 22, &Workload::undrain},       {"shut_down", 2, &Workload::shut_down},
-      {"start_all", 4, &Workload::start_all},
+      {"migrate_vm", 50, &Workload::migrate_vm}, {"cancel_task", 10, &Workload::cancel_task},
+      {"drain", 18, &Workload::drain},           {"undrain", 22, &Workload::undrain},
+      {"shut_down", 2, &Workload::shut_down},    {"start_all", 4, &Workload::start_all},
   };
   Prng prng(seed_);
   plan(schedule, begin, end, kCommands, prng, seconds(prng.between(5, 90)));
@@ -124,6 +124,14 @@ void Workload::migrate_vm(Prng& prng) {
   if (prng.chance(500)) command.to = name_of(any_node(prng));
   if (prng.chance(150)) command.kind = VmCommandKind::migrate_cancel;
   send_to_any_node(prng, command);
+}
+
+void Workload::cancel_task(Prng& prng) {
+  const SimNode& via = cluster_.node(any_node(prng));
+  if (!via.running() || via.state().tasks.open.empty()) return;
+  const auto& open = via.state().tasks.open;
+  const auto task = std::next(open.begin(), static_cast<std::ptrdiff_t>(prng.below(open.size())));
+  cluster_.send(via.id(), CancelTask{task->first, false});
 }
 
 void Workload::drain(Prng& prng) {

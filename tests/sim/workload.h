@@ -33,6 +33,7 @@ class Workload {
   void declare_all(Prng& prng);
   void fence_node(Prng& prng);
   void migrate_vm(Prng& prng);
+  void cancel_task(Prng& prng);
   void drain(Prng& prng);
   void undrain(Prng& prng);
   void disarm(Prng& prng);

@@ -54,7 +54,13 @@ inline void add_mixed_backups(ClusterBuilder& cluster) {
     cluster.declaration(vm).policy.backup->test_every = hours(168);
     BackupOutcome outcome = backup_outcome(cluster, Kind::test, vm, ago(1500));
     outcome.result.checks = {{"guest_agent", TestOutcome::passed}, {"orders", second}};
-    backups.finished.push_back(outcome);
+    cluster.state().tasks.ended.push_back({.id = {outcome.job},
+                                           .kind = TaskKind::restore_test,
+                                           .subject = vm,
+                                           .since = outcome.started,
+                                           .result = TaskResult{TaskOutcome::succeeded},
+                                           .ended = outcome.ended,
+                                           .job = outcome});
     return outcome;
   };
   declare("web1", 35);
@@ -76,6 +82,11 @@ inline void add_mixed_backups(ClusterBuilder& cluster) {
   job.task = backup_outcome(cluster, Kind::backup, "db2", ago(2)).task;
   job.run =
       BackupRun{.executor = cluster.host("n2"), .since = ago(2), .progress = {gib(3), gib(8)}};
+  const TaskId id{backups.jobs.begin()->first};
+  cluster.state().tasks.open[id] = {
+      id,     TaskKind::backup,
+      "db2",  job.task.vm,
+      ago(2), TaskStatus{TaskActivity::running, {}, cluster.node_id("n2"), gib(3), gib(8)}};
   RepositoryState& vault = backups.repositories["vault"];
   vault.used_since = ago(2000);
   vault.prune.success = backup_outcome(cluster, Kind::prune, "", ago(560));

@@ -9,6 +9,11 @@ namespace clusterd::test {
 RandomCluster::Submission RandomCluster::backup_entry() {
   const BackupState& backups = state_.backups;
   const NodeId sender = any_synced();
+  if (!state_.tasks.open.empty() && prng_.chance(100)) {
+    const TaskId task = any_of(prng_, state_.tasks.open)->first;
+    if (prng_.chance(500)) return submit(sender, CancelTaskEntry{task});
+    return prng_.chance(500) ? submit(sender, ExpireTask{task}) : submit(sender, EndDrain{task});
+  }
   // The simulated hosts do not execute restores, so each one is withdrawn before its job begins.
   if (!state_.restores.empty()) {
     return submit(sender, BackupCommandEntry{{.vm = state_.restores.begin()->first}, OpId{}});

@@ -120,7 +120,7 @@ async function backups(browser) {
     assert.equal(await cell("app2", "backup").getAttribute("class"), "warn");
     assert.equal(await cell("app1", "test").getAttribute("class"), "warn");
     assert.equal(await page.locator("#backups [data-code=no_policy] a").count(), 3);
-    assert.equal(await page.locator("#backups [data-job] rect[width='37%']").count(), 1);
+    assert.equal(await page.locator("#tasks [data-task] rect[width='37%']").count(), 1);
     await picture(page, "web-backups");
     await page.finish();
     console.log("backups: late backups come first, and an incomplete test is not a pass");

@@ -287,14 +287,13 @@ void add_cluster(Page& page, const MetricsSnapshot& now) {
   add("clusterd_recording", "1 if this daemon records its inputs for replay.", now.recording);
   add("clusterd_epoch", "Epoch of the installed membership view.", static_cast<double>(now.epoch));
   add("clusterd_alarms", "Number of active alarms.", static_cast<double>(now.alarms));
-  add("clusterd_pacemaker_running", "1 if Pacemaker runs on this node.", now.pacemaker_running);
-  add("clusterd_differing_clocks", "Number of nodes and sites whose clock differs from the others.",
-      static_cast<double>(now.calendar.differing_clocks));
-  add("clusterd_expiring_certificates",
-      "Number of certificates that expire soon, have expired or cannot be read.",
-      static_cast<double>(now.calendar.expiring_certificates));
-  add("clusterd_renamed_nodes", "Number of nodes that corosync.conf lists under a new name.",
-      static_cast<double>(now.renamed_nodes));
+  MetricFamily alarms = gauge("clusterd_alarm", "Number of active alarms with one code.");
+  for (const auto& [alarm, count] : now.active_alarms) {
+    add_gauge(alarms,
+              {{"code", alarm.code}, {"severity", alarm.severity}, {"runbook", alarm.runbook}},
+              static_cast<double>(count));
+  }
+  page.push_back(std::move(alarms));
   add("clusterd_failovers_in_progress", "Number of failovers with VMs that are not yet recovered.",
       static_cast<double>(now.failovers_in_progress));
   if (!now.last_failover) return;

@@ -3,8 +3,6 @@
 
 #include <fmt/core.h>
 
-#include <charconv>
-
 #include "clusterd/codec/json_notice.h"
 #include "clusterd/ctl/backup/backup_status.h"
 #include "clusterd/ctl/core/format.h"
@@ -26,15 +24,6 @@ Json find_backup_job(const Options& options, const std::string& id) {
     }
   }
   return nullptr;
-}
-
-// Parses "epoch.index". Returns nullopt for any other text.
-std::optional<OpId> parse_job_id(const std::string& text) {
-  OpId id;
-  const char* end = text.data() + text.size();
-  const char* dot = std::from_chars(text.data(), end, id.epoch.value).ptr;
-  if (dot != end) std::from_chars(dot + 1, end, id.index.value);
-  return id.str() == text ? std::optional(id) : std::nullopt;
 }
 
 // Only one command runs, so the subcommands share the storage of their arguments.
@@ -72,16 +61,17 @@ Command with_confirmation(Command command) {
 
 Command cancel_job_command() {
   static std::string target;
-  return {"cancel",
-          "Cancel a job, or all jobs of a VM",
-          {{.name = "job",
-            .target = &target,
-            .help = "Id of the job, or name of the VM",
-            .required = true}},
-          [](const Options& options) {
-            const auto job = parse_job_id(target);
-            return run_command(options, job ? CancelBackup{*job, ""} : CancelBackup{{}, target});
-          }};
+  return {
+      "cancel",
+      "Cancel a job, or all jobs of a VM",
+      {{.name = "job",
+        .target = &target,
+        .help = "Id of the job, or name of the VM",
+        .required = true}},
+      [](const Options& options) {
+        const auto job = TaskId::parse(target);
+        return run_command(options, job ? CancelBackup{job->entry, ""} : CancelBackup{{}, target});
+      }};
 }
 
 }  // namespace
@@ -106,13 +96,9 @@ ControlReply follow_backup_job(const Options& options, const ControlRequest& req
 }
 
 int run_backup_job(const Options& options, const ControlRequest& request) {
-  ControlReply reply = follow_backup_job(options, request);
+  const ControlReply reply = follow_backup_job(options, request);
   const Json job = reply.payload.empty() ? Json() : find_backup_job(options, reply.payload);
   if (!job.is_null() && !options.json) print_text(format_test_checks(job));
-  // A script that relies on the exit code must not take an incomplete test for a pass.
-  for (const Notice& result : reply.notices) {
-    if (result == notice::backup_checks_not_run) reply.code = ReplyCode::rejected;
-  }
   return finish(options, reply, {{"job", job}});
 }
 

@@ -53,6 +53,7 @@ using Commands = std::vector<Command>;
 [[nodiscard]] Commands vm_commands();          // vm, group
 [[nodiscard]] Commands backup_commands();      // backup
 [[nodiscard]] Commands site_commands();        // site
+[[nodiscard]] Commands task_commands();        // task
 [[nodiscard]] Commands node_commands();        // node
 [[nodiscard]] Commands cluster_commands();     // init, recover, disarm, arm, cluster
 [[nodiscard]] Commands fence_test_commands();  // fence-test

@@ -9,6 +9,7 @@
 #include "clusterd/notices/pairing.h"
 #include "clusterd/notices/requests.h"
 #include "clusterd/notices/site_operations.h"
+#include "clusterd/notices/tasks.h"
 #include "clusterd/notices/watchdog.h"
 
 namespace clusterd::ctl {
@@ -74,6 +75,7 @@ bool is_already_reached(const Options& options, const ControlRequest& request,
                     cause == notice::migrate_nothing_to_cancel);
           },
           [&](const CancelBackup&) { return cause == notice::backup_no_jobs; },
+          [&](const CancelTask&) { return cause == notice::task_already_ended; },
           [&](const PairSite& pair) {
             return cause == notice::unpair_not_paired && is_site_declared(options, pair.site);
           },

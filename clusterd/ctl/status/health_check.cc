@@ -10,6 +10,7 @@
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/vm/vm_list.h"
 #include "clusterd/model/api/names.h"
+#include "clusterd/notices/alarms.h"
 #include "clusterd/notices/backup_status.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/scripting.h"
@@ -21,41 +22,6 @@ namespace {
 constexpr std::array<std::string_view, 4> kPluginStatusNames{"OK", "WARNING", "CRITICAL",
                                                              "UNKNOWN"};
 constexpr std::size_t kMaxPluginLines = 20;  // monitoring systems cut off long output
-
-// A unit test compares this list with etc/prometheus/clusterd.rules.yml.
-constexpr std::string_view kCriticalAlarms[] = {"after_start_failed",
-                                                "alarm_device_not_responding",
-                                                "alarm_device_fence_failed",
-                                                "alarm_device_reports_off",
-                                                "alarm_device_untrusted",
-                                                "alarm_node_daemon_down",
-                                                "alarm_node_fenced_but_alive",
-                                                "alarm_node_fencing",
-                                                "alarm_node_lost",
-                                                "alarm_node_replaced",
-                                                "alarm_pacemaker_running",
-                                                "alarm_ring_stalled",
-                                                "alarm_ring_unconfirmed",
-                                                "alarm_site_not_paired",
-                                                "alarm_site_operation_retrying",
-                                                "alarm_site_unreachable",
-                                                "alarm_vm_disks_unsafe",
-                                                "alarm_vm_down",
-                                                "alarm_vm_duplicate",
-                                                "alarm_vm_failed",
-                                                "alarm_vm_held",
-                                                "alarm_vm_paused",
-                                                "alarm_vm_unknown_process",
-                                                "backup_guest_frozen",
-                                                "backup_never_succeeded",
-                                                "backup_overdue",
-                                                "disk_io_failing",
-                                                "disk_io_hung",
-                                                "plan_awaits_site",
-                                                "resource_duplicate",
-                                                "resource_failed",
-                                                "resource_stop_failed",
-                                                "storage_lost"};
 
 struct HealthProblem {
   PluginStatus status;
@@ -125,9 +91,13 @@ HealthResult assess_cluster_health(const Json& status) {
   add_node_health(status.at("nodes"), result);
   add_vm_health(status.at("vms"), result);
   const Json& alarms = status.at("alarms");
-  for (const Json& alarm : alarms) result.problems.push_back({rate_alarm(alarm), alarm});
+  for (const Json& alarm : alarms) {
+    const bool critical = alarm.at("severity") == name_of(AlarmSeverity::critical);
+    result.problems.push_back({critical ? PluginStatus::critical : PluginStatus::warning, alarm});
+  }
   const Json& blocker = cluster.at("blocked_by");
-  if (!blocker.is_null() && std::find(alarms.begin(), alarms.end(), blocker) == alarms.end()) {
+  const auto is_blocker = [&](const Json& alarm) { return alarm.at("code") == blocker.at("code"); };
+  if (!blocker.is_null() && std::none_of(alarms.begin(), alarms.end(), is_blocker)) {
     result.problems.push_back({PluginStatus::warning, blocker});
   }
   if (const Json& reserve = cluster.at("reserve"); !reserve.is_null() && reserve.at("ok") != true) {
@@ -195,14 +165,6 @@ int run_health_check(const Options& options) {
 }
 
 }  // namespace
-
-PluginStatus rate_alarm(const Json& alarm) {
-  const Json advice = alarm.at("args").value("advice", Json());
-  const bool damaged =
-      advice.is_object() && field(advice, "code") == notice::backup_advice_damaged.name;
-  const bool listed = std::ranges::count(kCriticalAlarms, field(alarm, "code")) != 0;
-  return listed || damaged ? PluginStatus::critical : PluginStatus::warning;
-}
 
 Commands health_commands() {
   return {{"health",

@@ -10,10 +10,6 @@ namespace clusterd::ctl {
 // The values are the exit codes of a monitoring plugin.
 enum class PluginStatus : std::uint8_t { ok = 0, warning = 1, critical = 2, unknown = 3 };
 
-// Returns `critical` for an alarm whose Prometheus alert is critical, and otherwise `warning`.
-// `alarm` is the JSON form of a notice.
-[[nodiscard]] PluginStatus rate_alarm(const Json& alarm);
-
 [[nodiscard]] Commands health_commands();
 
 }  // namespace clusterd::ctl

@@ -34,6 +34,7 @@ struct ApplyContext {
   const Message& message;
   OpId id;                          // names the operation that the entry opens, if it is an intent
   std::optional<Notice> note = {};  // becomes Applied::note
+  std::optional<TaskId> task = {};  // becomes Applied::task
 };
 
 // Returns the sender's boot, or nullopt if the daemon that sent the entry is not a member of the

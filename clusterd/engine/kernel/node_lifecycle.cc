@@ -4,6 +4,7 @@
 #include "clusterd/engine/kernel/failover_records.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/notices/membership.h"
+#include "clusterd/notices/requests.h"
 
 namespace clusterd {
 
@@ -72,6 +73,10 @@ void cancel_power_on(NodeState& node) {
 void end_maintenance(ClusterState& state, NodeId id) {
   state.nodes.at(id).maintenance = false;
   state.nodes.at(id).drained_boot.reset();
+  for (auto& [task_id, task] : state.tasks.open) {
+    if (task.kind != TaskKind::drain || task.status->node != id) continue;
+    task.result = {TaskOutcome::cancelled, {notice::reply_drain_superseded(task.subject)}};
+  }
   for (const auto& [vm_id, vm] : state.vms) {
     if (vm.migration.home == id) state.vms.at(vm_id).migration.next = state.time;
   }

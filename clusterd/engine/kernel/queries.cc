@@ -1,6 +1,7 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/model/config/resources.h"
+#include "clusterd/notices/requests.h"
 
 #include <algorithm>
 
@@ -492,6 +493,12 @@ bool migrates_to(const VmOperation& operation, const NodeBoot& host) {
 
 bool takes_part(const VmOperation& operation, const NodeBoot& host) {
   return operation.executor == host || migrates_to(operation, host);
+}
+
+std::optional<Notice> unconfirmed_notice(const ClusterState& state, const VmState& vm) {
+  const auto host = active_on(vm);
+  if (!host || is_reporting(state, *host)) return std::nullopt;
+  return notice::vm_state_unconfirmed(vm.name, node_name(state, host->node));
 }
 
 }  // namespace clusterd

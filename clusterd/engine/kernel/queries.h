@@ -174,4 +174,8 @@ inline void keep_earliest(std::optional<ClusterTime>& next, ClusterTime at) {
   if (!next || at < *next) next = at;
 }
 
+// Returns a notice if the VM was last active on a node that no longer reports it.
+[[nodiscard]] std::optional<Notice> unconfirmed_notice(const ClusterState& state,
+                                                       const VmState& vm);
+
 }  // namespace clusterd

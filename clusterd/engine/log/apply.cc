@@ -10,6 +10,7 @@
 #include "clusterd/engine/admin/commands/apply_admin.h"
 #include "clusterd/engine/admin/commands/apply_config.h"
 #include "clusterd/engine/admin/commands/node_observer.h"
+#include "clusterd/engine/admin/tasks/task_table.h"
 #include "clusterd/engine/cluster/fencing/apply_fencing.h"
 #include "clusterd/engine/cluster/heartbeats/apply_storage.h"
 #include "clusterd/engine/cluster/membership/apply_view.h"
@@ -26,6 +27,7 @@
 #include "clusterd/engine/kernel/failover_records.h"
 #include "clusterd/engine/kernel/node_lifecycle.h"
 #include "clusterd/engine/placement/migration/apply_migration.h"
+#include "clusterd/engine/placement/migration/drain.h"
 #include "clusterd/engine/vm/devices/apply_devices.h"
 #include "clusterd/engine/vm/disks/disk_state.h"
 #include "clusterd/engine/vm/firmware/apply_firmware.h"
@@ -137,7 +139,9 @@ Applied apply(ClusterState& state, const LogEntry& entry) {
   withdraw_impossible_restores(state);
   settle_backups(state);
   settle_site_tests(state);
-  return {std::move(rejection), std::move(context.note)};
+  const auto* view = std::get_if<InstallView>(&entry.message.body);
+  settle_tasks(state, view != nullptr && view->cold_start);
+  return {std::move(rejection), std::move(context.note), context.task};
 }
 
 }  // namespace clusterd

@@ -29,6 +29,8 @@ struct Applied {
   std::optional<Notice> rejection;
   // Additional information for the client that sent a command.
   std::optional<Notice> note = {};
+  // The task that the command has opened, joined or cancelled.
+  std::optional<TaskId> task = {};
 };
 
 // Applies one entry and advances position.index and position.chain. Cannot fail: an invalid entry

@@ -2,10 +2,12 @@
 
 #include <utility>
 
+#include "clusterd/engine/admin/tasks/task_table.h"
 #include "clusterd/engine/cluster/fencing/plan_fencing.h"
 #include "clusterd/engine/data/backup/plan_backups.h"
 #include "clusterd/engine/data/sites/operations.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/placement/migration/drain.h"
 #include "clusterd/engine/placement/scheduler/plan_vms.h"
 
 namespace clusterd {
@@ -40,6 +42,10 @@ ClusterPlan plan(const ClusterState& state, ClusterTime now) {
   const BackupPlan backups = plan_backups(state, now);
   all.intents.insert(all.intents.end(), backups.intents.begin(), backups.intents.end());
   if (backups.next) keep_earliest(all.next, *backups.next);
+  for (EndDrain& end : plan_drains(state, now)) all.intents.emplace_back(std::move(end));
+  for (const ExpireTask& expiry : plan_expiries(state, now, all.next)) {
+    all.intents.emplace_back(expiry);
+  }
   return all;
 }
 

@@ -18,8 +18,8 @@ struct ClusterPlan {
   Duration pause{0};
 };
 
-// Returns the VM operations, the power operations and the backup jobs that are due at `now`, in
-// this order. Cannot fail.
+// Returns the VM operations, the power operations, the backup jobs and the ends of tasks that are
+// due at `now`, in this order. Cannot fail.
 [[nodiscard]] ClusterPlan plan(const ClusterState& state, ClusterTime now);
 
 }  // namespace clusterd

@@ -5,12 +5,12 @@
 
 #include "clusterd/base/text.h"
 #include "clusterd/engine/admin/commands/node_observer.h"
-#include "clusterd/engine/admin/commands/request_outcome.h"
 #include "clusterd/engine/cluster/fencing/apply_fencing.h"
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/node_lifecycle.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/log/apply.h"
+#include "clusterd/engine/placement/migration/drain.h"
 #include "clusterd/engine/placement/protection/protection.h"
 #include "clusterd/engine/placement/protection/tolerance.h"
 #include "clusterd/engine/placement/scheduler/make_room.h"

@@ -16,6 +16,7 @@
 #include "clusterd/model/data/backup.h"
 #include "clusterd/model/data/restore.h"
 #include "clusterd/model/data/site_state.h"
+#include "clusterd/model/task.h"
 
 namespace clusterd {
 
@@ -223,12 +224,29 @@ struct CancelBackup {
   }
 };
 
+struct GetTasks {
+  std::optional<TaskId> id;  // nullopt: all
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.id);
+  }
+};
+// Cancels an open task, and replies when that is durable or, with `wait`, when the task has ended.
+struct CancelTask {
+  TaskId id;
+  bool wait = true;
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.id, s.wait);
+  }
+};
+
 using ControlRequest =
     std::variant<GetStatus, GetConfiguration, ExplainVm, GetHistory, GetFailovers, InitCluster,
                  ApplyConfiguration, VmCommand, NodeCommand, RecoverCluster, TestFencing, WhatIf,
                  ClusterCommand, DescribeDomain, GetDiagnostics, ExportConfiguration, ExportDomain,
                  RestoreRequest, BackupCommand, CancelBackup, SiteCommand, CheckPlan, PairSite,
-                 SiteTestRequest>;
+                 SiteTestRequest, GetTasks, CancelTask>;
 
 // Returns the log entry for a request, without its Decision (see engine/admin/commands/proposal.h).
 [[nodiscard]] inline ChangeConfiguration change_of(const ApplyConfiguration& apply) {

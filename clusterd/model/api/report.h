@@ -14,6 +14,7 @@
 #include "clusterd/model/api/migration_report.h"
 #include "clusterd/model/api/recovery_limit.h"
 #include "clusterd/model/api/site_report.h"
+#include "clusterd/model/api/task_report.h"
 #include "clusterd/model/config/declarations.h"
 #include "clusterd/model/history.h"
 #include "clusterd/model/outcome.h"
@@ -365,6 +366,7 @@ struct StatusReport {
     LoadReport load;
   };
   Scheduling scheduling;
+  std::vector<TaskReport> tasks;  // the open ones, and then those that have ended last
 };
 
 enum class ActionKind : std::uint8_t {

@@ -51,7 +51,8 @@ struct BackupRun {
   friend bool operator==(const BackupRun&, const BackupRun&) = default;
 };
 
-// An open job. Its id is the position of the entry that created it.
+// An open job. Its id is the position of the entry that created it. That is also the id of its task
+// (model/task.h), unless the job is a part of a restore.
 struct BackupJob {
   BackupTask task;
   bool requested = false;  // by an operator; otherwise it is scheduled
@@ -157,18 +158,16 @@ struct FreezeIntent {
 
 inline constexpr std::size_t kPointNameLimit = 64;  // bytes of the id or the name of a point
 inline constexpr std::size_t kQueuedJobLimit = 1024;
-inline constexpr std::size_t kFinishedJobLimit = 100;
 
 struct BackupState {
   std::map<OpId, BackupJob> jobs;
-  std::vector<BackupOutcome> finished;  // the newest kFinishedJobLimit, oldest first
   std::map<VmId, VmBackups> vms;        // one for each declared VM that has a policy
   std::map<std::string, RepositoryState> repositories;  // one for each declared repository
   std::map<VmId, FreezeIntent> freezes;
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.jobs, s.finished, s.vms, s.repositories, s.freezes);
+    f(s.jobs, s.vms, s.repositories, s.freezes);
   }
   friend bool operator==(const BackupState&, const BackupState&) = default;
 };

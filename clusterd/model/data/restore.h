@@ -73,11 +73,12 @@ struct VmRestore {
   // Admission control has let this instant restore start a VM that was not meant to run. It is
   // cleared by that start, by a failure and by `vm stop`.
   bool starts_vm = false;
+  OpId task = {};  // the restore, or the latest further attempt to merge the overlays
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.name, s.order, s.since, s.waiting, s.partial, s.partial_before, s.failure, s.overlay_node,
-      s.boot, s.attempts, s.next_try, s.found_guest, s.starts_vm);
+      s.boot, s.attempts, s.next_try, s.found_guest, s.starts_vm, s.task);
   }
   friend bool operator==(const VmRestore&, const VmRestore&) = default;
 };

@@ -11,6 +11,7 @@
 #include "clusterd/model/data/replication.h"
 #include "clusterd/model/data/site.h"
 #include "clusterd/model/data/site_test.h"
+#include "clusterd/model/task.h"
 #include "clusterd/model/vm/definition.h"
 
 namespace clusterd {
@@ -65,11 +66,12 @@ struct SiteOperation {
   std::optional<ClusterTime> point{};    // failover: the operator's choice
   std::optional<OpId> request{};         // switchover: the failback that has asked for it
   std::map<VmId, Generation> sent{};     // switchover: the runs whose final delta is confirmed
-  std::map<VmId, DisplayText> errors{};  // of tasks, which are being retried
+  std::map<VmId, DisplayText> errors{};  // of transfers, which are being retried
+  TaskId task{};
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.id, s.kind, s.phase, s.since, s.phase_since, s.point, s.request, s.sent, s.errors);
+    f(s.id, s.kind, s.phase, s.since, s.phase_since, s.point, s.request, s.sent, s.errors, s.task);
   }
   friend bool operator==(const SiteOperation&, const SiteOperation&) = default;
 };

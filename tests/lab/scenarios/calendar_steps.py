@@ -27,7 +27,8 @@ def set_clocks(cluster, ahead):
     """Steps one clock after the other. The alarm shows that the cluster has seen each step."""
     cluster.node("n2").set_wall_clock(ahead)
     wait_alarm(cluster, "alarm_clock_differs")
-    expect(cluster.metrics("n1").value("clusterd_differing_clocks") == 1, "the metric counts it")
+    expect(cluster.metrics("n1").value("clusterd_alarm", runbook="ClocksDiffer") == 1,
+           "the metric counts it")
     cluster.node("n1").set_wall_clock(ahead)
     wait_alarm(cluster, "alarm_clock_differs", present=False)
 

@@ -70,7 +70,7 @@ def restart_pacemaker(scenario, cluster):
 
     def reported():
         return (has(status(cluster, "n1")["alarms"], code),
-                cluster.metrics("n1").value("clusterd_pacemaker_running"))
+                cluster.metrics("n1").value("clusterd_alarm", code=code) or 0)
     expect(reported() == (False, 0), "the takeover has left no alarm")
     cluster.node("n1").release_service("pacemaker")
     wait_until(lambda: reported() == (True, 1), 30.0, "the status and the metrics report it")

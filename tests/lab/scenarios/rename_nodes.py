@@ -55,8 +55,8 @@ def rename_in_corosync(scenario, cluster):
     count = len(cluster.nodes)
     scenario.measured("each node has an alarm after", wait_until(
         lambda: len(rename_alarms(cluster)) == count, 10.0, "the alarms are raised", 0.1))
-    wait_until(lambda: cluster.metrics("n3").value("clusterd_renamed_nodes") == count, 20.0,
-               "the metric counts the nodes")
+    wait_until(lambda: cluster.metrics("n3").value("clusterd_alarm", runbook="NodeRenamed")
+               == count, 20.0, "the metric counts the nodes")
 
 
 def edit(path, pattern, replacement):

@@ -6,6 +6,7 @@
 #include <regex>
 #include <set>
 
+#include "clusterd/notices/alarms.h"
 #include "clusterd/notices/render.h"
 #include "tests/support/catch.h"
 #include "tests/support/source_file.h"
@@ -59,13 +60,13 @@ TEST_CASE("web advice: every alarm has advice, and its command uses only the ala
   const auto codes = alarm_codes();
   CHECK(codes.contains("storage_lost"));  // only the search finds this one
   for (const std::string& code : codes) {
-    INFO("clusterd/web/advice.cc needs an entry for " << code);
+    INFO("clusterd/notices/alarms.cc needs an entry for " << code);
     const NoticeDefinition* notice = find_notice(code);
     REQUIRE(notice != nullptr);
     Json arguments = Json::object();
     for (const std::string& parameter : notice->parameters) arguments[parameter] = "x";
     CHECK_FALSE(advice_view(code, arguments).is_null());
-    for (const Advice& advice : all_advice()) {
+    for (const AlarmType& advice : alarm_types()) {
       if (advice.code != code) continue;
       const std::string expected =
           std::regex_replace(advice.command, std::regex(R"(\{\w+\})"), "x");
@@ -77,7 +78,8 @@ TEST_CASE("web advice: every alarm has advice, and its command uses only the ala
 TEST_CASE("web advice: every runbook exists, is embedded, and links only to other runbooks") {
   const std::regex link("href=\"([^\"#]*)");
   std::set<std::string> names{"README"};
-  for (const Advice& advice : all_advice()) names.insert(std::string("Clusterd") + advice.runbook);
+  for (const AlarmType& advice : alarm_types())
+    names.insert(std::string("Clusterd") + advice.runbook);
   for (const std::string& name : names) {
     INFO(name);
     CHECK(std::filesystem::exists(test::source_file("docs/runbooks/" + name + ".md")));

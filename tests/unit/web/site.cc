@@ -37,6 +37,10 @@ class SiteFixture {
     event.node = cluster.node_id("n1");
     event.vm = cluster.vm_id("web1");
     event.notice = notice::external_message("<script>alert('n1')</script>");
+    state.tasks.ended.push_back({.id = {{Epoch(1), LogIndex(2)}},
+                                 .subject = "db1",
+                                 .result = TaskResult{TaskOutcome::failed, {event.notice}},
+                                 .ended = state.time});
     FailoverRecord& record = state.failovers[1];
     record.id = 1;
     record.ring = record.view_installed = state.time;
@@ -114,7 +118,8 @@ void check_shape(const Json& document, Json schema, const Json& value, const std
 }
 
 std::string with_path_parameters(std::string path) {
-  for (const auto& [part, value] : {std::pair{"{name}", "web1"}, {"{id}", "1"}}) {
+  for (const auto& [part, value] :
+       {std::pair{"{name}", "web1"}, {"{id}", "1"}, {"{task}", "1.2"}}) {
     const std::size_t at = path.find(part);
     if (at != path.npos) path.replace(at, std::string(part).size(), value);
   }

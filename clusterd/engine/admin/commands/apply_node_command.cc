@@ -7,6 +7,7 @@
 #include "clusterd/engine/cluster/fencing/daemon_down.h"
 #include "clusterd/engine/cluster/heartbeats/heartbeats.h"
 #include "clusterd/engine/kernel/node_lifecycle.h"
+#include "clusterd/engine/placement/migration/drain.h"
 #include "clusterd/model/cluster/heartbeat_tracker.h"
 #include "clusterd/notices/admin.h"
 
@@ -158,6 +159,7 @@ std::optional<Notice> drain_node(ApplyContext& entry, const NodeCommandEntry& bo
   count_admission(state, body.command);
   entry.note = body.decision->warning;
   node.maintenance = true;
+  open_drain_task(state, id);
   cancel_power_on(node);
   if (body.until_boot) node.drained_boot = node.boot;
   record_node_command(state, id,

@@ -4,6 +4,7 @@
 
 #include "clusterd/engine/admin/commands/apply_admin.h"
 #include "clusterd/engine/admin/commands/node_observer.h"
+#include "clusterd/engine/admin/tasks/task_table.h"
 #include "clusterd/engine/data/backup/apply_backups.h"
 #include "clusterd/engine/data/plan_tests/apply_site_tests.h"
 #include "clusterd/engine/data/restore/apply_restore.h"
@@ -185,6 +186,7 @@ void project_command(ClusterState& copy, NodeId sender, const Body& body) {
         if constexpr (requires { entry.by; }) std::ignore = on(context, entry);
       },
       body);
+  settle_tasks(copy, false);
 }
 
 const Decision* decision_of(const Body& body) {

@@ -4,25 +4,18 @@
 #include <utility>
 
 #include "clusterd/base/overloaded.h"
-#include "clusterd/engine/admin/commands/node_work.h"
-#include "clusterd/engine/data/backup/job_commands.h"
-#include "clusterd/engine/data/plan_tests/site_tests.h"
 #include "clusterd/engine/data/restore/restore_status.h"
-#include "clusterd/engine/data/sites/operations.h"
-#include "clusterd/engine/data/sites/site_commands.h"
 #include "clusterd/engine/kernel/hold.h"
-#include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/placement/migration/drain.h"
 #include "clusterd/engine/placement/scheduler/plan_vms.h"
 #include "clusterd/engine/placement/scheduler/relocations.h"
 #include "clusterd/engine/vm/constraints/start_retry.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/resources/holders.h"
-#include "clusterd/notices/backup.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/requests.h"
-#include "clusterd/notices/restore.h"
 #include "clusterd/notices/scheduler.h"
 
 namespace clusterd {
@@ -44,13 +37,6 @@ std::optional<std::string> active_node_name(const ClusterState& state, const VmS
   const auto host = active_on(vm);
   if (!host || !is_reporting(state, *host)) return std::nullopt;
   return node_name(state, host->node);
-}
-
-// Returns a notice if the VM was last active on a node that no longer reports it.
-std::optional<Notice> unconfirmed_notice(const ClusterState& state, const VmState& vm) {
-  const auto host = active_on(vm);
-  if (!host || is_reporting(state, *host)) return std::nullopt;
-  return notice::vm_state_unconfirmed(vm.name, node_name(state, host->node));
 }
 
 // A VM without holders may still run on a node that has not reported since it was declared.
@@ -230,98 +216,6 @@ WaitOutcome checks_outcome(const ClusterState& state) {
   return StillWaiting{notice::progress_resource_checks(checking)};
 }
 
-// The wait ends when no remaining VM can leave. It still succeeds if they stay for a reason of
-// their own, such as `migration: never`. It fails if no node can take one, or for unplanned_vms().
-WaitOutcome drain_outcome(const ClusterState& state, NodeId node, ClusterTime now) {
-  const std::string name = node_name(state, node);
-  if (!state.nodes.at(node).maintenance) return failure_reply(notice::reply_drain_superseded(name));
-  std::vector<std::string> leaving;
-  std::vector<Notice> remaining;
-  bool blocked = false;
-  std::optional<Notice> failing;
-  std::set<VmId> planned;
-  for (const auto& [id, vm] : state.vms.in(VmSet::busy)) {
-    // A VM that has left the node is still in transit until it runs elsewhere.
-    const auto on_node = [&](const auto& holder) { return holder.first.node == node; };
-    const bool here = std::ranges::any_of(vm.holders, on_node) ||
-                      (vm.last_host && vm.last_host->node == node && !active_on(vm));
-    if (!here) continue;
-    leaving.push_back(vm.name);
-    planned.insert(id);
-  }
-  std::vector<Relocation> relocations = plan_relocations(state, now).relocations;
-  const auto lacks_target = [](const Relocation& one) {
-    return std::holds_alternative<NoCandidate>(one.result);
-  };
-  // Only the full plan, which costs more, shows whether room is being made.
-  if (std::ranges::any_of(relocations, lacks_target))
-    relocations = plan_vms(state, now).relocations;
-  for (const Relocation& relocation : relocations) {
-    if (relocation.from.node != node) continue;
-    planned.insert(relocation.vm);
-    const std::string& vm = state.vms.at(relocation.vm).name;
-    if (const auto* none = std::get_if<NoCandidate>(&relocation.result)) {
-      blocked = blocked || !none->excluded.empty();
-      remaining.push_back(notice::remains_no_target(vm, describe(state, *none)));
-    } else {
-      leaving.push_back(vm);
-      if (const auto& problem = state.vms.at(relocation.vm).migration.problem) {
-        failing = notice::remains_no_target(vm, notice::relocation_backoff(problem));
-      }
-    }
-  }
-  for (Notice& vm : unplanned_vms(state, node, planned)) {
-    blocked = true;
-    remaining.push_back(std::move(vm));
-  }
-  const PendingReleases releases = pending_releases(state, node);
-  if (releases.failure) return failure_reply(*releases.failure);
-  // Resources stop when the last VM has left, so they matter only if no VM remains.
-  if (leaving.empty() && remaining.empty()) leaving = releases.stopping;
-  if (!leaving.empty()) {
-    if (auto disarmed = disarm_notice(state)) return failure_reply(std::move(*disarmed));
-    const Notice progress = notice::progress_drain(name, leaving);
-    return StillWaiting{failing ? notice::progress_drain_failing(progress, *failing) : progress};
-  }
-  if (const auto unconfirmed = unconfirmed_vms(state, node); !blocked && !unconfirmed.empty()) {
-    return failure_reply(notice::reply_drain_partial(name, unconfirmed));
-  }
-  const NodeWork work = work_on(state, node);
-  if (!work.ending.empty()) return StillWaiting{notice::progress_drain_work(name, work.ending)};
-  remaining.insert(remaining.end(), work.kept.begin(), work.kept.end());
-  blocked = blocked || !work.kept.empty();
-  if (remaining.empty()) return done_reply(notice::reply_drain_done(name));
-  return (blocked ? failure_reply : done_reply)(notice::reply_drain_partial(name, remaining));
-}
-
-WaitOutcome restore_outcome(const ClusterState& state, const VmId& id, ClusterTime now) {
-  if (auto reply = restore_reply(state, id)) return std::move(*reply);
-  const VmState& vm = state.vms.at(id);
-  const auto& jobs = state.backups.jobs;
-  const auto job = vm.operation ? jobs.find(vm.operation->id) : jobs.end();
-  if (job == jobs.end() || !job->second.run || job->second.run->progress.total == 0) {
-    return StillWaiting{notice::progress_restore(vm.name, restore_progress(state, id, now))};
-  }
-  return StillWaiting{job_progress(state, job->first)};
-}
-
-// The operation may have ended long ago, if the command only repeats it. Its success implies that
-// the VMs run, so it is not reported while the node of one of them is lost.
-WaitOutcome plan_outcome(const ClusterState& state, const WaitForPlan& wait) {
-  std::optional<ControlReply> reply = ControlReply{};
-  if (wait.operation) reply = operation_reply(state, wait.plan, *wait.operation);
-  if (!reply) return StillWaiting{operation_progress(state, wait.plan)};
-  const PlanState* plan = plan_state(state, wait.plan);
-  if (reply->code != ReplyCode::done || plan == nullptr) return *reply;
-  for (const auto& [id, member] : plan->vms) {
-    if (!state.vms.contains(id)) continue;
-    if (auto unconfirmed = unconfirmed_notice(state, state.vms.at(id))) {
-      return ControlReply{ReplyCode::unknown, {std::move(*unconfirmed)}};
-    }
-  }
-  return *reply;
-}
-
 }  // namespace
 
 WaitOutcome evaluate_wait(const ClusterState& state, const WaitCondition& condition,
@@ -334,27 +228,16 @@ WaitOutcome evaluate_wait(const ClusterState& state, const WaitCondition& condit
                  },
                  [&](const WaitForDrain& wait) -> WaitOutcome {
                    if (!is_first_check(state, checked)) return StillWaiting{};
-                   return drain_outcome(state, wait.node, now);
+                   auto outcome = drain_outcome(state, wait.node, now);
+                   if (auto* progress = std::get_if<Notice>(&outcome))
+                     return StillWaiting{*progress};
+                   return std::get<ControlReply>(std::move(outcome));
                  },
-                 [&](const WaitForRestore& wait) -> WaitOutcome {
+                 [&](const WaitForTask& wait) -> WaitOutcome {
+                   if (!wait.task) return ControlReply{};
                    if (!is_first_check(state, checked)) return StillWaiting{};
-                   return restore_outcome(state, wait.vm, now);
-                 },
-                 [&](const WaitForJob& wait) -> WaitOutcome {
-                   if (!is_first_check(state, checked)) return StillWaiting{};
-                   if (auto reply = job_reply(state, wait.job, wait.until_end)) return *reply;
-                   return StillWaiting{job_progress(state, wait.job)};
-                 },
-                 [&](const WaitForSiteTest& wait) -> WaitOutcome {
-                   if (!is_first_check(state, checked)) return StillWaiting{};
-                   auto reply = site_test_reply(state, wait.plan, wait.test, wait.end);
-                   if (auto* last = std::get_if<ControlReply>(&reply)) return std::move(*last);
-                   return StillWaiting{std::get<Notice>(std::move(reply))};
-                 },
-                 [&](const WaitForPlan& wait) -> WaitOutcome {
-                   if (!wait.until_end) return ControlReply{};
-                   if (!is_first_check(state, checked)) return StillWaiting{};
-                   return plan_outcome(state, wait);
+                   if (auto reply = task_reply(state, *wait.task, wait.goal)) return *reply;
+                   return StillWaiting{task_progress(state, *wait.task, now)};
                  },
                  [&](const WaitForChecks&) { return checks_outcome(state); },
                  [&](const WaitForShutdown&) -> WaitOutcome {
@@ -362,36 +245,6 @@ WaitOutcome evaluate_wait(const ClusterState& state, const WaitCondition& condit
                    return shutdown_outcome(state);
                  }},
       condition);
-}
-
-std::vector<Notice> unplanned_vms(const ClusterState& state, NodeId node,
-                                  const std::set<VmId>& planned) {
-  std::vector<Notice> vms;
-  for (const auto& [id, vm] : state.vms.on(node)) {
-    const auto host = active_on(vm);
-    if (!host || host->node != node || planned.contains(id)) continue;
-    vms.push_back(vm.tombstone                             ? notice::remains_deleted(vm.name)
-                  : desired(vm) == DesiredState::unmanaged ? notice::remains_unmanaged(vm.name)
-                  : desired(vm) == DesiredState::stopped   ? notice::remains_stopping(vm.name)
-                                                         : notice::remains_not_migratable(vm.name));
-  }
-  for (const auto& [id, domain] : state.nodes.at(node).facts.undeclared) {
-    vms.push_back(notice::remains_undeclared(domain.name));
-  }
-  return vms;
-}
-
-std::vector<Notice> unconfirmed_vms(const ClusterState& state, NodeId node) {
-  std::vector<Notice> vms;
-  if (synced_member(state, node) != nullptr) return vms;
-  for (const auto& [id, vm] : state.vms) {
-    const auto on_node = [&](const auto& holder) { return holder.first.node == node; };
-    if (std::ranges::any_of(vm.holders, on_node) ||
-        (vm.awaiting.contains(node) && may_run_unreported_vms(state, node))) {
-      vms.push_back(notice::remains_unconfirmed(vm.name));
-    }
-  }
-  return vms;
 }
 
 }  // namespace clusterd

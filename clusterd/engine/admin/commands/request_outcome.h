@@ -4,6 +4,7 @@
 #include <optional>
 #include <variant>
 
+#include "clusterd/engine/admin/tasks/task_status.h"
 #include "clusterd/model/api/control.h"
 #include "clusterd/model/state.h"
 
@@ -46,49 +47,14 @@ struct WaitForChecks {
   }
 };
 
-// Waits until the restore of the VM has succeeded or failed.
-struct WaitForRestore {
-  VmId vm;
+// Waits for the task that the command has opened, joined or cancelled.
+struct WaitForTask {
+  TaskGoal goal = TaskGoal::result;
+  std::optional<TaskId> task = {};  // set when the command is applied, unless it concerns no task
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.vm);
-  }
-};
-
-// Waits until a backup job is queued or, with `until_end`, until it has ended.
-struct WaitForJob {
-  bool until_end = false;
-  OpId job = {};  // set when the command is applied
-
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.until_end, s.job);
-  }
-};
-
-// Waits for the result of the test of a plan or, with `end`, for the removal of its copies.
-struct WaitForSiteTest {
-  std::string plan;
-  bool end = false;
-  OpId test = {};  // set when the command is applied
-
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.plan, s.end, s.test);
-  }
-};
-
-// Waits until an operation on a recovery plan has begun or, with `until_end`, until it has ended.
-struct WaitForPlan {
-  std::string plan;
-  bool until_end = false;
-  std::optional<OpId> operation = {};  // set when the command is applied, unless it is complete
-  Instant next_reminder = {};          // while the command is held back
-
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.plan, s.until_end, s.operation, s.next_reminder);
+    f(s.goal, s.task);
   }
 };
 
@@ -100,9 +66,8 @@ struct WaitForCommit {
   }
 };
 
-using WaitCondition =
-    std::variant<WaitForCommit, WaitForVm, WaitForDrain, WaitForShutdown, WaitForChecks,
-                 WaitForRestore, WaitForJob, WaitForSiteTest, WaitForPlan>;
+using WaitCondition = std::variant<WaitForCommit, WaitForVm, WaitForDrain, WaitForShutdown,
+                                   WaitForChecks, WaitForTask>;
 
 struct StillWaiting {
   std::optional<Notice> progress = {};
@@ -113,13 +78,5 @@ using WaitOutcome = std::variant<StillWaiting, ControlReply>;
 // planner are expensive, so they run once for each log index; `checked` stores the last such index.
 [[nodiscard]] WaitOutcome evaluate_wait(const ClusterState& state, const WaitCondition& condition,
                                         ClusterTime now, LogIndex& checked);
-
-// Returns a notice for each VM or undeclared domain that runs on the node and is not in `planned`.
-// They would go down with it.
-[[nodiscard]] std::vector<Notice> unplanned_vms(const ClusterState& state, NodeId node,
-                                                const std::set<VmId>& planned);
-// Returns the VMs that may be active on a node whose daemon is gone, so that a drain can neither
-// move them nor confirm that they have left.
-[[nodiscard]] std::vector<Notice> unconfirmed_vms(const ClusterState& state, NodeId node);
 
 }  // namespace clusterd

@@ -43,6 +43,10 @@ void reject_request(StepContext& context, ClientId client, Notice reason) {
   send_reply(context, client, ReplyCode::rejected, std::move(reason));
 }
 
+WaitForTask follow_task(bool wait) {
+  return {wait ? TaskGoal::result : TaskGoal::accepted};
+}
+
 void merge_reply(ControlReply& reply, const ControlReply& other) {
   reply.notices.insert(reply.notices.end(), other.notices.begin(), other.notices.end());
   reply.code = std::max(reply.code, other.code);
@@ -144,13 +148,10 @@ void RequestTracker::on(StepContext& context, const ClientRequest& event, const 
             enqueue(context, event, AcceptState{*node});
           },
           [&](const RestoreRequest& request) {
-            const auto vm = vm_by_name(state, request.vm);
-            WaitCondition condition;
-            if (vm && request.order) condition = WaitForRestore{*vm};
-            enqueue(context, event, RestoreCommandEntry{request}, condition);
+            enqueue(context, event, RestoreCommandEntry{request}, WaitForTask{});
           },
           [&](const BackupCommand& request) {
-            request_job(context, event, entry_for(state, request), WaitForJob{request.wait});
+            request_job(context, event, entry_for(state, request), follow_task(request.wait));
           },
           [&](const PairSite& request) { enqueue(context, event, PairSiteEntry{request}); },
           [&](const CancelBackup& request) {
@@ -161,7 +162,11 @@ void RequestTracker::on(StepContext& context, const ClientRequest& event, const 
               return context.emit(Reply{client, preview_site_test(state, request)});
             }
             enqueue(context, event, SiteTestCommand{request},
-                    WaitForSiteTest{request.plan, request.end});
+                    WaitForTask{request.end ? TaskGoal::end : TaskGoal::result});
+          },
+          [&](const CancelTask& request) {
+            enqueue(context, event, CancelTaskEntry{request.id},
+                    WaitForTask{request.wait ? TaskGoal::end : TaskGoal::accepted});
           },
           [&](const SiteCommand& request) { request_plan(context, event, request); },
           // The runtime serves all queries.
@@ -291,7 +296,7 @@ void RequestTracker::request_plan(StepContext& context, const ClientRequest& eve
   const ClusterState& state = context.state();
   if (!request.dry_run || !context.may_act()) {
     enqueue(context, event, order_of(state, request, context.cluster_now()),
-            WaitForPlan{request.plan, request.wait && request.kind != SiteOpKind::cancel});
+            follow_task(request.wait));
   } else if (auto blocker = site_command_blocker(state, request)) {
     reject_request(context, event.client, std::move(*blocker));
   } else {
@@ -317,7 +322,7 @@ bool RequestTracker::holds_back(StepContext& context, Command& command) {
   if (order == nullptr || std::get<Proposing>(command.phase).sent) return false;
   OrderDelay delay = order_delay(context.state(), *order);
   if (context.cluster_now() >= delay.until) return false;
-  Instant& reminder = std::get<WaitForPlan>(command.condition).next_reminder;
+  Instant& reminder = std::get<Proposing>(command.phase).next_reminder;
   if (context.now() >= reminder) {
     send_progress(context, command.client, std::move(*delay.reason));
     reminder = context.now() + kProgressRepeat;
@@ -348,7 +353,7 @@ RequestTracker::Command* RequestTracker::enqueue(StepContext& context, const Cli
 
 void RequestTracker::on_applied(StepContext& context, const Body& body,
                                 const std::optional<Notice>& rejection,
-                                const std::optional<Notice>& note) {
+                                const std::optional<Notice>& note, std::optional<TaskId> task) {
   const auto id = command_id(body);
   const auto found = id ? commands_.find(*id) : commands_.end();
   if (found == commands_.end()) return;
@@ -358,15 +363,7 @@ void RequestTracker::on_applied(StepContext& context, const Body& body,
   const std::uint32_t stale_count = proposing->stale_count + 1;
   if (!rejection) {
     phase = Accepted{context.state().position.index, note};
-    if (auto* wait = std::get_if<WaitForPlan>(&found->second.condition)) {
-      wait->operation = operation_of(context.state(), std::get<SiteCommandEntry>(body).request);
-    }
-    if (auto* wait = std::get_if<WaitForJob>(&found->second.condition)) {
-      wait->job = job_of_command(context.state(), *id);
-    }
-    if (auto* wait = std::get_if<WaitForSiteTest>(&found->second.condition)) {
-      if (const auto* open = open_site_test(context.state(), wait->plan)) wait->test = open->id;
-    }
+    if (auto* wait = std::get_if<WaitForTask>(&found->second.condition)) wait->task = task;
   } else if (*rejection != notice::proposal_stale) {
     phase = Rejected{*rejection};
   } else if (stale_count < kMaxStaleProposals) {
@@ -451,10 +448,8 @@ std::optional<ControlReply> RequestTracker::poll(StepContext& context, Command& 
   WaitOutcome outcome =
       evaluate_wait(state, command.condition, context.cluster_now(), accepted.checked);
   if (const auto* waiting = std::get_if<StillWaiting>(&outcome)) {
-    // A job may wait or run for hours, and its client must know that it is still being served.
-    const bool repeats = (std::holds_alternative<WaitForSiteTest>(command.condition) ||
-                          std::holds_alternative<WaitForPlan>(command.condition) ||
-                          std::holds_alternative<WaitForJob>(command.condition)) &&
+    // A task may wait or run for hours, and its client must know that it is still being served.
+    const bool repeats = std::holds_alternative<WaitForTask>(command.condition) &&
                          context.now() - accepted.progress_at >= kProgressRepeat;
     const bool changed = waiting->progress && waiting->progress != accepted.progress;
     if (changed) accepted.progress = waiting->progress;

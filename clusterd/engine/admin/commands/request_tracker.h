@@ -26,10 +26,11 @@ struct Proposing {
   bool prepared = false;  // prepare_proposal() has run since the last stale rejection
   bool sent = false;
   std::uint32_t stale_count = 0;
+  Instant next_reminder = {};  // for the client, while the command is held back
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.prepared, s.sent, s.stale_count);
+    f(s.prepared, s.sent, s.stale_count, s.next_reminder);
   }
 };
 
@@ -72,7 +73,7 @@ class RequestTracker {
 
   // Call this right after an entry that this daemon sent was applied, with the result of apply().
   void on_applied(StepContext& context, const Body& body, const std::optional<Notice>& rejection,
-                  const std::optional<Notice>& note);
+                  const std::optional<Notice>& note, std::optional<TaskId> task = {});
   // Call this before a snapshot replaces the replica. The snapshot may lack entries that only this
   // node had applied, so their clients receive ReplyCode::unknown.
   void on_state_replaced(StepContext& context);

@@ -34,6 +34,7 @@ constexpr std::size_t kNodeAllowance = 64 * 1024;  // host facts, undeclared dom
 constexpr std::size_t kVmAllowance = 1280;         // two holders, an operation, a health reason
 constexpr std::size_t kVmAllowancePerNode = 72;    // a failed start, and a time to avoid the node
 constexpr std::size_t kDiskAllowance = 160;     // VmDisks, and a DiskStatus without its credentials
+constexpr std::size_t kTaskAllowance = 384;     // with its subject, and a shortened result
 constexpr std::size_t kOutcomeAllowance = 384;  // of a backup job, without repository names
 // A VM is assumed to have a failed start on at most this many nodes at a time.
 constexpr std::size_t kMaxFailedNodes = 32;
@@ -142,8 +143,9 @@ std::size_t backup_allowance(const Configuration& config) {
     longest = std::max(longest, name.size());
   }
   const std::size_t outcome = kOutcomeAllowance + 2 * longest;
-  std::size_t size = (kQueuedJobLimit + kFinishedJobLimit) * outcome +
-                     encoded_size(config.repositories) + config.repositories.size() * 5 * outcome;
+  std::size_t size = (kQueuedJobLimit + kEndedTaskLimit) * outcome +
+                     kQueuedJobLimit * kTaskAllowance + encoded_size(config.repositories) +
+                     config.repositories.size() * 5 * outcome;
   std::size_t most_names = 0;
   for (const auto& [name, vm] : config.vms) {
     std::size_t names = 64;  // the checks of the boot and of the guest agent
@@ -153,7 +155,7 @@ std::size_t backup_allowance(const Configuration& config) {
     most_names = std::max(most_names, names);
     if (backup_policy(config, vm) != nullptr) size += 6 * outcome + 2 * names;
   }
-  return size + kFinishedJobLimit * most_names;
+  return size + kEndedTaskLimit * most_names;
 }
 
 // The view of each site, which that site can make as large as validation allows, and the plans.
@@ -175,7 +177,8 @@ std::size_t budget_with(const ClusterState& state, const Configuration& config,
   const std::size_t nodes = std::max(state.nodes.size(), config.nodes.size());
   std::size_t size = kClusterAllowance + kHistoryAllowance + kOldFailoversAllowance +
                      kRecordedXmlLimit + kFormerDisksLimit + kRestoresLimit +
-                     nodes * kNodeAllowance + stored_size(config);
+                     (kEndedTaskLimit + nodes) * kTaskAllowance + nodes * kNodeAllowance +
+                     stored_size(config);
   size += config.sites.size() * (3 * kMaxPemBytes + limits::kName + 64);  // their credentials
   size += firmware_budget(state, config) + backup_allowance(config) + ownership_allowance(config);
   size += (config.recovery_plans.size() + config.sites.size() * kMaxRefusedOffers) * 2 *

@@ -305,8 +305,8 @@ BackupReport report_backups(const ClusterState& state, bool synced, ClusterTime 
     report.repositories.push_back(reporter.repository(name, repository));
   }
   for (const auto& [id, job] : state.backups.jobs) report.jobs.push_back(reporter.job(id, job));
-  for (const BackupOutcome& job : state.backups.finished) {
-    report.finished.push_back(reporter.job(job));
+  for (const Task& task : state.tasks.ended) {
+    if (task.job) report.finished.push_back(reporter.job(*task.job));
   }
   return report;
 }

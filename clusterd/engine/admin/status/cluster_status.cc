@@ -9,6 +9,7 @@
 #include "clusterd/engine/admin/status/node_status.h"
 #include "clusterd/engine/admin/status/site_status.h"
 #include "clusterd/engine/admin/status/vm_status.h"
+#include "clusterd/engine/admin/tasks/task_status.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/placement/balance/balance.h"
 #include "clusterd/engine/placement/protection/downtime.h"
@@ -137,6 +138,7 @@ ExplainReport::Candidate explain_node(const ClusterState& state, const LocalView
 }  // namespace
 
 StatusReport report_status(const ClusterState& state, const LocalView& local, ClusterTime now) {
+  constexpr std::size_t kEndedTasks = 5;
   StatusReport report;
   report.name = state.name;
   report.uuid = state.cluster.str();
@@ -165,6 +167,8 @@ StatusReport report_status(const ClusterState& state, const LocalView& local, Cl
   report_site_alarms(state, local, report);
   report.backups = report_backups(state, local.active, now);
   report_backup_alarms(report);
+  report.tasks = report_tasks(state, local, now, kEndedTasks);
+  report_task_alarms(report.tasks, report.alarms);
   report.alarms.insert(report.alarms.end(), local.alarms.begin(), local.alarms.end());
   for (Undeclared& found : undeclared_domains(state)) {
     report.undeclared.push_back({std::move(found.domain.name), found.vm.str(),

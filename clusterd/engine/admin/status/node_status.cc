@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "clusterd/engine/admin/commands/node_work.h"
 #include "clusterd/engine/cluster/fencing/daemon_down.h"
 #include "clusterd/engine/cluster/fencing/plan_fencing.h"
 #include "clusterd/engine/cluster/heartbeats/heartbeats.h"
@@ -10,6 +9,7 @@
 #include "clusterd/engine/cluster/watchdog/lease.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/kernel/upgrade.h"
+#include "clusterd/engine/placement/migration/drain.h"
 #include "clusterd/engine/placement/protection/protection.h"
 #include "clusterd/notices/status.h"
 

@@ -6,6 +6,7 @@
 
 #include "clusterd/base/serialize.h"
 #include "clusterd/engine/data/backup/job_rules.h"
+#include "clusterd/engine/data/backup/job_tasks.h"
 #include "clusterd/engine/data/backup/outcomes.h"
 #include "clusterd/engine/data/backup/policy.h"
 #include "clusterd/engine/data/backup/schedule.h"
@@ -52,11 +53,15 @@ std::optional<Notice> queue_job(ApplyContext& entry, const BackupCommandEntry& b
   std::size_t queued = 0;
   for (const auto& [id, job] : jobs) {
     // The sender repeats an entry whose delivery is late.
-    if (job.requested && job.command == body.command) return std::nullopt;
+    if (job.requested && job.command == body.command) {
+      entry.task = TaskId{id};
+      return std::nullopt;
+    }
     if (!job.run) ++queued;
   }
   if (queued >= kQueuedJobLimit) return notice::backup_queue_full(kQueuedJobLimit);
   jobs[entry.id] = BackupJob{task, true, state.time, std::nullopt, body.command};
+  entry.task = open_task(state, task_kind(task.kind), subject_of(state, task), task.vm);
   record(state, EventKind::backup, std::nullopt, task.vm,
          notice::backup_job_queued(entry.id.str(), yaml_value(task.kind), subject_of(state, task)));
   demand_durable(state);
@@ -65,18 +70,22 @@ std::optional<Notice> queue_job(ApplyContext& entry, const BackupCommandEntry& b
 
 std::optional<Notice> cancel_jobs(ClusterState& state, const BackupCommandEntry& body) {
   const std::optional<VmId>& vm = body.task.vm;
+  if (const Task* task = vm ? nullptr : find_open_task(state, {*body.cancel});
+      task != nullptr && (task->kind == TaskKind::restore || task->kind == TaskKind::merge)) {
+    auto rejection = kRestoreTask.cancel(state, *task, CancelCause::command);
+    if (!rejection) demand_durable(state);
+    return rejection;
+  }
   bool found = false;
   for (auto next = state.backups.jobs.begin(); next != state.backups.jobs.end();) {
     auto& [id, job] = *next++;
     if (vm ? job.task.vm != vm : id != body.cancel) continue;
     found = true;
-    if (!job.run) {
-      close_job(state, id, {BackupError::cancelled});
-      continue;
+    if (job.run) {
+      record(state, EventKind::backup, job.run->executor.node, job.task.vm,
+             notice::backup_job_cancelling(yaml_value(job.task.kind), subject_of(state, job.task)));
     }
-    job.run->cancelled = BackupError::cancelled;
-    record(state, EventKind::backup, job.run->executor.node, job.task.vm,
-           notice::backup_job_cancelling(yaml_value(job.task.kind), subject_of(state, job.task)));
+    cancel_job(state, id, BackupError::cancelled);
   }
   if (vm && withdraw_restore(state, *vm)) found = true;
   if (!found) {
@@ -176,6 +185,9 @@ std::optional<Notice> on(ApplyContext& entry, const StartBackupJob& body) {
   job.run = BackupRun{entry.id, body.on, state.view.members.at(body.on.node).incarnation,
                       state.time, body.generation};
   BackupTask& task = job.task;
+  if (!body.queued && task.kind != BackupJobKind::restore) {
+    open_task(state, task_kind(task.kind), subject_of(state, task), task.vm);
+  }
   if (task.kind == BackupJobKind::backup) {
     task.point = new_point_id(state);
     job.run->active = !state.vms.at(*task.vm).holders.empty();
@@ -212,14 +224,14 @@ std::optional<Notice> on(ApplyContext& entry, const EndBackupJob& body) {
   if (result.error && job->run->cancelled) result.error = job->run->cancelled;
   const NodeId node = job->run->executor.node;
   result.devices.clear();
-  close_job(state, body.job, result);
+  const BackupOutcome outcome = close_job(state, body.job, result);
   if (task.kind == BackupJobKind::restore) {
     record_restored_devices(state, *task.vm, node, body.result.devices);
     std::optional<Notice> failure = body.reason;
-    if (result.error && !failure) {
-      failure = describe_outcome(state, state.backups.finished.back()).front();
-    }
+    if (result.error && !failure) failure = describe_outcome(state, outcome).front();
+    Task* restore = find_open_task(state, {state.restores.at(*task.vm).task});
     end_restore(state, *task.vm, std::move(failure), result.untouched);
+    if (result.error && restore != nullptr) restore->result->outcome = task_outcome(result);
   }
   return std::nullopt;
 }

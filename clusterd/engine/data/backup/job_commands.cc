@@ -1,8 +1,6 @@
 #include "clusterd/engine/data/backup/job_commands.h"
 
 #include "clusterd/engine/data/backup/job_rules.h"
-#include "clusterd/engine/data/backup/outcomes.h"
-#include "clusterd/engine/data/backup/plan_backups.h"
 #include "clusterd/engine/data/backup/policy.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/notices/backup.h"
@@ -42,40 +40,6 @@ std::variant<BackupCommandEntry, Notice> entry_for(const ClusterState& state,
   entry.task.vm = vm_by_name(state, request.vm);
   if (!entry.task.vm) return notice::unknown_vm(request.vm);
   return entry;
-}
-
-OpId job_of_command(const ClusterState& state, std::uint64_t command) {
-  for (const auto& [id, job] : state.backups.jobs) {
-    if (job.requested && job.command == command) return id;
-  }
-  return {};
-}
-
-std::optional<ControlReply> job_reply(const ClusterState& state, const OpId& job, bool until_end) {
-  const BackupState& backups = state.backups;
-  if (const auto open = backups.jobs.find(job); open != backups.jobs.end()) {
-    if (until_end) return std::nullopt;
-    const BackupTask& task = open->second.task;
-    return ControlReply{
-        ReplyCode::done,
-        {notice::backup_job_queued(job.str(), yaml_value(task.kind), subject_of(state, task))},
-        job.str()};
-  }
-  for (const BackupOutcome& outcome : backups.finished) {
-    if (outcome.job != job) continue;
-    return ControlReply{outcome.result.error ? ReplyCode::rejected : ReplyCode::done,
-                        describe_outcome(state, outcome), job.str()};
-  }
-  return ControlReply{ReplyCode::unknown, {notice::backup_job_forgotten(job.str())}, job.str()};
-}
-
-Notice job_progress(const ClusterState& state, const OpId& job) {
-  const BackupJob& open = state.backups.jobs.at(job);
-  if (!open.run) return notice::backup_job_waiting(job.str(), why_waiting(state, job));
-  const BackupProgress& progress = open.run->progress;
-  return notice::backup_job_progress(job.str(), yaml_value(open.task.kind),
-                                     subject_of(state, open.task), Bytes{progress.done},
-                                     Bytes{progress.total});
 }
 
 }  // namespace clusterd

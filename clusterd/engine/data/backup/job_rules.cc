@@ -141,7 +141,7 @@ std::optional<Notice> task_blocker(const ClusterState& state, const BackupTask& 
   if (auto blocker = view_blocker(state)) return blocker;
   for (const auto& [id, job] : state.backups.jobs) {
     if (!job.run || !task.vm || job.task.vm != task.vm) continue;
-    if (job.task.kind == task.kind || (job.task.kind == backup && task.kind == restore)) {
+    if (task_conflict(task_kind(job.task.kind), task_kind(task.kind)) != TaskConflict::beside) {
       return notice::backup_vm_has_job(subject_of(state, task), id.str());
     }
   }

@@ -9,6 +9,8 @@
 #include "clusterd/engine/data/backup/schedule.h"
 #include "clusterd/engine/kernel/apply_context.h"
 #include "clusterd/engine/kernel/calendar.h"
+#include "clusterd/engine/kernel/tasks.h"
+#include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/notices/backup.h"
 
 namespace clusterd {
@@ -145,11 +147,18 @@ bool is_job_failure(const BackupResult& result) {
          result.error != BackupError::preempted;
 }
 
+TaskOutcome task_outcome(const BackupResult& result) {
+  if (result.error) return is_job_failure(result) ? TaskOutcome::failed : TaskOutcome::cancelled;
+  const auto skipped = [](const TestedCheck& one) { return one.outcome == TestOutcome::not_run; };
+  return std::ranges::any_of(result.checks, skipped) ? TaskOutcome::incomplete
+                                                     : TaskOutcome::succeeded;
+}
+
 const BackupSeries* series_of(const ClusterState& state, const BackupTask& task) {
   return find_series(state, task);
 }
 
-void close_job(ClusterState& state, OpId id, BackupResult result) {
+BackupOutcome close_job(ClusterState& state, OpId id, BackupResult result) {
   BackupState& backups = state.backups;
   const BackupJob job = std::move(backups.jobs.extract(id).mapped());
   BackupOutcome outcome{id, job.task, std::nullopt, job.created, state.time, std::move(result)};
@@ -166,18 +175,19 @@ void close_job(ClusterState& state, OpId id, BackupResult result) {
     const auto vm = job.task.vm ? backups.vms.find(*job.task.vm) : backups.vms.end();
     if (vm != backups.vms.end()) update_vm_record(state, vm->second, outcome);
   }
-  // The restore module records the events of a restore.
-  if (job.task.kind != BackupJobKind::restore) {
-    const EventKind kind =
-        is_job_failure(outcome.result) ? EventKind::backup_failed : EventKind::backup;
-    for (Notice& notice : describe_outcome(state, outcome)) {
-      record(state, kind, outcome.node, job.task.vm, std::move(notice));
-    }
+  // The restore module records the events and the result of a restore.
+  const VmRestore* restore =
+      job.task.kind == BackupJobKind::restore ? find_restore(state, *job.task.vm) : nullptr;
+  if (Task* task = find_open_task(state, {restore != nullptr ? restore->task : id})) {
+    task->job = outcome;
   }
-  if (backups.finished.size() >= kFinishedJobLimit) {
-    backups.finished.erase(backups.finished.begin());
-  }
-  backups.finished.push_back(std::move(outcome));
+  if (job.task.kind == BackupJobKind::restore) return outcome;
+  const std::vector<Notice> notices = describe_outcome(state, outcome);
+  const EventKind kind =
+      is_job_failure(outcome.result) ? EventKind::backup_failed : EventKind::backup;
+  for (const Notice& notice : notices) record(state, kind, outcome.node, job.task.vm, notice);
+  report_result(state, {id}, task_outcome(outcome.result), notices);
+  return outcome;
 }
 
 std::vector<Notice> describe_outcome(const ClusterState& state, const BackupOutcome& outcome) {

@@ -11,8 +11,9 @@ namespace clusterd {
 // another repository than that of the VM's policy does not count.
 [[nodiscard]] const BackupSeries* series_of(const ClusterState& state, const BackupTask& task);
 
-// Removes an open job, and records its outcome in its series and in the history.
-void close_job(ClusterState& state, OpId id, BackupResult result);
+// Removes an open job, and returns its outcome. That is also recorded in the job's series, in its
+// task and in the history.
+BackupOutcome close_job(ClusterState& state, OpId id, BackupResult result);
 
 // Returns the outcome for operators. The first notice is the result, and the others are warnings.
 [[nodiscard]] std::vector<Notice> describe_outcome(const ClusterState& state,
@@ -24,5 +25,7 @@ void update_backup_records(ClusterState& state);
 
 // Returns whether a job has failed. One that was cancelled or preempted has not.
 [[nodiscard]] bool is_job_failure(const BackupResult& result);
+// Returns how a job counts as a task.
+[[nodiscard]] TaskOutcome task_outcome(const BackupResult& result);
 
 }  // namespace clusterd

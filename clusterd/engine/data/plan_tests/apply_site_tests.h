@@ -4,8 +4,11 @@
 #include <optional>
 
 #include "clusterd/engine/kernel/apply_context.h"
+#include "clusterd/engine/kernel/tasks.h"
 
 namespace clusterd {
+
+extern const TaskType kPlanTestTask;
 
 // A command that equals the one of a test in progress changes nothing, so its client attaches.
 std::optional<Notice> on(ApplyContext& entry, const SiteTestCommand& body);

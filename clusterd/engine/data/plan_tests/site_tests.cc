@@ -4,7 +4,6 @@
 #include <set>
 #include <vector>
 
-#include "clusterd/base/serialize.h"
 #include "clusterd/engine/data/sites/receiving_node.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/constraints/capacity.h"
@@ -14,23 +13,6 @@ namespace clusterd {
 namespace {
 
 constexpr Duration kLongestPauseAfterAbort = std::chrono::hours(1);
-
-// Returns the VMs that a failover would start, the most important one first.
-std::vector<VmId> vms_under_test(const ClusterState& state, const std::string& plan) {
-  std::vector<std::pair<std::int64_t, VmId>> ranked;
-  for (const auto& [id, member] : state.sites.plans.at(plan).vms) {
-    const auto vm = state.vms.find(id);
-    if (vm == state.vms.end() || vm->second.tombstone) continue;
-    if (vm->second.commanded.value_or(vm->second.declared) != DesiredState::running) continue;
-    const auto* priority =
-        effective_value(state.config, *vm_declaration(state, vm->second), &VmPolicy::priority);
-    ranked.emplace_back(-std::int64_t{priority ? *priority : kDefaultPriority}, id);
-  }
-  std::sort(ranked.begin(), ranked.end());
-  std::vector<VmId> vms;
-  for (const auto& [rank, id] : ranked) vms.push_back(id);
-  return vms;
-}
 
 std::uint64_t memory_of_copies(const ClusterState& state, const std::string& plan) {
   Demand copies;
@@ -54,6 +36,22 @@ VmToTest vm_to_test(const ClusterState& state, const RecoveryPlan& plan, const V
 }
 
 }  // namespace
+
+std::vector<VmId> vms_under_test(const ClusterState& state, const std::string& plan) {
+  std::vector<std::pair<std::int64_t, VmId>> ranked;
+  for (const auto& [id, member] : state.sites.plans.at(plan).vms) {
+    const auto vm = state.vms.find(id);
+    if (vm == state.vms.end() || vm->second.tombstone) continue;
+    if (vm->second.commanded.value_or(vm->second.declared) != DesiredState::running) continue;
+    const auto* priority =
+        effective_value(state.config, *vm_declaration(state, vm->second), &VmPolicy::priority);
+    ranked.emplace_back(-std::int64_t{priority ? *priority : kDefaultPriority}, id);
+  }
+  std::sort(ranked.begin(), ranked.end());
+  std::vector<VmId> vms;
+  for (const auto& [rank, id] : ranked) vms.push_back(id);
+  return vms;
+}
 
 const SiteTests* site_tests(const ClusterState& state, const std::string& plan) {
   const auto found = state.sites.tests.find(plan);
@@ -189,32 +187,6 @@ ControlReply preview_site_test(const ClusterState& state, const SiteTestRequest&
   for (const VmId& id : vms_under_test(state, plan)) names.push_back(state.vms.at(id).name);
   const NodeId node = std::get<NodeBoot>(site_test_host(state, plan)).node;
   return {ReplyCode::done, {notice::site_test_possible(plan, node_name(state, node), names)}};
-}
-
-std::variant<ControlReply, Notice> site_test_reply(const ClusterState& state,
-                                                   const std::string& plan, const OpId& test,
-                                                   bool end) {
-  const SiteTests* tests = site_tests(state, plan);
-  const OpenSiteTest* open = open_site_test(state, plan);
-  if (open != nullptr && open->id != test) open = nullptr;
-  const FinishedSiteTest* finished = tests ? finished_site_test(*tests, test) : nullptr;
-  if (open != nullptr && (open->ending || (finished && !open->keep))) {
-    return notice::site_test_ending(plan);
-  }
-  if (end) return ControlReply{ReplyCode::done, {notice::site_test_none_open(plan)}};
-  if (open != nullptr && finished == nullptr) {
-    return notice::site_test_progress(plan, open->vms_done, vms_under_test(state, plan).size());
-  }
-  if (finished == nullptr) return ControlReply{ReplyCode::unknown, {notice::site_test_stale(plan)}};
-  const bool passed = finished->result.outcome == SiteTestOutcome::passed;
-  ControlReply reply{passed ? ReplyCode::done : ReplyCode::rejected,
-                     {describe_site_test(plan, *finished)}};
-  if (open != nullptr) {
-    reply.notices.push_back(
-        notice::site_test_kept(plan, node_name(state, finished->node), finished->result.network));
-  }
-  reply.payload = to_bytes(*finished);
-  return reply;
 }
 
 }  // namespace clusterd

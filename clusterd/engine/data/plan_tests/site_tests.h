@@ -4,11 +4,15 @@
 #include <optional>
 #include <string>
 #include <variant>
+#include <vector>
 
 #include "clusterd/model/api/control.h"
 #include "clusterd/model/state.h"
 
 namespace clusterd {
+
+// Returns the VMs that a failover would start, the most important one first.
+[[nodiscard]] std::vector<VmId> vms_under_test(const ClusterState& state, const std::string& plan);
 
 // Returns nullptr if the plan has never been tested at this site.
 [[nodiscard]] const SiteTests* site_tests(const ClusterState& state, const std::string& plan);
@@ -45,10 +49,5 @@ namespace clusterd {
 // Returns the reply to a request with `dry_run`.
 [[nodiscard]] ControlReply preview_site_test(const ClusterState& state,
                                              const SiteTestRequest& request);
-// Returns the final reply to a client that waits for `test`, or else the progress. With `end` the
-// client waits only for the removal of the copies. Otherwise the payload is a FinishedSiteTest.
-[[nodiscard]] std::variant<ControlReply, Notice> site_test_reply(const ClusterState& state,
-                                                                 const std::string& plan,
-                                                                 const OpId& test, bool end);
 
 }  // namespace clusterd

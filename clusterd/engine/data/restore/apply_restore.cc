@@ -10,6 +10,7 @@
 #include "clusterd/engine/data/restore/restore_records.h"
 #include "clusterd/engine/kernel/hold.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/kernel/tasks.h"
 #include "clusterd/engine/placement/reserve/decision.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/lifecycle/apply_vm.h"
@@ -116,6 +117,20 @@ void abandon_outdated_merges(ClusterState& state) {
   }
 }
 
+// A restore with overlays is never withdrawn. Its task fails if only an operator can unblock it.
+void report_blocked_merges(ClusterState& state) {
+  for (const auto& [id, restore] : state.restores) {
+    if (!restore.waiting || !restore.overlay_node) continue;
+    const Task* task = find_open_task(state, {restore.task});
+    if (task == nullptr || task->result) continue;
+    if (const auto problem = check_order(state, id, restore.order)) {
+      const Notice blocked = notice::restore_blocked(restore.order.point, *problem);
+      report_result(state, task->id, TaskOutcome::failed,
+                    {notice::progress_restore(restore.name, blocked)});
+    }
+  }
+}
+
 }  // namespace
 
 bool restore_adds_demand(const VmState& vm, const RestoreRequest& request) {
@@ -149,13 +164,15 @@ std::optional<Notice> on(ApplyContext& entry, const RestoreCommandEntry& body) {
     entry.note = body.decision->warning;
   }
 
+  entry.task = open_task(state, TaskKind::restore, vm.name, *id);
   VmRestore& restore = state.restores[*id];
   restore = {.name = vm.name,
              .order = order,
              .since = state.time,
              .waiting = true,
              .partial = restore.partial,
-             .starts_vm = starts_vm};
+             .starts_vm = starts_vm,
+             .task = entry.task->entry};
   record(state, EventKind::command, std::nullopt, *id,
          notice::restore_requested(vm.name, order.point, order.repository));
   if (entry.note) record(state, EventKind::alarm, std::nullopt, *id, *entry.note);
@@ -222,6 +239,7 @@ bool abort_restore(ClusterState& state, const VmId& id, const NodeBoot& dead) {
 
 void withdraw_impossible_restores(ClusterState& state) {
   abandon_outdated_merges(state);
+  report_blocked_merges(state);
   std::vector<std::pair<VmId, Notice>> impossible;
   for (const auto& [id, restore] : state.restores) {
     if (!restore.waiting || restore.overlay_node) continue;

@@ -43,6 +43,11 @@ std::optional<Notice> check_restore_ready(const ClusterState& state, const VmId&
   const VmState& vm = found->second;
   if (restore == nullptr || !restore->waiting) return notice::restore_not_requested(vm.name);
   if (auto blocker = start_blocker(state)) return blocker;
+  // The other site may own the plan by now. These disks are then kept as they are (P3), and the
+  // restore would be lost. A merge only stores what the guest has already seen.
+  if (vm.restraints.plan == PlanGate::waiting && !restore->overlay_node) {
+    return plan_blocker(state, id);
+  }
   if (auto missing = missing_report(state, id, vm)) return missing;
   const bool settled = vm.holders.empty() || (vm.holders.size() == 1 && active_on(vm));
   if (!settled || vm.operation || vm.stale_target || is_migrating_out(vm)) {

@@ -6,6 +6,7 @@
 #include "clusterd/engine/data/restore/restore_records.h"
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/kernel/tasks.h"
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/lifecycle/apply_vm.h"
@@ -42,6 +43,11 @@ void begin_restore(ApplyContext& entry, const VmId& id, const NodeBoot& executor
   VmState& vm = state.vms.at(id);
   VmRestore& restore = state.restores.at(id);
   const std::set<std::string> disks = destinations_of(restore.order);
+  // The restore has ended with the first failure of its merge.
+  const Task* task = find_open_task(state, {restore.task});
+  if (task == nullptr || task->result) {
+    restore.task = open_task(state, TaskKind::merge, vm.name, id).entry;
+  }
   restore.waiting = false;
   restore.boot.reset();
   restore.partial_before = restore.partial;
@@ -101,7 +107,9 @@ bool withdraw_restore(ClusterState& state, const VmId& id) {
     return false;
   }
   found->second.partial_before = found->second.partial;
+  Task* task = find_open_task(state, {found->second.task});
   fail_restore(state, id, notice::restore_withdrawn(), true);
+  if (task != nullptr) task->result->outcome = TaskOutcome::cancelled;
   return true;
 }
 

@@ -1,8 +1,10 @@
 #include "clusterd/engine/data/restore/restore_records.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "clusterd/engine/kernel/effective_domain.h"
+#include "clusterd/engine/kernel/tasks.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/readiness/apply_readiness.h"
 #include "clusterd/model/config/disk_identity.h"
@@ -25,6 +27,14 @@ void erase_obsolete_restores(ClusterState& state) {
   });
 }
 
+void record_restore_result(ClusterState& state, const VmId& id, EventKind kind,
+                           std::optional<NodeId> node, Notice result) {
+  const bool succeeded = kind == EventKind::restore_completed;
+  report_result(state, {state.restores.at(id).task},
+                succeeded ? TaskOutcome::succeeded : TaskOutcome::failed, {result});
+  record(state, kind, node, id, std::move(result));
+}
+
 }  // namespace
 
 void forget_partial_disks(ClusterState& state, const std::set<std::string>& disks) {
@@ -40,8 +50,8 @@ void forget_partial_disks(ClusterState& state, const std::set<std::string>& disk
 void complete_restore(ClusterState& state, const VmId& id, NodeId node) {
   VmState& vm = state.vms.at(id);
   VmRestore& restore = state.restores.at(id);
-  record(state, EventKind::restore_completed, node, id,
-         notice::restore_completed(vm.name, restore.order.point));
+  record_restore_result(state, id, EventKind::restore_completed, node,
+                        notice::restore_completed(vm.name, restore.order.point));
   restore.overlay_node.reset();
   restore.failure.reset();
   // The earlier failures, such as a missing disk, must not delay the next start.
@@ -61,14 +71,15 @@ void fail_restore(ClusterState& state, const VmId& id, const Notice& reason, boo
   if (restore.waiting) {
     const Duration delay = backoff(kFirstMergeRetry, kLastMergeRetry, ++restore.attempts);
     restore.next_try = state.time + delay;
-    record(state, EventKind::restore_failed, std::nullopt, id,
-           notice::restore_merge_failed(restore.name, reason, delay));
+    record_restore_result(state, id, EventKind::restore_failed, std::nullopt,
+                          notice::restore_merge_failed(restore.name, reason, delay));
     return;
   }
   if (untouched) restore.partial = restore.partial_before;
   const auto& failed =
       restore.partial.empty() ? notice::restore_failed : notice::restore_failed_partly;
-  record(state, EventKind::restore_failed, std::nullopt, id, failed(restore.name, reason));
+  record_restore_result(state, id, EventKind::restore_failed, std::nullopt,
+                        failed(restore.name, reason));
   erase_obsolete_restores(state);
   demand_durable(state);
 }
@@ -79,8 +90,8 @@ void abandon_merge(ClusterState& state, const VmId& id, const Notice& reason) {
   restore.boot.reset();
   restore.waiting = restore.starts_vm = restore.found_guest = false;
   restore.failure = reason;
-  record(state, EventKind::restore_failed, std::nullopt, id,
-         notice::restore_abandoned(restore.name, reason));
+  record_restore_result(state, id, EventKind::restore_failed, std::nullopt,
+                        notice::restore_abandoned(restore.name, reason));
   erase_obsolete_restores(state);
   demand_durable(state);
 }
@@ -98,8 +109,8 @@ void note_surviving_guest(ClusterState& state, const VmId& id) {
   VmRestore& restore = found->second;
   if (restore.partial == restore.partial_before) return;
   restore.partial = restore.partial_before;
-  record(state, EventKind::backup, std::nullopt, id,
-         notice::restore_guest_survived(restore.name, restore.failure));
+  record_restore_result(state, id, EventKind::backup, std::nullopt,
+                        notice::restore_guest_survived(restore.name, restore.failure));
   erase_obsolete_restores(state);
 }
 

@@ -1,5 +1,5 @@
 // The changes to ClusterState::restores when a restore ends. Each function records the outcome in
-// the history, and may erase the VM's record.
+// the history and in the task, and may erase the VM's record.
 #pragma once
 
 #include <set>

@@ -26,6 +26,7 @@ namespace {
 struct ServeFailback {};
 struct EndSiteOperation {
   std::optional<Notice> failure;
+  bool cancelled = false;
 };
 using PlanStep = std::variant<std::monostate, SitePhase, ServeFailback, EndSiteOperation>;
 
@@ -106,7 +107,7 @@ std::vector<std::string> members_to_activate(const ClusterState& state, const Pl
 PlanStep switchover_step(const ClusterState& state, const PlanState& plan, const PlanView* view) {
   const SiteOperation& operation = *plan.operation;
   if (operation.request && (view == nullptr || view->request != operation.request)) {
-    return EndSiteOperation{notice::plan_cancelled()};
+    return EndSiteOperation{notice::plan_cancelled(), true};
   }
   if (may_hand_over(state, plan) && operation.phase == SitePhase::sending) {
     return SitePhase::handed_over;
@@ -260,10 +261,10 @@ bool needs_final_delta(const ClusterState& state, const PlanState& plan, const V
          sent->second != vm->second.generation;
 }
 
-Notice operation_progress(const ClusterState& state, const std::string& name) {
+std::optional<Notice> operation_blocker(const ClusterState& state, const std::string& name) {
   const PlanState& plan = state.sites.plans.at(name);
   const SiteOperation& operation = *plan.operation;
-  if (auto blocker = plan.is_owner() ? start_blocker(state) : std::nullopt) return *blocker;
+  if (auto blocker = plan.is_owner() ? start_blocker(state) : std::nullopt) return blocker;
   if (plan.is_owner() && !plan.cleared) return notice::plan_awaits_site(name, plan.site);
   if (plan.receiving_node && !in_view(state, *plan.receiving_node)) {
     return notice::progress_site_node_absent(node_name(state, plan.receiving_node->node));
@@ -271,36 +272,61 @@ Notice operation_progress(const ClusterState& state, const std::string& name) {
   const bool local =
       operation.phase == SitePhase::activating || operation.phase == SitePhase::starting;
   if (!local && !site_reachable(state, plan.site)) return notice::plan_peer_unreachable(plan.site);
-  if (auto blocker = access_blocker(state, plan)) return *blocker;
+  if (auto blocker = access_blocker(state, plan)) return blocker;
   if (!operation.errors.empty()) {
     const auto& [vm, error] = *operation.errors.begin();
     return notice::progress_site_retrying(member_name(state, vm), std::string(error));
   }
+  return std::nullopt;
+}
+
+std::vector<std::string> pending_members(const ClusterState& state, const std::string& name) {
+  const PlanState& plan = state.sites.plans.at(name);
   const auto listed = [&](auto matches) {
-    return abbreviated_list(
-        members_where(state, plan, [&](const VmId& id, const PlanMember&) { return matches(id); }));
+    return members_where(state, plan,
+                         [&](const VmId& id, const PlanMember&) { return matches(id); });
   };
-  switch (operation.phase) {
+  switch (plan.operation->phase) {
     case SitePhase::stopping:
-      return notice::progress_site_stopping(listed([&](const VmId& id) {
+      return listed([&](const VmId& id) {
         return state.vms.contains(id) && !state.vms.at(id).holders.empty();
-      }));
+      });
     case SitePhase::sending:
-      return notice::progress_site_sending(
-          listed([&](const VmId& id) { return needs_final_delta(state, plan, id); }));
+      return listed([&](const VmId& id) { return needs_final_delta(state, plan, id); });
     case SitePhase::handed_over:
-      return notice::progress_site_handed_over(plan.site);
-    case SitePhase::resyncing:
-      return notice::progress_site_resyncing(
-          abbreviated_list(members_to_resync(state, plan, peer_view(state, name))));
     case SitePhase::requesting:
-      return notice::progress_site_requesting(plan.site);
+      return listed([](const VmId&) { return true; });
+    case SitePhase::resyncing:
+      return members_to_resync(state, plan, peer_view(state, name));
     case SitePhase::activating:
-      return notice::progress_site_activating(abbreviated_list(members_to_activate(state, plan)));
+      return members_to_activate(state, plan);
     case SitePhase::starting:
       break;
   }
-  return notice::progress_site_starting(abbreviated_list(members_to_start(state, plan)));
+  return members_to_start(state, plan);
+}
+
+Notice operation_progress(const ClusterState& state, const std::string& name) {
+  if (auto blocker = operation_blocker(state, name)) return *blocker;
+  const PlanState& plan = state.sites.plans.at(name);
+  const auto vms = abbreviated_list(pending_members(state, name));
+  switch (plan.operation->phase) {
+    case SitePhase::stopping:
+      return notice::progress_site_stopping(vms);
+    case SitePhase::sending:
+      return notice::progress_site_sending(vms);
+    case SitePhase::handed_over:
+      return notice::progress_site_handed_over(plan.site);
+    case SitePhase::resyncing:
+      return notice::progress_site_resyncing(vms);
+    case SitePhase::requesting:
+      return notice::progress_site_requesting(plan.site);
+    case SitePhase::activating:
+      return notice::progress_site_activating(vms);
+    case SitePhase::starting:
+      break;
+  }
+  return notice::progress_site_starting(vms);
 }
 
 std::optional<Notice> on(ApplyContext& entry, const AdvancePlan& body) {
@@ -316,7 +342,7 @@ std::optional<Notice> on(ApplyContext& entry, const AdvancePlan& body) {
     if (*phase == SitePhase::handed_over) hand_over(state, body.plan, plan);
     enter_phase(state, plan, *phase);
   } else if (const auto* end = std::get_if<EndSiteOperation>(&step)) {
-    end_operation(state, body.plan, end->failure);
+    end_operation(state, body.plan, end->failure, end->cancelled);
   } else {
     serve_failback(state, body.plan);
   }

@@ -27,7 +27,16 @@ struct SitePlan {
 // Returns whether the open switchover still needs the final delta of this member.
 [[nodiscard]] bool needs_final_delta(const ClusterState& state, const PlanState& plan,
                                      const VmId& id);
-// Returns what the open operation waits for. Precondition: the plan has one.
+
+// The precondition of these functions is that the plan has an open operation.
+
+// Returns what has to be repaired before the operation can continue, or nullopt.
+[[nodiscard]] std::optional<Notice> operation_blocker(const ClusterState& state,
+                                                      const std::string& name);
+// Returns the names of the members for which the current phase is not complete.
+[[nodiscard]] std::vector<std::string> pending_members(const ClusterState& state,
+                                                       const std::string& name);
+// Returns what the operation waits for.
 [[nodiscard]] Notice operation_progress(const ClusterState& state, const std::string& name);
 
 std::optional<Notice> on(ApplyContext& entry, const AdvancePlan& body);

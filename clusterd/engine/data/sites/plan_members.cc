@@ -86,7 +86,7 @@ void remove_undeclared_members(ClusterState& state, const std::string& name, boo
     return true;
   });
   if (!deleted || !(dissolved || (confirmed && view == nullptr))) return;
-  if (plan.operation) end_operation(state, name, notice::plan_cancelled());
+  if (plan.operation) end_operation(state, name, notice::plan_cancelled(), true);
   if (!plan.receiving_node) state.sites.plans.erase(std::string(name));
 }
 

@@ -5,6 +5,7 @@
 
 #include "clusterd/engine/kernel/apply_context.h"
 #include "clusterd/engine/kernel/plan_queries.h"
+#include "clusterd/engine/kernel/tasks.h"
 #include "clusterd/model/limits.h"
 #include "clusterd/notices/site_operations.h"
 
@@ -48,6 +49,25 @@ void restart_replica(const ClusterState& state, const PlanState& plan, PlanMembe
             state.time};
 }
 
+TaskKind task_kind(SiteOpKind kind) {
+  switch (kind) {
+    case SiteOpKind::switchover:
+      return TaskKind::switchover;
+    case SiteOpKind::failover:
+      return TaskKind::failover;
+    case SiteOpKind::resume:
+      return TaskKind::resume;
+    case SiteOpKind::reprotect:
+      return TaskKind::reprotect;
+    case SiteOpKind::failback:
+      return TaskKind::failback;
+    case SiteOpKind::takeover:
+    case SiteOpKind::cancel:
+      break;
+  }
+  return TaskKind::takeover;
+}
+
 void record_site_event(ClusterState& state, Notice what, std::optional<VmId> vm) {
   record(state, EventKind::site, std::nullopt, vm, std::move(what));
 }
@@ -57,8 +77,9 @@ SiteOperation& open_operation(ClusterState& state, const std::string& name, Site
   PlanState& plan = state.sites.plans.at(name);
   if (plan.operation) end_operation(state, name, notice::plan_superseded());
   record_site_event(state, notice::plan_operation_begun(operation_name(kind), name));
-  const OpId id{state.position.epoch, state.position.index};
-  plan.operation = SiteOperation{id, kind, phase, state.time, state.time};
+  const TaskId task = open_task(state, task_kind(kind), name);
+  plan.operation = SiteOperation{task.entry, kind, phase, state.time, state.time};
+  plan.operation->task = task;
   return *plan.operation;
 }
 
@@ -67,12 +88,16 @@ void enter_phase(ClusterState& state, PlanState& plan, SitePhase phase) {
   plan.operation->phase_since = state.time;
 }
 
-void end_operation(ClusterState& state, const std::string& name, std::optional<Notice> failure) {
+void end_operation(ClusterState& state, const std::string& name, std::optional<Notice> failure,
+                   bool cancelled) {
   PlanState& plan = state.sites.plans.at(name);
   const SiteOperation ended = *std::exchange(plan.operation, std::nullopt);
   const std::string kind = operation_name(ended.kind);
-  record_site_event(state, failure ? notice::plan_operation_failed(kind, name, *failure)
-                                   : notice::plan_operation_done(kind, name));
+  const Notice result = failure ? notice::plan_operation_failed(kind, name, *failure)
+                                : notice::plan_operation_done(kind, name);
+  record_site_event(state, result);
+  const TaskOutcome unfinished = cancelled ? TaskOutcome::cancelled : TaskOutcome::failed;
+  report_result(state, ended.task, failure ? unfinished : TaskOutcome::succeeded, {result});
   if (failure && ended.request) plan.refused = ended.request;
   plan.last = EndedSiteOperation{ended.id, ended.kind, ended.since, state.time, std::move(failure)};
 }

@@ -39,6 +39,9 @@ void note_acquisition(const ClusterState& state, PlanState& plan, const PlanView
 // partly written, or count as activated. Call it when the plan has its new generation.
 void restart_replica(const ClusterState& state, const PlanState& plan, PlanMember& member);
 
+// Returns the kind of task that an operation is. Precondition: `kind` is not `cancel`.
+[[nodiscard]] TaskKind task_kind(SiteOpKind kind);
+
 // Appends an event about disaster recovery to the history.
 void record_site_event(ClusterState& state, Notice what, std::optional<VmId> vm = std::nullopt);
 
@@ -47,7 +50,8 @@ SiteOperation& open_operation(ClusterState& state, const std::string& name, Site
                               SitePhase phase);
 // Precondition for both: the plan has an open operation.
 void enter_phase(ClusterState& state, PlanState& plan, SitePhase phase);
-void end_operation(ClusterState& state, const std::string& name, std::optional<Notice> failure);
+void end_operation(ClusterState& state, const std::string& name, std::optional<Notice> failure,
+                   bool cancelled = false);
 
 // Marks the disks of a member as current, and forgets how its last run at this site has ended.
 void make_live(ClusterState& state, PlanState& plan, const VmId& id);

@@ -33,6 +33,7 @@ bool is_same_task(const ReportSiteTask& one, const ReportSiteTask& other) {
 
 void ReplicationExecutor::on(StepContext&, const ReplicationConfigured& event) {
   confirmed_ = std::max(confirmed_, event.revision);
+  if (confirmed_ >= revision_) changing_.clear();
 }
 
 void ReplicationExecutor::on(StepContext&, const ReplicationObserved& event) {
@@ -121,6 +122,7 @@ void ReplicationExecutor::configure(StepContext& context, bool fenced) {
   request.revision = ++revision_;
   informed_ = may_begin;
   if (!informed_) request.members.reset();
+  for (const auto& [id, vm] : configured_.vms) changing_.insert(id);
   configured_ = std::move(wanted);
   configured_at_ = context.now();
   board_.keep_own([&](const VmId& vm) { return configured_.vms.contains(vm); });
@@ -184,7 +186,8 @@ void ReplicationExecutor::report_points(StepContext& context) {
 
 bool ReplicationExecutor::delays(StepContext& context, const VmId& vm, VmOpKind kind) const {
   if (kind != VmOpKind::migrate || confirmed_ >= revision_) return false;
-  if (plan_of(context.state(), vm) == nullptr) return false;
+  // The capture of a VM that has just left its plan may be open too.
+  if (plan_of(context.state(), vm) == nullptr && !changing_.contains(vm)) return false;
   const Instant limit = configured_at_ + kCaptureReleaseTimeout;
   if (context.now() < limit) context.wake_at(limit);
   return context.now() < limit;

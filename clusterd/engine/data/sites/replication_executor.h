@@ -39,7 +39,7 @@ class ReplicationExecutor {
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.assigned_, s.assigned_at_, s.configured_, s.informed_, s.revision_, s.confirmed_,
-      s.configured_at_, s.leaving_, s.tasks_, s.board_);
+      s.configured_at_, s.leaving_, s.tasks_, s.board_, s.changing_);
   }
 
  private:
@@ -72,6 +72,7 @@ class ReplicationExecutor {
   std::set<std::string> leaving_;
   std::map<VmId, Task> tasks_;
   ReplicationBoard board_;
+  std::set<VmId> changing_;  // the VMs of the configurations since the last confirmed one
 };
 
 }  // namespace clusterd

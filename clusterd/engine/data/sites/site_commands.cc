@@ -9,6 +9,7 @@
 #include "clusterd/engine/data/sites/plan_records.h"
 #include "clusterd/engine/data/sites/receiving_node.h"
 #include "clusterd/engine/kernel/plan_queries.h"
+#include "clusterd/engine/kernel/tasks.h"
 #include "clusterd/model/config/abbreviated_list.h"
 #include "clusterd/notices/site_operations.h"
 
@@ -160,16 +161,13 @@ void begin_reprotect(ClusterState& state, PlanState& plan, const SiteCommand& re
   open_operation(state, request.plan, request.kind, SitePhase::resyncing);
 }
 
-Notice cancel_operation(ClusterState& state, PlanState& plan, const std::string& name) {
-  for (auto& [id, member] : plan.vms) {
-    if (member.disks == DiskRole::activating) member.disks = DiskRole::replica;
-  }
-  const Notice reason = plan.operation->phase == SitePhase::handed_over
-                            ? notice::plan_cancelled_late(plan.site)
-                            : notice::plan_cancelled();
-  const std::string kind = operation_name(plan.operation->kind);
-  end_operation(state, name, reason);
-  return notice::plan_operation_failed(kind, name, reason);
+// Returns the task that the client follows. If the work is already done, that task ends at once.
+TaskId repeat_operation(ClusterState& state, const PlanState& plan, const SiteCommand& request) {
+  if (plan.operation && plan.operation->kind == request.kind) return plan.operation->task;
+  const TaskId task = open_task(state, task_kind(request.kind), request.plan);
+  report_result(state, task, TaskOutcome::succeeded,
+                {notice::plan_operation_done(operation_name(request.kind), request.plan)});
+  return task;
 }
 
 }  // namespace
@@ -230,28 +228,20 @@ OrderDelay order_delay(const ClusterState& state, const SiteCommandEntry& order)
   return {since + kSiteSilence, notice::progress_site_silence(*site, kSiteSilence)};
 }
 
-std::optional<OpId> operation_of(const ClusterState& state, const SiteCommand& request) {
-  const PlanState* plan = plan_state(state, request.plan);
-  if (plan == nullptr || !plan->operation || plan->operation->kind != request.kind) {
-    return std::nullopt;
+Notice cancel_operation(ClusterState& state, const std::string& name,
+                        std::optional<Notice> reason) {
+  PlanState& plan = state.sites.plans.at(name);
+  for (auto& [id, member] : plan.vms) {
+    if (member.disks == DiskRole::activating) member.disks = DiskRole::replica;
   }
-  return plan->operation->id;
-}
-
-std::optional<ControlReply> operation_reply(const ClusterState& state, const std::string& name,
-                                            const OpId& operation) {
-  const PlanState* plan = plan_state(state, name);
-  if (plan == nullptr) return ControlReply{ReplyCode::rejected, {notice::plan_not_found(name)}};
-  if (plan->operation && plan->operation->id == operation) return std::nullopt;
-  if (!plan->last || plan->last->id != operation) {
-    return ControlReply{ReplyCode::unknown, {notice::plan_step_not_due(name)}};
+  if (plan.operation->phase == SitePhase::handed_over) {
+    reason = notice::plan_cancelled_late(plan.site);
   }
-  const std::string kind = operation_name(plan->last->kind);
-  if (!plan->last->failure) {
-    return ControlReply{ReplyCode::done, {notice::plan_operation_done(kind, name)}};
-  }
-  return ControlReply{ReplyCode::rejected,
-                      {notice::plan_operation_failed(kind, name, *plan->last->failure)}};
+  if (!reason) reason = notice::plan_cancelled();
+  const std::string kind = operation_name(plan.operation->kind);
+  end_operation(state, name, reason, true);
+  update_gates(state, plan);
+  return notice::plan_operation_failed(kind, name, *reason);
 }
 
 std::optional<Notice> on(ApplyContext& entry, const SiteCommandEntry& body) {
@@ -265,11 +255,9 @@ std::optional<Notice> on(ApplyContext& entry, const SiteCommandEntry& body) {
   }
   PlanState& plan = state.sites.plans.at(request.plan);
   if (request.kind == SiteOpKind::cancel) {
-    entry.note = cancel_operation(state, plan, request.plan);
+    entry.note = cancel_operation(state, request.plan);
   } else if (is_repetition(plan, request)) {
-    if (!operation_of(state, request)) {
-      entry.note = notice::plan_operation_done(operation_name(request.kind), request.plan);
-    }
+    entry.task = repeat_operation(state, plan, request);
     return std::nullopt;
   } else if (is_claim(request.kind)) {
     claim_plan(state, plan, request);
@@ -278,6 +266,7 @@ std::optional<Notice> on(ApplyContext& entry, const SiteCommandEntry& body) {
   } else {
     begin_reprotect(state, plan, request);
   }
+  if (plan.operation) entry.task = plan.operation->task;
   update_gates(state, plan);
   demand_durable(state);
   return std::nullopt;

@@ -29,13 +29,10 @@ struct OrderDelay {
 // soon, above all until the site that it declares to be off has been silent for kSiteSilence.
 [[nodiscard]] OrderDelay order_delay(const ClusterState& state, const SiteCommandEntry& order);
 
-// Returns the operation that a client follows after its command was applied, or nullopt.
-[[nodiscard]] std::optional<OpId> operation_of(const ClusterState& state,
-                                               const SiteCommand& request);
-// Returns the final reply to that client, or nullopt while the operation is open.
-[[nodiscard]] std::optional<ControlReply> operation_reply(const ClusterState& state,
-                                                          const std::string& name,
-                                                          const OpId& operation);
+// Ends the open operation, and returns its result. `reason` replaces that of an operator's command.
+// Precondition: site_command_blocker() accepts the cancellation.
+Notice cancel_operation(ClusterState& state, const std::string& name,
+                        std::optional<Notice> reason = std::nullopt);
 
 std::optional<Notice> on(ApplyContext& entry, const SiteCommandEntry& body);
 

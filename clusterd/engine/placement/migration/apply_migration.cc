@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "clusterd/engine/kernel/hold.h"
+#include "clusterd/engine/kernel/tasks.h"
 #include "clusterd/engine/placement/balance/balance_guard.h"
 #include "clusterd/engine/placement/scheduler/make_room.h"
 #include "clusterd/engine/placement/scheduler/relocations.h"
@@ -76,6 +77,15 @@ void ignore_departures_from(const ClusterState& state, VmId id, VmState& vm, Nod
   if (was_lost_with(state, id, vm, target)) vm.failover = 0;
 }
 
+// Records how the migration `operation` has ended, in the history and in its task.
+void record_migration(ClusterState& state, const OpId& operation, TaskOutcome outcome, NodeId node,
+                      const VmId& vm, Notice result) {
+  report_result(state, {operation}, outcome, {result});
+  const bool succeeded = outcome == TaskOutcome::succeeded;
+  record(state, succeeded ? EventKind::migration_completed : EventKind::migration_failed, node, vm,
+         std::move(result));
+}
+
 // Ends a migration whose guest is still on the source. The copy on the target can never be resumed,
 // so the target ceases to be a holder and the VM is free for other operations.
 void stay_on_source(ClusterState& state, const VmOperationResult& body, VmState& vm,
@@ -87,8 +97,11 @@ void stay_on_source(ClusterState& state, const VmOperationResult& body, VmState&
   migration.next =
       state.time + backoff(timers.destroy_timeout, timers.restart_backoff_max, ++migration.failed);
   migration.requested.reset();
-  record(state, EventKind::migration_failed, source.node, body.vm,
-         notice::migration_failed(vm.name, node_name(state, source.node), migration.problem));
+  const TaskOutcome outcome =
+      vm.operation->migration->cancelled ? TaskOutcome::cancelled : TaskOutcome::failed;
+  record_migration(
+      state, body.op, outcome, source.node, body.vm,
+      notice::migration_failed(vm.name, node_name(state, source.node), migration.problem));
   const NodeBoot target = vm.operation->migration->target;
   ignore_departures_from(state, body.vm, vm, target.node);
   if (vm.holders.erase(target) != 0) {
@@ -125,8 +138,8 @@ void close_transfer(ClusterState& state, const VmOperationResult& body, VmState&
   if (!copied && body.cause == StopCause::guest_shutdown) {
     on_guest_shutdown(state, body.vm, vm, source.node, notice::migration_guest_off(vm.name));
   } else if (!copied && !vm.hold) {
-    record(state, EventKind::migration_failed, source.node, body.vm,
-           notice::migration_lost_guest(vm.name, result_reason(body)));
+    record_migration(state, body.op, TaskOutcome::failed, source.node, body.vm,
+                     notice::migration_lost_guest(vm.name, result_reason(body)));
   }
   leave_source(state, body.vm, vm, source,
                copied ? VmOpKind::migrate_finish : VmOpKind::migrate_cleanup);
@@ -137,8 +150,8 @@ void close_finish(ClusterState& state, const VmOperationResult& body, VmState& v
   const VmOperation operation = *std::exchange(vm.operation, std::nullopt);
   if (body.state == DomainState::absent) {
     if (!vm.hold) {
-      record(state, EventKind::migration_failed, target.node, body.vm,
-             notice::migration_lost_guest(vm.name, result_reason(body)));
+      record_migration(state, body.op, TaskOutcome::failed, target.node, body.vm,
+                       notice::migration_lost_guest(vm.name, result_reason(body)));
     }
     release_holder(state, body.vm, target);
     return;
@@ -155,9 +168,9 @@ void close_finish(ClusterState& state, const VmOperationResult& body, VmState& v
     vm.migration.home.reset();
   }
   observe_domain_state(state, body.vm, vm, target, body.state);
-  record(state, EventKind::migration_completed, target.node, body.vm,
-         notice::migration_completed(vm.name, source, node_name(state, target.node),
-                                     state.time - operation.since));
+  record_migration(state, body.op, TaskOutcome::succeeded, target.node, body.vm,
+                   notice::migration_completed(vm.name, source, node_name(state, target.node),
+                                               state.time - operation.since));
 }
 
 // Ends the cleanup on the target of a migration whose source no longer has the guest.
@@ -216,6 +229,7 @@ std::optional<Notice> on(ApplyContext& entry, const MigrateVm& body) {
       entry, VmOpKind::migrate, body.from, body.cause,
       activation_timeout(state, vm) + migration_timeout(state, vm) + start_timeout(state, vm));
   vm.operation->migration = MigrationOperation{body.to};
+  open_task(state, TaskKind::migration, vm.name, body.vm);
   const bool balances = body.cause == Cause::balance;
   if (balances) vm.migration.cooldown_until = cooldown_end(state);
   const auto& started = balances ? notice::balance_migration_started : notice::migration_started;

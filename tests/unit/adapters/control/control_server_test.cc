@@ -189,6 +189,8 @@ TEST_CASE("control: every request type is accepted from exactly the roles in thi
       {RecoverCluster{}, true, true, false},
       {BackupCommand{}, true, true, false},
       {CancelBackup{}, true, true, false},
+      {GetTasks{}, true, true, true},
+      {CancelTask{}, true, true, false},
       {SiteTestRequest{"shop"}, true, true, false},
       {PairSite{"south"}, true, true, false},
       {SiteCommand{"shop"}, true, true, false},

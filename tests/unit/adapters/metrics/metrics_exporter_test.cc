@@ -125,6 +125,7 @@ MetricsSnapshot snapshot() {
   now.quorate = true;
   now.synced = true;
   now.epoch = 12;
+  now.active_alarms[{"alarm_node_renamed", "warning", "NodeRenamed"}] = 3;
   now.reserve = MetricsSnapshot::Reserve{1, 2, 3, "fencing", "min_healthy", "n1"};
   now.reserve->domains[{"rack", "a"}] = false;
   now.nodes = {{"n1", NodeStatus::online, true, false, {64ULL << 30, 32}, {16ULL << 30, 8}, true},

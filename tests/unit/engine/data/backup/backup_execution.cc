@@ -85,7 +85,7 @@ TEST_CASE("A new daemon thaws the guest of its predecessor, even without quorum"
   Bench bench;
   bench.run_job();
   bench.cluster.in_ring_without_daemon(n1);
-  CHECK(bench.backups().finished.back().result.error == BackupError::interrupted);
+  CHECK(bench.state().tasks.ended.back().job.value().result.error == BackupError::interrupted);
   bench.executor = {};
   bench.is_synced = bench.membership.quorum.quorate = false;
   bench.step();
@@ -122,7 +122,7 @@ TEST_CASE("A stop ends the capture first, but waits only for a limited time") {
   }
   CHECK_FALSE(bench.executor.delays(bench, bench.web, VmOpKind::stop));
   bench.cluster.must(bench.only<EndBackupJob>(), n1);
-  CHECK(bench.backups().finished.back().result.error == BackupError::preempted);
+  CHECK(bench.state().tasks.ended.back().job.value().result.error == BackupError::preempted);
   CHECK(bench.backups().vms.at(bench.web).backup.failures == 0);
 }
 

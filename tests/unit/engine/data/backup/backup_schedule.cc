@@ -11,6 +11,7 @@
 #include "clusterd/notices/backup.h"
 #include "tests/support/backup_bench.h"
 #include "tests/support/catch.h"
+#include "tests/support/tasks.h"
 
 namespace backup_schedule_test {
 
@@ -301,23 +302,21 @@ TEST_CASE_METHOD(BackupBench, "A client learns why its job waits, and then how i
   const OpId first = request(task);
   REQUIRE(begin_job() == first);
   const OpId second = request(task);
-  CHECK(job_of_command(state(), backups().jobs.at(second).command) == second);
-  CHECK(job_of_command(state(), 999) == OpId{});
-  CHECK_FALSE(job_reply(state(), second, true));
-  CHECK(job_reply(state(), second, false).value().code == ReplyCode::done);
-  CHECK(job_progress(state(), first) == notice::backup_job_progress);
-  CHECK(job_progress(state(), second).contains(notice::backup_vm_has_job));
+  CHECK_FALSE(result_reply(state(), second));
+  CHECK(task_reply(state(), {second}, TaskGoal::accepted).value().code == ReplyCode::done);
+  CHECK(task_progress(state(), {first}, cluster_now()) == notice::backup_job_progress);
+  CHECK(task_progress(state(), {second}, cluster_now()).contains(notice::backup_vm_has_job));
 
   cluster.must(EndBackupJob{first, {.detail = "silent", .full_read = FullRead::disk_changed}}, n1);
-  const ControlReply stored = job_reply(state(), first, true).value();
+  const ControlReply stored = result_reply(state(), first).value();
   CHECK(stored.code == ReplyCode::done);
   REQUIRE(stored.notices.size() == 3);
   CHECK(stored.notices[1] == notice::backup_full_read);
   CHECK(stored.notices[2] == notice::backup_not_quiesced);
 
   cluster.must(std::get<BackupCommandEntry>(entry_for(state(), CancelBackup{{}, "web"})));
-  CHECK(job_reply(state(), second, true).value().code == ReplyCode::rejected);
-  CHECK(job_reply(state(), OpId{Epoch(9), LogIndex(9)}, true).value().code == ReplyCode::unknown);
+  CHECK(result_reply(state(), second).value().code == ReplyCode::rejected);
+  CHECK(result_reply(state(), OpId{Epoch(9), LogIndex(9)}).value().code == ReplyCode::unknown);
 }
 
 TEST_CASE_METHOD(BackupBench, "If the newest point is deleted, its predecessor dates the backup") {

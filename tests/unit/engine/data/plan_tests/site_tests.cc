@@ -4,6 +4,7 @@
 #include "clusterd/engine/data/plan_tests/site_test_executor.h"
 #include "clusterd/notices/site_test.h"
 #include "tests/support/component_bench.h"
+#include "tests/support/tasks.h"
 
 namespace clusterd::test::site_test_rules {
 namespace {
@@ -47,9 +48,7 @@ struct TestBench : ComponentBench {
     cluster.must(only<ReportSiteTest>(), n1);
   }
   std::optional<ControlReply> reply(const OpId& test, bool end = false) {
-    const auto outcome = site_test_reply(state(), "shop", test, end);
-    const auto* last = std::get_if<ControlReply>(&outcome);
-    return last ? std::optional(*last) : std::nullopt;
+    return task_reply(state(), {test}, end ? TaskGoal::end : TaskGoal::result);
   }
 };
 

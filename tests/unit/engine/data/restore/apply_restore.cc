@@ -1,6 +1,7 @@
 #include "clusterd/engine/data/restore/apply_restore.h"
 #include "clusterd/engine/admin/commands/request_outcome.h"
 
+#include "clusterd/engine/admin/tasks/task_table.h"
 #include "clusterd/engine/data/backup/apply_backups.h"
 #include "clusterd/engine/data/backup/job_rules.h"
 #include "clusterd/engine/data/restore/restore_job.h"
@@ -9,8 +10,10 @@
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/notices/backup.h"
 #include "clusterd/notices/restore.h"
+#include "clusterd/notices/tasks.h"
 #include "clusterd/notices/vm.h"
 #include "tests/support/logged_cluster.h"
+#include "tests/support/tasks.h"
 
 namespace apply_restore_test {
 
@@ -70,6 +73,9 @@ struct RestoreCluster : LoggedCluster {
   std::optional<Notice> start(const std::string& name = "web", const std::string& node = "n2") {
     return deliver(StartVm{vm_id(name), vm_state(name).generation, host(node)}).rejection;
   }
+  std::optional<ControlReply> reply() {
+    return result_reply(state(), newest_task(state()).id.entry);
+  }
   void fail_partly() {
     begin();
     end_job({BackupError::other});
@@ -92,7 +98,7 @@ TEST_CASE_METHOD(RestoreCluster, "restore: the reply reports a guest that has su
   begin();
   end_job({BackupError::interrupted});
   REQUIRE_FALSE(report(DomainState::running));
-  const ControlReply reply = restore_reply(state(), web).value();
+  const ControlReply reply = reply().value();
   CHECK(reply.code == ReplyCode::rejected);
   CHECK(reply.notices.at(0) == notice::restore_guest_survived);
 }
@@ -108,9 +114,9 @@ TEST_CASE_METHOD(RestoreCluster, "restore: the VM starts only after the last ste
   CHECK(deliver(ReportVm{web, guest().generation}, n3).rejection == notice::operation_in_progress);
   CHECK(report() == notice::restore_in_progress);
   end_job();
-  CHECK_FALSE(restore_reply(state(), web));
+  CHECK_FALSE(reply());
   REQUIRE_FALSE(report());
-  CHECK(restore_reply(state(), web).value().code == ReplyCode::done);
+  CHECK(reply().value().code == ReplyCode::done);
   CHECK(state().restores.empty());
   CHECK_FALSE(start("web", "n3"));
 }
@@ -139,7 +145,7 @@ TEST_CASE_METHOD(RestoreCluster, "restore: a lost writer is fenced before the ne
   leaves_ring(n3);
   CHECK(request({"web", order}) == notice::restore_in_progress);
   must(forced(NodeCommandKind::confirm_dead, "n3"));
-  CHECK(restore_reply(state(), web).value().notices.at(0) == notice::restore_failed_partly);
+  CHECK(reply().value().notices.at(0) == notice::restore_failed_partly);
   CHECK(start() == notice::disk_partly_restored);
   begin("n2");
   CHECK(std::get<RestoreTask>(restore_dispatch(state(), web)).was_partial);
@@ -292,7 +298,7 @@ TEST_CASE_METHOD(RestoreCluster, "restore: the next start has the devices that t
   result.devices["disk/vdz"] = RunningDevice{.xml = "<disk/>"};
   end_job(result);
   CHECK(guest().definition.changes == DeviceChanges{{"disk/fda", result.devices["disk/fda"]}});
-  CHECK(state().backups.finished.back().result.devices.empty());
+  CHECK(newest_task(state()).job.value().result.devices.empty());
 }
 
 TEST_CASE_METHOD(RestoreCluster, "restore: the point of a failed restore cannot be deleted (D8)") {
@@ -343,6 +349,55 @@ TEST_CASE_METHOD(RestoreCluster, "restore: a guest that appears before the last 
   REQUIRE_FALSE(report(DomainState::running));
   CHECK(state().restores.at(web).failure == notice::restore_guest_appeared);
   CHECK(state().restores.at(web).partial.size() == 2);
+}
+
+TEST_CASE_METHOD(RestoreCluster, "restore: cancelling one that waits changes nothing") {
+  REQUIRE_FALSE(request({"web", order}));
+  must(CancelTaskEntry{newest_task(state()).id});
+  CHECK(newest_task(state()).result.value().outcome == TaskOutcome::cancelled);
+  CHECK(state().restores.empty());
+  CHECK(state().tasks.open.empty());
+}
+
+TEST_CASE_METHOD(RestoreCluster, "restore: it cannot be cancelled once the disks are written") {
+  begin();
+  end_job();
+  const TaskId id = newest_task(state()).id;
+  CHECK(deliver(CancelTaskEntry{id}).rejection == notice::task_is_finishing);
+  wait(kBlockedTaskLimit);
+  must(ExpireTask{id});
+  CHECK(newest_task(state()).overdue);
+  std::vector<Notice> alarms;
+  report_task_alarms(report_tasks(state(), {}, now(), 0), alarms);
+  REQUIRE(alarms.size() == 1);
+  CHECK(alarms[0] == notice::alarm_task_overdue);
+  CHECK(deliver(ExpireTask{id}).rejection == notice::task_entry_stale);
+  REQUIRE_FALSE(report());
+  CHECK(reply().value().code == ReplyCode::done);
+}
+
+TEST_CASE_METHOD(RestoreCluster, "restore: ending its task never discards the guest's writes") {
+  boot_instantly();
+  REQUIRE_FALSE(report(DomainState::running));
+  const TaskId id = newest_task(state()).id;
+  CHECK(deliver(CancelTaskEntry{id}).rejection == notice::task_holds_writes);
+  if (GENERATE(false, true)) {
+    wait(kLongTaskLimit);
+    must(ExpireTask{id});
+  } else {
+    REQUIRE_FALSE(begin_on("n1"));
+    must(CancelTaskEntry{id});
+    end_job({BackupError::cancelled});
+    REQUIRE_FALSE(report(DomainState::running));
+  }
+  CHECK(reply().value().code == ReplyCode::rejected);
+  CHECK(state().restores.at(web).overlay_node == n1);
+  REQUIRE_FALSE(begin_on("n1"));
+  CHECK(newest_task(state()).kind == TaskKind::merge);
+  end_job();
+  REQUIRE_FALSE(report(DomainState::running));
+  CHECK(reply().value().code == ReplyCode::done);
+  CHECK(state().restores.empty());
 }
 
 }  // namespace apply_restore_test

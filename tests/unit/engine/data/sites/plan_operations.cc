@@ -1,7 +1,10 @@
+#include "clusterd/engine/admin/tasks/task_table.h"
 #include "clusterd/engine/data/sites/assignment.h"
 #include "clusterd/engine/data/sites/plan_members.h"
 #include "clusterd/notices/site_operations.h"
+#include "clusterd/notices/tasks.h"
 #include "tests/support/catch.h"
+#include "tests/support/tasks.h"
 #include "tests/support/two_sites.h"
 
 namespace plan_operations_test {
@@ -33,7 +36,9 @@ TEST_CASE_METHOD(TwoSites, "switchover: the handover needs the stop and the fina
   south.run("web", "n1");
   exchange();
   CHECK(has_succeeded(north, SiteOpKind::switchover));
-  CHECK(north.deliver(north.order(SiteOpKind::switchover)).note == notice::plan_operation_done);
+  const TaskId repeated = north.deliver(north.order(SiteOpKind::switchover)).task.value();
+  CHECK(result_reply(north.state(), repeated.entry).value().notices.at(0) ==
+        notice::plan_operation_done);
 }
 
 TEST_CASE_METHOD(TwoSites, "switchover: the old owner's disks remain usable for a failover") {
@@ -60,7 +65,7 @@ TEST_CASE_METHOD(TwoSites, "switchover: a cancellation lets the VMs run again") 
   CHECK(north.plan().operation->id == operation);
   north.must(north.order(SiteOpKind::cancel));
   CHECK(north.may_start_web());
-  CHECK(operation_reply(north.state(), "shop", operation)->code == ReplyCode::rejected);
+  CHECK(result_reply(north.state(), operation).value().code == ReplyCode::rejected);
 }
 
 TEST_CASE_METHOD(TwoSites, "switchover: a replica without a point is refused") {
@@ -226,6 +231,35 @@ TEST_CASE_METHOD(TwoSites, "replication: a first copy reads only a repository th
   const ConfigureReplication request =
       replication_request(south.state(), assignment_of(south.state(), south.host("n1")));
   CHECK(request.kept.at("shop").seed.has_value() == (allowed && declared));
+}
+
+TEST_CASE_METHOD(TwoSites, "switchover: if it stays blocked, its VMs start again at home") {
+  north.must(north.order(SiteOpKind::switchover));
+  const TaskId id = newest_task(north.state()).id;
+  north.wait(std::chrono::hours(1));
+  CHECK(north.deliver(ExpireTask{id}).rejection == notice::task_entry_stale);
+  north.lose_contact();
+  CHECK(newest_task(north.state()).status->activity == TaskActivity::blocked);
+  north.wait(std::chrono::minutes(30));
+  CHECK_FALSE(north.may_start_web());
+  north.must(ExpireTask{id});
+  CHECK(north.may_start_web());
+  const TaskResult result = newest_task(north.state()).result.value();
+  CHECK(result.outcome == TaskOutcome::failed);
+  CHECK(result.notices.at(0).contains(notice::plan_peer_unreachable));
+}
+
+TEST_CASE_METHOD(TwoSites, "failover: an activation in progress is not cancelled at its deadline") {
+  south.lose_contact();
+  south.must(south.order(SiteOpKind::failover));
+  const TaskId id = newest_task(south.state()).id;
+  CHECK(south.deliver(CancelTaskEntry{id}).rejection == notice::plan_activation_irreversible);
+  south.wait(kLongTaskLimit);
+  south.must(ExpireTask{id});
+  CHECK(newest_task(south.state()).overdue);
+  south.activate();
+  CHECK_FALSE(newest_task(south.state()).overdue);
+  CHECK(south.may_start_web());
 }
 
 }  // namespace plan_operations_test

@@ -1,0 +1,192 @@
+#include "clusterd/engine/placement/migration/drain.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "clusterd/engine/kernel/node_lifecycle.h"
+#include "clusterd/engine/placement/scheduler/plan_vms.h"
+#include "clusterd/engine/placement/scheduler/relocations.h"
+#include "clusterd/engine/vm/resources/holders.h"
+#include "clusterd/notices/core.h"
+#include "clusterd/notices/requests.h"
+#include "clusterd/notices/scheduler.h"
+#include "clusterd/notices/tasks.h"
+
+namespace clusterd {
+namespace {
+
+ControlReply drain_reply(bool done, Notice what) {
+  return {done ? ReplyCode::done : ReplyCode::rejected, {std::move(what)}};
+}
+
+std::optional<TaskObservation> observe_drain(const ClusterState& state, const Task& task) {
+  const NodeId node = *task.status->node;
+  if (task.result || !state.nodes.contains(node)) return std::nullopt;
+  std::uint64_t remaining = 0;
+  for (const auto& [id, vm] : state.vms.on(node)) {
+    const auto here = [&](const auto& holder) { return holder.first.node == node; };
+    if (std::ranges::any_of(vm.holders, here)) ++remaining;
+  }
+  const std::uint64_t total = std::max(task.status->total, remaining);
+  return TaskObservation{{TaskActivity::running, {}, node, total - remaining, total},
+                         kLongTaskLimit};
+}
+
+// A technician may already be waiting for the node, so only an operator undrains it.
+std::optional<Notice> cancel_drain(ClusterState& state, const Task& task, CancelCause cause) {
+  if (cause == CancelCause::command) {
+    end_maintenance(state, *task.status->node);
+  } else {
+    report_result(state, task.id, TaskOutcome::failed,
+                  {notice::reply_drain_timed_out(task.subject)});
+  }
+  return std::nullopt;
+}
+
+Notice describe_drain(const ClusterState& state, const Task& task, ClusterTime now) {
+  auto outcome = drain_outcome(state, *task.status->node, now);
+  if (auto* progress = std::get_if<Notice>(&outcome)) return std::move(*progress);
+  return std::get<ControlReply>(outcome).notices.front();
+}
+
+}  // namespace
+
+const TaskType kDrainTask{observe_drain, cancel_drain, describe_drain, nullptr, true};
+
+void open_drain_task(ClusterState& state, NodeId node) {
+  const TaskId id = open_task(state, TaskKind::drain, node_name(state, node));
+  state.tasks.open.at(id).status = {.node = node};
+}
+
+NodeWork work_on(const ClusterState& state, NodeId node) {
+  NodeWork work;
+  for (const auto& [id, task] : state.tasks.open) {
+    const bool concerns_vms = task.kind == TaskKind::drain || task.kind == TaskKind::migration;
+    if (concerns_vms || !task.status || task.status->node != node) continue;
+    if (task.status->activity == TaskActivity::kept) {
+      work.kept.push_back(notice::remains_test_copies(task.subject));
+    } else {
+      work.ending.push_back(task_notice(notice::drain_work_task, task));
+    }
+  }
+  return work;
+}
+
+std::vector<Notice> unplanned_vms(const ClusterState& state, NodeId node,
+                                  const std::set<VmId>& planned) {
+  std::vector<Notice> vms;
+  for (const auto& [id, vm] : state.vms.on(node)) {
+    const auto host = active_on(vm);
+    if (!host || host->node != node || planned.contains(id)) continue;
+    vms.push_back(vm.tombstone                             ? notice::remains_deleted(vm.name)
+                  : desired(vm) == DesiredState::unmanaged ? notice::remains_unmanaged(vm.name)
+                  : desired(vm) == DesiredState::stopped   ? notice::remains_stopping(vm.name)
+                                                         : notice::remains_not_migratable(vm.name));
+  }
+  for (const auto& [id, domain] : state.nodes.at(node).facts.undeclared) {
+    vms.push_back(notice::remains_undeclared(domain.name));
+  }
+  return vms;
+}
+
+std::vector<Notice> unconfirmed_vms(const ClusterState& state, NodeId node) {
+  std::vector<Notice> vms;
+  if (synced_member(state, node) != nullptr) return vms;
+  for (const auto& [id, vm] : state.vms) {
+    const auto on_node = [&](const auto& holder) { return holder.first.node == node; };
+    if (std::ranges::any_of(vm.holders, on_node) ||
+        (vm.awaiting.contains(node) && may_run_unreported_vms(state, node))) {
+      vms.push_back(notice::remains_unconfirmed(vm.name));
+    }
+  }
+  return vms;
+}
+
+std::variant<Notice, ControlReply> drain_outcome(const ClusterState& state, NodeId node,
+                                                 ClusterTime now) {
+  const std::string name = node_name(state, node);
+  if (!state.nodes.at(node).maintenance)
+    return drain_reply(false, notice::reply_drain_superseded(name));
+  std::vector<std::string> leaving;
+  std::vector<Notice> remaining;
+  bool blocked = false;
+  std::optional<Notice> failing;
+  std::set<VmId> planned;
+  for (const auto& [id, vm] : state.vms.in(VmSet::busy)) {
+    // A VM that has left the node is still in transit until it runs elsewhere.
+    const auto on_node = [&](const auto& holder) { return holder.first.node == node; };
+    const bool here = std::ranges::any_of(vm.holders, on_node) ||
+                      (vm.last_host && vm.last_host->node == node && !active_on(vm));
+    if (!here) continue;
+    leaving.push_back(vm.name);
+    planned.insert(id);
+  }
+  std::vector<Relocation> relocations = plan_relocations(state, now).relocations;
+  const auto lacks_target = [](const Relocation& one) {
+    return std::holds_alternative<NoCandidate>(one.result);
+  };
+  // Only the full plan, which costs more, shows whether room is being made.
+  if (std::ranges::any_of(relocations, lacks_target))
+    relocations = plan_vms(state, now).relocations;
+  for (const Relocation& relocation : relocations) {
+    if (relocation.from.node != node) continue;
+    planned.insert(relocation.vm);
+    const std::string& vm = state.vms.at(relocation.vm).name;
+    if (const auto* none = std::get_if<NoCandidate>(&relocation.result)) {
+      blocked = blocked || !none->excluded.empty();
+      remaining.push_back(notice::remains_no_target(vm, describe(state, *none)));
+    } else {
+      leaving.push_back(vm);
+      if (const auto& problem = state.vms.at(relocation.vm).migration.problem) {
+        failing = notice::remains_no_target(vm, notice::relocation_backoff(problem));
+      }
+    }
+  }
+  for (Notice& vm : unplanned_vms(state, node, planned)) {
+    blocked = true;
+    remaining.push_back(std::move(vm));
+  }
+  const PendingReleases releases = pending_releases(state, node);
+  if (releases.failure) return drain_reply(false, *releases.failure);
+  // Resources stop when the last VM has left, so they matter only if no VM remains.
+  if (leaving.empty() && remaining.empty()) leaving = releases.stopping;
+  if (!leaving.empty()) {
+    if (auto disarmed = disarm_notice(state)) return drain_reply(false, std::move(*disarmed));
+    const Notice progress = notice::progress_drain(name, leaving);
+    return failing ? notice::progress_drain_failing(progress, *failing) : progress;
+  }
+  if (const auto unconfirmed = unconfirmed_vms(state, node); !blocked && !unconfirmed.empty()) {
+    return drain_reply(false, notice::reply_drain_partial(name, unconfirmed));
+  }
+  const NodeWork work = work_on(state, node);
+  if (!work.ending.empty()) return notice::progress_drain_work(name, work.ending);
+  remaining.insert(remaining.end(), work.kept.begin(), work.kept.end());
+  blocked = blocked || !work.kept.empty();
+  if (remaining.empty()) return drain_reply(true, notice::reply_drain_done(name));
+  return drain_reply(!blocked, notice::reply_drain_partial(name, remaining));
+}
+
+std::vector<EndDrain> plan_drains(const ClusterState& state, ClusterTime now) {
+  std::vector<EndDrain> ends;
+  for (const auto& [id, task] : state.tasks.open) {
+    // The VMs leave once the cluster may act again.
+    if (task.kind != TaskKind::drain || start_blocker(state)) continue;
+    auto outcome = drain_outcome(state, *task.status->node, now);
+    auto* reply = std::get_if<ControlReply>(&outcome);
+    if (reply == nullptr) continue;
+    const bool done = reply->code == ReplyCode::done;
+    ends.push_back(
+        {id, {done ? TaskOutcome::succeeded : TaskOutcome::failed, std::move(reply->notices)}});
+  }
+  return ends;
+}
+
+std::optional<Notice> on(ApplyContext& entry, const EndDrain& body) {
+  if (synced_member(entry.state, entry.sender) == nullptr) return notice::sender_not_synced();
+  Task* task = find_open_task(entry.state, body.task);
+  if (task == nullptr || task->kind != TaskKind::drain) return notice::task_entry_stale();
+  task->result = body.result;
+  return std::nullopt;
+}
+
+}  // namespace clusterd

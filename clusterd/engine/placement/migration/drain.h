@@ -1,0 +1,47 @@
+// The drain of a node: what still has to leave it, and the task that ends when nothing more can.
+// The node stays drained after that task, until an operator undrains it.
+#pragma once
+
+#include <optional>
+#include <set>
+#include <variant>
+#include <vector>
+
+#include "clusterd/engine/kernel/apply_context.h"
+#include "clusterd/engine/kernel/tasks.h"
+
+namespace clusterd {
+
+extern const TaskType kDrainTask;
+
+// Opens the task of a node that has just been drained.
+void open_drain_task(ClusterState& state, NodeId node);
+
+// The work of a node that belongs to no VM on it, and that a shutdown of the node would interrupt.
+struct NodeWork {
+  std::vector<Notice> ending;  // tasks that end by themselves
+  std::vector<Notice> kept;    // test copies that run until an operator ends the test
+};
+// Returns the tasks that the node executes. Cannot fail.
+[[nodiscard]] NodeWork work_on(const ClusterState& state, NodeId node);
+
+// Returns a notice for each VM or undeclared domain that runs on the node and is not in `planned`.
+// They would go down with it.
+[[nodiscard]] std::vector<Notice> unplanned_vms(const ClusterState& state, NodeId node,
+                                                const std::set<VmId>& planned);
+// Returns the VMs that may be active on a node whose daemon is gone, so that a drain can neither
+// move them nor confirm that they have left.
+[[nodiscard]] std::vector<Notice> unconfirmed_vms(const ClusterState& state, NodeId node);
+
+// Returns the result if no remaining VM can leave, and otherwise the progress. The drain still
+// succeeds if VMs stay for a reason of their own, such as `migration: never`. It fails if no node
+// can take one, or for unplanned_vms(). This runs the scheduler.
+[[nodiscard]] std::variant<Notice, ControlReply> drain_outcome(const ClusterState& state,
+                                                               NodeId node, ClusterTime now);
+
+// Returns an entry for each open drain that has its result.
+[[nodiscard]] std::vector<EndDrain> plan_drains(const ClusterState& state, ClusterTime now);
+
+std::optional<Notice> on(ApplyContext& entry, const EndDrain& body);
+
+}  // namespace clusterd

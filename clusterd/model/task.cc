@@ -1,0 +1,102 @@
+#include "clusterd/model/task.h"
+
+#include <charconv>
+#include <initializer_list>
+
+namespace clusterd {
+namespace {
+namespace conflict_rules {
+
+using enum TaskKind;
+using enum TaskConflict;
+
+// A set of kinds, with one bit for each.
+using Kinds = std::uint64_t;
+constexpr Kinds any_of(std::initializer_list<TaskKind> kinds) {
+  Kinds set = 0;
+  for (const TaskKind kind : kinds) set |= Kinds{1} << static_cast<unsigned>(kind);
+  return set;
+}
+
+constexpr Kinds kWriters = any_of({restore, merge});
+constexpr Kinds kMovers = any_of({migration, drain});  // a drain migrates the VMs of its node
+constexpr Kinds kExclusive = any_of({delete_point, prune, check});  // restic's exclusive lock
+constexpr Kinds kShared = any_of({backup, restore_test, copy});
+constexpr Kinds kPlanOperations =
+    any_of({switchover, takeover, failover, resume, reprotect, failback});
+
+struct Rule {
+  Kinds running;
+  Kinds arriving;
+  TaskConflict conflict;
+};
+
+// The first rule that matches decides. All other pairs run beside each other.
+constexpr Rule kRules[] = {
+    // The disks of a VM have one writer, and are not read or moved while it writes (D6).
+    {kWriters, kWriters | any_of({migration, switchover}), rejected},
+    {kWriters, any_of({backup}), waits},
+    {kMovers, any_of({migration}), rejected},
+    {kMovers, kWriters | any_of({backup}), waits},
+    // A backup never delays its VM (D7).
+    {any_of({backup}), kWriters | kMovers | any_of({switchover}), ends},
+    {any_of({backup}), any_of({backup}), waits},
+    {any_of({restore_test}), any_of({restore_test}), waits},
+    {any_of({copy}), any_of({copy}), waits},
+    // A VM is down while it waits for its restore, so only a short job may delay one.
+    {any_of({prune, check}), kWriters, ends},
+    {kExclusive, kExclusive | kShared | kWriters, waits},
+    {kShared | kWriters, kExclusive, waits},
+    // A plan has one operation, which takes precedence over a test and over the VMs' own work.
+    {kPlanOperations, kPlanOperations | any_of({plan_test}), rejected},
+    {any_of({switchover}), kWriters | any_of({migration}), rejected},
+    {any_of({plan_test}), kPlanOperations, ends},
+};
+
+}  // namespace conflict_rules
+}  // namespace
+
+std::string TaskId::str() const {
+  return part == 0 ? entry.str() : entry.str() + "." + std::to_string(part);
+}
+
+std::optional<TaskId> TaskId::parse(std::string_view text) {
+  TaskId id;
+  const char* const end = text.data() + text.size();
+  const char* next = std::from_chars(text.data(), end, id.entry.epoch.value).ptr;
+  if (next != end) next = std::from_chars(next + 1, end, id.entry.index.value).ptr;
+  if (next != end) std::from_chars(next + 1, end, id.part);
+  return id.str() == text ? std::optional(id) : std::nullopt;
+}
+
+TaskConflict task_conflict(TaskKind running, TaskKind arriving) {
+  using namespace conflict_rules;
+  for (const Rule& rule : kRules) {
+    const bool matches =
+        (rule.running & any_of({running})) != 0 && (rule.arriving & any_of({arriving})) != 0;
+    if (matches) return rule.conflict;
+  }
+  return beside;
+}
+
+TaskKind task_kind(BackupJobKind kind) {
+  switch (kind) {
+    case BackupJobKind::backup:
+      return TaskKind::backup;
+    case BackupJobKind::restore:
+      return TaskKind::restore;
+    case BackupJobKind::test:
+      return TaskKind::restore_test;
+    case BackupJobKind::delete_point:
+      return TaskKind::delete_point;
+    case BackupJobKind::prune:
+      return TaskKind::prune;
+    case BackupJobKind::check:
+      return TaskKind::check;
+    case BackupJobKind::copy:
+      break;
+  }
+  return TaskKind::copy;
+}
+
+}  // namespace clusterd

@@ -1,0 +1,209 @@
+#include "clusterd/notices/alarms.h"
+
+#include <algorithm>
+
+namespace clusterd {
+namespace {
+namespace alarm_rows {
+
+using enum AlarmSeverity;
+
+// A command that can destroy data states its precondition, or is left to the runbook.
+constexpr AlarmType kAlarms[] = {
+    // Nodes and fencing.
+    {"alarm_node_fenced_but_alive", critical, "FencedNodeAlive",
+     "Power the host off by hand at once. Then find the cause", "clusterctl history --node {node}"},
+    {"alarm_node_replaced", critical, "FencedNodeAlive",
+     "Only after you have verified that the old machine is powered off",
+     "clusterctl node confirm-dead {node}"},
+    {"alarm_ring_stalled", critical, "RingStalled", "Find the cause", "journalctl -u corosync"},
+    {"alarm_ring_unconfirmed", critical, "RingStalled", "Run on the affected node",
+     "clusterctl status"},
+    {"alarm_node_daemon_down", critical, "DaemonDown", "Run on the affected node",
+     "systemctl restart clusterd"},
+    {"alarm_node_lost", critical, "FencingStalled", "Test the fence devices",
+     "clusterctl fence-test {node}"},
+    {"alarm_node_fencing", critical, "FencingStalled",
+     "If fencing does not complete, test the devices", "clusterctl fence-test {node}"},
+    {"alarm_node_quarantined", warning, "NodeFlapping", "Empty the node while you check it",
+     "clusterctl node drain {node}"},
+    {"alarm_node_renamed", warning, "NodeRenamed", "Declare the new name",
+     "clusterctl apply -f FILE"},
+    {"alarm_node_degraded", warning, "ReserveLost", "Restore any missing node, and then review",
+     "clusterctl rebalance --dry-run"},
+    {"alarm_node_cannot_start_vms", warning, "LibvirtUnresponsive", "Run on the affected node",
+     "clusterctl doctor"},
+    {"alarm_uplink_down", warning, "VmNodeNotReady", "Run on the affected node", "ip -brief link"},
+    {"alarm_watchdog_not_armed", warning, "WatchdogNotArmed", "Run on the affected node",
+     "clusterctl doctor"},
+    {"alarm_no_fence_device", warning, "NodeUnfenceable", "Declare a fence device",
+     "clusterctl apply -f FILE"},
+    {"alarm_device_unreachable", warning, "FenceDeviceUnreachable", "Test the fence devices",
+     "clusterctl fence-test {node}"},
+    {"alarm_device_untrusted", critical, "FenceDeviceBroken",
+     "Correct the declaration of the device", "clusterctl apply -f FILE"},
+    {"alarm_device_reports_off", critical, "FenceDeviceBroken", "Test the fence devices",
+     "clusterctl fence-test {node}"},
+    {"alarm_device_not_responding", critical, "FenceDeviceBroken", "Test the fence devices",
+     "clusterctl fence-test {node}"},
+    {"alarm_device_fence_failed", critical, "FenceDeviceBroken", "Test the fence devices",
+     "clusterctl fence-test {node}"},
+    {"alarm_pacemaker_running", critical, "PacemakerRunning",
+     "Only after Pacemaker is in maintenance mode, run on this node",
+     "systemctl mask --now pacemaker"},
+    {"alarm_clock_differs", warning, "ClocksDiffer", "Run on each node", "timedatectl"},
+    {"alarm_site_clock_differs", warning, "ClocksDiffer", "Run on each node of both sites",
+     "timedatectl"},
+    {"alarm_certificate_expires", warning, "CertificateExpiring",
+     "After the renewal, check the node", "clusterctl doctor"},
+    {"alarm_certificate_expired", warning, "CertificateExpiring",
+     "After the renewal, check the node", "clusterctl doctor"},
+    {"alarm_certificate_unreadable", warning, "CertificateExpiring",
+     "After the repair, check the node", "clusterctl doctor"},
+    {"cluster_disarmed", warning, "Disarmed", "When the work is finished and all nodes are back",
+     "clusterctl arm"},
+    {"cluster_shut_down", warning, "VmsUnprotected", "Start the VMs", "clusterctl cluster start"},
+    {"http_listen_failed", warning, "MetricsAbsent", "Find the process that uses the port",
+     "ss -ltnp"},
+    // VMs.
+    {"alarm_vm_duplicate", critical, "VmDuplicate",
+     "Run at once, on the host whose copy has less to lose", "virsh destroy {vm}"},
+    {"alarm_vm_held", critical, "VmHeld",
+     "Only after you have verified that no copy runs outside the cluster",
+     "clusterctl vm release {vm}"},
+    {"alarm_vm_stuck", warning, "VmStuck", "Find the cause", "clusterctl explain vm {vm}"},
+    {"alarm_vm_shut_down", warning, "VmShutDown", "If it should run", "clusterctl vm start {vm}"},
+    {"alarm_vm_failed", critical, "VmDown", "After you have removed the cause",
+     "clusterctl vm start {vm}"},
+    {"alarm_vm_paused", critical, "VmDown", "Find the cause", "clusterctl explain vm {vm}"},
+    {"alarm_vm_down", critical, "VmDown", "Find the cause", "clusterctl explain vm {vm}"},
+    {"alarm_vm_unknown_process", critical, "VmDown", "Run on the affected node",
+     "pgrep -af {uuid}"},
+    {"alarm_vm_unhealthy", warning, "VmUnhealthy", "If the guest does not recover",
+     "clusterctl vm restart {vm}"},
+    {"alarm_vm_rebooting", warning, "VmFlapping", "Find the cause", "clusterctl history --vm {vm}"},
+    {"alarm_vm_drift", warning, "VmDrift", "Compare the VM with its declaration",
+     "clusterctl vm diff {vm}"},
+    {"alarm_vm_disks_unsafe", critical, "VmDisksUnsafe", "Compare the VM with its declaration",
+     "clusterctl vm diff {vm}"},
+    {"alarm_vm_no_ready_node", warning, "VmNodeNotReady", "Find the cause",
+     "clusterctl explain vm {vm}"},
+    {"alarm_rule_violated", warning, "VmRuleViolated", "Find the cause",
+     "clusterctl explain vm {vm}"},
+    {"firmware_not_replicated", warning, "FirmwareStateNotReplicated", "Find the cause",
+     "clusterctl explain vm {vm}"},
+    {"vm_defined_on_node", warning, "StrayDefinition", "Run on the affected node",
+     "virsh undefine --managed-save --keep-nvram --keep-tpm {domain}"},
+    // Storage.
+    {"storage_lost", critical, "StorageLost", "Run on the affected node", "clusterctl doctor"},
+    {"heartbeat_write_failed", warning, "StorageLost", "Run on the affected node",
+     "clusterctl doctor"},
+    {"disk_io_failing", critical, "VmDiskIo",
+     "If the guest does not recover after the storage does", "clusterctl vm restart {vm}"},
+    {"disk_io_hung", critical, "VmDiskIo", "If the guest does not recover after the storage does",
+     "clusterctl vm restart {vm}"},
+    {"nfs_lock_permanent", warning, "DiskLockProblem", "Find the cause",
+     "clusterctl explain vm {vm}"},
+    {"rbd_blocklist_denied", warning, "DiskLockProblem", "Find the cause",
+     "clusterctl explain vm {vm}"},
+    {"hung_io_undetectable", warning, "DiskLockProblem", "Find the cause",
+     "clusterctl explain vm {vm}"},
+    {"rbd_client_unidentified", warning, "DiskLockProblem", "Find the cause",
+     "clusterctl explain vm {vm}"},
+    {"rbd_release_failed", warning, "DiskLockProblem", "Find the cause",
+     "clusterctl explain vm {vm}"},
+    {"resource_failed", critical, "ResourceFailed", "Read the agent's errors on the affected node",
+     "journalctl -u clusterd -n 100"},
+    {"resource_stop_failed", critical, "ResourceFailed",
+     "Read the agent's errors on the affected node", "journalctl -u clusterd -n 100"},
+    {"resource_duplicate", critical, "ResourceFailed",
+     "Read the agent's errors on the affected node", "journalctl -u clusterd -n 100"},
+    // Backups.
+    {"backup_never_succeeded", critical, "BackupOverdue", "After you have removed the cause",
+     "clusterctl backup now {vm}"},
+    {"backup_overdue", critical, "BackupOverdue", "After you have removed the cause",
+     "clusterctl backup now {vm}"},
+    {"backup_job_overdue", warning, "BackupJobOverdue", "Find the cause",
+     "clusterctl backup status"},
+    {"backup_failing", warning, "BackupFailing", "Find the cause", "clusterctl backup status"},
+    {"backup_guest_frozen", critical, "BackupGuestFrozen", "Run on the VM's node",
+     "virsh domfsthaw {vm}"},
+    // Disaster recovery.
+    {"site_listen_failed", warning, "SiteUnreachable", "Find the process that uses the port",
+     "ss -ltnp"},
+    {"alarm_site_not_paired", critical, "SiteUnreachable", "Begin a new pairing",
+     "clusterctl site pair {site} --output FILE"},
+    {"alarm_site_unreachable", critical, "SiteUnreachable", "Find the cause",
+     "clusterctl site status"},
+    {"alarm_site_certificate_expires", warning, "SiteCertificateExpiring", "Begin a new pairing",
+     "clusterctl site pair {site} --output FILE"},
+    {"alarm_site_certificate_expired", warning, "SiteCertificateExpiring", "Begin a new pairing",
+     "clusterctl site pair {site} --output FILE"},
+    {"alarm_site_operation_retrying", critical, "PlanOperationStuck", "Find the cause",
+     "clusterctl site status {plan}"},
+    {"plan_awaits_site", critical, "PlanBlocked", "Find the cause",
+     "clusterctl site status {plan}"},
+    {"after_start_failed", critical, "AfterStartFailing", "Find the cause",
+     "clusterctl site status"},
+    {"alarm_plan_diverged", warning, "PlanUnprotected", "Find the cause",
+     "clusterctl site status {plan}"},
+    {"alarm_plan_refused", warning, "PlanUnprotected", "Run at the site that owns the plan",
+     "clusterctl site check {plan}"},
+    {"alarm_plan_not_ready", warning, "PlanNotReady", "List all problems",
+     "clusterctl site check {plan}"},
+    {"alarm_plan_test_failed", warning, "PlanTestFailed", "After you have removed the cause",
+     "clusterctl site test {plan}"},
+    {"alarm_plan_test_overdue", warning, "PlanTestFailed", "Run the test now",
+     "clusterctl site test {plan}"},
+    {"alarm_replica_missing", warning, "PlanUnprotected", "Find the cause",
+     "clusterctl site status {plan}"},
+    {"alarm_replica_late", warning, "ReplicaLate", "Find the cause",
+     "clusterctl site status {plan}"},
+    // Tasks.
+    {"alarm_task_overdue", warning, "TaskOverdue", "Find the cause", "clusterctl task show {task}"},
+    // Conditions that the page derives from the status.
+    {"not_initialized", warning, "NotSynced", "In a new installation only", "clusterctl init NAME"},
+    {"no_quorum", critical, "QuorumLost", "Find the missing nodes", "corosync-quorumtool -s"},
+    {"not_synced", warning, "NotSynced", "Find the cause", "clusterctl status"},
+    {"vms_down", critical, "VmDown", "Find the cause", "clusterctl explain vm {vm}"},
+    {"node_dead", critical, "NodeLost", "Find the cause", "clusterctl history --node {node}"},
+    {"reserve_insufficient", warning, "ReserveLost", "List the VMs that would not be recovered",
+     "clusterctl what-if --down NODE"},
+    {"rules_violated", warning, "VmRuleViolated", "Find the cause", "clusterctl explain vm {vm}"},
+    {"readiness_unverified", warning, "VmReadinessUnknown", "Find the cause",
+     "clusterctl explain vm {vm}"},
+    {"health_unknown", warning, "VmHealthUnknown", "Find the cause", "clusterctl explain vm {vm}"},
+    {"health_failing", warning, "VmUnhealthy", "Find the cause", "clusterctl explain vm {vm}"},
+    {"vm_undeclared", warning, "VmUndeclared", "Write a declaration",
+     "clusterctl discover --adopt NAME --to DIRECTORY"},
+};
+
+}  // namespace alarm_rows
+}  // namespace
+
+std::string_view name_of(AlarmSeverity severity) {
+  return severity == AlarmSeverity::critical ? "critical" : "warning";
+}
+
+std::span<const AlarmType> alarm_types() {
+  return alarm_rows::kAlarms;
+}
+
+const AlarmType* find_alarm_type(std::string_view code) {
+  const auto types = alarm_types();
+  const auto found = std::ranges::find(types, code, &AlarmType::code);
+  return found == types.end() ? nullptr : &*found;
+}
+
+AlarmType alarm_type(const Notice& alarm) {
+  const AlarmType* row = find_alarm_type(alarm.code());
+  if (row == nullptr) return {alarm.code(), AlarmSeverity::warning, "", "", ""};
+  AlarmType type = *row;
+  if (type.code == "backup_failing" && alarm.contains({"backup_advice_damaged"})) {
+    type.severity = AlarmSeverity::critical;
+    type.runbook = "BackupRepositoryDamaged";
+  }
+  return type;
+}
+
+}  // namespace clusterd

@@ -1,0 +1,55 @@
+#include "tests/sim/tasks.h"
+
+#include "clusterd/model/api/names.h"
+
+namespace clusterd::sim {
+
+void check_tasks(SimCluster& cluster) {
+  const SimNode* best = cluster.authority();
+  if (best == nullptr) return;
+  const ClusterState& state = best->state();
+  const auto require = [&](const TaskId& id, const std::string& work) {
+    if (state.tasks.open.contains(id)) return;
+    cluster.checkers().fail("V7", work + " has no open task");
+  };
+  for (const auto& [id, job] : state.backups.jobs) {
+    const bool restores = job.task.kind == BackupJobKind::restore;
+    require({restores ? state.restores.at(*job.task.vm).task : id}, "the job " + id.str());
+  }
+  for (const auto& [id, restore] : state.restores) {
+    if (restore.waiting && !restore.overlay_node) require({restore.task}, "a waiting restore");
+  }
+  for (const auto& [id, vm] : state.vms) {
+    if (vm.operation && vm.operation->migration) require({vm.operation->id}, "a migration");
+  }
+  for (const auto& [name, plan] : state.sites.plans) {
+    if (plan.operation) require(plan.operation->task, "the operation of " + name);
+  }
+  for (const auto& [name, tests] : state.sites.tests) {
+    if (tests.open) require({tests.open->id}, "the test of " + name);
+  }
+  for (const auto& [id, task] : state.tasks.open) {
+    if (task.deadline || task.status->activity == TaskActivity::kept) continue;
+    cluster.checkers().fail("V7", "the task " + id.str() + " has no deadline");
+  }
+}
+
+std::string conflict_table() {
+  std::string table = "| Running task | Makes these wait | Is ended by | Rejects |\n";
+  table += "|---|---|---|---|\n";
+  for (const TaskKind running : all_values<TaskKind>()) {
+    table += "| `" + std::string(yaml_value(running)) + "` |";
+    for (const auto conflict : {TaskConflict::waits, TaskConflict::ends, TaskConflict::rejected}) {
+      std::string cell;
+      for (const TaskKind arriving : all_values<TaskKind>()) {
+        if (task_conflict(running, arriving) != conflict) continue;
+        cell += (cell.empty() ? " `" : ", `") + std::string(yaml_value(arriving)) + "`";
+      }
+      table += cell + " |";
+    }
+    table += "\n";
+  }
+  return table;
+}
+
+}  // namespace clusterd::sim

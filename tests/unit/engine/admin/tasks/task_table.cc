@@ -1,0 +1,199 @@
+#include "clusterd/engine/admin/tasks/task_table.h"
+
+#include "clusterd/engine/log/plan.h"
+#include "clusterd/engine/placement/migration/drain.h"
+#include "clusterd/notices/backup.h"
+#include "clusterd/notices/requests.h"
+#include "clusterd/notices/tasks.h"
+#include "tests/support/backup_bench.h"
+#include "tests/support/tasks.h"
+
+namespace task_table_test {
+
+using namespace clusterd;
+using namespace clusterd::test;
+
+namespace {
+
+struct TaskBench : BackupBench {
+  TaskBench() { policy().every = Duration(0); }
+
+  TaskId queue(BackupJobKind kind = BackupJobKind::backup) {
+    const bool has_vm = kind != BackupJobKind::prune;
+    return {request({kind, has_vm ? std::optional(web) : std::nullopt, "vault"})};
+  }
+  const Task& task(const TaskId& id) {
+    const Task* found = find_task(state(), id);
+    REQUIRE(found != nullptr);
+    return *found;
+  }
+  // Applies the expiries that the coordinator would propose, and returns their number.
+  std::size_t expire() {
+    std::size_t count = 0;
+    for (const Body& intent : plan(state(), cluster.now()).intents) {
+      if (!std::holds_alternative<ExpireTask>(intent)) continue;
+      cluster.must(intent);
+      ++count;
+    }
+    return count;
+  }
+  TaskId drain(const std::string& node) {
+    cluster.must(cluster.forced(NodeCommandKind::drain, node));
+    return newest_task(state()).id;
+  }
+  TaskId migrate() {
+    cluster.must(MigrateVm{web, web_state().generation, cluster.host("n1"), cluster.host("n2"),
+                           Cause::migrate_command});
+    return newest_task(state()).id;
+  }
+};
+
+}  // namespace
+
+TEST_CASE("tasks: an id is parsed only from the text that it prints as") {
+  for (const char* text : {"3.127", "3.127.1", "0.0"})
+    CHECK(TaskId::parse(text).value().str() == text);
+  for (const char* text : {"", "3", "3.", ".3", "3.127.0", "3.0127", "3,127", "3.1.1.1", "web"}) {
+    CHECK_FALSE(TaskId::parse(text));
+  }
+}
+
+TEST_CASE_METHOD(TaskBench, "tasks: two tasks of one entry have different ids") {
+  const TaskId first = open_task(cluster.state(), TaskKind::takeover, "mail");
+  CHECK(open_task(cluster.state(), TaskKind::takeover, "shop") != first);
+}
+
+TEST_CASE_METHOD(TaskBench, "tasks: a job that waits too long fails") {
+  const TaskId id = queue();
+  cluster.wait(kLongTaskLimit - Duration(1));
+  CHECK(expire() == 0);
+  cluster.wait(Duration(1));
+  CHECK(expire() == 1);
+  CHECK(backups().jobs.empty());
+  CHECK(task(id).result.value().outcome == TaskOutcome::failed);
+  CHECK(task(id).result.value().notices.back() == notice::task_timed_out);
+}
+
+TEST_CASE_METHOD(TaskBench, "tasks: progress and a cold start renew the deadline") {
+  const TaskId id = queue();
+  begin_job();
+  const ClusterTime first = task(id).deadline.value();
+  cluster.wait(std::chrono::minutes(1));
+  cluster.must(ReportBackupJob{id.entry, {}}, n1);
+  CHECK(task(id).deadline == first);
+  if (GENERATE(false, true)) {
+    cluster.must(ReportBackupJob{id.entry, {1, 8}}, n1);
+  } else {
+    cluster.install_view([](InstallView& view) { view.cold_start = true; });
+  }
+  CHECK(task(id).deadline == first + std::chrono::minutes(1));
+}
+
+TEST_CASE_METHOD(TaskBench, "tasks: one that does not end after its cancellation is overdue") {
+  const TaskId id = queue();
+  begin_job();
+  cluster.must(CancelTaskEntry{id});
+  cluster.must(CancelTaskEntry{id});
+  CHECK(task_reply(state(), id, TaskGoal::accepted)->notices.at(0) == notice::task_cancelling);
+  CHECK_FALSE(task_reply(state(), id, TaskGoal::end));
+  cluster.wait(kTaskCancelLimit);
+  CHECK(expire() == 1);
+  CHECK(task(id).overdue);
+  CHECK(expire() == 0);
+  end_job(id.entry, BackupError::cancelled);
+  CHECK_FALSE(task(id).overdue);
+  CHECK(task(id).result.value().outcome == TaskOutcome::cancelled);
+  CHECK(task_reply(state(), id, TaskGoal::end).value().code == ReplyCode::done);
+  CHECK(task_reply(state(), id, TaskGoal::result).value().code == ReplyCode::rejected);
+  CHECK(cluster.deliver(CancelTaskEntry{id}).rejection == notice::task_already_ended);
+  CHECK(cluster.deliver(CancelTaskEntry{{id.entry, 1}}).rejection == notice::task_unknown);
+}
+
+TEST_CASE_METHOD(TaskBench, "tasks: a job that succeeds despite its expiry counts as a success") {
+  const TaskId id = queue();
+  begin_job();
+  cluster.state().time = task(id).deadline.value();
+  CHECK(expire() == 1);
+  end_job(id.entry);
+  CHECK(task(id).result.value().outcome == TaskOutcome::succeeded);
+}
+
+TEST_CASE_METHOD(TaskBench, "tasks: a test that has skipped a check is not a success") {
+  const TaskId id = queue(BackupJobKind::test);
+  const NodeId node = backups().jobs.at(begin_job()).run->executor.node;
+  cluster.must(EndBackupJob{id.entry, {.checks = {{"app", TestOutcome::not_run}}}}, node);
+  CHECK(task(id).result.value().outcome == TaskOutcome::incomplete);
+  CHECK(result_reply(state(), id.entry).value().code == ReplyCode::rejected);
+}
+
+TEST_CASE_METHOD(TaskBench, "tasks: many of one kind do not displace the result of another") {
+  const TaskId prune = queue(BackupJobKind::prune);
+  cluster.must(CancelTaskEntry{prune});
+  std::vector<TaskId> others;
+  while (others.size() < kEndedTaskLimit)
+    cluster.must(CancelTaskEntry{others.emplace_back(queue())});
+  CHECK(state().tasks.ended.size() == kEndedTaskLimit);
+  CHECK(find_task(state(), prune) != nullptr);
+  CHECK(find_task(state(), others.front()) == nullptr);
+}
+
+TEST_CASE_METHOD(TaskBench, "tasks: the report explains only the first queued tasks") {
+  cluster.must(CancelTaskEntry{queue()});
+  for (int count = 0; count < 5; ++count) queue();
+  const auto reports = report_tasks(state(), {}, cluster.now(), 1);
+  REQUIRE(reports.size() == 6);
+  CHECK(reports[0].detail == notice::backup_job_waiting);
+  CHECK_FALSE(reports[4].detail);
+  CHECK(reports[5].task.ended);
+}
+
+TEST_CASE_METHOD(TaskBench, "tasks: a cancelled migration ends when its copy is removed") {
+  const TaskId id = migrate();
+  LocalView local;
+  local.copies[web] = {id.entry, web, 100, 40};
+  CHECK(report_task(state(), local, task(id), cluster.now()).task.status->done == 60);
+  cluster.must(CancelTaskEntry{id});
+  cluster.must(
+      VmOperationResult{id.entry, web, Outcome::failed_without_effect, DomainState::running}, n1);
+  CHECK_FALSE(task(id).ended);
+  CHECK(cluster.deliver(CancelTaskEntry{id}).rejection == notice::task_is_finishing);
+  cluster.must(VmOperationResult{id.entry, web, Outcome::done}, n2);
+  CHECK(task(id).result.value().outcome == TaskOutcome::cancelled);
+  CHECK(task(id).ended);
+}
+
+TEST_CASE_METHOD(TaskBench, "tasks: a migration whose source dies fails") {
+  const TaskId id = migrate();
+  cluster.dies("n1");
+  cluster.must(VmOperationResult{id.entry, web, Outcome::done}, n2);
+  CHECK(result_reply(state(), id.entry).value().notices.at(0) == notice::task_interrupted);
+}
+
+TEST_CASE_METHOD(TaskBench,
+                 "tasks: the drain of an empty node succeeds, and the node stays drained") {
+  const TaskId id = drain("n3");
+  CHECK(task_progress(state(), id, cluster.now()) == notice::reply_drain_done);
+  cluster.must(plan_drains(state(), cluster.now()).at(0));
+  CHECK(task(id).result.value().outcome == TaskOutcome::succeeded);
+  CHECK(state().nodes.at(n3).maintenance);
+  CHECK(cluster.deliver(EndDrain{id}).rejection == notice::task_entry_stale);
+  CHECK(cluster.deliver(EndDrain{queue()}).rejection == notice::task_entry_stale);
+}
+
+TEST_CASE_METHOD(TaskBench, "tasks: only an operator undrains a node") {
+  const TaskId id = drain("n1");
+  CHECK(plan_drains(state(), cluster.now()).empty());
+  CHECK(task_progress(state(), id, cluster.now()) == notice::progress_drain);
+  const bool by_operator = GENERATE(false, true);
+  if (by_operator) {
+    cluster.must(CancelTaskEntry{id});
+  } else {
+    cluster.wait(kLongTaskLimit);
+    CHECK(expire() == 1);
+  }
+  CHECK(state().nodes.at(n1).maintenance != by_operator);
+  CHECK(task(id).result.value().outcome ==
+        (by_operator ? TaskOutcome::cancelled : TaskOutcome::failed));
+}
+
+}  // namespace task_table_test
