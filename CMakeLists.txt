@@ -80,62 +80,62 @@ clusterd_layer(runtime clusterd/runtime HOT DEPENDS ${edge} engine codec)
 clusterd_layer(web clusterd/web DEPENDS ${edge} LIBS nlohmann_json::nlohmann_json)
 clusterd_assets(clusterd_web clusterd/web/assets docs/runbooks)
 
+clusterd_layer(os clusterd/os DEPENDS ${edge} LIBS Threads::Threads)
+
 clusterd_layer(adapters_qb clusterd/adapters/qb DEPENDS ${edge} LIBS PkgConfig::libqb)
 clusterd_layer(adapters_control clusterd/adapters/control DEPENDS ${edge} LIBS Threads::Threads)
-clusterd_layer(adapters_corosync clusterd/adapters/corosync DEPENDS ${edge} adapters_process
+clusterd_layer(adapters_corosync clusterd/adapters/corosync DEPENDS ${edge} os
   LIBS PkgConfig::libcpg PkgConfig::libquorum PkgConfig::libvotequorum PkgConfig::libcmap
        PkgConfig::libcfg PkgConfig::libcorosync_common)
 clusterd_layer(adapters_history clusterd/adapters/history DEPENDS ${edge}
   LIBS PkgConfig::sqlite3)
-clusterd_layer(adapters_host clusterd/adapters/host DEPENDS ${edge} adapters_process
+clusterd_layer(adapters_host clusterd/adapters/host DEPENDS ${edge} os
   LIBS PkgConfig::gnutls)
-clusterd_layer(adapters_process clusterd/adapters/process DEPENDS ${edge})
 clusterd_layer(adapters_metrics clusterd/adapters/metrics DEPENDS ${edge}
   LIBS prometheus-cpp::core)
 clusterd_layer(adapters_http clusterd/adapters/http DEPENDS ${edge}
   LIBS PkgConfig::microhttpd PkgConfig::gnutls PkgConfig::crypt ZLIB::ZLIB Threads::Threads)
-clusterd_layer(adapters_watch clusterd/adapters/watch DEPENDS ${edge} LIBS Threads::Threads)
-clusterd_layer(adapters_store clusterd/adapters/store DEPENDS ${edge})
+clusterd_layer(adapters_store clusterd/adapters/store DEPENDS ${edge} os)
 
 clusterd_layer(agent_libvirt resource-agents/libvirt
-  DEPENDS ${edge} adapters_process adapters_watch domain
+  DEPENDS ${edge} os domain
   LIBS PkgConfig::libvirt PkgConfig::libvirt-qemu PkgConfig::pugixml PNG::PNG Threads::Threads
        PkgConfig::gnutls ZLIB::ZLIB)
 # The probes include resource-agents/libvirt/guest_agent.h, but link nothing from that folder.
-clusterd_layer(agent_probes resource-agents/probes DEPENDS ${edge} adapters_process
+clusterd_layer(agent_probes resource-agents/probes DEPENDS ${edge} os
   LIBS CURL::libcurl nlohmann_json::nlohmann_json Threads::Threads)
 clusterd_layer(agent_disks resource-agents/disks
-  DEPENDS ${edge} domain adapters_process agent_libvirt
+  DEPENDS ${edge} domain os agent_libvirt
   LIBS PkgConfig::libvirt PkgConfig::libvirt-qemu PkgConfig::pugixml PkgConfig::gnutls
        nlohmann_json::nlohmann_json Threads::Threads)
 clusterd_layer(agent_load resource-agents/load DEPENDS ${edge} agent_libvirt
   LIBS PkgConfig::libvirt Threads::Threads)
 clusterd_layer(agent_readiness resource-agents/readiness
-  DEPENDS ${edge} domain adapters_process agent_libvirt agent_disks
+  DEPENDS ${edge} domain os agent_libvirt agent_disks
   LIBS PkgConfig::libvirt PkgConfig::pugixml Threads::Threads)
-clusterd_layer(fencing_agent fencing/agent DEPENDS ${edge} adapters_process LIBS Threads::Threads)
-clusterd_layer(fencing_watchdog fencing/watchdog DEPENDS ${edge} adapters_process
+clusterd_layer(fencing_agent fencing/agent DEPENDS ${edge} os LIBS Threads::Threads)
+clusterd_layer(fencing_watchdog fencing/watchdog DEPENDS ${edge} os
   LIBS Threads::Threads)
 # This layer includes fencing/watchdog/boottime.h, but links nothing from that folder.
-clusterd_layer(fencing_storage fencing/storage DEPENDS ${edge} adapters_process
+clusterd_layer(fencing_storage fencing/storage DEPENDS ${edge} os
   LIBS Threads::Threads)
 
 # This layer uses the secret files and the redaction of fencing/agent.
 clusterd_layer(agent_ocf resource-agents/ocf
-  DEPENDS ${edge} adapters_process fencing_agent LIBS Threads::Threads)
+  DEPENDS ${edge} os fencing_agent LIBS Threads::Threads)
 
 # The daemon and clusterctl use only the protocol, and so link neither libnbd nor libfuse.
-clusterd_layer(backup_protocol resource-agents/backup/protocol DEPENDS base model adapters_process
+clusterd_layer(backup_protocol resource-agents/backup/protocol DEPENDS base model os
   LIBS nlohmann_json::nlohmann_json)
 clusterd_layer(backup_files resource-agents/backup/files
-  DEPENDS base adapters_process backup_protocol)
+  DEPENDS base os backup_protocol)
 # This layer uses the secret files of fencing/agent.
 clusterd_layer(backup_mover resource-agents/backup/mover HOT
-  DEPENDS base adapters_process backup_protocol fencing_agent
+  DEPENDS base os backup_protocol fencing_agent
   LIBS PkgConfig::nbd PkgConfig::fuse3 nlohmann_json::nlohmann_json Threads::Threads
   EXCLUDE main.cc)
 clusterd_layer(agent_backup resource-agents/backup
-  DEPENDS ${edge} domain config adapters_process agent_libvirt agent_probes backup_protocol
+  DEPENDS ${edge} domain config os agent_libvirt agent_probes backup_protocol
   LIBS PkgConfig::libvirt PkgConfig::libvirt-qemu PkgConfig::pugixml nlohmann_json::nlohmann_json
        Threads::Threads)
 
@@ -143,38 +143,38 @@ clusterd_layer(site_pairing resource-agents/site/pairing DEPENDS base model LIBS
 clusterd_layer(site_https resource-agents/site/https DEPENDS base model site_pairing
   LIBS CURL::libcurl PkgConfig::microhttpd PkgConfig::gnutls Threads::Threads)
 clusterd_layer(site_channel resource-agents/site/channel DEPENDS base model)
-clusterd_layer(site_delta resource-agents/site/delta HOT DEPENDS base model adapters_process
+clusterd_layer(site_delta resource-agents/site/delta HOT DEPENDS base model os
   LIBS PkgConfig::zstd PkgConfig::gnutls nlohmann_json::nlohmann_json)
 clusterd_layer(site_receiver resource-agents/site/receiver
   DEPENDS base model site_https site_channel site_delta
   LIBS nlohmann_json::nlohmann_json Threads::Threads EXCLUDE main.cc)
 clusterd_layer(site_replicator resource-agents/site/replicator HOT
-  DEPENDS base model adapters_process backup_protocol backup_mover site_delta
+  DEPENDS base model os backup_protocol backup_mover site_delta
   LIBS PkgConfig::nbd PkgConfig::zstd PkgConfig::gnutls nlohmann_json::nlohmann_json
        Threads::Threads
   EXCLUDE main.cc)
 clusterd_layer(site_link resource-agents/site/link
-  DEPENDS ${edge} codec domain adapters_http adapters_process agent_site site_channel site_https
+  DEPENDS ${edge} codec domain adapters_http os agent_site site_channel site_https
   LIBS Threads::Threads)
 clusterd_layer(site_sender resource-agents/site/sender
-  DEPENDS ${edge} domain adapters_process agent_libvirt agent_backup backup_protocol site_delta
+  DEPENDS ${edge} domain os agent_libvirt agent_backup backup_protocol site_delta
   LIBS PkgConfig::libvirt nlohmann_json::nlohmann_json Threads::Threads)
 clusterd_layer(site_storage resource-agents/site/storage
-  DEPENDS ${edge} domain adapters_process agent_libvirt agent_backup
+  DEPENDS ${edge} domain os agent_libvirt agent_backup
   LIBS PkgConfig::libvirt PkgConfig::pugixml nlohmann_json::nlohmann_json Threads::Threads)
 clusterd_layer(site_plan_test resource-agents/site/plan_test
   DEPENDS ${edge} agent_libvirt agent_probes agent_backup backup_protocol site_journal site_storage
   LIBS PkgConfig::libvirt PkgConfig::pugixml nlohmann_json::nlohmann_json Threads::Threads)
 # clusterctl reads journals too.
 clusterd_layer(site_journal_files resource-agents/site/journal/files
-  DEPENDS base model adapters_process adapters_store)
+  DEPENDS base model os)
 clusterd_layer(site_journal resource-agents/site/journal
-  DEPENDS ${edge} domain adapters_process agent_libvirt agent_backup backup_protocol site_delta
+  DEPENDS ${edge} domain os agent_libvirt agent_backup backup_protocol site_delta
           site_journal_files
   LIBS PkgConfig::libvirt nlohmann_json::nlohmann_json Threads::Threads)
 clusterd_layer(agent_site resource-agents/site
   DEPENDS site_plan_test site_storage
-          ${edge} domain config adapters_process agent_libvirt agent_probes agent_backup
+          ${edge} domain config os agent_libvirt agent_probes agent_backup
           backup_protocol site_https site_channel site_delta site_sender site_journal
   LIBS PkgConfig::libvirt PkgConfig::libvirt-qemu PkgConfig::pugixml PkgConfig::gnutls
        nlohmann_json::nlohmann_json Threads::Threads)
@@ -184,7 +184,7 @@ clusterd_layer(agent_site resource-agents/site
 clusterd_program(clusterd clusterd/daemon/main.cc
   DEPENDS base model engine codec config ports runtime web
           adapters_qb adapters_control adapters_corosync adapters_history adapters_host
-          adapters_http adapters_metrics adapters_process adapters_store agent_libvirt agent_ocf
+          adapters_http adapters_metrics os adapters_store agent_libvirt agent_ocf
           agent_backup agent_site site_link
           agent_probes agent_disks agent_load agent_readiness
           fencing_agent fencing_watchdog fencing_storage
@@ -192,7 +192,7 @@ clusterd_program(clusterd clusterd/daemon/main.cc
 # clusterctl without main(), so that the unit tests can link it.
 clusterd_layer(ctl clusterd/ctl
   DEPENDS ${edge} codec config engine fencing_agent backup_files backup_protocol site_pairing
-          adapters_control adapters_corosync adapters_host adapters_process site_journal_files
+          adapters_control adapters_corosync adapters_host os site_journal_files
   LIBS nlohmann_json::nlohmann_json yaml-cpp CLI11::CLI11 PkgConfig::xml2 PkgConfig::pugixml
   EXCLUDE main.cc)
 clusterd_program(clusterctl clusterd/ctl/main.cc ALONE
@@ -204,7 +204,7 @@ clusterd_program(clusterd-watchdog fencing/watchdog/server/main.cc
 clusterd_program(clusterd-heartbeat fencing/storage/writer/main.cc
   DEPENDS base fencing_storage LIBS Threads::Threads)
 clusterd_program(clusterd-ocf resource-agents/ocf/runner/main.cc
-  DEPENDS base model adapters_process agent_ocf LIBS Threads::Threads)
+  DEPENDS base model os agent_ocf LIBS Threads::Threads)
 clusterd_program(clusterd-rbd resource-agents/disks/rbd/main.cc DEPENDS base LIBS ${RBD} ${RADOS})
 clusterd_program(clusterd-mover resource-agents/backup/mover/main.cc ALONE DEPENDS backup_mover)
 clusterd_program(clusterd-receiver resource-agents/site/receiver/main.cc ALONE
@@ -218,7 +218,7 @@ set_target_properties(nbdkit-clusterd-plugin PROPERTIES
   PREFIX "" LIBRARY_OUTPUT_DIRECTORY ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
 add_dependencies(clusterd-mover nbdkit-clusterd-plugin)
 clusterd_program(clusterd-qemu-hook resource-agents/libvirt/hook/main.cc
-  DEPENDS base model domain adapters_process
+  DEPENDS base model domain os
   LIBS PkgConfig::pugixml nlohmann_json::nlohmann_json)
 target_sources(clusterd-qemu-hook PRIVATE
   resource-agents/libvirt/external_migration.cc resource-agents/libvirt/guard_files.cc

@@ -4,9 +4,9 @@
 
 #include <array>
 
-#include "clusterd/adapters/process/trusted_path.h"
 #include "clusterd/base/ip_address.h"
 #include "clusterd/notices/ctl.h"
+#include "clusterd/os/trusted_path.h"
 #include "fencing/agent/agent_call.h"
 
 namespace clusterd::ctl {

@@ -4,12 +4,12 @@
 #include <cerrno>
 #include <cstring>
 
-#include "clusterd/adapters/process/tool.h"
 #include "clusterd/config/node_settings.h"
 #include "clusterd/ctl/format.h"
 #include "clusterd/ctl/operator_commands.h"
 #include "clusterd/model/config/libvirt_uri.h"
 #include "clusterd/notices/ctl_operator.h"
+#include "clusterd/os/tool.h"
 
 namespace clusterd::ctl {
 namespace {

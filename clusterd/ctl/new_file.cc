@@ -9,7 +9,7 @@
 #include <cstring>
 #include <filesystem>
 
-#include "clusterd/adapters/process/descriptor.h"
+#include "clusterd/os/descriptor.h"
 
 namespace clusterd::ctl {
 

@@ -6,10 +6,10 @@
 #include <algorithm>
 #include <cctype>
 
-#include "clusterd/adapters/process/child_process.h"
-#include "clusterd/adapters/process/memory_file.h"
 #include "clusterd/base/text.h"
 #include "clusterd/base/units.h"
+#include "clusterd/os/child_process.h"
+#include "clusterd/os/memory_file.h"
 
 namespace clusterd::ctl {
 namespace {

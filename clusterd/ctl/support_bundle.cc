@@ -3,8 +3,6 @@
 #include <filesystem>
 #include <regex>
 
-#include "clusterd/adapters/process/child_process.h"
-#include "clusterd/adapters/process/tool.h"
 #include "clusterd/base/text.h"
 #include "clusterd/ctl/new_file.h"
 #include "clusterd/ctl/operator_commands.h"
@@ -12,6 +10,8 @@
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/ctl_operator.h"
 #include "clusterd/notices/render.h"
+#include "clusterd/os/child_process.h"
+#include "clusterd/os/tool.h"
 
 namespace clusterd::ctl {
 namespace {

@@ -5,9 +5,9 @@
 #include <functional>
 #include <optional>
 
-#include "clusterd/adapters/process/worker.h"
 #include "clusterd/engine/controller.h"
 #include "clusterd/model/web_access.h"
+#include "clusterd/os/worker.h"
 #include "clusterd/ports/loop.h"
 
 namespace clusterd {

@@ -7,7 +7,7 @@
 #include <optional>
 #include <string>
 
-#include "clusterd/adapters/process/worker.h"
+#include "clusterd/os/worker.h"
 #include "clusterd/ports/archive.h"
 #include "clusterd/runtime/history_archiver.h"
 

@@ -12,6 +12,8 @@
 #include <fstream>
 #include <optional>
 
+#include "clusterd/os/safe_file.h"
+
 namespace clusterd {
 namespace {
 
@@ -70,15 +72,7 @@ Status renew_boot(const IdentityFiles& files) {
       static_cast<ssize_t>(fresh.bytes.size())) {
     return Error{"cannot draw a random number: " + reason()};
   }
-  const std::string temporary = files.renewed_boot + ".new";
-  std::ofstream out(temporary, std::ios::trunc);
-  out << kernel.value().str() << " " << fresh.str() << "\n";
-  out.close();
-  if (!out || chmod(temporary.c_str(), 0600) != 0 ||
-      std::rename(temporary.c_str(), files.renewed_boot.c_str()) != 0) {
-    return Error{"cannot write " + files.renewed_boot + ": " + reason()};
-  }
-  return ok_status();
+  return replace_file(files.renewed_boot, kernel.value().str() + " " + fresh.str() + "\n");
 }
 
 Result<Descriptor> lock_host(const std::string& run_dir) {

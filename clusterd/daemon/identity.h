@@ -4,9 +4,9 @@
 
 #include <string>
 
-#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/result.h"
 #include "clusterd/engine/controller.h"
+#include "clusterd/os/descriptor.h"
 
 namespace clusterd {
 

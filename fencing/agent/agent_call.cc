@@ -12,9 +12,9 @@
 #include <cstdlib>
 #include <utility>
 
-#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/model/config/fence_option.h"
 #include "clusterd/notices/render.h"
+#include "clusterd/os/descriptor.h"
 
 namespace clusterd {
 namespace {

@@ -9,9 +9,9 @@
 #include <string_view>
 #include <vector>
 
-#include "clusterd/adapters/process/trusted_path.h"
 #include "clusterd/base/result.h"
 #include "clusterd/model/config/declarations.h"
+#include "clusterd/os/trusted_path.h"
 #include "fencing/agent/wiped_text.h"
 
 namespace clusterd {

@@ -14,9 +14,9 @@
 #include <variant>
 #include <vector>
 
-#include "clusterd/adapters/process/descriptor.h"
-#include "clusterd/adapters/process/start_thread.h"
 #include "clusterd/base/assert.h"
+#include "clusterd/os/descriptor.h"
+#include "clusterd/os/start_thread.h"
 #include "fencing/agent/fence_test.h"
 #include "fencing/agent/power_run.h"
 

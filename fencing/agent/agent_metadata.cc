@@ -5,7 +5,7 @@
 
 #include <utility>
 
-#include "clusterd/adapters/process/tool.h"
+#include "clusterd/os/tool.h"
 #include "fencing/agent/agent_call.h"
 
 namespace clusterd {

@@ -4,8 +4,8 @@
 
 #include <string>
 
-#include "clusterd/adapters/process/child_process.h"
 #include "clusterd/base/result.h"
+#include "clusterd/os/child_process.h"
 #include "fencing/agent/agent_call.h"
 #include "fencing/agent/redact.h"
 

@@ -6,7 +6,7 @@
 #include <optional>
 #include <string>
 
-#include "clusterd/adapters/process/packet_socket.h"
+#include "clusterd/os/packet_socket.h"
 #include "clusterd/ports/heartbeat.h"
 #include "clusterd/ports/sink.h"
 #include "fencing/storage/heartbeat_protocol.h"

@@ -15,7 +15,7 @@
 #include <utility>
 #include <vector>
 
-#include "clusterd/adapters/process/packet_socket.h"
+#include "clusterd/os/packet_socket.h"
 #include "fencing/storage/slot_device.h"
 #include "fencing/watchdog/boottime.h"
 

@@ -10,8 +10,8 @@
 #include <memory>
 #include <string>
 
-#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/result.h"
+#include "clusterd/os/descriptor.h"
 #include "fencing/storage/heartbeat_protocol.h"
 
 namespace clusterd {

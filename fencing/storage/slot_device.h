@@ -8,8 +8,8 @@
 #include <string>
 #include <variant>
 
-#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/model/heartbeat_tracker.h"
+#include "clusterd/os/descriptor.h"
 #include "fencing/storage/slots.h"
 
 namespace clusterd {

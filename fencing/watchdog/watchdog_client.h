@@ -4,7 +4,7 @@
 #include <optional>
 #include <string>
 
-#include "clusterd/adapters/process/packet_socket.h"
+#include "clusterd/os/packet_socket.h"
 #include "clusterd/ports/sink.h"
 #include "clusterd/ports/watchdog.h"
 #include "fencing/watchdog/watchdog_protocol.h"

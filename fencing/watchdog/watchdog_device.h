@@ -6,9 +6,9 @@
 #include <memory>
 #include <string>
 
-#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/result.h"
 #include "clusterd/base/time.h"
+#include "clusterd/os/descriptor.h"
 
 namespace clusterd {
 

@@ -19,9 +19,9 @@
 #include <utility>
 #include <vector>
 
-#include "clusterd/adapters/process/packet_socket.h"
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/base/units.h"
+#include "clusterd/os/packet_socket.h"
 
 namespace clusterd {
 namespace {

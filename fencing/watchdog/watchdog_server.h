@@ -11,7 +11,7 @@
 #include <memory>
 #include <string>
 
-#include "clusterd/adapters/process/descriptor.h"
+#include "clusterd/os/descriptor.h"
 #include "fencing/watchdog/boottime.h"
 #include "fencing/watchdog/watchdog_device.h"
 #include "fencing/watchdog/watchdog_protocol.h"

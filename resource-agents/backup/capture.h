@@ -20,8 +20,8 @@
 #include <string>
 #include <vector>
 
-#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/result.h"
+#include "clusterd/os/descriptor.h"
 #include "resource-agents/backup/capture_record.h"
 #include "resource-agents/backup/captured_disk.h"
 #include "resource-agents/backup/qmp.h"

@@ -4,18 +4,18 @@
 
 #include "clusterd/base/digest.h"
 #include "clusterd/base/serialize.h"
-#include "resource-agents/libvirt/firmware_file.h"
+#include "clusterd/os/safe_file.h"
 
 namespace clusterd::backup {
 
 Status write_capture_record(const std::string& directory, const CaptureRecord& record) {
   StringSink sink;
   write(sink, record);
-  return libvirt::firmware::replace_file(directory + "/capture", std::move(sink).take());
+  return replace_file(directory + "/capture", std::move(sink).take());
 }
 
 Result<std::optional<CaptureRecord>> read_capture_record(const std::string& directory) {
-  const auto content = libvirt::firmware::read_stable(directory + "/capture");
+  const auto content = read_stable(directory + "/capture");
   if (!content) return content.error();
   if (!content.value()) return std::optional<CaptureRecord>();
   CaptureRecord record;

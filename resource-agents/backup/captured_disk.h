@@ -6,8 +6,8 @@
 #include <string>
 #include <vector>
 
-#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/result.h"
+#include "clusterd/os/descriptor.h"
 #include "resource-agents/backup/disk_image.h"
 #include "resource-agents/backup/protocol/protocol.h"
 

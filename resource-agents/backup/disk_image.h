@@ -8,8 +8,8 @@
 #include <utility>
 #include <vector>
 
-#include "clusterd/adapters/process/child_process.h"
 #include "clusterd/base/result.h"
+#include "clusterd/os/child_process.h"
 #include "resource-agents/backup/job_context.h"
 #include "resource-agents/backup/qmp.h"
 #include "resource-agents/backup/storage_user.h"

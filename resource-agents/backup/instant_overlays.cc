@@ -8,9 +8,10 @@
 #include <thread>
 
 #include "clusterd/domain/source.h"
+#include "clusterd/os/file.h"
+#include "clusterd/os/safe_file.h"
 #include "resource-agents/backup/overlay.h"
 #include "resource-agents/backup/restore_guest.h"
-#include "resource-agents/libvirt/firmware_file.h"
 
 namespace clusterd::backup {
 namespace {
@@ -85,9 +86,9 @@ bool InstantOverlays::is_recorded(const std::string& fact) const {
 }
 
 Status InstantOverlays::record(const std::string& fact) const {
-  Status done = libvirt::firmware::make_directories(records_, 0700);
+  Status done = make_directories(records_, 0700);
   if (done) done = sync_directory_of(records_);
-  return done ? libvirt::firmware::replace_file(record_path(fact), "") : done;
+  return done ? replace_file(record_path(fact), "") : done;
 }
 
 Result<InstantOverlays::State> InstantOverlays::state(const Destination& disk) const {
@@ -145,7 +146,7 @@ Result<std::set<std::string>> InstantOverlays::settle(const std::vector<Destinat
       context_.session.call("virDomainResume", [&] { return virDomainResume(domain); }) < 0) {
     return libvirt::last_error("cannot resume the guest");
   }
-  const Status removed = libvirt::firmware::remove_file(record_path(kPausedForPivot));
+  const Status removed = remove_file(record_path(kPausedForPivot));
   if (!removed) return removed.error();
   return unused;
 }

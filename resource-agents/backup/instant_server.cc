@@ -9,11 +9,11 @@
 #include <thread>
 #include <vector>
 
-#include "clusterd/adapters/process/child_process.h"
-#include "clusterd/adapters/process/trusted_path.h"
+#include "clusterd/os/child_process.h"
+#include "clusterd/os/safe_file.h"
+#include "clusterd/os/trusted_path.h"
 #include "resource-agents/backup/protocol/mover_process.h"
 #include "resource-agents/backup/restore_guest.h"
-#include "resource-agents/libvirt/firmware_file.h"
 
 namespace clusterd::backup {
 namespace {
@@ -65,14 +65,13 @@ std::string InstantServer::socket(const std::string& target) const {
 }
 
 Status InstantServer::launch(const std::string& program, const mover::Request& request) const {
-  namespace files = libvirt::firmware;
   if (const auto untrusted = check_path(program, ::geteuid())) return Error{untrusted->message()};
   const std::string input = directory_ + "/request";
   const std::string output = directory_ + "/output";
-  Status done = files::make_directories(directory_, 0711);
-  if (done) done = files::replace_file(directory_ + "/lease", "");
-  if (done) done = files::replace_file(output, "");
-  if (done) done = files::replace_file(input, mover::encode_request(request) + "\n");
+  Status done = make_directories(directory_, 0711);
+  if (done) done = replace_file(directory_ + "/lease", "");
+  if (done) done = replace_file(output, "");
+  if (done) done = replace_file(input, mover::encode_request(request) + "\n");
   if (!done) return done;
   std::vector<std::string> command = {
       "/usr/bin/setsid", "--fork", "/bin/sh", "-c", R"(exec "$0" <"$1" >>"$2" 2>&1)",

@@ -9,9 +9,9 @@
 #include <fstream>
 #include <system_error>
 
-#include "clusterd/adapters/process/trusted_path.h"
+#include "clusterd/os/safe_file.h"
+#include "clusterd/os/trusted_path.h"
 #include "resource-agents/backup/capture.h"
-#include "resource-agents/libvirt/firmware_file.h"
 
 namespace clusterd::backup {
 namespace {
@@ -55,8 +55,7 @@ Result<JobDirectory> create_job_directory(const std::string& scratch_dir,
     requests += mover::encode_request({repository, mover::Unlock{}}) + "\n";
   }
   auto lock = lock_directory(path);
-  const Status ready =
-      lock ? libvirt::firmware::replace_file(path + kUnlockRequests, requests) : lock.error();
+  const Status ready = lock ? replace_file(path + kUnlockRequests, requests) : lock.error();
   if (ready) return JobDirectory{path, std::move(lock).value()};
   std::error_code ignored;  // the next daemon removes what remains
   std::filesystem::remove_all(path, ignored);

@@ -5,8 +5,8 @@
 #include <string>
 #include <vector>
 
-#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/result.h"
+#include "clusterd/os/descriptor.h"
 #include "resource-agents/backup/protocol/protocol.h"
 #include "resource-agents/libvirt/session.h"
 

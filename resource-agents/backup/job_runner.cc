@@ -4,8 +4,8 @@
 #include <system_error>
 #include <utility>
 
-#include "clusterd/adapters/process/start_thread.h"
 #include "clusterd/base/text.h"
+#include "clusterd/os/start_thread.h"
 #include "resource-agents/backup/job_directory.h"
 
 namespace clusterd::backup {

@@ -1,10 +1,5 @@
 #include "resource-agents/backup/overlay.h"
 
-#include <fcntl.h>
-
-#include <filesystem>
-#include <system_error>
-
 #include "clusterd/domain/source.h"
 #include "resource-agents/backup/scratch_file.h"
 #include "resource-agents/libvirt/qemu_users.h"
@@ -48,13 +43,6 @@ Result<uid_t> qemu_uid(libvirt::Session& session, const std::string& xml) {
   // libvirt reports no DAC label if it runs QEMU as its own user.
   const auto users = libvirt::default_qemu_users(capabilities.value());
   return users && !users->empty() ? *users->begin() : ::geteuid();
-}
-
-Status sync_directory_of(const std::string& path) {
-  const std::string name = std::filesystem::path(path).parent_path();
-  const Descriptor directory(::open(name.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-  if (directory && ::fsync(directory.get()) == 0) return ok_status();
-  return Error{std::generic_category().message(errno)}.in("cannot sync " + name);
 }
 
 }  // namespace clusterd::backup

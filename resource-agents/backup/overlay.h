@@ -24,7 +24,4 @@ void attach_overlay(pugi::xml_node disk, const std::string& overlay, const std::
 // they must belong to this user. Precondition: `session` is connected.
 [[nodiscard]] Result<uid_t> qemu_uid(libvirt::Session& session, const std::string& xml);
 
-// Makes the creation or removal of the file `path` durable.
-[[nodiscard]] Status sync_directory_of(const std::string& path);
-
 }  // namespace clusterd::backup

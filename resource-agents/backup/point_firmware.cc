@@ -2,8 +2,8 @@
 
 #include <filesystem>
 
+#include "clusterd/os/safe_file.h"
 #include "resource-agents/backup/restore_destination.h"
-#include "resource-agents/libvirt/firmware_file.h"
 
 namespace clusterd::backup {
 
@@ -21,7 +21,7 @@ Result<std::map<FirmwareKind, std::string>> read_firmware(libvirt::FirmwareStore
       files[kind] = bytes.value();
       continue;
     }
-    const auto local = libvirt::firmware::read_stable(path);
+    const auto local = read_stable(path);
     if (!local) return local.error();
     if (local.value()) {
       files[kind] = local.value()->bytes;
@@ -39,7 +39,6 @@ const std::string* firmware_in(const mover::Manifest& manifest, FirmwareKind kin
 }
 
 Status install_firmware(const mover::Manifest& manifest, const FirmwarePaths& paths) {
-  using libvirt::firmware::make_directories;
   for (const auto& [kind, path] : paths) {
     const std::string* bytes = firmware_in(manifest, kind);
     if (bytes == nullptr) continue;
@@ -52,7 +51,7 @@ Status install_firmware(const mover::Manifest& manifest, const FirmwarePaths& pa
       done = make_directories(inner.parent_path(), 0711);
       if (done) done = make_directories(inner, 0700);
     }
-    if (done) done = libvirt::firmware::replace_file(path, *bytes);
+    if (done) done = replace_file(path, *bytes);
     if (!done) return done;
   }
   return ok_status();

@@ -14,10 +14,11 @@
 #include <sstream>
 #include <system_error>
 
-#include "clusterd/adapters/process/mounts.h"
 #include "clusterd/domain/device.h"
 #include "clusterd/domain/running_devices.h"
 #include "clusterd/domain/source.h"
+#include "clusterd/os/file.h"
+#include "clusterd/os/mounts.h"
 #include "resource-agents/backup/mover_job.h"
 #include "resource-agents/backup/overlay.h"
 #include "resource-agents/backup/restored_devices.h"

@@ -8,7 +8,7 @@
 #include <algorithm>
 #include <system_error>
 
-#include "clusterd/adapters/process/tool.h"
+#include "clusterd/os/tool.h"
 
 namespace clusterd::backup {
 namespace {

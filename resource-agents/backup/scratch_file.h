@@ -7,8 +7,8 @@
 #include <string>
 #include <utility>
 
-#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/result.h"
+#include "clusterd/os/descriptor.h"
 #include "resource-agents/backup/storage_user.h"
 
 namespace clusterd::backup {

@@ -10,6 +10,7 @@
 #include <system_error>
 #include <tuple>
 
+#include "clusterd/os/file.h"
 #include "resource-agents/backup/overlay.h"
 
 namespace clusterd::backup {

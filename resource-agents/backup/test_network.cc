@@ -9,8 +9,8 @@
 #include <system_error>
 #include <utility>
 
-#include "clusterd/adapters/process/tool.h"
 #include "clusterd/base/text.h"
+#include "clusterd/os/tool.h"
 
 namespace clusterd::backup {
 namespace {

@@ -12,10 +12,10 @@
 #include <thread>
 #include <vector>
 
-#include "clusterd/adapters/process/child_process.h"
 #include "clusterd/base/ip_address.h"
 #include "clusterd/base/result.h"
 #include "clusterd/model/ids.h"
+#include "clusterd/os/child_process.h"
 #include "resource-agents/probes/reactor.h"
 
 namespace clusterd::backup {

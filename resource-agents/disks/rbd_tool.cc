@@ -6,8 +6,8 @@
 #include <iterator>
 #include <sstream>
 
-#include "clusterd/adapters/process/child_process.h"
 #include "clusterd/base/text.h"
+#include "clusterd/os/child_process.h"
 #include "resource-agents/libvirt/secrets.h"
 
 namespace clusterd::disks {

@@ -11,9 +11,9 @@
 #include <memory>
 #include <string_view>
 
-#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/text.h"
 #include "clusterd/notices/render.h"
+#include "clusterd/os/descriptor.h"
 #include "resource-agents/libvirt/agent_calls.h"
 #include "resource-agents/libvirt/domain_xml.h"
 #include "resource-agents/libvirt/screenshot.h"

@@ -13,9 +13,9 @@
 #include <tuple>
 #include <utility>
 
-#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/text.h"
 #include "clusterd/base/units.h"
+#include "clusterd/os/descriptor.h"
 
 namespace clusterd::libvirt {
 namespace {

@@ -11,7 +11,7 @@
 #include <mutex>
 #include <type_traits>
 
-#include "resource-agents/libvirt/firmware_file.h"
+#include "clusterd/os/safe_file.h"
 
 namespace clusterd::libvirt::firmware {
 namespace {
@@ -158,7 +158,7 @@ Result<std::string> KeyRing::open(std::string_view owner, const FirmwareFile& fi
   if (!packed) return packed.error();
   const std::string_view stream = packed.value();
   uLongf size = big_endian(stream.substr(0, kLengthSize));
-  if (stream.size() < kLengthSize || size > kMaxFileSize) return Error{"the content is invalid"};
+  if (stream.size() < kLengthSize || size > kMaxStableFile) return Error{"the content is invalid"};
   std::string bytes(size, '\0');
   const int code = ::uncompress(reinterpret_cast<Bytef*>(bytes.data()), &size,
                                 reinterpret_cast<const Bytef*>(stream.data() + kLengthSize),

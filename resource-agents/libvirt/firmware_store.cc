@@ -17,9 +17,6 @@
 namespace clusterd::libvirt {
 namespace {
 
-using firmware::FileContent;
-using firmware::read_stable;
-
 constexpr const char* kMarkerSuffix = ".clusterd-location";
 
 const char* firmware_name(FirmwareKind kind) {
@@ -43,8 +40,7 @@ Result<FirmwareLocation> mark_location(const std::string& path) {
   if (!known || known.value() != FirmwareLocation{}) return known;
   std::random_device random;
   const FirmwareLocation location(std::uniform_int_distribution<std::uint64_t>(1)(random));
-  const Status written =
-      firmware::replace_file(path + kMarkerSuffix, std::to_string(location.value) + "\n");
+  const Status written = replace_file(path + kMarkerSuffix, std::to_string(location.value) + "\n");
   if (!written) return written.error();
   return location;
 }
@@ -268,10 +264,10 @@ Status FirmwareStore::restore_file(VmId vm, FirmwareKind kind, const std::string
   Status done = local.value() ? save(vm, kind, path, *local.value()) : ok_status();
   if (done && path.starts_with(tpm_directory(vm) + "/")) {
     // These are libvirt's modes. It gives the inner directory and its files to swtpm's user.
-    done = firmware::make_directories(tpm_directory(vm), 0711);
-    if (done) done = firmware::make_directories(std::filesystem::path(path).parent_path(), 0700);
+    done = make_directories(tpm_directory(vm), 0711);
+    if (done) done = make_directories(std::filesystem::path(path).parent_path(), 0700);
   }
-  return done ? firmware::replace_file(path, bytes.value()) : done;
+  return done ? replace_file(path, bytes.value()) : done;
 }
 
 Status FirmwareStore::save_displaced(VmId vm, const FirmwareFiles& files) {
@@ -297,8 +293,8 @@ Status FirmwareStore::save(VmId vm, FirmwareKind kind, const std::string& path,
       saved_directory(vm) + (kind == FirmwareKind::uefi ? "/uefi" : "/tpm");
   const std::string copy =
       fmt::format("{}/{:013}", directory, content.modified / kNanosecondsPerMillisecond);
-  Status done = firmware::make_directories(directory, 0700);
-  if (done) done = firmware::replace_file(copy, content.bytes);
+  Status done = make_directories(directory, 0700);
+  if (done) done = replace_file(copy, content.bytes);
   if (!done) return done;
   log_(fmt::format("Saved {} as {}, because the cluster replaces it", path, copy));
   std::set<std::string> others;
@@ -309,7 +305,7 @@ Status FirmwareStore::save(VmId vm, FirmwareKind kind, const std::string& path,
   }
   if (error) return Error{"cannot read " + directory + ": " + error.message()};
   for (; done && others.size() >= kKept; others.erase(others.begin())) {
-    done = firmware::remove_file(*others.begin());
+    done = remove_file(*others.begin());
   }
   return done;
 }
@@ -326,8 +322,8 @@ Status FirmwareStore::forget(VmId vm, const FirmwareFiles& files) {
     if (!location) return location.error();
     // A file without a marker has never been captured, so it is not known to be a copy.
     if (location.value() == FirmwareLocation{} || location.value() == file.location) continue;
-    Status removed = firmware::remove_file(file.path);
-    if (removed) removed = firmware::remove_file(file.path + kMarkerSuffix);
+    Status removed = remove_file(file.path);
+    if (removed) removed = remove_file(file.path + kMarkerSuffix);
     if (!removed) return removed;
     // libvirt initializes a new TPM only if the directory is missing.
     if (file.path.starts_with(tpm_directory(vm) + "/")) {

@@ -10,7 +10,7 @@
 
 #include "clusterd/base/result.h"
 #include "clusterd/model/firmware.h"
-#include "resource-agents/libvirt/firmware_file.h"
+#include "clusterd/os/safe_file.h"
 #include "resource-agents/libvirt/firmware_keys.h"
 
 namespace clusterd::libvirt {
@@ -72,7 +72,7 @@ class FirmwareStore {
   [[nodiscard]] Status restore_file(VmId vm, FirmwareKind kind, const std::string& path,
                                     const std::string& nvram_template, const FirmwareFile& file);
   [[nodiscard]] Status save(VmId vm, FirmwareKind kind, const std::string& path,
-                            const firmware::FileContent& content);
+                            const FileContent& content);
   [[nodiscard]] std::string saved_directory(VmId vm) const;
   [[nodiscard]] std::string tpm_directory(VmId vm) const;
 

@@ -8,7 +8,7 @@
 #include <set>
 #include <string>
 
-#include "clusterd/adapters/watch/directory_watcher.h"
+#include "clusterd/os/directory_watcher.h"
 #include "resource-agents/libvirt/firmware_store.h"
 #include "resource-agents/libvirt/shared_state.h"
 

@@ -14,20 +14,15 @@
 #include <utility>
 #include <vector>
 
-#include "clusterd/adapters/process/descriptor.h"
+#include "clusterd/os/descriptor.h"
+#include "clusterd/os/file.h"
+#include "clusterd/os/safe_file.h"
 
 namespace clusterd::libvirt {
 namespace {
 
-Error system_error(const std::string& doing) {
-  return {"cannot " + doing + ": " + std::strerror(errno)};
-}
-
-Status sync_directory(const std::string& path) {
-  const Descriptor directory(::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-  if (!directory) return system_error("open " + path);
-  if (::fsync(directory.get()) != 0) return system_error("fsync " + path);
-  return ok_status();
+Error guard_error(const std::string& doing) {
+  return system_error("cannot " + doing, errno);
 }
 
 // Creates the directory and its parent if they are missing, durably.
@@ -36,22 +31,22 @@ Status make_directory(const std::string& path) {
   struct stat found {};
   if (::stat(path.c_str(), &found) == 0) return ok_status();
   if (::mkdir(parent.c_str(), 0700) == 0) {
-    Status synced = sync_directory(parent + "/..");
+    Status synced = sync_folder(parent + "/..");
     if (!synced) return synced;
   } else if (errno != EEXIST) {
-    return system_error("create " + parent);
+    return guard_error("create " + parent);
   }
-  if (::mkdir(path.c_str(), 0700) != 0 && errno != EEXIST) return system_error("create " + path);
-  return sync_directory(parent);
+  if (::mkdir(path.c_str(), 0700) != 0 && errno != EEXIST) return guard_error("create " + path);
+  return sync_folder(parent);
 }
 
 Status write_whole(const std::string& path, const std::string& content, bool durable) {
   const Descriptor file(
       ::open(path.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600));
-  if (!file) return system_error("create " + path);
+  if (!file) return guard_error("create " + path);
   const auto written = ::write(file.get(), content.data(), content.size());
-  if (written != static_cast<ssize_t>(content.size())) return system_error("write " + path);
-  if (durable && ::fsync(file.get()) != 0) return system_error("fsync " + path);
+  if (written != static_cast<ssize_t>(content.size())) return guard_error("write " + path);
+  if (durable && ::fsync(file.get()) != 0) return guard_error("fsync " + path);
   return ok_status();
 }
 
@@ -61,7 +56,7 @@ Status add_file(const std::string& directory, const std::string& name) {
   if (!made) return made;
   Status written = write_whole(directory + "/" + name, "", true);
   if (!written) return written;
-  return sync_directory(directory);
+  return sync_folder(directory);
 }
 
 // Returns the names in a directory, or none if it does not exist.
@@ -69,13 +64,13 @@ Result<std::vector<std::string>> names_in(const std::string& path) {
   std::vector<std::string> names;
   const std::unique_ptr<DIR, int (*)(DIR*)> directory(::opendir(path.c_str()), ::closedir);
   if (!directory && errno == ENOENT) return names;
-  if (!directory) return system_error("read " + path);
+  if (!directory) return guard_error("read " + path);
   errno = 0;
   while (const dirent* entry = ::readdir(directory.get())) {
     names.emplace_back(entry->d_name);
     errno = 0;
   }
-  if (errno != 0) return system_error("read " + path);
+  if (errno != 0) return guard_error("read " + path);
   return names;
 }
 
@@ -95,11 +90,11 @@ bool is_missing(const std::string& path) {
 }
 
 // Removes a file durably, if it exists.
-Status remove_file(const std::string& path) {
+Status remove_guard_file(const std::string& path) {
   // This is checked first, because unlink fails on a read-only file system.
   if (is_missing(path)) return ok_status();
-  if (::unlink(path.c_str()) != 0 && errno != ENOENT) return system_error("remove " + path);
-  return sync_directory(path.substr(0, path.rfind('/')));
+  if (::unlink(path.c_str()) != 0 && errno != ENOENT) return guard_error("remove " + path);
+  return sync_folder(path.substr(0, path.rfind('/')));
 }
 
 }  // namespace
@@ -111,7 +106,7 @@ Status Grants::clear() {
   for (const auto& name : names.value()) {
     const std::string path = directory_ + "/" + name;
     if (name == "." || name == "..") continue;
-    if (::unlink(path.c_str()) != 0 && errno != ENOENT) return system_error("remove " + path);
+    if (::unlink(path.c_str()) != 0 && errno != ENOENT) return guard_error("remove " + path);
   }
   return ok_status();
 }
@@ -126,7 +121,7 @@ Status Grants::issue(VmId vm, OpId op) {
   const std::string draft = path_of(vm) + ".new";
   Status written = write_whole(draft, op.str() + "\n", false);
   if (!written) return written;
-  if (::rename(draft.c_str(), path_of(vm).c_str()) != 0) return system_error("rename " + draft);
+  if (::rename(draft.c_str(), path_of(vm).c_str()) != 0) return guard_error("rename " + draft);
   record.issued = op;
   return ok_status();
 }
@@ -138,7 +133,7 @@ Status Grants::revoke(VmId vm, OpId op) {
   if (record.issued > op) return ok_status();
   // This also removes a grant of an earlier daemon, whose operations are always older.
   if (::unlink(path_of(vm).c_str()) != 0 && errno != ENOENT && errno != ENOTDIR) {
-    return system_error("remove " + path_of(vm));
+    return guard_error("remove " + path_of(vm));
   }
   return ok_status();
 }
@@ -152,7 +147,7 @@ Status Protection::load() {
     if (uuid) vms_.insert(VmId{*uuid});
   }
   // An earlier daemon may have ended before it synced these files, which are not written again.
-  return vms_.empty() ? ok_status() : sync_directory(directory_);
+  return vms_.empty() ? ok_status() : sync_folder(directory_);
 }
 
 void Protection::add(VmId vm) {
@@ -173,7 +168,7 @@ Status Protection::write() {
   for (const VmId& vm : unwritten_) {
     if (written) written = write_whole(directory_ + "/" + vm.str(), "", false);
   }
-  if (written) written = sync_directory(directory_);
+  if (written) written = sync_folder(directory_);
   if (!written) return written.error().in("cannot register VMs with the libvirt hook");
   unwritten_.clear();
   return ok_status();
@@ -194,7 +189,7 @@ Status HookRecords::add_departure(VmId vm) const {
 }
 
 Status HookRecords::remove_departure(VmId vm) const {
-  return remove_file(departed_ + "/" + vm.str());
+  return remove_guard_file(departed_ + "/" + vm.str());
 }
 
 Result<std::set<VmId>> HookRecords::departures() const {
@@ -222,17 +217,12 @@ Result<std::set<uid_t>> HookRecords::qemu_users() const {
 }
 
 Status SavedDomains::save(VmId vm, SavedBy author, const std::string& xml) const {
-  const std::string path = path_of(vm, author);
-  const std::string draft = path + ".new";
-  Status written = make_directory(directory_);
-  if (written) written = write_whole(draft, xml, true);
-  if (!written) return written;
-  if (::rename(draft.c_str(), path.c_str()) != 0) return system_error("rename " + draft);
-  return sync_directory(directory_);
+  const Status made = make_directory(directory_);
+  return made ? replace_file(path_of(vm, author), xml) : made;
 }
 
 Status SavedDomains::remove(VmId vm, SavedBy author) const {
-  return remove_file(path_of(vm, author));
+  return remove_guard_file(path_of(vm, author));
 }
 
 bool SavedDomains::has(VmId vm, SavedBy author) const {
@@ -242,7 +232,7 @@ bool SavedDomains::has(VmId vm, SavedBy author) const {
 Result<std::string> SavedDomains::read(VmId vm, SavedBy author) const {
   std::ifstream file(path_of(vm, author));
   std::string xml;
-  if (!std::getline(file, xml, '\0')) return system_error("read " + path_of(vm, author));
+  if (!std::getline(file, xml, '\0')) return guard_error("read " + path_of(vm, author));
   return xml;
 }
 
@@ -259,7 +249,7 @@ Status RevertPermits::issue(VmId vm) const {
 }
 
 Status RevertPermits::revoke(VmId vm) const {
-  return remove_file(directory_ + "/" + vm.str());
+  return remove_guard_file(directory_ + "/" + vm.str());
 }
 
 Result<std::set<VmId>> RevertPermits::all() const {
@@ -271,7 +261,7 @@ Status HookFlag::set() const {
 }
 
 Status HookFlag::clear() const {
-  return remove_file(path());
+  return remove_guard_file(path());
 }
 
 bool HookFlag::is_set() const {

@@ -5,7 +5,7 @@
 
 #include "clusterd/domain/device.h"
 #include "clusterd/domain/running_devices.h"
-#include "resource-agents/libvirt/firmware_file.h"
+#include "clusterd/os/safe_file.h"
 
 namespace clusterd::libvirt {
 namespace {
@@ -17,11 +17,11 @@ std::string instant_disks_path(const std::string& run_dir, VmId vm) {
 }  // namespace
 
 Status record_instant_disks(const std::string& run_dir, VmId vm, const std::string& disks) {
-  return firmware::replace_file(instant_disks_path(run_dir, vm), "<disks>" + disks + "</disks>");
+  return replace_file(instant_disks_path(run_dir, vm), "<disks>" + disks + "</disks>");
 }
 
 Status forget_instant_disks(const std::string& run_dir, VmId vm) {
-  return firmware::remove_file(instant_disks_path(run_dir, vm));
+  return remove_file(instant_disks_path(run_dir, vm));
 }
 
 Result<std::string> with_instant_disks(const std::string& run_dir, VmId vm,

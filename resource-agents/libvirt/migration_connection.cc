@@ -5,8 +5,8 @@
 #include <sstream>
 #include <string>
 
-#include "clusterd/adapters/process/tool.h"
 #include "clusterd/base/text.h"
+#include "clusterd/os/tool.h"
 
 namespace clusterd::libvirt {
 namespace {

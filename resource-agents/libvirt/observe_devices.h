@@ -8,8 +8,8 @@
 #include <set>
 #include <string>
 
-#include "clusterd/adapters/watch/directory_watcher.h"
 #include "clusterd/model/definition.h"
+#include "clusterd/os/directory_watcher.h"
 #include "resource-agents/libvirt/session.h"
 
 namespace clusterd::libvirt {

@@ -17,7 +17,7 @@
 #include <utility>
 #include <vector>
 
-#include "clusterd/adapters/process/descriptor.h"
+#include "clusterd/os/descriptor.h"
 
 namespace clusterd::libvirt {
 namespace {

@@ -7,7 +7,7 @@
 #include <cerrno>
 #include <system_error>
 
-#include "clusterd/adapters/process/descriptor.h"
+#include "clusterd/os/descriptor.h"
 
 namespace clusterd::libvirt {
 namespace {

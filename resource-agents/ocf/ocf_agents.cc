@@ -8,9 +8,9 @@
 #include <random>
 #include <system_error>
 
-#include "clusterd/adapters/process/child_process.h"
-#include "clusterd/adapters/process/start_thread.h"
 #include "clusterd/base/digest.h"
+#include "clusterd/os/child_process.h"
+#include "clusterd/os/start_thread.h"
 #include "resource-agents/ocf/action_files.h"
 
 namespace clusterd {

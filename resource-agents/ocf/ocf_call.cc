@@ -3,9 +3,9 @@
 #include <fmt/format.h>
 #include <unistd.h>
 
-#include "clusterd/adapters/process/child_process.h"
-#include "clusterd/adapters/process/trusted_path.h"
 #include "clusterd/model/config/resources.h"
+#include "clusterd/os/child_process.h"
+#include "clusterd/os/trusted_path.h"
 #include "fencing/agent/agent_call.h"
 #include "fencing/agent/redact.h"
 

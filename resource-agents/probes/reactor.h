@@ -16,8 +16,8 @@
 #include <memory>
 #include <mutex>
 
-#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/time.h"
+#include "clusterd/os/descriptor.h"
 
 namespace clusterd::probes {
 

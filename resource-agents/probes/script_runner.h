@@ -10,7 +10,7 @@
 #include <string>
 #include <vector>
 
-#include "clusterd/adapters/process/child_process.h"
+#include "clusterd/os/child_process.h"
 #include "resource-agents/probes/probe_result.h"
 #include "resource-agents/probes/reactor.h"
 

@@ -23,8 +23,8 @@
 #include <system_error>
 #include <thread>
 
-#include "clusterd/adapters/process/descriptor.h"
-#include "clusterd/adapters/process/packet_socket.h"
+#include "clusterd/os/descriptor.h"
+#include "clusterd/os/packet_socket.h"
 #include "resource-agents/disks/disk_watcher.h"
 #include "resource-agents/disks/rbd_tool.h"
 #include "resource-agents/readiness/check_queue.h"

@@ -9,8 +9,8 @@
 #include <cstdlib>
 #include <utility>
 
-#include "clusterd/adapters/process/packet_socket.h"
 #include "clusterd/base/text.h"
+#include "clusterd/os/packet_socket.h"
 #include "resource-agents/readiness/check_service.h"
 
 namespace clusterd {

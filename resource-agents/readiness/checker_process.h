@@ -11,7 +11,7 @@
 #include <set>
 #include <string>
 
-#include "clusterd/adapters/process/child_process.h"
+#include "clusterd/os/child_process.h"
 #include "clusterd/ports/loop.h"
 #include "clusterd/ports/resource_checker.h"
 #include "clusterd/ports/sink.h"

@@ -19,8 +19,8 @@
 #include <sstream>
 #include <system_error>
 
-#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/domain/values.h"
+#include "clusterd/os/descriptor.h"
 #include "resource-agents/readiness/path_checks.h"
 
 namespace clusterd::readiness {

@@ -19,8 +19,8 @@
 #include <random>
 #include <system_error>
 
-#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/text.h"
+#include "clusterd/os/descriptor.h"
 
 namespace clusterd::readiness {
 namespace {

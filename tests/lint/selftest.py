@@ -24,7 +24,7 @@ VIOLATIONS = [
     ("layer", "resource-agents/libvirt/a.cc", '#include "clusterd/engine/apply.h"\n'),
     ("layer", "resource-agents/libvirt/hook/a.cc", '#include "clusterd/codec/wire.h"\n'),
     ("layer", "fencing/agent/a.cc", '#include "resource-agents/libvirt/link.h"\n'),
-    ("layer", "tests/sim/a.cc", '#include "clusterd/adapters/store/file.h"\n'),
+    ("layer", "tests/sim/a.cc", '#include "clusterd/os/file.h"\n'),
     ("module-order", "clusterd/engine/core/a.cc", '#include "clusterd/engine/vm/a.h"\n'),
     ("module-order", "clusterd/engine/vm/a.cc", '#include "clusterd/engine/controller.h"\n'),
     ("text-in-engine", "clusterd/engine/vm/a.cc", '#include "clusterd/notices/render.h"\n'),

@@ -3,7 +3,7 @@
 
 #include <string>
 
-#include "clusterd/adapters/process/descriptor.h"
+#include "clusterd/os/descriptor.h"
 
 namespace clusterd::test {
 

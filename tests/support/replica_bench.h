@@ -8,8 +8,8 @@
 #include <sstream>
 #include <thread>
 
-#include "clusterd/adapters/process/tool.h"
 #include "clusterd/base/prng.h"
+#include "clusterd/os/tool.h"
 #include "resource-agents/site/delta/data_protocol.h"
 #include "resource-agents/site/journal/files/delta_log.h"
 #include "resource-agents/site/journal/receiving_node.h"

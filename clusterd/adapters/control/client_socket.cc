@@ -6,7 +6,7 @@
 #include <future>
 #include <system_error>
 
-#include "clusterd/adapters/process/start_thread.h"
+#include "clusterd/os/start_thread.h"
 
 namespace clusterd {
 namespace {

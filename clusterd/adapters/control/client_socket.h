@@ -11,7 +11,7 @@
 #include <optional>
 #include <span>
 
-#include "clusterd/adapters/process/descriptor.h"
+#include "clusterd/os/descriptor.h"
 
 namespace clusterd {
 

@@ -15,9 +15,9 @@
 #include <utility>
 
 #include "clusterd/adapters/control/peer_rights.h"
-#include "clusterd/adapters/process/start_thread.h"
 #include "clusterd/base/overloaded.h"
 #include "clusterd/notices/daemon.h"
+#include "clusterd/os/start_thread.h"
 
 namespace clusterd {
 namespace {

@@ -19,8 +19,8 @@
 
 #include "clusterd/adapters/control/client_socket.h"
 #include "clusterd/adapters/control/protocol.h"
-#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/model/api/permission.h"
+#include "clusterd/os/descriptor.h"
 #include "clusterd/ports/control.h"
 
 namespace clusterd {

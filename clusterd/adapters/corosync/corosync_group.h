@@ -14,7 +14,7 @@
 #include "clusterd/adapters/corosync/link_monitor.h"
 #include "clusterd/adapters/corosync/qdevice_monitor.h"
 #include "clusterd/adapters/corosync/view_pairing.h"
-#include "clusterd/adapters/process/worker.h"
+#include "clusterd/os/worker.h"
 #include "clusterd/ports/loop.h"
 
 namespace clusterd {

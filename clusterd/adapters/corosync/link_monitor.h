@@ -12,7 +12,7 @@
 #include <optional>
 
 #include "clusterd/adapters/corosync/connection.h"
-#include "clusterd/adapters/process/worker.h"
+#include "clusterd/os/worker.h"
 #include "clusterd/ports/group.h"
 #include "clusterd/ports/loop.h"
 

@@ -5,7 +5,7 @@
 #include <utility>
 
 #include "clusterd/adapters/corosync/qdevice_status.h"
-#include "clusterd/adapters/process/worker.h"
+#include "clusterd/os/worker.h"
 
 namespace clusterd {
 

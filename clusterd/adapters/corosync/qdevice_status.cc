@@ -6,8 +6,8 @@
 
 #include <string_view>
 
-#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/text.h"
+#include "clusterd/os/descriptor.h"
 
 namespace clusterd {
 namespace {

@@ -6,7 +6,7 @@
 
 #include <cerrno>
 
-#include "clusterd/adapters/process/descriptor.h"
+#include "clusterd/os/descriptor.h"
 
 namespace clusterd {
 namespace {

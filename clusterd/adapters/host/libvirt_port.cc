@@ -7,8 +7,8 @@
 #include <sstream>
 
 #include "clusterd/adapters/host/settings_file.h"
-#include "clusterd/adapters/process/tool.h"
 #include "clusterd/base/text.h"
+#include "clusterd/os/tool.h"
 
 namespace clusterd {
 namespace {

@@ -9,10 +9,10 @@
 #include <system_error>
 
 #include "clusterd/adapters/host/settings_file.h"
-#include "clusterd/adapters/process/tool.h"
 #include "clusterd/base/text.h"
 #include "clusterd/model/config/libvirt_uri.h"
 #include "clusterd/notices/ctl.h"
+#include "clusterd/os/tool.h"
 
 namespace clusterd {
 namespace {

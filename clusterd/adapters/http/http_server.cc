@@ -15,8 +15,8 @@
 #include <vector>
 
 #include "clusterd/adapters/http/request_line.h"
-#include "clusterd/adapters/process/start_thread.h"
 #include "clusterd/base/text.h"
+#include "clusterd/os/start_thread.h"
 
 namespace clusterd {
 namespace {

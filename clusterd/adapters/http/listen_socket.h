@@ -3,8 +3,8 @@
 
 #include <string>
 
-#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/result.h"
+#include "clusterd/os/descriptor.h"
 
 namespace clusterd {
 

@@ -15,7 +15,7 @@
 #include <memory>
 #include <mutex>
 
-#include "clusterd/adapters/process/descriptor.h"
+#include "clusterd/os/descriptor.h"
 #include "clusterd/ports/loop.h"
 
 namespace clusterd {

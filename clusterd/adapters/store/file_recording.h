@@ -18,7 +18,7 @@
 #include <thread>
 #include <vector>
 
-#include "clusterd/adapters/store/file.h"
+#include "clusterd/os/file.h"
 #include "clusterd/ports/recording.h"
 
 namespace clusterd {

@@ -26,8 +26,8 @@
 #include <thread>
 #include <vector>
 
-#include "clusterd/adapters/store/file.h"
 #include "clusterd/adapters/store/format.h"
+#include "clusterd/os/file.h"
 #include "clusterd/ports/sink.h"
 #include "clusterd/ports/store.h"
 

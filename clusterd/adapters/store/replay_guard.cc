@@ -6,7 +6,7 @@
 #include <cerrno>
 #include <system_error>
 
-#include "clusterd/adapters/store/file.h"
+#include "clusterd/os/file.h"
 
 namespace clusterd {
 

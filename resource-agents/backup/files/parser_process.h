@@ -11,8 +11,8 @@
 #include <string_view>
 #include <vector>
 
-#include "clusterd/adapters/process/child_process.h"
 #include "clusterd/base/result.h"
+#include "clusterd/os/child_process.h"
 
 namespace clusterd::files {
 

@@ -8,7 +8,7 @@
 #include <utility>
 #include <vector>
 
-#include "clusterd/adapters/process/child_process.h"
+#include "clusterd/os/child_process.h"
 #include "resource-agents/backup/mover/restic.h"
 #include "resource-agents/backup/protocol/protocol.h"
 

@@ -6,7 +6,7 @@
 #include <nlohmann/json.hpp>
 #include <set>
 
-#include "clusterd/adapters/process/mounts.h"
+#include "clusterd/os/mounts.h"
 #include "resource-agents/backup/mover/catalog.h"
 #include "resource-agents/backup/mover/context.h"
 #include "resource-agents/backup/mover/jobs.h"

@@ -12,9 +12,9 @@
 #include <regex>
 #include <sstream>
 
-#include "clusterd/adapters/process/trusted_path.h"
 #include "clusterd/base/text.h"
 #include "clusterd/base/units.h"
+#include "clusterd/os/trusted_path.h"
 #include "fencing/agent/agent_call.h"
 #include "resource-agents/backup/mover/context.h"
 

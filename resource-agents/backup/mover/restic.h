@@ -8,7 +8,7 @@
 #include <string_view>
 #include <vector>
 
-#include "clusterd/adapters/process/child_process.h"
+#include "clusterd/os/child_process.h"
 #include "resource-agents/backup/protocol/protocol.h"
 
 namespace clusterd::mover {

@@ -12,7 +12,7 @@
 #include <span>
 #include <string>
 
-#include "clusterd/adapters/process/descriptor.h"
+#include "clusterd/os/descriptor.h"
 
 namespace clusterd::mover {
 

@@ -14,8 +14,8 @@
 #include <set>
 #include <thread>
 
-#include "clusterd/adapters/process/start_thread.h"
 #include "clusterd/base/digest.h"
+#include "clusterd/os/start_thread.h"
 
 namespace clusterd::mover {
 

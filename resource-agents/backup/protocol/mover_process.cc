@@ -7,8 +7,8 @@
 #include <chrono>
 #include <filesystem>
 
-#include "clusterd/adapters/process/memory_file.h"
 #include "clusterd/base/text.h"
+#include "clusterd/os/memory_file.h"
 
 namespace clusterd::mover {
 namespace {

@@ -10,8 +10,8 @@
 #include <variant>
 #include <vector>
 
-#include "clusterd/adapters/process/child_process.h"
 #include "clusterd/base/time.h"
+#include "clusterd/os/child_process.h"
 #include "resource-agents/backup/protocol/protocol.h"
 
 namespace clusterd::mover {

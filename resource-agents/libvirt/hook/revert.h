@@ -7,8 +7,8 @@
 #include <pugixml.hpp>
 #include <string>
 
-#include "clusterd/adapters/process/tool.h"
 #include "clusterd/model/capture_plan.h"
+#include "clusterd/os/tool.h"
 #include "resource-agents/libvirt/hook/decision.h"
 
 namespace clusterd::hook {

@@ -13,8 +13,8 @@
 #include <fstream>
 #include <thread>
 
-#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/version.h"
+#include "clusterd/os/descriptor.h"
 #include "resource-agents/ocf/ocf_call.h"
 
 namespace clusterd {

@@ -11,10 +11,10 @@
 #include <memory>
 #include <string>
 
-#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/result.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/site_pairing.h"
+#include "clusterd/os/descriptor.h"
 
 namespace clusterd::site {
 

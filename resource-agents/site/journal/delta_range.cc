@@ -7,10 +7,10 @@
 #include <utility>
 #include <vector>
 
-#include "clusterd/adapters/process/child_process.h"
-#include "clusterd/adapters/process/memory_file.h"
 #include "clusterd/base/serialize.h"
 #include "clusterd/base/text.h"
+#include "clusterd/os/child_process.h"
+#include "clusterd/os/memory_file.h"
 #include "resource-agents/backup/disk_image.h"
 
 namespace clusterd::site {

@@ -8,8 +8,8 @@
 #include <optional>
 #include <string>
 
-#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/result.h"
+#include "clusterd/os/descriptor.h"
 #include "resource-agents/backup/job_context.h"
 #include "resource-agents/site/delta/apply_request.h"
 #include "resource-agents/site/journal/files/delta_log.h"

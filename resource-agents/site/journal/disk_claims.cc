@@ -8,6 +8,7 @@
 #include <optional>
 #include <vector>
 
+#include "clusterd/os/file.h"
 #include "resource-agents/backup/overlay.h"
 
 namespace clusterd::site {
@@ -43,7 +44,7 @@ Result<bool> link_disk(const backup::DiskImage& from, const std::string& to) {
        !std::filesystem::equivalent(from.path, to, absent))) {
     return false;
   }
-  const Status synced = backup::sync_directory_of(to);
+  const Status synced = sync_directory_of(to);
   return synced ? Result<bool>(true) : synced.error();
 }
 
@@ -234,7 +235,7 @@ Status DiskClaims::remove_spare_files() const {
     {
       const backup::ActingAs acting(disk.value().image.user);
       if (::unlink(claim.location.c_str()) == 0) {
-        if (Status synced = backup::sync_directory_of(claim.location); !synced) return synced;
+        if (Status synced = sync_directory_of(claim.location); !synced) return synced;
       } else if (errno != ENOENT) {
         return system_error("cannot remove the former replica disk " + claim.location, errno);
       }

@@ -9,8 +9,8 @@
 #include <utility>
 #include <vector>
 
-#include "clusterd/adapters/process/trusted_path.h"
 #include "clusterd/domain/running_devices.h"
+#include "clusterd/os/trusted_path.h"
 #include "resource-agents/backup/restored_devices.h"
 
 namespace clusterd::site {
@@ -85,7 +85,7 @@ Status check_allowed(const Site& site, const std::string& path, bool create) {
     if (::mkdir(part.c_str(), 0711) != 0 || ::chmod(part.c_str(), 0711) != 0) {
       return system_error("cannot create " + part, errno);
     }
-    Status synced = sync_folder(std::filesystem::path(part).parent_path());
+    Status synced = sync_directory_of(part);
     if (!synced) return synced;
   }
   return ok_status();

@@ -8,8 +8,8 @@
 #include <optional>
 #include <string>
 
-#include "clusterd/adapters/process/worker.h"
 #include "clusterd/base/notice.h"
+#include "clusterd/os/worker.h"
 #include "clusterd/ports/loop.h"
 #include "clusterd/ports/sink.h"
 #include "clusterd/ports/site_link.h"

@@ -5,10 +5,10 @@
 
 #include <utility>
 
-#include "clusterd/adapters/process/start_thread.h"
 #include "clusterd/base/text.h"
 #include "clusterd/codec/site_message.h"
 #include "clusterd/domain/standby.h"
+#include "clusterd/os/start_thread.h"
 #include "resource-agents/site/channel/channel.h"
 
 namespace clusterd::site {

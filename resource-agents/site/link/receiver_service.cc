@@ -14,11 +14,11 @@
 #include <vector>
 
 #include "clusterd/adapters/http/listen_socket.h"
-#include "clusterd/adapters/process/child_process.h"
-#include "clusterd/adapters/process/start_thread.h"
 #include "clusterd/base/serialize.h"
 #include "clusterd/base/text.h"
 #include "clusterd/model/config/sites.h"
+#include "clusterd/os/child_process.h"
+#include "clusterd/os/start_thread.h"
 #include "resource-agents/site/delta/data_protocol.h"
 
 namespace clusterd::site {

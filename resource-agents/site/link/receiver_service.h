@@ -14,8 +14,8 @@
 #include <string_view>
 #include <thread>
 
-#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/result.h"
+#include "clusterd/os/descriptor.h"
 #include "resource-agents/site/channel/channel.h"
 #include "resource-agents/site/sealed_credentials.h"
 

@@ -16,8 +16,8 @@
 #include <system_error>
 #include <utility>
 
-#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/serialize.h"
+#include "clusterd/os/descriptor.h"
 #include "resource-agents/site/delta/apply_request.h"
 #include "resource-agents/site/delta/data_protocol.h"
 

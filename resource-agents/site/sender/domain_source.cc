@@ -9,10 +9,10 @@
 #include <system_error>
 #include <vector>
 
-#include "clusterd/adapters/process/memory_file.h"
 #include "clusterd/base/serialize.h"
 #include "clusterd/base/text.h"
 #include "clusterd/domain/running_devices.h"
+#include "clusterd/os/memory_file.h"
 #include "resource-agents/backup/bitmap_anchor.h"
 #include "resource-agents/backup/capture.h"
 #include "resource-agents/backup/disk_image.h"

@@ -9,9 +9,9 @@
 #include <set>
 #include <string>
 
-#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/result.h"
 #include "clusterd/model/replication.h"
+#include "clusterd/os/descriptor.h"
 #include "resource-agents/site/delta/pack_request.h"
 
 namespace clusterd::site {

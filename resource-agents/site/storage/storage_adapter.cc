@@ -8,8 +8,8 @@
 #include <chrono>
 #include <filesystem>
 
-#include "clusterd/adapters/process/child_process.h"
 #include "clusterd/base/text.h"
+#include "clusterd/os/child_process.h"
 
 namespace clusterd::site {
 namespace {

@@ -7,8 +7,8 @@
 #include <string>
 #include <string_view>
 
-#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/assert.h"
+#include "clusterd/os/descriptor.h"
 
 namespace clusterd::fuzz {
 

@@ -11,9 +11,9 @@
 #include <set>
 #include <utility>
 
-#include "clusterd/adapters/process/trusted_path.h"
 #include "clusterd/base/frames.h"
 #include "clusterd/base/serialize.h"
+#include "clusterd/os/trusted_path.h"
 
 namespace clusterd::site {
 namespace {
@@ -92,7 +92,7 @@ Status remove_journal_file(const std::string& path) {
 
 Status rename_durably(const std::string& from, const std::string& to) {
   if (::rename(from.c_str(), to.c_str()) != 0) return system_error("cannot create " + to, errno);
-  return sync_folder(std::filesystem::path(to).parent_path());
+  return sync_directory_of(to);
 }
 
 Status make_journal_directory(const std::string& path, mode_t mode) {
@@ -102,7 +102,7 @@ Status make_journal_directory(const std::string& path, mode_t mode) {
     return errno == EEXIST ? ok_status() : system_error("cannot create " + path, errno);
   }
   if (::chmod(path.c_str(), mode) != 0) return system_error("cannot create " + path, errno);
-  return sync_folder(std::filesystem::path(path).parent_path());
+  return sync_directory_of(path);
 }
 
 // The record determines which files root overwrites, so no other user may be able to replace it.

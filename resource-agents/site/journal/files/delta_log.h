@@ -16,10 +16,10 @@
 #include <string>
 #include <vector>
 
-#include "clusterd/adapters/store/file.h"
 #include "clusterd/base/result.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/ids.h"
+#include "clusterd/os/file.h"
 #include "resource-agents/site/delta/delta.h"
 
 namespace clusterd::site {

@@ -2,7 +2,7 @@
 #include <ctime>
 
 #include "clusterd/adapters/host/certificates.h"
-#include "clusterd/adapters/process/tool.h"
+#include "clusterd/os/tool.h"
 #include "tests/support/catch.h"
 #include "tests/support/source_file.h"
 #include "tests/support/temporary_folder.h"

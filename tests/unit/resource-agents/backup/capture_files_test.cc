@@ -6,7 +6,7 @@
 #include <filesystem>
 #include <fstream>
 
-#include "clusterd/adapters/process/tool.h"
+#include "clusterd/os/tool.h"
 #include "resource-agents/backup/bitmap_anchor.h"
 #include "resource-agents/backup/capture_record.h"
 #include "resource-agents/backup/disk_image.h"

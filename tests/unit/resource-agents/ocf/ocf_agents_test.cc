@@ -10,7 +10,7 @@
 #include <iterator>
 #include <mutex>
 
-#include "clusterd/adapters/process/tool.h"
+#include "clusterd/os/tool.h"
 #include "resource-agents/ocf/action_files.h"
 #include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"

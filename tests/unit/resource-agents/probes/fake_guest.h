@@ -17,7 +17,7 @@
 #include <thread>
 #include <vector>
 
-#include "clusterd/adapters/process/descriptor.h"
+#include "clusterd/os/descriptor.h"
 #include "clusterd/ports/sink.h"
 #include "resource-agents/libvirt/guest_agent.h"
 #include "resource-agents/probes/guest_prober.h"

@@ -7,7 +7,7 @@
 #include <filesystem>
 #include <fstream>
 
-#include "clusterd/adapters/process/descriptor.h"
+#include "clusterd/os/descriptor.h"
 #include "resource-agents/readiness/host_checks.h"
 #include "resource-agents/readiness/path_checks.h"
 #include "tests/support/catch.h"

@@ -8,8 +8,8 @@
 #include <fstream>
 #include <random>
 
-#include "clusterd/adapters/process/tool.h"
 #include "clusterd/model/capture_plan.h"
+#include "clusterd/os/tool.h"
 #include "resource-agents/backup/bitmap_anchor.h"
 #include "resource-agents/backup/protocol/mover_process.h"
 #include "resource-agents/site/sender/domain_source.h"

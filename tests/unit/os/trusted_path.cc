@@ -1,4 +1,4 @@
-#include "clusterd/adapters/process/trusted_path.h"
+#include "clusterd/os/trusted_path.h"
 
 #include <sys/stat.h>
 #include <unistd.h>
@@ -6,7 +6,7 @@
 #include <filesystem>
 #include <fstream>
 
-#include "clusterd/adapters/process/child_process.h"
+#include "clusterd/os/child_process.h"
 #include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 

@@ -15,8 +15,8 @@
 #include <variant>
 #include <vector>
 
-#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/time.h"
+#include "clusterd/os/descriptor.h"
 
 namespace clusterd {
 

@@ -1,4 +1,4 @@
-#include "resource-agents/libvirt/firmware_file.h"
+#include "clusterd/os/safe_file.h"
 
 #include <fcntl.h>
 #include <sys/stat.h>
@@ -11,9 +11,9 @@
 #include <system_error>
 #include <utility>
 
-#include "clusterd/adapters/process/descriptor.h"
+#include "clusterd/os/descriptor.h"
 
-namespace clusterd::libvirt::firmware {
+namespace clusterd {
 namespace {
 
 Error failed(const char* action, const std::string& path) {
@@ -89,7 +89,7 @@ Result<FileContent> read_once(const Descriptor& file, const std::string& path) {
   struct stat status {};
   if (::fstat(file.get(), &status) != 0) return failed("examine", path);
   const auto size = static_cast<std::size_t>(status.st_size);
-  if (size > kMaxFileSize) return Error{path + " is too large"};
+  if (size > kMaxStableFile) return Error{path + " is too large"};
   FileContent content{std::string(size, '\0'),
                       status.st_mtim.tv_sec * 1'000'000'000LL + status.st_mtim.tv_nsec};
   for (std::size_t done = 0; done < size;) {
@@ -176,4 +176,4 @@ Status remove_file(const std::string& path) {
   return sync_parent(entry, path);
 }
 
-}  // namespace clusterd::libvirt::firmware
+}  // namespace clusterd

@@ -5,7 +5,7 @@
 
 #include <string_view>
 
-#include "clusterd/adapters/process/descriptor.h"
+#include "clusterd/os/descriptor.h"
 
 namespace clusterd {
 

@@ -1,4 +1,4 @@
-#include "clusterd/adapters/process/trusted_path.h"
+#include "clusterd/os/trusted_path.h"
 
 #include <sys/stat.h>
 

@@ -12,10 +12,10 @@
 
 #include "clusterd/base/result.h"
 
-namespace clusterd::libvirt::firmware {
+namespace clusterd {
 
 // The variable store of an ARM guest has 64 MiB, nearly all of it padding.
-inline constexpr std::size_t kMaxFileSize = 64U << 20;
+inline constexpr std::size_t kMaxStableFile = 64U << 20;
 
 struct FileContent {
   std::string bytes;
@@ -36,4 +36,4 @@ struct FileContent {
 // Removes the file durably, unless it is missing.
 [[nodiscard]] Status remove_file(const std::string& path);
 
-}  // namespace clusterd::libvirt::firmware
+}  // namespace clusterd

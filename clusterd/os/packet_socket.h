@@ -6,8 +6,8 @@
 #include <string>
 #include <string_view>
 
-#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/result.h"
+#include "clusterd/os/descriptor.h"
 #include "clusterd/ports/loop.h"
 
 namespace clusterd {

@@ -1,4 +1,4 @@
-#include "clusterd/adapters/watch/directory_watcher.h"
+#include "clusterd/os/directory_watcher.h"
 
 #include <condition_variable>
 #include <filesystem>

@@ -1,4 +1,4 @@
-#include "clusterd/adapters/process/child_process.h"
+#include "clusterd/os/child_process.h"
 
 #include <dirent.h>
 #include <fcntl.h>
@@ -16,19 +16,15 @@
 #include <utility>
 #include <vector>
 
-#include "clusterd/adapters/process/trusted_path.h"
 #include "clusterd/base/assert.h"
+#include "clusterd/os/file.h"
+#include "clusterd/os/trusted_path.h"
 
 namespace clusterd {
 namespace {
 
 constexpr std::size_t kMaxDescendants = 256;
 constexpr Duration kKillTimeout{1000};
-
-std::string system_error(const std::string& what, int number) {
-  std::array<char, 128> buffer{};
-  return what + ": " + strerror_r(number, buffer.data(), buffer.size());
-}
 
 struct Pipe {
   Descriptor read;
@@ -115,7 +111,7 @@ bool out_of_resources(int error) {
 }
 
 NotSpawned not_spawned(const std::string& what, int error) {
-  return {system_error(what, error), out_of_resources(error)};
+  return {system_error(what, error).message, out_of_resources(error)};
 }
 
 // Returns the null-terminated array for execve(), which points into `texts`.

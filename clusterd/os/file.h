@@ -1,4 +1,5 @@
-// File: the file operations that a store needs. Each one either completes or returns an error.
+// File: file operations in directories that only the daemon can write; see safe_file.h for others.
+// Each one either completes or returns an error.
 #pragma once
 
 #include <cstdint>
@@ -7,8 +8,8 @@
 #include <string>
 #include <string_view>
 
-#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/result.h"
+#include "clusterd/os/descriptor.h"
 
 namespace clusterd {
 
@@ -43,6 +44,9 @@ class File {
 // Creates or replaces the file and syncs its content. A new name is durable after sync_folder().
 [[nodiscard]] Status write_file(const std::string& path, std::string_view bytes,
                                 const SyncFunction& sync_data);
+// Makes the names in the directory `path` durable.
 [[nodiscard]] Status sync_folder(const std::string& path);
+// Makes the creation or removal of the file `path` durable.
+[[nodiscard]] Status sync_directory_of(const std::string& path);
 
 }  // namespace clusterd

@@ -1,4 +1,4 @@
-#include "clusterd/adapters/process/program_queue.h"
+#include "clusterd/os/program_queue.h"
 
 #include <fmt/core.h>
 
@@ -6,8 +6,8 @@
 #include <chrono>
 #include <utility>
 
-#include "clusterd/adapters/process/child_process.h"
 #include "clusterd/base/units.h"
+#include "clusterd/os/child_process.h"
 
 namespace clusterd {
 namespace {

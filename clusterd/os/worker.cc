@@ -1,4 +1,4 @@
-#include "clusterd/adapters/process/worker.h"
+#include "clusterd/os/worker.h"
 
 #include <pthread.h>
 
@@ -9,7 +9,7 @@
 #include <thread>
 #include <utility>
 
-#include "clusterd/adapters/process/start_thread.h"
+#include "clusterd/os/start_thread.h"
 
 namespace clusterd {
 

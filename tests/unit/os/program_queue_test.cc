@@ -1,4 +1,4 @@
-#include "clusterd/adapters/process/program_queue.h"
+#include "clusterd/os/program_queue.h"
 #include "tests/support/temporary_folder.h"
 
 #include <sys/stat.h>

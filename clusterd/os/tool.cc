@@ -1,4 +1,4 @@
-#include "clusterd/adapters/process/tool.h"
+#include "clusterd/os/tool.h"
 
 #include <fmt/core.h>
 #include <unistd.h>
@@ -7,8 +7,8 @@
 #include <optional>
 #include <sstream>
 
-#include "clusterd/adapters/process/child_process.h"
 #include "clusterd/base/units.h"
+#include "clusterd/os/child_process.h"
 
 namespace clusterd {
 namespace {

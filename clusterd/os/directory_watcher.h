@@ -10,7 +10,7 @@
 #include <string>
 #include <thread>
 
-#include "clusterd/adapters/process/descriptor.h"
+#include "clusterd/os/descriptor.h"
 
 namespace clusterd {
 

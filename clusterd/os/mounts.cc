@@ -1,4 +1,4 @@
-#include "clusterd/adapters/process/mounts.h"
+#include "clusterd/os/mounts.h"
 
 #include <mntent.h>
 

@@ -1,4 +1,4 @@
-#include "clusterd/adapters/process/tool.h"
+#include "clusterd/os/tool.h"
 #include "tests/support/catch.h"
 
 namespace tool_test {

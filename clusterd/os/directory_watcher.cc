@@ -1,4 +1,4 @@
-#include "clusterd/adapters/watch/directory_watcher.h"
+#include "clusterd/os/directory_watcher.h"
 
 #include <poll.h>
 #include <sys/eventfd.h>
@@ -12,7 +12,7 @@
 #include <utility>
 #include <vector>
 
-#include "clusterd/adapters/process/start_thread.h"
+#include "clusterd/os/start_thread.h"
 
 namespace clusterd {
 namespace {

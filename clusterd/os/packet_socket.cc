@@ -1,4 +1,4 @@
-#include "clusterd/adapters/process/packet_socket.h"
+#include "clusterd/os/packet_socket.h"
 
 #include <sys/socket.h>
 #include <sys/stat.h>

@@ -1,4 +1,4 @@
-#include "clusterd/adapters/store/file.h"
+#include "clusterd/os/file.h"
 
 #include <fcntl.h>
 #include <string.h>
@@ -7,6 +7,7 @@
 
 #include <array>
 #include <cerrno>
+#include <filesystem>
 #include <utility>
 
 namespace clusterd {
@@ -98,6 +99,10 @@ Status sync_folder(const std::string& path) {
   auto folder = File::open(path, O_RDONLY | O_DIRECTORY);
   if (!folder) return folder.error();
   return folder.value().sync(::fsync);
+}
+
+Status sync_directory_of(const std::string& path) {
+  return sync_folder(std::filesystem::path(path).parent_path());
 }
 
 }  // namespace clusterd
