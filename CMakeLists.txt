@@ -81,6 +81,7 @@ clusterd_layer(web clusterd/web DEPENDS ${edge} LIBS nlohmann_json::nlohmann_jso
 clusterd_assets(clusterd_web clusterd/web/assets docs/runbooks)
 
 clusterd_layer(os clusterd/os DEPENDS ${edge} LIBS Threads::Threads)
+clusterd_layer(os_helper clusterd/os/helper DEPENDS os LIBS nlohmann_json::nlohmann_json)
 
 clusterd_layer(adapters_qb clusterd/adapters/qb DEPENDS ${edge} LIBS PkgConfig::libqb)
 clusterd_layer(adapters_control clusterd/adapters/control DEPENDS ${edge} LIBS Threads::Threads)
@@ -124,20 +125,27 @@ clusterd_layer(fencing_storage fencing/storage DEPENDS ${edge} os
 clusterd_layer(agent_ocf resource-agents/ocf
   DEPENDS ${edge} os fencing_agent LIBS Threads::Threads)
 
+# Backups and sites both use the block layer, and neither links anything of the other.
+clusterd_layer(block resource-agents/block RECURSIVE EXCLUDE nbd/nbd_source.cc
+  DEPENDS ${edge} domain os os_helper agent_libvirt agent_probes
+  LIBS PkgConfig::libvirt PkgConfig::libvirt-qemu PkgConfig::pugixml nlohmann_json::nlohmann_json
+       Threads::Threads)
+# Only helper programs link libnbd.
+clusterd_layer(block_nbd resource-agents/block/nbd HOT DEPENDS base LIBS PkgConfig::nbd)
+
 # The daemon and clusterctl use only the protocol, and so link neither libnbd nor libfuse.
-clusterd_layer(backup_protocol resource-agents/backup/protocol DEPENDS base model os
+clusterd_layer(backup_protocol resource-agents/backup/protocol DEPENDS base model os os_helper
   LIBS nlohmann_json::nlohmann_json)
 clusterd_layer(backup_files resource-agents/backup/files
   DEPENDS base os backup_protocol)
 # This layer uses the secret files of fencing/agent.
 clusterd_layer(backup_mover resource-agents/backup/mover HOT
-  DEPENDS base os backup_protocol fencing_agent
+  DEPENDS base os block_nbd backup_protocol fencing_agent
   LIBS PkgConfig::nbd PkgConfig::fuse3 nlohmann_json::nlohmann_json Threads::Threads
   EXCLUDE main.cc)
 clusterd_layer(agent_backup resource-agents/backup
-  DEPENDS ${edge} domain config os agent_libvirt agent_probes backup_protocol
-  LIBS PkgConfig::libvirt PkgConfig::libvirt-qemu PkgConfig::pugixml nlohmann_json::nlohmann_json
-       Threads::Threads)
+  DEPENDS ${edge} domain config os agent_libvirt block backup_protocol
+  LIBS PkgConfig::libvirt PkgConfig::pugixml nlohmann_json::nlohmann_json Threads::Threads)
 
 clusterd_layer(site_pairing resource-agents/site/pairing DEPENDS base model LIBS PkgConfig::gnutls)
 clusterd_layer(site_https resource-agents/site/https DEPENDS base model site_pairing
@@ -149,7 +157,7 @@ clusterd_layer(site_receiver resource-agents/site/receiver
   DEPENDS base model site_https site_channel site_delta
   LIBS nlohmann_json::nlohmann_json Threads::Threads EXCLUDE main.cc)
 clusterd_layer(site_replicator resource-agents/site/replicator HOT
-  DEPENDS base model os backup_protocol backup_mover site_delta
+  DEPENDS base model os os_helper block_nbd site_delta
   LIBS PkgConfig::nbd PkgConfig::zstd PkgConfig::gnutls nlohmann_json::nlohmann_json
        Threads::Threads
   EXCLUDE main.cc)
@@ -157,25 +165,25 @@ clusterd_layer(site_link resource-agents/site/link
   DEPENDS ${edge} codec domain adapters_http os agent_site site_channel site_https
   LIBS Threads::Threads)
 clusterd_layer(site_sender resource-agents/site/sender
-  DEPENDS ${edge} domain os agent_libvirt agent_backup backup_protocol site_delta
+  DEPENDS ${edge} domain os agent_libvirt block site_delta
   LIBS PkgConfig::libvirt nlohmann_json::nlohmann_json Threads::Threads)
 clusterd_layer(site_storage resource-agents/site/storage
-  DEPENDS ${edge} domain os agent_libvirt agent_backup
+  DEPENDS ${edge} domain os agent_libvirt block
   LIBS PkgConfig::libvirt PkgConfig::pugixml nlohmann_json::nlohmann_json Threads::Threads)
 clusterd_layer(site_plan_test resource-agents/site/plan_test
-  DEPENDS ${edge} agent_libvirt agent_probes agent_backup backup_protocol site_journal site_storage
+  DEPENDS ${edge} agent_libvirt agent_probes block site_journal site_storage
   LIBS PkgConfig::libvirt PkgConfig::pugixml nlohmann_json::nlohmann_json Threads::Threads)
 # clusterctl reads journals too.
 clusterd_layer(site_journal_files resource-agents/site/journal/files
   DEPENDS base model os)
 clusterd_layer(site_journal resource-agents/site/journal
-  DEPENDS ${edge} domain os agent_libvirt agent_backup backup_protocol site_delta
+  DEPENDS ${edge} domain os agent_libvirt block site_delta
           site_journal_files
   LIBS PkgConfig::libvirt nlohmann_json::nlohmann_json Threads::Threads)
 clusterd_layer(agent_site resource-agents/site
   DEPENDS site_plan_test site_storage
-          ${edge} domain config os agent_libvirt agent_probes agent_backup
-          backup_protocol site_https site_channel site_delta site_sender site_journal
+          ${edge} domain config os agent_libvirt agent_probes block
+          site_https site_channel site_delta site_sender site_journal
   LIBS PkgConfig::libvirt PkgConfig::libvirt-qemu PkgConfig::pugixml PkgConfig::gnutls
        nlohmann_json::nlohmann_json Threads::Threads)
 

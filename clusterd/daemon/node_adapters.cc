@@ -13,7 +13,7 @@
 #include "clusterd/adapters/store/replay_guard.h"
 #include "clusterd/daemon/calendar_watch.h"
 #include "clusterd/daemon/stopwatch.h"
-#include "resource-agents/backup/protocol/mover_process.h"
+#include "clusterd/os/child_process.h"
 #include "resource-agents/libvirt/hook_probe.h"
 
 namespace clusterd {
@@ -108,10 +108,9 @@ LibvirtOptions NodeAdapters::libvirt_options(bool may_sleep) {
   return options;
 }
 
-backup::BackupOptions NodeAdapters::backup_options() {
-  backup::BackupOptions options;
+block::JobOptions NodeAdapters::job_options() {
+  block::JobOptions options;
   options.uri = settings_.libvirt_uri;
-  options.mover = mover::mover_program();
   options.scratch_dir = settings_.scratch_dir;
   options.scratch_reserve = settings_.scratch_reserve;
   options.state_dir = settings_.state_dir;
@@ -126,8 +125,7 @@ backup::BackupOptions NodeAdapters::backup_options() {
 
 site::LinkOptions NodeAdapters::link_options() {
   site::LinkOptions options;
-  options.receiver.program =
-      std::filesystem::path(mover::mover_program()).replace_filename("clusterd-receiver");
+  options.receiver.program = sibling_program("clusterd-receiver");
   options.receiver.listen = settings_.site_listen;
   options.receiver.run_dir = settings_.run_dir;
   options.receiver.keys = {firmware_options().key_file, settings_.state_dir};

@@ -16,6 +16,7 @@
 #include "fencing/storage/heartbeat_client.h"
 #include "fencing/watchdog/watchdog_client.h"
 #include "resource-agents/backup/backup_adapter.h"
+#include "resource-agents/backup/restore_destination.h"
 #include "resource-agents/disks/disk_watcher.h"
 #include "resource-agents/libvirt/libvirt_hypervisor.h"
 #include "resource-agents/load/libvirt_load_sampler.h"
@@ -66,7 +67,7 @@ class NodeAdapters {
  private:
   [[nodiscard]] std::unique_ptr<FileStore> make_store();
   [[nodiscard]] LibvirtOptions libvirt_options(bool may_sleep);
-  [[nodiscard]] backup::BackupOptions backup_options();
+  [[nodiscard]] block::JobOptions job_options();
   [[nodiscard]] site::LinkOptions link_options();
 
   Loop& loop_;
@@ -85,8 +86,10 @@ class NodeAdapters {
   OcfAgents resources_{default_ocf_options(settings_.run_dir), events_};
   CheckerProcess checker_{loop_, events_, settings_.libvirt_uri,
                           [this](const std::string& line) { hooks_.log(LogLevel::warning, line); }};
-  backup::BackupAdapter backups_{backup_options(), hypervisor_, events_};
-  site::ReplicationAdapter replication_{backups_.runner(), events_};
+  const std::shared_ptr<block::JobRunner> jobs_ =
+      std::make_shared<block::JobRunner>(job_options(), hypervisor_);
+  backup::BackupAdapter backups_{jobs_, events_};
+  site::ReplicationAdapter replication_{jobs_, backup::seed_disks, events_};
   site::LinkAdapter site_link_{loop_, link_options(), events_};
   LibvirtLoadSampler load_sampler_{settings_.libvirt_uri,
                                    [this](const char* call) { metrics_.count_libvirt_call(call); },

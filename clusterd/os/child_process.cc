@@ -12,6 +12,7 @@
 
 #include <array>
 #include <cerrno>
+#include <filesystem>
 #include <fstream>
 #include <utility>
 #include <vector>
@@ -138,6 +139,13 @@ void stop_tree(pid_t root, std::vector<pid_t>& found) {
 }
 
 }  // namespace
+
+std::string sibling_program(const std::string& name) {
+  std::error_code error;
+  const std::filesystem::path beside =
+      std::filesystem::read_symlink(kOwnProgram, error).parent_path() / name;
+  return !error && ::access(beside.c_str(), X_OK) == 0 ? beside.string() : "/usr/sbin/" + name;
+}
 
 std::variant<ChildProcess, NotSpawned> ChildProcess::spawn(const SpawnRequest& request) {
   CLUSTERD_ASSERT(!request.command.empty());

@@ -23,6 +23,9 @@ namespace clusterd {
 // The program of this process, even if its file has been replaced. It is always trusted.
 inline constexpr const char* kOwnProgram = "/proc/self/exe";
 
+// Returns the path of a program that is installed beside that of this process or in /usr/sbin.
+[[nodiscard]] std::string sibling_program(const std::string& name);
+
 struct SpawnRequest {
   std::vector<std::string> command;      // an absolute path and its arguments; no shell is used
   std::vector<std::string> environment;  // NAME=value; nothing is inherited

@@ -115,10 +115,10 @@ Status write_all(const Descriptor& file, std::string_view bytes, const std::stri
 
 Result<std::optional<FileContent>> read_stable(const std::string& path) {
   constexpr int kAttempts = 8;
-  using Reply = std::optional<FileContent>;
+  using Stable = std::optional<FileContent>;
   const auto entry = resolve(path);
   if (!entry) return entry.error();
-  if (!entry.value().file) return Reply();
+  if (!entry.value().file) return Stable();
   if (!S_ISREG(entry.value().status.st_mode)) return Error{path + " is not a regular file"};
   const Descriptor file = reopen(entry.value().file);
   if (!file) return failed("open", path);
@@ -129,7 +129,7 @@ Result<std::optional<FileContent>> read_stable(const std::string& path) {
     if (current && current.value().bytes == previous.value().bytes) {
       // After a power loss, the local file must not be older than the replicated one.
       if (::fsync(file.get()) != 0) return failed("sync", path);
-      return current.value().bytes.empty() ? Reply() : Reply(std::move(previous).value());
+      return current.value().bytes.empty() ? Stable() : Stable(std::move(previous).value());
     }
     previous = std::move(current);
   }

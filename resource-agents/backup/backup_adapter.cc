@@ -2,33 +2,37 @@
 
 #include <atomic>
 #include <map>
+#include <sstream>
 
 #include "clusterd/base/text.h"
 #include "resource-agents/backup/backup_job.h"
 #include "resource-agents/backup/freeze.h"
 #include "resource-agents/backup/instant_server.h"
-#include "resource-agents/backup/job_directory.h"
 #include "resource-agents/backup/mover_job.h"
 #include "resource-agents/backup/protocol/from_model.h"
 #include "resource-agents/backup/restore_job.h"
 #include "resource-agents/backup/restore_test.h"
-#include "resource-agents/libvirt/helper_domains.h"
 
 namespace clusterd::backup {
 namespace {
 
 constexpr Duration kProgressInterval{500};
-constexpr Duration kCleanupConnectTimeout{1000};
 
-BackupResult perform_job(JobContext& context, const RunBackupJob& request) {
+BackupResult perform_job(block::JobContext& context, const RunBackupJob& request,
+                         const BackupHooks& hooks) {
   try {
-    if (request.kind == BackupJobKind::backup) return run_backup(context, request);
+    if (request.kind == BackupJobKind::backup) return run_backup(context, request, hooks);
     if (request.kind == BackupJobKind::restore) return run_restore(context, request);
     if (request.kind == BackupJobKind::test) return run_restore_test(context, request);
     return mover::run_repository_job(request, mover_options(context), context.cancelled);
   } catch (const std::exception& error) {
     return failed_job(BackupError::other, error.what());
   }
+}
+
+// Returns a line for the note of a job whose mover may leave a lock in this repository.
+std::string unlock_request(const RepositoryAccess& access) {
+  return mover::encode_request({mover::repository_of(access), mover::Unlock{}}) + "\n";
 }
 
 // Returns the result of a job that could not begin.
@@ -48,7 +52,7 @@ struct JobSignals {
 // The state that the threads share. It lives until the last of them has ended.
 class BackupAdapter::Shared : public std::enable_shared_from_this<Shared> {
  public:
-  Shared(std::shared_ptr<JobRunner> runner, Sink<BackupEvent>& sink)
+  Shared(std::shared_ptr<block::JobRunner> runner, Sink<BackupEvent>& sink)
       : runner_(std::move(runner)), options_(runner_->options()), sink_(sink) {}
 
   void post(BackupEvent event) {
@@ -62,16 +66,18 @@ class BackupAdapter::Shared : public std::enable_shared_from_this<Shared> {
   }
 
   void run_job(libvirt::Session& session, const RunBackupJob& request, const JobSignals& signals) {
-    std::vector<mover::Repository> repositories{mover::repository_of(request.repository)};
-    if (request.copy_to) repositories.push_back(mover::repository_of(*request.copy_to));
+    std::string unlocks = unlock_request(request.repository);
+    if (request.copy_to) unlocks += unlock_request(*request.copy_to);
+    const BackupHooks hooks{[this](BackupEvent event) { post(std::move(event)); },
+                            [&signals] { return signals.may_seal.load(); }};
     BackupResult result;
-    const auto perform = [&](JobContext& context) {
-      connect_to_engine(context, request.job, signals);
-      result = perform_job(context, request);
+    const auto perform = [&](block::JobContext& context) {
+      forward_progress(context, request.job);
+      result = perform_job(context, request, hooks);
       if (result.error && context.cancelled()) result.error = BackupError::cancelled;
     };
     const Status begun = runner_->run_job(
-        session, [&signals] { return signals.cancelled.load(); }, perform, repositories);
+        session, [&signals] { return signals.cancelled.load(); }, perform, unlocks);
     if (!begun) {
       if (request.quiesce != Quiesce::never && request.kind == BackupJobKind::backup) {
         post(GuestThawed{request.vm.id, true, ""});
@@ -84,33 +90,17 @@ class BackupAdapter::Shared : public std::enable_shared_from_this<Shared> {
     post(BackupJobEnded{request.job, result});
     if (result.error == BackupError::cancelled || result.error == BackupError::interrupted ||
         result.error == BackupError::scratch_full || result.error == BackupError::other) {
-      remove_stale_locks(repositories);
+      remove_stale_locks(unlocks);
     }
   }
 
   void clean_up(libvirt::Session& session) {
-    std::vector<mover::Repository> repositories;
-    const auto remove_all = [&]() -> Status {
-      if (Status stopped = stop_unused_instant_servers(session, options_); !stopped) return stopped;
-      const auto directories = list_job_directories(options_.scratch_dir);
-      if (!directories) return directories.error();
-      if (directories.value().empty()) return ok_status();
-      Status outcome = session.ensure(libvirt::Clock::now() + kCleanupConnectTimeout);
-      if (outcome) outcome = libvirt::remove_helper_domains(session, options_.firmware.swtpm_dir);
-      if (!outcome) return outcome;
-      for (const std::string& directory : directories.value()) {
-        const auto used = repositories_of_job(directory);
-        const Status removed = remove_job_directory(session, directory);
-        if (removed) repositories.insert(repositories.end(), used.begin(), used.end());
-        if (!removed) outcome = removed;
-      }
-      return outcome;
-    };
-    if (!runner_->persist(remove_all)) return;
-    runner_->set_cleaned_up();
+    const auto notes =
+        runner_->clean_up(session, [&] { return stop_unused_instant_servers(session, options_); });
+    if (!notes) return;
     cleaned_up_ = true;
     report_cleanup();
-    remove_stale_locks(repositories);
+    for (const std::string& note : *notes) remove_stale_locks(note);
   }
 
   // Posts BackupsCleanedUp once the engine has asked for it and the cleanup is complete.
@@ -122,22 +112,22 @@ class BackupAdapter::Shared : public std::enable_shared_from_this<Shared> {
   std::map<OpId, std::weak_ptr<JobSignals>> jobs;  // main loop only
 
  private:
-  void connect_to_engine(JobContext& context, OpId job, const JobSignals& signals) {
-    context.may_seal = [&signals] { return signals.may_seal.load(); };
+  void forward_progress(block::JobContext& context, OpId job) {
     context.progress = [this, job, next = libvirt::Clock::now()](std::uint64_t done,
                                                                  std::uint64_t total) mutable {
       if (libvirt::Clock::now() < next) return;
       next = libvirt::Clock::now() + kProgressInterval;
       post(BackupJobProgressed{job, {done, total}});
     };
-    context.post = [this](BackupEvent event) { post(std::move(event)); };
   }
 
   // Only this host can prove at once that the lock of a killed restic is stale.
-  void remove_stale_locks(const std::vector<mover::Repository>& repositories) {
-    for (const mover::Repository& repository : repositories) {
-      if (runner_->stopping()) return;
-      const auto outcome = mover::run_mover(repository, mover::Unlock{}, {options_.mover},
+  void remove_stale_locks(const std::string& unlocks) {
+    std::istringstream lines(unlocks);
+    for (std::string line; std::getline(lines, line) && !runner_->stopping();) {
+      const auto request = mover::decode_request(line);
+      if (!request) continue;  // another version has written the note
+      const auto outcome = mover::run_mover(request.value().repository, mover::Unlock{}, {},
                                             [this] { return runner_->stopping(); });
       if (const auto* failure = std::get_if<mover::Failure>(&outcome)) {
         options_.log("A stale lock may remain in a backup repository: " + failure->message);
@@ -145,16 +135,15 @@ class BackupAdapter::Shared : public std::enable_shared_from_this<Shared> {
     }
   }
 
-  const std::shared_ptr<JobRunner> runner_;
-  const BackupOptions& options_;
+  const std::shared_ptr<block::JobRunner> runner_;
+  const block::JobOptions& options_;
   Sink<BackupEvent>& sink_;
   std::atomic<bool> cleaned_up_{false};
   std::atomic<bool> cleanup_requested_{false};
 };
 
-BackupAdapter::BackupAdapter(BackupOptions options, GuestAgent& agent, Sink<BackupEvent>& sink)
-    : runner_(std::make_shared<JobRunner>(std::move(options), agent)),
-      shared_(std::make_shared<Shared>(runner_, sink)) {}
+BackupAdapter::BackupAdapter(std::shared_ptr<block::JobRunner> runner, Sink<BackupEvent>& sink)
+    : runner_(std::move(runner)), shared_(std::make_shared<Shared>(runner_, sink)) {}
 
 Status BackupAdapter::start() {
   return shared_->start(

@@ -6,14 +6,14 @@
 
 #include "clusterd/ports/backups.h"
 #include "clusterd/ports/sink.h"
-#include "resource-agents/backup/job_runner.h"
+#include "resource-agents/block/job/job_runner.h"
 
 namespace clusterd::backup {
 
 class BackupAdapter final : public Backups {
  public:
-  // `agent`, `sink` and the target of `options.log` must outlive the adapter.
-  BackupAdapter(BackupOptions options, GuestAgent& agent, Sink<BackupEvent>& sink);
+  // Replication shares `runner`, so that one cleanup covers both. `sink` must outlive the adapter.
+  BackupAdapter(std::shared_ptr<block::JobRunner> runner, Sink<BackupEvent>& sink);
   // Cancels all jobs, and waits a few seconds until they have ended their captures and thawed their
   // guests. A thread that takes longer is abandoned, and posts nothing.
   ~BackupAdapter() override;
@@ -31,12 +31,9 @@ class BackupAdapter final : public Backups {
   void thaw(const ThawGuest& request) override;
   void clean_up(const CleanUpBackups& request) override;
 
-  // Replication runs its jobs here too, so that one cleanup covers both.
-  [[nodiscard]] const std::shared_ptr<JobRunner>& runner() const { return runner_; }
-
  private:
   class Shared;
-  std::shared_ptr<JobRunner> runner_;
+  std::shared_ptr<block::JobRunner> runner_;
   std::shared_ptr<Shared> shared_;
 };
 

@@ -7,14 +7,14 @@
 #include "clusterd/base/text.h"
 #include "clusterd/config/write_declarations.h"
 #include "clusterd/domain/running_devices.h"
-#include "resource-agents/backup/bitmap_anchor.h"
-#include "resource-agents/backup/capture.h"
-#include "resource-agents/backup/capture_record.h"
-#include "resource-agents/backup/disk_image.h"
 #include "resource-agents/backup/freeze.h"
 #include "resource-agents/backup/mover_job.h"
-#include "resource-agents/backup/point_firmware.h"
 #include "resource-agents/backup/protocol/from_model.h"
+#include "resource-agents/block/capture/bitmap_anchor.h"
+#include "resource-agents/block/capture/capture.h"
+#include "resource-agents/block/capture/capture_record.h"
+#include "resource-agents/block/guest/point_firmware.h"
+#include "resource-agents/block/image/disk_image.h"
 
 namespace clusterd::backup {
 namespace {
@@ -43,14 +43,15 @@ FullRead full_read_of(mover::FullRead cause) {
 
 class BackupRun {
  public:
-  BackupRun(JobContext& context, const RunBackupJob& job)
+  BackupRun(block::JobContext& context, const RunBackupJob& job, const BackupHooks& hooks)
       : context_(context),
         job_(job),
+        hooks_(hooks),
         firmware_(context.options.firmware, context.options.state_dir, context.log),
         options_(mover_options(context)) {
     if (job.quiesce == Quiesce::never) return;
-    freeze_.emplace(context.session, context.options.uri, job.vm.id, [&context, vm = job.vm.id] {
-      context.post(GuestThawed{vm, true, ""});
+    freeze_.emplace(context.session, context.options.uri, job.vm.id, [&hooks, vm = job.vm.id] {
+      hooks.post(GuestThawed{vm, true, ""});
     });
   }
 
@@ -89,7 +90,7 @@ class BackupRun {
       xml_ = live.get();
       request_.files[mover::kRunningDomainFile] = xml_;
     }
-    for (const WritableDisk& disk : writable_disks(xml_)) {
+    for (const block::WritableDisk& disk : block::writable_disks(xml_)) {
       if (job_.exclude_disks.contains(disk.target)) continue;
       if (disk.passthrough) {
         return Error{"QEMU does not see the writes to the disk " + disk.target +
@@ -117,10 +118,10 @@ class BackupRun {
       std::this_thread::sleep_for(kSupervisionInterval * 5);
     }
     if (!context_.await_capture(job_.vm.id, {})) return failed_job(BackupError::cancelled, "");
-    Capture& capture = capture_.emplace(
+    block::Capture& capture = capture_.emplace(
         context_.session,
-        CaptureRequest{job_.vm.id, context_.directory, kBackupBitmapPrefix, job_.point, targets_,
-                       shared_, context_.options.scratch_reserve});
+        block::CaptureRequest{job_.vm.id, context_.directory, kBackupBitmapPrefix, job_.point,
+                              targets_, shared_, context_.options.scratch_reserve});
     if (EarlyEnd end = end_unless(capture.inspect(), BackupError::capture_failed)) return end;
     if (EarlyEnd end = end_unless(capture.reserve(), BackupError::scratch_full)) return end;
     if (EarlyEnd end = end_unless(capture.track(), BackupError::capture_failed)) return end;
@@ -156,9 +157,10 @@ class BackupRun {
   }
 
   Status open_image(const std::string& target) {
-    const auto image = find_disk_image(context_.session, xml_, target);
+    const auto image = block::find_disk_image(context_.session, xml_, target);
     const auto node =
-        image ? inspect_tracked_image(context_, image.value(), kBackupBitmapPrefix) : image.error();
+        image ? block::inspect_tracked_image(context_, image.value(), kBackupBitmapPrefix)
+              : image.error();
     if (!node) return node.error();
     std::map<std::string, std::string> bases;
     if (!shared_.contains(target)) {
@@ -167,10 +169,10 @@ class BackupRun {
     return images_.add(context_, image.value(), bases);
   }
 
-  Status add_sources(Result<std::vector<CapturedDisk>> connected) {
+  Status add_sources(Result<std::vector<block::CapturedDisk>> connected) {
     if (!connected) return connected.error();
-    for (CapturedDisk& disk : std::vector(std::move(connected).value())) {
-      request_.disks.push_back(pass_disk(disk, options_.descriptors));
+    for (block::CapturedDisk& disk : std::vector(std::move(connected).value())) {
+      request_.disks.push_back(block::pass_disk(disk, options_.descriptors));
       sources_.push_back(std::move(disk));
     }
     return ok_status();
@@ -178,18 +180,18 @@ class BackupRun {
 
   Status add_firmware() {
     const auto files =
-        read_firmware(firmware_, job_.vm.id, firmware_.paths(job_.vm.id, job_.vm.name, xml_),
-                      job_.vm.firmware, job_.active);
+        block::read_firmware(firmware_, job_.vm.id, firmware_.paths(job_.vm.id, job_.vm.name, xml_),
+                             job_.vm.firmware, job_.active);
     if (!files) return files.error();
     for (const auto& [kind, bytes] : files.value()) {
-      request_.files[kind == FirmwareKind::uefi ? mover::kNvramFile : mover::kTpmFile] = bytes;
+      request_.files[firmware_file_name(kind)] = bytes;
     }
     return ok_status();
   }
 
   EarlyEnd store() {
     // qemu-nbd drops a client that has not made its handshake in 10 s, so this comes last.
-    const Status connected = add_sources(images_.connect(kConnectionsPerDisk));
+    const Status connected = add_sources(images_.connect(block::kConnectionsPerDisk));
     if (EarlyEnd end = end_unless(connected, BackupError::disk_failed)) return end;
     mover::MoverProcess process({mover::repository_of(job_.repository), request_}, options_);
     sources_.clear();
@@ -204,7 +206,7 @@ class BackupRun {
       // A guest that fills the scratch space must not wait for the mover. The caller repeats this
       // until it succeeds.
       if (abandoned->error == BackupError::scratch_full) {
-        (void)end_capture(context_.session, context_.directory);
+        (void)block::end_capture(context_.session, context_.directory);
       }
       reply = process.wait(kMoverExitTimeout);
       if (!reply || !std::holds_alternative<mover::BackedUp>(*reply)) return abandoned;
@@ -228,8 +230,8 @@ class BackupRun {
 
   EarlyEnd seal() {
     images_ = {};
-    context_.post(DisksRead{job_.job});
-    while (!context_.may_seal()) {
+    hooks_.post(DisksRead{job_.job});
+    while (!hooks_.may_seal()) {
       if (context_.cancelled()) return failed_job(BackupError::cancelled, "");
       std::this_thread::sleep_for(kSupervisionInterval / 10);
     }
@@ -240,16 +242,17 @@ class BackupRun {
     return failure != nullptr ? failed_job(*failure) : EarlyEnd();
   }
 
-  JobContext& context_;
+  block::JobContext& context_;
   const RunBackupJob& job_;
+  const BackupHooks& hooks_;
   libvirt::FirmwareStore firmware_;
   std::optional<GuestFreeze> freeze_;
   std::string xml_;  // of the running domain, or else the declared one
   std::set<std::string> targets_;
   std::set<std::string> shared_;
-  std::optional<Capture> capture_;  // of an active VM
-  ServedImages images_;             // of a stopped VM
-  std::vector<CapturedDisk> sources_;
+  std::optional<block::Capture> capture_;  // of an active VM
+  block::ServedImages images_;             // of a stopped VM
+  std::vector<block::CapturedDisk> sources_;
   mover::MoverOptions options_;
   mover::Backup request_;
   BackupResult result_;
@@ -257,8 +260,9 @@ class BackupRun {
 
 }  // namespace
 
-BackupResult run_backup(JobContext& context, const RunBackupJob& request) {
-  return BackupRun(context, request).run();
+BackupResult run_backup(block::JobContext& context, const RunBackupJob& request,
+                        const BackupHooks& hooks) {
+  return BackupRun(context, request, hooks).run();
 }
 
 }  // namespace clusterd::backup

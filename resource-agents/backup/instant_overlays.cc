@@ -10,8 +10,8 @@
 #include "clusterd/domain/source.h"
 #include "clusterd/os/file.h"
 #include "clusterd/os/safe_file.h"
-#include "resource-agents/backup/overlay.h"
-#include "resource-agents/backup/restore_guest.h"
+#include "resource-agents/block/guest/active_domain.h"
+#include "resource-agents/block/image/overlay.h"
 
 namespace clusterd::backup {
 namespace {
@@ -30,7 +30,7 @@ std::string written_source(const pugi::xml_node& element) {
 }
 
 // Fails if an administrator has changed the disk, for example by a snapshot.
-Result<DiskUse> read_disk_use(virDomainPtr domain, const Destination& disk,
+Result<DiskUse> read_disk_use(virDomainPtr domain, const block::Destination& disk,
                               const std::string& overlay) {
   const libvirt::Text xml(virDomainGetXMLDesc(domain, 0));
   if (!xml) return libvirt::last_error("cannot read the domain");
@@ -62,18 +62,18 @@ bool is_overlay_of(std::string_view name, const std::string& stem) {
 
 }  // namespace
 
-InstantOverlays::InstantOverlays(JobContext& context, VmId vm, ClusterTime since)
+InstantOverlays::InstantOverlays(block::JobContext& context, VmId vm, ClusterTime since)
     : context_(context),
       vm_(vm),
       serial_(std::to_string(since.ms)),
       records_(context.options.state_dir + "/restores/" + vm.str()) {}
 
-std::string InstantOverlays::stem(const Destination& disk) const {
+std::string InstantOverlays::stem(const block::Destination& disk) const {
   if (disk.is_file()) return disk.image.path;
   return fmt::format("{}/{}-{}", context_.options.scratch_dir, vm_.str(), disk.image.target);
 }
 
-std::string InstantOverlays::path(const Destination& disk) const {
+std::string InstantOverlays::path(const block::Destination& disk) const {
   return fmt::format("{}.{}{}", stem(disk), serial_, kOverlaySuffix);
 }
 
@@ -91,20 +91,20 @@ Status InstantOverlays::record(const std::string& fact) const {
   return done ? replace_file(record_path(fact), "") : done;
 }
 
-Result<InstantOverlays::State> InstantOverlays::state(const Destination& disk) const {
+Result<InstantOverlays::State> InstantOverlays::state(const block::Destination& disk) const {
   std::error_code error;
-  if (const ActingAs acting(disk.image.user); std::filesystem::exists(path(disk), error)) {
+  if (const block::ActingAs acting(disk.image.user); std::filesystem::exists(path(disk), error)) {
     return State::pending;
   }
   if (error) return Error{error.message()}.in("cannot find " + path(disk));
   return is_recorded("merged-" + disk.image.target) ? State::merged : State::missing;
 }
 
-Status InstantOverlays::discard(const std::vector<Destination>& disks) const {
+Status InstantOverlays::discard(const std::vector<block::Destination>& disks) const {
   std::error_code error;
   std::filesystem::remove_all(records_, error);
   for (auto disk = disks.begin(); !error && disk != disks.end(); ++disk) {
-    const ActingAs acting(disk->image.user);
+    const block::ActingAs acting(disk->image.user);
     const std::filesystem::path base = stem(*disk);
     for (std::filesystem::directory_iterator next(base.parent_path(), error), end;
          !error && next != end;) {
@@ -117,21 +117,22 @@ Status InstantOverlays::discard(const std::vector<Destination>& disks) const {
   return error ? Error{error.message()}.in("cannot remove earlier overlays") : ok_status();
 }
 
-Status InstantOverlays::retire(const Destination& disk) const {
+Status InstantOverlays::retire(const block::Destination& disk) const {
   if (Status recorded = record("merged-" + disk.image.target); !recorded) return recorded;
-  const ActingAs acting(disk.image.user);
+  const block::ActingAs acting(disk.image.user);
   std::error_code error;
   std::filesystem::remove(path(disk), error);
   if (error) return Error{error.message()}.in("cannot remove " + path(disk));
   return sync_directory_of(path(disk));
 }
 
-Result<std::set<std::string>> InstantOverlays::settle(const std::vector<Destination>& disks) const {
-  const auto found = find_active_domain(context_.session, vm_);
+Result<std::set<std::string>> InstantOverlays::settle(
+    const std::vector<block::Destination>& disks) const {
+  const auto found = block::find_active_domain(context_.session, vm_);
   if (!found) return found.error();
   virDomainPtr domain = found.value().get();
   std::set<std::string> unused;
-  for (const Destination& disk : disks) {
+  for (const block::Destination& disk : disks) {
     const auto use = domain ? read_disk_use(domain, disk, path(disk)) : DiskUse::overlay;
     if (!use) return use.error();
     if (use.value() == DiskUse::overlay) unused.insert(disk.image.target);
@@ -142,7 +143,7 @@ Result<std::set<std::string>> InstantOverlays::settle(const std::vector<Destinat
     if (const Status retired = retire(disk); !retired) return retired.error();
   }
   if (domain == nullptr || !is_recorded(kPausedForPivot)) return unused;
-  if (!is_guest_running(domain) &&
+  if (!block::is_guest_running(domain) &&
       context_.session.call("virDomainResume", [&] { return virDomainResume(domain); }) < 0) {
     return libvirt::last_error("cannot resume the guest");
   }
@@ -151,8 +152,8 @@ Result<std::set<std::string>> InstantOverlays::settle(const std::vector<Destinat
   return unused;
 }
 
-Status InstantOverlays::merge(const std::vector<Destination>& disks) const {
-  const auto found = find_active_domain(context_.session, vm_);
+Status InstantOverlays::merge(const std::vector<block::Destination>& disks) const {
+  const auto found = block::find_active_domain(context_.session, vm_);
   if (!found) return found.error();
   virDomainPtr domain = found.value().get();
   if (domain == nullptr) return merge_stopped(disks);
@@ -160,7 +161,7 @@ Status InstantOverlays::merge(const std::vector<Destination>& disks) const {
   const Status pivoted = pivot(domain, disks);
   const auto settled = settle(disks);
   if (!pivoted || !settled) return pivoted ? settled.error() : pivoted;
-  for (const Destination& disk : disks) {
+  for (const block::Destination& disk : disks) {
     const auto now = state(disk);
     if (!now) return now.error();
     if (now.value() != State::merged) return Error{"the guest has stopped during the merge"};
@@ -168,26 +169,27 @@ Status InstantOverlays::merge(const std::vector<Destination>& disks) const {
   return ok_status();
 }
 
-Status InstantOverlays::merge_stopped(const std::vector<Destination>& disks) const {
-  for (const Destination& disk : disks) {
-    const DiskImage chain = disk.as_overlay(path(disk)).image;
-    const auto merged = run_qemu_img(context_, chain, "commit", {"-q", "-d", chain.name()});
+Status InstantOverlays::merge_stopped(const std::vector<block::Destination>& disks) const {
+  for (const block::Destination& disk : disks) {
+    const block::DiskImage chain = disk.as_overlay(path(disk)).image;
+    const auto merged = block::run_qemu_img(context_, chain, "commit", {"-q", "-d", chain.name()});
     if (!merged) return merged.error();
   }
   // Until now, any node could repeat the work. This order keeps the remaining interval short.
-  for (const Destination& disk : disks) {
+  for (const block::Destination& disk : disks) {
     if (Status retired = retire(disk); !retired) return retired;
   }
   return ok_status();
 }
 
 // A shallow copy writes only the clusters of the overlay. It continues if the daemon exits.
-Status InstantOverlays::mirror(virDomainPtr domain, const std::vector<Destination>& disks) const {
+Status InstantOverlays::mirror(virDomainPtr domain,
+                               const std::vector<block::Destination>& disks) const {
   constexpr unsigned kFlags = VIR_DOMAIN_BLOCK_COPY_SHALLOW | VIR_DOMAIN_BLOCK_COPY_REUSE_EXT |
                               VIR_DOMAIN_BLOCK_COPY_TRANSIENT_JOB;
   for (bool first = true; !context_.cancelled(); first = false) {
     bool ready = true;
-    for (const Destination& disk : disks) {
+    for (const block::Destination& disk : disks) {
       const auto use = read_disk_use(domain, disk, path(disk));
       if (!use) return use.error();
       ready = ready && use.value() == DiskUse::mirrored;
@@ -213,15 +215,16 @@ Status InstantOverlays::mirror(virDomainPtr domain, const std::vector<Destinatio
 
 // The guest is paused, because a write to a real disk would be lost if the host failed while that
 // disk's overlay still exists. settle() removes the overlays and resumes the guest.
-Status InstantOverlays::pivot(virDomainPtr domain, const std::vector<Destination>& disks) const {
+Status InstantOverlays::pivot(virDomainPtr domain,
+                              const std::vector<block::Destination>& disks) const {
   libvirt::Session& session = context_.session;
   Status done = record(kPivotBegun);
-  if (done && is_guest_running(domain)) done = record(kPausedForPivot);
+  if (done && block::is_guest_running(domain)) done = record(kPausedForPivot);
   if (!done) return done;
   if (session.call("virDomainSuspend", [&] { return virDomainSuspend(domain); }) < 0) {
     return libvirt::last_error("cannot pause the guest");
   }
-  for (const Destination& disk : disks) {
+  for (const block::Destination& disk : disks) {
     const std::string& target = disk.image.target;
     const int pivoted = session.call("virDomainBlockJobAbort", [&] {
       return virDomainBlockJobAbort(domain, target.c_str(), VIR_DOMAIN_BLOCK_JOB_ABORT_PIVOT);

@@ -13,7 +13,7 @@
 #include "clusterd/os/safe_file.h"
 #include "clusterd/os/trusted_path.h"
 #include "resource-agents/backup/protocol/mover_process.h"
-#include "resource-agents/backup/restore_guest.h"
+#include "resource-agents/block/guest/active_domain.h"
 
 namespace clusterd::backup {
 namespace {
@@ -22,7 +22,7 @@ constexpr Duration kServerLaunchTimeout{15'000};
 constexpr Duration kServerPoll{10};
 constexpr std::size_t kUuidLength = 36;
 
-std::string servers_directory(const BackupOptions& options) {
+std::string servers_directory(const block::JobOptions& options) {
   return options.run_dir + "/points";
 }
 
@@ -52,7 +52,7 @@ std::optional<mover::Reply> first_reply(const std::string& path) {
 
 }  // namespace
 
-InstantServer::InstantServer(const BackupOptions& options, VmId vm, const std::string& point)
+InstantServer::InstantServer(const block::JobOptions& options, VmId vm, const std::string& point)
     : directory_(servers_directory(options) + "/" + vm.str() + "-" + point) {}
 
 bool InstantServer::alive() const {
@@ -98,7 +98,7 @@ Status InstantServer::launch(const std::string& program, const mover::Request& r
   return Error{command.front() + " has failed: " + messages};
 }
 
-mover::Outcome<mover::PointContent> InstantServer::ensure(const JobContext& context,
+mover::Outcome<mover::PointContent> InstantServer::ensure(const block::JobContext& context,
                                                           const mover::Repository& repository,
                                                           mover::Serve serve) const {
   using mover::FailureCode;
@@ -106,7 +106,7 @@ mover::Outcome<mover::PointContent> InstantServer::ensure(const JobContext& cont
   if (!seen) {
     serve.directory = directory_;
     serve.lease_file = directory_ + "/lease";
-    const Status launched = launch(context.options.mover, {repository, std::move(serve)});
+    const Status launched = launch(mover::mover_program(), {repository, std::move(serve)});
     if (!launched) return mover::Failure{FailureCode::internal, launched.error().message};
   }
   // A server that has taken its lease replies within the repository's stall timeout.
@@ -138,11 +138,11 @@ Status InstantServer::stop_others() const {
   });
 }
 
-Status stop_unused_instant_servers(libvirt::Session& session, const BackupOptions& options) {
+Status stop_unused_instant_servers(libvirt::Session& session, const block::JobOptions& options) {
   return stop_servers(servers_directory(options), [&](const std::string& name) -> Result<bool> {
     const auto uuid = Uuid::parse(name.substr(0, kUuidLength));
     if (!uuid) return false;
-    const auto domain = find_active_domain(session, VmId{*uuid});
+    const auto domain = block::find_active_domain(session, VmId{*uuid});
     if (!domain) return domain.error();
     return domain.value() == nullptr;
   });

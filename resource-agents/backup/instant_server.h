@@ -7,20 +7,20 @@
 
 #include "clusterd/base/result.h"
 #include "clusterd/model/ids.h"
-#include "resource-agents/backup/job_context.h"
 #include "resource-agents/backup/protocol/protocol.h"
+#include "resource-agents/block/job/job_context.h"
 
 namespace clusterd::backup {
 
 class InstantServer {
  public:
   // Precondition: mover::is_safe_name(point).
-  InstantServer(const BackupOptions& options, VmId vm, const std::string& point);
+  InstantServer(const block::JobOptions& options, VmId vm, const std::string& point);
 
   [[nodiscard]] bool alive() const;
   // Starts the server unless it is alive, and returns when its sockets accept connections. `serve`
   // needs no directory and no lease file.
-  [[nodiscard]] mover::Outcome<mover::PointContent> ensure(const JobContext& context,
+  [[nodiscard]] mover::Outcome<mover::PointContent> ensure(const block::JobContext& context,
                                                            const mover::Repository& repository,
                                                            mover::Serve serve) const;
   [[nodiscard]] std::string socket(const std::string& target) const;
@@ -37,6 +37,6 @@ class InstantServer {
 // Stops the servers of all VMs that are not active on this node. Needs libvirt only if there
 // is a server. Precondition: no job is running.
 [[nodiscard]] Status stop_unused_instant_servers(libvirt::Session& session,
-                                                 const BackupOptions& options);
+                                                 const block::JobOptions& options);
 
 }  // namespace clusterd::backup

@@ -5,14 +5,26 @@
 
 namespace clusterd::backup {
 
-mover::MoverOptions mover_options(const JobContext& context) {
+mover::MoverOptions mover_options(const block::JobContext& context) {
   mover::MoverOptions options;
-  options.program = context.options.mover;
   if (context.lock_fd >= 0) options.descriptors.push_back(context.lock_fd);
   options.on_progress = [&context](const mover::Progress& progress) {
     context.progress(progress.done, progress.total);
   };
   return options;
+}
+
+const char* firmware_file_name(FirmwareKind kind) {
+  return kind == FirmwareKind::uefi ? mover::kNvramFile : mover::kTpmFile;
+}
+
+block::FirmwareContents firmware_of(const mover::Manifest& manifest) {
+  block::FirmwareContents contents;
+  for (const FirmwareKind kind : {FirmwareKind::uefi, FirmwareKind::tpm2, FirmwareKind::tpm1}) {
+    const auto file = manifest.files.find(firmware_file_name(kind));
+    if (file != manifest.files.end()) contents[kind] = file->second;
+  }
+  return contents;
 }
 
 BackupResult failed_job(BackupError error, const std::string& message) {

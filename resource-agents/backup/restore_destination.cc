@@ -1,46 +1,35 @@
 #include "resource-agents/backup/restore_destination.h"
 
-#include <endian.h>
 #include <fcntl.h>
 #include <fmt/core.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 
-#include <algorithm>
-#include <cstring>
-#include <filesystem>
 #include <map>
 #include <pugixml.hpp>
 #include <sstream>
-#include <system_error>
 
 #include "clusterd/domain/device.h"
 #include "clusterd/domain/running_devices.h"
 #include "clusterd/domain/source.h"
-#include "clusterd/os/file.h"
-#include "clusterd/os/mounts.h"
 #include "resource-agents/backup/mover_job.h"
-#include "resource-agents/backup/overlay.h"
-#include "resource-agents/backup/restored_devices.h"
+#include "resource-agents/backup/protocol/from_model.h"
+#include "resource-agents/block/image/restored_devices.h"
 
 namespace clusterd::backup {
 namespace {
 
 constexpr int kRestoreConnections = 4;
 
-bool is_block_device(const DiskImage& image) {
-  return image.options.at("file").at("driver") == "host_device";
-}
-
 // Returns the <disk> as the destination of libvirt's block copy, which does not accept a volume.
-std::string copy_destination(pugi::xml_node disk, const DiskImage& image) {
+std::string copy_destination(pugi::xml_node disk, const block::DiskImage& image) {
   // Unless the engine is named, libvirt 11.3 and 12.9 open a raw LUKS image without its cipher.
   pugi::xml_node encryption = domain::encryption_of(disk);
   if (!encryption.attribute("engine")) encryption.append_attribute("engine") = "qemu";
   if (std::string_view(disk.attribute("type").value()) == "volume") {
-    disk.attribute("type") = is_block_device(image) ? "block" : "file";
+    disk.attribute("type") = block::is_block_device(image) ? "block" : "file";
     disk.child("source").remove_attributes();
-    disk.child("source").append_attribute(is_block_device(image) ? "dev" : "file") =
+    disk.child("source").append_attribute(block::is_block_device(image) ? "dev" : "file") =
         image.path.c_str();
   }
   std::ostringstream text;
@@ -48,158 +37,17 @@ std::string copy_destination(pugi::xml_node disk, const DiskImage& image) {
   return text.str();
 }
 
-std::string rbd_escaped(const nlohmann::json& value) {
-  std::string text;
-  for (const char letter : value.get<std::string>()) {
-    if (std::string_view(":=@/;\\").find(letter) != std::string_view::npos) text += '\\';
-    text += letter;
-  }
-  return text;
-}
-
-// `qemu-img create` accepts no block options, only this older syntax.
-std::string rbd_file_name(const nlohmann::json& rbd) {
-  std::string name = "rbd:" + rbd_escaped(rbd.at("pool")) + "/";
-  if (rbd.contains("namespace")) name += rbd_escaped(rbd.at("namespace")) + "/";
-  name += rbd_escaped(rbd.at("image"));
-  if (rbd.contains("user")) name += ":id=" + rbd_escaped(rbd.at("user"));
-  if (rbd.contains("conf")) name += ":conf=" + rbd_escaped(rbd.at("conf"));
-  const char* separator = ":mon_host=";
-  for (const nlohmann::json& server : rbd.value("server", nlohmann::json::array())) {
-    const std::string host = server.at("host");
-    const std::string port = server.at("port");
-    const bool is_ipv6 = host.find(':') != std::string::npos;
-    name += std::exchange(separator, "\\;");
-    name += rbd_escaped((is_ipv6 ? "[" + host + "]" : host) + (port == "0" ? "" : ":" + port));
-  }
-  return name;
-}
-
-// Returns the bytes of the disk's storage, which QEMU opens without interpreting any of them.
-DiskImage storage_of(DiskImage image) {
-  image.format = "raw";
-  image.options = {{"driver", "raw"}, {"file", image.options.at("file")}};
-  return image;
-}
-
-// Returns the bytes before the data of a LUKS device, by its own header or else by a new one.
-off_t luks_header_size(const Descriptor& device) {
-  constexpr off_t kCreatedByQemu = 2'068'480;
-  constexpr std::string_view kMagicAndVersion("LUKS\xba\xbe\0\1", 8);
-  constexpr std::size_t kPayloadOffsetField = 104;
-  std::string sector(512, '\0');
-  if (::pread(device.get(), sector.data(), sector.size(), 0) != std::ssize(sector) ||
-      !sector.starts_with(kMagicAndVersion)) {
-    return kCreatedByQemu;
-  }
-  std::uint32_t sectors = 0;
-  std::memcpy(&sectors, &sector[kPayloadOffsetField], sizeof sectors);
-  return off_t{be32toh(sectors)} * std::ssize(sector);
-}
-
 }  // namespace
 
-Destination Destination::as_new_file(const std::string& path) const {
-  Destination file = *this;
-  file.overwrite = false;
-  file.image.path = path;
-  file.image.options["file"] = {{"driver", "file"}, {"filename", path}};
-  return file;
-}
-
-Destination Destination::as_overlay(const std::string& path) const {
-  Destination overlay = as_new_file(path);
-  nlohmann::json& options = overlay.image.options;
-  overlay.image.format = "qcow2";
-  options = {{"driver", "qcow2"}, {"file", options.at("file")}, {"backing", image.options}};
-  if (const std::string id = image.passphrase_id(); !id.empty()) {
-    options["encrypt"] = {{"format", "luks"}, {"key-secret", id}};
-  }
-  return overlay;
-}
-
-Status create_image(const JobContext& context, const Destination& disk, std::uint64_t size) {
-  const nlohmann::json& options = disk.image.options;
-  const nlohmann::json& storage = options.at("file");
-  std::vector<std::string> arguments = {"-q", "-f", options.at("driver")};
-  const auto add_secret = [&](const char* option, const nlohmann::json& owner) {
-    if (!owner.contains("key-secret")) return;
-    arguments.insert(arguments.end(), {"-o", option + owner.at("key-secret").get<std::string>()});
-  };
-  // QEMU times the key derivation, and fails if its first round ends within one tick of the kernel.
-  // That happens with the default, SHA-256, on processors that have instructions for it.
-  add_secret("hash-alg=sha512,key-secret=", options);
-  add_secret("encrypt.format=luks,encrypt.hash-alg=sha512,encrypt.key-secret=",
-             options.value("encrypt", nlohmann::json()));
-  add_secret("password-secret=", storage);
-  if (disk.image.path.empty() && storage.at("driver") != "rbd") {
-    return Error{"the disk " + disk.image.target + " is missing and cannot be created"};
-  }
-  if (disk.is_file()) {
-    const ActingAs acting(disk.image.user);
-    // qemu-img would make a new file readable by all users, and would not refuse an existing one.
-    const int flags = O_WRONLY | O_CREAT | O_CLOEXEC | O_NONBLOCK | (disk.overwrite ? 0 : O_EXCL);
-    if (!Descriptor(::open(disk.image.path.c_str(), flags, 0600))) {
-      return Error{std::generic_category().message(errno)}.in("cannot create " + disk.image.path);
-    }
-    if (Status synced = sync_directory_of(disk.image.path); !synced) return synced;
-  }
-  arguments.push_back(disk.image.path.empty() ? rbd_file_name(storage) : disk.image.path);
-  arguments.push_back(std::to_string(size));
-  const auto created = run_qemu_img(context, disk.image, "create", arguments);
-  return created ? sync_image(disk.image) : created.error();
-}
-
-Status replace_image(const JobContext& context, const Destination& disk, std::uint64_t size) {
-  if (!disk.image.path.empty() || !disk.overwrite || !destination_exists(context, disk)) {
-    return create_image(context, disk, size);
-  }
-  // `qemu-img create` cannot format an existing network disk.
-  const Destination empty = disk.as_new_file(context.directory + "/empty-" + disk.image.target);
-  if (Status created = create_image(context, empty, size); !created) return created;
-  const auto copied = run_qemu_img(context, disk.image, "convert",
-                                   {"-n", "-t", "writeback", "-f", "raw", "-O", "raw",
-                                    empty.image.path, storage_of(disk.image).name()});
-  return copied ? ok_status() : copied.error();
-}
-
-Result<PreparedDisk> reuse_image(const JobContext& context, const DiskImage& image,
-                                 std::uint64_t size) {
-  const auto found = inspect_image(context, image);
-  if (!found) return found.error();
-  Result<std::string> done = std::string();
-  if (image.format == "qcow2") {
-    done = run_qemu_img(context, image, "check", {"-q", "-r", "leaks", image.name()});
-  } else if (image.is_raw_luks()) {
-    if (const Status opened = check_readable(context, image); !opened) return opened.error();
-  }
-  const bool is_fixed = image.format == "raw" &&
-                        (is_block_device(image) || image.options.at("file").at("driver") == "nbd");
-  if (!done) return done.error();
-  if (found.value().size == size || is_fixed) return PreparedDisk::kept;
-  DiskImage top = image;
-  top.options.erase("backing");  // `qemu-img bitmap` rejects the options of a backing file
-  // If the disk grew back, a bitmap would show its discarded end as unchanged (D5).
-  for (const DirtyBitmap& bitmap : found.value().bitmaps) {
-    if (!is_own_bitmap(bitmap.name)) continue;
-    done = run_qemu_img(context, image, "bitmap", {"--remove", top.name(), bitmap.name});
-    if (!done) return done.error();
-  }
-  done = run_qemu_img(context, image, "resize",
-                      {"-q", "--shrink", image.name(), std::to_string(size)});
-  if (!done) return done.error();
-  return PreparedDisk::resized;
-}
-
-Result<std::vector<Destination>> find_destinations(libvirt::Session& session,
-                                                   const std::string& xml,
-                                                   const RestoreOrder& order) {
+Result<std::vector<block::Destination>> find_destinations(libvirt::Session& session,
+                                                          const std::string& xml,
+                                                          const RestoreOrder& order) {
   pugi::xml_document document;
   document.load_buffer(xml.data(), xml.size());
   const pugi::xml_node root = document.child("domain");
   auto signatures = domain::read_signatures(root);
-  std::vector<Destination> found;
-  for (const WritableDisk& disk : writable_disks(xml)) {
+  std::vector<block::Destination> found;
+  for (const block::WritableDisk& disk : block::writable_disks(xml)) {
     const auto ordered = order.disks.find(disk.target);
     if (ordered == order.disks.end()) continue;
     pugi::xml_node element = root.child("devices").find_child([&](pugi::xml_node node) {
@@ -210,13 +58,14 @@ Result<std::vector<Destination>> find_destinations(libvirt::Session& session,
     if (!device || signatures[device->key].source != ordered->second.source) {
       return Error{fmt::format("the disk {} is no longer {}", disk.target, ordered->second.source)};
     }
-    if (const Status safe = check_stays_encrypted(isolate_disk(xml, disk.target)); !safe) {
+    if (const Status safe = block::check_stays_encrypted(block::isolate_disk(xml, disk.target));
+        !safe) {
       return Error{safe.error().message + ", or restore a copy with --as"};
     }
     element.remove_child("backingStore");
     std::ostringstream unchained;
     root.print(unchained, "", pugi::format_raw);
-    auto image = find_disk_image(session, unchained.str(), disk.target);
+    auto image = block::find_disk_image(session, unchained.str(), disk.target);
     if (!image) return image.error();
     found.push_back(
         {image.value(), copy_destination(element, image.value()), ordered->second.overwrite});
@@ -227,54 +76,8 @@ Result<std::vector<Destination>> find_destinations(libvirt::Session& session,
   return found;
 }
 
-bool destination_exists(const JobContext& context, const Destination& disk) {
-  struct stat status {};
-  if (disk.image.path.empty()) return inspect_image(context, storage_of(disk.image)).ok();
-  const ActingAs acting(disk.image.user);
-  return ::lstat(disk.image.path.c_str(), &status) == 0;
-}
-
-Status provide_directory(const std::string& directory) {
-  if (Status mounted = check_mounted(directory); !mounted) return mounted;
-  if (::access(directory.c_str(), F_OK) == 0 || errno != ENOENT) return ok_status();
-  const std::string parent = std::filesystem::path(directory).parent_path();
-  if (parent.empty()) return Error{directory + " is not an absolute path"};
-  if (Status provided = provide_directory(parent); !provided) return provided;
-  // The restore of another VM may create it at the same time.
-  if (::mkdir(directory.c_str(), 0711) == 0 ? ::chmod(directory.c_str(), 0711) != 0
-                                            : errno != EEXIST) {
-    return Error{std::generic_category().message(errno)}.in("cannot create " + directory);
-  }
-  return sync_directory_of(directory);
-}
-
-Status check_writable(const std::string& path) {
-  if (::faccessat(AT_FDCWD, path.c_str(), W_OK, AT_EACCESS) == 0) return ok_status();
-  const std::string parent = std::filesystem::path(path).parent_path();
-  if (errno == ENOENT && !parent.empty()) return check_writable(parent);
-  return Error{std::generic_category().message(errno)}.in("cannot write to " + path);
-}
-
-Result<std::uint64_t> check_destination(const Destination& disk, std::uint64_t size) {
-  const std::string& path = disk.image.path;
-  if (path.empty()) return size;
-  const ActingAs acting(disk.image.user);
-  const std::string needed =
-      disk.is_file() ? std::filesystem::path(path).parent_path().string() : path;
-  const Descriptor opened(::open(needed.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
-  if (!opened) return Error{std::generic_category().message(errno)}.in("cannot open " + needed);
-  for (const std::string& written : {needed, path}) {
-    if (const Status writable = check_writable(written); !writable) return writable.error();
-  }
-  if (disk.is_file() || disk.image.format != "raw") return size;
-  const off_t header = disk.image.is_raw_luks() ? luks_header_size(opened) : 0;
-  const off_t capacity = std::max<off_t>(::lseek(opened.get(), 0, SEEK_END) - header, 0);
-  if (capacity >= static_cast<off_t>(size)) return static_cast<std::uint64_t>(capacity);
-  return Error{
-      fmt::format("{} has {} bytes, but the restore point needs {}", path, capacity, size)};
-}
-
-Status check_room_in_place(const std::vector<Destination>& disks, const mover::Verified& data) {
+Status check_room_in_place(const std::vector<block::Destination>& disks,
+                           const mover::Verified& data) {
   constexpr std::uint64_t kDataPerMetadataByte = 4096;
   struct Room {
     std::string path;
@@ -282,10 +85,10 @@ Status check_room_in_place(const std::vector<Destination>& disks, const mover::V
     std::uint64_t needed = 0;
   };
   std::map<dev_t, Room> rooms;  // the disks may share one file system
-  for (const Destination& disk : disks) {
+  for (const block::Destination& disk : disks) {
     const auto bytes = data.allocated.find(disk.image.target);
     if (disk.image.format == "raw" || bytes == data.allocated.end()) continue;
-    const ActingAs acting(disk.image.user);
+    const block::ActingAs acting(disk.image.user);
     const Descriptor file(::open(disk.image.path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
     struct stat status {};
     struct statvfs space {};
@@ -310,26 +113,16 @@ Status check_room_in_place(const std::vector<Destination>& disks, const mover::V
   return ok_status();
 }
 
-Result<PreparedDisk> prepare_destination(const JobContext& context, const Destination& disk,
-                                         std::uint64_t size) {
-  auto reused = disk.overwrite ? reuse_image(context, disk.image, size) : PreparedDisk::created;
-  if (disk.overwrite && reused) return reused;
-  if (context.cancelled()) return Error{"the job was cancelled"};
-  const Status created = create_image(context, disk, size);
-  if (created) return PreparedDisk::created;
-  return reused ? created.error() : created.error().in(reused.error().message);
-}
-
-mover::Outcome<mover::Restored> write_point(const JobContext& context,
+mover::Outcome<mover::Restored> write_point(const block::JobContext& context,
                                             const mover::Repository& repository,
-                                            const std::vector<Destination>& disks,
+                                            const std::vector<block::Destination>& disks,
                                             mover::Restore request) {
   const auto failed = [](const Error& error) {
     return mover::Failure{mover::FailureCode::target_failed, error.message};
   };
-  std::vector<DiskServer> servers;
-  for (const Destination& disk : disks) {
-    auto server = DiskServer::start(context, disk.image, {"--discard=unmap"});
+  std::vector<block::DiskServer> servers;
+  for (const block::Destination& disk : disks) {
+    auto server = block::DiskServer::start(context, disk.image, {"--discard=unmap"});
     if (!server) return failed(server.error());
     servers.push_back(std::move(server).value());
   }
@@ -337,7 +130,7 @@ mover::Outcome<mover::Restored> write_point(const JobContext& context,
   std::vector<Descriptor> connections;
   for (std::size_t disk = 0; disk < disks.size(); ++disk) {
     for (int count = 0; count < kRestoreConnections; ++count) {
-      auto connection = connect_socket(servers[disk].socket());
+      auto connection = block::connect_socket(servers[disk].socket());
       if (!connection) return failed(connection.error());
       request.disks[disk].sockets.push_back(3 + static_cast<int>(options.descriptors.size()));
       options.descriptors.push_back(connections.emplace_back(std::move(connection).value()).get());
@@ -346,10 +139,35 @@ mover::Outcome<mover::Restored> write_point(const JobContext& context,
   auto outcome = mover::run_mover(repository, std::move(request), options, context.cancelled);
   if (std::holds_alternative<mover::Failure>(outcome)) return outcome;
   connections.clear();
-  for (DiskServer& server : servers) {
+  for (block::DiskServer& server : servers) {
     if (const Status closed = server.stop(); !closed) return failed(closed.error());
   }
   return outcome;
+}
+
+Result<bool> seed_disks(const block::JobContext& context, const RepositoryAccess& access, VmId vm,
+                        const block::ProvideDisk& provide) {
+  const mover::Repository repository = mover::repository_of(access);
+  const auto read = mover::run_mover(repository, mover::ReadPoint{vm.str(), ""},
+                                     mover_options(context), context.cancelled);
+  if (const auto* failure = std::get_if<mover::Failure>(&read)) {
+    if (failure->code == mover::FailureCode::point_missing) return false;
+    return Error{failure->message};
+  }
+  const auto& point = std::get<mover::PointContent>(read);
+  mover::Restore request{vm.str(), point.point.id, {}};
+  std::vector<block::Destination> destinations;
+  for (const mover::ManifestDisk& disk : point.manifest.disks) {
+    const auto destination = provide(disk.target, disk.size);
+    if (!destination) return destination.error();
+    if (!destination.value()) continue;
+    destinations.push_back(*destination.value());
+    request.disks.push_back({disk.target, {}, true, {}});
+  }
+  if (destinations.empty()) return true;
+  const auto written = write_point(context, repository, destinations, request);
+  if (const auto* failure = std::get_if<mover::Failure>(&written)) return Error{failure->message};
+  return true;
 }
 
 }  // namespace clusterd::backup

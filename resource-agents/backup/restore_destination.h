@@ -1,82 +1,37 @@
-// The disks that a restore writes. Every call can block on their storage.
+// Finds, checks and writes the disks of a restore. Every call can block on their storage.
 #pragma once
 
-#include <cstdint>
 #include <string>
 #include <vector>
 
-#include "clusterd/base/result.h"
 #include "clusterd/model/restore.h"
-#include "resource-agents/backup/disk_image.h"
-#include "resource-agents/backup/job_context.h"
 #include "resource-agents/backup/protocol/protocol.h"
+#include "resource-agents/block/image/destination.h"
+#include "resource-agents/block/image/seed.h"
 
 namespace clusterd::backup {
-
-struct Destination {
-  DiskImage image;
-  std::string xml;  // the <disk> element; a volume is replaced by its path
-  bool overwrite = false;
-  // It is neither shared, nor passed through, nor a raw LUKS disk outside a file, whose size
-  // depends on whether the restore can keep its header.
-  bool takes_overlay = false;
-
-  [[nodiscard]] bool is_file() const { return image.options.at("file").at("driver") == "file"; }
-  // Returns a new file with the format and the encryption of this disk.
-  [[nodiscard]] Destination as_new_file(const std::string& path) const;
-  // Returns a new qcow2 file above this disk. It is encrypted with the disk's passphrase, if any.
-  [[nodiscard]] Destination as_overlay(const std::string& path) const;
-};
 
 // Returns the disks of the domain `xml` that `order` names, without their backing chains, because a
 // point has all data. Fails if one of them is not the disk that the operator saw, or cannot be
 // written by QEMU's tools, or fails check_stays_encrypted().
-[[nodiscard]] Result<std::vector<Destination>> find_destinations(libvirt::Session& session,
-                                                                 const std::string& xml,
-                                                                 const RestoreOrder& order);
+[[nodiscard]] Result<std::vector<block::Destination>> find_destinations(libvirt::Session& session,
+                                                                        const std::string& xml,
+                                                                        const RestoreOrder& order);
 
-// Reads no header of the disk.
-[[nodiscard]] bool destination_exists(const JobContext& context, const Destination& disk);
-// Creates `directory` and its parents, which QEMU's user can enter. Fails if they would be created
-// on an empty mount point.
-[[nodiscard]] Status provide_directory(const std::string& directory);
-// Fails if the daemon may not write to `path` or, if that is missing, to its nearest ancestor.
-[[nodiscard]] Status check_writable(const std::string& path);
-// Returns the size that the disk will have after the restore of `size` bytes, which is more for a
-// larger raw device. Fails if the disk is not writable or too small. Writes nothing.
-[[nodiscard]] Result<std::uint64_t> check_destination(const Destination& disk, std::uint64_t size);
 // Fails if the existing images among `disks` have no room for `data` even after they were emptied.
 // Raw and network disks are not checked. Writes nothing.
-[[nodiscard]] Status check_room_in_place(const std::vector<Destination>& disks,
+[[nodiscard]] Status check_room_in_place(const std::vector<block::Destination>& disks,
                                          const mover::Verified& data);
-
-enum class PreparedDisk : std::uint8_t { kept, resized, created };
-
-// Creates an empty image. Fails if an RBD image exists. A device, or a file with `overwrite`, is
-// overwritten unless it is locked.
-[[nodiscard]] Status create_image(const JobContext& context, const Destination& disk,
-                                  std::uint64_t size);
-// Like create_image(), but with `overwrite` it also replaces the image on an existing network disk.
-// It never reads the former content.
-[[nodiscard]] Status replace_image(const JobContext& context, const Destination& disk,
-                                   std::uint64_t size);
-// Gives an existing image the size `size`, unless it is a raw device. Fails if the image is
-// missing, damaged or locked. Precondition: the image is raw, or no guest can have written its
-// header, which can name any file of the host.
-[[nodiscard]] Result<PreparedDisk> reuse_image(const JobContext& context, const DiskImage& image,
-                                               std::uint64_t size);
-
-// Makes the disk a sound image of `size` bytes; a raw block device may be larger. A missing or
-// damaged image is created. Never changes an image that another program has locked. It has the
-// precondition of reuse_image().
-[[nodiscard]] Result<PreparedDisk> prepare_destination(const JobContext& context,
-                                                       const Destination& disk, std::uint64_t size);
 
 // Writes the point to the disks, and closes them. `request.disks` has an entry without sockets for
 // each of `disks`, in the same order.
-[[nodiscard]] mover::Outcome<mover::Restored> write_point(const JobContext& context,
-                                                          const mover::Repository& repository,
-                                                          const std::vector<Destination>& disks,
-                                                          mover::Restore request);
+[[nodiscard]] mover::Outcome<mover::Restored> write_point(
+    const block::JobContext& context, const mover::Repository& repository,
+    const std::vector<block::Destination>& disks, mover::Restore request);
+
+// Implements block::SeedDisks with the VM's newest restore point.
+[[nodiscard]] Result<bool> seed_disks(const block::JobContext& context,
+                                      const RepositoryAccess& access, VmId vm,
+                                      const block::ProvideDisk& provide);
 
 }  // namespace clusterd::backup

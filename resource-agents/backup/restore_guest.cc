@@ -2,34 +2,34 @@
 
 #include <vector>
 
-#include "resource-agents/backup/capture.h"
 #include "resource-agents/backup/mover_job.h"
+#include "resource-agents/block/capture/capture.h"
+#include "resource-agents/block/guest/active_domain.h"
 #include "resource-agents/libvirt/external_migration.h"
 #include "resource-agents/libvirt/guard_files.h"
 
 namespace clusterd::backup {
 namespace {
 
-constexpr Duration kRestoreConnectTimeout{10'000};
-
 // The bitmaps of raw disks end with QEMU, so they are read through a capture of the paused guest.
-Result<mover::Changes> read_changes(JobContext& context, const mover::Repository& repository,
+Result<mover::Changes> read_changes(block::JobContext& context, const mover::Repository& repository,
                                     VmId vm, const std::set<std::string>& targets) {
   if (!context.await_capture(vm, {})) return Error{"the job was cancelled"};
-  Capture capture(context.session, {.domain = vm,
-                                    .directory = context.directory,
-                                    .prefix = kBackupBitmapPrefix,
-                                    .targets = targets,
-                                    .reserve = context.options.scratch_reserve});
-  for (const auto step : {&Capture::inspect, &Capture::reserve, &Capture::track, &Capture::begin}) {
+  block::Capture capture(context.session, {.domain = vm,
+                                           .directory = context.directory,
+                                           .prefix = kBackupBitmapPrefix,
+                                           .targets = targets,
+                                           .reserve = context.options.scratch_reserve});
+  for (const auto step : {&block::Capture::inspect, &block::Capture::reserve,
+                          &block::Capture::track, &block::Capture::begin}) {
     if (const Status done = (capture.*step)(); !done) return done.error();
   }
   const auto disks = capture.connect();
   if (!disks) return disks.error();
   mover::ReadChanges request;
   mover::MoverOptions options = mover_options(context);
-  for (const CapturedDisk& disk : disks.value()) {
-    request.disks.push_back(pass_disk(disk, options.descriptors));
+  for (const block::CapturedDisk& disk : disks.value()) {
+    request.disks.push_back(block::pass_disk(disk, options.descriptors));
   }
   auto changes = mover::run_mover(repository, request, options, context.cancelled);
   if (const auto* failure = std::get_if<mover::Failure>(&changes)) return Error{failure->message};
@@ -47,36 +47,10 @@ Status check_not_departed(const libvirt::Session& session, VmId vm) {
 
 }  // namespace
 
-Result<libvirt::Domain> find_active_domain(libvirt::Session& session, VmId vm) {
-  const Status connected = session.ensure(libvirt::Clock::now() + kRestoreConnectTimeout);
-  if (!connected) return connected.error();
-  libvirt::Domain domain = libvirt::find_domain(session, vm);
-  const int active = domain ? virDomainIsActive(domain.get()) : -1;
-  if (active < 0 && libvirt::last_error_code() != VIR_ERR_NO_DOMAIN) {
-    return libvirt::last_error("cannot query the domain");
-  }
-  if (active != 1) domain.reset();
-  return Result<libvirt::Domain>(std::move(domain));
-}
-
-Result<std::string> running_xml(libvirt::Session& session, VmId vm) {
-  const auto found = find_active_domain(session, vm);
-  if (!found) return found.error();
-  if (!found.value()) return std::string();
-  const libvirt::Text xml(virDomainGetXMLDesc(found.value().get(), 0));
-  if (!xml) return libvirt::last_error("cannot read the domain");
-  return std::string(xml.get());
-}
-
-bool is_guest_running(virDomainPtr domain) {
-  int state = VIR_DOMAIN_NOSTATE;
-  return virDomainGetState(domain, &state, nullptr, 0) == 0 && state == VIR_DOMAIN_RUNNING;
-}
-
-Result<mover::Changes> end_guest(JobContext& context, const mover::Repository& repository, VmId vm,
-                                 const std::set<std::string>& tracked) {
+Result<mover::Changes> end_guest(block::JobContext& context, const mover::Repository& repository,
+                                 VmId vm, const std::set<std::string>& tracked) {
   libvirt::Session& session = context.session;
-  const auto found = find_active_domain(session, vm);
+  const auto found = block::find_active_domain(session, vm);
   if (!found) return found.error();
   virDomainPtr domain = found.value().get();
   mover::Changes changes;
@@ -90,16 +64,16 @@ Result<mover::Changes> end_guest(JobContext& context, const mover::Repository& r
   if (migrates.value()) return Error{"another program is migrating the guest"};
   // A guest that is already paused may have lost its storage, so its bitmaps are not trusted.
   const bool paused =
-      !tracked.empty() && is_guest_running(domain) &&
+      !tracked.empty() && block::is_guest_running(domain) &&
       session.call("virDomainSuspend", [&] { return virDomainSuspend(domain); }) == 0;
   if (paused) {
     auto read = read_changes(context, repository, vm, tracked);
     // The adapter repeats this after the job if it fails.
-    const Status ended = end_capture(session, context.directory);
+    const Status ended = block::end_capture(session, context.directory);
     if (!read || !ended) {
       context.log("The rollback compares all blocks: " +
                   (read ? ended.error() : read.error()).message);
-    } else if (!is_guest_running(domain)) {
+    } else if (!block::is_guest_running(domain)) {
       changes = std::move(read).value();
     }
   }
@@ -108,7 +82,7 @@ Result<mover::Changes> end_guest(JobContext& context, const mover::Repository& r
       session.call("virDomainDestroy", [&] { return virDomainDestroy(domain); }) < 0) {
     problem = libvirt::last_error("cannot destroy the domain");
   }
-  const auto remaining = find_active_domain(session, vm);
+  const auto remaining = block::find_active_domain(session, vm);
   if (!remaining) return remaining.error();
   if (!remaining.value()) return gone();
   if (paused && virDomainResume(remaining.value().get()) < 0) {

@@ -17,13 +17,15 @@
 #include "resource-agents/backup/instant_overlays.h"
 #include "resource-agents/backup/instant_server.h"
 #include "resource-agents/backup/mover_job.h"
-#include "resource-agents/backup/overlay.h"
-#include "resource-agents/backup/point_firmware.h"
 #include "resource-agents/backup/protocol/from_model.h"
 #include "resource-agents/backup/restore_destination.h"
 #include "resource-agents/backup/restore_guest.h"
-#include "resource-agents/backup/restored_devices.h"
 #include "resource-agents/backup/staged_disk.h"
+#include "resource-agents/block/guest/active_domain.h"
+#include "resource-agents/block/guest/point_firmware.h"
+#include "resource-agents/block/image/destination.h"
+#include "resource-agents/block/image/overlay.h"
+#include "resource-agents/block/image/restored_devices.h"
 #include "resource-agents/libvirt/instant_disks.h"
 #include "resource-agents/libvirt/tpm_state.h"
 
@@ -50,7 +52,7 @@ class RestoreJob {
  public:
   using Failed = std::optional<BackupResult>;
 
-  RestoreJob(JobContext& context, const RunBackupJob& request)
+  RestoreJob(block::JobContext& context, const RunBackupJob& request)
       : context_(context),
         vm_(request.vm),
         task_(*request.restore),
@@ -72,7 +74,7 @@ class RestoreJob {
   }
 
  private:
-  using Disks = std::vector<Destination>;
+  using Disks = std::vector<block::Destination>;
 
   template <class T>
   static Failed check(const Result<T>& done, BackupError error = BackupError::disk_failed) {
@@ -80,7 +82,7 @@ class RestoreJob {
   }
 
   Failed find_disks() {
-    const auto guest = running_xml(context_.session, vm_.id);
+    const auto guest = block::running_xml(context_.session, vm_.id);
     if (!guest) return check(guest, BackupError::other);
     guest_xml_ = guest.value();
     const auto xml = domain::apply_changes(vm_.xml, vm_.changes);
@@ -93,7 +95,7 @@ class RestoreJob {
 
   // Reads the manifest. With `served`, it comes from the server, which saves a second mount.
   Failed open_point(bool served) {
-    const auto owner = qemu_uid(context_.session, xml_);
+    const auto owner = block::qemu_uid(context_.session, xml_);
     if (!owner) return check(owner, BackupError::other);
     serve_ = {.vm = task_.order.origin.str(),
               .point = task_.order.point,
@@ -104,7 +106,7 @@ class RestoreJob {
                                           mover_options(context_), context_.cancelled);
     if (const auto* failure = std::get_if<mover::Failure>(&read)) return failed_job(*failure);
     point_ = std::move(std::get<mover::PointContent>(read));
-    for (const Destination& disk : disks_) {
+    for (const block::Destination& disk : disks_) {
       if (point_.manifest.find_disk(disk.image.target) != nullptr) continue;
       return failed_job(BackupError::point_not_found,
                         "the restore point has no disk " + disk.image.target);
@@ -114,7 +116,7 @@ class RestoreJob {
 
   [[nodiscard]] bool had_guest() const { return !guest_xml_.empty(); }
 
-  [[nodiscard]] std::uint64_t size_of(const Destination& disk) const {
+  [[nodiscard]] std::uint64_t size_of(const block::Destination& disk) const {
     return point_.manifest.find_disk(disk.image.target)->size;
   }
 
@@ -124,15 +126,15 @@ class RestoreJob {
       return failed_job(BackupError::destination_exists,
                         what + " exists, and the restore may not overwrite it");
     };
-    for (const Destination& disk : disks_) {
-      if (!disk.overwrite && destination_exists(context_, disk)) {
+    for (const block::Destination& disk : disks_) {
+      if (!disk.overwrite && block::destination_exists(context_, disk)) {
         return exists(task_.order.disks.at(disk.image.target).source);
       }
-      if (disk.is_file() && !destination_exists(context_, disk)) {
+      if (disk.is_file() && !block::destination_exists(context_, disk)) {
         const std::string directory = std::filesystem::path(disk.image.path).parent_path();
-        if (Failed failed = check(provide_directory(directory))) return failed;
+        if (Failed failed = check(block::provide_directory(directory))) return failed;
       }
-      if (Failed failed = check(check_destination(disk, size_of(disk)))) return failed;
+      if (Failed failed = check(block::check_destination(disk, size_of(disk)))) return failed;
       if (task_.order.instant && !disk.takes_overlay) {
         return failed_job(BackupError::disk_failed,
                           fmt::format("the disk {} is shareable, passed through, or a raw LUKS "
@@ -140,14 +142,15 @@ class RestoreJob {
                                       disk.image.target));
       }
     }
+    const block::FirmwareContents files = firmware_of(point_.manifest);
     for (const auto& [kind, path] : firmware_.paths(vm_.id, vm_.name, xml_)) {
-      const bool replaces = firmware_in(point_.manifest, kind) && ::access(path.c_str(), F_OK) == 0;
+      const bool replaces = files.contains(kind) && ::access(path.c_str(), F_OK) == 0;
       if (replaces && !task_.order.overwrite_firmware) return exists(path);
-      if (Failed failed = check(check_writable(path), BackupError::other)) return failed;
+      if (Failed failed = check(block::check_writable(path), BackupError::other)) return failed;
     }
-    const std::string* variables = firmware_in(point_.manifest, FirmwareKind::uefi);
-    if (variables == nullptr) return std::nullopt;
-    return check(firmware_.check_new_variables(vm_.name, xml_, task_.firmware, *variables),
+    const auto variables = files.find(FirmwareKind::uefi);
+    if (variables == files.end()) return std::nullopt;
+    return check(firmware_.check_new_variables(vm_.name, xml_, task_.firmware, variables->second),
                  BackupError::other);
   }
 
@@ -170,7 +173,7 @@ class RestoreJob {
     if (!failed) failed = check(server_.stop_others(), BackupError::other);
     if (!failed) failed = instant ? prepare_instant() : write_disks(context_, disks_);
     if (!failed) failed = check(write_firmware(), BackupError::other);
-    if (!failed) provide_log_directories(context_, xml_);
+    if (!failed) block::provide_log_directories(context_, xml_);
     // A server that was already running may serve the guest of an earlier instant restore.
     const bool is_needed = instant && !failed;
     if (!is_needed && (touched_ || !was_served)) release_point();
@@ -182,18 +185,20 @@ class RestoreJob {
   // QEMU has the image open in that format.
   void select_rollbacks() {
     if (point_.point.name.empty() || task_.order.origin != vm_.id || task_.was_partial) return;
-    for (const WritableDisk& running : writable_disks(guest_xml_)) {
-      const auto disk = std::ranges::find_if(
-          disks_, [&](const Destination& one) { return one.image.target == running.target; });
+    for (const block::WritableDisk& running : block::writable_disks(guest_xml_)) {
+      const auto disk = std::ranges::find_if(disks_, [&](const block::Destination& one) {
+        return one.image.target == running.target;
+      });
       if (running.shared || running.passthrough || disk == disks_.end()) continue;
-      const auto image = find_disk_image(context_.session, guest_xml_, running.target);
+      const auto image = block::find_disk_image(context_.session, guest_xml_, running.target);
       if (!image || !can_roll_back(*disk, image.value())) continue;
       disk->image = image.value();
       rolled_back_.insert(running.target);
     }
   }
 
-  [[nodiscard]] bool can_roll_back(const Destination& disk, const DiskImage& running) const {
+  [[nodiscard]] bool can_roll_back(const block::Destination& disk,
+                                   const block::DiskImage& running) const {
     for (const char* option : {"driver", "file"}) {
       if (running.options.at(option) != disk.image.options.at(option)) return false;
     }
@@ -202,12 +207,12 @@ class RestoreJob {
         !std::ranges::includes(running.secrets, disk.image.secrets)) {
       return false;
     }
-    const auto found = inspect_image(context_, running);
-    return found && found.value().size == size_of(disk) && check_readable(context_, running);
+    const auto found = block::inspect_image(context_, running);
+    return found && found.value().size == size_of(disk) && block::check_readable(context_, running);
   }
 
   [[nodiscard]] Disks unstaged(Disks disks) const {
-    std::erase_if(disks, [&](const Destination& disk) {
+    std::erase_if(disks, [&](const block::Destination& disk) {
       return std::ranges::any_of(staged_, [&](const StagedDisk& staged) {
         return staged.disk().image.target == disk.image.target;
       });
@@ -216,11 +221,11 @@ class RestoreJob {
   }
 
   // Writes the point beside those of `disks` that get this kind of file and have room for it.
-  Failed stage(const JobContext& context, const Disks& disks, StagedDisk::Kind kind) {
+  Failed stage(const block::JobContext& context, const Disks& disks, StagedDisk::Kind kind) {
     const bool overlay = kind == StagedDisk::Kind::overlay;
     Disks files;
     std::uint64_t bytes = 0;  // the disks may share one file system
-    for (const Destination& disk : disks) {
+    for (const block::Destination& disk : disks) {
       if (rolled_back_.contains(disk.image.target) != overlay) continue;
       if (Failed failed = check(discard_staged(disk))) return failed;
       const std::uint64_t data = disk.image.is_raw_luks()
@@ -233,7 +238,7 @@ class RestoreJob {
       files.push_back(staged.staged());
     }
     std::vector<mover::TargetDisk> targets;
-    for (const Destination& file : files) {
+    for (const block::Destination& file : files) {
       targets.push_back({file.image.target, {}, overlay, changes_.disks[file.image.target]});
     }
     return copy_point(context, files, std::move(targets));
@@ -241,12 +246,14 @@ class RestoreJob {
 
   // Reads the point's data for these disks, unless the restore has no guest and no disk to destroy.
   Failed verify(const Disks& disks) {
-    const auto exists = [&](const Destination& disk) { return destination_exists(context_, disk); };
+    const auto exists = [&](const block::Destination& disk) {
+      return block::destination_exists(context_, disk);
+    };
     if (disks.empty() || (!had_guest() && std::ranges::none_of(disks_, exists))) {
       return std::nullopt;
     }
     mover::Verify request{.vm = serve_.vm, .point = point_.point.id};
-    for (const Destination& disk : disks) request.targets.push_back(disk.image.target);
+    for (const block::Destination& disk : disks) request.targets.push_back(disk.image.target);
     const auto read =
         mover::run_mover(repository_, request, mover_options(context_), context_.cancelled);
     if (const auto* failure = std::get_if<mover::Failure>(&read)) return failed_job(*failure);
@@ -258,7 +265,7 @@ class RestoreJob {
 
   Failed stop_guest() {
     // After an external snapshot, the guest would start from an overlay above the restored disk.
-    const auto now = running_xml(context_.session, vm_.id);
+    const auto now = block::running_xml(context_.session, vm_.id);
     if (!now) return check(now, BackupError::other);
     if (!now.value().empty() && written_sources(now.value()) != written_sources(guest_xml_)) {
       return failed_job(BackupError::disk_failed,
@@ -278,26 +285,28 @@ class RestoreJob {
   }
 
   // A guest may have written any header to a disk while it was raw, so that header is never read.
-  [[nodiscard]] Result<PreparedDisk> prepare(const JobContext& context,
-                                             const Destination& disk) const {
+  [[nodiscard]] Result<block::PreparedDisk> prepare(const block::JobContext& context,
+                                                    const block::Destination& disk) const {
     if (disk.image.format == "raw" || rolled_back_.contains(disk.image.target)) {
-      return prepare_destination(context, disk, size_of(disk));
+      return block::prepare_destination(context, disk, size_of(disk));
     }
-    if (const Status done = replace_image(context, disk, size_of(disk)); !done) return done.error();
-    return PreparedDisk::created;
+    if (const Status done = block::replace_image(context, disk, size_of(disk)); !done)
+      return done.error();
+    return block::PreparedDisk::created;
   }
 
   // Writes those of `disks` that are not staged, and then installs the staged ones.
-  Failed write_disks(const JobContext& context, const Disks& disks) {
+  Failed write_disks(const block::JobContext& context, const Disks& disks) {
     const Disks direct = unstaged(disks);
     std::vector<mover::TargetDisk> targets;
-    for (const Destination& disk : direct) {
+    for (const block::Destination& disk : direct) {
       const auto prepared = prepare(context, disk);
       if (!prepared) return check(prepared);
       mover::TargetDisk& target = targets.emplace_back();
       target.target = disk.image.target;
-      target.compare = prepared.value() != PreparedDisk::created;
-      if (prepared.value() == PreparedDisk::kept) target.changes = changes_.disks[target.target];
+      target.compare = prepared.value() != block::PreparedDisk::created;
+      if (prepared.value() == block::PreparedDisk::kept)
+        target.changes = changes_.disks[target.target];
     }
     Failed failed = copy_point(context, direct, std::move(targets));
     if (!failed) failed = check_staged_unlocked();
@@ -308,7 +317,7 @@ class RestoreJob {
     return failed;
   }
 
-  Failed copy_point(const JobContext& context, const Disks& disks,
+  Failed copy_point(const block::JobContext& context, const Disks& disks,
                     std::vector<mover::TargetDisk> targets) {
     if (disks.empty()) return std::nullopt;
     const auto written =
@@ -322,41 +331,42 @@ class RestoreJob {
   // Returns what the next start must do differently because of this job, which has succeeded.
   DeviceChanges adapt_devices() {
     DeviceChanges changes;
-    if (!task_.resume) changes = eject_missing_media(context_, xml_);
+    if (!task_.resume) changes = block::eject_missing_media(context_, xml_);
     if (task_.order.instant && !task_.resume) return changes;
     std::set<std::string> complete;
-    for (const Destination& disk : disks_) {
+    for (const block::Destination& disk : disks_) {
       if (!rolled_back_.contains(disk.image.target)) complete.insert(disk.image.target);
     }
-    changes.merge(drop_backing_chains(xml_, complete));
+    changes.merge(block::drop_backing_chains(xml_, complete));
     return changes;
   }
 
   Status write_firmware() {
+    const block::FirmwareContents files = firmware_of(point_.manifest);
     FirmwareFiles replicated = task_.firmware;
-    std::erase_if(replicated,
-                  [&](const auto& file) { return firmware_in(point_.manifest, file.first); });
+    std::erase_if(replicated, [&](const auto& file) { return files.contains(file.first); });
     Status done = libvirt::restore_tpm_state(context_.options.firmware.swtpm_dir, vm_.id.uuid);
     if (done) done = firmware_.restore(vm_.id, vm_.name, xml_, replicated);
-    return done ? install_firmware(point_.manifest, firmware_.paths(vm_.id, vm_.name, xml_)) : done;
+    return done ? block::install_firmware(files, firmware_.paths(vm_.id, vm_.name, xml_)) : done;
   }
 
   Failed prepare_instant() {
     std::ostringstream elements;
-    for (const Destination& disk : disks_) {
+    for (const block::Destination& disk : disks_) {
       // The second step overwrites, so a disk that must be new is created now (D8).
-      Failed failed =
-          disk.overwrite ? Failed() : check(prepare_destination(context_, disk, size_of(disk)));
+      Failed failed = disk.overwrite
+                          ? Failed()
+                          : check(block::prepare_destination(context_, disk, size_of(disk)));
       // QEMU merges an overlay only into a disk of the same size.
-      const auto size = check_destination(disk, size_of(disk));
+      const auto size = block::check_destination(disk, size_of(disk));
       if (!failed) failed = check(size);
-      const Destination overlay = disk.as_overlay(overlays_.path(disk));
-      if (!failed) failed = check(create_image(context_, overlay, size.value()));
+      const block::Destination overlay = disk.as_overlay(overlays_.path(disk));
+      if (!failed) failed = check(block::create_image(context_, overlay, size.value()));
       if (failed) return failed;
       pugi::xml_document element;
       element.load_string(disk.xml.c_str());
-      attach_overlay(element.first_child(), overlays_.path(disk),
-                     server_.socket(disk.image.target));
+      block::attach_overlay(element.first_child(), overlays_.path(disk),
+                            server_.socket(disk.image.target));
       element.print(elements);
     }
     return check(libvirt::record_instant_disks(context_.options.run_dir, vm_.id, elements.str()),
@@ -367,9 +377,9 @@ class RestoreJob {
     touched_ = true;
     const auto unused = overlays_.settle(disks_);
     if (!unused) return check(unused);
-    std::vector<Destination> pending;
-    std::vector<Destination> unwritten;
-    for (const Destination& disk : disks_) {
+    std::vector<block::Destination> pending;
+    std::vector<block::Destination> unwritten;
+    for (const block::Destination& disk : disks_) {
       const auto state = overlays_.state(disk);
       if (!state) return check(state);
       if (state.value() == InstantOverlays::State::missing) {
@@ -382,7 +392,7 @@ class RestoreJob {
       if (unused.value().contains(disk.image.target)) unwritten.emplace_back(disk).overwrite = true;
     }
     if (!pending.empty()) {
-      JobContext serving = context_;
+      block::JobContext serving = context_;
       if (had_guest()) serving.cancelled = [this] { return keep_serving(); };
       Failed failed = open_point(had_guest());
       if (!failed && had_guest()) await_boot(serving);
@@ -396,7 +406,7 @@ class RestoreJob {
   }
 
   // The copy would take the repository's bandwidth and the host's processors from the boot.
-  void await_boot(const JobContext& context) {
+  void await_boot(const block::JobContext& context) {
     const auto deadline = libvirt::Clock::now() + kBootPrecedence;
     while (libvirt::Clock::now() < deadline && !context.cancelled() &&
            agent_is_starting(context.session, vm_.id)) {
@@ -423,7 +433,7 @@ class RestoreJob {
     }
   }
 
-  JobContext& context_;
+  block::JobContext& context_;
   const BackupSubject& vm_;
   const RestoreTask& task_;
   const mover::Repository repository_;
@@ -431,7 +441,7 @@ class RestoreJob {
   const InstantOverlays overlays_;
   const InstantServer server_;
   std::string xml_;
-  std::vector<Destination> disks_;
+  std::vector<block::Destination> disks_;
   std::string guest_xml_;              // when the job began; empty if the guest was not active
   std::set<std::string> rolled_back_;  // the targets whose images and backing chains are kept
   std::list<StagedDisk> staged_;
@@ -444,7 +454,7 @@ class RestoreJob {
 
 }  // namespace
 
-BackupResult run_restore(JobContext& context, const RunBackupJob& request) {
+BackupResult run_restore(block::JobContext& context, const RunBackupJob& request) {
   if (mover::is_safe_name(request.restore->order.point)) return RestoreJob(context, request).run();
   BackupResult result = failed_job(BackupError::point_not_found, "the point's id is invalid");
   result.untouched = true;

@@ -3,12 +3,12 @@
 #pragma once
 
 #include "clusterd/model/backup.h"
-#include "resource-agents/backup/job_context.h"
+#include "resource-agents/block/job/job_context.h"
 
 namespace clusterd::backup {
 
 // Blocks until the job has ended. It destroys a guest that is active on this node, except in the
 // second step of an instant restore. Precondition: `request.restore` is set.
-[[nodiscard]] BackupResult run_restore(JobContext& context, const RunBackupJob& request);
+[[nodiscard]] BackupResult run_restore(block::JobContext& context, const RunBackupJob& request);
 
 }  // namespace clusterd::backup

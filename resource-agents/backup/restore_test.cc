@@ -8,12 +8,12 @@
 #include <utility>
 
 #include "clusterd/base/text.h"
-#include "resource-agents/backup/copy_domain.h"
 #include "resource-agents/backup/mover_job.h"
-#include "resource-agents/backup/overlay.h"
 #include "resource-agents/backup/protocol/from_model.h"
 #include "resource-agents/backup/protocol/point_server.h"
-#include "resource-agents/backup/test_checks.h"
+#include "resource-agents/block/copy/copy_domain.h"
+#include "resource-agents/block/copy/test_checks.h"
+#include "resource-agents/block/image/overlay.h"
 
 namespace clusterd::backup {
 namespace {
@@ -23,30 +23,35 @@ constexpr Duration kCopyPollInterval{1000};
 
 class RestoreTest {
  public:
-  RestoreTest(JobContext& context, const RunBackupJob& request, mover::PointServer& server)
+  RestoreTest(block::JobContext& context, const RunBackupJob& request, mover::PointServer& server)
       : context_(context),
         request_(request),
         server_(server),
         domain_(context, "test", request.vm.name) {}
 
   BackupResult run() {
-    std::map<std::string, TestDisk> disks;
+    std::map<std::string, block::TestDisk> disks;
     for (const mover::ManifestDisk& disk : server_.manifest().disks) {
       const std::string overlay = context_.directory + "/" + disk.target + ".qcow2";
-      const Status made = create_overlay(overlay, disk.size);
+      const Status made = block::create_overlay(overlay, disk.size);
       if (!made) return failed_job(BackupError::other, made.error().message);
       disks[disk.target] = {overlay, server_.socket(disk.target)};
     }
+    const mover::Manifest& point = server_.manifest();
+    const auto xml = point.files.find(mover::kDomainFile);
     Status created = network_.create(IpAddress::parse(request_.health.address));
-    if (created) created = domain_.create(server_.manifest(), disks, request_.vm.xml, network_);
+    if (created) {
+      created = domain_.create(xml == point.files.end() ? "" : xml->second, firmware_of(point),
+                               disks, request_.vm.xml, network_);
+    }
     if (!created) return failed_job(BackupError::other, created.error().message);
     const auto begun = libvirt::Clock::now();
     if (!domain_.resume()) return libvirt_failure("cannot start the copy");
-    const TestCopy& copy = domain_.devices();
-    auto checks =
-        check_copy({domain_.identity().uuid, copy.has_agent, !copy.taps.empty(), request_.health,
-                    request_.test_timeout, context_.with_agent, [this] { return keep_going(); }},
-                   network_);
+    const block::TestCopy& copy = domain_.devices();
+    auto checks = block::check_copy(
+        {domain_.identity().uuid, copy.has_agent, !copy.taps.empty(), request_.health,
+         request_.test_timeout, context_.with_agent, [this] { return keep_going(); }},
+        network_);
     if (ended_) return *ended_;
     if (!checks) return failed_job(BackupError::other, checks.error().message);
     return evaluate(std::move(checks).value(), copy,
@@ -71,7 +76,7 @@ class RestoreTest {
   std::optional<BackupResult> reason_to_end() {
     if (context_.cancelled()) return failed_job(BackupError::cancelled, "");
     if (!server_.alive()) return failed_job(BackupError::interrupted, "clusterd-mover has ended");
-    if (const Status room = check_room_for_copies(context_); !room) {
+    if (const Status room = block::check_room_for_copies(context_); !room) {
       return failed_job(BackupError::scratch_full, room.error().message);
     }
     if (libvirt::Clock::now() < next_poll_) return std::nullopt;
@@ -80,7 +85,7 @@ class RestoreTest {
     return libvirt_failure("the copy has stopped before it passed its checks");
   }
 
-  static BackupResult evaluate(std::vector<TestedCheck> checks, const TestCopy& copy,
+  static BackupResult evaluate(std::vector<TestedCheck> checks, const block::TestCopy& copy,
                                Duration took) {
     const auto first = [&](TestOutcome outcome) {
       return std::find_if(checks.begin(), checks.end(),
@@ -100,21 +105,21 @@ class RestoreTest {
     return result;
   }
 
-  JobContext& context_;
+  block::JobContext& context_;
   const RunBackupJob& request_;
   mover::PointServer& server_;
-  TestNetwork network_{TestNetwork::Ports::isolated};
-  CopyDomain domain_;
+  block::TestNetwork network_{block::TestNetwork::Ports::isolated};
+  block::CopyDomain domain_;
   libvirt::Clock::time_point next_poll_;
   std::optional<BackupResult> ended_;  // set if the test ends before its checks
 };
 
 }  // namespace
 
-BackupResult run_restore_test(JobContext& context, const RunBackupJob& request) {
+BackupResult run_restore_test(block::JobContext& context, const RunBackupJob& request) {
   const Status connected = context.session.ensure(libvirt::Clock::now() + kTestConnectTimeout);
   // The copy has no security label of its own, so it runs as libvirt's default user.
-  const auto user = connected ? qemu_uid(context.session, "<domain/>") : connected.error();
+  const auto user = connected ? block::qemu_uid(context.session, "<domain/>") : connected.error();
   if (!user) return failed_job(BackupError::other, user.error().message);
   auto started = mover::PointServer::start(mover::repository_of(request.repository),
                                            {.vm = request.vm.id.str(),

@@ -3,13 +3,14 @@
 #pragma once
 
 #include "clusterd/model/backup.h"
-#include "resource-agents/backup/job_context.h"
+#include "resource-agents/block/job/job_context.h"
 
 namespace clusterd::backup {
 
 // Runs the test, and removes the copy. The error is test_failed if the copy stops
 // or fails a check. Other errors are not caused by the guest. A result without an error may
 // contain checks that were not run.
-[[nodiscard]] BackupResult run_restore_test(JobContext& context, const RunBackupJob& request);
+[[nodiscard]] BackupResult run_restore_test(block::JobContext& context,
+                                            const RunBackupJob& request);
 
 }  // namespace clusterd::backup

@@ -11,7 +11,7 @@
 #include <tuple>
 
 #include "clusterd/os/file.h"
-#include "resource-agents/backup/overlay.h"
+#include "resource-agents/block/image/overlay.h"
 
 namespace clusterd::backup {
 namespace {
@@ -28,9 +28,9 @@ Error staging_error(const std::string& context) {
 
 }  // namespace
 
-bool can_stage(const Destination& disk, std::uint64_t bytes) {
+bool can_stage(const block::Destination& disk, std::uint64_t bytes) {
   if (!disk.is_file() || !disk.overwrite) return false;
-  const ActingAs acting(disk.image.user);
+  const block::ActingAs acting(disk.image.user);
   const char* const path = disk.image.path.c_str();
   struct statx status {};
   struct statvfs space {};
@@ -42,8 +42,8 @@ bool can_stage(const Destination& disk, std::uint64_t bytes) {
          space.f_bavail * space.f_frsize >= bytes + bytes / 10 + kStagingMargin;
 }
 
-Status check_unlocked(const Destination& disk) {
-  const ActingAs acting(disk.image.user);
+Status check_unlocked(const block::Destination& disk) {
+  const block::ActingAs acting(disk.image.user);
   const std::string& path = disk.image.path;
   const Descriptor file(::open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
   if (!file) return staging_error("cannot open " + path);
@@ -57,15 +57,15 @@ Status check_unlocked(const Destination& disk) {
   return ok_status();
 }
 
-Status discard_staged(const Destination& disk) {
+Status discard_staged(const block::Destination& disk) {
   if (!disk.is_file()) return ok_status();
-  const ActingAs acting(disk.image.user);
+  const block::ActingAs acting(disk.image.user);
   const std::string path = disk.image.path + kStagedSuffix;
   if (::unlink(path.c_str()) == 0 || errno == ENOENT) return ok_status();
   return staging_error("cannot remove " + path);
 }
 
-StagedDisk::StagedDisk(const Destination& disk, Kind kind)
+StagedDisk::StagedDisk(const block::Destination& disk, Kind kind)
     : disk_(disk),
       kind_(kind),
       staged_(kind == Kind::overlay ? disk.as_overlay(disk.image.path + kStagedSuffix)
@@ -76,17 +76,17 @@ StagedDisk::~StagedDisk() {
   std::ignore = discard_staged(disk_);
 }
 
-Status StagedDisk::create(const JobContext& context, std::uint64_t size) const {
-  return create_image(context, staged_, size);
+Status StagedDisk::create(const block::JobContext& context, std::uint64_t size) const {
+  return block::create_image(context, staged_, size);
 }
 
-Status StagedDisk::install(const JobContext& context) const {
+Status StagedDisk::install(const block::JobContext& context) const {
   if (kind_ == Kind::overlay) {
     const auto merged =
-        run_qemu_img(context, staged_.image, "commit", {"-q", "-d", staged_.image.name()});
+        block::run_qemu_img(context, staged_.image, "commit", {"-q", "-d", staged_.image.name()});
     return merged ? ok_status() : merged.error();
   }
-  const ActingAs acting(disk_.image.user);
+  const block::ActingAs acting(disk_.image.user);
   const std::string& path = disk_.image.path;
   const char* const staged = staged_.image.path.c_str();
   const Descriptor file(::open(staged, O_RDWR | O_CLOEXEC | O_NOFOLLOW));

@@ -5,17 +5,17 @@
 #include <cstdint>
 
 #include "clusterd/base/result.h"
-#include "resource-agents/backup/job_context.h"
-#include "resource-agents/backup/restore_destination.h"
+#include "resource-agents/block/image/destination.h"
+#include "resource-agents/block/job/job_context.h"
 
 namespace clusterd::backup {
 
 // Returns whether another file can take the place of `disk`, and `bytes` of data fit beside it.
 // That is false for a missing file, a link, a mount point, and a file with an access control list.
-[[nodiscard]] bool can_stage(const Destination& disk, std::uint64_t bytes);
+[[nodiscard]] bool can_stage(const block::Destination& disk, std::uint64_t bytes);
 
 // Fails if a QEMU or one of its tools writes to the file, or relies on its content.
-[[nodiscard]] Status check_unlocked(const Destination& disk);
+[[nodiscard]] Status check_unlocked(const block::Destination& disk);
 
 class StagedDisk {
  public:
@@ -24,26 +24,26 @@ class StagedDisk {
     overlay,  // only the differences, which are committed; see reuse_image() for its precondition
   };
 
-  StagedDisk(const Destination& disk, Kind kind);
+  StagedDisk(const block::Destination& disk, Kind kind);
   ~StagedDisk();  // removes the file unless it has become the disk
   StagedDisk(const StagedDisk&) = delete;
   StagedDisk& operator=(const StagedDisk&) = delete;
 
-  [[nodiscard]] const Destination& disk() const { return disk_; }
-  [[nodiscard]] const Destination& staged() const { return staged_; }
+  [[nodiscard]] const block::Destination& disk() const { return disk_; }
+  [[nodiscard]] const block::Destination& staged() const { return staged_; }
 
   // Creates the empty image. Fails if the file exists; see discard_staged().
-  [[nodiscard]] Status create(const JobContext& context, std::uint64_t size) const;
+  [[nodiscard]] Status create(const block::JobContext& context, std::uint64_t size) const;
   // Gives the disk the staged content durably. The disk keeps its owner and its mode.
-  [[nodiscard]] Status install(const JobContext& context) const;
+  [[nodiscard]] Status install(const block::JobContext& context) const;
 
  private:
-  const Destination disk_;
+  const block::Destination disk_;
   const Kind kind_;
-  Destination staged_;
+  block::Destination staged_;
 };
 
 // Removes the file that an interrupted restore may have left beside `disk`.
-[[nodiscard]] Status discard_staged(const Destination& disk);
+[[nodiscard]] Status discard_staged(const block::Destination& disk);
 
 }  // namespace clusterd::backup

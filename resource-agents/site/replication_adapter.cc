@@ -37,15 +37,15 @@ class ReplicationAdapter::Acknowledgments : public std::enable_shared_from_this<
   std::map<std::uint64_t, bool> pending_;  // true: released, but an earlier one is not
 };
 
-ReplicationAdapter::ReplicationAdapter(std::shared_ptr<backup::JobRunner> runner,
-                                       Sink<ReplicationEvent>& sink)
+ReplicationAdapter::ReplicationAdapter(std::shared_ptr<block::JobRunner> runner,
+                                       block::SeedDisks seed, Sink<ReplicationEvent>& sink)
     : runner_(std::move(runner)),
       post_([jobs = runner_, &sink](ReplicationEvent event) {
         jobs->unless_closed([&] { sink.post(std::move(event)); });
       }),
       acknowledgments_(std::make_shared<Acknowledgments>(post_)),
       sending_(runner_, post_),
-      receiving_(runner_, post_) {}
+      receiving_(runner_, post_, std::move(seed)) {}
 
 ReplicationAdapter::~ReplicationAdapter() {
   runner_->close();

@@ -9,7 +9,7 @@
 
 #include "clusterd/ports/replication.h"
 #include "clusterd/ports/sink.h"
-#include "resource-agents/backup/job_runner.h"
+#include "resource-agents/block/job/job_runner.h"
 #include "resource-agents/site/journal/receiving_node.h"
 #include "resource-agents/site/plan_test/plan_test.h"
 #include "resource-agents/site/sending_node.h"
@@ -19,8 +19,10 @@ namespace clusterd::site {
 
 class ReplicationAdapter final : public Replication {
  public:
-  // `runner` is that of the BackupAdapter. `sink` must outlive the adapter.
-  ReplicationAdapter(std::shared_ptr<backup::JobRunner> runner, Sink<ReplicationEvent>& sink);
+  // `runner` is shared with the backups, which also provide `seed`. `sink` must outlive the
+  // adapter.
+  ReplicationAdapter(std::shared_ptr<block::JobRunner> runner, block::SeedDisks seed,
+                     Sink<ReplicationEvent>& sink);
   // Closes the runner, so that no thread posts an event afterwards.
   ~ReplicationAdapter() override;
   ReplicationAdapter(const ReplicationAdapter&) = delete;
@@ -37,7 +39,7 @@ class ReplicationAdapter final : public Replication {
  private:
   class Acknowledgments;
 
-  const std::shared_ptr<backup::JobRunner> runner_;
+  const std::shared_ptr<block::JobRunner> runner_;
   const std::function<void(ReplicationEvent)> post_;  // may be called on any thread, at any time
   const std::shared_ptr<Acknowledgments> acknowledgments_;
   SendingNode sending_;

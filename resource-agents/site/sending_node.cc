@@ -11,7 +11,6 @@
 #include <utility>
 
 #include "clusterd/base/text.h"
-#include "resource-agents/backup/protocol/mover_process.h"
 #include "resource-agents/site/replica_client.h"
 #include "resource-agents/site/sender/delta_sender.h"
 #include "resource-agents/site/sender/domain_source.h"
@@ -55,7 +54,7 @@ SendingWork work_of(const std::string& name, const SentPlan& plan, const PeerSit
 // The cycles of one VM. The main loop calls the public functions, except for run().
 class SendingThread {
  public:
-  SendingThread(VmId vm, SendingWork work, std::shared_ptr<backup::JobRunner> runner,
+  SendingThread(VmId vm, SendingWork work, std::shared_ptr<block::JobRunner> runner,
                 std::function<void(ReplicationEvent)> post, const SendingThread* previous)
       : vm_(vm),
         work_(std::move(work)),
@@ -88,7 +87,7 @@ class SendingThread {
     // The daemon is favored by the scheduler, and encrypting bulk data must not be.
     const auto self = static_cast<id_t>(::gettid());
     if (::getpriority(PRIO_PROCESS, self) < 0) ::setpriority(PRIO_PROCESS, self, 0);
-    const backup::BackupOptions& options = runner_->options();
+    const block::JobOptions& options = runner_->options();
     const auto wait = [this](Duration time) { return pause(time); };
     ReplicaClient client({work_.site,
                           work_.peer,
@@ -96,9 +95,9 @@ class SendingThread {
                           limit,
                           wait,
                           [this](std::uint64_t count) { bytes_ += count; }});
-    GuardedSource source(*this, make_vm_source({*runner_, session, [this] { return interrupted(); },
-                                                mover::sibling_program("clusterd-replicator")},
-                                               vm_, work_.sent));
+    GuardedSource source(
+        *this,
+        make_vm_source({*runner_, session, [this] { return interrupted(); }}, vm_, work_.sent));
     SenderHooks hooks;
     hooks.exchange = [&](const DataAction& action) {
       return client.exchange({work_.plan, work_.generation.value, vm_, action});
@@ -197,7 +196,7 @@ class SendingThread {
 
   const VmId vm_;
   const SendingWork work_;
-  const std::shared_ptr<backup::JobRunner> runner_;
+  const std::shared_ptr<block::JobRunner> runner_;
   const std::function<void(ReplicationEvent)> post_;
   std::atomic<std::uint64_t> bytes_;
   VmReplication report_;  // these two belong to the thread
@@ -261,7 +260,7 @@ void SendingNode::remove_bitmaps(VmId vm) {
   log(runner_->start([runner = runner_, vm, log](libvirt::Session& session) {
     log(runner->run_job(
         session, [] { return false; },
-        [&](backup::JobContext& context) { log(remove_replication_bitmaps(context, vm)); }));
+        [&](block::JobContext& context) { log(remove_replication_bitmaps(context, vm)); }));
   }));
 }
 

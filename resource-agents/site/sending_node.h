@@ -9,7 +9,7 @@
 #include <string>
 
 #include "clusterd/ports/replication.h"
-#include "resource-agents/backup/job_runner.h"
+#include "resource-agents/block/job/job_runner.h"
 
 namespace clusterd::site {
 
@@ -19,7 +19,7 @@ class SendingThread;
 class SendingNode {
  public:
   // `post` is called on any thread, also after the destruction of this object.
-  SendingNode(std::shared_ptr<backup::JobRunner> runner, std::function<void(ReplicationEvent)> post)
+  SendingNode(std::shared_ptr<block::JobRunner> runner, std::function<void(ReplicationEvent)> post)
       : runner_(std::move(runner)), post_(std::move(post)) {}
 
   // Keeps a copy of `hold` until the captures of the VMs that are no longer sent have ended.
@@ -30,7 +30,7 @@ class SendingNode {
  private:
   void remove_bitmaps(VmId vm);
 
-  const std::shared_ptr<backup::JobRunner> runner_;
+  const std::shared_ptr<block::JobRunner> runner_;
   const std::function<void(ReplicationEvent)> post_;
   std::map<VmId, std::shared_ptr<SendingThread>> threads_;
   std::map<std::string, std::shared_ptr<BandwidthLimit>> limits_;  // by site

@@ -1,9 +1,10 @@
 // Replicas that are seeded from a real restic repository, or are on a block device. Needs root.
 
 #include "clusterd/base/text.h"
-#include "resource-agents/backup/disk_image.h"
 #include "resource-agents/backup/mover_job.h"
 #include "resource-agents/backup/protocol/from_model.h"
+#include "resource-agents/backup/restore_destination.h"
+#include "resource-agents/block/image/disk_image.h"
 #include "tests/support/catch.h"
 #include "tests/support/replica_bench.h"
 
@@ -12,14 +13,14 @@ namespace {
 
 using Bench = test::ReplicaBench;
 
-void back_up(Bench& bench, backup::JobContext& context, const std::string& data) {
+void back_up(Bench& bench, block::JobContext& context, const std::string& data) {
   const std::string path = bench.folder.path + "/source";
   std::ofstream(path) << data;
-  const backup::DiskImage image{
+  const block::DiskImage image{
       "vda", "raw", path, {{"driver", "raw"}, {"file", {{"driver", "file"}, {"filename", path}}}}};
-  const auto server = backup::DiskServer::start(context, image, {"--read-only"});
+  const auto server = block::DiskServer::start(context, image, {"--read-only"});
   REQUIRE(server);
-  const auto socket = backup::connect_socket(server.value().socket());
+  const auto socket = block::connect_socket(server.value().socket());
   mover::MoverOptions options = backup::mover_options(context);
   options.descriptors.push_back(socket.value().get());
   mover::Backup request{{"point", bench.vm.str(), "web", "", 1, mover::kCrashConsistent}};
@@ -32,6 +33,7 @@ void back_up(Bench& bench, backup::JobContext& context, const std::string& data)
 TEST_CASE("A seeded replica receives only the differences, and is no point before them") {
   Bench bench("qcow2");
   const std::string password = bench.folder.path + "/key";
+  bench.seed = backup::seed_disks;
   bench.plan.seed = {"vault", {.location = bench.folder.path + "/vault"}};
   bench.plan.seed->declaration.secrets["password"] = password;
   CHECK(bench.ask(QueryReplica{}).code == DataCode::failed);  // the repository is missing
@@ -42,9 +44,9 @@ TEST_CASE("A seeded replica receives only the differences, and is no point befor
   libvirt::CallCounter calls;
   libvirt::Session session(bench.options.uri, calls);
   const Descriptor lock(::dup(STDERR_FILENO));
-  backup::JobContext context{bench.options,        session,
-                             bench.folder.path,    lock.get(),
-                             [] { return false; }, [](std::uint64_t, std::uint64_t) {}};
+  block::JobContext context{bench.options,        session,
+                            bench.folder.path,    lock.get(),
+                            [] { return false; }, [](std::uint64_t, std::uint64_t) {}};
   back_up(bench, context, disk);
 
   REQUIRE(bench.ask(QueryReplica{}).code == DataCode::ok);

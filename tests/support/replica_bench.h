@@ -30,8 +30,6 @@ class ReplicaBench {
     std::ofstream(folder.path + "/key") << std::string(256, 'k');
     std::filesystem::permissions(folder.path + "/key", std::filesystem::perms::owner_read);
     options.uri = "test:///default";
-    options.mover =
-        std::filesystem::read_symlink("/proc/self/exe").replace_filename("clusterd-mover");
     options.scratch_dir = folder.path + "/scratch";
     options.state_dir = options.run_dir = folder.path;
     options.firmware = {folder.path + "/key", folder.path, folder.path};
@@ -69,11 +67,14 @@ class ReplicaBench {
   // Starts the node if necessary, and passes `plan` to it.
   void configure(const std::shared_ptr<void>& hold = nullptr) {
     if (!node) {
-      runner = std::make_shared<backup::JobRunner>(options, agent_);
+      runner = std::make_shared<block::JobRunner>(options, agent_);
       runner->set_cleaned_up();
-      node.emplace(runner, [this, jobs = runner](ReplicationEvent event) {
-        jobs->unless_closed([&] { take(std::move(event)); });
-      });
+      node.emplace(
+          runner,
+          [this, jobs = runner](ReplicationEvent event) {
+            jobs->unless_closed([&] { take(std::move(event)); });
+          },
+          seed);
     }
     node->configure({.kept = {{"shop", plan}}, .members = members}, hold);
   }
@@ -192,7 +193,7 @@ class ReplicaBench {
 
   TemporaryFolder folder;
   const VmId vm{*Uuid::parse("00000000-0000-4000-8000-000000000001")};
-  backup::BackupOptions options;
+  block::JobOptions options;
   KeptPlan plan;
   std::optional<std::map<VmId, std::string>> members;
   std::string prefix;                             // of the disks' file names
@@ -201,7 +202,8 @@ class ReplicaBench {
   site::PackedFirmware firmware;
   std::size_t blocks_sent = 0;  // for the last point
   Prng random{1};
-  std::shared_ptr<backup::JobRunner> runner;
+  block::SeedDisks seed;
+  std::shared_ptr<block::JobRunner> runner;
   std::optional<site::ReceivingNode> node;
 
  private:

@@ -11,9 +11,9 @@
 #include "resource-agents/backup/mover/catalog.h"
 #include "resource-agents/backup/mover/context.h"
 #include "resource-agents/backup/mover/jobs.h"
-#include "resource-agents/backup/mover/nbd_source.h"
 #include "resource-agents/backup/mover/parent_point.h"
 #include "resource-agents/backup/mover/segment_files.h"
+#include "resource-agents/block/nbd/nbd_source.h"
 
 namespace clusterd::mover {
 namespace {
@@ -45,7 +45,7 @@ std::int64_t order_as_newest(const Point& point, const Catalog& catalog) {
 // One attempt to store a capture with a given parent.
 class BackupRun {
  public:
-  BackupRun(const Restic& restic, const Backup& request, std::vector<NbdSource>& sources,
+  BackupRun(const Restic& restic, const Backup& request, std::vector<block::NbdSource>& sources,
             std::atomic<bool>& stop)
       : restic_(restic), request_(request), sources_(sources), stop_(stop) {}
 
@@ -68,7 +68,7 @@ class BackupRun {
 
  private:
   // Adds the disk to the manifest, with the parent's stamps for the segments that are unchanged.
-  std::optional<Failure> add_disk(const SourceDisk& disk, NbdSource& source,
+  std::optional<Failure> add_disk(const SourceDisk& disk, block::NbdSource& source,
                                   const std::optional<ParentPoint>& parent) {
     ManifestDisk& now = manifest_.disks.emplace_back(
         ManifestDisk{disk.target, source.size(), segment_size_for(source.size()), {}});
@@ -76,7 +76,7 @@ class BackupRun {
     reply_.point.size += now.size;
     const ManifestDisk* before = parent ? parent->manifest.find_disk(disk.target) : nullptr;
     const auto bitmap = parent ? disk.bitmaps.find(parent->manifest.point) : disk.bitmaps.end();
-    Outcome<std::vector<bool>> dirty = std::vector<bool>(now.stamps.size(), true);
+    Result<std::vector<bool>> dirty = std::vector<bool>(now.stamps.size(), true);
     if (!disk.bitmaps.empty() && before == nullptr) {
       reply_.full_reads[disk.target] = FullRead::no_parent;
     } else if (bitmap == disk.bitmaps.end() || !source.has_bitmap(bitmap->second)) {
@@ -87,12 +87,12 @@ class BackupRun {
       now.stamps = before->stamps;
       dirty = source.dirty_segments(bitmap->second, now.segment_size);
     }
-    if (const auto* failed = std::get_if<Failure>(&dirty)) return *failed;
-    const auto zero = source.zero_segments(std::get<0>(dirty), now.segment_size);
-    if (const auto* failed = std::get_if<Failure>(&zero)) return *failed;
+    if (!dirty) return source_failure(dirty.error());
+    const auto zero = source.zero_segments(dirty.value(), now.segment_size);
+    if (!zero) return source_failure(zero.error());
     for (std::size_t i = 0; i < now.stamps.size(); ++i) {
-      if (!std::get<0>(dirty)[i]) continue;
-      now.stamps[i] = std::get<0>(zero)[i] ? kZeroSegment : stamp_;
+      if (!dirty.value()[i]) continue;
+      now.stamps[i] = zero.value()[i] ? kZeroSegment : stamp_;
       if (now.stamps[i] != kZeroSegment) to_read_ += now.segment_length(i);
     }
     return std::nullopt;
@@ -133,7 +133,7 @@ class BackupRun {
 
   const Restic& restic_;
   const Backup& request_;
-  std::vector<NbdSource>& sources_;
+  std::vector<block::NbdSource>& sources_;
   std::atomic<bool>& stop_;
   const Stamp stamp_ = new_stamp();
   Manifest manifest_;
@@ -146,7 +146,7 @@ class BackupRun {
 Reply perform(const Restic& restic, const Backup& request) {
   if (!is_valid_point(request.point)) return Failure{FailureCode::internal, "invalid point"};
   std::atomic<bool> stop{false};
-  std::vector<NbdSource> sources;
+  std::vector<block::NbdSource> sources;
   std::set<std::string> targets;
   // The source times out first, so that a hung disk is not reported as a stalled repository.
   const Duration timeout = Duration(restic.repository().stall_timeout_ms) * 3 / 4;
@@ -154,9 +154,9 @@ Reply perform(const Restic& restic, const Backup& request) {
     if (!is_safe_name(disk.target) || !targets.insert(disk.target).second) {
       return Failure{FailureCode::internal, "a disk has an invalid or repeated target"};
     }
-    auto source = NbdSource::connect(disk, timeout, stop);
-    if (const auto* failed = std::get_if<Failure>(&source)) return *failed;
-    sources.push_back(std::move(std::get<NbdSource>(source)));
+    auto source = block::NbdSource::connect(disk, timeout, [&stop] { return stop || cancelled(); });
+    if (!source) return source_failure(source.error());
+    sources.push_back(std::move(source).value());
   }
 
   BackupRun run(restic, request, sources, stop);

@@ -4,19 +4,15 @@
 #include <optional>
 #include <string>
 
+#include "clusterd/os/helper/caller.h"
 #include "resource-agents/backup/protocol/protocol.h"
 
 namespace clusterd::mover {
 
-// Gives up what the process has inherited from the daemon, which is favored by the scheduler and
-// protected from the OOM killer.
-void drop_priority();
+using helper::cancelled;
 
-// Makes SIGTERM, SIGINT, SIGHUP and a closed standard output cancel the job, and keeps inherited
-// descriptors from the programs that the mover starts. Call it once, before any thread is started.
-void watch_caller();
-// Returns whether the job should stop. Any thread may call it.
-[[nodiscard]] bool cancelled();
+// Returns the failure for an error of a block::NbdSource.
+[[nodiscard]] Failure source_failure(const Error& error);
 
 // Writes one line to the caller. Any thread may call these. Progress is limited to four lines a
 // second, except for its end.

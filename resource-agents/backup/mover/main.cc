@@ -40,10 +40,10 @@ int main(int argc, char** argv) {
     return asked ? 0 : 2;
   }
   ::umask(077);
-  drop_priority();
+  clusterd::helper::drop_priority();
   std::ostringstream input;
   input << std::cin.rdbuf();
-  watch_caller();
+  clusterd::helper::watch_caller();
   const Reply reply = handle(input.str());
   send_reply(reply);
   return std::holds_alternative<Failure>(reply) ? 1 : 0;

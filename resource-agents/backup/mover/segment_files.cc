@@ -16,6 +16,7 @@
 
 #include "clusterd/base/digest.h"
 #include "clusterd/os/start_thread.h"
+#include "resource-agents/backup/mover/context.h"
 
 namespace clusterd::mover {
 
@@ -33,7 +34,7 @@ struct SegmentFiles::State {
 
   const Manifest& manifest;
   const Stamp stamp;
-  std::vector<NbdSource>& sources;
+  std::vector<block::NbdSource>& sources;
   std::atomic<bool>& stop;
   std::map<std::string, std::string> files{};  // by absolute path
   std::map<std::string, Folder, std::less<>> folders{};
@@ -143,9 +144,9 @@ struct SegmentFiles::State {
     if (self.failure) return -EIO;  // only this thread writes it
     const std::size_t size = available(self.length_of(*segment));
     const std::uint64_t start = segment->index * self.manifest.disks[segment->disk].segment_size;
-    if (auto failed = self.sources[segment->disk].read(buffer, start + offset, size)) {
+    if (const Status read = self.sources[segment->disk].read(buffer, start + offset, size); !read) {
       const std::lock_guard lock(self.mutex);
-      self.failure = std::move(failed);
+      self.failure = source_failure(read.error());
       return -EIO;
     }
     self.bytes_read += size;
@@ -153,8 +154,8 @@ struct SegmentFiles::State {
   }
 };
 
-SegmentFiles::SegmentFiles(const Manifest& manifest, Stamp stamp, std::vector<NbdSource>& sources,
-                           std::atomic<bool>& stop)
+SegmentFiles::SegmentFiles(const Manifest& manifest, Stamp stamp,
+                           std::vector<block::NbdSource>& sources, std::atomic<bool>& stop)
     : state_(new State{manifest, stamp, sources, stop}) {
   state_->files[fmt::format("/{}", kManifestFile)] = encode_manifest(manifest);
   for (const auto& [name, bytes] : manifest.files) state_->files["/files/" + name] = bytes;

@@ -12,8 +12,8 @@
 #include <string>
 #include <vector>
 
-#include "resource-agents/backup/mover/nbd_source.h"
 #include "resource-agents/backup/protocol/protocol.h"
+#include "resource-agents/block/nbd/nbd_source.h"
 
 namespace clusterd::mover {
 
@@ -21,7 +21,7 @@ class SegmentFiles {
  public:
   // `sources` has one element for each disk of `manifest`. `stamp` is the modification time of the
   // files that are not segments. The destructor sets `stop`, which must interrupt the sources.
-  SegmentFiles(const Manifest& manifest, Stamp stamp, std::vector<NbdSource>& sources,
+  SegmentFiles(const Manifest& manifest, Stamp stamp, std::vector<block::NbdSource>& sources,
                std::atomic<bool>& stop);
   // Unmounts the file system, and fails the reads that are in progress.
   ~SegmentFiles();

@@ -5,7 +5,6 @@
 #include <unistd.h>
 
 #include <chrono>
-#include <filesystem>
 
 #include "clusterd/base/text.h"
 #include "clusterd/os/memory_file.h"
@@ -19,13 +18,6 @@ constexpr Duration kMoverPoll{100};
 constexpr Duration kMoverCancelTimeout{8000};
 
 }  // namespace
-
-std::string sibling_program(const std::string& name) {
-  std::error_code error;
-  const std::filesystem::path beside =
-      std::filesystem::read_symlink(kOwnProgram, error).parent_path() / name;
-  return !error && ::access(beside.c_str(), X_OK) == 0 ? beside.string() : "/usr/sbin/" + name;
-}
 
 MoverProcess::MoverProcess(const Request& request, MoverOptions options)
     : options_(std::move(options)) {

@@ -16,8 +16,6 @@
 
 namespace clusterd::mover {
 
-// Returns the path of a program that is installed beside that of this process or in /usr/sbin.
-[[nodiscard]] std::string sibling_program(const std::string& name);
 [[nodiscard]] inline std::string mover_program() {
   return sibling_program("clusterd-mover");
 }

@@ -14,6 +14,9 @@
 namespace clusterd {
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Retention, last, hourly, daily, weekly, monthly,
                                                 yearly)
+namespace block {
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(SourceDisk, target, export_name, sockets, bitmaps)
+}  // namespace block
 }  // namespace clusterd
 
 namespace clusterd::mover {
@@ -191,7 +194,6 @@ CLUSTERD_JSON(Point, id, vm, vm_name, name, time_ms, consistency, size, bytes_re
 CLUSTERD_JSON_EMPTY(Done)
 CLUSTERD_JSON_EMPTY(Initialize)
 CLUSTERD_JSON(Initialized, created)
-CLUSTERD_JSON(SourceDisk, target, export_name, sockets, bitmaps)
 CLUSTERD_JSON(BackedUp, point, parent, full_reads)
 CLUSTERD_JSON(Seal, point)
 CLUSTERD_JSON(List, vm)

@@ -17,6 +17,7 @@
 #include "clusterd/model/config/backup.h"
 #include "clusterd/model/config/utc_offsets.h"
 #include "resource-agents/backup/protocol/manifest.h"
+#include "resource-agents/block/nbd/source_disk.h"
 
 namespace clusterd::mover {
 
@@ -97,15 +98,8 @@ struct Initialize {
   using Reply = Initialized;
 };
 
-struct SourceDisk {
-  std::string target;
-  std::string export_name;
-  // Inherited sockets that are connected to an NBD server, before the handshake. The mover never
-  // shuts them down, and has at most one request of 128 KiB in flight on each.
-  std::vector<int> sockets;
-  // Maps a point id to the exported dirty bitmap that has all changes since that point.
-  std::map<std::string, std::string> bitmaps;
-};
+using block::SourceDisk;
+
 enum class FullRead : std::uint8_t { no_bitmap, no_parent, resized };
 struct BackedUp {
   static constexpr const char* kKind = "backed_up";

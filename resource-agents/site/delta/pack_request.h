@@ -25,7 +25,7 @@ struct DiskPosition {
 struct PackedDisk {
   std::string target;
   std::uint64_t size = 0;
-  std::string export_name{};  // these two are as in mover::SourceDisk
+  std::string export_name{};  // these two are as in block::SourceDisk
   std::vector<int> sockets{};
   // The exported bitmap that selects the blocks. Without one, a block is selected if its hash is
   // not the one in `hashes`, where missing hashes stand for zeros.

@@ -11,7 +11,7 @@
 #include "clusterd/base/text.h"
 #include "clusterd/os/child_process.h"
 #include "clusterd/os/memory_file.h"
-#include "resource-agents/backup/disk_image.h"
+#include "resource-agents/block/image/disk_image.h"
 
 namespace clusterd::site {
 namespace {
@@ -27,8 +27,8 @@ std::uint64_t leading_number(const std::string& text) {
 
 }  // namespace
 
-DeltaRange::DeltaRange(std::string replicator, const DeltaLog& log, std::uint64_t last)
-    : replicator_(std::move(replicator)), directory_(log.delta_directory()) {
+DeltaRange::DeltaRange(const DeltaLog& log, std::uint64_t last)
+    : directory_(log.delta_directory()) {
   const JournalContent& content = log.content();
   request_.base = content.record.base.disks;
   for (std::uint64_t number = content.record.applied + 1; number <= last; ++number) {
@@ -48,7 +48,7 @@ bool DeltaRange::resizes(const std::string& target) const {
 }
 
 Result<std::optional<std::uint64_t>> DeltaRange::find_damage(
-    const backup::JobContext& context) const {
+    const block::JobContext& context) const {
   if (!changes_disks()) return std::optional<std::uint64_t>();
   const auto ended = run(context, {}, {});
   if (ended && ended.value().status == kDamagedDeltaStatus) {
@@ -61,11 +61,11 @@ Result<std::optional<std::uint64_t>> DeltaRange::find_damage(
   return std::optional<std::uint64_t>();
 }
 
-Status DeltaRange::apply(const backup::JobContext& context, const DiskSockets& disks) const {
+Status DeltaRange::apply(const block::JobContext& context, const DiskSockets& disks) const {
   return changes_disks() ? succeeded(run(context, disks, {})) : ok_status();
 }
 
-Result<HashFiles> DeltaRange::hash(const backup::JobContext& context,
+Result<HashFiles> DeltaRange::hash(const block::JobContext& context,
                                    const DiskSockets& disks) const {
   HashFiles files;
   for (const auto& disk : disks) {
@@ -83,9 +83,9 @@ Status DeltaRange::succeeded(const Result<Ended>& ended) {
   return Error{sanitize_line(ended.value().output)}.in("clusterd-replicator has failed");
 }
 
-Result<DeltaRange::Ended> DeltaRange::run(const backup::JobContext& context,
+Result<DeltaRange::Ended> DeltaRange::run(const block::JobContext& context,
                                           const DiskSockets& disks, const HashFiles& hashes) const {
-  SpawnRequest spawn{.command = {replicator_, "apply"}};
+  SpawnRequest spawn{.command = {sibling_program("clusterd-replicator"), "apply"}};
   const auto pass = [&](int descriptor) {
     spawn.pass_fds.push_back(descriptor);
     return 2 + static_cast<int>(spawn.pass_fds.size());
@@ -97,7 +97,7 @@ Result<DeltaRange::Ended> DeltaRange::run(const backup::JobContext& context,
   request.directory = pass(directory.get());
   std::vector<Descriptor> connections;
   for (const auto& [target, socket] : disks) {
-    auto connection = backup::connect_socket(socket);
+    auto connection = block::connect_socket(socket);
     if (!connection) return connection.error();
     ApplyTarget& passed = request.targets[target];
     passed.socket = pass(connections.emplace_back(std::move(connection).value()).get());

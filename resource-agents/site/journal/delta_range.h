@@ -10,7 +10,7 @@
 
 #include "clusterd/base/result.h"
 #include "clusterd/os/descriptor.h"
-#include "resource-agents/backup/job_context.h"
+#include "resource-agents/block/job/job_context.h"
 #include "resource-agents/site/delta/apply_request.h"
 #include "resource-agents/site/journal/files/delta_log.h"
 
@@ -25,7 +25,7 @@ class DeltaRange {
  public:
   DeltaRange() = default;
   // Selects the deltas that lead from the replica disks to the point `last`.
-  DeltaRange(std::string replicator, const DeltaLog& log, std::uint64_t last);
+  DeltaRange(const DeltaLog& log, std::uint64_t last);
 
   [[nodiscard]] bool changes_disks() const { return !request_.deltas.empty(); }
   // Returns whether the disk has another size after one of the deltas than before them.
@@ -33,11 +33,11 @@ class DeltaRange {
 
   // Returns the number of the first damaged delta, or nullopt if all are sound.
   [[nodiscard]] Result<std::optional<std::uint64_t>> find_damage(
-      const backup::JobContext& context) const;
+      const block::JobContext& context) const;
   // Writes the deltas, and flushes the disks.
-  [[nodiscard]] Status apply(const backup::JobContext& context, const DiskSockets& disks) const;
+  [[nodiscard]] Status apply(const block::JobContext& context, const DiskSockets& disks) const;
   // Returns the hashes that the disks would have after apply(), and only reads them.
-  [[nodiscard]] Result<HashFiles> hash(const backup::JobContext& context,
+  [[nodiscard]] Result<HashFiles> hash(const block::JobContext& context,
                                        const DiskSockets& disks) const;
 
  private:
@@ -45,11 +45,10 @@ class DeltaRange {
     int status = 0;
     std::string output;
   };
-  [[nodiscard]] Result<Ended> run(const backup::JobContext& context, const DiskSockets& disks,
+  [[nodiscard]] Result<Ended> run(const block::JobContext& context, const DiskSockets& disks,
                                   const HashFiles& hashes) const;
   [[nodiscard]] static Status succeeded(const Result<Ended>& ended);
 
-  std::string replicator_;
   std::string directory_;
   ApplyRequest request_;
 };

@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "clusterd/os/file.h"
-#include "resource-agents/backup/overlay.h"
+#include "resource-agents/block/image/overlay.h"
 
 namespace clusterd::site {
 namespace {
@@ -36,8 +36,8 @@ void add_spare(ReplicaRecord& record, const DiskClaim& claim) {
 
 // Gives the file of `from` a second name. Returns false if that name is taken by another file, or
 // if the file system cannot do this.
-Result<bool> link_disk(const backup::DiskImage& from, const std::string& to) {
-  const backup::ActingAs acting(from.user);
+Result<bool> link_disk(const block::DiskImage& from, const std::string& to) {
+  const block::ActingAs acting(from.user);
   std::error_code absent;
   if (::link(from.path.c_str(), to.c_str()) != 0 &&
       (std::filesystem::is_symlink(to, absent) ||
@@ -108,17 +108,17 @@ Status DiskClaims::follow(const ReplicaDisks& declared) const {
 Status DiskClaims::prepare(const ReplicaDisk& disk, std::uint64_t size,
                            const std::function<Status()>& claim) const {
   if (Status made = provide_parent(plan_, disk.identity.location); !made) return made;
-  if (const auto fits = backup::check_destination(disk.destination(true), size); !fits) {
+  if (const auto fits = block::check_destination(disk.destination(true), size); !fits) {
     return fits.error();
   }
   const ReplicaRecord current = journal_.read().record;
   const DiskClaim* claimed = find_claim(current, disk);
   if (claimed == nullptr) return create_replica_disk(context_, disk, size, claim);
   if (*claimed != disk.identity) {
-    const Status created = backup::create_image(context_, disk.destination(true), size);
+    const Status created = block::create_image(context_, disk.destination(true), size);
     return created ? claim() : created;
   }
-  const auto prepared = backup::prepare_destination(context_, disk.destination(true), size);
+  const auto prepared = block::prepare_destination(context_, disk.destination(true), size);
   return prepared ? claim() : prepared.error();
 }
 
@@ -136,10 +136,10 @@ Status DiskClaims::assign(const std::string& target, const DiskClaim& claim) con
 }
 
 Result<ReplicaDisk> DiskClaims::open(const DiskClaim& claim) const {
-  const auto disks = backup::writable_disks(claim.definition);
+  const auto disks = block::writable_disks(claim.definition);
   if (disks.empty()) return Error{"the journal does not describe " + claim.location};
   const auto image =
-      backup::find_disk_image(context_.session, claim.definition, disks.front().target);
+      block::find_disk_image(context_.session, claim.definition, disks.front().target);
   if (!image) return image.error();
   // The operator may have removed the former location from allow_paths.
   if (plan_.declaration.received && allows_path(plan_.site, claim.location)) {
@@ -156,7 +156,7 @@ Status DiskClaims::move(const std::string& target, const ReplicaDisk& to) const 
   const auto opened = open(content.record.claims.at(target));
   if (!opened) return opened.error();
   const ReplicaDisk& from = opened.value();
-  if (!backup::destination_exists(context_, from.destination(true))) {
+  if (!block::destination_exists(context_, from.destination(true))) {
     // Without a recovery point, the journal can begin again.
     if (!content.oldest_time()) return ok_status();
     return missing_replica_disk(from.identity.location, journal_.path);
@@ -192,7 +192,7 @@ Status DiskClaims::move_aside(const std::string& target) const {
 Status DiskClaims::copy(const std::string& target, const ReplicaDisk& from,
                         const ReplicaDisk& to) const {
   const JournalContent content = journal_.read();
-  const auto source = backup::inspect_image(context_, from.image);
+  const auto source = block::inspect_image(context_, from.image);
   if (!source) return source.error();
   // A device may be larger than the disk. Every later application of deltas sets the size again if
   // it differs from that of the base.
@@ -207,18 +207,18 @@ Status DiskClaims::copy(const std::string& target, const ReplicaDisk& from,
     return journal_.change([&](ReplicaRecord& next) { add_spare(next, to.identity); });
   };
   if (Status prepared = prepare(to, size, reserve); !prepared) return prepared;
-  if (const auto fits = backup::check_destination(to.destination(true), largest); !fits) {
+  if (const auto fits = block::check_destination(to.destination(true), largest); !fits) {
     return fits.error();
   }
   // The two disks may need different users and secrets, so each has its own server.
-  const auto reader = backup::DiskServer::start(context_, from.image, {"--read-only"});
+  const auto reader = block::DiskServer::start(context_, from.image, {"--read-only"});
   if (!reader) return reader.error();
-  auto started = backup::DiskServer::start(context_, to.image, {"--discard=unmap"});
+  auto started = block::DiskServer::start(context_, to.image, {"--discard=unmap"});
   if (!started) return started.error();
-  backup::DiskServer writer = std::move(started).value();
-  backup::DiskImage part;
+  block::DiskServer writer = std::move(started).value();
+  block::DiskImage part;
   part.options = {{"driver", "raw"}, {"size", size}, {"file", reader.value().as_image().options}};
-  const auto copied = backup::run_qemu_img(
+  const auto copied = block::run_qemu_img(
       context_, part, "convert",
       {"-n", "-t", "writeback", "-O", "nbd", part.name(), writer.as_image().name()});
   return copied ? writer.stop() : copied.error();
@@ -233,7 +233,7 @@ Status DiskClaims::remove_spare_files() const {
     const auto disk = open(claim);
     if (!disk) return disk.error();
     {
-      const backup::ActingAs acting(disk.value().image.user);
+      const block::ActingAs acting(disk.value().image.user);
       if (::unlink(claim.location.c_str()) == 0) {
         if (Status synced = sync_directory_of(claim.location); !synced) return synced;
       } else if (errno != ENOENT) {

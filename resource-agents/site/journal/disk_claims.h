@@ -27,7 +27,7 @@ class DiskClaims {
   };
 
   // `context` and `plan` must outlive the object.
-  DiskClaims(const backup::JobContext& context, const KeptPlan& plan, Journal journal)
+  DiskClaims(const block::JobContext& context, const KeptPlan& plan, Journal journal)
       : context_(context), plan_(plan), journal_(std::move(journal)) {}
 
   // Creates or reuses `disk` for a target whose content is not needed, and claims it. Fails if the
@@ -51,7 +51,7 @@ class DiskClaims {
                             const ReplicaDisk& to) const;
   [[nodiscard]] Status remove_spare_files() const;
 
-  const backup::JobContext& context_;
+  const block::JobContext& context_;
   const KeptPlan& plan_;
   const Journal journal_;
 };

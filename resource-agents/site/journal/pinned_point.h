@@ -9,15 +9,15 @@
 #include "clusterd/base/result.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/firmware.h"
-#include "resource-agents/backup/disk_image.h"
+#include "resource-agents/block/image/disk_image.h"
 #include "resource-agents/site/journal/delta_range.h"
 
 namespace clusterd::site {
 
 struct PinnedPoint {
   ClusterTime time;
-  PackedFirmware firmware;                          // unpacked, it can be far larger
-  std::map<std::string, backup::DiskImage> images;  // the replica disks, by target; read only
+  PackedFirmware firmware;                         // unpacked, it can be far larger
+  std::map<std::string, block::DiskImage> images;  // the replica disks, by target; read only
   DiskSizes sizes;  // of each of `images` at the point; the image may be smaller or larger
   // DeltaRange::apply() turns overlays of `images`, with these sizes, into the point.
   DeltaRange deltas;

@@ -16,18 +16,11 @@ Error not_received_here(const VmId& vm) {
   return Error{fmt::format("this node does not have the replica of the VM {}", vm.str())};
 }
 
-std::string replicator_beside(const std::string& mover) {
-  return std::filesystem::path(mover).replace_filename("clusterd-replicator");
-}
-
 }  // namespace
 
-ReceivingNode::ReceivingNode(std::shared_ptr<backup::JobRunner> runner,
-                             std::function<void(ReplicationEvent)> post, std::string replicator)
-    : runner_(std::move(runner)),
-      post_(std::move(post)),
-      replicator_(replicator.empty() ? replicator_beside(runner_->options().mover)
-                                     : std::move(replicator)) {}
+ReceivingNode::ReceivingNode(std::shared_ptr<block::JobRunner> runner,
+                             std::function<void(ReplicationEvent)> post, block::SeedDisks seed)
+    : runner_(std::move(runner)), post_(std::move(post)), seed_(std::move(seed)) {}
 
 ReceivingNode::~ReceivingNode() {
   for (const auto& replica : replicas_) replica.second->retire(nullptr);
@@ -48,7 +41,7 @@ void ReceivingNode::configure(const ConfigureReplication& request,
           found != previous.end() && found->second->continues_in(*shared)) {
         replica = std::move(previous.extract(found).mapped());
       } else {
-        replica = std::make_shared<VmReplica>(ReplicaServices{runner_, post_, replicator_}, vm,
+        replica = std::make_shared<VmReplica>(ReplicaServices{runner_, post_, seed_}, vm,
                                               writers_[vm].object);
         const std::string& directory = plan.site.journal_dir;
         writers_[vm] = {replica, directory.empty() ? "" : journal_path(directory, vm)};

@@ -12,7 +12,8 @@
 
 #include "clusterd/base/result.h"
 #include "clusterd/ports/replication.h"
-#include "resource-agents/backup/job_runner.h"
+#include "resource-agents/block/image/seed.h"
+#include "resource-agents/block/job/job_runner.h"
 #include "resource-agents/site/journal/pinned_point.h"
 
 namespace clusterd::site {
@@ -22,10 +23,10 @@ class VmReplica;
 // Thread-safe. Only serve() and pin() block.
 class ReceivingNode {
  public:
-  // `post` is called on any thread, also after the destructor. `replicator` is the path of
-  // clusterd-replicator, which is by default beside the mover.
-  ReceivingNode(std::shared_ptr<backup::JobRunner> runner,
-                std::function<void(ReplicationEvent)> post, std::string replicator = {});
+  // `post` is called on any thread, also after the destructor. `seed` is called for the plans
+  // that name a repository to seed from.
+  ReceivingNode(std::shared_ptr<block::JobRunner> runner,
+                std::function<void(ReplicationEvent)> post, block::SeedDisks seed);
   // Cancels all work without waiting for it.
   ~ReceivingNode();
   ReceivingNode(const ReceivingNode&) = delete;
@@ -57,9 +58,9 @@ class ReceivingNode {
   void remove_journals(const std::map<VmId, std::string>& members,
                        const std::shared_ptr<void>& hold);
 
-  const std::shared_ptr<backup::JobRunner> runner_;
+  const std::shared_ptr<block::JobRunner> runner_;
   const std::function<void(ReplicationEvent)> post_;
-  const std::string replicator_;
+  const block::SeedDisks seed_;
   std::mutex mutex_;                          // never held during I/O
   std::map<std::string, std::string> peers_;  // by plan
   std::map<VmId, std::shared_ptr<VmReplica>> replicas_;

@@ -11,7 +11,7 @@
 
 #include "clusterd/domain/running_devices.h"
 #include "clusterd/os/trusted_path.h"
-#include "resource-agents/backup/restored_devices.h"
+#include "resource-agents/block/image/restored_devices.h"
 
 namespace clusterd::site {
 namespace {
@@ -19,7 +19,7 @@ namespace {
 constexpr Duration kReplicaConnectTimeout{2000};
 constexpr std::size_t kBlankDeviceStart = 1U << 20;
 
-std::string location_of(const backup::DiskImage& image) {
+std::string location_of(const block::DiskImage& image) {
   const nlohmann::json& storage = image.options.at("file");
   if (!image.path.empty()) return image.path;
   if (storage.at("driver") != "rbd") return storage.dump();
@@ -29,7 +29,7 @@ std::string location_of(const backup::DiskImage& image) {
 }
 
 // An image cannot be reused or renamed for a disk that has gained or lost its encryption.
-std::string claimed_format(const backup::DiskImage& image) {
+std::string claimed_format(const block::DiskImage& image) {
   return image.driver() + (image.options.contains("encrypt") ? "+luks" : "");
 }
 
@@ -51,8 +51,8 @@ Status check_blank_device(const std::string& path) {
                "overwrite the first MiB of the device with zeros"};
 }
 
-Status check_file_missing(const backup::DiskImage& image) {
-  const backup::ActingAs acting(image.user);
+Status check_file_missing(const block::DiskImage& image) {
+  const block::ActingAs acting(image.user);
   struct stat status {};
   if (::lstat(image.path.c_str(), &status) == 0) return foreign_disk(image.path);
   return errno == ENOENT ? ok_status() : system_error("cannot examine " + image.path, errno);
@@ -94,7 +94,7 @@ Status check_allowed(const Site& site, const std::string& path, bool create) {
 Status provide_parent(const KeptPlan& plan, const std::string& location) {
   if (plan.declaration.received) return check_allowed(plan.site, location, true);
   if (!location.starts_with('/') || location.starts_with("/dev/")) return ok_status();
-  return backup::provide_directory(std::filesystem::path(location).parent_path());
+  return block::provide_directory(std::filesystem::path(location).parent_path());
 }
 
 Result<ReplicaDisks> find_replica_disks(libvirt::Session& session, const KeptPlan& plan,
@@ -104,8 +104,8 @@ Result<ReplicaDisks> find_replica_disks(libvirt::Session& session, const KeptPla
   // Only secrets and volumes need libvirt.
   const Status connected = session.ensure(libvirt::Clock::now() + kReplicaConnectTimeout);
   ReplicaDisks disks;
-  for (const backup::WritableDisk& disk : backup::writable_disks(xml.value())) {
-    const auto image = backup::find_disk_image(session, xml.value(), disk.target);
+  for (const block::WritableDisk& disk : block::writable_disks(xml.value())) {
+    const auto image = block::find_disk_image(session, xml.value(), disk.target);
     if (!image) return connected ? image.error() : connected.error();
     const std::string location = location_of(image.value());
     const Status allowed =
@@ -118,51 +118,51 @@ Result<ReplicaDisks> find_replica_disks(libvirt::Session& session, const KeptPla
     }
     disks[disk.target] = {
         image.value(),
-        {location, claimed_format(image.value()), backup::isolate_disk(xml.value(), disk.target)}};
+        {location, claimed_format(image.value()), block::isolate_disk(xml.value(), disk.target)}};
   }
   return disks;
 }
 
-bool has_whole_chain(const backup::JobContext& context, const ReplicaDisk& disk) {
+bool has_whole_chain(const block::JobContext& context, const ReplicaDisk& disk) {
   if (disk.image.format != "qcow2" && !disk.image.is_raw_luks()) return true;
-  return backup::check_readable(context, disk.image).ok();
+  return block::check_readable(context, disk.image).ok();
 }
 
 void drop_backing_chain(ReplicaDisk& disk) {
-  disk.identity.definition = backup::as_standalone_disk(disk.identity.definition);
+  disk.identity.definition = block::as_standalone_disk(disk.identity.definition);
   disk.image.options["backing"] = nullptr;
 }
 
-Status create_replica_disk(const backup::JobContext& context, const ReplicaDisk& disk,
+Status create_replica_disk(const block::JobContext& context, const ReplicaDisk& disk,
                            std::uint64_t size, const std::function<Status()>& claim) {
-  const backup::Destination destination = disk.destination(false);
+  const block::Destination destination = disk.destination(false);
   if (disk.image.path.empty()) {
     // Only the creation itself proves that an RBD image did not exist.
-    const Status created = backup::create_image(context, destination, size);
+    const Status created = block::create_image(context, destination, size);
     if (created) return claim();
-    return backup::destination_exists(context, destination) ? foreign_disk(disk.identity.location)
-                                                            : created.error();
+    return block::destination_exists(context, destination) ? foreign_disk(disk.identity.location)
+                                                           : created.error();
   }
   Status done =
       destination.is_file() ? check_file_missing(disk.image) : check_blank_device(disk.image.path);
   if (done) done = claim();
-  return done ? backup::create_image(context, destination, size) : done;
+  return done ? block::create_image(context, destination, size) : done;
 }
 
-Status with_served_disks(const backup::JobContext& context, const ReplicaDisks& disks,
+Status with_served_disks(const block::JobContext& context, const ReplicaDisks& disks,
                          DiskAccess access, const std::function<Status(const DiskSockets&)>& use) {
-  std::vector<backup::DiskServer> servers;
+  std::vector<block::DiskServer> servers;
   DiskSockets sockets;
   for (const auto& [target, disk] : disks) {
     // Blocks that already have their content are skipped, so that content must be durable.
-    if (Status synced = backup::sync_image(disk.image); !synced) return synced;
-    auto server = backup::DiskServer::start(
+    if (Status synced = block::sync_image(disk.image); !synced) return synced;
+    auto server = block::DiskServer::start(
         context, disk.image, {access == DiskAccess::write ? "--discard=unmap" : "--read-only"});
     if (!server) return server.error();
     sockets[target] = servers.emplace_back(std::move(server).value()).socket();
   }
   Status done = use(sockets);
-  for (backup::DiskServer& server : servers) {
+  for (block::DiskServer& server : servers) {
     if (done && access == DiskAccess::write) done = server.stop();
   }
   return done;

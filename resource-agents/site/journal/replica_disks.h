@@ -8,17 +8,17 @@
 
 #include "clusterd/base/result.h"
 #include "clusterd/model/replication.h"
-#include "resource-agents/backup/restore_destination.h"
+#include "resource-agents/block/image/destination.h"
 #include "resource-agents/site/journal/delta_range.h"
 #include "resource-agents/site/journal/files/delta_log.h"
 
 namespace clusterd::site {
 
 struct ReplicaDisk {
-  backup::DiskImage image;
+  block::DiskImage image;
   DiskClaim identity;
 
-  [[nodiscard]] backup::Destination destination(bool overwrite) const {
+  [[nodiscard]] block::Destination destination(bool overwrite) const {
     return {image, "", overwrite};
   }
   [[nodiscard]] bool lists_backing_chain() const {
@@ -33,7 +33,7 @@ using ReplicaDisks = std::map<std::string, ReplicaDisk>;  // by target
                                                       const KeptPlan& plan, const KeptVm& vm);
 
 // Returns false for an image that cannot be opened with its backing files and its passphrase.
-[[nodiscard]] bool has_whole_chain(const backup::JobContext& context, const ReplicaDisk& disk);
+[[nodiscard]] bool has_whole_chain(const block::JobContext& context, const ReplicaDisk& disk);
 // Removes the listed backing chain from the disk's options and from its claim.
 void drop_backing_chain(ReplicaDisk& disk);
 
@@ -47,13 +47,13 @@ void drop_backing_chain(ReplicaDisk& disk);
 
 // Creates a disk that is not part of the replica yet, and calls `claim` to record that it is.
 // Fails if it exists, unless it is a block device that begins with 1 MiB of zeros.
-[[nodiscard]] Status create_replica_disk(const backup::JobContext& context, const ReplicaDisk& disk,
+[[nodiscard]] Status create_replica_disk(const block::JobContext& context, const ReplicaDisk& disk,
                                          std::uint64_t size, const std::function<Status()>& claim);
 
 enum class DiskAccess : std::uint8_t { read, write };
 
 // Calls `use` while qemu-nbd serves each of the disks, and then closes them.
-[[nodiscard]] Status with_served_disks(const backup::JobContext& context, const ReplicaDisks& disks,
+[[nodiscard]] Status with_served_disks(const block::JobContext& context, const ReplicaDisks& disks,
                                        DiskAccess access,
                                        const std::function<Status(const DiskSockets&)>& use);
 

@@ -9,10 +9,8 @@
 
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/domain/running_devices.h"
-#include "resource-agents/backup/mover_job.h"
-#include "resource-agents/backup/point_firmware.h"
-#include "resource-agents/backup/protocol/from_model.h"
-#include "resource-agents/backup/restored_devices.h"
+#include "resource-agents/block/guest/point_firmware.h"
+#include "resource-agents/block/image/restored_devices.h"
 #include "resource-agents/libvirt/tpm_state.h"
 #include "resource-agents/site/journal/disk_claims.h"
 #include "resource-agents/site/journal/vm_replica.h"
@@ -34,7 +32,7 @@ bool is_claimed_as(const ReplicaRecord& record, const std::string& target,
 
 class VmReplica::Jobs {
  public:
-  Jobs(VmReplica& replica, const Orders& orders, backup::JobContext& context)
+  Jobs(VmReplica& replica, const Orders& orders, block::JobContext& context)
       : replica_(replica),
         orders_(orders),
         plan_(orders.plan->kept),
@@ -162,7 +160,7 @@ class VmReplica::Jobs {
     if (!is_journal_of(current, vm_)) return;
     for (auto& [target, disk] : disks_) {
       if (disk.lists_backing_chain() && is_claimed_as(current, target, disk) &&
-          backup::is_standalone_disk(current.claims.at(target).definition)) {
+          block::is_standalone_disk(current.claims.at(target).definition)) {
         drop_backing_chain(disk);
       }
     }
@@ -233,7 +231,7 @@ class VmReplica::Jobs {
   Status check_disks_exist() {
     const auto missing = std::ranges::find_if(disks_, [&](const auto& disk) {
       return !disk.second.image.path.empty() && is_used(disk.first) &&
-             !backup::destination_exists(context_, disk.second.destination(true));
+             !block::destination_exists(context_, disk.second.destination(true));
     });
     const std::lock_guard lock(replica_.mutex_);
     replica_.report_.checked = Clock::now();
@@ -248,7 +246,7 @@ class VmReplica::Jobs {
     const bool is_prepared = read_content(
         [this](const JournalContent&) { return replica_.prepared_ == orders_.definition; });
     if (is_prepared && orders_.tasks.empty()) return;
-    for (const std::string& file : backup::log_files_of(vm_.vm.xml)) {
+    for (const std::string& file : block::log_files_of(vm_.vm.xml)) {
       if (const Status made = provide_parent(plan_, file); !made)
         context_.log(made.error().message);
     }
@@ -285,7 +283,7 @@ class VmReplica::Jobs {
         continue;
       }
       // A missing or damaged disk is created again when a delta has it.
-      const auto image = backup::inspect_image(context_, disk.image);
+      const auto image = block::inspect_image(context_, disk.image);
       if (!image && (is_point || context_.cancelled())) return image.error();
       if (Status done = is_point ? sync_image(disk.image) : ok_status(); !done) return done;
       const bool is_sound = image && (is_point || has_whole_chain(context_, disk));
@@ -300,7 +298,7 @@ class VmReplica::Jobs {
   Status provide_disk(const std::string& target, std::uint64_t size) {
     ReplicaDisk& disk = disks_.at(target);
     const bool has_lost_layer = disk.lists_backing_chain() && !has_whole_chain(context_, disk);
-    const Status safe = backup::check_stays_encrypted(disk.identity.definition);
+    const Status safe = block::check_stays_encrypted(disk.identity.definition);
     const Status provided = has_lost_layer && !safe ? safe : claims().provide(target, disk, size);
     if (!provided || (!has_lost_layer && !record().outdated.contains(target))) return provided;
     if (has_lost_layer) drop_backing_chain(disk);  // the new image receives all data
@@ -315,7 +313,7 @@ class VmReplica::Jobs {
     for (const auto& [target, disk] : disks_of(sizes)) {
       if (!is_used(target)) {
         if (Status provided = provide_disk(target, sizes.at(target)); !provided) return provided;
-      } else if (auto fits = backup::check_destination(disk.destination(true), sizes.at(target));
+      } else if (auto fits = block::check_destination(disk.destination(true), sizes.at(target));
                  !fits) {
         return fits.error();
       }
@@ -328,28 +326,20 @@ class VmReplica::Jobs {
 
   // Writes the VM's newest backup to the disks. It only saves traffic, and is no recovery point.
   Status seed() {
-    const mover::Repository repository = mover::repository_of(*plan_.seed);
-    const auto read = mover::run_mover(repository, mover::ReadPoint{replica_.vm_.str(), ""},
-                                       backup::mover_options(context_), context_.cancelled);
-    if (const auto* failure = std::get_if<mover::Failure>(&read)) {
-      if (failure->code != mover::FailureCode::point_missing) return Error{failure->message};
-      context_.log(vm_.vm.name + " has no backup to seed from, so its whole disks are transferred");
-      return ok_status();
-    }
-    const auto& point = std::get<mover::PointContent>(read);
-    mover::Restore request{replica_.vm_.str(), point.point.id, {}};
-    std::vector<backup::Destination> destinations;
+    using Provided = std::optional<block::Destination>;
     DiskSizes sizes;
-    for (const mover::ManifestDisk& disk : point.manifest.disks) {
-      if (!disks_.contains(disk.target) || disk.size == 0) continue;
-      if (Status provided = provide_disk(disk.target, disk.size); !provided) return provided;
-      destinations.push_back(disks_.at(disk.target).destination(true));
-      request.disks.push_back({disk.target, {}, true, {}});
-      sizes[disk.target] = disk.size;
+    const auto provide = [&](const std::string& target, std::uint64_t size) -> Result<Provided> {
+      if (!disks_.contains(target) || size == 0) return Provided();
+      if (const Status provided = provide_disk(target, size); !provided) return provided.error();
+      sizes[target] = size;
+      return Provided(disks_.at(target).destination(true));
+    };
+    const auto found = replica_.services_.seed(context_, *plan_.seed, replica_.vm_, provide);
+    if (!found) return found.error();
+    if (!found.value()) {
+      context_.log(vm_.vm.name + " has no backup to seed from, so its whole disks are transferred");
     }
     if (sizes.empty()) return ok_status();
-    const auto written = backup::write_point(context_, repository, destinations, request);
-    if (const auto* failure = std::get_if<mover::Failure>(&written)) return Error{failure->message};
     return change_record([&](ReplicaRecord& next) {
       next.base.disks = sizes;
       next.awaits_seed = false;
@@ -358,7 +348,7 @@ class VmReplica::Jobs {
 
   DeltaRange range_up_to(std::uint64_t number) {
     const std::lock_guard lock(replica_.mutex_);
-    return {replica_.services_.replicator, *replica_.log_, number};
+    return {*replica_.log_, number};
   }
 
   // Returns false if a delta is damaged, after it has removed that delta and the later ones.
@@ -415,7 +405,7 @@ class VmReplica::Jobs {
     if (!done) return done;
     for (const auto& [target, disk] : disks) {
       if (!range.resizes(target)) continue;
-      const auto resized = backup::reuse_image(context_, disk.image, sizes.at(target));
+      const auto resized = block::reuse_image(context_, disk.image, sizes.at(target));
       if (!resized) return resized.error();
     }
     return with_served_disks(context_, disks, DiskAccess::write, [&](const DiskSockets& sockets) {
@@ -488,10 +478,10 @@ class VmReplica::Jobs {
   // data of an earlier point, which the guest must not see.
   Status provide_placeholder(const std::string& target) {
     if (Status made = provide_disk(target, kPlaceholderDiskSize); !made) return made;
-    const backup::DiskImage& image = disks_.at(target).image;
+    const block::DiskImage& image = disks_.at(target).image;
     const nlohmann::json zeros = {
         {"driver", "null-co"}, {"size", kPlaceholderDiskSize}, {"read-zeroes", true}};
-    const auto erased = backup::run_qemu_img(
+    const auto erased = block::run_qemu_img(
         context_, image, "convert",
         {"-n", "-t", "writeback", "-O", image.driver(), "json:" + zeros.dump(), image.name()});
     return erased ? ok_status() : erased.error();
@@ -505,8 +495,8 @@ class VmReplica::Jobs {
     for (const auto& [target, disk] : disks_) {
       if (!disk.lists_backing_chain()) complete.insert(target);
     }
-    DeviceChanges changes = backup::eject_missing_media(context_, xml.value());
-    changes.merge(backup::drop_backing_chains(xml.value(), complete));
+    DeviceChanges changes = block::eject_missing_media(context_, xml.value());
+    changes.merge(block::drop_backing_chains(xml.value(), complete));
     return changes;
   }
 
@@ -515,10 +505,10 @@ class VmReplica::Jobs {
     if (packed.empty()) return FirmwareFiles();
     const auto xml = domain::apply_changes(vm_.vm.xml, vm_.vm.changes);
     if (!xml) return xml.error();
-    const backup::BackupOptions& options = context_.options;
+    const block::JobOptions& options = context_.options;
     libvirt::FirmwareStore store(options.firmware, options.state_dir, context_.log);
     CaptureFirmware installed{.vm = replica_.vm_};
-    mover::Manifest files;
+    block::FirmwareContents files;
     for (const auto& [kind, path] : store.paths(replica_.vm_, vm_.vm.name, xml.value())) {
       if (!packed.contains(kind)) continue;
       const auto content = unpack_firmware(packed.at(kind));
@@ -526,12 +516,11 @@ class VmReplica::Jobs {
       if (plan_.declaration.received && allows_path(plan_.site, path)) {
         if (const Status made = check_allowed(plan_.site, path, true); !made) return made.error();
       }
-      files.files[kind == FirmwareKind::uefi ? mover::kNvramFile : mover::kTpmFile] =
-          content.value();
+      files[kind] = content.value();
       installed.paths[kind] = path;
     }
     Status done = libvirt::restore_tpm_state(options.firmware.swtpm_dir, replica_.vm_.uuid);
-    if (done) done = backup::install_firmware(files, installed.paths);
+    if (done) done = block::install_firmware(files, installed.paths);
     if (!done) return done.error();
     // Another node may start the VM, and then needs the files from the cluster state.
     const FirmwareCaptured captured = store.capture(installed);
@@ -543,7 +532,7 @@ class VmReplica::Jobs {
   const Orders& orders_;
   const KeptPlan& plan_;
   const KeptVm& vm_;
-  backup::JobContext& context_;
+  block::JobContext& context_;
   ReplicaDisks disks_;
   bool was_opened_ = false;  // serve() has not used the journal since this job has read it
 };
@@ -564,7 +553,7 @@ void VmReplica::work(libvirt::Session& session) {
     const auto cancelled = [&] { return ended() || (now->tasks.empty() && has_tasks()); };
     std::optional<Result<ReplicationTaskEnded>> activated;
     Status done = Error{"this node no longer has the replica"};
-    const auto run = [&](backup::JobContext& context) {
+    const auto run = [&](block::JobContext& context) {
       Jobs jobs(*this, *now, context);
       done = jobs.prepare();
       if (done && now->tasks.empty()) done = jobs.maintain();

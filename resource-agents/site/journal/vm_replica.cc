@@ -34,7 +34,7 @@ bool is_journal_of(const ReplicaRecord& record, const KeptVm& vm) {
   return record.term == vm.term.value && record.since == vm.since;
 }
 
-bool await_end(const std::weak_ptr<void>& object, const backup::JobRunner& runner) {
+bool await_end(const std::weak_ptr<void>& object, const block::JobRunner& runner) {
   while (!object.expired() && !runner.stopping()) std::this_thread::sleep_for(kReplicaPoll);
   return object.expired();
 }
@@ -387,7 +387,7 @@ Result<PinnedPoint> VmReplica::pin(std::optional<ClusterTime> time,
     point.images[target] = disks_.at(target).image;
     point.sizes[target] = size;
   }
-  point.deltas = DeltaRange(services_.replicator, *log_, *number);
+  point.deltas = DeltaRange(*log_, *number);
   return point;
 }
 

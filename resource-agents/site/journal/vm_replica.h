@@ -16,7 +16,8 @@
 #include <vector>
 
 #include "clusterd/ports/replication.h"
-#include "resource-agents/backup/job_runner.h"
+#include "resource-agents/block/image/seed.h"
+#include "resource-agents/block/job/job_runner.h"
 #include "resource-agents/site/delta/data_protocol.h"
 #include "resource-agents/site/journal/pinned_point.h"
 #include "resource-agents/site/journal/replica_disks.h"
@@ -32,9 +33,9 @@ struct ReceivedPlan {
 };
 
 struct ReplicaServices {
-  std::shared_ptr<backup::JobRunner> runner;
+  std::shared_ptr<block::JobRunner> runner;
   std::function<void(ReplicationEvent)> post;
-  std::string replicator;
+  block::SeedDisks seed;
 };
 
 // Returns whether the journal was begun when the disks of `vm` last became a replica. The term
@@ -42,7 +43,7 @@ struct ReplicaServices {
 // again.
 [[nodiscard]] bool is_journal_of(const ReplicaRecord& record, const KeptVm& vm);
 // Waits until `object` has been destroyed. Returns false if the daemon stops first.
-[[nodiscard]] bool await_end(const std::weak_ptr<void>& object, const backup::JobRunner& runner);
+[[nodiscard]] bool await_end(const std::weak_ptr<void>& object, const block::JobRunner& runner);
 // The reply for a VM that is not in the plan of the request.
 [[nodiscard]] DataReply unknown_replica();
 

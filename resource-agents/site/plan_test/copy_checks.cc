@@ -13,14 +13,14 @@ namespace {
 constexpr Duration kCopyCommandTimeout{60000};
 constexpr Duration kCopyAddressTimeout{2000};
 
-CopyOutcome run_copy_checks(const backup::CopyUnderTest& copy, backup::TestNetwork& network) {
-  const auto checks = backup::check_copy(copy, network);
+CopyOutcome run_copy_checks(const block::CopyUnderTest& copy, block::TestNetwork& network) {
+  const auto checks = block::check_copy(copy, network);
   return checks ? outcome_of(checks.value())
                 : CopyOutcome{SiteTestOutcome::aborted, checks.error().message};
 }
 
 // Returns no address if the agent does not reply.
-std::vector<std::string> addresses_of_copy(const backup::CopyUnderTest& copy) {
+std::vector<std::string> addresses_of_copy(const block::CopyUnderTest& copy) {
   using Addresses = std::vector<std::string>;
   auto promise = std::make_shared<std::promise<Addresses>>();
   auto future = promise->get_future();
@@ -51,15 +51,15 @@ CopyOutcome outcome_of(const std::vector<TestedCheck>& checks) {
   return result;
 }
 
-CopyOutcome check_plan_copy(backup::CopyUnderTest copy, const std::vector<std::string>& after_start,
-                            backup::TestNetwork& network) {
+CopyOutcome check_plan_copy(block::CopyUnderTest copy, const std::vector<std::string>& after_start,
+                            block::TestNetwork& network) {
   const auto deadline = probes::Clock::now() + copy.timeout;
   if (!after_start.empty()) {
     if (!copy.has_agent) {
       return {SiteTestOutcome::failed, "after_start needs a channel for a guest agent"};
     }
     // A probe is repeated until its first success, which is what the command needs.
-    backup::CopyUnderTest command = copy;
+    block::CopyUnderTest command = copy;
     command.health = {};
     command.health.probes.push_back({.name = "after_start",
                                      .kind = ProbeKind::exec,

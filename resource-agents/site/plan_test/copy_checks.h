@@ -5,7 +5,7 @@
 #include <vector>
 
 #include "clusterd/model/site_test.h"
-#include "resource-agents/backup/test_checks.h"
+#include "resource-agents/block/copy/test_checks.h"
 
 namespace clusterd::site {
 
@@ -16,9 +16,9 @@ struct CopyOutcome {
 
 // Repeats `after_start` in the guest until it succeeds, and then the checks until they pass. Blocks
 // until then, until `copy.timeout` has passed, or until `copy.keep_going` returns false.
-[[nodiscard]] CopyOutcome check_plan_copy(backup::CopyUnderTest copy,
+[[nodiscard]] CopyOutcome check_plan_copy(block::CopyUnderTest copy,
                                           const std::vector<std::string>& after_start,
-                                          backup::TestNetwork& network);
+                                          block::TestNetwork& network);
 
 // A copy passes only if every check has run and passed.
 [[nodiscard]] CopyOutcome outcome_of(const std::vector<TestedCheck>& checks);

@@ -7,8 +7,8 @@
 #include <utility>
 
 #include "clusterd/base/text.h"
-#include "resource-agents/backup/copy_domain.h"
-#include "resource-agents/backup/overlay.h"
+#include "resource-agents/block/copy/copy_domain.h"
+#include "resource-agents/block/image/overlay.h"
 #include "resource-agents/libvirt/domain_xml.h"
 #include "resource-agents/site/plan_test/copy_checks.h"
 
@@ -22,7 +22,7 @@ constexpr Duration kPlanTestConnectTimeout{10000};
 struct PlanCopy {
   enum class Phase { waiting, checking, done };
 
-  PlanCopy(backup::JobContext& context, const VmToTest& tested)
+  PlanCopy(block::JobContext& context, const VmToTest& tested)
       : vm(tested), point(context), domain(context, "site-test", tested.name) {
     result.name = tested.name;
     result.copy = domain.identity().name;
@@ -30,7 +30,7 @@ struct PlanCopy {
 
   const VmToTest& vm;
   TestedPoint point;
-  backup::CopyDomain domain;
+  block::CopyDomain domain;
   TestedVm result;
   Phase phase = Phase::waiting;
   std::atomic<bool> abandoned{false};  // ends the checks
@@ -42,7 +42,7 @@ class PlanTest {
  public:
   using Report = std::function<void(SiteTestProgress)>;
 
-  PlanTest(backup::JobContext& context, const RunSiteTest& request, Report report)
+  PlanTest(block::JobContext& context, const RunSiteTest& request, Report report)
       : context_(context), request_(request), report_(std::move(report)) {
     for (const VmToTest& vm : request.vms) copies_.emplace_back(context, vm);
   }
@@ -74,7 +74,7 @@ class PlanTest {
     Status ready = context_.session.ensure(libvirt::Clock::now() + kPlanTestConnectTimeout);
     if (!ready) return ready;
     // A copy has no security label of its own, so it runs as libvirt's default user.
-    const auto user = backup::qemu_uid(context_.session, "<domain/>");
+    const auto user = block::qemu_uid(context_.session, "<domain/>");
     if (!user) return user.error();
     qemu_user_ = user.value();
     std::uint64_t memory = 0;
@@ -83,7 +83,7 @@ class PlanTest {
       memory += libvirt::read_undeclared_domain(vm.xml).size.memory;
       addresses.push_back(vm.health.address);
     }
-    ready = backup::check_memory_for_copies(memory);
+    ready = block::check_memory_for_copies(memory);
     if (ready) ready = network_.create(std::nullopt);
     if (ready) ready = network_.reserve(addresses);
     if (!ready) return ready;
@@ -101,7 +101,7 @@ class PlanTest {
     if (virConnectIsAlive(context_.session.connection()) != 1) {
       return Error{"the connection to libvirt was lost"};
     }
-    return backup::check_room_for_copies(context_);
+    return block::check_room_for_copies(context_);
   }
 
   Status step() {
@@ -139,20 +139,21 @@ class PlanTest {
   Status start(PlanCopy& copy) {
     const auto disks = copy.point.serve(qemu_user_);
     if (!disks) return disks.error();
-    const auto files = copy.point.files();
+    const auto files = copy.point.firmware();
     if (!files) return files.error();
-    Status created = copy.domain.create(files.value(), disks.value(), copy.vm.xml, network_);
+    Status created =
+        copy.domain.create(copy.vm.xml, files.value(), disks.value(), copy.vm.xml, network_);
     if (!created) return created;
     if (!copy.domain.resume()) return libvirt::last_error("cannot start the copy");
     copy.result.started_after = elapsed();
-    const backup::TestCopy& devices = copy.domain.devices();
-    const backup::CopyUnderTest tested{copy.domain.identity().uuid,
-                                       devices.has_agent,
-                                       !devices.taps.empty(),
-                                       copy.vm.health,
-                                       request_.timeout - elapsed(),
-                                       context_.with_agent,
-                                       [&copy] { return !copy.abandoned; }};
+    const block::TestCopy& devices = copy.domain.devices();
+    const block::CopyUnderTest tested{copy.domain.identity().uuid,
+                                      devices.has_agent,
+                                      !devices.taps.empty(),
+                                      copy.vm.health,
+                                      request_.timeout - elapsed(),
+                                      context_.with_agent,
+                                      [&copy] { return !copy.abandoned; }};
     copy.checks = std::async(std::launch::async, [this, &copy, tested] {
       return check_plan_copy(tested, copy.vm.after_start, network_);
     });
@@ -202,20 +203,20 @@ class PlanTest {
                  status.error().message);
   }
 
-  backup::JobContext& context_;
+  block::JobContext& context_;
   const RunSiteTest& request_;
   const Report report_;
   const libvirt::Clock::time_point begun_ = libvirt::Clock::now();
   libvirt::Clock::time_point next_poll_;
   uid_t qemu_user_ = 0;
   std::uint32_t done_ = 0;
-  backup::TestNetwork network_{backup::TestNetwork::Ports::connected};
+  block::TestNetwork network_{block::TestNetwork::Ports::connected};
   std::deque<PlanCopy> copies_;  // their threads use the network
 };
 
 }  // namespace
 
-PlanTests::PlanTests(std::shared_ptr<backup::JobRunner> runner,
+PlanTests::PlanTests(std::shared_ptr<block::JobRunner> runner,
                      std::function<void(ReplicationEvent)> post, PinPoint pin)
     : runner_(std::move(runner)), post_(std::move(post)), pin_(std::move(pin)) {}
 
@@ -231,7 +232,7 @@ void PlanTests::run(const RunSiteTest& request) {
     SiteTestResult result;
     const Status ran = runner->run_job(
         session, [&] { return cancelled->load(); },
-        [&](backup::JobContext& context) { result = PlanTest(context, request, report).run(pin); });
+        [&](block::JobContext& context) { result = PlanTest(context, request, report).run(pin); });
     if (!ran) result.detail = ran.error().message;
     report({static_cast<std::uint32_t>(request.vms.size()), result, true});
   });

@@ -8,7 +8,7 @@
 #include <memory>
 
 #include "clusterd/ports/replication.h"
-#include "resource-agents/backup/job_runner.h"
+#include "resource-agents/block/job/job_runner.h"
 #include "resource-agents/site/plan_test/tested_point.h"
 
 namespace clusterd::site {
@@ -17,7 +17,7 @@ namespace clusterd::site {
 class PlanTests {
  public:
   // `post` must be safe on any thread at any time, and `pin` until the runner is closed.
-  PlanTests(std::shared_ptr<backup::JobRunner> runner, std::function<void(ReplicationEvent)> post,
+  PlanTests(std::shared_ptr<block::JobRunner> runner, std::function<void(ReplicationEvent)> post,
             PinPoint pin);
 
   // Posts SiteTestProgressed events, of which the last one has `ended`.
@@ -25,7 +25,7 @@ class PlanTests {
   void end(const EndSiteTest& request);
 
  private:
-  const std::shared_ptr<backup::JobRunner> runner_;
+  const std::shared_ptr<block::JobRunner> runner_;
   const std::function<void(ReplicationEvent)> post_;
   const PinPoint pin_;
   std::map<OpId, std::weak_ptr<std::atomic<bool>>> cancelled_;

@@ -7,14 +7,14 @@
 #include <system_error>
 #include <utility>
 
-#include "resource-agents/backup/overlay.h"
+#include "resource-agents/block/image/overlay.h"
 
 namespace clusterd::site {
 namespace {
 
 constexpr Duration kUnpinTimeout{30000};
 
-backup::DiskImage image_of_overlay(const std::string& target, const backup::TestDisk& disk) {
+block::DiskImage image_of_overlay(const std::string& target, const block::TestDisk& disk) {
   const nlohmann::json server = {{"type", "unix"}, {"path", disk.socket}};
   const nlohmann::json options = {
       {"driver", "qcow2"},
@@ -27,7 +27,6 @@ backup::DiskImage image_of_overlay(const std::string& target, const backup::Test
 
 Status TestedPoint::pin(const RunSiteTest& request, const VmToTest& vm, const PinPoint& journal) {
   if (context_.cancelled()) return Error{"the test was cancelled"};
-  files_.files[mover::kDomainFile] = vm.xml;
   if (!request.storage_adapter.empty()) return pin_in_storage(request, vm);
   auto pinned = journal(vm.id, request.point, context_.cancelled);
   if (!pinned) return pinned.error();
@@ -35,12 +34,12 @@ Status TestedPoint::pin(const RunSiteTest& request, const VmToTest& vm, const Pi
   return ok_status();
 }
 
-Result<mover::Manifest> TestedPoint::files() const {
-  mover::Manifest all = files_;
+Result<block::FirmwareContents> TestedPoint::firmware() const {
+  block::FirmwareContents all;
   for (const auto& [kind, packed] : point_.firmware) {
     const auto content = unpack_firmware(packed);
     if (!content) return content.error();
-    all.files[kind == FirmwareKind::uefi ? mover::kNvramFile : mover::kTpmFile] = content.value();
+    all[kind] = content.value();
   }
   return all;
 }
@@ -59,47 +58,47 @@ Status TestedPoint::pin_in_storage(const RunSiteTest& request, const VmToTest& v
     const auto location = reply.value().disks.find(target);
     if (location == reply.value().disks.end()) return Error{"the reply to `pin` lacks " + target};
     image.options["file"][image.path.empty() ? "image" : "filename"] = location->second;
-    const auto node = backup::inspect_image(context_, image);
+    const auto node = block::inspect_image(context_, image);
     if (!node) return node.error();
     point_.sizes[target] = node.value().size;
   }
   return ok_status();
 }
 
-Result<std::map<std::string, backup::TestDisk>> TestedPoint::serve(uid_t user) {
-  std::map<std::string, backup::TestDisk> disks;
+Result<std::map<std::string, block::TestDisk>> TestedPoint::serve(uid_t user) {
+  std::map<std::string, block::TestDisk> disks;
   for (const auto& [target, image] : point_.images) {
-    auto server = backup::DiskServer::start(context_, image, {"--read-only", "--shared=1"});
+    auto server = block::DiskServer::start(context_, image, {"--read-only", "--shared=1"});
     if (!server) return server.error();
     servers_.push_back(std::move(server).value());
     // Only root can enter the server's directory. The other name is short, as a socket's must be.
     const std::string& hidden = servers_.back().socket();
     const std::string name = hidden.substr(0, hidden.rfind('/'));
-    const backup::TestDisk& disk = disks[target] = {name + ".qcow2", name + ".s"};
+    const block::TestDisk& disk = disks[target] = {name + ".qcow2", name + ".s"};
     if (::chmod(hidden.c_str(), 0600) != 0 ||
         ::lchown(hidden.c_str(), user, static_cast<gid_t>(-1)) != 0 ||
         ::link(hidden.c_str(), disk.socket.c_str()) != 0) {
       return Error{std::generic_category().message(errno)}.in("cannot create " + disk.socket);
     }
-    const Status made = backup::create_overlay(disk.overlay, point_.sizes.at(target));
+    const Status made = block::create_overlay(disk.overlay, point_.sizes.at(target));
     if (!made) return made.error();
   }
   if (const Status applied = apply_deltas(disks); !applied) return applied.error();
   return disks;
 }
 
-Status TestedPoint::apply_deltas(const std::map<std::string, backup::TestDisk>& disks) const {
+Status TestedPoint::apply_deltas(const std::map<std::string, block::TestDisk>& disks) const {
   if (!point_.deltas.changes_disks()) return ok_status();
-  std::vector<backup::DiskServer> writers;
+  std::vector<block::DiskServer> writers;
   DiskSockets sockets;
   for (const auto& [target, disk] : disks) {
-    auto server = backup::DiskServer::start(context_, image_of_overlay(target, disk), {});
+    auto server = block::DiskServer::start(context_, image_of_overlay(target, disk), {});
     if (!server) return server.error();
     writers.push_back(std::move(server).value());
     sockets[target] = writers.back().socket();
   }
   Status done = point_.deltas.apply(context_, sockets);
-  for (backup::DiskServer& writer : writers) {
+  for (block::DiskServer& writer : writers) {
     if (done) done = writer.stop();
   }
   return done;
@@ -108,14 +107,14 @@ Status TestedPoint::apply_deltas(const std::map<std::string, backup::TestDisk>& 
 Status TestedPoint::release() {
   // Ceph does not remove an image for 30 s after its client was killed.
   Status stopped = ok_status();
-  for (backup::DiskServer& server : servers_) {
+  for (block::DiskServer& server : servers_) {
     if (adapter_ && stopped) stopped = server.stop();
   }
   servers_.clear();
   point_.pin.reset();
   if (!adapter_) return ok_status();
   // The job is usually cancelled by now.
-  backup::JobContext cleanup = context_;
+  block::JobContext cleanup = context_;
   cleanup.cancelled = [deadline = libvirt::Clock::now() + kUnpinTimeout] {
     return libvirt::Clock::now() > deadline;
   };

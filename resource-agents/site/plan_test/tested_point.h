@@ -9,9 +9,9 @@
 #include <vector>
 
 #include "clusterd/model/site_test.h"
-#include "resource-agents/backup/disk_image.h"
-#include "resource-agents/backup/protocol/manifest.h"
-#include "resource-agents/backup/test_copy.h"
+#include "resource-agents/block/copy/test_copy.h"
+#include "resource-agents/block/guest/point_firmware.h"
+#include "resource-agents/block/image/disk_image.h"
 #include "resource-agents/site/journal/pinned_point.h"
 #include "resource-agents/site/storage/storage_adapter.h"
 
@@ -23,29 +23,28 @@ using PinPoint = std::function<Result<PinnedPoint>(const VmId&, std::optional<Cl
 
 class TestedPoint {
  public:
-  explicit TestedPoint(const backup::JobContext& context) : context_(context) {}
+  explicit TestedPoint(const block::JobContext& context) : context_(context) {}
 
   // Pins the point that `request` selects. release() must follow even if this fails.
   [[nodiscard]] Status pin(const RunSiteTest& request, const VmToTest& vm, const PinPoint& journal);
   // Creates the overlays, and starts the servers of their backing disks. Each server admits one
   // client, which must run as `user`.
-  [[nodiscard]] Result<std::map<std::string, backup::TestDisk>> serve(uid_t user);
+  [[nodiscard]] Result<std::map<std::string, block::TestDisk>> serve(uid_t user);
   // Ends the servers and the pin.
   [[nodiscard]] Status release();
 
   [[nodiscard]] ClusterTime time() const { return point_.time; }
-  // Returns the domain XML and the firmware files, which are too large to be kept for all VMs.
-  [[nodiscard]] Result<mover::Manifest> files() const;
+  // Returns the firmware files, which are too large to be kept for all VMs.
+  [[nodiscard]] Result<block::FirmwareContents> firmware() const;
 
  private:
   [[nodiscard]] Status pin_in_storage(const RunSiteTest& request, const VmToTest& vm);
-  [[nodiscard]] Status apply_deltas(const std::map<std::string, backup::TestDisk>& disks) const;
+  [[nodiscard]] Status apply_deltas(const std::map<std::string, block::TestDisk>& disks) const;
 
-  const backup::JobContext& context_;
+  const block::JobContext& context_;
   std::optional<StorageAdapter> adapter_;
   PinnedPoint point_;
-  mover::Manifest files_;
-  std::vector<backup::DiskServer> servers_;
+  std::vector<block::DiskServer> servers_;
 };
 
 }  // namespace clusterd::site

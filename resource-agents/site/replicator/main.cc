@@ -4,7 +4,7 @@
 #include <string_view>
 
 #include "clusterd/base/version.h"
-#include "resource-agents/backup/mover/context.h"
+#include "clusterd/os/helper/caller.h"
 #include "resource-agents/site/replicator/applier.h"
 #include "resource-agents/site/replicator/packer.h"
 
@@ -27,6 +27,6 @@ int main(int argc, char** argv) {
     (command == "--help" ? std::cout : std::cerr) << kUsage;
     return command == "--help" ? 0 : 2;
   }
-  clusterd::mover::drop_priority();
+  clusterd::helper::drop_priority();
   return command == "pack" ? clusterd::site::run_packer() : clusterd::site::run_applier();
 }

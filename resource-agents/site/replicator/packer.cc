@@ -3,29 +3,23 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <atomic>
 #include <iostream>
 #include <sstream>
 #include <system_error>
 
 #include "clusterd/base/serialize.h"
-#include "resource-agents/backup/mover/nbd_source.h"
+#include "clusterd/os/helper/caller.h"
+#include "resource-agents/block/nbd/nbd_source.h"
 #include "resource-agents/site/delta/pack_request.h"
 
 namespace clusterd::site {
 namespace {
 
-using mover::NbdSource;
+using block::NbdSource;
 
 constexpr Duration kSourceTimeout{60'000};
 // Finding the zeros of a window costs more than reading this many blocks.
 constexpr std::ptrdiff_t kBlocksWorthAZeroScan = 256;
-
-template <class T>
-Result<T> result_of(mover::Outcome<T> outcome) {
-  if (const auto* failure = std::get_if<mover::Failure>(&outcome)) return Error{failure->message};
-  return Result<T>(std::get<T>(std::move(outcome)));
-}
 
 BlockHash replica_hash(const PackedDisk& disk, std::uint64_t offset) {
   const std::uint64_t index = offset / kDeltaBlock - disk.first_hash;
@@ -50,9 +44,9 @@ class Packer {
 
  private:
   Status connect(const PackedDisk& disk) {
-    mover::SourceDisk described{disk.target, disk.export_name, disk.sockets, {}};
+    block::SourceDisk described{disk.target, disk.export_name, disk.sockets, {}};
     if (!disk.bitmap.empty()) described.bitmaps[""] = disk.bitmap;
-    auto source = result_of(NbdSource::connect(described, kSourceTimeout, never_));
+    auto source = NbdSource::connect(described, kSourceTimeout, helper::cancelled);
     if (!source) return source.error();
     if (source.value().size() != disk.size) return Error{disk.target + " has changed its size"};
     sources_.push_back(std::move(source).value());
@@ -66,15 +60,14 @@ class Packer {
     const std::uint64_t begin = next_.offset;
     const std::uint64_t end = std::min(limit, begin + NbdSource::kBitmapWindow);
     const Result<std::vector<bool>> selected =
-        disk.bitmap.empty()
-            ? std::vector<bool>(block_count(end - begin), true)
-            : result_of(source.dirty_segments(disk.bitmap, kDeltaBlock, begin, end));
+        disk.bitmap.empty() ? std::vector<bool>(block_count(end - begin), true)
+                            : source.dirty_segments(disk.bitmap, kDeltaBlock, begin, end);
     if (!selected) return selected.error();
     const std::vector<bool>& wanted = selected.value();
     const Result<std::vector<bool>> zeros =
         std::count(wanted.begin(), wanted.end(), true) < kBlocksWorthAZeroScan
             ? std::vector<bool>(wanted.size(), false)
-            : result_of(source.zero_segments(wanted, kDeltaBlock, begin));
+            : source.zero_segments(wanted, kDeltaBlock, begin);
     if (!zeros) return zeros.error();
     for (std::size_t i = 0; i < wanted.size(); ++i) {
       if (!wanted[i]) continue;
@@ -99,7 +92,7 @@ class Packer {
       return ok_status();
     }
     block_.resize(length);
-    if (auto failed = source.read(block_.data(), offset, length)) return Error{failed->message};
+    if (Status read = source.read(block_.data(), offset, length); !read) return read;
     if (!compares || replica_hash(disk, offset) != hash_block(block_)) {
       builder_.add_block(next_.disk, offset, block_);
     }
@@ -122,7 +115,6 @@ class Packer {
   [[nodiscard]] bool is_full() const { return written_ > 0 && written_ >= request_.limit; }
 
   const PackRequest& request_;
-  const std::atomic<bool> never_{false};
   std::vector<NbdSource> sources_;
   DiskPosition next_;
   PartBuilder builder_;

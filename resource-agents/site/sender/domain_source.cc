@@ -13,17 +13,17 @@
 #include "clusterd/base/text.h"
 #include "clusterd/domain/running_devices.h"
 #include "clusterd/os/memory_file.h"
-#include "resource-agents/backup/bitmap_anchor.h"
-#include "resource-agents/backup/capture.h"
-#include "resource-agents/backup/disk_image.h"
-#include "resource-agents/backup/point_firmware.h"
-#include "resource-agents/backup/restore_guest.h"
+#include "resource-agents/block/capture/bitmap_anchor.h"
+#include "resource-agents/block/capture/capture.h"
+#include "resource-agents/block/guest/active_domain.h"
+#include "resource-agents/block/guest/point_firmware.h"
+#include "resource-agents/block/image/disk_image.h"
 
 namespace clusterd::site {
 namespace {
 
-using backup::CapturedDisk;
-using backup::JobContext;
+using block::CapturedDisk;
+using block::JobContext;
 
 constexpr int kSourceConnections = 2;  // one for the bitmap, and one for the allocation
 constexpr Duration kPackerPoll{50};
@@ -46,7 +46,7 @@ std::string file_stamp(const std::string& path, bool mark_new) {
 
 Result<std::set<std::string>> replicated_targets(const std::string& xml) {
   std::set<std::string> targets;
-  for (const backup::WritableDisk& disk : backup::writable_disks(xml)) {
+  for (const block::WritableDisk& disk : block::writable_disks(xml)) {
     if (disk.passthrough || disk.shared) {
       return Error{"the disk " + disk.target +
                    " cannot be replicated, because QEMU does not see all writes to it"};
@@ -57,7 +57,7 @@ Result<std::set<std::string>> replicated_targets(const std::string& xml) {
   return targets;
 }
 
-void add_disk(SourceState& state, const std::string& target, const backup::BlockNode& node) {
+void add_disk(SourceState& state, const std::string& target, const block::BlockNode& node) {
   state.sizes[target] = node.size;
   std::set<std::string>& points = state.bitmaps[target];
   std::set<std::string> unchanged;
@@ -111,7 +111,7 @@ class DomainSource : public VmSource {
 
   // Returns null for a stopped VM. Fails if libvirt disagrees with the engine.
   Result<libvirt::Domain> find_domain() {
-    auto found = backup::find_active_domain(context_.session, id_);
+    auto found = block::find_active_domain(context_.session, id_);
     if (found && (found.value() != nullptr) != active()) {
       return Error{active() ? "the VM has stopped" : "the VM has started"};
     }
@@ -122,7 +122,7 @@ class DomainSource : public VmSource {
     PackedFirmware packed;
     if (!order.with_firmware) return packed;
     const auto files =
-        backup::read_firmware(firmware_, id_, firmware_paths(), sent_.vm.firmware, active());
+        block::read_firmware(firmware_, id_, firmware_paths(), sent_.vm.firmware, active());
     if (!files) return files.error();
     for (const auto& [kind, bytes] : files.value()) {
       auto file = pack_firmware(bytes);
@@ -142,12 +142,12 @@ class DomainSource : public VmSource {
     const std::string path = job.directory + "/parts";
     Descriptor file(::open(path.c_str(), O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
     if (!file) return Error{std::generic_category().message(errno)}.in("cannot create " + path);
-    SpawnRequest spawn{.command = {context_.program, "pack"},
+    SpawnRequest spawn{.command = {sibling_program("clusterd-replicator"), "pack"},
                        .pass_fds = {file.get(), job.lock_fd}};
     request.file = 3;
     for (std::size_t i = 0; i < disks.size(); ++i) {
       PackedDisk& disk = request.disks.at(i);
-      const mover::SourceDisk source = backup::pass_disk(disks[i], spawn.pass_fds);
+      const block::SourceDisk source = block::pass_disk(disks[i], spawn.pass_fds);
       disk.export_name = source.export_name;
       disk.sockets = source.sockets;
       if (disk.bitmap.empty()) continue;
@@ -196,7 +196,7 @@ class ActiveSource final : public DomainSource {
   Result<SourceState> inspect() override {
     const auto domain = find_domain();
     if (!domain) return domain.error();
-    const auto live = backup::inspect_disks(context_.session, domain.value().get());
+    const auto live = block::inspect_disks(context_.session, domain.value().get());
     if (!live) return live.error();
     xml_ = live.value().xml;
     const auto targets = replicated_targets(xml_);
@@ -210,7 +210,7 @@ class ActiveSource final : public DomainSource {
     // After a migration, QEMU loads an image's tables and bitmaps only when the guest is resumed.
     const bool tracked = std::any_of(state.bitmaps.begin(), state.bitmaps.end(),
                                      [](const auto& disk) { return !disk.second.empty(); });
-    if (!tracked && !backup::is_guest_running(domain.value().get())) {
+    if (!tracked && !block::is_guest_running(domain.value().get())) {
       return Error{"the guest is paused; its replication begins when it is resumed"};
     }
     for (const auto& file : firmware_paths()) state.stamp += file_stamp(file.second, true);
@@ -222,20 +222,20 @@ class ActiveSource final : public DomainSource {
     if (!job.await_capture(id_, kCaptureWait)) {
       return Error{"a backup is reading the VM; replication continues after it"};
     }
-    backup::CaptureRequest request{.domain = id_,
-                                   .directory = job.directory,
-                                   .prefix = kReplicationBitmapPrefix,
-                                   .point = order.new_bitmap,
-                                   .reserve = job.options.scratch_reserve,
-                                   .connections = kSourceConnections,
-                                   .kept_points = order.kept_bitmaps};
+    block::CaptureRequest request{.domain = id_,
+                                  .directory = job.directory,
+                                  .prefix = kReplicationBitmapPrefix,
+                                  .point = order.new_bitmap,
+                                  .reserve = job.options.scratch_reserve,
+                                  .connections = kSourceConnections,
+                                  .kept_points = order.kept_bitmaps};
     for (const PackedDisk& disk : order.pack.disks) request.targets.insert(disk.target);
     if (request.targets.empty()) return read_without_disks(job, order);
-    backup::Capture capture(job.session, request);
+    block::Capture capture(job.session, request);
     if (const Status found = capture.inspect(); !found) return found.error();
     const auto targets = replicated_targets(capture.xml());
     if (!targets || targets.value() != request.targets) return Error{"the VM's disks have changed"};
-    using backup::Capture;
+    using block::Capture;
     for (const auto step : {&Capture::reserve, &Capture::track, &Capture::begin}) {
       if (job.cancelled()) return Error{"the capture was cancelled"};
       if (const Status done = (capture.*step)(); !done) return done.error();
@@ -266,16 +266,16 @@ class StoppedSource final : public DomainSource {
       return found.error();
     SourceState state;
     state.stamp = "stopped;";
-    for (const backup::DiskImage& image : images_) {
-      const backup::ActingAs acting(image.user);
+    for (const block::DiskImage& image : images_) {
+      const block::ActingAs acting(image.user);
       state.stamp += file_stamp(image.path, false);
     }
-    if (state.stamp + backup::digest_backing_files(backing_files_) == state_.stamp) return state_;
+    if (state.stamp + block::digest_backing_files(backing_files_) == state_.stamp) return state_;
     Status inspected = ok_status();
     std::vector<std::string> backing_files;
     const Status ran = run_job([&](JobContext& job) {
-      for (const backup::DiskImage& image : images_) {
-        const auto node = backup::inspect_tracked_image(job, image, kReplicationBitmapPrefix);
+      for (const block::DiskImage& image : images_) {
+        const auto node = block::inspect_tracked_image(job, image, kReplicationBitmapPrefix);
         if (!node) return void(inspected = node.error());
         add_disk(state, image.target, node.value());
         const std::vector<std::string>& files = node.value().backing_files;
@@ -284,7 +284,7 @@ class StoppedSource final : public DomainSource {
     });
     if (!ran || !inspected) return ran ? inspected.error() : ran.error();
     backing_files_ = std::move(backing_files);
-    state.stamp += backup::digest_backing_files(backing_files_);
+    state.stamp += block::digest_backing_files(backing_files_);
     return state_ = state;
   }
 
@@ -295,7 +295,7 @@ class StoppedSource final : public DomainSource {
     if (!targets) return targets.error();
     images_.clear();
     for (const std::string& target : targets.value()) {
-      auto image = backup::find_disk_image(context_.session, xml.value(), target);
+      auto image = block::find_disk_image(context_.session, xml.value(), target);
       if (!image) return image.error();
       images_.push_back(std::move(image).value());
     }
@@ -308,7 +308,7 @@ class StoppedSource final : public DomainSource {
     const std::string stamp = std::exchange(state_.stamp, "");
     auto firmware = read_firmware(order);
     if (!firmware) return firmware.error();
-    backup::ServedImages served;
+    block::ServedImages served;
     for (std::size_t i = 0; i < images_.size(); ++i) {
       const PackedDisk& disk = order.pack.disks.at(i);
       std::map<std::string, std::string> bases;
@@ -324,7 +324,7 @@ class StoppedSource final : public DomainSource {
     return with_firmware(std::move(packed), std::move(firmware).value());
   }
 
-  std::vector<backup::DiskImage> images_;   // in the order of their targets
+  std::vector<block::DiskImage> images_;    // in the order of their targets
   std::vector<std::string> backing_files_;  // of all images
   SourceState state_;
 };
@@ -338,10 +338,10 @@ std::unique_ptr<VmSource> make_vm_source(SourceContext context, VmId id, const S
 
 Status remove_replication_bitmaps(JobContext& context, VmId vm) {
   if (!context.await_capture(vm, {})) return Error{"the job was cancelled"};
-  const auto domain = backup::find_active_domain(context.session, vm);
+  const auto domain = block::find_active_domain(context.session, vm);
   if (!domain) return domain.error();
   if (!domain.value()) return ok_status();
-  return backup::remove_bitmaps(
+  return block::remove_bitmaps(
       {context.session, domain.value().get()},
       [](const std::string& name) { return name.starts_with(kReplicationBitmapPrefix); });
 }

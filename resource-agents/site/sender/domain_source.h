@@ -3,16 +3,15 @@
 
 #include <memory>
 
-#include "resource-agents/backup/job_runner.h"
+#include "resource-agents/block/job/job_runner.h"
 #include "resource-agents/site/sender/vm_source.h"
 
 namespace clusterd::site {
 
 struct SourceContext {
-  backup::JobRunner& runner;
+  block::JobRunner& runner;
   libvirt::Session& session;
-  backup::JobRunner::Cancelled cancelled;
-  std::string program;  // the path of clusterd-replicator
+  block::JobRunner::Cancelled cancelled;
 };
 
 // The objects to which `context` refers must outlive the source.
@@ -20,6 +19,6 @@ struct SourceContext {
                                                        const SentVm& sent);
 
 // Removes the bitmaps of replication from the VM, if it is active on this node.
-[[nodiscard]] Status remove_replication_bitmaps(backup::JobContext& context, VmId vm);
+[[nodiscard]] Status remove_replication_bitmaps(block::JobContext& context, VmId vm);
 
 }  // namespace clusterd::site

@@ -108,7 +108,7 @@ class MirroredVms::Worker {
   }
 
  private:
-  using Step = std::function<Status(const backup::JobContext&, const StorageAdapter&)>;
+  using Step = std::function<Status(const block::JobContext&, const StorageAdapter&)>;
 
   [[nodiscard]] bool cancelled() const { return retired_ || runner_->stopping(); }
 
@@ -118,7 +118,7 @@ class MirroredVms::Worker {
     Status done = ok_status();
     const Status ran = runner_->run_job(
         session, [this] { return cancelled(); },
-        [&](backup::JobContext& context) {
+        [&](block::JobContext& context) {
           const auto adapter = StorageAdapter::open(
               context, {work_.adapter, work_.plan, work_.vm.name, xml.value(), !work_.replica});
           done = adapter ? step(context, adapter.value()) : adapter.error();
@@ -141,7 +141,7 @@ class MirroredVms::Worker {
     return nullptr;
   }
 
-  Status observe(const backup::JobContext& context, const StorageAdapter& adapter) {
+  Status observe(const block::JobContext& context, const StorageAdapter& adapter) {
     if (const char* action = cycle_action()) {
       if (const auto done = adapter.call(context, action); !done) return done.error();
     }
@@ -168,7 +168,7 @@ class MirroredVms::Worker {
     return done;
   }
 
-  Status perform(const RunReplicationTask& task, const backup::JobContext& context,
+  Status perform(const RunReplicationTask& task, const block::JobContext& context,
                  const StorageAdapter& adapter) {
     if (task.kind == ReplicationTaskKind::final_delta) return flush(context, adapter);
     if (task.point) return Error{"a storage adapter has only the newest recovery point"};
@@ -182,7 +182,7 @@ class MirroredVms::Worker {
     return task.planned ? repeat(promote) : promote();
   }
 
-  Status flush(const backup::JobContext& context, const StorageAdapter& adapter) const {
+  Status flush(const block::JobContext& context, const StorageAdapter& adapter) const {
     const auto last = adapter.call(context, "snapshot");
     if (!last) return last.error();
     if (!last.value().point) return Error{"the reply to `snapshot` lacks point_time_ms"};
@@ -194,7 +194,7 @@ class MirroredVms::Worker {
     });
   }
 
-  const std::shared_ptr<backup::JobRunner> runner_;
+  const std::shared_ptr<block::JobRunner> runner_;
   const std::function<void(ReplicationEvent)> post_;
   const VmId id_;
   const MirrorWork work_;
@@ -208,7 +208,7 @@ class MirroredVms::Worker {
   bool activated_ = false;
 };
 
-MirroredVms::MirroredVms(std::shared_ptr<backup::JobRunner> runner,
+MirroredVms::MirroredVms(std::shared_ptr<block::JobRunner> runner,
                          std::function<void(ReplicationEvent)> post)
     : runner_(std::move(runner)), post_(std::move(post)) {}
 

@@ -8,7 +8,7 @@
 #include <mutex>
 
 #include "clusterd/ports/replication.h"
-#include "resource-agents/backup/job_runner.h"
+#include "resource-agents/block/job/job_runner.h"
 
 namespace clusterd::site {
 
@@ -16,8 +16,7 @@ namespace clusterd::site {
 class MirroredVms {
  public:
   // `post` must be safe on any thread at any time. The threads end when the runner is closed.
-  MirroredVms(std::shared_ptr<backup::JobRunner> runner,
-              std::function<void(ReplicationEvent)> post);
+  MirroredVms(std::shared_ptr<block::JobRunner> runner, std::function<void(ReplicationEvent)> post);
 
   // Ignores the plans without a storage adapter. Keeps copies of `hold` until no action runs any
   // more for the earlier configuration.
@@ -28,7 +27,7 @@ class MirroredVms {
  private:
   class Worker;
 
-  const std::shared_ptr<backup::JobRunner> runner_;
+  const std::shared_ptr<block::JobRunner> runner_;
   const std::function<void(ReplicationEvent)> post_;
   std::map<VmId, std::shared_ptr<Worker>> workers_;
   std::map<VmId, std::shared_ptr<std::mutex>> turns_;  // see Worker::turn_

@@ -21,7 +21,7 @@ constexpr Duration kAdapterClockTolerance{5000};
 constexpr std::size_t kMaxAdapterOutput = 64 * 1024;
 constexpr std::size_t kMaxAdapterMessage = 300;
 
-Result<std::string> find_adapter(const backup::BackupOptions& options, const std::string& name) {
+Result<std::string> find_adapter(const block::JobOptions& options, const std::string& name) {
   namespace fs = std::filesystem;
   if (!is_name(name)) return Error{"the name of the storage adapter is invalid"};
   for (const fs::path directory : options.storage_adapter_dirs) {
@@ -70,7 +70,7 @@ Result<AdapterReply> parse_adapter_reply(std::string_view text, ClusterTime now)
   return reply;
 }
 
-nlohmann::json describe_disk(const backup::DiskImage& image) {
+nlohmann::json describe_disk(const block::DiskImage& image) {
   nlohmann::json disk = {{"target", image.target}, {"format", image.format}};
   if (!image.path.empty()) disk["path"] = image.path;
   const nlohmann::json& storage = image.options.at("file");
@@ -89,7 +89,7 @@ nlohmann::json describe_disk(const backup::DiskImage& image) {
   return disk;
 }
 
-Result<StorageAdapter> StorageAdapter::open(const backup::JobContext& context,
+Result<StorageAdapter> StorageAdapter::open(const block::JobContext& context,
                                             const AdapterSubject& subject) {
   const auto program = find_adapter(context.options, subject.adapter);
   if (!program) return program.error();
@@ -101,8 +101,8 @@ Result<StorageAdapter> StorageAdapter::open(const backup::JobContext& context,
                       {"vm", subject.vm},
                       {"role", subject.owner ? "owner" : "standby"},
                       {"disks", nlohmann::json::array()}};
-  for (const backup::WritableDisk& disk : backup::writable_disks(subject.xml)) {
-    const auto image = backup::find_disk_image(context.session, subject.xml, disk.target);
+  for (const block::WritableDisk& disk : block::writable_disks(subject.xml)) {
+    const auto image = block::find_disk_image(context.session, subject.xml, disk.target);
     if (!image) return image.error();
     adapter.request_["disks"].push_back(describe_disk(image.value()));
     adapter.images_.emplace(disk.target, image.value());
@@ -110,7 +110,7 @@ Result<StorageAdapter> StorageAdapter::open(const backup::JobContext& context,
   return adapter;
 }
 
-Result<AdapterReply> StorageAdapter::call(const backup::JobContext& context,
+Result<AdapterReply> StorageAdapter::call(const block::JobContext& context,
                                           const std::string& action, bool force) const {
   const std::string what = std::filesystem::path(program_).filename().string() + " " + action;
   // A VM without disks has no data that could be missing.

@@ -10,8 +10,8 @@
 
 #include "clusterd/base/result.h"
 #include "clusterd/base/time.h"
-#include "resource-agents/backup/disk_image.h"
-#include "resource-agents/backup/job_context.h"
+#include "resource-agents/block/image/disk_image.h"
+#include "resource-agents/block/job/job_context.h"
 
 namespace clusterd::site {
 
@@ -25,7 +25,7 @@ struct AdapterReply {
 [[nodiscard]] Result<AdapterReply> parse_adapter_reply(std::string_view text, ClusterTime now);
 
 // Returns the element of a request's `disks`. It may contain a secret.
-[[nodiscard]] nlohmann::json describe_disk(const backup::DiskImage& image);
+[[nodiscard]] nlohmann::json describe_disk(const block::DiskImage& image);
 
 struct AdapterSubject {
   std::string adapter;  // its name
@@ -38,21 +38,21 @@ struct AdapterSubject {
 class StorageAdapter {
  public:
   // Fails if the executable is not installed, or if a disk of the domain cannot be described.
-  [[nodiscard]] static Result<StorageAdapter> open(const backup::JobContext& context,
+  [[nodiscard]] static Result<StorageAdapter> open(const block::JobContext& context,
                                                    const AdapterSubject& subject);
 
   // Runs one action, and blocks until it has ended. It is killed if `context` is cancelled or the
   // time limit passes. The error contains the end of the program's standard error.
-  [[nodiscard]] Result<AdapterReply> call(const backup::JobContext& context,
+  [[nodiscard]] Result<AdapterReply> call(const block::JobContext& context,
                                           const std::string& action, bool force = false) const;
 
   // The writable disks of the VM, by target.
-  [[nodiscard]] const std::map<std::string, backup::DiskImage>& images() const { return images_; }
+  [[nodiscard]] const std::map<std::string, block::DiskImage>& images() const { return images_; }
 
  private:
   std::string program_;
   nlohmann::json request_;
-  std::map<std::string, backup::DiskImage> images_;
+  std::map<std::string, block::DiskImage> images_;
 };
 
 }  // namespace clusterd::site

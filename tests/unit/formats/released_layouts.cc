@@ -6,7 +6,7 @@
 #include "clusterd/model/state.h"
 #include "fencing/storage/heartbeat_protocol.h"
 #include "fencing/storage/slots.h"
-#include "resource-agents/backup/capture_record.h"
+#include "resource-agents/block/capture/capture_record.h"
 #include "resource-agents/site/delta/data_protocol.h"
 #include "resource-agents/site/journal/files/delta_log.h"
 #include "tests/support/catch.h"
@@ -35,7 +35,7 @@ TEST_CASE("formats: messages and the state grow only with a new feature level") 
 
 TEST_CASE("formats: structs without a level, a length or a version never change") {
   check_kept("layout-fixed.txt",
-             layout_of<Fragment, Slot, site::DeltaPart, backup::CaptureRecord>(Growth::never));
+             layout_of<Fragment, Slot, site::DeltaPart, block::CaptureRecord>(Growth::never));
 }
 
 TEST_CASE("formats: the records of a journal grow only at their end") {

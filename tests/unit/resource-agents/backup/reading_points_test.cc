@@ -4,10 +4,12 @@
 
 #include "resource-agents/backup/instant_overlays.h"
 #include "resource-agents/backup/mover/segment_file.h"
-#include "resource-agents/backup/overlay.h"
-#include "resource-agents/backup/point_firmware.h"
-#include "resource-agents/backup/restored_devices.h"
+#include "resource-agents/backup/mover_job.h"
+#include "resource-agents/backup/restore_destination.h"
 #include "resource-agents/backup/staged_disk.h"
+#include "resource-agents/block/guest/point_firmware.h"
+#include "resource-agents/block/image/overlay.h"
+#include "resource-agents/block/image/restored_devices.h"
 #include "resource-agents/libvirt/instant_disks.h"
 #include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
@@ -16,7 +18,7 @@ namespace clusterd::reading_points_test {
 namespace {
 
 using backup::InstantOverlays;
-using backup::PreparedDisk;
+using block::PreparedDisk;
 
 // A job with real files and QEMU's tools. File disks need no connection to libvirt.
 struct Bench {
@@ -28,7 +30,7 @@ struct Bench {
            "' cache='none'/><source file='" + disk_path() +
            "'/><target dev='vda' bus='virtio'/></disk></devices></domain>";
   }
-  [[nodiscard]] backup::Destination destination(const std::string& format, bool overwrite) {
+  [[nodiscard]] block::Destination destination(const std::string& format, bool overwrite) {
     const auto found = backup::find_destinations(session, domain(format),
                                                  {.disks = {{"vda", {disk_path(), overwrite}}}});
     REQUIRE(found);
@@ -36,15 +38,15 @@ struct Bench {
   }
   [[nodiscard]] std::optional<PreparedDisk> prepare(const std::string& format, bool overwrite,
                                                     std::uint64_t size) {
-    const auto done = backup::prepare_destination(context, destination(format, overwrite), size);
+    const auto done = block::prepare_destination(context, destination(format, overwrite), size);
     return done ? std::optional(done.value()) : std::nullopt;
   }
 
   test::TemporaryFolder folder;
-  backup::BackupOptions options;
+  block::JobOptions options;
   libvirt::CallCounter calls;
   libvirt::Session session{"test:///default", calls};
-  backup::JobContext context{
+  block::JobContext context{
       .options = options, .session = session, .directory = folder.path, .cancelled = [] {
         return false;
       }};
@@ -86,26 +88,26 @@ TEST_CASE_METHOD(Bench, "An image that may be overwritten is kept, resized or re
   std::ofstream(disk_path()) << "not a qcow2 image";
   CHECK(prepare("qcow2", true, 2 * kSize) == PreparedDisk::created);
   CHECK(prepare("qcow2", true, 2 * kSize) == PreparedDisk::kept);
-  const backup::DiskImage image = destination("qcow2", true).image;
-  REQUIRE(backup::run_qemu_img(context, image, "bitmap",
-                               {"--add", image.name(), std::string(kBackupBitmapPrefix) + "old"}));
+  const block::DiskImage image = destination("qcow2", true).image;
+  REQUIRE(block::run_qemu_img(context, image, "bitmap",
+                              {"--add", image.name(), std::string(kBackupBitmapPrefix) + "old"}));
   CHECK(prepare("qcow2", true, kSize) == PreparedDisk::resized);
-  CHECK(backup::inspect_image(context, image).value().bitmaps.empty());
+  CHECK(block::inspect_image(context, image).value().bitmaps.empty());
 }
 
 TEST_CASE_METHOD(Bench, "An image that another program has locked is not replaced") {
   REQUIRE(prepare("qcow2", true, kSize));
-  const backup::DiskImage image = destination("qcow2", true).image;
-  const auto user = backup::DiskServer::start(context, image, {});
+  const block::DiskImage image = destination("qcow2", true).image;
+  const auto user = block::DiskServer::start(context, image, {});
   REQUIRE(user);
   CHECK(!prepare("qcow2", true, 2 * kSize));
-  CHECK(backup::inspect_image(context, image).value().size == kSize);
+  CHECK(block::inspect_image(context, image).value().size == kSize);
 }
 
 TEST_CASE_METHOD(Bench, "A file is staged only if another file can take its place") {
   CHECK(!backup::can_stage(destination("raw", true), kSize));
   REQUIRE(prepare("raw", true, kSize));
-  const backup::Destination disk = destination("raw", true);
+  const block::Destination disk = destination("raw", true);
   CHECK(backup::can_stage(disk, kSize));
   CHECK(!backup::can_stage(disk, std::uint64_t{1} << 62));
   std::filesystem::create_hard_link(disk_path(), disk_path() + ".link");
@@ -114,7 +116,7 @@ TEST_CASE_METHOD(Bench, "A file is staged only if another file can take its plac
 
 TEST_CASE_METHOD(Bench, "A staged file replaces the disk only when it is installed") {
   REQUIRE(prepare("raw", true, kSize));
-  const backup::Destination disk = destination("raw", true);
+  const block::Destination disk = destination("raw", true);
   const bool installs = GENERATE(false, true);
   std::string path;
   {
@@ -129,15 +131,15 @@ TEST_CASE_METHOD(Bench, "A staged file replaces the disk only when it is install
 
 TEST_CASE_METHOD(Bench, "The lock of another program is found without opening the image") {
   REQUIRE(prepare("qcow2", true, kSize));
-  const backup::Destination disk = destination("qcow2", true);
+  const block::Destination disk = destination("qcow2", true);
   CHECK(backup::check_unlocked(disk));
-  const auto user = backup::DiskServer::start(context, disk.image, {});
+  const auto user = block::DiskServer::start(context, disk.image, {});
   REQUIRE(user);
   CHECK(!backup::check_unlocked(disk));
 }
 
 TEST_CASE_METHOD(Bench, "An existing image is not emptied for data that does not fit") {
-  const std::vector<backup::Destination> disks(1, destination("qcow2", true));
+  const std::vector<block::Destination> disks(1, destination("qcow2", true));
   mover::Verified data;
   data.allocated["vda"] = std::uint64_t{1} << 60;
   CHECK(backup::check_room_in_place(disks, data));
@@ -152,7 +154,7 @@ TEST_CASE_METHOD(Bench, "UEFI variables are restored although their directory wa
   point.files[mover::kNvramFile] = "variables";
   FirmwarePaths paths;
   paths[FirmwareKind::uefi] = folder.path + "/lost/nvram/web.fd";
-  REQUIRE(backup::install_firmware(point, paths));
+  REQUIRE(block::install_firmware(backup::firmware_of(point), paths));
   CHECK(std::filesystem::file_size(paths.at(FirmwareKind::uefi)) == 9U);
 }
 
@@ -162,10 +164,10 @@ TEST_CASE_METHOD(Bench, "A drive is emptied if its medium on the network is lost
         "<domain><devices><disk type='network' device='cdrom'><source protocol='nbd'>"
         "<host transport='unix' socket='" +
         socket + "'/></source><target dev='sda'/></disk></devices></domain>";
-    return backup::eject_missing_media(context, xml).contains("disk/sda");
+    return block::eject_missing_media(context, xml).contains("disk/sda");
   };
   REQUIRE(prepare("raw", true, kSize));
-  const auto server = backup::DiskServer::start(context, destination("raw", true).image, {});
+  const auto server = block::DiskServer::start(context, destination("raw", true).image, {});
   REQUIRE(server);
   CHECK(!ejects(server.value().socket()));
   CHECK(ejects(folder.path + "/lost"));
@@ -173,11 +175,11 @@ TEST_CASE_METHOD(Bench, "A drive is emptied if its medium on the network is lost
 
 TEST_CASE_METHOD(Bench, "An overlay counts as merged only for its own restore and node") {
   REQUIRE(prepare("raw", true, kSize));
-  const backup::Destination disk = destination("raw", true);
+  const block::Destination disk = destination("raw", true);
   const InstantOverlays overlays(context, vm, ClusterTime{1});
   const InstantOverlays later(context, vm, ClusterTime{2});
   CHECK(overlays.state(disk).value() == InstantOverlays::State::missing);
-  REQUIRE(backup::create_overlay(overlays.path(disk), kSize));
+  REQUIRE(block::create_overlay(overlays.path(disk), kSize));
   CHECK(overlays.state(disk).value() == InstantOverlays::State::pending);
   CHECK(later.state(disk).value() == InstantOverlays::State::missing);
 
@@ -201,33 +203,33 @@ TEST_CASE_METHOD(Bench, "A restore never flattens an encrypted backing file into
 }
 
 TEST_CASE_METHOD(Bench, "A raw LUKS disk needs its passphrase, and room for its header") {
-  backup::Destination disk = destination("raw", true);
+  block::Destination disk = destination("raw", true);
   disk.image.options.update({{"driver", "luks"}, {"key-secret", "key"}});
   disk.image.secrets["key"] = "b25l";
   const auto create = [&](const std::string& cipher) {
-    REQUIRE(backup::run_qemu_img(
+    REQUIRE(block::run_qemu_img(
         context, disk.image, "create",
         {"-f", "luks", "-o", "key-secret=key,hash-alg=sha512,iter-time=1" + cipher, disk_path(),
          std::to_string(kSize)}));
   };
-  backup::Destination device = disk;
+  block::Destination device = disk;
   device.image.options["file"]["driver"] = "host_device";
   SECTION("a header that is kept") {
     create(",cipher-alg=aes-128");  // this header is smaller than the default one
-    CHECK(backup::reuse_image(context, disk.image, kSize));
+    CHECK(block::reuse_image(context, disk.image, kSize));
     disk.image.secrets["key"] = "dHdv";
-    CHECK(!backup::reuse_image(context, disk.image, kSize));
+    CHECK(!block::reuse_image(context, disk.image, kSize));
   }
   SECTION("a header that is created again") {
     create("");
     std::fstream(disk_path()) << "damage";
   }
-  CHECK(backup::check_destination(device, kSize));
-  CHECK(!backup::check_destination(device, kSize + 1));
+  CHECK(block::check_destination(device, kSize));
+  CHECK(!block::check_destination(device, kSize + 1));
 }
 
 TEST_CASE_METHOD(Bench, "A new restore discards the overlays of its own disks only") {
-  const backup::Destination disk = destination("raw", true);
+  const block::Destination disk = destination("raw", true);
   const std::string own = InstantOverlays(context, vm, ClusterTime{1}).path(disk);
   const std::string other = disk_path() + ".2.1" + std::string(kOverlaySuffix);
   for (const std::string& path : {own, other}) std::ofstream(path) << "writes";
@@ -240,7 +242,7 @@ TEST_CASE_METHOD(Bench, "An instant start uses the recorded overlays, and fails 
   CHECK(!libvirt::with_instant_disks(folder.path, vm, domain("raw")));
   pugi::xml_document document;
   document.load_string(destination("raw", true).xml.c_str());
-  backup::attach_overlay(document.first_child(), "/overlay", "/socket");
+  block::attach_overlay(document.first_child(), "/overlay", "/socket");
   std::ostringstream element;
   document.print(element);
   REQUIRE(libvirt::record_instant_disks(folder.path, vm, element.str()));

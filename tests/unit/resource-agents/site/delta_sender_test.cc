@@ -10,8 +10,7 @@
 
 #include "clusterd/model/capture_plan.h"
 #include "clusterd/os/tool.h"
-#include "resource-agents/backup/bitmap_anchor.h"
-#include "resource-agents/backup/protocol/mover_process.h"
+#include "resource-agents/block/capture/bitmap_anchor.h"
 #include "resource-agents/site/sender/domain_source.h"
 #include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
@@ -98,7 +97,7 @@ struct Bench final : VmSource {
   probe_test::FakeAgent agent;
   libvirt::CallCounter calls;
   libvirt::Session session{"test:///default", calls};
-  std::shared_ptr<backup::JobRunner> runner;
+  std::shared_ptr<block::JobRunner> runner;
   Contents disks;     // as the images are now
   Contents captured;  // as they were at the last read
   std::map<std::string, std::set<std::string>> bitmaps;
@@ -112,10 +111,10 @@ struct Bench final : VmSource {
   std::mt19937_64 random{1};
 
   Bench() {
-    backup::BackupOptions options;
+    block::JobOptions options;
     options.scratch_dir = options.state_dir = folder.path;
     options.log = [](const std::string&) {};
-    runner = std::make_shared<backup::JobRunner>(options, agent);
+    runner = std::make_shared<block::JobRunner>(options, agent);
     runner->set_cleaned_up();
     restart();
   }
@@ -143,9 +142,7 @@ struct Bench final : VmSource {
           path(disk.first), disk.first);
     }
     sent.vm.xml += "</devices></domain>";
-    images = make_vm_source(
-        {*runner, session, [] { return false; }, mover::sibling_program("clusterd-replicator")},
-        VmId{}, sent);
+    images = make_vm_source({*runner, session, [] { return false; }}, VmId{}, sent);
   }
 
   void write(const std::string& target, std::uint64_t offset, std::uint64_t size) {
@@ -171,9 +168,9 @@ struct Bench final : VmSource {
   }
 
   static std::string anchor_of(const std::string& bitmap) {
-    backup::BlockNode node;
-    node.backing_digest = backup::digest_backing_files({});
-    return backup::anchor_name(node, bitmap);
+    block::BlockNode node;
+    node.backing_digest = block::digest_backing_files({});
+    return block::anchor_name(node, bitmap);
   }
 
   // Adds a bitmap and its anchor, as a capture does in a running QEMU.
@@ -431,12 +428,12 @@ TEST_CASE("jobs take turns at capturing a VM") {
   const auto never = [] { return false; };
   const auto can_capture = [&](VmId vm) {
     bool can = false;
-    const auto ask = [&](backup::JobContext& job) { can = job.await_capture(vm, Duration(0)); };
+    const auto ask = [&](block::JobContext& job) { can = job.await_capture(vm, Duration(0)); };
     REQUIRE(bench.runner->run_job(bench.session, never, ask).ok());
     return can;
   };
   const VmId other{*Uuid::parse("11111111-2222-3333-4444-555555555555")};
-  const auto first = [&](backup::JobContext& job) {
+  const auto first = [&](block::JobContext& job) {
     CHECK(job.await_capture(VmId{}, Duration(0)));
     CHECK_FALSE(can_capture(VmId{}));
     CHECK(can_capture(other));

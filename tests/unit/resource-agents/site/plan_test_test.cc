@@ -29,12 +29,12 @@ TEST_CASE("The result of a plan test is that of its worst copy") {
 
 TEST_CASE("The probes of a test do not take the address of another copy") {
   const IpAddress guest = IpAddress::parse("10.0.0.5").value();
-  CHECK(backup::free_neighbor_of(guest, {}) == backup::neighbor_of(guest));
+  CHECK(block::free_neighbor_of(guest, {}) == block::neighbor_of(guest));
   std::set<std::string> taken;
   for (int host = 1; host <= 8; ++host) taken.insert("10.0.0." + std::to_string(host));
-  CHECK(backup::free_neighbor_of(guest, taken).value().str() == "10.0.0.13");
+  CHECK(block::free_neighbor_of(guest, taken).value().str() == "10.0.0.13");
   for (int host = 0; host < 256; ++host) taken.insert("10.0.0." + std::to_string(host));
-  CHECK_FALSE(backup::free_neighbor_of(guest, taken));
+  CHECK_FALSE(block::free_neighbor_of(guest, taken));
 }
 
 }  // namespace

@@ -1,6 +1,6 @@
 #include <fcntl.h>
 
-#include "resource-agents/backup/disk_image.h"
+#include "resource-agents/block/image/disk_image.h"
 #include "resource-agents/site/journal/replica_disks.h"
 #include "tests/support/catch.h"
 #include "tests/support/replica_bench.h"
@@ -560,7 +560,7 @@ TEST_CASE("A pinned point is read through an overlay while the replica stays unc
          {{"driver", "qcow2"}, {"file", {{"driver", "file"}, {"filename", overlay}}}}}}}};
   libvirt::CallCounter calls;
   libvirt::Session session(bench.options.uri, calls);
-  const auto apply = [&](backup::JobContext& context) {
+  const auto apply = [&](block::JobContext& context) {
     CHECK(with_served_disks(context, disks, DiskAccess::write, [&](const DiskSockets& sockets) {
       return pinned->value().deltas.apply(context, sockets);
     }));

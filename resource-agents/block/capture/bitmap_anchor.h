@@ -1,0 +1,44 @@
+// Anchors prove that a dirty bitmap has recorded every change since its point (D5, decision 0076).
+//
+// The name of a bitmap proves nothing, because libvirt creates bitmaps of the same name in other
+// images. Each bitmap is therefore created together with an anchor: a disabled bitmap that marks
+// only the last block of the disk, and whose name has a digest of the image's backing files.
+// - libvirt copies no disabled bitmap, so only the original image has the anchor.
+// - Shrinking the disk clears the mark, and nothing sets it again.
+// - A backing file that is modified or replaced changes the digest.
+// - Above a backing image without a modification time, such as a device, both end with QEMU.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <vector>
+
+#include "clusterd/base/result.h"
+#include "resource-agents/block/guest/qmp.h"
+#include "resource-agents/block/image/disk_image.h"
+
+namespace clusterd::block {
+
+inline constexpr int kBitmapGranularity = 64 * 1024;
+
+// Returns a digest that changes when one of these backing files is modified, and that is the same
+// on every node. Of a device it covers only the path. Can block on the storage.
+[[nodiscard]] std::string digest_backing_files(const std::vector<std::string>& files);
+
+// Returns the name that the anchor of `bitmap` must have in `node`.
+[[nodiscard]] std::string anchor_name(const BlockNode& node, const std::string& bitmap);
+
+// Marks every bitmap of `node` as unusable whose anchor is not among `node.anchors`.
+void require_anchors(BlockNode& node);
+
+// Adds `bitmap` and its anchor to `node` atomically. Also creates the block node `helper`, which
+// the caller must delete, even after a failure.
+[[nodiscard]] Status add_anchored_bitmap(const Monitor& monitor, const BlockNode& node,
+                                         const std::string& bitmap, const std::string& helper);
+
+// Like inspect_image(), but also finds the backing files. A bitmap is usable only if its name
+// begins with `prefix` and it has an intact anchor.
+[[nodiscard]] Result<BlockNode> inspect_tracked_image(const JobContext& context, DiskImage image,
+                                                      const std::string& prefix);
+
+}  // namespace clusterd::block

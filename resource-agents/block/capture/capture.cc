@@ -1,0 +1,484 @@
+#include "resource-agents/block/capture/capture.h"
+
+#include <fcntl.h>
+#include <fmt/core.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+
+#include <algorithm>
+#include <filesystem>
+#include <fstream>
+#include <map>
+#include <pugixml.hpp>
+#include <system_error>
+#include <thread>
+#include <utility>
+
+#include "resource-agents/block/capture/bitmap_anchor.h"
+#include "resource-agents/block/image/disk_image.h"
+
+namespace clusterd::block {
+namespace {
+
+constexpr const char* kQemuStateDirectory = "/var/lib/libvirt/qemu";
+// libvirt numbers its descriptor sets from zero. Every capture uses the same numbers, because QEMU
+// closes the descriptors of a set only while the guest runs, and else at the next use of the set.
+constexpr std::size_t kFirstDescriptorSet = 1U << 30;
+constexpr Duration kHandshakeEnded{15'000};  // QEMU drops a handshake after 10 s
+constexpr Duration kJobEndTimeout{5000};
+constexpr Duration kJobPollInterval{20};
+// The largest reply to a reader, with room for the kernel's overhead.
+constexpr std::uint64_t kNeededSocketBuffer = 192 * 1024;
+
+// Returns the directory that libvirt has made for this run of the domain. QEMU may create a socket
+// there, whatever its user and its AppArmor profile are.
+Result<std::string> private_directory(virDomainPtr domain) {
+  const std::string stem = fmt::format("domain-{}-", virDomainGetID(domain));
+  // libvirt shortens the name, and a host that has crashed has directories of other domains.
+  const std::string full = stem + virDomainGetName(domain);
+  std::string best;
+  std::error_code error;
+  for (const auto& entry : std::filesystem::directory_iterator(kQemuStateDirectory, error)) {
+    const std::string name = entry.path().filename();
+    if (name.starts_with(stem) && full.starts_with(name) && name.size() > best.size()) best = name;
+  }
+  if (best.empty()) return Error{fmt::format("{} has no directory {}", kQemuStateDirectory, full)};
+  return fmt::format("{}/{}", kQemuStateDirectory, best);
+}
+
+// Opens the socket file and removes its name, because any other client would crash QEMU when it
+// disconnects. Follows no link: a compromised QEMU must not get root's connection to another
+// server.
+Result<Descriptor> take_socket(const std::filesystem::path& path) {
+  const int flags = O_PATH | O_NOFOLLOW | O_CLOEXEC;
+  const Descriptor directory(::open(path.parent_path().c_str(), flags | O_DIRECTORY));
+  Descriptor file(::openat(directory.get(), path.filename().c_str(), flags));
+  struct stat status {};
+  if (::fstat(file.get(), &status) != 0 || !S_ISSOCK(status.st_mode) ||
+      ::unlinkat(directory.get(), path.filename().c_str(), 0) != 0) {
+    return Error{"cannot open QEMU's socket " + path.string()};
+  }
+  return Result<Descriptor>(std::move(file));
+}
+
+Status check_socket_buffer() {
+  const Descriptor probe(::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0));
+  int size = 0;
+  socklen_t length = sizeof size;
+  if (::getsockopt(probe.get(), SOL_SOCKET, SO_SNDBUF, &size, &length) == 0 &&
+      static_cast<std::uint64_t>(size) >= kNeededSocketBuffer) {
+    return ok_status();
+  }
+  return Error{fmt::format("a capture needs net.core.wmem_default of at least {}, but it is {}",
+                           kNeededSocketBuffer, size)};
+}
+
+std::string scratch_path(const std::string& directory, const std::string& target) {
+  return fmt::format("{}/{}.qcow2", directory, target);
+}
+
+// Returns the name of the node that add_anchored_bitmap() uses for a disk. It has the length of the
+// scratch node's name, which is close to QEMU's limit.
+std::string helper_name(std::string scratch_node) {
+  scratch_node[scratch_node.rfind('-')] = '_';
+  return scratch_node;
+}
+
+Result<std::string> live_xml(libvirt::Session& session, virDomainPtr domain) {
+  const libvirt::Text xml(
+      session.call("virDomainGetXMLDesc", [&] { return virDomainGetXMLDesc(domain, 0); }));
+  if (!xml) return libvirt::last_error("cannot read the domain's XML");
+  return std::string(xml.get());
+}
+
+// Returns libvirt's indexes of the images of each disk, from the top of its backing chain.
+std::map<std::string, std::vector<std::string>> image_indexes(const std::string& xml) {
+  pugi::xml_document document;
+  document.load_string(xml.c_str());
+  std::map<std::string, std::vector<std::string>> indexes;
+  for (const pugi::xml_node& disk : document.child("domain").child("devices").children("disk")) {
+    std::vector<std::string>& chain = indexes[disk.child("target").attribute("dev").value()];
+    chain.emplace_back(disk.child("source").attribute("index").value());
+    for (auto below = disk.child("backingStore"); below.attribute("index");
+         below = below.child("backingStore")) {
+      chain.emplace_back(below.attribute("index").value());
+    }
+  }
+  return indexes;
+}
+
+Status check_no_other_job(libvirt::Session& session, virDomainPtr domain) {
+  virDomainJobInfo job{};
+  if (session.call("virDomainGetJobInfo", [&] { return virDomainGetJobInfo(domain, &job); }) < 0) {
+    return libvirt::last_error("cannot query the domain's job");
+  }
+  const auto block_jobs = Monitor(session, domain).run("query-jobs", {});
+  if (!block_jobs) return block_jobs.error();
+  if (job.type == VIR_DOMAIN_JOB_NONE && block_jobs.value().empty()) return ok_status();
+  return Error{"the domain has another job; see `virsh domjobinfo` and `virsh blockjob`"};
+}
+
+// The kernel lists the listening socket and the server end of each connection under the same path.
+bool has_connections(const std::string& socket) {
+  std::ifstream table("/proc/net/unix");
+  int found = 0;
+  for (std::string line; std::getline(table, line);) found += line.ends_with(" " + socket) ? 1 : 0;
+  return found != 1;
+}
+
+// Deleting an export closes its connections in QEMU's main thread, which is safe. Only then may the
+// duplicates be closed. QEMU rejects the names that do not exist.
+Status disconnect_readers(const Monitor& monitor, const std::string& directory,
+                          const CaptureRecord& record) {
+  for (const std::string& target : record.targets) {
+    const auto deleted = monitor.attempt(
+        "block-export-del", {{"id", export_name(directory, target)}, {"mode", "hard"}});
+    if (!deleted) return deleted.error();
+    for (int i = 0; i < record.connections; ++i) {
+      const auto closed =
+          monitor.attempt("closefd", {{"fdname", parked_name(directory, target, i)}});
+      if (!closed) return closed.error();
+    }
+  }
+  return ok_status();
+}
+
+// QEMU's main loop hangs for good if the server is stopped during a handshake. Such a connection
+// ends when its reader has exited, or else at QEMU's timeout.
+Status stop_server(const Monitor& monitor, const std::string& socket) {
+  const auto timed_out = libvirt::Clock::now() + kHandshakeEnded;
+  while (has_connections(socket) && libvirt::Clock::now() < timed_out) {
+    std::this_thread::sleep_for(kJobPollInterval);
+  }
+  const auto stopped = monitor.attempt("nbd-server-stop", {});
+  return stopped ? ok_status() : stopped.error();
+}
+
+// QEMU rejects the deletion until the node's job and its export have ended.
+Status delete_scratch_node(const Monitor& monitor, const std::string& node) {
+  const auto deadline = libvirt::Clock::now() + kJobEndTimeout;
+  while (libvirt::Clock::now() < deadline) {
+    const auto deleted = monitor.attempt("blockdev-del", {{"node-name", node}});
+    if (!deleted) return deleted.error();
+    if (deleted.value()) return ok_status();
+    std::this_thread::sleep_for(kJobPollInterval);
+  }
+  return Error{"QEMU has not ended the backup job yet"};
+}
+
+// The scratch nodes are the first objects that a capture creates, and the last that it deletes.
+// Without them, an NBD server belongs to another program.
+Status end_jobs(const Monitor& monitor, const std::string& directory, const CaptureRecord& record) {
+  const auto nodes = monitor.block_nodes();
+  if (!nodes) return nodes.error();
+  std::vector<std::string> attached;
+  for (std::size_t i = 0; i < record.targets.size(); ++i) {
+    const std::string node = scratch_name(directory, i);
+    if (nodes.value().contains(helper_name(node))) {
+      const auto deleted = monitor.run("blockdev-del", {{"node-name", helper_name(node)}});
+      if (!deleted) return deleted.error();
+    }
+    if (!nodes.value().contains(node)) continue;
+    attached.push_back(node);
+    const auto cancelled = monitor.attempt("job-cancel", {{"id", node}});
+    if (!cancelled) return cancelled.error();
+  }
+  if (!attached.empty() && !record.socket.empty()) {
+    if (Status stopped = stop_server(monitor, record.socket); !stopped) return stopped;
+  }
+  for (const std::string& node : attached) {
+    if (Status deleted = delete_scratch_node(monitor, node); !deleted) return deleted;
+  }
+  return ok_status();
+}
+
+// The QEMU of a paused guest keeps the files open, so they are emptied to free their space.
+Status release_scratch_files(const Monitor& monitor, const std::string& directory,
+                             const CaptureRecord& record) {
+  std::size_t set = kFirstDescriptorSet;
+  for (const std::string& target : record.targets) {
+    const auto removed = monitor.attempt("remove-fd", {{"fdset-id", set++}});
+    if (!removed) return removed.error();
+    const std::string path = scratch_path(directory, target);
+    std::error_code error;
+    std::filesystem::resize_file(path, 0, error);
+    if (error && error != std::errc::no_such_file_or_directory) {
+      return Error{error.message()}.in("cannot empty " + path);
+    }
+  }
+  return ok_status();
+}
+
+// libvirt cannot close a disk that is detached during a capture, and does not try again. QEMU would
+// keep its images open, and write their bitmaps when it exits. QEMU rejects this for a node in use.
+Status close_detached_images(const Monitor& monitor, const std::string& xml,
+                             const CaptureRecord& record) {
+  std::set<std::string> in_use;
+  for (const auto& [target, chain] : image_indexes(xml)) in_use.insert(chain.begin(), chain.end());
+  for (const std::string& index : record.images) {
+    if (in_use.contains(index)) continue;
+    for (const char* layer : kNodeLayers) {
+      const auto closed =
+          monitor.attempt("blockdev-del", {{"node-name", "libvirt-" + index + layer}});
+      if (!closed) return closed.error();
+    }
+  }
+  return ok_status();
+}
+
+Status settle_bitmaps(const Monitor& monitor, const CaptureRecord& record) {
+  if (record.point.empty()) return ok_status();
+  return remove_bitmaps(monitor, [&](const std::string& name) {
+    return is_obsolete_bitmap(name, record.prefix, record.point, record.confirmed);
+  });
+}
+
+}  // namespace
+
+Status remove_bitmaps(const Monitor& monitor,
+                      const std::function<bool(const std::string&)>& is_obsolete) {
+  const auto nodes = monitor.block_nodes();
+  if (!nodes) return nodes.error();
+  for (const auto& [name, node] : nodes.value()) {
+    for (const DirtyBitmap& bitmap : node.bitmaps) {
+      if (!is_obsolete(bitmap.name)) continue;
+      // QEMU rejects this for a read-only backing file. Its bitmap stays correct, and is removed
+      // after the file has become the top of its chain again.
+      const auto removed =
+          monitor.attempt("block-dirty-bitmap-remove", {{"node", name}, {"name", bitmap.name}});
+      if (!removed) return removed.error();
+    }
+  }
+  return ok_status();
+}
+
+Result<LiveDisks> inspect_disks(libvirt::Session& session, virDomainPtr domain) {
+  const auto xml = live_xml(session, domain);
+  if (!xml) return xml.error();
+  const auto nodes = Monitor(session, domain).block_nodes();
+  if (!nodes) return nodes.error();
+  LiveDisks disks{xml.value(), {}};
+  for (const auto& [target, chain] : image_indexes(disks.xml)) {
+    const BlockNode* top = node_of_source(nodes.value(), chain.front());
+    if (top == nullptr) continue;
+    BlockNode& node = disks.nodes[target] = *top;
+    for (auto index = chain.begin() + 1; index != chain.end(); ++index) {
+      const auto storage = nodes.value().find("libvirt-" + *index + "-storage");
+      node.backing_files.push_back(storage == nodes.value().end() ? "" : storage->second.file);
+    }
+    node.backing_digest = digest_backing_files(node.backing_files);
+    require_anchors(node);
+  }
+  return disks;
+}
+
+Status Capture::inspect() {
+  if (Status fits = check_socket_buffer(); !fits) return fits;
+  domain_ = libvirt::find_domain(session_, request_.domain);
+  if (!domain_) return libvirt::last_error("cannot find the domain");
+  if (Status idle = check_no_other_job(session_, domain_.get()); !idle) return idle;
+  const auto live = inspect_disks(session_, domain_.get());
+  if (!live) return live.error();
+  xml_ = live.value().xml;
+  const auto indexes = image_indexes(xml_);
+  record_ = {request_.domain, request_.prefix, request_.kept_points ? "" : request_.point,
+             request_.targets};
+  record_.connections = request_.connections;
+  for (const std::string& target : request_.targets) {
+    const auto node = live.value().nodes.find(target);
+    if (node == live.value().nodes.end()) {
+      return Error{"QEMU has no block nodes with known names for the disk " + target};
+    }
+    const std::vector<std::string>& chain = indexes.at(target);
+    record_.images.insert(record_.images.end(), chain.begin(), chain.end());
+    disks_.push_back(
+        {target, node->second, scratch_name(request_.directory, disks_.size()), {}, std::nullopt});
+  }
+  return ok_status();
+}
+
+Status Capture::reserve() {
+  for (Disk& disk : disks_) {
+    auto file = ScratchFile::create(scratch_path(request_.directory, disk.target), disk.node.size,
+                                    request_.reserve);
+    if (!file) return file.error();
+    disk.scratch.emplace(std::move(file).value());
+  }
+  return write_capture_record(request_.directory, record_);
+}
+
+Status Capture::track() {
+  std::size_t set = kFirstDescriptorSet;
+  for (const Disk& disk : disks_) {
+    if (Status attached = attach_scratch(disk, set++); !attached) return attached;
+  }
+  // From now on, QEMU rejects snapshots and copies of the disks. Until now it did not.
+  if (Status idle = check_no_other_job(session_, domain_.get()); !idle) return idle;
+  const auto live = inspect_disks(session_, domain_.get());
+  if (!live) return live.error();
+  const Error changed{"the domain's disks have changed while the capture was prepared"};
+  if (image_indexes(live.value().xml) != image_indexes(xml_)) return changed;
+  for (Disk& disk : disks_) {
+    const auto node = live.value().nodes.find(disk.target);
+    if (node == live.value().nodes.end() || node->second.size != disk.node.size) return changed;
+    disk.node = node->second;
+    if (request_.shared.contains(disk.target)) continue;
+    if (Status tracked = track_disk(disk); !tracked) return tracked;
+  }
+  return ok_status();
+}
+
+// QEMU receives an open file, which needs neither an owner nor an AppArmor rule for it.
+Status Capture::attach_scratch(const Disk& disk, std::size_t descriptor_set) {
+  const auto passed =
+      monitor().run("add-fd", {{"fdset-id", descriptor_set}}, disk.scratch->descriptor());
+  if (!passed) return passed.error();
+  const nlohmann::json file = {{"driver", "file"},
+                               {"filename", fmt::format("/dev/fdset/{}", descriptor_set)},
+                               {"locking", "off"}};
+  const auto added = monitor().run("blockdev-add", {{"driver", "qcow2"},
+                                                    {"node-name", disk.scratch_node},
+                                                    {"file", file},
+                                                    {"backing", disk.node.name}});
+  return added ? ok_status() : added.error();
+}
+
+Status Capture::track_disk(Disk& disk) {
+  disk.bases = usable_bitmaps(disk.node.bitmaps, request_.prefix, disk.target);
+  if (request_.point.empty()) return ok_status();
+  std::erase_if(disk.bases, [this](const auto& base) {
+    return request_.kept_points && !request_.kept_points->contains(base.first);
+  });
+  for (const DirtyBitmap& bitmap : disk.node.bitmaps) {
+    const auto is_base = [&](const auto& base) {
+      return bitmap.name == base.second || bitmap.name == anchor_name(disk.node, base.second);
+    };
+    if (!bitmap.name.starts_with(request_.prefix) ||
+        std::any_of(disk.bases.begin(), disk.bases.end(), is_base)) {
+      continue;
+    }
+    const auto removed = monitor().run("block-dirty-bitmap-remove",
+                                       {{"node", disk.node.name}, {"name", bitmap.name}});
+    if (!removed) return removed.error();
+  }
+  return add_anchored_bitmap(monitor(), disk.node,
+                             disk_bitmap_name(request_.prefix, request_.point, disk.target),
+                             helper_name(disk.scratch_node));
+}
+
+Status Capture::begin() {
+  nlohmann::json actions = nlohmann::json::array();
+  for (const Disk& disk : disks_) {
+    const nlohmann::json job = {{"job-id", disk.scratch_node},
+                                {"device", disk.node.name},
+                                {"target", disk.scratch_node},
+                                {"sync", "none"}};
+    actions.push_back({{"type", "blockdev-backup"}, {"data", job}});
+  }
+  const auto begun = monitor().run("transaction", {{"actions", actions}});
+  return begun ? ok_status() : begun.error();
+}
+
+Result<Descriptor> Capture::start_server() {
+  const auto directory = private_directory(domain_.get());
+  if (!directory) return directory.error();
+  record_.socket = directory.value() + "/capture.sock";
+  const Status recorded = write_capture_record(request_.directory, record_);
+  if (!recorded) return recorded.error();
+  const nlohmann::json address = {{"type", "unix"}, {"data", {{"path", record_.socket}}}};
+  // QEMU's default of 100 connections would limit a VM to 25 disks.
+  const std::size_t connections = disks_.size() * request_.connections;
+  const auto started =
+      monitor().attempt("nbd-server-start", {{"addr", address}, {"max-connections", connections}});
+  if (!started) return started.error();
+  if (started.value()) return take_socket(record_.socket);
+  const Error rejected{"QEMU cannot start an NBD server at " + std::exchange(record_.socket, "") +
+                       "; another program may be running a backup"};
+  const Status noted = write_capture_record(request_.directory, record_);
+  return noted ? rejected : noted.error();
+}
+
+// The export has frozen copies of the bitmaps. They are made after the instant, so they mark too
+// many blocks, and never too few.
+Status Capture::add_export(const Disk& disk) {
+  const std::string& scratch_node = disk.scratch_node;
+  nlohmann::json copies = nlohmann::json::array();
+  for (const auto& [point, copy] : disk.bases) {
+    const nlohmann::json source = {{"node", disk.node.name}, {"name", copy}};
+    const auto added = monitor().run("block-dirty-bitmap-add", {{"node", scratch_node},
+                                                                {"name", copy},
+                                                                {"granularity", kBitmapGranularity},
+                                                                {"disabled", true}});
+    if (!added) return added.error();
+    const auto merged = monitor().run(
+        "block-dirty-bitmap-merge",
+        {{"node", scratch_node}, {"target", copy}, {"bitmaps", nlohmann::json::array({source})}});
+    if (!merged) return merged.error();
+    copies.push_back(copy);
+  }
+  const std::string name = export_name(request_.directory, disk.target);
+  const auto exported = monitor().run("block-export-add", {{"type", "nbd"},
+                                                           {"id", name},
+                                                           {"name", name},
+                                                           {"node-name", scratch_node},
+                                                           {"bitmaps", copies}});
+  return exported ? ok_status() : exported.error();
+}
+
+Result<std::vector<CapturedDisk>> Capture::connect() {
+  const auto socket_file = start_server();
+  if (!socket_file) return socket_file.error();
+  std::vector<CapturedDisk> captured;
+  for (const Disk& disk : disks_) {
+    if (const Status added = add_export(disk); !added) return added.error();
+    captured.push_back({disk.target, export_name(request_.directory, disk.target), disk.bases, {}});
+  }
+  for (CapturedDisk& disk : captured) {
+    for (int i = 0; i < request_.connections; ++i) {
+      auto connection = connect_socket(fmt::format("/proc/self/fd/{}", socket_file.value().get()));
+      if (!connection) return connection.error();
+      // Before the handshake, a connection is in QEMU's main thread, and may be closed safely.
+      const auto parked =
+          monitor().run("getfd", {{"fdname", parked_name(request_.directory, disk.target, i)}},
+                        connection.value().get());
+      if (!parked) return parked.error();
+      disk.connections.push_back(std::move(connection).value());
+    }
+  }
+  return Result<std::vector<CapturedDisk>>(std::move(captured));
+}
+
+Status Capture::renew_reserve() {
+  for (Disk& disk : disks_) {
+    if (Status renewed = disk.scratch->renew(); !renewed) return renewed;
+  }
+  return ok_status();
+}
+
+Status Capture::confirm() {
+  record_.confirmed = true;
+  return write_capture_record(request_.directory, record_);
+}
+
+Status end_capture(libvirt::Session& session, const std::string& directory) {
+  const auto read = read_capture_record(directory);
+  if (!read) return read.error();
+  if (!read.value()) return ok_status();
+  const CaptureRecord& record = *read.value();
+  if (Status up = session.ensure(libvirt::Clock::now() + std::chrono::seconds(2)); !up) return up;
+  const libvirt::Domain domain = libvirt::find_domain(session, record.domain);
+  if (!domain) {
+    if (libvirt::last_error_code() == VIR_ERR_NO_DOMAIN) return ok_status();
+    return libvirt::last_error("cannot find the domain");
+  }
+  if (virDomainIsActive(domain.get()) == 0) return ok_status();
+  const Monitor monitor(session, domain.get());
+  if (Status closed = disconnect_readers(monitor, directory, record); !closed) return closed;
+  if (Status ended = end_jobs(monitor, directory, record); !ended) return ended;
+  if (Status freed = release_scratch_files(monitor, directory, record); !freed) return freed;
+  if (Status settled = settle_bitmaps(monitor, record); !settled) return settled;
+  const auto xml = live_xml(session, domain.get());
+  return xml ? close_detached_images(monitor, xml.value(), record) : xml.error();
+}
+
+}  // namespace clusterd::block

@@ -1,0 +1,24 @@
+// Seeding fills new disks from a repository. Backups implement it and sites use it, and the daemon
+// connects the two.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <optional>
+#include <string>
+
+#include "clusterd/model/backup.h"
+#include "resource-agents/block/image/destination.h"
+
+namespace clusterd::block {
+
+// Returns an existing image of `size` bytes for the disk `target`, or nullopt to skip that disk.
+using ProvideDisk = std::function<Result<std::optional<Destination>>(const std::string& target,
+                                                                     std::uint64_t size)>;
+
+// Writes the newest content of the VM's disks that the repository has to the images that `provide`
+// returns, and closes them. Returns false if the repository has nothing of this VM. Blocks.
+using SeedDisks = std::function<Result<bool>(const JobContext&, const RepositoryAccess&, VmId,
+                                             const ProvideDisk& provide)>;
+
+}  // namespace clusterd::block

@@ -1,0 +1,92 @@
+#include "resource-agents/block/job/job_directory.h"
+
+#include <fcntl.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+
+#include <cstdlib>
+#include <filesystem>
+#include <fstream>
+#include <system_error>
+
+#include "clusterd/os/safe_file.h"
+#include "clusterd/os/trusted_path.h"
+#include "resource-agents/block/capture/capture.h"
+
+namespace clusterd::block {
+namespace {
+
+constexpr const char* kJobPrefix = "job-";
+constexpr const char* kJobNote = "/note";
+
+Error directory_error(const std::string& context) {
+  return Error{std::generic_category().message(errno)}.in(context);
+}
+
+// The lock is on the directory itself, and belongs to every process that inherits the descriptor.
+Result<Descriptor> lock_directory(const std::string& path) {
+  Descriptor lock(::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
+  if (!lock) return directory_error("cannot open " + path);
+  if (::flock(lock.get(), LOCK_EX | LOCK_NB) != 0) {
+    return Error{"a process of the job still has the lock of " + path};
+  }
+  return Result<Descriptor>(std::move(lock));
+}
+
+Status check_scratch_dir(const std::string& path) {
+  const auto untrusted = check_path(path + "/" + kJobPrefix, ::geteuid());
+  return untrusted ? Status(Error{untrusted->message()}) : ok_status();
+}
+
+}  // namespace
+
+Result<JobDirectory> create_job_directory(const std::string& scratch_dir, const std::string& note) {
+  if (::mkdir(scratch_dir.c_str(), 0711) != 0 && errno != EEXIST) {
+    return directory_error("cannot create " + scratch_dir);
+  }
+  if (const Status trusted = check_scratch_dir(scratch_dir); !trusted) return trusted.error();
+  std::string path = scratch_dir + "/" + kJobPrefix + "XXXXXX";
+  if (::mkdtemp(path.data()) == nullptr || ::chmod(path.c_str(), 0711) != 0) {
+    return directory_error("cannot create a directory in " + scratch_dir);
+  }
+  auto lock = lock_directory(path);
+  const Status ready = lock ? replace_file(path + kJobNote, note) : lock.error();
+  if (ready) return JobDirectory{path, std::move(lock).value()};
+  std::error_code ignored;  // the next daemon removes what remains
+  std::filesystem::remove_all(path, ignored);
+  return ready.error();
+}
+
+Result<std::vector<std::string>> list_job_directories(const std::string& scratch_dir) {
+  std::vector<std::string> found;
+  // No job runs in a directory that other users control, and its records must not be believed.
+  if (!check_scratch_dir(scratch_dir)) return found;
+  std::error_code error;
+  for (std::filesystem::directory_iterator entry(scratch_dir, error), end; !error && entry != end;
+       entry.increment(error)) {
+    const std::string name = entry->path().filename();
+    if (name.starts_with(kJobPrefix)) found.push_back(scratch_dir + "/" + name);
+  }
+  if (error && error != std::errc::no_such_file_or_directory) {
+    return Error{error.message()}.in("cannot list " + scratch_dir);
+  }
+  return found;
+}
+
+std::string note_of_job(const std::string& directory) {
+  std::ifstream file(directory + kJobNote);
+  return {std::istreambuf_iterator<char>(file), {}};
+}
+
+Status remove_job_directory(libvirt::Session& session, const std::string& directory) {
+  std::error_code error;
+  if (!std::filesystem::exists(directory, error) && !error) return ok_status();
+  // The capture ends first, because the guest must not wait for a reader that cannot be killed.
+  if (Status ended = end_capture(session, directory); !ended) return ended;
+  const auto lock = lock_directory(directory);
+  if (!lock) return lock.error();
+  std::filesystem::remove_all(directory, error);
+  return error ? Status(Error{error.message()}.in("cannot remove " + directory)) : ok_status();
+}
+
+}  // namespace clusterd::block

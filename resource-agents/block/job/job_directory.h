@@ -1,0 +1,34 @@
+// The directory of a job below scratch_dir. Its files record what this daemon or the next one must
+// clean up. Every call can block on the file system or on libvirt.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "clusterd/base/result.h"
+#include "clusterd/os/descriptor.h"
+#include "resource-agents/libvirt/session.h"
+
+namespace clusterd::block {
+
+struct JobDirectory {
+  std::string path;
+  Descriptor lock;  // see JobContext::lock_fd
+};
+
+// Creates the directory, and `scratch_dir` if it is missing, and stores `note` in it. Fails if
+// another user could replace `scratch_dir`, or if it is not writable or full.
+[[nodiscard]] Result<JobDirectory> create_job_directory(const std::string& scratch_dir,
+                                                        const std::string& note);
+
+// Returns the directories of all jobs.
+[[nodiscard]] Result<std::vector<std::string>> list_job_directories(const std::string& scratch_dir);
+
+// Returns the note of a job, or an empty string if it cannot be read.
+[[nodiscard]] std::string note_of_job(const std::string& directory);
+
+// Ends the job's capture, and removes its directory. Fails if the capture cannot be ended or if a
+// process still has the lock; the caller must then try again.
+[[nodiscard]] Status remove_job_directory(libvirt::Session& session, const std::string& directory);
+
+}  // namespace clusterd::block

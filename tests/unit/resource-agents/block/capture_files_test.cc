@@ -1,0 +1,186 @@
+// The parts of a capture that need no running guest. tests/lab/scenarios/backup_capture.py tests
+// the rest.
+#include <sys/stat.h>
+
+#include <algorithm>
+#include <filesystem>
+#include <fstream>
+
+#include "clusterd/os/tool.h"
+#include "resource-agents/block/capture/bitmap_anchor.h"
+#include "resource-agents/block/capture/capture_record.h"
+#include "resource-agents/block/capture/scratch_file.h"
+#include "resource-agents/block/guest/qmp.h"
+#include "resource-agents/block/image/disk_image.h"
+#include "resource-agents/block/job/job_directory.h"
+#include "tests/support/catch.h"
+#include "tests/support/temporary_folder.h"
+
+namespace clusterd::block::capture_files_test {
+namespace {
+
+constexpr std::uint64_t kMebibyte = 1U << 20;
+
+std::uint64_t allocated(const std::string& path) {
+  struct stat status {};
+  REQUIRE(::stat(path.c_str(), &status) == 0);
+  return static_cast<std::uint64_t>(status.st_blocks) * 512;
+}
+
+bool succeeds(std::vector<std::string> command) {
+  const auto result = run_tool(std::move(command), Duration(60'000), ToolStderr::captured);
+  return result && result.value().succeeded;
+}
+
+struct Bench {
+  test::TemporaryFolder folder;
+  libvirt::CallCounter calls;
+  libvirt::Session session{"test:///default", calls};
+  JobOptions options;
+  JobContext context{options, session, folder.path, -1, [] { return false; }};
+};
+
+TEST_CASE("block nodes: a capture reads the top layer of an image, and no unknown layer") {
+  BlockNodes nodes{{"libvirt-10-format", {}}};
+  CHECK(node_of_source(nodes, "1") == nullptr);
+  for (const char* name : {"libvirt-1-storage", "libvirt-1-slice-sto", "libvirt-1-format"}) {
+    const BlockNode* added = &nodes[name];
+    CHECK(node_of_source(nodes, "1") == added);
+  }
+  nodes["libvirt-1-crypt"] = {};
+  CHECK(node_of_source(nodes, "1") == nullptr);
+}
+
+TEST_CASE("a scratch file keeps its reserve allocated ahead of QEMU's writes") {
+  const test::TemporaryFolder folder;
+  const std::string path = folder.path + "/vda.qcow2";
+  auto created = ScratchFile::create(path, 1024 * kMebibyte, 4 * kMebibyte);
+  REQUIRE(created);
+  ScratchFile scratch = std::move(created).value();
+  CHECK(allocated(path) >= 4 * kMebibyte);
+  std::ofstream(path, std::ios::app) << std::string(3 * kMebibyte, 'x');
+  REQUIRE(scratch.renew());
+  CHECK(allocated(path) >= 7 * kMebibyte);
+}
+
+TEST_CASE("a scratch file reserves no more than its disk can need") {
+  const test::TemporaryFolder folder;
+  REQUIRE(ScratchFile::create(folder.path + "/vda.qcow2", kMebibyte, 1ULL << 50));
+  CHECK(allocated(folder.path + "/vda.qcow2") < 3 * kMebibyte);
+}
+
+TEST_CASE("a reserve that exceeds the free space is refused") {
+  const test::TemporaryFolder folder;
+  CHECK_FALSE(ScratchFile::create(folder.path + "/vda.qcow2", 1ULL << 48, 1ULL << 48));
+}
+
+TEST_CASE("a job's directory stays while a child process has its lock") {
+  Bench bench;
+  const std::string scratch = bench.folder.path + "/scratch";
+  auto created = create_job_directory(scratch, "vault");
+  REQUIRE(created);
+  JobDirectory directory = std::move(created).value();
+  auto child =
+      ChildProcess::spawn({.command = {"/bin/sleep", "600"}, .pass_fds = {directory.lock.get()}});
+  directory.lock.reset();
+  std::filesystem::create_directory(scratch + "/instant");
+
+  CHECK(list_job_directories(scratch).value() == std::vector{directory.path});
+  CHECK(note_of_job(directory.path) == "vault");
+  CHECK_FALSE(remove_job_directory(bench.session, directory.path));
+  std::get<ChildProcess>(child).end(Duration(60'000));
+  CHECK(remove_job_directory(bench.session, directory.path));
+  CHECK(list_job_directories(scratch).value().empty());
+}
+
+TEST_CASE("the record of a capture stays until libvirt can be asked about its domain") {
+  Bench bench;
+  const std::string path = create_job_directory(bench.folder.path, {}).value().path;
+  REQUIRE(write_capture_record(path, {VmId{}, kBackupBitmapPrefix, "point", {"vda"}}));
+  libvirt::Session unreachable("qemu:///system?socket=" + bench.folder.path + "/none", bench.calls);
+  CHECK_FALSE(remove_job_directory(unreachable, path));
+  CHECK(remove_job_directory(bench.session, path));
+}
+
+TEST_CASE("no job runs in a scratch directory that other users can write to") {
+  const test::TemporaryFolder folder;
+  std::filesystem::create_directory(folder.path + "/job-foreign");
+  REQUIRE(::chmod(folder.path.c_str(), 0777) == 0);
+  CHECK_FALSE(create_job_directory(folder.path, {}));
+  CHECK(list_job_directories(folder.path).value().empty());
+}
+
+TEST_CASE("only writable disks are captured") {
+  const auto disks = writable_disks(R"(<domain><devices>
+      <disk><target dev='vda'/></disk>
+      <disk><target dev='vdb'/><readonly/></disk>
+      <disk device='cdrom'><target dev='hda'/></disk>
+      <disk device='lun'><target dev='sda'/><shareable/></disk></devices></domain>)");
+  REQUIRE(disks.size() == 2);
+  CHECK((disks[0].target == "vda" && !disks[0].shared && !disks[0].passthrough));
+  CHECK((disks[1].target == "sda" && disks[1].shared && disks[1].passthrough));
+}
+
+TEST_CASE("a stopped disk is served with its bitmaps, and does not lock out a writer") {
+  Bench bench;
+  const std::string path = bench.folder.path + "/a,b.qcow2";
+  REQUIRE(create_qcow2(path, kMebibyte));
+  REQUIRE(succeeds({"qemu-img", "bitmap", "--add", path, "on"}));
+  REQUIRE(succeeds({"qemu-img", "bitmap", "--add", "--disable", path, "off"}));
+  auto found = find_disk_image(bench.session,
+                               "<domain><devices><disk><driver type='qcow2'/><source file='" +
+                                   path + "'/><target dev='vda'/></disk></devices></domain>",
+                               "vda");
+  REQUIRE(found);
+  DiskImage image = std::move(found).value();
+  image.options["force-share"] = true;
+  image.secrets["unused"] = "c2VjcmV0";
+
+  const auto node = inspect_image(bench.context, image);
+  REQUIRE(node);
+  CHECK(node.value().size == kMebibyte);
+  REQUIRE(node.value().bitmaps.size() == 2);
+  for (const DirtyBitmap& bitmap : node.value().bitmaps) {
+    CHECK(bitmap.usable == (bitmap.name == "on"));
+  }
+  const auto server = DiskServer::start(bench.context, image, {"--read-only", "--bitmap=on"});
+  REQUIRE(server);
+  CHECK(succeeds({"qemu-img", "info", "nbd+unix:///?socket=" + server.value().socket()}));
+  CHECK(succeeds({"qemu-io", "-c", "write 0 512", path}));
+}
+
+TEST_CASE("a bitmap is unusable after a change of the disk that it cannot record (D5)") {
+  Bench bench;
+  const std::string base = bench.folder.path + "/base";
+  const std::string path = bench.folder.path + "/top";
+  std::ofstream(base) << std::string(kMebibyte, 'a');
+  std::filesystem::last_write_time(base,
+                                   std::filesystem::last_write_time(base) - std::chrono::hours(1));
+  BlockNode anchored;
+  anchored.backing_digest = digest_backing_files({base});
+  const std::string anchor = anchor_name(anchored, "point");
+  REQUIRE(succeeds({"qemu-img", "create", "-f", "qcow2", "-F", "raw", "-b", base, path}));
+  REQUIRE(succeeds({"qemu-img", "bitmap", "--add", path, anchor}));
+  REQUIRE(succeeds({"qemu-io", "-c", "write 1023k 1k", path}));
+  REQUIRE(succeeds({"qemu-img", "bitmap", "--disable", path, anchor}));
+  REQUIRE(succeeds({"qemu-img", "bitmap", "--add", path, "point"}));
+  const std::string xml = "<domain><devices><disk><driver type='qcow2'/><source file='" + path +
+                          "'/><target dev='vda'/></disk></devices></domain>";
+  const auto is_usable = [&] {
+    const DiskImage image = find_disk_image(bench.session, xml, "vda").value();
+    const BlockNode node = inspect_tracked_image(bench.context, image, "point").value();
+    return std::ranges::any_of(node.bitmaps, &DirtyBitmap::usable);
+  };
+  REQUIRE(is_usable());
+
+  SECTION("the disk shrinks and regrows") {
+    REQUIRE(succeeds({"qemu-io", "-c", "truncate 512k", "-c", "truncate 1M", path}));
+  }
+  SECTION("the backing file is written") {
+    std::fstream(base) << 'b';
+  }
+  CHECK_FALSE(is_usable());
+}
+
+}  // namespace
+}  // namespace clusterd::block::capture_files_test
