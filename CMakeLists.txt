@@ -38,6 +38,7 @@ pkg_check_modules(sqlite3 REQUIRED IMPORTED_TARGET sqlite3)
 pkg_check_modules(gnutls REQUIRED IMPORTED_TARGET gnutls)
 pkg_check_modules(crypt REQUIRED IMPORTED_TARGET libcrypt)
 pkg_check_modules(systemd REQUIRED IMPORTED_TARGET libsystemd)
+pkg_check_modules(seccomp REQUIRED IMPORTED_TARGET libseccomp)
 pkg_check_modules(nbd REQUIRED IMPORTED_TARGET libnbd)
 pkg_check_modules(nbdkit REQUIRED nbdkit)
 pkg_check_modules(fuse3 REQUIRED IMPORTED_TARGET fuse3)
@@ -81,7 +82,8 @@ clusterd_layer(web clusterd/web DEPENDS ${edge} LIBS nlohmann_json::nlohmann_jso
 clusterd_assets(clusterd_web clusterd/web/assets docs/runbooks)
 
 clusterd_layer(os clusterd/os DEPENDS ${edge} LIBS Threads::Threads)
-clusterd_layer(os_helper clusterd/os/helper DEPENDS os LIBS nlohmann_json::nlohmann_json)
+clusterd_layer(os_helper clusterd/os/helper DEPENDS os
+  LIBS PkgConfig::seccomp nlohmann_json::nlohmann_json)
 
 clusterd_layer(adapters_qb clusterd/adapters/qb DEPENDS ${edge} LIBS PkgConfig::libqb)
 clusterd_layer(adapters_control clusterd/adapters/control DEPENDS ${edge} LIBS Threads::Threads)
@@ -106,7 +108,7 @@ clusterd_layer(agent_libvirt resource-agents/libvirt
 clusterd_layer(agent_probes resource-agents/probes DEPENDS ${edge} os
   LIBS CURL::libcurl nlohmann_json::nlohmann_json Threads::Threads)
 clusterd_layer(agent_disks resource-agents/disks
-  DEPENDS ${edge} domain os agent_libvirt
+  DEPENDS ${edge} domain os os_helper agent_libvirt
   LIBS PkgConfig::libvirt PkgConfig::libvirt-qemu PkgConfig::pugixml PkgConfig::gnutls
        nlohmann_json::nlohmann_json Threads::Threads)
 clusterd_layer(agent_load resource-agents/load DEPENDS ${edge} agent_libvirt
@@ -126,7 +128,8 @@ clusterd_layer(agent_ocf resource-agents/ocf
   DEPENDS ${edge} os fencing_agent LIBS Threads::Threads)
 
 # Backups and sites both use the block layer, and neither links anything of the other.
-clusterd_layer(block resource-agents/block RECURSIVE EXCLUDE nbd/nbd_source.cc
+clusterd_layer(block resource-agents/block RECURSIVE
+  EXCLUDE nbd/nbd_source.cc copy/dhcp_preload/capget.cc
   DEPENDS ${edge} domain os os_helper agent_libvirt agent_probes
   LIBS PkgConfig::libvirt PkgConfig::libvirt-qemu PkgConfig::pugixml nlohmann_json::nlohmann_json
        Threads::Threads)
@@ -151,10 +154,10 @@ clusterd_layer(site_pairing resource-agents/site/pairing DEPENDS base model LIBS
 clusterd_layer(site_https resource-agents/site/https DEPENDS base model site_pairing
   LIBS CURL::libcurl PkgConfig::microhttpd PkgConfig::gnutls Threads::Threads)
 clusterd_layer(site_channel resource-agents/site/channel DEPENDS base model)
-clusterd_layer(site_delta resource-agents/site/delta HOT DEPENDS base model os
+clusterd_layer(site_delta resource-agents/site/delta HOT DEPENDS base model os os_helper
   LIBS PkgConfig::zstd PkgConfig::gnutls nlohmann_json::nlohmann_json)
 clusterd_layer(site_receiver resource-agents/site/receiver
-  DEPENDS base model site_https site_channel site_delta
+  DEPENDS base model os_helper site_https site_channel site_delta
   LIBS nlohmann_json::nlohmann_json Threads::Threads EXCLUDE main.cc)
 clusterd_layer(site_replicator resource-agents/site/replicator HOT
   DEPENDS base model os os_helper block_nbd site_delta
@@ -213,18 +216,23 @@ clusterd_program(clusterd-heartbeat fencing/storage/writer/main.cc
   DEPENDS base fencing_storage LIBS Threads::Threads)
 clusterd_program(clusterd-ocf resource-agents/ocf/runner/main.cc
   DEPENDS base model os agent_ocf LIBS Threads::Threads)
+clusterd_program(clusterd-launcher clusterd/os/helper/launcher/main.cc DEPENDS os_helper)
 clusterd_program(clusterd-rbd resource-agents/disks/rbd/main.cc DEPENDS base LIBS ${RBD} ${RADOS})
 clusterd_program(clusterd-mover resource-agents/backup/mover/main.cc ALONE DEPENDS backup_mover)
 clusterd_program(clusterd-receiver resource-agents/site/receiver/main.cc ALONE
   DEPENDS site_receiver)
 clusterd_program(clusterd-replicator resource-agents/site/replicator/main.cc ALONE
   DEPENDS site_replicator)
-# The mover finds its nbdkit plugin beside itself.
+# Other programs load these two, so they have no sanitizer. helper::sibling_library() finds them.
 add_library(nbdkit-clusterd-plugin MODULE resource-agents/backup/plugin/plugin.cc)
-target_link_libraries(nbdkit-clusterd-plugin PRIVATE clusterd_options)
-set_target_properties(nbdkit-clusterd-plugin PROPERTIES
-  PREFIX "" LIBRARY_OUTPUT_DIRECTORY ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
-add_dependencies(clusterd-mover nbdkit-clusterd-plugin)
+add_library(clusterd-dhcp-preload MODULE resource-agents/block/copy/dhcp_preload/capget.cc)
+foreach(module nbdkit-clusterd-plugin clusterd-dhcp-preload)
+  target_link_libraries(${module} PRIVATE clusterd_options)
+  set_target_properties(${module} PROPERTIES
+    PREFIX "" LIBRARY_OUTPUT_DIRECTORY ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
+endforeach()
+add_dependencies(clusterd-launcher clusterd-dhcp-preload)
+add_dependencies(clusterd-mover nbdkit-clusterd-plugin clusterd-launcher)
 clusterd_program(clusterd-qemu-hook resource-agents/libvirt/hook/main.cc
   DEPENDS base model domain os
   LIBS PkgConfig::pugixml nlohmann_json::nlohmann_json)
@@ -235,7 +243,7 @@ target_sources(clusterd-qemu-hook PRIVATE
 # The programs that run on a cluster node. The demo builds only these.
 add_custom_target(node_programs
   DEPENDS clusterd clusterctl clusterd-watchdog clusterd-heartbeat clusterd-ocf clusterd-qemu-hook
-          clusterd-mover clusterd-rbd clusterd-receiver clusterd-replicator)
+          clusterd-launcher clusterd-mover clusterd-rbd clusterd-receiver clusterd-replicator)
 
 # The simulator without main(), so that the unit tests can link it.
 clusterd_layer(simlib tests/sim HOT DEPENDS ${edge} engine codec runtime EXCLUDE main.cc)

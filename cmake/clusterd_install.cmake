@@ -22,13 +22,13 @@ set(documents ${CMAKE_BINARY_DIR}/documents)
 # --- The daemon -----------------------------------------------------------------------------------
 
 foreach(program clusterd clusterd-watchdog clusterd-heartbeat clusterd-ocf clusterd-qemu-hook
-                clusterd-mover clusterd-rbd clusterd-receiver clusterd-replicator)
+                clusterd-launcher clusterd-mover clusterd-rbd clusterd-receiver clusterd-replicator)
   if(TARGET ${program})
     install(TARGETS ${program} RUNTIME DESTINATION ${CMAKE_INSTALL_SBINDIR})
   endif()
 endforeach()
 if(TARGET nbdkit-clusterd-plugin)
-  install(TARGETS nbdkit-clusterd-plugin LIBRARY DESTINATION lib/clusterd)
+  install(TARGETS nbdkit-clusterd-plugin clusterd-dhcp-preload LIBRARY DESTINATION lib/clusterd)
 endif()
 install(DIRECTORY resource-agents/site/storage-adapters DESTINATION lib/clusterd
   USE_SOURCE_PERMISSIONS)

@@ -42,7 +42,7 @@ function(clusterd_unit_tests)
   target_precompile_headers(unit_tests PRIVATE
     [["tests/support/catch.h"]] ${common_headers} ${system_headers})
   add_dependencies(unit_tests clusterd-ocf) # ocf_agents_test runs it
-  add_dependencies(unit_tests clusterd-replicator) # the tests of replication run it
+  add_dependencies(unit_tests clusterd-launcher clusterd-replicator) # jobs run them
   clusterd_test_entries(unit ${run_file})
   clusterd_test_entries(property ${run_file})
   # This test runs clusterd-receiver, whose sandbox needs root.

@@ -36,12 +36,12 @@
 #include "clusterd/notices/pairing.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/status.h"
+#include "clusterd/os/helper/users.h"
 #include "clusterd/os/memory_file.h"
 #include "clusterd/os/tool.h"
 #include "resource-agents/backup/protocol/from_model.h"
 #include "resource-agents/backup/protocol/mover_process.h"
 #include "resource-agents/libvirt/hook_probe.h"
-#include "resource-agents/site/channel/channel.h"
 
 namespace clusterd::ctl {
 namespace {
@@ -448,9 +448,9 @@ void examine_configuration(const Options& options, const Json& status,
     checks.add("fencing", CheckResult::problem, finding_of(shared).notice);
   }
   examine_programs(config, checks);
-  if (!config.sites.empty() && ::getpwnam(site::kReceiverUser) == nullptr) {
+  if (!config.sites.empty() && ::getpwnam(helper::kReceiverUser.name) == nullptr) {
     checks.add("host", CheckResult::warning,
-               notice::doctor_receiver_user_missing(site::kReceiverUser));
+               notice::doctor_receiver_user_missing(helper::kReceiverUser.name));
   }
   examine_backups(status.at("backups").at("vms"), config, checks);
 }

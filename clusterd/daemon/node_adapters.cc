@@ -127,7 +127,6 @@ site::LinkOptions NodeAdapters::link_options() {
   site::LinkOptions options;
   options.receiver.program = sibling_program("clusterd-receiver");
   options.receiver.listen = settings_.site_listen;
-  options.receiver.run_dir = settings_.run_dir;
   options.receiver.keys = {firmware_options().key_file, settings_.state_dir};
   options.receiver.on_data = [this](const std::string& peer, std::string_view body) {
     return replication_.serve(peer, body);

@@ -43,8 +43,9 @@ CLUSTERD_NOTICE(site_listen_failed, (cause),
                 "keep trying. If the port is in use, find the process with `ss -ltnp`, or change "
                 "site_listen in clusterd.yaml");
 
-CLUSTERD_NOTICE(doctor_receiver_user_missing, (user),
-                "The user {user} does not exist, so clusterd-receiver shares the user nobody with "
-                "other services. Run `systemd-sysusers`, and restart clusterd");
+CLUSTERD_NOTICE(
+    doctor_receiver_user_missing, (user),
+    "The user {user} does not exist, so helper programs run with reserved ids that have "
+    "no name. Run `systemd-sysusers`, and restart clusterd");
 
 }  // namespace clusterd::notice

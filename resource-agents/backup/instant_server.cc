@@ -43,9 +43,7 @@ Status stop_servers(const std::filesystem::path& parent,
 std::optional<mover::Reply> first_reply(const std::string& path) {
   std::ifstream output(path);
   for (std::string line; std::getline(output, line) && !output.eof();) {
-    const auto message = mover::decode_output(line);
-    if (!message) continue;
-    if (const auto* reply = std::get_if<mover::Reply>(&message.value())) return *reply;
+    if (auto reply = mover::decode_reply(line)) return std::move(reply).value();
   }
   return std::nullopt;
 }

@@ -7,7 +7,8 @@
 #include <sstream>
 
 #include "clusterd/base/text.h"
-#include "clusterd/os/child_process.h"
+#include "clusterd/os/helper/sandbox.h"
+#include "clusterd/os/helper/supervise.h"
 #include "resource-agents/libvirt/secrets.h"
 
 namespace clusterd::disks {
@@ -91,13 +92,18 @@ Result<std::vector<std::string>> RbdTool::run(libvirt::Session& session, const c
                        key,
                        true};
   request.command.insert(request.command.end(), more.begin(), more.end());
-  auto spawned = ChildProcess::spawn(request);
+  // Ceph's default keyring may be readable only by root or by Ceph. A failover waits for this.
+  auto launched = helper::launch({.calls = helper::SystemCalls::ordinary,
+                                  .capabilities = {CAP_DAC_READ_SEARCH},
+                                  .network = true,
+                                  .all_files = true,
+                                  .keeps_priority = true},
+                                 std::move(request));
   ::explicit_bzero(key.data(), key.size());
-  if (const auto* failed = std::get_if<NotSpawned>(&spawned)) return Error{failed->problem};
+  if (!launched) return launched.error();
+  ChildProcess process = std::move(launched).value();
   std::string output;
-  const auto ended = std::get<ChildProcess>(spawned).wait(
-      kRbdToolTimeout,
-      [&](std::string_view text) { output.append(text.substr(0, kMaxRbdOutput - output.size())); });
+  const auto ended = process.wait(kRbdToolTimeout, helper::append_to(output, kMaxRbdOutput));
   if (!ended) return Error{"Ceph did not respond in time"};
   std::vector<std::string> lines;
   std::istringstream text(output);
@@ -106,6 +112,7 @@ Result<std::vector<std::string>> RbdTool::run(libvirt::Session& session, const c
   if (!lines.empty() && lines.back().starts_with(kErrorPrefix)) {
     return Error{lines.back().substr(kErrorPrefix.size())};
   }
+  if (ended->code == helper::kLaunchFailed) return Error{"cannot start " + program_};
   if (ended->code == kLibraryMissing) return Error{program_ + " needs the package librbd1"};
   return Error{fmt::format("{} ended with {} {}", program_, ended->by_signal ? "signal" : "status",
                            ended->code)};

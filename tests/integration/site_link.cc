@@ -94,7 +94,7 @@ struct Node final : Sink<SiteLinkEvent> {
     const std::string program = folder.path + "/clusterd-receiver";
     const fs::path built = fs::read_symlink("/proc/self/exe").parent_path();
     fs::copy_file(built / "clusterd-receiver", program);
-    LinkOptions options{{program, address, folder.path, keys}};
+    LinkOptions options{{program, address, keys}};
     options.receiver.on_data = [](const std::string& peer, std::string_view) { return peer; };
     link.emplace(loop, options, *this);
   }

@@ -71,6 +71,7 @@ LAYERS = {
     "clusterd/runtime": Layer(PURE + ["clusterd/engine", "clusterd/codec", "clusterd/ports"]),
     "clusterd/web": Layer(EDGE, ["kainjow/", "nlohmann/"]),
     "clusterd/os": Layer(EDGE, system=True),
+    "clusterd/os/helper": Layer(PURE + ["clusterd/os"], ["nlohmann/", "seccomp.h"], system=True),
     "clusterd/adapters/qb": Layer(EDGE + HEADER_ONLY, ["qb/"], system=True),
     "clusterd/adapters/control": Layer(EDGE + HEADER_ONLY, system=True),
     "clusterd/adapters/corosync": Layer(EDGE + ["clusterd/os"], ["corosync/"],
@@ -106,7 +107,7 @@ LAYERS = {
                            "resource-agents/backup/protocol",
                            "resource-agents/backup/files",
                            "resource-agents/libvirt/hook_probe.h",
-                           "resource-agents/site/channel/channel.h",
+                           "clusterd/os/helper/users.h",
                            "resource-agents/site/journal/files",
                            "resource-agents/site/pairing",
                            "fencing/agent/agent_call.h",
@@ -173,7 +174,7 @@ LAYERS = {
     "resource-agents/site/channel": Layer(PURE + HEADER_ONLY, system=True),
     "resource-agents/site/delta": Layer(PURE + ["clusterd/os"],
                                         ["gnutls/", "nlohmann/", "zstd.h"], system=True),
-    "resource-agents/site/receiver": Layer(PURE + HEADER_ONLY + SITE_SHARED, ["nlohmann/"],
+    "resource-agents/site/receiver": Layer(PURE + ["clusterd/os"] + SITE_SHARED, ["nlohmann/"],
                                            system=True),
     "resource-agents/site/replicator": Layer(PURE + SITE_SHARED +
                                              ["clusterd/os", "resource-agents/block/nbd"],
@@ -196,7 +197,7 @@ LAYERS = {
 ROOTS = ("clusterd", "resource-agents", "fencing", "tests")
 LIBRARIES = ("CLI/", "catch2/", "corosync/", "curl/", "gnutls/", "kainjow/", "libvirt/",
              "microhttpd.h", "nlohmann/", "png.h", "prometheus/", "pugixml.hpp", "qb/",
-             "rados/", "rbd/", "fuse.h", "libnbd.h", "nbdkit-plugin.h",
+             "rados/", "rbd/", "fuse.h", "libnbd.h", "nbdkit-plugin.h", "seccomp.h",
              "sqlite3.h", "xxh", "yaml-cpp/", "zlib.h", "zstd.h", "dtl/", "libxml/", "cctz/")
 
 # Names that would make the pure layers nondeterministic.

@@ -1,13 +1,14 @@
-// What a helper program needs to know about the process that has started it.
+// The helper's side of protocol.h.
 #pragma once
 
 #include <string>
 
+#include "clusterd/os/helper/protocol.h"
+
 namespace clusterd::helper {
 
-// Gives up what the process has inherited from the daemon, which is favored by the scheduler and
-// protected from the OOM killer.
-void drop_priority();
+// Returns the whole standard input.
+[[nodiscard]] std::string read_request();
 
 // Makes SIGTERM, SIGINT, SIGHUP and a closed standard output cancel the job, and keeps inherited
 // descriptors from the programs that the helper starts. Call it once, before any thread is started.
@@ -15,7 +16,13 @@ void watch_caller();
 // Returns whether the job should stop. Any thread may call it.
 [[nodiscard]] bool cancelled();
 
-// Writes one line to the caller, and cancels the job if that fails.
-void write_to_caller(std::string line);
+// These write one line to the caller, and cancel the job if that fails. Any thread may call them.
+// Progress is limited to four lines a second, except for its end.
+void send_progress(const Progress& progress);
+// Repeats the last progress, at most once a second and not after the result. Call it after work
+// that has no measure, or during a wait that has its own deadline.
+void repeat_progress();
+// `json` is an object without a line break.
+void send_result(std::string json);
 
 }  // namespace clusterd::helper

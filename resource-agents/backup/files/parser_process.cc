@@ -13,6 +13,7 @@
 
 #include "clusterd/base/text.h"
 #include "clusterd/base/units.h"
+#include "clusterd/os/helper/sandbox.h"
 
 namespace clusterd::files {
 namespace {
@@ -21,26 +22,18 @@ constexpr std::size_t kMaxListingBytes = 256U << 20;
 constexpr std::size_t kTailBytes = 300;
 constexpr std::array kProgramFolders{"/usr/bin", "/usr/sbin", "/bin", "/sbin"};
 
-// A change of the user clears the parent-death signal, so it is set twice.
-std::vector<std::string> confined(const std::vector<std::string>& command) {
-  const std::string id = std::to_string(kParserId);
-  std::vector<std::string> words{"/usr/bin/setpriv",
-                                 "--pdeathsig=KILL",
-                                 "unshare",
-                                 "--net",
-                                 "--ipc",
-                                 "--pid",
-                                 "--mount-proc",
-                                 "--kill-child",
-                                 "setpriv",
-                                 "--reuid=" + id,
-                                 "--regid=" + id,
-                                 "--clear-groups",
-                                 "--inh-caps=-all",
-                                 "--bounding-set=-all",
-                                 "--no-new-privs",
-                                 "--pdeathsig=KILL"};
-  words.insert(words.end(), command.begin(), command.end());
+// libguestfs builds its appliance from the host's kernel, settings and packages. The daemon's unit
+// forbids namespaces for processes, so they are not a part of helper::Sandbox.
+std::vector<std::string> confined(const ParserOptions& options,
+                                  const std::vector<std::string>& command) {
+  const helper::Sandbox sandbox{
+      .user = {kParserId, kParserId},
+      .calls = helper::SystemCalls::ordinary,
+      .readable = helper::system_paths({"/boot", "/dev", "/etc", "/proc", "/sys", "/var/lib/dpkg"}),
+      .writable = {options.directory}};
+  std::vector<std::string> words = helper::launcher_command(sandbox, command);
+  words.insert(words.begin(),
+               {"/usr/bin/unshare", "--ipc", "--pid", "--mount-proc", "--kill-child"});
   return words;
 }
 
@@ -68,13 +61,15 @@ Result<ParserProcess> ParserProcess::start(const ParserOptions& options,
   }
   Descriptor ours(ends[0]);
   const Descriptor theirs(ends[1]);
-  auto spawned =
-      ChildProcess::spawn({.command = confined(command),
-                           .environment = {"PATH=" + joined(kProgramFolders, ":"), "LC_ALL=C.UTF-8",
-                                           "HOME=" + options.home, "TMPDIR=" + options.home},
-                           .input_fd = theirs.get()});
-  if (const auto* failed = std::get_if<NotSpawned>(&spawned)) return Error{failed->problem};
-  return ParserProcess(command.front(), std::get<ChildProcess>(std::move(spawned)), std::move(ours),
+  auto launched =
+      helper::launch(helper::mounting_sandbox(),
+                     {.command = confined(options, command),
+                      .environment = {"PATH=" + joined(kProgramFolders, ":"), "LC_ALL=C.UTF-8",
+                                      "HOME=" + options.home, "TMPDIR=" + options.home,
+                                      "XDG_RUNTIME_DIR=" + options.home},
+                      .input_fd = theirs.get()});
+  if (!launched) return launched.error();
+  return ParserProcess(command.front(), std::move(launched).value(), std::move(ours),
                        options.timeout);
 }
 

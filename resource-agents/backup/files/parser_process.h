@@ -21,8 +21,9 @@ namespace clusterd::files {
 inline constexpr uid_t kParserId = 65530;
 
 struct ParserOptions {
-  std::string home;     // a directory in which the parsers may write
-  Duration timeout{0};  // for which a parser may be silent
+  std::string directory;  // has the disks and `home`; the parsers see no other data
+  std::string home;       // a directory in which the parsers may write
+  Duration timeout{0};    // for which a parser may be silent
 };
 
 // Receives the next part of some output. An error ends the transfer.

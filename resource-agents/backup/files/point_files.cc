@@ -11,6 +11,7 @@
 #include <utility>
 
 #include "clusterd/base/text.h"
+#include "clusterd/os/helper/sandbox.h"
 
 namespace clusterd::files {
 namespace {
@@ -42,7 +43,7 @@ Result<std::string> enter_private_directory() {
 
 PointFiles::PointFiles(const mover::PointServer& server, const std::string& directory,
                        Duration timeout)
-    : directory_(directory), options_{directory + "/home", timeout} {
+    : directory_(directory), options_{directory, directory + "/home", timeout} {
   for (const auto& disk : server.manifest().disks)
     sockets_[disk.target] = server.socket(disk.target);
 }
@@ -81,11 +82,12 @@ Result<DiskPaths> PointFiles::attach_images() {
     const std::string ready = directory_ + "/" + target + ".pid";
     if (::mkdir(folder.c_str(), 0755) != 0) return setup_error("cannot create " + folder);
     images[target] = folder + "/disk";
-    auto spawned = ChildProcess::spawn(
-        {.command = {"/usr/bin/setpriv", "--pdeathsig=KILL", "/usr/bin/nbdfuse", "--readonly", "-o",
-                     "allow_other", "--pidfile", ready, images[target], "--unix", socket}});
-    if (const auto* failed = std::get_if<NotSpawned>(&spawned)) return Error{failed->problem};
-    images_.push_back(std::get<ChildProcess>(std::move(spawned)));
+    auto launched =
+        helper::launch(helper::mounting_sandbox(),
+                       {.command = {"/usr/bin/nbdfuse", "--readonly", "-o", "allow_other",
+                                    "--pidfile", ready, images[target], "--unix", socket}});
+    if (!launched) return launched.error();
+    images_.push_back(std::move(launched).value());
     std::string output;
     for (Duration waited{0}; ::access(ready.c_str(), F_OK) != 0; waited += kMountPoll) {
       if (images_.back().wait(kMountPoll, [&](std::string_view more) { output += more; }) ||

@@ -6,36 +6,21 @@
 #include <unistd.h>
 
 #include <cerrno>
-#include <chrono>
-#include <mutex>
 #include <system_error>
 
 namespace clusterd::mover {
-namespace {
 
-std::mutex caller_mutex;
-
-}  // namespace
+bool cancelled() {
+  helper::repeat_progress();
+  return helper::cancelled();
+}
 
 Failure source_failure(const Error& error) {
   return {cancelled() ? FailureCode::cancelled : FailureCode::source_failed, error.message};
 }
 
-void send_progress(const Progress& progress) {
-  using Clock = std::chrono::steady_clock;
-  static Clock::time_point next;
-  static bool was_complete = false;
-  const std::lock_guard lock(caller_mutex);
-  const bool complete = progress.done == progress.total;
-  if (Clock::now() < next && (!complete || was_complete)) return;
-  next = Clock::now() + std::chrono::milliseconds(250);
-  was_complete = complete;
-  helper::write_to_caller(encode_progress(progress));
-}
-
 void send_reply(const Reply& reply) {
-  const std::lock_guard lock(caller_mutex);
-  helper::write_to_caller(encode_reply(reply));
+  helper::send_result(encode_reply(reply));
 }
 
 std::optional<Failure> enter_private_namespace() {

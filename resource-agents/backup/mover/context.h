@@ -9,14 +9,15 @@
 
 namespace clusterd::mover {
 
-using helper::cancelled;
+// Returns whether the job should stop. Any thread may call it. Every wait of the mover calls this
+// and has a deadline of its own, so the call also reports that the mover does not hang.
+[[nodiscard]] bool cancelled();
 
 // Returns the failure for an error of a block::NbdSource.
 [[nodiscard]] Failure source_failure(const Error& error);
 
-// Writes one line to the caller. Any thread may call these. Progress is limited to four lines a
-// second, except for its end.
-void send_progress(const Progress& progress);
+using helper::send_progress;
+// Writes the result. Any thread may call it.
 void send_reply(const Reply& reply);
 
 // After enter_private_namespace(), this is an empty tmpfs that only this process and its children

@@ -3,9 +3,9 @@
 #include <sys/stat.h>
 
 #include <iostream>
-#include <sstream>
 
 #include "clusterd/base/version.h"
+#include "clusterd/os/helper/sandbox.h"
 #include "resource-agents/backup/mover/context.h"
 #include "resource-agents/backup/mover/jobs.h"
 
@@ -21,6 +21,8 @@ clusterd and clusterctl run this program.
 Reply handle(const std::string& input) {
   const auto request = decode_request(input);
   if (!request) return Failure{FailureCode::internal, request.error().message};
+  const Status confined = helper::enter_sandbox(helper::mounting_sandbox());
+  if (!confined) return Failure{FailureCode::internal, confined.error().message};
   if (auto failure = enter_private_namespace()) return *failure;
   const auto restic = Restic::open(request.value().repository);
   if (const auto* failed = std::get_if<Failure>(&restic)) return *failed;
@@ -40,11 +42,9 @@ int main(int argc, char** argv) {
     return asked ? 0 : 2;
   }
   ::umask(077);
-  clusterd::helper::drop_priority();
-  std::ostringstream input;
-  input << std::cin.rdbuf();
+  const std::string input = clusterd::helper::read_request();
   clusterd::helper::watch_caller();
-  const Reply reply = handle(input.str());
+  const Reply reply = handle(input);
   send_reply(reply);
   return std::holds_alternative<Failure>(reply) ? 1 : 0;
 }

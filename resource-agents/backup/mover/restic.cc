@@ -3,18 +3,18 @@
 #include <fmt/core.h>
 #include <signal.h>
 #include <sys/mman.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <chrono>
-#include <fstream>
 #include <regex>
 #include <sstream>
 
 #include "clusterd/base/text.h"
 #include "clusterd/base/units.h"
-#include "clusterd/os/trusted_path.h"
+#include "clusterd/os/helper/sandbox.h"
+#include "clusterd/os/helper/supervise.h"
+#include "clusterd/os/memory_file.h"
 #include "fencing/agent/agent_call.h"
 #include "resource-agents/backup/mover/context.h"
 
@@ -112,62 +112,6 @@ std::string system_program(const std::string& name) {
   return "";
 }
 
-std::string end_of_file(const Descriptor& file) {
-  struct stat info {};
-  if (::fstat(file.get(), &info) != 0) return "";
-  std::string text(std::min(static_cast<std::size_t>(info.st_size), kMaxResticMessages), '\0');
-  const ssize_t got =
-      ::pread(file.get(), text.data(), text.size(), info.st_size - static_cast<off_t>(text.size()));
-  text.resize(got > 0 ? static_cast<std::size_t>(got) : 0);
-  return text;
-}
-
-// Detects a restic that waits for its repository. Most commands report no progress, so this uses
-// the kernel's counters. An idle restic still prints its status and renews its lock.
-class StallDetector {
- public:
-  StallDetector(pid_t pid, Duration timeout) : pid_(pid), timeout_(timeout) {}
-
-  // `printed` is the size of restic's output so far.
-  bool has_stalled(std::uint64_t printed) {
-    const auto now = std::chrono::steady_clock::now();
-    const std::int64_t bytes = transferred() - static_cast<std::int64_t>(printed);
-    const Duration work = processor_time();
-    if (bytes - bytes_ >= kActiveBytes || work - work_ >= std::max(timeout_ / 20, Duration(100))) {
-      since_ = now;
-      bytes_ = bytes;
-      work_ = work;
-    }
-    return now - since_ > timeout_;
-  }
-
- private:
-  static constexpr std::int64_t kActiveBytes = 32 * 1024;
-
-  std::int64_t transferred() const {
-    std::ifstream counters(fmt::format("/proc/{}/io", pid_));
-    std::string label;
-    std::int64_t read = 0;
-    std::int64_t written = 0;
-    counters >> label >> read >> label >> written;
-    return read + written;
-  }
-
-  Duration processor_time() const {
-    clockid_t clock{};
-    timespec used{};
-    if (::clock_getcpuclockid(pid_, &clock) != 0 || ::clock_gettime(clock, &used) != 0)
-      return work_;
-    return Duration(used.tv_sec * 1000 + used.tv_nsec / 1'000'000);
-  }
-
-  const pid_t pid_;
-  const Duration timeout_;
-  std::chrono::steady_clock::time_point since_ = std::chrono::steady_clock::now();
-  std::int64_t bytes_ = 0;
-  Duration work_{0};
-};
-
 }  // namespace
 
 Outcome<ChildProcess> spawn_bound(SpawnRequest request) {
@@ -176,16 +120,12 @@ Outcome<ChildProcess> spawn_bound(SpawnRequest request) {
   if (request.command.front().empty()) {
     return Failure{FailureCode::internal, name + " is not installed on this host"};
   }
-  // ChildProcess examines only setpriv.
-  if (const auto untrusted = check_command(request.command, ::geteuid())) {
-    return Failure{FailureCode::internal, untrusted->message()};
-  }
-  request.command.insert(request.command.begin(), {"/usr/bin/setpriv", "--pdeathsig=KILL", "--"});
-  auto spawned = ChildProcess::spawn(request);
-  if (const auto* failed = std::get_if<NotSpawned>(&spawned)) {
-    return Failure{FailureCode::internal, fmt::format("cannot run {}: {}", name, failed->problem)};
-  }
-  return std::move(std::get<ChildProcess>(spawned));
+  helper::Sandbox sandbox = helper::mounting_sandbox();
+  sandbox.keeps_priority = true;  // that of the mover
+  auto launched = helper::launch(sandbox, std::move(request));
+  if (launched) return std::move(launched).value();
+  return Failure{FailureCode::internal,
+                 fmt::format("cannot run {}: {}", name, launched.error().message)};
 }
 
 Outcome<Restic> Restic::open(const Repository& repository, const Repository* source) {
@@ -294,18 +234,19 @@ Outcome<std::string> Restic::run_once(const ResticCall& call) const {
   const Duration timeout(repository_.stall_timeout_ms);
   // restic 0.14 fails at once if it cannot reach the repository, but 0.18 retries for minutes.
   const char* unwanted_retry = call.may_retry ? "Stat(<config/>) returned error" : "retrying";
-  StallDetector detector(process.pid(), timeout);
+  helper::StallDetector detector(process.pid(), timeout);
   std::optional<ChildProcess::Ended> ended;
   while (!(ended = process.wait(kResticPoll, take))) {
     std::optional<Failure> stop;
     if (cancelled()) stop = cancellation;
     if (!stop && call.supervise) stop = call.supervise();
-    if (!stop && end_of_file(errors).find(unwanted_retry) != std::string::npos) {
-      stop = failure_from(end_of_file(errors));
+    if (!stop &&
+        end_of_file(errors, kMaxResticMessages).find(unwanted_retry) != std::string::npos) {
+      stop = failure_from(end_of_file(errors, kMaxResticMessages));
     }
     if (!stop && detector.has_stalled(printed)) {
       // restic retries failed requests with long pauses, and has then printed the cause.
-      const std::string messages = end_of_file(errors);
+      const std::string messages = end_of_file(errors, kMaxResticMessages);
       stop = first_pattern(messages) != nullptr
                  ? failure_from(messages)
                  : failure(FailureCode::repository_stalled,
@@ -321,8 +262,8 @@ Outcome<std::string> Restic::run_once(const ResticCall& call) const {
   if (ended->by_signal) {
     return Failure{FailureCode::died, fmt::format("restic was ended by signal {}", ended->code)};
   }
-  if (ended->code != 0) return failure_from(end_of_file(errors));
-  if (call.warnings != nullptr) *call.warnings = end_of_file(errors);
+  if (ended->code != 0) return failure_from(end_of_file(errors, kMaxResticMessages));
+  if (call.warnings != nullptr) *call.warnings = end_of_file(errors, kMaxResticMessages);
   return output;
 }
 

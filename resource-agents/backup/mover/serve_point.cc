@@ -5,12 +5,11 @@
 #include <unistd.h>
 
 #include <chrono>
-#include <filesystem>
 #include <fstream>
-#include <system_error>
 #include <vector>
 
 #include "clusterd/base/text.h"
+#include "clusterd/os/helper/sandbox.h"
 #include "resource-agents/backup/mover/context.h"
 #include "resource-agents/backup/mover/jobs.h"
 #include "resource-agents/backup/mover/mounted_point.h"
@@ -22,16 +21,6 @@ constexpr Duration kNbdkitStartTimeout{30'000};
 constexpr Duration kNbdkitStartPoll{5};
 constexpr Duration kServePoll{100};
 constexpr std::size_t kNbdkitMessageLimit = 512;
-
-// The plugin is beside the program in a build directory, and in ../lib/clusterd once installed.
-std::string plugin_path() {
-  constexpr const char* kName = "nbdkit-clusterd-plugin.so";
-  std::error_code ignored;  // nbdkit then reports that the plugin is missing
-  const auto directory = std::filesystem::read_symlink(kOwnProgram, ignored).parent_path();
-  return std::filesystem::exists(directory / kName, ignored)
-             ? directory / kName
-             : directory.parent_path() / "lib/clusterd" / kName;
-}
 
 struct ServedDisk {
   std::string socket;
@@ -54,12 +43,12 @@ Outcome<ServedDisk> start_nbdkit(const MountedPoint& point, const ManifestDisk& 
   const std::string socket = served_socket(request.directory, disk.target);
   const std::string pid_file = std::string(kPrivateDirectory) + "/" + disk.target + ".pid";
   ::unlink(socket.c_str());  // a killed server has left it
-  auto started =
-      spawn_bound({.command = {"nbdkit", "--foreground", "--readonly", "--unix", socket,
-                               "--pidfile", pid_file, "--filter=limit", plugin_path(),
-                               request.exclusive ? "limit=1" : "limit=0", "root=" + point.root(),
-                               "target=" + disk.target, "size=" + std::to_string(disk.size),
-                               "segment-size=" + std::to_string(disk.segment_size)}});
+  auto started = spawn_bound(
+      {.command = {"nbdkit", "--foreground", "--readonly", "--unix", socket, "--pidfile", pid_file,
+                   "--filter=limit", helper::sibling_library("nbdkit-clusterd-plugin.so"),
+                   request.exclusive ? "limit=1" : "limit=0", "root=" + point.root(),
+                   "target=" + disk.target, "size=" + std::to_string(disk.size),
+                   "segment-size=" + std::to_string(disk.segment_size)}});
   if (auto* failure = std::get_if<Failure>(&started)) return std::move(*failure);
   return ServedDisk{socket, pid_file, std::move(std::get<ChildProcess>(started))};
 }

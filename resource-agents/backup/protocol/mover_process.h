@@ -1,6 +1,7 @@
 // MoverProcess: one run of clusterd-mover, as the daemon and clusterctl see it. Its calls block.
 //
-// The mover ends by itself when its caller dies, and its programs end with it.
+// The mover ends by itself when its caller dies, and its programs end with it. The destructor kills
+// them at once, after which a stale lock may remain in the repository.
 #pragma once
 
 #include <functional>
@@ -11,7 +12,7 @@
 #include <vector>
 
 #include "clusterd/base/time.h"
-#include "clusterd/os/child_process.h"
+#include "clusterd/os/helper/helper_process.h"
 #include "resource-agents/backup/protocol/protocol.h"
 
 namespace clusterd::mover {
@@ -32,23 +33,16 @@ class MoverProcess {
   explicit MoverProcess(const Request& request, MoverOptions options = {});
 
   // Passes on progress until the mover has exited, and returns its reply. Returns nullopt if it is
-  // still running after `timeout`. A mover that dies gives a Failure.
+  // still running after `timeout`. A mover that dies or hangs gives a Failure.
   [[nodiscard]] std::optional<Reply> wait(Duration timeout);
   // Returns the reply as soon as it has arrived, even if the mover continues to run.
   [[nodiscard]] const std::optional<Reply>& reply() const { return reply_; }
   // Asks the mover to stop and to remove its lock from the repository, which takes at most a few
   // seconds. The reply is `cancelled`, unless the work was already complete.
   void cancel();
-  // Kills the mover and its programs at once, as the destructor does. A stale lock may remain.
-  void kill();
 
  private:
-  void take_output(std::string_view bytes);
-
-  MoverOptions options_;
-  std::optional<ChildProcess> process_;  // empty after the end
-  std::string line_;
-  std::string stray_output_;  // lines that are not messages, such as that of a failed assertion
+  helper::HelperProcess process_;
   std::optional<Reply> reply_;
 };
 

@@ -215,7 +215,6 @@ CLUSTERD_JSON(Restore, vm, point, disks)
 CLUSTERD_JSON(Verify, vm, point, targets)
 CLUSTERD_JSON(Verified, allocated)
 CLUSTERD_JSON(Restored, bytes_read, bytes_written)
-CLUSTERD_JSON(Progress, done, total)
 
 void to_json(Json& json, const Backup& backup) {
   json = {{"point", backup.point},
@@ -258,20 +257,12 @@ Result<Request> decode_request(std::string_view text) {
   });
 }
 
-std::string encode_progress(const Progress& progress) {
-  Json json = progress;
-  json["kind"] = "progress";
-  return one_line(json);
-}
-
 std::string encode_reply(const Reply& reply) {
   return one_line(variant_to_json(reply));
 }
 
-Result<std::variant<Progress, Reply>> decode_output(std::string_view line) {
-  using Output = std::variant<Progress, Reply>;
-  return decode_json<Output>(line, "message", [](const Json& json) -> Output {
-    if (json.at("kind") == "progress") return json.get<Progress>();
+Result<Reply> decode_reply(std::string_view line) {
+  return decode_json<Reply>(line, "reply", [](const Json& json) {
     Reply reply;
     variant_from_json(json, reply);
     return reply;

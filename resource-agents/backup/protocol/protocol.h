@@ -1,7 +1,7 @@
 // The messages between clusterd-mover and its callers, which are the daemon and clusterctl.
 //
-// The mover reads one Request as JSON from its standard input. It writes one line of JSON for each
-// Progress, and then one for its Reply. docs/reference/man/clusterd-mover.8.md has examples.
+// They are JSON, in the framing of clusterd/os/helper/protocol.h.
+// docs/reference/man/clusterd-mover.8.md has examples.
 #pragma once
 
 #include <cstdint>
@@ -16,6 +16,7 @@
 #include "clusterd/base/result.h"
 #include "clusterd/model/config/backup.h"
 #include "clusterd/model/config/utc_offsets.h"
+#include "clusterd/os/helper/protocol.h"
 #include "resource-agents/backup/protocol/manifest.h"
 #include "resource-agents/block/nbd/source_disk.h"
 
@@ -284,10 +285,7 @@ struct Request {
   Action action;
 };
 
-struct Progress {
-  std::uint64_t done = 0;  // bytes
-  std::uint64_t total = 0;
-};
+using helper::Progress;
 
 // Returns the point of `vm` (a UUID or a name) that has `selector` as its id or name, or the newest
 // one if `selector` is empty. A VM name that several VMs have used means the one with the newest
@@ -301,8 +299,7 @@ struct Progress {
 // Each encoding is one line without a line break. The decoders accept any input.
 [[nodiscard]] std::string encode_request(const Request& request);
 [[nodiscard]] Result<Request> decode_request(std::string_view text);
-[[nodiscard]] std::string encode_progress(const Progress& progress);
 [[nodiscard]] std::string encode_reply(const Reply& reply);
-[[nodiscard]] Result<std::variant<Progress, Reply>> decode_output(std::string_view line);
+[[nodiscard]] Result<Reply> decode_reply(std::string_view line);
 
 }  // namespace clusterd::mover

@@ -10,6 +10,7 @@
 #include <utility>
 
 #include "clusterd/base/text.h"
+#include "clusterd/os/helper/sandbox.h"
 #include "clusterd/os/tool.h"
 
 namespace clusterd::block {
@@ -123,20 +124,25 @@ std::string TestNetwork::path() const {
   return fmt::format("/proc/{}/ns/net", thread_id_);
 }
 
-// dnsmasq parses the guest's packets, so it never runs as root. It must not change its user by
-// itself, because the kernel would then forget to kill it when this thread ends.
+// dnsmasq parses the guest's packets. With CAP_NET_ADMIN it could create an interface in any
+// network of the host. It needs that capability only for the ARP entries of unicast replies, so it
+// must broadcast them, and dhcp_preload/capget.cc lets it start.
 void TestNetwork::start_dhcp(const std::string& range) {
-  const std::string capabilities = "-all,+net_bind_service,+net_raw,+net_admin";
-  auto spawned = ChildProcess::spawn(
-      {.command = {"/usr/bin/setpriv", "--reuid=65534", "--regid=65534", "--clear-groups",
-                   "--no-new-privs", "--inh-caps=" + capabilities, "--ambient-caps=" + capabilities,
-                   "--pdeathsig=KILL", "/usr/sbin/dnsmasq", "--no-daemon", "--conf-file=/dev/null",
-                   "--port=0", "--leasefile-ro", "--no-ping", "--quiet-dhcp",
-                   "--dhcp-authoritative", "--dhcp-range=" + range}});
-  if (auto* process = std::get_if<ChildProcess>(&spawned)) {
-    dhcp_.emplace(std::move(*process));
+  const std::string preload = helper::sibling_library("clusterd-dhcp-preload.so");
+  auto launched = helper::launch(
+      {.user = helper::account_of(helper::kDhcpUser),
+       .calls = helper::SystemCalls::ordinary,
+       .capabilities = {CAP_NET_BIND_SERVICE},
+       .network = true,  // that of this thread
+       .readable = helper::system_paths({"/dev/null", "/dev/urandom", preload})},
+      {.command = {"/usr/bin/env", "LD_PRELOAD=" + preload, "/usr/sbin/dnsmasq", "--no-daemon",
+                   "--conf-file=/dev/null", "--user=", "--group=", "--port=0", "--no-resolv",
+                   "--no-hosts", "--leasefile-ro", "--no-ping", "--quiet-dhcp",
+                   "--dhcp-authoritative", "--dhcp-broadcast", "--dhcp-range=" + range}});
+  if (launched) {
+    dhcp_.emplace(std::move(launched).value());
   } else {
-    dhcp_problem_ = std::get<NotSpawned>(spawned).problem;
+    dhcp_problem_ = launched.error().message;
   }
 }
 

@@ -16,6 +16,9 @@
 #include <system_error>
 
 #include "clusterd/base/text.h"
+#include "clusterd/base/units.h"
+#include "clusterd/os/helper/sandbox.h"
+#include "clusterd/os/helper/supervise.h"
 #include "resource-agents/block/image/overlay.h"
 #include "resource-agents/libvirt/pool_volumes.h"
 #include "resource-agents/libvirt/secrets.h"
@@ -151,12 +154,33 @@ class ImageReader {
   DiskImage& image_;
 };
 
+// An image can name its backing files and servers, and these can belong to any user.
+helper::Sandbox qemu_tool_sandbox(const StorageUser& user) {
+  helper::Sandbox sandbox{.user = user.value_or(Account{}),
+                          .calls = helper::SystemCalls::ordinary,
+                          .network = true,
+                          .all_files = true};
+  if (sandbox.user.uid == 0) sandbox.capabilities = {CAP_DAC_OVERRIDE, CAP_FOWNER};
+  return sandbox;
+}
+
+// Returns a check that fails when the job is cancelled, or when the program has stalled.
+std::function<Status()> watch_qemu_tool(const JobContext& context, const ChildProcess& process,
+                                        std::string name) {
+  const Duration timeout = context.options.stall_timeout;
+  return [&context, timeout, name = std::move(name),
+          detector = helper::StallDetector(process.pid(), timeout)]() mutable -> Status {
+    if (context.cancelled()) return Error{name + " was interrupted"};
+    if (!detector.has_stalled()) return ok_status();
+    return Error{name + " has made no progress for " + format_duration(timeout)};
+  };
+}
+
 // Starts `head`, the options for the image's secrets, and `tail`. The secrets are in memory files.
 Result<ChildProcess> spawn_qemu_tool(const JobContext& context, const DiskImage& image,
                                      const std::vector<std::string>& head,
                                      const std::vector<std::string>& tail) {
-  SpawnRequest request{.command = command_prefix(image.user)};
-  request.command.insert(request.command.end(), head.begin(), head.end());
+  SpawnRequest request{.command = head};
   std::vector<Descriptor> files;
   for (const auto& [id, value] : image.secrets) {
     const Descriptor& file = files.emplace_back(::memfd_create("secret", MFD_CLOEXEC));
@@ -170,9 +194,7 @@ Result<ChildProcess> spawn_qemu_tool(const JobContext& context, const DiskImage&
   }
   if (context.lock_fd >= 0) request.pass_fds.push_back(context.lock_fd);
   request.command.insert(request.command.end(), tail.begin(), tail.end());
-  auto spawned = ChildProcess::spawn(request);
-  if (const auto* failed = std::get_if<NotSpawned>(&spawned)) return Error{failed->problem};
-  return Result<ChildProcess>(std::get<ChildProcess>(std::move(spawned)));
+  return helper::launch(qemu_tool_sandbox(image.user), std::move(request));
 }
 
 // Takes the directory back from QEMU's user, who could lead root to another server with a link.
@@ -180,12 +202,6 @@ bool reclaim_socket(const std::string& directory, const std::string& socket) {
   struct stat status {};
   return ::chown(directory.c_str(), 0, 0) == 0 && ::chmod(directory.c_str(), 0700) == 0 &&
          ::lstat(socket.c_str(), &status) == 0 && S_ISSOCK(status.st_mode);
-}
-
-ChildProcess::OutputHandler append_to(std::string& output) {
-  return [&output](std::string_view more) {
-    output.append(more.substr(0, kMaxQemuOutput - output.size()));
-  };
 }
 
 }  // namespace
@@ -256,13 +272,12 @@ Result<std::string> run_qemu_img(const JobContext& context, const DiskImage& ima
   if (!spawned) return spawned.error();
   ChildProcess process = std::move(spawned).value();
   std::string output;
-  while (!context.cancelled() && process.exit_fd() >= 0) {
-    const auto ended = process.wait(kQemuToolPoll, append_to(output));
-    if (!ended) continue;
-    if (!ended->by_signal && ended->code == 0) return output;
-    return Error{fmt::format("qemu-img {} failed: {}", command, trimmed(output))};
-  }
-  return Error{"qemu-img " + command + " was interrupted"};
+  const auto succeeded =
+      helper::supervise(process, helper::append_to(output, kMaxQemuOutput),
+                        watch_qemu_tool(context, process, "qemu-img " + command));
+  if (!succeeded) return succeeded.error();
+  if (succeeded.value()) return output;
+  return Error{fmt::format("qemu-img {} failed: {}", command, trimmed(output))};
 }
 
 Result<nlohmann::json> query_qemu_img(const JobContext& context, const DiskImage& image,
@@ -345,10 +360,12 @@ Result<DiskServer> DiskServer::start(const JobContext& context, const DiskImage&
   tail.push_back(image.name());
   auto spawned = spawn_qemu_tool(context, image, {"/usr/bin/qemu-nbd"}, tail);
   if (!spawned) return spawned.error();
-  DiskServer server(std::move(spawned).value(), socket);
+  DiskServer server(std::move(spawned).value(), socket, context.options.stall_timeout);
   std::string output;
-  while (!context.cancelled() && server.process_.exit_fd() >= 0) {
-    if (server.process_.wait(kQemuToolPoll, append_to(output))) {
+  const auto check = watch_qemu_tool(context, server.process_, "qemu-nbd");
+  while (server.process_.exit_fd() >= 0) {
+    if (const Status going = check(); !going) return going.error();
+    if (server.process_.wait(kQemuToolPoll, helper::append_to(output, kMaxQemuOutput))) {
       return Error{fmt::format("cannot open the disk {}: {}", image.target, trimmed(output))};
     }
     if (::access(ready.c_str(), F_OK) == 0 && ::access(socket.c_str(), F_OK) == 0) {
@@ -356,7 +373,7 @@ Result<DiskServer> DiskServer::start(const JobContext& context, const DiskImage&
       return Result<DiskServer>(std::move(server));
     }
   }
-  return Error{"qemu-nbd was interrupted"};
+  return Error{"cannot watch qemu-nbd"};
 }
 
 DiskImage DiskServer::as_image() const {
@@ -368,7 +385,7 @@ DiskImage DiskServer::as_image() const {
 Status DiskServer::stop() {
   ::syscall(SYS_pidfd_send_signal, process_.exit_fd(), SIGTERM, nullptr, 0U);
   std::string output;
-  const auto ended = process_.wait(std::chrono::minutes(5), append_to(output));
+  const auto ended = process_.wait(timeout_, helper::append_to(output, kMaxQemuOutput));
   if (ended && !ended->by_signal && ended->code == 0) return ok_status();
   return Error{fmt::format("qemu-nbd did not close the disk: {}", trimmed(output))};
 }

@@ -52,7 +52,7 @@ struct DiskImage {
 [[nodiscard]] std::string isolate_disk(const std::string& xml, const std::string& target);
 
 // Runs `qemu-img COMMAND ARGUMENTS` with the image's secrets, and returns its output. Fails if the
-// program does, or if the job is cancelled.
+// program fails or stalls, or if the job is cancelled.
 [[nodiscard]] Result<std::string> run_qemu_img(const JobContext& context, const DiskImage& image,
                                                const std::string& command,
                                                const std::vector<std::string>& arguments);
@@ -94,11 +94,12 @@ class DiskServer {
   [[nodiscard]] Status stop();
 
  private:
-  DiskServer(ChildProcess process, std::string socket)
-      : process_(std::move(process)), socket_(std::move(socket)) {}
+  DiskServer(ChildProcess process, std::string socket, Duration timeout)
+      : process_(std::move(process)), socket_(std::move(socket)), timeout_(timeout) {}
 
   ChildProcess process_;
   std::string socket_;
+  Duration timeout_;  // for stop()
 };
 
 }  // namespace clusterd::block

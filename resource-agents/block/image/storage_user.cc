@@ -53,14 +53,6 @@ Result<Account> find_account(uid_t uid) {
   return Account{uid, entry.pw_gid};
 }
 
-std::vector<std::string> command_prefix(const StorageUser& user) {
-  std::vector<std::string> words = {"/usr/bin/setpriv", "--pdeathsig", "KILL"};
-  if (!user) return words;
-  words.insert(words.end(), {fmt::format("--reuid={}", user->uid),
-                             fmt::format("--regid={}", user->gid), "--init-groups"});
-  return words;
-}
-
 ActingAs::ActingAs(const StorageUser& user) {
   if (user) previous_ = switch_account(*user);
 }

@@ -5,16 +5,13 @@
 
 #include <optional>
 #include <string>
-#include <vector>
 
 #include "clusterd/base/result.h"
+#include "clusterd/os/helper/users.h"
 
 namespace clusterd::block {
 
-struct Account {
-  uid_t uid = 0;
-  gid_t gid = 0;
-};
+using helper::Account;
 
 // The account with which a file is accessed; nullopt stands for the daemon's own.
 using StorageUser = std::optional<Account>;
@@ -25,10 +22,6 @@ using StorageUser = std::optional<Account>;
 
 // Fails if the system's user database does not have `uid`.
 [[nodiscard]] Result<Account> find_account(uid_t uid);
-
-// Returns the words to put before a command, so that it runs as `user` and is killed when the
-// thread that has started it ends.
-[[nodiscard]] std::vector<std::string> command_prefix(const StorageUser& user);
 
 // While this object exists, the calling thread accesses files as `user`. Other threads and programs
 // that the thread starts are not affected.

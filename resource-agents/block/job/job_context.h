@@ -19,6 +19,8 @@ struct JobOptions {
   std::string uri;  // of libvirt
   std::string scratch_dir;
   std::uint64_t scratch_reserve = 0;  // bytes for each disk; see scratch_file.h
+  // A helper program is killed after this long without progress. One flush can take minutes.
+  Duration stall_timeout = std::chrono::minutes(5);
   std::string state_dir;
   std::string run_dir;
   std::string virt_type;  // as in clusterd.yaml

@@ -23,9 +23,11 @@ Error directory_error(const std::string& context) {
   return Error{std::generic_category().message(errno)}.in(context);
 }
 
-// The lock is on the directory itself, and belongs to every process that inherits the descriptor.
+// The lock belongs to every process that inherits the descriptor. It is on a file, because the
+// descriptor of a directory would lead a helper out of its sandbox.
 Result<Descriptor> lock_directory(const std::string& path) {
-  Descriptor lock(::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
+  Descriptor lock(
+      ::open((path + "/lock").c_str(), O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600));
   if (!lock) return directory_error("cannot open " + path);
   if (::flock(lock.get(), LOCK_EX | LOCK_NB) != 0) {
     return Error{"a process of the job still has the lock of " + path};
@@ -83,8 +85,7 @@ Status remove_job_directory(libvirt::Session& session, const std::string& direct
   if (!std::filesystem::exists(directory, error) && !error) return ok_status();
   // The capture ends first, because the guest must not wait for a reader that cannot be killed.
   if (Status ended = end_capture(session, directory); !ended) return ended;
-  const auto lock = lock_directory(directory);
-  if (!lock) return lock.error();
+  if (const auto lock = lock_directory(directory); !lock) return lock.error();
   std::filesystem::remove_all(directory, error);
   return error ? Status(Error{error.message()}.in("cannot remove " + directory)) : ok_status();
 }

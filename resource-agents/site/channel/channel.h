@@ -21,7 +21,6 @@ inline constexpr std::size_t kDataChannels = 16;
 inline constexpr int kListenDescriptor = 3;
 // The receiver prints this when it has given up its privileges and accepts connections.
 inline constexpr std::string_view kReceiverReady = "ready\n";
-inline constexpr const char* kReceiverUser = "clusterd-site";
 
 struct ReceiverSetup {
   std::string site;                              // the name of this site

@@ -1,5 +1,5 @@
 // The request that `clusterd-replicator apply` reads from its standard input, in the encoding of
-// base/serialize.h. The program gives up its privileges, and works only on inherited descriptors.
+// base/serialize.h. The program can read the deltas, and otherwise has only its descriptors.
 #pragma once
 
 #include <cstdint>
@@ -10,9 +10,6 @@
 #include "resource-agents/site/delta/delta.h"
 
 namespace clusterd::site {
-
-// The exit status for a damaged delta. The output then begins with its position in `deltas`.
-inline constexpr int kDamagedDeltaStatus = 3;
 
 // A file that begins with `length` bytes of encoded parts, each after its length in 32 bits.
 struct DeltaFile {
@@ -41,8 +38,8 @@ struct ApplyTarget {
 // Applying is idempotent, so an interrupted request may be repeated, also with further deltas.
 // Writes beyond the end of a disk are dropped. Without targets, the deltas are only verified.
 struct ApplyRequest {
-  int directory = -1;  // of the deltas
-  DiskSizes base;      // before the first delta
+  std::string directory;  // of the deltas
+  DiskSizes base;         // before the first delta
   std::vector<DeltaFile> deltas;
   std::map<std::string, ApplyTarget> targets;
 

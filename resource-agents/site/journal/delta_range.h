@@ -1,5 +1,5 @@
 // DeltaRange: consecutive deltas of a journal, on which clusterd-replicator works. Its calls block
-// until the program has ended, and fail if the job is cancelled.
+// until the program has ended, and fail if it stalls or if the job is cancelled.
 #pragma once
 
 #include <cstddef>
@@ -12,6 +12,7 @@
 #include "clusterd/os/descriptor.h"
 #include "resource-agents/block/job/job_context.h"
 #include "resource-agents/site/delta/apply_request.h"
+#include "resource-agents/site/delta/replicator_result.h"
 #include "resource-agents/site/journal/files/delta_log.h"
 
 namespace clusterd::site {
@@ -41,15 +42,9 @@ class DeltaRange {
                                        const DiskSockets& disks) const;
 
  private:
-  struct Ended {
-    int status = 0;
-    std::string output;
-  };
-  [[nodiscard]] Result<Ended> run(const block::JobContext& context, const DiskSockets& disks,
-                                  const HashFiles& hashes) const;
-  [[nodiscard]] static Status succeeded(const Result<Ended>& ended);
+  [[nodiscard]] ReplicatorResult run(const block::JobContext& context, const DiskSockets& disks,
+                                     const HashFiles& hashes) const;
 
-  std::string directory_;
   ApplyRequest request_;
 };
 

@@ -119,8 +119,7 @@ Status ReceiverService::run_receiver() {
     }
   }
   const std::string input = to_bytes(setup);
-  SpawnRequest request{
-      .command = {options_.program}, .input = input, .directory = options_.run_dir};
+  SpawnRequest request{.command = {options_.program}, .input = input};
   for (const Descriptor& descriptor : passed) request.pass_fds.push_back(descriptor.get());
   auto spawned = ChildProcess::spawn(request);
   if (const auto* failed = std::get_if<NotSpawned>(&spawned)) {

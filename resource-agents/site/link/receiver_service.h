@@ -41,8 +41,7 @@ class HandlerGate {
 
 struct ReceiverOptions {
   std::string program;
-  std::string listen;   // see listen_at(); empty: kDefaultSitePort on all addresses
-  std::string run_dir;  // only root can write to it
+  std::string listen;  // see listen_at(); empty: kDefaultSitePort on all addresses
   KeyFiles keys;
   RequestHandler on_link{};  // one call at a time for each peer
   RequestHandler on_data{};

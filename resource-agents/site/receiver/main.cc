@@ -6,17 +6,17 @@
 #include <cerrno>
 #include <csignal>
 #include <iostream>
-#include <iterator>
 #include <map>
 #include <string>
 
 #include "clusterd/base/serialize.h"
 #include "clusterd/base/version.h"
+#include "clusterd/os/helper/caller.h"
+#include "clusterd/os/helper/sandbox.h"
 #include "resource-agents/site/channel/channel.h"
 #include "resource-agents/site/delta/data_protocol.h"
 #include "resource-agents/site/https/server.h"
 #include "resource-agents/site/receiver/channel_pool.h"
-#include "resource-agents/site/receiver/sandbox.h"
 
 namespace clusterd::site {
 namespace {
@@ -31,10 +31,10 @@ Route route_to(Pools& pools, std::size_t max_body) {
 
 // Returns only if the receiver cannot start.
 Error serve() {
-  const std::string input(std::istreambuf_iterator<char>(std::cin), {});
-  const auto setup = from_bytes<ReceiverSetup>(input);
+  const auto setup = from_bytes<ReceiverSetup>(helper::read_request());
   if (!setup || setup->peers.empty()) return {"the standard input is not from clusterd"};
-  if (const Status entered = enter_sandbox(); !entered) return entered.error();
+  const Status entered = helper::enter_sandbox({.user = helper::account_of(helper::kReceiverUser)});
+  if (!entered) return entered.error();
   Pools link;
   Pools data;
   int next = kListenDescriptor + 1;
@@ -70,5 +70,5 @@ int main(int argc, char** argv) {
   }
   std::signal(SIGPIPE, SIG_IGN);
   std::cerr << clusterd::site::serve().message << '\n';
-  return 1;
+  ::_exit(1);  // a sanitizer's exit handler cannot run in the sandbox
 }

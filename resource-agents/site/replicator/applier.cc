@@ -2,29 +2,23 @@
 
 #include <fcntl.h>
 #include <fmt/core.h>
-#include <grp.h>
 #include <libnbd.h>
-#include <signal.h>
-#include <sys/prctl.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <functional>
-#include <iostream>
 #include <memory>
-#include <sstream>
 #include <system_error>
 #include <utility>
 
 #include "clusterd/base/serialize.h"
 #include "clusterd/os/descriptor.h"
-#include "resource-agents/site/delta/apply_request.h"
+#include "clusterd/os/helper/caller.h"
 #include "resource-agents/site/delta/data_protocol.h"
 
 namespace clusterd::site {
 namespace {
 
-constexpr uid_t kApplierUser = 65534;  // the user nobody and its group
 constexpr std::uint64_t kApplierScan = 1U << 30;
 constexpr std::uint64_t kApplierRead = 2U << 20;
 
@@ -59,6 +53,7 @@ class ServedDisk final : public BlockSink {
 
   Status write(std::uint64_t offset, std::string_view data) override {
     if (offset >= size_) return ok_status();
+    helper::repeat_progress();
     const std::size_t length = std::min<std::uint64_t>(data.size(), size_ - offset);
     return nbd_pwrite(nbd_.get(), data.data(), length, offset, 0) == 0 ? ok_status()
                                                                        : failed("write");
@@ -76,6 +71,7 @@ class ServedDisk final : public BlockSink {
 
   [[nodiscard]] std::uint64_t size() const { return size_; }
   [[nodiscard]] Status read(std::uint64_t offset, std::string& data) {
+    helper::repeat_progress();
     return nbd_pread(nbd_.get(), data.data(), data.size(), offset, 0) == 0 ? ok_status()
                                                                            : failed("read");
   }
@@ -99,6 +95,7 @@ class ServedDisk final : public BlockSink {
       if (entries.size() < 2 || entries.front() == 0)
         return Error{"the server has no block status"};
       for (std::size_t at = 0; at + 1 < entries.size() && begin < limit; at += 2) {
+        helper::repeat_progress();
         const std::uint64_t next = std::min(limit, begin + entries[at]);
         if ((entries[at + 1] & LIBNBD_STATE_ZERO) == 0) {
           if (Status handled = handle(begin, next); !handled) return handled;
@@ -215,12 +212,13 @@ class Applier {
       ++position_;
     }
     for (const auto& [target, sink] : sinks_) {
+      helper::repeat_progress();
       if (const Status finished = sink->finish(); !finished) return finished.error().in(target);
     }
     return ok_status();
   }
 
-  [[nodiscard]] bool found_damage() const { return damaged_; }
+  [[nodiscard]] std::optional<std::uint64_t> damaged() const { return damaged_; }
 
  private:
   Status apply(const DeltaFile& delta) {
@@ -232,7 +230,8 @@ class Applier {
     }
     sizes_ = std::move(next);
     if (delta.length == 0) return ok_status();
-    const Descriptor file(::openat(request_.directory, delta.name.c_str(), O_RDONLY | O_CLOEXEC));
+    const std::string path = request_.directory + "/" + delta.name;
+    const Descriptor file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
     if (!file) return applier_errno("cannot open " + delta.name);
     std::string bytes;
     for (std::uint64_t at = 0; at < delta.length; at += sizeof(std::uint32_t) + bytes.size()) {
@@ -264,6 +263,7 @@ class Applier {
   }
 
   Status read_next(const Descriptor& file, std::string& bytes, std::size_t size) {
+    helper::repeat_progress();
     bytes.resize(size);
     for (std::size_t done = 0; done < size;) {
       const ssize_t count = ::read(file.get(), bytes.data() + done, size - done);
@@ -275,8 +275,8 @@ class Applier {
   }
 
   Status damage(const std::string& cause) {
-    damaged_ = true;
-    return Error{fmt::format("{} {}", position_, cause)};
+    damaged_ = position_;
+    return Error{cause}.in("the delta " + request_.deltas[position_].name);
   }
 
   const ApplyRequest& request_;
@@ -285,37 +285,15 @@ class Applier {
   std::map<std::string, HashFile> hashes_;
   std::map<std::string, BlockSink*> sinks_;
   std::size_t position_ = 0;  // in request_.deltas
-  bool damaged_ = false;
+  std::optional<std::uint64_t> damaged_;
 };
-
-Status drop_applier_privileges() {
-  const bool dropped =
-      ::geteuid() != 0 ||
-      (::setgroups(0, nullptr) == 0 && ::setgid(kApplierUser) == 0 && ::setuid(kApplierUser) == 0);
-  // A change of the user clears the signal for the death of the parent.
-  if (dropped && ::prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0 &&
-      ::prctl(PR_SET_PDEATHSIG, SIGKILL) == 0) {
-    return ok_status();
-  }
-  return applier_errno("cannot give up the privileges");
-}
 
 }  // namespace
 
-int run_applier() {
-  std::ostringstream input;
-  input << std::cin.rdbuf();
-  const auto request = from_bytes<ApplyRequest>(input.str());
-  if (!request) {
-    std::cerr << "the request is malformed\n";
-    return 2;
-  }
-  Applier applier(*request);
-  Status done = drop_applier_privileges();
-  if (done) done = applier.run();
-  if (done) return 0;
-  std::cerr << done.error().message << '\n';
-  return applier.found_damage() ? kDamagedDeltaStatus : 1;
+ReplicatorResult apply_deltas(const ApplyRequest& request) {
+  Applier applier(request);
+  const Status done = applier.run();
+  return {done, applier.damaged()};
 }
 
 }  // namespace clusterd::site

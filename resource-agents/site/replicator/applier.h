@@ -1,10 +1,12 @@
 // `clusterd-replicator apply`: verifies deltas, writes them to disks, or hashes the result.
 #pragma once
 
+#include "resource-agents/site/delta/apply_request.h"
+#include "resource-agents/site/delta/replicator_result.h"
+
 namespace clusterd::site {
 
-// Performs the ApplyRequest on the standard input, and returns the program's exit status. Prints
-// the cause of a failure.
-[[nodiscard]] int run_applier();
+// Performs the request, and reports progress to the caller. Stops at the first failure.
+[[nodiscard]] ReplicatorResult apply_deltas(const ApplyRequest& request);
 
 }  // namespace clusterd::site

@@ -1,10 +1,14 @@
 // clusterd-replicator: packs and applies the deltas of replication.
 // docs/reference/man/clusterd-replicator.8.md describes it.
+#include <unistd.h>
+
 #include <iostream>
 #include <string_view>
 
+#include "clusterd/base/serialize.h"
 #include "clusterd/base/version.h"
 #include "clusterd/os/helper/caller.h"
+#include "clusterd/os/helper/sandbox.h"
 #include "resource-agents/site/replicator/applier.h"
 #include "resource-agents/site/replicator/packer.h"
 
@@ -18,6 +22,27 @@ constexpr const char* kUsage = R"(Usage: clusterd-replicator pack|apply < REQUES
 clusterd runs this program.
 )";
 
+using namespace clusterd;
+
+// Both commands handle the data of a guest or of another site.
+Status confine(std::vector<std::string> readable) {
+  const Status entered = helper::enter_sandbox(
+      {.user = helper::account_of(helper::kReplicatorUser), .readable = std::move(readable)});
+  return entered ? helper::end_with_caller() : entered;
+}
+
+site::ReplicatorResult perform(std::string_view command, const std::string& input) {
+  const Error malformed{"the request is malformed"};
+  if (command == "pack") {
+    const auto request = from_bytes<site::PackRequest>(input);
+    const Status ready = request ? confine({}) : malformed;
+    return ready ? site::pack_blocks(*request) : site::ReplicatorResult{ready};
+  }
+  const auto request = from_bytes<site::ApplyRequest>(input);
+  const Status ready = request ? confine({request->directory}) : malformed;
+  return ready ? site::apply_deltas(*request) : site::ReplicatorResult{ready};
+}
+
 }  // namespace
 
 int main(int argc, char** argv) {
@@ -27,6 +52,7 @@ int main(int argc, char** argv) {
     (command == "--help" ? std::cout : std::cerr) << kUsage;
     return command == "--help" ? 0 : 2;
   }
-  clusterd::helper::drop_priority();
-  return command == "pack" ? clusterd::site::run_packer() : clusterd::site::run_applier();
+  const site::ReplicatorResult result = perform(command, helper::read_request());
+  helper::send_result(site::encode_replicator_result(result));
+  ::_exit(result.status ? 0 : 1);  // a sanitizer's exit handler cannot run in the sandbox
 }

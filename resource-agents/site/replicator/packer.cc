@@ -3,14 +3,11 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <iostream>
-#include <sstream>
 #include <system_error>
 
 #include "clusterd/base/serialize.h"
 #include "clusterd/os/helper/caller.h"
 #include "resource-agents/block/nbd/nbd_source.h"
-#include "resource-agents/site/delta/pack_request.h"
 
 namespace clusterd::site {
 namespace {
@@ -54,6 +51,7 @@ class Packer {
   }
 
   Status pack_window() {
+    helper::repeat_progress();
     const PackedDisk& disk = request_.disks[next_.disk];
     NbdSource& source = sources_[next_.disk];
     const std::uint64_t limit = next_.disk == request_.end.disk ? request_.end.offset : disk.size;
@@ -91,6 +89,7 @@ class Packer {
       }
       return ok_status();
     }
+    helper::repeat_progress();
     block_.resize(length);
     if (Status read = source.read(block_.data(), offset, length); !read) return read;
     if (!compares || replica_hash(disk, offset) != hash_block(block_)) {
@@ -124,13 +123,8 @@ class Packer {
 
 }  // namespace
 
-int run_packer() {
-  std::ostringstream input;
-  input << std::cin.rdbuf();
-  const auto request = from_bytes<PackRequest>(input.str());
-  const Status packed = request ? Packer(*request).run() : Error{"the request is malformed"};
-  if (!packed) std::cerr << packed.error().message << '\n';
-  return packed ? 0 : 1;
+ReplicatorResult pack_blocks(const PackRequest& request) {
+  return {Packer(request).run()};
 }
 
 }  // namespace clusterd::site

@@ -1,10 +1,12 @@
 // `clusterd-replicator pack`: reads the changed blocks of a capture, and compresses them to a file.
 #pragma once
 
+#include "resource-agents/site/delta/pack_request.h"
+#include "resource-agents/site/delta/replicator_result.h"
+
 namespace clusterd::site {
 
-// Performs the PackRequest on the standard input, and returns the program's exit status. Prints the
-// cause of a failure. Ends when the reader of its standard output has.
-[[nodiscard]] int run_packer();
+// Performs the request, and reports progress to the caller. Fails when the caller has ended.
+[[nodiscard]] ReplicatorResult pack_blocks(const PackRequest& request);
 
 }  // namespace clusterd::site

@@ -12,12 +12,12 @@
 #include "clusterd/base/serialize.h"
 #include "clusterd/base/text.h"
 #include "clusterd/domain/running_devices.h"
-#include "clusterd/os/memory_file.h"
 #include "resource-agents/block/capture/bitmap_anchor.h"
 #include "resource-agents/block/capture/capture.h"
 #include "resource-agents/block/guest/active_domain.h"
 #include "resource-agents/block/guest/point_firmware.h"
 #include "resource-agents/block/image/disk_image.h"
+#include "resource-agents/site/delta/replicator_result.h"
 
 namespace clusterd::site {
 namespace {
@@ -26,9 +26,7 @@ using block::CapturedDisk;
 using block::JobContext;
 
 constexpr int kSourceConnections = 2;  // one for the bitmap, and one for the allocation
-constexpr Duration kPackerPoll{50};
 constexpr Duration kCaptureWait{5000};
-constexpr std::size_t kMaxPackerOutput = 4096;
 // A file that is written twice within this time may keep its time of modification.
 constexpr Duration kFileTimeResolution{100};
 
@@ -142,12 +140,11 @@ class DomainSource : public VmSource {
     const std::string path = job.directory + "/parts";
     Descriptor file(::open(path.c_str(), O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
     if (!file) return Error{std::generic_category().message(errno)}.in("cannot create " + path);
-    SpawnRequest spawn{.command = {sibling_program("clusterd-replicator"), "pack"},
-                       .pass_fds = {file.get(), job.lock_fd}};
+    std::vector<int> descriptors{file.get(), job.lock_fd};
     request.file = 3;
     for (std::size_t i = 0; i < disks.size(); ++i) {
       PackedDisk& disk = request.disks.at(i);
-      const block::SourceDisk source = block::pass_disk(disks[i], spawn.pass_fds);
+      const block::SourceDisk source = block::pass_disk(disks[i], descriptors);
       disk.export_name = source.export_name;
       disk.sockets = source.sockets;
       if (disk.bitmap.empty()) continue;
@@ -155,24 +152,12 @@ class DomainSource : public VmSource {
       if (bitmap == source.bitmaps.end()) return Error{disk.target + " has lost its bitmap"};
       disk.bitmap = bitmap->second;
     }
-    const Descriptor input = file_in_memory(to_bytes(request));
-    if (!input) return Error{"cannot start clusterd-replicator: out of memory"};
-    spawn.input_fd = input.get();
-    auto spawned = ChildProcess::spawn(spawn);
-    if (const auto* failed = std::get_if<NotSpawned>(&spawned)) return Error{failed->problem};
-    ChildProcess& process = std::get<ChildProcess>(spawned);
-    std::string output;
-    const auto collect = [&](std::string_view more) {
-      output.append(more.substr(0, kMaxPackerOutput - output.size()));
-    };
-    while (!job.cancelled() && process.exit_fd() >= 0) {
-      if (const auto ended = process.wait(kPackerPoll, collect)) {
-        if (!ended->by_signal && ended->code == 0) return Result<Spool>(Spool(std::move(file)));
-        return Error{fmt::format("clusterd-replicator has failed: {}", trimmed(output))};
-      }
-      if (const Status sound = supervise(); !sound) return sound.error();
-    }
-    return Error{"clusterd-replicator was interrupted"};
+    const ReplicatorResult result =
+        run_replicator("pack", to_bytes(request), descriptors, job.options.stall_timeout, [&] {
+          return job.cancelled() ? Error{"clusterd-replicator was interrupted"} : supervise();
+        });
+    if (!result.status) return result.status.error();
+    return Result<Spool>(Spool(std::move(file)));
   }
 
   const SourceContext context_;

@@ -10,12 +10,13 @@
 
 #include "clusterd/base/text.h"
 #include "clusterd/os/child_process.h"
+#include "clusterd/os/helper/supervise.h"
+#include "clusterd/os/memory_file.h"
 
 namespace clusterd::site {
 namespace {
 
 constexpr Duration kAdapterTimeout = std::chrono::minutes(5);
-constexpr Duration kAdapterPoll{50};
 constexpr Duration kAdapterConnectTimeout{10000};
 constexpr Duration kAdapterClockTolerance{5000};
 constexpr std::size_t kMaxAdapterOutput = 64 * 1024;
@@ -30,15 +31,6 @@ Result<std::string> find_adapter(const block::JobOptions& options, const std::st
   }
   return Error{fmt::format("the storage adapter {} is not installed in {}", name,
                            joined(options.storage_adapter_dirs, " or "))};
-}
-
-std::string end_of_file(const Descriptor& file) {
-  std::string text(4 * kMaxAdapterMessage, '\0');
-  const off_t size = ::lseek(file.get(), 0, SEEK_END);
-  const ssize_t got = ::pread(file.get(), text.data(), text.size(),
-                              std::max<off_t>(0, size - static_cast<off_t>(text.size())));
-  text.resize(static_cast<std::size_t>(std::max<ssize_t>(got, 0)));
-  return last_lines(text, kMaxAdapterMessage);
 }
 
 ClusterTime adapter_wall_time() {
@@ -129,20 +121,19 @@ Result<AdapterReply> StorageAdapter::call(const block::JobContext& context,
   if (const auto* failed = std::get_if<NotSpawned>(&spawned)) return Error{failed->problem};
   auto& process = std::get<ChildProcess>(spawned);
   std::string output;
-  const auto collect = [&](std::string_view more) {
-    if (output.size() < kMaxAdapterOutput) output += more;
-  };
   const auto deadline = libvirt::Clock::now() + kAdapterTimeout;
-  while (!context.cancelled() && process.exit_fd() >= 0) {
-    if (libvirt::Clock::now() > deadline) return Error{what + " has timed out"};
-    const auto ended = process.wait(kAdapterPoll, collect);
-    if (!ended) continue;
-    if (ended->by_signal || ended->code != 0)
-      return Error{end_of_file(errors)}.in(what + " failed");
-    const auto reply = parse_adapter_reply(output, adapter_wall_time());
-    return reply ? reply : reply.error().in(what);
+  const auto succeeded =
+      helper::supervise(process, helper::append_to(output, kMaxAdapterOutput), [&]() -> Status {
+        if (context.cancelled()) return Error{what + " was interrupted"};
+        return libvirt::Clock::now() > deadline ? Error{what + " has timed out"} : ok_status();
+      });
+  if (!succeeded) return succeeded.error();
+  if (!succeeded.value()) {
+    return Error{last_lines(end_of_file(errors, 4 * kMaxAdapterMessage), kMaxAdapterMessage)}.in(
+        what + " failed");
   }
-  return Error{what + " was interrupted"};
+  const auto reply = parse_adapter_reply(output, adapter_wall_time());
+  return reply ? reply : reply.error().in(what);
 }
 
 }  // namespace clusterd::site

@@ -162,7 +162,7 @@ Result<DeltaLog> DeltaLog::open(const std::string& path) {
   Status done = make_journal_directory(parent, 0700);
   if (done) done = check_journal_trusted(parent);
   if (done) done = make_journal_directory(path, 0700);
-  // The applier has no privileges, and gets a descriptor of this directory.
+  // The applier has no privileges, and sees only this directory.
   if (done) done = make_journal_directory(log.delta_directory(), 0755);
   if (done) done = check_journal_trusted(log.delta_directory());
   // The previous writer may have died before it synced a new directory or the record's rename.
