@@ -9,11 +9,11 @@
 #include <thread>
 #include <vector>
 
-#include "clusterd/adapters/process/child_process.h"
-#include "clusterd/adapters/process/trusted_path.h"
+#include "clusterd/os/child_process.h"
+#include "clusterd/os/safe_file.h"
+#include "clusterd/os/trusted_path.h"
 #include "resource-agents/backup/protocol/mover_process.h"
-#include "resource-agents/backup/restore_guest.h"
-#include "resource-agents/libvirt/firmware_file.h"
+#include "resource-agents/block/guest/active_domain.h"
 
 namespace clusterd::backup {
 namespace {
@@ -22,7 +22,7 @@ constexpr Duration kServerLaunchTimeout{15'000};
 constexpr Duration kServerPoll{10};
 constexpr std::size_t kUuidLength = 36;
 
-std::string servers_directory(const BackupOptions& options) {
+std::string servers_directory(const block::JobOptions& options) {
   return options.run_dir + "/points";
 }
 
@@ -43,16 +43,14 @@ Status stop_servers(const std::filesystem::path& parent,
 std::optional<mover::Reply> first_reply(const std::string& path) {
   std::ifstream output(path);
   for (std::string line; std::getline(output, line) && !output.eof();) {
-    const auto message = mover::decode_output(line);
-    if (!message) continue;
-    if (const auto* reply = std::get_if<mover::Reply>(&message.value())) return *reply;
+    if (auto reply = mover::decode_reply(line)) return std::move(reply).value();
   }
   return std::nullopt;
 }
 
 }  // namespace
 
-InstantServer::InstantServer(const BackupOptions& options, VmId vm, const std::string& point)
+InstantServer::InstantServer(const block::JobOptions& options, VmId vm, const std::string& point)
     : directory_(servers_directory(options) + "/" + vm.str() + "-" + point) {}
 
 bool InstantServer::alive() const {
@@ -65,14 +63,13 @@ std::string InstantServer::socket(const std::string& target) const {
 }
 
 Status InstantServer::launch(const std::string& program, const mover::Request& request) const {
-  namespace files = libvirt::firmware;
   if (const auto untrusted = check_path(program, ::geteuid())) return Error{untrusted->message()};
   const std::string input = directory_ + "/request";
   const std::string output = directory_ + "/output";
-  Status done = files::make_directories(directory_, 0711);
-  if (done) done = files::replace_file(directory_ + "/lease", "");
-  if (done) done = files::replace_file(output, "");
-  if (done) done = files::replace_file(input, mover::encode_request(request) + "\n");
+  Status done = make_directories(directory_, 0711);
+  if (done) done = replace_file(directory_ + "/lease", "");
+  if (done) done = replace_file(output, "");
+  if (done) done = replace_file(input, mover::encode_request(request) + "\n");
   if (!done) return done;
   std::vector<std::string> command = {
       "/usr/bin/setsid", "--fork", "/bin/sh", "-c", R"(exec "$0" <"$1" >>"$2" 2>&1)",
@@ -99,7 +96,7 @@ Status InstantServer::launch(const std::string& program, const mover::Request& r
   return Error{command.front() + " has failed: " + messages};
 }
 
-mover::Outcome<mover::PointContent> InstantServer::ensure(const JobContext& context,
+mover::Outcome<mover::PointContent> InstantServer::ensure(const block::JobContext& context,
                                                           const mover::Repository& repository,
                                                           mover::Serve serve) const {
   using mover::FailureCode;
@@ -107,7 +104,7 @@ mover::Outcome<mover::PointContent> InstantServer::ensure(const JobContext& cont
   if (!seen) {
     serve.directory = directory_;
     serve.lease_file = directory_ + "/lease";
-    const Status launched = launch(context.options.mover, {repository, std::move(serve)});
+    const Status launched = launch(mover::mover_program(), {repository, std::move(serve)});
     if (!launched) return mover::Failure{FailureCode::internal, launched.error().message};
   }
   // A server that has taken its lease replies within the repository's stall timeout.
@@ -139,11 +136,11 @@ Status InstantServer::stop_others() const {
   });
 }
 
-Status stop_unused_instant_servers(libvirt::Session& session, const BackupOptions& options) {
+Status stop_unused_instant_servers(libvirt::Session& session, const block::JobOptions& options) {
   return stop_servers(servers_directory(options), [&](const std::string& name) -> Result<bool> {
     const auto uuid = Uuid::parse(name.substr(0, kUuidLength));
     if (!uuid) return false;
-    const auto domain = find_active_domain(session, VmId{*uuid});
+    const auto domain = block::find_active_domain(session, VmId{*uuid});
     if (!domain) return domain.error();
     return domain.value() == nullptr;
   });

@@ -4,23 +4,20 @@
 #include <optional>
 #include <string>
 
+#include "clusterd/os/helper/caller.h"
 #include "resource-agents/backup/protocol/protocol.h"
 
 namespace clusterd::mover {
 
-// Gives up what the process has inherited from the daemon, which is favored by the scheduler and
-// protected from the OOM killer.
-void drop_priority();
-
-// Makes SIGTERM, SIGINT, SIGHUP and a closed standard output cancel the job, and keeps inherited
-// descriptors from the programs that the mover starts. Call it once, before any thread is started.
-void watch_caller();
-// Returns whether the job should stop. Any thread may call it.
+// Returns whether the job should stop. Any thread may call it. Every wait of the mover calls this
+// and has a deadline of its own, so the call also reports that the mover does not hang.
 [[nodiscard]] bool cancelled();
 
-// Writes one line to the caller. Any thread may call these. Progress is limited to four lines a
-// second, except for its end.
-void send_progress(const Progress& progress);
+// Returns the failure for an error of a block::NbdSource.
+[[nodiscard]] Failure source_failure(const Error& error);
+
+using helper::send_progress;
+// Writes the result. Any thread may call it.
 void send_reply(const Reply& reply);
 
 // After enter_private_namespace(), this is an empty tmpfs that only this process and its children

@@ -1,7 +1,7 @@
 // The messages between clusterd-mover and its callers, which are the daemon and clusterctl.
 //
-// The mover reads one Request as JSON from its standard input. It writes one line of JSON for each
-// Progress, and then one for its Reply. docs/reference/man/clusterd-mover.8.md has examples.
+// They are JSON, in the framing of clusterd/os/helper/protocol.h.
+// docs/reference/man/clusterd-mover.8.md has examples.
 #pragma once
 
 #include <cstdint>
@@ -16,7 +16,9 @@
 #include "clusterd/base/result.h"
 #include "clusterd/model/config/backup.h"
 #include "clusterd/model/config/utc_offsets.h"
+#include "clusterd/os/helper/protocol.h"
 #include "resource-agents/backup/protocol/manifest.h"
+#include "resource-agents/block/nbd/source_disk.h"
 
 namespace clusterd::mover {
 
@@ -97,15 +99,8 @@ struct Initialize {
   using Reply = Initialized;
 };
 
-struct SourceDisk {
-  std::string target;
-  std::string export_name;
-  // Inherited sockets that are connected to an NBD server, before the handshake. The mover never
-  // shuts them down, and has at most one request of 128 KiB in flight on each.
-  std::vector<int> sockets;
-  // Maps a point id to the exported dirty bitmap that has all changes since that point.
-  std::map<std::string, std::string> bitmaps;
-};
+using block::SourceDisk;
+
 enum class FullRead : std::uint8_t { no_bitmap, no_parent, resized };
 struct BackedUp {
   static constexpr const char* kKind = "backed_up";
@@ -290,10 +285,7 @@ struct Request {
   Action action;
 };
 
-struct Progress {
-  std::uint64_t done = 0;  // bytes
-  std::uint64_t total = 0;
-};
+using helper::Progress;
 
 // Returns the point of `vm` (a UUID or a name) that has `selector` as its id or name, or the newest
 // one if `selector` is empty. A VM name that several VMs have used means the one with the newest
@@ -307,8 +299,7 @@ struct Progress {
 // Each encoding is one line without a line break. The decoders accept any input.
 [[nodiscard]] std::string encode_request(const Request& request);
 [[nodiscard]] Result<Request> decode_request(std::string_view text);
-[[nodiscard]] std::string encode_progress(const Progress& progress);
 [[nodiscard]] std::string encode_reply(const Reply& reply);
-[[nodiscard]] Result<std::variant<Progress, Reply>> decode_output(std::string_view line);
+[[nodiscard]] Result<Reply> decode_reply(std::string_view line);
 
 }  // namespace clusterd::mover

@@ -14,11 +14,11 @@
 #include <vector>
 
 #include "clusterd/adapters/http/listen_socket.h"
-#include "clusterd/adapters/process/child_process.h"
-#include "clusterd/adapters/process/start_thread.h"
 #include "clusterd/base/serialize.h"
 #include "clusterd/base/text.h"
 #include "clusterd/model/config/sites.h"
+#include "clusterd/os/child_process.h"
+#include "clusterd/os/start_thread.h"
 #include "resource-agents/site/delta/data_protocol.h"
 
 namespace clusterd::site {
@@ -119,8 +119,7 @@ Status ReceiverService::run_receiver() {
     }
   }
   const std::string input = to_bytes(setup);
-  SpawnRequest request{
-      .command = {options_.program}, .input = input, .directory = options_.run_dir};
+  SpawnRequest request{.command = {options_.program}, .input = input};
   for (const Descriptor& descriptor : passed) request.pass_fds.push_back(descriptor.get());
   auto spawned = ChildProcess::spawn(request);
   if (const auto* failed = std::get_if<NotSpawned>(&spawned)) {

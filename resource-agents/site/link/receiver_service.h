@@ -14,8 +14,8 @@
 #include <string_view>
 #include <thread>
 
-#include "clusterd/adapters/process/descriptor.h"
 #include "clusterd/base/result.h"
+#include "clusterd/os/descriptor.h"
 #include "resource-agents/site/channel/channel.h"
 #include "resource-agents/site/sealed_credentials.h"
 
@@ -41,8 +41,7 @@ class HandlerGate {
 
 struct ReceiverOptions {
   std::string program;
-  std::string listen;   // see listen_at(); empty: kDefaultSitePort on all addresses
-  std::string run_dir;  // only root can write to it
+  std::string listen;  // see listen_at(); empty: kDefaultSitePort on all addresses
   KeyFiles keys;
   RequestHandler on_link{};  // one call at a time for each peer
   RequestHandler on_data{};

@@ -8,20 +8,21 @@
 #include <chrono>
 #include <filesystem>
 
-#include "clusterd/adapters/process/child_process.h"
 #include "clusterd/base/text.h"
+#include "clusterd/os/child_process.h"
+#include "clusterd/os/helper/supervise.h"
+#include "clusterd/os/memory_file.h"
 
 namespace clusterd::site {
 namespace {
 
 constexpr Duration kAdapterTimeout = std::chrono::minutes(5);
-constexpr Duration kAdapterPoll{50};
 constexpr Duration kAdapterConnectTimeout{10000};
 constexpr Duration kAdapterClockTolerance{5000};
 constexpr std::size_t kMaxAdapterOutput = 64 * 1024;
 constexpr std::size_t kMaxAdapterMessage = 300;
 
-Result<std::string> find_adapter(const backup::BackupOptions& options, const std::string& name) {
+Result<std::string> find_adapter(const block::JobOptions& options, const std::string& name) {
   namespace fs = std::filesystem;
   if (!is_name(name)) return Error{"the name of the storage adapter is invalid"};
   for (const fs::path directory : options.storage_adapter_dirs) {
@@ -30,15 +31,6 @@ Result<std::string> find_adapter(const backup::BackupOptions& options, const std
   }
   return Error{fmt::format("the storage adapter {} is not installed in {}", name,
                            joined(options.storage_adapter_dirs, " or "))};
-}
-
-std::string end_of_file(const Descriptor& file) {
-  std::string text(4 * kMaxAdapterMessage, '\0');
-  const off_t size = ::lseek(file.get(), 0, SEEK_END);
-  const ssize_t got = ::pread(file.get(), text.data(), text.size(),
-                              std::max<off_t>(0, size - static_cast<off_t>(text.size())));
-  text.resize(static_cast<std::size_t>(std::max<ssize_t>(got, 0)));
-  return last_lines(text, kMaxAdapterMessage);
 }
 
 ClusterTime adapter_wall_time() {
@@ -70,7 +62,7 @@ Result<AdapterReply> parse_adapter_reply(std::string_view text, ClusterTime now)
   return reply;
 }
 
-nlohmann::json describe_disk(const backup::DiskImage& image) {
+nlohmann::json describe_disk(const block::DiskImage& image) {
   nlohmann::json disk = {{"target", image.target}, {"format", image.format}};
   if (!image.path.empty()) disk["path"] = image.path;
   const nlohmann::json& storage = image.options.at("file");
@@ -89,7 +81,7 @@ nlohmann::json describe_disk(const backup::DiskImage& image) {
   return disk;
 }
 
-Result<StorageAdapter> StorageAdapter::open(const backup::JobContext& context,
+Result<StorageAdapter> StorageAdapter::open(const block::JobContext& context,
                                             const AdapterSubject& subject) {
   const auto program = find_adapter(context.options, subject.adapter);
   if (!program) return program.error();
@@ -101,8 +93,8 @@ Result<StorageAdapter> StorageAdapter::open(const backup::JobContext& context,
                       {"vm", subject.vm},
                       {"role", subject.owner ? "owner" : "standby"},
                       {"disks", nlohmann::json::array()}};
-  for (const backup::WritableDisk& disk : backup::writable_disks(subject.xml)) {
-    const auto image = backup::find_disk_image(context.session, subject.xml, disk.target);
+  for (const block::WritableDisk& disk : block::writable_disks(subject.xml)) {
+    const auto image = block::find_disk_image(context.session, subject.xml, disk.target);
     if (!image) return image.error();
     adapter.request_["disks"].push_back(describe_disk(image.value()));
     adapter.images_.emplace(disk.target, image.value());
@@ -110,7 +102,7 @@ Result<StorageAdapter> StorageAdapter::open(const backup::JobContext& context,
   return adapter;
 }
 
-Result<AdapterReply> StorageAdapter::call(const backup::JobContext& context,
+Result<AdapterReply> StorageAdapter::call(const block::JobContext& context,
                                           const std::string& action, bool force) const {
   const std::string what = std::filesystem::path(program_).filename().string() + " " + action;
   // A VM without disks has no data that could be missing.
@@ -129,20 +121,19 @@ Result<AdapterReply> StorageAdapter::call(const backup::JobContext& context,
   if (const auto* failed = std::get_if<NotSpawned>(&spawned)) return Error{failed->problem};
   auto& process = std::get<ChildProcess>(spawned);
   std::string output;
-  const auto collect = [&](std::string_view more) {
-    if (output.size() < kMaxAdapterOutput) output += more;
-  };
   const auto deadline = libvirt::Clock::now() + kAdapterTimeout;
-  while (!context.cancelled() && process.exit_fd() >= 0) {
-    if (libvirt::Clock::now() > deadline) return Error{what + " has timed out"};
-    const auto ended = process.wait(kAdapterPoll, collect);
-    if (!ended) continue;
-    if (ended->by_signal || ended->code != 0)
-      return Error{end_of_file(errors)}.in(what + " failed");
-    const auto reply = parse_adapter_reply(output, adapter_wall_time());
-    return reply ? reply : reply.error().in(what);
+  const auto succeeded =
+      helper::supervise(process, helper::append_to(output, kMaxAdapterOutput), [&]() -> Status {
+        if (context.cancelled()) return Error{what + " was interrupted"};
+        return libvirt::Clock::now() > deadline ? Error{what + " has timed out"} : ok_status();
+      });
+  if (!succeeded) return succeeded.error();
+  if (!succeeded.value()) {
+    return Error{last_lines(end_of_file(errors, 4 * kMaxAdapterMessage), kMaxAdapterMessage)}.in(
+        what + " failed");
   }
-  return Error{what + " was interrupted"};
+  const auto reply = parse_adapter_reply(output, adapter_wall_time());
+  return reply ? reply : reply.error().in(what);
 }
 
 }  // namespace clusterd::site

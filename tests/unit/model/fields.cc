@@ -51,8 +51,6 @@ template <class T>
 constexpr std::size_t kMoreInBase = 0;
 template <>
 constexpr std::size_t kMoreInBase<PlanMember> = members<PlanVm>() - 1;
-template <>
-constexpr std::size_t kMoreInBase<Components> = members<DataComponents>() - 1;
 
 // A Memo holds only what can be computed again, so fields() does not list it.
 template <class T>
