@@ -129,7 +129,7 @@ void LibvirtHypervisor::Core::expire_operation(OpId op, VmId vm, const std::stri
 }
 
 void LibvirtHypervisor::Core::stop(const DispatchStop& request, const std::string& set_name) {
-  perform(WorkKind::stop, request,
+  perform(request.shutdown_timeout == Duration(0) ? WorkKind::forced_stop : WorkKind::stop, request,
           Clock::now() + request.shutdown_timeout + request.destroy_timeout, libvirt::perform_stop,
           "the VM did not stop in time", set_name);
 }

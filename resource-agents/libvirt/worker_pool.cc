@@ -36,6 +36,7 @@ std::optional<WorkerPool::Lane> WorkerPool::lane_of(const Work& work) {
   switch (work.kind) {
     case WorkKind::start:
     case WorkKind::stop:
+    case WorkKind::forced_stop:
       return Lane{0, *work.vm};
     case WorkKind::query:
       return Lane{1, *work.vm};

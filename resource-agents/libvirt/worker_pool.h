@@ -37,9 +37,10 @@ class Ticket {
   std::atomic<bool> claimed_{false};
 };
 
-// `start` and `stop` share a lane, and so do `agent` and `slow_agent` (slow_agents.h). Every other
-// kind has its own. `faulty_guest` is for calls to a QEMU that may hang, and `dump` is for memory
-// dumps, which take minutes.
+// `start`, `stop` and `forced_stop` share a lane, and so do `agent` and `slow_agent`
+// (slow_agents.h). Every other kind has its own. A `stop` waits for the guest to shut down.
+// `faulty_guest` is for calls to a QEMU that may hang, and `dump` is for memory dumps, which take
+// minutes.
 enum class WorkKind : std::size_t {
   start,
   stop,
@@ -49,9 +50,10 @@ enum class WorkKind : std::size_t {
   faulty_guest,
   dump,
   firmware,
-  connection_check
+  connection_check,
+  forced_stop
 };
-inline constexpr std::size_t kWorkKinds = 9;
+inline constexpr std::size_t kWorkKinds = 10;
 
 struct Work {
   WorkKind kind = WorkKind::query;
@@ -64,7 +66,7 @@ struct Work {
 struct WorkerOptions {
   // The thread limit of each WorkKind. A call to a hung agent also occupies one of libvirtd's 20
   // workers (max_workers), so the two agent kinds together leave 8 of them free.
-  std::array<std::size_t, kWorkKinds> threads{24, 64, 32, 6, 6, 4, 1, 16, 1};
+  std::array<std::size_t, kWorkKinds> threads{24, 64, 32, 6, 6, 4, 1, 16, 1, 64};
   std::chrono::milliseconds idle{10000};             // an idle thread exits after this time
   std::chrono::milliseconds shutdown_timeout{2000};  // how long shut_down() waits for running work
 };

@@ -101,6 +101,27 @@ TEST_CASE("workers: a blocked start delays only the starts and stops of the same
   CHECK(behind_result.get() == "done");
 }
 
+TEST_CASE("workers: a forced stop waits only for the shutdown of its own VM") {
+  WorkerOptions options;
+  options.threads[static_cast<std::size_t>(WorkKind::stop)] = 1;
+  Bench bench(options);
+  Gate gate;
+  bench.pool.submit(blocked(WorkKind::stop, vm(1), gate, 60s, reply()));
+  while (bench.pool.waiting() > 0) std::this_thread::yield();
+  const auto same = reply();
+  auto same_result = same->get_future();
+  bench.pool.submit(quick(WorkKind::forced_stop, vm(1), same));
+  const auto other = reply();
+  auto other_result = other->get_future();
+  bench.pool.submit(quick(WorkKind::forced_stop, vm(2), other));
+  REQUIRE(soon(other_result));
+  CHECK(other_result.get() == "done");
+  CHECK(bench.pool.waiting() == 1);
+  gate.opener.set_value();
+  REQUIRE(soon(same_result));
+  CHECK(same_result.get() == "done");
+}
+
 TEST_CASE("workers: queued work that misses its deadline expires and never runs") {
   WorkerOptions options;
   options.threads = {1, 1, 1, 1};
