@@ -55,8 +55,9 @@ void release_holder(ClusterState& state, VmId id, const NodeBoot& holder) {
   vm.eligible_since = state.time;
   vm.stops_failed = 0;
   vm.next_stop = ClusterTime{};
-  // A VM that was declared smaller while it ran has counted with its old size until now.
   const bool stopped = vm.holders.empty() && !vm.hold && desired(vm) == DesiredState::stopped;
+  if (stopped) vm.migration.requested.reset();
+  // A VM that was declared smaller while it ran has counted with its old size until now.
   if (const VmDeclaration* declaration = stopped ? vm_declaration(state, vm) : nullptr) {
     vm.size = size_of(state.config, *declaration, effective_domain(vm, *declaration).size);
   }
