@@ -22,6 +22,7 @@ CLUSTERD_NOTICE(alarm_task_overdue, (task, kind, subject, cause),
                 "{cause:?: %}");
 CLUSTERD_NOTICE(task_unknown, (task),
                 "There is no task {task}. If it ended long ago, see `clusterctl history`");
+CLUSTERD_NOTICE(task_more_remain, (count), "and {count} more");
 CLUSTERD_NOTICE(task_already_ended, (task), "Task {task} has already ended");
 CLUSTERD_NOTICE(task_is_finishing, (task),
                 "Task {task} cannot be cancelled, because it is already finishing");

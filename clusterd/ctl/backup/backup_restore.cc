@@ -21,6 +21,7 @@
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/definition.h"
 #include "clusterd/notices/restore.h"
+#include "clusterd/notices/tasks.h"
 #include "resource-agents/backup/protocol/mover_process.h"
 
 namespace clusterd::ctl {
@@ -259,6 +260,8 @@ ControlReply restore_new_vm(const Options& options, const RestoreArguments& argu
     const bool may_have_written = reply.code != ReplyCode::rejected || reply.notices.empty() ||
                                   reply.notices.front() == notice::restore_failed_partly ||
                                   reply.notices.front() == notice::restore_merge_failed ||
+                                  reply.notices.front() == notice::restore_abandoned ||
+                                  reply.notices.front() == notice::task_interrupted ||
                                   reply.notices.front() == notice::progress_restore;
     if (may_have_written) {
       reply.notices.push_back(notice::ctl_restore_left_declared(vm.name));

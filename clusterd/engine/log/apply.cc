@@ -136,11 +136,11 @@ Applied apply(ClusterState& state, const LogEntry& entry) {
   record_author(state, entry, first_event, rejection);
   expire_readiness(state, entry.message.body);
   settle_failovers(state);
-  withdraw_impossible_restores(state);
-  settle_backups(state);
-  settle_site_tests(state);
+  // No task could work while the cluster was down, and a new `job_timeout` applies to open jobs
+  // too.
   const auto* view = std::get_if<InstallView>(&entry.message.body);
-  settle_tasks(state, view != nullptr && view->cold_start);
+  settle_tasks(state, (view != nullptr && view->cold_start) ||
+                          (config && config->repositories != state.config.repositories));
   return {std::move(rejection), std::move(context.note), context.task};
 }
 

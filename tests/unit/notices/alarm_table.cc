@@ -33,7 +33,7 @@ TEST_CASE("alarms: an alarm is critical if its Prometheus alert is") {
 TEST_CASE("alarms: a failing backup is critical only if the repository is damaged") {
   const Notice damaged = notice::backup_advice_damaged("main");
   const auto rate = [&](const std::optional<Notice>& advice) {
-    return alarm_type(notice::backup_failing(damaged, 2, advice)).severity;
+    return alarm_type(notice::backup_failing("The backup failed", 2, advice)).severity;
   };
   CHECK(rate(damaged) == AlarmSeverity::critical);
   CHECK(rate(std::nullopt) == AlarmSeverity::warning);

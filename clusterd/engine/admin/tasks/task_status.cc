@@ -68,7 +68,9 @@ std::optional<ControlReply> task_reply(const ClusterState& state, const TaskId& 
   const bool is_kept = !task->ended && task->status->activity == TaskActivity::kept;
   if (!task->ended && !(is_kept && goal == TaskGoal::result)) return std::nullopt;
   const TaskResult& result = *task->result;
-  if (goal != TaskGoal::result) {
+  // A client that does not wait must still learn of a failure that has already happened.
+  const bool failed_at_once = goal == TaskGoal::accepted && result.outcome == TaskOutcome::failed;
+  if (goal != TaskGoal::result && !failed_at_once) {
     reply.notices = {task_notice(notice::task_ended, *task, yaml_value(result.outcome))};
     return reply;
   }

@@ -4,8 +4,10 @@
 #include <map>
 #include <utility>
 
+#include "clusterd/engine/data/backup/apply_backups.h"
 #include "clusterd/engine/data/backup/job_tasks.h"
 #include "clusterd/engine/data/plan_tests/apply_site_tests.h"
+#include "clusterd/engine/data/restore/apply_restore.h"
 #include "clusterd/engine/data/sites/operation_tasks.h"
 #include "clusterd/engine/placement/migration/drain.h"
 #include "clusterd/engine/placement/migration/migration_tasks.h"
@@ -75,7 +77,10 @@ const TaskType& type_of(TaskKind kind) {
   return kDrainTask;
 }
 
-void settle_tasks(ClusterState& state, bool cold_start) {
+void settle_tasks(ClusterState& state, bool renew_deadlines) {
+  withdraw_impossible_restores(state);
+  settle_backups(state);
+  settle_site_tests(state);
   auto& open = state.tasks.open;
   for (auto next = open.begin(); next != open.end();) {
     const auto current = next++;
@@ -83,7 +88,7 @@ void settle_tasks(ClusterState& state, bool cold_start) {
     std::optional<TaskObservation> seen = type_of(task.kind).observe(state, task);
     if (!seen) {
       end_task(state, std::move(open.extract(current).mapped()));
-    } else if (task.status != seen->status || cold_start) {
+    } else if (task.status != seen->status || renew_deadlines) {
       task.status = std::move(seen->status);
       if (is_cancelling(task)) seen->limit = kTaskCancelLimit;
       task.deadline = seen->limit ? std::optional(state.time + *seen->limit) : std::nullopt;

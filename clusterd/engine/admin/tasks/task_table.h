@@ -13,9 +13,10 @@ namespace clusterd {
 // Returns the functions of a kind of task.
 [[nodiscard]] const TaskType& type_of(TaskKind kind);
 
-// Records the progress of the open tasks, and ends those whose work has ended. Call it last in each
-// entry. After a `cold_start`, every deadline begins again. Takes O(open tasks).
-void settle_tasks(ClusterState& state, bool cold_start);
+// Withdraws the work that has become impossible, records the progress of the open tasks, and ends
+// those whose work has ended. Call it last in each entry. With `renew_deadlines`, every deadline
+// begins again. Takes O(open tasks).
+void settle_tasks(ClusterState& state, bool renew_deadlines);
 
 // Returns an entry for each task whose deadline has passed, and lowers `next` to the next deadline.
 [[nodiscard]] std::vector<ExpireTask> plan_expiries(const ClusterState& state, ClusterTime now,

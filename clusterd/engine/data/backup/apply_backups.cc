@@ -15,6 +15,7 @@
 #include "clusterd/engine/vm/constraints/disk_access.h"
 #include "clusterd/engine/vm/devices/apply_devices.h"
 #include "clusterd/notices/backup.h"
+#include "clusterd/notices/tasks.h"
 
 namespace clusterd {
 namespace {
@@ -72,9 +73,11 @@ std::optional<Notice> cancel_jobs(ClusterState& state, const BackupCommandEntry&
   const std::optional<VmId>& vm = body.task.vm;
   if (const Task* task = vm ? nullptr : find_open_task(state, {*body.cancel});
       task != nullptr && (task->kind == TaskKind::restore || task->kind == TaskKind::merge)) {
-    auto rejection = kRestoreTask.cancel(state, *task, CancelCause::command);
-    if (!rejection) demand_durable(state);
-    return rejection;
+    if (auto rejection = kRestoreTask.cancel(state, *task, CancelCause::command)) return rejection;
+    record(state, EventKind::command, task->status->node, task->vm,
+           task_notice(notice::task_cancelling, *task));
+    demand_durable(state);
+    return std::nullopt;
   }
   bool found = false;
   for (auto next = state.backups.jobs.begin(); next != state.backups.jobs.end();) {

@@ -120,7 +120,7 @@ void abandon_outdated_merges(ClusterState& state) {
 // A restore with overlays is never withdrawn. Its task fails if only an operator can unblock it.
 void report_blocked_merges(ClusterState& state) {
   for (const auto& [id, restore] : state.restores) {
-    if (!restore.waiting || !restore.overlay_node) continue;
+    if (!restore.waiting || !restore.overlay_node || state.vms.at(id).operation) continue;
     const Task* task = find_open_task(state, {restore.task});
     if (task == nullptr || task->result) continue;
     if (const auto problem = check_order(state, id, restore.order)) {

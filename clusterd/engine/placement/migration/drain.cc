@@ -163,6 +163,13 @@ std::variant<Notice, ControlReply> drain_outcome(const ClusterState& state, Node
   remaining.insert(remaining.end(), work.kept.begin(), work.kept.end());
   blocked = blocked || !work.kept.empty();
   if (remaining.empty()) return drain_reply(true, notice::reply_drain_done(name));
+  // The reply is kept in the cluster state. `clusterctl get vms` shows the other VMs.
+  constexpr std::size_t kListed = 20;
+  if (remaining.size() > kListed) {
+    const std::size_t others = remaining.size() - kListed;
+    remaining.resize(kListed);
+    remaining.push_back(notice::task_more_remain(others));
+  }
   return drain_reply(!blocked, notice::reply_drain_partial(name, remaining));
 }
 

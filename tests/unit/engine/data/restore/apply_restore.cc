@@ -73,7 +73,7 @@ struct RestoreCluster : LoggedCluster {
   std::optional<Notice> start(const std::string& name = "web", const std::string& node = "n2") {
     return deliver(StartVm{vm_id(name), vm_state(name).generation, host(node)}).rejection;
   }
-  std::optional<ControlReply> reply() {
+  std::optional<ControlReply> outcome() {
     return result_reply(state(), newest_task(state()).id.entry);
   }
   void fail_partly() {
@@ -98,7 +98,7 @@ TEST_CASE_METHOD(RestoreCluster, "restore: the reply reports a guest that has su
   begin();
   end_job({BackupError::interrupted});
   REQUIRE_FALSE(report(DomainState::running));
-  const ControlReply reply = reply().value();
+  const ControlReply reply = outcome().value();
   CHECK(reply.code == ReplyCode::rejected);
   CHECK(reply.notices.at(0) == notice::restore_guest_survived);
 }
@@ -114,9 +114,9 @@ TEST_CASE_METHOD(RestoreCluster, "restore: the VM starts only after the last ste
   CHECK(deliver(ReportVm{web, guest().generation}, n3).rejection == notice::operation_in_progress);
   CHECK(report() == notice::restore_in_progress);
   end_job();
-  CHECK_FALSE(reply());
+  CHECK_FALSE(outcome());
   REQUIRE_FALSE(report());
-  CHECK(reply().value().code == ReplyCode::done);
+  CHECK(outcome().value().code == ReplyCode::done);
   CHECK(state().restores.empty());
   CHECK_FALSE(start("web", "n3"));
 }
@@ -145,7 +145,7 @@ TEST_CASE_METHOD(RestoreCluster, "restore: a lost writer is fenced before the ne
   leaves_ring(n3);
   CHECK(request({"web", order}) == notice::restore_in_progress);
   must(forced(NodeCommandKind::confirm_dead, "n3"));
-  CHECK(reply().value().notices.at(0) == notice::restore_failed_partly);
+  CHECK(outcome().value().notices.at(0) == notice::restore_failed_partly);
   CHECK(start() == notice::disk_partly_restored);
   begin("n2");
   CHECK(std::get<RestoreTask>(restore_dispatch(state(), web)).was_partial);
@@ -373,7 +373,7 @@ TEST_CASE_METHOD(RestoreCluster, "restore: it cannot be cancelled once the disks
   CHECK(alarms[0] == notice::alarm_task_overdue);
   CHECK(deliver(ExpireTask{id}).rejection == notice::task_entry_stale);
   REQUIRE_FALSE(report());
-  CHECK(reply().value().code == ReplyCode::done);
+  CHECK(outcome().value().code == ReplyCode::done);
 }
 
 TEST_CASE_METHOD(RestoreCluster, "restore: ending its task never discards the guest's writes") {
@@ -390,13 +390,13 @@ TEST_CASE_METHOD(RestoreCluster, "restore: ending its task never discards the gu
     end_job({BackupError::cancelled});
     REQUIRE_FALSE(report(DomainState::running));
   }
-  CHECK(reply().value().code == ReplyCode::rejected);
+  CHECK(outcome().value().code == ReplyCode::rejected);
   CHECK(state().restores.at(web).overlay_node == n1);
   REQUIRE_FALSE(begin_on("n1"));
   CHECK(newest_task(state()).kind == TaskKind::merge);
   end_job();
   REQUIRE_FALSE(report(DomainState::running));
-  CHECK(reply().value().code == ReplyCode::done);
+  CHECK(outcome().value().code == ReplyCode::done);
   CHECK(state().restores.empty());
 }
 
