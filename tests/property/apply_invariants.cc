@@ -246,6 +246,14 @@ void check_operation(const Step& step, const VmId& id, const VmState& was, const
   if (const auto* command = step.did<VmCommandEntry>(); command != nullptr && command->vm == id) {
     same.migration->cancelled = is.operation->migration->cancelled;
   }
+  // A migration's task has the id of its operation.
+  const auto* cancel = step.did<CancelTaskEntry>();
+  const auto* expire = step.did<ExpireTask>();
+  const bool is_named = (cancel != nullptr && cancel->task.entry == same.id) ||
+                        (expire != nullptr && expire->task.entry == same.id);
+  if (is_named && same.migration && is.operation->migration->cancelled) {
+    same.migration->cancelled = true;
+  }
   REQUIRE(*is.operation == same);
 }
 

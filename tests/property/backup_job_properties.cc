@@ -38,7 +38,7 @@ void check_jobs(const ClusterState& state) {
 
 TEST_CASE("backup property: jobs keep their limits, and only evidence ends a freeze intent") {
   std::size_t thawed = 0;
-  for (std::uint64_t seed = 1; seed <= 60; ++seed) {
+  for (std::uint64_t seed = 1; seed <= 150; ++seed) {
     CAPTURE(seed);
     RandomCluster world(seed);
     const ClusterState& state = world.state();

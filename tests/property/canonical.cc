@@ -143,6 +143,12 @@ TEST_CASE("canonical property: states survive a round trip, and damage is detect
     Prng prng(seed);
     auto state = RandomValue(prng, seed % 3 == 0 ? 5 : 0).make<ClusterState>();
     state.feature_level = kFeatureLevel;
+    // Most random tasks lack a member that their state requires.
+    if (seed % 3 != 0) {
+      std::erase_if(state.tasks.open, [](const auto& task) { return !task.second.status; });
+      std::erase_if(state.tasks.ended,
+                    [](const Task& task) { return !task.result || !task.ended; });
+    }
     const std::string bytes = encode_state(state);
     const auto decoded = decode_state(bytes);
     const auto* back = std::get_if<ClusterState>(&decoded);

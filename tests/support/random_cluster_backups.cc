@@ -9,6 +9,17 @@ namespace clusterd::test {
 RandomCluster::Submission RandomCluster::backup_entry() {
   const BackupState& backups = state_.backups;
   const NodeId sender = any_synced();
+  // Drains are short, so that most starts still find a node.
+  for (const auto& [id, task] : state_.tasks.open) {
+    if (task.kind == TaskKind::drain && prng_.chance(500)) return submit(sender, EndDrain{id});
+  }
+  for (const auto& [id, node] : state_.nodes) {
+    if (!node.maintenance || !prng_.chance(500)) continue;
+    return submit(sender, NodeCommandEntry{{id, node.boot}, NodeCommandKind::undrain, false, 1});
+  }
+  if (prng_.chance(30)) {
+    return submit(sender, NodeCommandEntry{any_host(), NodeCommandKind::drain, true, 1});
+  }
   if (!state_.tasks.open.empty() && prng_.chance(100)) {
     const TaskId task = any_of(prng_, state_.tasks.open)->first;
     if (prng_.chance(500)) return submit(sender, CancelTaskEntry{task});

@@ -165,12 +165,17 @@ def api_equals_clusterctl(scenario, cluster):
     scenario.step("the HTTP API and clusterctl return the same reply to every query")
     node = cluster.node("n2")
     failovers = cluster.ctl("n2", "failover", "list", "--json")["failovers"]
+    cluster.ctl("n2", "node", "drain", "n2", "--force")
+    cluster.ctl("n2", "node", "undrain", "n2")
+    task = cluster.ctl("n2", "task", "list", "--json")["tasks"][0]["id"]
     commands = {
         "/api/v1/status": ("", ["status"]),
         "/api/v1/history": ("?vm=vm1", ["history", "--vm", "vm1"]),
         "/api/v1/failovers": ("", ["failover", "list"]),
         "/api/v1/vms/{name}/explain": ("", ["explain", "vm", "vm1"]),
         "/api/v1/what-if": ("?down=n3", ["what-if", "--down", "n3"]),
+        "/api/v1/tasks": ("", ["task", "list"]),
+        "/api/v1/tasks/{task}": ("", ["task", "show", task]),
     }
     number = str(failovers[0]["id"]) if failovers else "1"
     commands["/api/v1/failovers/{id}"] = ("", ["failover", "show", number])
@@ -180,7 +185,7 @@ def api_equals_clusterctl(scenario, cluster):
 
     def difference(route):
         query, arguments = commands[route]
-        path = route.format(name="vm1", id=number) + query
+        path = route.format(name="vm1", id=number, task=task) + query
         pair = [json.loads(get(node, configs.WEB_PORT, path)),
                 json.loads(cluster.ctl_result("n2", *arguments, "--json").stdout)]
         if route == "/api/v1/status":
