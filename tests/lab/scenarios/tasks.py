@@ -10,7 +10,7 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
 from clusterlab import backups, view  # noqa: E402
-from clusterlab.guests import disk_element, make_image  # noqa: E402
+from clusterlab.guests import qcow2_device  # noqa: E402
 from clusterlab.records import Records  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
@@ -41,10 +41,10 @@ def begin_stalled_backup(cluster):
 def body(scenario):
     cluster = scenario.cluster
     vault = backups.Repository(cluster, slow_key=True)
-    image = make_image(os.path.join(cluster.topology.shared_directory, "vm1.raw"), "raw")
+    disk = qcow2_device(cluster.topology)  # libvirt migrates no file on a local file system
     backups.initialize(cluster, {"vm1": "n1"}, [vault], workers=["n1"], backup="n2",
-                       vms_per_node=1, hardware={"vm1": {"disk_xml": disk_element(image)}},
-                       keys={"vm1": vault.policy(quiesce="never")})
+                       vms_per_node=1, hardware={"vm1": {"disk_xml": disk}},
+                       migration="{ transport: tcp }", keys={"vm1": vault.policy(quiesce="never")})
 
     with Records.of(cluster) as records, concurrent.futures.ThreadPoolExecutor() as pool:
         records.wait_write("vm1")
