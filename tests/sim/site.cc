@@ -123,6 +123,10 @@ void SimSite::restore(NodeId node, VmId vm) {
   if (own.replica || own.writer) {
     fail("D6", name_of(node) + " restores " + name_of(vm) + " into the disks of a replica");
   }
+  // A merge stores what the guest already sees in its overlay, and so makes no new version.
+  const auto& images = env_.world.backups.disks;
+  const auto image = images.find("/san/" + name_of(vm));
+  if (image != images.end() && image->second.overlay) return;
   // Disks that have diverged stay so, and the other site's remain the current ones.
   if (is_current(vm, own.content)) write(node, vm);
 }
