@@ -8,8 +8,8 @@ import concurrent.futures
 import glob
 import os
 import re
-import shutil
 import sys
+import tempfile
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
@@ -111,7 +111,9 @@ class Vm:
 
     def lose_storage(self):
         self.cluster.ctl("n1", "vm", "stop", self.name, "--force")
-        shutil.rmtree(self.storage)
+        # In one step, because a node's readiness check recreates its marker in a folder that is
+        # being emptied.
+        os.rename(self.storage, tempfile.mkdtemp(dir=os.path.dirname(self.storage)))
         os.makedirs(f"{self.storage}/pool")
         for node in self.cluster.nodes.values():
             node.run(["virsh", "pool-refresh", self.name])
