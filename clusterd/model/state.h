@@ -102,8 +102,9 @@ struct ClusterState {
   std::map<std::string, CorrelatedFailure> correlated_failures;  // by `requires` entry or profile
   AdmittedChanges admitted;  // detects stale admission decisions
   FormerDisks former_disks;
-  std::map<VmId, VmDisks> disks;  // only for VMs that have had a disk with a status
-  std::map<VmId, VmRestore> restores;
+  // The sources of the disks that a restore may have partly written. No VM that uses one starts,
+  // even if the restored VM has been deleted (D6).
+  std::set<std::string> partial_disks;
   BackupState backups;
   SiteState sites;
   TaskTable tasks;
@@ -120,8 +121,8 @@ struct ClusterState {
   static void fields(Self& s, F&& f) {
     f(s.feature_level, s.cluster, s.name, s.position, s.time, s.view, s.untrusted_after,
       s.untrusted_since, s.disarm, s.shut_down, s.config, s.nodes, s.vms, s.next_event, s.history,
-      s.failovers, s.durable_floor, s.correlated_failures, s.admitted, s.former_disks, s.disks,
-      s.restores, s.backups, s.sites, s.tasks);
+      s.failovers, s.durable_floor, s.correlated_failures, s.admitted, s.former_disks,
+      s.partial_disks, s.backups, s.sites, s.tasks);
   }
   friend bool operator==(const ClusterState&, const ClusterState&) = default;
 };

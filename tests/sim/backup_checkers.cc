@@ -179,7 +179,8 @@ void Checkers::on_point_removed(const SimHost& host, const RunBackupJob& request
                                 const std::string& point) {
   const DaemonView view = view_of_(host.id);
   if (!view.known || !view.local.active) return;
-  for (const auto& [id, restore] : view.state->restores) {
+  for (const auto& [id, restored] : view.state->vms.in(VmSet::restoring)) {
+    const VmRestore& restore = *restored.disks.restore;
     const RestoreOrder& order = restore.order;
     if (!restore.overlay_node || order.repository != request.repository.name) continue;
     if (order.origin != vm || order.point != point) continue;

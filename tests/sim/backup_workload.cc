@@ -256,18 +256,19 @@ void BackupWorkload::unblock() {
   const SimNode* best = cluster_.authority();
   if (best == nullptr) return;
   const ClusterState& state = best->state();
-  for (const auto& [vm, unfinished] : state.restores) {
-    const auto known = state.vms.find(vm);
-    if (known == state.vms.end() || known->second.tombstone || known->second.operation) continue;
+  for (const auto& [vm, known] : state.vms) {
+    if (known.tombstone || known.operation) continue;
+    if (!known.disks.restore && !restore_blocker(state, vm, known)) continue;
+    const VmRestore unfinished = known.disks.restore.value_or(VmRestore{});
     // A local overlay cannot be merged while another VM keeps its volume on another node.
     const bool stranded =
         unfinished.overlay_node && world_.raw.contains(vm) &&
-        resource_blocker(state, known->second.definition.resources, *unfinished.overlay_node);
-    if (desired(known->second) == DesiredState::unmanaged) {
+        resource_blocker(state, known.definition.resources, *unfinished.overlay_node);
+    if (desired(known) == DesiredState::unmanaged) {
       relax_admission(cluster_, *best);
       cluster_.send(best->id(), VmCommand{name_of(vm), VmCommandKind::manage, false});
     } else if (stranded || (unfinished.waiting ? check_order(state, vm, unfinished.order)
-                                               : restore_blocker(state, vm, known->second))) {
+                                               : restore_blocker(state, vm, known))) {
       restore(*best, vm, prng_);
     }
   }

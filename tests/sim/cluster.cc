@@ -471,10 +471,8 @@ std::string SimCluster::unsettled() const {
   if (state.feature_level < oldest->second->feature_level())
     return "the feature level has not been raised";
   if (!state.is_accepted()) return "an operator must accept the state";
-  for (const auto& [id, restore] : state.restores) {
-    if (!restore.waiting || !state.config.vms.contains(restore.name)) continue;
-    if (state.vms.at(id).hold) continue;
-    return restore.name + " is not restored";
+  for (const auto& [id, vm] : state.vms.in(VmSet::restoring)) {
+    if (vm.disks.restore->waiting && !vm.tombstone && !vm.hold) return vm.name + " is not restored";
   }
   for (const auto& [id, vm] : state.vms) {
     if (vm.operation || vm.stale_target) return name_of(id) + " has an open operation";

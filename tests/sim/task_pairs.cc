@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/model/api/names.h"
 #include "tests/sim/backup_workload.h"
 #include "tests/sim/describe.h"
@@ -408,8 +409,9 @@ class Run {
       const SimBackupWorld& world = cluster.env().world.backups;
       bench_.require(world.jobs.empty() && world.captures.empty(), "a job or a capture remains");
       bench_.require(state.backups.freezes.empty(), "a freeze intent remains");
-      for (const auto& [vm, unfinished] : state.restores) {
-        bench_.require(!unfinished.partial.empty(), "a restore without partial disks remains");
+      for (const auto& [id, vm] : state.vms.in(VmSet::restoring)) {
+        bench_.require(!partial_disks_of(state, vm).empty(),
+                       "a restore without partial disks remains");
       }
       bench_.require(cluster.unanswered().empty(), "a client has no reply");
     }

@@ -14,12 +14,14 @@ void check_tasks(SimCluster& cluster) {
   };
   for (const auto& [id, job] : state.backups.jobs) {
     const bool restores = job.task.kind == BackupJobKind::restore;
-    require({restores ? state.restores.at(*job.task.vm).task : id}, "the job " + id.str());
-  }
-  for (const auto& [id, restore] : state.restores) {
-    if (restore.waiting && !restore.overlay_node) require({restore.task}, "a waiting restore");
+    require({restores ? state.vms.at(*job.task.vm).disks.restore->task : id},
+            "the job " + id.str());
   }
   for (const auto& [id, vm] : state.vms) {
+    const auto& restore = vm.disks.restore;
+    if (restore && restore->waiting && !restore->overlay_node) {
+      require({restore->task}, "a waiting restore");
+    }
     if (vm.operation && vm.operation->migration) require({vm.operation->id}, "a migration");
   }
   for (const auto& [name, plan] : state.sites.plans) {

@@ -49,7 +49,7 @@ Body data_report(Prng& prng, const ClusterState& state, const VmId& id, NodeId n
   const bool bad = prng.chance(300);
   const std::string problem = bad ? "timeout" : "";
   // A release of locks is accepted only after a report on the disks.
-  const std::uint64_t kind = state.disks.contains(id) && prng.chance(500) ? 4 : prng.below(6);
+  const std::uint64_t kind = vm.disks.watched && prng.chance(500) ? 4 : prng.below(6);
   if (kind == 0) {
     RunningDevice disk{.xml = "<disk/>"};
     disk.signature.source = "/san/" + vm.name + (bad ? "-overlay" : "-copy");

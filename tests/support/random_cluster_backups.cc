@@ -26,8 +26,8 @@ RandomCluster::Submission RandomCluster::backup_entry() {
     return prng_.chance(500) ? submit(sender, ExpireTask{task}) : submit(sender, EndDrain{task});
   }
   // The simulated hosts do not execute restores, so each one is withdrawn before its job begins.
-  if (!state_.restores.empty()) {
-    return submit(sender, BackupCommandEntry{{.vm = state_.restores.begin()->first}, OpId{}});
+  if (const auto restored = state_.vms.in(VmSet::restoring); !restored.empty()) {
+    return submit(sender, BackupCommandEntry{{.vm = restored.begin()->first}, OpId{}});
   }
   if (const auto vm = prng_.chance(10) ? any_vm() : std::nullopt) {
     const std::string& name = state_.vms.at(*vm).name;

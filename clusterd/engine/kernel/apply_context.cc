@@ -64,12 +64,13 @@ void release_holder(ClusterState& state, VmId id, const NodeBoot& holder) {
   erase_unused_tombstone(state, id);
 }
 
+bool is_unused_tombstone(const VmState& vm) {
+  return vm.tombstone && vm.holders.empty() && !vm.stale_target && !vm.hold;
+}
+
 void erase_unused_tombstone(ClusterState& state, VmId id) {
   const VmState& vm = state.vms.at(id);
-  if (vm.tombstone && vm.holders.empty() && !vm.stale_target && !vm.hold) {
-    state.vms.erase(id);
-    state.disks.erase(id);
-  }
+  if (is_unused_tombstone(vm) && !vm.disks.restore) state.vms.erase(id);
 }
 
 }  // namespace clusterd

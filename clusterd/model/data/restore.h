@@ -22,7 +22,8 @@
 namespace clusterd {
 
 inline constexpr std::size_t kRestoreDiskLimit = 64;       // disks of one VM
-inline constexpr std::size_t kRestoresLimit = 512 * 1024;  // bytes of ClusterState::restores
+inline constexpr std::size_t kRestoresLimit =
+    512 * 1024;  // bytes of all VmRestore and partial disks
 // Ends the path of every overlay of an instant restore. Such a disk is never recorded (R31).
 inline constexpr std::string_view kOverlaySuffix = ".clusterd-overlay";
 
@@ -53,16 +54,13 @@ struct RestoreOrder {
   friend bool operator==(const RestoreOrder&, const RestoreOrder&) = default;
 };
 
-// A restore that has not succeeded yet. The record outlives its VM while `partial` is not empty,
-// because the disks may be declared again.
+// A restore that has not succeeded yet. After a failure, it stays while the VM has a partial disk.
 struct VmRestore {
-  std::string name;  // of the VM
   RestoreOrder order;
   ClusterTime since;     // of the request
   bool waiting = false;  // for its job to begin
-  // The sources of the disks that may be partly written, now and before the current job.
-  std::set<std::string> partial;
-  std::set<std::string> partial_before;
+  std::set<std::string> marked;   // what the current job has added to ClusterState::partial_disks
+  bool was_partial = false;       // a destination was partial before that job
   bool found_guest = false;       // the guest was running when the current job began
   std::optional<Notice> failure;  // of the last job
   // Set when the overlays of an instant restore exist. The guest may have written to them.
@@ -77,8 +75,8 @@ struct VmRestore {
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.name, s.order, s.since, s.waiting, s.partial, s.partial_before, s.failure, s.overlay_node,
-      s.boot, s.attempts, s.next_try, s.found_guest, s.starts_vm, s.task);
+    f(s.order, s.since, s.waiting, s.marked, s.was_partial, s.failure, s.overlay_node, s.boot,
+      s.attempts, s.next_try, s.found_guest, s.starts_vm, s.task);
   }
   friend bool operator==(const VmRestore&, const VmRestore&) = default;
 };

@@ -101,9 +101,9 @@ struct LocksReleased {
   }
 };
 
-// The replicated state of one VM. It outlives the QEMU process that it describes, because the next
-// start needs the clients.
-struct VmDisks {
+// The part of a VM's DiskRecord that the reports above fill. It outlives the QEMU process that it
+// describes, because the next start needs the clients.
+struct WatchedDisks {
   NodeBoot host;          // that sent the last ReportDisks
   Generation generation;  // `disks` is current only while the VM has this generation
   DiskStatuses disks;
@@ -116,7 +116,7 @@ struct VmDisks {
   static void fields(Self& s, F&& f) {
     f(s.host, s.generation, s.disks, s.released_by, s.released_at, s.release_problem, s.qemu_hung);
   }
-  friend bool operator==(const VmDisks&, const VmDisks&) = default;
+  friend bool operator==(const WatchedDisks&, const WatchedDisks&) = default;
 };
 
 // Starts to watch the disks of a VM that is active on this node. Replaces an earlier request.

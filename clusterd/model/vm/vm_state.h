@@ -11,6 +11,7 @@
 #include "clusterd/model/data/site_state.h"
 #include "clusterd/model/placement/migration.h"
 #include "clusterd/model/vm/definition.h"
+#include "clusterd/model/vm/disk_record.h"
 #include "clusterd/model/vm/firmware.h"
 #include "clusterd/model/vm/hold.h"
 #include "clusterd/model/vm/readiness.h"
@@ -65,13 +66,14 @@ struct VmState {
   std::optional<Hold> hold;  // it may run outside the cluster; only `vm release` clears this
   FirmwareState firmware;
   VmReadiness readiness;
+  DiskRecord disks;
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.name, s.generation, s.holders, s.awaiting, s.operation, s.commanded, s.declared,
       s.restart_requested, s.guest_off, s.tombstone, s.size, s.next_cause, s.eligible_since,
       s.last_host, s.failover, s.failures, s.stops_failed, s.next_stop, s.migration, s.restraints,
-      s.definition, s.stale_target, s.hold, s.firmware, s.readiness);
+      s.definition, s.stale_target, s.hold, s.firmware, s.readiness, s.disks);
   }
   friend bool operator==(const VmState&, const VmState&) = default;
 };

@@ -35,6 +35,8 @@ bool is_in(VmSet set, const VmState& vm) {
       });
     case VmSet::activating:
       return !vm.definition.resources.empty();
+    case VmSet::restoring:
+      return vm.disks.restore.has_value();
     case VmSet::count:
       break;
   }

@@ -40,6 +40,7 @@ enum class VmSet : std::uint8_t {
   misplaced,
   failing,     // a holder reports the guest as suspect or unhealthy
   activating,  // lists resources that are activated for it
+  restoring,   // has an unfinished restore
   count,       // not a set
 };
 

@@ -174,7 +174,7 @@ TEST_CASE("backup checkers: D8 catches a restore that discards data without a re
 
 TEST_CASE("backup checkers: D8 catches the removal of the point from which a guest runs") {
   Bench bench;
-  VmRestore& restore = bench.state.restores[vm_id(1)];
+  VmRestore& restore = bench.state.vms[vm_id(1)].disks.restore.emplace();
   restore.order = {"vault", vm_id(1), "1"};
   restore.overlay_node = NodeId(2);
   const RunBackupJob prune = bench.run(1, BackupJobKind::prune).request;

@@ -169,9 +169,7 @@ std::optional<Notice> on(ApplyContext& entry, const VmCommandEntry& body) {
     entry.note = body.decision->warning;
   }
   set_desired_state(vm, body.kind, state.time);
-  if (is_stop(body.kind) && state.restores.contains(body.vm)) {
-    state.restores.at(body.vm).starts_vm = false;
-  }
+  if (is_stop(body.kind) && vm.disks.restore) vm.disks.restore->starts_vm = false;
   if (body.kind == VmCommandKind::start && body.to) vm.awaiting.erase(*body.to);
   record(state, EventKind::command, std::nullopt, body.vm,
          notice::command_vm(kVmCommandNames.at(static_cast<std::size_t>(body.kind)), vm.name));

@@ -14,6 +14,7 @@
 #include "clusterd/engine/placement/scheduler/relocations.h"
 #include "clusterd/engine/placement/scheduler/repair_status.h"
 #include "clusterd/engine/vm/constraints/disk_access.h"
+#include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/notices/admin.h"
 
 namespace clusterd {
@@ -21,10 +22,11 @@ namespace {
 
 // Changes a copy of the state as if the admitted instant restores had started their VMs.
 void project_instant_restores(ClusterState& copy) {
-  std::erase_if(copy.restores, [&](const auto& restore) {
-    const auto vm = copy.vms.find(restore.first);
-    if (!restore.second.starts_vm || vm == copy.vms.end()) return false;
-    VmState& restored = copy.vms.at(restore.first);
+  for (const auto& [id, vm] : copy.vms.in(VmSet::restoring)) {
+    if (!vm.disks.restore->starts_vm) continue;
+    VmState& restored = copy.vms.at(id);
+    for (const std::string& disk : partial_disks_of(copy, vm)) copy.partial_disks.erase(disk);
+    restored.disks.restore.reset();
     start_restored_vm(restored);
     // The restore creates lost disks again, so their absence must not prevent it.
     for (const auto& node : copy.nodes) {
@@ -32,8 +34,7 @@ void project_instant_restores(ClusterState& copy) {
       restored.readiness.unready.erase(node.first);
       restored.readiness.ready.insert(node.first);
     }
-    return true;
-  });
+  }
 }
 
 // A new VM cannot start until every node has reported that it does not run there. It counts against
@@ -46,7 +47,7 @@ std::optional<AdmissionDenial> check_reserve(const ClusterState& before, Cluster
     for (const auto& [id, vm] : after.vms.in(VmSet::awaiting)) after.vms.at(id).awaiting.clear();
     project_instant_restores(after);
     after.settle();
-    if (before.restores.empty()) return check_admission(before, after, now);
+    if (before.vms.in(VmSet::restoring).empty()) return check_admission(before, after, now);
     ClusterState admitted = before;
     project_instant_restores(admitted);
     return check_admission(admitted, after, now);
@@ -138,8 +139,9 @@ std::optional<Decision> decide(const ClusterState& state, const RestoreCommandEn
   const auto id = vm_by_name(state, body.request.vm);
   if (!id || !restore_adds_demand(state.vms.at(*id), body.request)) return std::nullopt;
   Decision decision = decision_for(state);
-  admit_vm_change(decision, state, *id, now, scratch,
-                  [&](ClusterState& after) { after.restores[*id].starts_vm = true; });
+  admit_vm_change(decision, state, *id, now, scratch, [&](ClusterState& after) {
+    after.vms.at(*id).disks.restore = VmRestore{.order = *body.request.order, .starts_vm = true};
+  });
   return decision;
 }
 

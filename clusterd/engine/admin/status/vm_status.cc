@@ -402,7 +402,7 @@ VmReport report_vm(const ClusterState& state, const LocalView& local, const VmId
   if (const auto restore = restore_progress(state, id, now)) {
     report.reason = join_reasons(*restore, report.reason);
     // A restore that takes its course is no reason for an alarm.
-    if (!state.restores.at(id).failure) report.definition.start_blocked_by.reset();
+    if (!vm.disks.restore->failure) report.definition.start_blocked_by.reset();
   }
   report_firmware(state, id, report);
   report_disks(state, id, now, report);

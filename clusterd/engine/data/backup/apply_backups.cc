@@ -14,6 +14,7 @@
 #include "clusterd/engine/data/restore/restore_job.h"
 #include "clusterd/engine/vm/constraints/disk_access.h"
 #include "clusterd/engine/vm/devices/apply_devices.h"
+#include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/notices/backup.h"
 #include "clusterd/notices/tasks.h"
 
@@ -107,9 +108,9 @@ bool is_wanted(const ClusterState& state, const StartBackupJob& body) {
     return job != state.backups.jobs.end() && !job->second.run && job->second.task == task;
   }
   if (task.kind == BackupJobKind::restore) {
-    const auto restore = state.restores.find(*task.vm);
-    return restore != state.restores.end() && restore->second.order.point == task.point &&
-           restore->second.order.repository == task.repository;
+    const VmRestore* restore = find_restore(state, *task.vm);
+    return restore != nullptr && restore->order.point == task.point &&
+           restore->order.repository == task.repository;
   }
   const auto next = next_job(state, task);
   return next && next->task == task && next->earliest(state.time) == state.time;
@@ -232,7 +233,7 @@ std::optional<Notice> on(ApplyContext& entry, const EndBackupJob& body) {
     record_restored_devices(state, *task.vm, node, body.result.devices);
     std::optional<Notice> failure = body.reason;
     if (result.error && !failure) failure = describe_outcome(state, outcome).front();
-    Task* restore = find_open_task(state, {state.restores.at(*task.vm).task});
+    Task* restore = find_open_task(state, {find_restore(state, *task.vm)->task});
     end_restore(state, *task.vm, std::move(failure), result.untouched);
     if (result.error && restore != nullptr) restore->result->outcome = task_outcome(result);
   }
@@ -278,9 +279,9 @@ std::vector<Finding> check_repositories_in_use(const ClusterState& state,
       findings.push_back({path, notice::repository_in_use(name, id.str())});
     }
     // The operator may have to correct the location for a restore that cannot reach it.
-    const VmRestore* restore = restore_waiting_for(state, name);
-    if (restore != nullptr && after == next.repositories.end()) {
-      findings.push_back({path, notice::backup_vm_restoring(restore->name)});
+    const VmState* restored = restore_waiting_for(state, name);
+    if (restored != nullptr && after == next.repositories.end()) {
+      findings.push_back({path, notice::backup_vm_restoring(restored->name)});
     }
   }
   return findings;

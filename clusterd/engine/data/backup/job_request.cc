@@ -73,10 +73,11 @@ std::map<VmId, Retention> retention_in(const ClusterState& state, const std::str
 // The point of an unfinished restore may be the only copy of the VM's data (D8). If that point is
 // damaged, a VM that is restored in place needs another one, and it gets no new ones meanwhile.
 void keep_points_of_restores(const ClusterState& state, RunBackupJob& prune) {
-  for (const auto& [vm, restore] : state.restores) {
-    if (!needs_its_point(state, vm)) continue;
-    prune.kept_points.insert(restore.order.point);
-    if (restore.order.origin == vm) prune.retention.erase(vm);
+  for (const auto& [id, vm] : state.vms.in(VmSet::restoring)) {
+    if (!needs_its_point(state, id)) continue;
+    const RestoreOrder& order = vm.disks.restore->order;
+    prune.kept_points.insert(order.point);
+    if (order.origin == id) prune.retention.erase(id);
   }
 }
 

@@ -92,20 +92,19 @@ std::optional<Notice> stopped_vm_problem(const ClusterState& state, const VmStat
   return notice::backup_resources_inactive(vm.name);
 }
 
-const VmRestore* restore_waiting_for(const ClusterState& state, const std::string& repository) {
-  for (const auto& [vm, restore] : state.restores) {
-    if (restore.order.repository != repository || !state.vms.contains(vm)) continue;
-    if (restore.waiting || restore.overlay_node) return &restore;
+const VmState* restore_waiting_for(const ClusterState& state, const std::string& repository) {
+  for (const auto& [id, vm] : state.vms.in(VmSet::restoring)) {
+    const VmRestore& restore = *vm.disks.restore;
+    if (restore.order.repository != repository) continue;
+    if (restore.waiting || restore.overlay_node) return &vm;
   }
   return nullptr;
 }
 
 bool needs_its_point(const ClusterState& state, const VmId& id) {
-  const auto vm = state.vms.find(id);
-  if (vm == state.vms.end()) return false;
-  const auto& operation = vm->second.operation;
-  return (operation && is_restore(operation->kind)) || restore_blocker(state, id, vm->second) ||
-         state.restores.at(id).waiting;
+  const VmState& vm = state.vms.at(id);
+  return (vm.operation && is_restore(vm.operation->kind)) || restore_blocker(state, id, vm) ||
+         vm.disks.restore->waiting;
 }
 
 bool has_stayed_stopped(const ClusterState& state, const BackupJob& job) {
@@ -147,16 +146,16 @@ std::optional<Notice> task_blocker(const ClusterState& state, const BackupTask& 
   }
   if (task.kind == backup) return capture_blocker(state, *task.vm);
   if (!is_exclusive(task.kind)) return std::nullopt;
-  if (const VmRestore* waiting = restore_waiting_for(state, task.repository)) {
+  if (const VmState* waiting = restore_waiting_for(state, task.repository)) {
     return notice::backup_vm_restoring(waiting->name);
   }
   // A failed restore may be repeated, so its point stays, and so do all points of a VM that is
   // restored in place (D8).
-  for (const auto& [vm, unfinished] : state.restores) {
-    const RestoreOrder& order = unfinished.order;
+  for (const auto& [vm, restored] : state.vms.in(VmSet::restoring)) {
+    const RestoreOrder& order = restored.disks.restore->order;
     if (order.origin != task.vm || order.repository != task.repository) continue;
     if ((order.origin == vm || may_select(task.point, order.point)) && needs_its_point(state, vm)) {
-      return notice::backup_vm_restoring(unfinished.name);
+      return notice::backup_vm_restoring(restored.name);
     }
   }
   return std::nullopt;

@@ -23,9 +23,9 @@ namespace clusterd {
 [[nodiscard]] std::optional<Notice> stopped_vm_problem(const ClusterState& state,
                                                        const VmState& vm);
 
-// Returns a restore that waits for its job or whose guest runs from the repository, or nullptr.
-[[nodiscard]] const VmRestore* restore_waiting_for(const ClusterState& state,
-                                                   const std::string& repository);
+// Returns a VM whose restore waits for its job or whose guest runs from the repository, or nullptr.
+[[nodiscard]] const VmState* restore_waiting_for(const ClusterState& state,
+                                                 const std::string& repository);
 
 // Returns whether the restore is in progress, or its VM cannot start before it is repeated. The
 // record of any other restore only marks disks that no longer belong to that VM. Precondition: the

@@ -52,7 +52,8 @@ class BackupPlanner {
 
  private:
   void plan_restores() {
-    for (const auto& [vm, restore] : state_.restores) {
+    for (const auto& [vm, restored] : state_.vms.in(VmSet::restoring)) {
+      const VmRestore& restore = *restored.disks.restore;
       if (!restore.waiting) continue;
       if (restore.next_try > now_) keep_earliest(plan_.next, restore.next_try);
       const BackupTask task{

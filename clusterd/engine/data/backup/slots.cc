@@ -1,5 +1,6 @@
 #include "clusterd/engine/data/backup/slots.h"
 
+#include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/notices/backup.h"
 
 namespace clusterd {
@@ -7,8 +8,8 @@ namespace {
 
 bool is_instant_restore(const ClusterState& state, const BackupTask& task) {
   if (task.kind != BackupJobKind::restore) return false;
-  const auto restore = state.restores.find(*task.vm);
-  return restore != state.restores.end() && restore->second.order.instant;
+  const VmRestore* restore = find_restore(state, *task.vm);
+  return restore != nullptr && restore->order.instant;
 }
 
 }  // namespace

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <tuple>
 #include <utility>
-#include <vector>
 
 #include "clusterd/base/serialize.h"
 #include "clusterd/engine/data/restore/restore_job.h"
@@ -22,16 +21,17 @@
 namespace clusterd {
 namespace {
 
-// Returns the largest size that the record can reach: its order, two lists of disks and a failure.
-std::size_t restore_allowance(const RestoreOrder& order, const std::set<std::string>& partial) {
-  constexpr std::size_t kNameAndFailure = 2048;
-  return 3 * encoded_size(order) + 2 * encoded_size(partial) + kNameAndFailure;
+// Returns the largest size that a restore can add to the state: its order, two lists of disks and a
+// failure.
+std::size_t restore_allowance(const RestoreOrder& order) {
+  constexpr std::size_t kFailure = 2048;
+  return 3 * encoded_size(order) + kFailure;
 }
 
 bool has_room_for(const ClusterState& state, const RestoreOrder& order) {
-  std::size_t size = restore_allowance(order, {});
-  for (const auto& [id, restore] : state.restores) {
-    size += restore_allowance(restore.order, restore.partial);
+  std::size_t size = encoded_size(state.partial_disks) + restore_allowance(order);
+  for (const auto& [id, vm] : state.vms.in(VmSet::restoring)) {
+    size += restore_allowance(vm.disks.restore->order);
   }
   return size <= kRestoresLimit;
 }
@@ -57,24 +57,17 @@ std::optional<Notice> check_replaceable(const ClusterState& state, const VmId& i
 }
 
 std::optional<Notice> accept_partial_disks(ClusterState& state, const VmId& id) {
-  const VmState& vm = state.vms.at(id);
-  std::set<std::string> disks;
-  for (const auto& [owner, restore] : state.restores) {
-    for (const std::string& disk : restore.partial) {
-      if (owner != id && !uses_disk(state, vm, disk)) continue;
-      // The disk belongs to a restore of another VM, which may still be writing to it.
-      const auto other = state.vms.find(owner);
-      const bool in_use = other != state.vms.end() && !other->second.holders.empty();
-      if (owner != id && (in_use || restore.overlay_node)) {
-        return notice::restore_disk_of_other_vm(disk, restore.name);
-      }
-      disks.insert(disk);
+  VmState& vm = state.vms.at(id);
+  const std::set<std::string> disks = partial_disks_of(state, vm);
+  if (disks.empty()) return notice::restore_nothing_to_accept(vm.name);
+  // A disk may belong to a restore of another VM, which may still be writing to it.
+  for (const auto& [other_id, other] : state.vms.in(VmSet::restoring)) {
+    if (other_id == id || (other.holders.empty() && !other.disks.restore->overlay_node)) continue;
+    for (const std::string& disk : destinations_of(other.disks.restore->order)) {
+      if (disks.contains(disk)) return notice::restore_disk_of_other_vm(disk, other.name);
     }
   }
-  if (disks.empty()) return notice::restore_nothing_to_accept(vm.name);
-  if (const auto own = state.restores.find(id); own != state.restores.end()) {
-    own->second.waiting = false;
-  }
+  if (vm.disks.restore) vm.disks.restore->waiting = false;
   forget_partial_disks(state, disks);
   record(state, EventKind::command, std::nullopt, id, notice::restore_disks_accepted(vm.name));
   demand_durable(state);
@@ -85,8 +78,8 @@ std::optional<Notice> accept_partial_disks(ClusterState& state, const VmId& id) 
 // it. The usual guards apply. Returns false if they reject it.
 bool boot_from_overlays(ApplyContext& entry, const VmId& id, const NodeBoot& host) {
   ClusterState& state = entry.state;
-  const VmState& vm = state.vms.at(id);
-  VmRestore& restore = state.restores.at(id);
+  VmState& vm = state.vms.at(id);
+  VmRestore& restore = *vm.disks.restore;
   restore.overlay_node = host.node;
   restore.waiting = true;
   restore.boot = entry.id;
@@ -98,36 +91,28 @@ bool boot_from_overlays(ApplyContext& entry, const VmId& id, const NodeBoot& hos
   return false;
 }
 
-// A merge overwrites the disks, which is right only while nothing else can have written them. The
-// disks of a deleted VM are free for any use, and another restore marks a disk as whole.
-void abandon_outdated_merges(ClusterState& state) {
-  std::vector<std::pair<VmId, Notice>> outdated;
-  for (const auto& [id, restore] : state.restores) {
-    if (!restore.overlay_node) continue;
-    const auto vm = state.vms.find(id);
-    if (vm == state.vms.end()) {
-      outdated.emplace_back(id, notice::restore_vm_deleted());
-    } else if (vm->second.holders.empty() &&
-               !std::ranges::includes(restore.partial, destinations_of(restore.order))) {
-      outdated.emplace_back(id, notice::restore_disks_replaced());
-    }
+// A merge overwrites the disks, which is right only while nothing else can have written them (V3).
+// The disks of a deleted VM are free for any use, and another restore marks a disk as whole.
+std::optional<Notice> why_merge_is_outdated(const ClusterState& state, const VmState& vm) {
+  if (is_unused_tombstone(vm)) return notice::restore_vm_deleted();
+  const auto is_whole = [&](const std::string& disk) { return !is_partial(state, disk); };
+  if (vm.holders.empty() &&
+      std::ranges::any_of(destinations_of(vm.disks.restore->order), is_whole)) {
+    return notice::restore_disks_replaced();
   }
-  for (const auto& [id, reason] : outdated) {
-    if (state.restores.contains(id)) abandon_merge(state, id, reason);
-  }
+  return std::nullopt;
 }
 
 // A restore with overlays is never withdrawn. Its task fails if only an operator can unblock it.
-void report_blocked_merges(ClusterState& state) {
-  for (const auto& [id, restore] : state.restores) {
-    if (!restore.waiting || !restore.overlay_node || state.vms.at(id).operation) continue;
-    const Task* task = find_open_task(state, {restore.task});
-    if (task == nullptr || task->result) continue;
-    if (const auto problem = check_order(state, id, restore.order)) {
-      const Notice blocked = notice::restore_blocked(restore.order.point, *problem);
-      report_result(state, task->id, TaskOutcome::failed,
-                    {notice::progress_restore(restore.name, blocked)});
-    }
+void report_blocked_merge(ClusterState& state, const VmId& id, const VmState& vm) {
+  const VmRestore& restore = *vm.disks.restore;
+  if (!restore.waiting || vm.operation) return;
+  const Task* task = find_open_task(state, {restore.task});
+  if (task == nullptr || task->result) return;
+  if (const auto problem = check_order(state, id, restore.order)) {
+    const Notice blocked = notice::restore_blocked(restore.order.point, *problem);
+    report_result(state, task->id, TaskOutcome::failed,
+                  {notice::progress_restore(vm.name, blocked)});
   }
 }
 
@@ -165,14 +150,11 @@ std::optional<Notice> on(ApplyContext& entry, const RestoreCommandEntry& body) {
   }
 
   entry.task = open_task(state, TaskKind::restore, vm.name, *id);
-  VmRestore& restore = state.restores[*id];
-  restore = {.name = vm.name,
-             .order = order,
-             .since = state.time,
-             .waiting = true,
-             .partial = restore.partial,
-             .starts_vm = starts_vm,
-             .task = entry.task->entry};
+  vm.disks.restore = VmRestore{.order = order,
+                               .since = state.time,
+                               .waiting = true,
+                               .starts_vm = starts_vm,
+                               .task = entry.task->entry};
   record(state, EventKind::command, std::nullopt, *id,
          notice::restore_requested(vm.name, order.point, order.repository));
   if (entry.note) record(state, EventKind::alarm, std::nullopt, *id, *entry.note);
@@ -210,9 +192,9 @@ std::optional<Notice> on_restore_result(ApplyContext& entry, const VmOperationRe
   }
   std::ignore = hold_if_departed(state, body.vm, vm, host, body.external, StopCause::none);
   vm.holders.at(host) = ObservedState{};
-  if (written && state.restores.at(body.vm).order.instant) {
+  if (written && vm.disks.restore->order.instant) {
     // Only now, so that a restore that fails early leaves a stopped VM stopped.
-    if (std::exchange(state.restores.at(body.vm).starts_vm, false)) start_restored_vm(vm);
+    if (std::exchange(vm.disks.restore->starts_vm, false)) start_restored_vm(vm);
     vm.guest_off = false;
     if (boot_from_overlays(entry, body.vm, host)) return std::nullopt;
   } else if (written) {
@@ -238,19 +220,20 @@ bool abort_restore(ClusterState& state, const VmId& id, const NodeBoot& dead) {
 }
 
 void withdraw_impossible_restores(ClusterState& state) {
-  abandon_outdated_merges(state);
-  report_blocked_merges(state);
-  std::vector<std::pair<VmId, Notice>> impossible;
-  for (const auto& [id, restore] : state.restores) {
-    if (!restore.waiting || restore.overlay_node) continue;
-    auto problem = state.vms.contains(id) ? check_order_fits_vm(state, id, restore.order)
-                                          : std::optional(notice::unknown_vm(restore.name));
-    if (problem) impossible.emplace_back(id, std::move(*problem));
+  for (const auto& [id, vm] : state.vms.in(VmSet::restoring)) {
+    const VmRestore& restore = *vm.disks.restore;
+    if (restore.overlay_node) {
+      const auto outdated = why_merge_is_outdated(state, vm);
+      outdated ? abandon_merge(state, id, *outdated) : report_blocked_merge(state, id, vm);
+    } else if (restore.waiting) {
+      const auto problem = check_order_fits_vm(state, id, restore.order);
+      if (problem) fail_restore(state, id, *problem, true);
+    }
   }
-  for (const auto& [id, problem] : impossible) {
-    VmRestore& restore = state.restores.at(id);
-    restore.partial_before = restore.partial;
-    fail_restore(state, id, problem, true);
+  for (const auto& [id, vm] : state.vms.in(VmSet::tombstone)) {
+    if (!is_unused_tombstone(vm)) continue;
+    state.vms.at(id).disks.restore.reset();
+    erase_unused_tombstone(state, id);
   }
 }
 

@@ -30,7 +30,8 @@ bool abort_restore(ClusterState& state, const VmId& id, const NodeBoot& dead);
 // Ends the waiting restores that no longer fit their VM, because it was deleted, unmanaged, held or
 // given another disk. Such a restore would keep the VM from starting, and could overwrite its disks
 // long after the operator's confirmation (D8). An instant restore that has overlays ends only if
-// its VM no longer exists or a disk was replaced. Call it after every entry. Takes O(restores).
+// its VM is deleted or a disk was replaced. Then erases the unused tombstones. Call it after every
+// entry. Takes O(restores + tombstones).
 void withdraw_impossible_restores(ClusterState& state);
 
 }  // namespace clusterd

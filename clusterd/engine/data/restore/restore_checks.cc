@@ -86,7 +86,7 @@ std::optional<Notice> check_restore_node(const ClusterState& state, const VmId& 
   const auto violated = check_constraints(state, id, executor.node, now);
   if (!violated || lacks_only_room(*violated)) return std::nullopt;
   // No other node may have the overlays, and their merge starts no guest.
-  const bool has_overlays = state.restores.at(id).overlay_node == executor.node;
+  const bool has_overlays = vm.disks.restore->overlay_node == executor.node;
   if (has_overlays && is_rule_between_guests(*violated)) return std::nullopt;
   return describe(*violated);
 }
@@ -141,7 +141,7 @@ std::variant<NodeBoot, Notice> choose_restore_executor(const ClusterState& state
                                                        ClusterTime now) {
   if (auto blocker = check_restore_ready(state, id)) return std::move(*blocker);
   const VmState& vm = state.vms.at(id);
-  const VmRestore& restore = state.restores.at(id);
+  const VmRestore& restore = *vm.disks.restore;
   // The overlay of a block device exists only on its node. Smaller keys are better.
   const auto key = [&](NodeId node) {
     const bool ran_here = vm.last_host && vm.last_host->node == node;

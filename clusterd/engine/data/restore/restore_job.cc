@@ -32,7 +32,7 @@ bool runs_on_other_disks(const VmState& vm, const RestoreOrder& order) {
 
 std::optional<NodeBoot> restore_executor(const ClusterState& state, const VmId& id,
                                          ClusterTime now) {
-  if (now < state.restores.at(id).next_try) return std::nullopt;
+  if (now < state.vms.at(id).disks.restore->next_try) return std::nullopt;
   const auto chosen = choose_restore_executor(state, id, now);
   const auto* host = std::get_if<NodeBoot>(&chosen);
   return host == nullptr ? std::nullopt : std::optional(*host);
@@ -41,7 +41,7 @@ std::optional<NodeBoot> restore_executor(const ClusterState& state, const VmId& 
 void begin_restore(ApplyContext& entry, const VmId& id, const NodeBoot& executor) {
   ClusterState& state = entry.state;
   VmState& vm = state.vms.at(id);
-  VmRestore& restore = state.restores.at(id);
+  VmRestore& restore = *vm.disks.restore;
   const std::set<std::string> disks = destinations_of(restore.order);
   // The restore has ended with the first failure of its merge.
   const Task* task = find_open_task(state, {restore.task});
@@ -50,9 +50,13 @@ void begin_restore(ApplyContext& entry, const VmId& id, const NodeBoot& executor
   }
   restore.waiting = false;
   restore.boot.reset();
-  restore.partial_before = restore.partial;
+  restore.was_partial =
+      std::ranges::any_of(disks, [&](const std::string& disk) { return is_partial(state, disk); });
   restore.found_guest = active_on(vm) && !restore.overlay_node;
-  restore.partial.insert(disks.begin(), disks.end());
+  restore.marked.clear();
+  for (const std::string& disk : disks) {
+    if (state.partial_disks.insert(disk).second) restore.marked.insert(disk);
+  }
   vm.generation = vm.generation.next();
   vm.holders.try_emplace(executor);
   vm.definition.disks.insert(disks.begin(), disks.end());
@@ -65,7 +69,7 @@ void begin_restore(ApplyContext& entry, const VmId& id, const NodeBoot& executor
 
 RestoreDispatch restore_dispatch(const ClusterState& state, const VmId& id) {
   const VmState& vm = state.vms.at(id);
-  const VmRestore& restore = state.restores.at(id);
+  const VmRestore& restore = *vm.disks.restore;
   const NodeId node = vm.operation->executor.node;
   // Otherwise a majority that has never seen this restore could form, and start the VM (R8).
   if (view_blocker(state)) return std::monostate{};
@@ -79,12 +83,11 @@ RestoreDispatch restore_dispatch(const ClusterState& state, const VmId& id) {
   if (activation.phase == Activation::Phase::failed) {
     return notice::restore_resource_failed(activation.resource, activation.problem);
   }
-  return RestoreTask{
-      .order = restore.order,
-      .firmware = vm.firmware.files,
-      .was_partial = !restore.partial_before.empty() || runs_on_other_disks(vm, restore.order),
-      .resume = restore.overlay_node.has_value(),
-      .since = restore.since};
+  return RestoreTask{.order = restore.order,
+                     .firmware = vm.firmware.files,
+                     .was_partial = restore.was_partial || runs_on_other_disks(vm, restore.order),
+                     .resume = restore.overlay_node.has_value(),
+                     .since = restore.since};
 }
 
 void end_restore(ClusterState& state, const VmId& id, std::optional<Notice> failure,
@@ -93,7 +96,7 @@ void end_restore(ClusterState& state, const VmId& id, std::optional<Notice> fail
   operation.kind = VmOpKind::restore_cleanup;
   if (failure) {
     fail_restore(state, id, *failure, untouched);
-  } else if (state.restores.at(id).overlay_node) {
+  } else if (state.vms.at(id).disks.restore->overlay_node) {
     complete_restore(state, id, operation.executor.node);
   } else {
     // The disks stay partial until the firmware files that belong to them are in the log (R32).
@@ -102,12 +105,9 @@ void end_restore(ClusterState& state, const VmId& id, std::optional<Notice> fail
 }
 
 bool withdraw_restore(ClusterState& state, const VmId& id) {
-  const auto found = state.restores.find(id);
-  if (found == state.restores.end() || !found->second.waiting || found->second.overlay_node) {
-    return false;
-  }
-  found->second.partial_before = found->second.partial;
-  Task* task = find_open_task(state, {found->second.task});
+  const VmRestore* restore = find_restore(state, id);
+  if (restore == nullptr || !restore->waiting || restore->overlay_node) return false;
+  Task* task = find_open_task(state, {restore->task});
   fail_restore(state, id, notice::restore_withdrawn(), true);
   if (task != nullptr) task->result->outcome = TaskOutcome::cancelled;
   return true;

@@ -17,20 +17,24 @@ constexpr Duration kFirstMergeRetry{5000};
 constexpr Duration kLastMergeRetry{300000};
 
 void erase_obsolete_restores(ClusterState& state) {
-  std::erase_if(state.restores, [&](const auto& entry) {
-    const auto vm = state.vms.find(entry.first);
-    const bool writing = vm != state.vms.end() && vm->second.operation &&
-                         is_restore(vm->second.operation->kind) &&
-                         vm->second.operation->kind != VmOpKind::restore_cleanup;
-    const bool waiting = entry.second.waiting && !entry.second.overlay_node;
-    return entry.second.partial.empty() && !waiting && !writing;
-  });
+  for (const auto& [id, vm] : state.vms.in(VmSet::restoring)) {
+    const bool writing = vm.operation && is_restore(vm.operation->kind) &&
+                         vm.operation->kind != VmOpKind::restore_cleanup;
+    const bool waiting = vm.disks.restore->waiting && !vm.disks.restore->overlay_node;
+    if (waiting || writing || !partial_disks_of(state, vm).empty()) continue;
+    state.vms.at(id).disks.restore.reset();
+  }
+}
+
+// Call this only with proof that the current job has written nothing.
+void unmark_disks(ClusterState& state, VmRestore& restore) {
+  for (const std::string& disk : std::exchange(restore.marked, {})) state.partial_disks.erase(disk);
 }
 
 void record_restore_result(ClusterState& state, const VmId& id, EventKind kind,
                            std::optional<NodeId> node, Notice result) {
   const bool succeeded = kind == EventKind::restore_completed;
-  report_result(state, {state.restores.at(id).task},
+  report_result(state, {state.vms.at(id).disks.restore->task},
                 succeeded ? TaskOutcome::succeeded : TaskOutcome::failed, {result});
   record(state, kind, node, id, std::move(result));
 }
@@ -38,18 +42,16 @@ void record_restore_result(ClusterState& state, const VmId& id, EventKind kind,
 }  // namespace
 
 void forget_partial_disks(ClusterState& state, const std::set<std::string>& disks) {
-  for (auto& [id, restore] : state.restores) {
-    std::erase_if(restore.partial, [&](const std::string& partial) {
-      return std::ranges::any_of(
-          disks, [&](const std::string& disk) { return is_same_disk(disk, partial); });
-    });
-  }
+  std::erase_if(state.partial_disks, [&](const std::string& partial) {
+    return std::ranges::any_of(
+        disks, [&](const std::string& disk) { return is_same_disk(disk, partial); });
+  });
   erase_obsolete_restores(state);
 }
 
 void complete_restore(ClusterState& state, const VmId& id, NodeId node) {
   VmState& vm = state.vms.at(id);
-  VmRestore& restore = state.restores.at(id);
+  VmRestore& restore = *vm.disks.restore;
   record_restore_result(state, id, EventKind::restore_completed, node,
                         notice::restore_completed(vm.name, restore.order.point));
   restore.overlay_node.reset();
@@ -64,7 +66,8 @@ void complete_restore(ClusterState& state, const VmId& id, NodeId node) {
 }
 
 void fail_restore(ClusterState& state, const VmId& id, const Notice& reason, bool untouched) {
-  VmRestore& restore = state.restores.at(id);
+  VmState& vm = state.vms.at(id);
+  VmRestore& restore = *vm.disks.restore;
   restore.failure = reason;
   restore.starts_vm = false;
   restore.waiting = restore.overlay_node.has_value();
@@ -72,26 +75,27 @@ void fail_restore(ClusterState& state, const VmId& id, const Notice& reason, boo
     const Duration delay = backoff(kFirstMergeRetry, kLastMergeRetry, ++restore.attempts);
     restore.next_try = state.time + delay;
     record_restore_result(state, id, EventKind::restore_failed, std::nullopt,
-                          notice::restore_merge_failed(restore.name, reason, delay));
+                          notice::restore_merge_failed(vm.name, reason, delay));
     return;
   }
-  if (untouched) restore.partial = restore.partial_before;
+  if (untouched) unmark_disks(state, restore);
   const auto& failed =
-      restore.partial.empty() ? notice::restore_failed : notice::restore_failed_partly;
+      partial_disks_of(state, vm).empty() ? notice::restore_failed : notice::restore_failed_partly;
   record_restore_result(state, id, EventKind::restore_failed, std::nullopt,
-                        failed(restore.name, reason));
+                        failed(vm.name, reason));
   erase_obsolete_restores(state);
   demand_durable(state);
 }
 
 void abandon_merge(ClusterState& state, const VmId& id, const Notice& reason) {
-  VmRestore& restore = state.restores.at(id);
+  VmState& vm = state.vms.at(id);
+  VmRestore& restore = *vm.disks.restore;
   restore.overlay_node.reset();
   restore.boot.reset();
   restore.waiting = restore.starts_vm = restore.found_guest = false;
   restore.failure = reason;
   record_restore_result(state, id, EventKind::restore_failed, std::nullopt,
-                        notice::restore_abandoned(restore.name, reason));
+                        notice::restore_abandoned(vm.name, reason));
   erase_obsolete_restores(state);
   demand_durable(state);
 }
@@ -104,13 +108,13 @@ void note_replaced_disks(ClusterState& state, const VmId& id) {
 }
 
 void note_surviving_guest(ClusterState& state, const VmId& id) {
-  const auto found = state.restores.find(id);
-  if (found == state.restores.end() || !found->second.found_guest) return;
-  VmRestore& restore = found->second;
-  if (restore.partial == restore.partial_before) return;
-  restore.partial = restore.partial_before;
+  VmState& vm = state.vms.at(id);
+  if (!vm.disks.restore) return;
+  VmRestore& restore = *vm.disks.restore;
+  if (!restore.found_guest || restore.marked.empty()) return;
+  unmark_disks(state, restore);
   record_restore_result(state, id, EventKind::backup, std::nullopt,
-                        notice::restore_guest_survived(restore.name, restore.failure));
+                        notice::restore_guest_survived(vm.name, restore.failure));
   erase_obsolete_restores(state);
 }
 

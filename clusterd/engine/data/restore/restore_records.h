@@ -1,4 +1,4 @@
-// The changes to ClusterState::restores when a restore ends. Each function records the outcome in
+// The changes to DiskRecord::restore when a restore ends. Each function records the outcome in
 // the history and in the task, and may erase the VM's record.
 #pragma once
 
@@ -9,7 +9,7 @@
 
 namespace clusterd {
 
-// Marks the disks as whole, in the records of all VMs, and erases the records that become obsolete.
+// Marks the disks as whole, and erases the restores of all VMs that become obsolete.
 void forget_partial_disks(ClusterState& state, const std::set<std::string>& disks);
 
 // Records that `node` has written all destinations, so that the VM may start again.

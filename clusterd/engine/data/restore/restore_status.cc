@@ -19,7 +19,7 @@ bool is_restore_active(const ClusterState& state, const VmId& id) {
 
 std::optional<Notice> restore_progress(const ClusterState& state, const VmId& id, ClusterTime now) {
   if (!is_restore_active(state, id)) return std::nullopt;
-  const VmRestore& restore = state.restores.at(id);
+  const VmRestore& restore = *state.vms.at(id).disks.restore;
   const std::string& point = restore.order.point;
   if (restore.waiting && !state.vms.at(id).operation) {
     const auto executor = choose_restore_executor(state, id, now);

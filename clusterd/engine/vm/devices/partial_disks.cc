@@ -26,8 +26,23 @@ bool is_booting_from_overlays(const ClusterState& state, const VmRestore& restor
 }  // namespace
 
 const VmRestore* find_restore(const ClusterState& state, const VmId& id) {
-  const auto found = state.restores.find(id);
-  return found == state.restores.end() ? nullptr : &found->second;
+  const auto vm = state.vms.find(id);
+  return vm == state.vms.end() || !vm->second.disks.restore ? nullptr : &*vm->second.disks.restore;
+}
+
+bool is_partial(const ClusterState& state, const std::string& disk) {
+  return std::ranges::any_of(state.partial_disks,
+                             [&](const std::string& other) { return is_same_disk(other, disk); });
+}
+
+std::set<std::string> partial_disks_of(const ClusterState& state, const VmState& vm) {
+  const auto written =
+      vm.disks.restore ? destinations_of(vm.disks.restore->order) : std::set<std::string>();
+  std::set<std::string> disks;
+  for (const std::string& disk : state.partial_disks) {
+    if (written.contains(disk) || uses_disk(state, vm, disk)) disks.insert(disk);
+  }
+  return disks;
 }
 
 std::set<std::string> destinations_of(const RestoreOrder& order) {
@@ -52,9 +67,8 @@ bool is_restore_overlay(const std::string& disk) {
 
 std::optional<Notice> restore_blocker(const ClusterState& state, const VmId& id,
                                       const VmState& vm) {
-  if (state.restores.empty()) return std::nullopt;
   std::set<std::string> behind_overlays;
-  if (const VmRestore* own = find_restore(state, id)) {
+  if (const auto& own = vm.disks.restore) {
     if (is_booting_from_overlays(state, *own, vm)) {
       behind_overlays = destinations_of(own->order);
     } else if (own->overlay_node) {
@@ -65,13 +79,12 @@ std::optional<Notice> restore_blocker(const ClusterState& state, const VmId& id,
       return notice::restore_writing(own->order.point);
     }
   }
+  if (state.partial_disks.empty()) return std::nullopt;
   const DomainFacts* domain = effective_domain(state, vm);
   if (domain == nullptr) return std::nullopt;
-  for (const auto& [owner, restore] : state.restores) {
-    for (const std::string& disk : restore.partial) {
-      if (behind_overlays.contains(disk) || !has_disk(*domain, disk)) continue;
-      return notice::disk_partly_restored(disk, vm.name);
-    }
+  for (const std::string& disk : state.partial_disks) {
+    if (behind_overlays.contains(disk) || !has_disk(*domain, disk)) continue;
+    return notice::disk_partly_restored(disk, vm.name);
   }
   return std::nullopt;
 }

@@ -12,6 +12,12 @@ namespace clusterd {
 // Returns the unfinished restore of the VM, or nullptr.
 [[nodiscard]] const VmRestore* find_restore(const ClusterState& state, const VmId& id);
 
+// Returns whether `disk`, under any of its names, may be partly written.
+[[nodiscard]] bool is_partial(const ClusterState& state, const std::string& disk);
+
+// Returns the partial disks that the VM uses, or that its unfinished restore has as destinations.
+[[nodiscard]] std::set<std::string> partial_disks_of(const ClusterState& state, const VmState& vm);
+
 [[nodiscard]] std::set<std::string> destinations_of(const RestoreOrder& order);
 
 // Returns whether the VM reads or writes `disk`, either now or after its next start.

@@ -53,8 +53,8 @@ void DiskMonitor::report_statuses(StepContext& context, const VmId& vm) {
   const ClusterState& state = context.state();
   const auto& watch = watches_.at(vm);
   if (!watch.observed) return;
-  const auto logged = state.disks.find(vm);
-  const bool nothing_logged = logged == state.disks.end() || logged->second.disks.empty();
+  const WatchedDisks* logged = watched_disks(state, vm);
+  const bool nothing_logged = logged == nullptr || logged->disks.empty();
   const bool disks_logged =
       watch.observed->empty() ? nothing_logged : *watch.observed == current_disks(state, vm);
   if (disks_logged && watch.qemu_hung == is_qemu_hung(state, vm)) return;
@@ -69,9 +69,8 @@ void DiskMonitor::release_locks(StepContext& context) {
     const auto& operation = vm.state->operation;
     if (!operation || operation->executor != context.self_boot()) continue;
     if (operation->kind != VmOpKind::start) continue;
-    const auto logged = context.state().disks.find(vm.id);
-    if (logged == context.state().disks.end()) continue;
-    const VmDisks& previous = logged->second;
+    if (!vm.state->disks.watched) continue;
+    const WatchedDisks& previous = *vm.state->disks.watched;
     const auto requested = releasing_.find(vm.id);
     if (requested != releasing_.end() && requested->second == previous.generation) continue;
     if (results_.contains(vm.id) || previous.released_by == operation->id) continue;
@@ -89,8 +88,8 @@ void DiskMonitor::release_locks(StepContext& context) {
 void DiskMonitor::report_releases(StepContext& context) {
   const ClusterState& state = context.state();
   std::erase_if(results_, [&](const auto& result) {
-    const auto logged = state.disks.find(result.first);
-    return logged == state.disks.end() || logged->second.released_by >= result.second.op;
+    const WatchedDisks* logged = watched_disks(state, result.first);
+    return logged == nullptr || logged->released_by >= result.second.op;
   });
   for (const auto& [vm, result] : results_) context.propose(result);
 }

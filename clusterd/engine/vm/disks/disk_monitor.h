@@ -44,7 +44,7 @@ class DiskMonitor {
 
   std::map<VmId, Watch> watches_;
   VmScope unlogged_;                       // their observation may differ from the log
-  std::map<VmId, Generation> releasing_;   // the VmDisks::generation whose locks were requested
+  std::map<VmId, Generation> releasing_;  // the WatchedDisks::generation whose locks were requested
   std::map<VmId, LocksReleased> results_;  // not yet logged
 };
 

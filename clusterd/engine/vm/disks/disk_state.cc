@@ -48,16 +48,19 @@ DiskIo io_of(const DiskStatuses& disks, const std::string& name) {
 }
 
 // Returns the record of the VM's current QEMU process, or nullptr if there is none.
-const VmDisks* current_record(const ClusterState& state, const VmId& id) {
-  const auto logged = state.disks.find(id);
-  if (logged == state.disks.end()) return nullptr;
+const WatchedDisks* current_record(const ClusterState& state, const VmId& id) {
+  const WatchedDisks* logged = watched_disks(state, id);
+  if (logged == nullptr) return nullptr;
   const VmState& vm = state.vms.at(id);
-  const bool current =
-      logged->second.generation == vm.generation && active_on(vm) == logged->second.host;
-  return current ? &logged->second : nullptr;
+  return logged->generation == vm.generation && active_on(vm) == logged->host ? logged : nullptr;
 }
 
 }  // namespace
+
+const WatchedDisks* watched_disks(const ClusterState& state, const VmId& id) {
+  const auto vm = state.vms.find(id);
+  return vm == state.vms.end() || !vm->second.disks.watched ? nullptr : &*vm->second.disks.watched;
+}
 
 std::optional<Notice> on(ApplyContext& entry, const ReportDisks& body) {
   ClusterState& state = entry.state;
@@ -65,7 +68,7 @@ std::optional<Notice> on(ApplyContext& entry, const ReportDisks& body) {
   if (!host) return notice::sender_not_member();
   const auto found = state.vms.find(body.vm);
   if (found == state.vms.end()) return notice::unknown_vm(body.vm.str());
-  const VmState& vm = found->second;
+  VmState& vm = found->second;
   // R34: the clients of a QEMU that a start has created must not be removed by that start.
   if (body.generation != vm.generation || !may_report_disks(vm, *host)) {
     return notice::report_during_operation(vm.name);
@@ -87,7 +90,7 @@ std::optional<Notice> on(ApplyContext& entry, const ReportDisks& body) {
            body.qemu_hung ? notice::qemu_hung(vm.name, node_name(state, host->node))
                           : notice::qemu_responds_again(vm.name));
   }
-  VmDisks& logged = state.disks[body.vm];
+  WatchedDisks& logged = vm.disks.watched ? *vm.disks.watched : vm.disks.watched.emplace();
   logged.qemu_hung = body.qemu_hung;
   logged.host = *host;
   logged.generation = body.generation;
@@ -98,14 +101,11 @@ std::optional<Notice> on(ApplyContext& entry, const ReportDisks& body) {
 std::optional<Notice> on(ApplyContext& entry, const LocksReleased& body) {
   ClusterState& state = entry.state;
   if (!sending_member(entry)) return notice::sender_not_member();
-  const auto logged = state.disks.find(body.vm);
-  const auto vm = state.vms.find(body.vm);
-  if (logged == state.disks.end() || vm == state.vms.end()) {
-    return notice::unknown_vm(body.vm.str());
-  }
-  VmDisks& disks = logged->second;
+  if (watched_disks(state, body.vm) == nullptr) return notice::unknown_vm(body.vm.str());
+  VmState& vm = state.vms.at(body.vm);
+  WatchedDisks& disks = *vm.disks.watched;
   if (body.op <= disks.released_by) return std::nullopt;
-  const std::string& name = vm->second.name;
+  const std::string& name = vm.name;
   if (!body.blocklisted.empty()) {
     record(state, EventKind::storage, entry.sender, body.vm,
            notice::rbd_lock_released(name, node_name(state, entry.sender), body.blocklisted));
@@ -130,12 +130,12 @@ bool may_report_disks(const VmState& vm, const NodeBoot& host) {
 
 const DiskStatuses& current_disks(const ClusterState& state, const VmId& id) {
   static const DiskStatuses kNone;
-  const VmDisks* logged = current_record(state, id);
+  const WatchedDisks* logged = current_record(state, id);
   return logged != nullptr ? logged->disks : kNone;
 }
 
 bool is_qemu_hung(const ClusterState& state, const VmId& id) {
-  const VmDisks* logged = current_record(state, id);
+  const WatchedDisks* logged = current_record(state, id);
   return logged != nullptr && logged->qemu_hung;
 }
 
@@ -149,17 +149,17 @@ std::optional<Duration> lock_lease(const ClusterState& state, const VmId& id) {
 }
 
 void report_disks(const ClusterState& state, const VmId& id, ClusterTime now, VmReport& report) {
-  const auto logged = state.disks.find(id);
-  if (logged == state.disks.end()) return;
+  const WatchedDisks* logged = watched_disks(state, id);
+  if (logged == nullptr) return;
   VmReport::Disks& disks = report.disks;
   disks.lock_lease = lock_lease(state, id);
-  const std::string node = node_name(state, logged->second.host.node);
+  const std::string node = node_name(state, logged->host.node);
   for (const auto& [name, disk] : current_disks(state, id)) {
     if (auto io = io_notice(report.name, name, node, disk.io)) disks.io_problems.push_back(*io);
     if (auto lock = lock_notice(report.name, name, disk)) disks.lock_problems.push_back(*lock);
   }
-  const std::string& failure = logged->second.release_problem;
-  if (!failure.empty() && now - logged->second.released_at < kReleaseAlarm) {
+  const std::string& failure = logged->release_problem;
+  if (!failure.empty() && now - logged->released_at < kReleaseAlarm) {
     disks.lock_problems.push_back(notice::rbd_release_failed(report.name, failure));
   }
   std::vector<Notice> reasons = disks.io_problems;

@@ -8,6 +8,9 @@
 
 namespace clusterd {
 
+// Returns what was last logged about the disks of the VM, possibly by an earlier run, or nullptr.
+[[nodiscard]] const WatchedDisks* watched_disks(const ClusterState& state, const VmId& id);
+
 std::optional<Notice> on(ApplyContext& entry, const ReportDisks& body);
 std::optional<Notice> on(ApplyContext& entry, const LocksReleased& body);
 

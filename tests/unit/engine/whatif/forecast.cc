@@ -362,9 +362,9 @@ TEST_CASE("forecast: a drain is not feasible if a VM is known to be unable to le
   bench.cluster.declaration("vm2").policy.migration = MigrationPolicy::never;
   REQUIRE(drain().feasible);
   SECTION("its disk is local") {
-    state.disks[bench.cluster.vm_id("vm1")] = {bench.cluster.host("n1"),
-                                               bench.cluster.vm_state("vm1").generation,
-                                               {{"vda", {.local = true}}}};
+    bench.cluster.vm_state("vm1").disks.watched = {bench.cluster.host("n1"),
+                                                   bench.cluster.vm_state("vm1").generation,
+                                                   {{"vda", {.local = true}}}};
     CHECK(drain().drain_problems == std::vector{notice::drain_disk_local("vm1", "vda", "n1")});
   }
   SECTION("it uses a PCI device of the host") {

@@ -76,6 +76,8 @@ struct RestoreCluster : LoggedCluster {
   std::optional<ControlReply> outcome() {
     return result_reply(state(), newest_task(state()).id.entry);
   }
+  bool is_forgotten() { return !guest().disks.restore && state().partial_disks.empty(); }
+
   void fail_partly() {
     begin();
     end_job({BackupError::other});
@@ -117,7 +119,7 @@ TEST_CASE_METHOD(RestoreCluster, "restore: the VM starts only after the last ste
   CHECK_FALSE(outcome());
   REQUIRE_FALSE(report());
   CHECK(outcome().value().code == ReplyCode::done);
-  CHECK(state().restores.empty());
+  CHECK(is_forgotten());
   CHECK_FALSE(start("web", "n3"));
 }
 
@@ -155,6 +157,7 @@ TEST_CASE_METHOD(RestoreCluster, "restore: partial disks never boot, under any n
   fail_partly();
   CHECK(start() == notice::disk_partly_restored);
   delete_vm("web");
+  CHECK_FALSE(state().vms.contains(web));
   const DeviceFacts disk = GENERATE(DeviceFacts{"/san/b"}, DeviceFacts{"/san/top", {"/san/a"}});
   declare("other", kOther, {{"disk/sda", disk}});
   CHECK(start("other") == notice::disk_partly_restored);
@@ -176,7 +179,7 @@ TEST_CASE_METHOD(RestoreCluster, "restore: a later attempt clears only what it h
   const bool succeeds = GENERATE(false, true);
   end_job(succeeds ? BackupResult{} : BackupResult{.error = BackupError::other, .untouched = true});
   REQUIRE_FALSE(report());
-  CHECK(state().restores.at(web).partial.size() == (succeeds ? 1 : 2));
+  CHECK(state().partial_disks.size() == (succeeds ? 1 : 2));
   CHECK(disk_blocker(state(), web, guest()) == notice::disk_partly_restored);
 }
 
@@ -184,7 +187,7 @@ TEST_CASE_METHOD(RestoreCluster, "restore: a failure before the first write chan
   begin();
   end_job({.error = BackupError::interrupted, .untouched = GENERATE(false, true)});
   REQUIRE_FALSE(report(DomainState::running));
-  CHECK(state().restores.empty());
+  CHECK(is_forgotten());
   CHECK(active_on(guest()) == host("n1"));
 }
 
@@ -285,7 +288,8 @@ TEST_CASE_METHOD(RestoreCluster, "restore: deleting the VM withdraws a waiting r
   guest_ends();
   REQUIRE_FALSE(request({"web", order}));
   delete_vm("web");
-  CHECK(state().restores.empty());
+  CHECK_FALSE(state().vms.contains(web));
+  CHECK(newest_task(state()).result.value().outcome == TaskOutcome::failed);
 }
 
 TEST_CASE_METHOD(RestoreCluster, "restore: the next start has the devices that the job reports") {
@@ -337,7 +341,7 @@ TEST_CASE_METHOD(RestoreCluster, "restore: an order that cannot be carried out i
     order.instant = true;
     CHECK(request({"web", order, true}) == notice::restore_instant_while_held);
   }
-  CHECK(state().restores.empty());
+  CHECK(is_forgotten());
 }
 
 TEST_CASE_METHOD(RestoreCluster, "restore: a guest that appears before the last step fails it") {
@@ -347,15 +351,15 @@ TEST_CASE_METHOD(RestoreCluster, "restore: a guest that appears before the last 
   must(VmOperationResult{operation, web, Outcome::unknown, DomainState::unknown, {}}, n1);
   CHECK(request({"web", order}) == notice::restore_in_progress);
   REQUIRE_FALSE(report(DomainState::running));
-  CHECK(state().restores.at(web).failure == notice::restore_guest_appeared);
-  CHECK(state().restores.at(web).partial.size() == 2);
+  CHECK(guest().disks.restore.value().failure == notice::restore_guest_appeared);
+  CHECK(state().partial_disks.size() == 2);
 }
 
 TEST_CASE_METHOD(RestoreCluster, "restore: cancelling one that waits changes nothing") {
   REQUIRE_FALSE(request({"web", order}));
   must(CancelTaskEntry{newest_task(state()).id});
   CHECK(newest_task(state()).result.value().outcome == TaskOutcome::cancelled);
-  CHECK(state().restores.empty());
+  CHECK(is_forgotten());
   CHECK(state().tasks.open.empty());
 }
 
@@ -391,13 +395,13 @@ TEST_CASE_METHOD(RestoreCluster, "restore: ending its task never discards the gu
     REQUIRE_FALSE(report(DomainState::running));
   }
   CHECK(outcome().value().code == ReplyCode::rejected);
-  CHECK(state().restores.at(web).overlay_node == n1);
+  CHECK(guest().disks.restore.value().overlay_node == n1);
   REQUIRE_FALSE(begin_on("n1"));
   CHECK(newest_task(state()).kind == TaskKind::merge);
   end_job();
   REQUIRE_FALSE(report(DomainState::running));
   CHECK(outcome().value().code == ReplyCode::done);
-  CHECK(state().restores.empty());
+  CHECK(is_forgotten());
 }
 
 }  // namespace apply_restore_test

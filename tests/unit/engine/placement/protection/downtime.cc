@@ -40,7 +40,7 @@ TEST_CASE("downtime: the prediction includes the part of a lock lease that remai
   Lab lab;
   lab.happened(EventKind::vm_starting, 1000, "web", "n1");
   lab.happened(EventKind::vm_running, 1700, "web", "n1");
-  VmDisks& disks = lab.state().disks[lab.vm_id("web")];
+  WatchedDisks& disks = lab.vm_state("web").disks.watched.emplace();
   disks = {lab.host("n1"), lab.vm_state("web").generation};
   disks.disks["vda"] = {DiskIo::ok, DiskLock::leased, Duration(1000)};
   CHECK(lab.predicted("web")->locked == Duration(0));

@@ -92,7 +92,7 @@ TEST_CASE_METHOD(DiskBench, "disk monitor: no client is recorded while its start
   CHECK(cluster.deliver(report(on_rbd), n1).rejection == notice::report_during_operation);
   web_state().operation.reset();
   CHECK(cluster.deliver(report(on_rbd), n2).rejection == notice::report_during_operation);
-  CHECK(state().disks.empty());
+  CHECK(watched_disks(state(), web) == nullptr);
 }
 
 TEST_CASE_METHOD(DiskBench, "disk monitor: a failed release is an alarm for a limited time") {
@@ -121,7 +121,7 @@ TEST_CASE_METHOD(DiskBench, "disk monitor: a deleted VM leaves no record") {
   cluster.must(report(on_rbd), n1);
   web_state().tombstone = true;
   release_holder(cluster.state(), web, self_boot());
-  CHECK(state().disks.empty());
+  CHECK(watched_disks(state(), web) == nullptr);
 }
 
 TEST_CASE_METHOD(DiskBench, "disk monitor: a hung QEMU is unhealthy until it responds again") {

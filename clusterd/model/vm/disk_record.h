@@ -1,0 +1,24 @@
+// What the cluster knows about the disks of one VM. The record is part of the VM's state, and is
+// deleted with it (docs/decisions/0093). Two facts concern a disk whichever VM uses it, and are
+// therefore kept in ClusterState: that it is partly written, and that it is outdated.
+#pragma once
+
+#include <optional>
+
+#include "clusterd/model/data/restore.h"
+#include "clusterd/model/vm/disks.h"
+
+namespace clusterd {
+
+struct DiskRecord {
+  std::optional<WatchedDisks> watched;  // nullopt: no disk has had a status yet
+  std::optional<VmRestore> restore;     // that has not succeeded yet
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.watched, s.restore);
+  }
+  friend bool operator==(const DiskRecord&, const DiskRecord&) = default;
+};
+
+}  // namespace clusterd
