@@ -11,6 +11,10 @@ CLUSTERD_NOTICE(
     plan_awaits_site, (plan, site),
     "Site {site} has not confirmed that it runs no VM of recovery plan {plan}. If all "
     "hosts of {site} are off, run: clusterctl site resume {plan} --confirm-down {site}");
+CLUSTERD_NOTICE(plan_disputed, (plan, site),
+                "This site and {site} have both taken recovery plan {plan} over, each without "
+                "knowing of the other. At the site whose data you want to keep, run: clusterctl "
+                "site resume {plan} --use-old-disks");
 CLUSTERD_NOTICE(plan_busy, (plan, operation),
                 "A {operation} of recovery plan {plan} is in progress");
 CLUSTERD_NOTICE(plan_disks_not_current, (vm, plan),
@@ -81,6 +85,9 @@ CLUSTERD_NOTICE(plan_cleared, (plan, site),
 CLUSTERD_NOTICE(plan_claimed, (plan, generation, site),
                 "This site owns recovery plan {plan} at generation {generation}: an operator has "
                 "confirmed that all hosts of {site} are off");
+CLUSTERD_NOTICE(plan_chosen, (plan, generation, site),
+                "This site owns recovery plan {plan} at generation {generation}: an operator has "
+                "preferred its data to that of {site}");
 CLUSTERD_NOTICE(plan_lost, (plan, generation, site),
                 "Site {site} has taken over recovery plan {plan} at generation {generation}. Its "
                 "VMs are stopped here, and their disks are kept");

@@ -85,7 +85,7 @@ ClientId SimSite::command(NodeId via, const SiteCommand& request) {
     for (const auto& [vm, member] : node.state().sites.plans.at(request.plan).vms) {
       SimSiteDisk& own = disk(vm);
       if (request.overwrite) own.expendable = true;
-      if (request.confirm_down.empty()) continue;
+      if (request.confirm_down.empty() && !request.use_old_disks) continue;
       std::set<SimVersion>& current = truth_.current[vm];
       if (!own.replica) current.insert(own.content);
       for (const SimRecoveryPoint& point : own.journal) current.insert(point.content);

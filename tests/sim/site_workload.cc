@@ -6,6 +6,7 @@
 #include <iterator>
 #include <utility>
 
+#include "clusterd/engine/kernel/plan_queries.h"
 #include "tests/sim/describe.h"
 #include "tests/sim/site_replication.h"
 
@@ -264,6 +265,8 @@ void SiteWorkload::declare_members(const SimNode& via, const std::string& name) 
 // Returns the command that a plan needs while both sites work, if any.
 std::optional<SiteOpKind> SiteWorkload::remedy(const SimSite& site, const std::string& name) const {
   const PlanState& plan = *plan_at(site, name);
+  if (plan.home && is_disputed(site.cluster().authority()->state(), name))
+    return SiteOpKind::resume;
   if (plan.operation) {
     if (home_.now() > last_remedy_ + kOperationLimit) {
       return SiteOpKind::cancel;
@@ -299,7 +302,11 @@ void SiteWorkload::unblock() {
       if (plan.home && !plan.is_owner()) declare_members(*best, name);
       const std::optional<SiteOpKind> kind = remedy(*site, name);
       if (!kind) continue;
-      site->command(best->id(), {.plan = name, .kind = *kind, .overwrite = true, .wait = false});
+      site->command(best->id(), {.plan = name,
+                                 .kind = *kind,
+                                 .overwrite = true,
+                                 .use_old_disks = kind == SiteOpKind::resume,
+                                 .wait = false});
       if (kind != SiteOpKind::cancel) last_remedy_ = home_.now();
     }
     for (const auto& [id, vm] : best->state().vms) {

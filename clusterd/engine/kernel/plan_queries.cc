@@ -66,6 +66,20 @@ PlanGate gate_of(const PlanState& plan, const PlanMember& member) {
   return activating ? PlanGate::waiting : PlanGate::open;
 }
 
+bool is_disputed(const ClusterState& state, const std::string& name) {
+  const PlanView* view = peer_view(state, name);
+  if (view == nullptr || !view->is_owner() || view->cleared) return false;
+  const PlanState& plan = state.sites.plans.at(name);
+  return plan.is_owner() && !plan.cleared && !plan.confirmations.includes(view->confirmations) &&
+         !view->confirmations.includes(plan.confirmations);
+}
+
+Notice why_not_cleared(const ClusterState& state, const std::string& name) {
+  const std::string& site = state.sites.plans.at(name).site;
+  if (is_disputed(state, name)) return notice::plan_disputed(name, site);
+  return notice::plan_awaits_site(name, site);
+}
+
 std::optional<Notice> plan_blocker(const ClusterState& state, const VmId& id) {
   const auto vm = state.vms.find(id);
   if (vm == state.vms.end() || vm->second.restraints.plan == PlanGate::open) return std::nullopt;
@@ -73,7 +87,7 @@ std::optional<Notice> plan_blocker(const ClusterState& state, const VmId& id) {
   if (name == nullptr) return notice::vm_should_not_run(vm->second.name);
   const PlanState& plan = state.sites.plans.at(*name);
   if (!plan.is_owner()) return notice::plan_owned_elsewhere(*name, plan.site);
-  if (!plan.cleared) return notice::plan_awaits_site(*name, plan.site);
+  if (!plan.cleared) return why_not_cleared(state, *name);
   if (plan.operation) return notice::plan_busy(*name, operation_name(plan.operation->kind));
   return notice::plan_disks_not_current(vm->second.name, *name);
 }

@@ -26,6 +26,11 @@ namespace clusterd {
 [[nodiscard]] bool is_vacated(const ClusterState& state, const PlanState& plan);
 // Returns what the plan allows one of its members.
 [[nodiscard]] PlanGate gate_of(const PlanState& plan, const PlanMember& member);
+// Returns whether both sites own the plan by confirmations of which neither knew the other, and
+// neither is cleared. Only an operator can tell which site has the newer data then (P3).
+[[nodiscard]] bool is_disputed(const ClusterState& state, const std::string& name);
+// Returns why this site is not cleared for a plan that it owns.
+[[nodiscard]] Notice why_not_cleared(const ClusterState& state, const std::string& name);
 // Returns why its recovery plan keeps the VM from starting at this site, or nullopt.
 [[nodiscard]] std::optional<Notice> plan_blocker(const ClusterState& state, const VmId& id);
 // Returns whether the VM should run, and its plan's `after_start` command has not succeeded yet.

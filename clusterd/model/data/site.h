@@ -55,11 +55,30 @@ struct PlanVm {
   friend bool operator==(const PlanVm&, const PlanVm&) = default;
 };
 
+// The last confirmation (P5) at each site that an ownership is based on; 0: none. Each time comes
+// from the clock of its site, and is compared only with times of that site. This is a version
+// vector (Parker et al., "Detection of Mutual Inconsistency in Distributed Systems", 1983).
+struct Confirmations {
+  ClusterTime at_home;
+  ClusterTime at_recovery_site;
+
+  // Returns whether each confirmation of `other` was known when these were given.
+  [[nodiscard]] bool includes(const Confirmations& other) const {
+    return at_home >= other.at_home && at_recovery_site >= other.at_recovery_site;
+  }
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.at_home, s.at_recovery_site);
+  }
+  friend bool operator==(const Confirmations&, const Confirmations&) = default;
+};
+
 // One site's durable knowledge of a plan.
 struct PlanView {
   bool home = false;  // the sender is the plan's home site
   PlanGeneration generation;
-  ClusterTime acquired;  // of the last confirmation (P5) behind its ownership; 0: none
+  Confirmations confirmations;
   bool cleared = false;
   bool vacated = false;    // no VM of the plan has a holder or an open operation at the sender
   bool busy = false;       // the sender has an open operation
@@ -69,10 +88,12 @@ struct PlanView {
   std::optional<OpId> request;  // home site: this failback asks for a switchover
   std::optional<OpId> refused;  // owner: the switchover for this request has failed
 
+  [[nodiscard]] bool is_owner() const { return (generation.value % 2 == 0) == home; }
+
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.home, s.generation, s.acquired, s.cleared, s.vacated, s.busy, s.failed, s.withdrawn, s.vms,
-      s.request, s.refused);
+    f(s.home, s.generation, s.confirmations, s.cleared, s.vacated, s.busy, s.failed, s.withdrawn,
+      s.vms, s.request, s.refused);
   }
   friend bool operator==(const PlanView&, const PlanView&) = default;
 };

@@ -108,7 +108,7 @@ struct PlanState {
   std::string site;  // the other one
   bool home = false;
   PlanGeneration generation;
-  ClusterTime acquired;  // as in PlanView; later than every confirmation known at that time
+  Confirmations confirmations;
   bool cleared = false;  // this site is the owner, and the other one runs none of the VMs
   bool shared = false;   // the sites have been paired, so the other one may know the plan
   std::map<VmId, PlanMember> vms;
@@ -121,7 +121,7 @@ struct PlanState {
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.site, s.home, s.generation, s.acquired, s.cleared, s.shared, s.vms, s.receiving_node,
+    f(s.site, s.home, s.generation, s.confirmations, s.cleared, s.shared, s.vms, s.receiving_node,
       s.operation, s.last, s.refused);
   }
   friend bool operator==(const PlanState&, const PlanState&) = default;
@@ -242,7 +242,7 @@ struct SiteCommand {
   std::string confirm_down{};          // failover, resume: the site whose hosts are all off (P5)
   std::optional<ClusterTime> point{};  // failover
   bool overwrite = false;              // reprotect, failback: diverged disks may be lost (D8)
-  bool use_old_disks = false;          // resume: a standby may start from its diverged disks
+  bool use_old_disks = false;          // resume: from diverged disks, or in a disputed plan
   bool dry_run = false;                // only checks, except for the confirmations
   bool wait = true;
 

@@ -173,7 +173,7 @@ RecoveryPlanReport report_recovery_plan(const ClusterState& state, const LocalVi
   report.cleared = plan.cleared;
   report.peer_reachable = local.active && site_reachable(state, plan.site);
   if (report.owner && !plan.cleared) {
-    report.blocked_by = notice::plan_awaits_site(name, plan.site);
+    report.blocked_by = why_not_cleared(state, name);
   }
   if (plan.receiving_node) report.receiving_node = node_name(state, plan.receiving_node->node);
   if (plan.operation) report.operation = report_site_operation(state, name, *plan.operation);

@@ -229,7 +229,7 @@ SitePlan plan_sites(const ClusterState& state, ClusterTime now) {
 std::optional<Notice> switchover_blocker(const ClusterState& state, const std::string& name) {
   const PlanState& plan = state.sites.plans.at(name);
   if (!plan.is_owner()) return notice::plan_owned_elsewhere(name, plan.site);
-  if (!plan.cleared) return notice::plan_awaits_site(name, plan.site);
+  if (!plan.cleared) return why_not_cleared(state, name);
   if (auto blocker = start_blocker(state)) return blocker;
   if (!site_reachable(state, plan.site)) return notice::plan_peer_unreachable(plan.site);
   const PlanView* view = peer_view(state, name);
@@ -265,7 +265,7 @@ std::optional<Notice> operation_blocker(const ClusterState& state, const std::st
   const PlanState& plan = state.sites.plans.at(name);
   const SiteOperation& operation = *plan.operation;
   if (auto blocker = plan.is_owner() ? start_blocker(state) : std::nullopt) return blocker;
-  if (plan.is_owner() && !plan.cleared) return notice::plan_awaits_site(name, plan.site);
+  if (plan.is_owner() && !plan.cleared) return why_not_cleared(state, name);
   if (plan.receiving_node && !in_view(state, *plan.receiving_node)) {
     return notice::progress_site_node_absent(node_name(state, plan.receiving_node->node));
   }

@@ -43,8 +43,8 @@ void become_standby(ClusterState& state, const std::string& name, PlanState& pla
 // The other site has handed the plan over. A VM that it has never run keeps the disks that it has.
 void take_over(ClusterState& state, const std::string& name, PlanState& plan,
                const PlanView& view) {
-  // A later confirmation at that site must prevail, however far this site's clock is ahead.
-  plan.acquired = view.acquired;
+  // A later confirmation at that site must prevail.
+  plan.confirmations = view.confirmations;
   for (auto& [id, member] : plan.vms) {
     const PlanVm* theirs = peer_member(&view, id);
     if ((theirs != nullptr && theirs->disks == DiskRole::handed_over) || member.has_point) {
@@ -62,11 +62,11 @@ void take_over(ClusterState& state, const std::string& name, PlanState& plan,
 }
 
 // After confirmations at both sites in turn, the later one may have led to the lower generation.
-// Its site then keeps the plan. Only P2 clears a site, so D1 does not depend on the clocks.
+// Its site then keeps the plan. Precondition: the plan is not disputed.
 bool prevails(const PlanState& plan, const PlanView& view) {
-  const bool both_own = plan.is_owner() && (view.generation.value % 2 == 0) == view.home;
+  const bool both_own = plan.is_owner() && view.is_owner();
   if (!both_own || view.cleared || plan.generation.value == 0) return false;
-  return plan.cleared || plan.acquired > view.acquired;
+  return plan.cleared || !view.confirmations.includes(plan.confirmations);
 }
 
 void follow_peer(ClusterState& state, const std::string& name, PlanState& plan) {
@@ -74,6 +74,7 @@ void follow_peer(ClusterState& state, const std::string& name, PlanState& plan) 
   // Only an answer is known to be recent. A late view may describe a deleted plan of this name,
   // whose generation would look like a handover (D9).
   if (peer == state.sites.peers.end() || !is_answered(peer->second)) return;
+  if (is_disputed(state, name)) return;
   const PlanView* view = peer_view(state, name);
   if (view != nullptr && view->generation > plan.generation) {
     const bool was_owner = plan.is_owner();
@@ -112,7 +113,7 @@ PlanView view_of(const ClusterState& state, const std::string& name, const PlanS
   PlanView view;
   view.home = plan.home;
   view.generation = plan.generation;
-  view.acquired = plan.acquired;
+  view.confirmations = plan.confirmations;
   view.cleared = plan.cleared;
   view.vacated = !plan.is_owner() && is_vacated(state, plan);
   view.busy = plan.operation && plan.operation->phase != SitePhase::handed_over;

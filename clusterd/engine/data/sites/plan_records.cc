@@ -36,9 +36,15 @@ PlanGeneration next_own_generation(const PlanState& plan, PlanGeneration other) 
   return (next.value % 2 == 0) == plan.home ? next : next.next();
 }
 
-void note_acquisition(const ClusterState& state, PlanState& plan, const PlanView* view) {
-  const ClusterTime known = std::max(plan.acquired, view ? view->acquired : ClusterTime{});
-  plan.acquired = std::min(std::max(state.time, known + Duration(1)), limits::kLatest);
+void note_confirmation(const ClusterState& state, PlanState& plan, const PlanView* view) {
+  Confirmations& known = plan.confirmations;
+  if (view != nullptr) {
+    known = {std::max(known.at_home, view->confirmations.at_home),
+             std::max(known.at_recovery_site, view->confirmations.at_recovery_site)};
+  }
+  // A time, unlike a counter, does not repeat after the cluster has returned to an older state.
+  ClusterTime& own = plan.home ? known.at_home : known.at_recovery_site;
+  own = std::min(std::max(state.time, own + Duration(1)), limits::kLatest);
 }
 
 void restart_replica(const ClusterState& state, const PlanState& plan, PlanMember& member) {

@@ -34,7 +34,7 @@ template <class Predicate>
 [[nodiscard]] PlanGeneration next_own_generation(const PlanState& plan, PlanGeneration other);
 
 // Records that an operator's confirmation makes this site the owner now. `view` may be nullptr.
-void note_acquisition(const ClusterState& state, PlanState& plan, const PlanView* view);
+void note_confirmation(const ClusterState& state, PlanState& plan, const PlanView* view);
 // Begins a new replica of a member that this site has owned but not recovered. Its disks may be
 // partly written, or count as activated. Call it when the plan has its new generation.
 void restart_replica(const ClusterState& state, const PlanState& plan, PlanMember& member);

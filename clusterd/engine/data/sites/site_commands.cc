@@ -45,6 +45,12 @@ bool is_repetition(const PlanState& plan, const SiteCommand& request) {
   return kind != SiteOpKind::reprotect && plan.is_owner() == (kind != SiteOpKind::switchover);
 }
 
+// P3: such a command makes this site prevail, but only the other site's answer clears it.
+bool settles_dispute(const ClusterState& state, const SiteCommand& request) {
+  return request.kind == SiteOpKind::resume && request.use_old_disks &&
+         request.confirm_down.empty() && is_disputed(state, request.plan);
+}
+
 // P5
 std::optional<Notice> confirmation_blocker(const ClusterState& state, const std::string& site,
                                            const SiteCommandEntry& order) {
@@ -130,11 +136,12 @@ void claim_plan(ClusterState& state, PlanState& plan, const SiteCommand& request
   const bool arrives = !plan.is_owner();
   if (!plan.cleared) {
     const PlanView* view = peer_view(state, name);
+    plan.cleared = !settles_dispute(state, request);
     plan.generation =
         next_own_generation(plan, view != nullptr ? view->generation : plan.generation);
-    note_acquisition(state, plan, view);
-    plan.cleared = true;
-    record_site_event(state, notice::plan_claimed(name, plan.generation.value, plan.site));
+    note_confirmation(state, plan, view);
+    const auto& event = plan.cleared ? notice::plan_claimed : notice::plan_chosen;
+    record_site_event(state, event(name, plan.generation.value, plan.site));
   }
   for (auto& [id, member] : plan.vms) {
     if (is_replica(member.disks) && (repeats_recovery || (arrives && member.has_point))) {
@@ -182,7 +189,7 @@ std::optional<Notice> site_command_blocker(const ClusterState& state, const Site
   }
   if (auto blocker = view_blocker(state)) return blocker;
   if (request.kind == SiteOpKind::cancel) return cancel_blocker(state, *plan, name);
-  if (is_repetition(*plan, request)) return std::nullopt;
+  if (is_repetition(*plan, request) || settles_dispute(state, request)) return std::nullopt;
   const auto declared = state.config.recovery_plans.find(name);
   if (request.point && declared != state.config.recovery_plans.end() &&
       !declared->second.storage_adapter.empty()) {
@@ -197,7 +204,8 @@ std::optional<Notice> site_command_blocker(const ClusterState& state, const Site
 
 const std::string* site_confirmed_down(const ClusterState& state, const SiteCommand& request) {
   const PlanState* plan = plan_state(state, request.plan);
-  return plan != nullptr && is_claim(request.kind) && !plan->cleared ? &plan->site : nullptr;
+  if (plan == nullptr || plan->cleared || settles_dispute(state, request)) return nullptr;
+  return is_claim(request.kind) ? &plan->site : nullptr;
 }
 
 SiteCommandEntry order_of(const ClusterState& state, const SiteCommand& request, ClusterTime now) {

@@ -50,7 +50,8 @@ TEST_CASE_METHOD(TwoSites, "plan ownership: a superseded owner destroys its copi
   CHECK(north.deliver(ChangeReceivingNode{"shop", true}).rejection == notice::plan_step_not_due);
 }
 
-TEST_CASE_METHOD(TwoSites, "plan ownership: the later of two confirmations prevails") {
+TEST_CASE_METHOD(TwoSites,
+                 "plan ownership: of two confirmations, that of a cleared site prevails") {
   north.power_cycle();
   north.lose_contact();
   north.must(north.order(SiteOpKind::resume));
@@ -58,8 +59,22 @@ TEST_CASE_METHOD(TwoSites, "plan ownership: the later of two confirmations preva
   south.wait(std::chrono::hours(1));
   fail_over();
   REQUIRE(south.plan().generation < north.plan().generation);
-  if (GENERATE(false, true)) south.cold_start();
   north.power_cycle();
+  if (GENERATE(false, true)) {
+    south.cold_start();
+    exchange();
+    REQUIRE(plan_blocker(north.state(), north.web) == notice::plan_disputed);
+    REQUIRE(plan_blocker(south.state(), south.web) == notice::plan_disputed);
+    const SiteCommandEntry choice{
+        {.plan = "shop", .kind = SiteOpKind::resume, .use_old_disks = true}};
+    // If operators choose both sites at once, the plan stays disputed.
+    north.must(choice);
+    south.must(choice);
+    exchange();
+    CHECK_FALSE(north.may_start_web());
+    south.must(choice);
+    CHECK_FALSE(south.may_start_web());
+  }
   exchange();
   CHECK(south.may_start_web());
   CHECK(north.disks() == DiskRole::diverged);
