@@ -143,6 +143,8 @@ constexpr AlarmType kAlarms[] = {
      "clusterctl site status {plan}"},
     {"plan_awaits_site", critical, "PlanBlocked", "Find the cause",
      "clusterctl site status {plan}"},
+    {"plan_awaits_pairing", critical, "PlanBlocked", "Pair the sites",
+     "clusterctl site status {plan}"},
     {"plan_disputed", critical, "PlanBlocked", "Compare the history of both sites",
      "clusterctl site status {plan}"},
     {"after_start_failed", critical, "AfterStartFailing", "Find the cause",

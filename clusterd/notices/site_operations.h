@@ -11,6 +11,10 @@ CLUSTERD_NOTICE(
     plan_awaits_site, (plan, site),
     "Site {site} has not confirmed that it runs no VM of recovery plan {plan}. If all "
     "hosts of {site} are off, run: clusterctl site resume {plan} --confirm-down {site}");
+CLUSTERD_NOTICE(plan_awaits_pairing, (plan, site),
+                "Site {site} is not paired, and may be running the VMs of recovery plan {plan}. "
+                "Pair the sites. If {site} does not exist yet or all its hosts are off, run: "
+                "clusterctl site resume {plan} --confirm-down {site}");
 CLUSTERD_NOTICE(plan_disputed, (plan, site),
                 "This site and {site} have both taken recovery plan {plan} over, each without "
                 "knowing of the other. At the site whose data you want to keep, run: clusterctl "

@@ -77,7 +77,8 @@ bool is_disputed(const ClusterState& state, const std::string& name) {
 Notice why_not_cleared(const ClusterState& state, const std::string& name) {
   const std::string& site = state.sites.plans.at(name).site;
   if (is_disputed(state, name)) return notice::plan_disputed(name, site);
-  return notice::plan_awaits_site(name, site);
+  return (is_paired(state, site) ? notice::plan_awaits_site : notice::plan_awaits_pairing)(name,
+                                                                                           site);
 }
 
 std::optional<Notice> plan_blocker(const ClusterState& state, const VmId& id) {

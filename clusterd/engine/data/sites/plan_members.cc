@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <set>
+#include <utility>
 
 #include "clusterd/engine/data/sites/plan_records.h"
 #include "clusterd/engine/kernel/plan_queries.h"
@@ -58,11 +59,17 @@ void add_declared_members(ClusterState& state) {
   for (const auto& [name, declaration] : state.config.recovery_plans) {
     const auto [found, is_new] = state.sites.plans.try_emplace(name);
     PlanState& plan = found->second;
+    const std::set<VmId> members = declared_members(state.config, name);
     if (is_new) {
       plan.site = declaration.site;
-      plan.home = plan.cleared = !declaration.received;
+      plan.home = !declaration.received;
+      // P1: a home site that is rebuilt from its files must not start what has failed over.
+      plan.cleared = plan.home && std::ranges::any_of(members, [&](const VmId& id) {
+                       const VmState& vm = std::as_const(state.vms).at(id);
+                       return vm.last_host || !vm.holders.empty();
+                     });
     }
-    for (const VmId& id : declared_members(state.config, name)) {
+    for (const VmId& id : members) {
       PlanMember member;
       member.disks = plan.home ? DiskRole::live : DiskRole::replica;
       member.term = plan.generation;

@@ -80,6 +80,21 @@ TEST_CASE_METHOD(TwoSites,
   CHECK(north.disks() == DiskRole::diverged);
 }
 
+TEST_CASE_METHOD(TwoSites, "plan ownership: a rebuilt home site waits for the other one (P1)") {
+  const bool failed_over = GENERATE(false, true);
+  if (failed_over) fail_over();
+  const SiteCredentials credentials = north.state().sites.credentials.at("south");
+  north.state().sites = {};
+  north.vm_state("web").holders.clear();
+  north.vm_state("web").last_host.reset();
+  update_plans(north.state());
+  CHECK(plan_blocker(north.state(), north.web) == notice::plan_awaits_pairing);
+  CHECK_FALSE(north.may_start_web());
+  north.state().sites.credentials["south"] = credentials;
+  exchange();
+  CHECK(north.may_start_web() != failed_over);
+}
+
 TEST_CASE_METHOD(TwoSites, "plan ownership: a forgotten handover does not clear both sites") {
   const ClusterState older = north.state();
   north.must(north.order(SiteOpKind::switchover));
