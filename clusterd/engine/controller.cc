@@ -156,6 +156,7 @@ class Controller::Impl final : public StepContext, public Components {
   void on(const ReplicationConfigured& event) { replication.on(*this, event); }
   void on(const ReplicationObserved& event) { replication.on(*this, event); }
   void on(const ReplicationTaskEnded& event) { replication.on(*this, event); }
+  void on(const StoppedVmRead& event) { replication.on(*this, event); }
   void on(const OffersReceived& event) { offers.on(*this, event); }
   void on(const GuestCommandEnded& event) { after_start.on(*this, event); }
   void on(const SiteUnreachable& event) { messenger.on(*this, event); }

@@ -51,7 +51,7 @@ using Effect =
                  CheckResources, WatchDisks, UnwatchDisks, ReleaseLocks, KeepDevices, RunBackupJob,
                  CancelBackupJob, SealPoint, ThawGuest, CleanUpBackups, ConfigureSiteLink,
                  PublishSiteView, ConfigureReplication, RunReplicationTask, RunInGuest, RunSiteTest,
-                 EndSiteTest, SetLoadInterval, SkipShutdown>;
+                 EndSiteTest, SetLoadInterval, SkipShutdown, AcceptRead>;
 using Effects = std::vector<Effect>;
 
 }  // namespace clusterd

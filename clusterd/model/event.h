@@ -70,6 +70,6 @@ using Event =
                  BackupJobProgressed, DisksRead, GuestThawed, BackupJobEnded, BackupsCleanedUp,
                  SiteContacted, SiteUnreachable, ReplicationConfigured, ReplicationObserved,
                  ReplicationTaskEnded, OffersReceived, GuestCommandEnded, SiteTestProgressed,
-                 SnapshotProgressed, LoadSampled, WallClockRead, CertificatesRead>;
+                 SnapshotProgressed, LoadSampled, WallClockRead, CertificatesRead, StoppedVmRead>;
 
 }  // namespace clusterd

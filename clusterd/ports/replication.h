@@ -10,7 +10,7 @@
 namespace clusterd {
 
 using ReplicationEvent = std::variant<ReplicationConfigured, ReplicationObserved,
-                                      ReplicationTaskEnded, SiteTestProgressed>;
+                                      ReplicationTaskEnded, SiteTestProgressed, StoppedVmRead>;
 
 class Replication {
  public:
@@ -22,6 +22,8 @@ class Replication {
   // Posts exactly one ReplicationTaskEnded. The caller has configured the VM, and runs one task for
   // it at a time.
   virtual void run(const RunReplicationTask& request) = 0;
+  // Lets the sender that has posted this StoppedVmRead go on, if it still waits.
+  virtual void accept(const AcceptRead& request) = 0;
   // Posts SiteTestProgressed events, of which exactly the last one has `ended`.
   virtual void run_test(const RunSiteTest& request) = 0;
   virtual void end_test(const EndSiteTest& request) = 0;

@@ -378,6 +378,9 @@ void Driver::execute(const RunSiteTest& effect) {
 void Driver::execute(const EndSiteTest& effect) {
   ports_.replication->end_test(effect);
 }
+void Driver::execute(const AcceptRead& effect) {
+  ports_.replication->accept(effect);
+}
 void Driver::execute(const RunInGuest& effect) {
   ports_.prober.run(effect);
 }

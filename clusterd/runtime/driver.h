@@ -190,6 +190,7 @@ class Driver final : public GroupListener, public EventSink {
   void execute(const RunInGuest& effect);
   void execute(const RunSiteTest& effect);
   void execute(const EndSiteTest& effect);
+  void execute(const AcceptRead& effect);
   void execute(const ExcludeFromProbes& effect);
   void execute(const SkipShutdown& effect);
   void execute(const ResumeGuest& effect);

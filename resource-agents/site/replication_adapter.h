@@ -30,6 +30,7 @@ class ReplicationAdapter final : public Replication {
 
   void configure(const ConfigureReplication& request) override;
   void run(const RunReplicationTask& request) override;
+  void accept(const AcceptRead& request) override { sending_.accept(request); }
   void run_test(const RunSiteTest& request) override { tests_.run(request); }
   void end_test(const EndSiteTest& request) override { tests_.end(request); }
 

@@ -83,6 +83,12 @@ class SendingThread {
     changed_.notify_all();
   }
 
+  void accept_read(std::uint64_t read) {
+    const std::lock_guard lock(mutex_);
+    accepted_read_ = read;
+    changed_.notify_all();
+  }
+
   void run(libvirt::Session& session, const std::shared_ptr<BandwidthLimit>& limit) {
     // The daemon is favored by the scheduler, and encrypting bulk data must not be.
     const auto self = static_cast<id_t>(::gettid());
@@ -108,6 +114,7 @@ class SendingThread {
       report("");
     };
     hooks.waiting = [this](const std::string& cause) { report(cause); };
+    hooks.has_stayed_stopped = [this] { return await_acceptance(); };
     DeltaSender sender(source, hooks, std::min(kMaxRoundBytes, options.scratch_reserve));
     for (Duration time = source.active() ? Duration(0) : kStoppedVmDelay;; time = cycle(sender)) {
       pause(time);
@@ -173,6 +180,16 @@ class SendingThread {
     return !interrupted();
   }
 
+  // Returns false if the cycle is interrupted before the engine has accepted what it has read.
+  bool await_acceptance() {
+    static std::atomic<std::uint64_t> reads{0};
+    const std::uint64_t read = ++reads;
+    std::unique_lock lock(mutex_);
+    if (!retired_) post_(StoppedVmRead{vm_, work_.sent.run, read});
+    while (!interrupted() && accepted_read_ != read) changed_.wait_for(lock, kStopPoll);
+    return !interrupted();
+  }
+
   // Returns false if the thread is retired.
   bool set_reading(bool reading) {
     const std::lock_guard lock(mutex_);
@@ -207,6 +224,7 @@ class SendingThread {
   std::atomic<bool> retired_{false};
   std::atomic<bool> task_is_new_{false};  // the cycle in progress began before the task
   std::optional<std::uint64_t> task_;
+  std::uint64_t accepted_read_ = 0;
   bool reading_ = false;
   std::shared_ptr<void> hold_;
 };
@@ -262,6 +280,11 @@ void SendingNode::remove_bitmaps(VmId vm) {
         session, [] { return false; },
         [&](block::JobContext& context) { log(remove_replication_bitmaps(context, vm)); }));
   }));
+}
+
+void SendingNode::accept(const AcceptRead& request) {
+  const auto thread = threads_.find(request.vm);
+  if (thread != threads_.end()) thread->second->accept_read(request.read);
 }
 
 void SendingNode::run(const RunReplicationTask& request) {

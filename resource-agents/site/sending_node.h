@@ -26,6 +26,7 @@ class SendingNode {
   void configure(const ConfigureReplication& request, const std::shared_ptr<void>& hold);
   // Runs a `final_delta`, and posts one ReplicationTaskEnded.
   void run(const RunReplicationTask& request);
+  void accept(const AcceptRead& request);
 
  private:
   void remove_bitmaps(VmId vm);

@@ -91,6 +91,12 @@ std::string describe_site(const ReplicationConfigured& value) {
 std::string describe_site(const ReplicationObserved& value) {
   return "the replication of " + value.vm.str() + " has changed";
 }
+std::string describe_site(const StoppedVmRead& value) {
+  return "the sender has read the stopped VM " + value.vm.str();
+}
+std::string describe_site(const AcceptRead& value) {
+  return "AcceptRead of " + value.vm.str();
+}
 std::string describe_site(const ReplicationTaskEnded& value) {
   return fmt::format("replication task {} ended: {}", value.task, value.error.value_or("done"));
 }

@@ -38,6 +38,8 @@ namespace clusterd::sim {
 [[nodiscard]] std::string describe_site(const RunReplicationTask& value);
 [[nodiscard]] std::string describe_site(const RunSiteTest& value);
 [[nodiscard]] std::string describe_site(const EndSiteTest& value);
+[[nodiscard]] std::string describe_site(const StoppedVmRead& value);
+[[nodiscard]] std::string describe_site(const AcceptRead& value);
 
 template <class T>
 concept SiteValue = requires(const T& value) {

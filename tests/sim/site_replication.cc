@@ -174,22 +174,30 @@ void SimReplication::send_delta(VmId vm, Sender& sender) {
   if (sender.active != host_.active(vm) || env_.prng.chance(site_.faults().task_fails)) {
     return end_cycle(vm, sender, "the capture has failed");
   }
-  // As in DeltaSender::check_still_stopped(), a write during the read fails the cycle.
-  const bool is_written = std::ranges::any_of(env_.world.backups.jobs, [&](const auto& job) {
-    return job.second.request.vm.id == vm && job.second.request.restore;
-  });
-  if (!sender.active && is_written) return end_cycle(vm, sender, "the disk is being written");
   if (sender.active) site_.write(host_.id, vm);
   SimSite& peer = site_.peer();
+  // As on a block device, the sender does not notice a guest that writes on another node.
+  const bool is_mixed = !sender.active && !env_.world.active_on(vm).empty();
   const SimRecoveryPoint point{*sender.cycle, site_.cluster().node(host_.id).wall_clock(),
-                               site_.read(host_.id, vm)};
+                               is_mixed ? kStaleVersion : site_.read(host_.id, vm)};
   const Delta delta{vm,    sender.generation, newest_point_id(peer.disk(vm)),
                     point, host_.id,          site_.disk(vm).replica};
+  if (sender.active) return transmit(delta);
+  sender.unaccepted = delta;
+  post_(StoppedVmRead{vm, sender.run, point.id});
+}
+
+void SimReplication::accept(const AcceptRead& request) {
+  if (const Sender* sender = sender_in(request.vm, request.read)) transmit(*sender->unaccepted);
+}
+
+void SimReplication::transmit(const Delta& delta) {
+  SimSite& peer = site_.peer();
   for (std::uint32_t number = 1; number <= peer.cluster().options().nodes; ++number) {
     site_.transmit(NodeId(number),
                    [&other = peer.replication(NodeId(number)), delta] { other.receive(delta); });
   }
-  in_daemon(kDeltaTimeout, [this, vm, cycle = *sender.cycle] {
+  in_daemon(kDeltaTimeout, [this, vm = delta.vm, cycle = delta.point.id] {
     if (Sender* same = sender_in(vm, cycle)) end_cycle(vm, *same, "no node confirms the delta");
   });
 }

@@ -27,6 +27,7 @@ class SimReplication final : public Replication {
 
   void configure(const ConfigureReplication& request) override;
   void run(const RunReplicationTask& request) override;
+  void accept(const AcceptRead& request) override;
   void run_test(const RunSiteTest& request) override;
   void end_test(const EndSiteTest& request) override;
 
@@ -37,6 +38,14 @@ class SimReplication final : public Replication {
   void remove_foreign_disks();
 
  private:
+  struct Delta {
+    VmId vm;
+    PlanGeneration generation;
+    std::uint64_t base = 0;  // the id of the newest point
+    SimRecoveryPoint point;
+    NodeId from;
+    bool from_replica = false;  // the disks were a replica when they were read
+  };
   struct Sender {
     PlanGeneration generation;
     bool active = false;
@@ -45,18 +54,11 @@ class SimReplication final : public Replication {
     std::optional<std::uint64_t> cycle{};  // the current one, and its point; nullopt: retired
     std::optional<std::uint64_t> final_task{};
     VmReplication seen{};
+    std::optional<Delta> unaccepted{};  // of a stopped VM
   };
   struct Receiver {
     PlanGeneration generation;
     KeptVm vm;
-  };
-  struct Delta {
-    VmId vm;
-    PlanGeneration generation;
-    std::uint64_t base = 0;  // the id of the newest point
-    SimRecoveryPoint point;
-    NodeId from;
-    bool from_replica = false;  // the disks were a replica when they were read
   };
 
   // Runs the action after the delay, unless the daemon has ended by then.
@@ -71,6 +73,7 @@ class SimReplication final : public Replication {
   [[nodiscard]] Sender* sender_in(VmId vm, std::uint64_t cycle);
   void begin_cycle(VmId vm, SimTime delay);
   void send_delta(VmId vm, Sender& sender);
+  void transmit(const Delta& delta);
   void end_cycle(VmId vm, Sender& sender, std::optional<std::string> error);
   void confirm(const Delta& delta);
 

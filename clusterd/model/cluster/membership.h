@@ -241,10 +241,13 @@ struct Tick {
   // the entry. A member that the fence powered off by mistake cannot, so its loss is logged first
   // (R17).
   OpId fence;
+  // The number of reads of stopped VMs that the sender had completed. They count once all members
+  // have acknowledged the entry (D2).
+  std::uint64_t reads = 0;
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.fence);
+    f(s.fence, s.reads);
   }
 };
 

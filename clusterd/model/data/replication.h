@@ -31,7 +31,7 @@ struct ReplicatedVm {
 struct SentVm {
   ReplicatedVm vm;
   // Whether the VM is active on this node. A stopped VM is read without locks, because any node may
-  // start it. What was read counts only if the VM has stayed in the set with the same `run`.
+  // start it. What was read counts only after AcceptRead.
   bool active = false;
   Generation run;
 
@@ -120,6 +120,31 @@ struct ReplicationConfigured {
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.revision);
+  }
+};
+
+// Event: a sender has read a stopped VM, and waits for AcceptRead before it completes the delta.
+// There is no reply if the VM may have been written meanwhile. It then leaves the standing work, or
+// gets another `run`.
+struct StoppedVmRead {
+  VmId vm;
+  Generation run;
+  std::uint64_t read = 0;  // unique within the daemon
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.vm, s.run, s.read);
+  }
+};
+
+// The log proves that no node has begun to write the VM's disks before the read ended (D2).
+struct AcceptRead {
+  VmId vm;
+  std::uint64_t read = 0;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.vm, s.read);
   }
 };
 

@@ -21,8 +21,6 @@ constexpr const char* kStoppedMark = ".s";
 constexpr std::size_t kHashPagesPerRound = 4;  // 16 GiB of disk
 constexpr Duration kFirstBusyPause{25};
 constexpr Duration kLongestBusyPause{1000};
-// Within this time, the engine takes a VM away that another node has begun to start.
-constexpr Duration kStartNoticed{1000};
 // A transfer that begins again this often is reported as failed, so that its cause is shown.
 constexpr std::size_t kMaxRestarts = 3;
 
@@ -277,11 +275,10 @@ Result<bool> DeltaSender::upload(Round& round, Spool spool) {
   return true;
 }
 
-// A stopped VM is read without a lock. No node may start a VM whose final delta is due.
+// A stopped VM is read without a lock. The stamp shows the writes of other programs to its files.
 Status DeltaSender::check_still_stopped(const Round& round) {
   if (source_.active()) return ok_status();
-  const bool is_due = final_ && !confirmed_;
-  if (!hooks_.pause(is_due ? Duration(0) : kStartNoticed)) return Error{"the cycle was cancelled"};
+  if (!hooks_.has_stayed_stopped()) return Error{"the cycle was cancelled"};
   const auto state = source_.inspect();
   if (!state) return state.error();
   if (state.value().stamp == round.stamp) return ok_status();

@@ -35,6 +35,8 @@ struct SenderHooks {
   std::function<bool(Duration)> pause;              // returns false if the cycle is to be abandoned
   std::function<void(BackupProgress)> progress;     // of a delta that has several parts
   std::function<void(const std::string&)> waiting;  // the receiving node has long been busy
+  // Returns true once the cluster has confirmed that no node has begun to write the stopped VM.
+  std::function<bool()> has_stayed_stopped;
 };
 
 class DeltaSender {

@@ -66,6 +66,7 @@ std::vector<Event> sample_events() {
       SiteUnreachable{"south", "connection refused"},
       ReplicationConfigured{3},
       ReplicationObserved{vm, {PlanGeneration(2), ClusterTime{9000}}},
+      StoppedVmRead{vm, Generation(6), 2},
       ReplicationTaskEnded{4, "EIO"},
       SiteTestProgressed{op, {1, SiteTestResult{SiteTestOutcome::passed, "", {{"db"}}}}},
       OffersReceived{"north", {{"shop", {Digest(3), true}}}, StandbyPlan{"zoo", Digest(5)}},

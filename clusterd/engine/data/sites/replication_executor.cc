@@ -55,7 +55,17 @@ void ReplicationExecutor::on(StepContext& context, const ReplicationTaskEnded& e
   }
 }
 
-void ReplicationExecutor::on_applied(StepContext&, const Body& body) {
+void ReplicationExecutor::on(StepContext&, const StoppedVmRead& event) {
+  reads_[event.vm] = {event, ++read_count_};
+}
+
+void ReplicationExecutor::on_applied(StepContext& context, const Body& body) {
+  if (const auto* tick = std::get_if<Tick>(&body)) {
+    for (auto& [vm, read] : reads_) {
+      if (!read.barrier && read.number <= tick->reads)
+        read.barrier = context.state().position.index;
+    }
+  }
   const auto* report = std::get_if<ReportSiteTask>(&body);
   const auto task = report != nullptr ? tasks_.find(report->vm) : tasks_.end();
   if (task != tasks_.end() && task->second.report.error == report->error) {
@@ -72,11 +82,16 @@ void ReplicationExecutor::reconcile(StepContext& context, bool fenced) {
   }
   if (context.may_act() && !fenced) choose_role(context);
   configure(context, fenced);
+  std::erase_if(reads_, [&](const auto& read) {
+    const auto sent = configured_.vms.find(read.first);
+    return sent == configured_.vms.end() || sent->second.run != read.second.event.run;
+  });
   if (!context.may_act() || fenced) return;
   if (confirmed_ >= revision_) {
     for (const std::string& plan : leaving_) context.propose(ChangeReceivingNode{plan, false});
   }
   run_tasks(context);
+  accept_reads(context);
   report_points(context);
   board_.share(context);
 }
@@ -159,6 +174,20 @@ void ReplicationExecutor::run_tasks(StepContext& context) {
         operation.kind == SiteOpKind::takeover || operation.kind == SiteOpKind::failback;
     context.emit(
         RunReplicationTask{task.id, wanted->kind, assigned.plan, id, operation.point, planned});
+  }
+}
+
+// This daemon may have been frozen during a read, and so may not know yet of a start or a restore
+// on another node. Their intents precede an entry that it sends after the read (D2).
+void ReplicationExecutor::accept_reads(StepContext& context) {
+  for (auto next = reads_.begin(); next != reads_.end();) {
+    const auto& [vm, read] = *next++;
+    if (!read.barrier) {
+      context.propose(Tick{{}, read_count_});
+    } else if (context.stable(*read.barrier)) {
+      context.emit(AcceptRead{vm, read.event.read});
+      reads_.erase(VmId(vm));
+    }
   }
 }
 

@@ -20,6 +20,7 @@ class ReplicationExecutor {
   void on(StepContext& context, const ReplicationConfigured& event);
   void on(StepContext& context, const ReplicationObserved& event);
   void on(StepContext& context, const ReplicationTaskEnded& event);
+  void on(StepContext& context, const StoppedVmRead& event);
   void on(StepContext& context, const ShareReplication& message) { board_.on(context, message); }
   // Call this when an entry of this daemon has been applied.
   void on_applied(StepContext& context, const Body& body);
@@ -39,7 +40,7 @@ class ReplicationExecutor {
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.assigned_, s.assigned_at_, s.configured_, s.informed_, s.revision_, s.confirmed_,
-      s.configured_at_, s.leaving_, s.tasks_, s.board_, s.changing_);
+      s.configured_at_, s.leaving_, s.tasks_, s.board_, s.changing_, s.reads_, s.read_count_);
   }
 
  private:
@@ -55,9 +56,21 @@ class ReplicationExecutor {
     }
   };
 
+  struct Read {
+    StoppedVmRead event;
+    std::uint64_t number = 0;  // see Tick::reads
+    std::optional<LogIndex> barrier{};
+
+    template <class Self, class F>
+    static void fields(Self& s, F&& f) {
+      f(s.event, s.number, s.barrier);
+    }
+  };
+
   void choose_role(StepContext& context);
   void configure(StepContext& context, bool fenced);
   void run_tasks(StepContext& context);
+  void accept_reads(StepContext& context);
   void report_points(StepContext& context);
 
   Assignment assigned_;  // by the state at `assigned_at_`
@@ -73,6 +86,8 @@ class ReplicationExecutor {
   std::map<VmId, Task> tasks_;
   ReplicationBoard board_;
   std::set<VmId> changing_;  // the VMs of the configurations since the last confirmed one
+  std::map<VmId, Read> reads_;  // that wait for AcceptRead
+  std::uint64_t read_count_ = 0;
 };
 
 }  // namespace clusterd

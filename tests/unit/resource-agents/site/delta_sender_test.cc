@@ -102,6 +102,7 @@ struct Bench final : VmSource {
   Contents captured;  // as they were at the last read
   std::map<std::string, std::set<std::string>> bitmaps;
   bool running = true;
+  bool stays_stopped = true;
   bool written = false;  // since the newest bitmap
   int reads = 0;
   std::function<void()> after_read = [] {};
@@ -127,7 +128,7 @@ struct Bench final : VmSource {
     sender.emplace(*this,
                    SenderHooks{[this](const DataAction& action) { return peer.exchange(action); },
                                [](Duration) { return true; }, [](BackupProgress) {},
-                               [](const std::string&) {}},
+                               [](const std::string&) {}, [this] { return stays_stopped; }},
                    kMebi);
   }
 
@@ -419,7 +420,11 @@ TEST_CASE("a stopped VM that is written while it is read gives no point") {
     if (bench.reads == 1) bench.write("vda", 0, 4096);
   };
   CHECK_FALSE(bench.sender->send().ok());
+  // A block device has no modification time, so only the cluster knows of a write.
+  bench.stays_stopped = false;
+  CHECK_FALSE(bench.sender->send().ok());
   CHECK(bench.peer.parts == 0);
+  bench.stays_stopped = true;
   CHECK(bench.replicate() == kDeltaBlock);
 }
 
